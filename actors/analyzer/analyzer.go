@@ -80,6 +80,7 @@ func New(c Config) *Analyzer {
 
 // forget lets go of a series that was evicted.
 func (a *Analyzer) forget(s *series) {
+	s.place = nil
 	a.waits.disarm(&s.wait)
 	a.absentEnded(&s.wait, s.wait.due, EndedForgotten)
 	if s.deviating() {
@@ -125,7 +126,13 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	}
 	o.At = o.At.In(a.config.Zone)
 	class, _ := entropy.SplitEntity(o.Entity)
-	own, all := a.at(seriesID{entity: o.Entity, step: o.Step}), a.at(seriesID{class, o.Step, true})
+	own := a.at(seriesID{entity: o.Entity, step: o.Step})
+	if own.above != nil && own.above.place != nil {
+		a.series.order.MoveToFront(own.above.place)
+	} else {
+		own.above = a.at(seriesID{class, o.Step, true})
+	}
+	all := own.above
 	all.by = o.Source
 	if o.Valued && !o.Timed {
 		a.value(&o)
@@ -159,6 +166,7 @@ func (a *Analyzer) at(id seriesID) *series {
 			s.peers = new(baseline.Baseline)
 		}
 		a.series.add(id, s)
+		s.place = a.series.order.Front()
 	}
 	return s
 }
@@ -168,6 +176,9 @@ func (a *Analyzer) at(id seriesID) *series {
 func (a *Analyzer) parent(s *series) *series {
 	if s.kind {
 		return nil
+	}
+	if s.above != nil && s.above.place != nil {
+		return s.above
 	}
 	class, _ := entropy.SplitEntity(s.entity)
 	e, ok := a.series.items[seriesID{class, s.step, true}]

@@ -34,6 +34,9 @@ type openCase struct {
 // maxSteps bounds what is kept of a case for the test of its order.
 const maxSteps = 256
 
+// fewSteps is how many steps a new case has room for.
+const fewSteps = 4
+
 // The bits from which a single transition is a deviation, and how often its
 // context must have been seen for that.
 const (
@@ -47,6 +50,7 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 	c, ok := a.cases.get(o.Case)
 	if !ok {
 		c = &openCase{id: o.Case, class: class, entity: o.Entity, from: o.At, at: o.At}
+		c.steps, c.since, c.symbols = make([]string, 0, fewSteps), make([]float32, 0, fewSteps), make([]sequence.Symbol, 0, fewSteps)
 		c.wait.of = c
 		a.cases.add(o.Case, c)
 		if k != nil {
@@ -65,7 +69,7 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 		seen := k.model.Seen(before)
 		symbol, bits := k.model.Step(before, o.Step, true)
 		r.Order = bits
-		if seen >= unseenSeen {
+		if a.tried != nil && seen >= unseenSeen {
 			a.try(Transition, exp2(-bits))
 		}
 		c.transition(k.model, before, o.Step, bits)

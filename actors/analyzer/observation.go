@@ -1,11 +1,13 @@
 package analyzer
 
 import (
+	"cmp"
 	"encoding/json"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
+	"github.com/entropy-fabric/entropy/internal/skim"
 )
 
 // Observation is one event as the analyzer sees it.
@@ -47,17 +49,30 @@ func FromEvent(e *entropy.Event) (Observation, bool) {
 	o := Observation{Entity: e.EntityID, Step: e.Step(), Case: e.CorrelationID, At: e.TS, Key: e.IdempotencyKey,
 		Source: e.Source.System, Outcome: e.Tags["outcome"]}
 	o.Latency, o.Timed = e.Latency()
-	var attrs struct {
-		Outcome any `json:"outcome"`
-		Value   any `json:"value"`
-	}
-	if len(e.Attrs) > 0 && json.Unmarshal(e.Attrs, &attrs) == nil {
-		o.Value, o.Valued = attrs.Value.(float64)
-		if said, ok := attrs.Outcome.(string); ok && o.Outcome == "" {
-			o.Outcome = said
-		}
-	}
+	var outcome string
+	o.Value, o.Valued, outcome = stated(e.Attrs)
+	o.Outcome = cmp.Or(o.Outcome, outcome)
 	return o, true
+}
+
+// stated returns the attribute "value" if it is a number, and "outcome" if it is a string.
+func stated(text []byte) (value float64, valued bool, outcome string) {
+	if len(text) == 0 || skim.Object(text, func(name, v []byte) bool {
+		if string(name) == "value" {
+			valued = true
+			return skim.Float(v, &value)
+		}
+		return string(name) != "outcome" || skim.String(v, &outcome)
+	}) {
+		return value, valued, outcome
+	}
+	var attrs struct{ Outcome, Value any }
+	if json.Unmarshal(text, &attrs) != nil {
+		return 0, false, ""
+	}
+	value, valued = attrs.Value.(float64)
+	outcome, _ = attrs.Outcome.(string)
+	return value, valued, outcome
 }
 
 // OwnPrefix begins the types of the events that the analyzer's findings become.

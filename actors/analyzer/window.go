@@ -1,6 +1,7 @@
 package analyzer
 
 import (
+	"container/list"
 	"slices"
 	"time"
 
@@ -12,6 +13,9 @@ import (
 // series is the state of one (entity, step), or of a step of a whole kind.
 type series struct {
 	seriesID
+
+	place *list.Element // among the series that are remembered; nil: it was forgotten
+	above *series       // of the whole kind, as last looked up
 
 	base   baseline.Baseline
 	peers  *baseline.Baseline // of a kind: each entity once a window; what its windows are compared with

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
+	"github.com/entropy-fabric/entropy/internal/skim"
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
@@ -148,7 +149,7 @@ func (r *Reflex) each(ctx context.Context, q entropy.LedgerFilter, f func(uint64
 		}
 		for i := range page.Entries {
 			x := rule.Row{At: page.Entries[i].ReceivedAt}
-			if json.Unmarshal(page.Entries[i].Event, &x.Event) == nil && !f(page.Entries[i].Row, x) {
+			if skim.Event(page.Entries[i].Event, &x.Event) == nil && !f(page.Entries[i].Row, x) {
 				return nil
 			}
 		}
@@ -178,7 +179,7 @@ func (r *Reflex) Handle(ctx context.Context, rows []entropy.LedgerEntry) error {
 		}
 		x := rule.Row{At: rows[i].ReceivedAt}
 		r.row = rows[i].Row
-		if json.Unmarshal(rows[i].Event, &x.Event) != nil {
+		if skim.Event(rows[i].Event, &x.Event) != nil {
 			continue
 		}
 		r.waiting = append(r.waiting, r.engine.Apply(x, r.cfg.Now().Sub(x.At) < tooLate)...)

@@ -32,6 +32,21 @@ type Baseline struct {
 	starts  sketch.Histogram // by hour of the week
 	origin  time.Time        // where the weight is 1
 	current float64          // the weight at the newest observation
+	growth  growth
+}
+
+// growth remembers the weight of the last second, which all its observations share.
+type growth struct {
+	seconds int64
+	weight  float64
+}
+
+// since returns the weight at a time, where that at the origin and before it is 1.
+func (g *growth) since(origin, at time.Time) float64 {
+	if s := max(0, at.Unix()-origin.Unix()); s != g.seconds || g.weight == 0 {
+		*g = growth{s, math.Exp2(float64(s) / HalfLife.Seconds())}
+	}
+	return g.weight
 }
 
 // rescaleAt is the weight at which everything is scaled back to 1.
@@ -43,7 +58,7 @@ func (b *Baseline) weight(at time.Time) float64 {
 	if b.origin.IsZero() {
 		b.origin, b.current = at, 1
 	}
-	w := math.Exp2(max(0, at.Sub(b.origin).Hours()) / HalfLife.Hours())
+	w := b.growth.since(b.origin, at)
 	if w > rescaleAt {
 		b.all.Scale(1 / w)
 		b.starts.Scale(1 / w)

@@ -17,6 +17,7 @@ type Gaps struct {
 	origin  time.Time
 	current float64
 	first   time.Time
+	growth  growth
 }
 
 // Begin counts that a gap began.
@@ -30,7 +31,7 @@ func (g *Gaps) Learn(at time.Time, gap time.Duration) {
 	if g.origin.IsZero() {
 		g.origin, g.first = at, at
 	}
-	w := math.Exp2(max(0, at.Sub(g.origin).Hours()) / HalfLife.Hours())
+	w := g.growth.since(g.origin, at)
 	if w > rescaleAt {
 		g.hist.Scale(1 / w)
 		g.origin, g.current, w = at, 1, 1
@@ -117,7 +118,9 @@ func (g *Gaps) expectation(n float64) Expectation {
 // due sets when something is late, and when it is missing.
 func (e *Expectation) due() {
 	e.Missing = max(Least, e.after+time.Duration(Patience*float64(e.P99-e.after)))
-	e.Late = max(Least, min(e.Until(0.001), e.Missing))
+	if e.Late = Least; e.Missing > Least {
+		e.Late = max(Least, min(e.Until(0.001), e.Missing))
+	}
 }
 
 // Clone returns a copy that shares nothing with g.

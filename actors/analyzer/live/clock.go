@@ -104,6 +104,18 @@ func (p *pauses) allowed() (d time.Duration, known bool) {
 	return p.may, p.mayKnown
 }
 
+// excess returns by how much a pause after the newest event is longer than allowed; 0 while
+// too few pauses are known.
+func (p *pauses) excess(pause time.Duration) time.Duration {
+	if pause <= allowedLeast {
+		return 0
+	}
+	if d, known := p.allowed(); known {
+		return max(0, pause-d)
+	}
+	return 0
+}
+
 // hear notes that an event of the source was received, and returns the name of the
 // clock that it is in. A hole is how much longer nothing happened before it than ever
 // does: the source was not there, or not connected.
@@ -112,7 +124,9 @@ func (s *source) hear(at, received time.Time) (clock string, hole time.Duration)
 		s.first = received
 	}
 	s.heard, s.spoke = later(s.heard, received), received
-	s.silences.event(received)
+	if !s.own {
+		s.silences.event(received)
+	}
 	if at.After(received) {
 		at = received // its clock is ahead; the time of all is not moved by that
 	}
@@ -125,10 +139,10 @@ func (s *source) hear(at, received time.Time) (clock string, hole time.Duration)
 		s.disorder -= s.disorder >> 10
 	}
 	if at.After(s.top) {
-		if d, known := s.holes.allowed(); known && !s.own && at.Sub(s.top) > d {
-			hole = at.Sub(s.top) - d
+		if !s.own {
+			hole = s.holes.excess(at.Sub(s.top))
+			s.holes.event(at)
 		}
-		s.holes.event(at)
 		s.top = at
 	}
 	lag := max(0, received.Sub(at))

@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
+	"github.com/entropy-fabric/entropy/internal/skim"
 )
 
 // engine is the analyzer with what is around it: the clocks of the sources, the
@@ -26,6 +27,9 @@ type engine struct {
 	phi     *phi
 	hour    int64 // of the newest event, since 1970; 0: there was none
 	book    book
+
+	event    entropy.Event          // of the row at hand; reused
+	observed []analyzer.Observation // of that event; reused
 
 	row      uint64
 	first    uint64
@@ -59,8 +63,8 @@ func (e *engine) take(entry *entropy.LedgerEntry) {
 	e.received = later(e.received, entry.ReceivedAt)
 	v := entry.Decoded
 	if v == nil {
-		v = new(entropy.Event)
-		if err := json.Unmarshal(entry.Event, v); err != nil {
+		v = &e.event
+		if err := skim.Event(entry.Event, v); err != nil {
 			e.warn("an event of the ledger is not understood; nothing is learned from it", "row", entry.Row, "error", err)
 			return
 		}
@@ -79,8 +83,9 @@ func (e *engine) take(entry *entropy.LedgerEntry) {
 	}
 	e.pass()
 	if entry.Origin == journalOrigin {
-		for _, o := range e.mapper.Observations(v) {
-			e.observe(&o, ownSystem, v.ID)
+		e.observed = e.mapper.Append(e.observed[:0], v)
+		for i := range e.observed {
+			e.observe(&e.observed[i], ownSystem, v.ID)
 		}
 	} else if o, ok := analyzer.FromEvent(v); ok {
 		system := v.Source.System
@@ -181,6 +186,9 @@ func (e *engine) pass() { e.marks(e.received) }
 
 // marks lets the wall's clock move the sources' up to now, at each mark on the way.
 func (e *engine) marks(now time.Time) {
+	if !e.mark.IsZero() && now.Before(e.mark.Add(Grid)) {
+		return
+	}
 	last := now.Truncate(Grid)
 	if e.mark.IsZero() {
 		e.mark = last
@@ -280,7 +288,7 @@ func (e *engine) turn(at time.Time) {
 // foresee writes down what is expected next of a case, where that is sure enough to
 // be worth it.
 func (e *engine) foresee(o *analyzer.Observation, cause string) {
-	if e.predict == PredictSome && e.foreseen.has(o.Case) || !e.foreseen.may(e.received, e.predict) {
+	if !e.foreseen.may(e.received, e.predict) || e.predict == PredictSome && e.foreseen.has(o.Case) {
 		return
 	}
 	p, ok := e.analyzer.Predict(o.Case)

@@ -89,7 +89,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			w.caughtUp()
 			w.engine.tick(w.conf.Now().Add(-settle))
 		}
-		w.flush(ctx)
+		w.flush(ctx, len(page.Entries) == 0)
 		w.snapshot(ctx)
 		if len(page.Entries) == 0 {
 			w.wait(ctx, changed)
@@ -219,8 +219,9 @@ func (w *Watcher) caughtUp() {
 }
 
 // flush records what was found. Findings from rows that were done before the start
-// are recorded already.
-func (w *Watcher) flush(ctx context.Context) {
+// are recorded already. The cursor costs a write to the disk, so it moves only when the
+// watcher is idle, or after many rows.
+func (w *Watcher) flush(ctx context.Context, idle bool) {
 	out := w.engine.out
 	w.engine.out = nil
 	if w.engine.row <= w.done && !w.live {
@@ -234,7 +235,7 @@ func (w *Watcher) flush(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	if row := w.engine.row; row > w.kept && (w.live || row >= w.kept+100*pageRows) {
+	if row := w.engine.row; row > w.kept && (idle || row >= w.kept+100*pageRows) {
 		if w.conf.Ledger.SetCursor(ctx, CursorName, row) == nil { // else later: what is found again is known
 			w.kept = row
 		}

@@ -239,42 +239,45 @@ func TestPhi(t *testing.T) {
 
 // BenchmarkTake measures an event of the ledger, from its bytes on.
 func BenchmarkTake(b *testing.B) {
-	events := orders("shop", 50, day0, 14*24*time.Hour, stat.NewRand(1))
+	events := orders("shop", 50, day0, 7*24*time.Hour, stat.NewRand(1))
 	rows := make([]entropy.LedgerEntry, len(events))
 	for i, e := range events {
 		body := fmt.Appendf(nil, `{"id":%q,"ts":%q,"event_type":"step.completed","entity_id":%q,"correlation_id":%q,"source":{"system":"shop"},"tags":{"step":%q},"attrs":{"latency_ms":%d},"schema":1}`,
 			e.ID, e.TS.Format(time.RFC3339Nano), e.EntityID, e.CorrelationID, e.Tags["step"], i%1000)
 		rows[i] = entropy.LedgerEntry{Row: uint64(i + 1), ReceivedAt: e.TS.Add(time.Second), Origin: "http:x", Event: body}
 	}
-	e := newEngine(Config{Analyzer: analyzer.Config{}, Logger: slog.New(slog.DiscardHandler), Predict: PredictSome})
+	var e *engine
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := range b.N {
-		row := rows[i%len(rows)]
-		row.ReceivedAt = row.ReceivedAt.AddDate(0, 0, 14*(i/len(rows)))
-		e.take(&row)
+		if i%len(rows) == 0 { // an engine that has seen the rows would skip most of its work
+			e = newEngine(Config{}.withDefaults())
+		}
+		e.take(&rows[i%len(rows)])
 		e.out = nil
 	}
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "events/s")
 }
 
-// BenchmarkJob measures the four events of a job of the fabric's own.
+// BenchmarkJob measures the four events of a job of the fabric's own, which the ledger hands
+// over decoded but for their attributes.
 func BenchmarkJob(b *testing.B) {
-	e := newEngine(Config{Analyzer: analyzer.Config{}, Logger: slog.New(slog.DiscardHandler), Predict: PredictSome}.withDefaults())
-	row, at := uint64(0), day0
-	take := func(typ string, i int, attrs string) {
-		row++
-		at = at.Add(10 * time.Millisecond)
-		body := fmt.Appendf(nil, `{"id":"e%d","seq":%d,"ts":%q,"event_type":%q,"entity_id":"job:j%d","version":1,"source":{"system":"entropy","ns":{"component":"job"}},"attrs":%s,"schema":1}`,
-			row, row, at.Format(time.RFC3339Nano), typ, i, attrs)
-		e.take(&entropy.LedgerEntry{Row: row, ReceivedAt: at, Origin: journalOrigin, Event: body})
-		e.out = nil
+	e := newEngine(Config{Analyzer: analyzer.Config{}, Logger: slog.New(slog.DiscardHandler)}.withDefaults())
+	events := []entropy.Event{
+		{Type: entropy.JobSubmitted, Attrs: []byte(`{"spec":{"name":"build","command":["make","all"],"queue":"q","retry":{"max_attempts":3}},"state":"pending","principal":"admin:x"}`)},
+		{Type: entropy.JobAssigned, Attrs: []byte(`{"attempt":1,"assignment_id":"a1","worker_id":"w","ttl":"15s"}`)},
+		{Type: entropy.JobStarted, Attrs: []byte(`{"assignment_id":"a1"}`)},
+		{Type: entropy.JobSucceeded, Attrs: []byte(`{"assignment_id":"a1","exit_code":0,"usage":{}}`)},
 	}
+	at := day0
 	b.ReportAllocs()
 	for i := range b.N {
-		take(entropy.JobSubmitted, i, `{"spec":{"name":"build","command":["make","all"],"queue":"q","retry":{"max_attempts":3}},"state":"pending","principal":"admin:x"}`)
-		take(entropy.JobAssigned, i, `{"attempt":1,"assignment_id":"a1","worker_id":"w","ttl":"15s"}`)
-		take(entropy.JobStarted, i, `{"assignment_id":"a1"}`)
-		take(entropy.JobSucceeded, i, `{"assignment_id":"a1","exit_code":0,"usage":{}}`)
+		job := fmt.Sprint("job:j", i)
+		for n := range events {
+			at = at.Add(10 * time.Millisecond)
+			events[n].EntityID, events[n].TS = job, at
+			e.take(&entropy.LedgerEntry{Row: e.row + 1, ReceivedAt: at, Origin: journalOrigin, Decoded: &events[n]})
+			e.out = nil
+		}
 	}
 }

@@ -14,6 +14,7 @@
 package own
 
 import (
+	"cmp"
 	"encoding/json"
 	"path"
 	"strings"
@@ -47,7 +48,8 @@ type Mapper struct {
 
 // job is what is remembered of an open job.
 type job struct {
-	name, queue, worker        string
+	name, queue, worker        string // as entities; "": not known
+	caseID                     string
 	assignment                 string
 	pending, assigned, started time.Time
 	running                    bool
@@ -60,7 +62,10 @@ type action struct {
 }
 
 // Observations returns what an event says. The observations are valid for good.
-func (m *Mapper) Observations(e *entropy.Event) []analyzer.Observation {
+func (m *Mapper) Observations(e *entropy.Event) []analyzer.Observation { return m.Append(nil, e) }
+
+// Append appends the observations of an event to all.
+func (m *Mapper) Append(all []analyzer.Observation, e *entropy.Event) []analyzer.Observation {
 	if m.jobs.limit == 0 {
 		m.jobs.limit = m.Limit
 		if m.jobs.limit <= 0 {
@@ -69,20 +74,20 @@ func (m *Mapper) Observations(e *entropy.Event) []analyzer.Observation {
 		m.actions.limit = m.jobs.limit
 	}
 	kind, id := entropy.SplitEntity(e.EntityID)
-	var all []analyzer.Observation
+	first := len(all)
 	switch kind {
 	case entropy.KindJob:
-		all = m.job(e, id)
+		all = m.job(all, e, id)
 	case entropy.KindAction:
-		all = m.action(e, id)
+		all = append(all, m.action(e, id)...)
 	case entropy.KindWorker:
-		all = []analyzer.Observation{{Entity: e.EntityID, Step: tail(e.Type), Case: "life/" + id}}
+		all = append(all, analyzer.Observation{Entity: e.EntityID, Step: tail(e.Type), Case: "life/" + id})
 	case entropy.KindSchedule:
 		if e.Type == entropy.ScheduleFired {
-			all = []analyzer.Observation{{Entity: e.EntityID, Step: "fired"}}
+			all = append(all, analyzer.Observation{Entity: e.EntityID, Step: "fired"})
 		}
 	}
-	for i := range all {
+	for i := first; i < len(all); i++ {
 		all[i].At, all[i].Source = e.TS, e.Source.System
 	}
 	return all
@@ -98,38 +103,26 @@ var unordered = map[string]bool{
 	entropy.JobCheckpointed: true, entropy.JobCheckpointRefused: true, entropy.JobEvidence: true, entropy.JobUnblocked: true, entropy.JobLateFailure: true,
 }
 
-// jobAttrs is what is read of a job's event.
-type jobAttrs struct {
-	Spec *struct {
-		Name, Handler, Image, Queue string
-		Command                     []string
-	} `json:"spec"`
-	State        entropy.State  `json:"state"`
-	AssignmentID string         `json:"assignment_id"`
-	WorkerID     string         `json:"worker_id"`
-	Reason       entropy.Reason `json:"reason"`
-	Cause        entropy.Cause  `json:"cause"`
-}
-
-func (m *Mapper) job(e *entropy.Event, id string) []analyzer.Observation {
-	var attrs jobAttrs
-	if len(e.Attrs) > 0 && json.Unmarshal(e.Attrs, &attrs) != nil {
-		return nil
+func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []analyzer.Observation {
+	attrs, ok := readJobAttrs(e.Attrs)
+	if !ok {
+		return all
 	}
 	j := m.jobs.get(id)
 	if j == nil {
-		j = new(job)
+		j = &job{caseID: "job/" + id}
 		m.jobs.put(id, j)
 	}
 	j.learn(&attrs)
 	if unordered[e.Type] {
-		return nil
+		return all
 	}
-	all := j.happened(e, &attrs, id)
+	last := terminal[e.Type]
+	all = j.happened(all, e, &attrs, id)
 	if j.name != "" { // one that was forgotten, or began before the ledger: its name is not known any more
-		all = append(all, analyzer.Observation{Entity: entropy.Entity(Jobs, j.name), Step: tail(e.Type), Case: "job/" + id, Last: terminal[e.Type]})
+		all = append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Last: last})
 	}
-	if terminal[e.Type] {
+	if last {
 		m.jobs.remove(id)
 	}
 	return all
@@ -141,22 +134,21 @@ var terminal = map[string]bool{entropy.JobSucceeded: true, entropy.JobFailed: tr
 // learn keeps what an event says of its job.
 func (j *job) learn(attrs *jobAttrs) {
 	if s := attrs.Spec; s != nil {
-		j.name, j.queue = nameOf(s.Name, s.Handler, s.Image, s.Command), s.Queue
-		if j.queue == "" {
-			j.queue = "default"
+		j.name, j.queue = nameOf(s.Name, s.Handler, s.Image, s.Command), entropy.Entity(Queue, cmp.Or(s.Queue, "default"))
+		if j.name != "" {
+			j.name = entropy.Entity(Jobs, j.name)
 		}
 	}
 	if attrs.WorkerID != "" {
-		j.worker = attrs.WorkerID
+		j.worker = entropy.Entity(entropy.KindWorker, attrs.WorkerID)
 	}
 	if attrs.AssignmentID != "" {
 		j.assignment = attrs.AssignmentID
 	}
 }
 
-// happened moves a job on and returns what its event says of others.
-func (j *job) happened(e *entropy.Event, attrs *jobAttrs, id string) (all []analyzer.Observation) {
-	worker := entropy.Entity(entropy.KindWorker, j.worker)
+// happened moves a job on and appends what its event says of others.
+func (j *job) happened(all []analyzer.Observation, e *entropy.Event, attrs *jobAttrs, id string) []analyzer.Observation {
 	one := func(entity, step string, from time.Time) {
 		o := analyzer.Observation{Entity: entity, Step: step, Case: entity + "/" + step + "/" + id + "/" + j.assignment, Alone: true}
 		if !from.IsZero() {
@@ -173,12 +165,12 @@ func (j *job) happened(e *entropy.Event, attrs *jobAttrs, id string) (all []anal
 		j.pending = e.TS
 	case entropy.JobAssigned:
 		if j.queue != "" {
-			one(entropy.Entity(Queue, j.queue), "wait", j.pending)
+			one(j.queue, "wait", j.pending)
 		}
 		j.assigned, j.started, j.running = e.TS, time.Time{}, false
 	case entropy.JobStarted:
 		if j.worker != "" {
-			one(worker, "ack", j.assigned)
+			one(j.worker, "ack", j.assigned)
 		}
 		j.started, j.running = e.TS, true
 	case entropy.JobReattached:
@@ -186,14 +178,14 @@ func (j *job) happened(e *entropy.Event, attrs *jobAttrs, id string) (all []anal
 	case entropy.JobPreempted, entropy.JobReleased:
 		j.pending, j.running = e.TS, false
 	case entropy.JobSucceeded:
-		return append(all, j.ended(e.TS, worker, id, "succeeded")...)
+		return j.ended(all, e.TS, id, "succeeded")
 	case entropy.JobAttemptFailed, entropy.JobFailed:
 		if j.running {
-			return append(all, j.ended(e.TS, worker, id, string(attrs.Reason))...)
+			return j.ended(all, e.TS, id, string(attrs.Reason))
 		}
 	case entropy.JobLost:
 		if j.running && attrs.Cause != entropy.CauseOutage {
-			return append(all, j.ended(e.TS, worker, id, "lost")...)
+			return j.ended(all, e.TS, id, "lost")
 		}
 	}
 	return all
@@ -201,18 +193,18 @@ func (j *job) happened(e *entropy.Event, attrs *jobAttrs, id string) (all []anal
 
 // ended says how an attempt ended: of the jobs of its name, how long it took too;
 // of the worker, which has all kinds of jobs, only how.
-func (j *job) ended(at time.Time, worker, id, outcome string) (all []analyzer.Observation) {
+func (j *job) ended(all []analyzer.Observation, at time.Time, id, outcome string) []analyzer.Observation {
 	j.running = false
 	if outcome == "" {
 		outcome = "failed"
 	}
 	o := analyzer.Observation{Step: Attempt, Outcome: outcome, Alone: true}
 	if j.worker != "" {
-		o.Entity, o.Case = worker, worker+"/"+Attempt+"/"+id+"/"+j.assignment
+		o.Entity, o.Case = j.worker, j.worker+"/"+Attempt+"/"+id+"/"+j.assignment
 		all = append(all, o)
 	}
 	if j.name != "" {
-		o.Entity, o.Case = entropy.Entity(Jobs, j.name), Jobs+"/"+Attempt+"/"+id+"/"+j.assignment
+		o.Entity, o.Case = j.name, Jobs+"/"+Attempt+"/"+id+"/"+j.assignment
 		if !j.started.IsZero() {
 			o.Timed, o.Latency = true, at.Sub(j.started)
 		}

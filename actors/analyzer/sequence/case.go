@@ -98,12 +98,14 @@ func (m *Model) UnlearnCase(steps []string) {
 // LearnCounts counts how often each step occurs in a whole case, whose
 // transitions were learned one by one.
 func (m *Model) LearnCounts(steps []string) {
-	occurs := make(map[Symbol]int, 16)
+	symbols := make([]Symbol, 0, 32)
 	for _, step := range steps {
-		occurs[m.intern(step)]++
+		symbols = append(symbols, m.intern(step))
 	}
-	for s, n := range occurs {
-		m.table(s).add(n)
+	for i, s := range symbols {
+		if n := occurrence(symbols, i); n > 0 {
+			m.table(s).add(n)
+		}
 	}
 	if m.cases++; m.cases >= halveAt {
 		m.cases /= 2

@@ -113,6 +113,9 @@ func (t *countShares) seldom(ended float64, times int) (least float64) {
 	least = 1
 	most := ended - t.with
 	for m := range countBuckets - 1 {
+		if t.reached[m+1] == 0 { // no case came further
+			break
+		}
 		if m > 0 {
 			most += float64(t.ended[m])
 		}

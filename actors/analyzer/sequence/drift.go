@@ -77,8 +77,9 @@ type Drift struct {
 	config DriftConfig
 	model  *Model // for its names
 	ids    map[[2]Symbol]int32
-	pairs  [][2]Symbol // by id: a step and the one after it
-	cases  []profile   // the last two windows
+	pairs  [][2]Symbol  // by id: a step and the one after it
+	cases  []profile    // the last two windows
+	sums   [][2]float64 // by id: the pairs in each of both windows
 	seen   int
 	peak   *Change
 	last   int // the case of the last change; two windows from it nothing is looked for
@@ -103,15 +104,25 @@ func NewDrift(c DriftConfig) *Drift {
 func (d *Drift) Observe(steps []string) *Change {
 	w := d.config.Window
 	if len(d.cases) == 2*w {
-		copy(d.cases, d.cases[1:])
-		d.cases = d.cases[:2*w-1]
+		d.count(0, -1)
+		d.count(w, -1)
+		d.cases = d.cases[1:]
+		d.count(w-1, 1)
 	}
 	d.cases = append(d.cases, d.profile(steps))
+	d.count(len(d.cases)-1, 1)
 	d.seen++
 	if len(d.cases) < 2*w || d.seen%d.config.Step != 0 {
 		return nil
 	}
 	return d.consider(d.seen - w)
+}
+
+// count adds the i-th case to the sums of its window, or with a sign of -1 takes it out.
+func (d *Drift) count(i int, sign float64) {
+	for _, c := range d.cases[i] {
+		d.sums[c.id][i/d.config.Window] += sign * float64(c.count)
+	}
 }
 
 // Flush returns the change that was found and not yet confirmed because the
@@ -125,7 +136,9 @@ func (d *Drift) Flush() *Change {
 // Replace replaces a case, by its number from 0, that has gone on after it was observed.
 func (d *Drift) Replace(n int, steps []string) {
 	if i := len(d.cases) - (d.seen - n); i >= 0 {
+		d.count(i, -1)
 		d.cases[i] = d.profile(steps)
+		d.count(i, 1)
 	}
 }
 
@@ -148,7 +161,7 @@ func (d *Drift) consider(point int) *Change {
 }
 
 func (d *Drift) profile(steps []string) profile {
-	counts := map[int32]float32{}
+	ids := make([]int32, 0, 32)
 	before := Start
 	then := func(s Symbol) {
 		pair := [2]Symbol{before, s}
@@ -156,20 +169,23 @@ func (d *Drift) profile(steps []string) profile {
 		if !ok {
 			id = int32(len(d.pairs))
 			d.ids[pair] = id
-			d.pairs = append(d.pairs, pair)
+			d.pairs, d.sums = append(d.pairs, pair), append(d.sums, [2]float64{})
 		}
-		counts[id]++
+		ids = append(ids, id)
 		before = s
 	}
 	for _, step := range steps {
 		then(d.model.intern(step))
 	}
 	then(End)
-	p := make(profile, 0, len(counts))
-	for id, n := range counts {
-		p = append(p, pairCount{id, n})
+	slices.Sort(ids)
+	p := make(profile, 0, min(len(ids), len(d.pairs)))
+	for i, id := range ids {
+		if i == 0 || id != ids[i-1] {
+			p = append(p, pairCount{id: id})
+		}
+		p[len(p)-1].count++
 	}
-	slices.SortFunc(p, func(a, b pairCount) int { return int(a.id) - int(b.id) })
 	return p
 }
 
@@ -193,22 +209,23 @@ func (c *chance) of(g float64) (z, bits float64) {
 // permutations.
 func (d *Drift) deviation() (z, bits float64) {
 	t := newContrast(d)
-	order := make([]int, len(d.cases))
-	for i := range order {
-		order[i] = i
-	}
-	actual := t.g(order)
+	actual := t.g()
 	if d.chance.points > 0 {
 		d.chance.points--
 		if z, bits = d.chance.of(actual); bits < d.config.Bits/2 {
 			return z, bits
 		}
 	}
+	order := make([]int, len(d.cases))
+	for i := range order {
+		order[i] = i
+	}
 	rand := stat.NewRand(uint64(d.seen))
 	var n, sum, squares float64
 	for k := range d.config.Permutations {
 		rand.Shuffle(order)
-		g := t.g(order)
+		t.arrange(order)
+		g := t.g()
 		n, sum, squares = n+1, sum+g, squares+g*g
 		if k != fewPermutations && k != d.config.Permutations-1 {
 			continue
@@ -234,10 +251,8 @@ type contrast struct {
 
 func newContrast(d *Drift) *contrast {
 	t := &contrast{drift: d, pooled: make([]float64, len(d.pairs)), first: make([]float64, len(d.pairs))}
-	for _, p := range d.cases {
-		for _, c := range p {
-			t.pooled[c.id] += float64(c.count)
-		}
+	for id, n := range d.sums {
+		t.first[id], t.pooled[id] = n[0], n[0]+n[1]
 	}
 	symbols := int(firstStep) + len(d.model.names)
 	t.both, t.onces = make([]float64, symbols), make([]float64, symbols)
@@ -247,16 +262,19 @@ func newContrast(d *Drift) *contrast {
 	return t
 }
 
-// g returns the statistic of the cases in an order: its first half against the
-// second.
-func (t *contrast) g(order []int) float64 {
+// arrange makes the first half of the cases in an order the first window.
+func (t *contrast) arrange(order []int) {
 	clear(t.first)
-	clear(t.onces)
 	for _, i := range order[:t.drift.config.Window] {
 		for _, c := range t.drift.cases[i] {
 			t.first[c.id] += float64(c.count)
 		}
 	}
+}
+
+// g returns the statistic of the first window against the second.
+func (t *contrast) g() float64 {
+	clear(t.onces)
 	for id, pair := range t.drift.pairs {
 		t.onces[pair[0]] += t.first[id]
 	}
@@ -285,11 +303,7 @@ func (t *contrast) part(id int) float64 {
 // explain returns the three transitions that changed most between the windows.
 func (d *Drift) explain() []Shift {
 	t := newContrast(d)
-	order := make([]int, len(d.cases))
-	for i := range order {
-		order[i] = i
-	}
-	t.g(order)
+	t.g()
 	why := make([]Shift, 0, len(d.pairs))
 	for id, pair := range d.pairs {
 		s := Shift{After: d.model.Name(pair[0]), Then: d.model.Name(pair[1]), G: t.part(id)}

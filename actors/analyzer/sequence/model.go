@@ -259,6 +259,9 @@ func (m *Model) Count(c Context, next Symbol) float64 {
 }
 
 func (s *successors) find(x Symbol) (int, bool) {
+	if len(s.next) > 0 && s.next[0].symbol == x { // most contexts have one successor
+		return 0, true
+	}
 	return slices.BinarySearchFunc(s.next, x, func(a successor, b Symbol) int { return int(a.symbol) - int(b) })
 }
 

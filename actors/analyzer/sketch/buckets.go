@@ -39,6 +39,21 @@ func Middle(b int) time.Duration {
 	return time.Duration(float64(Unit) * math.Pow(Growth, float64(b)-0.5))
 }
 
+// bounds holds the upper bound of each bucket: every quantile needs two.
+var bounds = func() (all [Buckets]time.Duration) {
+	for b := range all {
+		all[b] = power(b)
+	}
+	return all
+}()
+
 func bound(b int) time.Duration {
+	if b < Buckets {
+		return bounds[b]
+	}
+	return power(b)
+}
+
+func power(b int) time.Duration {
 	return time.Duration(float64(Unit) * math.Pow(Growth, float64(b)))
 }

@@ -36,8 +36,22 @@ func (h *Histogram) AddN(bucket int, n, weight float64) {
 	h.squares += n * weight * weight
 }
 
+// find returns the place of a bucket, and whether it is there. A search that calls a
+// function for each comparison takes several times as long.
+func (h *Histogram) find(bucket int16) (int, bool) {
+	low, high := 0, len(h.cells)
+	for low < high {
+		if middle := (low + high) >> 1; h.cells[middle].Bucket < bucket {
+			low = middle + 1
+		} else {
+			high = middle
+		}
+	}
+	return low, low < len(h.cells) && h.cells[low].Bucket == bucket
+}
+
 func (h *Histogram) put(bucket int16, weight float64) {
-	i, found := slices.BinarySearchFunc(h.cells, bucket, func(c Cell, b int16) int { return int(c.Bucket) - int(b) })
+	i, found := h.find(bucket)
 	if found {
 		h.cells[i].Weight += float32(weight)
 		return
@@ -105,7 +119,7 @@ func (h *Histogram) Cells() []Cell { return h.cells }
 
 // Weight returns the weight of a bucket.
 func (h *Histogram) Weight(bucket int) float64 {
-	i, found := slices.BinarySearchFunc(h.cells, int16(bucket), func(c Cell, b int16) int { return int(c.Bucket) - int(b) })
+	i, found := h.find(int16(bucket))
 	if !found {
 		return 0
 	}

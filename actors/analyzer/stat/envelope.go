@@ -19,6 +19,7 @@ type Envelope struct {
 	total   float64
 	beyond  float64 // by how many bits the tail is heavier than 2^-bits
 	learned int
+	used    int // the buckets from here on are empty
 }
 
 // N returns how many things it is worth.
@@ -27,6 +28,7 @@ func (e *Envelope) N() float64 { return e.total }
 // Learn counts a normal thing.
 func (e *Envelope) Learn(bits float64) {
 	e.counts[envelopeBucket(bits)]++
+	e.used = max(e.used, envelopeBucket(bits)+1)
 	e.total++
 	if e.learned++; e.total >= EnvelopeHalf {
 		e.total /= 2
@@ -50,7 +52,7 @@ func envelopeBucket(bits float64) int {
 func (e *Envelope) fit() {
 	e.beyond = 0
 	var tail float64
-	for b := envelopeBuckets - 1; b >= 0; b-- {
+	for b := e.used - 1; b >= 0; b-- {
 		if e.counts[b] == 0 {
 			continue
 		}
@@ -64,7 +66,7 @@ func (e *Envelope) fit() {
 // bit, as a calibrated surprisal does, and lies above all that was seen.
 func (e *Envelope) P(bits float64) float64 {
 	var as float64
-	for _, w := range e.counts[envelopeBucket(bits):] {
+	for _, w := range e.counts[min(e.used, envelopeBucket(bits)):e.used] {
 		as += float64(w)
 	}
 	return min(1, max(as/max(1, e.total), math.Exp2(e.beyond-bits)))

@@ -1,0 +1,69 @@
+package skim
+
+import (
+	"encoding/json"
+	"strconv"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Event replaces e by the event in text, as encoding/json reads it. Its attributes may share
+// the memory of text.
+func Event(text []byte, e *entropy.Event) error {
+	*e = entropy.Event{}
+	if Object(text, func(name, value []byte) bool { return eventMember(e, name, value) }) {
+		return nil
+	}
+	*e = entropy.Event{}
+	return json.Unmarshal(text, e)
+}
+
+func eventMember(e *entropy.Event, name, value []byte) bool {
+	var err error
+	switch string(name) {
+	case "id":
+		return String(value, &e.ID)
+	case "event_type":
+		return String(value, &e.Type)
+	case "entity_id":
+		return String(value, &e.EntityID)
+	case "correlation_id":
+		return String(value, &e.CorrelationID)
+	case "causation_id":
+		return String(value, &e.CausationID)
+	case "idempotency_key":
+		return String(value, &e.IdempotencyKey)
+	case "tags":
+		return labels(value, &e.Tags)
+	case "source":
+		return Object(value, func(name, value []byte) bool {
+			return string(name) == "system" && String(value, &e.Source.System) || string(name) == "ns" && labels(value, &e.Source.NS)
+		})
+	case "attrs":
+		e.Attrs = value
+	case "ts":
+		err = e.TS.UnmarshalJSON(value)
+	case "seq":
+		e.Seq, err = strconv.ParseUint(string(value), 10, 64)
+	case "version":
+		e.Version, err = strconv.ParseUint(string(value), 10, 64)
+	case "schema":
+		e.Schema, err = strconv.Atoi(string(value))
+	default:
+		return false // the envelope may have grown
+	}
+	return err == nil
+}
+
+// labels adds an object of strings to a map.
+func labels(text []byte, m *map[string]string) bool {
+	if *m == nil {
+		*m = map[string]string{}
+	}
+	return Object(text, func(name, value []byte) bool {
+		var s string
+		ok := String(value, &s)
+		(*m)[string(name)] = s
+		return ok
+	})
+}

@@ -1,0 +1,187 @@
+// Package skim reads a few members of a JSON object without reflection, where
+// encoding/json would take most of the time. It declines whatever is not plain, and its
+// caller then uses encoding/json: both give the same for every text that skim accepts.
+package skim
+
+import (
+	"bytes"
+	"encoding/json"
+	"strconv"
+	"unicode/utf8"
+)
+
+// maxDepth bounds the nesting of a plain text.
+const maxDepth = 32
+
+// Object calls member with the name and the JSON text of each member of an object. It
+// reports false when member does, when text is no valid object, or when a name has an
+// escape, a capital or a letter beyond ASCII: encoding/json may take that for another name.
+func Object(text []byte, member func(name, value []byte) bool) bool {
+	i := space(text, 0)
+	if at(text, i) != '{' {
+		return false
+	}
+	i = object(text, i, 0, member)
+	return i > 0 && space(text, i) == len(text)
+}
+
+// String reads a value of [Object] into s, and reports false when it is no string.
+func String[T ~string](value []byte, s *T) bool {
+	if value[0] != '"' {
+		return false
+	}
+	if bytes.IndexByte(value, '\\') < 0 && utf8.Valid(value) {
+		*s = T(value[1 : len(value)-1])
+		return true
+	}
+	var unescaped string
+	err := json.Unmarshal(value, &unescaped)
+	*s = T(unescaped)
+	return err == nil
+}
+
+// Float reads a value of [Object] into x, and reports false when it is no number.
+func Float(value []byte, x *float64) bool {
+	var err error
+	*x, err = strconv.ParseFloat(string(value), 64)
+	return err == nil
+}
+
+// at returns the byte at i, and 0 beyond the end.
+func at(b []byte, i int) byte {
+	if i < len(b) {
+		return b[i]
+	}
+	return 0
+}
+
+func space(b []byte, i int) int {
+	for i < len(b) && b[i] <= ' ' && (b[i] == ' ' || b[i] == '\n' || b[i] == '\t' || b[i] == '\r') {
+		i++
+	}
+	return i
+}
+
+// value returns the end of the value that begins at i, or 0 when it is invalid. So do
+// object, list, quoted, number and digits.
+func value(b []byte, i, depth int) int {
+	switch c := at(b, i); {
+	case depth > maxDepth:
+		return 0
+	case c == '"':
+		return quoted(b, i)
+	case c == '{':
+		return object(b, i, depth, nil)
+	case c == '[':
+		return list(b, i, depth)
+	case c <= '9':
+		return number(b, i)
+	}
+	for _, word := range [...]string{"true", "false", "null"} {
+		if bytes.HasPrefix(b[i:], []byte(word)) {
+			return i + len(word)
+		}
+	}
+	return 0
+}
+
+func object(b []byte, i, depth int, member func(name, value []byte) bool) int {
+	if i = space(b, i+1); at(b, i) == '}' {
+		return i + 1
+	}
+	for at(b, i) == '"' {
+		end := quoted(b, i)
+		colon := space(b, end)
+		if end == 0 || at(b, colon) != ':' {
+			return 0
+		}
+		name, from := b[i+1:end-1], space(b, colon+1)
+		if i = value(b, from, depth+1); i == 0 || member != nil && (!plain(name) || !member(name, b[from:i:i])) {
+			return 0
+		}
+		if i = space(b, i); at(b, i) == '}' {
+			return i + 1
+		}
+		if at(b, i) != ',' {
+			return 0
+		}
+		i = space(b, i+1)
+	}
+	return 0
+}
+
+func plain(name []byte) bool {
+	for _, c := range name {
+		if c >= 'A' && c <= '\\' || c >= utf8.RuneSelf {
+			return false
+		}
+	}
+	return true
+}
+
+func list(b []byte, i, depth int) int {
+	if i = space(b, i+1); at(b, i) == ']' {
+		return i + 1
+	}
+	for {
+		if i = value(b, i, depth+1); i == 0 {
+			return 0
+		}
+		if i = space(b, i); at(b, i) == ']' {
+			return i + 1
+		}
+		if at(b, i) != ',' {
+			return 0
+		}
+		i = space(b, i+1)
+	}
+}
+
+func quoted(b []byte, from int) int {
+	escaped := false
+	for i := from + 1; i < len(b); i++ {
+		switch c := b[i]; {
+		case c == '\\':
+			escaped = true
+			i++
+		case c > '"':
+		case c < ' ', c == '"' && escaped && !json.Valid(b[from:i+1]):
+			return 0
+		case c == '"':
+			return i + 1
+		}
+	}
+	return 0
+}
+
+func number(b []byte, i int) int {
+	if at(b, i) == '-' {
+		i++
+	}
+	if at(b, i) == '0' {
+		i++
+	} else {
+		i = digits(b, i)
+	}
+	if i > 0 && at(b, i) == '.' {
+		i = digits(b, i+1)
+	}
+	if c := at(b, i); i == 0 || c != 'e' && c != 'E' {
+		return i
+	}
+	if c := at(b, i+1); c == '+' || c == '-' {
+		i++
+	}
+	return digits(b, i+1)
+}
+
+func digits(b []byte, from int) int {
+	i := from
+	for at(b, i)-'0' <= 9 {
+		i++
+	}
+	if i == from {
+		return 0
+	}
+	return i
+}
