@@ -43,6 +43,11 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 		return r, "", entropy.Errorf(entropy.CodeConflict, "what was saved has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
 			WithHint("nothing was replaced; restore a backup: entropy restore PLACE --data DIR")
 	}
+	if r.Damage != "" { // before it takes the other's place: a crash must not come in between
+		if _, err := journal.Promote(ctx, repaired); err != nil {
+			return r, "", err
+		}
+	}
 	owner, err := os.Stat(path)
 	if err != nil {
 		return r, "", err
@@ -50,13 +55,7 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 	if aside, err = moveAside(path); err != nil {
 		return r, "", err
 	}
-	if err := errors.Join(system.GiveTo(repaired, owner), os.Rename(repaired, path), persistence.SyncDir(dir)); err != nil {
-		return r, aside, err
-	}
-	if r.Lost > 0 {
-		_, err = journal.Promote(ctx, path)
-	}
-	return r, aside, err
+	return r, aside, errors.Join(system.GiveTo(repaired, owner), os.Rename(repaired, path), persistence.SyncDir(dir))
 }
 
 // asideMark is in the names of databases that were damaged and set aside.

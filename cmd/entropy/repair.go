@@ -16,7 +16,8 @@ stopped. The damaged file is kept beside the new one.
 
 When only the tables beside the events are damaged, nothing is lost: they are made again.
 When events are damaged, the longest run of whole ones is saved, and jobs, workers and all
-else keep their state.`
+else keep their state. A job whose own events are damaged keeps its outcome; if it had
+not ended, it is held until you release it.`
 
 // repaired is what repair did.
 type repaired struct {
@@ -37,11 +38,11 @@ func (a *app) repairCommand() *cobra.Command {
 		}
 		return a.one(repaired{r, aside}, func() error {
 			a.printf("%d jobs and the events %d to %d were saved, and checked.\n", r.Jobs, r.From, r.Seq)
-			if r.Lost > 0 {
-				a.printf("%d events are lost: %s\n", r.Lost, printable(r.Damage))
+			if r.Damage != "" {
+				a.printf("At least %d events are lost: %s\n", r.Lost, printable(r.Damage))
 			}
 			if r.Missing > 0 {
-				a.printf("The newest state of %d jobs, workers or other things could not be read: they are as they were earlier, or missing.\n", r.Missing)
+				a.printf("%d jobs, workers or other things could not be read in full. Such a job keeps its outcome; if it had not ended, it is held until: entropy release JOB\n", r.Missing)
 			}
 			a.printf("The damaged journal is kept as %s.\n", aside)
 			return nil

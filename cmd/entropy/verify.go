@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -90,61 +91,45 @@ func verify(ctx context.Context, data string, journalOnly bool) (*verification, 
 		return nil, err
 	}
 	defer reader.Close()
-	var dir *persistence.Dir
-	if !journalOnly {
-		if dir, err = persistence.OpenDir(data); err != nil {
-			return nil, err
-		}
-		defer dir.Close()
-	}
 	v := new(verification)
-	if v.Journal, err = reader.Verify(ctx, nil); err != nil || journalOnly {
+	if journalOnly {
+		v.Journal, err = reader.Verify(ctx, nil)
 		return v, err
 	}
-	gone, err := fabric.FilesGoneBefore(data)
+	dir, err := persistence.OpenDir(data)
 	if err != nil {
-		return v, err
+		return nil, err
 	}
-	v.Content, err = verifyContent(ctx, reader, filepath.Join(data, storeDir), gone)
-	return v, err
+	defer dir.Close()
+	return v, v.withContent(ctx, reader, data)
 }
 
-// verifyContent reads the whole artifact store, and looks for the artifacts of
-// every job and of every attempt.
-func verifyContent(ctx context.Context, reader *journal.Reader, dir string, goneBefore time.Time) (*contentReport, error) {
-	store, err := artifact.Open(artifact.Config{Dir: dir})
+// withContent verifies the journal and reads the whole artifact store. It looks for the
+// artifacts of every job and attempt as the journal replays them.
+func (v *verification) withContent(ctx context.Context, reader *journal.Reader, data string) error {
+	gone, err := fabric.FilesGoneBefore(data)
 	if err != nil {
-		return nil, err
+		return err
+	}
+	store, err := artifact.Open(artifact.Config{Dir: filepath.Join(data, storeDir)})
+	if err != nil {
+		return err
 	}
 	defer store.Close()
-	c := &contentReport{Damaged: []string{}, Missing: []string{}, goneBefore: goneBefore}
 	checked, damaged, err := store.Verify(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	c.Checked, c.Damaged = checked, append(c.Damaged, damaged...)
-	filter := entropy.JobFilter{Limit: entropy.MaxBatch}
-	for {
-		page, err := reader.Jobs(ctx, filter)
-		if err != nil {
-			return nil, err
+	c := &contentReport{Checked: checked, Damaged: append([]string{}, damaged...), Missing: []string{}, goneBefore: gone}
+	v.Journal, err = reader.VerifyJobs(ctx, func(j *entropy.Job) {
+		c.look(store, j, j.Artifacts)
+		for i := range j.Attempts {
+			c.look(store, j, j.Attempts[i].Artifacts)
 		}
-		for _, j := range page.Jobs {
-			if j.Attempt > 1 || j.Attempt == 1 && j.State != entropy.Succeeded { // a listing leaves out what attempts left
-				if j, err = reader.Job(ctx, j.ID); err != nil {
-					return nil, err
-				}
-			}
-			c.look(store, j, j.Artifacts)
-			for i := range j.Attempts {
-				c.look(store, j, j.Attempts[i].Artifacts)
-			}
-		}
-		if page.Next == "" {
-			return c, nil
-		}
-		filter.Cursor = page.Next
-	}
+	})
+	slices.Sort(c.Missing)
+	v.Content = c
+	return err
 }
 
 // look notes which artifacts of a job are not stored.

@@ -81,12 +81,20 @@ func appendString(b []byte, s string) []byte {
 	return append(append(append(b, '"'), s...), '"')
 }
 
-// decodeRow rebuilds an event from its row of eventColumns.
+// decodeRow rebuilds an event from its row of eventColumns. A row that does not match its
+// checksum is a damageError: a flipped bit must not change the command that a worker runs.
 func decodeRow(row []driver.Value) (entropy.Event, error) {
 	var b eventBody
 	seq := uint64(num(row[0]))
-	text, err := appendUnpacked(make([]byte, 0, 512), row[4])
-	if err == nil && !b.scan(text) {
+	head := appendHead(make([]byte, 0, 640), str(row[1]), uint64(num(row[2])), str(row[3]))
+	canon, err := appendUnpacked(head, row[4])
+	if err != nil {
+		return entropy.Event{}, damagedAt(seq, "%v", err)
+	}
+	if err := checkRow(row, canon); err != nil {
+		return entropy.Event{}, err
+	}
+	if text := canon[len(head):]; !b.scan(text) {
 		b = eventBody{}
 		err = json.Unmarshal(text, &b)
 	}

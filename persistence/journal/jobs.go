@@ -86,7 +86,7 @@ func (s *stored) load(ctx context.Context, c *conn) (*entropy.Job, error) {
 		}
 	}
 	if err == nil && j.Version != s.version {
-		err = fmt.Errorf("job %s: its events lead to version %d, not to %d", s.id, j.Version, s.version)
+		err = damagedAt(0, "job %s: its events lead to version %d, not to %d", s.id, j.Version, s.version)
 	}
 	return j, err
 }

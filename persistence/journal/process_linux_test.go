@@ -23,7 +23,7 @@ import (
 // TestMain lets the test binary play the process that is killed, cut off or
 // failed by its disk: JOURNAL_TEST_CHILD names the part.
 func TestMain(m *testing.M) {
-	parts := map[string]func() error{"load": childLoad, "eio": childEIO, "ledger": childLedger}
+	parts := map[string]func() error{"load": childLoad, "eio": childEIO, "ledger": childLedger, "ledger-eio": childLedgerEIO}
 	if part := parts[os.Getenv("JOURNAL_TEST_CHILD")]; part != nil {
 		if err := part(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -300,4 +300,45 @@ func TestAFailedFsyncIsFatal(t *testing.T) {
 	}
 	checkAcked(t, path, map[string]int{"before": 1})
 	verifiedFile(t, path)
+}
+
+// childLedgerEIO records an event before, while and after its disk fails, and says which
+// were acknowledged.
+func childLedgerEIO() error {
+	l, err := ledger.Open(context.Background(), os.Getenv("JOURNAL_TEST_PATH"))
+	if err != nil {
+		return err
+	}
+	record := func(id string) {
+		e := entropy.Event{ID: id, EntityID: "disk:1", Type: "disk.read", TS: epoch0}
+		if _, _, err := l.Record(context.Background(), epoch0, []entropy.Observation{{Event: e, Body: []byte(`{"id":"` + id + `"}`), Origin: "test"}}, nil); err == nil {
+			fmt.Println(id)
+		}
+	}
+	fail := os.Getenv("ENTROPY_SHIM_FAIL")
+	record("before")
+	err = os.WriteFile(fail, nil, 0o600)
+	record("during")
+	err = errors.Join(err, os.Remove(fail))
+	record("after")
+	return err
+}
+
+// proves H-3: the ledger acknowledges nothing whose fsync failed, and goes on afterwards.
+func TestAFailedFsyncOfTheLedger(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "journal.db") // the shim knows the file by this name
+	out, err := child(t, "ledger-eio", shim(t), "JOURNAL_TEST_PATH="+path, "ENTROPY_SHIM_FAIL="+filepath.Join(dir, "fail")).Output()
+	if err != nil || string(out) != "before\nafter\n" {
+		t.Fatalf("it acknowledged %q, %v", out, err)
+	}
+	l, err := ledger.Open(t.Context(), path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	if page, err := l.Events(t.Context(), entropy.LedgerFilter{Limit: 10}); err != nil || len(page.Entries) != 2 || !strings.Contains(string(page.Entries[1].Event), "after") {
+		t.Errorf("it has %s, %v", asJSON(page.Entries), err)
+	}
 }

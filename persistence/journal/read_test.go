@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"path/filepath"
 	"reflect"
@@ -341,7 +342,7 @@ func TestTheBodyIsWhatTheStandardLibraryReads(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := decodeRow([]driver.Value{int64(1), "job:x", int64(1), "job.submitted", string(b[at:])})
+		got, err := decodeRow([]driver.Value{int64(1), "job:x", int64(1), "job.submitted", string(b[at:]), int64(sealCRC(crc32.Checksum(b, castagnoli), 1))})
 		if err != nil || asJSON(got) != asJSON(e) {
 			t.Errorf("%q: got %s, want %s (%v)", s, asJSON(got), asJSON(e), err)
 		}

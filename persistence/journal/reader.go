@@ -160,8 +160,9 @@ func (r *Reader) with(ctx context.Context, f func(*conn) error) error {
 	defer func() { r.free <- c }()
 	err := f(c)
 	e, ok := errors.AsType[sqlite3.Error](err)
+	_, rows := errors.AsType[*damageError](err)
 	switch {
-	case ok && (e.Code == sqlite3.ErrCorrupt || e.Code == sqlite3.ErrIoErr):
+	case rows, ok && (e.Code == sqlite3.ErrCorrupt || e.Code == sqlite3.ErrIoErr):
 		return r.noticed(err)
 	case ok:
 		return fmt.Errorf("read journal: %w", err)

@@ -70,7 +70,12 @@ func sealsBetween(ctx context.Context, c *conn, after, upto uint64) (seals []sea
 	err = c.each(ctx, "SELECT last_seq, sha256 FROM batch_seal WHERE last_seq > ? AND last_seq <= ? ORDER BY last_seq LIMIT 1000",
 		[]driver.Value{int64(after), int64(min(upto, math.MaxInt64))}, func(row []driver.Value) error {
 			s, err := scanSeal(row)
-			seals = append(seals, s)
+			if err == nil && s.last <= after {
+				err = damagedAt(after, "the next seal is out of order")
+			}
+			if err == nil {
+				seals, after = append(seals, s), s.last
+			}
 			return err
 		})
 	return seals, err
@@ -141,6 +146,12 @@ func damagedAt(seq uint64, format string, args ...any) error {
 	return &damageError{seq, fmt.Sprintf(format, args...)}
 }
 
+// isDamage reports whether an error is about damaged rows or pages.
+func isDamage(err error) bool {
+	_, rows := errors.AsType[*damageError](err)
+	return rows || isCorrupt(err)
+}
+
 // checker follows the events in order and checks each against its checksum and
 // each batch against its seal.
 type checker struct {
@@ -180,7 +191,12 @@ func (k *checker) row(row []driver.Value) error {
 	}
 	digest := sha256.Sum256(k.buf)
 	k.add(seq, &digest)
-	if int64(sealCRC(crc32.Checksum(k.buf, castagnoli), seq)) != num(row[5]) {
+	return checkRow(row, k.buf)
+}
+
+// checkRow compares the canonical form of an event with the checksum in its row.
+func checkRow(row []driver.Value, canon []byte) error {
+	if seq := uint64(num(row[0])); int64(sealCRC(crc32.Checksum(canon, castagnoli), seq)) != num(row[5]) {
 		return damagedAt(seq, "event %d (%s of %s) does not match its checksum", seq, str(row[3]), str(row[1]))
 	}
 	return nil

@@ -18,7 +18,7 @@ type Repaired struct {
 	Lost    uint64 `json:"lost"`              // events before and behind them
 	Damage  string `json:"damage,omitempty"`  // the first that was met
 	Jobs    uint64 `json:"jobs"`              // that are there as they were
-	Missing uint64 `json:"missing,omitempty"` // jobs, workers and other things whose newest state could not be read
+	Missing uint64 `json:"missing,omitempty"` // jobs, workers and other things whose newest state could not be read in full
 }
 
 // Repair writes a new journal at to with what is whole of the one at from, which it only
@@ -43,11 +43,11 @@ func Repair(ctx context.Context, from, to string) (r Repaired, err error) {
 		if err != nil {
 			return err
 		}
-		steps := []func() error{p.copyRest, func() error { return p.copyRun(best) }, p.rebuild, p.storeClaims}
-		if !all {
-			steps = []func() error{p.copyRest, func() error { return p.copyRun(best) }, func() error { return p.keepStates(best) }}
+		states := p.rebuild
+		if _, err := c.one(ctx, "SELECT max(length(record)) FROM base"); !all || isCorrupt(err) {
+			states = func() error { return p.keepStates(best) }
 		}
-		for _, step := range steps {
+		for _, step := range []func() error{p.copyRest, func() error { return p.copyRun(best) }, states, p.storeClaims} {
 			if err := w.chore(func(*writer) error { return step() }); err != nil {
 				return err
 			}
@@ -104,6 +104,9 @@ func (p *repair) copyRun(r run) error {
 	known := make(map[int64]bool)
 	for p.Seq < r.last {
 		seals, err := sealsBetween(p.ctx, p.old, p.Seq, r.last)
+		if len(seals) > 0 && isDamage(err) {
+			err = nil // the damage begins behind the run
+		}
 		for i := 0; i < len(seals) && err == nil; i++ {
 			err = p.copyBatch(k, seals[i], known)
 		}
@@ -125,38 +128,20 @@ func (p *repair) keepStates(r run) error {
 	if err := p.w.run("DELETE FROM claim_base"); err != nil {
 		return err
 	}
-	last := int64(0)
-	for {
-		type named struct {
-			no   int64
-			name string
-		}
-		var some []named
-		err := p.old.each(p.ctx, "SELECT no, name FROM entity WHERE no > ? ORDER BY no LIMIT 1000", []driver.Value{last}, func(row []driver.Value) error {
-			some = append(some, named{num(row[0]), str(row[1])})
-			return nil
-		})
-		if err != nil && !isCorrupt(err) {
-			return err
-		}
-		for _, e := range some {
-			if err := p.keepState(e.no, e.name); err != nil {
-				return err
-			}
-			last = e.no
-		}
-		if len(some) == 0 {
-			return p.keepClaims()
-		}
+	// New events will take the numbers of the lost ones. No earlier epoch may claim them.
+	if err := p.w.exec("UPDATE start SET seq = min(seq, ?)", int64(r.last)); err != nil {
+		return err
 	}
+	return p.eachEntity(p.keepState)
 }
 
 // keepState takes over one entity.
 func (p *repair) keepState(no int64, name string) error {
 	e, spec, err := p.stateOf(no, name)
 	if err != nil {
-		p.Missing++
-		return p.replaySaved(no, name)
+		if e, spec, err = p.salvage(no, name); e == nil || err != nil {
+			return err
+		}
 	}
 	record, err := e.record()
 	if err == nil {
@@ -166,23 +151,6 @@ func (p *repair) keepState(no int64, name string) error {
 		err = p.w.exec("INSERT OR REPLACE INTO base(no, version, record, crc) VALUES (?,?,?,?)", no, int64(e.version), record, baseCRC(name, e.version, record, spec))
 	}
 	if err != nil {
-		return err
-	}
-	return p.store(e)
-}
-
-// replaySaved makes an entity from the events that were saved, if it has any from the first.
-func (p *repair) replaySaved(no int64, name string) error {
-	e := &rebuilt{life: newLife(name), no: no, name: name}
-	err := p.w.each(p.ctx, "SELECT "+eventColumns+eventTables+"WHERE v.entity=? ORDER BY v.version", []driver.Value{no}, func(row []driver.Value) error {
-		ev, err := decodeRow(row)
-		if err == nil {
-			e.version = ev.Version
-			err = e.apply(ev)
-		}
-		return err
-	})
-	if err != nil || e.version == 0 {
 		return err
 	}
 	return p.store(e)
@@ -200,7 +168,8 @@ func (p *repair) stateOf(no int64, name string) (*rebuilt, string, error) {
 			return nil, "", err
 		}
 		e.version = s.version
-		return e, s.spec, nil
+		spec, err := e.job.EncodeSpec()
+		return e, string(spec), err
 	}
 	kind, id := entropy.SplitEntity(name)
 	row, err := p.old.one(p.ctx, "SELECT record, version FROM doc WHERE kind=? AND id=?", kind, id)
@@ -209,18 +178,6 @@ func (p *repair) stateOf(no int64, name string) (*rebuilt, string, error) {
 	}
 	e.version = uint64(num(row[1]))
 	return e, "", e.life.begin(str(row[0]), "")
-}
-
-// keepClaims takes over what each worker was given last.
-func (p *repair) keepClaims() error {
-	err := p.old.each(p.ctx, "SELECT worker_id, incarnation, claim_seq, items FROM claim", nil, func(row []driver.Value) error {
-		return errors.Join(p.w.exec("INSERT INTO claim(worker_id, incarnation, claim_seq, items) VALUES (?,?,?,?)", row...),
-			p.w.exec("INSERT INTO claim_base(worker_id, incarnation, claim_seq, items) VALUES (?,?,?,?)", row...))
-	})
-	if isCorrupt(err) {
-		return nil // a worker whose claim is not known asks anew
-	}
-	return err
 }
 
 // copyBatch copies one batch, if all of it is as it was written.
@@ -414,7 +371,7 @@ func (p *repair) storeJob(e *rebuilt) error {
 	return err
 }
 
-// storeClaims writes the newest claim of each worker.
+// storeClaims writes the newest claim of each worker. One whose claim is lost asks anew.
 func (p *repair) storeClaims() error {
 	err := p.w.each(p.ctx, "SELECT worker_id FROM claim_base", nil, func(row []driver.Value) error {
 		id := entropy.WorkerID(str(row[0]))

@@ -73,14 +73,14 @@ func TestRepair(t *testing.T) {
 				switch {
 				case err != nil:
 					t.Error(err)
-				case got.Version < k.job.Version:
+				case got.Message == salvagedMessage:
 					older++
 				case got.Version != k.job.Version || (got.Lease == nil) != (k.job.Lease == nil):
 					t.Errorf("%+v; want %+v", got, k.job)
 				}
 			}
 			if older > r.Missing {
-				t.Errorf("%d jobs are older than they were, %d could not be read", older, r.Missing)
+				t.Errorf("%d jobs lack details, %d could not be read", older, r.Missing)
 			}
 			k := m.live[0]
 			if k.job.State == entropy.Pending {

@@ -75,7 +75,7 @@ func (p *replay) apply(v *verifier, row []driver.Value) error {
 	switch {
 	case err != nil:
 	case p.based && version <= p.version: // a repaired journal has newer states than events
-	case version != p.version+1:
+	case version != p.version+1 && (version != p.known+1 || p.known < p.version): // and goes on from such a state
 		err = fmt.Errorf("version %d follows version %d", version, p.version)
 	case seq <= p.lastSeq:
 		err = fmt.Errorf("version %d stands at seq %d, before version %d", version, seq, p.version)
@@ -128,6 +128,7 @@ func (v *verifier) compare() error {
 		if p.broken {
 			return nil
 		}
+		v.progress.replayed(p.job)
 		return v.compareJob(p)
 	case p.worker != nil:
 		v.Workers++

@@ -50,9 +50,6 @@ func (r *Reader) Scrub(ctx context.Context) error {
 			more, err = scrubSome(ctx, c, k)
 			return err
 		})
-		if _, ok := errors.AsType[*damageError](err); ok {
-			return r.noticed(err)
-		}
 		if err != nil {
 			return err
 		}

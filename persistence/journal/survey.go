@@ -23,7 +23,7 @@ func (p *repair) survey() (all bool, best run, err error) {
 	now, before := run{begin, begin.last}, begin
 	best, all = now, true
 	fault := func(err error) error {
-		if _, is := errors.AsType[*damageError](err); err != nil && !is && !isCorrupt(err) {
+		if !isDamage(err) {
 			return err
 		}
 		all, now = false, run{before, before.last}
@@ -50,7 +50,10 @@ func (p *repair) survey() (all bool, best run, err error) {
 			}
 		}
 		if err != nil {
-			return false, best, fault(err)
+			if err = fault(err); err != nil {
+				return false, best, err
+			}
+			break // no seal behind this one can be reached
 		}
 	}
 	newest, err := p.old.number(p.ctx, "SELECT max(seq) FROM event")

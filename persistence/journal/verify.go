@@ -31,9 +31,19 @@ func VerifyFile(ctx context.Context, path string) (Report, error) {
 // on all processors. Progress, if not nil, is called now and then with how much of
 // the work is done.
 func (r *Reader) Verify(ctx context.Context, progress func(done, total uint64)) (report Report, err error) {
+	return r.verify(ctx, &verifyTally{tell: progress})
+}
+
+// VerifyJobs checks what [Reader.Verify] does, and calls each with every job that it has
+// replayed: one at a time, in no order.
+func (r *Reader) VerifyJobs(ctx context.Context, each func(*entropy.Job)) (Report, error) {
+	return r.verify(ctx, &verifyTally{each: each})
+}
+
+func (r *Reader) verify(ctx context.Context, tally *verifyTally) (report Report, err error) {
 	report = Report{Path: r.path, ClusterID: r.clusterID, Epoch: r.epoch, States: make(map[entropy.State]uint64)}
 	err = r.atOneMoment(ctx, min(runtime.GOMAXPROCS(0), maxVerifiers), func(conns []*conn) error {
-		v := &verifier{Report: &report, ctx: ctx, c: conns[0], progress: &verifyTally{tell: progress}}
+		v := &verifier{Report: &report, ctx: ctx, c: conns[0], progress: tally}
 		if err := v.all(conns); err != nil {
 			return err
 		}
@@ -161,6 +171,15 @@ type verifyTally struct {
 	mu   sync.Mutex
 	done uint64
 	tell func(done, total uint64) // may be nil
+	each func(*entropy.Job)       // may be nil
+}
+
+func (p *verifyTally) replayed(j *entropy.Job) {
+	if p.each != nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.each(j)
+	}
 }
 
 func (p *verifyTally) add(n, total uint64) {

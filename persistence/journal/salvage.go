@@ -1,0 +1,156 @@
+package journal
+
+import (
+	"cmp"
+	"database/sql/driver"
+	"encoding/json"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Most jobs have no record: their events are their state. When a repair finds some of those
+// damaged, it takes the outcome from the job's row, so that no job runs again unasked.
+
+// salvagedMessage is the message of such a job.
+const salvagedMessage = "events of this job were damaged, and entropy repair could not save all of its details"
+
+// ask returns a row of the damaged journal; nil when there is none, or it cannot be read.
+func (p *repair) ask(sql string, args ...driver.Value) []driver.Value {
+	row, err := p.old.one(p.ctx, sql, args...)
+	if err != nil {
+		return nil
+	}
+	return row
+}
+
+// eachEntity calls f with each entity whose name can be read. It asks for one number at a
+// time, because a scan would end at the first damaged page.
+func (p *repair) eachEntity(f func(no int64, name string) error) error {
+	var last int64
+	for _, sql := range []string{"SELECT max(no) FROM entity", "SELECT max(ordinal) FROM job", "SELECT max(entity) FROM event"} {
+		if row := p.ask(sql); row != nil {
+			last = max(last, num(row[0]))
+		}
+	}
+	for no := int64(1); no <= last && p.ctx.Err() == nil; no++ {
+		if name := p.nameOf(no); name != "" {
+			if err := f(no, name); err != nil {
+				return err
+			}
+		}
+	}
+	return p.ctx.Err()
+}
+
+// nameOf returns the name of an entity; "": there is none, or it is lost. A job has its name in
+// two tables, and the checksum of an event says which is right.
+func (p *repair) nameOf(no int64) (name string) {
+	if row := p.ask("SELECT name FROM entity WHERE no=?", no); row != nil {
+		name = str(row[0])
+	}
+	job := p.ask("SELECT ? || id FROM job WHERE ordinal=?", entropy.KindJob+":", no)
+	if job == nil && name != "" || job != nil && str(job[0]) == name {
+		return name
+	}
+	event := p.ask("SELECT seq, ?, version, type, body, crc FROM event WHERE entity=? LIMIT 1", name, no)
+	if job == nil {
+		if event != nil {
+			p.Missing++
+		}
+		return ""
+	}
+	if event != nil {
+		if _, err := decodeRow(event); err == nil {
+			return name
+		}
+	}
+	return str(job[0])
+}
+
+// salvage makes an entity whose stored state cannot be read from its events, as far as they
+// are whole. It returns nil when nothing is left of it.
+func (p *repair) salvage(no int64, name string) (e *rebuilt, spec string, err error) {
+	e = &rebuilt{life: newLife(name), no: no, name: name, based: true}
+	const sql = "SELECT seq, ?, version, type, body, crc FROM event WHERE entity=? AND version > ? ORDER BY version"
+	var broken error
+	for _, c := range []*conn{p.w.conn, p.old} { // the saved events have a sound index
+		broken = c.each(p.ctx, sql, []driver.Value{name, no, int64(e.version)}, e.applyNext)
+	}
+	saved, err := p.w.number(p.ctx, "SELECT max(version) FROM event WHERE entity=?", no)
+	if err != nil {
+		return nil, "", err
+	}
+	row := p.ask("SELECT version, state, blocked, created_ms, finished_ms FROM job WHERE ordinal=?", no)
+	newest := max(e.version, uint64(saved))
+	if row != nil {
+		newest = max(newest, uint64(num(row[0])))
+	}
+	whole := e.version > 0 && e.version == newest && (broken == nil || row != nil)
+	if !whole {
+		p.Missing++
+	}
+	switch {
+	case newest == 0, e.job == nil && e.version == 0:
+		return nil, "", nil
+	case e.job == nil:
+		return e, "", nil
+	case !whole:
+		p.conclude(e, row)
+		e.version, e.job.Version = newest, newest
+	}
+	text, err := e.job.EncodeSpec()
+	return e, string(text), err
+}
+
+// applyNext applies the event in a row, if it is the next of the entity.
+func (e *rebuilt) applyNext(row []driver.Value) error {
+	ev, err := decodeRow(row)
+	if err != nil {
+		return err
+	}
+	if ev.Version != e.version+1 {
+		return damagedAt(ev.Seq, "version %d of %s follows version %d", ev.Version, e.name, e.version)
+	}
+	if err = e.apply(ev); err == nil {
+		e.version++
+	}
+	return err
+}
+
+// conclude gives a job that lacks events the outcome in its row, which may be nil. A job
+// that is not known to have ended is held: a person decides whether it runs. Without its
+// spec it cannot run, and fails.
+func (p *repair) conclude(e *rebuilt, row []driver.Value) {
+	j, at := e.job, time.UnixMilli(p.w.now()).UTC()
+	if row != nil {
+		j.State, j.Blocked = entropy.State(str(row[1])), num(row[2]) != 0
+		j.CreatedAt = cmp.Or(j.CreatedAt, time.UnixMilli(num(row[3])).UTC())
+		if row[4] != nil {
+			at = time.UnixMilli(num(row[4])).UTC()
+		}
+	}
+	if e.version == 0 {
+		j.CreatedAt = cmp.Or(j.CreatedAt, at)
+		if spec := p.ask("SELECT spec FROM job_spec WHERE ordinal=?", e.no); spec != nil && json.Unmarshal([]byte(str(spec[0])), &j.Spec) == nil {
+			j.SpecHash, _ = j.Spec.SpecHash() // it was JSON a moment ago
+		} else if !j.State.Terminal() {
+			j.State = entropy.Failed
+		}
+	}
+	if j.Lease != nil {
+		t := &j.Attempts[len(j.Attempts)-1]
+		t.EndedAt, t.End = &at, entropy.EndLost
+		if j.State == entropy.Succeeded {
+			t.End = entropy.EndSucceeded
+		}
+	}
+	j.Lease, j.LastAcked, j.RetryAt, j.Message = nil, "", nil, salvagedMessage
+	j.CancelRequested, j.PreemptRequested, j.Held = false, false, !j.State.Terminal()
+	switch {
+	case j.State.Terminal():
+		j.FinishedAt = cmp.Or(j.FinishedAt, &at)
+	case j.State != entropy.Scheduled:
+		j.State, j.EligibleAt = entropy.Pending, &at
+	}
+}
