@@ -161,7 +161,7 @@ func (r *Relay) begin(ctx context.Context) (entropy.Position, error) {
 	last, err := r.cfg.Sink.Last(ctx)
 	switch {
 	case entropy.ErrorCode(err) == entropy.CodeUnknown:
-		if last = r.saved; !r.cfg.Source.Contains(last) {
+		if last = r.saved; !r.follows(last) {
 			last = entropy.Position{}
 		}
 	case err != nil:
@@ -170,9 +170,9 @@ func (r *Relay) begin(ctx context.Context) (entropy.Position, error) {
 		if r.saved.Seq > 0 {
 			r.cfg.Logger.Warn("the sink lost what it had, it gets everything again", "sink", r.cfg.Name, "events", newest)
 		}
-	case r.cfg.Source.Contains(last):
-	case entropy.Generation(last.Epoch) < entropy.Generation(epoch):
-		r.cfg.Logger.Warn("the sink has another history, it gets this one from the beginning", "sink", r.cfg.Name, "at", last, "epoch", epoch)
+	case r.follows(last):
+	case r.cfg.Source.Contains(last), entropy.Generation(last.Epoch) < entropy.Generation(epoch):
+		r.cfg.Logger.Warn("the sink has another history or lacks removed events, it gets the journal from the beginning", "sink", r.cfg.Name, "at", last, "epoch", epoch)
 		if s, ok := r.cfg.Sink.(Resetter); ok {
 			if err := s.Reset(ctx); err != nil {
 				return last, err
@@ -187,6 +187,13 @@ func (r *Relay) begin(ctx context.Context) (entropy.Position, error) {
 	r.stats.Position = entropy.Position{Epoch: epoch, Seq: last.Seq}
 	r.mu.Unlock()
 	return last, nil
+}
+
+// follows reports whether the journal goes on from a position. A repair may have removed the
+// next events before the sink had them, and so may the retention while the sink was off.
+func (r *Relay) follows(pos entropy.Position) bool {
+	s, removes := r.cfg.Source.(interface{ Removed() uint64 })
+	return r.cfg.Source.Contains(pos) && (!removes || pos.Seq >= s.Removed())
 }
 
 // wait blocks until there is something to look at, and returns where to go on.

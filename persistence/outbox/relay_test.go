@@ -446,3 +446,30 @@ func TestUnwritableCursor(t *testing.T) {
 		wantAll(t, dst, 100)
 	})
 }
+
+// shortened is a journal whose first 50 events are gone.
+type shortened struct{ *source }
+
+func (shortened) Removed() uint64 { return 50 }
+
+func (s shortened) Events(ctx context.Context, f entropy.EventFilter) (entropy.EventPage, error) {
+	if f.After.Seq > 0 && f.After.Seq < s.Removed() {
+		return entropy.EventPage{}, entropy.Errorf(entropy.CodeConflict, "they are not kept")
+	}
+	f.After = entropy.Position{Epoch: s.epoch, Seq: max(f.After.Seq, s.Removed())}
+	return s.source.Events(ctx, f)
+}
+
+// proves H-4: a sink whose next events are gone gets those that are left.
+func TestSinkBehindRemovedEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		src, snk, cursor := at(t, 60)
+		snk.got = []uint64{1, 2, 3}
+		_, stop := run(t, Config{Source: shortened{src}, Sink: snk, Cursor: cursor})
+		synctest.Wait()
+		stop()
+		if len(snk.got) != 10 || snk.got[0] != 51 {
+			t.Errorf("the sink has %v, want 51 to 60", snk.got)
+		}
+	})
+}

@@ -46,7 +46,7 @@ func (l *Ledger) Rows(ctx context.Context, after, through uint64, limit, bytes i
 	}
 	var facts []ledger.Row
 	var s steps
-	err = l.eachFact(ctx, &entropy.LedgerFilter{After: after}, int64(through), func(a fact) bool {
+	readErr := l.eachFact(ctx, &entropy.LedgerFilter{After: after}, int64(through), func(a fact) bool {
 		r := ledger.Row{}
 		if r.LedgerEntry, err = a.entry(false); err == nil {
 			r.Prev, err = s.before(ctx, l.facts, a.event)
@@ -54,7 +54,7 @@ func (l *Ledger) Rows(ctx context.Context, after, through uint64, limit, bytes i
 		facts = append(facts, r)
 		return err == nil && len(facts) < limit && size(facts[len(facts)-1:]) < bytes
 	})
-	if err != nil || len(facts) == 0 {
+	if err = errors.Join(err, readErr); err != nil || len(facts) == 0 {
 		return all, err
 	}
 	all = append(all, facts...)

@@ -70,6 +70,10 @@ func (l *Ledger) Refer(ctx context.Context, f Facts) error {
 		if err := errors.Join(rows.Err(), rows.Close()); err != nil || len(stale) == 0 {
 			return err
 		}
+		// Followers have passed these rows, and would skip new events that took their numbers.
+		if _, err := tx.ExecContext(ctx, "INSERT OR REPLACE INTO cursor (source, epoch, seq) VALUES ('numbered', 0, "+nextRow+" - 1)"); err != nil {
+			return err
+		}
 		if _, err := tx.ExecContext(ctx, "DELETE FROM referred WHERE row >= ?", stale[len(stale)-1]); err != nil {
 			return err
 		}
@@ -124,7 +128,8 @@ func (l *Ledger) relayJobs(ctx context.Context, tx *sql.Tx, at time.Time, events
 }
 
 // nextRow is the number that the next row gets.
-const nextRow = "(SELECT max((SELECT coalesce(max(row), 0) FROM event), (SELECT coalesce(max(row), 0) FROM referred)) + 1)"
+const nextRow = `(SELECT max((SELECT coalesce(max(row), 0) FROM event), (SELECT coalesce(max(row), 0) FROM referred),
+	(SELECT coalesce(max(seq), 0) FROM cursor WHERE source = 'numbered')) + 1)`
 
 // steps remembers the last step of jobs that have not ended.
 type steps map[string]string

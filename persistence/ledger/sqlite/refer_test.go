@@ -249,6 +249,27 @@ func TestReferringToAnotherHistory(t *testing.T) {
 	}
 }
 
+// A follower that had read the lost events gets those that take their place.
+func TestRowsOfLostEventsAreNotReused(t *testing.T) {
+	t.Parallel()
+	l := open(t, filepath.Join(t.TempDir(), "ledger.db"))
+	old, repaired := &facts{epoch: 1}, &facts{epoch: 2, common: 10}
+	for i := range 30 {
+		old.happen(fmt.Sprint("job:", i), entropy.JobSubmitted)
+	}
+	repaired.events = slices.Clone(old.events[:10])
+	repaired.happen("job:new", entropy.JobSubmitted)
+	for _, f := range []*facts{old, repaired} {
+		if err := l.Refer(ctx, f); err != nil {
+			t.Fatal(err)
+		}
+		relay(t, l, f, 10)
+	}
+	if page, err := l.Events(ctx, entropy.LedgerFilter{After: 30, Limit: 10}); err != nil || len(page.Entries) != 1 {
+		t.Errorf("after row 30 come %d events, want 1: %v", len(page.Entries), err)
+	}
+}
+
 // What a follower has not read yet stays in the journal.
 func TestOwes(t *testing.T) {
 	t.Parallel()
