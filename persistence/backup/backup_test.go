@@ -186,3 +186,29 @@ func TestBackupRefusals(t *testing.T) {
 		t.Errorf("half a directory is left: %v", err)
 	}
 }
+
+// proves P-4: a backup has the files that came while it read the databases, finds a directory
+// behind a symbolic link, and stores content again that has gone from the place.
+func TestBackupMissesNothing(t *testing.T) {
+	t.Parallel()
+	dir, place := filepath.Join(t.TempDir(), "link"), t.TempDir()
+	if err := os.Symlink(dataDir(t), dir); err != nil {
+		t.Fatal(err)
+	}
+	take(t, dir, place, 0)
+	if err := os.RemoveAll(filepath.Join(place, blobFolder)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Take(t.Context(), Config{Dir: dir, Place: place, Progress: func(int64) { write(t, dir, "store/blob/b/late", "result") }}); err != nil {
+		t.Fatal(err)
+	}
+	restored := filepath.Join(t.TempDir(), "new")
+	if _, err := Restore(t.Context(), place, "", restored); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"journal.db", "store/blob/a/large", "store/blob/b/late"} {
+		if _, err := os.Stat(filepath.Join(restored, name)); err != nil {
+			t.Error(err)
+		}
+	}
+}

@@ -38,6 +38,9 @@ type record struct {
 type Commit struct {
 	Position string    `json:"position"` // at least all up to there
 	At       time.Time `json:"at"`       // by the clock of the control plane
+	// FilesAt is the same for the files that the journal names. It is before At where there
+	// are too many to look through for each commit.
+	FilesAt time.Time `json:"files_at,omitzero"`
 }
 
 // Stamp is how a plain file is known again.
@@ -56,12 +59,15 @@ type Ship struct {
 	Position func() string    // of the journal, now
 	Every    time.Duration    // between two looks at the databases; 0 means half a second
 	LogLimit int64            // of a write-ahead log, in bytes, after which it may begin anew; 0 means 32 MiB
-	Files    time.Duration    // between two looks at the files; 0 means 10 s
+	Files    time.Duration    // between two looks at the files while the journal rests; 0 means 10 s
 	Now      func() time.Time // nil means time.Now
 	Flush    func() error     // sends what was written
 	have     map[string]Stamp // what it has now
 	tails    map[string]*tail // by path
 	w        *bufio.Writer
+	last     Commit
+	lookedAt string    // the journal's position at the last look at the files
+	mayLook  time.Time // from when the files may be looked at again
 }
 
 // To writes the whole data directory, and then each change, until ctx ends or w fails. Who
@@ -88,29 +94,11 @@ func (s *Ship) To(ctx context.Context, w io.Writer) (err error) {
 			err = errors.Join(err, d.close())
 		}
 	}()
-	var databases []string
-	var looked time.Time
-	var last Commit
 	for {
-		if began := time.Now(); began.Sub(looked) >= s.Files {
-			if databases, err = s.plain(ctx); err != nil {
-				return err
-			}
-			looked = time.Now().Add(10 * time.Since(began)) // many files take long to look at
+		commit, err := s.round(ctx)
+		if err != nil {
+			return err
 		}
-		commit := Commit{Position: s.Position(), At: s.Now().UTC()}
-		for _, rel := range databases { // the ledger before the journal
-			if t := s.tails[rel]; t != nil && t.rests(s.Now()) {
-				if rel == s.Journal {
-					commit = last // the standby gets nothing newer now
-				}
-				continue
-			}
-			if err := s.database(ctx, rel); err != nil {
-				return err
-			}
-		}
-		last = commit
 		if err := errors.Join(s.write(record{Commit: &commit}, nil), s.w.Flush(), s.Flush()); err != nil {
 			return err
 		}
@@ -122,6 +110,34 @@ func (s *Ship) To(ctx context.Context, w io.Writer) (err error) {
 			return ctx.Err()
 		}
 	}
+}
+
+// round sends the changes of one commit, in the order of a backup: the ledger, the journal,
+// and then the files that the journal names.
+func (s *Ship) round(ctx context.Context) (Commit, error) {
+	conf := &Config{Dir: s.Dir, Journal: s.Journal, Without: s.Without}
+	databases, err := conf.mainFiles()
+	if err != nil {
+		return s.last, err
+	}
+	if t := s.tails[s.Journal]; t != nil && t.rests(s.Now()) {
+		return s.last, nil // the ledger must not get ahead of the journal
+	}
+	s.last.Position, s.last.At = s.Position(), s.Now().UTC()
+	for _, rel := range databases {
+		if err := s.database(ctx, rel); err != nil {
+			return s.last, err
+		}
+	}
+	due := s.mayLook
+	if s.Position() == s.lookedAt {
+		s.last.FilesAt, due = s.last.At, due.Add(s.Files)
+	}
+	if time.Now().Before(due) {
+		return s.last, nil
+	}
+	s.lookedAt, s.last.FilesAt = s.last.Position, s.last.At
+	return s.last, s.others(ctx, conf)
 }
 
 func (s *Ship) write(r record, content []byte) error {
@@ -136,42 +152,39 @@ func (s *Ship) write(r record, content []byte) error {
 	return err
 }
 
-// plain sends the plain files that are new or have changed, and returns the databases.
-func (s *Ship) plain(ctx context.Context) (databases []string, err error) {
-	find := &taking{ctx: ctx, conf: &Config{Dir: s.Dir, Journal: s.Journal, Without: s.Without}}
-	files, err := find.find()
+// others sends the changes of all but the main files. Looking for changes takes a tenth of
+// the time at most; sending them does not count.
+func (s *Ship) others(ctx context.Context, conf *Config) error {
+	began := time.Now()
+	files, err := conf.otherFiles()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	gone := maps.Clone(s.have)
+	files = slices.DeleteFunc(files, func(rel string) bool {
+		delete(gone, rel)
+		info, err := os.Stat(filepath.Join(s.Dir, rel))
+		return err == nil && s.have[rel] == Stamp{rel, info.Size(), info.ModTime().UnixNano()}
+	})
+	s.mayLook = began.Add(10 * time.Since(began))
 	for _, rel := range files {
+		send := s.file
 		if is, err := isDatabase(filepath.Join(s.Dir, rel)); err != nil {
-			return nil, err
+			return err
 		} else if is {
-			databases = append(databases, rel)
-			continue
+			send = s.database
 		}
-		delete(gone, filepath.ToSlash(rel))
-		if err := s.file(ctx, rel); err != nil {
-			return nil, err
+		if err := send(ctx, rel); err != nil {
+			return err
 		}
 	}
 	for name := range gone {
 		delete(s.have, name)
 		if err := s.write(record{File: name, Gone: true}, nil); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	slices.SortStableFunc(databases, func(a, b string) int { // the journal last: it refers to the others
-		switch s.Journal {
-		case a:
-			return 1
-		case b:
-			return -1
-		}
-		return 0
-	})
-	return databases, nil
+	return nil
 }
 
 // file sends what of a file the standby lacks: output only grows, others are sent whole.
@@ -190,9 +203,6 @@ func (s *Ship) file(ctx context.Context, rel string) error {
 	}
 	now := Stamp{filepath.ToSlash(rel), info.Size(), info.ModTime().UnixNano()}
 	old, there := s.have[now.File]
-	if there && old == now {
-		return nil
-	}
 	r := record{File: now.File, Size: now.Size, Mode: uint32(info.Mode().Perm()), Changed: now.Changed}
 	if strings.HasPrefix(now.File, "store/log/") && there && old.Size < now.Size {
 		r.Off = old.Size
@@ -245,6 +255,8 @@ func (s *Ship) database(ctx context.Context, rel string) error {
 		t = new(tail)
 		s.tails[rel] = t
 		return s.compare(ctx, t, path, record{File: name, Mode: 0o600, Anew: true})
+	case t.rests(s.Now()):
+		return nil
 	case t.database == nil:
 		return s.compare(ctx, t, path, record{File: name, Pages: true})
 	case !t.moved(path):

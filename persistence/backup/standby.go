@@ -17,17 +17,25 @@ import (
 	"github.com/entropy-fabric/entropy/persistence"
 )
 
-// The files of a standby beside those that it has a copy of.
+// The files of a standby beside those that it has a copy of. Their names begin with "standby.".
 const (
 	StandbyFile = "standby.json" // what it has; see State
 	standbyLog  = "standby.log"  // changes that are whole, before they are in the databases
-	anewSuffix  = ".anew"        // of a database that is being sent whole
+	anewSuffix  = ".anew"        // of a file that is being sent whole
 )
 
 // State is what a standby has.
 type State struct {
 	Whole bool `json:"whole"` // it has had everything once
 	Commit
+}
+
+// Check says why the standby in a directory cannot take over; nil when it can.
+func (s *State) Check(dir string) error {
+	if s.Whole {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeConflict, "the standby in %s has never had everything", dir).WithHint("let entropy standby run until it says how far it is, or restore a backup")
 }
 
 // ReadState returns what the standby in a directory has; nil when there is none.
@@ -45,12 +53,12 @@ func ReadState(dir string) (*State, error) {
 
 // Stamps returns the plain files of a standby, so that they are not sent again.
 func Stamps(dir string) (all []Stamp, err error) {
-	err = filepath.WalkDir(dir, func(name string, e fs.DirEntry, err error) error {
+	err = filepath.WalkDir(dir+string(filepath.Separator), func(name string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() || strings.HasSuffix(name, ".db") || strings.HasSuffix(name, anewSuffix) {
 			return err
 		}
 		rel, err := filepath.Rel(dir, name)
-		if err != nil || rel == StandbyFile || rel == standbyLog || rel == persistence.LockFile {
+		if err != nil || strings.HasPrefix(rel, "standby.") || rel == persistence.LockFile {
 			return err
 		}
 		info, err := e.Info()
@@ -120,11 +128,13 @@ func readRecord(in *bufio.Reader) (r record, err error) {
 
 // standby is a copy that is kept up to date.
 type standby struct {
-	dir   string
-	state State
-	log   *os.File
-	dirty bool     // the log has something
-	anew  []string // databases that are being sent whole
+	dir     string
+	state   State
+	log     *os.File
+	dirty   bool     // the log has something
+	anew    []string // databases that are being sent whole
+	partial string   // the plain file that is being sent whole
+	written bool     // files have come since the last commit
 }
 
 func (s *standby) path(name string) string { return filepath.Join(s.dir, filepath.FromSlash(name)) }
@@ -148,37 +158,38 @@ func (s *standby) take(r record, in io.Reader) error {
 		s.dirty = true
 		return err
 	}
-	path := s.path(r.File)
-	if r.Anew {
-		if path += anewSuffix; r.Off == 0 {
+	if r.Off == 0 {
+		if s.partial = r.File; r.Anew {
 			s.anew = append(s.anew, r.File)
 		}
 	}
+	s.written = true
+	path := s.path(r.File)
+	if s.partial != r.File {
+		return writePart(path, r, in) // output that has grown
+	}
+	// A file gets its name when it is whole, and a database with the commit.
+	if err := writePart(path+anewSuffix, r, in); err != nil || r.Anew || r.Off+r.Len < r.Size {
+		return err
+	}
+	s.partial = ""
+	return os.Rename(path+anewSuffix, path)
+}
+
+// writePart writes a part of a file. The last part gives the file its size and its time.
+func writePart(path string, r record, in io.Reader) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return writePart(path, r, in)
-}
-
-// writePart writes a part of a file. A small one is replaced as a whole.
-func writePart(path string, r record, in io.Reader) error {
-	name := path
-	if r.Off == 0 && r.Len == r.Size {
-		name = path + anewSuffix
-		defer os.Remove(name) //nolint:errcheck // it has its own name by then
-	}
-	f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY, fs.FileMode(r.Mode).Perm()|0o200)
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, fs.FileMode(r.Mode).Perm()|0o200)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(io.NewOffsetWriter(f, r.Off), io.LimitReader(in, r.Len))
+	_, err = io.CopyN(io.NewOffsetWriter(f, r.Off), in, r.Len)
 	if err == nil && r.Off+r.Len == r.Size {
 		err = f.Truncate(r.Size)
 	}
-	if err = errors.Join(err, f.Close()); err == nil && name != path {
-		err = os.Rename(name, path)
-	}
-	if err == nil && r.Changed > 0 && r.Off+r.Len == r.Size {
+	if err = errors.Join(err, f.Close()); err == nil && r.Changed > 0 && r.Off+r.Len == r.Size {
 		at := time.Unix(0, r.Changed)
 		err = os.Chtimes(path, at, at)
 	}
@@ -187,7 +198,7 @@ func writePart(path string, r record, in io.Reader) error {
 
 // commit makes what came since the last one the standby's state.
 func (s *standby) commit(c Commit) error {
-	if len(s.anew) > 0 {
+	if s.written {
 		if err := directory(s.dir).settle(context.Background()); err != nil {
 			return err
 		}
@@ -195,8 +206,11 @@ func (s *standby) commit(c Commit) error {
 			if err := os.Rename(s.path(name)+anewSuffix, s.path(name)); err != nil {
 				return err
 			}
+			if err := persistence.SyncDir(filepath.Dir(s.path(name))); err != nil {
+				return err
+			}
 		}
-		s.anew = nil
+		s.anew, s.partial, s.written = nil, "", false
 	}
 	if s.dirty {
 		b, err := json.Marshal(record{Commit: &c})
@@ -217,20 +231,26 @@ func (s *standby) commit(c Commit) error {
 		}
 		s.dirty = false
 	}
-	whole := s.state.Whole
-	s.state = State{true, c}
-	if whole && c.At.Unix()%10 != 0 { // it only says how far the copy is
+	if s.state.Whole && c.Position == s.state.Position && c.FilesAt.Sub(s.state.FilesAt).Abs() < noteInterval {
 		return nil
 	}
+	s.state = State{true, c}
 	return s.note()
 }
 
+// noteInterval is how often a standby notes the time while nothing changes.
+const noteInterval = 2 * time.Second
+
+// note replaces the file with the state. A power cut leaves the old one or the new one.
 func (s *standby) note() error {
-	b, err := json.Marshal(s.state)
+	f, err := os.OpenFile(s.path(StandbyFile+anewSuffix), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
+		return directory(s.dir).fault(err)
+	}
+	if err := errors.Join(json.NewEncoder(f).Encode(s.state), f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return directory(s.dir).put(context.Background(), StandbyFile, append(b, '\n'))
+	return os.Rename(f.Name(), s.path(StandbyFile))
 }
 
 // redo writes the pages of the log into the databases, if the log has a commit. Doing so
@@ -310,8 +330,8 @@ func Settle(dir string) (*State, error) {
 	if state == nil || err != nil {
 		return nil, err
 	}
-	if !state.Whole {
-		return nil, entropy.Errorf(entropy.CodeConflict, "the standby in %s has never had everything", dir).WithHint("let entropy standby run until it says how far it is, or restore a backup")
+	if err := state.Check(dir); err != nil {
+		return nil, err
 	}
 	s := &standby{dir: dir}
 	if err := s.redo(); err != nil {

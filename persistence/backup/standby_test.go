@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -85,7 +86,7 @@ func TestStandbyFollows(t *testing.T) {
 			if last = c; commits == 1 {
 				write(t, dir, "store/log/1/a.stdout", fmt.Sprintf("one\nround %d\n", round))
 			}
-			if commits++; commits == 3+4*round {
+			if commits++; commits >= 3+4*round && hasLog(copied, round) {
 				cut()
 				out.Close()
 			}
@@ -124,5 +125,25 @@ func checkNewest(t *testing.T, path, position string) {
 	}
 	if err := db.QueryRow("SELECT max(id) - 200 FROM account").Scan(&newest); err != nil || newest < said {
 		t.Errorf("the copy has %d, %v; it says %s", newest, err, position)
+	}
+}
+
+// hasLog reports whether a copy has the output of a round.
+func hasLog(dir string, round int) bool {
+	b, _ := os.ReadFile(filepath.Join(dir, "store/log/1/a.stdout"))
+	return string(b) == fmt.Sprintf("one\nround %d\n", round)
+}
+
+// proves P-7: wherever the stream breaks off, no part of a file passes for the whole.
+func TestStandbyKeepsNoHalfFile(t *testing.T) {
+	t.Parallel()
+	const stream = `{"file":"blob","len":3,"size":6,"mode":384,"changed":5}` + "\nabc" + `{"file":"blob","off":3,"len":3,"size":6,"mode":384,"changed":5}` + "\ndef"
+	for _, end := range []string{"ab", "abc", "\nde", "def"} {
+		dir := t.TempDir()
+		_ = Receive(t.Context(), dir, strings.NewReader(stream[:strings.Index(stream, end)+len(end)]), func(Commit) {}) // it ends with the stream
+		b, err := os.ReadFile(filepath.Join(dir, "blob"))
+		if whole := end == "def"; whole && string(b) != "abcdef" || !whole && !os.IsNotExist(err) {
+			t.Errorf("cut behind %q: the file is %q, %v", end, b, err)
+		}
 	}
 }

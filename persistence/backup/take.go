@@ -147,12 +147,20 @@ func newTaking(ctx context.Context, conf *Config, to target, r *Result) (*taking
 	return w, errors.Join(err1, err2)
 }
 
-// remember learns what the last backup has. One that is damaged has nothing.
+// remember learns what the last backup has. A damaged list counts for nothing, and a file
+// whose content has gone from the place is stored again.
 func (w *taking) remember(name string) {
+	blobs, _ := w.to.list(w.ctx, blobFolder) // what is not listed is stored again
+	slices.Sort(blobs)
 	_, err := readList(w.ctx, w.to, name, func(e *entry) error {
 		w.before[e.Path] = e
 		for _, p := range e.Parts {
-			w.stored[p.Blob] = true
+			if !w.stored[p.Blob] && entropy.ValidSHA256(p.Blob) {
+				_, w.stored[p.Blob] = slices.BinarySearch(blobs, blobName(p.Blob))
+			}
+			if !w.stored[p.Blob] {
+				delete(w.before, e.Path)
+			}
 		}
 		return nil
 	})
@@ -162,19 +170,18 @@ func (w *taking) remember(name string) {
 	}
 }
 
+// run takes the ledger before the journal, so that it has nothing that the journal lacks. It
+// looks for the other files only then, so that it finds all that the journal names.
 func (w *taking) run() error {
-	files, err := w.find()
-	if err != nil {
-		return err
-	}
 	if err := w.lines.Encode(line{Info: &w.result.Info}); err != nil {
 		return err
 	}
-	for _, f := range files {
-		if err := w.ctx.Err(); err != nil {
-			return err
+	for _, find := range []func() ([]string, error){w.conf.mainFiles, w.conf.otherFiles} {
+		files, err := find()
+		for i := 0; i < len(files) && err == nil; i++ {
+			err = cmp.Or(w.file(files[i]), w.ctx.Err())
 		}
-		if err := w.file(f); err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -187,38 +194,38 @@ func (w *taking) run() error {
 	return errors.Join(w.to.put(w.ctx, listName(w.result.Name), w.list.Bytes()), w.to.settle(w.ctx))
 }
 
-// find returns the files of the directory. The ledger comes before the journal, so that it
-// has nothing that the journal lacks; what the journal refers to comes after it.
-func (w *taking) find() (files []string, err error) {
-	err = filepath.WalkDir(w.conf.Dir, func(name string, e fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) && name != w.conf.Dir {
-			return nil // it has gone meanwhile
-		}
-		if err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(w.conf.Dir, name)
-		if slices.Contains(w.conf.Without, rel) {
-			if e.IsDir() {
-				return filepath.SkipDir
-			}
-			return nil
-		}
-		if e.Type().IsRegular() && !strings.HasSuffix(rel, "-wal") && !strings.HasSuffix(rel, "-shm") {
+// isMain reports whether a file is the journal, or a database beside it.
+func (c *Config) isMain(rel string) bool {
+	return rel == c.Journal || filepath.Dir(rel) == "." && strings.HasSuffix(rel, ".db")
+}
+
+// mainFiles returns the databases beside the journal, and then the journal.
+func (c *Config) mainFiles() (files []string, err error) {
+	entries, err := os.ReadDir(c.Dir)
+	for _, e := range entries {
+		if rel := e.Name(); e.Type().IsRegular() && c.isMain(rel) && rel != c.Journal && !slices.Contains(c.Without, rel) {
 			files = append(files, rel)
 		}
-		return err
-	})
-	rank := func(f string) int {
-		switch {
-		case f == w.conf.Journal:
-			return 1
-		case filepath.Dir(f) == "." && strings.HasSuffix(f, ".db"):
-			return 0
-		}
-		return 2
 	}
-	slices.SortStableFunc(files, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
+	return append(files, c.Journal), err
+}
+
+// otherFiles returns the other files of the directory, which may be a symbolic link.
+func (c *Config) otherFiles() (files []string, err error) {
+	err = fs.WalkDir(os.DirFS(c.Dir), ".", func(rel string, e fs.DirEntry, err error) error {
+		switch {
+		case errors.Is(err, fs.ErrNotExist) && rel != ".": // it has gone meanwhile
+		case err != nil:
+			return unreadable(err)
+		case slices.Contains(c.Without, rel):
+			if e.IsDir() {
+				return fs.SkipDir
+			}
+		case e.Type().IsRegular() && !c.isMain(rel) && !strings.HasSuffix(rel, "-wal") && !strings.HasSuffix(rel, "-shm"):
+			files = append(files, rel)
+		}
+		return nil
+	})
 	return files, err
 }
 
