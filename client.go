@@ -20,7 +20,9 @@ import (
 // ClientConfig says where the control plane is and who asks.
 type ClientConfig struct {
 	// Server is the control plane's URL, as in "https://lab1:7600". Without a
-	// scheme it is http on loopback and https elsewhere. Required.
+	// scheme it is http on loopback and https elsewhere. Required. The URLs of its
+	// standbys may follow, with commas between: the client uses the one that answers
+	// with the highest epoch, and looks again when that one fails.
 	Server string
 	// Token is the credential sent with every call: an admin token, or the join
 	// token of a worker that registers. It may be empty when WorkerKey is set. One
@@ -102,6 +104,9 @@ type Client struct {
 	http *http.Client
 	sign *signer // nil: there is no key to sign with
 
+	servers []*url.URL  // of ClientConfig.Server
+	located atomic.Bool // the client has chosen among them, and no call has failed since
+
 	seeing sync.Mutex
 	seen   Position // the newest, of the highest epoch
 }
@@ -121,7 +126,7 @@ func NewClient(conf ClientConfig) (*Client, error) {
 	if err := conf.validate(); err != nil {
 		return nil, err
 	}
-	base, err := conf.baseURL(conf.Server)
+	servers, err := conf.baseURLs()
 	if err != nil {
 		return nil, err
 	}
@@ -135,8 +140,8 @@ func NewClient(conf ClientConfig) (*Client, error) {
 	}
 	own := *hc
 	own.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	c := &Client{conf: conf, pin: pin, http: &own, sign: newSigner(conf)}
-	c.at.Store(newPlace(base))
+	c := &Client{conf: conf, pin: pin, http: &own, sign: newSigner(conf), servers: servers}
+	c.at.Store(newPlace(servers[0]))
 	c.seen.Epoch = conf.Epoch
 	return c, nil
 }

@@ -84,6 +84,7 @@ func (c *Client) newRequest(ctx context.Context, q call, body io.Reader) (*http.
 	if path.Clean(q.path) != q.path { // an ID or a name of nothing or of dots would name another route
 		return nil, Errorf(CodeInvalid, "%q holds an empty name, or one of dots only", q.path).WithHint("check the ID or the name")
 	}
+	c.locate(ctx)
 	target := strings.TrimSuffix(c.base().String(), "/") + q.path
 	if len(q.query) > 0 {
 		target += "?" + q.query.Encode()
@@ -120,9 +121,9 @@ func (c *Client) credential(q call) string {
 	return c.conf.Token
 }
 
-// do sends the request and turns an error answer into an [Error]. It reports
+// send sends the request and turns an error answer into an [Error]. It reports
 // whether anything may have reached the server.
-func (c *Client) do(req *http.Request) (resp *http.Response, sent bool, err error) {
+func (c *Client) send(req *http.Request) (resp *http.Response, sent bool, err error) {
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
 	c.sendEpoch(req)

@@ -260,7 +260,10 @@ func (m *Member) certify(ctx context.Context, csr string) (string, error) {
 	m.mu.Lock()
 	conf, known, keyring := m.dial, m.known, m.ring.Version
 	m.mu.Unlock()
-	conf.Server = m.Server()
+	servers := conf.Server
+	if conf.Server = m.Server(); strings.Contains(servers, ",") {
+		conf.Server += "," + servers // the client may be choosing among them just now
+	}
 	if conf.CAPin != "" {
 		conf.CAPin = known.CAPin
 	}

@@ -60,7 +60,7 @@ func (a *app) root() *cobra.Command {
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
 	flags := root.PersistentFlags()
-	flags.StringVar(&a.global.server, "server", "", "`URL` of the control plane (ENTROPY_SERVER)")
+	flags.StringVar(&a.global.server, "server", "", "`URL` of the control plane; standbys follow after commas (ENTROPY_SERVER)")
 	flags.StringVar(&a.global.tokenFile, "token-file", "", "`FILE` that holds the token (ENTROPY_TOKEN_FILE)")
 	flags.StringVar(&a.global.caFile, "ca-file", "", "`FILE` with the CA certificates to trust, PEM (ENTROPY_CA_FILE)")
 	flags.StringVarP(&a.global.output, "output", "o", outputText, "`FORMAT` of the output: text, json or jsonl")

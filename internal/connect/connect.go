@@ -236,9 +236,13 @@ func fileOr(file, other string) (string, error) {
 	return other, nil
 }
 
-// OnLoopback reports whether a URL names this host by its loopback address.
+// OnLoopback reports whether a URL names this host by its loopback address. Of several
+// with commas between, each has to.
 func OnLoopback(server string) bool {
-	u, err := url.Parse(server)
+	if first, rest, several := strings.Cut(server, ","); several {
+		return OnLoopback(first) && OnLoopback(rest)
+	}
+	u, err := url.Parse(strings.TrimSpace(server))
 	if err != nil {
 		return false
 	}

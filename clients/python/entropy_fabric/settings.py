@@ -19,7 +19,7 @@ File = Union[str, "os.PathLike[str]"]
 class Settings(NamedTuple):
     """How one control plane is reached."""
 
-    server: str  # its URL, without a slash at the end
+    server: str  # its URL, without a slash at the end; those of standbys follow after commas
     ticket: Ticket
     trust: Trust
 
@@ -33,7 +33,7 @@ def find(server: Optional[str] = None, token: Optional[str] = None, token_file: 
     server = server or environ.get("ENTROPY_SERVER") or kept.get("server") or local
     ticket = _token(server, token, token_file, environ, kept, data, local)
     trust = trust_of(server, ticket, ca_file, environ)
-    return Settings(_url(server, trust.pinned), ticket, trust)
+    return Settings(",".join(_url(s.strip(), trust.pinned) for s in server.split(",")), ticket, trust)
 
 
 def trust_of(server: str, ticket: Ticket, ca_file: Optional[File], environ: Mapping[str, str] = os.environ) -> Trust:
@@ -124,7 +124,9 @@ def _read(file: str) -> str:
 
 
 def on_loopback(server: str) -> bool:
-    """Whether a URL names this host by its loopback address."""
+    """Whether a URL names this host by its loopback address. Of several, each has to."""
+    if "," in server:
+        return all(on_loopback(s.strip()) for s in server.split(","))
     try:
         host = urlsplit(server if "://" in server else "//" + server).hostname or ""
         return host == "localhost" or ipaddress.ip_address(host).is_loopback

@@ -6,6 +6,7 @@ import http.client
 import json
 import logging
 import os
+import queue
 import random
 import socket
 import ssl
@@ -25,14 +26,16 @@ STALL_TIMEOUT = 120.0  # seconds that a transfer may make no progress
 MAX_WAIT = 60.0  # seconds that one call may ask the server to wait
 FIRST_CONTACT = 5.0  # seconds that a control plane which never answered is tried for
 PAUSES = 0.1, 3.0  # seconds before the first repetition, and at most
+LOCATE = 5.0, 0.25  # seconds to wait for the first of several servers, and then for the others
 KEEP_IDLE = 8  # connections
 
 
 class _Connection(http.client.HTTPConnection):
     """A connection that notices within seconds that its server is gone."""
 
-    def __init__(self, settings: Settings) -> None:
-        url = urlsplit(settings.server)
+    def __init__(self, settings: Settings, server: str) -> None:
+        url = urlsplit(server)
+        self.server, self.prefix = server, url.path
         super().__init__(url.hostname or "", url.port or (443 if url.scheme == "https" else 80), timeout=REQUEST_TIMEOUT, blocksize=1 << 18)
         self._trust, self._secure = settings.trust, url.scheme == "https"
 
@@ -53,8 +56,9 @@ class Transport:
     """Makes calls. It is safe for use by several threads, and after a fork."""
 
     def __init__(self, settings: Settings, patience: float) -> None:
-        self.server, self._settings, self._patience = settings.server, settings, patience
-        self._path = urlsplit(settings.server).path
+        self._servers = settings.server.split(",")
+        self.server, self._settings, self._patience = self._servers[0], settings, patience
+        self._located = False  # whether a server was chosen, and no call has failed since
         self._lock = threading.Lock()
         self._idle: List[_Connection] = []
         self._owner = os.getpid()  # of the idle connections
@@ -109,7 +113,44 @@ class Transport:
     def open(self, method: str, path: str, body: Union[bytes, IO[bytes], None] = None, query: Optional[Mapping[str, Any]] = None,
              headers: Optional[Mapping[str, str]] = None, timeout: float = STALL_TIMEOUT) -> "Answer":
         """Sends one request once. The caller closes the answer."""
-        target = self._path + path
+        if len(self._servers) > 1 and not self._located:
+            self._locate()
+        try:
+            return self._send(method, path, body, query, headers, timeout)
+        except Unavailable:
+            self._located = False
+            raise
+
+    def _locate(self) -> None:
+        """Moves to the server with the highest epoch. Stays when none answers."""
+        answers: "queue.Queue[tuple[int, str]]" = queue.Queue()
+        for server in self._servers:
+            threading.Thread(target=lambda s: answers.put((self._epoch_at(s), s)), args=(server,), daemon=True).start()
+        best, least, wait = self.server, max(self._epoch, 1), LOCATE[0]
+        for _ in self._servers:
+            try:
+                epoch, server = answers.get(timeout=wait)
+            except queue.Empty:
+                break
+            if epoch >= least:
+                best, least, wait = server, epoch + 1, LOCATE[1]
+        self.server, self._located = best, True
+        self.close()
+
+    def _epoch_at(self, server: str) -> int:
+        """Asks a server for its epoch, without the credential; 0 when it gives none."""
+        connection = _Connection(self._settings, server)
+        try:
+            connection.request("GET", connection.prefix + "/healthz")
+            with connection.getresponse() as response:
+                return int(response.getheader("Entropy-Epoch") or 0)
+        except (OSError, http.client.HTTPException, ValueError, EntropyError):
+            return 0
+        finally:
+            connection.close()
+
+    def _send(self, method: str, target: str, body: Union[bytes, IO[bytes], None], query: Optional[Mapping[str, Any]],
+              headers: Optional[Mapping[str, str]], timeout: float) -> "Answer":
         if query:
             target += "?" + urlencode([(k, v) for k, v in query.items() if v not in (None, "")], doseq=True)
         head: Dict[str, str] = {"Authorization": "Bearer " + self._settings.ticket.secret, "User-Agent": "entropy-python", **(headers or {})}
@@ -125,7 +166,7 @@ class Transport:
                 connection.sock.settimeout(timeout)
                 sent = True
                 try:
-                    connection.request(method, target, body, head)
+                    connection.request(method, connection.prefix + target, body, head)
                 except (BrokenPipeError, ConnectionResetError):
                     pass  # it may have answered before it had all
                 answer = Answer(self, connection, connection.getresponse())
@@ -151,12 +192,12 @@ class Transport:
                 self._idle, self._owner = [], os.getpid()
             if self._idle:
                 return self._idle.pop(), True
-        return _Connection(self._settings), False
+        return _Connection(self._settings, self.server), False
 
     def give_back(self, connection: _Connection) -> None:
         """Keeps a connection for the next call."""
         with self._lock:
-            if len(self._idle) < KEEP_IDLE and self._owner == os.getpid():
+            if len(self._idle) < KEEP_IDLE and self._owner == os.getpid() and connection.server == self.server:
                 self._idle.append(connection)
                 return
         connection.close()

@@ -1,9 +1,11 @@
+import http.server
 import json
 import os
 import pathlib
 import pickle
 import re
 import tempfile
+import threading
 import unittest
 from datetime import datetime, timedelta, timezone
 
@@ -143,6 +145,25 @@ class TestSettings(unittest.TestCase):
         self.write("token", "filed")
         self.assertEqual(self.find(ENTROPY_SERVER="lab2:7600", ENTROPY_TOKEN_FILE=str(self.home / "token")), ("https://lab2:7600", "filed"))
         self.assertEqual(self.find("localhost:1", ENTROPY_TOKEN="given"), ("http://localhost:1", "given"))
+
+    def test_standby(self):
+        class Control(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.wfile.write(b"HTTP/1.0 200 OK\r\nEntropy-Api: 1\r\nEntropy-Epoch: %d\r\n\r\n%d" % (self.server.epoch, self.server.epoch))
+
+        standby, old = servers = [http.server.HTTPServer(("127.0.0.1", 0), Control) for _ in range(2)]
+        standby.epoch, old.epoch = 0, 5
+        for s in servers:
+            threading.Thread(target=s.serve_forever, args=(0.01,)).start()
+            self.addCleanup(s.server_close)
+            self.addCleanup(s.shutdown)
+        transport = Client(",".join("127.0.0.1:%d" % s.server_port for s in servers), token="t").transport
+        self.assertEqual(transport.call("GET", "/v1/status"), 5)
+        old.shutdown()
+        old.server_close()
+        standby.epoch = 9
+        self.assertEqual(transport.call("GET", "/v1/status"), 9)
+        self.assertFalse(settings.on_loopback("http://127.0.0.1:1/,https://lab.invalid"))
 
     def test_secrets_stay(self):
         ticket = "ent1.lab.%s.secret" % ("ab" * 32)

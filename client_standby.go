@@ -1,0 +1,107 @@
+package entropy
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// locateTimeout bounds the wait for the first answer of several servers.
+	locateTimeout = 5 * time.Second
+	// locateGrace bounds the wait for the others after that: a dead host never answers.
+	locateGrace = 250 * time.Millisecond
+)
+
+// baseURLs reads the addresses of the control plane and its standbys.
+func (c *ClientConfig) baseURLs() (servers []*url.URL, err error) {
+	for server := range strings.SplitSeq(c.Server, ",") {
+		base, err := c.baseURL(strings.TrimSpace(server))
+		if err != nil {
+			return nil, err
+		}
+		servers = append(servers, base)
+	}
+	return servers, nil
+}
+
+// do sends a request as send does. If that reaches nobody and another of several servers
+// has taken over, it sends the request there.
+func (c *Client) do(req *http.Request) (resp *http.Response, sent bool, err error) {
+	from := c.base()
+	if resp, sent, err = c.send(req); err == nil || len(c.servers) == 1 {
+		return resp, sent, err
+	}
+	if code := ErrorCode(c.transportError(req, err, false)); sent && code != CodeUnavailable && code != CodeUnknown {
+		return nil, sent, err // the control plane's own answer
+	}
+	c.located.Store(false)
+	if sent || !rewind(req) {
+		return nil, sent, err
+	}
+	c.locate(req.Context())
+	route, ok := strings.CutPrefix(req.URL.String(), strings.TrimSuffix(from.String(), "/")+"/")
+	to, perr := url.Parse(strings.TrimSuffix(c.Server(), "/") + "/" + route)
+	if !ok || perr != nil || c.base() == from {
+		return nil, sent, err
+	}
+	req = req.Clone(req.Context())
+	req.URL, req.Host = to, to.Host
+	return c.send(req)
+}
+
+// locate moves a client with several servers to the one with the highest epoch, unless it
+// has one that works. It stays where it is when none answers.
+func (c *Client) locate(ctx context.Context) {
+	if len(c.servers) == 1 || c.located.Load() {
+		return
+	}
+	at := c.at.Load()
+	c.seeing.Lock()
+	least := max(c.seen.Epoch, 1)
+	c.seeing.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	defer cancel()
+	grace := time.AfterFunc(locateTimeout, cancel)
+	defer grace.Stop()
+	type answer struct {
+		server *url.URL
+		epoch  uint64
+	}
+	answers := make(chan answer, len(c.servers))
+	for _, s := range c.servers {
+		go func() { answers <- answer{s, c.epochAt(ctx, s)} }()
+	}
+	best := at.base
+	for range c.servers {
+		if a := <-answers; a.epoch >= least {
+			best, least = a.server, a.epoch+1
+			grace.Reset(locateGrace)
+		}
+	}
+	if best != at.base && c.at.CompareAndSwap(at, newPlace(best)) {
+		at.leave(errMoved)
+	}
+	c.located.Store(true)
+}
+
+// epochAt asks a server for its epoch, without a credential; 0: it gave none.
+func (c *Client) epochAt(ctx context.Context, server *url.URL) uint64 {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, server.JoinPath("healthz").String(), nil)
+	if err != nil {
+		return 0
+	}
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return 0
+	}
+	defer resp.Body.Close()
+	epoch, err := strconv.ParseUint(resp.Header.Get(HeaderEpoch), 10, 64)
+	if err != nil {
+		return 0
+	}
+	return epoch
+}
