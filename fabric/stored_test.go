@@ -83,6 +83,10 @@ func TestOpensWhatWasStored(t *testing.T) {
 			if got := secret(t, c, fabric.AdminTokenFile); err != nil || !strings.Contains(string(token), got[strings.LastIndex(got, ".")+1:]) {
 				t.Errorf("the administrator's token is another: %v", err)
 			}
+			status, err := s.Status(t.Context())
+			if page, eerr := s.Events(t.Context(), entropy.EventFilter{}); err != nil || eerr != nil || uint64(len(page.Events)) < status.Seq {
+				t.Errorf("%d of %d events are read: %v, %v", len(page.Events), status.Seq, err, eerr)
+			}
 			c.Close()
 			if r, err := journal.VerifyFile(t.Context(), filepath.Join(dir, "cp", fabric.JournalFile)); err != nil || !r.OK() {
 				t.Errorf("%v\n%s", err, r.String())
