@@ -42,7 +42,7 @@ func (b *BackupConfig) Validate() error {
 const BackupFile = "backup.json"
 
 // notBackedUp is made anew at a start, or belongs to this machine.
-var notBackedUp = []string{busDir, BackupFile, diskFile, leapFile, SupersededFile, URLFile, "lock", "worker/" + workerState,
+var notBackedUp = []string{busDir, BackupFile, diskFile, leapFile, SupersededFile, URLFile, followedFile, promoteFile, promotedFile, "lock", "lost+found", "worker/" + workerState,
 	"store/tmp", "store/stage", "store/lock", spoolDir + "/lock"}
 
 // Backup backs up a data directory, whose control plane may be at work, and notes there

@@ -363,6 +363,7 @@ func (c *Control) Run(ctx context.Context) error {
 	sweeping.Go(func() { c.runRules(ctx) })
 	sweeping.Go(func() { c.runLedger(ctx) })
 	sweeping.Go(func() { c.runBackups(ctx) })
+	sweeping.Go(func() { c.fence(ctx) })
 	sweeping.Go(func() { c.runPrune(ctx) })
 	sweeping.Go(func() { c.disk.run(ctx, c.cfg.DataDir, c.cfg.Logger) })
 	sweeping.Go(func() { c.scrub(ctx) })

@@ -1,7 +1,6 @@
 package fabric
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
-	"github.com/entropy-fabric/entropy/persistence"
-	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -43,32 +40,6 @@ func Superseding(dir string, r *journal.Reader) (entropy.Position, error) {
 		return entropy.Position{}, err
 	}
 	return theirs, nil
-}
-
-// Promote has the control plane of a data directory, which is stopped, take over from any
-// other of its history: workers and clients go along with it, and the other one stops when
-// it hears of it. What the other one recorded and this one did not is lost. It returns from
-// where this one goes on.
-func Promote(ctx context.Context, dir string) (pos entropy.Position, err error) {
-	path := filepath.Join(dir, JournalFile)
-	if _, err := os.Stat(path); err != nil { // else it would be made
-		return pos, entropy.Errorf(entropy.CodeNotFound, "there is no journal in %s", dir).WithHint("name the data directory of a control plane with --data")
-	}
-	d, err := persistence.OpenDir(dir)
-	if err != nil {
-		return pos, err
-	}
-	defer func() { err = errors.Join(err, d.Close()) }()
-	if _, err := backup.Settle(dir); err != nil {
-		return pos, err
-	}
-	if pos, err = journal.Promote(ctx, path); err != nil {
-		return pos, err
-	}
-	if err = os.Remove(filepath.Join(dir, SupersededFile)); errors.Is(err, os.ErrNotExist) {
-		err = nil
-	}
-	return pos, err
 }
 
 // SupersededBy returns the epoch by which the control plane of a data directory was

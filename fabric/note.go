@@ -1,11 +1,13 @@
 package fabric
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/entropy-fabric/entropy/cluster/identity"
 )
@@ -33,4 +35,28 @@ func writeNote(dir, name string, note any) error {
 		return err
 	}
 	return identity.WriteSecretFile(filepath.Join(dir, name), string(b))
+}
+
+// removeNote removes a note, if it is there.
+func removeNote(dir, name string) error {
+	if err := os.Remove(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// awaitNote waits until another process has written a note.
+func awaitNote(ctx context.Context, dir, name string) error {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
+			return nil
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 }

@@ -25,7 +25,7 @@ func (c *Control) standby() api.Standby {
 
 // ship sends a standby what it lacks, and then each change, until ctx ends.
 func (c *Control) ship(ctx context.Context, have io.Reader, w io.Writer, flush func() error) error {
-	s := &backup.Ship{Dir: c.cfg.DataDir, Journal: JournalFile, Without: append([]string{pruneFile}, notBackedUp...), Flush: flush,
+	s := &backup.Ship{Dir: c.cfg.DataDir, Journal: JournalFile, Without: notBackedUp, Flush: flush,
 		Position: func() string { return c.position().String() }}
 	if err := json.NewDecoder(have).Decode(&s.Have); err != nil {
 		return entropy.Errorf(entropy.CodeInvalid, "what the standby has is no list: %v", err)
@@ -41,7 +41,8 @@ const standbySilence = time.Minute
 
 // RunStandby keeps a copy of the data directory of the control plane that a client speaks
 // to, until ctx ends. Told is called with how far the copy is, and with why it is not
-// getting any further; err is nil with a commit. [Promote] has the copy take over.
+// getting any further; err is nil with a commit. [Promote] has the copy take over:
+// RunStandby then returns [ErrPromoted], and its caller opens a control plane on the directory.
 func RunStandby(ctx context.Context, client *entropy.Client, dir string, told func(c backup.Commit, err error)) (err error) {
 	d, err := persistence.OpenDir(dir)
 	if err != nil {
@@ -52,9 +53,31 @@ func RunStandby(ctx context.Context, client *entropy.Client, dir string, told fu
 		return err
 	} else if state == nil {
 		if left, err := backup.Stamps(dir); err != nil || len(left) > 0 {
-			return errors.Join(err, entropy.Errorf(entropy.CodeConflict, "%s is not empty, and no standby", dir).WithHint("name a new directory with --data"))
+			return errors.Join(err, entropy.Errorf(entropy.CodeConflict, "%s is not empty, and no standby", dir).WithHint("name a new directory with --data; if this one was promoted, start it with: entropy control --data %s", dir))
 		}
 	}
+	if err := removeNote(dir, promoteFile); err != nil { // whoever left it waits no more
+		return err
+	}
+	following, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	go func() {
+		if awaitNote(following, dir, promoteFile) == nil {
+			stop(ErrPromoted)
+		}
+	}()
+	if err := keepFollowing(following, client, dir, told); !errors.Is(context.Cause(following), ErrPromoted) {
+		return err
+	}
+	pos, err := promoteLocked(ctx, dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(ErrPromoted, removeNote(dir, promoteFile), writeNote(dir, promotedFile, pos))
+}
+
+// keepFollowing connects again and again, until ctx ends or that cannot help.
+func keepFollowing(ctx context.Context, client *entropy.Client, dir string, told func(backup.Commit, error)) error {
 	for {
 		err := follow(ctx, client, dir, told)
 		if ctx.Err() != nil {
@@ -91,6 +114,9 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 		return err
 	}
 	defer stream.Close() //nolint:errcheck // it was only read
+	if err := writeNote(dir, followedFile, followed{Server: client.Server()}); err != nil {
+		return err
+	}
 	err = backup.Receive(ctx, dir, heard{stream, silence}, func(c backup.Commit) { told(c, nil) })
 	if cause := context.Cause(ctx); cause != nil {
 		return cause

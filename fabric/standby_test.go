@@ -2,6 +2,8 @@ package fabric_test
 
 import (
 	"context"
+	"errors"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -13,12 +15,13 @@ import (
 
 // proves P-7, H-8: a standby that was up to date takes over with every job that had been
 // acknowledged; it does not start as long as nobody says so; and only where the owner
-// allows it can an administrator have a copy.
+// allows it can an administrator have a copy. It is promoted while it runs; it stops the old
+// control plane, and a client that knows both addresses moves to it.
 func TestStandbyTakesOver(t *testing.T) {
 	t.Parallel()
-	start := func(dir string, allow bool) (c *fabric.Control, stop func()) {
+	start := func(dir, listen string, allow bool) (c *fabric.Control, stop func()) {
 		t.Helper()
-		c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", Bus: fabric.BusConfig{Off: true}, AllowStandby: allow})
+		c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: listen, NoDiscovery: true, Bus: fabric.BusConfig{Off: true}, AllowStandby: allow})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -27,22 +30,23 @@ func TestStandbyTakesOver(t *testing.T) {
 		go func() { done <- c.Run(ctx) }()
 		return c, func() { cancel(); <-done }
 	}
+	next := freeAddress(t)
 	client := func(c *fabric.Control) *entropy.Client {
 		t.Helper()
-		cl, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL(), Token: secret(t, c, fabric.AdminTokenFile)})
+		cl, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL() + "," + next, Token: secret(t, c, fabric.AdminTokenFile)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(cl.CloseIdle)
 		return cl
 	}
-	closed, stop := start(t.TempDir(), false)
+	closed, stop := start(t.TempDir(), "127.0.0.1:0", false)
 	if err := fabric.RunStandby(t.Context(), client(closed), t.TempDir(), func(backup.Commit, error) {}); entropy.ErrorCode(err) != entropy.CodeNotFound {
 		t.Errorf("a copy that nobody has allowed: %v", err)
 	}
 	stop()
 
-	first, stopFirst := start(t.TempDir(), true)
+	first, stopFirst := start(t.TempDir(), "127.0.0.1:0", true)
 	cl := client(first)
 	submit := func() {
 		t.Helper()
@@ -56,16 +60,19 @@ func TestStandbyTakesOver(t *testing.T) {
 	}
 	submit()
 	dir := filepath.Join(t.TempDir(), "standby")
-	following, end := context.WithCancel(t.Context())
-	commits, ended := make(chan backup.Commit, 100), make(chan error, 1)
+	commits, ended := make(chan backup.Commit, 10_000), make(chan error, 1)
 	go func() {
-		ended <- fabric.RunStandby(following, cl, dir, func(c backup.Commit, err error) {
+		ended <- fabric.RunStandby(t.Context(), cl, dir, func(c backup.Commit, err error) {
 			if err == nil {
 				commits <- c
 			}
 		})
 	}()
 	await.Value(t, "the first copy", commits)
+	idle := filepath.Join(t.TempDir(), "idle")
+	if err := errors.Join(os.Mkdir(idle, 0o700), os.Link(filepath.Join(dir, backup.StandbyFile), filepath.Join(idle, backup.StandbyFile))); err != nil {
+		t.Fatal(err)
+	}
 	submit()
 	status, err := cl.Status(t.Context())
 	if err != nil {
@@ -77,30 +84,23 @@ func TestStandbyTakesOver(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	end()
-	for ended := (<-chan error)(ended); ; {
-		select {
-		case <-commits: // whoever tells must not wait
-			continue
-		case err := <-ended:
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-		break
-	}
-	stopFirst()
-	if _, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0"}); entropy.ErrorCode(err) != entropy.CodeConflict {
+	if _, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: idle, Listen: "127.0.0.1:0"}); entropy.ErrorCode(err) != entropy.CodeConflict {
 		t.Fatalf("a standby starts by itself: %v", err)
 	}
-	if _, err := fabric.Promote(t.Context(), dir); err != nil {
+	if pos, err := fabric.Promote(t.Context(), dir); err != nil || pos.Seq < status.Seq {
+		t.Fatalf("it goes on from %s, %v", pos, err)
+	}
+	if err := await.Value(t, "the standby to end", ended); !errors.Is(err, fabric.ErrPromoted) {
 		t.Fatal(err)
 	}
-	second, stopSecond := start(dir, false)
+	_, stopSecond := start(dir, next, false)
 	defer stopSecond()
-	if err := cl.SetServer(second.URL()); err != nil {
-		t.Fatal(err)
-	}
+	await.Until(t, "the old control plane is fenced", func() bool {
+		_, err := os.Stat(filepath.Join(first.DataDir(), fabric.SupersededFile))
+		return err == nil
+	})
+	stopFirst()
+	cl.CloseIdle()
 	if s, err := cl.Status(t.Context()); err != nil || s.Jobs[entropy.Pending] != 200 || entropy.Generation(s.Epoch) != 1 {
 		t.Errorf("the standby has %v at epoch %d, %v", s.Jobs, s.Epoch, err)
 	}

@@ -147,14 +147,19 @@ func (a *app) controlCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		relaxCollector(conf.Analyzer.Room())
-		control, err := fabric.OpenControl(ctx, conf)
-		if err != nil {
-			return err
-		}
-		a.printf("control plane at %s\n%sdata in %s\njoin workers with a copy of %s\n", control.URL(), busLine(control), control.DataDir(), workerTokenOf(control))
-		return control.Run(ctx)
+		return a.runControl(ctx, conf)
 	})
+}
+
+// runControl runs a control plane until ctx ends.
+func (a *app) runControl(ctx context.Context, conf fabric.ControlConfig) error {
+	relaxCollector(conf.Analyzer.Room())
+	control, err := fabric.OpenControl(ctx, conf)
+	if err != nil {
+		return err
+	}
+	a.printf("control plane at %s\n%sdata in %s\njoin workers with a copy of %s\n", control.URL(), busLine(control), control.DataDir(), workerTokenOf(control))
+	return control.Run(ctx)
 }
 
 // tracesWanted reports whether the environment names a collector, as OpenTelemetry says.

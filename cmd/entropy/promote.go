@@ -4,12 +4,12 @@ package main
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
 const promoteLong = `Have a control plane take over from another that has the same history: the one that
@@ -20,7 +20,9 @@ follow a control plane that lacks a part of it, and it stops when it hears of it
 this command they go along with the one in --data, and the other one stops as soon as
 it hears of it. What the other one recorded, and this one did not, is lost.
 
-The control plane of --data has to be stopped. Start it afterwards.`
+A standby that runs on --data becomes the control plane at once. Without --old-is-dead
+the command only says how far the standby is behind. A control plane on --data has to be
+stopped; start it afterwards.`
 
 // promotion is what promote did.
 type promotion struct {
@@ -41,6 +43,11 @@ func (a *app) promoteCommand() *cobra.Command {
 	hideDefault(c.Flags(), "data")
 	c.Flags().BoolVar(&dead, "old-is-dead", false, "the other control plane was stopped and will not be started again")
 	return a.command(c, func(ctx context.Context, _ []string) error {
+		next := "Start its control plane"
+		if s, err := backup.ReadState(data); err == nil && s != nil && s.Whole { // Promote says what is wrong
+			a.notef("the standby is %s; it lacks what the old control plane has acknowledged since", lagOf(s.Commit, a.now()))
+			next = "A running standby serves it now. Otherwise, and at each later start"
+		}
 		if !dead {
 			return entropy.Errorf(entropy.CodeInvalid, "two control planes of one history would both give out its jobs").
 				WithHint("stop the other one for good, then add --old-is-dead")
@@ -50,8 +57,7 @@ func (a *app) promoteCommand() *cobra.Command {
 			return err
 		}
 		return a.one(promotion{pos.String()}, func() error {
-			_, err := fmt.Fprintf(a.stdout, "The history goes on from %s. Start its control plane: entropy control --data %s\n", pos, data)
-			return err
+			return a.printf("The history goes on from %s. %s: entropy control --data %s\n", pos, next, data)
 		})
 	})
 }

@@ -4,9 +4,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
@@ -17,22 +19,29 @@ const standbyLong = `Keep a copy of a control plane's data directory on this hos
 ended. The control plane has to be started with --allow-standby, and the credential to be
 an administrator's. The copy has all keys: keep it as safe as the original.
 
-When the control plane is gone for good, end this command, then have the copy take over:
+When the control plane is gone for good, one command on this host has the copy take over:
 
   entropy promote --old-is-dead --data DIR
-  entropy control --data DIR
 
-Workers find it by themselves on their network, and the old control plane stops if it
-should come back.`
+This process then becomes the control plane. So it takes all flags of entropy control:
+give it --listen at least. Clients and workers move to it when their --server names both
+addresses, with a comma between. The old control plane is stopped if it comes back.`
 
 func (a *app) standbyCommand() *cobra.Command {
-	var data string
+	var f controlFlags
 	c := &cobra.Command{Use: "standby", Short: "Keep a copy of a control plane that can take over", Long: standbyLong, Args: argument(0, 0, ""),
-		Example: "  entropy standby --server https://lab-1:7600 --data /var/lib/entropy-standby"}
-	dataVar(c.Flags(), &data, "", "`DIR` of the copy, new or that of this standby")
+		Example: "  entropy standby --server https://lab-1:7600 --data /var/lib/entropy-standby --listen :7600"}
+	f.register(c.Flags(), "")
+	c.Flags().VisitAll(func(flag *pflag.Flag) { flag.Hidden = flag.Name != "data" && flag.Name != "listen" })
+	c.Flags().Lookup("data").Usage = "`DIR` of the copy, new or that of this standby"
+	c.Flags().Lookup("listen").Usage = "`HOST:PORT` to serve the API on once it is promoted"
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		if data == "" {
+		if f.data == "" {
 			return usagef("it is not said where the copy is kept").WithHint("name a directory of its own with --data")
+		}
+		conf, err := f.config(a)
+		if err != nil {
+			return err
 		}
 		service, err := a.connect()
 		if err != nil {
@@ -43,7 +52,7 @@ func (a *app) standbyCommand() *cobra.Command {
 			return entropy.Errorf(entropy.CodeUnavailable, "there is no control plane to follow")
 		}
 		said, failing := time.Time{}, ""
-		return fabric.RunStandby(ctx, client, data, func(c backup.Commit, err error) {
+		err = fabric.RunStandby(ctx, client, f.data, func(c backup.Commit, err error) {
 			now := a.now()
 			switch {
 			case err != nil && err.Error() != failing:
@@ -51,8 +60,23 @@ func (a *app) standbyCommand() *cobra.Command {
 				a.printf("%s  no connection: %s\n", now.Format(time.TimeOnly), printable(failing))
 			case err == nil && (failing != "" || now.Sub(said) >= time.Minute):
 				said, failing = now, ""
-				a.printf("%s  the copy is at %s, of %s\n", now.Format(time.TimeOnly), c.Position, c.At.Local().Format(time.TimeOnly))
+				a.printf("%s  the copy is %s\n", now.Format(time.TimeOnly), lagOf(c, now))
 			}
 		})
+		if !errors.Is(err, fabric.ErrPromoted) {
+			return err
+		}
+		client.CloseIdle()
+		return a.runControl(ctx, conf)
 	})
+}
+
+// lagOf says how far a copy is. It compares the clocks of two hosts.
+func lagOf(c backup.Commit, now time.Time) string {
+	age := func(t time.Time) string { return max(0, now.Sub(t)).Round(100 * time.Millisecond).String() }
+	text := "at " + c.Position + ", " + age(c.At) + " behind"
+	if !c.FilesAt.IsZero() && c.FilesAt.Before(c.At) {
+		text += ", its files " + age(c.FilesAt)
+	}
+	return text
 }

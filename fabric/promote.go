@@ -1,0 +1,130 @@
+package fabric
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/persistence"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// ErrPromoted ends [RunStandby] when the copy has taken over.
+var ErrPromoted = errors.New("the standby was promoted")
+
+// Notes in the directory of a standby.
+const (
+	promoteFile  = "standby.promote"  // asks the running standby to take over
+	promotedFile = "standby.promoted" // its answer: from which position it goes on
+	followedFile = "standby.followed"
+)
+
+// followed names the control plane that a standby has followed.
+type followed struct {
+	Server string `json:"server"`
+}
+
+const (
+	promoteTimeout = time.Minute // for a running standby to take over
+	fenceInterval  = time.Second
+)
+
+// Promote has the control plane of a data directory take over from any other of its history:
+// workers and clients go along with it, and the other one stops when it hears of it. What the
+// other one recorded and this one did not is lost. It returns from where this one goes on.
+// A standby may be running on the directory; a control plane may not.
+func Promote(ctx context.Context, dir string) (pos entropy.Position, err error) {
+	standby, err := backup.ReadState(dir)
+	if err == nil && standby != nil {
+		err = standby.Check(dir)
+	}
+	if err != nil {
+		return pos, err
+	}
+	if _, err := os.Stat(filepath.Join(dir, JournalFile)); err != nil { // else it would be made
+		return pos, entropy.Errorf(entropy.CodeNotFound, "there is no journal in %s", dir).WithHint("name the data directory of a control plane with --data")
+	}
+	d, err := persistence.OpenDir(dir)
+	if standby != nil && entropy.ErrorCode(err) == entropy.CodeConflict {
+		return promoteRunning(ctx, dir)
+	}
+	if err != nil {
+		return pos, err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	return promoteLocked(ctx, dir)
+}
+
+// promoteLocked promotes a directory whose lock the caller holds.
+func promoteLocked(ctx context.Context, dir string) (pos entropy.Position, err error) {
+	if _, err := backup.Settle(dir); err != nil {
+		return pos, err
+	}
+	if pos, err = journal.Promote(ctx, filepath.Join(dir, JournalFile)); err != nil {
+		return pos, err
+	}
+	return pos, removeNote(dir, SupersededFile)
+}
+
+// promoteRunning asks the standby that holds a directory to take over, and waits until it has.
+func promoteRunning(ctx context.Context, dir string) (entropy.Position, error) {
+	if err := writeNote(dir, promoteFile, struct{}{}); err != nil {
+		return entropy.Position{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, promoteTimeout)
+	defer cancel()
+	err := awaitNote(ctx, dir, promotedFile)
+	pos, rerr := readNote[entropy.Position](dir, promotedFile)
+	if err != nil || rerr != nil || pos == nil {
+		return entropy.Position{}, errors.Join(entropy.Errorf(entropy.CodeUnknown, "the standby in %s has not said that it took over", dir).
+			WithHint("see what entropy standby prints; end it, and repeat this command"), removeNote(dir, promoteFile))
+	}
+	return *pos, removeNote(dir, promotedFile)
+}
+
+// fence stops the control plane that this one followed as a standby, whenever it answers: a
+// call with this epoch does that. Nobody else may tell it, once all workers have moved.
+func (c *Control) fence(ctx context.Context) {
+	old, err := readNote[followed](c.cfg.DataDir, followedFile)
+	if old == nil && err == nil {
+		return
+	}
+	var client *entropy.Client
+	if err == nil {
+		client, err = c.adminOf(old.Server)
+	}
+	if err != nil {
+		c.cfg.Logger.Warn("the old control plane cannot be told to stop: see that it stays off", "error", err)
+		return
+	}
+	defer client.CloseIdle()
+	tick := time.NewTicker(fenceInterval)
+	defer tick.Stop()
+	for {
+		// This call alone needs no client certificate. The empty request changes nothing.
+		_, err := client.Certify(ctx, entropy.CertificateRequest{})
+		if code := entropy.ErrorCode(err); code != entropy.CodeUnavailable && code != entropy.CodeUnknown && ctx.Err() == nil {
+			c.cfg.Logger.Info("another server has the address of the old control plane; it is not called again", "server", old.Server, "answer", err, "error", removeNote(c.cfg.DataDir, followedFile))
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// adminOf returns a client of another control plane of this cluster, which has seen this epoch.
+func (c *Control) adminOf(server string) (*entropy.Client, error) {
+	token, err := identity.ReadSecretFile(filepath.Join(c.cfg.DataDir, AdminTokenFile))
+	if err != nil {
+		return nil, err
+	}
+	return entropy.NewClient(entropy.ClientConfig{Server: server, Token: token, Epoch: c.journal.Epoch()})
+}
