@@ -26,9 +26,11 @@ type ArraySpec struct {
 
 // Limits of arrays.
 const (
-	MaxArray       = 10_000   // members of one array
-	MaxGroup       = 20_000   // jobs of one call, members included
-	MaxGroupSize   = 64 << 20 // bytes of their specs together
+	MaxArray       = 1_000_000 // members of one array
+	MaxWholeArray  = 10_000    // members of an array that is made at once; a larger one has an [ArrayRest], and no lines
+	ArrayPiece     = 1000      // members of a larger array that are made at a time
+	MaxGroup       = 20_000    // jobs that one call makes, members included
+	MaxGroupSize   = 64 << 20  // bytes of their specs together
 	DefaultReplace = "{}"
 )
 
@@ -59,6 +61,9 @@ func (a *ArraySpec) Validate() error {
 	case a.Len() > MaxArray:
 		return Errorf(CodeTooLarge, "the array has %d members, at most %d are allowed", a.Len(), MaxArray).
 			WithHint("submit several arrays, or give each member more to do")
+	case len(a.Lines) > MaxWholeArray:
+		return Errorf(CodeTooLarge, "the array has %d lines, at most %d are allowed", len(a.Lines), MaxWholeArray).
+			WithHint("ship the lines as an input, and make an array of their numbers")
 	case len(a.Replace) > 256 || !utf8.ValidString(a.Replace):
 		return Errorf(CodeInvalid, "the text to replace must be UTF-8 of at most 256 bytes")
 	}
@@ -108,7 +113,7 @@ func (a *ArraySpec) member(of JobID, template *JobSpec, i int) (JobID, JobSpec) 
 func MemberID(of JobID, index int) JobID { return of + "." + JobID(strconv.Itoa(index)) }
 
 // Array is an array of jobs: what they were made from. Its members are jobs of
-// their own; how they stand is an [ArrayTally]. It never changes.
+// their own; how they stand is an [ArrayTally]. Only its Rest changes.
 type Array struct {
 	ID        JobID     `json:"id"`
 	Version   uint64    `json:"version"`
@@ -119,12 +124,16 @@ type Array struct {
 	Last      int       `json:"last"`  // the highest; the array of a retry may lack some between
 	Principal string    `json:"principal,omitempty"`
 	CreatedAt time.Time `json:"created_at"`
+
+	Rest *ArrayRest `json:"rest,omitempty"` // nil: all members are made
 }
 
-// KindArray is the entity kind of an [Array], ArraySubmitted its only event.
+// KindArray is the entity kind of an [Array]. ArraySubmitted is its first event, and
+// ArrayChanged says what became of its rest.
 const (
 	KindArray      = "array"
 	ArraySubmitted = "array.submitted"
+	ArrayChanged   = "array.changed"
 	ArraySchema    = 1
 )
 
@@ -145,6 +154,9 @@ func (a *Array) Entity() (id string, version uint64) {
 
 // Apply implements [Document].
 func (a *Array) Apply(e Event) error {
+	if e.Type == ArrayChanged && a.Rest != nil {
+		return a.applyRest(&e)
+	}
 	var next Array
 	if e.Type != ArraySubmitted || a.Version != 0 {
 		return fmt.Errorf("array: event %s does not follow version %d", e.Type, a.Version)
@@ -202,6 +214,9 @@ func (a *Array) Job(t *ArrayTally) *Job {
 		Array: &ArraySummary{Count: a.Count, First: a.First, Last: a.Last, States: t.States}}
 	if t.Bad != "" {
 		j.Message = fmt.Sprintf("of %d members %d failed and %d were canceled; the first is %s", a.Count, t.States[Failed], t.States[Canceled], t.Bad)
+	}
+	if r := a.Rest; r != nil && r.Message != "" {
+		j.Message += "; " + r.Message
 	}
 	if j.State.Terminal() {
 		at := t.FinishedAt

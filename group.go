@@ -29,6 +29,8 @@ type GroupJob struct {
 	Spec JobSpec
 	Hold bool
 	From int // index of its submission
+
+	Priority *int // in place of the spec's; nil: none
 }
 
 // Group is a batch that is accepted or refused as a whole, with its arrays laid out.
@@ -109,11 +111,19 @@ func (g *Group) addMembers(s *Submission, a *Array, from int) (size int, err err
 	}
 	g.Arrays = append(g.Arrays, a)
 	each := specSize(&s.Spec)
-	if each*a.Count > MaxGroupSize {
+	made := a.Count
+	if made > MaxWholeArray {
+		made, a.Rest = ArrayPiece, &ArrayRest{Count: a.Count - ArrayPiece, Replace: s.Array.Replace, Held: s.Hold}
+		last := a.MemberOfRest(a.Last) // it has the longest ID and the longest command
+		if err := firstError(ValidateID("member", string(last.ID)), last.Spec.Validate()); err != nil {
+			return 0, err
+		}
+	}
+	if each*made > MaxGroupSize {
 		return 0, Errorf(CodeTooLarge, "%d members with specs of %d bytes are more than %d MiB together", a.Count, each, MaxGroupSize>>20).
 			WithHint("ship large data with --input")
 	}
-	for i := range a.Count {
+	for i := range made {
 		id, spec := s.Array.member(s.ID, &s.Spec, i)
 		if err := firstError(ValidateID("member", string(id)), spec.Validate()); err != nil {
 			return 0, err

@@ -3,6 +3,8 @@ package actors
 import (
 	"context"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -19,16 +21,54 @@ func (s *System) array(ctx context.Context, id entropy.JobID) (*entropy.Array, e
 	return d.(*entropy.Array), nil
 }
 
-// notAnArray refuses the ID of an array for a job.
+// tallied returns an array and how all its members stand; nil if there is none of this ID.
+func (s *System) tallied(ctx context.Context, id entropy.JobID) (a *entropy.Array, t entropy.ArrayTally, err error) {
+	if a, err = s.array(ctx, id); err != nil || a == nil {
+		return nil, t, err
+	}
+	if t, err = s.cfg.Journal.Members(ctx, id); err == nil {
+		t.AddRest(a)
+	}
+	return a, t, err
+}
+
+// memberOfRest returns the member of a large array that has this ID and is not a job, or nil.
+func (s *System) memberOfRest(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	dot := strings.LastIndexByte(string(id), '.')
+	index, _ := strconv.Atoi(string(id[dot+1:])) // what is no number fails the comparison
+	if dot < 0 || index < entropy.ArrayPiece || entropy.MemberID(id[:dot], index) != id {
+		return nil, nil
+	}
+	a, err := s.array(ctx, id[:dot])
+	if err != nil || a == nil {
+		return nil, err
+	}
+	return a.MemberOfRest(index), nil
+}
+
+// notMade refuses to treat one member of an array's rest by itself.
+func notMade(j *entropy.Job) error {
+	return entropy.Errorf(entropy.CodeConflict, "%s is a member of array %s that is not made: a large array makes its members as earlier ones start", j.ID, j.Spec.Array.Of).
+		WithHint("name the whole array, or wait until the member is made")
+}
+
+// notAnArray refuses for a job the ID of an array, or of a member that is not made yet.
 func (s *System) notAnArray(ctx context.Context, id entropy.JobID) error {
 	a, err := s.array(ctx, id)
-	if err == nil && a != nil {
-		err = entropy.Errorf(entropy.CodeConflict, "%s is an array and cannot be a job", id).WithHint("choose another ID")
+	if err != nil {
+		return err
+	}
+	if a != nil {
+		return entropy.Errorf(entropy.CodeConflict, "%s is an array and cannot be a job", id).WithHint("choose another ID")
+	}
+	m, err := s.memberOfRest(ctx, id)
+	if m != nil {
+		return entropy.Errorf(entropy.CodeConflict, "%s is the ID of a member of an array", id).WithHint("choose another ID")
 	}
 	return err
 }
 
-// seen returns a job, or the job that stands for an array.
+// seen returns a job, or the job that stands for an array or for a member that is not made.
 func (s *System) seen(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
 	if err := entropy.ValidateID("job id", string(id)); err != nil {
 		return nil, err
@@ -37,18 +77,17 @@ func (s *System) seen(ctx context.Context, id entropy.JobID) (*entropy.Job, erro
 	if entropy.ErrorCode(missing) != entropy.CodeNotFound {
 		return j, missing
 	}
-	a, err := s.array(ctx, id)
+	a, t, err := s.tallied(ctx, id)
 	switch {
 	case err != nil:
 		return nil, err
-	case a == nil:
-		return nil, missing
+	case a != nil:
+		return a.Job(&t), nil
 	}
-	t, err := s.cfg.Journal.Members(ctx, id)
-	if err != nil {
-		return nil, err
+	if m, err := s.memberOfRest(ctx, id); m != nil || err != nil {
+		return m, err
 	}
-	return a.Job(&t), nil
+	return s.cfg.Journal.Job(ctx, id) // the feeder may have made it meanwhile
 }
 
 // members calls f with every member of an array in one of the states, the lowest
@@ -79,6 +118,11 @@ func (s *System) wishAll(ctx context.Context, w *wish, whole *entropy.Job) (*ent
 		}
 		return nil, entropy.Errorf(entropy.CodeConflict, "every member of array %s has already ended", whole.ID).
 			WithHint("entropy retry %s runs those again that did not succeed", whole.ID)
+	}
+	if whole.Array.Last >= entropy.MaxWholeArray { // its rest comes first: members that are made meanwhile then have the wish
+		if _, err := s.feeder.Ask(ctx, w).Await(ctx); err != nil {
+			return nil, err
+		}
 	}
 	open, err := s.members(ctx, whole.ID, []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying})
 	if err != nil {

@@ -16,24 +16,40 @@ type wish struct {
 	cmd  entropy.JobCommand
 }
 
+// newWish returns the wish of a verb other than retry. Only prioritize looks at priority.
+func newWish(ctx context.Context, verb entropy.Verb, id entropy.JobID, op entropy.Operation, priority int) *wish {
+	w, principal := &wish{id: id, op: op, verb: string(verb)}, entropy.PrincipalFrom(ctx).String()
+	switch verb {
+	case entropy.VerbCancel:
+		w.cmd = entropy.Cancel{Message: op.Reason, Operation: op.ID, Principal: principal}
+	case entropy.VerbHold:
+		w.cmd = entropy.Hold{Message: op.Reason, Operation: op.ID, Principal: principal}
+	case entropy.VerbRelease:
+		w.cmd = entropy.Unhold{Operation: op.ID, Principal: principal}
+	case entropy.VerbPrioritize:
+		w.cmd = entropy.Reprioritize{Priority: priority, Operation: op.ID, Principal: principal}
+	}
+	return w
+}
+
 // Cancel implements entropy.Service.
 func (s *System) Cancel(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	return s.wish(ctx, &wish{id, op, "cancel", entropy.Cancel{Message: op.Reason, Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
+	return s.wish(ctx, newWish(ctx, entropy.VerbCancel, id, op, 0))
 }
 
 // Hold implements entropy.Service.
 func (s *System) Hold(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	return s.wish(ctx, &wish{id, op, "hold", entropy.Hold{Message: op.Reason, Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
+	return s.wish(ctx, newWish(ctx, entropy.VerbHold, id, op, 0))
 }
 
 // Release implements entropy.Service.
 func (s *System) Release(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	return s.wish(ctx, &wish{id, op, "release", entropy.Unhold{Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
+	return s.wish(ctx, newWish(ctx, entropy.VerbRelease, id, op, 0))
 }
 
 // Prioritize implements entropy.Service.
 func (s *System) Prioritize(ctx context.Context, id entropy.JobID, priority int, op entropy.Operation) (*entropy.Job, error) {
-	return s.wish(ctx, &wish{id, op, "prioritize", entropy.Reprioritize{Priority: priority, Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
+	return s.wish(ctx, newWish(ctx, entropy.VerbPrioritize, id, op, priority))
 }
 
 // wish carries out a wish that was not carried out before.
@@ -48,6 +64,8 @@ func (s *System) wish(ctx context.Context, w *wish) (*entropy.Job, error) {
 		return j, err
 	case j.Array != nil:
 		return s.wishAll(ctx, w, j)
+	case j.Version == 0:
+		return nil, notMade(j)
 	}
 	out, err := s.command(ctx, w.id, &job.Command{Operation: record, Cmd: w.cmd})
 	if err != nil {
@@ -95,7 +113,14 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 		return s.retryDependents(ctx, &r)
 	}
 	ids, next := r.IDs, ""
+	unmade := 0
 	if len(ids) == 0 {
+		for _, a := range s.selectedRests(&r) {
+			if _, err := s.feeder.Ask(ctx, newWish(ctx, r.Verb, a.ID, r.Operation, r.Priority)).Await(ctx); err != nil {
+				return entropy.BulkReply{}, err
+			}
+			unmade += a.Unmade()
+		}
 		page, err := s.cfg.Journal.Jobs(ctx, r.Selected())
 		if err != nil {
 			return entropy.BulkReply{}, err
@@ -105,9 +130,26 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 			ids = append(ids, j.ID)
 		}
 	}
-	reply := entropy.BulkReply{Matched: int64(len(ids)), Items: make([]entropy.BulkItem, len(ids)), Next: next}
+	reply := entropy.BulkReply{Matched: int64(len(ids) + unmade), Items: make([]entropy.BulkItem, len(ids)), Next: next}
 	s.parallel(len(ids), func(i int) { reply.Items[i] = s.bulkItem(ctx, &r, ids[i]) })
 	return reply, nil
+}
+
+// selectedRests returns the arrays whose unmade members the first page of a request selects.
+// Words of a search must fit what all members have in common.
+func (s *System) selectedRests(r *entropy.BulkRequest) (arrays []*entropy.Array) {
+	f := r.Selected()
+	if f.Cursor != "" || r.Verb == entropy.VerbRetry {
+		return nil
+	}
+	for _, x := range s.rests.all() {
+		member := entropy.Job{ID: x.array.ID, State: x.state(), Spec: x.array.Spec}
+		member.Spec.Array = &entropy.ArrayMember{Of: x.array.ID}
+		if f.Selects(&member) {
+			arrays = append(arrays, x.array)
+		}
+	}
+	return arrays
 }
 
 // count says how many jobs a request is about.
@@ -115,6 +157,9 @@ func (s *System) count(ctx context.Context, r *entropy.BulkRequest) (reply entro
 	reply.Items = []entropy.BulkItem{}
 	if len(r.IDs) == 0 {
 		reply.Matched, err = s.cfg.Journal.CountJobs(ctx, r.Selected())
+		for _, a := range s.selectedRests(r) {
+			reply.Matched += int64(a.Unmade())
+		}
 		return reply, err
 	}
 	at, err := s.standings(ctx, r.IDs)
@@ -127,17 +172,10 @@ func (s *System) bulkItem(ctx context.Context, r *entropy.BulkRequest, id entrop
 	op := partOf(ctx, r.Operation, id)
 	var j *entropy.Job
 	var err error
-	switch r.Verb {
-	case entropy.VerbCancel:
-		j, err = s.Cancel(ctx, id, op)
-	case entropy.VerbRetry:
+	if r.Verb == entropy.VerbRetry {
 		j, err = s.Retry(ctx, id, op)
-	case entropy.VerbHold:
-		j, err = s.Hold(ctx, id, op)
-	case entropy.VerbRelease:
-		j, err = s.Release(ctx, id, op)
-	case entropy.VerbPrioritize:
-		j, err = s.Prioritize(ctx, id, r.Priority, op)
+	} else {
+		j, err = s.wish(ctx, newWish(ctx, r.Verb, id, op, r.Priority))
 	}
 	item := entropy.BulkItem{ID: id, Error: entropy.AsError(err)}
 	if err == nil {

@@ -57,14 +57,10 @@ func (c *cloning) addJob(old *entropy.Job) error {
 
 // addArray adds the members of an array that did not succeed, or all when all did.
 func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
-	a, err := c.s.array(ctx, id)
+	a, t, err := c.s.tallied(ctx, id)
 	if err == nil && a == nil {
 		err = entropy.Errorf(entropy.CodeNotFound, "there is no array %s", id)
 	}
-	if err != nil {
-		return err
-	}
-	t, err := c.s.cfg.Journal.Members(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -75,6 +71,16 @@ func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 	states := []entropy.State{entropy.Failed, entropy.Canceled}
 	if whole.State == entropy.Succeeded {
 		states = nil
+	}
+	n, err := c.s.cfg.Journal.CountJobs(ctx, entropy.JobFilter{Array: id, States: states})
+	switch {
+	case err != nil:
+		return err
+	case n > entropy.MaxGroup:
+		return entropy.Errorf(entropy.CodeTooLarge, "%d members of array %s would run again, and one retry makes at most %d jobs", n, id, entropy.MaxGroup).
+			WithHint("retry the failed members one by one, with entropy retry --array %s, or submit the array again", id)
+	case n == 0 && a.Rest == nil:
+		return entropy.Errorf(entropy.CodeNotFound, "the retention has removed the members of array %s", id).WithHint("submit the array again")
 	}
 	members, err := c.s.members(ctx, id, states)
 	if err != nil {
@@ -113,8 +119,13 @@ func (c *cloning) make(g *entropy.Group, u *unit) error {
 	}
 	old, id := u.array, c.to[u.array.ID]
 	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(derivedID("retry", old.SpecHash, string(old.ID))), Spec: old.Spec, Count: len(u.members),
-		First: u.members[0].Spec.Array.Index, Last: u.members[len(u.members)-1].Spec.Array.Index, Principal: c.principal,
-		CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
+		First: old.FirstOfRest(), Principal: c.principal, CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
+	if n := len(u.members); n > 0 {
+		next.First, next.Last = u.members[0].Spec.Array.Index, u.members[n-1].Spec.Array.Index
+	}
+	if r := old.Rest; r != nil { // it was canceled
+		next.Rest, next.Count, next.Last = &entropy.ArrayRest{Count: r.Count, Replace: r.Replace}, next.Count+r.Count, old.Last
+	}
 	next.Spec.RetryOf, next.Spec.NotBefore, next.Spec.NotAfter = old.ID, nil, nil
 	next.Spec.After = c.rewire(old.Spec.After)
 	jobs := make([]entropy.GroupJob, len(u.members))

@@ -54,7 +54,7 @@ func (c *cloning) root(ctx context.Context, id entropy.JobID) error {
 // have succeeded.
 func (c *cloning) standFor(ctx context.Context, old *entropy.Job) error {
 	of := old.Spec.Array.Of
-	t, err := c.s.cfg.Journal.Members(ctx, of)
+	_, t, err := c.s.tallied(ctx, of)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
@@ -41,6 +42,9 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	if err != nil {
 		return entropy.Explanation{}, err
 	}
+	if j.Version == 0 && j.State == entropy.Pending {
+		return explainUnmade(j, s.clock.Now()), nil
+	}
 	x := s.heard(j).Explain(s.clock.Now())
 	if l := j.Lease; l != nil && j.State == entropy.Running && len(x.Causes) == 0 {
 		x.During(s.registry.Told(l.WorkerID, l.AssignmentID).Phase, l.WorkerID)
@@ -64,4 +68,15 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 		x.Summary = x.Causes[0].Text
 	}
 	return x, nil
+}
+
+// explainUnmade explains a member of an array's rest. Only a command to the whole array helps it.
+func explainUnmade(j *entropy.Job, now time.Time) entropy.Explanation {
+	x := j.Explain(now)
+	h := entropy.Hurdle{Code: entropy.HurdleDependency, Text: behindMembers}
+	if j.Held {
+		h = entropy.Hurdle{Code: entropy.HurdleHeld, Text: "its array is held", Fix: "entropy release " + string(j.Spec.Array.Of)}
+	}
+	x.Summary, x.Causes = h.Text, []entropy.Hurdle{h}
+	return x
 }

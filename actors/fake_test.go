@@ -185,7 +185,7 @@ func (m *memory) Jobs(_ context.Context, f entropy.JobFilter) (entropy.JobPage, 
 	defer m.mu.Unlock()
 	var page entropy.JobPage
 	for _, j := range m.jobs {
-		if len(f.States) == 0 || slices.Contains(f.States, j.State) {
+		if f.Selects(j) {
 			page.Jobs = append(page.Jobs, j)
 		}
 	}
@@ -265,6 +265,16 @@ func (m *memory) Documents(_ context.Context, kind string, f func(entropy.Docume
 		}
 	}
 	return nil
+}
+
+func (m *memory) UnmadeArrays(ctx context.Context) (arrays []*entropy.Array, err error) {
+	err = m.Documents(ctx, entropy.KindArray, func(d entropy.Document) error {
+		if a := d.(*entropy.Array); a.Unmade() > 0 {
+			arrays = append(arrays, a)
+		}
+		return nil
+	})
+	return arrays, err
 }
 
 func (m *memory) Actions(_ context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {

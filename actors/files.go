@@ -189,6 +189,9 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	}
 	st.Counters["late_results"] = float64(s.tally.late)
 	s.tally.mu.Unlock()
+	for _, r := range s.rests.all() {
+		st.Jobs[r.state()] += int64(r.array.Unmade())
+	}
 	for _, w := range s.registry.List() {
 		st.Workers[string(w.State)]++
 	}

@@ -75,11 +75,14 @@ func (g *graph) after(id entropy.JobID) ([]entropy.Dependency, bool) {
 	return w.after, true
 }
 
-// array notes an array with so many members that have not ended.
+// array notes that an array has so many more members that have not ended.
 func (g *graph) array(id entropy.JobID, open int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.arrays[id] = &openArray{open: open}
+	if g.arrays[id] == nil {
+		g.arrays[id] = new(openArray)
+	}
+	g.arrays[id].open += open
 }
 
 // ended notes the end of a job, and returns the jobs that should look whether they
@@ -92,12 +95,22 @@ func (g *graph) ended(j *entropy.Job) (look []entropy.JobID, array entropy.JobID
 	if j.Spec.Array == nil {
 		return look, ""
 	}
-	of := j.Spec.Array.Of
+	return g.membersEnded(look, j.Spec.Array.Of, 1, good)
+}
+
+// canceled is ended for n members that were never made.
+func (g *graph) canceled(of entropy.JobID, n int) (look []entropy.JobID, array entropy.JobID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.membersEnded(nil, of, n, false)
+}
+
+func (g *graph) membersEnded(look []entropy.JobID, of entropy.JobID, n int, good bool) (_ []entropy.JobID, array entropy.JobID) {
 	a := g.arrays[of]
 	if a == nil { // it was not loaded: a fault elsewhere, and no reason to stop here
 		return look, ""
 	}
-	if a.open--; a.open == 0 {
+	if a.open -= n; a.open == 0 {
 		delete(g.arrays, of)
 		return g.over(look, of, true, good), of
 	}

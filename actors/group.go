@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -52,14 +53,14 @@ func (s *System) acceptGroup(ctx context.Context, g *entropy.Group, keys []strin
 	}
 	defer done()
 	for tries := 0; ; tries++ {
-		a := &acceptance{s: s, group: g, keys: keys, principal: entropy.PrincipalFrom(ctx).String(), known: make(map[entropy.JobID]bool), created: make(map[entropy.JobID]bool)}
+		a := s.newAcceptance(g, keys, entropy.PrincipalFrom(ctx).String())
 		if err := a.plan(ctx); err != nil {
 			return nil, err
 		}
 		if len(a.changes) == 0 {
 			return a.created, nil
 		}
-		_, err := s.cfg.Journal.Append(ctx, a.changes...)
+		err := a.commit(ctx)
 		if err == nil {
 			return a.created, nil
 		}
@@ -81,6 +82,27 @@ type acceptance struct {
 	at      map[entropy.JobID]entropy.Standing
 	created map[entropy.JobID]bool
 	changes []entropy.Change
+}
+
+func (s *System) newAcceptance(g *entropy.Group, keys []string, principal string) *acceptance {
+	return &acceptance{s: s, group: g, keys: keys, principal: principal, known: make(map[entropy.JobID]bool), created: make(map[entropy.JobID]bool)}
+}
+
+// commit appends the changes, if the tenants may also have the members that are made later.
+func (a *acceptance) commit(ctx context.Context) error {
+	unmade := make(map[string]int)
+	for _, arr := range a.group.Arrays {
+		if n := arr.Unmade(); n > 0 && a.created[arr.ID] {
+			unmade[tenantOf(&arr.Spec)] += n
+		}
+	}
+	done, err := a.s.quotas.expect(unmade, a.s.policy.Load())
+	if err != nil {
+		return err
+	}
+	defer done()
+	_, err = a.s.cfg.Journal.Append(ctx, a.changes...)
+	return err
 }
 
 // plan looks what exists and lays out the changes that make the rest.
@@ -199,6 +221,9 @@ func (a *acceptance) lookUpstream(ctx context.Context) error {
 	}
 	for _, id := range up {
 		if at[id].State == "" {
+			if m, err := a.s.memberOfRest(ctx, id); err == nil && m != nil {
+				return notMade(m)
+			}
 			return entropy.Errorf(entropy.CodeNotFound, "there is no job %s to wait for; nothing was submitted", id).
 				WithHint("name a job that exists, or one that is submitted in the same call")
 		}
@@ -237,12 +262,11 @@ func (a *acceptance) addJobs() error {
 		if j.From < len(a.keys) {
 			cmd.Operation = a.keys[j.From]
 		}
-		job := &entropy.Job{ID: j.ID}
-		d, err := job.Decide(cmd, now)
-		if err != nil {
-			return err
+		cmds := []entropy.JobCommand{cmd}
+		if j.Priority != nil {
+			cmds = append(cmds, entropy.Reprioritize{Priority: *j.Priority})
 		}
-		ch, err := changeOf(job, d.Events)
+		ch, err := newJob(j.ID, cmds, now)
 		if err != nil {
 			return err
 		}
@@ -251,17 +275,26 @@ func (a *acceptance) addJobs() error {
 	return nil
 }
 
-// changeOf returns what a job contributes to an append.
-func changeOf(j *entropy.Job, events []entropy.JobEvent) (ch entropy.Change, err error) {
-	next, err := j.Next(events)
-	if err != nil {
-		return ch, err
-	}
-	ch = entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(j.ID)), Expected: j.Version, Before: j, State: next, Events: make([]entropy.Event, len(events))}
-	for i := range events {
-		if ch.Events[i], err = events[i].Envelope(); err != nil {
+// newJob returns the change that makes a job by its first commands.
+func newJob(id entropy.JobID, cmds []entropy.JobCommand, now time.Time) (entropy.Change, error) {
+	j := &entropy.Job{ID: id}
+	ch := entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(id)), Before: j}
+	for _, cmd := range cmds {
+		d, err := j.Decide(cmd, now)
+		if err != nil {
 			return ch, err
 		}
+		if j, err = j.Next(d.Events); err != nil {
+			return ch, err
+		}
+		for i := range d.Events {
+			e, err := d.Events[i].Envelope()
+			if err != nil {
+				return ch, err
+			}
+			ch.Events = append(ch.Events, e)
+		}
 	}
+	ch.State = j
 	return ch, nil
 }

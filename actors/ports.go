@@ -67,6 +67,8 @@ type Journal interface {
 	// EachOpenArray calls f for every array with members that have not ended, with
 	// their number.
 	EachOpenArray(ctx context.Context, f func(id entropy.JobID, open int) error) error
+	// UnmadeArrays returns the arrays that have unmade members, by ID.
+	UnmadeArrays(ctx context.Context) ([]*entropy.Array, error)
 
 	SaveLiveness(ctx context.Context, l Liveness) error
 	LoadLiveness(ctx context.Context) (Liveness, error)

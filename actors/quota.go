@@ -46,9 +46,7 @@ func (q *quotas) changed(before, j *entropy.Job, size func(*entropy.Job) int64) 
 		if had {
 			n = -1
 		}
-		if q.waiting[tenant] += n; q.waiting[tenant] == 0 {
-			delete(q.waiting, tenant)
-		}
+		addTo(q.waiting, tenant, n)
 	}
 	if _, counted := q.stored[tenant]; counted && j.State.Terminal() && (before == nil || !before.State.Terminal()) {
 		q.stored[tenant] += size(j)
@@ -63,9 +61,7 @@ func (q *quotas) arrived(id entropy.JobID) {
 		return
 	}
 	delete(q.coming, id)
-	if q.expects[tenant]--; q.expects[tenant] == 0 {
-		delete(q.expects, tenant)
-	}
+	addTo(q.expects, tenant, -1)
 }
 
 // take lets more jobs of some tenants come, or none.
@@ -73,14 +69,8 @@ func (q *quotas) take(more map[string][]entropy.JobID, policy *entropy.Policy) e
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, tenant := range slices.Sorted(maps.Keys(more)) {
-		t, has := policy.Tenants[tenant], q.waiting[tenant]+q.expects[tenant]
-		if n := len(more[tenant]); t.MaxQueued > 0 && has+n > t.MaxQueued {
-			return entropy.Errorf(entropy.CodeForbidden, "the tenant %s has %d jobs waiting and may have %d; %d more would be too many", tenant, has, t.MaxQueued, n).
-				WithHint("wait until some have begun, or cancel some; an operator allows more: entropy tenant set %s --max-queued %d", tenant, has+n)
-		}
-		if stored := entropy.Amount(q.stored[tenant]) * entropy.Unit; t.MaxStorage > 0 && stored >= t.MaxStorage {
-			return entropy.Errorf(entropy.CodeForbidden, "the results and output of the tenant %s have %s bytes, and may have %s", tenant, stored, t.MaxStorage).
-				WithHint("an operator allows more: entropy tenant set %s --max-storage %s", tenant, 2*stored)
+		if err := q.room(tenant, len(more[tenant]), policy); err != nil {
+			return err
 		}
 	}
 	for tenant, ids := range more {
@@ -93,6 +83,58 @@ func (q *quotas) take(more map[string][]entropy.JobID, policy *entropy.Policy) e
 	}
 	return nil
 }
+
+// room refuses n more jobs that a tenant may not have. The caller holds the lock.
+func (q *quotas) room(tenant string, n int, policy *entropy.Policy) error {
+	t, has := policy.Tenants[tenant], q.waiting[tenant]+q.expects[tenant]
+	if t.MaxQueued > 0 && has+n > t.MaxQueued {
+		return entropy.Errorf(entropy.CodeForbidden, "the tenant %s has %d jobs waiting and may have %d; %d more would be too many", tenant, has, t.MaxQueued, n).
+			WithHint("wait until some have begun, or cancel some; an operator allows more: entropy tenant set %s --max-queued %d", tenant, has+n)
+	}
+	if stored := entropy.Amount(q.stored[tenant]) * entropy.Unit; t.MaxStorage > 0 && stored >= t.MaxStorage {
+		return entropy.Errorf(entropy.CodeForbidden, "the results and output of the tenant %s have %s bytes, and may have %s", tenant, stored, t.MaxStorage).
+			WithHint("an operator allows more: entropy tenant set %s --max-storage %s", tenant, 2*stored)
+	}
+	return nil
+}
+
+// expect is take for members of arrays that are made later, by their number. Call done when
+// the arrays are recorded, or are not coming.
+func (q *quotas) expect(more map[string]int, policy *entropy.Policy) (done func(), err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, tenant := range slices.Sorted(maps.Keys(more)) {
+		if err := q.room(tenant, more[tenant], policy); err != nil {
+			return nil, err
+		}
+	}
+	for tenant, n := range more {
+		addTo(q.expects, tenant, n)
+	}
+	return func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		for tenant, n := range more {
+			addTo(q.expects, tenant, -n)
+		}
+	}, nil
+}
+
+// arrayChanged follows a commit: the unmade members of an array wait, too.
+func (q *quotas) arrayChanged(before, a *entropy.Array) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	addTo(q.waiting, tenantOf(&a.Spec), a.Unmade()-before.Unmade())
+}
+
+// addTo changes a tenant's count, and forgets a count of 0.
+func addTo(counts map[string]int, tenant string, n int) {
+	if counts[tenant] += n; counts[tenant] == 0 {
+		delete(counts, tenant)
+	}
+}
+
+func tenantOf(spec *entropy.JobSpec) string { return cmp.Or(spec.Tenant, entropy.DefaultTenant) }
 
 // describe adds what is known here to what tenants have.
 func (q *quotas) describe(uses map[string]entropy.TenantUse) {
@@ -151,7 +193,7 @@ func (s *System) limited(n int, job func(int) (entropy.JobID, *entropy.JobSpec),
 	var more map[string][]entropy.JobID
 	for i := range n {
 		id, spec := job(i)
-		tenant := cmp.Or(spec.Tenant, entropy.DefaultTenant)
+		tenant := tenantOf(spec)
 		if t := policy.Tenants[tenant]; (t.MaxQueued > 0 || t.MaxStorage > 0) && known[id] == "" {
 			if more == nil {
 				more = make(map[string][]entropy.JobID)

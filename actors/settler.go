@@ -170,7 +170,7 @@ func (s *System) standings(ctx context.Context, ids []entropy.JobID) (map[entrop
 			at[id] = entropy.Standing{State: state}
 			continue
 		}
-		t, err := s.cfg.Journal.Members(ctx, id)
+		_, t, err := s.tallied(ctx, id)
 		if err != nil {
 			return nil, err
 		}
@@ -216,6 +216,11 @@ func (s *System) tie(t *ties, before, j *entropy.Job) {
 		return
 	}
 	look, array := s.graph.ended(j)
+	s.untie(t, look, array)
+}
+
+// untie has jobs look whether they may start, and wakes those who wait for an array that has ended.
+func (s *System) untie(t *ties, look []entropy.JobID, array entropy.JobID) {
 	t.look = append(t.look, look...)
 	if array != "" {
 		s.bell.ring(entropy.Entity(entropy.KindJob, string(array)))

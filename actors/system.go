@@ -28,6 +28,7 @@ type System struct {
 	scheduler es.Ref
 	waker     es.Ref
 	settler   es.Ref
+	feeder    es.Ref
 	cron      es.Ref
 	actions   *es.Shards
 	turns     es.Ref       // the dispatcher of actions
@@ -42,6 +43,7 @@ type System struct {
 	backlog backlog
 	retries *retries
 	quotas  quotas
+	rests   rests
 	awaited awaited
 	several memberLeases
 	words   words // of executors
@@ -155,6 +157,9 @@ func (s *System) load(ctx context.Context) error {
 	if err := s.loadGraph(ctx); err != nil {
 		return fmt.Errorf("load who waits for whom: %w", err)
 	}
+	if err := s.loadRests(ctx); err != nil {
+		return fmt.Errorf("load the large arrays: %w", err)
+	}
 	if err := s.loadAwaited(ctx); err != nil {
 		return fmt.Errorf("load the lost jobs: %w", err)
 	}
@@ -192,6 +197,9 @@ func (s *System) spawn() (err error) {
 		return &settler{log: s.cfg.Logger, now: s.cfg.Now, graph: s.graph, standings: s.standings, settle: s.settle}
 	})
 	if err != nil {
+		return err
+	}
+	if s.feeder, err = s.host.Spawn("feeder", func() es.Actor { return &feeder{s: s} }); err != nil {
 		return err
 	}
 	s.waker, err = s.host.Spawn("waker", func() es.Actor {
@@ -358,6 +366,7 @@ func (s *System) Close() {
 	s.host.Stop(s.scheduler)
 	s.host.Stop(s.waker)
 	s.host.Stop(s.settler)
+	s.host.Stop(s.feeder)
 	s.host.Stop(s.cron)
 	s.host.Stop(s.turns)
 	s.sessions.mu.Lock() // none is started any more

@@ -20,6 +20,14 @@ func newTally(states map[entropy.State]int64) *tally {
 	return &tally{states: states, events: make(map[string]uint64)}
 }
 
+func (t *tally) addAll(batch []entropy.Change) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range batch {
+		t.add(&batch[i])
+	}
+}
+
 func (t *tally) add(ch *entropy.Change) {
 	for i := range ch.Events {
 		t.events[ch.Events[i].Type]++
@@ -48,11 +56,8 @@ func (s *System) onCommit(batch []entropy.Change) {
 	var waking []wakeItem
 	var tied ties
 	var acts []*entropy.Action
-	s.tally.mu.Lock()
-	for i := range batch {
-		s.tally.add(&batch[i])
-	}
-	s.tally.mu.Unlock()
+	hungry := false // an array may need more members
+	s.tally.addAll(batch)
 	for i := range batch {
 		var j *entropy.Job
 		switch state := batch[i].State.(type) {
@@ -74,17 +79,15 @@ func (s *System) onCommit(batch []entropy.Change) {
 			s.backlog.letter(state)
 			continue
 		case *entropy.Array:
-			s.graph.array(state.ID, state.Count)
+			before, _ := batch[i].Before.(*entropy.Array)
+			hungry = s.followArray(&tied, before, state) || hungry
 			continue
 		default:
 			continue
 		}
 		before, _ := batch[i].Before.(*entropy.Job)
-		s.retries.changed(before, j)
-		s.quotas.changed(before, j, s.SizeOf)
-		s.awaited.changed(before, j)
-		s.several.changed(before, j)
-		s.judge(before, j)
+		s.followJob(before, j)
+		hungry = s.rests.jobChanged(before, j) || hungry
 		if scheduler.Concerns(before, j) {
 			plan.Jobs = append(plan.Jobs, j)
 		}
@@ -103,6 +106,9 @@ func (s *System) onCommit(batch []entropy.Change) {
 	if len(tied.look)+len(tied.settled) > 0 {
 		s.settler.Tell(&tied)
 	}
+	if hungry {
+		s.feeder.Tell(feed{})
+	}
 	switch {
 	case len(acts) > 0:
 		s.turns.Tell(&action.Commit{Actions: acts})
@@ -110,6 +116,15 @@ func (s *System) onCommit(batch []entropy.Change) {
 		s.turns.Tell(action.Look{})
 	}
 	s.bell.ring(anyEvent)
+}
+
+// followJob keeps the counts and indexes that a committed change of a job concerns.
+func (s *System) followJob(before, j *entropy.Job) {
+	s.retries.changed(before, j)
+	s.quotas.changed(before, j, s.SizeOf)
+	s.awaited.changed(before, j)
+	s.several.changed(before, j)
+	s.judge(before, j)
 }
 
 // tell wakes those who wait for a job.

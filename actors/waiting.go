@@ -9,6 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
+// behindMembers says why a member of an array's rest waits.
+const behindMembers = "waiting for earlier members of a large array to start"
+
 // Waiting returns why jobs do not run yet, the reason of most first.
 func (s *System) Waiting(ctx context.Context) ([]entropy.Waiting, error) {
 	v, err := s.scheduler.Ask(ctx, scheduler.Waits{}).Await(ctx)
@@ -33,6 +36,9 @@ func (s *System) Waiting(ctx context.Context) ([]entropy.Waiting, error) {
 	add(blocked, entropy.Scheduled, entropy.HurdleDependency, "waiting for other jobs to end")
 	add(scheduled-blocked, entropy.Scheduled, entropy.HurdleNotBefore, "waiting for their time")
 	add(retrying, entropy.Retrying, entropy.HurdleBackoff, "an attempt failed or was lost, and the next follows")
+	for _, r := range s.rests.all() {
+		add(int64(r.array.Unmade()), r.state(), entropy.HurdleDependency, behindMembers)
+	}
 	slices.SortStableFunc(list, func(a, b entropy.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })
 	return list, nil
 }

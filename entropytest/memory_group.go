@@ -83,6 +83,16 @@ func (m *Memory) submitGroup(ctx context.Context, subs []entropy.Submission) ([]
 	if err != nil {
 		return nil, err
 	}
+	for _, a := range g.Arrays { // all members are made at once
+		if a.Rest == nil {
+			continue
+		}
+		members, _, err := a.NextPiece(a.Unmade())
+		if err != nil {
+			return nil, err
+		}
+		g.Jobs, a.Rest = append(g.Jobs, members...), nil
+	}
 	created, err := m.accept(g, principal)
 	if err != nil {
 		return nil, err

@@ -360,6 +360,9 @@ func (j *journal) Documents(_ context.Context, kind string, f func(entropy.Docum
 	return nil
 }
 
+// UnmadeArrays finds none: the arrays of a history are small.
+func (j *journal) UnmadeArrays(context.Context) ([]*entropy.Array, error) { return nil, nil }
+
 func (j *journal) Actions(_ context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {
 	if !j.reading() {
 		return entropy.ActionPage{}, gone()

@@ -92,6 +92,10 @@ func (a *app) bulk(ctx context.Context, r *entropy.BulkRequest, do bool) error {
 		if err != nil {
 			return err
 		}
+		if unmade := int(reply.Matched) - len(reply.Items); unmade > 0 && len(r.IDs) == 0 {
+			total += unmade
+			a.notef("this includes %d members of large arrays that are not made yet; they are not listed", unmade)
+		}
 		for i := range reply.Items {
 			total++
 			if err := a.sayItem(r.Verb, &reply.Items[i]); err != nil {

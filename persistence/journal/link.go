@@ -130,6 +130,21 @@ func (r *Reader) EachOpenArray(ctx context.Context, f func(id entropy.JobID, ope
 	return err
 }
 
+// UnmadeArrays returns the arrays that have unmade members, by ID.
+func (r *Reader) UnmadeArrays(ctx context.Context) (arrays []*entropy.Array, err error) {
+	err = r.with(ctx, func(c *conn) error {
+		return c.each(ctx, `SELECT record FROM doc WHERE kind = 'array' AND instr(record, '"rest":') ORDER BY id`, nil, func(row []driver.Value) error {
+			a := new(entropy.Array)
+			err := json.Unmarshal([]byte(str(row[0])), a)
+			if a.Unmade() > 0 {
+				arrays = append(arrays, a)
+			}
+			return err
+		})
+	})
+	return arrays, err
+}
+
 // Dependents returns the jobs whose specs say that they wait for a job or an
 // array, the oldest first, at most limit.
 func (r *Reader) Dependents(ctx context.Context, id entropy.JobID, limit int) (ids []entropy.JobID, err error) {

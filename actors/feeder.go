@@ -1,0 +1,208 @@
+package actors
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/es"
+)
+
+// feedBelow is how few members of a large array must wait before the feeder makes more.
+const feedBelow = 2 * entropy.ArrayPiece
+
+// rests knows the arrays that have unmade members. It follows the commits, and is safe
+// for concurrent use.
+type rests struct {
+	mu     sync.Mutex
+	arrays map[entropy.JobID]*rest
+}
+
+type rest struct {
+	array     *entropy.Array
+	waiting   int  // members that are jobs, have not ended and are at no worker
+	scheduled bool // the member that changed last waits for its time or for other jobs
+}
+
+// state returns the state of the unmade members.
+func (r *rest) state() entropy.State {
+	if r.scheduled {
+		return entropy.Scheduled
+	}
+	return entropy.Pending
+}
+
+// arrayChanged follows an array, and reports whether the feeder should look.
+func (r *rests) arrayChanged(a *entropy.Array) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch known := r.arrays[a.ID]; {
+	case a.Unmade() == 0:
+		delete(r.arrays, a.ID)
+		return false
+	case known == nil:
+		r.arrays[a.ID] = &rest{array: a}
+	default:
+		known.array = a
+	}
+	return true
+}
+
+// jobChanged follows a job, and reports whether the feeder should look.
+func (r *rests) jobChanged(before, j *entropy.Job) bool {
+	if j.Spec.Array == nil {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	known := r.arrays[j.Spec.Array.Of]
+	if known == nil {
+		return false
+	}
+	if waits(j) {
+		known.scheduled = j.State == entropy.Scheduled
+	}
+	switch {
+	case waits(before) == waits(j):
+		return false
+	case waits(j):
+		known.waiting++
+		return false
+	}
+	known.waiting--
+	return known.waiting < feedBelow
+}
+
+// all returns the arrays by ID, so that a run can be repeated.
+func (r *rests) all() (all []rest) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(r.arrays)) {
+		all = append(all, *r.arrays[id])
+	}
+	return all
+}
+
+// loadRests reads the arrays that have unmade members. The graph and the quotas are loaded.
+func (s *System) loadRests(ctx context.Context) error {
+	s.rests.arrays = make(map[entropy.JobID]*rest)
+	arrays, err := s.cfg.Journal.UnmadeArrays(ctx)
+	for _, a := range arrays {
+		t, err := s.cfg.Journal.Members(ctx, a.ID)
+		if err != nil {
+			return err
+		}
+		n := t.States
+		s.rests.arrays[a.ID] = &rest{array: a, scheduled: n[entropy.Scheduled] > 0,
+			waiting: int(n[entropy.Scheduled] + n[entropy.Pending] + n[entropy.Lost] + n[entropy.Retrying])}
+		s.graph.array(a.ID, a.Unmade())
+		s.quotas.arrayChanged(nil, a)
+	}
+	return err
+}
+
+// followArray follows a committed change of an array, and reports whether the feeder should look.
+func (s *System) followArray(t *ties, before, a *entropy.Array) bool {
+	s.quotas.arrayChanged(before, a)
+	switch {
+	case before == nil:
+		s.graph.array(a.ID, a.Count)
+	case a.Rest != nil && a.Rest.CanceledAt != nil:
+		look, ended := s.graph.canceled(a.ID, before.Unmade())
+		s.untie(t, look, ended)
+	}
+	return s.rests.arrayChanged(a)
+}
+
+// feeder is the one actor that changes arrays. It makes the members of large arrays as
+// earlier ones start, and carries out a [wish] on the members that are not made.
+type feeder struct {
+	s      *System
+	paused bool // the journal refused an append, and a timer runs
+}
+
+type (
+	feed      struct{} // an array may need more members
+	feedAgain struct{} // the pause is over
+)
+
+// Receive handles one message.
+func (f *feeder) Receive(c *es.Context) {
+	switch m := c.Message().(type) {
+	case es.Started, feed:
+		f.feedAll(c)
+	case feedAgain:
+		f.paused = false
+		f.feedAll(c)
+	case *wish:
+		c.Reply(nil, f.onWish(c.Defer().Context(), m))
+	}
+}
+
+// feedAll makes one piece of each array that needs members. Its commit brings the next look.
+func (f *feeder) feedAll(c *es.Context) {
+	if f.paused {
+		return
+	}
+	for _, r := range f.s.rests.all() {
+		if r.waiting >= feedBelow {
+			continue
+		}
+		if err := f.makePiece(context.Background(), r.array); err != nil && !f.paused {
+			f.s.cfg.Logger.Warn("the next members of an array are made later", "array", r.array.ID, "error", err)
+			f.paused = true
+			c.After(rewake, feedAgain{})
+		}
+	}
+}
+
+// makePiece makes the next members and shortens the rest, in one append.
+func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
+	members, left, err := array.NextPiece(entropy.ArrayPiece)
+	if err != nil {
+		return err
+	}
+	a := f.s.newAcceptance(&entropy.Group{Jobs: members}, nil, array.Principal)
+	switch err := a.lookAtJobs(ctx); {
+	case entropy.ErrorCode(err) == entropy.CodeConflict: // an older job has the ID of a member
+		return f.onWish(ctx, &wish{id: array.ID, cmd: entropy.Cancel{Message: entropy.AsError(err).Message}})
+	case err != nil:
+		return err
+	}
+	if a.at, err = f.s.standings(ctx, a.group.Upstream()); err != nil {
+		return err
+	}
+	if err := a.addJobs(); err != nil {
+		return err
+	}
+	shorter, err := array.ChangeRest(left, f.s.cfg.Now())
+	if err == nil {
+		_, err = f.s.cfg.Journal.Append(ctx, append(a.changes, shorter)...)
+	}
+	return err
+}
+
+// onWish carries out a wish on the rest of an array, unless it was carried out before.
+func (f *feeder) onWish(ctx context.Context, w *wish) error {
+	s := f.s
+	a, err := s.array(ctx, w.id)
+	if err != nil || a.Unmade() == 0 {
+		return err
+	}
+	record, done, err := s.operation(ctx, partOf(ctx, w.op, a.ID), w.verb, entropy.Entity(entropy.KindArray, string(a.ID)))
+	if err != nil || done {
+		return err
+	}
+	next, err := a.Rest.Decide(w.cmd, s.cfg.Now())
+	if err != nil {
+		return err
+	}
+	ch, err := a.ChangeRest(next, s.cfg.Now())
+	if err == nil {
+		ch.Operation = record
+		_, err = s.cfg.Journal.Append(context.WithoutCancel(ctx), ch)
+	}
+	return err
+}
