@@ -1,9 +1,11 @@
 package entropy
 
 import (
+	"bytes"
 	"encoding"
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,7 +21,22 @@ var (
 	encodeAttrs  = encoder[JobAttrs]()
 	encodeSpec   = encoder[JobSpec]()
 	encodeRecord = encoder[jobRecord]()
+	writeEvent   = writerOf(reflect.TypeFor[Event]())
 )
+
+// Encode returns the event as JSON. Unlike encoding/json it copies the attrs unchecked, so
+// they must be valid, as those of the journal are.
+func (e *Event) Encode() ([]byte, error) {
+	bare := *e
+	bare.Attrs = nil
+	b, err := writeEvent(make([]byte, 0, 256+len(e.Attrs)), unsafe.Pointer(&bare))
+	if err != nil || len(e.Attrs) == 0 {
+		return b, err
+	}
+	const name = `,"attrs":`
+	at := bytes.LastIndexByte(b, ',') // before the schema
+	return slices.Insert(slices.Insert(b, at, []byte(name)...), at+len(name), e.Attrs...), nil
+}
 
 // writer appends the JSON of the value at p.
 type writer func(b []byte, p unsafe.Pointer) ([]byte, error)

@@ -146,3 +146,14 @@ func BenchmarkEncodeAttrs(b *testing.B) {
 		}
 	})
 }
+
+func TestEventEncode(t *testing.T) {
+	for seed := range uint64(100) {
+		var e Event
+		(&filler{rand.New(rand.NewPCG(seed, 7)), float64(seed%5) / 4}).fill(reflect.ValueOf(&e).Elem())
+		if len(e.Attrs) > 0 {
+			e.Attrs = json.RawMessage(`{"a":[1,","],"schema":2}`) // compact, as the journal has them
+		}
+		compareJSON(t, &e, (*Event).Encode)
+	}
+}

@@ -2,7 +2,6 @@ package entropy
 
 import (
 	"encoding/json"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -68,7 +67,10 @@ func Generation(epoch uint64) uint64 { return epoch / epochsPerGeneration }
 func NextGeneration(epoch uint64) uint64 { return (Generation(epoch) + 1) * epochsPerGeneration }
 
 // String formats p as "epoch:seq", the form of Last-Event-ID.
-func (p Position) String() string { return fmt.Sprintf("%d:%d", p.Epoch, p.Seq) }
+func (p Position) String() string {
+	var b [41]byte
+	return string(strconv.AppendUint(append(strconv.AppendUint(b[:0], p.Epoch, 10), ':'), p.Seq, 10))
+}
 
 // ParsePosition reads "epoch:seq".
 func ParsePosition(s string) (Position, error) {

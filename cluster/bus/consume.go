@@ -182,14 +182,14 @@ type delivery struct {
 // lanes are the goroutines that call the handler.
 type lanes struct {
 	c     *consumer
-	queue []chan delivery
+	queue []chan *delivery
 	done  sync.WaitGroup
 }
 
 func (c *consumer) lanes(ctx context.Context) *lanes {
-	l := &lanes{c: c, queue: make([]chan delivery, c.parallel)}
+	l := &lanes{c: c, queue: make([]chan *delivery, c.parallel)}
 	for i := range l.queue {
-		l.queue[i] = make(chan delivery, maxPending) // all that may be pending: put never blocks for long
+		l.queue[i] = make(chan *delivery, maxPending) // all that may be pending: put never blocks for long
 		l.done.Go(func() {
 			for d := range l.queue[i] {
 				if ctx.Err() == nil {
@@ -204,7 +204,7 @@ func (c *consumer) lanes(ctx context.Context) *lanes {
 }
 
 func (l *lanes) put(msg jetstream.Msg) {
-	d, i := delivery{consumed(msg), msg}, 0
+	d, i := &delivery{consumed(msg), msg}, 0
 	if len(l.queue) > 1 {
 		i = int(maphash.String(l.c.seed, l.c.key(&d.Message)) % uint64(len(l.queue)))
 	}

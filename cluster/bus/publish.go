@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nuid"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 )
 
 // Message is a message to publish, or one that was consumed.
@@ -37,6 +38,10 @@ type Message struct {
 	Deliveries uint64
 	// Note is what the key function of [Parallel] has found out about it.
 	Note any
+
+	// Of a fact of the journal: the event and its position. Its headers are made of them when it is sent.
+	fact *entropy.Event
+	pos  entropy.Position
 }
 
 // The headers that mean something to the server.
@@ -124,18 +129,29 @@ func (b *Bus) batches(subject string) bool {
 	return false
 }
 
-// publishEach publishes without waiting for one before the next.
+// publishEach publishes without waiting for one before the next. Where each message names
+// the one that it follows, only the first and the last ask for an answer: the server takes
+// the last only if it has all others. A message that it refused is the first of the next
+// call, and gets its reason then.
 func (b *Bus) publishEach(ctx context.Context, messages []Message, after *uint64) error {
-	futures := make([]jetstream.PubAckFuture, len(messages))
-	for i, m := range messages {
-		msg := b.natsMsg(m)
+	var futures []jetstream.PubAckFuture
+	msg := b.natsMsg(Message{})
+	for i := range messages {
+		b.fill(msg, &messages[i])
 		if after != nil {
 			msg.Header.Set(headerExpectSeq, strconv.FormatUint(*after+uint64(i), 10))
 		}
-		var err error
-		if futures[i], err = b.js.PublishMsgAsync(msg, jetstream.WithStallWait(stallWait), jetstream.WithRetryAttempts(0)); err != nil {
+		if after != nil && i > 0 && i < len(messages)-1 {
+			if err := b.nc.PublishMsg(msg); err != nil {
+				return err
+			}
+			continue
+		}
+		f, err := b.js.PublishMsgAsync(msg, jetstream.WithStallWait(stallWait), jetstream.WithRetryAttempts(0))
+		if err != nil {
 			return err
 		}
+		futures, msg = append(futures, f), b.natsMsg(Message{}) // the future keeps its message
 	}
 	var last uint64
 	for _, f := range futures {
@@ -261,8 +277,18 @@ type placeError struct{ error }
 func (e *placeError) Unwrap() error { return e.error }
 
 func (b *Bus) natsMsg(m Message) *nats.Msg {
-	msg := &nats.Msg{Subject: m.Subject, Data: m.Data, Header: make(nats.Header, len(m.Header)+5)}
+	return b.fill(&nats.Msg{Header: make(nats.Header)}, &m)
+}
+
+// fill makes msg say what m says, and returns it.
+func (b *Bus) fill(msg *nats.Msg, m *Message) *nats.Msg {
+	msg.Subject, msg.Data = m.Subject, m.Data
+	clear(msg.Header)
 	maps.Copy(msg.Header, m.Header)
+	if m.fact != nil {
+		cloudevent.AddHeaders(msg.Header, m.fact)
+		msg.Header.Set(headerPosition, m.pos.String())
+	}
 	if m.ID != "" {
 		msg.Header.Set(headerID, m.ID)
 	}

@@ -2,7 +2,6 @@ package bus
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -10,7 +9,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/cluster/cloudevent"
 	"github.com/entropy-fabric/entropy/internal/redact"
 )
 
@@ -131,7 +129,7 @@ func (s *Sink) Deliver(ctx context.Context, events []entropy.Event) error {
 			return busError("ask how far the facts are published", err)
 		}
 	}
-	batches := make(map[string][]Message, len(factStreams))
+	batches := map[string][]Message{StreamEvents: make([]Message, 0, len(events))}
 	for i := range events {
 		if err := s.sort(&events[i], batches); err != nil {
 			return err
@@ -155,14 +153,12 @@ func (s *Sink) Deliver(ctx context.Context, events []entropy.Event) error {
 
 // sort puts an event into the batches of the streams that lack it.
 func (s *Sink) sort(e *entropy.Event, batches map[string][]Message) error {
-	subjects := map[string]string{StreamEvents: eventSubject(e)}
-	if stream, subject := actionSubject(e); stream != "" {
-		subjects[stream] = subject
-	}
+	actionStream, onAction := actionSubject(e)
 	var m Message
 	pos := entropy.Position{Epoch: s.history.Epoch(), Seq: e.Seq}
-	for stream, subject := range subjects {
-		if e.Seq <= s.heads[stream].has {
+	for _, to := range [...][2]string{{StreamEvents, eventSubject(e)}, {actionStream, onAction}} {
+		stream, subject := to[0], to[1]
+		if stream == "" || e.Seq <= s.heads[stream].has {
 			continue
 		}
 		if m.Data == nil {
@@ -182,19 +178,17 @@ func (s *Sink) sort(e *entropy.Event, batches map[string][]Message) error {
 func (s *Sink) message(e *entropy.Event, pos entropy.Position) (Message, error) {
 	fact := *e
 	fact.Attrs = exported(e)
-	data, err := json.Marshal(&fact)
+	data, err := fact.Encode()
 	if err != nil {
 		return Message{}, fmt.Errorf("encode event %s: %w", e.ID, err)
 	}
 	if room := int(s.bus.nc.MaxPayload()) - 16<<10; room > 0 && len(data) > room {
 		fact.Attrs = redact.Withheld("it is larger than a message may be", len(e.Attrs))
-		if data, err = json.Marshal(&fact); err != nil {
+		if data, err = fact.Encode(); err != nil {
 			return Message{}, fmt.Errorf("encode event %s: %w", e.ID, err)
 		}
 	}
-	h := cloudevent.Headers(&fact)
-	h[headerPosition] = []string{pos.String()}
-	return Message{ID: e.ID, Data: data, Header: h}, nil
+	return Message{ID: e.ID, Data: data, fact: e, pos: pos}, nil
 }
 
 func (s *Sink) publish(ctx context.Context, stream string, messages []Message) error {
@@ -211,10 +205,7 @@ func (s *Sink) publish(ctx context.Context, stream string, messages []Message) e
 			}
 			return err
 		}
-		pos, err := entropy.ParsePosition(messages[n-1].Header[headerPosition][0])
-		if err != nil {
-			return err
-		}
+		pos := messages[n-1].pos
 		h.pos, h.has, h.unknown = pos, pos.Seq, false
 		messages = messages[n:]
 	}
@@ -283,7 +274,7 @@ func (s *Sink) Reset(ctx context.Context) error {
 // eventSubject is where every event goes.
 func eventSubject(e *entropy.Event) string {
 	kind, _ := entropy.SplitEntity(e.EntityID)
-	if !entityKind.MatchString(kind) {
+	if _, known := exports[kind]; !known && !entityKind.MatchString(kind) {
 		kind = "other"
 	}
 	return subjectEvents + "." + kind

@@ -352,3 +352,26 @@ func TestDamagedStream(t *testing.T) {
 	must(t, relay(await.Context(t, time.Minute), NewSink(b, epoch(1)), 3200, 100))
 	wantInOrder(t, b, 3200)
 }
+
+// proves H-4: a fact that the server refuses in the middle of a batch leaves no gap, and the
+// next delivery says why it was refused.
+func TestRefusalInTheMiddle(t *testing.T) {
+	t.Parallel()
+	b := start(t, Config{})
+	conf, _, err := b.streamConfigured(t.Context(), StreamEvents)
+	must(t, err)
+	conf.MaxMsgSize = 4096
+	_, err = b.js.UpdateStream(t.Context(), conf)
+	must(t, err)
+	s, events := NewSink(b, epoch(1)), facts(1, 10)
+	events[4].Attrs = json.RawMessage(`{"message":"` + strings.Repeat("x", 5000) + `"}`)
+	if err := s.Deliver(t.Context(), events); err == nil {
+		t.Fatal("the refusal went unnoticed")
+	}
+	if err := s.Deliver(t.Context(), events); entropy.ErrorCode(err) != entropy.CodeTooLarge {
+		t.Errorf("the second delivery: %v", err)
+	}
+	wantInOrder(t, b, 4)
+	must(t, s.Deliver(t.Context(), facts(1, 10)))
+	wantInOrder(t, b, 10)
+}

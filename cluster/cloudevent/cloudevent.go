@@ -74,9 +74,15 @@ func positive(n uint64) string {
 
 // Headers returns the headers of a message whose data is e's envelope.
 func Headers(e *entropy.Event) map[string][]string {
+	h := make(map[string][]string)
+	AddHeaders(h, e)
+	return h
+}
+
+// AddHeaders adds the [Headers] of e to h.
+func AddHeaders(h map[string][]string, e *entropy.Event) {
 	attributes := list(e)
 	attributes[len(attributes)-1].value = envelopeSchema
-	h := make(map[string][]string, len(attributes)+4)
 	values := make([]string, len(attributes)+1) // one piece of memory for all
 	for i, x := range attributes {
 		if x.value != "" {
@@ -86,7 +92,6 @@ func Headers(e *entropy.Event) map[string][]string {
 	}
 	values[len(attributes)] = "application/json"
 	h[contentType] = values[len(attributes):]
-	return h
 }
 
 // headerName returns the header of an attribute.

@@ -5,6 +5,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/skim"
 )
 
 // Hidden stands for a value that is not shown.
@@ -59,7 +61,24 @@ func edit(attrs json.RawMessage, path string, f func(json.RawMessage) json.RawMe
 
 // Drop removes what lies at a path, as in spec.env.
 func Drop(attrs json.RawMessage, path string) json.RawMessage {
+	if !strings.Contains(path, ".") && bytes.Contains(attrs, []byte(path)) {
+		if rest, ok := without(attrs, path); ok {
+			return rest
+		}
+	}
 	return edit(attrs, path, func(json.RawMessage) json.RawMessage { return nil })
+}
+
+// without copies a plain object but for one member. Every submission of a job passes here.
+func without(object []byte, drop string) (rest []byte, ok bool) {
+	rest = append(make([]byte, 0, len(object)), '{')
+	ok = skim.Object(object, func(name, value []byte) bool {
+		if string(name) != drop {
+			rest = append(append(append(append(append(rest, '"'), name...), '"', ':'), value...), ',')
+		}
+		return true
+	})
+	return append(bytes.TrimSuffix(rest, []byte(",")), '}'), ok
 }
 
 // Mask keeps the keys of the object at a path, and puts [Hidden] in the place of the values.
