@@ -6,6 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/approval"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/persistence/outbox"
 )
 
 // openApprovals has people asked for approvals where the settings say.
@@ -27,5 +28,5 @@ func (c *Control) openApprovals() error {
 		return badExecutors(err)
 	}
 	c.approvals = asker
-	return c.addRelay("approvals", asker)
+	return c.addRelay(outbox.Config{Name: "approvals", Sink: asker, GiveWay: relayMayLag, Gather: relayGathers})
 }

@@ -88,7 +88,7 @@ func (c *Control) openBus(ctx context.Context) error {
 	c.ensureCommands(ctx, c.tokens.Commands())
 	c.facts = bus.NewSink(c.bus, c.journal)
 	c.facts.TellAskers(c.askerOf)
-	return c.addRelay("bus", c.facts)
+	return c.addRelay(outbox.Config{Name: "bus", Sink: c.facts, GiveWay: relayMayLag, Gather: relayGathers})
 }
 
 // ensureCommands makes the queues of commands: executors bind to what is there.
@@ -108,9 +108,14 @@ const relayMayLag = time.Minute
 // delivery costs flushes of the disk that whoever waits for the journal needs.
 const relayGathers = 20 * time.Millisecond
 
-// addRelay makes a relay of the journal to a sink; runRelays runs it.
-func (c *Control) addRelay(name string, sink outbox.Sink) error {
-	relay, err := outbox.New(outbox.Config{Name: name, Source: c.journal, Sink: sink, Cursor: c.dir.Join(cursorDir, name), GiveWay: relayMayLag, Gather: relayGathers, Logger: c.cfg.Logger})
+// relayBatch is how many events a sink gets at a time, at most.
+const relayBatch = 2048
+
+// addRelay makes a relay of the journal to a sink; runRelays runs it. The caller gives the
+// name, the sink and the pace.
+func (c *Control) addRelay(conf outbox.Config) error {
+	conf.Source, conf.Cursor, conf.Batch, conf.Logger = c.journal, c.dir.Join(cursorDir, conf.Name), relayBatch, c.cfg.Logger
+	relay, err := outbox.New(conf)
 	if err != nil {
 		return err
 	}

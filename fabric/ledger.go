@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+	"github.com/entropy-fabric/entropy/persistence/outbox"
 )
 
 // The files of the ledger in the data directory.
@@ -57,7 +58,9 @@ func (c *Control) openLedger(ctx context.Context) error {
 	if err := c.openClickHouse(ctx); err != nil {
 		return err
 	}
-	return c.addRelay("ledger", ledgerSink{c.ledger, c.journal.Epoch()})
+	// This relay does not give way: the analyzer must see starts and losses as they happen. It
+	// gathers for longer, because each delivery also wakes all followers of the ledger.
+	return c.addRelay(outbox.Config{Name: "ledger", Sink: ledgerSink{c.ledger, c.journal.Epoch()}, Gather: 5 * relayGathers})
 }
 
 // openOrReplace opens the ledger. One that is damaged is set aside: no job needs it, and

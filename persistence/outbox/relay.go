@@ -117,6 +117,10 @@ func (r *Relay) relay(ctx context.Context) error {
 		return err
 	}
 	for ctx.Err() == nil {
+		lag := r.cfg.Source.Seq() - pos.Seq
+		if rest := r.cfg.Gather - time.Since(r.deliveredAt); rest > 0 && lag > 0 && lag < uint64(r.cfg.Batch) {
+			sleep(ctx, rest) // and see what has come by then
+		}
 		page, err := r.cfg.Source.Events(ctx, entropy.EventFilter{After: pos, Limit: r.cfg.Batch})
 		if err != nil {
 			return err
@@ -129,10 +133,6 @@ func (r *Relay) relay(ctx context.Context) error {
 		}
 		if first := page.Events[0].Seq; pos.Seq != 0 && first != pos.Seq+1 {
 			return entropy.Errorf(entropy.CodeInternal, "the journal has event %d after %d", first, pos.Seq)
-		}
-		if rest := r.cfg.Gather - time.Since(r.deliveredAt); rest > 0 && len(page.Events) < r.cfg.Batch {
-			sleep(ctx, rest) // and see what has come by then
-			continue
 		}
 		began := time.Now()
 		if err := r.cfg.Sink.Deliver(ctx, page.Events); err != nil {
