@@ -48,7 +48,7 @@ func FromEvent(e *entropy.Event) (Observation, bool) {
 	}
 	o := Observation{Entity: e.EntityID, Step: e.Step(), Case: e.CorrelationID, At: e.TS, Key: e.IdempotencyKey,
 		Source: e.Source.System, Outcome: e.Tags["outcome"]}
-	o.Latency, o.Timed = e.Latency()
+	o.Latency, o.Timed = skim.Latency(e)
 	var outcome string
 	o.Value, o.Valued, outcome = stated(e.Attrs)
 	o.Outcome = cmp.Or(o.Outcome, outcome)

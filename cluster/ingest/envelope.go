@@ -16,9 +16,12 @@ import (
 // put in its place, in doc as well.
 func read(e *entropy.Event, doc map[string]any, style *when.Style) (err error) {
 	unfold(doc)
-	for name, to := range map[string]*string{"id": &e.ID, "event_type": &e.Type, "entity_id": &e.EntityID, "correlation_id": &e.CorrelationID,
-		"causation_id": &e.CausationID, "idempotency_key": &e.IdempotencyKey} {
-		if *to, err = text(doc, name); err != nil {
+	for _, f := range [...]struct {
+		name string
+		to   *string
+	}{{"id", &e.ID}, {"event_type", &e.Type}, {"entity_id", &e.EntityID}, {"correlation_id", &e.CorrelationID},
+		{"causation_id", &e.CausationID}, {"idempotency_key", &e.IdempotencyKey}} {
+		if *f.to, err = text(doc, f.name); err != nil {
 			return err
 		}
 	}
@@ -49,7 +52,7 @@ func read(e *entropy.Event, doc map[string]any, style *when.Style) (err error) {
 	switch attrs := doc["attrs"].(type) {
 	case nil:
 	case map[string]any:
-		e.Attrs, err = json.Marshal(attrs)
+		e.Attrs, err = appendDocument(make([]byte, 0, 64), attrs)
 	default:
 		err = errors.New("attrs is not an object")
 	}
@@ -85,8 +88,8 @@ func unfold(doc map[string]any) {
 // text returns a plain value as text, "" when there is none, and leaves it as text in doc.
 func text(doc map[string]any, name string) (string, error) {
 	v := doc[name]
-	if v == nil {
-		return "", nil
+	if s, ok := v.(string); ok || v == nil {
+		return s, nil
 	}
 	s, ok := scalar(v)
 	if !ok {

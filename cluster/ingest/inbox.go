@@ -84,7 +84,7 @@ func (in *Inbox) take(ctx context.Context, origin string, r entropy.IngestReques
 		r.Equal = equals(r.Items)
 	}
 	results := make([]entropy.IngestResult, len(r.Items))
-	var obs []entropy.Observation
+	obs := make([]entropy.Observation, 0, len(r.Items))
 	var dead []entropy.DeadItem
 	var obsAt, deadAt []int
 	for i, item := range r.Items {

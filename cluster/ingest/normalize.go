@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -133,10 +132,8 @@ func decode(item []byte) (map[string]any, error) {
 		}
 		return nil, fmt.Errorf("it is not a JSON object: %w", err)
 	}
-	d := json.NewDecoder(bytes.NewReader(item))
-	d.UseNumber()
-	var doc map[string]any
-	if err := d.Decode(&doc); err != nil {
+	doc, err := decodeDocument(item)
+	if err != nil {
 		return nil, fmt.Errorf("it is not a JSON object: %w", err)
 	}
 	return doc, nil
@@ -362,7 +359,7 @@ func (n *Normalizer) finish(doc map[string]any, style *when.Style, item []byte, 
 			tags[name] = e.Tags[name]
 		}
 	}
-	o.Body, err = json.Marshal(doc)
+	o.Body, err = appendDocument(make([]byte, 0, len(item)+64), doc)
 	return o, err == nil, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/skim"
 )
 
 // Mark is what every ledger counts of an event. It is a function of the event
@@ -65,7 +66,7 @@ func MarkOf(e *entropy.Event) Mark {
 		m.Entity, m.Case = e.EntityID, e.CorrelationID
 	}
 	m.Step = e.Step()
-	if d, ok := e.Latency(); ok {
+	if d, ok := skim.Latency(e); ok {
 		m.Bucket, m.Took = entropy.LatencyBucket(d), d
 	}
 	return m

@@ -104,6 +104,8 @@ func insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []entropy.Observa
 	if len(obs) == 0 {
 		return nil, nil
 	}
+	// The driver starts a goroutine for each statement whose context can end. The transaction ends with it anyway.
+	ctx = context.WithoutCancel(ctx)
 	var row int64 // of the next event that is new
 	if err := tx.QueryRowContext(ctx, "SELECT "+nextRow).Scan(&row); err != nil {
 		return nil, err

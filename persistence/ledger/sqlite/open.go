@@ -86,7 +86,7 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 		}
 	}()
 	// The driver sets synchronous=NORMAL unless told; an answer has to be on disk.
-	if l.w, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"rw"}, "_journal_mode": {"WAL"}, "_synchronous": {"FULL"}, "_txlock": {"immediate"}, sqlite3.Shrinkable: {"2"}})); err != nil {
+	if l.w, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"rw"}, "_journal_mode": {"WAL"}, "_synchronous": {"FULL"}, "_txlock": {"immediate"}, "_cache_size": {"-32768"}, sqlite3.Shrinkable: {"2"}})); err != nil {
 		return nil, err
 	}
 	l.w.SetMaxOpenConns(1)
@@ -94,6 +94,10 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 		return nil, err
 	}
 	if err = l.check(ctx); err != nil {
+		return nil, err
+	}
+	// One call may change a thousand pages of the index of IDs. A longer log moves each of them less often.
+	if _, err = l.w.ExecContext(ctx, "PRAGMA wal_autocheckpoint=6000"); err != nil {
 		return nil, err
 	}
 	_ = sqlite3.MakeShrinkable(ctx, l.w) // when it cannot now, it can when old events go
@@ -106,6 +110,8 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 
 func dsn(path string, q url.Values) string {
 	q.Set("_busy_timeout", "5000")
+	q.Set("_stmt_cache_size", "32")
+	q.Set("_mutex", "no") // database/sql gives a connection to one goroutine at a time
 	u := url.URL{Scheme: "file", OmitHost: true, Path: path, RawQuery: q.Encode()}
 	return u.String()
 }
