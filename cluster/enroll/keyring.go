@@ -45,6 +45,7 @@ type KeyringConfig struct {
 type Keyring struct {
 	conf  KeyringConfig
 	grace time.Duration
+	begun chan struct{} // has a token when a rotation has begun
 
 	mu     sync.Mutex
 	ring   identity.Keyring
@@ -71,7 +72,7 @@ func OpenKeyring(ctx context.Context, conf KeyringConfig) (*Keyring, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &Keyring{conf: conf, grace: keyGrace, record: new(entropy.KeyringRecord),
+	k := &Keyring{conf: conf, grace: keyGrace, begun: make(chan struct{}, 1), record: new(entropy.KeyringRecord),
 		held: map[entropy.WorkerID]uint64{}, local: map[entropy.WorkerID]bool{}, behind: map[entropy.WorkerID]bool{}}
 	err = conf.Journal.Documents(ctx, entropy.KindKeyring, func(d entropy.Document) error {
 		k.record = d.(*entropy.KeyringRecord)
@@ -169,6 +170,10 @@ func (k *Keyring) Rotate(ctx context.Context) (entropy.KeyRotation, error) {
 		k.conf.Logger.Info("a rotation of the cluster's keys begins", "by", k.record.StartedBy, "keyring", k.ring.Version)
 	}
 	k.mu.Unlock()
+	select {
+	case k.begun <- struct{}{}:
+	default: // Run will look
+	}
 	k.advance(ctx)
 	return k.Rotation(ctx)
 }
@@ -211,13 +216,16 @@ func (k *Keyring) waiting(workers []entropy.WorkerInfo) []entropy.WorkerID {
 
 // Run drives rotations until ctx ends.
 func (k *Keyring) Run(ctx context.Context) {
-	tick := time.NewTicker(keyLook)
-	defer tick.Stop()
 	for {
+		var look <-chan time.Time // nil at rest
+		if k.rotating() {
+			look = time.After(keyLook)
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-k.begun:
+		case <-look:
 			k.advance(ctx)
 		}
 	}

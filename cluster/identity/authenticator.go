@@ -73,7 +73,7 @@ func (a *Authenticator) Set(tokens []entropy.Token) {
 	a.mu.Lock()
 	a.tokens = m
 	a.mu.Unlock()
-	a.recheck()
+	a.recheck("")
 }
 
 // Add adds a token, or replaces the one with its ID: a revoked one takes effect
@@ -84,7 +84,7 @@ func (a *Authenticator) Add(t entropy.Token) {
 	a.tokens[t.ID] = t
 	a.mu.Unlock()
 	if known {
-		a.recheck()
+		a.recheck("")
 	}
 }
 
@@ -101,7 +101,7 @@ func (a *Authenticator) SetWorkerKey(id entropy.WorkerID, keyHash string) {
 	}
 	a.mu.Unlock()
 	if old != "" && old != keyHash {
-		a.recheck()
+		a.recheck(id)
 	}
 }
 
@@ -112,7 +112,7 @@ func (a *Authenticator) RevokeWorkerKey(id entropy.WorkerID, keyHash string) {
 	delete(a.keys, id)
 	a.ended[id] = keyHash
 	a.mu.Unlock()
-	a.recheck()
+	a.recheck(id)
 }
 
 // errUnauthorized is one constant for every reason, so that an answer tells
@@ -294,6 +294,7 @@ func (a *Authenticator) TokenID(r *http.Request) string {
 // guard is a request that is held open while its credential is valid.
 type guard struct {
 	request *http.Request
+	worker  entropy.WorkerID // whose key it shows; "": it shows a token or a session
 	cancel  context.CancelCauseFunc
 
 	mu    sync.Mutex
@@ -343,6 +344,9 @@ func (g *guard) end() {
 func (a *Authenticator) Guard(ctx context.Context, r *http.Request) (guarded context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	g := &guard{request: r, cancel: cancel}
+	if c, ok := bearer(r); ok && c.Role == entropy.RoleWorker {
+		g.worker = entropy.WorkerID(c.ID)
+	}
 	a.mu.Lock()
 	a.guards[g] = struct{}{}
 	a.mu.Unlock()
@@ -358,12 +362,15 @@ func (a *Authenticator) Guard(ctx context.Context, r *http.Request) (guarded con
 }
 
 // recheck ends the guarded requests whose credential is no longer valid, or will
-// not be for as long as it was.
-func (a *Authenticator) recheck() {
+// not be for as long as it was. It looks at those of tokens and at those of one worker: a
+// worker's requests depend on its own key alone, and every join of a large lab comes here.
+func (a *Authenticator) recheck(worker entropy.WorkerID) {
 	a.mu.RLock()
-	open := make([]*guard, 0, len(a.guards))
+	var open []*guard
 	for g := range a.guards {
-		open = append(open, g)
+		if g.worker == "" || g.worker == worker {
+			open = append(open, g)
+		}
 	}
 	a.mu.RUnlock()
 	for _, g := range open {

@@ -53,7 +53,7 @@ func (a *Authenticator) BindWorkerKey(id entropy.WorkerID, keyHash string, publi
 	a.bound[id] = next
 	a.mu.Unlock()
 	if old != next {
-		a.recheck()
+		a.recheck(id)
 	}
 }
 
