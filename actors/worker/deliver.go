@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
@@ -208,7 +209,24 @@ func (n *Node) pump(ctx context.Context, ex executor) {
 			n.out.add(ctx, &result{ex: ex, exit: exits[i]})
 			after = exits[i].Completion.CompletionSeq
 		}
+		if d := gatherFor(len(exits), n.slots.used()); d > 0 {
+			select {
+			case <-time.After(d):
+			case <-ctx.Done():
+			}
+		}
 	}
+}
+
+// gatherFor returns how long the pump rests after it took so many exits, while so many jobs
+// still run. Each look costs calls and flushes of two disks, whatever it finds: a busy worker
+// lets more exits gather, and a worker with few jobs never rests.
+func gatherFor(exits, running int) time.Duration {
+	const forEach, most = 150 * time.Microsecond, 40 * time.Millisecond
+	if running < 16 || exits >= min(many, running/4) {
+		return 0
+	}
+	return min(time.Duration(running)*forEach, most)
 }
 
 // send reports results that are ready, as many as take gets in one call.
