@@ -47,6 +47,7 @@ type Journal interface {
 
 	// EachQueued calls f for every pending job. Only the fields that the scheduler
 	// needs are set: ID, EligibleAt, Excluded, and in Spec Priority, Require, Handler.
+	// F must not keep the job: the next call gets the same memory.
 	EachQueued(ctx context.Context, f func(*entropy.Job) error) error
 	// EachLeased calls f for every job that holds a lease.
 	EachLeased(ctx context.Context, f func(*entropy.Job) error) error

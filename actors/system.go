@@ -173,7 +173,7 @@ func (s *System) load(ctx context.Context) error {
 // was due while nothing ran; the tap waits until all can be told of it.
 func (s *System) spawn() (err error) {
 	jobs := &job.Config{Journal: s.cfg.Journal, Fleet: s.registry, Retries: s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Elapsed,
-		TTL: s.cfg.LeaseTTL, Policy: s.policy.Load, Logger: s.cfg.Logger}
+		TTL: s.cfg.LeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
 	s.jobs, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})
 	if err != nil {

@@ -2,6 +2,7 @@ package actors
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/action"
@@ -14,7 +15,12 @@ type tally struct {
 	states map[entropy.State]int64
 	events map[string]uint64
 	late   uint64 // completions accepted after their lease had ended
+
+	backlog atomic.Bool // more than longQueue jobs are pending
 }
+
+// longQueue is the length of the queue from which new jobs leave memory at once.
+const longQueue = 20_000
 
 func newTally(states map[entropy.State]int64) *tally {
 	return &tally{states: states, events: make(map[string]uint64)}
@@ -26,6 +32,7 @@ func (t *tally) addAll(batch []entropy.Change) {
 	for i := range batch {
 		t.add(&batch[i])
 	}
+	t.backlog.Store(t.states[entropy.Pending] > longQueue)
 }
 
 func (t *tally) add(ch *entropy.Change) {

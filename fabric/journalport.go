@@ -27,8 +27,12 @@ func (p journalPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarna
 // EachQueued implements actors.Journal. Only the few jobs that some worker may
 // not run are read whole.
 func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error) error {
-	return p.Journal.EachQueued(ctx, func(q journal.QueuedJob) error {
-		j := &entropy.Job{ID: q.ID, State: entropy.Pending, EligibleAt: &q.EligibleAt, Spec: q.Demand.Spec()}
+	var one entropy.Job
+	var q journal.QueuedJob
+	return p.Journal.EachQueued(ctx, func(next journal.QueuedJob) error {
+		j := &one
+		q = next
+		one = entropy.Job{ID: q.ID, State: entropy.Pending, EligibleAt: &q.EligibleAt, Spec: q.Demand.Spec()}
 		j.Spec.Handler, j.Spec.Queue, j.Spec.Tenant = q.Handler, q.Queue, q.Tenant
 		if q.Priority != j.Spec.Priority {
 			j.PriorityNow = &q.Priority

@@ -165,6 +165,7 @@ func (s *shell) Receive(pc actor.Context) {
 	}
 	defer s.crash(c)
 	s.inner.Receive(c)
+	c.msg, c.req = nil, nil // an idle actor must not keep its last message in memory
 }
 
 // crash answers the one who waits, says where it happened, and lets protoactor

@@ -49,6 +49,7 @@ type Config struct {
 	Listening func() time.Duration // see fleet.Listening
 	TTL       time.Duration        // of a reattached lease
 	Policy    func() *entropy.Policy
+	Backlog   func() bool // whether so many jobs are queued that a further one is not offered soon
 	Logger    *slog.Logger
 }
 
@@ -114,13 +115,14 @@ func (a *Actor) Receive(c *es.Context) {
 }
 
 // Idle reports that a job without a lease has nothing to wait for; an ended one
-// need not even linger. One whose state is unknown may hold a lease, and stays.
+// need not even linger, nor one behind a backlog.
+// One whose state is unknown may hold a lease, and stays.
 func (a *Actor) Idle() (idle, now bool) {
 	if a.job == nil {
 		gone := !a.unsure && a.assignment == ""
 		return gone, gone
 	}
-	return a.job.Lease == nil && !a.unsure, a.job.State.Terminal()
+	return a.job.Lease == nil && !a.unsure, a.job.State.Terminal() || a.cfg.Backlog()
 }
 
 func (a *Actor) onCommand(c *es.Context, m *Command) (*Outcome, error) {

@@ -43,6 +43,7 @@ type Keeper struct {
 
 type worker struct {
 	lanes [][]*stint
+	busy  int // so many of the first lanes run a job
 	away  []entropy.Absence
 	boot  string
 }
@@ -164,9 +165,13 @@ func ended(j *entropy.Job, id entropy.AssignmentID) bool {
 
 func (k *Keeper) begin(j *entropy.Job, a *entropy.Attempt) {
 	w := k.of(a.WorkerID)
-	lane := slices.IndexFunc(w.lanes, func(l []*stint) bool { return free(l, *a.StartedAt) })
-	if lane < 0 {
-		lane = len(w.lanes)
+	lane := w.busy
+	for ; lane < len(w.lanes) && !free(w.lanes[lane], *a.StartedAt); lane++ {
+		if l := w.lanes[lane]; lane == w.busy && l[len(l)-1].To == nil {
+			w.busy++
+		}
+	}
+	if lane == len(w.lanes) {
 		w.lanes = append(w.lanes, nil)
 	}
 	k.last++
@@ -203,6 +208,8 @@ func (k *Keeper) end(j *entropy.Job, a *entropy.Attempt) {
 	s := k.live[a.AssignmentID]
 	delete(k.live, a.AssignmentID)
 	s.To, s.End = a.EndedAt, a.End
+	w := k.workers[s.worker]
+	w.busy = min(w.busy, s.Lane)
 	if s.To.Before(s.From) { // clocks differ
 		s.To = &s.From
 	}
@@ -210,14 +217,14 @@ func (k *Keeper) end(j *entropy.Job, a *entropy.Attempt) {
 		k.torn[j.ID] = s
 		return
 	}
-	lane := k.workers[s.worker].lanes[s.Lane]
+	lane := w.lanes[s.Lane]
 	if n := len(lane); n > 1 && lane[n-1] == s && alike(lane[n-2], s) {
 		p := lane[n-2]
 		p.To, p.Job, p.Jobs, p.start = s.To, s.Job, p.Jobs+s.Jobs, s.start
 		if p.Name != s.Name {
 			p.Name = ""
 		}
-		k.workers[s.worker].lanes[s.Lane] = lane[:n-1]
+		w.lanes[s.Lane] = lane[:n-1]
 		k.count--
 	}
 }

@@ -9,8 +9,8 @@ type net struct {
 
 // project writes the derived tables.
 func (t *tx) project(batch []*request) error {
-	nets := make(map[string]*net)
-	var order []string
+	nets := make(map[int64]*net, len(batch)) // by the entity's number
+	order := make([]*net, 0, len(batch))
 	for _, r := range batch {
 		for i := range r.entries {
 			e := &r.entries[i]
@@ -20,11 +20,11 @@ func (t *tx) project(batch []*request) error {
 			if err := t.lease(e); err != nil {
 				return err
 			}
-			n := nets[e.change.Entity]
+			n := nets[e.no]
 			switch {
 			case n == nil:
-				nets[e.change.Entity] = &net{expected: e.change.Expected, last: e}
-				order = append(order, e.change.Entity)
+				n = &net{expected: e.change.Expected, last: e}
+				nets[e.no], order = n, append(order, n)
 			case e.change.Expected != version(n.last):
 				return conflict("%s is at version %d, not %d", e.change.Entity, version(n.last), e.change.Expected)
 			default:
@@ -33,8 +33,8 @@ func (t *tx) project(batch []*request) error {
 			}
 		}
 	}
-	for _, entity := range order {
-		if err := t.store(nets[entity]); err != nil {
+	for _, n := range order {
+		if err := t.store(n); err != nil {
 			return err
 		}
 	}

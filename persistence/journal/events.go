@@ -78,6 +78,9 @@ func (r *Reader) allEvents(ctx context.Context, f *entropy.EventFilter, limit in
 			return nil
 		}
 	}
+	if f.Type == "" && f.After.Seq < newest {
+		page.Events = make([]entropy.Event, 0, min(uint64(limit), newest-f.After.Seq))
+	}
 	for after := f.After.Seq; after < newest && len(page.Events) == 0; {
 		upto := newest
 		cond, args := "", []driver.Value{int64(after)}
@@ -125,7 +128,8 @@ func typeCondition(typ string, args []driver.Value) (string, []driver.Value) {
 
 func (r *Reader) readEvents(ctx context.Context, sql string, args []driver.Value, page *entropy.EventPage) error {
 	return r.with(ctx, func(c *conn) error {
-		return c.each(ctx, sql, args, func(row []driver.Value) error {
+		// A page is short, and the driver takes two locks a row to watch a context.
+		return c.each(context.WithoutCancel(ctx), sql, args, func(row []driver.Value) error {
 			e, err := decodeRow(row)
 			if err == nil {
 				page.Events = append(page.Events, e)

@@ -117,8 +117,11 @@ func (r *Reader) EachOpenArray(ctx context.Context, f func(id entropy.JobID, ope
 	}
 	var all []open
 	err := r.with(ctx, func(c *conn) error {
-		const sql = `SELECT l.target, count(*) FROM job_link l JOIN job j ON j.ordinal = l.ordinal
-			WHERE l.kind = 'array' AND j.finished_ms IS NULL GROUP BY l.target`
+		// Members that are older than the oldest open job are not looked at.
+		const sql = `SELECT d.id, count(*) FROM doc d CROSS JOIN job_link l ON l.kind = 'array' AND l.target = d.id CROSS JOIN job j ON j.ordinal = l.ordinal
+			WHERE d.kind = 'array' AND j.finished_ms IS NULL AND l.ordinal >= (SELECT min(ordinal) FROM (SELECT ordinal FROM lease UNION ALL
+				SELECT (SELECT min(ordinal) FROM job WHERE state = s.value AND state NOT IN ('assigned', 'running')) FROM json_each('["scheduled", "pending", "lost", "retrying"]') s))
+			GROUP BY d.id`
 		return c.each(ctx, sql, nil, func(row []driver.Value) error {
 			all = append(all, open{entropy.JobID(str(row[0])), int(num(row[1]))})
 			return nil

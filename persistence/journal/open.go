@@ -169,7 +169,7 @@ func formatOf(ctx context.Context, c *conn, path string) (int, error) {
 
 // tune sets what the driver does not, and asserts what must be so.
 func (w *writer) tune(ctx context.Context, cfg *Config) error {
-	for _, p := range []string{"cache_size=-65536", autocheckpoint(cfg), "journal_size_limit=67108864"} {
+	for _, p := range []string{"cache_size=-32768", autocheckpoint(cfg), "journal_size_limit=67108864"} {
 		if err := w.run("PRAGMA " + p); err != nil {
 			return err
 		}

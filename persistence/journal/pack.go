@@ -81,7 +81,7 @@ func pack(s []byte) []byte {
 // packPhrase appends the longest phrase with which s begins, and returns its length.
 func packPhrase(out *[]byte, s []byte) int {
 	for _, k := range phrasesAt[s[0]] {
-		if p := phrases1[k]; len(s) >= len(p) && string(s[:len(p)]) == p {
+		if p := phrases1[k]; len(s) >= len(p) && s[len(p)/2] == p[len(p)/2] && string(s[:len(p)]) == p {
 			*out = append(*out, phrase0+k)
 			return len(p)
 		}
@@ -144,7 +144,7 @@ func packTime(out *[]byte, s []byte) int {
 		return 0
 	}
 	ms := t.UnixMilli()
-	if ms < 0 || ms >= 1<<48 || string(appendTime(nil, ms)) != string(s[:n]) {
+	if ms < 0 || ms >= 1<<48 || string(appendTime(make([]byte, 0, 40), ms)) != string(s[:n]) {
 		return 0
 	}
 	var b [8]byte

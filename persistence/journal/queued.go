@@ -5,8 +5,10 @@ import (
 	"database/sql/driver"
 	"encoding/json"
 	"fmt"
+	"strconv"
+	"strings"
+	"sync"
 	"time"
-	"unique"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -16,7 +18,7 @@ type QueuedJob struct {
 	ID            entropy.JobID
 	EligibleAt    time.Time       // UTC, to the millisecond
 	Priority      int             // as it is now
-	Demand        *entropy.Demand // shared between jobs that demand the same: do not change it; without the handler
+	Demand        *entropy.Demand // shared between like jobs: do not change it; without the handler
 	Handler       string
 	Queue         string
 	Tenant        string
@@ -32,18 +34,36 @@ const scanRows = 20_000
 // returns an error, which it returns. It does not see one moment: it reads in
 // pieces. It is made for the start, before anything changes.
 func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error {
-	demands := demands{"": new(entropy.Demand)}
-	const sql = `SELECT ordinal, id, eligible_ms, priority, demand, handler, queue, tenant, held, excluded FROM job
+	// The driver makes a value of every column, which takes most of the time. So the columns in
+	// which jobs seldom differ come as one, and each distinct value is decoded once.
+	const sql = `SELECT ordinal, id, eligible_ms, concat_ws(char(10), priority, held, excluded, queue, tenant, demand || ' ', handler || ' ') FROM job
 		WHERE state='pending' AND state NOT IN ('assigned', 'running') AND ordinal > ? ORDER BY ordinal LIMIT ?`
-	return scan(ctx, r, sql, f, func(row []driver.Value) (QueuedJob, error) {
-		demand, err := demands.of(str(row[4]))
-		if err != nil {
-			return QueuedJob{}, fmt.Errorf("job %s: %w", str(row[1]), err)
+	kinds := make(map[string]QueuedJob)
+	return scan(ctx, r, sql, f, func(row []driver.Value) (q QueuedJob, err error) {
+		q, known := kinds[str(row[3])]
+		if !known {
+			if q, err = decodeQueued(str(row[3])); err != nil {
+				return q, fmt.Errorf("job %s: %w", str(row[1]), err)
+			}
+			kinds[str(row[3])] = q
 		}
-		return QueuedJob{ID: entropy.JobID(str(row[1])), EligibleAt: time.UnixMilli(num(row[2])).UTC(), Priority: int(num(row[3])),
-			Demand: demand, Handler: intern(row[5]), Queue: intern(row[6]), Tenant: intern(row[7]),
-			Held: num(row[8]) != 0, HasExclusions: num(row[9]) != 0}, nil
+		q.ID, q.EligibleAt = entropy.JobID(str(row[1])), time.UnixMilli(num(row[2])).UTC()
+		return q, nil
 	})
+}
+
+// decodeQueued reads the joined columns of EachQueued. Those that may be empty end in a
+// space, because some versions of SQLite leave empty ones out.
+func decodeQueued(joined string) (q QueuedJob, err error) {
+	f := strings.SplitN(joined, "\n", 7)
+	if len(f) < 7 {
+		return q, fmt.Errorf("its row is damaged: %.200q", joined)
+	}
+	q = QueuedJob{Held: f[1] != "0", HasExclusions: f[2] != "0", Queue: f[3], Tenant: f[4], Demand: new(entropy.Demand), Handler: strings.TrimSuffix(f[6], " ")}
+	if q.Priority, err = strconv.Atoi(f[0]); err == nil && f[5] != " " {
+		err = json.Unmarshal([]byte(f[5]), q.Demand)
+	}
+	return q, err
 }
 
 // Retried returns how many jobs take up a retry slot (see Job.Retried), by queue.
@@ -60,11 +80,23 @@ func (r *Reader) Retried(ctx context.Context) (map[string]int, error) {
 
 // Waiting returns how many jobs have not ended and are at no worker, by tenant.
 func (r *Reader) Waiting(ctx context.Context) (map[string]int, error) {
-	const sql = `SELECT tenant, count(*) FROM job WHERE state IN ('scheduled', 'pending', 'lost', 'retrying') AND state NOT IN ('assigned', 'running') GROUP BY tenant`
+	// Sorting a million rows by tenant takes a second. A long queue is mostly one tenant's, so
+	// the jobs of the tenant in its middle are not sorted: they are what the others leave.
+	const waiting = ` FROM job WHERE state IN ('scheduled', 'pending', 'lost', 'retrying') AND state NOT IN ('assigned', 'running')`
 	n := make(map[string]int)
-	err := r.with(ctx, func(c *conn) error {
-		return c.each(ctx, sql, nil, func(row []driver.Value) error {
+	err := r.snapshot(ctx, func(c *conn) error {
+		all, err := c.number(ctx, "SELECT count(*)"+waiting)
+		if err != nil || all == 0 {
+			return err
+		}
+		most, err := c.text(ctx, "SELECT tenant"+waiting+" LIMIT 1 OFFSET ?", all/2)
+		if err != nil {
+			return err
+		}
+		n[most] = int(all)
+		return c.each(ctx, "SELECT tenant, count(*)"+waiting+" AND tenant <> ? GROUP BY tenant", []driver.Value{most}, func(row []driver.Value) error {
 			n[str(row[0])] = int(num(row[1]))
+			n[most] -= int(num(row[1]))
 			return nil
 		})
 	})
@@ -96,7 +128,7 @@ func (r *Reader) eachJob(ctx context.Context, sql string, f func(*entropy.Job) e
 // EachWake calls f for every job whose WakeAt is set, with that time in UTC. As
 // EachQueued, it reads in pieces.
 func (r *Reader) EachWake(ctx context.Context, f func(id entropy.JobID, at time.Time) error) error {
-	const sql = `SELECT ordinal, id, wake_ms FROM job WHERE wake_ms IS NOT NULL AND ordinal > ? ORDER BY ordinal LIMIT ?`
+	const sql = `SELECT ordinal, id, wake_ms FROM job WHERE ordinal IN (SELECT ordinal FROM job WHERE wake_ms IS NOT NULL) AND ordinal > ? ORDER BY ordinal LIMIT ?`
 	type wake struct {
 		id entropy.JobID
 		at time.Time
@@ -123,52 +155,38 @@ func (r *Reader) Leases(ctx context.Context, worker entropy.WorkerID) (held []en
 // first column is the ordinal, its arguments are the ordinal to start after and the
 // size of a piece.
 func scan[T any](ctx context.Context, r *Reader, sql string, f func(T) error, decode func(row []driver.Value) (T, error)) error {
-	var piece []T
-	for start := int64(0); ; {
-		piece = piece[:0]
-		err := r.with(ctx, func(c *conn) error {
-			return c.each(ctx, sql, []driver.Value{start, int64(scanRows)}, func(row []driver.Value) error {
+	type piece struct {
+		items []T
+		last  int64 // ordinal
+		err   error
+	}
+	read := func(p *piece, after int64) {
+		p.items = p.items[:0]
+		p.err = r.with(ctx, func(c *conn) error {
+			return c.each(ctx, sql, []driver.Value{after, int64(scanRows)}, func(row []driver.Value) error {
 				v, err := decode(row)
-				start = num(row[0])
-				piece = append(piece, v)
+				p.items, p.last = append(p.items, v), num(row[0])
 				return err
 			})
 		})
-		if err != nil {
-			return err
+	}
+	var reading sync.WaitGroup // the next piece, while f gets this one
+	defer reading.Wait()
+	this, next := new(piece), new(piece)
+	for read(this, 0); this.err == nil; this, next = next, this {
+		more := len(this.items) == scanRows
+		if more {
+			reading.Go(func() { read(next, this.last) })
 		}
-		for _, v := range piece {
+		for _, v := range this.items {
 			if err := f(v); err != nil {
 				return err
 			}
 		}
-		if len(piece) < scanRows {
+		if !more {
 			return nil
 		}
+		reading.Wait()
 	}
-}
-
-// demands decodes each distinct demand once.
-type demands map[string]*entropy.Demand
-
-func (ds demands) of(text string) (*entropy.Demand, error) {
-	if d, ok := ds[text]; ok {
-		return d, nil
-	}
-	d := new(entropy.Demand)
-	if err := json.Unmarshal([]byte(text), d); err != nil {
-		return nil, fmt.Errorf("decode its demand: %w", err)
-	}
-	ds[text] = d
-	return d, nil
-}
-
-// intern returns one copy of equal strings: a million queued jobs share the name
-// of their queue.
-func intern(v driver.Value) string {
-	s := str(v)
-	if s == "" || s == entropy.DefaultQueue {
-		return entropy.DefaultQueue[:len(s)]
-	}
-	return unique.Make(s).Value()
+	return this.err
 }

@@ -262,7 +262,9 @@ func docs[T any](ctx context.Context, r *Reader, kind string) (all []*T, err err
 func (r *Reader) Counts(ctx context.Context) (map[entropy.State]int64, error) {
 	counts := make(map[entropy.State]int64)
 	err := r.with(ctx, func(c *conn) error {
-		return c.each(ctx, "SELECT state, count(*) FROM job GROUP BY state", nil, func(row []driver.Value) error {
+		const sql = `SELECT state, count(*) FROM job WHERE state NOT IN ('assigned', 'running') GROUP BY state
+			UNION ALL SELECT j.state, count(*) FROM lease l CROSS JOIN job j USING (ordinal) GROUP BY j.state`
+		return c.each(ctx, sql, nil, func(row []driver.Value) error {
 			counts[entropy.State(str(row[0]))] = num(row[1])
 			return nil
 		})

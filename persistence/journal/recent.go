@@ -30,7 +30,7 @@ const (
 
 // add takes the events of a batch that was committed.
 func (r *recent) add(changes []entropy.Change) {
-	var b recentBatch
+	b := recentBatch{events: make([]entropy.Event, 0, len(changes))} // most changes have one
 	for i := range changes {
 		b.events = append(b.events, changes[i].Events...)
 	}

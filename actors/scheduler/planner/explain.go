@@ -41,7 +41,7 @@ const maxCounted = 10_000
 // and whether as the fleet is now nothing could ever run it. A job that is not
 // queued has no hurdles here.
 func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hurdle, never bool) {
-	e := p.queued[id]
+	e := p.queued.get(id)
 	if e == nil {
 		return nil, false
 	}

@@ -1,9 +1,11 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"math/bits"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,7 +15,7 @@ import (
 // group is the queue of the jobs that differ only in age and priority: they can
 // run on the same workers and compete by their keys alone.
 type group struct {
-	name     string
+	name     groupName
 	index    int // of its bit in every worker's set
 	queue    *queueState
 	tenant   *tenant
@@ -95,11 +97,30 @@ func magnitude(runTimeout time.Duration) int {
 	return bits.Len64(uint64(runTimeout / time.Second))
 }
 
-// groupName returns equal text for jobs that belong to one group.
-func groupName(j *entropy.Job) string {
+// groupName is equal for jobs that belong to one group.
+type groupName struct {
+	handler, image, queue, tenant string
+	needs                         string
+	priority, magnitude           int
+	preemptible                   bool
+}
+
+func (n *groupName) compare(o *groupName) int {
+	c := cmp.Or(cmp.Compare(n.handler, o.handler), cmp.Compare(n.image, o.image), cmp.Compare(n.needs, o.needs), cmp.Compare(n.queue, o.queue),
+		cmp.Compare(n.tenant, o.tenant), n.priority-o.priority, n.magnitude-o.magnitude)
+	return cmp.Or(c, cmp.Compare(strconv.FormatBool(n.preemptible), strconv.FormatBool(o.preemptible)))
+}
+
+func nameOf(j *entropy.Job) groupName {
+	s := &j.Spec
+	return groupName{s.Handler, s.Image, j.QueueName(), j.TenantName(), needsOf(j), s.Priority, magnitude(s.RunTimeout.D()), s.Preemptible}
+}
+
+// needsOf returns equal text for jobs that can run on the same workers.
+func needsOf(j *entropy.Job) string {
 	s := &j.Spec
 	if len(s.AnyOf) == 0 && len(s.Resources) == 0 && len(j.Excluded) == 0 && s.GPU == "" && s.GPUMemory == 0 && s.Nodes == nil { // most jobs: no formatting by reflection
-		return strings.Join([]string{s.Handler, s.Image, s.RequireKey(), j.QueueName(), j.TenantName(), fmt.Sprint(s.Priority, s.Preemptible, magnitude(s.RunTimeout.D()))}, "\x00")
+		return s.RequireKey()
 	}
 	var alternatives strings.Builder
 	for _, n := range s.Needs() {
@@ -110,13 +131,12 @@ func groupName(j *entropy.Job) string {
 	}
 	excluded := slices.Clone(j.Excluded)
 	slices.Sort(excluded)
-	return strings.Join([]string{s.Handler, s.Image, alternatives.String(), j.QueueName(), j.TenantName(),
-		fmt.Sprint(s.Priority, s.Preemptible, magnitude(s.RunTimeout.D())), fmt.Sprintf("%q", excluded)}, "\x00")
+	return fmt.Sprintf("%s\x00%q", &alternatives, excluded)
 }
 
 // group returns the group of a job, made if there is none.
 func (p *Planner) group(j *entropy.Job) *group {
-	name := groupName(j)
+	name := nameOf(j)
 	if g := p.groups[name]; g != nil {
 		return g
 	}

@@ -27,9 +27,9 @@ type Planner struct {
 	slots   int                       // of all schedulable workers
 	total   map[string]entropy.Amount // of all schedulable workers
 
-	queued  map[entropy.JobID]*entry
+	queued  index
 	leases  map[entropy.JobID]*lease
-	groups  map[string]*group
+	groups  map[groupName]*group
 	tenants map[string]*tenant
 	order   []*tenant // in order of arrival
 	waiting []*tenant // scratch
@@ -82,8 +82,8 @@ func (p *Planner) helped(n *node) {
 
 // New returns a planner that knows nothing yet. Now is the origin of its time.
 func New(policy *entropy.Policy, now time.Time) *Planner {
-	p := &Planner{origin: now, workers: make(map[entropy.WorkerID]*node), total: make(map[string]entropy.Amount), queued: make(map[entropy.JobID]*entry),
-		leases: make(map[entropy.JobID]*lease), groups: make(map[string]*group), tenants: make(map[string]*tenant), queues: make(map[string]*queueState),
+	p := &Planner{origin: now, workers: make(map[entropy.WorkerID]*node), total: make(map[string]entropy.Amount),
+		leases: make(map[entropy.JobID]*lease), groups: make(map[groupName]*group), tenants: make(map[string]*tenant), queues: make(map[string]*queueState),
 		keys: make(map[string]*concurrency), reservations: make(map[entropy.JobID]*node), resources: make(map[string]int)}
 	p.SetPolicy(policy, now)
 	return p
@@ -133,7 +133,7 @@ func (p *Planner) SetPolicy(policy *entropy.Policy, now time.Time) {
 
 // rekey sorts everything anew.
 func (p *Planner) rekey(step time.Duration) {
-	for _, e := range p.queued {
+	for e := range p.queued.all {
 		e.key = e.at - int64(e.level)*int64(step)
 	}
 	for _, g := range p.groups {
@@ -169,7 +169,7 @@ func (p *Planner) passes(priority, slots int) bool {
 }
 
 // Len returns how many jobs are queued.
-func (p *Planner) Len() int { return len(p.queued) }
+func (p *Planner) Len() int { return p.queued.n }
 
 // Sync tells the planner what has become of a job: whether it is queued, leased,
 // or neither. Calls for one job must come in the order of its versions; a job that
@@ -198,14 +198,12 @@ func (p *Planner) Sync(j *entropy.Job, now time.Time) {
 
 // push adds a pending job, or moves it to where it belongs now.
 func (p *Planner) push(j *entropy.Job) {
-	if e := p.queued[j.ID]; e != nil {
-		p.remove(j.ID)
-	}
+	p.remove(j.ID)
 	g := p.group(j)
 	at := j.EligibleAt.UnixNano()
 	e := &entry{id: j.ID, at: at, level: int32(j.Priority()), group: g, runTimeout: j.Spec.RunTimeout.D(), since: p.now}
 	e.key = Key(*j.EligibleAt, j.Priority(), p.policy.AgingStepOrDefault())
-	p.queued[j.ID] = e
+	p.queued.add(e)
 	if g.waiting++; g.waiting == 1 {
 		p.idle--
 	}
@@ -223,11 +221,11 @@ func (p *Planner) push(j *entropy.Job) {
 
 // remove takes a job out of the queue, if it is there.
 func (p *Planner) remove(id entropy.JobID) {
-	e := p.queued[id]
+	e := p.queued.get(id)
 	if e == nil {
 		return
 	}
-	delete(p.queued, id)
+	p.queued.remove(id)
 	if n := p.reservations[id]; n != nil {
 		p.unreserve(n)
 	}
@@ -389,7 +387,7 @@ func (p *Planner) Undo(id entropy.JobID, now time.Time) {
 func (p *Planner) Pick(w entropy.WorkerID, n int, now time.Time) []Choice {
 	at := p.tick(now)
 	node := p.workers[w]
-	if node == nil || !node.worker.Schedulable() || len(p.queued) == 0 {
+	if node == nil || !node.worker.Schedulable() || p.queued.n == 0 {
 		return nil
 	}
 	var chosen []Choice

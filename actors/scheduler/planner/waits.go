@@ -45,7 +45,7 @@ func (p *Planner) largest() []*group {
 			all = append(all, g)
 		}
 	}
-	slices.SortFunc(all, func(a, b *group) int { return cmp.Or(cmp.Compare(b.waiting, a.waiting), cmp.Compare(a.name, b.name)) })
+	slices.SortFunc(all, func(a, b *group) int { return cmp.Or(cmp.Compare(b.waiting, a.waiting), a.name.compare(&b.name)) })
 	return all[:min(len(all), maxReasons)]
 }
 
@@ -63,7 +63,7 @@ func (g *group) first() *entry {
 func (p *Planner) Waits(now time.Time) []entropy.Waiting {
 	p.tick(now)
 	var out []entropy.Waiting
-	rest := len(p.queued)
+	rest := p.queued.n
 	for _, g := range p.largest() {
 		e := g.first()
 		if e == nil {

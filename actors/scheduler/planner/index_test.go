@@ -1,0 +1,36 @@
+package planner
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// The index answers as a map does, while it grows and while entries leave it.
+func TestIndex(t *testing.T) {
+	t.Parallel()
+	chance := rand.New(rand.NewPCG(1, 2))
+	for _, jobs := range []int{3, 11, 1400} {
+		var x index
+		want := make(map[entropy.JobID]*entry)
+		for range 20_000 {
+			id := entropy.JobID(strconv.Itoa(chance.IntN(jobs)))
+			switch e := want[id]; {
+			case x.get(id) != e:
+				t.Fatalf("job %s: %v, want %v", id, x.get(id), e)
+			case e == nil:
+				want[id] = &entry{id: id}
+				x.add(want[id])
+			default:
+				delete(want, id)
+				x.remove(id)
+			}
+		}
+		if all := slices.Collect(x.all); len(all) != len(want) || x.n != len(want) {
+			t.Errorf("%d entries, counted as %d; want %d", len(all), x.n, len(want))
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package journal
+
+import (
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"maps"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// A scan of several pieces gives each row once and in order, and ends at its caller's error.
+func TestScanInPieces(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{})
+	const rows = 2*scanRows + 1
+	sql := fmt.Sprintf("WITH RECURSIVE c(n) AS (SELECT ?1 + 1 UNION ALL SELECT n + 1 FROM c LIMIT ?2) SELECT n FROM c WHERE n <= %d", rows)
+	for last, want := range map[int64]error{rows: nil, 5: errors.New("enough")} {
+		seen := int64(0)
+		err := scan(bg, j.Reader, sql, func(n int64) error {
+			if seen++; n != seen {
+				return fmt.Errorf("row %d comes in place of %d", n, seen)
+			}
+			if n == last {
+				return want
+			}
+			return nil
+		}, func(row []driver.Value) (int64, error) { return num(row[0]), nil })
+		if !errors.Is(err, want) || seen != last {
+			t.Errorf("%d rows, %v; want %d, %v", seen, err, last, want)
+		}
+	}
+}
+
+func TestWaitingByTenant(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{})
+	want := map[string]int{}
+	for i, tenant := range []string{"a", "b", "b", "c", "b", "a"} {
+		if got, err := j.Waiting(bg); err != nil || !maps.Equal(got, want) {
+			t.Fatalf("%v, %v; want %v", got, err, want)
+		}
+		s := spec()
+		s.Tenant = tenant
+		must(t, j, newTracker(fmt.Sprint("j", i)).submit(t, s))
+		want[tenant]++
+	}
+}
+
+// proves J-10, P-2: a start finds the rest of a large array until it is canceled, and a replay gives its record.
+func TestUnmadeArrays(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{})
+	changes, _ := layOut(t, "big", 20_000, spec())
+	must(t, j, changes...)
+	arrays, err := j.UnmadeArrays(bg)
+	if err != nil || len(arrays) != 1 || arrays[0].Unmade() != 19_000 {
+		t.Fatalf("%v, %v", arrays, err)
+	}
+	canceled, err1 := arrays[0].Rest.Decide(entropy.Cancel{}, epoch0)
+	ch, err2 := arrays[0].ChangeRest(canceled, epoch0)
+	if err := errors.Join(err1, err2); err != nil {
+		t.Fatal(err)
+	}
+	must(t, j, ch)
+	if arrays, err := j.UnmadeArrays(bg); err != nil || len(arrays) != 0 {
+		t.Errorf("after the cancel: %v, %v", arrays, err)
+	}
+	if report, err := j.Verify(bg, nil); err != nil || len(report.Problems) > 0 {
+		t.Errorf("%+v, %v", report, err)
+	}
+}
