@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // controlFlags are the flags of a control plane, shared by control and up.
@@ -153,7 +154,7 @@ func (a *app) controlCommand() *cobra.Command {
 
 // runControl runs a control plane until ctx ends.
 func (a *app) runControl(ctx context.Context, conf fabric.ControlConfig) error {
-	relaxCollector(conf.Analyzer.Room())
+	system.PaceCollector()
 	control, err := fabric.OpenControl(ctx, conf)
 	if err != nil {
 		return err

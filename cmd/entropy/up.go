@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 const upLong = `Run a control plane and one worker in this process, and print what to type next.
@@ -42,7 +43,7 @@ func (a *app) upCommand() *cobra.Command {
 
 // up runs both roles. The worker stops first, so that it can still say goodbye.
 func (a *app) up(ctx context.Context, cc fabric.ControlConfig, wc fabric.WorkerConfig) error {
-	relaxCollector(cc.Analyzer.Room())
+	system.PaceCollector()
 	control, err := fabric.OpenControl(ctx, cc)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx) // not what was interrupted by it

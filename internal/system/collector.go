@@ -1,0 +1,50 @@
+package system
+
+import (
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"time"
+)
+
+// The garbage that a control plane may gather before it collects.
+const (
+	heapRoom    = 256 << 20       // bytes of the live heap and its garbage together
+	mostGrowth  = 400             // percent of a small live heap
+	leastGrowth = 40              // percent of any
+	enough      = 4 * time.Second // between two collections: rarer ones save nothing
+)
+
+// PaceCollector lets a small heap grow to five times what lives in it, because most of what a
+// control plane allocates dies with its request. A large heap grows less, and so does that of a
+// quiet control plane: there memory counts for more than speed. GOGC and GOMEMLIMIT, when set, decide instead.
+func PaceCollector() {
+	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
+		pacing.Do(func() { (&pacer{at: time.Now()}).pace() })
+	}
+}
+
+var pacing sync.Once
+
+// pacer remembers the last collection.
+type pacer struct {
+	at        time.Time
+	allocated uint64 // bytes until then
+}
+
+// pace sets the growth of the heap, and has the next collection call it again.
+func (p *pacer) pace() {
+	m := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(m)
+	next := &pacer{time.Now(), m[2].Value.Uint64()}
+	debug.SetGCPercent(growth(float64(m[0].Value.Uint64()+m[1].Value.Uint64()), float64(next.allocated-p.allocated)/max(next.at.Sub(p.at).Seconds(), 1e-3)))
+	runtime.AddCleanup(new(*int), (*pacer).pace, next)
+}
+
+// growth returns by how many percent a heap may grow, by its live bytes and the bytes that
+// the program allocates in a second.
+func growth(live, rate float64) int {
+	return int(max(leastGrowth, min(mostGrowth, 100*min(heapRoom-live, rate*enough.Seconds())/max(live, 1))))
+}
