@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/load"
 )
 
 // fabricPeer is a control plane with everything that it does by default, and a worker.
@@ -25,14 +26,13 @@ type fabricPeer struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	worker  *server
-	done    int64
+	done    int
 }
 
 const (
 	workerRole   = "worker"
-	handlerSlots = 6000 // a job passes four commits, each shared with many others
+	handlerSlots = 2000 // as River has
 	programSlots = 256
-	underWay     = 15_000
 )
 
 var handlers = map[string]worker.Handler{"noop": func(context.Context, *worker.Run) (any, error) { return nil, nil }}
@@ -81,39 +81,17 @@ func playWorker(dir, url, slots string) int {
 }
 
 func (p *fabricPeer) run(ctx context.Context, n int) error {
-	spec, limit := entropy.JobSpec{Handler: "noop"}, int64(underWay)
+	spec, slots := entropy.JobSpec{Handler: "noop"}, handlerSlots
 	if p.program {
-		spec, limit = entropy.JobSpec{Command: []string{"/bin/true"}}, programSlots
+		spec, slots = entropy.JobSpec{Command: []string{"/bin/true"}}, programSlots
 	}
-	s := p.control.Service()
-	batch := make([]entropy.Submission, 0, entropy.MaxBatch)
-	want := p.done + int64(n)
-	for sent := p.done; sent < want; {
-		if err := p.until(ctx, sent-limit+min(entropy.MaxBatch, limit)); err != nil { // a steady flow, not a backlog
-			return err
-		}
-		batch = batch[:0]
-		for len(batch) < min(entropy.MaxBatch, int(limit)) && sent < want {
-			batch = append(batch, entropy.Submission{ID: entropy.JobID(entropy.NewID()), Spec: spec})
-			sent++
-		}
-		if _, err := s.Submit(ctx, batch); err != nil {
-			return err
-		}
-	}
-	p.done = want
-	return p.until(ctx, want)
-}
-
-// until waits until so many jobs have succeeded.
-func (p *fabricPeer) until(ctx context.Context, n int64) error {
-	return poll(ctx, waitFor, func() error {
-		s, err := p.control.Service().Status(ctx)
-		if err == nil && s.Jobs[entropy.Succeeded] < n {
-			err = fmt.Errorf("%d of %d are done", s.Jobs[entropy.Succeeded], n)
-		}
+	ctx, cancel := context.WithTimeout(ctx, waitFor)
+	defer cancel()
+	if err := load.Flow(ctx, p.control.Service(), n, 2*slots, spec); err != nil {
 		return err
-	})
+	}
+	p.done += n
+	return load.Await(ctx, p.control.Service(), p.done)
 }
 
 // settle waits until the bus, the ledger and the analyzer have every event.

@@ -1,5 +1,5 @@
 // Command bench runs Entropy and its peers on this machine, in turns, and writes one
-// table: `make bench-peers`. Each peer's server is its own, on a socket that nobody else
+// table and a plot: `make bench-peers`. Each peer's server is its own, on a socket that nobody else
 // reaches, and as durable as Entropy: a job that was taken survives a power cut.
 package main
 
@@ -10,13 +10,13 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/debug"
-	"slices"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // peer is something that carries out jobs.
@@ -40,7 +40,7 @@ type contest struct {
 type entrant struct {
 	name string
 	make func() peer
-	bare bool // what the work costs without a queue: no peer, and without a bar
+	base bool // the others are compared with it
 }
 
 // round is what one peer did once.
@@ -50,7 +50,7 @@ type round struct {
 }
 
 func main() {
-	debug.SetGCPercent(400) // as the entropy command does
+	system.PaceCollector() // as the entropy command does
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case "supervisor":
@@ -63,7 +63,7 @@ func main() {
 	programs := flag.Int("programs", 2_000, "programs run in a round")
 	rounds := flag.Int("rounds", 3, "rounds of each peer; the table has the medians")
 	only := flag.String("only", "", "run only peers whose name has this in it")
-	to := flag.String("o", "", "write the table to this file, between its markers")
+	to := flag.String("o", "", "write the table to this file, between its markers, and peers.svg beside it")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -79,9 +79,9 @@ func contests(jobs, programs int) []contest {
 		{"no-op jobs of a Go handler", jobs, []entrant{
 			{"Entropy, in process", func() peer { return &fabricPeer{} }, false},
 			{"Entropy, a worker over HTTP", func() peer { return &fabricPeer{remote: true} }, false},
-			{"River on PostgreSQL, InsertManyFast", func() peer { return &riverPeer{} }, false},
+			{"River on PostgreSQL, InsertManyFast", func() peer { return &riverPeer{} }, true},
 			{"asynq on Redis, appendfsync always", func() peer { return &asynqPeer{} }, false},
-			{"two rows a job in bare SQLite, 1,000 a commit", func() peer { return &sqlitePeer{} }, true},
+			{"two rows a job in bare SQLite, 1,000 a commit", func() peer { return &sqlitePeer{} }, false},
 		}},
 		{"runs of /bin/true", programs, []entrant{
 			{"Entropy", func() peer { return &fabricPeer{remote: true, program: true} }, false},
@@ -118,7 +118,7 @@ func compete(ctx context.Context, all []contest, rounds int, only, to string) er
 	if to == "" {
 		return nil
 	}
-	return insert(to, text)
+	return errors.Join(insert(to, text), os.WriteFile(filepath.Join(filepath.Dir(to), "peers.svg"), []byte(plot(all, done)), 0o644)) //nolint:gosec // a document
 }
 
 func play(ctx context.Context, p peer, n int) (r round, err error) {
@@ -144,65 +144,4 @@ func play(ctx context.Context, p peer, n int) (r round, err error) {
 	}
 	r.all = (processorTime() - busy).Seconds() * 1e6 / float64(n)
 	return r, nil
-}
-
-// table writes the medians, with a bar for each peer.
-func table(all []contest, done map[string][]round) string {
-	var b strings.Builder
-	for _, c := range all {
-		fmt.Fprintf(&b, "| %d %s | a second | | processor time of each, everything written |\n|---|---|---|---|\n", c.jobs, c.name)
-		most := 0.0
-		for _, e := range c.peers {
-			if e.bare {
-				continue
-			}
-			most = max(most, middle(done[c.name+e.name], func(r round) float64 { return r.rate }))
-		}
-		for _, e := range c.peers {
-			rounds := done[c.name+e.name]
-			if len(rounds) == 0 {
-				fmt.Fprintf(&b, "| %s | not run | | |\n", e.name)
-				continue
-			}
-			rate := middle(rounds, func(r round) float64 { return r.rate })
-			bar := ""
-			if !e.bare {
-				bar = strings.Repeat("█", max(1, int(30*rate/most)))
-			}
-			fmt.Fprintf(&b, "| %s | %.0f | %s | %.0f µs |\n", e.name, rate, bar, middle(rounds, func(r round) float64 { return r.all }))
-		}
-		b.WriteByte('\n')
-	}
-	return b.String()
-}
-
-func middle(rounds []round, of func(round) float64) float64 {
-	var all []float64
-	for _, r := range rounds {
-		all = append(all, of(r))
-	}
-	slices.Sort(all)
-	if len(all) == 0 {
-		return 0
-	}
-	return all[len(all)/2]
-}
-
-// The marks in a document between which the table stands.
-const (
-	from  = "<!-- make bench-peers -->\n"
-	until = "<!-- end -->"
-)
-
-func insert(file, text string) error {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	before, rest, ok := strings.Cut(string(b), from)
-	_, after, ok2 := strings.Cut(rest, until)
-	if !ok || !ok2 {
-		return fmt.Errorf("%s has no lines %q and %q", file, strings.TrimSpace(from), until)
-	}
-	return os.WriteFile(file, []byte(before+from+text+until+after), 0o644) //nolint:gosec // a document
 }

@@ -23,7 +23,7 @@ func (execPeer) run(ctx context.Context, n int) error {
 	var running sync.WaitGroup
 	var left, failed atomic.Int64
 	left.Store(int64(n))
-	for range 2 * runtime.NumCPU() {
+	for range programSlots {
 		running.Go(func() {
 			for left.Add(-1) >= 0 {
 				if exec.CommandContext(ctx, "/bin/true").Run() != nil {

@@ -73,7 +73,7 @@ func (p *riverPeer) start(ctx context.Context, dir string) error {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(context.Context, *river.Job[noopArgs]) error { p.worked.Add(1); return nil }))
 	p.client, err = river.NewClient(riverpgxv5.New(p.pool), &river.Config{Workers: workers, Logger: slog.New(slog.DiscardHandler),
-		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 2000}}, FetchCooldown: 10 * time.Millisecond, FetchPollInterval: 50 * time.Millisecond})
+		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: handlerSlots}}, FetchCooldown: 10 * time.Millisecond, FetchPollInterval: 50 * time.Millisecond})
 	if err != nil {
 		return err
 	}

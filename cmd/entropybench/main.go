@@ -11,15 +11,12 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"strings"
-	"sync"
 	"syscall"
-	"time"
 
-	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // benches in the order in which they run.
@@ -27,7 +24,7 @@ var benches = []struct {
 	name string
 	run  func(ctx context.Context, b *bench) error
 }{
-	{"inprocess", inProcess}, {"http", overHTTP}, {"exec", execs}, {"latency", latency}, {"idle", idle}, {"queued", queued}, {"actions", actions},
+	{"inprocess", inProcess}, {"http", overHTTP}, {"exec", execs}, {"latency", latency}, {"idle", idle}, {"queued", queued}, {"array", array}, {"import", imports}, {"actions", actions},
 }
 
 // bench is one run of the program.
@@ -35,14 +32,14 @@ type bench struct {
 	dir    string // temporary
 	jobs   int
 	queued int
+	events int
+	slots  int // of the worker of no-op jobs
 
 	workers int // that are idle
 }
 
 func main() {
-	// As the entropy command does for a control plane: see relaxCollector there.
-	debug.SetGCPercent(400)
-	debug.SetMemoryLimit(400 << 20)
+	system.PaceCollector() // as the entropy command does
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case "supervisor":
@@ -65,9 +62,11 @@ func main() {
 
 func run(ctx context.Context) error {
 	var b bench
-	only := flag.String("only", "", "run these, comma separated: inprocess, http, exec, latency, idle, queued, actions")
+	only := flag.String("only", "", "run these, comma separated: inprocess, http, exec, latency, idle, queued, array, import, actions")
 	flag.IntVar(&b.jobs, "jobs", 100_000, "no-op jobs per throughput run")
 	flag.IntVar(&b.queued, "queued", 1_000_000, "jobs to queue")
+	flag.IntVar(&b.events, "events", 1_000_000, "events to import")
+	flag.IntVar(&b.slots, "slots", 2000, "no-op jobs that the worker holds at a time; a job passes four commits, and shares each with the others")
 	keep := flag.String("keep", "", "leave the data below this directory; it is made")
 	flag.IntVar(&b.workers, "workers", 1000, "workers that are idle")
 	cpu := flag.String("cpuprofile", "", "write a CPU profile of this process here")
@@ -109,8 +108,14 @@ func noop(context.Context, *worker.Run) (any, error) { return nil, nil }
 
 var handlers = map[string]worker.Handler{"noop": noop}
 
-// controlMain runs a control plane in this process and prints its URL.
+// controlMain runs a control plane in this process and prints its URL. Two variables name
+// the files of its profiles.
 func controlMain(dir string) int {
+	stopProfiles, err := startProfiles(os.Getenv("ENTROPYBENCH_CPUPROFILE"), os.Getenv("ENTROPYBENCH_MEMPROFILE"))
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	c, err := fabric.OpenControl(ctx, fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0"})
@@ -119,7 +124,10 @@ func controlMain(dir string) int {
 		return 1
 	}
 	fmt.Println(c.URL())
-	if err := c.Run(ctx); err != nil {
+	running, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer end()
+	context.AfterFunc(ctx, func() { stopProfiles(); end() }) // while its memory is in use
+	if err := c.Run(running); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
@@ -142,109 +150,4 @@ func workerMain(dir, server, slots string) int {
 		return 1
 	}
 	return 0
-}
-
-// submitAll submits n jobs in full batches from a few submitters at once, each of
-// which first asks may.
-func submitAll(ctx context.Context, s entropy.Service, n int, spec entropy.JobSpec, may func()) error {
-	const submitters = 4
-	errs := make(chan error, submitters)
-	for i := range submitters {
-		share := n / submitters
-		if i == 0 {
-			share += n % submitters
-		}
-		go func() { errs <- submitSome(ctx, s, share, spec, may) }()
-	}
-	for range submitters {
-		if err := <-errs; err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func submitSome(ctx context.Context, s entropy.Service, n int, spec entropy.JobSpec, may func()) error {
-	for n > 0 {
-		may()
-		batch := make([]entropy.Submission, min(n, entropy.MaxBatch))
-		for i := range batch {
-			batch[i] = entropy.Submission{ID: entropy.JobID(entropy.NewID()), Spec: spec}
-		}
-		results, err := s.Submit(ctx, batch)
-		if err != nil {
-			return err
-		}
-		for _, r := range results {
-			if r.Error != nil {
-				return r.Error
-			}
-		}
-		n -= len(batch)
-	}
-	return nil
-}
-
-// maxAhead is how far submission may run ahead of completion in a throughput run:
-// a steady flow is measured, not a backlog.
-const maxAhead = 15_000
-
-// pace returns a function that waits until fewer than maxAhead jobs are under
-// way, and one that stops looking.
-func pace(ctx context.Context, s entropy.Service) (may, stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var mu sync.Mutex
-	room := sync.NewCond(&mu)
-	open := 0
-	go func() {
-		tick := time.NewTicker(5 * time.Millisecond)
-		defer tick.Stop()
-		for ctx.Err() == nil {
-			st, err := s.Status(ctx)
-			if err == nil {
-				ahead := 0
-				for state, n := range st.Jobs {
-					if !state.Terminal() {
-						ahead += int(n)
-					}
-				}
-				mu.Lock()
-				open = max(0, (maxAhead-ahead)/entropy.MaxBatch)
-				mu.Unlock()
-				room.Broadcast()
-			}
-			<-tick.C
-		}
-	}()
-	return func() {
-		mu.Lock()
-		defer mu.Unlock()
-		for open <= 0 && ctx.Err() == nil {
-			room.Wait()
-		}
-		open--
-	}, cancel
-}
-
-// await waits until n jobs have succeeded.
-func await(ctx context.Context, s entropy.Service, n int) error {
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		st, err := s.Status(ctx)
-		if err != nil {
-			return err
-		}
-		if st.Jobs[entropy.Failed] > 0 {
-			return fmt.Errorf("%d jobs failed", st.Jobs[entropy.Failed])
-		}
-		if st.Jobs[entropy.Succeeded] >= int64(n) {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
-	}
 }

@@ -94,3 +94,29 @@ func ownProcesses() map[string]time.Duration {
 	}
 	return used
 }
+
+// diskUsed returns the bytes of all files below a directory.
+func diskUsed(dir string) (n int64) {
+	_ = filepath.Walk(dir, func(_ string, info os.FileInfo, err error) error { // a file that has gone takes no room
+		if err == nil {
+			n += info.Size()
+		}
+		return nil
+	})
+	return n
+}
+
+// rss returns a process's resident memory in MiB, 0 when it cannot be read.
+func rss(pid int) int {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0
+	}
+	for _, line := range strings.Split(string(b), "\n") {
+		var kib int
+		if _, err := fmt.Sscanf(line, "VmRSS: %d kB", &kib); err == nil {
+			return kib / 1024
+		}
+	}
+	return 0
+}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/load"
 )
 
 // inProcess measures durable no-op jobs per second with a Go handler in the
@@ -30,13 +30,13 @@ func inProcess(ctx context.Context, b *bench) error {
 	done.Go(func() { _ = c.Run(ctx) })
 	defer done.Wait()
 	defer cancel()
-	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"), Control: c, Name: "bench", Slots: benchSlots, Handlers: handlers})
+	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"), Control: c, Name: "bench", Slots: b.slots, Handlers: handlers})
 	if err != nil {
 		return err
 	}
 	done.Go(func() { _ = w.Run(ctx) })
 	before, start := cpuTime(), time.Now()
-	if err := throughput(ctx, "no-op jobs, Go handler in process", c.Service(), b.jobs, entropy.JobSpec{Handler: "noop"}); err != nil {
+	if err := throughput(ctx, "no-op jobs, Go handler in process", c.Service(), b.jobs, b.slots, entropy.JobSpec{Handler: "noop"}); err != nil {
 		return err
 	}
 	until := func(what string) {
@@ -51,6 +51,7 @@ func inProcess(ctx context.Context, b *bench) error {
 		}
 	}
 	until("bus, ledger and analyzer have it")
+	fmt.Printf("%-52s %9d bytes per job\n", "disk, all files together", diskUsed(dir)/int64(b.jobs))
 	return nil
 }
 
@@ -67,26 +68,22 @@ func behind(ctx context.Context, c *fabric.Control) bool {
 
 // overHTTP measures the same with a worker in another process, over HTTP.
 func overHTTP(ctx context.Context, b *bench) error {
-	return withProcesses(ctx, filepath.Join(b.dir, "http"), benchSlots, func(c *entropy.Client) error {
-		return throughput(ctx, "no-op jobs, Go handler in another process over HTTP", c, b.jobs, entropy.JobSpec{Handler: "noop"})
+	return withProcesses(ctx, filepath.Join(b.dir, "http"), b.slots, func(c *entropy.Client) error {
+		return throughput(ctx, "no-op jobs, Go handler in another process over HTTP", c, b.jobs, b.slots, entropy.JobSpec{Handler: "noop"})
 	})
 }
 
 // throughput submits n jobs and times until all have succeeded.
-func throughput(ctx context.Context, name string, s entropy.Service, n int, spec entropy.JobSpec) error {
+func throughput(ctx context.Context, name string, s entropy.Service, n, slots int, spec entropy.JobSpec) error {
 	before, err := s.Status(ctx)
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	may, stop := pace(ctx, s)
-	defer stop()
-	if err := submitAll(ctx, s, n, spec, may); err != nil {
+	if err := load.Flow(ctx, s, n, 2*slots, spec); err != nil {
 		return err
 	}
-	stop() // its looks cost the control plane more than a job
-	submitted := time.Since(start)
-	if err := await(ctx, s, int(before.Jobs[entropy.Succeeded])+n); err != nil {
+	if err := load.Await(ctx, s, int(before.Jobs[entropy.Succeeded])+n); err != nil {
 		return err
 	}
 	took := time.Since(start)
@@ -94,8 +91,8 @@ func throughput(ctx context.Context, name string, s entropy.Service, n int, spec
 	if err != nil {
 		return err
 	}
-	fmt.Printf("%-52s %9.0f jobs/s  (%d jobs, %.1fs; submitted after %.1fs; %.2f events per job)\n", name,
-		float64(n)/took.Seconds(), n, took.Seconds(), submitted.Seconds(), float64(after.Seq-before.Seq)/float64(n))
+	fmt.Printf("%-52s %9.0f jobs/s  (%d jobs, %.1fs; %.2f events per job)\n", name,
+		float64(n)/took.Seconds(), n, took.Seconds(), float64(after.Seq-before.Seq)/float64(n))
 	return nil
 }
 
@@ -152,12 +149,12 @@ func client(dir, url string) (*entropy.Client, error) {
 
 // execs measures /bin/true per second beside raw fork and exec.
 func execs(ctx context.Context, b *bench) error {
-	const n = 5000
+	const n = 20 * execSlots
 	before, start := cpuTime(), time.Now()
 	var wg sync.WaitGroup
-	for range runtime.NumCPU() {
+	for range execSlots {
 		wg.Go(func() {
-			for range n / runtime.NumCPU() {
+			for range n / execSlots {
 				_ = exec.Command("/bin/true").Run()
 			}
 		})
@@ -167,14 +164,14 @@ func execs(ctx context.Context, b *bench) error {
 	fmt.Printf("%-52s %9.0f jobs/s %9.0f µs of processor time each\n", "raw fork and exec of /bin/true", raw, micro(rawCost))
 	return withProcesses(ctx, filepath.Join(b.dir, "exec"), execSlots, func(c *entropy.Client) error {
 		job := entropy.JobSpec{Command: []string{"/bin/true"}}
-		if err := submitSome(ctx, c, execSlots, job, func() {}); err != nil { // until the worker is there and warm
+		if _, err := load.Submit(ctx, c, execSlots, job); err != nil { // until the worker is there and warm
 			return err
 		}
-		if err := await(ctx, c, execSlots); err != nil {
+		if err := load.Await(ctx, c, execSlots); err != nil {
 			return err
 		}
 		start, before := time.Now(), ownProcesses()
-		if err := throughput(ctx, "/bin/true through the fabric", c, n, job); err != nil {
+		if err := throughput(ctx, "/bin/true through the fabric", c, n, execSlots, job); err != nil {
 			return err
 		}
 		fmt.Printf("%-52s %9.0f %%\n", "of raw", 100*n/time.Since(start).Seconds()/raw)
@@ -195,8 +192,3 @@ func micro(d time.Duration) float64 { return float64(d) / float64(time.Microseco
 // at a time: far more than there are processors, so that what is done per batch
 // (a claim, an ACK, a commit) is shared by many.
 const execSlots = 256
-
-// benchSlots is how many no-op jobs the worker holds at a time. A job passes four
-// commits, each shared with a thousand others, so that it is the number under way
-// and not the speed of one that fills the pipe.
-const benchSlots = 6000
