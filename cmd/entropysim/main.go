@@ -31,6 +31,7 @@ const usage = `entropysim runs the fabric's pure core in virtual time.
   entropysim mutants               which promise catches which missing protection
   entropysim explore               every state of one job on two workers
   entropysim study                 a workload of jobs through a scheduling policy
+  entropysim scale                 an estimate for a fleet on several control planes
 
 Each takes -h. docs/SIMULATOR.md explains them.
 `
@@ -41,6 +42,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		switch args[0] {
 		case "study":
 			return studyCommand(args[1:], stdout, stderr)
+		case "scale":
+			return scaleCommand(args[1:], stdout, stderr)
 		case "explore":
 			return exploreCommand(args[1:], stdout, stderr)
 		case "mutants":

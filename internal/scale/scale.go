@@ -1,0 +1,166 @@
+// Package scale estimates how a fleet would fare whose queues are spread over several control
+// planes (docs/SCALING.md). It simulates calls that wait for processors and for the journal, with
+// costs that were measured on one control plane. It runs none of the fabric's code.
+package scale
+
+import (
+	"container/heap"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// Fleet is what is simulated. Every field is positive. Jobs always wait, so every slot is wanted.
+type Fleet struct {
+	Workers, Slots int           // and the slots of each
+	Queues         int           // the k-th has a k-th of the workers of the first (Zipf)
+	Shards, Cores  int           // control planes, and the processors of each
+	Job            time.Duration // mean of an exponential distribution
+	Heartbeat      time.Duration
+
+	Call  time.Duration // processor time of a signed call
+	Event time.Duration // processor time of an event, its followers included
+	Write time.Duration // the part of it that the journal's one writer takes
+	Flush time.Duration // a commit's wait for the disk
+}
+
+// Estimate is how the shard with the most workers fares.
+type Estimate struct {
+	Workers int
+	Jobs    float64       // that end in a second
+	Busy    float64       // the share of its processors' time that is asked for
+	Refill  time.Duration // 99th percentile, from the end of a job to the start of the next in its slot
+}
+
+// busiest returns the most workers that a shard gets. The largest queue is placed first, each on
+// the emptiest shard; one that would fill more than half a shard is split.
+func (f *Fleet) busiest() int {
+	total := 0.0
+	for k := range f.Queues {
+		total += 1 / float64(k+1)
+	}
+	shares := make([]float64, f.Shards)
+	for k := range f.Queues {
+		share := 1 / float64(k+1) / total
+		parts := math.Ceil(2 * share * float64(f.Shards))
+		for range int(parts) {
+			shares[slices.Index(shares, slices.Min(shares))] += share / parts
+		}
+	}
+	return int(math.Round(slices.Max(shares) * float64(f.Workers)))
+}
+
+// Run simulates the busiest shard for some time. The same seed gives the same estimate.
+func (f *Fleet) Run(length time.Duration, seed uint64) Estimate {
+	s := &shard{Fleet: f, chance: rand.New(rand.NewPCG(seed, 0)), cores: make([]time.Duration, f.Cores)}
+	workers := f.busiest()
+	for range workers {
+		s.repeat(f.Heartbeat)
+		s.repeat(longPoll)
+		for range f.Slots {
+			s.work()
+		}
+	}
+	for len(s.due) > 0 && s.due[0].at < length {
+		next := heap.Pop(&s.due).(step)
+		s.now = next.at
+		next.do()
+	}
+	e := Estimate{Workers: workers, Jobs: float64(len(s.refills)) / length.Seconds(), Busy: s.used.Seconds() / length.Seconds() / float64(f.Cores)}
+	if slices.Sort(s.refills); len(s.refills) > 0 {
+		e.Refill = s.refills[len(s.refills)*99/100]
+	}
+	return e
+}
+
+// longPoll is how often a worker renews one of its two open requests.
+const longPoll = 15 * time.Second
+
+// shard is one control plane in virtual time.
+type shard struct {
+	*Fleet
+	chance  *rand.Rand
+	now     time.Duration
+	due     steps
+	cores   []time.Duration // when each is free
+	used    time.Duration
+	waiting []func() // for the next commit
+	writing bool
+	refills []time.Duration
+}
+
+func (s *shard) after(d time.Duration, do func()) { heap.Push(&s.due, step{s.now + d, do}) }
+
+// compute takes the processor that is free first, and returns how long until the work is done.
+func (s *shard) compute(work time.Duration) time.Duration {
+	i := slices.Index(s.cores, slices.Min(s.cores))
+	s.cores[i] = max(s.cores[i], s.now) + work
+	s.used += work
+	return s.cores[i] - s.now
+}
+
+// repeat makes a call that writes nothing, again and again.
+func (s *shard) repeat(every time.Duration) {
+	var call func()
+	call = func() {
+		s.compute(s.Call)
+		s.after(every, call)
+	}
+	s.after(time.Duration(s.chance.Int64N(int64(every))), call)
+}
+
+// record makes a call that journals one event, and goes on when that is durable.
+func (s *shard) record(then func()) {
+	s.after(s.compute(s.Call+s.Event), func() {
+		if s.waiting = append(s.waiting, then); !s.writing {
+			s.commit()
+		}
+	})
+}
+
+// commit writes all that waits as one batch.
+func (s *shard) commit() {
+	batch := s.waiting
+	if s.waiting, s.writing = nil, len(batch) > 0; !s.writing {
+		return
+	}
+	s.after(s.Flush+time.Duration(len(batch))*s.Write, func() {
+		for _, then := range batch {
+			then()
+		}
+		s.commit()
+	})
+}
+
+// work runs one job after the other in a slot. Each takes four calls, none of them shared: a
+// submission, and in turn the completion, the claim and the ACK.
+func (s *shard) work() {
+	s.after(time.Duration(s.chance.ExpFloat64()*float64(s.Job)), func() {
+		ended := s.now
+		started := func() {
+			s.refills = append(s.refills, s.now-ended)
+			s.work()
+		}
+		s.record(func() {})
+		s.record(func() { s.record(func() { s.record(started) }) })
+	})
+}
+
+type step struct {
+	at time.Duration
+	do func()
+}
+
+// steps is a heap, the earliest first.
+type steps []step
+
+func (h steps) Len() int           { return len(h) }
+func (h steps) Less(i, j int) bool { return h[i].at < h[j].at }
+func (h steps) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *steps) Push(x any)        { *h = append(*h, x.(step)) }
+func (h *steps) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}
