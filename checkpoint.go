@@ -13,6 +13,10 @@ import (
 type CheckpointPolicy struct {
 	Keep    int   `json:"keep,omitempty"`     // how many are kept, the newest; 0 means DefaultCheckpointsKept
 	MaxSize int64 `json:"max_size,omitempty"` // of one checkpoint, in bytes; 0 means DefaultCheckpointSize
+
+	// Shards has every member of a job on several hosts save its own part, named after its step.
+	// A step is a checkpoint once all members have saved it. Without Shards, member 0 saves for all.
+	Shards bool `json:"shards,omitempty"`
 }
 
 // Limits on checkpoints. Sizes are in bytes.
@@ -62,6 +66,9 @@ func (s *JobSpec) validateCheckpoint(bad report) {
 	if s.Handler != "" {
 		bad("checkpoint is for commands; a handler keeps its state by itself")
 	}
+	if p.Shards && s.Nodes == nil {
+		bad("checkpoint.shards needs nodes: only a job on several hosts has members")
+	}
 	if p.Keep < 0 || p.Keep > MaxCheckpointsKept {
 		bad("checkpoint.keep is %d; it must lie between 0 and %d", p.Keep, MaxCheckpointsKept)
 	}
@@ -75,7 +82,7 @@ func (s *JobSpec) validateCheckpoint(bad report) {
 type Checkpoint struct {
 	AssignmentID AssignmentID   `json:"assignment_id"` // that saved it
 	Attempt      int            `json:"attempt"`
-	Seq          uint64         `json:"seq"` // rises within an attempt, from 1
+	Seq          uint64         `json:"seq"` // rises within an attempt, from 1; with shards it is their step
 	Manifest     CheckpointPart `json:"manifest"`
 	Size         int64          `json:"size"`     // of all its files, in bytes
 	Files        int            `json:"files"`    // how many
@@ -112,16 +119,37 @@ type CheckpointOffer struct {
 type CheckpointCommit struct {
 	JobID        JobID          `json:"job_id"`
 	AssignmentID AssignmentID   `json:"assignment_id"`
-	Seq          uint64         `json:"seq"` // one more than that of the last, from 1
+	Seq          uint64         `json:"seq"` // one more than that of the last, from 1; of a shard, its step
 	Manifest     CheckpointPart `json:"manifest"`
 	Uploaded     int64          `json:"uploaded"` // bytes that were sent for it, informational
 }
+
+// Asks reports whether the commit names no manifest: a member asks what to do with its shard.
+func (c *CheckpointCommit) Asks() bool { return c.Manifest == CheckpointPart{} }
 
 // CheckpointReply answers a [CheckpointCommit].
 type CheckpointReply struct {
 	Missing []string `json:"missing,omitempty"` // parts that are not stored: send them and commit again; nothing was recorded
 	Repeat  bool     `json:"repeat,omitempty"`  // this checkpoint, or a newer one of the assignment, was recorded before
+
+	Shard *ShardAdvice `json:"shard,omitempty"` // with [CheckpointPolicy].Shards, unless parts are missing
 }
+
+// ShardAdvice tells a member of a job on several hosts how its shard of a step stands.
+type ShardAdvice struct {
+	State  string `json:"state"`  // ShardEarly, ShardWanted, ShardStored, ShardWhole or ShardVoid
+	Step   uint64 `json:"step"`   // the highest that a member holds; with ShardWhole, the newest checkpoint's
+	Member int    `json:"member"` // the rank of a member whose shard is lacking
+}
+
+// Values of ShardAdvice.State.
+const (
+	ShardEarly  = "early"  // another member is not at this step: ask again
+	ShardWanted = "wanted" // all members are at this step: send it
+	ShardStored = "stored" // it waits for the shards of others: keep it, and ask again
+	ShardWhole  = "whole"  // this step or a later one is a checkpoint
+	ShardVoid   = "void"   // a member has ended without this step
+)
 
 // CheckpointService is the part of [WorkerService] about checkpoints. Each call
 // names the assignment, which must be the job's live one: else CodeSuperseded, or

@@ -77,6 +77,34 @@ func (m *CheckpointManifest) Size() (n int64) {
 	return n
 }
 
+// AddShard adds what one member of a job on several hosts saved, in a directory member-RANK.
+// The shard must be valid; see [DecodeCheckpointManifest].
+func (m *CheckpointManifest) AddShard(rank int, shard *CheckpointManifest) {
+	index := make(map[string]uint32, len(m.Packs))
+	for i, p := range m.Packs {
+		index[p.SHA256] = uint32(i)
+	}
+	for _, p := range shard.Packs {
+		if _, shared := index[p.SHA256]; !shared {
+			index[p.SHA256], m.Packs = uint32(len(m.Packs)), append(m.Packs, p)
+		}
+	}
+	dir := fmt.Sprintf("member-%d", rank)
+	m.ChunkSize, m.Dirs = max(m.ChunkSize, shard.ChunkSize), append(m.Dirs, CheckpointDir{dir, 0o700})
+	for _, d := range shard.Dirs {
+		m.Dirs = append(m.Dirs, CheckpointDir{dir + "/" + d.Path, d.Mode})
+	}
+	for _, f := range shard.Files {
+		chunks := make(ChunkList, 0, len(f.Chunks))
+		for i := range f.Chunks.Len() {
+			c := f.Chunks.At(i)
+			c.Pack = index[shard.Packs[c.Pack].SHA256]
+			chunks = chunks.Append(c)
+		}
+		m.Files = append(m.Files, CheckpointFile{dir + "/" + f.Path, f.Mode, f.Size, chunks})
+	}
+}
+
 // Encode returns the manifest as it is stored, and its name.
 func (m *CheckpointManifest) Encode() ([]byte, CheckpointPart, error) {
 	b, err := json.Marshal(m)

@@ -53,6 +53,11 @@ func (j *Job) Explain(now time.Time) Explanation {
 	case Scheduled:
 		j.explainScheduled(add, now)
 	case Assigned:
+		if n := len(j.Members()); n > 0 {
+			add(HurdleNotAcked, "", "its %d members got their hosts %s ago, and start when all have their inputs; it is assigned again after %s",
+				n, ago(j.Lease.GrantedAt, now), j.Spec.AckTimeoutOrDefault())
+			break
+		}
 		add(HurdleNotAcked, "", "worker %s was given it %s ago and has not said yet that it starts it; it is given to another after %s",
 			j.Lease.WorkerID, ago(j.Lease.GrantedAt, now), j.Spec.AckTimeoutOrDefault())
 	case Running:
@@ -90,7 +95,9 @@ func (j *Job) explainRunning(add func(code, fix, format string, args ...any)) {
 	if j.CancelRequested {
 		add(HurdleCancel, "", "worker %s was asked to end it; it counts as canceled when its processes are gone or its lease has ended", j.Lease.WorkerID)
 	}
-	if j.PreemptRequested {
+	if j.PreemptRequested && len(j.Members()) > 0 {
+		add(HurdlePreempt, "", "its members are being %s; it is queued again when all have ended", orDefault(j.attempt(j.Lease.AssignmentID).Message, "stopped"))
+	} else if j.PreemptRequested {
 		add(HurdlePreempt, "", "worker %s was asked to end it, to make room for a more urgent job; it is queued again when its processes are gone", j.Lease.WorkerID)
 	}
 }

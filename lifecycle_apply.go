@@ -159,6 +159,9 @@ func (j *Job) applyFlag(e *JobEvent) {
 	switch e.Type {
 	case JobPreemptRequested:
 		j.PreemptRequested = true
+		if t := j.attempt(e.Attrs.AssignmentID); len(t.Members) > 0 && e.Attrs.Message != "" { // its workers cannot tell growth from preemption
+			t.Message = "stopped " + e.Attrs.Message
+		}
 	case JobHeld:
 		j.Held, j.Message = true, e.Attrs.Message
 	case JobUnheld:

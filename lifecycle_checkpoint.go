@@ -22,7 +22,7 @@ func (c SaveCheckpoint) decide(j *Job, now time.Time) (Decision, error) {
 	if err != nil {
 		return Decision{}, err
 	}
-	if last := j.lastCheckpointOf(c.AssignmentID); last != nil && c.Seq <= last.Seq {
+	if last := j.lastCheckpointOf(t.AssignmentID); last != nil && c.Seq <= last.Seq {
 		if c.Seq == last.Seq && c.Manifest != last.Manifest {
 			return Decision{}, Errorf(CodeConflict, "checkpoint %d of assignment %s is another one", c.Seq, c.AssignmentID).WithHint("commit it with a higher seq")
 		}
@@ -31,11 +31,11 @@ func (c SaveCheckpoint) decide(j *Job, now time.Time) (Decision, error) {
 	if err := j.MayCheckpoint(c.AssignmentID, c.WorkerID, c.Size); err != nil {
 		return Decision{}, err
 	}
-	if c.Seq == 0 || !ValidSHA256(c.Manifest.SHA256) || c.Size < 0 || c.Files < 0 {
+	if c.Seq == 0 && !j.Spec.Checkpoint.Shards || !ValidSHA256(c.Manifest.SHA256) || c.Size < 0 || c.Files < 0 {
 		return Decision{}, Errorf(CodeInvalid, "checkpoint %d of assignment %s has no seq, manifest or size", c.Seq, c.AssignmentID)
 	}
 	return one(JobCheckpointed, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID,
-		Checkpoint: &Checkpoint{AssignmentID: c.AssignmentID, Attempt: t.Number, Seq: c.Seq, Manifest: c.Manifest,
+		Checkpoint: &Checkpoint{AssignmentID: t.AssignmentID, Attempt: t.Number, Seq: c.Seq, Manifest: c.Manifest,
 			Size: c.Size, Files: c.Files, Uploaded: c.Uploaded, At: now}}), nil
 }
 
@@ -72,8 +72,8 @@ func (j *Job) MayCheckpoint(id AssignmentID, w WorkerID, size int64) error {
 	case size > j.Spec.Checkpoint.MaxSizeOrDefault():
 		return Errorf(CodeTooLarge, "a checkpoint of %d bytes is larger than the %d that job %s allows", size, j.Spec.Checkpoint.MaxSizeOrDefault(), j.ID).
 			WithHint("save less, or submit the job with a larger checkpoint.max_size")
-	case t.AssignmentID != id:
-		return Errorf(CodeInvalid, "member 0 saves the checkpoints of job %s, for all its members", j.ID)
+	case t.AssignmentID != id && !j.Spec.Checkpoint.Shards:
+		return Errorf(CodeInvalid, "member 0 saves the checkpoints of job %s, for all its members; with --checkpoint-shards each saves its own", j.ID)
 	case j.Holds(id) && j.Lease.Acked:
 		return nil
 	case j.Holds(id) || j.canReturn(t):

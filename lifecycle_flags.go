@@ -91,7 +91,7 @@ func (c Preempt) decide(j *Job, now time.Time) (Decision, error) {
 	switch {
 	case j.State != Running || j.Lease.AssignmentID != c.AssignmentID:
 		return Decision{}, Errorf(CodeConflict, "assignment %s of job %s does not run", c.AssignmentID, j.ID)
-	case !j.Spec.Preemptible && !c.Grow || j.Spec.Retry.NoRetry:
+	case !j.Spec.Preemptible && !c.Grow || c.Grow && j.Held || j.Spec.Retry.NoRetry:
 		return Decision{}, Errorf(CodeConflict, "job %s may not be preempted", j.ID)
 	case j.CancelRequested:
 		return Decision{Repeat: true, Stop: ReasonCancel}, nil

@@ -37,6 +37,9 @@ func (c EndLease) endMember(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true}, nil
 	}
 	a := JobAttrs{AssignmentID: c.AssignmentID, WorkerID: m.WorkerID, Reason: ReasonLost, Cause: c.Cause, Message: cut(c.Message)}
+	if c.Silence > 0 {
+		a.SilentSince = new(now.Add(-c.Silence).Truncate(time.Millisecond))
+	}
 	if !c.Uncounted {
 		a.Counted = CountLoss
 	}
@@ -123,10 +126,10 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	switch {
 	case m.End == EndSucceeded || j.CancelRequested:
 	case j.PreemptRequested: // what some members made of the end of others is no failure
-		a.Outcome, a.Reason = "", ReasonPreempt
+		a.Outcome, a.Reason, a.Message = "", ReasonPreempt, orDefault(t.Message, a.Message)
 		return one(JobPreempted, now, a)
 	case m.End == EndLost:
-		a.Outcome, a.Reason, a.Cause = "", ReasonLost, m.Cause
+		a.Outcome, a.Reason, a.Cause, a.SilentSince = "", ReasonLost, m.Cause, m.SilentSince
 		return j.lose(a, m.Counted != "", fleet, now)
 	}
 	return c.accept(j, now)
@@ -205,7 +208,7 @@ func (j *Job) applyMemberEnded(e *JobEvent) {
 	a := &e.Attrs
 	t, _ := j.assigned(a.AssignmentID)
 	m := t.changeMember(t.Member(a.AssignmentID))
-	m.EndedAt, m.Cause, m.Counted = e.at(), a.Cause, a.Counted
+	m.EndedAt, m.Cause, m.Counted, m.SilentSince = e.at(), a.Cause, a.Counted, a.SilentSince
 	m.Reason, m.Message, m.ExitCode, m.Signal = a.Reason, a.Message, a.ExitCode, a.Signal
 	m.Usage, m.Notes, m.Artifacts = a.Usage, a.Notes, a.Artifacts
 	switch a.Outcome {

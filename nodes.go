@@ -3,7 +3,6 @@ package entropy
 import (
 	"cmp"
 	"encoding/json"
-	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +21,10 @@ type Nodes struct {
 	// Launch says who runs the command: LaunchAll (default), or LaunchFirst for programs
 	// that start the others by themselves, as mpirun does.
 	Launch string `json:"launch,omitempty"`
+
+	// Members says by rank how the needs of the first members differ from the job's. An amount
+	// of 0 takes a resource away. It has at most Fewest entries.
+	Members []Need `json:"members,omitempty"`
 }
 
 // Values of Nodes.Launch.
@@ -55,7 +58,7 @@ func ParseNodes(s string) (*Nodes, error) {
 	if a == b {
 		n.Least = 0
 	}
-	if err1 != nil || err2 != nil || n.problem() != "" {
+	if err1 != nil || err2 != nil || a < 1 || n.problem() != "" {
 		return nil, Errorf(CodeInvalid, "%.40q is not a number of hosts", s).WithHint("write it as 4, or as 2-4 for a job that can run on fewer; at most %d", MaxMembers)
 	}
 	return n, nil
@@ -86,6 +89,8 @@ func (n *Nodes) problem() string {
 		return "nodes.wait must lie between 0 and a year"
 	case n.Launch != "" && n.Launch != LaunchAll && n.Launch != LaunchFirst:
 		return "nodes.launch is all or first"
+	case len(n.Members) > n.Fewest():
+		return "nodes.members names member " + strconv.Itoa(len(n.Members)-1) + ", but the job may run with members 0 to " + strconv.Itoa(n.Fewest()-1) + " alone"
 	}
 	return ""
 }
@@ -99,6 +104,7 @@ func (s *JobSpec) validateNodes(bad report) {
 	if why := n.problem(); why != "" {
 		bad("%s", why)
 	}
+	n.validateMembers(bad)
 	switch {
 	case s.Handler != "":
 		bad("nodes and handler exclude each other: a Go handler runs in one worker")
@@ -123,18 +129,19 @@ type JobMember struct {
 	GPUs         []GPUShare   `json:"gpus,omitempty"`
 	MemberPlace
 
-	End       AttemptEnd `json:"end,omitempty"` // "" while it runs; EndPreempted says that it was stopped with the others
-	EndedAt   *time.Time `json:"ended_at,omitempty"`
-	Cause     Cause      `json:"cause,omitempty"`   // of one that was lost
-	Counted   string     `json:"counted,omitempty"` // CountLoss if losing it spends the job's budget
-	Answer    Verdict    `json:"answer,omitempty"`  // the answer its completion got; repeats get the same
-	Reason    Reason     `json:"reason,omitempty"`
-	Message   string     `json:"message,omitempty"`
-	ExitCode  *int       `json:"exit_code,omitempty"`
-	Signal    string     `json:"signal,omitempty"`
-	Usage     *Usage     `json:"usage,omitempty"`
-	Notes     []string   `json:"notes,omitempty"`
-	Artifacts []Artifact `json:"artifacts,omitempty"` // until the attempt has ended, which then has them
+	End         AttemptEnd `json:"end,omitempty"` // "" while it runs; EndPreempted says that it was stopped with the others
+	EndedAt     *time.Time `json:"ended_at,omitempty"`
+	Cause       Cause      `json:"cause,omitempty"`        // of one that was lost
+	SilentSince *time.Time `json:"silent_since,omitempty"` // of one that was lost: when its worker was last heard
+	Counted     string     `json:"counted,omitempty"`      // CountLoss if losing it spends the job's budget
+	Answer      Verdict    `json:"answer,omitempty"`       // the answer its completion got; repeats get the same
+	Reason      Reason     `json:"reason,omitempty"`
+	Message     string     `json:"message,omitempty"`
+	ExitCode    *int       `json:"exit_code,omitempty"`
+	Signal      string     `json:"signal,omitempty"`
+	Usage       *Usage     `json:"usage,omitempty"`
+	Notes       []string   `json:"notes,omitempty"`
+	Artifacts   []Artifact `json:"artifacts,omitempty"` // until the attempt has ended, which then has them
 }
 
 // MemberPlace is where a member of a job on several hosts is reached by the others. Its
@@ -143,6 +150,9 @@ type MemberPlace struct {
 	Address string `json:"address,omitempty"`  // an IP address or a host's name
 	Port    int    `json:"port,omitempty"`     // kept for the member as long as it runs
 	Key     string `json:"identity,omitempty"` // public key of what carries out member 0's wishes, base64; see LaunchFirst
+
+	CPUs     Amount `json:"cpus,omitempty"`     // that it holds: mpirun starts a process for each
+	Restored string `json:"restored,omitempty"` // the checkpoint that it goes on from; members start only if they all name the same
 }
 
 // Endpoint returns the place as HOST:PORT.
@@ -230,6 +240,17 @@ func (j *Job) Holds(id AssignmentID) bool {
 	return m != nil && m.End == ""
 }
 
+// Holder returns the worker of an assignment that the job holds, else ""; see [Job.Holds].
+func (j *Job) Holder(id AssignmentID) WorkerID {
+	switch {
+	case !j.Holds(id):
+		return ""
+	case j.Spec.Nodes != nil:
+		return j.LiveMember(id).WorkerID
+	}
+	return j.Lease.WorkerID
+}
+
 // Members returns the members of the live attempt of a job on several hosts, else nil.
 func (j *Job) Members() []JobMember {
 	if j.Lease == nil || j.Spec.Nodes == nil {
@@ -300,14 +321,14 @@ func (g *Gathering) Add(members []JobMember, id AssignmentID, at MemberPlace) []
 	return all
 }
 
-// Missing returns how many of the members have not said where they are.
-func (g *Gathering) Missing(members []JobMember) (n int) {
+// Missing returns the assignment of the first member that has not said where it is, or "".
+func (g *Gathering) Missing(members []JobMember) AssignmentID {
 	for i := range members {
 		if _, ok := g.places[members[i].AssignmentID]; !ok {
-			n++
+			return members[i].AssignmentID
 		}
 	}
-	return n
+	return ""
 }
 
 // AssignmentsOf returns what a worker's claim was given of the job's live lease: one
@@ -334,7 +355,6 @@ func (j *Job) AssignmentOf(id AssignmentID) Assignment {
 		a.Rank = slices.IndexFunc(members, func(m JobMember) bool { return m.AssignmentID == id })
 		m := &members[a.Rank]
 		a.Resources, a.GPUs, a.Members = m.Resources, m.GPUs, len(members)
-		a.Checkpoints = a.Checkpoints[:min(len(a.Checkpoints), 1)] // all go on from the same
 	}
 	return a
 }
@@ -356,59 +376,4 @@ func (j *Job) Places() []MemberPlace {
 // it should end.
 func (j *Job) Ending() bool {
 	return j.CancelRequested || j.PreemptRequested || j.Spec.NotAfter != nil || j.broken()
-}
-
-// Places returns how many members of a job a worker could run if it ran nothing else; of a
-// job on one host 1 if it could run it.
-func (w *Worker) Places(s *JobSpec) (most int) {
-	if !w.Offers(s) {
-		return 0
-	}
-	if s.Nodes == nil || !s.Nodes.Share {
-		return 1
-	}
-	for _, n := range s.Needs() {
-		if !n.Matches(w.Labels) {
-			continue
-		}
-		fit := min(w.Slots, s.Nodes.Most)
-		for name, a := range n.Resources {
-			switch {
-			case a <= 0:
-			case name == ResourceGPU && a < Unit: // none lies on two devices
-				fit = min(fit, int(w.Resources[name]/Unit)*int(Unit/a))
-			default:
-				fit = min(fit, int(w.Resources[name]/a))
-			}
-		}
-		most = max(most, fit)
-	}
-	return most
-}
-
-// Needed returns the workers of the members without which too few would be left for the job.
-func (j *Job) Needed(workers iter.Seq[*Worker]) (list []WorkerID) {
-	for _, m := range j.Members() {
-		if !slices.Contains(list, m.WorkerID) && j.NobodyLeft(workers, m.WorkerID) {
-			list = append(list, m.WorkerID)
-		}
-	}
-	return list
-}
-
-// NobodyLeft reports whether the workers, without those that are excluded from the job, could
-// not run it even if they ran nothing else. Also counts as excluded.
-func (j *Job) NobodyLeft(workers iter.Seq[*Worker], also WorkerID) bool {
-	missing := 1
-	if n := j.Spec.Nodes; n != nil {
-		missing = n.Fewest()
-	}
-	for w := range workers {
-		if w.ID != also && !j.Excludes(w.ID) {
-			if missing -= w.Places(&j.Spec); missing <= 0 {
-				return false
-			}
-		}
-	}
-	return true
 }

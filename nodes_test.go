@@ -3,6 +3,7 @@ package entropy_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -197,7 +198,7 @@ func TestMembersLossExplainsFailures(t *testing.T) {
 
 func TestParseNodes(t *testing.T) {
 	for text, want := range map[string]entropy.Nodes{"4": {Most: 4}, "2-4": {Most: 4, Least: 2}, " 3 - 3 ": {Most: 3}} {
-		if n, err := entropy.ParseNodes(text); err != nil || *n != want {
+		if n, err := entropy.ParseNodes(text); err != nil || !reflect.DeepEqual(*n, want) {
 			t.Errorf("%q: %+v, %v", text, n, err)
 		}
 	}

@@ -52,14 +52,23 @@ func (s *System) checkpointStore() (CheckpointStore, error) {
 // askCheckpoint returns nil while the calling worker may save a checkpoint of so
 // many bytes under the assignment.
 func (s *System) askCheckpoint(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, size int64) error {
+	_, err := s.savingJob(ctx, id, a, size)
+	return err
+}
+
+// savingJob is askCheckpoint, and returns the job.
+func (s *System) savingJob(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, size int64) (*entropy.Job, error) {
 	if err := entropy.ValidateID("job id", string(id)); err != nil {
-		return err
+		return nil, err
 	}
 	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
-		return err
+		return nil, err
 	}
-	_, err := s.command(ctx, id, &job.Command{Cmd: entropy.AskCheckpoint{AssignmentID: a, WorkerID: callerName(ctx), Size: size}})
-	return err
+	out, err := s.command(ctx, id, &job.Command{Cmd: entropy.AskCheckpoint{AssignmentID: a, WorkerID: callerName(ctx), Size: size}})
+	if err != nil {
+		return nil, err
+	}
+	return out.Job, nil
 }
 
 func callerName(ctx context.Context) entropy.WorkerID {
@@ -103,7 +112,7 @@ func (s *System) refuseCheckpoint(ctx context.Context, store CheckpointStore, o 
 	if err != nil {
 		return err
 	}
-	return store.PruneCheckpoints(o.JobID, manifests(out.Job))
+	return store.PruneCheckpoints(o.JobID, s.manifests(out.Job))
 }
 
 // PutCheckpointPart implements entropy.CheckpointService.
@@ -126,22 +135,33 @@ func (s *System) CommitCheckpoint(ctx context.Context, c entropy.CheckpointCommi
 	if err != nil {
 		return entropy.CheckpointReply{}, err
 	}
-	if err := s.askCheckpoint(ctx, c.JobID, c.AssignmentID, 0); err != nil {
-		return entropy.CheckpointReply{}, err
-	}
 	lock := s.saving.of(c.JobID)
 	lock.Lock()
 	defer lock.Unlock()
+	j, err := s.savingJob(ctx, c.JobID, c.AssignmentID, 0)
+	if err != nil {
+		return entropy.CheckpointReply{}, err
+	}
+	if j.Spec.Checkpoint.Shards {
+		return s.commitShard(ctx, j, &c)
+	}
 	m, missing, err := readManifest(store, &c)
 	if err != nil || len(missing) > 0 {
 		return entropy.CheckpointReply{Missing: missing}, err
 	}
+	return s.recordCheckpoint(ctx, &c, m)
+}
+
+// recordCheckpoint makes a durable manifest the job's newest checkpoint. The caller holds the
+// job's lock.
+func (s *System) recordCheckpoint(ctx context.Context, c *entropy.CheckpointCommit, m *entropy.CheckpointManifest) (entropy.CheckpointReply, error) {
 	out, err := s.command(ctx, c.JobID, &job.Command{Cmd: entropy.SaveCheckpoint{AssignmentID: c.AssignmentID, WorkerID: callerName(ctx),
 		Seq: c.Seq, Manifest: c.Manifest, Size: m.Size(), Files: len(m.Files), Uploaded: max(0, c.Uploaded)}})
 	if err != nil {
 		return entropy.CheckpointReply{}, err
 	}
-	if err := store.PruneCheckpoints(c.JobID, manifests(out.Job)); err != nil {
+	s.several.shardsOf(out.Job).forget(c.Seq)
+	if err := s.cfg.Checkpoints.PruneCheckpoints(c.JobID, s.manifests(out.Job)); err != nil {
 		s.cfg.Logger.Warn("parts of old checkpoints stay until the next one", "job_id", string(c.JobID), "error", err)
 	}
 	return entropy.CheckpointReply{Repeat: out.Decision.Repeat}, nil
@@ -174,10 +194,16 @@ func readManifest(store CheckpointStore, c *entropy.CheckpointCommit) (*entropy.
 	return m, missing, err
 }
 
-func manifests(j *entropy.Job) []entropy.CheckpointPart {
+// manifests returns those of a job's checkpoints, and of the shards that wait for others.
+func (s *System) manifests(j *entropy.Job) []entropy.CheckpointPart {
 	var parts []entropy.CheckpointPart
 	for _, c := range j.Checkpoints {
 		parts = append(parts, c.Manifest)
+	}
+	for _, m := range s.several.shardsOf(j) {
+		for _, c := range m.stored {
+			parts = append(parts, c.Manifest)
+		}
 	}
 	return parts
 }

@@ -1,6 +1,7 @@
 package actors_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -36,10 +37,13 @@ func (l *lab) crew(spec entropy.JobSpec) (id entropy.JobID, nodes [2]*node) {
 }
 
 // join has a member accept. It returns the answer, which comes when all have.
-func (n *node) join() entropy.ItemResult {
+func (n *node) join() entropy.ItemResult { return n.joinFrom("") }
+
+// joinFrom is join for a member that has restored a checkpoint.
+func (n *node) joinFrom(restored string) entropy.ItemResult {
 	n.l.t.Helper()
 	h := n.held[0]
-	h.Place = &entropy.MemberPlace{Address: n.reg.Hostname, Port: 7000}
+	h.Place = &entropy.MemberPlace{Address: n.reg.Hostname, Port: 7000, Restored: restored}
 	r, err := n.l.sys.Ack(n.ctx, entropy.AckRequest{Incarnation: n.incarnation, Items: []entropy.Held{h}})
 	if err != nil {
 		n.l.t.Fatal(err)
@@ -83,11 +87,22 @@ func TestMemberAcceptsTooLate(t *testing.T) {
 		n[0].join()
 		<-other
 		n[0].live(20 * time.Second)
-		if m := l.want(id, entropy.Running).Members(); m[0].End != "" || m[1].End != entropy.EndLost {
+		if m := l.want(id, entropy.Running).Members(); m[0].End != "" || m[1].End != entropy.EndLost || m[1].SilentSince == nil {
 			t.Fatalf("the members are %+v", m)
 		}
 		if r := n[1].join(); entropy.ErrorCode(r.Err()) != entropy.CodeSuperseded || len(r.Places) > 0 {
 			t.Errorf("a member that has ended learns %+v", r)
+		}
+	})
+}
+
+// An attempt that does not begin in time names the member that it waited for.
+func TestMemberNeverAccepts(t *testing.T) {
+	inLab(t, func(l *lab) {
+		id, n := l.crew(entropy.JobSpec{AckTimeout: entropy.Duration(3 * time.Second)})
+		n[0].join()
+		if j := l.want(id, entropy.Pending); !strings.HasPrefix(j.Message, "no ACK from "+n[1].reg.Hostname) {
+			t.Errorf("its message is %q", j.Message)
 		}
 	})
 }

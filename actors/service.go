@@ -128,15 +128,24 @@ func (s *System) graceFits(spec *entropy.JobSpec) error {
 	return nil
 }
 
+func cloneNeeds(needs []entropy.Need) []entropy.Need {
+	needs = slices.Clone(needs)
+	for i, n := range needs {
+		needs[i].Require, needs[i].Resources = maps.Clone(n.Require), maps.Clone(n.Resources)
+	}
+	return needs
+}
+
 // cloneSpec returns a copy that shares nothing with the caller's: the job keeps it.
 func cloneSpec(s *entropy.JobSpec) entropy.JobSpec {
 	c := *s
 	c.Command, c.Artifacts, c.Inputs = slices.Clone(s.Command), slices.Clone(s.Artifacts), slices.Clone(s.Inputs)
 	c.Env, c.Secrets, c.Labels, c.Require = maps.Clone(s.Env), maps.Clone(s.Secrets), maps.Clone(s.Labels), maps.Clone(s.Require)
 	c.Payload, c.Retry.NonRetryable = slices.Clone(s.Payload), slices.Clone(s.Retry.NonRetryable)
-	c.Resources, c.After, c.AnyOf = maps.Clone(s.Resources), slices.Clone(s.After), slices.Clone(s.AnyOf)
-	for i, alt := range c.AnyOf {
-		c.AnyOf[i].Require, c.AnyOf[i].Resources = maps.Clone(alt.Require), maps.Clone(alt.Resources)
+	c.Resources, c.After, c.AnyOf = maps.Clone(s.Resources), slices.Clone(s.After), cloneNeeds(s.AnyOf)
+	if s.Nodes != nil {
+		n := *s.Nodes
+		n.Members, c.Nodes = cloneNeeds(n.Members), &n
 	}
 	if s.Checkpoint != nil {
 		p := *s.Checkpoint

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -31,11 +31,46 @@ func firstStarts(command string) entropy.JobSpec {
 }
 
 // proves J-13, L-2: mpirun starts its processes on three hosts that have no SSH. One host is cut
-// off in the middle; when it is back the job goes on from its checkpoint, and the right result
-// comes once.
+// off in the middle; the other two go on from the checkpoint, and the right result comes once.
+// The checks that need no cut use the same hosts first.
 func TestMPILosesHost(t *testing.T) {
 	t.Parallel()
 	h := threeHosts(t)
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T, *hosts)
+	}{{"shards", shardsOfMembers}, {"rsh", startOnMembers}, {"MPICH", sumWithMPICH}, {"Open MPI", sumLosesHost}} {
+		t.Run(step.name, func(t *testing.T) {
+			defer func(outer *testing.T) { h.t = outer }(h.t)
+			h.t = t
+			step.run(t, h)
+		})
+	}
+}
+
+// shardsOfMembers has members with their own needs save a shard each, fail, and find all shards.
+func shardsOfMembers(t *testing.T, h *hosts) {
+	spec := firstStarts(`cd $ENTROPY_CHECKPOINT_DIR
+		if [ -d restored ]; then exec cat restored/member-*/step-1; fi
+		echo $RANK $ENTROPY_ADDRESS ${GLOO_SOCKET_IFNAME:+named} > step-1; mv step-1 ready/
+		until grep -qs ^saved status; do sleep 0.1; done; exit 1`)
+	spec.Nodes.Launch, spec.Checkpoint.Shards = entropy.LaunchAll, true
+	spec.Nodes.Members = []entropy.Need{{}, {Resources: entropy.Resources{entropy.ResourceCPU: entropy.Unit}}}
+	c := h.client()
+	j := h.untilState(c, h.submit(c, spec), entropy.Succeeded)
+	var want strings.Builder
+	for rank, m := range j.Attempts[0].Members {
+		fmt.Fprintln(&want, rank, m.Address, "named")
+		if (m.CPUs == entropy.Unit) != (rank == 1) {
+			t.Errorf("member %d has %s CPUs", rank, m.CPUs)
+		}
+	}
+	if got := h.output(j.ID, j.Attempt); got != want.String() || j.Failures != 1 {
+		t.Errorf("%d failures, restored %q, want %q", j.Failures, got, &want)
+	}
+}
+
+func sumLosesHost(t *testing.T, h *hosts) {
 	program, args := h.compileSum("mpicc.openmpi"), h.path("args")
 	const rounds = 500
 	write := func(text string) {
@@ -45,38 +80,38 @@ func TestMPILosesHost(t *testing.T) {
 	}
 	write("1000000 1") // seconds: it has far less than 500 rounds when the host is cut off
 	c := h.client()
-	id := h.submit(c, firstStarts("mpirun.openmpi "+program+" $(cat "+args+")"))
+	spec := firstStarts("mpirun.openmpi " + program + " $(cat " + args + ")")
+	spec.Nodes.Least = 2
+	id := h.submit(c, spec)
 	h.until(c, id, "a checkpoint", func(j *entropy.Job) bool { return len(j.Checkpoints) > 0 })
-	h.plug("w2", "down")
-	h.until(c, id, "the loss of its host", func(j *entropy.Job) bool {
-		return slices.ContainsFunc(j.Attempts[0].Members, func(m entropy.JobMember) bool { return m.End == entropy.EndLost })
-	})
+	h.await(20*time.Second, "member 0 has sent no output", func() bool { return h.output(id, 1) != "" }) // its host may be the one that goes
 	write(fmt.Sprint(rounds))
-	h.plug("w2", "up")
+	h.plug("w2", "down")
 	j := h.untilState(c, id, entropy.Succeeded)
 	sum := 0
 	for n := range rounds * 1000 {
 		sum += n * n
 	}
 	first, last := h.output(id, 1), h.output(id, 2)
-	if first != "3 processes begin with round 0\n" || !strings.HasPrefix(last, "3 processes begin with round ") || strings.Contains(last, " round 0\n") ||
+	if first != "3 processes begin with round 0\n" || !strings.HasPrefix(last, "2 processes begin with round ") || strings.Contains(last, " round 0\n") ||
 		!strings.HasSuffix(last, fmt.Sprintf("\nthe sum is %d\n", sum)) || j.Attempt != 2 || j.Losses != 1 {
 		t.Errorf("%d attempts, %d losses, output %q and then %q", j.Attempt, j.Losses, first, last)
 	}
 }
 
-// proves J-13: so does MPICH's mpiexec. A program that fails on another host fails the job, and
-// what is started there has the variables of its own member.
-func TestStartOnMembers(t *testing.T) {
-	t.Parallel()
-	h := threeHosts(t)
+// startOnMembers checks that a command on another member gets its input and that member's
+// variables, and that its exit code comes back.
+func startOnMembers(t *testing.T, h *hosts) {
 	c := h.client()
 	id := h.submit(c, firstStarts(`for i in 1 2; do echo hello | $ENTROPY_RSH member-$i 'read x; echo $x $ENTROPY_RANK; exit 3' || echo $?; done`))
 	if got := h.untilState(c, id, entropy.Succeeded); h.output(id, 1) != "hello 1\n3\nhello 2\n3\n" {
 		t.Errorf("%s, output %q", got.State, h.output(id, 1))
 	}
-	program := h.compileSum("mpicc.mpich")
-	id = h.submit(c, firstStarts("mpiexec.hydra "+program+" 6"))
+}
+
+func sumWithMPICH(t *testing.T, h *hosts) {
+	c, program := h.client(), h.compileSum("mpicc.mpich")
+	id := h.submit(c, firstStarts("mpiexec.hydra "+program+" 6"))
 	h.untilState(c, id, entropy.Succeeded)
 	if want := fmt.Sprintf("3 processes begin with round 0\nthe sum is %d\n", ringSum()); h.output(id, 1) != want {
 		t.Errorf("output %q, want %q", h.output(id, 1), want)

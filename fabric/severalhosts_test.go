@@ -124,7 +124,10 @@ func TestRingShrinksAndGrows(t *testing.T) {
 		}
 	}
 	h.plug("w2", "up")
-	h.until(c, id, "three members", inThird(3))
+	j = h.until(c, id, "three members", inThird(3))
+	if lost, grown := j.Attempts[0], j.Attempts[1]; lost.SilentSince == nil || grown.Message != "stopped to go on with more hosts" {
+		t.Errorf("the first attempt fell silent at %v, and the second ended with %q", lost.SilentSince, grown.Message)
+	}
 	open()
 	h.checkRing(h.untilState(c, id, entropy.Succeeded), "3 members begin with round 0", "2 members begin with round 3", "3 members begin with round 4")
 }

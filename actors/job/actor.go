@@ -171,8 +171,8 @@ func (a *Actor) informed(cmd entropy.JobCommand) entropy.JobCommand {
 	case entropy.EndLease:
 		m.Eligible, m.NobodyLeft, m.Needed = fleet.Eligible(&a.job.Spec), a.nobodyLeft(), a.needed()
 		m.ReassignAfter = a.cfg.Policy().ReassignAfterIn(a.job.QueueName())
-		if l := a.job.Lease; l != nil {
-			m.Silence = fleet.Silence(l.WorkerID, a.cfg.Listening())
+		if w := a.job.Holder(m.AssignmentID); w != "" {
+			m.Silence = fleet.Silence(w, a.cfg.Listening())
 		}
 		return m
 	case entropy.Complete:

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -40,14 +41,16 @@ func (a *Actor) onTick(c *es.Context, m tick) {
 		return
 	}
 	var err error
-	switch l := a.job.Lease; {
+	switch {
 	case a.leaseLeft() <= 0:
 		id, worker := a.quietest()
 		_, err = a.execute(c, entropy.EndLease{AssignmentID: id, Cause: entropy.CauseLeaseExpired,
 			Message: "no heartbeat from " + string(worker) + " since " + a.heardAt(worker)}, nil)
 	case a.ackBy != 0 && a.ackBy <= a.cfg.Listening():
-		_, err = a.execute(c, entropy.GiveBack{AssignmentID: a.assignment, WorkerID: l.WorkerID, Cause: entropy.CauseNoAck,
-			Message: "no ACK from " + string(l.WorkerID) + " within " + a.ackTimeout().String()}, nil)
+		id := cmp.Or(a.several.gathering.Missing(a.job.Members()), a.assignment)
+		worker := a.job.Holder(id)
+		_, err = a.execute(c, entropy.GiveBack{AssignmentID: id, WorkerID: worker, Cause: entropy.CauseNoAck,
+			Message: "no ACK from " + string(worker) + " within " + a.ackTimeout().String()}, nil)
 	default:
 		a.arm(c)
 	}

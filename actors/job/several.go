@@ -1,6 +1,8 @@
 package job
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -45,6 +47,12 @@ func (a *Actor) onJoin(c *es.Context, ack entropy.Ack) bool {
 	a.several.joining = append(a.several.joining, reply)
 	if ack.Places = a.several.gathering.Add(a.job.Members(), ack.AssignmentID, ack.Place); ack.Places == nil {
 		c.After(joinWait, joinOver{reply})
+		return true
+	}
+	if slices.ContainsFunc(ack.Places, func(p entropy.MemberPlace) bool { return p.Restored != ack.Place.Restored }) {
+		_, err := a.execute(c, entropy.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID, Cause: entropy.CauseTransient,
+			Message: "its members have restored different checkpoints"}, nil)
+		a.answerJoining(nil, cmp.Or(err, errJoining(a.id)))
 		return true
 	}
 	d, err := a.execute(c, ack, nil)

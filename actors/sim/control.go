@@ -246,8 +246,8 @@ func (c *control) informed(j *entropy.Job, cmd entropy.JobCommand) entropy.JobCo
 		m.Eligible = c.eligible(j)
 		m.NobodyLeft = j.Lease != nil && c.nobodyLeft(j, j.Lease.WorkerID)
 		m.Needed = j.Needed(c.known)
-		if j.Lease != nil {
-			m.Silence = c.silence(j.Lease.WorkerID)
+		if w := j.Holder(m.AssignmentID); w != "" {
+			m.Silence = c.silence(w)
 		}
 		return m
 	case entropy.Wake:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
 )
@@ -118,7 +119,8 @@ func (n *Node) place(a *entropy.Assignment) (entropy.MemberPlace, error) {
 		if err != nil {
 			continue
 		}
-		return entropy.MemberPlace{Address: n.address(), Port: port, Key: public}, l.Close()
+		return entropy.MemberPlace{Address: n.address(), Port: port, Key: public, CPUs: a.Resources[entropy.ResourceCPU],
+			Restored: checkpoint.At(n.exec.root.Dir(a.AssignmentID).Path()).Origin()}, l.Close()
 	}
 	return entropy.MemberPlace{}, entropy.Errorf(entropy.CodeUnavailable, "this worker has no free port between %d and %d", firstPort, lastPort)
 }

@@ -163,7 +163,7 @@ func (n *Node) prepare(ctx context.Context, a *entropy.Assignment) error {
 		return err
 	}
 	dir := checkpoint.At(d.Path())
-	if err := dir.Make(a.Spec.Checkpoint); err != nil {
+	if err := dir.MakeFor(a.Spec.Checkpoint, a.Members); err != nil {
 		return err
 	}
 	began := time.Now()

@@ -253,7 +253,7 @@ func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (entropy.Secr
 	none, who := entropy.SecretValues{}, entropy.PrincipalFrom(ctx)
 	j, err := v.Job(ctx, held.JobID)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil &&
-		(who.Role != entropy.RoleWorker || j.Lease == nil || j.Lease.AssignmentID != held.AssignmentID || string(j.Lease.WorkerID) != who.Name) {
+		(who.Role != entropy.RoleWorker || !j.Holds(held.AssignmentID) || string(j.Holder(held.AssignmentID)) != who.Name) {
 		return none, entropy.Errorf(entropy.CodeSuperseded, "the worker %.64s does not hold the assignment %.64s", who.Name, held.AssignmentID)
 	}
 	if err != nil {

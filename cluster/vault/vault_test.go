@@ -225,6 +225,26 @@ func TestOnlyForTheAssignment(t *testing.T) {
 	code(t, "one that has ended", err, entropy.CodeSuperseded)
 }
 
+// proves S-5, J-16: each member of a job on several hosts gets the values, under its own
+// assignment and until it ends.
+func TestForEveryMember(t *testing.T) {
+	b := newBench(t)
+	b.set(as(t, entropy.RoleUser, "ann", "blue"), "hf", "v")
+	first := b.run("j", "blue", "w", map[string]string{"T": "hf"})
+	second := entropy.Held{JobID: "j", AssignmentID: entropy.MemberAssignment(first.AssignmentID, 1)}
+	members := []entropy.JobMember{{AssignmentID: first.AssignmentID, WorkerID: "w"}, {AssignmentID: second.AssignmentID, WorkerID: "x"}}
+	j := b.jobs["j"]
+	j.Spec.Nodes, j.Attempts = &entropy.Nodes{Most: 2}, []entropy.Attempt{{AssignmentID: first.AssignmentID, Members: members}}
+	if _, err := b.JobSecrets(worker(t, "x"), second); err != nil {
+		t.Error(err)
+	}
+	_, err := b.JobSecrets(worker(t, "w"), second)
+	code(t, "the worker of another member", err, entropy.CodeSuperseded)
+	members[0].End = entropy.EndLost
+	_, err = b.JobSecrets(worker(t, "w"), first)
+	code(t, "a member that has ended", err, entropy.CodeSuperseded)
+}
+
 // proves H-3, S-5: what cannot be recorded leaves nothing, and a value that is swapped on the
 // disk or gone is never given to a job
 func TestTroubleWithTheDisk(t *testing.T) {

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 
 	"github.com/spf13/cobra"
@@ -65,6 +67,9 @@ func (a *app) changed(ctx context.Context, given *pflag.FlagSet, f *submitFlags,
 	} else if f.handler == "" && old.Spec.Handler != "" {
 		command = []string{"-"} // for the check of the flags alone; the old handler stays
 	}
+	if n := old.Spec.Nodes; n != nil && !given.Changed("nodes") { // the flags about members need it
+		f.graph.nodes.nodes = fmt.Sprintf("%d-%d", n.Fewest(), n.Most)
+	}
 	sub, err := f.submission(command, a.now())
 	if err == nil {
 		err = f.graph.apply(a, &sub)
@@ -96,8 +101,17 @@ func (a *app) changed(ctx context.Context, given *pflag.FlagSet, f *submitFlags,
 	return sub, files, sub.Spec.Validate()
 }
 
-func takeNodes(to, from *entropy.JobSpec) {
-	to.Nodes, to.Disconnect.Worker = from.Nodes, from.Disconnect.Worker
+// takeNodes returns what takes one setting of a job on several hosts, and keeps the others.
+func takeNodes(take func(to, from *entropy.Nodes)) func(to, from *entropy.JobSpec) {
+	return func(to, from *entropy.JobSpec) {
+		if from.Nodes == nil { // --nodes ""
+			to.Nodes = nil
+			return
+		}
+		n := *cmp.Or(to.Nodes, from.Nodes)
+		take(&n, from.Nodes)
+		to.Nodes, to.Disconnect.Worker = &n, from.Disconnect.Worker
+	}
 }
 
 // specOf says for each flag of submit which part of a specification it sets.
@@ -139,11 +153,13 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"key": func(to, from *entropy.JobSpec) {
 		to.ConcurrencyKey, to.Disconnect.Worker = from.ConcurrencyKey, from.Disconnect.Worker
 	},
-	"nodes":          takeNodes,
-	"wait-for-host":  takeNodes,
-	"share-hosts":    takeNodes,
-	"launch":         takeNodes,
-	"reassign-after": func(to, from *entropy.JobSpec) { to.Disconnect.ReassignAfter = from.Disconnect.ReassignAfter },
+	"nodes":             takeNodes(func(to, from *entropy.Nodes) { to.Most, to.Least = from.Most, from.Least }),
+	"wait-for-host":     takeNodes(func(to, from *entropy.Nodes) { to.Wait = from.Wait }),
+	"share-hosts":       takeNodes(func(to, from *entropy.Nodes) { to.Share = from.Share }),
+	"launch":            takeNodes(func(to, from *entropy.Nodes) { to.Launch = from.Launch }),
+	"member":            takeNodes(func(to, from *entropy.Nodes) { to.Members = from.Members }),
+	"checkpoint-shards": func(to, from *entropy.JobSpec) { to.Checkpoint = from.Checkpoint },
+	"reassign-after":    func(to, from *entropy.JobSpec) { to.Disconnect.ReassignAfter = from.Disconnect.ReassignAfter },
 }
 
 func takeResources(to, from *entropy.JobSpec) { to.Resources = joined(to.Resources, from.Resources) }

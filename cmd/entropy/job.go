@@ -101,6 +101,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Queue", fmt.Sprintf("%s (tenant %s, priority %d)", j.QueueName(), j.TenantName(), j.Priority()))
 	add("Array", arrayOf(j))
 	add("Waits for", afterOf(j))
+	add("Hosts", hostsOf(j.Spec.Nodes))
 	add("Resources", j.Spec.Resources.String())
 	add("GPU like", gpuLike(&j.Spec))
 	add("GPUs", gpuShares(j))
@@ -232,10 +233,28 @@ func workersOf(at *entropy.Attempt) string {
 	return string(at.WorkerID)
 }
 
+// hostsOf says how many hosts a job asks for; "" for a job on one.
+func hostsOf(n *entropy.Nodes) string {
+	if n == nil {
+		return ""
+	}
+	text := itoa(n.Most)
+	if n.Fewest() < n.Most {
+		text = fmt.Sprintf("%d to %d", n.Fewest(), n.Most)
+	}
+	if n.Share {
+		text += "; members may share one"
+	}
+	if n.Launch == entropy.LaunchFirst {
+		text += "; member 0 starts the others"
+	}
+	return text
+}
+
 // rankTable shows the members of an attempt on several hosts.
 func rankTable(at *entropy.Attempt) *table {
 	t := new(table)
-	t.row("  #", "WORKER", "ADDRESS", "ENDED", "END", "NOTE")
+	t.row("  #", "WORKER", "ADDRESS", "HOLDS", "ENDED", "END", "NOTE")
 	for rank, m := range at.PerHost() {
 		end, place := string(m.End), "-"
 		switch {
@@ -247,10 +266,13 @@ func rankTable(at *entropy.Attempt) *table {
 		if m.Reason == entropy.ReasonMember {
 			m.Reason, m.Message = "", "another member had ended"
 		}
+		if m.Reason == entropy.ReasonPreempt {
+			m.Reason, m.Message = "", at.Message
+		}
 		if p := &at.Members[rank].MemberPlace; p.Port > 0 {
 			place = p.Endpoint()
 		}
-		t.row("  "+itoa(rank), string(m.WorkerID), place, stamp(m.EndedAt), end, attemptNote(&m))
+		t.row("  "+itoa(rank), string(m.WorkerID), place, dash(m.Resources.String()), stamp(m.EndedAt), end, attemptNote(&m))
 	}
 	return t
 }

@@ -102,6 +102,9 @@ func attemptOf(j *entropy.Job) string {
 }
 
 func workerOf(j *entropy.Job) string {
+	if a := j.LastAttempt(); a != nil && len(a.Members) > 0 {
+		return workersOf(a)
+	}
 	if j.Lease != nil {
 		return string(j.Lease.WorkerID)
 	}

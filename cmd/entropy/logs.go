@@ -38,6 +38,7 @@ func (a *app) logsCommand() *cobra.Command {
 	s.BoolVar(&f.stderr, "stderr", false, "standard error instead of standard output")
 	s.IntVar(&f.attempt, "attempt", 0, "the attempt with this `NUMBER` (default: the newest that started)")
 	s.IntVar(&f.member, "member", -1, "only the member with this `NUMBER` of a job on several hosts, from 0")
+	s.Lookup("member").DefValue = "0" // the help names no default
 	s.Int64Var(&f.tail, "tail", 0, "only the last `BYTES`")
 	s.BoolVar(&f.raw, "raw", false, "write the bytes as they are, on a terminal too")
 	return a.command(c, func(ctx context.Context, args []string) error { return a.logs(ctx, f, args[0]) })

@@ -40,6 +40,9 @@ func (l *logReader) together(ctx context.Context, q entropy.LogQuery, of several
 				}
 				one.out.(*lineWriter).end()
 			})
+			if !follow { // one member after the other
+				work.Wait()
+			}
 		}
 		work.Wait()
 		for _, err := range errs {
@@ -88,6 +91,9 @@ type mergedLines struct {
 	w  io.Writer
 }
 
+// maxMergedLine is the length at which a line is broken: a progress bar never ends its own.
+const maxMergedLine = 1 << 20
+
 // lineWriter writes whole lines behind a prefix.
 type lineWriter struct {
 	to     *mergedLines
@@ -100,7 +106,9 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 	w.rest = append(w.rest, p...)
 	end := bytes.LastIndexByte(w.rest, '\n') + 1
 	err := w.flush(w.rest[:end])
-	w.rest = w.rest[end:]
+	if w.rest = w.rest[end:]; len(w.rest) > maxMergedLine {
+		w.end()
+	}
 	return len(p), err
 }
 

@@ -77,12 +77,12 @@ func (a *app) squeueCommand() *cobra.Command {
 			if jobs != "" && !slices.ContainsFunc(strings.Split(jobs, ","), func(id string) bool { return strings.HasPrefix(string(j.ID), id) }) {
 				continue
 			}
-			where := workerOf(j)
+			nodes, where := slurmNodes(j)
 			if j.State == entropy.Pending || j.State == entropy.Scheduled {
 				where = "(" + a.slurmReason(ctx, service, j) + ")"
 			}
 			if err := a.printf("%36s %9s %8s %8s %2s %10s %5d %s\n", j.ID, shorten(j.QueueName(), 9), shorten(printable(cmp.Or(j.Spec.Name, workOf(&j.Spec))), 8), shorten(j.TenantName(), 8),
-				slurmStates[j.State][0], slurmTime(j, a.now()), 1, where); err != nil {
+				slurmStates[j.State][0], slurmTime(j, a.now()), nodes, where); err != nil {
 				return err
 			}
 		}
@@ -217,4 +217,18 @@ func (a *app) sbatchCommand() *cobra.Command {
 		}
 		return a.printf("Submitted batch job %s", id.String())
 	})
+}
+
+// slurmNodes returns the columns NODES and NODELIST of a job.
+func slurmNodes(j *entropy.Job) (int, string) {
+	if j.Spec.Nodes == nil {
+		return 1, workerOf(j)
+	}
+	var hosts []string
+	if a := j.LastAttempt(); a != nil {
+		for i := range a.Members {
+			hosts = append(hosts, string(a.Members[i].WorkerID))
+		}
+	}
+	return cmp.Or(len(hosts), j.Spec.Nodes.Most), strings.Join(hosts, ",")
 }

@@ -28,16 +28,21 @@ func (f *graphFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.array, "array", "", "make one job for each index of `FIRST-LAST`; {} in ARGV and ENTROPY_INDEX are the index")
 	s.StringVar(&f.eachLine, "each-line", "", "make one job for each line of `FILE` (- for standard input); {} in ARGV and ENTROPY_LINE are the line")
 	s.StringVar(&f.replace, "replace", "", "`TEXT` in ARGV to replace instead of {}")
+	f.registerNeeds(s)
+	s.BoolVar(&f.preemptible, "preemptible", false, "it may be ended and queued again to make room for an urgent job")
+	s.BoolVar(&f.hold, "hold", false, "submit it held: it waits for entropy release")
+	f.nodes.register(s)
+	s.StringVar(&f.key, "key", "", "of all jobs with this `KEY` at most one runs; implies --disconnect stop")
+}
+
+// registerNeeds adds the flags that say what a job, or one of its members, holds.
+func (f *graphFlags) registerNeeds(s *pflag.FlagSet) {
 	s.StringVar(&f.cpus, "cpus", "", "the `NUMBER` of CPUs it holds while it runs, as in 2 or 0.5")
 	s.StringVar(&f.memory, "mem", "", "the `SIZE` of memory it holds, as in 500M or 64Gi")
 	s.StringVar(&f.gpus, "gpus", "", "the `NUMBER` of GPUs it holds, or a fraction of one")
 	s.StringVar(&f.gpu, "gpu", "", "the `MODEL` of its GPUs, as in h100, a100-80gb or \"rtx 3090\"; without --gpus it holds one")
 	s.StringVar(&f.gpuMemory, "gpu-mem", "", "the `SIZE` of memory that each of its GPUs has at least, as in 40G")
 	s.StringArrayVar(&f.resource, "resource", nil, "another resource it holds, `NAME=AMOUNT` (repeatable)")
-	s.BoolVar(&f.preemptible, "preemptible", false, "it may be ended and queued again to make room for an urgent job")
-	s.BoolVar(&f.hold, "hold", false, "submit it held: it waits for entropy release")
-	f.nodes.register(s)
-	s.StringVar(&f.key, "key", "", "of all jobs with this `KEY` at most one runs; implies --disconnect stop")
 }
 
 // apply adds what the flags say to a submission.
@@ -54,20 +59,25 @@ func (f *graphFlags) apply(a *app, sub *entropy.Submission) (err error) {
 		}
 		spec.After = append(spec.After, d)
 	}
-	if spec.Resources, err = f.resources(); err != nil {
+	need, err := f.need()
+	if err != nil {
 		return err
 	}
-	spec.GPU = f.gpu
-	if f.gpuMemory != "" {
-		if spec.GPUMemory, err = amount("--gpu-mem ", f.gpuMemory); err != nil {
-			return err
-		}
-	}
+	spec.Resources, spec.GPU, spec.GPUMemory = need.Resources, need.GPU, need.GPUMemory
 	if err = f.nodes.apply(spec); err != nil {
 		return err
 	}
 	sub.Array, err = f.arraySpec(a)
 	return err
+}
+
+// need returns what the flags of registerNeeds say.
+func (f *graphFlags) need() (n entropy.Need, err error) {
+	n.GPU = f.gpu
+	if n.Resources, err = f.resources(); err == nil && f.gpuMemory != "" {
+		n.GPUMemory, err = amount("--gpu-mem ", f.gpuMemory)
+	}
+	return n, err
 }
 
 func (f *graphFlags) resources() (entropy.Resources, error) {

@@ -46,7 +46,7 @@ func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hu
 		return nil, false
 	}
 	x := &explainer{p: p, e: e, g: e.group, now: p.tick(now)}
-	if x.impossible() || x.tooFew() {
+	if x.memberImpossible() || x.impossible() || x.tooFew() {
 		return x.hurdles, true
 	}
 	if x.nobodyHere() {
@@ -132,6 +132,10 @@ func (x *explainer) missing(n *need, all []*node) {
 				x.add(NoLabel, "", "%sno worker is of a release that can connect the job with its client; update one, or use entropy submit", which)
 				continue
 			}
+			if k == entropy.LabelNodes {
+				x.add(NoLabel, "", "%sno worker is of a release that runs jobs on several hosts; update them", which)
+				continue
+			}
 			if k == entropy.LabelSecrets {
 				x.add(NoLabel, "", "%sno worker is of a release that gives jobs their secrets; update one", which)
 				continue
@@ -189,13 +193,21 @@ func (x *explainer) excluded(all []*node) {
 
 // nobodyHere looks whether those that could run it take work at all.
 func (x *explainer) nobodyHere() bool {
-	var why []string
-	fix := ""
+	x.here = slices.DeleteFunc(slices.Clone(x.able), func(n *node) bool { return !n.worker.Schedulable() })
+	if len(x.here) > 0 {
+		return false
+	}
+	why, fix := x.absent()
+	x.add(NoneSchedulable, fix, "no worker that could run it takes work: %s", few(why))
+	return true
+}
+
+// absent says why workers that could run it take no work, and what would help.
+func (x *explainer) absent() (why []string, fix string) {
 	for _, n := range x.able {
 		w := n.worker
 		switch {
 		case w.Schedulable():
-			x.here = append(x.here, n)
 			continue
 		case w.State == entropy.WorkerLost:
 			why = append(why, string(w.ID)+" is lost")
@@ -210,11 +222,7 @@ func (x *explainer) nobodyHere() bool {
 			fix = "entropy worker resume " + string(w.ID)
 		}
 	}
-	if len(x.here) > 0 {
-		return false
-	}
-	x.add(NoneSchedulable, fix, "no worker that could run it takes work: %s", few(why))
-	return true
+	return why, fix
 }
 
 // policies looks at the queue and the gates.
@@ -239,7 +247,7 @@ func (x *explainer) policies() {
 			t.name, most, x.p.origin.Add(time.Duration(x.p.nextWeek*float64(time.Second))).UTC().Round(time.Second).Format("Monday 2006-01-02 15:04 MST"))
 	}
 	for i, g := range x.p.policy.Gates {
-		if x.g.priority < g.Priority && x.p.below[i]+1 > x.p.slots-g.Slots {
+		if x.g.priority < g.Priority && x.p.below[i]+x.g.fewest() > x.p.slots-g.Slots {
 			x.add(GateClosed, "entropy policy set --gate none", "%d of the %d slots are kept for jobs submitted with priority %d or more, and the others are taken; it has %d",
 				g.Slots, x.p.slots, g.Priority, x.g.priority)
 		}
@@ -264,7 +272,7 @@ func (x *explainer) room() {
 	var soonest time.Time
 	for _, n := range x.here {
 		if i := n.fits(x.g.needs); i >= 0 {
-			if n.reserved == nil || n.reserved.entry == x.e || x.p.mayPass(n, x.g, i, x.now) {
+			if n.reserved == nil || n.reserved.entry == x.e || x.p.mayPass(n, x.g, &x.g.needs[i], x.now) {
 				return
 			}
 			kept = string(n.reserved.entry.id)
@@ -272,7 +280,7 @@ func (x *explainer) room() {
 		if n.slots > 0 {
 			free++
 		}
-		if at, _ := x.p.roomAt(n, x.g, nil); !at.IsZero() && (soonest.IsZero() || at.Before(soonest)) {
+		if at, _ := x.p.roomAt(n, x.g); !at.IsZero() && (soonest.IsZero() || at.Before(soonest)) {
 			soonest = at
 		}
 	}

@@ -4,11 +4,33 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/entropy-fabric/entropy"
 )
 
 // TooFewHosts is the code of a hurdle: fewer workers than a job on several hosts needs could
 // ever run a member.
 const TooFewHosts = "too_few_hosts"
+
+// memberImpossible looks whether a job whose members differ has one that no worker could run.
+func (x *explainer) memberImpossible() bool {
+	if x.g.nodes == nil || len(x.g.nodes.Members) == 0 {
+		return false
+	}
+	for rank, r := range x.g.roles[:x.g.fewest()] {
+		if slices.ContainsFunc(x.p.nodes, func(n *node) bool { return n.worker.Offers(r.spec) }) || len(x.p.nodes) == 0 {
+			continue
+		}
+		for i := range r.needs {
+			x.missing(&r.needs[i], x.p.nodes)
+		}
+		for i := range x.hurdles {
+			x.hurdles[i].Text = fmt.Sprintf("member %d: %s", rank, x.hurdles[i].Text)
+		}
+		break
+	}
+	return len(x.hurdles) > 0
+}
 
 // tooFew looks whether enough workers could run a member, be they free, lost or draining.
 func (x *explainer) tooFew() bool {
@@ -16,56 +38,75 @@ func (x *explainer) tooFew() bool {
 	if n == nil {
 		return false
 	}
-	fit := 0
-	for _, o := range x.able {
-		fit += x.p.most(o, x.g)
+	const fix = "entropy worker --server URL --token-file FILE"
+	var old []string
+	for _, o := range x.p.nodes {
+		if o.worker.Labels[entropy.LabelNodes] == "" {
+			old = append(old, string(o.worker.ID))
+		}
 	}
-	if fit >= n.Fewest() {
+	switch fit := x.g.capacity(x.able); {
+	case fit >= n.Fewest():
 		return false
+	case n.Share || len(n.Members) > 0:
+		x.add(TooFewHosts, fix, "it needs room for %s at once, and even idle workers would have none left for member %d", count(n.Fewest(), "member"), fit)
+	default:
+		x.add(TooFewHosts, fix, "it needs %s at once, and %s could run one of its members", count(n.Fewest(), "host"), count(len(x.able), "worker"))
 	}
-	fix := ""
-	if !n.Share && len(x.able) > 0 {
-		fix = "entropy worker --server URL --token-file FILE"
+	if len(old) > 0 {
+		x.add(NoLabel, "", "a worker of an earlier release, or with Go handlers alone, runs no members: %s", few(old))
 	}
-	x.add(TooFewHosts, fix, "it needs %s at once, and %s could run one of its members", count(n.Fewest(), "host"), count(len(x.able), "worker"))
+	if len(x.g.excluded) > 0 {
+		x.add(ExcludedByAll, "entropy job "+string(x.e.id), "%s refused it or broke under it", count(len(x.g.excluded), "worker"))
+	}
 	return true
 }
 
-// hosts says how many of the hosts that a job on several waits for have room, and when all do.
+// hosts says how many of the hosts that a job on several waits for are free, and when the rest are.
 func (x *explainer) hosts() {
-	n, free := x.g.nodes, 0
-	var later []time.Time
-	unknown := 0
-	for _, o := range x.here {
-		fit := 0
-		if i := o.fits(x.g.needs); i >= 0 && (o.reserved == nil || o.reserved.entry == x.e || x.p.mayPass(o, x.g, i, x.now)) {
-			fit = 1
-		}
-		free += fit
-		if fit > 0 {
-			continue
-		}
-		if at, _ := x.p.roomAt(o, x.g, nil); !at.IsZero() {
-			later = append(later, at)
-		} else {
-			unknown++
-		}
+	n, free, noun := x.g.nodes, 0, "hosts"
+	if n.Share {
+		noun = "places for members"
 	}
-	lacking := n.Fewest() - free
-	if lacking <= 0 {
-		if free < n.Most && !x.p.settledFor(x.e) {
-			until := x.now.Add(max(n.Wait.D(), settleHosts) - time.Duration((x.p.now-x.e.since)*float64(time.Second)))
-			x.add(Busy, "", "%d of the %d hosts that it wants have room; it runs on fewer after %s", free, n.Most, until.UTC().Format(time.RFC3339))
+	hosts := make([]*host, len(x.here))
+	for i, o := range x.here {
+		hosts[i] = x.p.hostNow(o, x.e, x.now)
+	}
+	seats := x.g.seat(hosts, n.Most)
+	if got := len(seated(seats)); got >= n.Fewest() {
+		if left := x.p.patience(x.e, got); got < n.Most && left > 0 {
+			x.add(Busy, "", "%d of %d %s are free; it waits for the rest until %s, and then runs on fewer", got, n.Most, noun, x.now.Add(left).UTC().Format(time.RFC3339))
 		}
 		return
 	}
-	slices.SortFunc(later, time.Time.Compare)
-	when := "; nobody can tell when the others have, for what runs there has no --run-timeout"
-	if lacking <= len(later) {
-		when = fmt.Sprintf("; by the run timeouts there, all have at %s at the latest", later[lacking-1].UTC().Format(time.RFC3339))
+	for _, s := range seats[:n.Fewest()] {
+		if s.host != nil {
+			free++
+		}
 	}
-	x.add(Busy, "entropy prioritize 50 "+string(x.e.id), "%d of the %d hosts that it needs have room%s", free, n.Fewest(), when)
+	code, fix, rest := x.rest()
+	x.add(code, fix, "%d of %d %s are free; %s", free, n.Fewest(), noun, rest)
 	if x.p.block != nil && x.p.block.entry == x.e {
-		x.add(Reserved, "", "%s are reserved for it: room that becomes free there is kept", count(len(x.p.block.nodes), "worker"))
+		x.add(Reserved, "", "room that becomes free on %s is kept for it", few(names(x.p.block.nodes)))
 	}
+}
+
+// rest says what a job on several hosts waits for.
+func (x *explainer) rest() (code, fix, text string) {
+	fewest := x.g.fewest()
+	seats, at := x.g.forecast(x.here, fewest)
+	if len(seats) < fewest {
+		why, fix := x.absent()
+		return NoneSchedulable, fix, few(why)
+	}
+	for _, s := range seats {
+		if r := s.host.node.reserved; r != nil && r.entry != x.e {
+			return Reserved, "entropy explain " + string(r.entry.id), fmt.Sprintf("%s is kept for %s, which goes first", s.host.node.worker.ID, r.entry.id)
+		}
+	}
+	fix = "entropy prioritize 50 " + string(x.e.id)
+	if at.IsZero() {
+		return Busy, fix, "the rest run jobs without --run-timeout, so nobody can tell how long it takes"
+	}
+	return Busy, fix, "the rest at about " + at.UTC().Format(time.RFC3339) + ", by the run timeouts of the jobs there"
 }

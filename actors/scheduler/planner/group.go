@@ -23,6 +23,7 @@ type group struct {
 	priority int             // as submitted: for gates and preemption
 	needs    []need
 	nodes    *entropy.Nodes // of jobs on several hosts; else nil
+	roles    []*role        // of their members, by rank
 	gpus     entropy.Amount // the most that a job holds by one of the needs, with as few members as it may have
 	excluded []entropy.WorkerID
 	jobs     jobHeap
@@ -56,6 +57,7 @@ type entry struct {
 
 	runTimeout time.Duration
 	since      float64 // in the queue, by the planner's seconds
+	had        int     // how many members its last attempt had; 0: none, or it runs on one host
 }
 
 func (e *entry) before(o *entry) bool {
@@ -145,7 +147,11 @@ func (p *Planner) group(j *entropy.Job) *group {
 	g.spec.Queue = j.QueueName()
 	for _, n := range g.spec.Needs() {
 		nd := p.need(n)
-		g.needs, g.gpus = append(g.needs, nd), max(g.gpus, nd.gpu*entropy.Amount(g.fewest()))
+		g.needs, g.gpus = append(g.needs, nd), max(g.gpus, nd.gpu)
+	}
+	if g.nodes != nil {
+		g.roles = p.rolesOf(g)
+		g.gpus = g.gpusOf(g.fewest())
 	}
 	if n := len(p.freeIndexes); n > 0 {
 		g.index, p.freeIndexes = p.freeIndexes[n-1], p.freeIndexes[:n-1]
@@ -203,6 +209,9 @@ func (p *Planner) drop(g *group) {
 		w.able.clear(g.index)
 		for i := range g.needs {
 			delete(w.takes, &g.needs[i])
+		}
+		if g.nodes != nil {
+			clear(w.takes) // it knows the needs of their roles, too
 		}
 	}
 }

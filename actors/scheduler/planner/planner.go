@@ -209,6 +209,7 @@ func (p *Planner) push(j *entropy.Job) {
 	}
 	if g.nodes != nil {
 		p.several++
+		e.had = lastMembers(j)
 	}
 	if g.tenant.queued++; g.tenant.queued == 1 {
 		g.tenant.wake(p)
@@ -274,7 +275,7 @@ func (p *Planner) leased(j *entropy.Job) {
 		for _, o := range l.others {
 			o.assignment = l.assignment
 		}
-		if j.Spec.Nodes != nil && len(j.Checkpoints) > 0 && j.Checkpoints[len(j.Checkpoints)-1].AssignmentID == l.assignment {
+		if j.Spec.Nodes != nil && resumable(j) {
 			p.saved = append(p.saved, l)
 		}
 		return
@@ -416,7 +417,7 @@ func (p *Planner) next(n *node, now time.Time) (best *entry, alternative int) {
 			if len(g.jobs) == 0 || g.nodes != nil || best != nil && !g.jobs[0].before(best) || !n.able.has(g.index) || !p.allowed(g) {
 				continue
 			}
-			if i := n.fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, i, now)) {
+			if i := n.fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, &g.needs[i], now)) {
 				best, alternative = g.jobs[0], i
 			}
 		}
@@ -433,12 +434,15 @@ func (p *Planner) allowed(g *group) bool { return p.lets(g, g.fewest()) }
 
 // lets is allowed for a job with so many members.
 func (p *Planner) lets(g *group, members int) bool {
-	gpus := g.gpus / entropy.Amount(g.fewest()) * entropy.Amount(members)
+	gpus := g.gpus
+	if members > g.fewest() {
+		gpus = g.gpusOf(members)
+	}
 	return g.queue.open() && g.tenant.open(gpus, p.now) && p.passes(g.priority, members)
 }
 
 func (p *Planner) choose(n *node, e *entry, alternative int, now time.Time) Choice {
-	l := p.place(n, e, alternative, now)
+	l := p.place(n, e, &e.group.needs[alternative], now)
 	c := Choice{ID: e.id, Waited: e.waited(now), Resources: e.group.needs[alternative].Resources, GPUs: l.gpus}
 	p.remove(e.id)
 	p.begin(l)
@@ -454,9 +458,8 @@ func (e *entry) waited(now time.Time) string {
 }
 
 // place returns the lease that a job would have on a worker.
-func (p *Planner) place(n *node, e *entry, alternative int, now time.Time) *lease {
+func (p *Planner) place(n *node, e *entry, nd *need, now time.Time) *lease {
 	g := e.group
-	nd := &g.needs[alternative]
 	l := &lease{job: e.id, node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
 		preemptible: g.spec.Preemptible, units: p.units(nd), since: now, runTimeout: e.runTimeout, amounts: nd.amounts, gpus: n.pickGPUs(nd),
 		gpuAmount: nd.Resources[entropy.ResourceGPU]}

@@ -10,6 +10,7 @@ import (
 type reservation struct {
 	entry *entry
 	group *group
+	seats []*seat // of a job on several hosts: the members that it keeps room for
 	since time.Time
 	start time.Time // when there will be room at the latest, zero if nobody can tell
 	until time.Time // when it is given up; zero: not before the job leaves the queue
@@ -33,7 +34,7 @@ func (p *Planner) Reserve(now time.Time) {
 			p.unreserve(n)
 			continue
 		}
-		r.start, _ = p.roomAt(n, r.group, nil)
+		r.start, _ = p.roomAt(n, r.group)
 	}
 	p.reviewBlock()
 	limit, searches := max(1, len(p.workers)/4), 0
@@ -122,7 +123,7 @@ func (p *Planner) soonest(g *group) (best *node, start time.Time, fewest int) {
 		if n.reserved != nil || !n.worker.Schedulable() || !n.able.has(g.index) {
 			continue
 		}
-		at, ending := p.roomAt(n, g, nil)
+		at, ending := p.roomAt(n, g)
 		better := best == nil || !at.IsZero() && (start.IsZero() || at.Before(start)) || at.IsZero() && start.IsZero() && ending < fewest
 		if better {
 			best, start, fewest = n, at, ending
@@ -133,14 +134,11 @@ func (p *Planner) soonest(g *group) (best *node, start time.Time, fewest int) {
 
 // roomAt returns when a worker will have room for a group's job if nothing else
 // starts there, the zero time if nobody can tell, and how many of its jobs end
-// before that. Beside is held by something else all the while.
-func (p *Planner) roomAt(n *node, g *group, beside *lease) (at time.Time, ending int) {
+// before that.
+func (p *Planner) roomAt(n *node, g *group) (at time.Time, ending int) {
 	leases, m := n.byEnd(), &p.scratch
 	m.worker, m.slots, m.free, m.gpus = n.worker, n.slots, append(m.free[:0], n.free...), append(m.gpus[:0], n.gpus...)
 	m.devices, m.takes = n.devices, n.takes
-	if beside != nil {
-		m.hold(beside, 1)
-	}
 	for i := 0; ; i++ {
 		if m.fits(g.needs) >= 0 {
 			return at, i
@@ -158,7 +156,7 @@ func (p *Planner) roomAt(n *node, g *group, beside *lease) (at time.Time, ending
 // mayPass reports whether a job of a group may start on a worker that is reserved
 // for another: it ends before that one can start, or leaves room for it. Nobody
 // waits for one that its queue or a gate lets not start now.
-func (p *Planner) mayPass(n *node, g *group, alternative int, now time.Time) bool {
+func (p *Planner) mayPass(n *node, g *group, nd *need, now time.Time) bool {
 	r := n.reserved
 	if r.group == g && r.entry == g.jobs[0] || !p.allowed(r.group) || !r.entry.stands() {
 		return true
@@ -167,16 +165,18 @@ func (p *Planner) mayPass(n *node, g *group, alternative int, now time.Time) boo
 		return true
 	}
 	m := n.imagined()
-	nd := &g.needs[alternative]
 	m.hold(&lease{amounts: nd.amounts, gpus: m.pickGPUs(nd)}, 1)
 	for _, l := range n.leases {
-		ended := l.since.Before(r.since) // unknown: what was there before must end, what passed since then need not
-		if !r.start.IsZero() {
+		ended := l.since.Before(r.since)         // unknown: what was there before must end, what passed since then need not
+		if !r.start.IsZero() || r.seats != nil { // a job on several hosts keeps the room that it has already
 			ended = !l.ends().IsZero() && !l.ends().After(r.start)
 		}
 		if ended {
 			m.hold(l, -1)
 		}
+	}
+	if r.seats != nil {
+		return m.seatsAll(r.seats)
 	}
 	return m.fits(r.group.needs) >= 0
 }

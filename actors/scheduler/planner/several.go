@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -45,13 +44,13 @@ func (p *Planner) PickSeveral(ready []Ready, now time.Time) (chosen Several, ok 
 		for len(places) > g.nodes.Fewest() && !p.lets(g, len(places)) {
 			places = places[:len(places)-1]
 		}
-		if len(places) < g.nodes.Fewest() || len(places) < g.nodes.Most && !p.settledFor(e) {
+		if len(places) < g.nodes.Fewest() || len(places) < g.nodes.Most && p.patience(e, len(places)) > 0 {
 			continue
 		}
 		own := p.leaseAll(e, places, at)
 		chosen = Several{ID: e.id, Waited: e.waited(at), Places: make([]Place, len(places))}
 		for i, l := range append([]*lease{own}, own.others...) {
-			chosen.Places[i] = Place{Worker: l.node.worker.ID, Resources: g.needs[places[i].alternative].Resources, GPUs: l.gpus}
+			chosen.Places[i] = Place{Worker: l.node.worker.ID, Resources: places[i].need.Resources, GPUs: l.gpus}
 		}
 		return chosen, true
 	}
@@ -86,48 +85,58 @@ func byFirst(a, b *group) int {
 // HasSeveral reports whether any job on several hosts waits.
 func (p *Planner) HasSeveral() bool { return p.several > 0 }
 
-// settledFor reports whether a job has waited long enough for as many hosts as it wants.
-func (p *Planner) settledFor(e *entry) bool {
-	return p.now-e.since >= max(e.group.nodes.Wait.D(), settleHosts).Seconds()
+// patience returns how much longer a job waits for all its hosts when it could start with so
+// many members.
+func (p *Planner) patience(e *entry, members int) time.Duration {
+	g := e.group
+	wait := g.nodes.Wait.D()
+	if e.had > 0 && members > e.had { // it grows, and has waited before
+		wait = 0
+	}
+	if e.had == 0 || members < g.capacity(p.candidates(g)) { // more may be about to ask
+		wait = max(wait, settleHosts)
+	}
+	return wait - time.Duration((p.now-e.since)*float64(time.Second))
 }
 
-// seat is room for one member.
-type seat struct {
-	node        *node
-	alternative int
-}
-
-// gather returns room for as many members as a group's job wants, or as there is.
-func (p *Planner) gather(g *group, ready []Ready, now time.Time) (seats []seat) {
-	kept := func(n *node) bool { return n.reserved != nil && n.reserved.entry == g.jobs[0] }
-	ready = slices.Clone(ready)
-	slices.SortStableFunc(ready, func(a, b Ready) int { // what is kept for it first
-		switch x, y := p.workers[a.Worker], p.workers[b.Worker]; {
-		case x != nil && kept(x) && (y == nil || !kept(y)):
-			return -1
-		case y != nil && kept(y) && (x == nil || !kept(x)):
-			return 1
-		}
-		return 0
-	})
-	for _, r := range ready {
-		n := p.workers[r.Worker]
-		if n == nil || !n.worker.Schedulable() || !n.able.has(g.index) {
-			continue
-		}
-		m := n.imagined()
-		for range min(r.Want, g.perHost()) {
-			i := m.fits(g.needs)
-			if i < 0 || n.reserved != nil && !kept(n) && !p.mayPass(n, g, i, now) {
-				break
-			}
-			if seats = append(seats, seat{n, i}); len(seats) == g.nodes.Most {
-				return seats
-			}
-			m.hold(&lease{amounts: g.needs[i].amounts, gpus: m.pickGPUs(&g.needs[i])}, 1)
+// lastMembers returns how many members a job had when it last ran.
+func lastMembers(j *entropy.Job) int {
+	for i := range slices.Backward(j.Attempts) {
+		if t := &j.Attempts[i]; t.End != entropy.EndReleased {
+			return len(t.Members)
 		}
 	}
-	return seats
+	return 0
+}
+
+// gather returns room for as many members as a group's first job wants, or as there is. It
+// prefers the workers that are reserved for the job.
+func (p *Planner) gather(g *group, ready []Ready, now time.Time) []*seat {
+	var kept, others []*host
+	for _, r := range ready {
+		n := p.workers[r.Worker]
+		if n == nil || n.slots < 1 || !n.worker.Schedulable() || !n.able.has(g.index) {
+			continue
+		}
+		h := p.hostNow(n, g.jobs[0], now)
+		if h.most = min(h.most, r.Want); n.reserved != nil && n.reserved.entry == g.jobs[0] {
+			kept = append(kept, h)
+		} else {
+			others = append(others, h)
+		}
+	}
+	return seated(g.seat(append(kept, others...), g.nodes.Most))
+}
+
+// hostNow returns the room that a worker would give to a job now. One member at most passes the
+// reservation of another job.
+func (p *Planner) hostNow(n *node, e *entry, now time.Time) *host {
+	g := e.group
+	h := &host{node: n, room: n.imagined(), most: g.perHost()}
+	if n.reserved != nil && n.reserved.entry != e {
+		h.most, h.passes = 1, func(nd *need) bool { return len(g.jobs) > 0 && p.mayPass(n, g, nd, now) }
+	}
+	return h
 }
 
 // perHost returns how many members of the group's jobs one worker may run.
@@ -139,18 +148,14 @@ func (g *group) perHost() int {
 }
 
 // leaseAll gives a job its seats, and returns its own lease.
-func (p *Planner) leaseAll(e *entry, seats []seat, now time.Time) (own *lease) {
+func (p *Planner) leaseAll(e *entry, seats []*seat, now time.Time) (own *lease) {
 	for rank, s := range seats {
-		l := p.place(s.node, e, s.alternative, now)
-		if l.rank = rank; own == nil {
+		l := p.place(s.host.node, e, s.need, now)
+		if l.rank, l.gpus = rank, s.held.gpus; own == nil {
 			own = l
 		} else {
 			own.others = append(own.others, l)
 		}
-		s.node.hold(l, 1) // the next may be on the same worker
-	}
-	for _, l := range append([]*lease{own}, own.others...) {
-		l.node.hold(l, -1)
 	}
 	p.remove(e.id)
 	p.begin(own)
@@ -164,97 +169,37 @@ type block struct {
 	nodes []*node
 }
 
-// couldHold reports whether enough workers take work that could run a member.
-func (p *Planner) couldHold(g *group) bool {
-	n := 0
-	for _, w := range p.nodes {
-		if w.worker.Schedulable() && w.able.has(g.index) {
-			n += min(p.most(w, g), g.perHost())
-		}
-	}
-	return n >= g.nodes.Fewest()
+// candidates returns the workers that take work and could run a member of a group's jobs.
+func (p *Planner) candidates(g *group) []*node {
+	return slices.DeleteFunc(slices.Clone(p.nodes), func(n *node) bool { return !n.worker.Schedulable() || !n.able.has(g.index) })
 }
 
-// most returns how many members would fit on a worker that runs nothing else, at most as many
-// as one may run.
-func (p *Planner) most(n *node, g *group) (fit int) {
-	m := n.imagined()
-	for _, l := range n.leases {
-		m.hold(l, -1)
-	}
-	for ; fit < g.perHost(); fit++ {
-		i := m.fits(g.needs)
-		if i < 0 {
-			break
-		}
-		m.hold(&lease{amounts: g.needs[i].amounts, gpus: m.pickGPUs(&g.needs[i])}, 1)
-	}
-	return fit
-}
+// couldHold reports whether the workers that take work are enough for a group's job.
+func (p *Planner) couldHold(g *group) bool { return g.capacity(p.candidates(g)) >= g.nodes.Fewest() }
 
 // reserveSeveral reserves the workers where a job on several hosts can start first, all of
-// them or none. It reports false when others hold what it would need.
+// them or none. It reports false when others hold what it would need. The time of its start
+// stays, so that jobs which pass it cannot move it on.
 func (p *Planner) reserveSeveral(g *group, now time.Time) bool {
-	type offer struct {
-		node   *node
-		at     time.Time
-		ending int
-	}
-	var offers []offer
-	for _, n := range p.nodes {
-		if n.reserved != nil || !n.worker.Schedulable() || !n.able.has(g.index) {
-			continue
-		}
-		if at, ending := p.roomAt(n, g, nil); ending <= len(n.leases) {
-			offers = append(offers, offer{n, at, ending})
-		}
-	}
-	slices.SortStableFunc(offers, func(a, b offer) int { // free ones, then those of which it is known, then the others
-		x, y := a.ending > 0 && a.at.IsZero(), b.ending > 0 && b.at.IsZero()
-		switch {
-		case x != y && x:
-			return 1
-		case x != y:
-			return -1
-		}
-		return cmp.Or(a.at.Compare(b.at), a.ending-b.ending)
-	})
-	b, members := &block{entry: g.jobs[0]}, 0
-	for _, o := range offers {
-		if members >= g.nodes.Most {
-			break
-		}
-		b.nodes = append(b.nodes, o.node)
-		members += p.most(o.node, g)
-	}
+	nodes := slices.DeleteFunc(p.candidates(g), func(n *node) bool { return n.reserved != nil })
+	members := g.capacity(nodes)
 	if members < g.nodes.Fewest() {
 		return false
 	}
-	p.block = b
-	for _, n := range b.nodes {
-		n.reserved = &reservation{entry: b.entry, group: g, since: now}
-	}
-	p.timeBlock()
-	return true
-}
-
-// timeBlock says when the job can start at the latest: when the last of its workers has room.
-// That time stays, so that jobs which pass it cannot move it on.
-func (p *Planner) timeBlock() {
-	var start time.Time
-	for _, n := range p.block.nodes {
-		at, ending := p.roomAt(n, n.reserved.group, nil)
-		if ending > 0 && at.IsZero() {
-			start = time.Time{}
-			break
-		}
-		if at.After(start) {
-			start = at
+	seats, _ := g.forecast(nodes, members)
+	p.block = &block{entry: g.jobs[0]}
+	for _, s := range seats {
+		n := s.host.node
+		if n.reserved == nil {
+			n.reserved = &reservation{entry: g.jobs[0], group: g, since: now, seats: s.host.seats}
+			p.block.nodes = append(p.block.nodes, n)
 		}
 	}
+	_, start := g.forecast(p.block.nodes, g.nodes.Fewest())
 	for _, n := range p.block.nodes {
 		n.reserved.start = start
 	}
+	return true
 }
 
 // reviewBlock gives the workers back if their job cannot use them now.
@@ -273,6 +218,13 @@ func (p *Planner) unblock() {
 	}
 }
 
+// resumable reports whether a running job would go on from a checkpoint of this attempt if it
+// were stopped.
+func resumable(j *entropy.Job) bool {
+	n := len(j.Checkpoints)
+	return n > 0 && j.Checkpoints[n-1].AssignmentID == j.Lease.AssignmentID && !j.Held && !j.Spec.Retry.NoRetry
+}
+
 // Growths returns the jobs that run on fewer hosts than they want, have saved their state
 // since the last call, and could go on with more. To do so they are started again.
 func (p *Planner) Growths(now time.Time) (list []Preemption) {
@@ -288,18 +240,36 @@ func (p *Planner) Growths(now time.Time) (list []Preemption) {
 	return list
 }
 
-// couldGrow reports whether a worker that a job does not use has room for one more member
-// that nobody else waits for.
+// couldGrow reports whether a job would get one more member if it gave back what it holds: from
+// room that nobody waits for, and within the limits of its queue, its tenant and the gates.
 func (p *Planner) couldGrow(l *lease, now time.Time) bool {
-	g := l.group
-	if g == nil || 1+len(l.others) >= g.nodes.Most || now.Sub(l.since) < settleHosts {
+	g, own := l.group, append([]*lease{l}, l.others...)
+	if g == nil || len(own) >= g.nodes.Most || now.Sub(l.since) < settleHosts || !p.letsGrow(l, own) {
 		return false
 	}
-	for _, n := range p.roomy {
-		uses := l.node == n || slices.ContainsFunc(l.others, func(o *lease) bool { return o.node == n })
-		if n.reserved == nil && n.worker.Schedulable() && (g.nodes.Share || !uses) && able(n.worker, g) && n.fits(g.needs) >= 0 {
-			return true
+	var hosts []*host
+	for _, n := range p.nodes {
+		if n.reserved != nil || !n.worker.Schedulable() || !able(n.worker, g) {
+			continue
 		}
+		h := &host{node: n, room: n.imagined(), most: g.perHost()}
+		for _, o := range own {
+			if o.node == n {
+				h.room.hold(o, -1)
+			}
+		}
+		hosts = append(hosts, h)
 	}
-	return false
+	return len(seated(g.seat(hosts, len(own)+1))) > len(own)
+}
+
+// letsGrow reports whether the policy would start a running job again, with one more member.
+func (p *Planner) letsGrow(l *lease, own []*lease) bool {
+	queue, tenant := *l.queue, *l.tenant
+	queue.running--
+	tenant.running--
+	for _, o := range own {
+		tenant.gpus -= o.gpuAmount
+	}
+	return queue.open() && tenant.open(l.group.gpusOf(len(own)+1), p.now) && p.passes(l.priority, 1)
 }

@@ -86,6 +86,9 @@ func (l *lease) ends() time.Time {
 
 // able reports whether a worker could run a group's jobs if all of it were free.
 func able(w *entropy.Worker, g *group) bool {
+	if g.nodes != nil {
+		return g.offersRole(w) && !slices.Contains(g.excluded, w.ID)
+	}
 	return w.Offers(&g.spec) && !slices.Contains(g.excluded, w.ID)
 }
 
@@ -116,7 +119,7 @@ func (p *Planner) SetWorker(w *entropy.Worker) {
 	for _, g := range p.groups {
 		n.consider(g)
 	}
-	if n.reserved != nil && (!w.Schedulable() || !n.able.has(n.reserved.group.index)) {
+	if n.reserved != nil && (!w.Schedulable() || !n.able.has(n.reserved.group.index) || !n.emptied().seatsAll(n.reserved.seats)) {
 		p.unreserve(n)
 	}
 }

@@ -17,7 +17,7 @@ import (
 //	<workspace>/checkpoint/ready/     what is renamed into it is saved
 //	<workspace>/checkpoint/restored/  what the attempt resumes from, if anything
 //	<workspace>/checkpoint/status     what became of the newest, in one line
-//	<workspace>/saving/               the worker's: settings, base, entry/
+//	<workspace>/saving/               the worker's: settings, origin, base, entry/
 //
 // What the job may have replaced by a link is only reached through an [os.Root] of
 // the workspace, which nothing leads out of.
@@ -46,6 +46,7 @@ func (d Dir) restored() string { return d.work + "/" + restoredDir }
 func (d Dir) own() string      { return d.work + "/saving" }
 func (d Dir) settings() string { return d.work + "/saving/settings" }
 func (d Dir) base() string     { return d.work + "/saving/base" }
+func (d Dir) origin() string   { return d.work + "/saving/origin" }
 func (d Dir) half() string     { return d.work + "/" + halfDir }
 
 // within calls f with the workspace.
@@ -61,6 +62,7 @@ func (d Dir) within(f func(work *os.Root) error) error {
 // settings is what a later agent must know of the job's policy.
 type settings struct {
 	MaxSize int64 `json:"max_size"`
+	Shards  int   `json:"shards,omitempty"` // how many members save a shard each; 0: this assignment saves the whole
 }
 
 // base is the checkpoint that the next one builds on.
@@ -70,13 +72,20 @@ type base struct {
 }
 
 // Make makes the directories in an existing workspace. What exists is kept.
-func (d Dir) Make(p *entropy.CheckpointPolicy) error {
+func (d Dir) Make(p *entropy.CheckpointPolicy) error { return d.MakeFor(p, 0) }
+
+// MakeFor is Make for an assignment whose job has so many members; 0 means a job on one host.
+func (d Dir) MakeFor(p *entropy.CheckpointPolicy, members int) error {
 	for _, path := range []string{d.Job(), d.ready(), d.own()} {
 		if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("make checkpoint directory: %w", err)
 		}
 	}
-	return writeJSON(d.settings(), settings{MaxSize: p.MaxSizeOrDefault()})
+	s := settings{MaxSize: p.MaxSizeOrDefault()}
+	if p != nil && p.Shards {
+		s.Shards = members
+	}
+	return writeJSON(d.settings(), s)
 }
 
 // owner returns the user whom the job's directory belongs to, or -1 if that is the worker's.
@@ -97,12 +106,17 @@ func (d Dir) Enabled() bool {
 	return err == nil
 }
 
-func (d Dir) maxSize() int64 {
-	var s settings
+func (d Dir) loadSettings() (s settings) {
 	if readJSON(d.settings(), &s) != nil || s.MaxSize <= 0 {
-		return entropy.DefaultCheckpointSize
+		s.MaxSize = entropy.DefaultCheckpointSize
 	}
-	return s.MaxSize
+	return s
+}
+
+// Origin names the checkpoint in restored/, as "7 of attempt 2"; "" if there is none.
+func (d Dir) Origin() string {
+	b, _ := os.ReadFile(d.origin()) // no file: nothing was restored
+	return string(b)
 }
 
 // loadBase returns the base, empty if there is none or it cannot be read: then

@@ -47,7 +47,23 @@ func (d Dir) Thin() error {
 	if len(names) < 2 {
 		return err
 	}
-	return d.drop(names[1:])
+	old := names[1:]
+	if d.loadSettings().Shards > 0 {
+		old = d.markedBefore(old, time.Now().Add(-shardGrace))
+	}
+	return d.drop(old)
+}
+
+// markedBefore returns those of the entries that came into ready/ before a time.
+func (d Dir) markedBefore(names []string, t time.Time) (old []string) {
+	_ = d.within(func(work *os.Root) error { // without a workspace there are none
+		old = slices.DeleteFunc(names, func(name string) bool {
+			fi, err := work.Lstat(readyDir + "/" + name)
+			return err != nil || !system.FileOf(fi).Changed.Before(t)
+		})
+		return nil
+	})
+	return old
 }
 
 // drop removes entries of ready/.

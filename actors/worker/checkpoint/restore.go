@@ -30,7 +30,7 @@ var errDamaged = errors.New("damaged")
 func Restore(ctx context.Context, conf Config, remote entropy.CheckpointService, from []entropy.Checkpoint) (note string, err error) {
 	d := conf.Dir
 	defer func() { _ = d.remove(halfDir) }() // what is left of it the next restore removes first
-	if err := d.remove(restoredDir); err != nil {
+	if err := errors.Join(d.remove(restoredDir), os.RemoveAll(d.origin())); err != nil {
 		return "", err
 	}
 	var notes []string
@@ -44,7 +44,11 @@ func Restore(ctx context.Context, conf Config, remote entropy.CheckpointService,
 			if err := os.Rename(d.half(), d.restored()); err != nil {
 				return "", localFault(err)
 			}
-			notes = append(notes, fmt.Sprintf("restored checkpoint %d of attempt %d (%d bytes)", c.Seq, c.Attempt, c.Size))
+			origin := fmt.Sprintf("%d of attempt %d", c.Seq, c.Attempt)
+			if err := os.WriteFile(d.origin(), []byte(origin), 0o600); err != nil {
+				return "", localFault(err)
+			}
+			notes = append(notes, fmt.Sprintf("restored checkpoint %s (%d bytes)", origin, c.Size))
 			return strings.Join(notes, "; "), nil
 		}
 		if !errors.Is(err, errDamaged) {

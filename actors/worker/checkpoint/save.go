@@ -42,6 +42,11 @@ type Saver struct {
 	waiting      string // the entry that is not settled
 	waitingSince time.Time
 	complained   bool // about that entry
+
+	settings settings
+	step     uint64              // of the shard that is taken
+	advice   entropy.ShardAdvice // the control plane's last word on that shard
+	said     string              // the last line of the status
 }
 
 // New returns a saver. It touches no disk.
@@ -68,11 +73,27 @@ func (s *Saver) Save(ctx context.Context, remote entropy.CheckpointService, fina
 		b := s.conf.Dir.loadBase()
 		s.base = &b
 	}
+	if !s.conf.Dir.Enabled() { // the job has not started yet
+		return Nothing, nil
+	}
+	if s.settings.MaxSize == 0 {
+		s.settings = s.conf.Dir.loadSettings()
+	}
+	if s.settings.Shards > 0 {
+		return s.saveShard(ctx, remote, final)
+	}
 	name, err := s.next(ctx, remote, final)
 	if name == "" || err != nil {
 		return Nothing, err
 	}
-	err = s.save(ctx, remote, name)
+	if err = s.save(ctx, remote, name); err == nil {
+		s.say("saved %s as %d", name, s.base.Seq)
+	}
+	return s.conclude(ctx, remote, name, err)
+}
+
+// conclude removes the taken entry, unless err says that another try may save it.
+func (s *Saver) conclude(ctx context.Context, remote entropy.CheckpointService, name string, err error) (Result, error) {
 	if no, ok := errors.AsType[*refused](err); ok {
 		err = s.refuse(ctx, remote, name, no.why)
 		if err == nil || entropy.ErrorCode(err) == entropy.CodeInvalid {
@@ -135,7 +156,12 @@ func (s *Saver) refuse(ctx context.Context, remote entropy.CheckpointService, na
 }
 
 func (s *Saver) say(format string, args ...any) {
-	if err := s.conf.Dir.say(fmt.Sprintf(format, args...)); err != nil {
+	line := fmt.Sprintf(format, args...)
+	if line == s.said && s.settings.Shards > 0 { // a shard that waits would say so five times a second
+		return
+	}
+	s.said = line
+	if err := s.conf.Dir.say(line); err != nil {
 		s.conf.Logger.Warn("the job cannot be told of its checkpoint", slog.Any("error", err))
 	}
 }
@@ -151,7 +177,7 @@ func (s *Saver) save(ctx context.Context, remote entropy.CheckpointService, name
 	if before != nil {
 		average = before.ChunkSize
 	}
-	entry, err := scan(ctx, s.conf.Dir.entry(), name, s.conf.Dir.owner(), s.conf.Dir.maxSize(), average)
+	entry, err := scan(ctx, s.conf.Dir.entry(), name, s.conf.Dir.owner(), s.settings, average)
 	if err != nil {
 		return err
 	}
@@ -165,7 +191,6 @@ func (s *Saver) save(ctx context.Context, remote entropy.CheckpointService, name
 		if len(missing) == 0 {
 			s.conf.Logger.Info("checkpoint saved", slog.String("checkpoint", name), slog.Uint64("seq", s.base.Seq),
 				slog.Int64("bytes", entry.Size()), slog.Int64("sent", p.upload), slog.Duration("took", time.Since(began)))
-			s.say("saved %s as %d", name, s.base.Seq)
 			return nil
 		}
 		if slices.ContainsFunc(p.kept, func(k entropy.CheckpointPart) bool { return slices.Contains(missing, k.SHA256) }) {
@@ -227,6 +252,12 @@ func (s *Saver) put(ctx context.Context, remote entropy.CheckpointService, part 
 // commit makes the checkpoint the job's newest, and the base of the next. A seq
 // that was used for one whose answer was lost is passed over.
 func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService, m *entropy.CheckpointManifest, part entropy.CheckpointPart, sent int64) (missing []string, err error) {
+	if s.settings.Shards > 0 {
+		if missing, err = s.commitShard(ctx, remote, entropy.CheckpointCommit{Manifest: part, Uploaded: sent}); err == nil && len(missing) == 0 {
+			s.buildOn(s.step, m)
+		}
+		return missing, err
+	}
 	for range maxRounds {
 		c := entropy.CheckpointCommit{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, Seq: s.base.Seq + 1, Manifest: part, Uploaded: sent}
 		reply, err := remote.CommitCheckpoint(ctx, c)
@@ -237,11 +268,16 @@ func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService, m 
 		if err != nil || len(reply.Missing) > 0 {
 			return reply.Missing, err
 		}
-		s.base = &base{Seq: c.Seq, Manifest: m}
-		if err := writeJSON(s.conf.Dir.base(), s.base); err != nil {
-			s.conf.Logger.Warn("the base of the next checkpoint is not on disk: a new agent sends everything again", slog.Any("error", err))
-		}
+		s.buildOn(c.Seq, m)
 		return nil, nil
 	}
 	return nil, fmt.Errorf("commit checkpoint: every seq up to %d is taken", s.base.Seq)
+}
+
+// buildOn makes a committed manifest the base of the next checkpoint.
+func (s *Saver) buildOn(seq uint64, m *entropy.CheckpointManifest) {
+	s.base = &base{Seq: seq, Manifest: m}
+	if err := writeJSON(s.conf.Dir.base(), s.base); err != nil {
+		s.conf.Logger.Warn("the base of the next checkpoint is not on disk: a new agent sends everything again", slog.Any("error", err))
+	}
 }

@@ -41,14 +41,14 @@ type scanned struct {
 
 // scan reads an entry: the file or the directory of that name in dir. The caller
 // closes the root.
-func scan(ctx context.Context, dir, name string, owner int, limit int64, before int) (*scanned, error) {
+func scan(ctx context.Context, dir, name string, owner int, set settings, before int) (*scanned, error) {
 	s := &scanned{CheckpointManifest: entropy.CheckpointManifest{Format: entropy.CheckpointFormat}, owner: owner}
 	if err := s.open(dir, name); err != nil {
 		return nil, err
 	}
-	err := s.list(name, limit)
+	err := s.list(name, set.MaxSize)
 	if err == nil {
-		s.ChunkSize = average(s.Size(), before)
+		s.ChunkSize = average(s.Size()*int64(max(1, set.Shards)), before) // all shards share one manifest
 		s.pieces = make([][]piece, len(s.Files))
 		c := newChunker(s.ChunkSize)
 		for i := range s.Files {

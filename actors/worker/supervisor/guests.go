@@ -81,15 +81,15 @@ func (r *run) guest() (program, error) {
 
 // slotsOf returns how many processes mpirun starts on a member: as many as it has CPUs, or one
 // if the job does not say.
-func slotsOf(a *entropy.Assignment) entropy.Amount {
-	return max(1, a.Resources[entropy.ResourceCPU]/entropy.Unit)
+func slotsOf(p *entropy.MemberPlace) entropy.Amount {
+	return max(1, p.CPUs/entropy.Unit)
 }
 
 // addressLines returns the host file of MPICH, whose processes find each other by what it says.
 func addressLines(a *entropy.Assignment) string {
 	var b strings.Builder
 	for i := range a.Places {
-		fmt.Fprintf(&b, "%s:%d\n", a.Places[i].Address, slotsOf(a))
+		fmt.Fprintf(&b, "%s:%d\n", a.Places[i].Address, slotsOf(&a.Places[i]))
 	}
 	return b.String()
 }
@@ -103,7 +103,7 @@ func guestLines(a *entropy.Assignment) string {
 		if rank == 0 {
 			name = "localhost"
 		}
-		fmt.Fprintf(&b, "%s slots=%d\n", name, slotsOf(a))
+		fmt.Fprintf(&b, "%s slots=%d\n", name, slotsOf(&a.Places[rank]))
 	}
 	return b.String()
 }

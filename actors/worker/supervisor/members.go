@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ const (
 	envMembers  = "ENTROPY_MEMBERS"
 	envHosts    = "ENTROPY_HOSTS"    // HOST:PORT of each, by rank, with commas between them
 	envHostFile = "ENTROPY_HOSTFILE" // the hosts, a line each
+	envAddress  = "ENTROPY_ADDRESS"  // its own
 	envPort     = "ENTROPY_PORT"     // its own
 	hostFile    = "hosts"            // in its TMPDIR
 )
@@ -32,14 +34,29 @@ func (r *run) members() []string {
 	}
 	rank, size := strconv.Itoa(a.Rank), strconv.Itoa(len(hosts))
 	env := []string{envRank + "=" + rank, envMembers + "=" + size, envHosts + "=" + strings.Join(hosts, ","), envHostFile + "=" + r.temp + "/" + hostFile,
-		envPort + "=" + strconv.Itoa(a.Places[a.Rank].Port)}
+		envAddress + "=" + a.Places[a.Rank].Address, envPort + "=" + strconv.Itoa(a.Places[a.Rank].Port)}
 	for _, v := range []variable{{"MASTER_ADDR", a.Places[0].Address}, {"MASTER_PORT", strconv.Itoa(a.Places[0].Port)},
-		{"RANK", rank}, {"WORLD_SIZE", size}, {"LOCAL_RANK", "0"}, {"NODE_RANK", rank}} {
-		if _, own := a.Spec.Env[v.name]; !own {
+		{"RANK", rank}, {"WORLD_SIZE", size}, {"LOCAL_RANK", "0"}, {"NODE_RANK", rank},
+		{"GLOO_SOCKET_IFNAME", interfaceOf(a.Places[a.Rank].Address)}} { // Gloo would go by the host's name, which often means loopback
+		if _, own := a.Spec.Env[v.name]; !own && v.value != "" {
 			env = append(env, v.name+"="+v.value)
 		}
 	}
 	return env
+}
+
+// interfaceOf returns the name of the network interface that has an address, or "".
+func interfaceOf(address string) string {
+	interfaces, _ := net.Interfaces() // without them, programs choose by themselves
+	for _, in := range interfaces {
+		addresses, _ := in.Addrs()
+		for _, a := range addresses {
+			if n, ok := a.(*net.IPNet); ok && n.IP.Equal(net.ParseIP(address)) {
+				return in.Name
+			}
+		}
+	}
+	return ""
 }
 
 // writeHosts writes the host file of a member, as mpirun reads it: a host that has several

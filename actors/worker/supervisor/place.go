@@ -24,7 +24,7 @@ func (r *run) makePlace(x *spool.Exit) (err error) {
 		r.temp, err = r.e.root.MakeTemp(id)
 	}
 	if p := r.item.Assignment.Spec.Checkpoint; p != nil && err == nil {
-		err = checkpoint.At(r.dir.Path()).Make(p)
+		err = checkpoint.At(r.dir.Path()).MakeFor(p, r.item.Assignment.Members)
 	}
 	if err == nil {
 		err = r.writeHosts()

@@ -480,7 +480,7 @@ func (r *run) variables(env []string) []string {
 // ownVariables cannot be set by a job: by one of them its processes are found.
 var ownVariables = map[string]bool{"ENTROPY_JOB_ID": true, envAssignment: true, envSpool: true, "ENTROPY_ATTEMPT": true,
 	"ENTROPY_INPUT_DIR": true, "ENTROPY_ARTIFACT_DIR": true, envCheckpointDir: true, envProgress: true,
-	envRank: true, envMembers: true, envHosts: true, envHostFile: true, envPort: true}
+	envRank: true, envMembers: true, envHosts: true, envHostFile: true, envPort: true, envAddress: true}
 
 // envCheckpointDir is set for jobs that save checkpoints; see package checkpoint.
 const envCheckpointDir = "ENTROPY_CHECKPOINT_DIR"

@@ -41,6 +41,7 @@ class JobKeywords(TypedDict, total=False):
     resources: Mapping[str, Amount]
     require: Mapping[str, Word]  # labels of the worker
     any_of: Sequence[Mapping[str, Any]]
+    nodes: Union[int, str, Mapping[str, Any]]  # 4, "2-4", or a map as in a job file
     after: Union[Dependency, Iterable[Dependency]]
     hold: bool
     queue: str
@@ -98,6 +99,9 @@ def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeh
         spec["checkpoint"] = {} if job["checkpoint"] is True else dict(job["checkpoint"])
     if "disconnect" in job:
         spec["disconnect"] = {"worker": job["disconnect"]} if isinstance(job["disconnect"], str) else dict(job["disconnect"])
+    if "nodes" in job:
+        spec["nodes"] = dict(job["nodes"]) if isinstance(job["nodes"], Mapping) else job["nodes"]
+        spec.setdefault("disconnect", {}).setdefault("worker", "stop")
     if "after" in job:
         spec["after"] = [_dependency(d) for d in _several(job["after"])]
     files = gather(_several(job.get("inputs", ())))

@@ -82,6 +82,10 @@ class TestSpec(unittest.TestCase):
             "artifacts": ["*.csv"], "checkpoint": {}, "disconnect": {"worker": "stop"}, "after": [{"job": "a"}, {"job": "b", "on": "end"}, {"job": "c"}],
             "retry": {"max_attempts": 1}, "any_of": [{"require": {"gpu": "a100"}, "resources": {"gpu": 2}}]}})
 
+    def test_several_hosts(self):
+        body, _ = spec.submission(["true"], dict(nodes="2-4"))
+        self.assertEqual(body["spec"], {"command": ["true"], "nodes": "2-4", "disconnect": {"worker": "stop"}})
+
     def test_every_key_of_a_job_file_is_a_keyword(self):
         page = (pathlib.Path(__file__).parents[3] / "docs" / "JOBFILE.md").read_text(encoding="utf-8")
         listed = re.search(r"`(command, handler, [^`]+)`", page).group(1).replace("\n", " ")

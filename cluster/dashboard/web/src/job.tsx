@@ -103,6 +103,7 @@ function One({ j, series }: { j: Job; series?: EntropySeries }) {
           <Section title="What was asked"><dl class="facts-list">
             {j.command && <><dt>Command</dt><dd class="mono wraps">{j.command.join(" ")}</dd></>}{j.spec.image && <><dt>Image</dt><dd class="mono wraps">{j.spec.image}</dd></>}
             {j.spec.secrets && <><dt>Secrets</dt><dd class="mono wraps">{Object.entries(j.spec.secrets).map((s) => s.join("=")).join(" ")}</dd></>}
+            {j.spec.nodes && <><dt>Hosts</dt><dd>{j.spec.nodes.least ? `${j.spec.nodes.least} to ` : ""}{j.spec.nodes.most}</dd></>}
             {j.spec.resources && <><dt>Resources</dt><dd>{Object.entries(j.spec.resources).map(([k, v]) => `${k} ${k === "mem" ? size(Number(v)) : v}`).join(", ")}{j.spec.gpu && `, ${j.spec.gpu}`}</dd></>}
             <dt>Submitted</dt><dd>{hm(j.created_at)}{j.principal && ` by ${j.principal}`}</dd></dl></Section>
         </div>
@@ -143,7 +144,7 @@ function Life({ j, away, usual }: { j: Job; away: { from: string; to: string | n
   const bar = (row: string, a: number, b: number, color: string, w = 12) => <path d={`M${x(a)} ${y(row)}H${Math.max(x(a) + 1.5, x(b))}`} stroke={`var(--${color})`} stroke-width={w} />;
   return (
     <div ref={ref}>{W > 0 && (
-      <svg width={W} height={foot + 18} role="img" aria-label={`It ran on ${hosts.join(", then on ")}`}>
+      <svg width={W} height={foot + 18} role="img" aria-label={`It ran on ${hosts.join(j.spec.nodes ? ", " : ", then on ")}`}>
         {ticks.map((t) => <g><path d={`M${x(t)} 18V${foot}`} stroke="var(--line-2)" /><text x={x(t)} y="10" text-anchor="middle">{step < 60_000 ? hms(t) : hour(t)}</text></g>)}
         {rows.map((r) => <text class="ink host halo" x="0" y={tiny ? y(r) - 12 : y(r) + 4}>{r.length > 16 ? r.slice(0, 15) + "…" : r}</text>)}
         {gone.length > 0 && bar("control plane", begin, now, "thread", 4)}
@@ -155,7 +156,7 @@ function Life({ j, away, usual }: { j: Job; away: { from: string; to: string | n
             {bar(a.worker_id, from, to, !a.ended_at ? "live" : a.end === "failed" ? "need" : "thread")}
             {a.members?.slice(1).map((m) => bar(m.worker_id, from, m.ended_at ? ms(m.ended_at) : to, !m.ended_at && !a.ended_at ? "live" : m.end === "failed" ? "need" : m.end === "lost" ? "heal" : "thread"))}
             {torn && next && <><path d={`M${x(to)} ${y(lostOn(a))}C${x(to) + 26} ${y(lostOn(a))} ${x(ms(next.started_at)) + 26} ${y(next.worker_id) - 12} ${x(ms(next.started_at)) + 4} ${y(next.worker_id) - 6}`} fill="none" stroke="var(--heal)" stroke-width="2" /><circle cx={x(to)} cy={y(lostOn(a))} r="4" fill="var(--heal)" /></>}
-            {a.end && a.end !== "succeeded" && x(to) < W - 160 && <text class={`halo ${torn ? "heal-text" : "need-text"}`} x={x(to) + (torn ? 24 : 8)} y={y(lostOn(a)) + (i % 2 ? 16 : 4)}>{a.end === "lost" ? `lost at ${hour(a.silent_since || a.ended_at)}` : a.end}</text>}
+            {a.end && a.end !== "succeeded" && x(to) < W - 160 && <text class={`halo ${torn ? "heal-text" : "need-text"}`} x={x(to) + (torn ? 24 : 8)} y={y(lostOn(a)) + (i % 2 ? 16 : 4)}>{a.end === "lost" ? `lost at ${hour(a.silent_since || a.ended_at)}` : a.end === "preempted" && (next?.members?.length ?? 0) > (a.members?.length ?? 0) ? "grew" : a.end}</text>}
           </g>;
         })}
         {running && due > now && <path d={`M${x(now)} ${y(running.worker_id)}H${x(due)}`} stroke="var(--live)" stroke-width="12" opacity=".22"><title>usually done at about {hm(due)}</title></path>}

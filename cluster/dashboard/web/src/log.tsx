@@ -151,7 +151,7 @@ function Output({ j, a, member, before, stream, follow, drawn }: { j: Job; a: At
   return (
     <>
       {before && <p class="seam torn"><time>{hms(before.silent_since || before.ended_at)}</time> {before.end === "lost" ? `${lostOn(before)} was last heard. What it wrote after that is on its disk and comes when it is back.` : `Attempt ${before.number} ended on ${before.worker_id}: ${before.message || before.reason || before.end}.`}</p>}
-      {before && <p class="seam tied"><time>{hms(a.started_at)}</time> Attempt {a.number} on {a.worker_id}{from ? `, from checkpoint ${from.seq} of ${hms(from.at)}. ${span(Math.max(0, ms(before.silent_since || before.ended_at) - ms(from.at)))} of work are done again.` : "."}</p>}
+      {before && <p class="seam tied"><time>{hms(a.started_at)}</time> Attempt {a.number} on {a.members?.[member]?.worker_id ?? a.worker_id}{from ? `, from checkpoint ${from.seq} of ${hms(from.at)}. ${span(Math.max(0, ms(before.silent_since || before.ended_at) - ms(from.at)))} of work are done again.` : "."}</p>}
       {part && part.from > 0 && <button class="gap" onClick={earlier}>Show earlier output: {size(part.from)} more</button>}
       {part ? <pre>{plain(part.text) || <span class="soft">{part.eof || a.ended_at ? "It wrote nothing here." : "Nothing yet."}</span>}</pre> : error && <p class="seam">{pulse.on ? `${error.message}${error.hint && `; ${error.hint}`}` : "The output goes on when the control plane answers."}</p>}
     </>

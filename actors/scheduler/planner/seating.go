@@ -1,0 +1,222 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// This file finds a worker for each member of a job on several hosts. Starting, reserving,
+// growing and explaining all ask it, each with its own idea of the workers' room.
+
+// role is what a member needs. Members with equal needs share one.
+type role struct {
+	spec  *entropy.JobSpec
+	needs []need
+	gpus  entropy.Amount // the most that one of the needs holds
+}
+
+// rolesOf returns the role of each member that a group's jobs may have.
+func (p *Planner) rolesOf(g *group) []*role {
+	roles, known := make([]*role, g.nodes.Most), make(map[string]*role)
+	for rank := range roles {
+		spec := g.spec.ForMember(rank)
+		needs := spec.Needs()
+		name := fmt.Sprint(needs)
+		if known[name] == nil {
+			r := &role{spec: spec}
+			for _, n := range needs {
+				r.needs, r.gpus = append(r.needs, p.need(n)), max(r.gpus, n.Resources[entropy.ResourceGPU])
+			}
+			known[name] = r
+		}
+		roles[rank] = known[name]
+	}
+	return roles
+}
+
+// gpusOf returns the most GPUs that a job with so many members holds.
+func (g *group) gpusOf(members int) (sum entropy.Amount) {
+	for _, r := range g.roles[:members] {
+		sum += r.gpus
+	}
+	return sum
+}
+
+// offersRole reports whether a worker could run some member of a group's jobs.
+func (g *group) offersRole(w *entropy.Worker) bool {
+	distinct := g.roles[:min(len(g.roles), len(g.nodes.Members)+1)]
+	return slices.ContainsFunc(distinct, func(r *role) bool { return w.Offers(r.spec) })
+}
+
+// host is a worker while members are tried on it.
+type host struct {
+	node   *node
+	room   *node            // a copy, which the seats are taken from
+	most   int              // how many members it may get
+	passes func(*need) bool // whether its reservation lets a need in; nil: all
+	seats  []*seat
+	tried  bool // in the search for the current member
+}
+
+// seat is the room of one member.
+type seat struct {
+	role *role
+	host *host // nil: there is no room for it
+	need *need
+	held *lease
+}
+
+// take seats a member if there is room for it.
+func (h *host) take(s *seat) bool {
+	if len(h.seats) >= h.most || h.room.slots < 1 {
+		return false
+	}
+	for i := range s.role.needs {
+		if nd := &s.role.needs[i]; nd.Matches(h.room.worker.Labels) && h.room.has(nd) && (h.passes == nil || h.passes(nd)) {
+			*s = seat{s.role, h, nd, &lease{amounts: nd.amounts, gpus: h.room.pickGPUs(nd)}}
+			h.add(s)
+			return true
+		}
+	}
+	return false
+}
+
+func (h *host) add(s *seat) {
+	s.host, h.seats = h, append(h.seats, s)
+	h.room.hold(s.held, 1)
+}
+
+func (h *host) remove(s *seat) {
+	s.host, h.seats = nil, slices.DeleteFunc(h.seats, func(o *seat) bool { return o == s })
+	h.room.hold(s.held, -1)
+}
+
+// find seats a member on the first host that has room, or in the place of another member that can
+// move. These are the augmenting paths of bipartite matching: with one member on each host it finds
+// a seating whenever there is one. On shared hosts it can miss a tight packing of unequal members.
+func (s *seat) find(hosts []*host) bool {
+	if slices.ContainsFunc(hosts, func(h *host) bool { return h.take(s) }) {
+		return true
+	}
+	for _, h := range hosts {
+		if !h.tried && slices.ContainsFunc(slices.Clone(h.seats), func(o *seat) bool { return o.role != s.role && s.displace(o, hosts) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// displace gives s the place of another member, if that one finds a new place.
+func (s *seat) displace(other *seat, hosts []*host) bool {
+	h, before := other.host, *other
+	h.remove(other)
+	if h.take(s) {
+		if h.tried = true; other.find(hosts) {
+			return true
+		}
+		h.remove(s)
+	}
+	*other = before
+	h.add(other)
+	return false
+}
+
+// seat returns a seat for each of the first members of a group's job, with a host if it found one.
+func (g *group) seat(hosts []*host, members int) []*seat {
+	seats := make([]*seat, members)
+	var full *role // the last that found no room
+	for rank := range seats {
+		s := &seat{role: g.roles[rank]}
+		if seats[rank] = s; s.role == full {
+			continue
+		}
+		for _, h := range hosts {
+			h.tried = false
+		}
+		if !s.find(hosts) {
+			full = s.role
+		}
+	}
+	return seats
+}
+
+// seated returns the seats up to the first that has no host: ranks have no gaps.
+func seated(seats []*seat) []*seat {
+	if i := slices.IndexFunc(seats, func(s *seat) bool { return s.host == nil }); i >= 0 {
+		return seats[:i]
+	}
+	return seats
+}
+
+// seatsAll reports whether an imagined worker has room for the members of a reservation.
+func (n *node) seatsAll(seats []*seat) bool {
+	h := &host{room: n, most: len(seats)}
+	return !slices.ContainsFunc(seats, func(s *seat) bool { return !h.take(&seat{role: s.role}) })
+}
+
+// emptied returns a copy of a worker that runs nothing.
+func (n *node) emptied() *node {
+	m := n.imagined()
+	for _, l := range n.leases {
+		m.hold(l, -1)
+	}
+	return m
+}
+
+// capacity returns how many members of a group's job the workers could run if they ran nothing else.
+func (g *group) capacity(nodes []*node) int {
+	hosts := make([]*host, len(nodes))
+	for i, n := range nodes {
+		hosts[i] = &host{node: n, room: n.emptied(), most: g.perHost()}
+	}
+	return len(seated(g.seat(hosts, g.nodes.Most)))
+}
+
+// forecast returns where so many members have room first if nothing else starts, and when at the
+// latest. The time is zero if they have room now, or if nobody can tell.
+func (g *group) forecast(nodes []*node, members int) (seats []*seat, at time.Time) {
+	ending := endingOrder(nodes)
+	after := func(ended int) []*seat {
+		hosts, of := make([]*host, len(nodes)), make(map[*node]*host, len(nodes))
+		for i, n := range nodes {
+			hosts[i] = &host{node: n, room: n.imagined(), most: g.perHost()}
+			of[n] = hosts[i]
+		}
+		for _, l := range ending[:ended] {
+			of[l.node].room.hold(l, -1)
+		}
+		return seated(g.seat(hosts, members))
+	}
+	ended := sort.Search(len(ending), func(i int) bool { return len(after(i)) == members })
+	if seats = after(ended); ended > 0 && len(seats) == members {
+		at = ending[ended-1].ends()
+	}
+	return seats, at
+}
+
+// endingOrder returns the workers' leases in the order in which they end at the latest. Those
+// without a run timeout follow, one of each worker in turn.
+func endingOrder(nodes []*node) []*lease {
+	var known []*lease
+	var turns [][]*lease
+	for _, n := range nodes {
+		turn := 0
+		for _, l := range n.byEnd() {
+			if !l.ends().IsZero() {
+				known = append(known, l)
+				continue
+			}
+			if turn == len(turns) {
+				turns = append(turns, nil)
+			}
+			turns[turn] = append(turns[turn], l)
+			turn++
+		}
+	}
+	slices.SortStableFunc(known, func(a, b *lease) int { return a.ends().Compare(b.ends()) })
+	return append(known, slices.Concat(turns...)...)
+}

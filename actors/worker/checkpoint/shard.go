@@ -1,0 +1,97 @@
+package checkpoint
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// This file saves the shard of one member of a job on several hosts. A checkpoint needs the same
+// step from every member, so a member cannot simply send its newest. Each names the newest step
+// that it has; those that are behind move on to the highest one named; then all send.
+
+// shardGrace is how long a shard stays in ready/ behind a newer one: the other members may
+// still agree on its step.
+const shardGrace = 5 * time.Second
+
+var stepNumber = regexp.MustCompile(`[0-9]+`)
+
+// stepOf returns the first number in the name of an entry.
+func stepOf(name string) (step uint64, ok bool) {
+	step, err := strconv.ParseUint(stepNumber.FindString(name), 10, 63)
+	return step, err == nil
+}
+
+// saveShard is [Saver.Save] for a shard. The entry stays taken until its step is whole or
+// overtaken. A member that has ended waits for nobody: it leaves its shard with the control plane.
+func (s *Saver) saveShard(ctx context.Context, remote entropy.CheckpointService, final bool) (result Result, err error) {
+	d := s.conf.Dir
+	name := d.taken()
+	if name == "" {
+		if name, err = s.next(ctx, remote, final); name == "" || err != nil {
+			return Nothing, err
+		}
+	}
+	step, ok := stepOf(name)
+	if !ok {
+		return s.conclude(ctx, remote, name, refuse("the name ready/%s has no number; name each shard after its step, as step-41", name))
+	}
+	s.step = step
+	_, err = s.commitShard(ctx, remote, entropy.CheckpointCommit{})
+	newer, _ := d.marked() // overtake reports an error of ready/
+	if err == nil && (s.advice.State == entropy.ShardWanted || s.advice.State == entropy.ShardEarly && final && len(newer) == 0) {
+		err = s.save(ctx, remote, name)
+	}
+	switch a := s.advice; {
+	case err != nil:
+	case a.State == entropy.ShardWhole && a.Step > step:
+		err = refuse("step %d comes after step %d; the numbers of an attempt's steps must rise", step, a.Step)
+	case a.State == entropy.ShardWhole:
+		s.say("saved %s as %d", name, step)
+	case a.State == entropy.ShardVoid:
+		s.say("refused %s: member %d has ended without this step", name, a.Member)
+		return Refused, d.remove(entryDir)
+	case !final:
+		s.say("waiting %s: member %d has not saved this step", name, a.Member)
+		return Nothing, s.overtake(a.Step)
+	}
+	return s.conclude(ctx, remote, name, explain(err))
+}
+
+// commitShard commits the shard of the taken step, or with a zero commit asks about it. It
+// keeps the answer.
+func (s *Saver) commitShard(ctx context.Context, remote entropy.CheckpointService, c entropy.CheckpointCommit) (missing []string, err error) {
+	c.JobID, c.AssignmentID, c.Seq = s.conf.JobID, s.conf.AssignmentID, s.step
+	reply, err := remote.CommitCheckpoint(ctx, c)
+	if reply.Shard != nil {
+		s.advice = *reply.Shard
+	}
+	return reply.Missing, err
+}
+
+// overtake replaces the taken entry when another member is at a later step: by that step, or
+// by the newest if the job has passed it.
+func (s *Saver) overtake(wanted uint64) error {
+	d := s.conf.Dir
+	names, err := d.marked()
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	i := slices.IndexFunc(names, func(name string) bool { step, _ := stepOf(name); return step == wanted })
+	if i < 0 {
+		i = slices.IndexFunc(names, func(name string) bool { step, _ := stepOf(name); return step > wanted && d.settled(name, now) })
+	}
+	if wanted <= s.step || i < 0 || !d.settled(names[i], now) {
+		return d.Thin()
+	}
+	if err := d.take(names[i]); err != nil {
+		return fmt.Errorf("take checkpoint: %w", err)
+	}
+	return d.drop(names[i+1:])
+}
