@@ -26,7 +26,11 @@ func (s *Server) commitCheckpoint(w *response, r *http.Request) error {
 	if err := readWorker(w, r, smallBody, &body); err != nil {
 		return err
 	}
-	if err := checkHash(body.Manifest.SHA256); err != nil && !body.Asks() {
+	err := checkHash(body.Manifest.SHA256)
+	if body.Asks() {
+		err = firstOf(entropy.ValidateID("job", string(body.JobID)), entropy.ValidateID("assignment", string(body.AssignmentID)))
+	}
+	if err != nil {
 		return err
 	}
 	reply, err := s.conf.Worker.CommitCheckpoint(r.Context(), body)
