@@ -8,7 +8,7 @@ import (
 )
 
 // DeviationGroup is deviations that seem to have one cause. Embedded is the most
-// surprising of them.
+// surprising of them, or the one that explains it.
 type DeviationGroup struct {
 	Deviation
 	Count    int       `json:"count"`
@@ -43,7 +43,7 @@ func GroupDeviations(all []Deviation) []DeviationGroup {
 	for _, i := range byTime {
 		for _, key := range causes(&all[i]) {
 			before, ok := latest[key]
-			if ok && (strings.HasPrefix(key, "case ") || all[before].Open || all[i].At.Sub(all[before].At) <= groupGap) {
+			if ok && (strings.HasPrefix(key, "case ") || follows(&all[i], &all[before])) {
 				a, b := find(before), find(i)
 				parent[max(a, b)] = min(a, b)
 			}
@@ -51,6 +51,11 @@ func GroupDeviations(all []Deviation) []DeviationGroup {
 		}
 	}
 	return gather(all, find)
+}
+
+// follows reports whether d was found while another lasted, or soon after that was found.
+func follows(d, before *Deviation) bool {
+	return before.Open || before.EndedAt != nil && d.At.Before(*before.EndedAt) || d.At.Sub(before.At) <= groupGap
 }
 
 // causes names what a deviation may have in common with others of its cause.
@@ -71,6 +76,15 @@ func (d *Deviation) CaseID() string {
 	return d.CorrelationID
 }
 
+// explains reports whether d stands for a group better than another: it is more surprising,
+// but a schedule that has moved explains the runs that were missed at the old time.
+func explains(d, other *Deviation) bool {
+	moved := func(x, y *Deviation) bool {
+		return x.Channel == "schedule" && (y.Channel == "missing" || y.Channel == "late") && y.EntityID == x.EntityID && !y.At.After(x.At)
+	}
+	return moved(d, other) || d.Bits > other.Bits && !moved(other, d)
+}
+
 func gather(all []Deviation, find func(int) int) []DeviationGroup {
 	groups, place := []DeviationGroup{}, map[int]int{}
 	entities, cases := map[int]map[string]bool{}, map[int]map[string]bool{}
@@ -84,7 +98,7 @@ func gather(all []Deviation, find func(int) int) []DeviationGroup {
 			entities[n], cases[n] = map[string]bool{}, map[string]bool{}
 		}
 		g := &groups[n]
-		if d.Bits > g.Bits {
+		if explains(d, &g.Deviation) {
 			open := g.Open
 			g.Deviation, g.Open = *d, open || d.Open
 		}

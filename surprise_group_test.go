@@ -36,3 +36,16 @@ func TestGroupDeviations(t *testing.T) {
 		t.Errorf("%+v", groups[1:3])
 	}
 }
+
+// proves E-5: a deviation that is found while another of its step lasts has the same cause.
+func TestGroupWhileItLasts(t *testing.T) {
+	at := time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
+	ended := at.AddDate(0, 0, 21)
+	for days, want := range map[int]int{10: 1, 30: 2} {
+		all := []Deviation{{EntityID: "job:a", EndedAt: &ended}, {EntityID: "job:a"}}
+		all[0].At, all[1].At = at, at.AddDate(0, 0, days)
+		if got := GroupDeviations(all); len(got) != want {
+			t.Errorf("after %d days: %+v", days, got)
+		}
+	}
+}

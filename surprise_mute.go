@@ -10,7 +10,7 @@ import (
 const EntropyMuted = "entropy.muted"
 
 // EntropyMute is a span in which nobody wants alarms: maintenance, or a holiday. What is
-// found in it is kept, but not shown by default, and no rule acts on it.
+// found in it is kept, but not shown by default, and no rule acts on it. Nothing is due in it.
 type EntropyMute struct {
 	ID     string    `json:"id"`     // given by the control plane
 	Entity string    `json:"entity"` // "<kind>:<id>", "<kind>:" for all of a kind; "" means all

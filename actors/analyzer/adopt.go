@@ -4,13 +4,18 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
 )
 
 // Adopt makes what a step of an entity has become the new normal, because somebody says
-// so: how long it takes, how it ends, the numbers that it states, and how often it comes
+// so: how long it takes, how it ends, when it comes, the numbers that it states, and how often it comes
 // in a case of the kind. False when it is not remembered.
 func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
+	class, _ := entropy.SplitEntity(entity)
+	if k := a.kinds[class]; k != nil {
+		a.adoptWays(k, step, at)
+	}
 	id := seriesOf(entity, step)
 	e, ok := a.series.items[id]
 	if !ok {
@@ -30,15 +35,50 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 		a.adoptOutcomes(s, at)
 	}
 	a.values.remove(id) // another is learned from the next on
-	class, _ := entropy.SplitEntity(entity)
-	if k := a.kinds[class]; k != nil {
-		a.adoptWays(k, step, at)
-	}
+	a.adoptAbsences(s, at)
 	return true
 }
 
-// adoptWays makes it normal that a step comes in cases however often it does.
+// adoptAbsences ends the waits of a series, or of all series of a kind, where an absence was
+// an alarm. Their gaps are learned again, beginning with one case that ended there.
+func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
+	relearned := map[*series]bool{}
+	for e := a.series.order.Front(); e != nil; e = e.Next() {
+		s := e.Value.(*entry[seriesID, *series]).value
+		if s != named && s.above != named || !s.missed {
+			continue
+		}
+		relearned[s] = true
+		if _, own := s.next.Expect(); !own { // its cases wait by the gaps of its kind
+			relearned[s.above] = true
+		}
+		a.waits.disarm(&s.wait)
+		a.absentEnded(&s.wait, at, EndedAdopted)
+		s.wait, s.self, s.rhythm, s.days = wait{}, baseline.Gaps{}, nil, nil
+		s.latest, s.absent, s.repeats, s.missed = time.Time{}, time.Time{}, 0, false
+	}
+	for s := range relearned {
+		s.next, s.then, s.mayEnd = baseline.Gaps{}, nil, true
+		s.ceased()
+	}
+	clear(a.mixed)
+	for e := a.cases.order.Front(); e != nil; e = e.Next() {
+		if w := &e.Value.(*entry[string, *openCase]).value.wait; relearned[w.level] && !w.of.settled {
+			a.absentEnded(w, at, EndedAdopted)
+			w.stage = idle // the case ends when the wait is due
+		}
+	}
+}
+
+// adoptWays makes it normal that a step comes in cases however often it does, and in the
+// odd ways that were reported of it.
 func (a *Analyzer) adoptWays(k *kind, step string, at time.Time) {
+	for id, way := range k.odds {
+		if way.step == step {
+			way.normal = true
+			k.odds[id] = way
+		}
+	}
 	s, ok := k.model.Symbol(step)
 	if !ok {
 		return

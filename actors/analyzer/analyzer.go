@@ -32,9 +32,10 @@ type Analyzer struct {
 	ended     []Ended
 	health    Health
 	tried     func(channel string, p float64) // told of each test, also of those that find nothing; nil: nobody is
-	open      int                             // deviations of windows
-	tested    int                             // series that are ready to be tested
-	settled   int                             // cases that are remembered and seem to have ended
+	muted     func(entity, step string, at time.Time) bool
+	open      int // deviations of windows
+	tested    int // series that are ready to be tested
+	settled   int // cases that are remembered and seem to have ended
 }
 
 // seriesID names a series; of a whole kind, entity is the kind's name.
@@ -62,6 +63,7 @@ type kind struct {
 // New returns an Analyzer that has seen nothing.
 func New(c Config) *Analyzer {
 	a := &Analyzer{config: c.withDefaults(), kinds: make(map[string]*kind), waits: make(waits), mixed: make(map[mixID]*mixed)}
+	a.muted = func(string, string, time.Time) bool { return false }
 	a.keys.size = a.config.Remember
 	a.discovery = detect.NewDiscovery(a.config.windows())
 	a.whole, a.numbers = detect.NewDiscovery(a.config.singles()), detect.NewDiscovery(a.config.singles())
@@ -134,6 +136,8 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	}
 	all := own.above
 	all.by = o.Source
+	a.followMute(own, o.At)
+	a.followMute(all, o.At)
 	if o.Valued && !o.Timed {
 		a.value(&o)
 	}
@@ -162,8 +166,8 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 func (a *Analyzer) at(id seriesID) *series {
 	s, ok := a.series.get(id)
 	if !ok {
-		if s = (&series{seriesID: id}); id.kind {
-			s.peers = new(baseline.Baseline)
+		if s = (&series{seriesID: id, label: id.entity}); id.kind {
+			s.peers, s.label = new(baseline.Baseline), id.entity+":*"
 		}
 		a.series.add(id, s)
 		s.place = a.series.order.Front()
@@ -199,12 +203,7 @@ func (a *Analyzer) try(channel string, p float64) {
 }
 
 // name returns the entity that a series is reported as.
-func (s *series) name() string {
-	if s.kind {
-		return s.entity + ":*"
-	}
-	return s.entity
-}
+func (s *series) name() string { return s.label }
 
 // duration learns how long a step took and returns how surprising that is. The window of
 // the kind holds each entity once: how different entities are does not count as a change,

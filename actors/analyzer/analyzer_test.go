@@ -214,7 +214,7 @@ func TestVanishedAndUnseen(t *testing.T) {
 		t.Errorf("an hour later it is not certain: %+v", certain)
 	}
 	odd := feed(a, chain(r, "odd", at, "pick", "ship"))
-	if len(odd) != 2 || odd[0].Channel != Unseen || odd[0].Bits < 12 || odd[1].Step != "pack" || !odd[1].Sensitive {
+	if len(odd) != 2 || odd[0].Channel != Unseen || odd[0].Bits < 12 || odd[1].Channel != Sequence || !odd[1].Bounded {
 		t.Errorf("unseen: %+v", odd)
 	}
 }

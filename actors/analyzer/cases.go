@@ -27,6 +27,7 @@ type openCase struct {
 	settled   bool              // it seems to have ended; when it goes on after all, that is taken back
 	odd       bool              // it was reported as rare
 	lacking   *Ended            // it was reported for what it had not by its end
+	retracted int               // how many such reports were taken back
 	wait      wait
 	surprise
 }
@@ -76,7 +77,7 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 		c.context = before.Then(symbol)
 		if bits >= unseenBits && seen >= unseenSeen {
 			a.unseen(o, c, k.model.Count(before, symbol), bits, seen)
-			c.said = true
+			c.tied = c.tied || ok && o.At.Equal(c.at)
 		}
 		a.came(k, c, symbol, o.At)
 	}
@@ -86,7 +87,7 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 	}
 	if ok {
 		gap := o.At.Sub(c.at)
-		if !o.Timed {
+		if !o.Timed && c.wait.excused.IsZero() {
 			o.Latency, o.Timed = gap, true
 		}
 		a.arrived(c, o.Step, o.At, gap)
@@ -107,6 +108,10 @@ func (a *Analyzer) arrived(c *openCase, step string, at time.Time, gap time.Dura
 	a.waited(w, at)
 	a.waits.disarm(w)
 	a.absentEnded(w, at, EndedCame)
+	if !w.excused.IsZero() {
+		w.excused = time.Time{}
+		return
+	}
 	all := a.parent(c.last)
 	if all != nil {
 		c.waited(all.gapsTo(step), gap)
@@ -143,6 +148,9 @@ func (a *Analyzer) expect(c *openCase, own, all *series, at time.Time) {
 	for _, level := range [2]*series{own, all} {
 		if e, ok := level.next.Expect(); ok {
 			e = a.branched(c, level, all, e).WithNever(level.next.Never(&all.next))
+			if own.mayEnd {
+				e = e.WithNever(own.next.Never(&all.next))
+			}
 			w.expect, w.level, w.stage = e, level, patient
 			a.waits.arm(w, at.Add(a.patience(e)))
 			return
@@ -177,18 +185,19 @@ func (a *Analyzer) recur(o *Observation, own *series) {
 	if own.rhythm == nil {
 		own.rhythm = new(baseline.Rhythm)
 	}
+	excused := !w.excused.IsZero()
 	if !own.latest.IsZero() {
-		if !o.Timed {
+		if !o.Timed && !excused {
 			o.Latency, o.Timed = o.At.Sub(own.latest), true
 		}
-		if a.teaches(own, w.stage, o.At) {
+		if !excused && a.teaches(own, w.stage, o.At) {
 			own.self.Learn(o.At, own.rhythm.Between(own.latest, o.At))
 		} else {
 			own.self.Forgive()
 		}
 	}
-	own.rhythm.Add(o.At, w.stage == certain)
-	own.latest = o.At
+	own.rhythm.Add(o.At, excused || w.stage == certain)
+	own.latest, w.excused = o.At, time.Time{}
 	own.self.Begin()
 	w.since, w.series, w.level, w.stage, w.told, w.by, w.sure = o.At, own, own, idle, idle, nil, false
 	if e, ok := a.again(own, o.At); ok {
@@ -221,7 +230,7 @@ func (a *Analyzer) patience(e baseline.Expectation) time.Duration { return min(e
 // each run by its own gaps, wrongly of about one in a thousand. What is waited for still
 // longer becomes certain: so long that it happens by chance as rarely as an alarm may.
 func (a *Analyzer) overdue(w *wait) {
-	if a.elsewhere(w) {
+	if a.elsewhere(w) || a.postpone(w) {
 		return
 	}
 	switch w.stage {
@@ -277,7 +286,12 @@ func (a *Analyzer) chance(w *wait) float64 {
 	if w.of == nil {
 		gaps = &w.level.self
 	}
-	return min(0.001, a.config.singles().FalseAlarms/max(1, gaps.PerDay(w.since)))
+	return a.chanceAt(gaps.PerDay(w.since))
+}
+
+// chanceAt is the same for any test that a series takes so often a day.
+func (a *Analyzer) chanceAt(perDay float64) float64 {
+	return min(0.001, a.config.singles().FalseAlarms/max(1, perDay))
 }
 
 // certainAt returns when a missing one is certain.
@@ -302,7 +316,9 @@ func (a *Analyzer) absent(w *wait, channel string, certain bool) {
 		Entity: w.series.name(), Step: w.series.step, Channel: channel, At: w.due, From: w.since, To: w.due,
 		Bits: surprisal(p), P: p, Limit: limit, Bounded: certain && p <= 1.01*limit, N: w.expect.N, Repeats: w.series.repeats - 1,
 	}
-	w.sure = w.sure || d.Bounded
+	if d.Bounded {
+		w.sure, w.series.missed = true, true
+	}
 	if !w.series.crowd.tells(w.due, d.Bounded) {
 		a.untold = append(a.untold, Untold{d.Entity, d.At, d.Bits})
 		return

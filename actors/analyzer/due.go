@@ -26,6 +26,7 @@ func (a *Analyzer) again(s *series, at time.Time) (baseline.Expectation, bool) {
 		s.days = new(baseline.Calendar)
 	}
 	s.days.Add(at)
+	a.followSchedule(s, at)
 	schedule, known := s.days.Schedule(a.config.Zone)
 	if !known {
 		return e, ok
@@ -39,6 +40,23 @@ func (a *Analyzer) again(s *series, at time.Time) (baseline.Expectation, bool) {
 		return by, true
 	}
 	return e, ok
+}
+
+// followSchedule reports a daily run that has moved to another time of the day. The new time
+// is due from then on.
+func (a *Analyzer) followSchedule(s *series, at time.Time) {
+	limit := a.chanceAt(1)
+	m, ok := s.days.Follow(a.config.Zone, limit)
+	if !ok {
+		return
+	}
+	d := Deviation{Entity: s.name(), Step: s.step, Channel: Schedule, Direction: "later", At: at, From: m.Since, To: at,
+		Bits: surprisal(m.P), P: m.P, Limit: limit, Bounded: true, N: float64(m.N),
+		Why: []string{fmt.Sprintf("the schedule has moved to %s, from %s: %d runs in a row since %s", m.To.Format("15:04"), m.From.Format("15:04"), m.Runs, m.Since.Format("Mon 2 Jan"))}}
+	if m.To.Before(m.From) {
+		d.Direction = "earlier"
+	}
+	a.found = append(a.found, d)
 }
 
 // dueWords says what was due, and when.

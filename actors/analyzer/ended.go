@@ -16,6 +16,7 @@ type Ended struct {
 	From    time.Time `json:"from"` // Deviation.From
 	At      time.Time `json:"at"`
 	How     string    `json:"how"`
+	Repeats int       `json:"repeats,omitempty"` // of a whole case: Deviation.Repeats
 }
 
 // How a deviation ends.

@@ -1,6 +1,7 @@
 package analyzer
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -20,7 +21,8 @@ type surprise struct {
 	sum      float64               // of the transitions' bits
 	n        int
 	expected sequence.Expected // instead of the most surprising one
-	said     bool              // that one was reported when it came
+	tied     bool              // an unseen step had the same time as the one before it
+	named    string            // the step that an alarm about the whole case named
 	gaps     int               // between its steps, of those that are known
 	slow     float64           // the sum of -ln P of each of these being so long
 }
@@ -65,10 +67,23 @@ type oddID struct {
 
 const maxOdd = 256
 
+// oddOf returns the way in which a case is most surprising.
+func oddOf(x *sequence.CaseSurprise) oddID {
+	switch {
+	case x.Time > max(x.Order, x.Count):
+		return oddID{by: sequence.ByTime}
+	case x.Count > x.Order:
+		return oddID{by: sequence.ByCount, step: x.Step}
+	}
+	return oddID{from: x.From, to: x.To}
+}
+
 // oddWay is since when cases have been odd in a way, and how many.
 type oddWay struct {
-	since time.Time
-	times int
+	since  time.Time
+	times  int
+	step   string // that its last alarm named
+	normal bool   // somebody said so
 }
 
 // oddTimes is how often cases are called odd in one way before it is known.
@@ -86,14 +101,14 @@ func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 	k.model.Counted(c.steps, &x)
 	x.Time = c.slowness()
 	odd := false
-	if k.norm.N() >= judgeNormal {
+	if k.norm.N() >= judgeNormal && !k.odds[oddOf(&x)].normal && !c.last.mayEnd && !c.last.above.mayEnd {
 		odd = a.judged(k, c, &x, at)
 	}
 	k.odd <<= 1
 	if odd {
 		k.odd |= 1
 	}
-	if odd && bits.OnesCount32(k.odd) < oddCases && !a.adoptOdd(k, &x, at) {
+	if odd && bits.OnesCount32(k.odd) < oddCases && !a.adoptOdd(k, &x, c.named, at) {
 		if len(c.steps) < maxSteps { // else its end is not known
 			k.model.UnlearnCase(c.steps)
 		}
@@ -107,14 +122,8 @@ func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 
 // adoptOdd reports whether cases have been odd in the same way for so long, or so
 // often, that this is the new normal.
-func (a *Analyzer) adoptOdd(k *kind, x *sequence.CaseSurprise, at time.Time) bool {
-	id := oddID{from: x.From, to: x.To}
-	switch {
-	case x.Time > max(x.Order, x.Count):
-		id = oddID{by: sequence.ByTime}
-	case x.Count > x.Order:
-		id = oddID{by: sequence.ByCount, step: x.Step}
-	}
+func (a *Analyzer) adoptOdd(k *kind, x *sequence.CaseSurprise, step string, at time.Time) bool {
+	id := oddOf(x)
 	way, ok := k.odds[id]
 	if k.odds == nil {
 		k.odds = make(map[oddID]oddWay)
@@ -131,13 +140,13 @@ func (a *Analyzer) adoptOdd(k *kind, x *sequence.CaseSurprise, at time.Time) boo
 			maps.DeleteFunc(k.odds, func(_ oddID, w oddWay) bool { return !w.since.After(oldest) })
 		}
 	}
-	way.times++
+	way.times, way.step = way.times+1, cmp.Or(step, x.To)
 	k.odds[id] = way
 	return way.times > oddTimes || at.Sub(way.since) >= a.config.Adopt
 }
 
-// judged tests a case, and reports it when it is odd; what was said of one of its
-// transitions when that came is not said again.
+// judged tests a case, and reports it when it is odd. This is the alarm: a report of one of
+// its transitions, when that came, is within no bound on false alarms.
 func (a *Analyzer) judged(k *kind, c *openCase, x *sequence.CaseSurprise, at time.Time) bool {
 	by, least := sequence.ByOrder, 1.0
 	for ch := sequence.ByOrder; ch <= sequence.ByTime; ch++ {
@@ -155,24 +164,25 @@ func (a *Analyzer) judged(k *kind, c *openCase, x *sequence.CaseSurprise, at tim
 	if p > limit {
 		return false
 	}
-	if c.said && (by == sequence.ByOrder || by == sequence.ByWhole) {
-		return true
+	if c.tied && (by == sequence.ByOrder || by == sequence.ByWhole) {
+		return true // a coarse clock leaves the order of such steps open
 	}
 	d := Deviation{
 		Entity: c.last.name(), Step: x.To, Channel: Sequence, At: at, From: c.from, To: c.at,
-		Bits: surprisal(p), P: p, Limit: limit, Bounded: true, N: k.norm.N(), Cases: []string{c.id},
+		Bits: surprisal(p), P: p, Limit: limit, Bounded: true, N: k.norm.N(), Cases: []string{c.id}, Repeats: c.retracted,
 	}
 	transition := fmt.Sprintf("%s came after %s: %.1f bits", x.To, x.From, x.Order)
 	if c.expected.Step != "" {
 		transition += fmt.Sprintf("; %s was expected, as in %.0f %% of the cases", c.expected.Step, 100*c.expected.P)
 	}
+	lacks := by != sequence.ByTime && x.To == k.model.Name(sequence.End)
 	switch by {
 	case sequence.ByOrder:
 		d.Direction, d.Why = "order", []string{transition}
 	case sequence.ByCount:
 		usual, share := k.model.Usual(x.Step)
-		d.Step, d.Direction = x.Step, "count"
-		d.Why = []string{fmt.Sprintf("%s came %d times: %.1f bits; it comes %d times in %.0f %% of the cases", x.Step, x.Times, x.Count, usual, 100*share)}
+		d.Step, d.Direction, lacks = x.Step, "count", x.Times < usual
+		d.Why = []string{fmt.Sprintf("%s came %s: %.1f bits; it comes %s in %.0f %% of the cases", x.Step, times(x.Times), x.Count, times(usual), 100*share)}
 	case sequence.ByTime:
 		d.Step, d.Direction = c.last.step, "slower"
 		d.Why = []string{fmt.Sprintf("slow as a whole: it took %s, and its %d waits are together longer than all but one case in %.2g has", detect.Words(c.at.Sub(c.from)), c.gaps, 1/p)}
@@ -181,7 +191,10 @@ func (a *Analyzer) judged(k *kind, c *openCase, x *sequence.CaseSurprise, at tim
 		d.Why = []string{fmt.Sprintf("its %d steps are %.2f bits each, together more than any one: %.1f bits beyond what is normal", x.Events, x.Mean, surprisal(p)), transition}
 	}
 	a.found = append(a.found, d)
-	c.odd = true
+	c.odd, c.named = true, d.Step
+	if lacks {
+		c.lacking = &Ended{Entity: d.Entity, Step: d.Step, Channel: Sequence, Case: c.id, From: d.From, Repeats: d.Repeats}
+	}
 	return true
 }
 

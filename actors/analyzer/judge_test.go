@@ -65,13 +65,19 @@ func TestOddCases(t *testing.T) {
 	}
 }
 
-// proves E-4: what was said of a step when it came is not said again of its case.
+// proves E-4: a case with a step that never came there is one alarm, unless both steps
+// have the same time.
 func TestOddCaseIsSaidOnce(t *testing.T) {
 	a, r, at := New(Config{}), stat.NewRand(22), monday
 	tickets(a, r, &at, 3000, normal)
 	found := tickets(a, r, &at, 1, func(int) []string { return []string{"open", "close"} })
-	if len(found) != 2 || found[0].Channel != Unseen || !found[1].Sensitive || found[1].Direction != "fewer" {
+	if len(found) != 2 || found[0].Channel != Unseen || found[0].Bounded || !found[1].Bounded || found[1].Direction != "order" {
 		t.Errorf("%+v", found)
+	}
+	a.Observe(Observation{Entity: "order:*shop", Step: "open", Case: "tied", At: at}, at)
+	a.Observe(Observation{Entity: "order:*shop", Step: "close", Case: "tied", At: at, Last: true}, at)
+	if found = a.Found(); len(found) != 2 || found[0].Bounded || found[1].Bounded {
+		t.Errorf("at the same time: %+v", found)
 	}
 }
 

@@ -96,7 +96,7 @@ type Reading struct {
 type Deviation struct {
 	Entity    string // "<kind>:*" when no single entity was known well enough
 	Step      string
-	Channel   string // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, late or missing
+	Channel   string // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing
 	Direction string
 	At        time.Time // when it was known
 	From      time.Time // the window, or since when it has been waited
@@ -112,7 +112,7 @@ type Deviation struct {
 	JSD       float64
 	Why       []string
 	Cases     []string // examples
-	Repeats   int      // of late and missing: how many before it, since the last in time
+	Repeats   int      // of late and missing: how many before it, since the last in time; of a whole case: how many were taken back
 
 	Expected *baseline.Expectation // of late and missing
 }
@@ -123,6 +123,7 @@ const (
 	Unseen     = "unseen"     // a step follows that never did
 	Sequence   = "sequence"   // a whole case is not like others
 	Value      = "value"      // a number is not like those before it
+	Schedule   = "schedule"   // a daily run has moved to another time of the day
 	Late       = "late"       // not there when nearly all are
 	Missing    = "missing"    // nor long after
 	Outcome    = "outcome"    // it ends badly more or less often than it used to

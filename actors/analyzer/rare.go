@@ -94,7 +94,7 @@ func (a *Analyzer) rare(k *kind, c *openCase, id wayID, share float64, at time.T
 	c.odd = true
 	step := k.model.Name(id.step)
 	d := Deviation{Entity: c.entity, Step: step, Channel: Sequence, Direction: "more", At: at, From: c.from, To: at,
-		Bits: surprisal(share), P: share, Limit: rareShare, Sensitive: true, N: k.counts.Begun(), Cases: []string{c.id}}
+		Bits: surprisal(share), P: share, Limit: rareShare, Sensitive: true, N: k.counts.Begun(), Cases: []string{c.id}, Repeats: c.retracted}
 	usual, most := k.counts.Most(id.step)
 	switch {
 	case id.fewer:
@@ -106,7 +106,7 @@ func (a *Analyzer) rare(k *kind, c *openCase, id wayID, share float64, at time.T
 		d.Why = []string{fmt.Sprintf("%s came %s, as in %.2g %% of the cases; it usually comes %s", step, times(id.times), 100*share, times(usual))}
 	}
 	a.found = append(a.found, d)
-	said := Ended{Entity: d.Entity, Step: step, Channel: Sequence, Case: c.id, From: d.From}
+	said := Ended{Entity: d.Entity, Step: step, Channel: Sequence, Case: c.id, From: d.From, Repeats: d.Repeats}
 	if id.fewer {
 		c.lacking = &said
 	}

@@ -26,9 +26,11 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 	}
 	if !c.wait.sure { // what was an alarm does not teach that cases end there
 		a.never(c, 1)
+		before := c.surprise
 		c.transition(k.model, c.context, k.model.Name(sequence.End), k.model.Surprisal(c.context, sequence.End))
 		k.model.Learn(c.context, sequence.End)
 		a.judge(k, c, at)
+		c.surprise = before // if it goes on, this end is no part of it
 		a.seldom(k, c, at)
 	}
 	if !c.counted {
@@ -61,7 +63,7 @@ func (a *Analyzer) resume(k *kind, c *openCase, at time.Time) {
 		e := *c.lacking
 		e.At, e.How = at, EndedCame
 		a.ended = append(a.ended, e)
-		c.lacking, c.odd = nil, false
+		c.lacking, c.odd, c.retracted = nil, false, c.retracted+1
 	}
 	if k == nil || c.wait.sure {
 		return

@@ -14,6 +14,7 @@ import (
 type watched struct {
 	detector *numeric.Detector
 	latest   time.Time
+	records  records
 	trace    sketch.Trace
 	normal   stat.Envelope // of the bits of its values
 	quiet    int           // values after a reported one that do not teach how surprising normal is
@@ -52,8 +53,10 @@ func (a *Analyzer) value(o *Observation) {
 	r := w.detector.Observe(o.At, x)
 	p := w.normal.P(r.Bits)
 	a.numbers.Note(o.At, p)
-	a.try(Value, p)
-	if !r.Alarm {
+	before := w.records.add(o.At, x)
+	record, chance := before.surprise(o.At, x), a.chanceAt(before.perDay(o.At))
+	a.try(Value, min(p, record))
+	if !r.Alarm && record > chance {
 		if w.quiet > 0 {
 			w.quiet--
 		} else {
@@ -67,6 +70,10 @@ func (a *Analyzer) value(o *Observation) {
 		Entity: o.Entity, Step: o.Step, Channel: Value, Direction: "above", At: o.At, From: o.At, To: o.At,
 		Bits: surprisal(p), P: p, Limit: limit, Bounded: p <= min(limit, valueLimit), Sensitive: true, N: float64(r.N),
 		Why: []string{fmt.Sprintf("%.6g, usually about %.6g; most surprising is its %s: %.1f bits, an alarm from %.1f", o.Value, r.Usual, r.View, r.Bits, r.Limit)},
+	}
+	if record <= chance && (record < p || !d.Bounded || !r.Alarm) {
+		d.Bits, d.P, d.Limit, d.Bounded, d.N = surprisal(record), record, chance, true, before.n
+		d.Why = []string{fmt.Sprintf("%.6g, usually about %.6g; the %.0f numbers before it lay between %.6g and %.6g", o.Value, r.Usual, before.n, before.low, before.high)}
 	}
 	if x < r.Usual {
 		d.Direction = "below"

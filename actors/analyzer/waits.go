@@ -10,18 +10,19 @@ import (
 // wait is something expected until a time. It belongs to an open case, or to a
 // series that recurs by itself.
 type wait struct {
-	due    time.Time
-	index  int // in the heap, from 1; 0: not in it
-	since  time.Time
-	stage  stage
-	told   stage // late or missing: a deviation says so; idle: none does
-	expect baseline.Expectation
-	of     *openCase     // nil: of the series
-	source string        // by whose time it is due
-	sure   bool          // it was an alarm that it is missing
-	series *series       // whose gap it is
-	level  *series       // from which the expectation was taken
-	by     *baseline.Due // the calendar says it, not gaps; nil: gaps do
+	due     time.Time
+	index   int // in the heap, from 1; 0: not in it
+	since   time.Time
+	stage   stage
+	told    stage // late or missing: a deviation says so; idle: none does
+	expect  baseline.Expectation
+	of      *openCase     // nil: of the series
+	source  string        // by whose time it is due
+	excused time.Time     // since when a mute has postponed it; zero: none has
+	sure    bool          // it was an alarm that it is missing
+	series  *series       // whose gap it is
+	level   *series       // from which the expectation was taken
+	by      *baseline.Due // the calendar says it, not gaps; nil: gaps do
 }
 
 type stage uint8

@@ -2,6 +2,7 @@ package analyzer
 
 import (
 	"container/list"
+	"math"
 	"slices"
 	"time"
 
@@ -15,6 +16,7 @@ type series struct {
 	seriesID
 
 	place *list.Element // among the series that are remembered; nil: it was forgotten
+	label string        // the entity that it is reported as
 	above *series       // of the whole kind, as last looked up
 
 	base   baseline.Baseline
@@ -41,12 +43,15 @@ type series struct {
 	span    time.Duration // windows are at least so long; 0: as configured
 	repeats int           // late and missing ones since the last that came in time
 	absent  time.Time     // since when none has come in time; zero: the last did
+	missed  bool          // an absence was an alarm, and nobody has called it normal
+	mayEnd  bool          // somebody has: a case that ends here is not odd
 	crowd   crowd         // of those
 
-	trace  sketch.Trace // how long it took over time, in ms
-	latest time.Time    // of its events
-	by     string       // the source of the newest; of kinds only
-	wait   wait
+	trace   sketch.Trace // how long it took over time, in ms
+	mutedAt time.Time    // of its first event in a mute; zero: the newest was in none
+	latest  time.Time    // of its events
+	by      string       // the source of the newest; of kinds only
+	wait    wait
 
 	runs     *runs     // nil: none said how long it took
 	outcomes *outcomes // nil: it has none
@@ -164,7 +169,9 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	var r detect.Result
 	known := s.norm().N() >= baseline.Young && s.knows(&w, false)
 	if known {
-		r = detect.Compare(a.input(s, &w, s.norm()))
+		in := a.input(s, &w, s.norm())
+		r = detect.Compare(in)
+		r.P = max(r.P, provable(&in))
 	}
 	if !known || !s.ready() {
 		s.teach(&w)
@@ -202,6 +209,17 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		s.remember(s.summary)
 	}
 	s.pending, s.summary = &w, r.Summary
+}
+
+// provable returns the least p that a window can prove. If k of its n observations are not
+// where N earlier ones let expect them, all k fall into the window by chance with a
+// probability of about (n / (n + N))^k. So one outlier is no change, however regular the rest is.
+func provable(in *detect.Input) float64 {
+	n, k := sum(in.Counts), 0.0
+	for i, count := range in.Counts {
+		k += max(0, count-n*in.Expected[i])
+	}
+	return math.Pow(n/(n+in.N), k)
 }
 
 // continued ends an open deviation after three normal windows in a row.

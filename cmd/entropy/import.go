@@ -206,6 +206,7 @@ func (a *app) importFile(ctx context.Context, in entropy.IngestService, name str
 	if about := r.About(); about != "" {
 		a.notef("%s: %s", name, about)
 	}
+	r.Interleave()
 	b := &batch{in: in, total: total, p: &patience{a: a, limit: sendPatience}, rules: rules, a: a, file: filepath.Base(name), most: firstBatch}
 	for {
 		rec, err := r.Next()

@@ -46,7 +46,7 @@ func (a *app) scoreAlarmsCommand() *cobra.Command {
 		var all []alarmScore
 		if len(args) > 0 {
 			var err error
-			if all, err = scorePublished(args[0]); err != nil {
+			if all, err = a.scorePublished(args[0]); err != nil {
 				return err
 			}
 		}
@@ -62,11 +62,16 @@ func (a *app) scoreAlarmsCommand() *cobra.Command {
 	})
 }
 
-func scorePublished(dir string) (all []alarmScore, err error) {
+func (a *app) scorePublished(dir string) (all []alarmScore, err error) {
 	for _, set := range []struct {
 		file  string
 		score func(string) (alarmScore, error)
-	}{{"nab", scoreNABAlarms}, {"cdrift", scoreDriftAlarms}, {"hdfs/hdfs_2pct_timed.tsv.gz", scoreCaseAlarms}} {
+	}{
+		{"nab", scoreNABAlarms},
+		{"cdrift", func(dir string) (alarmScore, error) { return a.scoreDriftAlarms(dir, "in file order", trial.InTurn) }},
+		{"cdrift", func(dir string) (alarmScore, error) { return a.scoreDriftAlarms(dir, "by their times", trial.ByTime) }},
+		{"hdfs/hdfs_2pct_timed.tsv.gz", scoreCaseAlarms},
+	} {
 		file := filepath.Join(dir, set.file)
 		if there, _ := filepath.Glob(file); len(there) == 0 {
 			continue
@@ -94,7 +99,7 @@ func scoreNABAlarms(dir string) (alarmScore, error) {
 		Published: "HTM 66.6, ARTime 67.9 on 33 series"}, nil
 }
 
-func scoreDriftAlarms(dir string) (alarmScore, error) {
+func (a *app) scoreDriftAlarms(dir, order string, arrange func([]entropy.Event)) (alarmScore, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*", "*.xes.gz"))
 	if err != nil || len(files) == 0 {
 		return alarmScore{}, usagef("%s holds no log", dir).WithHint("they are <name>/<file>.xes.gz")
@@ -106,11 +111,12 @@ func scoreDriftAlarms(dir string) (alarmScore, error) {
 		if strings.HasPrefix(filepath.Base(file), "bose") {
 			truth = []int{1199, 2399, 3599, 4799}
 		}
-		var cases []score.Case
-		if err := reading(file, func(r io.Reader) (err error) { cases, err = score.ReadXES(r); return err }); err != nil {
+		var events []entropy.Event
+		if _, err := a.eachEvent(file, func(o *entropy.Observation) { events = append(events, o.Event) }); err != nil {
 			return alarmScore{}, err
 		}
-		f, m := trial.DriftAlarms(cases, truth)
+		arrange(events)
+		f, m := trial.DriftAlarms(events, truth)
 		for k := range f {
 			found[k], matched[k] = found[k]+f[k], matched[k]+m[k]
 		}
@@ -119,7 +125,7 @@ func scoreDriftAlarms(dir string) (alarmScore, error) {
 	f1 := func(k int) float64 {
 		return score.NewRates(float64(matched[k]), float64(found[k]-matched[k]), float64(changes-matched[k])).F1
 	}
-	return alarmScore{Set: fmt.Sprintf("process drift, %d logs", len(files)), Measure: "F1", Quiet: f1(trial.Quiet), Sensitive: f1(trial.Sensitive),
+	return alarmScore{Set: fmt.Sprintf("process drift, %d logs %s", len(files), order), Measure: "F1", Quiet: f1(trial.Quiet), Sensitive: f1(trial.Sensitive),
 		Detail: fmt.Sprintf("%d of %d changes found, %d false", matched[0], changes, found[0]-matched[0]), Published: "RINV .864 on 24 logs"}, nil
 }
 

@@ -169,7 +169,7 @@ func TestScoreAlarms(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "hdfs", "hdfs_2pct_timed.tsv.gz"), []byte(log.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s, err := scorePublished(dir)
+	s, err := b.app.scorePublished(dir)
 	if err != nil || len(s) != 1 || s[0].Sensitive != 1 {
 		t.Errorf("%+v, %v", s, err)
 	}

@@ -27,10 +27,10 @@ func (a *app) surpriseCommand() *cobra.Command {
 		Example: "  entropy surprise --open\n  entropy surprise --entity supplier: --since 24h\n  entropy surprise show supplier:3 process"}
 	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`, or KIND: for all of a kind")
 	c.Flags().StringVar(&f.Step, "step", "", "of this `STEP`")
-	c.Flags().StringVar(&f.Channel, "channel", "", "of this `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, late or missing")
+	c.Flags().StringVar(&f.Channel, "channel", "", "of this `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing")
 	c.Flags().StringVar(&since, "since", "", "known since this `TIME`, RFC 3339, or a duration ago, as in 24h")
 	c.Flags().BoolVar(&f.Open, "open", false, "those that have not ended only")
-	c.Flags().BoolVar(&f.Sensitive, "sensitive", false, "also what is rare, and seldom a fault: cases unlike 98 in 100 of their kind, numbers that look odd every few days")
+	c.Flags().BoolVar(&f.Sensitive, "sensitive", false, "also what is rare, and seldom a fault: cases that go on as fewer than one in 32 do, numbers that look odd every few days")
 	c.Flags().BoolVar(&single, "all", false, "also what was late or missing once, as one in a thousand is by chance, and came after all")
 	c.Flags().BoolVar(&each, "each", false, "a line for each, also for those that seem to have one cause; -o json always has each")
 	c.Flags().BoolVar(&f.Recent, "recent", false, "the newest first")

@@ -50,16 +50,31 @@ func (a *app) muteOffline(service entropy.EntropyService) error {
 	return nil
 }
 
-// analyze learns from the files that the flags name, one after the other.
+// analyze learns from the files that the flags name, all their events in order of time.
 func (a *app) analyze() (entropy.EntropyService, error) {
 	zone, err := time.LoadLocation(cmp.Or(a.offline.zone, "UTC"))
 	if err != nil {
 		return nil, usagef("--zone %q is no time zone", a.offline.zone).WithHint("write it as in Europe/Berlin")
 	}
 	o := live.NewOffline(live.Config{Analyzer: analyzer.Config{Zone: zone}}, a.now())
+	if a.offline.muted != "" {
+		if err := a.muteOffline(o.Service()); err != nil {
+			return nil, err
+		}
+	}
+	var sorter records.Sorter
+	drain := func() {
+		for _, r := range sorter.Drain() {
+			o.Take(r.Data)
+		}
+	}
 	taken := 0
 	for _, file := range a.offline.files {
-		n, err := a.eachEvent(file, func(e *entropy.Observation) { o.Take(e.Body) })
+		n, err := a.eachEvent(file, func(e *entropy.Observation) {
+			if sorter.Add(e.Event.TS, records.Record{Data: e.Body}) {
+				drain()
+			}
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -68,10 +83,8 @@ func (a *app) analyze() (entropy.EntropyService, error) {
 	if taken == 0 {
 		return nil, usagef("%s holds no event that is understood", strings.Join(a.offline.files, ", ")).WithHint("entropy import --look FILE shows what it seems to be; --normalize says what its fields mean")
 	}
+	drain()
 	o.Finish()
-	if a.offline.muted != "" {
-		return o.Service(), a.muteOffline(o.Service())
-	}
 	return o.Service(), nil
 }
 

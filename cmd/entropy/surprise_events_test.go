@@ -16,7 +16,7 @@ func TestSurpriseOfFiles(t *testing.T) {
 	b := newBench(t)
 	table := strings.Builder{}
 	table.WriteString("timestamp,host,status,duration_ms\n")
-	for i := range 900 {
+	for i := 899; i >= 0; i-- { // the newest first, as many exports are
 		took := 1000 + 10*(i%37)
 		if i >= 700 {
 			took *= 8

@@ -11,7 +11,8 @@ import (
 )
 
 const muteLong = `Say when nobody wants alarms: during maintenance, or on holidays. What is found then is
-kept, and shown with --all; rules do not act on it.
+kept, and shown with --all; rules do not act on it. Nothing is due then, and a fault that
+outlasts the mute is an alarm.
 
 Without ENTITY it is about everything; KIND: is all of a kind. --calendar takes the
 events of a calendar file (iCalendar, .ics), as the holidays of a country are offered:

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -20,12 +21,14 @@ type xes struct {
 	event   map[string]any
 	inTrace bool
 	traces  int
+	id      any            // of the open trace; nil: it has had no event
+	names   map[string]int // how many traces had each
 	depth   int
 	begun   int // the depth at which the open event or trace began
 }
 
 func newXES(l *lines, name string) (func() (Record, error), error) {
-	x := &xes{d: xml.NewDecoder(l), entity: "process:" + stem(name)}
+	x := &xes{d: xml.NewDecoder(l), entity: "process:" + stem(name), names: map[string]int{}}
 	x.d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // it was decoded before
 	for {
 		token, err := x.d.Token()
@@ -95,7 +98,7 @@ func (x *xes) open(t *xml.StartElement) {
 	switch {
 	case t.Name.Local == "trace":
 		x.trace, x.inTrace, x.begun = map[string]any{}, true, x.depth
-		x.traces++
+		x.traces, x.id = x.traces+1, nil
 	case t.Name.Local == "event":
 		x.event, x.begun = map[string]any{}, x.depth
 	case key == "" || x.depth != x.begun+1: // what is nested says more of another attribute
@@ -116,6 +119,27 @@ func typed(kind, value string) any {
 	return value
 }
 
+// maxNames bounds the names of traces that are remembered.
+const maxNames = 1 << 20
+
+// caseID names the case of the open trace. Logs that were joined repeat names: the second
+// trace of a name is NAME#2.
+func (x *xes) caseID() any {
+	id := x.trace["concept:name"]
+	if id == nil {
+		return x.traces
+	}
+	name := fmt.Sprint(id)
+	n := x.names[name] + 1
+	if n > 1 || len(x.names) < maxNames {
+		x.names[name] = n
+	}
+	if n > 1 {
+		return fmt.Sprintf("%s#%d", name, n)
+	}
+	return id
+}
+
 // record makes the envelope of the event that has ended.
 func (x *xes) record(line int) Record {
 	attrs := x.event
@@ -133,11 +157,10 @@ func (x *xes) record(line int) Record {
 			attrs["case:"+k] = v
 		}
 	}
-	id := x.trace["concept:name"]
-	if id == nil {
-		id = x.traces
+	if x.id == nil {
+		x.id = x.caseID()
 	}
-	b, err := json.Marshal(map[string]any{"ts": at, "event_type": "process.step", "entity_id": x.entity, "correlation_id": id, "tags": map[string]any{"step": step}, "attrs": attrs})
+	b, err := json.Marshal(map[string]any{"ts": at, "event_type": "process.step", "entity_id": x.entity, "correlation_id": x.id, "tags": map[string]any{"step": step}, "attrs": attrs})
 	if err != nil || step == "" || at == nil {
 		return broken(line, b, "the event has no concept:name or no time:timestamp")
 	}

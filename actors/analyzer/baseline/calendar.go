@@ -64,13 +64,13 @@ func (c *Calendar) Schedule(zone *time.Location) (*Schedule, bool) {
 	if s.cut, free = emptiest(minutes); free < 4*60 {
 		return nil, false
 	}
-	first := make(map[int]float64, len(c.runs)) // by day, the first run
-	var all []float64
+	first := make([]dayRun, 0, len(c.runs))
+	all := make([]float64, 0, len(c.runs))
 	for i, r := range c.runs {
 		day := s.day(at(r, zone))
 		after := float64((minutes[i] - s.cut + dayMinutes) % dayMinutes)
-		if _, ok := first[day]; !ok {
-			first[day] = after
+		if len(first) == 0 || day > first[len(first)-1].day {
+			first = append(first, dayRun{day, after})
 			all = append(all, after)
 		}
 		s.last = day
@@ -86,23 +86,28 @@ func (c *Calendar) Schedule(zone *time.Location) (*Schedule, bool) {
 	return s, s.learn(first, all)
 }
 
+// dayRun is the first run of a day, in minutes after the cut.
+type dayRun struct {
+	day   int
+	after float64
+}
+
 // learn sets the days, and reports whether any is due.
-func (s *Schedule) learn(first map[int]float64, all []float64) bool {
-	from := s.last
-	for day := range first {
-		from = min(from, day)
-	}
-	from = max(from, s.last-recentDays+1)
+func (s *Schedule) learn(first []dayRun, all []float64) bool {
+	from := max(first[0].day, s.last-recentDays+1)
 	var seen, ran [7]int
 	for day := from; day <= s.last; day++ {
-		w := s.weekday(day)
-		if seen[w]++; has(first, day) {
-			ran[w]++
-		}
+		seen[s.weekday(day)]++
 	}
 	var own [7][]float64
-	for day, after := range first {
-		own[s.weekday(day)] = append(own[s.weekday(day)], after)
+	for w := range own {
+		own[w] = make([]float64, 0, calendarRuns/7)
+	}
+	for _, r := range first {
+		w := s.weekday(r.day)
+		if own[w] = append(own[w], r.after); r.day >= from {
+			ran[w]++
+		}
 	}
 	any := false
 	for w := range s.days {
@@ -116,8 +121,8 @@ func (s *Schedule) learn(first map[int]float64, all []float64) bool {
 		d.n, d.p10, d.p50, d.p90 = len(times), quantileOf(times, 0.1), quantileOf(times, 0.5), quantileOf(times, 0.9)
 	}
 	behind := make([]float64, 0, len(first))
-	for day, after := range first {
-		behind = append(behind, after-s.days[s.weekday(day)].p50)
+	for _, r := range first {
+		behind = append(behind, r.after-s.days[s.weekday(r.day)].p50)
 	}
 	slices.Sort(behind)
 	s.slow = quantileOf(behind, 0.99)
@@ -126,13 +131,14 @@ func (s *Schedule) learn(first map[int]float64, all []float64) bool {
 
 const dayMinutes = 24 * 60
 
-func has(m map[int]float64, day int) bool { _, ok := m[day]; return ok }
-
 func at(minutes uint32, zone *time.Location) time.Time {
 	return time.Unix(int64(minutes)*60, 0).In(zone)
 }
 
-func minuteOfDay(t time.Time) int { return t.Hour()*60 + t.Minute() }
+func minuteOfDay(t time.Time) int {
+	hour, minute, _ := t.Clock()
+	return hour*60 + minute
+}
 
 // emptiest returns the middle of the longest part of the day without a run, and how
 // many minutes that has; the day is a circle.
@@ -151,12 +157,8 @@ func emptiest(minutes []int) (middle, free int) {
 
 // day returns the day that a moment is counted to, in days since the epoch.
 func (s *Schedule) day(t time.Time) int {
-	y, m, d := t.Date()
-	day := int(time.Date(y, m, d, 0, 0, 0, 0, time.UTC).Unix() / 86400)
-	if minuteOfDay(t) < s.cut {
-		day--
-	}
-	return day
+	_, offset := t.Zone()
+	return int(math.Floor(float64(t.Unix()+int64(offset-60*s.cut)) / 86400))
 }
 
 // weekday returns the day of the week on which what is due on a day comes.
@@ -199,6 +201,9 @@ func (s *Schedule) on(day int) (Due, bool) {
 
 // Next returns what is due first after the last run.
 func (s *Schedule) Next() (Due, bool) { return s.after(s.last) }
+
+// After returns what is due first after another due time.
+func (s *Schedule) After(d *Due) (Due, bool) { return s.after(d.day) }
 
 // after returns what is due first after a day.
 func (s *Schedule) after(day int) (Due, bool) {

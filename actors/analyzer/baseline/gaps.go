@@ -14,10 +14,8 @@ type Gaps struct {
 	hist    sketch.Histogram
 	started float64 // how many began
 	ended   float64 // how many of them ended
-	origin  time.Time
-	current float64
-	first   time.Time
-	growth  growth
+	current float64 // the weight of the newest in hist
+	pace    pace
 }
 
 // Begin counts that a gap began.
@@ -26,29 +24,49 @@ func (g *Gaps) Begin() { g.started++ }
 // Forgive takes back a Begin whose end is a deviation and must not teach.
 func (g *Gaps) Forgive() { g.started = max(0, g.started-1) }
 
+// fastestDecay bounds by how much a gap outweighs the one before it: 2^(1/32). By the
+// clock alone, a weekly job would never be known from more than three runs.
+const fastestDecay = 1.0218971486541166
+
 // Learn counts a gap that ended at a time.
 func (g *Gaps) Learn(at time.Time, gap time.Duration) {
-	if g.origin.IsZero() {
-		g.origin, g.first = at, at
-	}
-	w := g.growth.since(g.origin, at)
+	ratio := g.pace.add(at)
+	w := max(1, g.current) * min(ratio, fastestDecay)
 	if w > rescaleAt {
 		g.hist.Scale(1 / w)
-		g.origin, g.current, w = at, 1, 1
+		g.current, w = 1, 1
 	}
 	g.current = max(g.current, w)
 	g.hist.Add(sketch.Bucket(gap), w)
 	g.ended++
 }
 
+// pace counts events, each weighing by its age.
+type pace struct {
+	first, newest int64   // seconds since 1970
+	count         float64 // the newest weighing 1
+}
+
+// add counts an event, and returns its weight beside the newest before it. None weighs less
+// than the first.
+func (p *pace) add(at time.Time) (ratio float64) {
+	if p.count == 0 {
+		p.first, p.newest = at.Unix(), at.Unix()
+	}
+	ratio = 1
+	if second := max(p.first, at.Unix()); second != p.newest {
+		ratio = math.Exp2(float64(second-p.newest) / HalfLife.Seconds())
+		p.newest = max(p.newest, second)
+	}
+	p.count = p.count/max(1, ratio) + min(1, ratio)
+	return ratio
+}
+
 // PerDay returns how many gaps end in a day, of late.
 func (g *Gaps) PerDay(at time.Time) float64 {
-	if g.current == 0 {
-		return 0
-	}
-	age := max(1, at.Sub(g.first).Hours()/24)
+	age := max(1, float64(at.Unix()-g.pace.first)/(24*3600))
 	half := HalfLife.Hours() / 24
-	return g.hist.Total() / g.current * math.Ln2 / half / (1 - math.Exp2(-age/half))
+	return g.pace.count * math.Ln2 / half / (1 - math.Exp2(-age/half))
 }
 
 // Continued returns how many gaps have ended, all counting alike.
@@ -138,6 +156,13 @@ func (e Expectation) Surprise(gap time.Duration) float64 {
 	return min(1, e.never+max(e.Tail(gap), 0.5/(e.N+1)/math.Pow(beyond, beyondPower)))
 }
 
+// Again is Surprise for the k-th long gap in a row. Each makes it likelier that the n gaps
+// before were short by chance: it is longer than all of them k times in n + k.
+func (e Expectation) Again(gap time.Duration, k float64) float64 {
+	beyond := max(1, float64(gap)/float64(max(1, e.P99)))
+	return min(1, e.Tail(gap)+k/(e.N+k)/math.Pow(beyond, beyondPower))
+}
+
 const beyondPower = 4
 
 // Certain returns the gap of which Surprise is p, but for those that never end.
@@ -215,3 +240,18 @@ func (g *Gaps) AtLeast(gap time.Duration) float64 {
 
 // Quantile returns the gap that a share q of the gaps is at most as long as.
 func (g *Gaps) Quantile(q float64) time.Duration { return g.hist.Within(q) }
+
+// Doubt returns the least probability of a long gap that few gaps can prove: their scatter
+// may be small by chance. It is Student's t on the logarithms, by a normal approximation.
+// The scatter comes from quantiles, which are worth two thirds of the observations; very
+// short gaps count only as far as the long ones allow.
+func (g *Gaps) Doubt(gap time.Duration) float64 {
+	n := g.Continued()
+	if n >= grown {
+		return 0
+	}
+	low, median, high := float64(g.Quantile(0.1)), float64(g.Quantile(0.5)), float64(g.Quantile(0.9))
+	scatter := max(minSpread, min(math.Log(high/low)/2, 2*math.Log(high/median))/zTenth)
+	t, df := max(0, math.Log(float64(max(1, gap))/median)/scatter), max(1, 2*(n-1)/3)
+	return stat.NormalTail(math.Sqrt((df - 0.5) * math.Log1p(t*t/(1+1.5/n)/df)))
+}

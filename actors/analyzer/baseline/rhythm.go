@@ -6,13 +6,15 @@ import "time"
 // wall. It tells how much of a span is of the hours in which it usually comes: a weekend
 // is no time for what runs on working days. The zero value has seen nothing.
 type Rhythm struct {
-	rate  [Hours]float32 // a mean over the last rhythmWeeks
-	seen  [Hours]uint8   // how often the hour was
-	hour  time.Time      // the one that is being counted
-	count float32
-	mean  float64 // the rate over all hours
-	usual float64 // the rate in which it mostly comes
-	quiet float64 // the least rate of all hours that were seen
+	rate   [Hours]float32 // a mean over the last rhythmWeeks
+	seen   [Hours]uint8   // how often the hour was
+	missed [Hours]bool    // the hour last passed in an absence that was a deviation
+	off    [Hours]bool    // the hour is part of a pause that recurs
+	hour   time.Time      // the one that is being counted
+	count  float32
+	mean   float64 // the rate over all hours
+	usual  float64 // the rate in which it mostly comes
+	quiet  float64 // the least rate of all hours that were seen
 }
 
 const (
@@ -29,26 +31,63 @@ func (r *Rhythm) Add(at time.Time, excused bool) {
 		r.hour = hour
 	}
 	if hour.After(r.hour) {
-		r.learn(r.hour, r.count)
-		if !excused {
+		r.learn(HourOfWeek(r.hour), r.count)
+		if !excused || hour.Sub(r.hour) < Hours*time.Hour {
 			from := r.hour.Add(time.Hour)
 			for n := 0; from.Before(hour) && n < longestRhythm; n++ {
-				r.learn(from, 0)
+				r.pass(HourOfWeek(from), excused)
 				from = from.Add(time.Hour)
 			}
 		}
 		r.hour, r.count = hour, 0
 		r.measure()
+		r.findPauses()
 	}
 	r.count++
 }
 
 func hourOf(at time.Time) time.Time {
-	return at.Add(-time.Duration(at.Minute())*time.Minute - time.Duration(at.Second())*time.Second - time.Duration(at.Nanosecond()))
+	_, minute, second := at.Clock()
+	return at.Add(-time.Duration(minute)*time.Minute - time.Duration(second)*time.Second - time.Duration(at.Nanosecond()))
 }
 
-func (r *Rhythm) learn(hour time.Time, count float32) {
-	h := HourOfWeek(hour)
+// pass counts an empty hour. In an absence that was a deviation, it teaches only if it was
+// never seen before, or was missed a week ago too.
+func (r *Rhythm) pass(h int, excused bool) {
+	switch {
+	case !excused || r.seen[h] == 0:
+		r.learn(h, 0)
+	case r.missed[h]:
+		r.rate[h] = 0
+	default:
+		r.missed[h] = true
+	}
+}
+
+// pauseEvents is how many events the mean rate must put into a stretch of empty hours for it
+// to be a pause: chance leaves such a stretch empty once in 3,000 times.
+const pauseEvents = 8
+
+// findPauses marks the stretches of the week in which nothing comes.
+func (r *Rhythm) findPauses() {
+	clear(r.off[:])
+	length, least := 0, float32(r.mean/10)
+	for i := 0; i < Hours || length > 0 && i < 2*Hours; i++ { // the week is a circle
+		if h := i % Hours; r.seen[h] > 0 && r.rate[h] < least {
+			length++
+			continue
+		}
+		if float64(length)*r.mean >= pauseEvents {
+			for j := i - length; j < i; j++ {
+				r.off[j%Hours] = true
+			}
+		}
+		length = 0
+	}
+}
+
+func (r *Rhythm) learn(h int, count float32) {
+	r.missed[h] = false
 	r.seen[h] = min(r.seen[h]+1, rhythmWeeks)
 	r.rate[h] += (count - r.rate[h]) / float32(r.seen[h])
 }
@@ -98,6 +137,9 @@ func (r *Rhythm) busy(hour time.Time) float64 {
 		return 1
 	}
 	h, x := HourOfWeek(hour), r.quiet
+	if r.off[h] {
+		return 0
+	}
 	if r.seen[h] > 0 {
 		x = r.smooth(h)
 	}

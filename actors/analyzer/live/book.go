@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -15,6 +16,7 @@ import (
 type book struct {
 	all   []*entropy.Deviation // by row
 	mutes []entropy.EntropyMute
+	today today
 	open  map[bookKey][]*entropy.Deviation
 	rare  map[bookKey]*entropy.Deviation // about one moment, and may become usual
 }
@@ -32,7 +34,7 @@ type bookKey struct {
 // others are about one moment.
 func lasting(channel string) bool {
 	switch channel {
-	case analyzer.Unseen, analyzer.Transition, analyzer.Sequence, analyzer.Value:
+	case analyzer.Unseen, analyzer.Transition, analyzer.Sequence, analyzer.Value, analyzer.Schedule:
 		return false
 	}
 	return true
@@ -64,7 +66,7 @@ func (b *book) apply(e *entropy.Event) {
 				b.end(before, d.At, "worse")
 			}
 			b.open[k] = []*entropy.Deviation{d}
-		} else if d.Sensitive {
+		} else if d.Sensitive || d.Channel == analyzer.Sequence {
 			if b.rare == nil {
 				b.rare = make(map[bookKey]*entropy.Deviation)
 			}
@@ -85,6 +87,17 @@ func (b *book) apply(e *entropy.Event) {
 			delete(b.rare, k)
 		}
 		delete(b.open, k)
+	}
+}
+
+// adopt marks the deviations of a step that are about one moment as normal. The analyzer ends
+// the others.
+func (b *book) adopt(entity, step string, at time.Time) {
+	f := entropy.DeviationFilter{Entity: strings.TrimSuffix(entity, "*"), Step: step}
+	for _, d := range b.all {
+		if !d.Open && d.Ended == "" && f.Selects(d) {
+			b.end(d, at, analyzer.EndedAdopted)
+		}
 	}
 }
 

@@ -50,6 +50,7 @@ func newEngine(c Config) *engine {
 	if e.skew <= 0 {
 		e.skew = 5 * time.Minute
 	}
+	e.analyzer.Mute(e.book.muted)
 	e.mapper.Limit = c.Analyzer.Cases
 	return e
 }
@@ -104,9 +105,9 @@ func (e *engine) adopt(v *entropy.Event) {
 	if v.Type != entropy.EntropyAdopted || json.Unmarshal(v.Attrs, &a) != nil {
 		return
 	}
-	if e.analyzer.Adopt(v.EntityID, a.Step, e.received) {
-		e.collect(v.ID)
-	}
+	e.book.adopt(v.EntityID, a.Step, e.received)
+	e.analyzer.Adopt(v.EntityID, a.Step, e.received)
+	e.collect(v.ID)
 }
 
 // What the journal's events are known by.

@@ -39,10 +39,13 @@ func identifier(key string) string {
 }
 
 // deviationKey names a finding: what deviates, how, and from when on.
-func deviationKey(entity, step, channel, id string, from time.Time) string {
+func deviationKey(entity, step, channel, id string, from time.Time, repeats int) string {
 	key := entity + "/" + step
 	if id != "" {
 		key += "/" + id
+	}
+	if channel == analyzer.Sequence && repeats > 0 { // the ledger has the one that was taken back
+		key += fmt.Sprint("/", repeats)
 	}
 	return fmt.Sprintf("dev:%s:%s:%s", key, channel, from.UTC().Format(time.RFC3339Nano))
 }
@@ -52,7 +55,7 @@ func deviationKey(entity, step, channel, id string, from time.Time) string {
 func deviationEvent(d *analyzer.Deviation, cause string, muted bool) (entropy.Event, error) {
 	found := d.Finding()
 	found.Muted = muted
-	key := deviationKey(d.Entity, d.Step, d.Channel, d.Case(), d.From)
+	key := deviationKey(d.Entity, d.Step, d.Channel, d.Case(), d.From, d.Repeats)
 	if d.Channel == analyzer.Missing && d.Bounded && d.Expected != nil && d.To.Sub(d.From) > d.Expected.Missing {
 		key += ":bounded" // it was said before, when it was not sure yet
 	}
@@ -63,7 +66,7 @@ func deviationEvent(d *analyzer.Deviation, cause string, muted bool) (entropy.Ev
 
 // recoveredEvent returns the event of the end of a finding.
 func recoveredEvent(x *analyzer.Ended) (entropy.Event, error) {
-	key := deviationKey(x.Entity, x.Step, x.Channel, x.Case, x.From)
+	key := deviationKey(x.Entity, x.Step, x.Channel, x.Case, x.From, x.Repeats)
 	e, err := event(entropy.EntropyRecovered, x.Entity, "rec:"+key, x.At, map[string]string{"step": x.Step, "channel": x.Channel},
 		entropy.RecoveredAttrs{Step: x.Step, Channel: x.Channel, At: x.At.UTC(), From: x.From.UTC(), How: x.How})
 	e.CorrelationID, e.CausationID = analyzer.Correlation(x.Entity, x.Step, x.Case, x.From), identifier(key)

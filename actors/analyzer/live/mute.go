@@ -21,15 +21,42 @@ func (b *book) mute(raw json.RawMessage) {
 		return
 	}
 	b.mutes = slices.DeleteFunc(b.mutes, func(x entropy.EntropyMute) bool { return x.ID == m.ID })
+	b.today = today{}
 	if !m.Ended {
 		b.mutes = append(b.mutes, m)
 	}
 }
 
+// today holds the mutes that may cover a part of one day: each event is checked against them.
+type today struct {
+	from  time.Time
+	mutes []entropy.EntropyMute
+}
+
+// near returns the mutes that may cover a time.
+func (b *book) near(at time.Time) []entropy.EntropyMute {
+	const day = 24 * time.Hour
+	if from := at.Truncate(day); !from.Equal(b.today.from) {
+		b.today = today{from, b.today.mutes[:0]}
+		for _, m := range b.mutes {
+			wide := m
+			wide.From = m.From.Add(-3 * day) // the day itself, and room for leap days and summer time
+			if wide.Covers(m.Entity, m.Step, from) {
+				b.today.mutes = append(b.today.mutes, m)
+			}
+		}
+	}
+	return b.today.mutes
+}
+
 // muted reports whether nobody wants an alarm about a step of an entity at a time.
 func (b *book) muted(entity, step string, at time.Time) bool {
-	for i := range b.mutes {
-		if b.mutes[i].Covers(entity, step, at) {
+	if len(b.mutes) == 0 {
+		return false
+	}
+	near := b.near(at)
+	for i := range near {
+		if near[i].Covers(entity, step, at) {
 			return true
 		}
 	}

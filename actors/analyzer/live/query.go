@@ -202,7 +202,11 @@ func (w *Watcher) EntropySeries(ctx context.Context, entity, step string) (s ent
 // Adopt implements [entropy.EntropyService].
 func (w *Watcher) Adopt(ctx context.Context, entity, step, reason string) error {
 	if _, err := w.EntropySeries(ctx, entity, step); err != nil {
-		return err
+		// An alarm may name what is no series: the end of a case, or the order of all steps.
+		found, _ := w.Deviations(ctx, entropy.DeviationFilter{Entity: entity, Step: step, Limit: 1})
+		if len(found) == 0 || found[0].EntityID != entity || found[0].Step != step {
+			return err
+		}
 	}
 	now := w.conf.Now()
 	e, err := event(entropy.EntropyAdopted, entity, "adopted:"+entropy.NewID(), now, map[string]string{"step": step},

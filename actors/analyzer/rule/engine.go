@@ -163,7 +163,7 @@ func (e *Engine) deviate(d *deviation, t time.Time, live bool) (orders []Order) 
 
 // remember keeps a deviation in its spell and in the trail of its entity.
 func (e *Engine) remember(d *deviation, t time.Time) {
-	if d.Channel != analyzer.Unseen && d.Channel != analyzer.Transition { // which are about one moment
+	if d.Channel != analyzer.Unseen && d.Channel != analyzer.Transition && d.Channel != analyzer.Schedule { // which are about one moment
 		e.open(d, t)
 	}
 	tr, ok := e.trails.get(d.event.EntityID)

@@ -70,7 +70,7 @@ type Shift struct {
 // could count. The generator of the permutations is seeded by the position, so
 // the same stream gives the same changes.
 //
-// A point is reported when it is the highest within a window on both sides:
+// A point is reported when it is the highest and the statistic has fallen since:
 // what happened is known one to two windows of cases later. It is owned by one
 // goroutine.
 type Drift struct {
@@ -143,7 +143,7 @@ func (d *Drift) Replace(n int, steps []string) {
 }
 
 // consider looks at a point, keeps the highest, and returns that once a window
-// has passed without a higher one.
+// has passed without a higher one, or the statistic has fallen to half of it.
 func (d *Drift) consider(point int) *Change {
 	var confirmed *Change
 	if d.peak != nil && point-d.peak.Case >= d.config.Window {
@@ -156,6 +156,10 @@ func (d *Drift) consider(point int) *Change {
 	z, bits := d.deviation()
 	if bits >= d.config.Bits && (d.peak == nil || z > d.peak.Z) {
 		d.peak = &Change{Case: point, Z: z, Bits: bits, Why: d.explain()}
+	}
+	if d.peak != nil && z < d.peak.Z/2 && point-d.peak.Case >= d.config.Window/4 {
+		confirmed, d.peak = d.peak, nil
+		d.last = confirmed.Case
 	}
 	return confirmed
 }

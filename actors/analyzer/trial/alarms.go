@@ -2,7 +2,6 @@ package trial
 
 import (
 	"encoding/json"
-	"fmt"
 	"iter"
 	"slices"
 	"time"
@@ -103,22 +102,34 @@ func CaseAlarms(events iter.Seq[entropy.Event], abnormal map[string]bool) (r [se
 	return r
 }
 
+// ByTime sorts the events of a log by their times, as an import does.
+func ByTime(events []entropy.Event) {
+	slices.SortStableFunc(events, func(a, b entropy.Event) int { return a.TS.Compare(b.TS) })
+}
+
+// InTurn gives the events of a log times at which one case follows the other, as the
+// published comparison reads them.
+func InTurn(events []entropy.Event) {
+	at := time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
+	for i := range events {
+		if at = at.Add(time.Minute); i > 0 && events[i].CorrelationID != events[i-1].CorrelationID {
+			at = at.Truncate(time.Hour).Add(time.Hour)
+		}
+		events[i].TS = at
+	}
+}
+
 // DriftAlarms matches the alarms about a changed order with the cases at which a log
 // changes, and returns how many there were and how many are right.
-func DriftAlarms(cases []score.Case, truth []int) (found, matched [settings]int) {
-	start := time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
-	index := make(map[string]int, len(cases))
-	alarms := Analyze(func(yield func(entropy.Event) bool) {
-		for i, c := range cases {
-			id := fmt.Sprintf("%d", i)
-			index[id] = i
-			for n, step := range c.Steps {
-				if !yield(Event("process:log", step, id, start.Add(time.Duration(i)*time.Hour+time.Duration(n)*time.Minute), nil)) {
-					return
-				}
-			}
+// It numbers the cases as they begin.
+func DriftAlarms(events []entropy.Event, truth []int) (found, matched [settings]int) {
+	index := map[string]int{}
+	for i := range events {
+		if _, ok := index[events[i].CorrelationID]; !ok {
+			index[events[i].CorrelationID] = len(index)
 		}
-	})
+	}
+	alarms := Analyze(slices.Values(events))
 	for k, list := range alarms {
 		var at []int
 		for _, d := range list {

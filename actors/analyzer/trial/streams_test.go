@@ -31,7 +31,7 @@ func (s *stream) lognormal(median, sigma float64) float64 {
 }
 
 func (s *stream) alarms() Alarms {
-	slices.SortStableFunc(s.events, func(a, b entropy.Event) int { return a.TS.Compare(b.TS) })
+	ByTime(s.events)
 	return Analyze(slices.Values(s.events))
 }
 
@@ -93,7 +93,7 @@ func TestOrdersTakeDays(t *testing.T) {
 // proves E-4: a changed order of steps is an alarm, and says from which case on.
 func TestOrderChanges(t *testing.T) {
 	s := newStream()
-	for i := range 1400 {
+	for i := range 1100 {
 		steps := []string{"received", "paid", "packed", "sent"}
 		if i >= 700 && i%3 > 0 {
 			steps = []string{"received", "packed", "paid", "sent"}

@@ -1,0 +1,105 @@
+package baseline
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// Move says that a daily run comes at another time of the day.
+type Move struct {
+	Since time.Time // the first run at the new time
+	To    time.Time // the new time of the day; its date means nothing
+	From  time.Time // the old one, To less the move
+	Runs  int       // at the new time
+	N     int       // before them
+	P     float64   // that so many in a row lie so far out by chance
+}
+
+// How many runs in a row tell a move.
+const (
+	fewestMoved = 3
+	mostMoved   = 7
+)
+
+// leastMove is the smallest move that counts, in minutes.
+const leastMove = 10
+
+// Follow looks whether the last runs agree on a new time of the day, as chance has it with a
+// probability of at most limit. If so it moves the earlier runs there too, so that the calendar
+// keeps its days of the week and its scatter.
+func (c *Calendar) Follow(zone *time.Location, limit float64) (Move, bool) {
+	n := len(c.runs)
+	if n < Young+fewestMoved || !c.shifted(zone) {
+		return Move{}, false
+	}
+	for k := fewestMoved; k <= mostMoved; k++ {
+		if m, ok := c.moved(k, zone); ok && m.P <= limit {
+			for i := range c.runs[:n-k] {
+				c.runs[i] = uint32(max(0, int64(c.runs[i])+int64(m.To.Sub(m.From)/time.Minute)))
+			}
+			return m, true
+		}
+	}
+	return Move{}, false
+}
+
+// shifted is a cheap first look: whether each of the last runs lies much nearer to the newest than
+// to a run from before any move.
+func (c *Calendar) shifted(zone *time.Location) bool {
+	n := len(c.runs)
+	for i := n - fewestMoved; i < n; i++ {
+		if math.Abs(c.offset(i, c.minute(i-mostMoved, zone), zone)) <= max(leastMove/2, 2*math.Abs(c.offset(i, c.minute(n-1, zone), zone))) {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *Calendar) minute(run int, zone *time.Location) float64 {
+	return float64(minuteOfDay(at(c.runs[run], zone)))
+}
+
+// offset returns how many minutes after a time of the day a run came, within half a day.
+func (c *Calendar) offset(run int, minute float64, zone *time.Location) float64 {
+	return math.Remainder(c.minute(run, zone)-minute, dayMinutes)
+}
+
+// moved compares the last k runs with those before them, by their ranks: where m of n earlier
+// runs lay as far out, the next does with a probability of (m + 1) / (n + 1).
+func (c *Calendar) moved(k int, zone *time.Location) (Move, bool) {
+	n := len(c.runs) - k
+	s, ok := (&Calendar{c.runs[:n]}).Schedule(zone)
+	if !ok {
+		return Move{}, false
+	}
+	usual := s.days[s.weekday(s.last)]
+	was, first := math.Mod(float64(s.cut)+usual.p50, dayMinutes), c.minute(n, zone)
+	window := max(leastMove, 2*(usual.p90-usual.p10))
+	nearest, times := math.Inf(1), make([]float64, k)
+	for i := range times {
+		times[i] = first + c.offset(n+i, first, zone)
+		nearest = min(nearest, math.Abs(c.offset(n+i, was, zone)))
+	}
+	slices.Sort(times)
+	m := Move{Since: at(c.runs[n], zone), Runs: k, N: n, P: 1}
+	days := s.day(at(c.runs[n+k-1], zone)) - s.day(m.Since)
+	if nearest <= window || times[k-1]-times[0] > 2*window || days < fewestMoved-1 {
+		return Move{}, false
+	}
+	far := 0
+	for i := range n {
+		if math.Abs(c.offset(i, was, zone)) >= nearest {
+			far++
+		}
+	}
+	for i := range k {
+		m.P *= float64(far+1+i) / float64(n+1+i)
+	}
+	by := math.Mod(quantileOf(times, 0.5)+dayMinutes, dayMinutes) - was
+	if math.Abs(by) > 0.75*dayMinutes { // a few hours over midnight; any other move keeps the date
+		by = math.Remainder(by, dayMinutes)
+	}
+	m.From, m.To = time.Unix(int64(60*was), 0).UTC(), time.Unix(int64(60*(was+by)), 0).UTC()
+	return m, true
+}

@@ -1,0 +1,66 @@
+package analyzer
+
+import "time"
+
+// Mute tells the analyzer how to learn whether a step of an entity is in maintenance, or on
+// holiday, at a time. Nothing is due then, and a fault that outlasts that time is found again.
+func (a *Analyzer) Mute(muted func(entity, step string, at time.Time) bool) { a.muted = muted }
+
+// followMute notes when the events of a series enter a mute. When they leave it, the deviations
+// that began in it end, and the unfinished windows are dropped: only later events can alarm.
+func (a *Analyzer) followMute(s *series, at time.Time) {
+	from := s.mutedAt
+	if a.muted(s.name(), s.step, at) {
+		if from.IsZero() {
+			s.mutedAt = at
+		}
+		return
+	}
+	if from.IsZero() || at.Before(from) {
+		return
+	}
+	s.mutedAt, s.now, s.lastP = time.Time{}, window{}, 0
+	s.windows++
+	if !s.opened.Before(from) {
+		a.windowEnded(s, at, EndedGivenUp)
+	}
+	if r := s.runs; r != nil {
+		if r.streak = (streak{}); !r.opened.Before(from) {
+			a.runEnded(s, at, EndedGivenUp)
+		}
+	}
+	if x := s.outcomes; x != nil {
+		if x.now, x.cases, x.lastP = nil, nil, 0; !x.opened.Before(from) {
+			a.outcomesEnded(s, at, EndedGivenUp)
+		}
+	}
+}
+
+// postpone begins a wait again if its event was expected, or becomes overdue, during a mute,
+// and reports whether it did.
+func (a *Analyzer) postpone(w *wait) bool {
+	if w.stage == idle || w.stage == certain {
+		return false
+	}
+	s, since := w.series, w.due
+	if !a.muted(s.name(), s.step, since) {
+		if since = w.after(w.expect.P50); w.stage != patient || !a.muted(s.name(), s.step, since) {
+			return false
+		}
+	}
+	a.absentEnded(w, w.due, EndedGivenUp)
+	if w.excused.IsZero() {
+		w.excused = since
+	}
+	// The steps grow, so that a long mute costs few of them.
+	w.since, w.stage = since.Add(max(time.Second, since.Sub(w.excused)/16)), patient
+	if w.by != nil {
+		if schedule, ok := s.days.Schedule(a.config.Zone); ok {
+			if due, ok := schedule.After(w.by); ok {
+				w.since, w.expect, w.by = w.by.At, due.Expect(w.by.At), &due
+			}
+		}
+	}
+	a.waits.arm(w, w.after(a.patience(w.expect)))
+	return true
+}
