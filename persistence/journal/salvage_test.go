@@ -75,6 +75,14 @@ func TestRepairRunsNoJobAgain(t *testing.T) {
 			if keptEnd := j.Removed() > 0; j.Contains(end) != keptEnd {
 				t.Errorf("the old end was saved: %t; its position is known: %t", keptEnd, j.Contains(end))
 			}
+			for _, upto := range []uint64{j.Removed() + 40, j.Seq() - 10} { // the retention works on the result
+				if _, err := j.Cut(t.Context(), Cut{Upto: upto, Gone: map[int64]bool{}}); err != nil {
+					t.Fatal(err)
+				}
+				if v, err := j.Verify(t.Context(), nil); err != nil || !v.OK() {
+					t.Fatalf("cut at %d: %v\n%s", upto, err, v.String())
+				}
+			}
 		})
 	}
 }
