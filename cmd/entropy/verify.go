@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	"github.com/entropy-fabric/entropy/persistence/journal"
+	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
 // storeDir is the artifact store's directory below the data directory.
@@ -24,7 +26,8 @@ const storeDir = "store"
 // verification is what verify found.
 type verification struct {
 	Journal journal.Report `json:"journal"`
-	Content *contentReport `json:"content"` // nil: not looked at
+	Content *contentReport `json:"content"`          // nil: not looked at
+	Others  []string       `json:"others,omitempty"` // damage to the ledger and to jobs' output, in words
 }
 
 // contentReport is what verify found in the artifact store.
@@ -38,7 +41,7 @@ type contentReport struct {
 }
 
 func (v *verification) problems() int {
-	n := int(v.Journal.ProblemCount)
+	n := int(v.Journal.ProblemCount) + len(v.Others)
 	if v.Content != nil {
 		n += len(v.Content.Damaged) + len(v.Content.Missing)
 	}
@@ -48,7 +51,8 @@ func (v *verification) problems() int {
 const verifyLong = `Verify a control plane's data directory: that the journal is whole, gapless and
 sealed; that replaying it gives the tables beside it, byte for byte; that every
 stored content has the SHA-256 it is stored under; and that the content of every
-artifact is there, of jobs and of attempts that failed. It changes nothing.
+artifact is there, of jobs and of attempts that failed. It also checks the ledger, and
+output that is older than a day or two. It changes nothing.
 
 The control plane must be stopped, except with --journal-only. Exit code 1: at
 least one problem was found.`
@@ -129,7 +133,22 @@ func (v *verification) withContent(ctx context.Context, reader *journal.Reader, 
 	})
 	slices.Sort(c.Missing)
 	v.Content = c
-	return err
+	v.lookAtOthers(ctx, store, data)
+	return cmp.Or(err, ctx.Err())
+}
+
+// lookAtOthers verifies what no job needs to run: output, and the ledger.
+func (v *verification) lookAtOthers(ctx context.Context, store *artifact.Store, data string) {
+	_, bad, err := store.VerifyLogs(ctx)
+	for _, name := range bad {
+		v.Others = append(v.Others, "output "+name+" is damaged; a backup may have it")
+	}
+	if err != nil {
+		v.Others = append(v.Others, artifact.PackedFile+": "+err.Error()+"; a backup may have it")
+	}
+	if err := ledgerdb.Verify(ctx, filepath.Join(data, fabric.LedgerFile)); err != nil {
+		v.Others = append(v.Others, fabric.LedgerFile+": "+err.Error()+"; restore a backup, or move the file away and import again what came from outside")
+	}
 }
 
 // look notes which artifacts of a job are not stored.
@@ -186,6 +205,9 @@ func (a *app) drawVerification(v *verification, jobs bool) error {
 		for _, name := range v.Content.Missing {
 			t.row("PROBLEM", "artifact "+name+" is not stored")
 		}
+	}
+	for _, damage := range v.Others {
+		t.row("PROBLEM", damage)
 	}
 	if v.problems() == 0 {
 		t.row("Verified", "no problem found")

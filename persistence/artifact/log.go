@@ -4,6 +4,7 @@ import (
 	"errors"
 	"hash/fnv"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
@@ -177,6 +178,12 @@ func checkLog(a entropy.AssignmentID, stream string) error {
 func (s *Store) logPath(a entropy.AssignmentID, stream string) string {
 	d := shard(string(a)) % uint32(len(digits))
 	return s.path(logDir, digits[d:d+1], string(a)+"."+stream)
+}
+
+// splitLogName returns whose output a file has. The ID of an assignment may have dots.
+func splitLogName(name string) (a entropy.AssignmentID, stream string) {
+	dot := strings.LastIndexByte(name, '.')
+	return entropy.AssignmentID(name[:max(dot, 0)]), name[dot+1:]
 }
 
 func shard(name string) uint32 {

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -58,7 +57,7 @@ func (p *packed) open(create bool) (*sql.DB, error) {
 	if _, err := db.Exec(`CREATE TABLE IF NOT EXISTS output(
 		assignment TEXT NOT NULL, stream TEXT NOT NULL,
 		size INTEGER NOT NULL, -- of the output; data is shorter when it is compressed with zstd
-		data BLOB NOT NULL, PRIMARY KEY (assignment, stream)) STRICT, WITHOUT ROWID`); err != nil {
+		data BLOB NOT NULL, PRIMARY KEY (assignment, stream)) STRICT, WITHOUT ROWID;` + checksumTable); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	_ = sqlite3.MakeShrinkable(context.Background(), db) // when it cannot now, it can when output goes
@@ -131,7 +130,7 @@ func (p *packed) remove(ids []entropy.AssignmentID) error {
 		return err
 	}
 	for _, id := range ids {
-		if _, err := tx.Exec("DELETE FROM output WHERE assignment=?", string(id)); err != nil {
+		if _, err := tx.Exec("DELETE FROM output WHERE assignment=?; DELETE FROM checksum WHERE assignment=?", string(id), string(id)); err != nil {
 			return errors.Join(err, tx.Rollback())
 		}
 	}
@@ -157,8 +156,8 @@ func (s *Store) ShrinkLogs(ctx context.Context) error {
 	return err
 }
 
-// PackLogs moves small output that nobody has added to since a time into one database. It
-// returns how many files are gone.
+// PackLogs moves small output that nobody has added to since a time into one database, and gives
+// such output of any size a checksum. It returns how many files are gone.
 func (s *Store) PackLogs(ctx context.Context, before time.Time) (n int, err error) {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	if err != nil {
@@ -171,11 +170,13 @@ func (s *Store) PackLogs(ctx context.Context, before time.Time) (n int, err erro
 		if err != nil {
 			return n, s.fault("pack output", err)
 		}
-		var some []string
+		var some, small []string
 		for at, e := range files {
 			info, err := e.Info()
-			if err == nil && info.Mode().IsRegular() && info.Size() < packBelow && info.ModTime().Before(before) {
-				some = append(some, e.Name())
+			if err == nil && info.Mode().IsRegular() && info.ModTime().Before(before) {
+				if some = append(some, e.Name()); info.Size() < packBelow {
+					small = append(small, e.Name())
+				}
 			}
 			if len(some) < packAtOne && at < len(files)-1 || len(some) == 0 {
 				continue
@@ -183,22 +184,25 @@ func (s *Store) PackLogs(ctx context.Context, before time.Time) (n int, err erro
 			if err := ctx.Err(); err != nil {
 				return n, err
 			}
-			if err := s.packSome(z, some); err != nil {
+			if err := s.packSome(ctx, z, some, small); err != nil {
 				return n, s.fault("pack output", err)
 			}
-			n, some = n+len(some), some[:0]
+			n, some, small = n+len(small), some[:0], small[:0]
 		}
 	}
 	return n, nil
 }
 
-// packSome moves some logs. Each is in the database, on disk, before its file goes.
-func (s *Store) packSome(z *zstd.Encoder, names []string) error {
+// packSome sums some logs, and moves the small ones. Each is in the database, on disk, before its file goes.
+func (s *Store) packSome(ctx context.Context, z *zstd.Encoder, all, small []string) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
 	defer s.leave()
 	db, err := s.packed.open(true)
+	if err == nil {
+		err = s.sumSome(ctx, db, all)
+	}
 	if err != nil {
 		return err
 	}
@@ -213,10 +217,9 @@ func (s *Store) packSome(z *zstd.Encoder, names []string) error {
 		size       int
 	}
 	var there []log
-	for _, name := range names {
-		id, stream, ok := strings.Cut(name, ".")
-		a := entropy.AssignmentID(id)
-		if !ok || checkLog(a, stream) != nil || exists(s.logPath(a, stream)+".end") {
+	for _, name := range small {
+		a, stream := splitLogName(name)
+		if checkLog(a, stream) != nil || exists(s.logPath(a, stream)+".end") {
 			continue
 		}
 		data, err := os.ReadFile(s.logPath(a, stream))
@@ -224,13 +227,13 @@ func (s *Store) packSome(z *zstd.Encoder, names []string) error {
 			return err
 		}
 		size := len(data)
-		if small := z.EncodeAll(data, nil); len(small) < size {
-			data = small
+		if shorter := z.EncodeAll(data, nil); len(shorter) < size {
+			data = shorter
 		}
 		if data == nil {
 			data = []byte{}
 		}
-		if _, err := tx.Exec("INSERT OR REPLACE INTO output(assignment, stream, size, data) VALUES (?,?,?,?)", id, stream, size, data); err != nil {
+		if _, err := tx.Exec("INSERT OR REPLACE INTO output(assignment, stream, size, data) VALUES (?,?,?,?)", a, stream, size, data); err != nil {
 			return err
 		}
 		there = append(there, log{a, stream, size})

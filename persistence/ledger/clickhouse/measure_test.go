@@ -185,7 +185,7 @@ func forget(t *testing.T, l *sqlite.Ledger, path string) {
 	}
 	defer db.Close()
 	if _, err := db.Exec(`DROP TABLE latency; DROP TABLE transition; DROP TABLE case_step; DROP TABLE action; DROP TABLE action_error; DROP TABLE deviation; DROP TABLE mirror; DROP TABLE formerly; DROP TABLE referred;
-		ALTER TABLE event DROP COLUMN prev; ALTER TABLE dead_letter DROP COLUMN equal; PRAGMA user_version=1`); err != nil {
+		ALTER TABLE event DROP COLUMN prev; ALTER TABLE event DROP COLUMN crc; ALTER TABLE dead_letter DROP COLUMN equal; PRAGMA user_version=1`); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -110,7 +110,7 @@ func insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []entropy.Observa
 	if err := tx.QueryRowContext(ctx, "SELECT "+nextRow).Scan(&row); err != nil {
 		return nil, err
 	}
-	st, err := tx.PrepareContext(ctx, "INSERT INTO event (row, id, ts, entity, type, received_at, origin, body, prev) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO NOTHING")
+	st, err := tx.PrepareContext(ctx, "INSERT INTO event (row, id, ts, entity, type, received_at, origin, body, prev, crc) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO NOTHING")
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +132,8 @@ func insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []entropy.Observa
 		if err != nil {
 			return nil, err
 		}
-		r, err := st.ExecContext(ctx, row, e.ID, e.TS.UnixMicro(), e.EntityID, e.Type, at.UnixMicro(), obs[i].Origin, string(obs[i].Body), prev)
+		r, err := st.ExecContext(ctx, row, e.ID, e.TS.UnixMicro(), e.EntityID, e.Type, at.UnixMicro(), obs[i].Origin, string(obs[i].Body), prev,
+			checksum(obs[i].Body, e.TS.UnixMicro(), at.UnixMicro(), obs[i].Origin))
 		if err != nil {
 			return nil, fmt.Errorf("event %s: %w", e.ID, err)
 		}

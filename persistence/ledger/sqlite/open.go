@@ -28,26 +28,28 @@ var schema3 string
 //go:embed schema/0004_referred.sql
 var schema4 string
 
+//go:embed schema/0005_checksum.sql
+var schema5 string
+
 // migrations bring a file from the format of their index to the next.
 var migrations = []func(ctx context.Context, tx *sql.Tx) error{
-	func(ctx context.Context, tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, schema1)
-		return err
-	},
+	script(schema1),
 	func(ctx context.Context, tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, schema2); err != nil {
 			return err
 		}
 		return recount(ctx, tx)
 	},
-	func(ctx context.Context, tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, schema3)
+	script(schema3),
+	script(schema4),
+	script(schema5),
+}
+
+func script(text string) func(context.Context, *sql.Tx) error {
+	return func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, text)
 		return err
-	},
-	func(ctx context.Context, tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, schema4)
-		return err
-	},
+	}
 }
 
 // applicationID marks the file: "EntL" in ASCII. Its user_version is its format, the

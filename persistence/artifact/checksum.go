@@ -1,0 +1,94 @@
+package artifact
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"hash/crc32"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/sqlite3"
+)
+
+// Output grows while its job runs, so it gets its checksum when it has come to rest. The
+// checksums of packed and of large output are in the same database.
+
+const checksumTable = `CREATE TABLE IF NOT EXISTS checksum(
+	assignment TEXT NOT NULL, stream TEXT NOT NULL,
+	size INTEGER NOT NULL, -- of the output then
+	crc INTEGER NOT NULL,  -- CRC-32C of the output as it is read
+	PRIMARY KEY (assignment, stream)) STRICT, WITHOUT ROWID`
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// logSum is a row of the table checksum.
+type logSum struct {
+	assignment entropy.AssignmentID
+	stream     string
+	size       int64
+	crc        uint32
+}
+
+// sumLog reads a whole log.
+func (s *Store) sumLog(ctx context.Context, a entropy.AssignmentID, stream string) (logSum, error) {
+	sum := logSum{assignment: a, stream: stream}
+	for ctx.Err() == nil {
+		data, next, err := s.ReadLog(a, stream, sum.size, 0)
+		if err != nil || next == sum.size {
+			return sum, err
+		}
+		sum.size, sum.crc = next, crc32.Update(sum.crc, castagnoli, data)
+	}
+	return sum, ctx.Err()
+}
+
+// sumSome keeps the checksums of the logs in these files, of those that have none or have grown.
+func (s *Store) sumSome(ctx context.Context, db *sql.DB, names []string) error {
+	var values []any
+	for _, name := range names {
+		a, stream := splitLogName(name)
+		var size int64
+		if err := db.QueryRowContext(ctx, "SELECT coalesce(max(size), 0) FROM checksum WHERE assignment=? AND stream=?", a, stream).Scan(&size); err != nil {
+			return err
+		}
+		if s.LogSize(a, stream) <= size {
+			continue
+		}
+		sum, err := s.sumLog(ctx, a, stream)
+		if err != nil {
+			return err
+		}
+		values = append(values, a, stream, sum.size, sum.crc)
+	}
+	if len(values) == 0 {
+		return nil
+	}
+	_, err := db.ExecContext(ctx, "INSERT OR REPLACE INTO checksum VALUES (?,?,?,?)"+strings.Repeat(",(?,?,?,?)", len(values)/4-1), values...) //nolint:gosec // only placeholders
+	return err
+}
+
+// VerifyLogs reads all output that has a checksum. It returns how many logs it read, and the
+// damaged ones as ASSIGNMENT.STREAM. An error says that [PackedFile] is damaged, or that ctx ended.
+func (s *Store) VerifyLogs(ctx context.Context) (checked int, bad []string, err error) {
+	db, err := s.packed.open(false)
+	if err != nil || db == nil {
+		return 0, nil, err
+	}
+	if err := sqlite3.CheckIntegrity(ctx, db); err != nil {
+		return 0, nil, err
+	}
+	for want := (logSum{}); ; checked++ { // row by row: reading a log needs the one connection
+		err := db.QueryRowContext(ctx, "SELECT assignment, stream, size, crc FROM checksum WHERE (assignment, stream) > (?, ?) ORDER BY assignment, stream LIMIT 1",
+			want.assignment, want.stream).Scan(&want.assignment, &want.stream, &want.size, &want.crc)
+		if errors.Is(err, sql.ErrNoRows) {
+			return checked, bad, nil
+		}
+		if err != nil {
+			return checked, bad, err
+		}
+		if got, err := s.sumLog(ctx, want.assignment, want.stream); err != nil || got != want && got.size <= want.size {
+			bad = append(bad, string(want.assignment)+"."+want.stream)
+		}
+	}
+}
