@@ -11,7 +11,7 @@ import (
 
 // The garbage that a control plane may gather before it collects.
 const (
-	heapRoom    = 256 << 20       // bytes of the live heap and its garbage together
+	heapRoom    = 512 << 20       // bytes of garbage, less two for each live byte
 	mostGrowth  = 400             // percent of a small live heap
 	leastGrowth = 40              // percent of any
 	enough      = 4 * time.Second // between two collections: rarer ones save nothing
@@ -46,5 +46,5 @@ func (p *pacer) pace() {
 // growth returns by how many percent a heap may grow, by its live bytes and the bytes that
 // the program allocates in a second.
 func growth(live, rate float64) int {
-	return int(max(leastGrowth, min(mostGrowth, 100*min(heapRoom-live, rate*enough.Seconds())/max(live, 1))))
+	return int(max(leastGrowth, min(mostGrowth, 100*min(heapRoom-2*live, rate*enough.Seconds())/max(live, 1))))
 }

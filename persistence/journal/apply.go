@@ -1,5 +1,10 @@
 package journal
 
+import (
+	"cmp"
+	"slices"
+)
+
 // net is what a batch does to one entity in the end: several changes of it are
 // written once, as the last says.
 type net struct {
@@ -37,6 +42,9 @@ func (t *tx) project(batch []*request) error {
 		if err := t.store(n); err != nil {
 			return err
 		}
+	}
+	if err := t.updateJobs(slices.DeleteFunc(order, func(n *net) bool { return n.last.job == nil || n.expected == 0 })); err != nil {
+		return err
 	}
 	return t.flushJobs()
 }
@@ -93,21 +101,47 @@ func (t *tx) store(n *net) error {
 		t.addJob(n.last.no, row)
 		return nil
 	}
-	if err := t.updateJob(row, n); err != nil || row.record == "" {
-		return err
+	if row.record == "" {
+		return nil
 	}
 	_, err := t.w.recordJob.exec(n.last.no, int64(row.version), row.record)
 	return err
 }
 
-func (t *tx) updateJob(row *jobRow, n *net) error {
-	if row.same {
-		changed, err := t.w.updateJob.exec(int64(row.version), row.state, n.last.no, int64(n.expected))
-		return moved(changed, err, n)
+// updateJobs writes the rows of jobs that exist. Jobs that came together mostly go on together,
+// so one statement writes each run of neighbors that change alike.
+func (t *tx) updateJobs(nets []*net) error {
+	slices.SortFunc(nets, func(a, b *net) int { return cmp.Compare(a.last.no, b.last.no) })
+	for len(nets) > 0 {
+		n := 1
+		for n < len(nets) && nets[n].continues(nets[n-1]) {
+			n++
+		}
+		if err := t.updateRun(nets[0], int64(n)); err != nil {
+			return err
+		}
+		nets = nets[n:]
 	}
-	changed, err := t.w.turnJob.exec(int64(row.version), row.state, row.held, row.excluded, row.retried, row.blocked, int64(row.priority), row.eligible, row.wake, row.finished,
-		n.last.no, int64(n.expected))
-	return moved(changed, err, n)
+	return nil
+}
+
+// continues reports whether n is of the job behind that of before, and changes its row alike.
+func (n *net) continues(before *net) bool {
+	a, b := before.last.job, n.last.job
+	return n.last.no == before.last.no+1 && n.expected == before.expected &&
+		a.version == b.version && a.state == b.state && a.same == b.same && (a.same || a.turning == b.turning)
+}
+
+// updateRun changes count rows as it changes the first.
+func (t *tx) updateRun(first *net, count int64) (err error) {
+	var changed int64
+	if row, no := first.last.job, first.last.no; row.same {
+		changed, err = t.w.updateJob.exec(int64(row.version), row.state, no, no+count-1, int64(first.expected))
+	} else {
+		changed, err = t.w.turnJob.exec(int64(row.version), row.state, row.held, row.excluded, row.retried, row.blocked, int64(row.priority), row.eligible, row.wake, row.finished,
+			no, no+count-1, int64(first.expected))
+	}
+	return moved(changed == count, err, first)
 }
 
 func (t *tx) storeDoc(n *net) error {
@@ -120,15 +154,15 @@ func (t *tx) storeDoc(n *net) error {
 		return t.storeAction(n)
 	}
 	changed, err := t.w.updateDoc.exec(v, d.record, d.kind, d.id, int64(n.expected))
-	if err = moved(changed, err, n); err != nil {
+	if err = moved(changed == 1, err, n); err != nil {
 		return err
 	}
 	return t.storeAction(n)
 }
 
-// moved reports a conflict when an update found no row at the expected version.
-func moved(changed int64, err error, n *net) error {
-	if err == nil && changed == 0 {
+// moved reports a conflict when an update did not find its rows at the expected version.
+func moved(found bool, err error, n *net) error {
+	if err == nil && !found {
 		return conflict("%s is not at version %d", n.last.change.Entity, n.expected)
 	}
 	return err

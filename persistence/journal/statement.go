@@ -41,7 +41,8 @@ func (s *stmt) close() error {
 }
 
 // inserter gathers rows of one table and inserts many with one statement: a third
-// faster than one by one.
+// faster than one by one. OR FAIL spares SQLite a copy of each page to undo the statement: the
+// writer rolls back after any error.
 type inserter struct {
 	width int
 	sizes []*stmt // for chunkRows[i] rows
@@ -56,7 +57,7 @@ func (c *conn) inserter(table string, columns ...string) (*inserter, error) {
 	in := &inserter{width: len(columns)}
 	row := "(" + strings.Repeat("?,", len(columns)-1) + "?)"
 	for _, n := range chunkRows {
-		s, err := c.statement("INSERT INTO " + table + "(" + strings.Join(columns, ",") + ") VALUES " +
+		s, err := c.statement("INSERT OR FAIL INTO " + table + "(" + strings.Join(columns, ",") + ") VALUES " +
 			strings.Repeat(row+",", n-1) + row)
 		if err != nil {
 			return nil, errors.Join(err, in.close())

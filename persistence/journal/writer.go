@@ -64,8 +64,9 @@ func (w *writer) prepareStatements() (err error) {
 	many(&w.labels, "job_label", "key", "value", "ordinal")
 	many(&w.links, "job_link", "kind", "target", "ordinal")
 	many(&w.records, "job_record", "ordinal", "version", "record")
-	one(&w.updateJob, "UPDATE job SET version=?, state=? WHERE ordinal=? AND version=?")
-	one(&w.turnJob, `UPDATE job SET version=?, state=?, held=?, excluded=?, retried=?, blocked=?, priority=?, eligible_ms=?, wake_ms=?, finished_ms=? WHERE ordinal=? AND version=?`)
+	one(&w.updateJob, "UPDATE OR FAIL job SET version=?, state=? WHERE ordinal BETWEEN ? AND ? AND version=?")
+	one(&w.turnJob, `UPDATE OR FAIL job SET version=?, state=?, held=?, excluded=?, retried=?, blocked=?, priority=?, eligible_ms=?, wake_ms=?, finished_ms=?
+		WHERE ordinal BETWEEN ? AND ? AND version=?`)
 	one(&w.recordJob, "INSERT OR REPLACE INTO job_record(ordinal, version, record) VALUES (?,?,?)")
 	one(&w.grantLease, "INSERT INTO lease(ordinal, assignment_id, worker_id, incarnation, claim_seq) VALUES (?,?,?,?,?)")
 	// Not INSERT OR REPLACE: that would also take the row of another job that
