@@ -88,7 +88,7 @@ func (c *Control) openBus(ctx context.Context) error {
 	c.ensureCommands(ctx, c.tokens.Commands())
 	c.facts = bus.NewSink(c.bus, c.journal)
 	c.facts.TellAskers(c.askerOf)
-	return c.addRelay(outbox.Config{Name: "bus", Sink: c.facts, GiveWay: relayMayLag, Gather: relayGathers})
+	return c.addRelay(outbox.Config{Name: "bus", Sink: c.facts, Gather: relayGathers})
 }
 
 // ensureCommands makes the queues of commands: executors bind to what is there.
@@ -99,10 +99,6 @@ func (c *Control) ensureCommands(ctx context.Context, commands []string) {
 		}
 	}
 }
-
-// relayMayLag is how far the facts may be behind while the journal is busy: jobs go
-// first on a machine that has too much to do.
-const relayMayLag = time.Minute
 
 // relayGathers is how often sinks are written to at most under a steady flow: each
 // delivery costs flushes of the disk that whoever waits for the journal needs.

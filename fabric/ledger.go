@@ -58,8 +58,7 @@ func (c *Control) openLedger(ctx context.Context) error {
 	if err := c.openClickHouse(ctx); err != nil {
 		return err
 	}
-	// This relay does not give way: the analyzer must see starts and losses as they happen. It
-	// gathers for longer, because each delivery also wakes all followers of the ledger.
+	// This relay gathers for longer, because each delivery also wakes all followers of the ledger.
 	return c.addRelay(outbox.Config{Name: "ledger", Sink: ledgerSink{c.ledger, c.journal.Epoch()}, Gather: 5 * relayGathers})
 }
 

@@ -13,9 +13,8 @@ import (
 // when something is wrong.
 const statusTimeout = 2 * time.Second
 
-// lateAfter is how long a sink may be behind before it is an alarm. While the journal
-// is busy, being late by [relayMayLag] is meant.
-const lateAfter = 2 * relayMayLag
+// lateAfter is how long a sink may be behind before it is an alarm.
+const lateAfter = 2 * time.Minute
 
 // service is the fabric, with what only the wiring sees in its status: the bus, the
 // outbox and the ledger.

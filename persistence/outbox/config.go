@@ -48,11 +48,6 @@ type Config struct {
 	Cursor string
 	// Batch is how many events are delivered at a time. 0 means 256.
 	Batch int
-	// GiveWay lets those go first who have the journal written: while events come
-	// faster than they are delivered, the relay works a quarter of the time, until it
-	// is so far behind; then, and after an outage, it works as fast as it can. 0 means
-	// that it always does.
-	GiveWay time.Duration
 	// Gather is how long after one delivery the next may begin at the earliest, unless it
 	// is a whole batch: under a steady flow a sink then takes many events at once, each
 	// flush of its disk pays for all. After a rest the first event is delivered at once.

@@ -192,34 +192,23 @@ func TestDelivers(t *testing.T) {
 	}
 }
 
-// proves H-4: while events come faster than they are delivered the relay leaves the
-// machine to those who write them, until it is too far behind; what is old, as after
-// an outage, is delivered as fast as it can be.
-func TestGivesWay(t *testing.T) {
-	for name, c := range map[string]struct {
-		age, want time.Duration
-	}{
-		"fresh": {0, 40 * 9 * time.Millisecond}, // a quarter of the time: the tenth page is not a full one
-		"old":   {time.Minute, 0},
-	} {
-		src, dst, cursor := at(t, 9*64+1)
-		dst.takes = 10 * time.Millisecond
-		synctest.Test(t, func(t *testing.T) {
-			start := time.Now()
-			dst.changed = make(chan struct{}, 1) // of this bubble
-			src.dated = func(uint64) time.Time { return start.Add(-c.age) }
-			_, stop := run(t, Config{Source: src, Sink: dst, Cursor: cursor, Batch: 64, GiveWay: 10 * time.Second})
-			for dst.count() < 9*64+1 {
-				<-dst.changed
-			}
-			took := time.Since(start)
-			if want := 10 * dst.takes; c.want == 0 && took != want || c.want > 0 && took != c.want+dst.takes {
-				t.Errorf("%s: it took %s", name, took)
-			}
-			wantAll(t, dst, 9*64+1)
-			stop()
-		})
-	}
+// proves H-4: a relay that is behind delivers whole batches as fast as its sink takes them.
+func TestCatchesUp(t *testing.T) {
+	src, dst, cursor := at(t, 10*64)
+	dst.takes = 10 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		dst.changed = make(chan struct{}, 1) // of this bubble
+		_, stop := run(t, Config{Source: src, Sink: dst, Cursor: cursor, Batch: 64, Gather: time.Second})
+		defer stop()
+		for dst.count() < 10*64 {
+			<-dst.changed
+		}
+		if took := time.Since(start); took != 10*dst.takes {
+			t.Errorf("it took %s", took)
+		}
+		wantAll(t, dst, 10*64)
+	})
 }
 
 // proves A-1 (rate): under a steady flow a relay that gathers delivers many events at
