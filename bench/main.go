@@ -50,7 +50,7 @@ type round struct {
 }
 
 func main() {
-	system.PaceCollector() // as the entropy command does
+	system.PaceCollector(os.Getenv) // as the entropy command does
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case "supervisor":

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"os"
 	"slices"
 	"time"
 
@@ -154,7 +155,7 @@ func (a *app) controlCommand() *cobra.Command {
 
 // runControl runs a control plane until ctx ends.
 func (a *app) runControl(ctx context.Context, conf fabric.ControlConfig) error {
-	system.PaceCollector()
+	system.PaceCollector(os.Getenv)
 	control, err := fabric.OpenControl(ctx, conf)
 	if err != nil {
 		return err

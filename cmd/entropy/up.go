@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -43,7 +44,7 @@ func (a *app) upCommand() *cobra.Command {
 
 // up runs both roles. The worker stops first, so that it can still say goodbye.
 func (a *app) up(ctx context.Context, cc fabric.ControlConfig, wc fabric.WorkerConfig) error {
-	system.PaceCollector()
+	system.PaceCollector(os.Getenv)
 	control, err := fabric.OpenControl(ctx, cc)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx) // not what was interrupted by it

@@ -1,7 +1,6 @@
 package system
 
 import (
-	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -20,8 +19,8 @@ const (
 // PaceCollector lets a small heap grow to five times what lives in it, because most of what a
 // control plane allocates dies with its request. A large heap grows less, and so does that of a
 // quiet control plane: there memory counts for more than speed. GOGC and GOMEMLIMIT, when set, decide instead.
-func PaceCollector() {
-	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
+func PaceCollector(getenv func(string) string) {
+	if getenv("GOGC") == "" && getenv("GOMEMLIMIT") == "" {
 		pacing.Do(func() { (&pacer{at: time.Now()}).pace() })
 	}
 }
