@@ -59,8 +59,8 @@ func main() {
 			os.Exit(playWorker(os.Args[2], os.Args[3], os.Args[4]))
 		}
 	}
-	jobs := flag.Int("jobs", 50_000, "no-op jobs in a round")
-	programs := flag.Int("programs", 2_000, "programs run in a round")
+	jobs := flag.Int("jobs", 30_000, "no-op jobs in a round")
+	programs := flag.Int("programs", 1_500, "programs run in a round")
 	rounds := flag.Int("rounds", 3, "rounds of each peer; the table has the medians")
 	only := flag.String("only", "", "run only peers whose name has this in it")
 	to := flag.String("o", "", "write the table to this file, between its markers, and peers.svg beside it")
