@@ -26,8 +26,8 @@ type ArraySpec struct {
 
 // Limits of arrays.
 const (
-	MaxArray       = 1_000_000 // members of one array
-	MaxWholeArray  = 10_000    // members of an array that is made at once; a larger one has an [ArrayRest], and no lines
+	MaxLargeArray  = 1_000_000 // members of one array
+	MaxArray       = 10_000    // members of an array that is made at once; a larger one has an [ArrayRest], and no lines
 	ArrayPiece     = 1000      // members of a larger array that are made at a time
 	MaxGroup       = 20_000    // jobs that one call makes, members included
 	MaxGroupSize   = 64 << 20  // bytes of their specs together
@@ -58,11 +58,11 @@ func (a *ArraySpec) Validate() error {
 		return Errorf(CodeInvalid, "array %d-%d ends before it begins", a.First, a.Last).WithHint("write it as FIRST-LAST, as in 0-99")
 	case len(a.Lines) > 0 && (a.First != 0 || a.Last != 0):
 		return Errorf(CodeInvalid, "an array has lines, or a first and a last index, not both")
-	case a.Len() > MaxArray:
-		return Errorf(CodeTooLarge, "the array has %d members, at most %d are allowed", a.Len(), MaxArray).
+	case a.Len() > MaxLargeArray:
+		return Errorf(CodeTooLarge, "the array has %d members, at most %d are allowed", a.Len(), MaxLargeArray).
 			WithHint("submit several arrays, or give each member more to do")
-	case len(a.Lines) > MaxWholeArray:
-		return Errorf(CodeTooLarge, "the array has %d lines, at most %d are allowed", len(a.Lines), MaxWholeArray).
+	case len(a.Lines) > MaxArray:
+		return Errorf(CodeTooLarge, "the array has %d lines, at most %d are allowed", len(a.Lines), MaxArray).
 			WithHint("ship the lines as an input, and make an array of their numbers")
 	case len(a.Replace) > 256 || !utf8.ValidString(a.Replace):
 		return Errorf(CodeInvalid, "the text to replace must be UTF-8 of at most 256 bytes")

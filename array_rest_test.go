@@ -11,7 +11,7 @@ import (
 // proves J-10: the pieces of a large array have each index once, and its events lead to its record.
 func TestPiecesOfAnArray(t *testing.T) {
 	t.Parallel()
-	const first, last = 7, 7 + entropy.MaxWholeArray
+	const first, last = 7, 7 + entropy.MaxArray
 	now := time.Unix(1_800_000_000, 0)
 	g, err := entropy.NewGroup([]entropy.Submission{{ID: "a", Hold: true, Spec: entropy.JobSpec{Handler: "h"}, Array: &entropy.ArraySpec{First: first, Last: last}}}, "me", now)
 	if err != nil {

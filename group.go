@@ -112,7 +112,7 @@ func (g *Group) addMembers(s *Submission, a *Array, from int) (size int, err err
 	g.Arrays = append(g.Arrays, a)
 	each := specSize(&s.Spec)
 	made := a.Count
-	if made > MaxWholeArray {
+	if made > MaxArray {
 		made, a.Rest = ArrayPiece, &ArrayRest{Count: a.Count - ArrayPiece, Replace: s.Array.Replace, Held: s.Hold}
 		last := a.MemberOfRest(a.Last) // it has the longest ID and the longest command
 		if err := firstError(ValidateID("member", string(last.ID)), last.Spec.Validate()); err != nil {

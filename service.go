@@ -29,7 +29,7 @@ type Service interface {
 	// jobs is carried out as a whole: an error is the call's, and then nothing was
 	// accepted. Jobs may wait for others of the same call. CodeInvalid names jobs that
 	// wait for each other, CodeNotFound one that is waited for and does not exist,
-	// CodeTooLarge what is beyond MaxArray or MaxGroup.
+	// CodeTooLarge what is beyond MaxLargeArray or MaxGroup.
 	Submit(ctx context.Context, subs []Submission) ([]SubmitResult, error)
 	// Job returns one job. CodeNotFound.
 	Job(ctx context.Context, id JobID) (*Job, error)

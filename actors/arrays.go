@@ -119,7 +119,7 @@ func (s *System) wishAll(ctx context.Context, w *wish, whole *entropy.Job) (*ent
 		return nil, entropy.Errorf(entropy.CodeConflict, "every member of array %s has already ended", whole.ID).
 			WithHint("entropy retry %s runs those again that did not succeed", whole.ID)
 	}
-	if whole.Array.Last >= entropy.MaxWholeArray { // its rest comes first: members that are made meanwhile then have the wish
+	if whole.Array.Last >= entropy.MaxArray { // its rest comes first: members that are made meanwhile then have the wish
 		if _, err := s.feeder.Ask(ctx, w).Await(ctx); err != nil {
 			return nil, err
 		}

@@ -119,7 +119,9 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 			if _, err := s.feeder.Ask(ctx, newWish(ctx, r.Verb, a.ID, r.Operation, r.Priority)).Await(ctx); err != nil {
 				return entropy.BulkReply{}, err
 			}
-			unmade += a.Unmade()
+			if now, err := s.array(ctx, a.ID); err == nil && now != nil && now.Rest != nil { // the feeder may have made more first
+				unmade += now.Rest.Count
+			}
 		}
 		page, err := s.cfg.Journal.Jobs(ctx, r.Selected())
 		if err != nil {

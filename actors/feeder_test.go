@@ -42,8 +42,8 @@ func (l *lab) wantPending(made, all int64) {
 // crash and after a full disk, and they have what was wished for the whole.
 func TestLargeArray(t *testing.T) {
 	inLab(t, func(l *lab) {
-		l.large(entropy.MaxArray)
-		l.wantPending(2000, entropy.MaxArray)
+		l.large(entropy.MaxLargeArray)
+		l.wantPending(2000, entropy.MaxLargeArray)
 		if j := l.want("big.999999", entropy.Pending); !slices.Equal(j.Spec.Command, []string{"part", "999999"}) {
 			t.Errorf("the last member runs %q", j.Spec.Command)
 		}
@@ -57,7 +57,7 @@ func TestLargeArray(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.crash()
-		l.wantPending(2000, entropy.MaxArray)
+		l.wantPending(2000, entropy.MaxLargeArray)
 		l.journal.set(func(ch entropy.Change) error {
 			if ch.Entity == "array:big" {
 				return entropy.Errorf(entropy.CodeDiskFull, "full")
@@ -66,10 +66,10 @@ func TestLargeArray(t *testing.T) {
 		})
 		l.worker("w1").end(0)
 		l.pass(time.Second)
-		l.wantPending(1999, entropy.MaxArray-1)
+		l.wantPending(1999, entropy.MaxLargeArray-1)
 		l.journal.set(nil)
 		l.pass(time.Minute)
-		l.wantPending(2999, entropy.MaxArray-1)
+		l.wantPending(2999, entropy.MaxLargeArray-1)
 		if j := l.job("big.2999"); j.Version == 0 || j.Priority() != 7 || j.Spec.Command[1] != "2999" {
 			t.Errorf("a later member: %+v", j)
 		}

@@ -143,7 +143,7 @@ func testGroupRefused(s *suite) {
 		"huge":      {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: 999_999_999}}}, entropy.CodeTooLarge, "1000000000"},
 		"overflow":  {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: math.MaxInt / 2}}}, entropy.CodeInvalid, "index"},
 		"two kinds": {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: once(), Array: &entropy.ArraySpec{Last: 3, Lines: []string{"x"}}}}, entropy.CodeInvalid, "not both"},
-		"heavy":     {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: heavy(), Array: &entropy.ArraySpec{Last: entropy.MaxWholeArray - 1}}}, entropy.CodeTooLarge, "MiB"},
+		"heavy":     {[]entropy.Submission{sub("g1", once()), {ID: "g2", Spec: heavy(), Array: &entropy.ArraySpec{Last: entropy.MaxArray - 1}}}, entropy.CodeTooLarge, "MiB"},
 		"long":      {[]entropy.Submission{sub("g1", once()), {ID: entropy.JobID(strings.Repeat("x", 63)), Spec: once(), Array: &entropy.ArraySpec{Last: 1}}}, entropy.CodeInvalid, "member"},
 	} {
 		_, err := s.Service.Submit(s.ctx, c.subs)

@@ -81,7 +81,7 @@ func TestSubmitEachLine(t *testing.T) {
 func TestGraphUsage(t *testing.T) {
 	dir := t.TempDir()
 	empty := write(t, filepath.Join(dir, "empty"), "")
-	many := write(t, filepath.Join(dir, "many"), strings.Repeat("x\n", entropy.MaxWholeArray+1))
+	many := write(t, filepath.Join(dir, "many"), strings.Repeat("x\n", entropy.MaxArray+1))
 	wide := write(t, filepath.Join(dir, "wide"), strings.Repeat("y", 1<<20))
 	for _, c := range []struct {
 		line, says string

@@ -145,8 +145,8 @@ func (a *app) readLines(name string) (*entropy.ArraySpec, error) {
 		if size += len(lines.Bytes()); size > entropy.MaxRequest/2 {
 			return nil, usagef("--each-line: %s has over %d bytes", name, entropy.MaxRequest/2).WithHint("ship the data with --input and make an array of line numbers")
 		}
-		if len(spec.Lines) == entropy.MaxWholeArray {
-			return nil, usagef("--each-line: %s has more than %d lines", name, entropy.MaxWholeArray).WithHint("submit it in pieces, as with split -l %d", entropy.MaxWholeArray)
+		if len(spec.Lines) == entropy.MaxArray {
+			return nil, usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).WithHint("submit it in pieces, as with split -l %d", entropy.MaxArray)
 		}
 		spec.Lines = append(spec.Lines, lines.Text())
 	}

@@ -157,15 +157,15 @@ func TestVerifyFindsBrokenLinks(t *testing.T) {
 	}
 }
 
-// proves J-10: an array of MaxWholeArray members is accepted in one append, in time.
+// proves J-10: an array of MaxArray members is accepted in one append, in time.
 func TestLargestArray(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
-	changes, _ := layOut(t, "big", entropy.MaxWholeArray, spec())
+	changes, _ := layOut(t, "big", entropy.MaxArray, spec())
 	start := time.Now()
 	must(t, j, changes...)
-	t.Logf("%d members in %s", entropy.MaxWholeArray, time.Since(start))
-	if tally, err := j.Members(bg, "big"); err != nil || tally.States[entropy.Pending] != entropy.MaxWholeArray {
+	t.Logf("%d members in %s", entropy.MaxArray, time.Since(start))
+	if tally, err := j.Members(bg, "big"); err != nil || tally.States[entropy.Pending] != entropy.MaxArray {
 		t.Errorf("%v %v", tally, err)
 	}
 }
