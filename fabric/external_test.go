@@ -2,7 +2,6 @@ package fabric_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -179,9 +178,13 @@ func TestExternalClusterEndToEnd(t *testing.T) {
 	for i := range o.cluster.Len() {
 		o.cluster.Kill(i)
 	}
-	if st, err := o.c.Service().Status(t.Context()); err != nil || st.Bus.Connected && !errors.Is(o.c.Bus().Health(t.Context()), nil) {
-		t.Errorf("without a server the status is %+v, %v", st.Bus, err)
-	}
+	await.Until(t, "the status says that no server is connected", func() bool {
+		st, err := o.c.Service().Status(t.Context())
+		if err != nil {
+			t.Fatalf("without a server there is no status: %v", err)
+		}
+		return !st.Bus.Connected
+	})
 	close(o.hold) // they end while nobody hears it
 	for i := range o.cluster.Len() {
 		o.cluster.Wipe(i)
