@@ -75,9 +75,9 @@ func (s *session) claim(ctx context.Context, seq uint64, want int) (entropy.Clai
 }
 
 // take brings claimed assignments to their start, in the background. Those
-// with inputs go each for itself: their transfer holds up nobody else.
+// with inputs go each for itself: their transfer holds up nobody else. It overwrites as.
 func (s *session) take(as []entropy.Assignment) {
-	plain := make([]entropy.Assignment, 0, len(as)) // an assignment is large: growing would copy it over and over
+	plain := as[:0]
 	var refused []entropy.Refusal
 	space, gone := s.n.hasSpace(), false
 	for i := range as {
@@ -92,14 +92,16 @@ func (s *session) take(as []entropy.Assignment) {
 			continue
 		}
 		if a.Members > 0 {
-			s.work.Go(func() { s.takeMember(*a) })
+			own := *a
+			s.work.Go(func() { s.takeMember(own) })
 			continue
 		}
 		if len(a.Spec.Inputs) == 0 && len(a.Checkpoints) == 0 && len(a.Spec.Secrets) == 0 {
 			plain = append(plain, *a)
 			continue
 		}
-		s.work.Go(func() { s.takeWithInputs(*a) })
+		own := *a
+		s.work.Go(func() { s.takeWithInputs(own) })
 	}
 	if len(refused) > 0 {
 		s.work.Go(func() {
@@ -205,7 +207,7 @@ func (s *session) begin(as []entropy.Assignment) {
 }
 
 // ack accepts assignments and returns those that the fabric agreed to. The
-// trust in their leases counts from before the first try.
+// trust in their leases counts from before the first try. It overwrites as.
 func (s *session) ack(as []entropy.Assignment) []entropy.Assignment {
 	items := make([]entropy.Held, len(as))
 	for i := range as {
@@ -213,7 +215,7 @@ func (s *session) ack(as []entropy.Assignment) []entropy.Assignment {
 	}
 	sent := boottime.Now()
 	results := s.sendAck(items)
-	agreed := make([]entropy.Assignment, 0, len(as))
+	agreed := as[:0]
 	for i := range as {
 		a := &as[i]
 		switch {

@@ -162,7 +162,8 @@ func (h *handlers) check(a *entropy.Assignment) error {
 func (h *handlers) start(_ context.Context, items []supervisor.StartItem) ([]*entropy.Error, error) {
 	now := time.Now().UTC()
 	starts := make([]spool.Start, len(items))
-	for i, it := range items {
+	for i := range items {
+		it := &items[i]
 		starts[i] = spool.Start{JobID: it.Assignment.JobID, AssignmentID: it.Assignment.AssignmentID, Attempt: it.Assignment.Attempt, GPUs: it.Assignment.GPUs,
 			BootID: h.conf.bootID, At: now}
 	}
@@ -177,17 +178,17 @@ func (h *handlers) start(_ context.Context, items []supervisor.StartItem) ([]*en
 	}
 	for i := range items {
 		if fresh[i] {
-			h.begin(items[i])
+			h.begin(&items[i])
 		}
 	}
 	return make([]*entropy.Error, len(items)), nil
 }
 
 // begin starts the goroutine of a run. The caller holds mu.
-func (h *handlers) begin(it supervisor.StartItem) {
+func (h *handlers) begin(it *supervisor.StartItem) {
 	it.Reveal()
 	ctx, cancel := context.WithCancelCause(context.Background())
-	r := &handlerRun{h: h, item: it, cancel: cancel}
+	r := &handlerRun{h: h, item: *it, cancel: cancel}
 	id, spec := it.Assignment.AssignmentID, &it.Assignment.Spec
 	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == entropy.DisconnectStop, Grace: spec.Grace.D()}
 	if l.Grace == 0 {

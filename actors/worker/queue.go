@@ -65,7 +65,7 @@ func (q *queue[T]) takeOn(ctx context.Context, wake chan struct{}, limit int) []
 		}
 		q.mu.Lock()
 		n := min(limit, len(q.items))
-		out := append([]T(nil), q.items[:n]...)
+		out := q.items[:n:n]
 		q.items = q.items[n:]
 		left := len(q.items)
 		q.mu.Unlock()

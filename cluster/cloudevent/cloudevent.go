@@ -87,25 +87,17 @@ func AddHeaders(h map[string][]string, e *entropy.Event) {
 	for i, x := range attributes {
 		if x.value != "" {
 			values[i] = escapeHeader(x.value)
-			h[headerName(x.name)] = values[i : i+1 : i+1]
+			h[headerNames[i]] = values[i : i+1 : i+1]
 		}
 	}
 	values[len(attributes)] = "application/json"
 	h[contentType] = values[len(attributes):]
 }
 
-// headerName returns the header of an attribute.
-func headerName(attribute string) string {
-	if name, ok := headerNames[attribute]; ok {
-		return name
-	}
-	return prefix + attribute
-}
-
-var headerNames = func() map[string]string {
-	names := make(map[string]string)
+// headerNames are the headers of the attributes, in the order of list.
+var headerNames = func() (names []string) {
 	for _, x := range list(new(entropy.Event)) {
-		names[x.name] = prefix + x.name
+		names = append(names, prefix+x.name)
 	}
 	return names
 }()

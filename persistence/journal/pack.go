@@ -63,7 +63,7 @@ func pack(s []byte) []byte {
 			i += n
 			continue
 		}
-		if c >= '0' && c <= '9' || c >= 'a' && c <= 'f' {
+		if isHex(c) {
 			if n := packDigits(&out, s[i:]); n > 0 {
 				i += n
 				continue
@@ -110,7 +110,15 @@ func packDigits(out *[]byte, s []byte) int {
 	return n
 }
 
-func isHex(c byte) bool { return c >= '0' && c <= '9' || c >= 'a' && c <= 'f' }
+// isHex looks into a table, because the processor cannot predict a comparison of random digits.
+func isHex(c byte) bool { return hexDigits[c] }
+
+var hexDigits = func() (is [256]bool) {
+	for _, c := range "0123456789abcdef" {
+		is[c] = true
+	}
+	return is
+}()
 
 // idLen is the length of an identifier; dashes are its places without digits.
 const idLen = 36
