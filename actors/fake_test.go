@@ -91,6 +91,11 @@ func (m *memory) Append(_ context.Context, changes ...entropy.Change) (entropy.P
 	return m.position(), nil
 }
 
+func (m *memory) AppendThen(change entropy.Change, then func(error)) {
+	_, err := m.Append(context.Background(), change)
+	then(err)
+}
+
 // set makes the journal misbehave from now on; nil ends that.
 func (m *memory) set(fail func(entropy.Change) error) {
 	m.mu.Lock()

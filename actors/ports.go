@@ -16,6 +16,9 @@ import (
 type Journal interface {
 	// Append makes all changes durable or none, and returns after that.
 	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
+	// AppendThen is Append without the wait. It keeps the change, and calls then once with the
+	// outcome. Then must not block.
+	AppendThen(change entropy.Change, then func(error))
 	// Tap registers f, called with every committed batch in commit order, before
 	// the appends of the batch return. F must not block.
 	Tap(f func(batch []entropy.Change))

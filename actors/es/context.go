@@ -13,10 +13,11 @@ import (
 // Context is what an actor sees while it handles one message. It must not be
 // kept after Receive returns; keep [Context.Self] or [Context.Defer]'s result.
 type Context struct {
-	pc  actor.Context
-	sys *System
-	msg any
-	req *request
+	pc    actor.Context
+	sys   *System
+	shell *shell
+	msg   any
+	req   *request
 }
 
 // Message returns the message being handled.
@@ -49,6 +50,28 @@ func (c *Context) After(d time.Duration, msg any) *time.Timer {
 func (c *Context) Go(work func() any) {
 	self := c.Self()
 	c.sys.dispatcher.Schedule(func() { self.Tell(work()) })
+}
+
+// Pause makes the actor wait without a goroutine. Anybody calls resume, once; it does not block.
+// The actor's next message is then a [*Resumed], in which Reply still answers the present
+// question. Other messages wait until then, in their order.
+func (c *Context) Pause() (resume func(error)) {
+	c.shell.pause = &pause{self: c.Self(), req: c.req}
+	return c.shell.pause.end
+}
+
+// Resumed ends a pause, with the error that resume got.
+type Resumed struct{ Err error }
+
+type pause struct {
+	Resumed
+	self Ref
+	req  *request
+}
+
+func (p *pause) end(err error) {
+	p.Err = err
+	p.self.Tell(p)
 }
 
 // Reply answers one question. The zero Reply answers nobody.

@@ -6,19 +6,19 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 )
 
-// pool runs actor turns on goroutines that are kept: a turn that encodes and
-// appends needs a deep stack, and growing it anew for every turn costs more than
-// the turn itself. No turn ever waits for another, because a turn may block on
-// the journal. The goroutine that became idle last is the first to go on: its
-// stack is still in the cache.
+// pool runs actor turns in their order, on as few goroutines as it can: a goroutine that runs a
+// thousand turns in a row has its stack in the cache. A turn may block, and no other turn waits
+// for it, because one more goroutine is on its way whenever a turn is queued.
 type pool struct {
 	mu     sync.Mutex
-	idle   []chan func() // of the goroutines without a turn; each has room for one
+	turns  []func()
+	coming bool            // a goroutine was woken, and has not looked at turns yet
+	idle   []chan struct{} // of the goroutines without a turn; each has room for one signal
 	closed bool
 }
 
-// maxIdle is how many goroutines without a turn are kept.
-const maxIdle = 4096
+// maxIdle is how many goroutines without a turn are kept, with their grown stacks.
+const maxIdle = 256
 
 var _ actor.Dispatcher = (*pool)(nil)
 
@@ -38,41 +38,55 @@ func newPool(closed <-chan struct{}) *pool {
 	return p
 }
 
-// Schedule runs fn on an idle goroutine, or on a new one.
-func (p *pool) Schedule(fn func()) {
+// Schedule queues a turn.
+func (p *pool) Schedule(turn func()) {
 	p.mu.Lock()
-	n := len(p.idle)
-	if n == 0 {
-		p.mu.Unlock()
-		go p.work(fn)
-		return
-	}
-	ch := p.idle[n-1]
-	p.idle = p.idle[:n-1]
-	p.mu.Unlock()
-	ch <- fn
+	defer p.mu.Unlock()
+	p.turns = append(p.turns, turn)
+	p.wake()
 }
 
 // Throughput is how many messages a turn handles before it lets others run.
 func (p *pool) Throughput() int { return 300 }
 
-func (p *pool) work(fn func()) {
-	next := make(chan func(), 1)
-	for ok := true; ok; fn, ok = <-next {
-		fn()
-		if !p.rest(next) {
-			return
-		}
+// wake has a goroutine come for the queued turns. The caller holds the lock.
+func (p *pool) wake() {
+	if p.coming || len(p.turns) == 0 {
+		return
+	}
+	p.coming = true
+	n := len(p.idle)
+	if n == 0 {
+		go p.work()
+		return
+	}
+	p.idle[n-1] <- struct{}{}
+	p.idle = p.idle[:n-1]
+}
+
+func (p *pool) work() {
+	signal := make(chan struct{}, 1)
+	for open := true; open && p.drain(signal); {
+		_, open = <-signal
 	}
 }
 
-// rest lists an idle goroutine and reports whether it is to stay.
-func (p *pool) rest(next chan func()) bool {
+// drain runs turns until none is left. It reports whether it has listed the goroutine as idle.
+func (p *pool) drain(signal chan struct{}) bool {
 	p.mu.Lock()
+	p.coming = false
+	for len(p.turns) > 0 {
+		turn := p.turns[0]
+		p.turns[0], p.turns = nil, p.turns[1:]
+		p.wake()
+		p.mu.Unlock()
+		turn()
+		p.mu.Lock()
+	}
 	defer p.mu.Unlock()
 	if p.closed || len(p.idle) >= maxIdle {
 		return false
 	}
-	p.idle = append(p.idle, next)
+	p.idle = append(p.idle, signal)
 	return true
 }

@@ -3,13 +3,10 @@ package es
 import (
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"sync"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
-
-	"github.com/entropy-fabric/entropy"
 )
 
 // Actor is what runs. Receive is called with one message at a time, never
@@ -24,7 +21,7 @@ type Actor interface {
 type Config struct {
 	Logger *slog.Logger
 	// Conductor makes a run repeatable; see there. Nil means that whoever can run
-	// runs: one goroutine per busy actor, kept for the next.
+	// runs.
 	Conductor Conductor
 }
 
@@ -107,11 +104,7 @@ func (s *System) Spawn(name string, newActor func() Actor) (Ref, error) {
 }
 
 func (s *System) props(name string, newActor func() Actor) *actor.Props {
-	made := 0 // the producer is only called by the actor's own goroutine
-	return actor.PropsFromProducer(func() actor.Actor {
-		made++
-		return &shell{sys: s, name: name, inner: newActor(), again: made > 1}
-	}, s.opts...)
+	return actor.PropsFromProducerWithActorSystem((&shell{sys: s, name: name, newActor: newActor}).produce, s.opts...)
 }
 
 // spawn starts an actor whose name is only for logs.
@@ -135,52 +128,6 @@ func (s *System) Stop(refs ...Ref) {
 	for _, end := range ends {
 		_ = end.Wait() // an error only means that it had stopped already
 	}
-}
-
-// shell adapts an Actor to protoactor.
-type shell struct {
-	sys   *System
-	name  string
-	inner Actor
-	again bool // made anew after a crash
-	ctx   Context
-}
-
-// Receive implements protoactor's actor.
-func (s *shell) Receive(pc actor.Context) {
-	c := &s.ctx
-	*c = Context{pc: pc, sys: s.sys, msg: pc.Message()}
-	switch m := c.msg.(type) {
-	case *actor.Started:
-		c.msg = Started{Again: s.again}
-	case *actor.Stopped:
-		c.msg = Stopped{}
-	case *actor.Stopping, *actor.Restarting, *actor.Terminated:
-		return
-	case *request:
-		c.msg, c.req = m.msg, m
-	}
-	if s.sys.conductor != nil {
-		s.sys.conductor.Deliver(s.name, bare(c.msg))
-	}
-	defer s.crash(c)
-	s.inner.Receive(c)
-	c.msg, c.req = nil, nil // an idle actor must not keep its last message in memory
-}
-
-// crash answers the one who waits, says where it happened, and lets protoactor
-// supervise.
-func (s *shell) crash(c *Context) {
-	r := recover()
-	if r == nil {
-		return
-	}
-	s.sys.log.Error("actor crashed", "actor", s.name, "message", fmt.Sprintf("%T", c.msg), "panic", r, "stack", string(debug.Stack()))
-	if c.req != nil {
-		c.req.answer(nil, entropy.Errorf(entropy.CodeUnknown, "the fabric's actor %s crashed; the outcome is unknown", s.name).
-			WithHint("repeat the call with the same identifiers; the log of the control plane has the stack"))
-	}
-	panic(r)
 }
 
 // Started is the first message of an actor. Again says that it was made anew

@@ -31,7 +31,7 @@ func (t *tenant) Receive(c *Context) {
 		}
 		return
 	}
-	if t.handled == 0 {
+	if t.handled == 0 || c.shell.pause != nil {
 		return
 	}
 	if idle, now := t.Idle(); idle {

@@ -36,7 +36,7 @@ var _ actors.Journal = (*journal)(nil)
 type appending struct {
 	changes  []entropy.Change
 	liveness *actors.Liveness // instead of changes
-	done     chan struct{}
+	then     func(error)
 	stored   bool
 	pos      entropy.Position
 	err      error
@@ -50,30 +50,43 @@ func newJournal(w *world, p *plane) *journal {
 
 // Append waits until the batch that its changes went into is durable.
 func (j *journal) Append(_ context.Context, changes ...entropy.Change) (entropy.Position, error) {
-	w := j.w
-	wait := w.con.enter(j.plane)
-	if !w.con.alive(j.plane) {
-		return entropy.Position{}, gone()
+	wait, done := j.w.con.enter(j.plane), make(chan struct{})
+	a := &appending{changes: changes, then: func(error) { close(done) }}
+	if err := j.begin(a); err != nil || j.w.mutant == ReplyBeforeCommit {
+		return entropy.Position{Epoch: 1}, err
 	}
-	if j.failed != nil {
-		return entropy.Position{}, j.failed
-	}
-	// What is new may come from outside of any actor.
-	if kind, _ := entropy.SplitEntity(changes[0].Entity); kind == entropy.KindJob && changes[0].Expected > 0 && w.chaos && w.chance(w.shape.panics) {
-		w.tally[ActorCrashed]++
-		panic("a fault of the harness: the actor crashes before its append")
-	}
-	a := &appending{changes: changes, done: make(chan struct{})}
-	j.pending = append(j.pending, a)
-	j.flush()
-	if w.mutant == ReplyBeforeCommit {
-		return entropy.Position{Epoch: 1}, nil
-	}
-	<-a.done
+	<-done
 	if !wait() {
 		return entropy.Position{}, gone()
 	}
 	return a.pos, a.err
+}
+
+func (j *journal) AppendThen(change entropy.Change, then func(error)) {
+	a := &appending{changes: []entropy.Change{change}, then: then}
+	if err := j.begin(a); err != nil || j.w.mutant == ReplyBeforeCommit {
+		a.then = func(error) {}
+		then(err)
+	}
+}
+
+// begin puts an append into the next batch.
+func (j *journal) begin(a *appending) error {
+	w := j.w
+	if !w.con.alive(j.plane) {
+		return gone()
+	}
+	if j.failed != nil {
+		return j.failed
+	}
+	// What is new may come from outside of any actor.
+	if kind, _ := entropy.SplitEntity(a.changes[0].Entity); kind == entropy.KindJob && a.changes[0].Expected > 0 && w.chaos && w.chance(w.shape.panics) {
+		w.tally[ActorCrashed]++
+		panic("a fault of the harness: the actor crashes before its append")
+	}
+	j.pending = append(j.pending, a)
+	j.flush()
+	return nil
 }
 
 // gone is what the goroutines of a dead control plane are told; nobody hears them.
@@ -196,7 +209,7 @@ func release(batch []*appending, err error) {
 		if a.err == nil {
 			a.err = err
 		}
-		close(a.done)
+		a.then(a.err)
 	}
 }
 
@@ -445,10 +458,11 @@ func (j *journal) SaveLiveness(_ context.Context, l actors.Liveness) error {
 		return j.failed
 	}
 	l.Heard = maps.Clone(l.Heard)
-	a := &appending{liveness: &l, done: make(chan struct{})}
+	done := make(chan struct{})
+	a := &appending{liveness: &l, then: func(error) { close(done) }}
 	j.pending = append(j.pending, a)
 	j.flush()
-	<-a.done
+	<-done
 	if !wait() {
 		return gone()
 	}

@@ -11,7 +11,7 @@ import (
 
 // Journal is what the actor needs of the journal.
 type Journal interface {
-	Append(ctx context.Context, changes ...entropy.Change) (entropy.Position, error)
+	AppendThen(change entropy.Change, then func(error))
 	Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
 }
 
@@ -58,10 +58,12 @@ const postponed = 2 * time.Second
 
 // Actor is the actor of one job.
 type Actor struct {
-	cfg *Config
-	id  entropy.JobID
+	cfg    *Config
+	id     entropy.JobID
+	entity string // its name in the journal
 
-	job *entropy.Job // nil: not loaded
+	job  *entropy.Job // nil: not loaded
+	step step         // the command whose append is under way
 
 	// Of the live lease.
 	assignment entropy.AssignmentID
@@ -75,7 +77,9 @@ type Actor struct {
 }
 
 // New returns the actor of a job; it loads its state at its first message.
-func New(cfg *Config, id entropy.JobID) *Actor { return &Actor{cfg: cfg, id: id} }
+func New(cfg *Config, id entropy.JobID) *Actor {
+	return &Actor{cfg: cfg, id: id, entity: entropy.Entity(entropy.KindJob, string(id))}
+}
 
 // tick is the lease timer's message.
 type tick struct{ assignment entropy.AssignmentID }
@@ -88,8 +92,10 @@ func (a *Actor) Receive(c *es.Context) {
 	switch m := c.Message().(type) {
 	case *Command:
 		if ack, ok := m.Cmd.(entropy.Ack); !ok || !a.onJoin(c, ack) {
-			c.Reply(a.onCommand(c, m))
+			a.onCommand(c, m)
 		}
+	case *es.Resumed:
+		a.onAppended(c, m.Err)
 	case *Offer:
 		a.onOffer(c, m)
 	case *Renew:
@@ -125,43 +131,14 @@ func (a *Actor) Idle() (idle, now bool) {
 	return a.job.Lease == nil && !a.unsure, a.job.State.Terminal() || a.cfg.Backlog()
 }
 
-func (a *Actor) onCommand(c *es.Context, m *Command) (*Outcome, error) {
+func (a *Actor) onCommand(c *es.Context, m *Command) {
 	if !m.Fresh && a.job != nil && a.job.State == "" {
 		a.job = nil // it may have been made in a group since, without this actor
 	}
 	if m.Fresh && a.job == nil {
 		a.job = &entropy.Job{ID: a.id}
 	}
-	d, err := a.execute(c, m.Cmd, m.Operation)
-	if err != nil {
-		return nil, err
-	}
-	return &Outcome{Job: a.job, Decision: d}, nil
-}
-
-// execute is the loop of the fabric: load, decide, append, apply. It returns when
-// the decision is durable.
-func (a *Actor) execute(c *es.Context, cmd entropy.JobCommand, op *entropy.OperationRecord) (entropy.Decision, error) {
-	for again := false; ; again = true {
-		if err := a.reload(c); err != nil {
-			return entropy.Decision{}, err
-		}
-		d, err := a.job.Decide(a.informed(cmd), a.cfg.Now())
-		if err != nil {
-			return d, err
-		}
-		if err = a.commit(d.Events, op); err == nil {
-			a.follow(c, &d)
-			return d, nil
-		}
-		// Another writer, or a job that was thought new: look again, once.
-		if entropy.ErrorCode(err) != entropy.CodeConflict || again {
-			if a.job == nil {
-				_ = a.reload(c) // what is on record decides whether a timer is due
-			}
-			return entropy.Decision{}, err
-		}
-	}
+	a.execute(c, step{cmd: m.Cmd, op: m.Operation, then: func(c *es.Context, out *Outcome, err error) { c.Reply(out, err) }})
 }
 
 // informed completes a command with what only the fleet knows.
@@ -232,45 +209,6 @@ func (a *Actor) load() error {
 		return err
 	}
 	return nil
-}
-
-// commit makes events durable and then applies them. On an error after which
-// something else may be on record the state is dropped, so that it is read anew.
-func (a *Actor) commit(events []entropy.JobEvent, op *entropy.OperationRecord) error {
-	if len(events) == 0 {
-		return a.note(op)
-	}
-	next, err := a.job.Next(events)
-	if err != nil {
-		panic(err) // Decide must never emit what Apply refuses
-	}
-	ch := entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(a.id)), Expected: a.job.Version,
-		Before: a.job, State: next, Operation: op, Events: make([]entropy.Event, len(events))}
-	for i := range events {
-		if ch.Events[i], err = events[i].Envelope(); err != nil {
-			return err
-		}
-	}
-	if _, err = a.cfg.Journal.Append(context.Background(), ch); err != nil {
-		switch entropy.ErrorCode(err) {
-		case entropy.CodeDiskFull, entropy.CodeOverloaded, entropy.CodeUnavailable: // nothing was recorded
-		default:
-			a.job = nil
-		}
-		return err
-	}
-	a.job = next
-	return nil
-}
-
-// note records an operation that changed nothing, so that a duplicate which comes
-// late, when it would change something, is known for what it is (J-5).
-func (a *Actor) note(op *entropy.OperationRecord) error {
-	if op == nil {
-		return nil
-	}
-	_, err := a.cfg.Journal.Append(context.Background(), entropy.Change{Entity: op.Entity, Expected: a.job.Version, Operation: op})
-	return err
 }
 
 // follow brings the timer in line with the lease and passes on a stop.

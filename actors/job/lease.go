@@ -40,21 +40,22 @@ func (a *Actor) onTick(c *es.Context, m tick) {
 		a.postpone(c, err)
 		return
 	}
-	var err error
+	var end entropy.JobCommand
 	switch {
 	case a.leaseLeft() <= 0:
 		id, worker := a.quietest()
-		_, err = a.execute(c, entropy.EndLease{AssignmentID: id, Cause: entropy.CauseLeaseExpired,
-			Message: "no heartbeat from " + string(worker) + " since " + a.heardAt(worker)}, nil)
+		end = entropy.EndLease{AssignmentID: id, Cause: entropy.CauseLeaseExpired,
+			Message: "no heartbeat from " + string(worker) + " since " + a.heardAt(worker)}
 	case a.ackBy != 0 && a.ackBy <= a.cfg.Listening():
 		id := cmp.Or(a.several.gathering.Missing(a.job.Members()), a.assignment)
 		worker := a.job.Holder(id)
-		_, err = a.execute(c, entropy.GiveBack{AssignmentID: id, WorkerID: worker, Cause: entropy.CauseNoAck,
-			Message: "no ACK from " + string(worker) + " within " + a.ackTimeout().String()}, nil)
+		end = entropy.GiveBack{AssignmentID: id, WorkerID: worker, Cause: entropy.CauseNoAck,
+			Message: "no ACK from " + string(worker) + " within " + a.ackTimeout().String()}
 	default:
 		a.arm(c)
+		return
 	}
-	a.postpone(c, err)
+	a.execute(c, step{cmd: end, then: func(c *es.Context, _ *Outcome, err error) { a.postpone(c, err) }})
 }
 
 // heardAt returns when a silent worker was last heard.
@@ -72,8 +73,7 @@ func (a *Actor) postpone(c *es.Context, err error) {
 }
 
 func (a *Actor) onOffer(c *es.Context, m *Offer) {
-	_, err := a.execute(c, m.Assign, nil)
-	m.ReplyTo.Tell(m.Answer(a.id, a.job, err))
+	a.execute(c, step{cmd: m.Assign, then: func(_ *es.Context, _ *Outcome, err error) { m.ReplyTo.Tell(m.Answer(a.id, a.job, err)) }})
 }
 
 // onRenew renews the live lease, or decides what an unexpected assignment is.
@@ -88,14 +88,15 @@ func (a *Actor) onRenew(c *es.Context, m *Renew) {
 	} else if m.Spooled {
 		return // it has ended: its completion will say how
 	}
-	d, err := a.execute(c, entropy.Reattach{AssignmentID: m.AssignmentID, WorkerID: m.WorkerID,
-		Incarnation: m.Incarnation, TTL: a.cfg.TTL}, nil)
-	if err != nil {
-		return // the next heartbeat asks again
-	}
-	if d.Verdict != entropy.VerdictKeep || d.Stop != "" {
-		m.ReplyTo.Tell(m.Answer(m.AssignmentID, d.Verdict, d.Stop))
-	}
+	cmd := entropy.Reattach{AssignmentID: m.AssignmentID, WorkerID: m.WorkerID, Incarnation: m.Incarnation, TTL: a.cfg.TTL}
+	a.execute(c, step{cmd: cmd, then: func(_ *es.Context, out *Outcome, err error) {
+		if err != nil {
+			return // the next heartbeat asks again
+		}
+		if d := &out.Decision; d.Verdict != entropy.VerdictKeep || d.Stop != "" {
+			m.ReplyTo.Tell(m.Answer(m.AssignmentID, d.Verdict, d.Stop))
+		}
+	}})
 }
 
 // renew notes that the worker of the live lease, or of a member, was heard. It reports false

@@ -50,21 +50,15 @@ func (a *Actor) onJoin(c *es.Context, ack entropy.Ack) bool {
 		return true
 	}
 	if slices.ContainsFunc(ack.Places, func(p entropy.MemberPlace) bool { return p.Restored != ack.Place.Restored }) {
-		_, err := a.execute(c, entropy.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID, Cause: entropy.CauseTransient,
-			Message: "its members have restored different checkpoints"}, nil)
-		a.answerJoining(nil, cmp.Or(err, errJoining(a.id)))
+		back := entropy.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID, Cause: entropy.CauseTransient, Message: "its members have restored different checkpoints"}
+		a.execute(c, step{cmd: back, then: func(_ *es.Context, _ *Outcome, err error) { a.answerJoining(nil, cmp.Or(err, errJoining(a.id))) }})
 		return true
 	}
-	d, err := a.execute(c, ack, nil)
-	var out any
-	if err == nil {
-		out = &Outcome{Job: a.job, Decision: d}
-	}
-	a.answerJoining(out, err)
+	a.execute(c, step{cmd: ack, then: func(_ *es.Context, out *Outcome, err error) { a.answerJoining(out, err) }})
 	return true
 }
 
-func (a *Actor) answerJoining(out any, err error) {
+func (a *Actor) answerJoining(out *Outcome, err error) {
 	for _, r := range a.several.joining {
 		r.Send(out, err)
 	}

@@ -388,3 +388,49 @@ func TestAChangeThatContradictsItselfIsABug(t *testing.T) {
 		t.Errorf("seq %d", j.Seq())
 	}
 }
+
+// Leases of neighbors end with one statement. It spares the lease between two runs.
+func TestLeasesEndInRuns(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{})
+	var begin, end []entropy.Change
+	for i := range 6 {
+		k := newTracker(name("j%d", i))
+		if begin = append(begin, k.submit(t, spec()), k.assign(t, "w", 1), k.ack(t)); i != 2 {
+			end = append([]entropy.Change{k.succeed(t)}, end...)
+		}
+	}
+	must(t, j, begin...)
+	must(t, j, end...)
+	if held, err := j.Leases(bg, "w"); err != nil || len(held) != 1 || held[0].JobID != "j2" {
+		t.Errorf("leases %v, %v; want that of j2", held, err)
+	}
+	verified(t, j)
+}
+
+// proves H-2: AppendThen answers once, after the taps, with the errors of Append.
+func TestAppendThen(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{})
+	said := make(chan string, 10)
+	j.Tap(func([]entropy.Change) { said <- "tap" })
+	try := func(c entropy.Change, want ...string) {
+		t.Helper()
+		j.AppendThen(c, func(err error) { said <- string(entropy.ErrorCode(err)) })
+		for _, w := range want {
+			if got := <-said; got != w {
+				t.Fatalf("got %q, want %q", got, w)
+			}
+		}
+	}
+	try(newTracker("j").submit(t, spec()), "tap", "")
+	try(newTracker("j").submit(t, spec()), string(entropy.CodeConflict))
+	try(entropy.Change{}, string(entropy.CodeInternal))
+	if err := j.Close(); err != nil {
+		t.Fatal(err)
+	}
+	try(newTracker("k").submit(t, spec()), string(entropy.CodeUnavailable))
+	if len(said) > 0 {
+		t.Errorf("one answer too many: %q", <-said)
+	}
+}

@@ -15,6 +15,7 @@ type net struct {
 // project writes the derived tables.
 func (t *tx) project(batch []*request) error {
 	nets := make(map[int64]*net, len(batch)) // by the entity's number
+	leases := leaseRows{w: t.w}
 	order := make([]*net, 0, len(batch))
 	for _, r := range batch {
 		for i := range r.entries {
@@ -22,10 +23,10 @@ func (t *tx) project(batch []*request) error {
 			if len(e.rows) == 0 {
 				continue
 			}
-			if err := t.lease(e); err != nil {
+			n := nets[e.no]
+			if err := leases.add(e, n != nil); err != nil {
 				return err
 			}
-			n := nets[e.no]
 			switch {
 			case n == nil:
 				n = &net{expected: e.change.Expected, last: e}
@@ -37,6 +38,9 @@ func (t *tx) project(batch []*request) error {
 				n.last = e
 			}
 		}
+	}
+	if err := leases.flush(); err != nil {
+		return err
 	}
 	for _, n := range order {
 		if err := t.store(n); err != nil {
@@ -63,30 +67,6 @@ func inherit(e, before *entry) {
 		j.spec, j.labels, j.links, j.created, j.demand = b.spec, b.labels, b.links, b.created, b.demand
 		j.name, j.queue, j.tenant, j.handler = b.name, b.queue, b.tenant, b.handler
 	}
-}
-
-// lease keeps the lease table. It is done change by change, in order, so that the
-// table's own keys refuse what would be a second live lease.
-func (t *tx) lease(e *entry) error {
-	l := &e.lease
-	if !l.drop && l.grant == nil {
-		return nil
-	}
-	if l.drop {
-		if _, err := t.w.endLease.exec(e.no); err != nil {
-			return err
-		}
-	}
-	if l.grant == nil {
-		return nil
-	}
-	s := t.w.grantLease
-	if l.replace {
-		s = t.w.replaceLease
-	}
-	g := l.grant
-	_, err := s.exec(e.no, string(g.AssignmentID), string(g.WorkerID), int64(g.Incarnation), int64(g.ClaimSeq))
-	return refuse(err, "%s has a live lease, or assignment %s is taken", e.change.Entity, g.AssignmentID)
 }
 
 func (t *tx) store(n *net) error {

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"slices"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
@@ -23,7 +22,7 @@ type request struct {
 	liveness string // not "": the liveness record to store
 
 	state status
-	done  chan struct{} // closed when err and first are final
+	then  func(error) // called when err and first are final
 	err   error
 }
 
@@ -54,18 +53,16 @@ type docRow struct {
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // prepare checks and encodes an append. Buffers holds scratch space, as *[]byte.
-func prepare(changes []entropy.Change, buffers *sync.Pool) (*request, error) {
+func (r *request) prepare(buffers *sync.Pool) error {
 	buf, ok := buffers.Get().(*[]byte)
 	if !ok {
 		buf = new([]byte)
 	}
 	defer buffers.Put(buf)
-	r := &request{entries: make([]entry, len(changes)), done: make(chan struct{})}
-	for i := range changes {
+	for i := range r.entries {
 		e := &r.entries[i]
-		e.change = changes[i]
 		if err := e.encode(buf); err != nil {
-			return nil, err
+			return err
 		}
 		r.events += len(e.rows)
 		for k := range e.rows {
@@ -75,7 +72,7 @@ func prepare(changes []entropy.Change, buffers *sync.Pool) (*request, error) {
 			r.bytes += len(e.job.record) + len(e.job.spec)
 		}
 	}
-	return r, nil
+	return nil
 }
 
 // encode makes the rows of a change, with buf for scratch space.
@@ -84,7 +81,6 @@ func (e *entry) encode(buf *[]byte) error {
 	if len(c.Events) == 0 && c.Operation == nil {
 		return fault(c, "it has neither events nor an operation")
 	}
-	c.Events = slices.Clone(c.Events)
 	e.rows = make([]eventRow, len(c.Events))
 	for i := range c.Events {
 		ev := &c.Events[i]

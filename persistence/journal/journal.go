@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -88,8 +89,12 @@ func (j *Journal) Append(ctx context.Context, changes ...entropy.Change) (entrop
 	if len(changes) == 0 {
 		return entropy.Position{Epoch: j.epoch, Seq: j.Seq()}, nil
 	}
-	r, err := prepare(changes, &j.buffers)
-	if err != nil {
+	r := &request{entries: make([]entry, len(changes))}
+	for i, c := range changes {
+		c.Events = slices.Clone(c.Events)
+		r.entries[i].change = c
+	}
+	if err := r.prepare(&j.buffers); err != nil {
 		return entropy.Position{}, err
 	}
 	if err := j.submit(ctx, r); err != nil {
@@ -106,20 +111,32 @@ func (j *Journal) Append(ctx context.Context, changes ...entropy.Change) (entrop
 	return entropy.Position{Epoch: j.epoch, Seq: seq - 1}, nil
 }
 
+// AppendThen is Append of one change for a caller that does not wait. The journal keeps the
+// change and its events. It calls then once, with the error that Append would return; that may be
+// before AppendThen returns. Then must not block: all appends wait for it.
+func (j *Journal) AppendThen(change entropy.Change, then func(error)) {
+	r := &request{entries: []entry{{change: change}}, then: then}
+	err := r.prepare(&j.buffers)
+	if err == nil {
+		err = j.queue.push(r)
+	}
+	if err != nil {
+		then(err)
+	}
+}
+
 // submit queues a request and waits for its outcome.
 func (j *Journal) submit(ctx context.Context, r *request) error {
 	if err := ctx.Err(); err != nil {
 		return entropy.Errorf(entropy.CodeUnavailable, "the call ended before it was recorded: %v", err)
 	}
+	done := make(chan struct{})
+	r.then = func(error) { close(done) }
 	if err := j.queue.push(r); err != nil {
 		return err
 	}
-	if ctx.Done() == nil { // most callers: an actor waits as long as it takes
-		<-r.done
-		return r.err
-	}
 	select {
-	case <-r.done:
+	case <-done:
 		return r.err
 	case <-ctx.Done():
 	}
@@ -127,7 +144,7 @@ func (j *Journal) submit(ctx context.Context, r *request) error {
 		return entropy.Errorf(entropy.CodeUnavailable, "the call ended before it was recorded: %v", ctx.Err())
 	}
 	select {
-	case <-r.done: // it was just finished: that is the better answer
+	case <-done: // it was just finished: that is the better answer
 		return r.err
 	default:
 		return entropy.Errorf(entropy.CodeUnknown, "the call ended while it was being recorded: %v", ctx.Err()).
@@ -257,6 +274,6 @@ func release(batch []*request, err error) {
 			r.err = err
 		}
 		r.entries = nil // what it held is not needed to answer
-		close(r.done)
+		r.then(r.err)
 	}
 }

@@ -24,7 +24,7 @@ func (j *Journal) SaveLiveness(ctx context.Context, l Liveness) error {
 	if err != nil {
 		return err
 	}
-	return j.submit(ctx, &request{liveness: string(record), bytes: len(record), done: make(chan struct{})})
+	return j.submit(ctx, &request{liveness: string(record), bytes: len(record)})
 }
 
 // LoadLiveness returns what was saved last, or the zero Liveness.

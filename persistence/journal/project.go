@@ -141,9 +141,8 @@ func plain(w *entropy.Worker) *entropy.Worker {
 
 // leaseStep is what a change does to the lease table.
 type leaseStep struct {
-	drop    bool           // delete the job's row
-	grant   *entropy.Lease // then insert this one: refused if there is one
-	replace bool           // grant takes the place of whatever row there is
+	drop  bool           // delete the job's row
+	grant *entropy.Lease // then insert this one: refused if there is one
 }
 
 // grant is one assignment of a claim.
@@ -172,7 +171,7 @@ func (e *entry) planLease(j *entropy.Job) error {
 	case j.Lease == nil:
 		e.lease.drop = granted >= 0 || mayHoldLease(&e.change)
 	case granted >= 0:
-		e.lease = leaseStep{drop: endedFirst && !reattached, grant: j.Lease, replace: reattached}
+		e.lease = leaseStep{drop: endedFirst || reattached, grant: j.Lease}
 	}
 	return e.addGrants(j, granted, reattached)
 }

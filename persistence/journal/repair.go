@@ -366,9 +366,8 @@ func (p *repair) storeJob(e *rebuilt) error {
 	if err := t.flushJobs(); err != nil || e.job.Lease == nil {
 		return err
 	}
-	l := e.job.Lease
-	_, err = p.w.grantLease.exec(e.no, string(l.AssignmentID), string(l.WorkerID), int64(l.Incarnation), int64(l.ClaimSeq))
-	return err
+	p.w.addLease(e.no, e.job.Lease)
+	return p.w.leases.flush()
 }
 
 // storeClaims writes the newest claim of each worker. One whose claim is lost asks anew.

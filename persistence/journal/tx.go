@@ -175,7 +175,7 @@ func (t *tx) record(r *request) error {
 
 // finish writes what is written once per batch: the claims and the seal.
 func (t *tx) finish(batch []*request) error {
-	var s sealer
+	s := &t.w.sealer
 	s.start(t.chain)
 	sealed := false
 	for _, r := range batch {

@@ -17,17 +17,18 @@ type writer struct {
 
 	head                                // of what is committed
 	claims  map[entropy.WorkerID]*Claim // by worker, as stored; read on first use
-	numbers map[string]int64            // of some entities, by name
+	sealer  sealer
+	numbers map[string]int64 // of some entities, by name
 
-	begin, commit, rollback            *stmt
-	save, undo, release                *stmt
-	entityRows, events, jobs           *inserter
-	specs, labels, links, records      *inserter
-	updateJob, turnJob, recordJob      *stmt
-	grantLease, replaceLease, endLease *stmt
-	insertDoc, updateDoc               *stmt
-	insertAction, updateAction         *stmt
-	operation, claim, seal, liveness   *stmt
+	begin, commit, rollback          *stmt
+	save, undo, release              *stmt
+	entityRows, events, jobs, leases *inserter
+	specs, labels, links, records    *inserter
+	updateJob, turnJob, recordJob    *stmt
+	endLeases                        *stmt
+	insertDoc, updateDoc             *stmt
+	insertAction, updateAction       *stmt
+	operation, claim, seal, liveness *stmt
 }
 
 // head is where the journal stands. A transaction works on a copy and gives it
@@ -68,13 +69,8 @@ func (w *writer) prepareStatements() (err error) {
 	one(&w.turnJob, `UPDATE OR FAIL job SET version=?, state=?, held=?, excluded=?, retried=?, blocked=?, priority=?, eligible_ms=?, wake_ms=?, finished_ms=?
 		WHERE ordinal BETWEEN ? AND ? AND version=?`)
 	one(&w.recordJob, "INSERT OR REPLACE INTO job_record(ordinal, version, record) VALUES (?,?,?)")
-	one(&w.grantLease, "INSERT INTO lease(ordinal, assignment_id, worker_id, incarnation, claim_seq) VALUES (?,?,?,?,?)")
-	// Not INSERT OR REPLACE: that would also take the row of another job that
-	// had the same assignment.
-	one(&w.replaceLease, `INSERT INTO lease(ordinal, assignment_id, worker_id, incarnation, claim_seq) VALUES (?,?,?,?,?)
-		ON CONFLICT(ordinal) DO UPDATE SET assignment_id=excluded.assignment_id, worker_id=excluded.worker_id,
-		incarnation=excluded.incarnation, claim_seq=excluded.claim_seq`)
-	one(&w.endLease, "DELETE FROM lease WHERE ordinal=?")
+	many(&w.leases, "lease", "ordinal", "assignment_id", "worker_id", "incarnation", "claim_seq")
+	one(&w.endLeases, "DELETE FROM lease WHERE ordinal BETWEEN ? AND ?")
 	one(&w.insertDoc, "INSERT INTO doc(kind, id, version, record) VALUES (?,?,?,?)")
 	one(&w.updateDoc, "UPDATE doc SET version=?, record=? WHERE kind=? AND id=? AND version=?")
 	one(&w.insertAction, "INSERT INTO action(ordinal, id, state, command, tenant, target) VALUES (?,?,?,?,?,?)")
@@ -90,8 +86,8 @@ func (w *writer) prepareStatements() (err error) {
 // the journal into the main file.
 func (w *writer) close() error {
 	var errs []error
-	for _, s := range []*stmt{w.begin, w.commit, w.rollback, w.save, w.undo, w.release, w.updateJob, w.turnJob, w.recordJob, w.grantLease, w.replaceLease,
-		w.endLease, w.insertDoc, w.updateDoc, w.insertAction, w.updateAction, w.operation, w.claim, w.seal, w.liveness} {
+	for _, s := range []*stmt{w.begin, w.commit, w.rollback, w.save, w.undo, w.release, w.updateJob, w.turnJob, w.recordJob,
+		w.endLeases, w.insertDoc, w.updateDoc, w.insertAction, w.updateAction, w.operation, w.claim, w.seal, w.liveness} {
 		errs = append(errs, s.close())
 	}
 	for _, in := range w.inserters() {
@@ -174,7 +170,7 @@ func (w *writer) again() (*tx, error) {
 }
 
 func (w *writer) inserters() []*inserter {
-	return []*inserter{w.entityRows, w.events, w.jobs, w.specs, w.labels, w.links, w.records}
+	return []*inserter{w.entityRows, w.events, w.jobs, w.leases, w.specs, w.labels, w.links, w.records}
 }
 
 // forget drops rows that were gathered and not inserted.

@@ -1,0 +1,89 @@
+package job
+
+import (
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/es"
+)
+
+// step is a command on its way through the loop of the fabric: load, decide, append, apply, reply.
+type step struct {
+	cmd entropy.JobCommand
+	// op is recorded even when nothing changes, so that a duplicate which comes late, when it
+	// would change something, is known for what it is (J-5).
+	op *entropy.OperationRecord
+	// then gets the outcome once it is durable, or an error.
+	then func(c *es.Context, out *Outcome, err error)
+
+	out   *Outcome // as decided
+	again bool     // the journal has refused a first decision
+}
+
+// execute decides, and pauses the actor until the journal has answered. It is the last thing
+// that the handler of a message does.
+func (a *Actor) execute(c *es.Context, s step) {
+	if err := a.reload(c); err != nil {
+		s.then(c, nil, err)
+		return
+	}
+	d, err := a.job.Decide(a.informed(s.cmd), a.cfg.Now())
+	if err != nil {
+		s.then(c, nil, err)
+		return
+	}
+	s.out = &Outcome{Job: a.job, Decision: d}
+	if len(d.Events) == 0 && s.op == nil {
+		a.apply(c, &s)
+		return
+	}
+	change, err := a.change(&s)
+	if err != nil {
+		s.then(c, nil, err)
+		return
+	}
+	a.step = s
+	a.cfg.Journal.AppendThen(change, c.Pause())
+}
+
+// change returns what the journal is to record, and puts the job after it into the outcome.
+func (a *Actor) change(s *step) (ch entropy.Change, err error) {
+	events := s.out.Decision.Events
+	if len(events) == 0 {
+		return entropy.Change{Entity: s.op.Entity, Expected: a.job.Version, Operation: s.op}, nil
+	}
+	if s.out.Job, err = a.job.Next(events); err != nil {
+		panic(err) // Decide must never emit what Apply refuses
+	}
+	ch = entropy.Change{Entity: a.entity, Expected: a.job.Version, Before: a.job, State: s.out.Job, Operation: s.op, Events: make([]entropy.Event, len(events))}
+	for i := range events {
+		if ch.Events[i], err = events[i].Envelope(); err != nil {
+			break
+		}
+	}
+	return ch, err
+}
+
+// onAppended goes on with the journal's answer. After an error that may have left something
+// else on record, it reads the state anew.
+func (a *Actor) onAppended(c *es.Context, err error) {
+	s := a.step
+	a.step = step{}
+	switch code := entropy.ErrorCode(err); {
+	case err == nil:
+		a.apply(c, &s)
+	case code == entropy.CodeDiskFull, code == entropy.CodeOverloaded, code == entropy.CodeUnavailable: // nothing was recorded
+		s.then(c, nil, err)
+	case code == entropy.CodeConflict && !s.again: // another writer, or a job that was thought new
+		a.job, s.again = nil, true
+		a.execute(c, s)
+	default:
+		a.job = nil
+		_ = a.reload(c) // what is on record decides whether a timer is due
+		s.then(c, nil, err)
+	}
+}
+
+func (a *Actor) apply(c *es.Context, s *step) {
+	a.job = s.out.Job
+	a.follow(c, &s.out.Decision)
+	s.then(c, s.out, nil)
+}
