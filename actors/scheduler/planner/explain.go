@@ -188,7 +188,7 @@ func (x *explainer) excluded(all []*node) {
 		x.add(NoMatch, "entropy workers", "no worker has at once all that it asks for")
 		return
 	}
-	x.add(ExcludedByAll, "entropy cancel "+string(x.e.id), "every worker that could run it refused it or broke under it (%s); canceled and retried, it starts with a clean slate", few(names))
+	x.add(ExcludedByAll, "entropy cancel "+string(x.e.id()), "every worker that could run it refused it or broke under it (%s); canceled and retried, it starts with a clean slate", few(names))
 }
 
 // nobodyHere looks whether those that could run it take work at all.
@@ -258,7 +258,7 @@ func (x *explainer) key() {
 	if l := x.e.lane; l != nil && l.key.holder != "" {
 		x.add(KeyHeld, "entropy explain "+string(l.key.holder), "only one job of the key %s runs at a time, and %s does", l.key.name, l.key.holder)
 	} else if l != nil && l.head != x.e {
-		x.add(KeyHeld, "entropy explain "+string(l.head.id), "only one job of the key %s runs at a time, and %s goes first", l.key.name, l.head.id)
+		x.add(KeyHeld, "entropy explain "+string(l.head.id()), "only one job of the key %s runs at a time, and %s goes first", l.key.name, l.head.id())
 	}
 }
 
@@ -275,7 +275,7 @@ func (x *explainer) room() {
 			if n.reserved == nil || n.reserved.entry == x.e || x.p.mayPass(n, x.g, &x.g.needs[i], x.now) {
 				return
 			}
-			kept = string(n.reserved.entry.id)
+			kept = string(n.reserved.entry.id())
 		}
 		if n.slots > 0 {
 			free++
@@ -294,14 +294,14 @@ func (x *explainer) room() {
 	case kept != "":
 		x.add(Reserved, "entropy explain "+kept, "the room that is free is kept for %s, which has waited longer", kept)
 	case free == 0:
-		x.add(Busy, "entropy prioritize 50 "+string(x.e.id), "all slots of the %s that could run it are taken%s", count(len(x.here), "worker"), when)
+		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "all slots of the %s that could run it are taken%s", count(len(x.here), "worker"), when)
 	default:
-		x.add(Busy, "entropy prioritize 50 "+string(x.e.id), "no worker that could run it has %s free%s", x.g.needs[0].String(), when)
+		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "no worker that could run it has %s free%s", x.g.needs[0].String(), when)
 	}
 	if aside != nil {
 		x.hurdles = append(x.hurdles, *aside)
 	}
-	if n := x.p.reservations[x.e.id]; n != nil {
+	if n := x.p.reservations[x.e.id()]; n != nil {
 		x.add(Reserved, "", "worker %s is reserved for it: room that becomes free there is kept for it", n.worker.ID)
 	}
 }
@@ -335,9 +335,9 @@ func (x *explainer) turn() {
 	}
 	switch {
 	case ahead > maxCounted:
-		x.add(Turn, "entropy prioritize 50 "+string(x.e.id), "more than %d older or more urgent jobs of its tenant go first%s", maxCounted, tenants)
+		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "more than %d older or more urgent jobs of its tenant go first%s", maxCounted, tenants)
 	case ahead > 0:
-		x.add(Turn, "entropy prioritize 50 "+string(x.e.id), "%s of its tenant, older or more urgent, before it%s", count(ahead, "job"), tenants)
+		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "%s of its tenant, older or more urgent, before it%s", count(ahead, "job"), tenants)
 	case tenants != "":
 		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)), "it is the first of its tenant%s", tenants)
 	default:

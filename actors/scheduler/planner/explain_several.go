@@ -57,7 +57,7 @@ func (x *explainer) tooFew() bool {
 		x.add(NoLabel, "", "a worker of an earlier release, or with Go handlers alone, runs no members: %s", few(old))
 	}
 	if len(x.g.excluded) > 0 {
-		x.add(ExcludedByAll, "entropy job "+string(x.e.id), "%s refused it or broke under it", count(len(x.g.excluded), "worker"))
+		x.add(ExcludedByAll, "entropy job "+string(x.e.id()), "%s refused it or broke under it", count(len(x.g.excluded), "worker"))
 	}
 	return true
 }
@@ -101,10 +101,10 @@ func (x *explainer) rest() (code, fix, text string) {
 	}
 	for _, s := range seats {
 		if r := s.host.node.reserved; r != nil && r.entry != x.e {
-			return Reserved, "entropy explain " + string(r.entry.id), fmt.Sprintf("%s is kept for %s, which goes first", s.host.node.worker.ID, r.entry.id)
+			return Reserved, "entropy explain " + string(r.entry.id()), fmt.Sprintf("%s is kept for %s, which goes first", s.host.node.worker.ID, r.entry.id())
 		}
 	}
-	fix = "entropy prioritize 50 " + string(x.e.id)
+	fix = "entropy prioritize 50 " + string(x.e.id())
 	if at.IsZero() {
 		return Busy, fix, "the rest run jobs without --run-timeout, so nobody can tell how long it takes"
 	}

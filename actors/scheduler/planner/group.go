@@ -45,28 +45,6 @@ type amount struct {
 	n        entropy.Amount
 }
 
-// entry is one queued job.
-type entry struct {
-	id    entropy.JobID
-	key   int64
-	at    int64 // since when it waits, Unix nanoseconds
-	level int32 // its priority now
-	pos   int32 // in the heap of its group, or in its lane's
-	group *group
-	lane  *lane // of its concurrency key; nil: it has none
-
-	runTimeout time.Duration
-	since      float64 // in the queue, by the planner's seconds
-	had        int     // how many members its last attempt had; 0: none, or it runs on one host
-}
-
-func (e *entry) before(o *entry) bool {
-	if e.key != o.key {
-		return e.key < o.key
-	}
-	return e.id < o.id
-}
-
 type jobHeap []*entry
 
 func (h jobHeap) Len() int           { return len(h) }

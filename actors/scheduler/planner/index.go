@@ -6,27 +6,39 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// index finds queued jobs by their IDs. It is a hash table with linear probing. For a million
-// jobs it takes 24 MiB where a map takes 65, and it grows without reading an ID again, which
-// is a second of a start. The zero index is empty.
+// index holds the entries of queued jobs, and finds them by their IDs. It is a hash table with
+// linear probing. For a million jobs the table takes 16 MiB where a map takes 65. It grows without
+// reading an ID again, and the collector follows no pointer in it. The zero index is empty.
 type index struct {
-	entries []*entry // nil: free. Invariant: the length is 0 or a power of two, and a quarter is free
-	hashes  []uint32 // of the entries
-	n       int
+	slots []slot // invariant: the length is 0 or a power of two, and a quarter is free
+	pages []*[pageEntries]entry
+	free  []uint32 // numbers of removed entries
+	n     int
 }
+
+type slot struct {
+	hash   uint32
+	number uint32 // of the entry in the pages, from 1; 0: the slot is free
+}
+
+const pageEntries = 512
 
 var indexSeed = maphash.MakeSeed()
 
 func hashID(id entropy.JobID) uint32 { return uint32(maphash.String(indexSeed, string(id))) }
 
-// slot returns the place of a job, or the free place at which the search for it ends.
-func (x *index) slot(id entropy.JobID) uint32 {
-	hash, mask := hashID(id), uint32(len(x.entries)-1)
-	i := hash & mask
-	for x.entries[i] != nil && (x.hashes[i] != hash || x.entries[i].id != id) {
-		i = (i + 1) & mask
+func (x *index) entry(number uint32) *entry {
+	return &x.pages[(number-1)/pageEntries][(number-1)%pageEntries]
+}
+
+// find returns the place of a job, or the free place at which the search for it ends.
+func (x *index) find(id entropy.JobID) uint32 {
+	hash, mask := hashID(id), uint32(len(x.slots)-1)
+	for i := hash & mask; ; i = (i + 1) & mask {
+		if s := x.slots[i]; s.number == 0 || s.hash == hash && x.entry(s.number).is(id) {
+			return i
+		}
 	}
-	return i
 }
 
 // get returns the entry of a job, or nil.
@@ -34,50 +46,64 @@ func (x *index) get(id entropy.JobID) *entry {
 	if x.n == 0 {
 		return nil
 	}
-	return x.entries[x.slot(id)]
+	if s := x.slots[x.find(id)]; s.number != 0 {
+		return x.entry(s.number)
+	}
+	return nil
 }
 
-// add adds the entry of a job that is not there.
-func (x *index) add(e *entry) {
-	if x.n++; 4*x.n > 3*len(x.entries) {
-		old, size := *x, max(8, 2*len(x.entries))
-		x.entries, x.hashes = make([]*entry, size), make([]uint32, size)
-		for i, e := range old.entries {
-			if e != nil {
-				x.place(e, old.hashes[i])
+// add returns a new entry for a job that is not there. It may overwrite an entry that was removed.
+func (x *index) add(id entropy.JobID) *entry {
+	if x.n++; 4*x.n > 3*len(x.slots) {
+		old := x.slots
+		x.slots = make([]slot, max(8, 2*len(old)))
+		for _, s := range old {
+			if s.number != 0 {
+				x.place(s)
 			}
 		}
 	}
-	x.place(e, hashID(e.id))
+	number := uint32(x.n)
+	if last := len(x.free) - 1; last >= 0 {
+		number, x.free = x.free[last], x.free[:last]
+	} else if x.n > pageEntries*len(x.pages) {
+		x.pages = append(x.pages, new([pageEntries]entry))
+	}
+	x.place(slot{hashID(id), number})
+	e := x.entry(number)
+	e.reset(id)
+	return e
 }
 
-func (x *index) place(e *entry, hash uint32) {
-	mask := uint32(len(x.entries) - 1)
-	i := hash & mask
-	for x.entries[i] != nil {
+func (x *index) place(s slot) {
+	mask := uint32(len(x.slots) - 1)
+	i := s.hash & mask
+	for x.slots[i].number != 0 {
 		i = (i + 1) & mask
 	}
-	x.entries[i], x.hashes[i] = e, hash
+	x.slots[i] = s
 }
 
-// remove removes a job that is there. It moves up the entries that the gap would hide
-// (Knuth, TAOCP 6.4, algorithm R).
+// remove removes a job that is there. It moves up the slots that the gap would hide
+// (Knuth, TAOCP 6.4, algorithm R). A long queue gives its memory back when it is empty.
 func (x *index) remove(id entropy.JobID) {
-	gap, mask := x.slot(id), uint32(len(x.entries)-1)
-	for i := (gap + 1) & mask; x.entries[i] != nil; i = (i + 1) & mask {
-		if (i-x.hashes[i])&mask >= (i-gap)&mask {
-			x.entries[gap], x.hashes[gap] = x.entries[i], x.hashes[i]
-			gap = i
+	gap, mask := x.find(id), uint32(len(x.slots)-1)
+	x.free = append(x.free, x.slots[gap].number)
+	for i := (gap + 1) & mask; x.slots[i].number != 0; i = (i + 1) & mask {
+		if (i-x.slots[i].hash)&mask >= (i-gap)&mask {
+			x.slots[gap], gap = x.slots[i], i
 		}
 	}
-	x.entries[gap] = nil
-	x.n--
+	x.slots[gap] = slot{}
+	if x.n--; x.n == 0 && len(x.pages) > 1 {
+		*x = index{}
+	}
 }
 
 // all yields the entries, in no order.
 func (x *index) all(yield func(*entry) bool) {
-	for _, e := range x.entries {
-		if e != nil && !yield(e) {
+	for _, s := range x.slots {
+		if s.number != 0 && !yield(x.entry(s.number)) {
 			return
 		}
 	}

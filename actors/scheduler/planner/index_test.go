@@ -19,11 +19,10 @@ func TestIndex(t *testing.T) {
 		for range 20_000 {
 			id := entropy.JobID(strconv.Itoa(chance.IntN(jobs)))
 			switch e := want[id]; {
-			case x.get(id) != e:
+			case x.get(id) != e || e != nil && e.id() != id:
 				t.Fatalf("job %s: %v, want %v", id, x.get(id), e)
 			case e == nil:
-				want[id] = &entry{id: id}
-				x.add(want[id])
+				want[id] = x.add(id)
 			default:
 				delete(want, id)
 				x.remove(id)
@@ -31,6 +30,12 @@ func TestIndex(t *testing.T) {
 		}
 		if all := slices.Collect(x.all); len(all) != len(want) || x.n != len(want) {
 			t.Errorf("%d entries, counted as %d; want %d", len(all), x.n, len(want))
+		}
+		for id := range want {
+			x.remove(id)
+		}
+		if e := x.add("again"); x.get("again") != e || len(x.pages) != 1 {
+			t.Errorf("after it was empty: %v in %d pages", x.get("again"), len(x.pages))
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (p *Planner) put(e *entry, key string) {
 		return
 	}
 	k := p.key(key)
-	e.lane = k.lanes[e.group]
+	e.own().lane = k.lanes[e.group]
 	if e.lane == nil {
 		e.lane = &lane{key: k}
 		k.lanes[e.group] = e.lane

@@ -200,16 +200,16 @@ func (p *Planner) Sync(j *entropy.Job, now time.Time) {
 func (p *Planner) push(j *entropy.Job) {
 	p.remove(j.ID)
 	g := p.group(j)
-	at := j.EligibleAt.UnixNano()
-	e := &entry{id: j.ID, at: at, level: int32(j.Priority()), group: g, runTimeout: j.Spec.RunTimeout.D(), since: p.now}
+	e := p.queued.add(j.ID)
+	e.at, e.level, e.group, e.runTimeout = j.EligibleAt.UnixNano(), int32(j.Priority()), g, j.Spec.RunTimeout.D()
 	e.key = Key(*j.EligibleAt, j.Priority(), p.policy.AgingStepOrDefault())
-	p.queued.add(e)
 	if g.waiting++; g.waiting == 1 {
 		p.idle--
 	}
 	if g.nodes != nil {
 		p.several++
-		e.had = lastMembers(j)
+		x := e.own()
+		x.since, x.had = p.now, lastMembers(j)
 	}
 	if g.tenant.queued++; g.tenant.queued == 1 {
 		g.tenant.wake(p)
@@ -443,8 +443,8 @@ func (p *Planner) lets(g *group, members int) bool {
 
 func (p *Planner) choose(n *node, e *entry, alternative int, now time.Time) Choice {
 	l := p.place(n, e, &e.group.needs[alternative], now)
-	c := Choice{ID: e.id, Waited: e.waited(now), Resources: e.group.needs[alternative].Resources, GPUs: l.gpus}
-	p.remove(e.id)
+	c := Choice{ID: l.job, Waited: e.waited(now), Resources: e.group.needs[alternative].Resources, GPUs: l.gpus}
+	p.remove(l.job)
 	p.begin(l)
 	return c
 }
@@ -460,7 +460,7 @@ func (e *entry) waited(now time.Time) string {
 // place returns the lease that a job would have on a worker.
 func (p *Planner) place(n *node, e *entry, nd *need, now time.Time) *lease {
 	g := e.group
-	l := &lease{job: e.id, node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
+	l := &lease{job: e.id(), node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
 		preemptible: g.spec.Preemptible, units: p.units(nd), since: now, runTimeout: e.runTimeout, amounts: nd.amounts, gpus: n.pickGPUs(nd),
 		gpuAmount: nd.Resources[entropy.ResourceGPU]}
 	if e.lane != nil {

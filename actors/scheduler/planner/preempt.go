@@ -31,7 +31,7 @@ func (p *Planner) Preemptions(now time.Time) (asked []Preemption) {
 	}
 	at := p.tick(now)
 	for _, g := range p.urgent() {
-		for len(g.jobs) > 0 && p.reservations[g.jobs[0].id] == nil && p.allowed(g) && !p.fitsNow(g) {
+		for len(g.jobs) > 0 && p.reservations[g.jobs[0].id()] == nil && p.allowed(g) && !p.fitsNow(g) {
 			n, victims := p.victims(g)
 			if n == nil {
 				break
@@ -39,7 +39,7 @@ func (p *Planner) Preemptions(now time.Time) (asked []Preemption) {
 			e := g.jobs[0]
 			for _, l := range victims {
 				p.leases[l.job].ask()
-				asked = append(asked, Preemption{Job: l.job, Assignment: l.assignment, Worker: n.worker.ID, For: e.id})
+				asked = append(asked, Preemption{Job: l.job, Assignment: l.assignment, Worker: n.worker.ID, For: e.id()})
 			}
 			p.reserve(n, &reservation{entry: e, group: g, since: at, start: at, until: at.Add(preemptBound)})
 		}

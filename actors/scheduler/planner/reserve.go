@@ -63,7 +63,7 @@ func (p *Planner) Reserve(now time.Time) {
 
 func (p *Planner) reserve(n *node, r *reservation) {
 	n.reserved = r
-	p.reservations[r.entry.id] = n
+	p.reservations[r.entry.id()] = n
 }
 
 func (p *Planner) unreserve(n *node) {
@@ -71,7 +71,7 @@ func (p *Planner) unreserve(n *node) {
 		p.unblock()
 		return
 	}
-	delete(p.reservations, n.reserved.entry.id)
+	delete(p.reservations, n.reserved.entry.id())
 	n.reserved = nil
 	p.helped(n)
 }
@@ -82,7 +82,7 @@ func (p *Planner) overdue(now time.Time) (late []*group) {
 	after := p.policy.ReserveAfterOrDefault()
 	for _, t := range p.order {
 		for _, g := range t.groups {
-			if len(g.jobs) > 0 && now.Sub(time.Unix(0, g.jobs[0].at)) >= after && p.reservations[g.jobs[0].id] == nil && p.allowed(g) && p.lacksRoom(g) {
+			if len(g.jobs) > 0 && now.Sub(time.Unix(0, g.jobs[0].at)) >= after && p.reservations[g.jobs[0].id()] == nil && p.allowed(g) && p.lacksRoom(g) {
 				late = append(late, g)
 			}
 		}

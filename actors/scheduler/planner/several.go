@@ -48,7 +48,7 @@ func (p *Planner) PickSeveral(ready []Ready, now time.Time) (chosen Several, ok 
 			continue
 		}
 		own := p.leaseAll(e, places, at)
-		chosen = Several{ID: e.id, Waited: e.waited(at), Places: make([]Place, len(places))}
+		chosen = Several{ID: e.id(), Waited: e.waited(at), Places: make([]Place, len(places))}
 		for i, l := range append([]*lease{own}, own.others...) {
 			chosen.Places[i] = Place{Worker: l.node.worker.ID, Resources: places[i].need.Resources, GPUs: l.gpus}
 		}
@@ -157,7 +157,7 @@ func (p *Planner) leaseAll(e *entry, seats []*seat, now time.Time) (own *lease) 
 			own.others = append(own.others, l)
 		}
 	}
-	p.remove(e.id)
+	p.remove(e.id())
 	p.begin(own)
 	return own
 }

@@ -130,7 +130,7 @@ func TestSeveralTakeTurns(t *testing.T) {
 	}
 	for _, n := range l.p.nodes {
 		if n.reserved != nil {
-			t.Errorf("%s is still reserved for %s", n.worker.ID, n.reserved.entry.id)
+			t.Errorf("%s is still reserved for %s", n.worker.ID, n.reserved.entry.id())
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (p *Planner) Note(now time.Time) {
 		if e == nil || at.UnixNano()-e.at < int64(longWait) {
 			continue
 		}
-		if hurdles, _ := p.Explain(e.id, now); len(hurdles) > 0 && hurdles[0].Code != Unclaimed {
+		if hurdles, _ := p.Explain(e.id(), now); len(hurdles) > 0 && hurdles[0].Code != Unclaimed {
 			g.why = hurdles[0].Text
 		}
 	}
@@ -70,8 +70,8 @@ func (p *Planner) Waits(now time.Time) []entropy.Waiting {
 			continue
 		}
 		rest -= g.waiting
-		w := entropy.Waiting{State: entropy.Pending, Jobs: int64(g.waiting), Oldest: time.Unix(0, e.at).UTC(), Job: e.id}
-		hurdles, never := p.Explain(e.id, now)
+		w := entropy.Waiting{State: entropy.Pending, Jobs: int64(g.waiting), Oldest: time.Unix(0, e.at).UTC(), Job: e.id()}
+		hurdles, never := p.Explain(e.id(), now)
 		if len(hurdles) > 0 {
 			w.Hurdle = hurdles[0]
 		}

@@ -1,0 +1,31 @@
+package planner
+
+import (
+	"testing"
+	"unsafe"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// An entry keeps its ID and the order of IDs, whether it holds a UUID or a name that is nearly one.
+func TestEntriesKeepTheirIDs(t *testing.T) {
+	compact := map[entropy.JobID]bool{
+		"00000000-0000-0000-0000-000000000000": true, "01a2a9ae-c202-700b-b744-f73598afa2ca": true, "01a2a9ae-c202-700b-b744-f73598afa2c9": true, "ffffffff-ffff-ffff-ffff-ffffffffffff": true,
+		"01A2A9AE-c202-700b-b744-f73598afa2ca": false, "01a2a9ae.c202-700b-b744-f73598afa2ca": false, "01a2a9ae-c202-700b-b744-f73598afa2cg": false,
+		"01a2a9ae-c202-700b-b744-f73598afa2ca.7": false, "0": false, "build": false,
+	}
+	for a, want := range compact {
+		e := new(index).add(a)
+		if e.id() != a || (e.extras == noExtras) != want {
+			t.Errorf("%s is kept as %s, with the name %q", a, e.id(), e.name)
+		}
+		for b := range compact {
+			if e.is(b) != (a == b) || e.before(new(index).add(b)) != (a < b) {
+				t.Errorf("%s and %s are confused", a, b)
+			}
+		}
+	}
+	if size := unsafe.Sizeof(entry{}); size > 64 {
+		t.Errorf("an entry has %d bytes", size)
+	}
+}
