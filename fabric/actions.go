@@ -79,7 +79,7 @@ const reporters = 64
 // runActions takes requests and reports off the bus until ctx ends, and carries out
 // the commands that the control plane executes itself.
 func (c *Control) runActions(ctx context.Context) {
-	if c.bus == nil {
+	if c.bus == nil || !c.bus.AwaitStart(ctx) {
 		return
 	}
 	var working sync.WaitGroup

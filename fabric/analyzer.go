@@ -109,7 +109,7 @@ const busFollower = "bus.entropy"
 // publishFindings publishes what the analyzer records, until ctx ends: at least once,
 // from where it was before the last stop.
 func (c *Control) publishFindings(ctx context.Context) {
-	if c.bus == nil || c.watch == nil && c.reflex == nil {
+	if c.bus == nil || c.watch == nil && c.reflex == nil || !c.bus.AwaitStart(ctx) {
 		return
 	}
 	f := ledger.Follower{Source: c.ledger, Name: busFollower, Types: []string{analyzer.OwnPrefix}, Batch: 256, Logger: c.cfg.Logger,

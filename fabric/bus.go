@@ -52,8 +52,8 @@ const (
 // defaultBusPort is NATS's own.
 const defaultBusPort = "4222"
 
-// openBus starts the bus, and the relay of the journal to it.
-func (c *Control) openBus(ctx context.Context) error {
+// openBus starts the bus, and the relay of the journal to it. A large store is read after opened is closed.
+func (c *Control) openBus(ctx context.Context, opened <-chan struct{}) error {
 	b := &c.cfg.Bus
 	if b.Off {
 		return nil
@@ -64,7 +64,7 @@ func (c *Control) openBus(ctx context.Context) error {
 	cfg := bus.Config{
 		Name: c.journal.ClusterID(), Dir: c.dir.Join(busDir), Listen: b.Listen, TLS: c.serverTLS, Insecure: c.cfg.Insecure, Users: busUsers{c.tokens}, MaxStore: b.MaxStore,
 		URL: b.URL, Replicas: b.Replicas, CredsFile: b.CredsFile, NKeySeedFile: b.NKeySeedFile, Patient: true, Sources: b.Sources, Logger: c.cfg.Logger,
-		Rebuild: c.reissue, DeadLetter: c.bury,
+		Rebuild: c.reissue, DeadLetter: c.bury, Later: opened,
 	}
 	err := c.catalog.load(ctx, c.journal)
 	if err != nil {

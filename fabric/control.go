@@ -180,16 +180,9 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	secure := cfg.TLS || !cfg.Insecure && api.CheckListen(cfg.Listen, false, false) != nil
-	if err := api.CheckListen(cfg.Listen, secure, cfg.Insecure); err != nil {
+	secure, err := cfg.servesTLS()
+	if err != nil {
 		return nil, err
-	}
-	if cfg.TrustLAN && !secure {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "over plain HTTP a worker cannot be paired: nothing would keep strangers out afterwards").
-			WithHint("leave out --trust-lan or --insecure; on loopback, add --tls")
-	}
-	if cfg.AllowStandby && cfg.Insecure {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "a standby gets all keys, which plain HTTP would show to everybody on the way").WithHint("leave out --allow-standby or --insecure")
 	}
 	if cfg.Heartbeat == 0 && cfg.Gossip.Profile == string(cluster.Fast) {
 		cfg.Heartbeat = time.Second // a witness as quick as that is believed after two seconds of silence
@@ -215,7 +208,8 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if err = c.openIdentity(ctx); err != nil {
 		return nil, err
 	}
-	if err = c.openBus(ctx); err != nil {
+	opened := make(chan struct{})
+	if err = c.openBus(ctx, opened); err != nil {
 		return nil, err
 	}
 	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Orders: c.orders(), Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, LeaseTTL: cfg.LeaseTTL,
@@ -236,9 +230,26 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if err = c.openServer(); err != nil {
 		return nil, err
 	}
+	close(opened)
 	c.openDiscovery()
 	c.warnInsecure(cfg.Logger)
 	return c, os.WriteFile(filepath.Join(cfg.DataDir, URLFile), []byte(c.URL()+"\n"), 0o644)
+}
+
+// servesTLS reports whether the API is encrypted, or why the settings are unsafe.
+func (c *ControlConfig) servesTLS() (bool, error) {
+	secure := c.TLS || !c.Insecure && api.CheckListen(c.Listen, false, false) != nil
+	if err := api.CheckListen(c.Listen, secure, c.Insecure); err != nil {
+		return false, err
+	}
+	if c.TrustLAN && !secure {
+		return false, entropy.Errorf(entropy.CodeInvalid, "over plain HTTP a worker cannot be paired: nothing would keep strangers out afterwards").
+			WithHint("leave out --trust-lan or --insecure; on loopback, add --tls")
+	}
+	if c.AllowStandby && c.Insecure {
+		return false, entropy.Errorf(entropy.CodeInvalid, "a standby gets all keys, which plain HTTP would show to everybody on the way").WithHint("leave out --allow-standby or --insecure")
+	}
+	return secure, nil
 }
 
 func (c *Control) openStorage(ctx context.Context) (err error) {

@@ -42,6 +42,7 @@ type Bus struct {
 	missing  chan struct{}   // has a token when somebody found a stream or a consumer missing
 	problem  error           // why the last attempt to make the streams failed; nil when it did not
 
+	started chan struct{} // see AwaitStart
 	stop    context.CancelFunc
 	working sync.WaitGroup
 }
@@ -64,7 +65,7 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	b := &Bus{cfg: cfg, commands: make(map[string]bool), turn: make(chan struct{}), missing: make(chan struct{}, 1)}
+	b := &Bus{cfg: cfg, commands: make(map[string]bool), turn: make(chan struct{}), missing: make(chan struct{}, 1), started: make(chan struct{})}
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))
 	b.stop = stop
 	defer func() {
@@ -72,7 +73,7 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 			b.Close()
 		}
 	}()
-	options, err := b.options()
+	options, err := b.options(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -88,13 +89,21 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("bus: %w", err)
 	}
-	if err := b.prepare(ctx); err != nil {
-		if !cfg.Patient || b.embedded != nil {
+	if b.embedded != nil && b.embedded.starting.Load() {
+		b.working.Go(func() { b.startLate(run) })
+	} else {
+		err := b.prepare(ctx)
+		if err != nil && (!cfg.Patient || b.embedded != nil) {
 			return nil, err
 		}
 		b.note(err)
+		close(b.started)
 	}
-	b.working.Go(func() { b.watch(run) })
+	b.working.Go(func() {
+		if b.AwaitStart(run) {
+			b.watch(run)
+		}
+	})
 	b.working.Go(func() {
 		if err := b.Answer(run, subjectConsumers+".*.>", makesAtOnce, b.makeConsumer); err != nil {
 			cfg.Logger.Error("make consumers for readers", "error", err)
@@ -104,7 +113,7 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 }
 
 // options says how to connect, and starts the embedded server.
-func (b *Bus) options() (options []nats.Option, err error) {
+func (b *Bus) options(ctx context.Context) (options []nats.Option, err error) {
 	c := &b.cfg
 	options = []nats.Option{
 		nats.Name("entropy control plane"), nats.CustomInboxPrefix(Inbox(controlName)), nats.Timeout(connectTimeout),
@@ -114,6 +123,7 @@ func (b *Bus) options() (options []nats.Option, err error) {
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { b.changed(); c.Logger.Warn("the bus is gone", "error", err) }),
 		nats.ReconnectHandler(func(*nats.Conn) { b.changed(); c.Logger.Info("the bus is back"); b.turnOver() }),
 	}
+	patient := []nats.Option{nats.RetryOnFailedConnect(true), nats.IgnoreAuthErrorAbort(), nats.ConnectHandler(func(*nats.Conn) { b.changed(); b.turnOver() })}
 	if c.URL == "" {
 		key, err := nkeys.CreateUser()
 		if err != nil {
@@ -123,13 +133,16 @@ func (b *Bus) options() (options []nats.Option, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("make the control plane's key for the bus: %w", err)
 		}
-		if b.embedded, err = startEmbedded(c, public); err != nil {
+		if b.embedded, err = startEmbedded(ctx, c, public); err != nil {
 			return nil, err
+		}
+		if b.embedded.starting.Load() {
+			options = append(options, patient...)
 		}
 		return append(options, nats.InProcessServer(b.embedded), nats.Nkey(public, key.Sign)), nil
 	}
 	if c.Patient {
-		options = append(options, nats.RetryOnFailedConnect(true), nats.IgnoreAuthErrorAbort(), nats.ConnectHandler(func(*nats.Conn) { b.changed(); b.turnOver() }))
+		options = append(options, patient...)
 	}
 	if c.RootCAs != nil {
 		options = append(options, nats.Secure(tlsConfig(c.RootCAs)))
@@ -333,6 +346,9 @@ func (b *Bus) note(err error) {
 
 // embeddedError says what the embedded server says of itself.
 func embeddedError(err error, dir string) *entropy.Error {
+	if errors.Is(err, errStarting) {
+		return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus is starting: %v", err).WithHint("jobs go on; actions and facts wait for it")
+	}
 	if strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
 		return entropy.Errorf(entropy.CodeDiskFull, "the embedded bus has no room: %v", err).
 			WithHint("make room on the file system of %s; it is started again by itself, and nothing that was acknowledged is lost", dir)

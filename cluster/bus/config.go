@@ -48,6 +48,9 @@ type Config struct {
 	// Patient has Start return though an external server is not there, or does not let
 	// us in: it is tried again until it does, and [Bus.Health] says so.
 	Patient bool
+	// Later has Start return without an embedded server that has a large store. That server
+	// starts when Later is closed; see [Bus.AwaitStart]. Nil: it starts at once.
+	Later <-chan struct{}
 	// Replicas is how many servers of an external cluster keep each stream. 0 means 3
 	// in a cluster that has as many, else 1. The embedded server is always one.
 	Replicas int

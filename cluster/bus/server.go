@@ -2,6 +2,7 @@ package bus
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -26,6 +28,9 @@ type embedded struct {
 	cfg  *Config
 	auth *authenticator
 
+	starting atomic.Bool // the first start is postponed or under way: nobody is to wait for mu
+	planned  net.Addr    // where it will listen then
+
 	mu     sync.Mutex
 	server *server.Server // nil once closed, and while it could not be started
 	port   int            // where it listened first
@@ -35,8 +40,11 @@ type embedded struct {
 // startTimeout is how long the server may take to recover its streams.
 const startTimeout = 60 * time.Second
 
-func startEmbedded(cfg *Config, controlKey string) (*embedded, error) {
+func startEmbedded(ctx context.Context, cfg *Config, controlKey string) (*embedded, error) {
 	e := &embedded{cfg: cfg, auth: &authenticator{users: cfg.Users, sources: cfg.Sources, controlKey: controlKey, logger: cfg.Logger, failed: guesses.New(60, time.Second, time.Now)}}
+	if cfg.Later != nil && holds(cfg.Dir, largeStore) {
+		return e, e.postpone(ctx)
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e, e.start()
@@ -112,6 +120,9 @@ func (e *embedded) start() error {
 
 // InProcessConn implements nats.InProcessConnProvider with the server of now.
 func (e *embedded) InProcessConn() (net.Conn, error) {
+	if e.starting.Load() {
+		return nil, errStarting
+	}
 	e.mu.Lock()
 	s := e.server
 	e.mu.Unlock()
@@ -124,6 +135,9 @@ func (e *embedded) InProcessConn() (net.Conn, error) {
 // health says why the server is of no use as it is: a stream is frozen as it could
 // not be written, all of JetStream has given up, or the directory was removed.
 func (e *embedded) health() error {
+	if e.starting.Load() {
+		return errStarting
+	}
 	e.mu.Lock()
 	s, closed := e.server, e.closed
 	e.mu.Unlock()
@@ -188,6 +202,9 @@ func (e *embedded) close() {
 }
 
 func (e *embedded) addr() net.Addr {
+	if e.starting.Load() {
+		return e.planned
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.server == nil || e.cfg.Listen == "" {

@@ -62,6 +62,9 @@ var factStreams = []string{StreamProgress, StreamResult, StreamDeadLetters, Stre
 // there are none, or when a stream of them was made anew. CodeUnknown says that the
 // bus cannot tell: what it had is too old to be kept.
 func (s *Sink) Last(ctx context.Context) (entropy.Position, error) {
+	if !s.bus.AwaitStart(ctx) {
+		return entropy.Position{}, busError("wait for the embedded bus", ctx.Err())
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.load(ctx); err != nil {

@@ -201,6 +201,9 @@ func (b *Bus) EnsureCommand(ctx context.Context, command string) error {
 		return invalidToken("command", command)
 	}
 	b.mu.Lock()
+	if b.embedded != nil && b.embedded.starting.Load() {
+		b.commands[command] = true // ensure makes it
+	}
 	known := b.commands[command]
 	b.mu.Unlock()
 	if known {

@@ -1,0 +1,53 @@
+package bus
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Nobody waits for a server with a large store. Its address is known, and what was asked meanwhile is done.
+func TestLargeStoreStartsLate(t *testing.T) {
+	t.Parallel()
+	goOn := make(chan struct{})
+	cfg := Config{Name: "test", Dir: t.TempDir(), Listen: loopback, Later: goOn}
+	b := start(t, cfg)
+	must(t, b.Health(t.Context())) // a small store is there at once
+	must(t, b.Publish(t.Context(), SubjectRequested, "before", []byte("{}")))
+	b.Close()
+	ballast := filepath.Join(cfg.Dir, "ballast")
+	must(t, os.WriteFile(ballast, nil, 0o600))
+	must(t, os.Truncate(ballast, largeStore))
+
+	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", loopback)
+	must(t, err)
+	defer l.Close()
+	taken := cfg
+	taken.Listen = l.Addr().String()
+	_, err = Start(t.Context(), taken)
+	wantCode(t, err, entropy.CodeUnavailable)
+
+	rebuilt := make(chan bool, 10)
+	cfg.Rebuild = func() { rebuilt <- true }
+	b = start(t, cfg)
+	early := b.Status(t.Context())
+	if early.Connected || !strings.Contains(early.Problem, "is starting") {
+		t.Errorf("while it starts: %+v", early)
+	}
+	must(t, b.EnsureCommand(t.Context(), "meanwhile"))
+	wantCode(t, b.Publish(t.Context(), SubjectRequested, "early", []byte("{}")), entropy.CodeUnavailable)
+
+	close(goOn)
+	b.AwaitStart(t.Context())
+	receive(t, "the call to issue orders again", rebuilt)
+	must(t, b.Publish(t.Context(), SubjectRequested, "after", []byte("{}")))
+	if n := len(stored(t, b, StreamRequested)); n != 2 || b.Addr().String() != early.Address {
+		t.Errorf("%d messages at %s, want 2 at %s", n, b.Addr(), early.Address)
+	}
+	_, err = b.js.Consumer(t.Context(), StreamOrders, CommandConsumer("meanwhile"))
+	must(t, err)
+}
