@@ -21,6 +21,7 @@ import (
 type fabricPeer struct {
 	remote  bool // the worker is another process
 	program bool // the jobs are runs of /bin/true
+	bare    bool // bus and analyzer are off
 
 	control *fabric.Control
 	cancel  context.CancelFunc
@@ -38,7 +39,9 @@ const (
 var handlers = map[string]worker.Handler{"noop": func(context.Context, *worker.Run) (any, error) { return nil, nil }}
 
 func (p *fabricPeer) start(ctx context.Context, dir string) (err error) {
-	if p.control, err = fabric.OpenControl(ctx, fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", NoDiscovery: true}); err != nil {
+	cfg := fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", NoDiscovery: true}
+	cfg.Bus.Off, cfg.Analyzer.Off = p.bare, p.bare
+	if p.control, err = fabric.OpenControl(ctx, cfg); err != nil {
 		return err
 	}
 	ctx, p.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -101,6 +104,9 @@ func (p *fabricPeer) settle(ctx context.Context) error {
 			if s.Lag > 0 {
 				return fmt.Errorf("%s lacks %d events", s.Name, s.Lag)
 			}
+		}
+		if p.bare {
+			return nil
 		}
 		s, err := p.control.Entropy().Entropy(ctx, false)
 		if err == nil && s.Row < s.LastRow {

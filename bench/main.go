@@ -79,8 +79,10 @@ func contests(jobs, programs int) []contest {
 		{"no-op jobs of a Go handler", jobs, []entrant{
 			{"Entropy, in process", func() peer { return &fabricPeer{} }, false},
 			{"Entropy, a worker over HTTP", func() peer { return &fabricPeer{remote: true} }, false},
+			{"Entropy, in process, without bus and analyzer", func() peer { return &fabricPeer{bare: true} }, false},
 			{"River on PostgreSQL, InsertManyFast", func() peer { return &riverPeer{} }, true},
 			{"asynq on Redis, appendfsync always", func() peer { return &asynqPeer{} }, false},
+			{"four messages a job on the bus, nothing else", func() peer { return &busPeer{} }, false},
 			{"two rows a job in bare SQLite, 1,000 a commit", func() peer { return &sqlitePeer{} }, false},
 		}},
 		{"runs of /bin/true", programs, []entrant{
