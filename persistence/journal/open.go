@@ -169,7 +169,7 @@ func formatOf(ctx context.Context, c *conn, path string) (int, error) {
 
 // tune sets what the driver does not, and asserts what must be so.
 func (w *writer) tune(ctx context.Context, cfg *Config) error {
-	for _, p := range []string{"cache_size=-32768", autocheckpoint(cfg), "journal_size_limit=67108864"} {
+	for _, p := range []string{"cache_size=-16384", autocheckpoint(cfg), "journal_size_limit=67108864"} {
 		if err := w.run("PRAGMA " + p); err != nil {
 			return err
 		}
@@ -218,7 +218,7 @@ func (w *writer) migrate(ctx context.Context, now time.Time) error {
 				entropy.NewID(), now.UTC().Format(time.RFC3339Nano))
 		}
 		if err := w.run(sql + "COMMIT;"); err != nil {
-			return errors.Join(fmt.Errorf("migrate to format %d: %w", i+1, err), w.abandon(nil))
+			return fmt.Errorf("migrate to format %d: %w", i+1, err) // closing the connection rolls it back
 		}
 	}
 	return nil

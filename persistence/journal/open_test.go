@@ -243,3 +243,15 @@ func TestJournalIsPrivate(t *testing.T) {
 		}
 	}
 }
+
+// proves P-4: a migration that fails halfway says so and leaves nothing of itself.
+func TestAFailedMigrationIsUndone(t *testing.T) {
+	t.Parallel()
+	path := example(t)
+	raw(t, path, "DROP INDEX job_waiting", "PRAGMA user_version=5") // the second index of format 6 is in the way
+	if _, err := Open(bg, Config{Path: path}); err == nil || !strings.Contains(err.Error(), "migrate to format 6") {
+		t.Fatalf("got %v", err)
+	}
+	raw(t, path, "DROP INDEX job_again")
+	verified(t, open(t, Config{Path: path}))
+}

@@ -19,7 +19,7 @@ func (r *Reader) EachPast(ctx context.Context, since time.Time, gpus bool, f fun
 	which := fmt.Sprintf("(j.finished_ms >= %d OR j.finished_ms IS NULL AND j.version > 1)", since.UnixMilli())
 	if time.Since(since) < lately { // few of many: there is an index for each kind
 		which = fmt.Sprintf(`j.ordinal IN (SELECT ordinal FROM job WHERE finished_ms >= %d UNION ALL SELECT ordinal FROM lease
-			UNION ALL SELECT ordinal FROM job WHERE state NOT IN ('assigned', 'running') AND state IN ('pending', 'retrying', 'scheduled', 'lost') AND version > 1)`, since.UnixMilli())
+			UNION ALL SELECT ordinal FROM job WHERE version > 1 AND finished_ms IS NULL AND state <> 'assigned' AND state <> 'running')`, since.UnixMilli())
 	}
 	if gpus {
 		which += " AND j.demand LIKE '%\"gpu%'"

@@ -30,22 +30,32 @@ type QueuedJob struct {
 // reader keeps the write-ahead log from being emptied.
 const scanRows = 20_000
 
+// queueRows is the same for the queue, where the jobs of a short piece are more often alike.
+const queueRows = 1_000
+
 // EachQueued calls f for every pending job, in order of acceptance, until f
 // returns an error, which it returns. It does not see one moment: it reads in
 // pieces. It is made for the start, before anything changes.
 func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error {
 	// The driver makes a value of every column, which takes most of the time. So the columns in
-	// which jobs seldom differ come as one, and each distinct value is decoded once.
-	const sql = `SELECT ordinal, id, eligible_ms, concat_ws(char(10), priority, held, excluded, queue, tenant, demand || ' ', handler || ' ') FROM job
-		WHERE state='pending' AND state NOT IN ('assigned', 'running') AND ordinal > ? ORDER BY ordinal LIMIT ?`
-	kinds := make(map[string]QueuedJob)
-	return scan(ctx, r, sql, f, func(row []driver.Value) (q QueuedJob, err error) {
+	// which jobs seldom differ come as one, and not at all for a job that is like the first of its piece.
+	const (
+		piece = ` FROM job WHERE state='pending' AND state NOT IN ('assigned', 'running') AND ordinal > ?1 ORDER BY ordinal LIMIT `
+		kind  = `priority, held, excluded, queue, tenant, demand, handler`
+		sql   = `SELECT ordinal, id, eligible_ms, iif(ordinal > (SELECT ordinal` + piece + `1) AND (` + kind + `) = (SELECT ` + kind + piece + `1),
+			NULL, concat_ws(char(10), priority, held, excluded, queue, tenant, demand || ' ', handler || ' '))` + piece + `?2`
+	)
+	kinds, rows := make(map[string]QueuedJob), 0
+	return scan(ctx, r, sql, queueRows, f, func(row []driver.Value) (q QueuedJob, err error) {
 		q, known := kinds[str(row[3])]
 		if !known {
 			if q, err = decodeQueued(str(row[3])); err != nil {
 				return q, fmt.Errorf("job %s: %w", str(row[1]), err)
 			}
 			kinds[str(row[3])] = q
+		}
+		if rows++; rows%queueRows == 1 {
+			kinds[""] = q
 		}
 		q.ID, q.EligibleAt = entropy.JobID(str(row[1])), time.UnixMilli(num(row[2])).UTC()
 		return q, nil
@@ -80,25 +90,23 @@ func (r *Reader) Retried(ctx context.Context) (map[string]int, error) {
 
 // Waiting returns how many jobs have not ended and are at no worker, by tenant.
 func (r *Reader) Waiting(ctx context.Context) (map[string]int, error) {
-	// Sorting a million rows by tenant takes a second. A long queue is mostly one tenant's, so
-	// the jobs of the tenant in its middle are not sorted: they are what the others leave.
-	const waiting = ` FROM job WHERE state IN ('scheduled', 'pending', 'lost', 'retrying') AND state NOT IN ('assigned', 'running')`
+	// Both queries read indexes alone. The default tenant has what the others leave.
+	const waiting = ` FROM job WHERE state IN ('scheduled', 'pending', 'lost', 'retrying')`
 	n := make(map[string]int)
 	err := r.snapshot(ctx, func(c *conn) error {
-		all, err := c.number(ctx, "SELECT count(*)"+waiting)
-		if err != nil || all == 0 {
-			return err
-		}
-		most, err := c.text(ctx, "SELECT tenant"+waiting+" LIMIT 1 OFFSET ?", all/2)
+		left, err := c.number(ctx, "SELECT count(*)"+waiting+" AND state NOT IN ('assigned', 'running')")
 		if err != nil {
 			return err
 		}
-		n[most] = int(all)
-		return c.each(ctx, "SELECT tenant, count(*)"+waiting+" AND tenant <> ? GROUP BY tenant", []driver.Value{most}, func(row []driver.Value) error {
+		err = c.each(ctx, "SELECT tenant, count(*)"+waiting+" AND tenant <> 'default' GROUP BY tenant", nil, func(row []driver.Value) error {
 			n[str(row[0])] = int(num(row[1]))
-			n[most] -= int(num(row[1]))
+			left -= num(row[1])
 			return nil
 		})
+		if left > 0 {
+			n[entropy.DefaultTenant] = int(left)
+		}
+		return err
 	})
 	return n, err
 }
@@ -122,7 +130,7 @@ func (r *Reader) eachJob(ctx context.Context, sql string, f func(*entropy.Job) e
 		}
 		return f(j)
 	}
-	return scan(ctx, r, sql, load, func(row []driver.Value) (stored, error) { return scanJob(row), nil })
+	return scan(ctx, r, sql, scanRows, load, func(row []driver.Value) (stored, error) { return scanJob(row), nil })
 }
 
 // EachWake calls f for every job whose WakeAt is set, with that time in UTC. As
@@ -133,7 +141,7 @@ func (r *Reader) EachWake(ctx context.Context, f func(id entropy.JobID, at time.
 		id entropy.JobID
 		at time.Time
 	}
-	return scan(ctx, r, sql, func(w wake) error { return f(w.id, w.at) }, func(row []driver.Value) (wake, error) {
+	return scan(ctx, r, sql, scanRows, func(w wake) error { return f(w.id, w.at) }, func(row []driver.Value) (wake, error) {
 		return wake{entropy.JobID(str(row[1])), time.UnixMilli(num(row[2])).UTC()}, nil
 	})
 }
@@ -154,7 +162,7 @@ func (r *Reader) Leases(ctx context.Context, worker entropy.WorkerID) (held []en
 // F runs without a connection, so that it may read the journal itself. The query's
 // first column is the ordinal, its arguments are the ordinal to start after and the
 // size of a piece.
-func scan[T any](ctx context.Context, r *Reader, sql string, f func(T) error, decode func(row []driver.Value) (T, error)) error {
+func scan[T any](ctx context.Context, r *Reader, sql string, size int, f func(T) error, decode func(row []driver.Value) (T, error)) error {
 	type piece struct {
 		items []T
 		last  int64 // ordinal
@@ -163,7 +171,7 @@ func scan[T any](ctx context.Context, r *Reader, sql string, f func(T) error, de
 	read := func(p *piece, after int64) {
 		p.items = p.items[:0]
 		p.err = r.with(ctx, func(c *conn) error {
-			return c.each(ctx, sql, []driver.Value{after, int64(scanRows)}, func(row []driver.Value) error {
+			return c.each(ctx, sql, []driver.Value{after, int64(size)}, func(row []driver.Value) error {
 				v, err := decode(row)
 				p.items, p.last = append(p.items, v), num(row[0])
 				return err
@@ -174,7 +182,7 @@ func scan[T any](ctx context.Context, r *Reader, sql string, f func(T) error, de
 	defer reading.Wait()
 	this, next := new(piece), new(piece)
 	for read(this, 0); this.err == nil; this, next = next, this {
-		more := len(this.items) == scanRows
+		more := len(this.items) == size
 		if more {
 			reading.Go(func() { read(next, this.last) })
 		}

@@ -14,11 +14,11 @@ import (
 func TestScanInPieces(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
-	const rows = 2*scanRows + 1
+	const rows = 21
 	sql := fmt.Sprintf("WITH RECURSIVE c(n) AS (SELECT ?1 + 1 UNION ALL SELECT n + 1 FROM c LIMIT ?2) SELECT n FROM c WHERE n <= %d", rows)
 	for last, want := range map[int64]error{rows: nil, 5: errors.New("enough")} {
 		seen := int64(0)
-		err := scan(bg, j.Reader, sql, func(n int64) error {
+		err := scan(bg, j.Reader, sql, 10, func(n int64) error {
 			if seen++; n != seen {
 				return fmt.Errorf("row %d comes in place of %d", n, seen)
 			}
@@ -33,11 +33,35 @@ func TestScanInPieces(t *testing.T) {
 	}
 }
 
+// The two pieces begin with jobs of different kinds, and each job keeps its own.
+func TestQueuedJobsKeepTheirKinds(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{})
+	var changes []entropy.Change
+	for i := range queueRows + 10 {
+		s := spec()
+		s.Priority = i % 3
+		changes = append(changes, newTracker(fmt.Sprint("j", i)).submit(t, s))
+	}
+	must(t, j, changes...)
+	i := 0
+	err := j.EachQueued(bg, func(q QueuedJob) error {
+		if string(q.ID) != fmt.Sprint("j", i) || q.Priority != i%3 {
+			return fmt.Errorf("got %+v", q)
+		}
+		i++
+		return nil
+	})
+	if err != nil || i != len(changes) {
+		t.Errorf("job %d: %v", i, err)
+	}
+}
+
 func TestWaitingByTenant(t *testing.T) {
 	t.Parallel()
 	j := open(t, Config{})
 	want := map[string]int{}
-	for i, tenant := range []string{"a", "b", "b", "c", "b", "a"} {
+	for i, tenant := range []string{"a", "b", "b", entropy.DefaultTenant, "c", "b", "a"} {
 		if got, err := j.Waiting(bg); err != nil || !maps.Equal(got, want) {
 			t.Fatalf("%v, %v; want %v", got, err, want)
 		}

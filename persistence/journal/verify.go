@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"encoding/json"
 	"errors"
+	"os"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -208,6 +209,14 @@ func (v *verifier) damage(err error) bool {
 
 // structure has SQLite check its pages and indexes.
 func (v *verifier) structure() error {
+	path, err := v.c.text(v.ctx, "SELECT file FROM pragma_database_list")
+	if err != nil {
+		return err
+	}
+	// SQLite reads a missing end as zeros. A full disk or a power cut leaves whole sectors.
+	if fi, err := os.Stat(path); err == nil && fi.Size()%512 != 0 {
+		v.problem(0, "", "the file is cut off: it ends within a page, after %d bytes", fi.Size())
+	}
 	return v.c.each(v.ctx, "PRAGMA integrity_check(100)", nil, func(row []driver.Value) error {
 		if s := str(row[0]); s != "ok" {
 			v.problem(0, "", "SQLite: %s", s)
