@@ -79,11 +79,11 @@ func (e *Event) Latency() (d time.Duration, stated bool) {
 // namesTime reports whether attributes may say how long something took. It is much cheaper
 // than to decode them, and most do not.
 func namesTime(attrs []byte) bool {
-	for i, c := range attrs {
-		if c == '\\' { // it may spell a name
-			return true
-		}
-		if rest := attrs[i+1:]; c == '_' && len(rest) > 3 &&
+	if bytes.IndexByte(attrs, '\\') >= 0 { // it may spell a name
+		return true
+	}
+	for rest, found := attrs, true; found; {
+		if _, rest, found = bytes.Cut(rest, []byte("_")); len(rest) > 3 &&
 			(bytes.EqualFold(rest[:2], []byte("ms")) || bytes.EqualFold(rest[:3], []byte("sec")) || rest[0] >= 0x80 || rest[1] >= 0x80) { // an ſ counts as an s
 			return true
 		}

@@ -38,6 +38,9 @@ func readJSON(w *response, r *http.Request, limit int64, v any) error {
 	if err := readBody(w, r, limit, buf); err != nil {
 		return err
 	}
+	if batch, ok := v.(*entropy.IngestRequest); ok && skimIngest(buf.Bytes(), batch) {
+		return nil
+	}
 	return decodeJSON(buf.Bytes(), v)
 }
 

@@ -1,11 +1,17 @@
 package api
 
 import (
+	"bytes"
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/strictjson"
 )
 
 var errNoIngest = entropy.Errorf(entropy.CodeNotFound, "this server takes no events from outside").WithHint("ask the control plane itself")
@@ -32,6 +38,31 @@ func (s *Server) postIngest(w *response, r *http.Request) error {
 		return err
 	}
 	return answer(w, http.StatusOK, entropy.IngestReply{Results: results})
+}
+
+// skimIngest reads a plain request as decodeJSON does, without passing its items through
+// encoding/json. It leaves r alone and reports false when decodeJSON has to judge the text.
+func skimIngest(text []byte, r *entropy.IngestRequest) bool {
+	var read entropy.IngestRequest
+	items := []json.RawMessage{}
+	rest := []byte{'{'} // the request without its items
+	found := false
+	if !utf8.Valid(text) || !skim.Object(text, func(name, value []byte) bool {
+		if string(name) == "items" {
+			found = skim.List(bytes.Clone(value), func(item []byte) { items = append(items, item) })
+			value = []byte("[]")
+		}
+		rest = fmt.Appendf(rest, `"%s":%s,`, name, value)
+		return true
+	}) || !found {
+		return false
+	}
+	if rest[len(rest)-1] = '}'; strictjson.Scan(rest, &read, false) != nil || json.Unmarshal(rest, &read) != nil {
+		return false
+	}
+	read.Items = items
+	*r = read
+	return true
 }
 
 func (s *Server) getLedger(w *response, r *http.Request) error {

@@ -1,13 +1,16 @@
 package ingest
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/skim"
 )
 
 // Ledger is what an [Inbox] needs of the ledger. What a method has returned
@@ -71,10 +74,18 @@ func (in *Inbox) Take(ctx context.Context, origin string, items []json.RawMessag
 
 // equals counts, for each item of a call, the equal ones before it.
 func equals(items []json.RawMessage) []int {
-	n, seen := make([]int, len(items)), make(map[string]int, len(items))
+	n, last := make([]int, len(items)), make(map[uint64]int, len(items)) // by hash, so that no item is copied
+	seed := maphash.MakeSeed()
 	for i, item := range items {
-		n[i] = seen[string(item)]
-		seen[string(item)]++
+		h := maphash.Bytes(seed, item)
+		for j, taken := last[h]; taken; j, taken = last[h] {
+			if bytes.Equal(items[j], item) {
+				n[i] = n[j] + 1
+				break
+			}
+			h++
+		}
+		last[h] = i
 	}
 	return n
 }
@@ -87,8 +98,9 @@ func (in *Inbox) take(ctx context.Context, origin string, r entropy.IngestReques
 	obs := make([]entropy.Observation, 0, len(r.Items))
 	var dead []entropy.DeadItem
 	var obsAt, deadAt []int
+	var events skim.Reader
 	for i, item := range r.Items {
-		o, kept, err := in.read(&r, i)
+		o, kept, err := in.read(&events, &r, i)
 		switch {
 		case err != nil:
 			d := entropy.DeadItem{Origin: origin, Reason: place(&r, i) + err.Error(), Raw: string(cutRaw(item)), Equal: r.Equal[i]}
@@ -123,11 +135,11 @@ func (in *Inbox) take(ctx context.Context, origin string, r entropy.IngestReques
 	return results, nil
 }
 
-func (in *Inbox) read(r *entropy.IngestRequest, i int) (entropy.Observation, bool, error) {
+func (in *Inbox) read(events *skim.Reader, r *entropy.IngestRequest, i int) (entropy.Observation, bool, error) {
 	if r.Wrong != nil && r.Wrong[i] != "" {
 		return entropy.Observation{}, false, errors.New(r.Wrong[i])
 	}
-	return in.rules.NormalizeNext(r.Items[i], r.Equal[i], in.now())
+	return in.rules.normalize(events, r.Items[i], r.Equal[i], in.now())
 }
 
 // place says where an item stands.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
+	"github.com/entropy-fabric/entropy/internal/skim"
 	"github.com/entropy-fabric/entropy/internal/strictjson"
 	"github.com/entropy-fabric/entropy/internal/when"
 )
@@ -90,6 +91,19 @@ func (n *Normalizer) Normalize(item []byte, came time.Time) (o entropy.Observati
 // NormalizeNext is Normalize of an item before which so many equal ones came: without an
 // ID of its own it is another event than they are.
 func (n *Normalizer) NormalizeNext(item []byte, equal int, came time.Time) (o entropy.Observation, kept bool, err error) {
+	return n.normalize(nil, item, equal, came)
+}
+
+// normalize is NormalizeNext. The event may share its tags and its source with others that r has read.
+func (n *Normalizer) normalize(r *skim.Reader, item []byte, equal int, came time.Time) (o entropy.Observation, kept bool, err error) {
+	if len(n.rules) == 0 && n.readPlain(r, &o, item, equal) {
+		return o, true, nil
+	}
+	return n.readDocument(item, equal, came)
+}
+
+// readDocument normalizes any item.
+func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o entropy.Observation, kept bool, err error) {
 	doc, err := decode(item)
 	if err != nil {
 		return o, false, err
@@ -365,12 +379,11 @@ func (n *Normalizer) finish(doc map[string]any, style *when.Style, item []byte, 
 
 // nameOf returns the ID of an event that has none.
 func nameOf(item []byte, equal int) string {
-	h := sha256.New()
-	h.Write(item)
 	if equal > 0 {
-		fmt.Fprintf(h, "\n%d", equal)
+		item = fmt.Appendf(slices.Clip(item), "\n%d", equal)
 	}
-	return "item-" + hex.EncodeToString(h.Sum(nil)[:16])
+	h := sha256.Sum256(item)
+	return string(hex.AppendEncode(append(make([]byte, 0, 40), "item-"...), h[:16]))
 }
 
 // formerly returns the ID that releases gave it which knew events by what rules leave of

@@ -1,22 +1,13 @@
 package skim
 
 import (
-	"encoding/json"
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
 )
 
-// Event replaces e by the event in text, as encoding/json reads it. Its attributes may share
-// the memory of text.
-func Event(text []byte, e *entropy.Event) error {
-	*e = entropy.Event{}
-	if Object(text, func(name, value []byte) bool { return eventMember(e, name, value) }) {
-		return nil
-	}
-	*e = entropy.Event{}
-	return json.Unmarshal(text, e)
-}
+// Event is [Reader.Event] for an event that shares nothing with others.
+func Event(text []byte, e *entropy.Event) error { return (*Reader)(nil).Event(text, e) }
 
 func eventMember(e *entropy.Event, name, value []byte) bool {
 	var err error

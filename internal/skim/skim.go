@@ -5,7 +5,9 @@ package skim
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
+	"math/bits"
 	"strconv"
 	"unicode/utf8"
 )
@@ -24,6 +26,15 @@ func Object(text []byte, member func(name, value []byte) bool) bool {
 	i = object(text, i, 0, member)
 	return i > 0 && space(text, i) == len(text)
 }
+
+// List calls item with the JSON text of each item of a list, and reports false when text is no
+// plain list.
+func List(text []byte, item func(value []byte)) bool {
+	return at(text, 0) == '[' && list(text, 0, 0, item) == len(text)
+}
+
+// Valid reports whether text is JSON.
+func Valid(text []byte) bool { return Object(text, nil) || json.Valid(text) }
 
 // String reads a value of [Object] into s, and reports false when it is no string.
 func String[T ~string](value []byte, s *T) bool {
@@ -73,7 +84,7 @@ func value(b []byte, i, depth int) int {
 	case c == '{':
 		return object(b, i, depth, nil)
 	case c == '[':
-		return list(b, i, depth)
+		return list(b, i, depth, nil)
 	case c <= '9':
 		return number(b, i)
 	}
@@ -119,13 +130,17 @@ func plain(name []byte) bool {
 	return true
 }
 
-func list(b []byte, i, depth int) int {
+func list(b []byte, i, depth int, item func(value []byte)) int {
 	if i = space(b, i+1); at(b, i) == ']' {
 		return i + 1
 	}
 	for {
+		from := i
 		if i = value(b, i, depth+1); i == 0 {
 			return 0
+		}
+		if item != nil {
+			item(b[from:i:i])
 		}
 		if i = space(b, i); at(b, i) == ']' {
 			return i + 1
@@ -139,7 +154,7 @@ func list(b []byte, i, depth int) int {
 
 func quoted(b []byte, from int) int {
 	escaped := false
-	for i := from + 1; i < len(b); i++ {
+	for i := ordinary(b, from+1); i < len(b); i++ {
 		switch c := b[i]; {
 		case c == '\\':
 			escaped = true
@@ -152,6 +167,19 @@ func quoted(b []byte, from int) int {
 		}
 	}
 	return 0
+}
+
+// ordinary passes over bytes from i, eight at a time, and stops at or before the first quote,
+// backslash or control character. A byte that is less than what is subtracted gets its high bit set.
+func ordinary(b []byte, i int) int {
+	const each = 0x0101010101010101
+	for ; i+8 <= len(b); i += 8 {
+		w := binary.LittleEndian.Uint64(b[i:])
+		if found := ((w - each*' ') | ((w ^ each*'"') - each) | ((w ^ each*'\\') - each)) &^ w & (each * 0x80); found != 0 {
+			return i + bits.TrailingZeros64(found)/8
+		}
+	}
+	return i
 }
 
 func number(b []byte, i int) int {

@@ -15,8 +15,20 @@ const whole = `{"id":"e\n1","seq":7,"ts":"2026-01-05T08:16:00.5Z","event_type":"
 
 func agree(t *testing.T, text []byte) {
 	t.Helper()
+	var r Reader
+	for _, text := range [][]byte{[]byte(whole), text, text, []byte(whole)} { // no event changes what others share
+		agreeOnce(t, &r, text)
+	}
+	agreeOnce(t, nil, text)
+	if Valid(text) != json.Valid(text) {
+		t.Fatalf("%q is valid: %v", text, Valid(text))
+	}
+}
+
+func agreeOnce(t *testing.T, r *Reader, text []byte) {
+	t.Helper()
 	var got, want entropy.Event
-	err, wantErr := Event(text, &got), json.Unmarshal(text, &want)
+	err, wantErr := r.Event(text, &got), json.Unmarshal(text, &want)
 	if (err == nil) != (wantErr == nil) || !reflect.DeepEqual(got, want) {
 		t.Fatalf("%q:\n%+v, %v; encoding/json gives\n%+v, %v", text, got, err, want, wantErr)
 	}
@@ -39,7 +51,8 @@ func TestEvent(t *testing.T) {
 }
 
 func FuzzEvent(f *testing.F) {
-	for _, text := range []string{whole, `null`, `{"id":"a","id":null,"attrs":null}`, `{"tags":{"a":"b"},"tags":{}}`, `{"attrs":` + strings.Repeat("[", 99)} {
+	for _, text := range []string{whole, `null`, `{"tags":{"step":"x"},"tags":{"a":"b"}}`, `{"entity_id":"\\n","entity_id":"\n"}`,
+		`{"id":"a","id":null,"attrs":null}`, `{"tags":{"a":"b"},"tags":{}}`, `{"attrs":` + strings.Repeat("[", 99)} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(agree)

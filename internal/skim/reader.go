@@ -1,0 +1,82 @@
+package skim
+
+import (
+	"encoding/json"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Reader reads many events, and lets those with equal tags or sources share them: nobody may change
+// these. The zero value is ready, and a nil Reader shares nothing. It is owned by one goroutine.
+type Reader struct {
+	tags    map[string]map[string]string // by their JSON text
+	sources map[string]entropy.Source
+
+	typ, entity, correlation string // of the event before
+}
+
+// How many tags and sources a Reader remembers, and up to how many bytes of each.
+const (
+	mostShared    = 256
+	longestShared = 256
+)
+
+// Event replaces e by the event in text, as encoding/json reads it. Its attributes may share
+// the memory of text.
+func (r *Reader) Event(text []byte, e *entropy.Event) error {
+	*e = entropy.Event{}
+	if Object(text, func(name, value []byte) bool { return r.Member(e, name, value) }) {
+		return nil
+	}
+	*e = entropy.Event{}
+	return json.Unmarshal(text, e)
+}
+
+// Member reads a member of [Object] into e, and reports false when it is no plain field of an event.
+func (r *Reader) Member(e *entropy.Event, name, value []byte) bool {
+	read := func() bool { return eventMember(e, name, value) }
+	if r == nil {
+		return read()
+	}
+	switch string(name) {
+	case "event_type":
+		return Again(value, &e.Type, &r.typ)
+	case "entity_id":
+		return Again(value, &e.EntityID, &r.entity)
+	case "correlation_id":
+		return Again(value, &e.CorrelationID, &r.correlation)
+	case "tags": // a second member of the name would add to what is shared
+		return e.Tags == nil && share(&r.tags, value, &e.Tags, read)
+	case "source":
+		return e.Source.System == "" && e.Source.NS == nil && share(&r.sources, value, &e.Source, read)
+	}
+	return read()
+}
+
+// share sets v to what the same text gave before, or has read set it.
+func share[T any](known *map[string]T, text []byte, v *T, read func() bool) (ok bool) {
+	if *v, ok = (*known)[string(text)]; ok {
+		return true
+	}
+	if ok = read(); ok && len(text) <= longestShared {
+		if *known == nil || len(*known) >= mostShared {
+			*known = map[string]T{}
+		}
+		(*known)[string(text)] = *v
+	}
+	return ok
+}
+
+// Again is [String] for a value that often equals the last one, whose memory it then shares. Only
+// Again may set last.
+func Again[T ~string](value []byte, s, last *T) bool {
+	if value[0] == '"' && string(value[1:len(value)-1]) == string(*last) {
+		*s = *last
+		return true
+	}
+	ok := String(value, s)
+	if ok && string(value[1:len(value)-1]) == string(*s) { // it has no escape
+		*last = *s
+	}
+	return ok
+}
