@@ -21,7 +21,7 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 	if !ok {
 		return false
 	}
-	s := e.Value.(*entry[seriesID, *series]).value
+	s := e.value
 	if s.deviating() {
 		a.adopt(s, at)
 	}
@@ -43,8 +43,7 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 // an alarm. Their gaps are learned again, beginning with one case that ended there.
 func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	relearned := map[*series]bool{}
-	for e := a.series.order.Front(); e != nil; e = e.Next() {
-		s := e.Value.(*entry[seriesID, *series]).value
+	for s := range a.series.all() {
 		if s != named && s.above != named || !s.missed {
 			continue
 		}
@@ -62,8 +61,8 @@ func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 		s.ceased()
 	}
 	clear(a.mixed)
-	for e := a.cases.order.Front(); e != nil; e = e.Next() {
-		if w := &e.Value.(*entry[string, *openCase]).value.wait; relearned[w.level] && !w.of.settled {
+	for c := range a.cases.all() {
+		if w := &c.wait; relearned[w.level] && !w.of.settled {
 			a.absentEnded(w, at, EndedAdopted)
 			w.stage = idle // the case ends when the wait is due
 		}

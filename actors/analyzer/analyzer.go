@@ -130,7 +130,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	class, _ := entropy.SplitEntity(o.Entity)
 	own := a.at(seriesID{entity: o.Entity, step: o.Step})
 	if own.above != nil && own.above.place != nil {
-		a.series.order.MoveToFront(own.above.place)
+		a.series.touch(own.above.place)
 	} else {
 		own.above = a.at(seriesID{class, o.Step, true})
 	}
@@ -169,8 +169,7 @@ func (a *Analyzer) at(id seriesID) *series {
 		if s = (&series{seriesID: id, label: id.entity}); id.kind {
 			s.peers, s.label = new(baseline.Baseline), id.entity+":*"
 		}
-		a.series.add(id, s)
-		s.place = a.series.order.Front()
+		s.place = a.series.add(id, s)
 	}
 	return s
 }
@@ -189,7 +188,7 @@ func (a *Analyzer) parent(s *series) *series {
 	if !ok {
 		return nil
 	}
-	return e.Value.(*entry[seriesID, *series]).value
+	return e.value
 }
 
 // windowed is what the tests of windows are told of as.

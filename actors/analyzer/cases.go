@@ -407,7 +407,7 @@ func (a *Analyzer) Predict(id string) (Prediction, bool) {
 	if !ok {
 		return Prediction{}, false
 	}
-	c := e.Value.(*entry[string, *openCase]).value
+	c := e.value
 	if c.settled {
 		return Prediction{}, false
 	}

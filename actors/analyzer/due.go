@@ -75,8 +75,7 @@ func dueWords(w *wait, zone *time.Location) string {
 // empty. At most limit, in order of the due time. It looks at every series.
 func (a *Analyzer) Due(entity string, now time.Time, limit int) []entropy.EntropyDue {
 	all := []entropy.EntropyDue{}
-	for e := a.series.order.Front(); e != nil; e = e.Next() {
-		s := e.Value.(*entry[seriesID, *series]).value
+	for s := range a.series.all() {
 		if s.days == nil || entity != "" && s.entity != entity {
 			continue
 		}

@@ -17,14 +17,16 @@ import (
 // surprise is how surprising the transitions of an open case were, each by what
 // was known before it.
 type surprise struct {
-	seen     sequence.CaseSurprise // but for what is counted at its end
-	sum      float64               // of the transitions' bits
+	most     float64            // the bits of the most surprising transition
+	then     string             // the step that it went to
+	expected *sequence.Expected // instead of that step; nil: it is not remembered
+	after    string             // the step that it came from
+	tied     bool               // an unseen step had the same time as the one before it
+	sum      float64            // of the transitions' bits
 	n        int
-	expected sequence.Expected // instead of the most surprising one
-	tied     bool              // an unseen step had the same time as the one before it
-	named    string            // the step that an alarm about the whole case named
-	gaps     int               // between its steps, of those that are known
-	slow     float64           // the sum of -ln P of each of these being so long
+	named    string  // the step that an alarm about the whole case named
+	gaps     int     // between its steps, of those that are known
+	slow     float64 // the sum of -ln P of each of these being so long
 }
 
 // leastExpected is from how many bits on it is remembered what was expected
@@ -35,16 +37,15 @@ const leastExpected = 3
 func (s *surprise) transition(m *sequence.Model, before sequence.Context, step string, bits float64) {
 	s.sum += bits
 	s.n++
-	if bits <= s.seen.Order {
+	if bits <= s.most {
 		return
 	}
-	s.seen.Order, s.seen.From, s.seen.To = bits, m.Name(before[0]), step
-	s.expected = sequence.Expected{}
+	s.most, s.after, s.then, s.expected = bits, m.Name(before[0]), step, nil
 	if bits < leastExpected {
 		return
 	}
 	if e := m.Expect(before, 1); len(e) > 0 {
-		s.expected = e[0]
+		s.expected = new(e[0])
 	}
 }
 
@@ -96,7 +97,7 @@ const oddTimes = 20
 // unless many of the last cases were odd, or this way of being so is as old as
 // what is adopted, or was said often.
 func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
-	x := c.seen
+	x := sequence.CaseSurprise{Order: c.most, From: c.after, To: c.then}
 	x.Events, x.Mean = len(c.steps), c.sum/float64(max(1, c.n))
 	k.model.Counted(c.steps, &x)
 	x.Time = c.slowness()
@@ -172,7 +173,7 @@ func (a *Analyzer) judged(k *kind, c *openCase, x *sequence.CaseSurprise, at tim
 		Bits: surprisal(p), P: p, Limit: limit, Bounded: true, N: k.norm.N(), Cases: []string{c.id}, Repeats: c.retracted,
 	}
 	transition := fmt.Sprintf("%s came after %s: %.1f bits", x.To, x.From, x.Order)
-	if c.expected.Step != "" {
+	if c.expected != nil && c.expected.Step != "" {
 		transition += fmt.Sprintf("; %s was expected, as in %.0f %% of the cases", c.expected.Step, 100*c.expected.P)
 	}
 	lacks := by != sequence.ByTime && x.To == k.model.Name(sequence.End)

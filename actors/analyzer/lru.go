@@ -1,55 +1,86 @@
 package analyzer
 
-import "container/list"
+import "iter"
 
 // lru is a map of bounded size that forgets what was not touched longest.
 type lru[K comparable, V any] struct {
 	limit   int
-	items   map[K]*list.Element
-	order   *list.List // the newest first
+	items   map[K]*entry[K, V]
+	ring    entry[K, V] // closes the ring of entries: its older is the newest, its newer the oldest
 	evicted uint64
 	onEvict func(V)
 }
 
 type entry[K comparable, V any] struct {
-	key   K
-	value V
+	key          K
+	value        V
+	newer, older *entry[K, V]
 }
 
 func newLRU[K comparable, V any](limit int, onEvict func(V)) *lru[K, V] {
-	return &lru[K, V]{limit: limit, items: make(map[K]*list.Element), order: list.New(), onEvict: onEvict}
+	l := &lru[K, V]{limit: limit, items: make(map[K]*entry[K, V]), onEvict: onEvict}
+	l.ring.newer, l.ring.older = &l.ring, &l.ring
+	return l
 }
 
 // get returns a value and makes it the newest.
 func (l *lru[K, V]) get(k K) (v V, ok bool) {
+	if e := l.ring.older; e != &l.ring && e.key == k {
+		return e.value, true
+	}
 	e, ok := l.items[k]
 	if !ok {
 		return v, false
 	}
-	l.order.MoveToFront(e)
-	return e.Value.(*entry[K, V]).value, true
+	l.touch(e)
+	return e.value, true
 }
+
+// touch makes an entry the newest.
+func (l *lru[K, V]) touch(e *entry[K, V]) {
+	e.unlink()
+	l.link(e)
+}
+
+func (l *lru[K, V]) link(e *entry[K, V]) {
+	e.newer, e.older = &l.ring, l.ring.older
+	e.older.newer, l.ring.older = e, e
+}
+
+func (e *entry[K, V]) unlink() { e.newer.older, e.older.newer = e.older, e.newer }
 
 // add adds a value under a key that is not there, and forgets the oldest when
 // it is one too many.
-func (l *lru[K, V]) add(k K, v V) {
-	if l.order.Len() >= l.limit {
-		oldest := l.order.Back().Value.(*entry[K, V])
+func (l *lru[K, V]) add(k K, v V) *entry[K, V] {
+	if l.len() >= l.limit {
+		oldest := l.ring.newer
 		l.remove(oldest.key)
 		l.evicted++
 		l.onEvict(oldest.value)
 	}
-	l.items[k] = l.order.PushFront(&entry[K, V]{k, v})
+	e := &entry[K, V]{key: k, value: v}
+	l.items[k] = e
+	l.link(e)
+	return e
 }
 
 func (l *lru[K, V]) remove(k K) {
 	if e, ok := l.items[k]; ok {
-		l.order.Remove(e)
+		e.unlink()
 		delete(l.items, k)
 	}
 }
 
-func (l *lru[K, V]) len() int { return l.order.Len() }
+func (l *lru[K, V]) len() int { return len(l.items) }
+
+// all yields the values, the newest first.
+func (l *lru[K, V]) all() iter.Seq[V] {
+	return func(yield func(V) bool) {
+		for e := l.ring.older; e != &l.ring && yield(e.value); {
+			e = e.older
+		}
+	}
+}
 
 // recent remembers keys in two generations: at least size of the newest, at
 // most twice as many.

@@ -124,7 +124,7 @@ func (a *Analyzer) ofKind(kind string, n *graph.Node) *series {
 	if !ok {
 		return nil
 	}
-	return e.Value.(*entry[seriesID, *series]).value
+	return e.value
 }
 
 func inMilliseconds(d time.Duration) *float64 {

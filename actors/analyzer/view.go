@@ -48,7 +48,7 @@ func (a *Analyzer) View(entity, step string) (View, bool) {
 	if !ok {
 		return View{}, false
 	}
-	s := e.Value.(*entry[seriesID, *series]).value
+	s := e.value
 	v := View{Entity: s.name(), Step: s.step, N: s.base.N(), Tested: s.tested, Deviating: s.opened, Channel: s.as, Recent: s.past.Recent()}
 	if x := s.outcomes; x != nil {
 		v.Outcomes = make(map[string][2]float64)
@@ -72,7 +72,7 @@ func (a *Analyzer) View(entity, step string) (View, bool) {
 	}
 	trace := &s.trace
 	if w, ok := a.values.items[seriesID{entity: entity, step: step}]; ok {
-		trace, v.Valued = &w.Value.(*entry[seriesID, *watched]).value.trace, true
+		trace, v.Valued = &w.value.trace, true
 	}
 	v.Trace, v.TraceWidth = slices.Collect(trace.Points()), trace.Width()
 	if s.base.Weight() > 0 || s.now.n > 0 {
@@ -131,8 +131,7 @@ func (a *Analyzer) Steps(entity string, limit int) []string {
 func (a *Analyzer) Digest() string {
 	h := sha256.New()
 	counts, hours := make([]float64, sketch.Buckets), make([]float64, baseline.Hours)
-	for e := a.series.order.Front(); e != nil; e = e.Next() {
-		s := e.Value.(*entry[seriesID, *series]).value
+	for s := range a.series.all() {
 		next, _ := s.next.Expect()
 		self, _ := s.self.Expect()
 		fmt.Fprintf(h, "%q %q %v %v %v %v %v %v %v %d %d %d\n", s.entity, s.step, s.kind, s.base.Counts(counts), s.base.Starts(hours), next, self,
@@ -141,8 +140,7 @@ func (a *Analyzer) Digest() string {
 			fmt.Fprintf(h, "%v %v %v %v\n", x.base, x.now, x.scores, x.openFrom.UnixNano())
 		}
 	}
-	for e := a.cases.order.Front(); e != nil; e = e.Next() {
-		c := e.Value.(*entry[string, *openCase]).value
+	for c := range a.cases.all() {
 		fmt.Fprintf(h, "%q %q %d %d %q\n", c.id, c.class, c.at.UnixNano(), c.wait.stage, c.steps)
 	}
 	health := a.Health()

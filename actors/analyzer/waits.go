@@ -1,7 +1,6 @@
 package analyzer
 
 import (
-	"container/heap"
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
@@ -44,28 +43,29 @@ func (w waits) arm(v *wait, due time.Time) {
 	q := w[v.source]
 	switch {
 	case v.index > 0:
-		heap.Fix(q, v.index-1)
+		q.place(v.index-1, slotOf(v))
 		return
 	case q == nil:
 		q = new(queue)
 		w[v.source] = q
 	}
-	heap.Push(q, v)
+	*q = append(*q, slot{})
+	q.place(len(*q)-1, slotOf(v))
 }
 
 func (w waits) disarm(v *wait) {
 	if v.index > 0 {
-		heap.Remove(w[v.source], v.index-1)
+		w[v.source].remove(v.index - 1)
 	}
 }
 
 // next returns the wait of a source that is due at now, or nil.
 func (w waits) next(source string, now time.Time) *wait {
 	q := w[source]
-	if q == nil || len(*q) == 0 || (*q)[0].due.After(now) {
+	if q == nil || len(*q) == 0 || (*q)[0].wait.due.After(now) {
 		return nil
 	}
-	return heap.Pop(q).(*wait)
+	return q.remove(0)
 }
 
 // first returns the wait that is due at now before all others, of any source; of
@@ -73,16 +73,16 @@ func (w waits) next(source string, now time.Time) *wait {
 func (w waits) first(now time.Time) *wait {
 	var best *wait
 	for source, q := range w {
-		if len(*q) == 0 || (*q)[0].due.After(now) {
+		if len(*q) == 0 || (*q)[0].wait.due.After(now) {
 			continue
 		}
-		v := (*q)[0]
+		v := (*q)[0].wait
 		if best == nil || v.due.Before(best.due) || v.due.Equal(best.due) && source < best.source {
 			best = v
 		}
 	}
 	if best != nil {
-		heap.Pop(w[best.source])
+		w[best.source].remove(0)
 	}
 	return best
 }
@@ -94,8 +94,10 @@ func (w waits) excuse(source string, gap time.Duration) {
 	if q == nil {
 		return
 	}
-	for _, v := range *q { // all alike, so that their order stays
+	for i, s := range *q { // all alike, so that their order stays
+		v := s.wait
 		v.due = v.due.Add(gap)
+		(*q)[i] = slotOf(v)
 		if v.stage <= patient {
 			v.since = v.since.Add(gap)
 		}
@@ -120,7 +122,7 @@ func (a *Analyzer) elsewhere(w *wait) bool {
 	if !ok {
 		return false
 	}
-	by := e.Value.(*entry[seriesID, *series]).value.by
+	by := e.value.by
 	if by == "" || by == w.source {
 		return false
 	}
@@ -129,29 +131,51 @@ func (a *Analyzer) elsewhere(w *wait) bool {
 	return true
 }
 
-// queue holds the waits of one source, the next due first.
-type queue []*wait
+// queue is a binary heap of the waits of one source, the next due first.
+type queue []slot
 
-func (w queue) Len() int           { return len(w) }
-func (w queue) Less(i, j int) bool { return w[i].due.Before(w[j].due) }
-func (w queue) Swap(i, j int) {
-	w[i], w[j] = w[j], w[i]
-	w[i].index, w[j].index = i+1, j+1
+// slot is a wait with a copy of its time, so that a comparison touches no case.
+type slot struct {
+	seconds int64
+	nanos   int
+	wait    *wait
 }
 
-// Push is heap.Interface's.
-func (w *queue) Push(x any) {
-	v := x.(*wait)
-	v.index = len(*w) + 1
-	*w = append(*w, v)
+func slotOf(v *wait) slot { return slot{v.due.Unix(), v.due.Nanosecond(), v} }
+
+func (s slot) before(o slot) bool {
+	return s.seconds < o.seconds || s.seconds == o.seconds && s.nanos < o.nanos
 }
 
-// Pop is heap.Interface's.
-func (w *queue) Pop() any {
-	old := *w
-	v := old[len(old)-1]
-	old[len(old)-1] = nil
-	*w = old[:len(old)-1]
+// place puts s into the hole at i, or as far below or above it as its time demands.
+func (q *queue) place(i int, s slot) {
+	h := *q
+	fill := func(from int) {
+		h[i] = h[from]
+		h[i].wait.index, i = i+1, from
+	}
+	for child := 2*i + 1; child < len(h); child = 2*i + 1 {
+		if child+1 < len(h) && h[child+1].before(h[child]) {
+			child++
+		}
+		if !h[child].before(s) {
+			break
+		}
+		fill(child)
+	}
+	for i > 0 && s.before(h[(i-1)/2]) {
+		fill((i - 1) / 2)
+	}
+	h[i], s.wait.index = s, i+1
+}
+
+// remove takes the wait at i out.
+func (q *queue) remove(i int) *wait {
+	h, n := *q, len(*q)-1
+	v, last := h[i].wait, h[n]
+	if h[n], *q = (slot{}), h[:n]; i < n {
+		q.place(i, last)
+	}
 	v.index = 0
 	return v
 }

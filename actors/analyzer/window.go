@@ -1,7 +1,6 @@
 package analyzer
 
 import (
-	"container/list"
 	"math"
 	"slices"
 	"time"
@@ -15,9 +14,9 @@ import (
 type series struct {
 	seriesID
 
-	place *list.Element // among the series that are remembered; nil: it was forgotten
-	label string        // the entity that it is reported as
-	above *series       // of the whole kind, as last looked up
+	place *entry[seriesID, *series] // among the series that are remembered; nil: it was forgotten
+	label string                    // the entity that it is reported as
+	above *series                   // of the whole kind, as last looked up
 
 	base   baseline.Baseline
 	peers  *baseline.Baseline // of a kind: each entity once a window; what its windows are compared with

@@ -28,6 +28,7 @@ type engine struct {
 	hour    int64 // of the newest event, since 1970; 0: there was none
 	book    book
 
+	reader   skim.Reader
 	event    entropy.Event          // of the row at hand; reused
 	observed []analyzer.Observation // of that event; reused
 
@@ -65,7 +66,7 @@ func (e *engine) take(entry *entropy.LedgerEntry) {
 	v := entry.Decoded
 	if v == nil {
 		v = &e.event
-		if err := skim.Event(entry.Event, v); err != nil {
+		if err := e.reader.Event(entry.Event, v); err != nil {
 			e.warn("an event of the ledger is not understood; nothing is learned from it", "row", entry.Row, "error", err)
 			return
 		}

@@ -44,15 +44,34 @@ type Mapper struct {
 
 	jobs    remembered[*job]
 	actions remembered[*action]
+	last    names // the names of the jobs before, whose memory the next ones share
 }
 
 // job is what is remembered of an open job.
 type job struct {
-	name, queue, worker        string // as entities; "": not known
-	caseID                     string
-	assignment                 string
-	pending, assigned, started time.Time
-	running                    bool
+	name, queue string // as entities; "": not known
+	caseID      string
+	pending     time.Time
+	*attempt    // nil while it has only been submitted: most of a long queue
+}
+
+// attempt is what is remembered of a job's newest attempt.
+type attempt struct {
+	worker            string // as an entity; "": not known
+	assignment        string
+	assigned, started time.Time
+	running           bool
+}
+
+// names are entities.
+type names struct{ name, queue, worker string }
+
+// entityLike returns an entity, in the memory of last if that is the same one. last is of the same kind.
+func entityLike(last *string, kind, id string) string {
+	if *last == "" || (*last)[len(kind)+1:] != id {
+		*last = entropy.Entity(kind, id)
+	}
+	return *last
 }
 
 // action is what is remembered of an open action.
@@ -111,9 +130,12 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 	j := m.jobs.get(id)
 	if j == nil {
 		j = &job{caseID: "job/" + id}
-		m.jobs.put(id, j)
+		m.jobs.put(j.caseID[len("job/"):], j)
 	}
-	j.learn(&attrs)
+	if j.attempt == nil && (e.Type != entropy.JobSubmitted || attrs.WorkerID != "" || attrs.AssignmentID != "") {
+		j.attempt = new(attempt)
+	}
+	j.learn(&attrs, &m.last)
 	if unordered[e.Type] {
 		return all
 	}
@@ -132,15 +154,15 @@ var terminal = map[string]bool{entropy.JobSucceeded: true, entropy.JobFailed: tr
 	entropy.ActionSucceededType: true, entropy.ActionFailedType: true, entropy.ActionCanceledType: true}
 
 // learn keeps what an event says of its job.
-func (j *job) learn(attrs *jobAttrs) {
+func (j *job) learn(attrs *jobAttrs, last *names) {
 	if s := attrs.Spec; s != nil {
-		j.name, j.queue = nameOf(s.Name, s.Handler, s.Image, s.Command), entropy.Entity(Queue, cmp.Or(s.Queue, "default"))
+		j.name, j.queue = nameOf(s.Name, s.Handler, s.Image, s.Command), entityLike(&last.queue, Queue, cmp.Or(s.Queue, "default"))
 		if j.name != "" {
-			j.name = entropy.Entity(Jobs, j.name)
+			j.name = entityLike(&last.name, Jobs, j.name)
 		}
 	}
 	if attrs.WorkerID != "" {
-		j.worker = entropy.Entity(entropy.KindWorker, attrs.WorkerID)
+		j.worker = entityLike(&last.worker, entropy.KindWorker, attrs.WorkerID)
 	}
 	if attrs.AssignmentID != "" {
 		j.assignment = attrs.AssignmentID

@@ -52,6 +52,21 @@ func Grassberger(counts []float64) float64 {
 }
 
 func grassbergerG(n float64) float64 {
+	if i := int(n); i > 0 && i < len(smallG) && float64(i) == n {
+		return smallG[i]
+	}
+	return computeG(n)
+}
+
+// smallG holds G of the counts that most windows have.
+var smallG = func() (g [64]float64) {
+	for n := 1; n < len(g); n++ {
+		g[n] = computeG(float64(n))
+	}
+	return g
+}()
+
+func computeG(n float64) float64 {
 	sign := 1.0
 	if int64(math.Round(n))%2 != 0 {
 		sign = -1
