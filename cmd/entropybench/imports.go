@@ -14,7 +14,7 @@ import (
 
 // imports measures what an event from outside costs the control plane, from HTTP until the
 // analyzer has seen it. Events with rising IDs go to the end of the ledger's index of IDs. Events
-// without one get a hash for an ID, and each of them changes another page of that index.
+// without one get a hash for an ID, and are spread over all of that index.
 func imports(ctx context.Context, b *bench) error {
 	for _, ids := range []string{"rising", "no"} {
 		if err := importEvents(ctx, b, ids); err != nil {

@@ -214,7 +214,7 @@ func TestPowerLossOfTheLedger(t *testing.T) {
 	t.Parallel()
 	n := 0
 	cutPower(t, recordedLoad(t, "ledger"), *images, *seed, func(path string, acked map[string]int) bool {
-		there := readImage(t, path, "SELECT id, 1 FROM event")
+		there := readImage(t, path, "SELECT rtrim(CAST(bodies AS TEXT) ->> 'id', 'x'), 1 FROM pack") // each call had one event
 		n++
 		for id := range acked {
 			if there[id] == 0 {

@@ -3,6 +3,7 @@ package clickhouse_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 	ch "github.com/ClickHouse/clickhouse-go/v2"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/skim"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
 	"github.com/entropy-fabric/entropy/persistence/ledger/ledgertest"
@@ -176,18 +178,32 @@ func answers(t *testing.T, l ledger.Analytics) {
 // forget makes a ledger one of format 1: it is counted when it is opened.
 func forget(t *testing.T, l *sqlite.Ledger, path string) {
 	t.Helper()
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	db, err := sql.Open("sqlite3", path)
-	if err != nil {
-		t.Fatal(err)
+	schema, err := os.ReadFile("../sqlite/schema/0001_ledger.sql")
+	check(nil, err)
+	db, err := sql.Open("sqlite3", path+".1")
+	check(nil, err)
+	db.SetMaxOpenConns(1)
+	check(db.Exec(string(schema) + "; PRAGMA user_version=1; BEGIN"))
+	for f := (entropy.LedgerFilter{Limit: entropy.MaxIngest}); ; {
+		page, err := l.Events(t.Context(), f)
+		check(nil, err)
+		if f.After = page.Next; len(page.Entries) == 0 {
+			break
+		}
+		for _, row := range page.Entries {
+			var e entropy.Event
+			check(nil, skim.Event(row.Event, &e))
+			check(db.Exec("INSERT INTO event VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row.Row, e.ID, e.TS.UnixMicro(), e.EntityID, e.Type, row.ReceivedAt.UnixMicro(), row.Origin, string(row.Event)))
+		}
 	}
-	defer db.Close()
-	if _, err := db.Exec(`DROP TABLE latency; DROP TABLE transition; DROP TABLE case_step; DROP TABLE action; DROP TABLE action_error; DROP TABLE deviation; DROP TABLE mirror; DROP TABLE formerly; DROP TABLE referred;
-		ALTER TABLE event DROP COLUMN prev; ALTER TABLE event DROP COLUMN crc; ALTER TABLE dead_letter DROP COLUMN equal; PRAGMA user_version=1`); err != nil {
-		t.Fatal(err)
-	}
+	check(db.Exec("COMMIT"))
+	check(nil, errors.Join(db.Close(), l.Close(), os.Rename(path+".1", path)))
 }
 
 // ask asks the engine without the client.

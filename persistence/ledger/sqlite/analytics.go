@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -27,36 +28,33 @@ func (l *Ledger) Steps(ctx context.Context, f ledger.StepFilter) ([]ledger.Step,
 	if err != nil {
 		return nil, err
 	}
-	w := ofSteps(f)
-	rows, err := l.r.QueryContext(ctx, "SELECT entity, step, hour, bucket, n FROM latency WHERE "+w.String()+" ORDER BY entity, step, hour, bucket", w.Args...)
-	if err != nil {
-		return nil, l.classify(err)
-	}
-	defer rows.Close() //nolint:errcheck // rows.Err says what matters
 	all := []ledger.Step{}
 	var s *stepSum
-	for rows.Next() {
+	if err := l.eachCount(ctx, "SELECT entity, step, hour, bucket, n FROM %slatency WHERE %s", "entity, step, hour, bucket", f, func(rows *sql.Rows) error {
 		var entity, step string
 		var hour int64
 		var c ledger.Cell
 		if err := rows.Scan(&entity, &step, &hour, &c.Bucket, &c.N); err != nil {
-			return nil, err
+			return err
 		}
 		if s == nil || s.Entity != entity || s.Step.Step != step {
 			if s != nil {
-				all = append(all, s.end(f.Least))
+				all, s = append(all, s.end(f.Least)), nil
 			}
 			if len(all) == f.Limit {
-				return all, nil
+				return rows.Close()
 			}
 			s = &stepSum{Step: ledger.Step{Entity: entity, Step: step, Histogram: []ledger.Cell{}}, hour: hour}
 		}
 		s.add(hour, c, f.Least)
+		return nil
+	}); err != nil {
+		return nil, err
 	}
 	if s != nil {
 		all = append(all, s.end(f.Least))
 	}
-	return all, l.classify(rows.Err())
+	return all, nil
 }
 
 // stepSum adds the counts of one step up, in the order of their hours.
@@ -79,7 +77,12 @@ func (s *stepSum) add(hour int64, c ledger.Cell, least int) {
 		return
 	}
 	s.counts[c.Bucket] += c.N
-	s.window, s.inWindow = append(s.window, c), s.inWindow+c.N
+	s.inWindow += c.N
+	if last := len(s.window) - 1; last >= 0 && s.window[last].Bucket == c.Bucket {
+		s.window[last].N += c.N
+		return
+	}
+	s.window = append(s.window, c)
 }
 
 func (s *stepSum) close(least int) {
@@ -110,21 +113,25 @@ func (l *Ledger) Transitions(ctx context.Context, f ledger.StepFilter) ([]ledger
 	if err != nil {
 		return nil, err
 	}
-	w := ofSteps(f)
-	rows, err := l.r.QueryContext(ctx, "SELECT entity, prev, step, sum(n) FROM transition WHERE "+w.String()+" GROUP BY entity, prev, step ORDER BY entity, prev, step LIMIT ?", append(w.Args, f.Limit)...)
-	if err != nil {
-		return nil, l.classify(err)
-	}
-	defer rows.Close() //nolint:errcheck // rows.Err says what matters
 	all := []ledger.Transition{}
-	for rows.Next() {
+	const key = "entity, prev, step"
+	first := "SELECT * FROM (SELECT " + key + ", sum(n) FROM %stransition WHERE %s GROUP BY " + key + " ORDER BY " + key + " LIMIT " + strconv.Itoa(f.Limit) + ")"
+	err = l.eachCount(ctx, first, key, f, func(rows *sql.Rows) error {
 		var t ledger.Transition
 		if err := rows.Scan(&t.Entity, &t.From, &t.To, &t.N); err != nil {
-			return nil, err
+			return err
 		}
-		all = append(all, t)
-	}
-	return all, l.classify(rows.Err())
+		switch last := len(all) - 1; {
+		case last >= 0 && all[last].Entity == t.Entity && all[last].From == t.From && all[last].To == t.To:
+			all[last].N += t.N
+		case len(all) == f.Limit:
+			return rows.Close()
+		default:
+			all = append(all, t)
+		}
+		return nil
+	})
+	return all, err
 }
 
 func ofActions(f entropy.ActionStatsFilter) *ledger.Where {

@@ -65,11 +65,12 @@ func old(t *testing.T, path string, obs []entropy.Observation) {
 // proves P-4, E-6: a ledger of the first format is counted when it is opened, and
 // answers as one that was of today's from the beginning; it goes on where it was.
 func TestMigration(t *testing.T) {
-	ledgertest.Conformance(t, 25_000, func(t *testing.T, obs []entropy.Observation) ledger.Analytics {
+	ledgertest.Conformance(t, 13_000, func(t *testing.T, obs []entropy.Observation) ledger.Analytics {
 		path := filepath.Join(t.TempDir(), "ledger.db")
-		old(t, path, obs[:22_345])
+		old(t, path, obs[:11_345])
 		l := open(t, path)
-		record(t, l, obs[22_345:])
+		record(t, l, obs[11_000:]) // some are there already
+		whole(t, path)
 		return l
 	})
 }

@@ -3,22 +3,18 @@ package sqlite
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
-	"errors"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/skim"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
 // counter counts the events of one transaction and writes what it has counted once,
 // at the end of it.
 type counter struct {
-	tx          *sql.Tx
-	cases       map[string]*caseStep
-	latencies   map[latencyKey]int64
-	transitions map[transitionKey]int64
-	prepared    map[string]*sql.Stmt // they end with the transaction
+	tx    *sql.Tx
+	cases map[string]*caseStep
+	steps tally
 }
 
 type caseStep struct {
@@ -28,117 +24,82 @@ type caseStep struct {
 	changed bool
 }
 
-type (
-	latencyKey struct {
-		entity, step string
-		hour         int64
-		bucket       int
+// countEvents counts new events by their marks, and stamps each with the step before it. The
+// caller keeps the tally.
+func countEvents(ctx context.Context, tx *sql.Tx, events []stored, marks []ledger.Mark) (tally, error) {
+	c := &counter{tx: tx, cases: make(map[string]*caseStep, len(events)/4), steps: tally{}}
+	if err := c.loadCases(ctx, marks); err != nil {
+		return nil, err
 	}
-	transitionKey struct {
-		entity, prev, step string
-		hour               int64
-	}
-)
-
-func newCounter(tx *sql.Tx) *counter {
-	return &counter{tx: tx, cases: map[string]*caseStep{}, latencies: map[latencyKey]int64{}, transitions: map[transitionKey]int64{}, prepared: map[string]*sql.Stmt{}}
-}
-
-// prepare returns a statement, which is made once.
-func (c *counter) prepare(ctx context.Context, query string) (st *sql.Stmt, err error) {
-	if st = c.prepared[query]; st == nil {
-		if st, err = c.tx.PrepareContext(ctx, query); err == nil {
-			c.prepared[query] = st
+	for i := range events {
+		if err := c.add(ctx, &marks[i], &events[i]); err != nil {
+			return nil, err
 		}
 	}
-	return st, err
+	return c.steps, c.keepCases(ctx)
 }
 
 func (c *counter) exec(ctx context.Context, query string, args ...any) error {
-	st, err := c.prepare(ctx, query) //nolint:sqlclosecheck // it ends with its transaction
-	if err == nil {
-		_, err = st.ExecContext(ctx, args...)
-	}
+	_, err := c.tx.ExecContext(ctx, query, args...)
 	return err
 }
 
-// before returns the step before an event in its case: "" when there is none, or when
-// the event is older than what the case already holds.
-func (c *counter) before(ctx context.Context, m *ledger.Mark, ts time.Time) (prev string, err error) {
-	if m.Case == "" {
-		return "", nil
+// loadCases reads the newest step of each case that marks go on with, or ask an action for.
+func (c *counter) loadCases(ctx context.Context, marks []ledger.Mark) error {
+	var sought []any
+	need := func(id string, begins bool) {
+		if id == "" || c.cases[id] != nil {
+			return
+		}
+		if c.cases[id] = new(caseStep); !begins {
+			sought = append(sought, id)
+		}
 	}
-	if c.cases[m.Case] == nil && m.Begins {
-		c.cases[m.Case] = new(caseStep)
+	for i := range marks {
+		need(marks[i].Case, marks[i].Begins)
+		if a := marks[i].Action; a != nil && a.Type == entropy.ActionRequestedType {
+			need(a.Correlation, false)
+		}
 	}
-	s, err := c.newest(ctx, m.Case)
-	if err != nil || s.row == 0 || s.ts > ts.UnixMicro() {
-		return "", err
-	}
-	return s.step, nil
+	return seekMany(ctx, c.tx, "SELECT id, step, ts, row FROM (VALUES ...) CROSS JOIN case_step ON id = column1", sought, func(rows *sql.Rows) error {
+		var id string
+		s := new(caseStep)
+		err := rows.Scan(&id, &s.step, &s.ts, &s.row)
+		c.cases[id] = s
+		return err
+	})
 }
 
-// newest returns the newest step of a case.
-func (c *counter) newest(ctx context.Context, id string) (*caseStep, error) {
-	s := c.cases[id]
-	if s != nil {
-		return s, nil
-	}
-	s = new(caseStep)
-	look, err := c.prepare(ctx, "SELECT step, ts, row FROM case_step WHERE id = ?") //nolint:sqlclosecheck // it ends with its transaction
-	if err != nil {
-		return s, err
-	}
-	if err := look.QueryRowContext(ctx, id).Scan(&s.step, &s.ts, &s.row); err != nil && !errors.Is(err, sql.ErrNoRows) {
-		return s, err
-	}
-	c.cases[id] = s
-	return s, nil
-}
-
-// repeated forgets what was taken for granted of a case because of an event that was
-// there already.
-func (c *counter) repeated(m *ledger.Mark) {
-	if s := c.cases[m.Case]; s != nil && !s.changed {
-		delete(c.cases, m.Case)
-	}
-}
-
-// add counts an event that was put into a row.
-func (c *counter) add(ctx context.Context, m *ledger.Mark, ts time.Time, row int64, prev string) error {
+// add counts an event and sets its prev. An event that is older than what its case holds has none.
+func (c *counter) add(ctx context.Context, m *ledger.Mark, e *stored) error {
 	if m.Trigger != "" {
-		if err := c.exec(ctx, addTrigger, m.Trigger, ts.UnixMicro()); err != nil {
+		if err := c.exec(ctx, addTrigger, m.Trigger, e.ts); err != nil {
 			return err
 		}
 	}
 	if m.Entity == "" {
 		return nil
 	}
-	c.latencies[latencyKey{m.Entity, m.Step, m.Hour, m.Bucket}]++
-	if prev != "" {
-		c.transitions[transitionKey{m.Entity, prev, m.Step, m.Hour}]++
+	if s := c.cases[m.Case]; s != nil && (s.row == 0 || s.ts <= e.ts) {
+		e.prev = s.step
+		*s = caseStep{m.Step, e.ts, e.row, true}
 	}
-	if s := c.cases[m.Case]; m.Case != "" && (s.row == 0 || s.ts <= ts.UnixMicro()) {
-		*s = caseStep{m.Step, ts.UnixMicro(), row, true}
-	}
+	c.steps.add(m, e.prev)
 	if m.Action == nil {
 		return nil
 	}
-	if err := c.trigger(ctx, m.Action, ts); err != nil {
+	if err := c.trigger(ctx, m.Action, e.ts); err != nil {
 		return err
 	}
-	return c.action(ctx, m.Action, ts.UnixMicro())
+	return c.action(ctx, m.Action, e.ts)
 }
 
 // trigger keeps when that came which an action was asked for: the newest event of its
 // correlation.
-func (c *counter) trigger(ctx context.Context, a *ledger.ActionMark, ts time.Time) error {
-	if a.Type != entropy.ActionRequestedType || a.Correlation == "" {
+func (c *counter) trigger(ctx context.Context, a *ledger.ActionMark, ts int64) error {
+	s := c.cases[a.Correlation]
+	if a.Type != entropy.ActionRequestedType || s == nil || s.row == 0 || s.ts > ts {
 		return nil
-	}
-	s, err := c.newest(ctx, a.Correlation)
-	if err != nil || s.row == 0 || s.ts > ts.UnixMicro() {
-		return err
 	}
 	return c.exec(ctx, addTrigger, a.Correlation, s.ts)
 }
@@ -184,33 +145,21 @@ func (c *counter) action(ctx context.Context, a *ledger.ActionMark, ts int64) er
 	return err
 }
 
-// flush writes what was counted.
-func (c *counter) flush(ctx context.Context) error {
-	for k, n := range c.latencies {
-		if err := c.exec(ctx, "INSERT INTO latency (entity, step, hour, bucket, n) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET n = n + excluded.n", k.entity, k.step, k.hour, k.bucket, n); err != nil {
-			return err
-		}
-	}
-	for k, n := range c.transitions {
-		if err := c.exec(ctx, "INSERT INTO transition (entity, prev, step, hour, n) VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET n = n + excluded.n", k.entity, k.prev, k.step, k.hour, n); err != nil {
-			return err
-		}
-	}
+// keepCases writes the newest step of each case that has changed.
+func (c *counter) keepCases(ctx context.Context) error {
+	cases := make([]any, 0, 4*len(c.cases))
 	for id, s := range c.cases {
-		if !s.changed {
-			continue
-		}
-		if err := c.exec(ctx, "INSERT INTO case_step (id, step, ts, row) VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET step = excluded.step, ts = excluded.ts, row = excluded.row", id, s.step, s.ts, s.row); err != nil {
-			return err
+		if s.changed {
+			cases = append(cases, id, s.step, s.ts, s.row)
 		}
 	}
-	return nil
+	return execMany(ctx, c.tx, "INSERT OR REPLACE INTO case_step (id, step, ts, row) VALUES ...", 4, cases)
 }
 
 // recountStep is how many events are counted at a time by recount.
 const recountStep = 10_000
 
-// recount counts all events that are there, in order.
+// recount counts all events of a file of format 1, in order.
 func recount(ctx context.Context, tx *sql.Tx) error {
 	for after := int64(0); ; {
 		last, err := recountSome(ctx, tx, after)
@@ -222,47 +171,30 @@ func recount(ctx context.Context, tx *sql.Tx) error {
 }
 
 func recountSome(ctx context.Context, tx *sql.Tx, after int64) (last int64, err error) {
-	rows, err := tx.QueryContext(ctx, "SELECT row, body FROM event WHERE row > ? ORDER BY row LIMIT ?", after, recountStep)
-	if err != nil {
-		return after, err
-	}
-	type numbered struct {
-		row   int64
-		event entropy.Event
-	}
-	var all []numbered
-	for last = after; rows.Next(); {
+	var events []stored
+	var marks []ledger.Mark
+	last = after
+	err = eachRow(ctx, tx, "SELECT row, body FROM event WHERE row > ? ORDER BY row LIMIT ?", []any{after, recountStep}, func(rows *sql.Rows) error {
 		var body []byte
-		if err := rows.Scan(&last, &body); err != nil {
-			return after, errors.Join(err, rows.Close()) //nolint:sqlclosecheck // they are read to their end before anything is written
+		var e entropy.Event
+		err := rows.Scan(&last, &body)
+		if err == nil && skim.Event(body, &e) == nil { // what is no event is counted nowhere
+			events, marks = append(events, stored{row: last, ts: e.TS.UnixMicro()}), append(marks, ledger.MarkOf(&e))
 		}
-		n := numbered{row: last}
-		if json.Unmarshal(body, &n.event) == nil { // what is no event is counted nowhere
-			all = append(all, n)
-		}
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
-		return after, err
-	}
-	st, err := tx.PrepareContext(ctx, "UPDATE event SET prev = ? WHERE row = ?")
+		return err
+	})
 	if err != nil {
 		return after, err
 	}
-	defer st.Close() //nolint:errcheck // it ends with the transaction
-	count := newCounter(tx)
-	for i := range all {
-		e := &all[i].event
-		mark := ledger.MarkOf(e)
-		prev, err := count.before(ctx, &mark, e.TS)
-		if err == nil && prev != "" {
-			_, err = st.ExecContext(ctx, prev, all[i].row)
-		}
-		if err == nil {
-			err = count.add(ctx, &mark, e.TS, all[i].row, prev)
-		}
-		if err != nil {
-			return after, err
+	ctx = context.WithoutCancel(ctx) // as in execMany
+	steps, err := countEvents(ctx, tx, events, marks)
+	if err == nil {
+		err = steps.addToTables(ctx, tx)
+	}
+	for i := 0; err == nil && i < len(events); i++ {
+		if events[i].prev != "" {
+			_, err = tx.ExecContext(ctx, "UPDATE event SET prev = ? WHERE row = ?", events[i].prev, events[i].row)
 		}
 	}
-	return last, count.flush(ctx)
+	return last, err
 }

@@ -1,18 +1,17 @@
 package sqlite
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/skim"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -28,7 +27,12 @@ func (l *Ledger) write(ctx context.Context, f func(tx *sql.Tx) error) error {
 
 // quietly is write of what is no event.
 func (l *Ledger) quietly(ctx context.Context, f func(tx *sql.Tx) error) error {
-	return l.classify(l.alone(func(db *sql.DB) error {
+	return l.classify(l.alone(func(db *sql.DB) (err error) {
+		defer func(through int64, waiting int) {
+			if err != nil && (l.ids.through != through || len(l.ids.waiting) != waiting) {
+				l.ids = ids{} // they are ahead of the file
+			}
+		}(l.ids.through, len(l.ids.waiting))
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
 			return err
@@ -54,10 +58,10 @@ func (l *Ledger) alone(f func(*sql.DB) error) error {
 // observations were there already, ids are those of the dead letters.
 func (l *Ledger) Record(ctx context.Context, at time.Time, obs []entropy.Observation, dead []entropy.DeadItem) (known []bool, ids []int64, err error) {
 	err = l.write(ctx, func(tx *sql.Tx) error {
-		if known, err = insert(ctx, tx, at, obs); err != nil {
+		if ids, err = bury(ctx, tx, at, dead); err != nil { // first, since it may refuse the call
 			return err
 		}
-		ids, err = bury(ctx, tx, at, dead)
+		known, err = l.insert(ctx, tx, at, obs)
 		return err
 	})
 	return known, ids, err
@@ -99,8 +103,8 @@ func bury(ctx context.Context, tx *sql.Tx, at time.Time, dead []entropy.DeadItem
 	return ids, nil
 }
 
-// insert puts observations that are new into rows, and counts them.
-func insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []entropy.Observation) (known []bool, err error) {
+// insert keeps and counts the observations that are new.
+func (l *Ledger) insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []entropy.Observation) (known []bool, err error) {
 	if len(obs) == 0 {
 		return nil, nil
 	}
@@ -110,68 +114,101 @@ func insert(ctx context.Context, tx *sql.Tx, at time.Time, obs []entropy.Observa
 	if err := tx.QueryRowContext(ctx, "SELECT "+nextRow).Scan(&row); err != nil {
 		return nil, err
 	}
-	st, err := tx.PrepareContext(ctx, "INSERT INTO event (row, id, ts, entity, type, received_at, origin, body, prev, crc) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO NOTHING")
+	if known, err = l.admit(ctx, tx, obs, row); err != nil {
+		return nil, err
+	}
+	events, marks := make([]stored, 0, len(obs)), make([]ledger.Mark, 0, len(obs))
+	for i := range obs {
+		if o, e := &obs[i], &obs[i].Event; !known[i] {
+			marks = append(marks, ledger.MarkOf(e))
+			events = append(events, stored{row: row + int64(len(events)), ts: e.TS.UnixMicro(), received: at.UnixMicro(),
+				id: e.ID, entity: e.EntityID, typ: e.Type, correlation: e.CorrelationID, origin: o.Origin, body: o.Body})
+		}
+	}
+	steps, err := countEvents(ctx, tx, events, marks)
 	if err != nil {
 		return nil, err
 	}
-	defer st.Close() //nolint:errcheck // it ends with the transaction
-	known = make([]bool, len(obs))
-	count := newCounter(tx)
+	if err := steps.keep(ctx, tx); err != nil {
+		return nil, err
+	}
+	scratch := make([]byte, 0, 512)
+	for i := range events {
+		events[i].crc = events[i].checksum(scratch)
+	}
+	if err := writePacks(ctx, tx, events); err != nil {
+		return nil, err
+	}
+	return known, l.ids.keepUp(ctx, tx, len(events), l.mostWaiting)
+}
+
+// admit reports which observations are there already. It notes the IDs of the others, whose rows
+// begin at row.
+func (l *Ledger) admit(ctx context.Context, tx *sql.Tx, obs []entropy.Observation, row int64) (known []bool, err error) {
+	sought := make([]string, 0, len(obs))
 	for i := range obs {
-		e := &obs[i].Event
-		if obs[i].Formerly != "" {
-			if known[i], err = formerly(ctx, tx, &obs[i]); err != nil {
+		o := &obs[i]
+		if !skim.Valid(o.Body) {
+			return nil, fmt.Errorf("event %s is not JSON", o.Event.ID)
+		}
+		if sought = append(sought, o.Event.ID); o.Formerly != "" {
+			sought = append(sought, o.Formerly)
+		}
+	}
+	has, err := l.ids.seek(ctx, tx, sought...)
+	if err != nil {
+		return nil, err
+	}
+	known = make([]bool, len(obs))
+	for i := range obs {
+		o := &obs[i]
+		if known[i] = has(o.Event.ID); !known[i] && o.Formerly != "" {
+			if known[i], err = l.formerly(ctx, tx, o, has(o.Formerly)); err != nil {
 				return nil, err
 			}
-			if known[i] {
-				continue
-			}
 		}
-		mark := ledger.MarkOf(e)
-		prev, err := count.before(ctx, &mark, e.TS)
-		if err != nil {
-			return nil, err
+		if !known[i] {
+			l.ids.add(o.Event.ID, row)
+			row++
 		}
-		r, err := st.ExecContext(ctx, row, e.ID, e.TS.UnixMicro(), e.EntityID, e.Type, at.UnixMicro(), obs[i].Origin, string(obs[i].Body), prev,
-			checksum(obs[i].Body, e.TS.UnixMicro(), at.UnixMicro(), obs[i].Origin))
-		if err != nil {
-			return nil, fmt.Errorf("event %s: %w", e.ID, err)
-		}
-		n, err := r.RowsAffected()
-		if err != nil {
-			return nil, err
-		}
-		if known[i] = n == 0; known[i] {
-			count.repeated(&mark)
-			continue
-		}
-		if err := count.add(ctx, &mark, e.TS, row, prev); err != nil {
-			return nil, err
-		}
-		row++
 	}
-	return known, count.flush(ctx)
+	return known, nil
 }
 
 // formerly reports whether an item was taken in by an earlier release, which gave the
-// event another ID. One event stands for one item: the next that it could be is new.
-func formerly(ctx context.Context, tx *sql.Tx, o *entropy.Observation) (known bool, err error) {
-	r, err := tx.ExecContext(ctx, `INSERT INTO formerly (old, id) SELECT ?1, ?2 WHERE EXISTS (SELECT 1 FROM event WHERE id = ?1) AND NOT EXISTS (SELECT 1 FROM event WHERE id = ?2)
-		ON CONFLICT DO NOTHING`, o.Formerly, o.Event.ID)
-	if err != nil {
+// event another ID; taken says that an event has that ID. One event stands for one item: the next
+// that it could be is new.
+func (l *Ledger) formerly(ctx context.Context, tx *sql.Tx, o *entropy.Observation, taken bool) (known bool, err error) {
+	if taken {
+		r, err := tx.ExecContext(ctx, "INSERT INTO formerly (old, id) VALUES (?, ?) ON CONFLICT DO NOTHING", o.Formerly, o.Event.ID)
+		if err != nil {
+			return false, err
+		}
+		if n, err := r.RowsAffected(); err != nil || n > 0 {
+			return true, err
+		}
+	}
+	var old sql.NullString
+	if err := tx.QueryRowContext(ctx, "SELECT (SELECT old FROM formerly WHERE id = ?)", o.Event.ID).Scan(&old); err != nil || !old.Valid {
 		return false, err
 	}
-	if n, err := r.RowsAffected(); err != nil || n > 0 {
-		return true, err
-	}
-	err = tx.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM formerly f JOIN event e ON e.id = f.old WHERE f.id = ?)", o.Event.ID).Scan(&known)
-	return known, err
+	return l.ids.has(ctx, tx, old.String)
 }
 
 // Named reports whether events are there whose IDs earlier releases made of their content.
 func (l *Ledger) Named(ctx context.Context) (yes bool, err error) {
-	err = l.r.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM event WHERE id >= 'obs-' AND id < 'obs.')").Scan(&yes)
-	return yes, l.classify(err)
+	err = l.quietly(ctx, func(tx *sql.Tx) error {
+		if err := l.ids.load(ctx, tx); err != nil {
+			return err
+		}
+		for id := range l.ids.waiting {
+			if yes = strings.HasPrefix(id, "obs-"); yes {
+				return nil
+			}
+		}
+		return tx.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM event_id WHERE id >= 'obs-' AND id < 'obs.')").Scan(&yes)
+	})
+	return yes, err
 }
 
 // Relay keeps events of the journal, in order, and how far they reach, in one
@@ -211,7 +248,7 @@ func (l *Ledger) relayOthers(ctx context.Context, tx *sql.Tx, at time.Time, even
 		}
 		obs[i] = entropy.Observation{Event: events[i], Body: body, Origin: Origin}
 	}
-	_, err := insert(ctx, tx, at, obs)
+	_, err := l.insert(ctx, tx, at, obs)
 	return err
 }
 
@@ -222,93 +259,6 @@ func (l *Ledger) Relayed(ctx context.Context) (p entropy.Position, err error) {
 		return entropy.Position{}, nil
 	}
 	return p, l.classify(err)
-}
-
-// Events returns events by row.
-func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
-	through, err := l.Last(ctx) // what comes meanwhile is for the next page
-	if err != nil {
-		return entropy.LedgerPage{}, err
-	}
-	page, err := l.copied(ctx, &f, int64(through))
-	if err != nil {
-		return page, err
-	}
-	if n := len(page.Entries); n == limit(f.Limit) {
-		through = page.Entries[n-1].Row
-	}
-	var facts []entropy.LedgerEntry
-	err = l.eachFact(ctx, &f, int64(through), func(a fact) bool {
-		var e entropy.LedgerEntry
-		if e, err = a.entry(f.Decoded); err != nil {
-			return false
-		}
-		facts = append(facts, e)
-		return len(facts) < limit(f.Limit)
-	})
-	if len(facts) > 0 && err == nil {
-		page.Entries = append(page.Entries, facts...)
-		slices.SortFunc(page.Entries, func(a, b entropy.LedgerEntry) int { return cmp.Compare(a.Row, b.Row) })
-		page.Entries = page.Entries[:min(len(page.Entries), limit(f.Limit))]
-		page.Next = page.Entries[len(page.Entries)-1].Row
-	}
-	return page, err
-}
-
-// copied returns events that have rows of their own, up to one.
-func (l *Ledger) copied(ctx context.Context, f *entropy.LedgerFilter, through int64) (entropy.LedgerPage, error) {
-	page := entropy.LedgerPage{Entries: []entropy.LedgerEntry{}, Next: f.After}
-	w := new(ledger.Where)
-	w.And("row > ?", int64(f.After))
-	w.And("row <= ?", through)
-	w.Equal("entity", f.Entity)
-	w.Equal("json_extract(body, '$.correlation_id')", f.CorrelationID)
-	if cond, types := ofTypes(f.Types); cond != "" {
-		w.And(cond, types...)
-	}
-	if !f.From.IsZero() {
-		w.And("ts >= ?", f.From.UnixMicro())
-	}
-	if !f.To.IsZero() {
-		w.And("ts < ?", f.To.UnixMicro())
-	}
-	rows, err := l.r.QueryContext(ctx, "SELECT row, received_at, origin, body FROM event WHERE "+w.String()+" ORDER BY row LIMIT ?", append(w.Args, limit(f.Limit))...)
-	if err != nil {
-		return page, l.classify(err)
-	}
-	defer rows.Close() //nolint:errcheck // rows.Err says what matters
-	for rows.Next() {
-		var e entropy.LedgerEntry
-		var at int64
-		var body string
-		if err := rows.Scan(&e.Row, &at, &e.Origin, &body); err != nil {
-			return page, err
-		}
-		e.ReceivedAt, e.Event = time.UnixMicro(at).UTC(), json.RawMessage(body)
-		page.Entries, page.Next = append(page.Entries, e), e.Row
-	}
-	return page, l.classify(rows.Err())
-}
-
-// ofTypes is the condition for any of the types. Where an index would give rows out
-// of order, to be sorted for each page, it is kept from being used.
-func ofTypes(types []string) (cond string, args []any) {
-	var conds []string
-	for _, t := range types {
-		if prefix, ok := strings.CutSuffix(t, "."); ok {
-			conds, args = append(conds, "(+type >= ? AND +type < ?)"), append(args, t, prefix+"/") // '/' follows '.'
-			continue
-		}
-		column := "+type"
-		if len(types) == 1 {
-			column = "type"
-		}
-		conds, args = append(conds, column+" = ?"), append(args, t)
-	}
-	if len(conds) == 0 {
-		return "", nil
-	}
-	return "(" + strings.Join(conds, " OR ") + ")", args
 }
 
 func limit(n int) int {
@@ -379,7 +329,7 @@ func (l *Ledger) Revive(ctx context.Context, at time.Time, id int64, obs *entrop
 		if obs == nil {
 			return nil
 		}
-		k, err := insert(ctx, tx, at, []entropy.Observation{*obs})
+		k, err := l.insert(ctx, tx, at, []entropy.Observation{*obs})
 		if err == nil {
 			known = k[0]
 		}

@@ -148,7 +148,7 @@ func TestRevive(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bad := entropy.Observation{Event: entropy.Event{ID: "bad"}, Body: json.RawMessage("{")} // the schema refuses it
+	bad := entropy.Observation{Event: entropy.Event{ID: "bad"}, Body: json.RawMessage("{")} // the ledger refuses it
 	if _, err := l.Revive(ctx, at, ids[0], &bad); err == nil {
 		t.Fatal("an event that is not JSON was taken")
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -76,27 +75,28 @@ func size(rows []ledger.Row) (bytes int) {
 
 // copiedRows returns those that have the event itself.
 func (l *Ledger) copiedRows(ctx context.Context, after, through uint64, limit, bytes int) ([]ledger.Row, error) {
-	rows, err := l.r.QueryContext(ctx, `SELECT row, received_at, origin, body, prev,
-		iif(type = 'action.requested', (SELECT max(d.ts) FROM deviation d WHERE d.correlation = body ->> 'correlation_id' AND d.ts <= event.ts), NULL)
-		FROM event WHERE row > ? AND row <= ? ORDER BY row LIMIT ?`, int64(after), int64(through), limit)
-	if err != nil {
-		return nil, l.classify(err)
+	if limit == 0 || bytes <= 0 {
+		return nil, nil
 	}
-	defer rows.Close() //nolint:errcheck // rows.Err says what matters
 	var all []ledger.Row
-	for bytes > 0 && rows.Next() {
-		var r ledger.Row
-		var at int64
-		var body string
+	requests := map[int]stored{} // by their place in all
+	if err := l.eachStored(ctx, &entropy.LedgerFilter{After: after}, int64(through), func(s *stored) bool {
+		if s.typ == entropy.ActionRequestedType {
+			requests[len(all)] = *s
+		}
+		all, bytes = append(all, ledger.Row{LedgerEntry: s.entry(), Prev: s.prev}), bytes-len(s.body)
+		return len(all) != limit && bytes > 0
+	}); err != nil {
+		return nil, err
+	}
+	for i := range requests {
 		var trigger sql.NullInt64
-		if err := rows.Scan(&r.Row, &at, &r.Origin, &body, &r.Prev, &trigger); err != nil {
-			return nil, err
+		if err := l.r.QueryRowContext(ctx, "SELECT max(ts) FROM deviation WHERE correlation = ? AND ts <= ?", requests[i].correlation, requests[i].ts).Scan(&trigger); err != nil {
+			return nil, l.classify(err)
 		}
 		if trigger.Valid {
-			r.Trigger = time.UnixMicro(trigger.Int64).UTC()
+			all[i].Trigger = time.UnixMicro(trigger.Int64).UTC()
 		}
-		r.ReceivedAt, r.Event = time.UnixMicro(at).UTC(), json.RawMessage(body)
-		all, bytes = append(all, r), bytes-len(body)
 	}
-	return all, l.classify(rows.Err())
+	return all, nil
 }

@@ -10,9 +10,11 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/skim"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3" // registers the driver, too
 )
 
@@ -31,6 +33,9 @@ var schema4 string
 //go:embed schema/0005_checksum.sql
 var schema5 string
 
+//go:embed schema/0006_packs.sql
+var schema6 string
+
 // migrations bring a file from the format of their index to the next.
 var migrations = []func(ctx context.Context, tx *sql.Tx) error{
 	script(schema1),
@@ -43,6 +48,7 @@ var migrations = []func(ctx context.Context, tx *sql.Tx) error{
 	script(schema3),
 	script(schema4),
 	script(schema5),
+	packEvents,
 }
 
 func script(text string) func(context.Context, *sql.Tx) error {
@@ -66,6 +72,9 @@ type Ledger struct {
 	steps  steps // of the jobs that are referred to; under mu
 	facts  Facts // nil: the journal's events are copied
 
+	ids         ids // under mu
+	mostWaiting int // the constant; a test makes it small
+
 	bell    sync.Mutex // of changed
 	changed chan struct{}
 }
@@ -76,7 +85,7 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 	if path, err = filepath.Abs(path); err != nil {
 		return nil, err
 	}
-	l := &Ledger{path: path, changed: make(chan struct{})}
+	l := &Ledger{path: path, mostWaiting: mostWaiting, changed: make(chan struct{})}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600) // what is in it is the owner's
 	if err != nil {
 		return nil, l.classify(fmt.Errorf("open the ledger %s: %w", path, err))
@@ -88,7 +97,7 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 		}
 	}()
 	// The driver sets synchronous=NORMAL unless told; an answer has to be on disk.
-	if l.w, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"rw"}, "_journal_mode": {"WAL"}, "_synchronous": {"FULL"}, "_txlock": {"immediate"}, "_cache_size": {"-32768"}, sqlite3.Shrinkable: {"2"}})); err != nil {
+	if l.w, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"rw"}, "_journal_mode": {"WAL"}, "_synchronous": {"FULL"}, "_txlock": {"immediate"}, "_cache_size": {"-8192"}, sqlite3.Shrinkable: {"2"}})); err != nil {
 		return nil, err
 	}
 	l.w.SetMaxOpenConns(1)
@@ -98,12 +107,16 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 	if err = l.check(ctx); err != nil {
 		return nil, err
 	}
-	// One call may change a thousand pages of the index of IDs. A longer log moves each of them less often.
+	if err = l.quietly(ctx, func(tx *sql.Tx) error { return l.ids.load(ctx, tx) }); err != nil { // damage shows here, where the caller can set the file aside
+		return nil, err
+	}
+	// Each call changes the same pages of counts again. A longer log moves them less often.
 	if _, err = l.w.ExecContext(ctx, "PRAGMA wal_autocheckpoint=6000"); err != nil {
 		return nil, err
 	}
 	_ = sqlite3.MakeShrinkable(ctx, l.w) // when it cannot now, it can when old events go
-	if l.r, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"ro"}, "_query_only": {"1"}})); err != nil {
+	// Each commit empties the cache of every reader, so a large one would only cost time.
+	if l.r, err = sql.Open("sqlite3", dsn(path, url.Values{"mode": {"ro"}, "_query_only": {"1"}, "_cache_size": {"-256"}})); err != nil {
 		return nil, err
 	}
 	l.r.SetMaxOpenConns(4)
@@ -112,7 +125,7 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 
 func dsn(path string, q url.Values) string {
 	q.Set("_busy_timeout", "5000")
-	q.Set("_stmt_cache_size", "32")
+	q.Set("_stmt_cache_size", "64")
 	q.Set("_mutex", "no") // database/sql gives a connection to one goroutine at a time
 	u := url.URL{Scheme: "file", OmitHost: true, Path: path, RawQuery: q.Encode()}
 	return u.String()
@@ -151,7 +164,11 @@ func (l *Ledger) migrate(ctx context.Context) error {
 			return err
 		}
 	}
-	return tx.Commit()
+	if err := tx.Commit(); err != nil || have == 0 {
+		return err
+	}
+	_, err = l.w.ExecContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)") // the log may be as large as the file
+	return err
 }
 
 // Close releases the file. It is idempotent.
@@ -188,6 +205,14 @@ func (l *Ledger) check(ctx context.Context) error {
 	}
 	var found string
 	err := l.w.QueryRowContext(ctx, "PRAGMA quick_check(1)").Scan(&found)
+	if err == nil && found == "ok" {
+		err = eachPack(ctx, l.w, "SELECT heads, bodies FROM pack", nil, func(pack []stored) bool {
+			if slices.ContainsFunc(pack, func(s stored) bool { return !skim.Valid(s.body) }) {
+				found = "an event is not JSON"
+			}
+			return found == "ok"
+		})
+	}
 	if err == nil && found != "ok" {
 		err = l.damaged(errors.New(found))
 	}
@@ -207,14 +232,18 @@ func (l *Ledger) classify(err error) error {
 	if _, ok := errors.AsType[*entropy.Error](err); ok {
 		return err
 	}
-	if e, ok := errors.AsType[sqlite3.Error](err); ok {
-		switch e.Code {
-		case sqlite3.ErrFull:
-			return entropy.Errorf(entropy.CodeDiskFull, "there is no room in the ledger").WithHint("free some room on its disk; it goes on by itself")
-		case sqlite3.ErrNotADB, sqlite3.ErrCorrupt:
-			_ = os.WriteFile(l.path+BadMark, nil, 0o600) // without it the next one who meets it says so
-			return l.damaged(e)
-		}
+	switch e, _ := errors.AsType[sqlite3.Error](err); {
+	case e.Code == sqlite3.ErrFull:
+		return entropy.Errorf(entropy.CodeDiskFull, "there is no room in the ledger").WithHint("free some room on its disk; it goes on by itself")
+	case e.Code == sqlite3.ErrNotADB, e.Code == sqlite3.ErrCorrupt:
+		return l.markDamaged(e)
+	case errors.Is(err, errBlob):
+		return l.markDamaged(errBlob)
 	}
 	return err
+}
+
+func (l *Ledger) markDamaged(why error) error {
+	_ = os.WriteFile(l.path+BadMark, nil, 0o600) // without it the next one who meets it says so
+	return l.damaged(why)
 }

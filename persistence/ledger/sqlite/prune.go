@@ -1,15 +1,16 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
-	"encoding/json"
-	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/skim"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3"
 )
@@ -32,6 +33,8 @@ const pruneStep = 500
 //
 // The newest row always stays: the next one has to be numbered after it.
 func (l *Ledger) Prune(ctx context.Context, r Retention) (removed int, holder string, err error) {
+	// On a full disk these two may fail. Old events go nevertheless, and make room.
+	unsettled := cmp.Or(l.indexAll(ctx), l.quietly(ctx, func(tx *sql.Tx) error { return foldTallies(ctx, tx) }))
 	for !r.Events.IsZero() {
 		var n int
 		if n, holder, err = l.pruneEvents(ctx, r); err != nil || n == 0 {
@@ -50,7 +53,7 @@ func (l *Ledger) Prune(ctx context.Context, r Retention) (removed int, holder st
 	if err == nil {
 		err = l.classify(sqlite3.Shrink(ctx, l.alone))
 	}
-	return removed, holder, err
+	return removed, holder, cmp.Or(err, unsettled)
 }
 
 // held returns the row up to which everybody has everything, and who has not more.
@@ -67,55 +70,76 @@ func (l *Ledger) held(ctx context.Context, mirrors []string) (row int64, holder 
 	return row, holder, l.classify(err)
 }
 
-// pruneEvents removes the oldest events, at most pruneStep, and the cases that end with
-// them.
+// pruneEvents removes the oldest events, about pruneStep, as far as their IDs are indexed.
 func (l *Ledger) pruneEvents(ctx context.Context, r Retention) (n int, holder string, err error) {
 	through, holder, err := l.held(ctx, r.Mirrors)
 	if err != nil {
 		return 0, "", err
 	}
-	rows, err := l.r.QueryContext(ctx, "SELECT row, received_at, body FROM event ORDER BY row LIMIT ?", pruneStep)
-	if err != nil {
-		return 0, "", l.classify(err)
-	}
-	var last int64
-	var cases []any
+	var gone removal
 	young := false
-	for rows.Next() {
-		var row, received int64
-		var body []byte
-		if err := rows.Scan(&row, &received, &body); err != nil {
-			return 0, "", errors.Join(err, rows.Close()) //nolint:sqlclosecheck // they are read before anything is written
-		}
-		if young = received >= r.Events.UnixMicro(); young || row > through {
-			break
-		}
-		last, n = row, n+1
-		var e entropy.Event
-		if json.Unmarshal(body, &e) == nil {
-			if m := ledger.MarkOf(&e); m.Case != "" {
-				cases = append(cases, m.Case)
+	err = l.quietly(ctx, func(tx *sql.Tx) error {
+		if err := eachPack(ctx, tx, "SELECT heads, bodies FROM pack WHERE row <= "+indexedRow+" ORDER BY row", nil, func(pack []stored) bool {
+			old := 0
+			for ; old < len(pack); old++ {
+				if young = pack[old].received >= r.Events.UnixMicro(); young || pack[old].row > through {
+					break
+				}
 			}
+			gone.add(pack, old)
+			return old == len(pack) && len(gone.ids) < pruneStep
+		}); err != nil || len(gone.ids) == 0 {
+			return err
 		}
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
-		return 0, "", l.classify(err)
-	}
+		return gone.apply(ctx, tx)
+	})
 	if young {
 		holder = ""
 	}
+	return len(gone.ids), holder, err
+}
+
+// removal is the oldest events, and what goes with them.
+type removal struct {
+	ids, mentions, cases []any    // tuples of the tables
+	pack                 int64    // the last pack that goes
+	rest                 []stored // its events that stay
+}
+
+// add adds the first n events of the next pack.
+func (r *removal) add(pack []stored, n int) {
 	if n == 0 {
-		return 0, holder, nil
+		return
 	}
-	return n, holder, l.quietly(ctx, func(tx *sql.Tx) error {
-		for _, c := range cases {
-			if _, err := tx.ExecContext(ctx, "DELETE FROM case_step WHERE id = ? AND row <= ?", c, last); err != nil {
+	r.mentions, r.pack = appendMentions(r.mentions, pack), pack[len(pack)-1].row
+	for i := range pack[:n] {
+		r.ids = append(r.ids, pack[i].id)
+		var e entropy.Event
+		if skim.Event(pack[i].body, &e) == nil {
+			if m := ledger.MarkOf(&e); m.Case != "" {
+				r.cases = append(r.cases, m.Case, pack[i].row)
+			}
+		}
+	}
+	r.rest = slices.Clone(pack[n:])
+	for i := range r.rest {
+		r.rest[i].body = slices.Clone(r.rest[i].body)
+	}
+}
+
+// apply removes the events, and the cases that end with them.
+func (r *removal) apply(ctx context.Context, tx *sql.Tx) error {
+	for _, d := range []struct {
+		from   string
+		tuples []any
+	}{{"event_id WHERE id = ?", r.ids}, {"mention WHERE name = ? AND row = ?", r.mentions}, {"case_step WHERE id = ? AND row <= ?", r.cases}, {"pack WHERE row <= ?", []any{r.pack}}} {
+		for tuple := range slices.Chunk(d.tuples, strings.Count(d.from, "?")) {
+			if _, err := tx.ExecContext(context.WithoutCancel(ctx), "DELETE FROM "+d.from, tuple...); err != nil {
 				return err
 			}
 		}
-		_, err := tx.ExecContext(ctx, "DELETE FROM event WHERE row <= ?", last)
-		return err
-	})
+	}
+	return writePacks(ctx, tx, r.rest)
 }
 
 // pruneFacts forgets old references to the journal.

@@ -141,6 +141,7 @@ func TestRoomOfOldEvents(t *testing.T) {
 		obs[i] = observation(fmt.Sprint("e", i), "disk:"+strings.Repeat("x", 1000), "disk.full", at)
 	}
 	record(t, l, obs)
+	change(t, path, "PRAGMA wal_checkpoint")
 	full := length(t, path)
 	if _, _, err := l.Prune(ctx, sqlite.Retention{Events: at.Add(time.Second)}); err != nil {
 		t.Fatal(err)

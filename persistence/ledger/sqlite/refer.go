@@ -88,7 +88,7 @@ func (l *Ledger) relayJobs(ctx context.Context, tx *sql.Tx, at time.Time, events
 	if err := tx.QueryRowContext(ctx, `SELECT (SELECT coalesce(max(seq), 0) FROM referred), (SELECT coalesce(max(seq), 0) FROM cursor WHERE source = 'copied')`).Scan(&known, &copied); err != nil {
 		return err
 	}
-	count := newCounter(tx)
+	count := tally{}
 	fresh := 0 // events that are to be referred to, the last ones that were looked at
 	refer := func(upto int) error {
 		if fresh == 0 {
@@ -103,7 +103,8 @@ func (l *Ledger) relayJobs(ctx context.Context, tx *sql.Tx, at time.Time, events
 		e := &events[i]
 		is := int64(e.Seq) <= known
 		if !is && int64(e.Seq) <= copied {
-			if err := tx.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM event WHERE id = ?)", e.ID).Scan(&is); err != nil {
+			var err error
+			if is, err = l.ids.has(ctx, tx, e.ID); err != nil {
 				return err
 			}
 		}
@@ -118,17 +119,14 @@ func (l *Ledger) relayJobs(ctx context.Context, tx *sql.Tx, at time.Time, events
 		if err != nil {
 			return err
 		}
-		count.latencies[latencyKey{m.Entity, m.Step, m.Hour, m.Bucket}]++
-		if prev != "" {
-			count.transitions[transitionKey{m.Entity, prev, m.Step, m.Hour}]++
-		}
+		count.add(&m, prev)
 		fresh++
 	}
-	return errors.Join(refer(len(events)), count.flush(ctx))
+	return errors.Join(refer(len(events)), count.addToTables(ctx, tx))
 }
 
 // nextRow is the number that the next row gets.
-const nextRow = `(SELECT max((SELECT coalesce(max(row), 0) FROM event), (SELECT coalesce(max(row), 0) FROM referred),
+const nextRow = `(SELECT max((SELECT coalesce(max(row), 0) FROM pack), (SELECT coalesce(max(row), 0) FROM referred),
 	(SELECT coalesce(max(seq), 0) FROM cursor WHERE source = 'numbered')) + 1)`
 
 // steps remembers the last step of jobs that have not ended.
@@ -227,7 +225,7 @@ func (l *Ledger) eachFact(ctx context.Context, f *entropy.LedgerFilter, through 
 			}
 			row := s.row - int64(s.seq-e.Seq)
 			switch {
-			case row <= s.before(): // this one has a row of its own
+			case row <= s.before(): // this one is in a pack
 				continue
 			case row > through:
 				return nil
@@ -251,10 +249,7 @@ func selectsJobs(f *entropy.LedgerFilter) bool {
 
 func selects(f *entropy.LedgerFilter, e *entropy.Event) bool {
 	return (f.CorrelationID == "" || f.CorrelationID == e.CorrelationID) &&
-		(f.From.IsZero() || !e.TS.Before(f.From)) && (f.To.IsZero() || e.TS.Before(f.To)) &&
-		(len(f.Types) == 0 || slices.ContainsFunc(f.Types, func(t string) bool {
-			return t == e.Type || strings.HasSuffix(t, ".") && strings.HasPrefix(e.Type, t)
-		}))
+		(f.From.IsZero() || !e.TS.Before(f.From)) && (f.To.IsZero() || e.TS.Before(f.To)) && selectsType(f, e.Type)
 }
 
 // Owes returns the position up to which the journal's events may go: a follower of the

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"hash/maphash"
 	"io/fs"
 	"net/url"
 	"os"
@@ -17,15 +18,24 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum returns the CRC-32C of an event's row. The ID, the entity and the type are left out:
-// SQLite compares them with their indexes.
-func checksum(body []byte, ts, received int64, origin string) int64 {
+// checksum returns the CRC-32C of an event's head, without its crc, and body. It may use the room of scratch.
+func (s *stored) checksum(scratch []byte) int64 {
+	plain := *s
+	plain.crc = 0
+	return int64(crc32.Update(crc32.Checksum(plain.appendHead(scratch[:0]), castagnoli), castagnoli, s.body))
+}
+
+// rowChecksum returns the CRC-32C of an event's row in format 5.
+func rowChecksum(body []byte, ts, received int64, origin string) int64 {
 	rest := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16+len(origin)), uint64(ts)), uint64(received))
 	return int64(crc32.Update(crc32.Checksum(body, castagnoli), castagnoli, append(rest, origin...)))
 }
 
-// checksumsFrom is the first format that has checksums.
-const checksumsFrom = 5
+// The first formats that have checksums, and packs.
+const (
+	checksumsFrom = 5
+	packsFrom     = 6
+)
 
 // Verify reads a whole ledger of any format, changes nothing, and returns the first damage that
 // it finds. A file that does not exist is whole.
@@ -49,21 +59,77 @@ func Verify(ctx context.Context, path string) error {
 	if err := db.QueryRowContext(ctx, "PRAGMA user_version").Scan(&format); err != nil || format < checksumsFrom {
 		return err
 	}
-	rows, err := db.QueryContext(ctx, "SELECT id, body, ts, received_at, origin, crc FROM event WHERE crc IS NOT NULL")
+	tx, err := db.BeginTx(ctx, nil) // one moment of a file that may be in use
 	if err != nil {
 		return err
 	}
-	defer rows.Close() //nolint:errcheck // rows.Err says what matters
-	for rows.Next() {
-		var id, origin string
-		var body sql.RawBytes
-		var ts, received, crc int64
-		if err := rows.Scan(&id, &body, &ts, &received, &origin, &crc); err != nil {
+	defer tx.Rollback() //nolint:errcheck // it only reads
+	if format < packsFrom {
+		return verifyRows(ctx, tx)
+	}
+	if _, err := readTallies(ctx, tx); err != nil {
+		return err
+	}
+	return verifyPacks(ctx, tx)
+}
+
+func mismatch(id string) error { return fmt.Errorf("event %s does not match its checksum", id) }
+
+func verifyRows(ctx context.Context, tx *sql.Tx) error {
+	return eachRow(ctx, tx, "SELECT id, body, ts, received_at, origin, crc FROM event WHERE crc IS NOT NULL", nil, func(rows *sql.Rows) error {
+		var s stored
+		if err := rows.Scan(&s.id, &s.body, &s.ts, &s.received, &s.origin, &s.crc); err != nil || rowChecksum(s.body, s.ts, s.received, s.origin) == s.crc {
 			return err
 		}
-		if checksum(body, ts, received, origin) != crc {
-			return fmt.Errorf("event %s does not match its checksum", id)
-		}
+		return mismatch(s.id)
+	})
+}
+
+// verifyPacks checks every event, and compares the packs with the tables and columns by which they are
+// found. It adds a hash of each entry that should be there, and subtracts one of each that is.
+func verifyPacks(ctx context.Context, tx *sql.Tx) error {
+	var x ids
+	if err := x.load(ctx, tx); err != nil {
+		return err
 	}
-	return rows.Err()
+	type entry struct {
+		name                  string
+		row, earliest, latest int64
+	}
+	seed := maphash.MakeSeed()
+	hash := func(e entry) uint64 {
+		if _, waits := x.waiting[e.name]; waits && e.row == 0 { // the index may have this ID or not
+			return 0
+		}
+		return maphash.Comparable(seed, e)
+	}
+	var sum uint64
+	var damage error
+	scratch := make([]byte, 0, 512)
+	if err := eachPack(ctx, tx, "SELECT heads, bodies FROM pack", nil, func(pack []stored) bool {
+		for i := range pack {
+			if sum += hash(entry{name: pack[i].id}); pack[i].checksum(scratch) != pack[i].crc {
+				damage = mismatch(pack[i].id)
+				return false
+			}
+		}
+		row := pack[len(pack)-1].row
+		for _, name := range names(pack) {
+			sum += hash(entry{name: name, row: row})
+		}
+		earliest, latest := period(pack)
+		sum += hash(entry{"", row, earliest, latest})
+		return true
+	}); err != nil || damage != nil {
+		return errors.Join(err, damage)
+	}
+	if err := eachRow(ctx, tx, "SELECT id, 0, 0, 0 FROM event_id UNION ALL SELECT name, row, 0, 0 FROM mention UNION ALL SELECT '', row, earliest, latest FROM pack", nil, func(rows *sql.Rows) error {
+		var e entry
+		err := rows.Scan(&e.name, &e.row, &e.earliest, &e.latest)
+		sum -= hash(e)
+		return err
+	}); err != nil || sum == 0 {
+		return err
+	}
+	return errors.New("the indexes do not match the events")
 }

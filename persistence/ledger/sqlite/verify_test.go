@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
-// Verify finds a flipped bit in any byte of an event's row, from its ID to the end of its body.
+// Verify finds a flipped bit in any byte of a pack, from its times to the end of its body.
 func TestVerifyFindsFlippedBits(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ledger.db")
@@ -29,7 +29,7 @@ func TestVerifyFindsFlippedBits(t *testing.T) {
 		t.Fatal(err, verr)
 	}
 	end := bytes.Index(file, o.Body) + len(o.Body)
-	for at := bytes.LastIndex(file[:end], []byte("first")); at < end; at++ {
+	for at := bytes.LastIndex(file[:end], []byte("first")) - 36; at < end; at++ {
 		file[at] ^= 1
 		if err := os.WriteFile(path, file, 0o600); err != nil {
 			t.Fatal(err)

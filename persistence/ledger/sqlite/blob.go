@@ -1,0 +1,52 @@
+package sqlite
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+// Heads of packs and tallies are blobs of varints, and of texts that follow their length.
+
+var errBlob = errors.New("a pack of events or a tally cannot be read")
+
+func appendText(b []byte, text string) []byte {
+	return append(binary.AppendVarint(b, int64(len(text))), text...)
+}
+
+// decoder reads a blob. After an error it returns zeros.
+type decoder struct {
+	blob  []byte
+	texts string // a copy of blob, which all texts share
+	at    int
+	err   error
+}
+
+func newDecoder(blob []byte) decoder { return decoder{blob: blob, texts: string(blob)} }
+
+func (d *decoder) more() bool { return d.at < len(d.blob) }
+
+func (d *decoder) fail() { d.at, d.err = len(d.blob), errBlob }
+
+func (d *decoder) number() int64 {
+	v, n := binary.Varint(d.blob[d.at:])
+	if d.at += n; n <= 0 {
+		d.fail()
+	}
+	return v
+}
+
+// length reads a number that cannot exceed the bytes that are left.
+func (d *decoder) length() int {
+	n := d.number()
+	if n < 0 || n > int64(len(d.blob)-d.at) {
+		d.fail()
+		return 0
+	}
+	return int(n)
+}
+
+func (d *decoder) text() string {
+	n := d.length()
+	d.at += n
+	return d.texts[d.at-n : d.at]
+}

@@ -1,0 +1,128 @@
+package sqlite
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/ledger"
+)
+
+// Events returns events by row.
+func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+	through, err := l.Last(ctx) // what comes meanwhile is for the next page
+	if err != nil {
+		return entropy.LedgerPage{}, err
+	}
+	page, err := l.copied(ctx, &f, int64(through))
+	if err != nil {
+		return page, err
+	}
+	if n := len(page.Entries); n == limit(f.Limit) {
+		through = page.Entries[n-1].Row
+	}
+	var facts []entropy.LedgerEntry
+	err = l.eachFact(ctx, &f, int64(through), func(a fact) bool {
+		var e entropy.LedgerEntry
+		if e, err = a.entry(f.Decoded); err != nil {
+			return false
+		}
+		facts = append(withRoom(facts, &f, through), e)
+		return len(facts) < limit(f.Limit)
+	})
+	if len(facts) > 0 && err == nil {
+		facts = append(facts, page.Entries...)
+		slices.SortFunc(facts, func(a, b entropy.LedgerEntry) int { return cmp.Compare(a.Row, b.Row) })
+		page.Entries = facts[:min(len(facts), limit(f.Limit))]
+		page.Next = page.Entries[len(page.Entries)-1].Row
+	}
+	return page, err
+}
+
+// copied returns a page of the events in packs, up to a row.
+func (l *Ledger) copied(ctx context.Context, f *entropy.LedgerFilter, through int64) (entropy.LedgerPage, error) {
+	page := entropy.LedgerPage{Entries: []entropy.LedgerEntry{}, Next: f.After}
+	err := l.eachStored(ctx, f, through, func(s *stored) bool {
+		page.Entries, page.Next = append(withRoom(page.Entries, f, uint64(through)), s.entry()), uint64(s.row)
+		return len(page.Entries) < limit(f.Limit)
+	})
+	return page, err
+}
+
+// withRoom gives the entries of a page that is growing long the room for all that may follow.
+func withRoom(entries []entropy.LedgerEntry, f *entropy.LedgerFilter, through uint64) []entropy.LedgerEntry {
+	const long = 32
+	if len(entries) != long {
+		return entries
+	}
+	return slices.Grow(entries, min(limit(f.Limit)-long, int(through-entries[long-1].Row)))
+}
+
+// eachStored calls do with the events in packs that a filter selects, up to a row, until do returns
+// false. An event is valid during the call only.
+func (l *Ledger) eachStored(ctx context.Context, f *entropy.LedgerFilter, through int64, do func(*stored) bool) error {
+	query, args := packsOf(f)
+	return l.classify(eachPack(ctx, l.r, query, args, func(pack []stored) bool {
+		for i := range pack {
+			if s := &pack[i]; s.row > through || s.matches(f) && !do(s) {
+				return false
+			}
+		}
+		return true
+	}))
+}
+
+// mostNames bounds the names by which one query finds packs. With more it reads all packs.
+const mostNames = 64
+
+// packsOf returns the query for the packs that may have events of a filter, in order.
+func packsOf(f *entropy.LedgerFilter) (query string, args []any) {
+	w, from := new(ledger.Where), "pack"
+	if sought := namesOf(f); len(sought) > 0 && len(sought) <= mostNames {
+		// SQLite merges the rows of the names as it goes, so that a page reads no further than it reaches.
+		selects := make([]string, len(sought))
+		for i, name := range sought {
+			selects[i], args = "SELECT row FROM mention WHERE name = ? AND row > ?", append(args, name, int64(f.After))
+		}
+		from = "(" + strings.Join(selects, " UNION ") + " ORDER BY row LIMIT -1) CROSS JOIN pack USING (row)"
+	} else {
+		w.And("row > ?", int64(f.After))
+	}
+	if !f.From.IsZero() {
+		w.And("latest >= ?", f.From.UnixMicro())
+	}
+	if !f.To.IsZero() {
+		w.And("earliest < ?", f.To.UnixMicro())
+	}
+	if f.CorrelationID != "" {
+		w.And("instr(heads, ?)", []byte(f.CorrelationID))
+	}
+	return "SELECT heads, bodies FROM " + from + " WHERE " + w.String() + " ORDER BY row", append(args, w.Args...)
+}
+
+// namesOf returns names of which a pack mentions one if it has events of a filter; none: any pack may.
+func namesOf(f *entropy.LedgerFilter) (sought []string) {
+	if f.Entity != "" {
+		return []string{f.Entity}
+	}
+	for _, t := range f.Types {
+		if strings.HasSuffix(t, ".") {
+			t = family(t)
+		}
+		sought = append(sought, t)
+	}
+	return sought
+}
+
+func (s *stored) matches(f *entropy.LedgerFilter) bool {
+	return s.row > int64(f.After) && (f.Entity == "" || f.Entity == s.entity) && (f.CorrelationID == "" || f.CorrelationID == s.correlation) &&
+		(f.From.IsZero() || s.ts >= f.From.UnixMicro()) && (f.To.IsZero() || s.ts < f.To.UnixMicro()) && selectsType(f, s.typ)
+}
+
+func selectsType(f *entropy.LedgerFilter, typ string) bool {
+	return len(f.Types) == 0 || slices.ContainsFunc(f.Types, func(t string) bool {
+		return t == typ || strings.HasSuffix(t, ".") && strings.HasPrefix(typ, t)
+	})
+}

@@ -1,0 +1,156 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// ids knows the IDs of all events in packs. An ID that went into the index at once would change a
+// page of its own, unless IDs rise. So new IDs wait in memory, and a sweep moves many of them to
+// the table event_id in their order, a part with each commit.
+//
+// The packs behind the cursor 'indexed' have every ID that waits. The zero value reads them from
+// there, after a start and after a transaction that failed.
+type ids struct {
+	waiting map[string]struct{}
+	through int64    // the row of the newest ID
+	sweep   []string // the IDs that the sweep has yet to move, sorted; they are waiting, too
+	swept   int64    // the row up to which the index is complete after that sweep
+	filter  *filter  // of the index
+	large   bool     // the index is too large for a filter
+	version int64    // SQLite's data_version at the load, plus 1
+}
+
+const (
+	// mostWaiting is how many IDs begin a sweep. They take about 9 MiB.
+	mostWaiting = 100_000
+	// sweepPace is how many IDs a commit moves for each one that it adds.
+	sweepPace = 4
+)
+
+// indexedRow is the row up to which the index has every ID. It is the last of a pack.
+const indexedRow = "(SELECT seq FROM cursor WHERE source = 'indexed')"
+
+// load reads the IDs that wait, unless they are in memory and no other connection has written since.
+func (x *ids) load(ctx context.Context, tx *sql.Tx) error {
+	var version int64
+	if err := tx.QueryRowContext(ctx, "PRAGMA data_version").Scan(&version); err != nil || x.version == version+1 {
+		return err
+	}
+	*x = ids{}
+	err := eachPack(ctx, tx, "SELECT heads, NULL FROM pack WHERE row > "+indexedRow+" ORDER BY row", nil, func(pack []stored) bool {
+		for i := range pack {
+			x.add(strings.Clone(pack[i].id), pack[i].row)
+		}
+		return true
+	})
+	if err == nil {
+		x.version = version + 1
+	}
+	return err
+}
+
+// add notes the ID of the newest event.
+func (x *ids) add(id string, row int64) {
+	if x.waiting == nil {
+		x.waiting = map[string]struct{}{}
+	}
+	x.waiting[id], x.through = struct{}{}, row
+}
+
+// seek looks IDs up in the index. For each of them, has reports whether it was found or is waiting,
+// until the next move. It changes sought.
+func (x *ids) seek(ctx context.Context, tx *sql.Tx, sought ...string) (has func(id string) bool, err error) {
+	if err := x.load(ctx, tx); err != nil {
+		return nil, err
+	}
+	indexed := map[string]bool{}
+	sought = slices.DeleteFunc(sought, func(id string) bool { return !x.filter.mayHave(id) })
+	err = seekMany(ctx, tx, "SELECT id FROM (VALUES ...) CROSS JOIN event_id ON id = column1", arguments(sought), func(rows *sql.Rows) error {
+		var id string
+		err := rows.Scan(&id)
+		indexed[id] = true
+		return err
+	})
+	return func(id string) bool {
+		_, waits := x.waiting[id]
+		return waits || indexed[id]
+	}, err
+}
+
+// has reports whether an event has an ID.
+func (x *ids) has(ctx context.Context, tx *sql.Tx, id string) (bool, error) {
+	has, err := x.seek(ctx, tx, id)
+	return err == nil && has(id), err
+}
+
+// keepUp does a commit's part of the sweep, for the IDs that it added. It begins a sweep when most IDs wait.
+func (x *ids) keepUp(ctx context.Context, tx *sql.Tx, added, most int) (err error) {
+	if len(x.sweep) == 0 {
+		if len(x.waiting) < most {
+			return nil
+		}
+		if x.filter == nil && !x.large {
+			if x.filter, err = filterOfIndex(ctx, tx); err != nil {
+				return err
+			}
+			x.large = x.filter == nil
+		}
+	}
+	return x.move(ctx, tx, sweepPace*added)
+}
+
+// move moves up to n IDs to the index.
+func (x *ids) move(ctx context.Context, tx *sql.Tx, n int) error {
+	if len(x.waiting) == 0 {
+		return nil
+	}
+	if len(x.sweep) == 0 {
+		x.sweep, x.swept = slices.AppendSeq(make([]string, 0, len(x.waiting)), maps.Keys(x.waiting)), x.through
+		slices.Sort(x.sweep)
+	}
+	part := x.sweep[:min(n, len(x.sweep))]
+	if err := execMany(ctx, tx, "INSERT OR IGNORE INTO event_id (id) VALUES ...", 1, arguments(part)); err != nil {
+		return err
+	}
+	for _, id := range part {
+		delete(x.waiting, id)
+		x.filter.add(id)
+	}
+	if x.sweep = x.sweep[len(part):]; len(x.sweep) > 0 {
+		return nil
+	}
+	if x.sweep = nil; len(x.waiting) == 0 {
+		x.waiting = nil // a map never shrinks
+	}
+	_, err := tx.ExecContext(ctx, "UPDATE cursor SET seq = ? WHERE source = 'indexed'", x.swept)
+	return err
+}
+
+func arguments(texts []string) []any {
+	args := make([]any, len(texts))
+	for i, text := range texts {
+		args[i] = text
+	}
+	return args
+}
+
+// indexAll moves the IDs of all events that are there to the index, in small steps.
+func (l *Ledger) indexAll(ctx context.Context) error {
+	last, err := l.Last(ctx)
+	for done := false; err == nil && !done; {
+		err = l.quietly(ctx, func(tx *sql.Tx) error {
+			x := &l.ids
+			if err := x.load(ctx, tx); err != nil {
+				return err
+			}
+			err := x.move(ctx, tx, sweepPace*pruneStep)
+			done = len(x.waiting) == 0 || len(x.sweep) == 0 && x.swept >= int64(last)
+			return err
+		})
+	}
+	return err
+}

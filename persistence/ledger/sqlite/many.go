@@ -1,0 +1,77 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+	"iter"
+	"strings"
+)
+
+// How many tuples a statement takes at most; powers of four. A statement that writes has few,
+// because SQLite copies the pages that it changes, beyond 64 KiB to a file.
+const (
+	tuplesWritten = 16
+	tuplesSought  = 256
+)
+
+// statements yields query with its "VALUES ..." filled with tuples of width arguments, until all
+// args are used. The numbers of tuples are powers of four, so that the driver's cache holds
+// every statement.
+func statements(query string, width, most int, args []any) iter.Seq2[string, []any] {
+	return func(yield func(string, []any) bool) {
+		tuple := ",(" + strings.Repeat(",?", width)[1:] + ")"
+		for n := most; len(args) > 0; n /= 4 {
+			if len(args) < n*width {
+				continue
+			}
+			filled := strings.Replace(query, "...", strings.Repeat(tuple, n)[1:], 1)
+			for ; len(args) >= n*width; args = args[n*width:] {
+				if !yield(filled, args[:n*width]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// execMany runs a statement with "VALUES ..." for all tuples in args.
+func execMany(ctx context.Context, tx *sql.Tx, query string, width int, args []any) error {
+	// The driver starts a goroutine for each statement whose context can end. The transaction ends with it anyway.
+	ctx = context.WithoutCancel(ctx)
+	for query, args := range statements(query, width, tuplesWritten, args) {
+		if _, err := tx.ExecContext(ctx, query, args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// seekMany runs a query with "VALUES ..." for all keys, and calls scan with each row.
+func seekMany(ctx context.Context, tx *sql.Tx, query string, keys []any, scan func(*sql.Rows) error) error {
+	for query, keys := range statements(query, 1, tuplesSought, keys) {
+		if err := eachRow(context.WithoutCancel(ctx), tx, query, keys, scan); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// querier is a database or a transaction.
+type querier interface {
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+}
+
+// eachRow calls scan with each row of a query, until scan fails or closes the rows.
+func eachRow(ctx context.Context, q querier, query string, args []any, scan func(*sql.Rows) error) error {
+	rows, err := q.QueryContext(ctx, query, args...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close() //nolint:errcheck // rows.Err says what matters
+	for rows.Next() {
+		if err := scan(rows); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}

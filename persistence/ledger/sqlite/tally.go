@@ -1,0 +1,173 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/entropy-fabric/entropy/persistence/ledger"
+)
+
+// tally is counts of steps that the tables latency and transition have yet to get. Each step has
+// its own pages there, and the calls of an import would change them again and again. So such a call
+// commits its tally as one row, and a later call adds many tallies to the tables. Queries read both.
+type tally map[stepKey]*stepCounts
+
+type stepKey struct {
+	entity, step string
+	hour         int64
+}
+
+// stepCounts is how often a step came in an hour, by the bucket of its latency and by the step before it.
+type stepCounts struct {
+	buckets map[int64]int64
+	prevs   map[string]int64
+}
+
+const (
+	fewSteps   = 16        // a tally of so few goes to the tables at once
+	tallyBytes = 128 << 10 // of all stored tallies, at which they go there
+)
+
+func (t tally) of(k stepKey) *stepCounts {
+	s := t[k]
+	if s == nil {
+		s = &stepCounts{map[int64]int64{}, map[string]int64{}}
+		t[k] = s
+	}
+	return s
+}
+
+// add counts a step's latency, and its transition from prev unless that is "".
+func (t tally) add(m *ledger.Mark, prev string) {
+	s := t.of(stepKey{m.Entity, m.Step, m.Hour})
+	if s.buckets[int64(m.Bucket)]++; prev != "" {
+		s.prevs[prev]++
+	}
+}
+
+// keep stores the tally in the way that is cheaper.
+func (t tally) keep(ctx context.Context, tx *sql.Tx) error {
+	if len(t) <= fewSteps {
+		return t.addToTables(ctx, tx)
+	}
+	var size int
+	if _, err := tx.ExecContext(ctx, "INSERT INTO tally (counts) VALUES (?)", t.encode()); err != nil {
+		return err
+	}
+	if err := tx.QueryRowContext(ctx, "SELECT sum(length(counts)) FROM tally").Scan(&size); err != nil || size < tallyBytes {
+		return err
+	}
+	return foldTallies(ctx, tx)
+}
+
+// foldTallies moves the stored tallies to the tables.
+func foldTallies(ctx context.Context, tx *sql.Tx) error {
+	t, err := readTallies(ctx, tx)
+	if err != nil || len(t) == 0 {
+		return err
+	}
+	if _, err := tx.ExecContext(ctx, "DELETE FROM tally"); err != nil {
+		return err
+	}
+	return t.addToTables(ctx, tx)
+}
+
+func (t tally) encode() (b []byte) {
+	for k, s := range t {
+		b = binary.AppendVarint(appendText(appendText(b, k.entity), k.step), k.hour)
+		b = binary.AppendVarint(b, int64(len(s.buckets)))
+		for bucket, n := range s.buckets {
+			b = binary.AppendVarint(binary.AppendVarint(b, bucket), n)
+		}
+		b = binary.AppendVarint(b, int64(len(s.prevs)))
+		for prev, n := range s.prevs {
+			b = binary.AppendVarint(appendText(b, prev), n)
+		}
+	}
+	return b
+}
+
+// readTallies returns the sum of the stored tallies.
+func readTallies(ctx context.Context, tx *sql.Tx) (tally, error) {
+	t := tally{}
+	return t, eachRow(ctx, tx, "SELECT counts FROM tally", nil, func(rows *sql.Rows) error {
+		var blob sql.RawBytes
+		if err := rows.Scan(&blob); err != nil {
+			return err
+		}
+		d := newDecoder(blob)
+		for d.more() {
+			s := t.of(stepKey{d.text(), d.text(), d.number()})
+			for range d.length() {
+				s.buckets[d.number()] += d.number()
+			}
+			for range d.length() {
+				s.prevs[d.text()] += d.number()
+			}
+		}
+		return d.err
+	})
+}
+
+// tuples returns the rows for the tables latency and transition, five values each.
+func (t tally) tuples() (latencies, transitions []any) {
+	for k, s := range t {
+		var entity, step, hour any = k.entity, k.step, k.hour
+		for bucket, n := range s.buckets {
+			latencies = append(latencies, entity, step, hour, bucket, n)
+		}
+		for prev, n := range s.prevs {
+			transitions = append(transitions, entity, prev, step, hour, n)
+		}
+	}
+	return latencies, transitions
+}
+
+func (t tally) addToTables(ctx context.Context, tx *sql.Tx) error {
+	const add = " VALUES ... ON CONFLICT DO UPDATE SET n = n + excluded.n"
+	latencies, transitions := t.tuples()
+	if err := execMany(ctx, tx, "INSERT INTO latency (entity, step, hour, bucket, n)"+add, 5, latencies); err != nil {
+		return err
+	}
+	return execMany(ctx, tx, "INSERT INTO transition (entity, prev, step, hour, n)"+add, 5, transitions)
+}
+
+// tallied shows the stored tallies as two tables. Their names travel in hexadecimal, which keeps every byte.
+const tallied = `WITH
+	tallied_latency (entity, step, hour, bucket, n) AS (SELECT CAST(unhex(value ->> 0) AS TEXT), CAST(unhex(value ->> 1) AS TEXT), value ->> 2, value ->> 3, value ->> 4 FROM json_each(?)),
+	tallied_transition (entity, prev, step, hour, n) AS (SELECT CAST(unhex(value ->> 0) AS TEXT), CAST(unhex(value ->> 1) AS TEXT), CAST(unhex(value ->> 2) AS TEXT), value ->> 3, value ->> 4 FROM json_each(?))
+`
+
+// eachCount runs a selection on a table of counts and on the tallies, and calls scan with the rows of both in
+// the order of key. Two rows may have the same key. The selection has a %s before the table's name, and
+// one for the filter.
+func (l *Ledger) eachCount(ctx context.Context, selection, key string, f ledger.StepFilter, scan func(*sql.Rows) error) error {
+	tx, err := l.r.BeginTx(ctx, nil) // tallies and table as of one moment
+	if err != nil {
+		return l.classify(err)
+	}
+	defer tx.Rollback() //nolint:errcheck // it only reads
+	t, err := readTallies(ctx, tx)
+	if err != nil {
+		return l.classify(err)
+	}
+	w := ofSteps(f)
+	latencies, transitions := t.tuples()
+	query := tallied + fmt.Sprintf(selection+" UNION ALL "+selection, "", w, "tallied_", w) + " ORDER BY " + key
+	args := []any{jsonList(`["%x","%x",%d,%d,%d]`, latencies), jsonList(`["%x","%x","%x",%d,%d]`, transitions)}
+	return l.classify(eachRow(ctx, tx, query, slices.Concat(args, w.Args, w.Args), scan))
+}
+
+func jsonList(format string, tuples []any) string {
+	b := []byte{'['}
+	for tuple := range slices.Chunk(tuples, 5) {
+		if len(b) > 1 {
+			b = append(b, ',')
+		}
+		b = fmt.Appendf(b, format, tuple...)
+	}
+	return string(append(b, ']'))
+}
