@@ -105,3 +105,16 @@ func (c *Client) epochAt(ctx context.Context, server *url.URL) uint64 {
 	}
 	return epoch
 }
+
+// Fence tells a control plane that a copy of it has taken over. It is no secret: its proof
+// vouches for this epoch and for nothing else.
+type Fence struct {
+	Epoch uint64 `json:"epoch"` // of the control plane that has taken over
+	Proof string `json:"proof"` // only a holder of the data directory's keys can make it
+}
+
+// Fence stops the control plane, unless its history has the fence's epoch or replaces it.
+// The call needs no credential. A control plane that stops answers [CodeUnavailable].
+func (c *Client) Fence(ctx context.Context, f Fence) error {
+	return c.call(ctx, call{method: "POST", path: "/v1/fence", body: f, mutates: true, repeatable: true})
+}

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -87,8 +87,9 @@ func promoteRunning(ctx context.Context, dir string) (entropy.Position, error) {
 	return *pos, removeNote(dir, promotedFile)
 }
 
-// fence stops the control plane that this one followed as a standby, whenever it answers: a
-// call with this epoch does that. Nobody else may tell it, once all workers have moved.
+// fence stops the control plane that this one followed as a standby, whenever it answers. Once all
+// workers have moved, nobody else would tell it. Anybody may have its address by now, so the
+// call carries no credential.
 func (c *Control) fence(ctx context.Context) {
 	old, err := readNote[followed](c.cfg.DataDir, followedFile)
 	if old == nil && err == nil {
@@ -96,7 +97,7 @@ func (c *Control) fence(ctx context.Context) {
 	}
 	var client *entropy.Client
 	if err == nil {
-		client, err = c.adminOf(old.Server)
+		client, err = c.clientOf(old.Server)
 	}
 	if err != nil {
 		c.cfg.Logger.Warn("the old control plane cannot be told to stop: see that it stays off", "error", err)
@@ -106,10 +107,9 @@ func (c *Control) fence(ctx context.Context) {
 	tick := time.NewTicker(fenceInterval)
 	defer tick.Stop()
 	for {
-		// This call alone needs no client certificate. The empty request changes nothing.
-		_, err := client.Certify(ctx, entropy.CertificateRequest{})
+		err := client.Fence(ctx, c.sealer.Fence(c.journal.Epoch()))
 		if code := entropy.ErrorCode(err); code != entropy.CodeUnavailable && code != entropy.CodeUnknown && ctx.Err() == nil {
-			c.cfg.Logger.Info("another server has the address of the old control plane; it is not called again", "server", old.Server, "answer", err, "error", removeNote(c.cfg.DataDir, followedFile))
+			c.cfg.Logger.Warn("the server at the old address does not stop, and is not called again: if it is the old control plane, stop it", "server", old.Server, "answer", err, "error", removeNote(c.cfg.DataDir, followedFile))
 			return
 		}
 		select {
@@ -120,11 +120,11 @@ func (c *Control) fence(ctx context.Context) {
 	}
 }
 
-// adminOf returns a client of another control plane of this cluster, which has seen this epoch.
-func (c *Control) adminOf(server string) (*entropy.Client, error) {
-	token, err := identity.ReadSecretFile(filepath.Join(c.cfg.DataDir, AdminTokenFile))
-	if err != nil {
-		return nil, err
+// clientOf returns a client of another control plane of this cluster. It has no credential.
+func (c *Control) clientOf(server string) (*entropy.Client, error) {
+	conf := entropy.ClientConfig{Server: server}
+	if strings.HasPrefix(server, "https:") {
+		conf.CAPin, conf.ClusterID = c.authority.Pin(), c.ClusterID()
 	}
-	return entropy.NewClient(entropy.ClientConfig{Server: server, Token: token, Epoch: c.journal.Epoch()})
+	return entropy.NewClient(conf)
 }

@@ -2,9 +2,14 @@ package fabric_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
@@ -21,7 +26,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	t.Parallel()
 	start := func(dir, listen string, allow bool) (c *fabric.Control, stop func()) {
 		t.Helper()
-		c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: listen, NoDiscovery: true, Bus: fabric.BusConfig{Off: true}, AllowStandby: allow})
+		c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: listen, NoDiscovery: true, Bus: fabric.BusConfig{Off: true}, AllowStandby: allow, TLS: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +38,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	next := freeAddress(t)
 	client := func(c *fabric.Control) *entropy.Client {
 		t.Helper()
-		cl, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL() + "," + next, Token: secret(t, c, fabric.AdminTokenFile)})
+		cl, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL() + ",https://" + next, Token: secret(t, c, fabric.AdminTokenFile)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -103,5 +108,59 @@ func TestStandbyTakesOver(t *testing.T) {
 	cl.CloseIdle()
 	if s, err := cl.Status(t.Context()); err != nil || s.Jobs[entropy.Pending] != 200 || entropy.Generation(s.Epoch) != 1 {
 		t.Errorf("the standby has %v at epoch %d, %v", s.Jobs, s.Epoch, err)
+	}
+}
+
+// Whoever has the address of the old control plane gets no credential, and can do nothing to
+// the new one with the proof.
+func TestFenceCarriesNoCredential(t *testing.T) {
+	t.Parallel()
+	calls := make(chan string, 1)
+	stranger := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		whole, _ := httputil.DumpRequest(r, true)
+		select {
+		case calls <- string(whole):
+		default:
+		}
+	}))
+	defer stranger.Close()
+	c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: t.TempDir(), Listen: "127.0.0.1:0", NoDiscovery: true, Bus: fabric.BusConfig{Off: true}, Gossip: fabric.GossipConfig{Off: true}})
+	if err == nil {
+		err = os.WriteFile(filepath.Join(c.DataDir(), "standby.followed"), []byte(`{"server":"`+stranger.URL+`"}`), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error, 1)
+	go func() { done <- c.Run(t.Context()) }()
+	t.Cleanup(func() { <-done })
+
+	head, body, _ := strings.Cut(await.Value(t, "the call", calls), "\r\n\r\n")
+	for line := range strings.SplitSeq(head, "\r\n") {
+		switch name, _, _ := strings.Cut(line, ":"); name {
+		case "POST /v1/fence HTTP/1.1", "Host", "Content-Length", "Content-Type", "User-Agent":
+		default:
+			t.Errorf("the stranger got %q", line)
+		}
+	}
+	var f entropy.Fence
+	if err := json.Unmarshal([]byte(body), &f); err != nil {
+		t.Fatal(err)
+	}
+	cl, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL(), Token: f.Proof})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.CloseIdle()
+	if err := cl.Fence(t.Context(), f); err != nil {
+		t.Errorf("its own fence: %v", err)
+	}
+	for _, proof := range []string{f.Proof, ""} {
+		if err := cl.Fence(t.Context(), entropy.Fence{Epoch: entropy.NextGeneration(f.Epoch), Proof: proof}); entropy.ErrorCode(err) != entropy.CodeForbidden {
+			t.Errorf("a later epoch with the proof %q: %v", proof, err)
+		}
+	}
+	if _, err := cl.Status(t.Context()); entropy.ErrorCode(err) != entropy.CodeUnauthorized {
+		t.Errorf("the proof as a token: %v", err)
 	}
 }

@@ -26,21 +26,20 @@ func (c *Control) openIdentity(ctx context.Context) error {
 	if err = c.openAuthority(ctx); err != nil {
 		return err
 	}
-	sealer, err := identity.OpenSealer(filepath.Join(dir, identity.SealKeyFile))
-	if err != nil {
+	if c.sealer, err = identity.OpenSealer(filepath.Join(dir, identity.SealKeyFile)); err != nil {
 		return err
 	}
 	signing := identity.Signing(c.cfg.SignedWorkers)
 	if !slices.Contains([]identity.Signing{identity.SignOnceSeen, identity.SignRequired, identity.SignIgnored}, signing) {
 		return entropy.Errorf(entropy.CodeInvalid, "SignedWorkers is %q", signing).WithHint("it is %s, %s, or empty", identity.SignRequired, identity.SignIgnored)
 	}
-	c.auth = identity.NewAuthenticator(identity.Config{Signing: signing, ClusterID: clusterID, KnownPin: c.authority.Knows, SessionKey: sealer.Derive("sessions")})
-	c.tokens = enroll.NewTokens(enroll.Config{Journal: c.journal, Auth: c.auth, Keyring: c.keys, Sealer: sealer, ClusterID: clusterID, Authority: c.authority,
+	c.auth = identity.NewAuthenticator(identity.Config{Signing: signing, ClusterID: clusterID, KnownPin: c.authority.Knows, SessionKey: c.sealer.Derive("sessions")})
+	c.tokens = enroll.NewTokens(enroll.Config{Journal: c.journal, Auth: c.auth, Keyring: c.keys, Sealer: c.sealer, ClusterID: clusterID, Authority: c.authority,
 		Reserved: notNames, Logger: c.cfg.Logger})
 	if err := c.tokens.Load(ctx); err != nil {
 		return err
 	}
-	if err := c.openVault(ctx, sealer); err != nil {
+	if err := c.openVault(ctx, c.sealer); err != nil {
 		return err
 	}
 	for _, first := range []struct {

@@ -103,6 +103,9 @@ type Config struct {
 	// history does not have: another control plane has taken over, and this one answers
 	// no more.
 	Superseded func(theirs entropy.Position)
+	// Fence returns the fence that a promoted copy would send at an epoch. It needs Journal;
+	// nil means that every fence is refused.
+	Fence func(epoch uint64) entropy.Fence
 	// Observe is told of every finished request, for metrics: the route's pattern,
 	// the method, the status and the time taken. It must be quick. nil means nobody.
 	Observe func(pattern, method string, status int, took time.Duration)

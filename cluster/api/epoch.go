@@ -1,6 +1,7 @@
 package api
 
 import (
+	"crypto/subtle"
 	"net/http"
 	"strconv"
 	"strings"
@@ -31,13 +32,39 @@ func (s *Server) meetEpoch(r *http.Request, p entropy.Principal) error {
 	if err != nil {
 		return entropy.Errorf(entropy.CodeInvalid, "the header %s is %.40q", entropy.HeaderEpoch, text).WithHint("it is an epoch or a position; leave it out if you have seen none")
 	}
-	if s.conf.Journal.Contains(theirs) || entropy.Generation(theirs.Epoch) < entropy.Generation(s.conf.Journal.Position().Epoch) {
+	if s.covers(theirs) {
 		return nil
 	}
 	if p.Role != entropy.RoleWorker && p.Role != entropy.RoleAdmin && p.Level != entropy.RoleAdmin {
 		s.conf.Logger.Warn("a caller has seen a position that this history does not have", "caller", p.Name, "position", text)
 		return errSuperseded
 	}
+	return s.yieldTo(theirs)
+}
+
+// fence stops this control plane when a promoted copy proves that it has taken over.
+func (s *Server) fence(w *response, r *http.Request) error {
+	var f entropy.Fence
+	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &f)); err != nil {
+		return err
+	}
+	if s.conf.Fence == nil || subtle.ConstantTimeCompare([]byte(f.Proof), []byte(s.conf.Fence(f.Epoch).Proof)) != 1 {
+		return entropy.Errorf(entropy.CodeForbidden, "no copy of this control plane has made this proof").WithHint("only a promoted standby makes this call; see entropy promote")
+	}
+	if theirs := (entropy.Position{Epoch: f.Epoch}); !s.covers(theirs) {
+		return s.yieldTo(theirs)
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// covers reports whether this history has a position, or replaces it.
+func (s *Server) covers(pos entropy.Position) bool {
+	return s.conf.Journal.Contains(pos) || entropy.Generation(pos.Epoch) < entropy.Generation(s.conf.Journal.Position().Epoch)
+}
+
+// yieldTo stops this control plane, and returns its last answer.
+func (s *Server) yieldTo(theirs entropy.Position) error {
 	if s.superseded.CompareAndSwap(false, true) {
 		s.conf.Superseded(theirs)
 	}

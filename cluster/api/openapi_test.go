@@ -84,6 +84,7 @@ var operations = map[string]operation{
 	"POST /v1/certificates":                 {summary: "Have a certificate issued that names the caller, where clients need one", body: entropy.CertificateRequest{}, status: 200, reply: entropy.Certificate{}},
 	"GET /v1/authority":                     {summary: "By which authority the control plane proves itself, and how far a rotation of it is", status: 200, reply: entropy.AuthorityState{}},
 	"POST /v1/standby":                      {summary: "Keep a copy of the data directory up to date; its format is that of entropy standby", body: []map[string]any{}, status: 200, reply: file},
+	"POST /v1/fence":                        {summary: "A promoted standby proves that it has taken over; a control plane that stops for it answers 503", body: entropy.Fence{}, status: 204},
 	"GET /v1/prune":                         {summary: "What the retention removed last", status: 200, reply: entropy.PruneReport{}},
 	"POST /v1/prune":                        {summary: "Apply the retention now, or say what it would remove", body: entropy.PruneRequest{}, status: 200, reply: entropy.PruneReport{}},
 	"POST /v1/authority/rotate":             {summary: "Begin a rotation of the authority, or end the one that is under way", body: entropy.AuthorityRotationRequest{}, status: 200, reply: entropy.AuthorityState{}},

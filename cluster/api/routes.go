@@ -162,6 +162,7 @@ func (s *Server) accessRoutes() []route {
 		{"PUT", "/v1/secrets/{name}", user, quick, s.setSecret},
 		{"DELETE", "/v1/secrets/{name}", user, quick, s.removeSecret},
 		{"POST", "/v1/standby", admin, transfer, s.followStandby},
+		{"POST", "/v1/fence", public, quick, s.fence},
 		{"GET", "/v1/prune", admin, quick, s.getPruned},
 		{"POST", "/v1/prune", admin, quick, s.prune},
 		{"GET", "/v1/pairings", admin, quick, s.listPairings},

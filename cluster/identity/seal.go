@@ -4,6 +4,7 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"encoding/base64"
+	"strconv"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -21,6 +22,11 @@ type Sealer struct {
 
 // Derive returns a key for one purpose; see [Derive].
 func (s *Sealer) Derive(purpose string) []byte { return Derive(s.key, purpose) }
+
+// Fence returns the proof that a control plane with this sealer's key has begun an epoch.
+func (s *Sealer) Fence(epoch uint64) entropy.Fence {
+	return entropy.Fence{Epoch: epoch, Proof: base64.RawURLEncoding.EncodeToString(s.Derive("fence/" + strconv.FormatUint(epoch, 10)))}
+}
 
 // OpenSealer returns the sealer with the key in the file at path, which it makes
 // at first.
