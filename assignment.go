@@ -68,6 +68,9 @@ type Registered struct {
 	Progress bool `json:"progress,omitempty"`
 	// Clocks says that heartbeats may say what time it is at the worker.
 	Clocks bool `json:"clocks,omitempty"`
+	// Rests says that a worker without jobs need not poll for directives and tunnels: its
+	// claim ends early when there are any.
+	Rests bool `json:"rests,omitempty"`
 }
 
 // HeldVerdict says what to do with an assignment that the worker still holds.
@@ -256,6 +259,7 @@ type HeartbeatReply struct {
 	Keyring    uint64     `json:"keyring,omitempty"`   // as Registered.Keyring
 	Gossip     *Gossip    `json:"gossip,omitempty"`    // as Registered.Gossip: it changes with the control plane's address
 	Authority  uint64     `json:"authority,omitempty"` // as Registered.Authority
+	Tunnels    bool       `json:"tunnels,omitempty"`   // orders for tunnels wait; see Registered.Rests
 
 	// Deduct is what the worker takes off the time for which it trusts the leases
 	// that this answer renews. A restart of the control plane could take the worker

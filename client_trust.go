@@ -141,6 +141,7 @@ type signer struct {
 type heardRun struct {
 	run Run
 	at  time.Time
+	key *RunKey // nil: the run takes none
 }
 
 func newSigner(conf ClientConfig) *signer {
@@ -153,9 +154,8 @@ func newSigner(conf ClientConfig) *signer {
 	return s
 }
 
-// run returns the run to sign for, as it is by now.
-func (s *signer) run() Run {
-	h := s.heard.Load()
+// now returns the run to sign for, as it is by now.
+func (h *heardRun) now() Run {
 	return Run{ID: h.run.ID, Time: h.run.Time + time.Since(h.at).Milliseconds()}
 }
 
@@ -164,7 +164,8 @@ func (s *signer) sign(req *http.Request) error {
 	if s == nil || !strings.Contains(req.URL.Path, workerRoutes) {
 		return nil
 	}
-	g := Signature{Run: s.run()}
+	heard := s.heard.Load()
+	g := Signature{Run: heard.now()}
 	rand.Read(g.Nonce[:])
 	if !NamesContent(req.URL.Path) {
 		h := sha256.New()
@@ -178,7 +179,14 @@ func (s *signer) sign(req *http.Request) error {
 		}
 		h.Sum(g.Body[:0])
 	}
-	g.Sign(s.key, SignedCall{KeyHash: s.keyHash, Method: req.Method, Target: SignedTarget(req.URL), Epoch: req.Header.Get(HeaderEpoch)})
+	call := SignedCall{KeyHash: s.keyHash, Method: req.Method, Target: SignedTarget(req.URL), Epoch: req.Header.Get(HeaderEpoch)}
+	if heard.key == nil {
+		g.Sign(s.key, call)
+		delete(req.Header, HeaderRunKey) // of an earlier try
+	} else {
+		g.Key, g.Value = [ed25519.PublicKeySize]byte(s.key.Public().(ed25519.PublicKey)), heard.key.Sign(&g, call)
+		req.Header[HeaderRunKey] = []string{heard.key.Offer}
+	}
 	req.Header[HeaderSignature] = []string{g.String()}
 	return nil
 }
@@ -193,7 +201,9 @@ func (s *signer) again(req *http.Request, resp *http.Response) bool {
 	if err != nil {
 		return false
 	}
-	s.heard.Store(&heardRun{run: run, at: time.Now()})
+	var seed [32]byte
+	rand.Read(seed[:])
+	s.heard.Store(&heardRun{run: run, at: time.Now(), key: OfferRunKey(run.ID, s.keyHash, s.key, seed)})
 	if !rewind(req) {
 		return false
 	}

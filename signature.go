@@ -23,7 +23,7 @@ const (
 // Run names one run of a control plane's process, and a moment of it. Neither side
 // compares clocks: the time is that of the control plane's steady clock.
 type Run struct {
-	ID   string // random; 1 to 64 letters and digits
+	ID   string // random; 1 to 64 letters and digits; see [RunKey]
 	Time int64  // milliseconds since the run began
 }
 

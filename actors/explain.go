@@ -15,7 +15,7 @@ func (s *System) heard(j *entropy.Job) *entropy.Job {
 	if t == nil || j.RetryAt == nil {
 		return j
 	}
-	at := j.ReassignAt(s.registry.Silence(t.WorkerID, s.listening.Elapsed()), s.clock.Now())
+	at := j.ReassignAt(s.registry.Silence(t.WorkerID, s.listening.Now()), s.clock.Now())
 	c := *j
 	c.RetryAt = &at
 	return &c

@@ -58,7 +58,7 @@ func (s *System) heardOnDisk(ctx context.Context, w entropy.WorkerID) error {
 	if s.overlooked(w) == 0 {
 		return nil
 	}
-	return s.saveLiveness(ctx)
+	return s.saveLiveness(ctx, w)
 }
 
 // renewed completes the answer to a heartbeat. While the disk is full it cannot be
@@ -74,8 +74,10 @@ func (s *System) renewed(ctx context.Context, w entropy.WorkerID, reply *entropy
 	return nil
 }
 
-// saveLiveness writes who was heard when, one writer after the other.
-func (s *System) saveLiveness(ctx context.Context) error {
+// saveLiveness writes who was heard when, one writer after the other. A save for the sake
+// of one worker is left out when an earlier writer has covered it: after a network outage a
+// whole fleet waits here.
+func (s *System) saveLiveness(ctx context.Context, sake entropy.WorkerID) error {
 	if err := ctx.Err(); err != nil {
 		return entropy.Errorf(entropy.CodeUnavailable, "the call was given up: %v", err)
 	}
@@ -88,7 +90,10 @@ func (s *System) saveLiveness(ctx context.Context) error {
 	}
 	wait()
 	defer func() { <-s.saved.writing }()
-	l := Liveness{Listening: s.listening.Elapsed(), Heard: s.registry.Heard(), Away: s.away}
+	if sake != "" && s.overlooked(sake) == 0 {
+		return nil
+	}
+	l := Liveness{Listening: s.listening.Now(), Heard: s.registry.Heard(), Away: s.away}
 	if len(l.Heard) == 0 {
 		return nil // nobody to lose
 	}

@@ -123,3 +123,27 @@ func TestGroupSubmittedByMany(t *testing.T) {
 		}
 	})
 }
+
+// A tunnel to a job that has ended reaches a worker that rests: its claim ends at once, and
+// heartbeats say that an order waits.
+func TestTunnelWakesARestingWorker(t *testing.T) {
+	inLab(t, func(l *lab) {
+		id := l.submit(entropy.JobSpec{})
+		w := l.worker("w1")
+		w.reg.Labels = map[string]string{entropy.LabelConsole: "yes"}
+		w.register()
+		w.complete(w.run(), entropy.OutcomeSucceeded)
+		began := time.Now()
+		time.AfterFunc(time.Millisecond, func() { _, _ = l.sys.OpenTunnel(context.Background(), entropy.TunnelRequest{JobID: id}) })
+		if w.claim(1); time.Since(began) != time.Millisecond {
+			t.Errorf("the claim ended after %s", time.Since(began))
+		}
+		for _, want := range []bool{true, false} { // an order waits for ten seconds
+			l.pass(6 * time.Second)
+			w.beats++
+			if r, err := l.sys.Heartbeat(w.ctx, entropy.Heartbeat{Incarnation: w.incarnation, Seq: w.beats}); err != nil || r.Tunnels != want {
+				t.Errorf("heartbeat %d: %+v, %v", w.beats, r, err)
+			}
+		}
+	})
+}

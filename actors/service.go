@@ -461,7 +461,7 @@ func (s *System) Workers(context.Context) ([]entropy.WorkerInfo, error) {
 }
 
 // Clocks returns what the clocks of the workers say that answer.
-func (s *System) Clocks() []clock.Other { return s.registry.Clocks(s.listening.Elapsed()) }
+func (s *System) Clocks() []clock.Other { return s.registry.Clocks(s.listening.Now()) }
 
 // SetWorker implements entropy.Service.
 func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entropy.WorkerMode, op entropy.Operation) (entropy.WorkerInfo, error) {

@@ -133,6 +133,7 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 	}
 	background, stop := context.WithCancel(context.Background())
 	s.stop = stop
+	s.listening.Tick(time.Now())
 	s.stopped.Go(func() { s.listen(background) })
 	return s, nil
 }
@@ -172,7 +173,7 @@ func (s *System) load(ctx context.Context) error {
 // spawn starts the actors of the control plane. Some have jobs commit at once, what
 // was due while nothing ran; the tap waits until all can be told of it.
 func (s *System) spawn() (err error) {
-	jobs := &job.Config{Journal: s.cfg.Journal, Fleet: s.registry, Retries: s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Elapsed,
+	jobs := &job.Config{Journal: s.cfg.Journal, Fleet: s.registry, Retries: s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
 		TTL: s.cfg.LeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
 	s.jobs, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})
@@ -184,7 +185,7 @@ func (s *System) spawn() (err error) {
 	}
 	port := &jobPort{s}
 	s.sessions = sessions{refs: make(map[entropy.WorkerID]es.Ref), cfg: &fleet.Config{
-		Registry: s.registry, Journal: s.cfg.Journal, Jobs: port, Claims: port, Listening: s.listening.Elapsed, Now: s.cfg.Now,
+		Registry: s.registry, Journal: s.cfg.Journal, Jobs: port, Claims: port, Listening: s.listening.Now, Now: s.cfg.Now,
 		LeaseTTL: s.cfg.LeaseTTL, Heartbeat: s.cfg.Heartbeat,
 		Epoch: s.cfg.Journal.Position().Epoch, ClusterID: s.cfg.Journal.ClusterID(), Logger: s.cfg.Logger}}
 	s.scheduler, err = s.host.Spawn("scheduler", func() es.Actor {
@@ -309,13 +310,17 @@ func (s *System) known(id entropy.WorkerID) (es.Ref, bool) {
 }
 
 const (
-	listeningTick = 100 * time.Millisecond
+	listeningTick = 100 * time.Millisecond // counts for a time in which the process stood still
 	saveInterval  = 500 * time.Millisecond
 )
 
 // listen drives the listening clock and saves who was heard when.
 func (s *System) listen(ctx context.Context) {
-	tick := time.NewTicker(listeningTick)
+	every := saveInterval
+	if s.cfg.Heartbeat < 8*saveInterval { // a tick that is a little late must not look like a stop
+		every = listeningTick
+	}
+	tick := time.NewTicker(every)
 	defer tick.Stop()
 	saving := make(chan struct{}, 1) // a slow journal must not stop the clock
 	var saved time.Duration
@@ -324,24 +329,24 @@ func (s *System) listen(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-tick.C:
+		case <-tick.C:
 			wait()
-			s.listening.Tick(now)
 			s.watchClock()
 			if tenants := s.quotas.uncounted(s.policy.Load()); tenants != nil {
 				s.stopped.Go(func() { s.countStorage(tenants) })
 			}
 		}
-		if s.listening.Elapsed()-saved < saveInterval {
+		now := s.listening.Now() // this ticks
+		if now-saved < saveInterval-every/2 {
 			continue
 		}
 		select {
 		case saving <- struct{}{}:
-			saved = s.listening.Elapsed()
+			saved = now
 			begin := s.host.Enter()
 			s.stopped.Go(func() {
 				begin()
-				if err := s.saveLiveness(context.Background()); err != nil && !s.closing.Load() {
+				if err := s.saveLiveness(context.Background(), ""); err != nil && !s.closing.Load() {
 					s.cfg.Logger.Warn("save liveness", "error", err)
 				}
 				<-saving

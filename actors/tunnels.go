@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
 var (
@@ -25,6 +26,9 @@ func (s *System) OpenTunnel(ctx context.Context, r entropy.TunnelRequest) (io.Re
 	if w, ok := s.registry.Info(t.WorkerID); ok && w.Labels[entropy.LabelConsole] == "" && !s.tunnels.Polled(t.WorkerID) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "worker %s runs release %s, which opens no tunnels", t.WorkerID, w.AgentVersion).
 			WithHint("update it; jobs that run there go on meanwhile")
+	}
+	if t.End != "" { // its worker may rest; the end of its claim wakes it
+		s.scheduler.Tell(scheduler.Withdraw{Worker: t.WorkerID})
 	}
 	return s.tunnels.Open(ctx, t.WorkerID, entropy.TunnelOrder{JobID: r.JobID, AssignmentID: t.AssignmentID, Port: r.Port})
 }

@@ -56,12 +56,12 @@ func (s *System) Register(ctx context.Context, r entropy.Registration) (entropy.
 			return entropy.Registered{}, err
 		}
 	}
-	ref, err := s.session(id, nil, s.listening.Elapsed())
+	ref, err := s.session(id, nil, s.listening.Now())
 	if err != nil {
 		return entropy.Registered{}, err
 	}
 	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, &fleet.Register{Registration: r}))
-	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks = s.gossip.Load(), true, true, true
+	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
 	if err == nil {
 		err = s.heardOnDisk(ctx, id)
 	}
@@ -96,7 +96,7 @@ func (s *System) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.He
 		return entropy.HeartbeatReply{}, err
 	}
 	reply, err := answer[entropy.HeartbeatReply](ctx, ref.Ask(ctx, &fleet.Beat{Heartbeat: h}))
-	reply.Gossip = s.gossip.Load()
+	reply.Gossip, reply.Tunnels = s.gossip.Load(), s.tunnels.Waiting(w)
 	if err == nil {
 		err = s.renewed(ctx, w, &reply)
 	}

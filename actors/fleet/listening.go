@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -15,10 +16,12 @@ type Listening struct {
 	gap  time.Duration
 	sum  time.Duration
 	last time.Time
+
+	begun atomic.Bool // Tick was called
 }
 
-// NewListening returns a clock that continues at sum. It must be told every tick
-// that it is alive; between two ticks further apart than gap, only one tick counts.
+// NewListening returns a clock that continues at sum. It must be told that it is alive
+// more often than every gap; of a longer time between two ticks, at most tick counts.
 func NewListening(sum, tick, gap time.Duration, now time.Time) *Listening {
 	return &Listening{tick: tick, gap: gap, sum: sum, last: now}
 }
@@ -27,12 +30,25 @@ func NewListening(sum, tick, gap time.Duration, now time.Time) *Listening {
 func (l *Listening) Tick(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.begun.Store(true)
 	d := now.Sub(l.last)
-	if d > l.gap {
-		d = l.tick
+	if d < 0 {
+		return // a later tick came first
 	}
-	l.sum += max(d, 0)
+	if d > l.gap {
+		d = min(d, l.tick)
+	}
+	l.sum += d
 	l.last = now
+}
+
+// Now ticks and returns the listening time, so that it is exact however rare other ticks are.
+// Before the first Tick the clock stands: a control plane that recovers hears nobody.
+func (l *Listening) Now() time.Duration {
+	if l.begun.Load() {
+		l.Tick(time.Now())
+	}
+	return l.Elapsed()
 }
 
 // Elapsed returns the listening time, as of the last tick.

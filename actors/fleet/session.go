@@ -104,6 +104,7 @@ type Session struct {
 	beatSeq uint64
 	heard   time.Duration // listening time of the last sign of life
 	met     bool          // heard since the control plane started
+	silence *time.Timer   // sends checkSilence
 
 	claim *openClaim
 
@@ -137,7 +138,7 @@ func (s *Session) Receive(c *es.Context) {
 			s.cfg.Registry.set(s.worker)
 		}
 		s.directives.drain = !s.worker.Schedulable() && s.worker.State == entropy.WorkerAlive
-		c.After(s.cfg.Heartbeat/2, checkSilence{})
+		s.watchSilence(c)
 	case *Beat:
 		c.Reply(s.onBeat(c, &m.Heartbeat))
 	case *Poll:
@@ -186,6 +187,7 @@ func (s *Session) onBeat(c *es.Context, h *entropy.Heartbeat) (*entropy.Heartbea
 	}
 	if h.Seq > s.beatSeq { // else a repeat, or overtaken by a newer one
 		s.beatSeq, s.heard, s.met = h.Seq, s.cfg.Listening(), true
+		s.watchSilence(c)
 		s.cfg.Registry.beat(s.id, h, s.heard, s.cfg.Now())
 		for _, held := range h.Held {
 			s.cfg.Jobs.Renew(held, s.worker, s.heard, c.Self())
@@ -220,8 +222,18 @@ func (s *Session) onVerdict(m *Verdict) {
 	}
 }
 
+// watchSilence sets the timer of checkSilence: every half interval, from when a heartbeat is
+// due. Each heartbeat puts it off, so it never fires for a worker that is well.
+func (s *Session) watchSilence(c *es.Context) {
+	if s.silence != nil {
+		s.silence.Stop()
+	}
+	due := max(0, s.heard+s.cfg.Heartbeat-s.cfg.Listening())
+	s.silence = c.After(due+s.cfg.Heartbeat/2, checkSilence{})
+}
+
 func (s *Session) onSilence(c *es.Context) {
-	c.After(s.cfg.Heartbeat/2, checkSilence{})
+	s.watchSilence(c)
 	if s.worker.State == entropy.WorkerAlive && s.cfg.Listening()-s.heard > s.cfg.LeaseTTL {
 		s.mutate(c, waiting{mark{entropy.WorkerWentLost, "no heartbeat for " + s.cfg.LeaseTTL.String()}, es.Reply{}})
 		return

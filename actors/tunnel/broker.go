@@ -64,6 +64,14 @@ func (b *Broker) Polled(w entropy.WorkerID) bool {
 	return b.station(w).polled
 }
 
+// Waiting reports whether the worker has orders that it has not answered.
+func (b *Broker) Waiting(w entropy.WorkerID) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	s := b.workers[w]
+	return s != nil && len(s.orders) > 0
+}
+
 // Open orders a tunnel of a worker and returns this side of it.
 func (b *Broker) Open(ctx context.Context, w entropy.WorkerID, o entropy.TunnelOrder) (io.ReadWriteCloser, error) {
 	o.ID = entropy.NewID()

@@ -26,6 +26,7 @@ func (s *session) claims(ctx context.Context) {
 		if want == 0 || !s.n.awaitSpace(ctx) || !s.n.awaitSupervisor(ctx) {
 			return
 		}
+		asked := time.Now()
 		reply, ok := s.claim(ctx, seq, min(want, entropy.MaxBatch))
 		if !ok {
 			return
@@ -33,6 +34,9 @@ func (s *session) claims(ctx context.Context) {
 		s.n.counters.claimed.Add(int64(len(reply.Assignments)))
 		fresh, busy := s.n.slots.reserve(reply.Assignments)
 		s.take(fresh)
+		if len(reply.Assignments) > 0 || time.Since(asked) < longPoll-time.Second { // two clocks may differ a little
+			s.polls.wake()
+		}
 		for _, a := range busy {
 			s.work.Go(func() { s.takeWhenFree(a) })
 		}

@@ -186,7 +186,7 @@ func (f *fabric) Register(_ context.Context, r entropy.Registration) (entropy.Re
 		return answer(x, reg)
 	}
 	f.incarnation++
-	reg := entropy.Registered{WorkerID: "w", Incarnation: f.incarnation, LeaseTTL: entropy.Duration(f.ttl), Heartbeat: entropy.Duration(f.interval)}
+	reg := entropy.Registered{WorkerID: "w", Incarnation: f.incarnation, LeaseTTL: entropy.Duration(f.ttl), Heartbeat: entropy.Duration(f.interval), Rests: true}
 	held := map[entropy.AssignmentID]bool{}
 	for _, h := range r.Inventory {
 		held[h.AssignmentID] = true

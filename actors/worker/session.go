@@ -133,8 +133,9 @@ type session struct {
 	ctx context.Context // ends with the session
 	end context.CancelCauseFunc
 
-	work sync.WaitGroup // assignments on their way to their start
-	load atomic.Pointer[entropy.Load]
+	work  sync.WaitGroup // assignments on their way to their start
+	load  atomic.Pointer[entropy.Load]
+	polls polls
 }
 
 // sessions registers again and again until life ends, or the fabric refuses the
@@ -146,7 +147,7 @@ func (n *Node) sessions(ctx, life context.Context) error {
 			return err
 		}
 		sctx, end := context.WithCancelCause(life)
-		s := &session{n: n, reg: reg, ctx: sctx, end: end}
+		s := &session{n: n, reg: reg, ctx: sctx, end: end, polls: newPolls()}
 		s.run(ctx)
 		s.leave(life)
 		end(nil)
@@ -310,9 +311,10 @@ func (s *session) heartbeats() {
 		interval = s.reg.LeaseTTL.D() / 3
 	}
 	interval = max(interval, 10*time.Millisecond)
-	tick := time.NewTicker(interval)
+	tick := time.NewTimer(interval)
 	defer tick.Stop()
 	for seq := uint64(1); ; seq++ {
+		tick.Reset(untilBeat(time.Now(), interval))
 		if err := s.beat(seq, max(interval, time.Second)); err != nil && s.ctx.Err() == nil {
 			s.n.trouble("no heartbeat", err)
 			s.failed(err)
@@ -323,6 +325,16 @@ func (s *session) heartbeats() {
 			return
 		}
 	}
+}
+
+// beatMoments is the number of moments in an interval at which workers send heartbeats.
+const beatMoments = 10
+
+// untilBeat returns the time until the next heartbeat. Heartbeats fall on a grid of the wall
+// clock, so that one wake-up of the control plane serves many. Whatever that clock says,
+// the result is at most the interval.
+func untilBeat(now time.Time, interval time.Duration) time.Duration {
+	return interval - now.Sub(now.Truncate(interval/beatMoments))
 }
 
 // beat sends one heartbeat, if the executors answer within the patience.
@@ -355,6 +367,9 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	s.n.touched()
 	s.renew(ctx, held, reply.Directives, deadline.Trust(sent, s.reg.LeaseTTL.D())-max(0, reply.Deduct.D()))
 	s.obey(reply.Directives)
+	if reply.Tunnels || reply.Directives.Drain {
+		s.polls.wake()
+	}
 	return nil
 }
 
@@ -385,7 +400,7 @@ func (s *session) renew(ctx context.Context, held []entropy.Held, d entropy.Dire
 // directives waits for the fabric's wishes to change and obeys them at once.
 func (s *session) directives() {
 	wait := newBackoff()
-	for s.ctx.Err() == nil {
+	for s.awaitPoll(s.polls.directives) {
 		ctx, cancel := context.WithTimeout(s.ctx, longPoll+pollSlack)
 		d, err := s.n.conf.Service.Directives(ctx, entropy.DirectivesRequest{Incarnation: s.reg.Incarnation, Known: s.n.wanted.version(), Wait: entropy.Duration(longPoll)})
 		cancel()

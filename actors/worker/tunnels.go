@@ -33,7 +33,7 @@ func (s *session) tunnels() {
 	}
 	room := make(chan struct{}, maxTunnels)
 	wait, since := newBackoff(), time.Now()
-	for s.ctx.Err() == nil {
+	for s.awaitPoll(s.polls.tunnels) {
 		ctx, cancel := context.WithTimeout(s.ctx, longPoll+pollSlack)
 		reply, err := service.TunnelOrders(ctx, entropy.TunnelPoll{Wait: entropy.Duration(longPoll), Abandoned: s.abandoned(ctx, since)})
 		cancel()

@@ -2,8 +2,10 @@ package identity
 
 import (
 	"context"
+	"crypto/ecdh"
 	"crypto/rand"
 	"crypto/subtle"
+	"encoding/hex"
 	"net/http"
 	"strings"
 	"sync"
@@ -39,9 +41,10 @@ type Authenticator struct {
 	sessionKey []byte
 	codes      codes
 
-	run   string    // names this process to those who sign; see [entropy.Run]
-	began time.Time // when the run did
-	heard heard
+	run       string    // names this process to those who sign; see [entropy.Run]
+	began     time.Time // when the run did
+	heard     heard
+	runSecret *ecdh.PrivateKey // run is its public key; see [entropy.RunKey]
 
 	mu     sync.RWMutex
 	tokens map[string]entropy.Token    // by id
@@ -59,7 +62,11 @@ func NewAuthenticator(conf Config) *Authenticator {
 	if conf.SessionKey == nil {
 		conf.SessionKey = []byte(rand.Text())
 	}
-	return &Authenticator{now: conf.Now, conf: conf, sessionKey: conf.SessionKey, run: rand.Text(), began: conf.Now(), heard: heard{max: maxHeard},
+	secret, err := ecdh.X25519().GenerateKey(rand.Reader)
+	if err != nil {
+		panic(err) // the system's randomness does not fail
+	}
+	return &Authenticator{now: conf.Now, conf: conf, sessionKey: conf.SessionKey, run: hex.EncodeToString(secret.PublicKey().Bytes()), runSecret: secret, began: conf.Now(), heard: heard{max: maxHeard},
 		tokens: map[string]entropy.Token{}, keys: map[entropy.WorkerID]string{}, ended: map[entropy.WorkerID]string{}, bound: map[entropy.WorkerID]boundKey{}, guards: map[*guard]struct{}{}}
 }
 

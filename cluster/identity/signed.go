@@ -42,17 +42,17 @@ var ErrStale = entropy.Errorf(entropy.CodeUnauthorized, "the call was signed for
 type boundKey struct {
 	keyHash string
 	public  [ed25519.PublicKeySize]byte
+	runKey  *entropy.RunKey // the last that these two have used; nil: none
 }
 
 // BindWorkerKey says that calls which show the worker's key with this hash have to be
 // signed by the holder of a public key. Calls held open without it end.
 func (a *Authenticator) BindWorkerKey(id entropy.WorkerID, keyHash string, public [ed25519.PublicKeySize]byte) {
-	next := boundKey{keyHash, public}
 	a.mu.Lock()
 	old := a.bound[id]
-	a.bound[id] = next
+	a.bound[id] = boundKey{keyHash: keyHash, public: public}
 	a.mu.Unlock()
-	if old != next {
+	if old.keyHash != keyHash || old.public != public {
 		a.recheck(id)
 	}
 }
@@ -114,8 +114,7 @@ func (a *Authenticator) first(r *http.Request, key Credential, s *entropy.Signat
 	if off := s.Run.Time - now.Time; s.Run.ID != now.ID || max(off, -off) > signedFor.Milliseconds() {
 		return ErrStale
 	}
-	call := entropy.SignedCall{KeyHash: key.Hash, Method: r.Method, Target: entropy.SignedTarget(r.URL), Epoch: r.Header.Get(entropy.HeaderEpoch)}
-	if !s.Verify(call) {
+	if !a.verify(r, key, s) {
 		return errUnauthorized
 	}
 	if !a.heard.first([16]byte(s.Value[:16]), s.Run.Time, now.Time) {
@@ -125,6 +124,34 @@ func (a *Authenticator) first(r *http.Request, key Credential, s *entropy.Signat
 		r.Body = &signedBody{r.Body, sha256.New(), s.Body}
 	}
 	return nil
+}
+
+// verify reports whether the holder of s.Key signed the call, by that key or by a run key.
+// It keeps one run key for each bound worker, so that strangers take no memory.
+func (a *Authenticator) verify(r *http.Request, key Credential, s *entropy.Signature) bool {
+	call := entropy.SignedCall{KeyHash: key.Hash, Method: r.Method, Target: entropy.SignedTarget(r.URL), Epoch: r.Header.Get(entropy.HeaderEpoch)}
+	id, offer := entropy.WorkerID(key.ID), r.Header.Get(entropy.HeaderRunKey)
+	if offer == "" {
+		return s.Verify(call)
+	}
+	a.mu.RLock()
+	owner := a.bound[id]
+	a.mu.RUnlock()
+	bound := owner.keyHash == key.Hash && owner.public == s.Key
+	if bound && owner.runKey != nil && owner.runKey.Offer == offer {
+		return owner.runKey.Verify(s, call)
+	}
+	runKey := entropy.AcceptRunKey(a.runSecret, key.Hash, s.Key, offer)
+	if runKey == nil || !runKey.Verify(s, call) {
+		return false
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if bound && a.bound[id] == owner {
+		owner.runKey = runKey
+		a.bound[id] = owner
+	}
+	return true
 }
 
 // signedBody is the body of a request. In place of its end it has an error when it is

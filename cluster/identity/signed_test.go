@@ -182,3 +182,59 @@ func TestSigningKeyFile(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A run key signs only for the worker and the run of its offer, once for each call, and
+// until the worker is revoked. Whether the control plane has it in memory changes nothing.
+func TestRunKey(t *testing.T) {
+	s := newSigning(t, identity.Config{})
+	run, hash := s.a.Run().ID, identity.Hash(s.key)
+	s.a.BindWorkerKey("w1", hash, s.public())
+	signed := func(k *entropy.RunKey, offer string) *http.Request {
+		r := s.request(0)
+		g, err := entropy.ParseSignature(r.Header.Get(entropy.HeaderSignature))
+		if err != nil {
+			t.Fatal(err)
+		}
+		g.Value = k.Sign(&g, entropy.SignedCall{KeyHash: hash, Method: "POST", Target: "heartbeat"})
+		r.Header.Set(entropy.HeaderSignature, g.String())
+		r.Header.Set(entropy.HeaderRunKey, offer)
+		return r
+	}
+	admits := func(r *http.Request) bool {
+		_, err := s.a.Authenticate(r)
+		return err == nil
+	}
+	_, stranger, _ := ed25519.GenerateKey(nil)
+	first, second := entropy.OfferRunKey(run, hash, s.private, [32]byte{1: 1}), entropy.OfferRunKey(run, hash, s.private, [32]byte{1: 2})
+	for _, good := range []*entropy.RunKey{first, first, second} {
+		for name, bad := range map[string]*entropy.RunKey{
+			"a stranger":        entropy.OfferRunKey(run, hash, stranger, [32]byte{1: 3}),
+			"another run":       entropy.OfferRunKey(identity.NewAuthenticator(identity.Config{}).Run().ID, hash, s.private, [32]byte{1: 4}),
+			"another shown key": entropy.OfferRunKey(run, identity.Hash("other"), s.private, [32]byte{1: 5}),
+			"nobody":            {Offer: "AAAA"},
+		} {
+			if admits(signed(bad, bad.Offer)) || admits(signed(bad, good.Offer)) {
+				t.Errorf("the key of %s was admitted", name)
+			}
+		}
+		if admits(signed(good, "")) || admits(signed(good, good.Offer[:44]+strings.Repeat("A", 84))) {
+			t.Error("a key was admitted without a signed offer")
+		}
+		if r := signed(good, good.Offer); !admits(r) || admits(r) {
+			t.Error("a call was not admitted exactly once")
+		}
+	}
+	if !admits(s.request(0)) {
+		t.Error("the signature of an earlier release was refused")
+	}
+	held, stop := s.a.Guard(t.Context(), signed(second, second.Offer))
+	defer stop()
+	if s.a.RevokeWorkerKey("w1", hash); held.Err() == nil || admits(signed(second, second.Offer)) {
+		t.Error("the run key outlived the revocation")
+	}
+	for _, id := range []string{"ABCDEFGHIJKLMNOPQRSTUVWXYZ", "ab", strings.Repeat("0", 64)} {
+		if entropy.OfferRunKey(id, hash, s.private, [32]byte{1: 6}) != nil {
+			t.Errorf("the run %s was taken for a public key", id)
+		}
+	}
+}

@@ -15,8 +15,8 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
-// idleFor is how long a process is watched that has nothing to do.
-const idleFor = 15 * time.Second
+// idleFor is how long a process is watched that has nothing to do: one whole long poll.
+const idleFor = 30 * time.Second
 
 // idle measures what a control plane takes that has nothing to do: alone, and with a
 // number of workers that wait for work.
@@ -60,20 +60,31 @@ func idle(ctx context.Context, b *bench) error {
 
 // rest prints what a process takes while nothing is asked of it.
 func rest(ctx context.Context, name string, pid int) error {
-	used := ownProcesses()["control"]
-	for i := range 2 { // what its start has left to do is not meant
+	var began time.Time
+	var before time.Duration
+	for _, wait := range []time.Duration{idleFor / 2, idleFor} { // what its start has left to do is not meant
+		began, before = time.Now(), runTime(pid)
 		select {
-		case <-time.After(idleFor):
+		case <-time.After(wait):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if i == 0 {
-			used = ownProcesses()["control"]
-		}
 	}
-	used = ownProcesses()["control"] - used
-	fmt.Printf("%-52s %9.2f %% of a core, %d MiB\n", name, 100*used.Seconds()/idleFor.Seconds(), rss(pid))
+	fmt.Printf("%-52s %9.2f %% of a core, %d MiB\n", name, 100*(runTime(pid)-before).Seconds()/time.Since(began).Seconds(), rss(pid))
 	return nil
+}
+
+// runTime returns how long the threads of a process have run. The ticks of /proc/PID/stat are
+// too coarse for an idle one.
+func runTime(pid int) (sum time.Duration) {
+	names, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
+	for _, name := range names {
+		var ran time.Duration
+		b, _ := os.ReadFile(name) // it may have ended
+		fmt.Sscan(string(b), &ran)
+		sum += ran
+	}
+	return sum
 }
 
 // workersMain runs many workers in this process.
