@@ -257,6 +257,13 @@ func (h *host) finish(r *run, c entropy.Completion) {
 	took := w.between(0, 4*w.shape.fsync)
 	if w.chaos && w.chance(3*w.shape.slowSync) {
 		took += w.between(0, 5*time.Second)
+		if w.chance(.1) { // a reboot at a random time hardly ever meets this moment
+			w.after(h.plane, took/2, func() {
+				if w.chaos {
+					h.reboot(time.Second)
+				}
+			})
+		}
 	}
 	w.after(h.plane, took, func() {
 		e.durable = true
