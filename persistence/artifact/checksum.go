@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"hash/crc32"
-	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3"
@@ -41,31 +40,6 @@ func (s *Store) sumLog(ctx context.Context, a entropy.AssignmentID, stream strin
 		sum.size, sum.crc = next, crc32.Update(sum.crc, castagnoli, data)
 	}
 	return sum, ctx.Err()
-}
-
-// sumSome keeps the checksums of the logs in these files, of those that have none or have grown.
-func (s *Store) sumSome(ctx context.Context, db *sql.DB, names []string) error {
-	var values []any
-	for _, name := range names {
-		a, stream := splitLogName(name)
-		var size int64
-		if err := db.QueryRowContext(ctx, "SELECT coalesce(max(size), 0) FROM checksum WHERE assignment=? AND stream=?", a, stream).Scan(&size); err != nil {
-			return err
-		}
-		if s.LogSize(a, stream) <= size {
-			continue
-		}
-		sum, err := s.sumLog(ctx, a, stream)
-		if err != nil {
-			return err
-		}
-		values = append(values, a, stream, sum.size, sum.crc)
-	}
-	if len(values) == 0 {
-		return nil
-	}
-	_, err := db.ExecContext(ctx, "INSERT OR REPLACE INTO checksum VALUES (?,?,?,?)"+strings.Repeat(",(?,?,?,?)", len(values)/4-1), values...) //nolint:gosec // only placeholders
-	return err
 }
 
 // VerifyLogs reads all output that has a checksum. It returns how many logs it read, and the

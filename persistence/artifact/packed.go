@@ -1,13 +1,16 @@
 package artifact
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"net/url"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -157,109 +160,145 @@ func (s *Store) ShrinkLogs(ctx context.Context) error {
 }
 
 // PackLogs moves small output that nobody has added to since a time into one database, and gives
-// such output of any size a checksum. It returns how many files are gone.
+// such output of any size a checksum. It returns how many files are gone. It passes over a log
+// that it cannot read or remove, and returns the first such error after it has packed the others.
 func (s *Store) PackLogs(ctx context.Context, before time.Time) (n int, err error) {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return 0, err
 	}
 	defer z.Close() //nolint:errcheck // it holds nothing
+	p := packing{s: s, z: z}
 	for i := range digits {
-		dir := s.path(logDir, digits[i:i+1])
-		files, err := os.ReadDir(dir)
-		if err != nil {
-			return n, s.fault("pack output", err)
-		}
-		var some, small []string
-		for at, e := range files {
-			info, err := e.Info()
-			if err == nil && info.Mode().IsRegular() && info.ModTime().Before(before) {
-				if some = append(some, e.Name()); info.Size() < packBelow {
-					small = append(small, e.Name())
-				}
+		for some := range slices.Chunk(p.list(s.path(logDir, digits[i:i+1]), before), packAtOne) {
+			if err := p.packSome(ctx, some); err != nil {
+				return p.gone, cmp.Or(ctx.Err(), s.fault("pack output", err))
 			}
-			if len(some) < packAtOne && at < len(files)-1 || len(some) == 0 {
-				continue
-			}
-			if err := ctx.Err(); err != nil {
-				return n, err
-			}
-			if err := s.packSome(ctx, z, some, small); err != nil {
-				return n, s.fault("pack output", err)
-			}
-			n, some, small = n+len(small), some[:0], small[:0]
 		}
 	}
-	return n, nil
+	if p.skipped != nil {
+		return p.gone, s.fault("pack output", p.skipped)
+	}
+	return p.gone, nil
+}
+
+// packing is one run of PackLogs.
+type packing struct {
+	s       *Store
+	z       *zstd.Encoder
+	gone    int   // files
+	skipped error // why the first file or directory was passed over
+}
+
+// restingLog is a log that nobody has added to for a while.
+type restingLog struct {
+	logSum
+	small bool   // it moves into the database
+	data  []byte // of a small one, as it is stored
+}
+
+// list returns the logs of a directory that were last written before a time.
+func (p *packing) list(dir string, before time.Time) (logs []restingLog) {
+	files, err := os.ReadDir(dir)
+	p.skipped = cmp.Or(p.skipped, err)
+	for _, e := range files {
+		a, stream := splitLogName(e.Name())
+		if info, err := e.Info(); err == nil && info.Mode().IsRegular() && info.ModTime().Before(before) && checkLog(a, stream) == nil {
+			logs = append(logs, restingLog{logSum: logSum{assignment: a, stream: stream}, small: info.Size() < packBelow && !exists(p.s.logPath(a, stream)+".end")})
+		}
+	}
+	return logs
 }
 
 // packSome sums some logs, and moves the small ones. Each is in the database, on disk, before its file goes.
-func (s *Store) packSome(ctx context.Context, z *zstd.Encoder, all, small []string) error {
-	if err := s.enter(); err != nil {
+func (p *packing) packSome(ctx context.Context, logs []restingLog) error {
+	if err := p.s.enter(); err != nil {
 		return err
 	}
-	defer s.leave()
-	db, err := s.packed.open(true)
-	if err == nil {
-		err = s.sumSome(ctx, db, all)
-	}
+	defer p.s.leave()
+	db, err := p.s.packed.open(true)
 	if err != nil {
 		return err
 	}
+	var read []restingLog
+	for _, l := range logs {
+		var summed int64
+		if err := db.QueryRowContext(ctx, "SELECT coalesce(max(size), 0) FROM checksum WHERE assignment=? AND stream=?", l.assignment, l.stream).Scan(&summed); err != nil {
+			return err
+		}
+		if !l.small && p.s.LogSize(l.assignment, l.stream) <= summed {
+			continue
+		}
+		if err := p.readLog(ctx, &l); err == nil {
+			read = append(read, l)
+		} else if !errors.Is(err, fs.ErrNotExist) { // else it was pruned meanwhile
+			p.skipped = cmp.Or(p.skipped, err)
+		}
+	}
+	if err := storeLogs(db, read); err != nil {
+		return err
+	}
+	for _, l := range read {
+		if l.small {
+			p.dropFile(l.logSum)
+		}
+	}
+	return ctx.Err()
+}
+
+// readLog fills in the checksum of a log, and the data of a small one.
+func (p *packing) readLog(ctx context.Context, l *restingLog) (err error) {
+	if !l.small {
+		l.logSum, err = p.s.sumLog(ctx, l.assignment, l.stream)
+		return err
+	}
+	if l.data, err = os.ReadFile(p.s.logPath(l.assignment, l.stream)); err != nil {
+		return err
+	}
+	l.size, l.crc = int64(len(l.data)), crc32.Checksum(l.data, castagnoli)
+	if shorter := p.z.EncodeAll(l.data, nil); len(shorter) < len(l.data) {
+		l.data = shorter
+	}
+	return nil
+}
+
+// storeLogs commits checksums and small logs. Only a log that has grown gets a new checksum,
+// so damage stays visible.
+func storeLogs(db *sql.DB, logs []restingLog) error {
 	tx, err := db.Begin()
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback() //nolint:errcheck // it was committed, or is not wanted
-	type log struct {
-		assignment entropy.AssignmentID
-		stream     string
-		size       int
-	}
-	var there []log
-	for _, name := range small {
-		a, stream := splitLogName(name)
-		if checkLog(a, stream) != nil || exists(s.logPath(a, stream)+".end") {
-			continue
+	for _, l := range logs {
+		if l.size > 0 {
+			_, err = tx.Exec(`INSERT INTO checksum VALUES (?,?,?,?) ON CONFLICT (assignment, stream)
+				DO UPDATE SET size=excluded.size, crc=excluded.crc WHERE excluded.size > size`, l.assignment, l.stream, l.size, l.crc)
 		}
-		data, err := os.ReadFile(s.logPath(a, stream))
+		if err == nil && l.small {
+			_, err = tx.Exec("INSERT OR REPLACE INTO output(assignment, stream, size, data) VALUES (?,?,?,?)", l.assignment, l.stream, l.size, l.data)
+		}
 		if err != nil {
 			return err
 		}
-		size := len(data)
-		if shorter := z.EncodeAll(data, nil); len(shorter) < size {
-			data = shorter
-		}
-		if data == nil {
-			data = []byte{}
-		}
-		if _, err := tx.Exec("INSERT OR REPLACE INTO output(assignment, stream, size, data) VALUES (?,?,?,?)", a, stream, size, data); err != nil {
-			return err
-		}
-		there = append(there, log{a, stream, size})
 	}
-	if err := tx.Commit(); err != nil {
-		return err
-	}
-	for _, l := range there {
-		if err := s.dropPacked(l.assignment, l.stream, l.size); err != nil {
-			return err
-		}
-	}
-	return nil
+	return tx.Commit()
 }
 
-// dropPacked removes the file of a log that is in the database with so many bytes, unless
-// somebody has added to it since.
-func (s *Store) dropPacked(a entropy.AssignmentID, stream string, size int) error {
-	lock := s.logs.of(a, stream)
+// dropFile removes the file of a log that is in the database, unless somebody has added to it since.
+func (p *packing) dropFile(l logSum) {
+	lock := p.s.logs.of(l.assignment, l.stream)
 	lock.Lock()
 	defer lock.Unlock()
-	path := s.logPath(a, stream)
-	if info, err := os.Stat(path); err != nil || info.Size() != int64(size) || exists(path+".end") {
-		return nil //nolint:nilerr // it has gone already
+	path := p.s.logPath(l.assignment, l.stream)
+	if info, err := os.Stat(path); err != nil || info.Size() != l.size || exists(path+".end") {
+		return
 	}
-	return removeIfThere(path)
+	if err := removeIfThere(path); err != nil {
+		p.skipped = cmp.Or(p.skipped, err)
+		return
+	}
+	p.gone++
 }
 
 // unpack writes a packed log back into a file: more is to be added to it.

@@ -79,6 +79,32 @@ func TestPackedOutput(t *testing.T) {
 	}
 }
 
+// A log that cannot be read is named and stays; all others are packed and summed.
+func TestPackPassesOverUnreadable(t *testing.T) {
+	t.Parallel()
+	s, err := Open(Config{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	const logs = 40
+	for i := range logs {
+		if err := os.WriteFile(s.logPath(entropy.AssignmentID(fmt.Sprint("a", i)), "stdout"), make([]byte, i), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	bad := s.logPath("a1", "stdout")
+	if err := os.MkdirAll(fmt.Sprintf("%s.end/%020d/x", bad, 1), 0o700); err != nil { // not even root reads a directory
+		t.Fatal(err)
+	}
+	if n, err := s.PackLogs(t.Context(), time.Now().Add(time.Hour)); n != logs-1 || err == nil || !strings.Contains(err.Error(), bad) || !exists(bad) {
+		t.Errorf("%d logs were packed, %v", n, err)
+	}
+	if n, damaged, err := s.VerifyLogs(t.Context()); n != logs-2 || len(damaged) > 0 || err != nil { // the empty one has no checksum
+		t.Errorf("of %d logs %v are damaged, %v", n, damaged, err)
+	}
+}
+
 // What is acknowledged while output is packed is there afterwards.
 func TestPackWhileAdding(t *testing.T) {
 	t.Parallel()
