@@ -16,7 +16,7 @@
 //
 // Each record is a length, a CRC-32C and a JSON body. The first is the header
 // with the spool's id. A group of records is made durable by one fsync: the
-// syncer takes whatever was written while the fsync before it ran. When most of
+// syncer begins it as soon as a caller waits for one of them, else after 50 ms. When most of
 // the file is about decided assignments it is rewritten beside the old one and
 // renamed over it.
 //

@@ -30,7 +30,7 @@ func Open(conf Config) (*Spool, error) { return open(conf, files{}) }
 func open(conf Config, on disk) (*Spool, error) {
 	conf = conf.withDefaults()
 	s := &Spool{conf: conf, disk: on, nextSeq: 1, entries: map[entropy.AssignmentID]*entry{},
-		changed: make(chan struct{}), dirty: make(chan struct{}, 1), done: make(chan struct{})}
+		changed: make(chan struct{}), dirty: make(chan struct{}, 1), wanted: make(chan struct{}, 1), done: make(chan struct{})}
 	b, err := on.read(conf.Path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

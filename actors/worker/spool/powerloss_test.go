@@ -118,6 +118,9 @@ func (l *load) wrote(err error) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
+	l.s.mu.Lock()
+	signal(l.s.wanted) // as a caller that waits
+	l.s.mu.Unlock()
 	if l.flushing {
 		l.more = true
 		return

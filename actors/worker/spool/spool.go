@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,10 +46,12 @@ type Spool struct {
 	live          int64         // bytes of the records of entries
 	buf           []byte        // for the next append
 	changed       chan struct{} // closed and replaced when durable rises or the spool fails
+	readers       int           // calls of Exits that wait
 	failed        error         // set once: nothing can be made durable any more
 
-	dirty chan struct{}
-	done  chan struct{}
+	dirty  chan struct{} // holds a token when records may wait for an fsync
+	wanted chan struct{} // holds a token when a caller may wait for one
+	done   chan struct{}
 }
 
 // entry is what is known of one undecided assignment.
@@ -174,9 +177,9 @@ func (s *Spool) append(rs []record) error {
 		s.written++
 		s.apply(&rs[i], int64(sizes[i]))
 	}
-	select {
-	case s.dirty <- struct{}{}:
-	default:
+	signal(s.dirty)
+	if s.readers > 0 && rs[0].Exit != nil {
+		signal(s.wanted)
 	}
 	return nil
 }
@@ -281,27 +284,28 @@ func compareSeq(e *entry, seq uint64) int {
 // Exits returns up to limit durable exits whose number is greater than after,
 // in order. It blocks until there is one, or ctx ends, or the spool fails.
 func (s *Spool) Exits(ctx context.Context, after uint64, limit int) ([]Exit, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.readers++
+	defer func() { s.readers-- }()
+	var err error
+	if n := len(s.ended); n > 0 {
+		err = s.awaitDurable(ctx, s.ended[n-1].mark) // so that one call takes all that have gathered
+	}
 	for {
-		s.mu.Lock()
-		out, failed, changed := s.exitsAfter(after, limit), s.failed, s.changed
-		s.mu.Unlock()
-		if len(out) > 0 {
+		if out := s.exitsAfter(after, limit); len(out) > 0 {
 			return out, nil
 		}
-		if failed != nil {
-			return nil, failed
+		if err = cmp.Or(s.failed, err); err != nil {
+			return nil, err
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+		err = s.awaitChange(ctx)
 	}
 }
 
 func (s *Spool) exitsAfter(after uint64, limit int) []Exit {
 	i, _ := slices.BinarySearchFunc(s.ended, after+1, compareSeq)
-	var out []Exit
+	out := make([]Exit, 0, max(0, min(limit, len(s.ended)-i)))
 	for ; i < len(s.ended) && len(out) < limit && s.ended[i].mark <= s.durable; i++ {
 		out = append(out, *s.ended[i].exit)
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -325,4 +326,29 @@ func TestFullDisk(t *testing.T) {
 	if running, ended := s.Counts(); running != n-1 || ended != 2 {
 		t.Fatalf("%d running and %d ended after reopen, want %d and 2", running, ended, n-1)
 	}
+}
+
+// No caller waits for syncDelay, and records that nobody waits for are durable after it.
+func TestFlushOnDemand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := open(Config{Path: "spool"}, newMemory(nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		began := time.Now()
+		go func() { synctest.Wait(); mustRun(t, s, "awaited") }()
+		first, err1 := s.Exits(t.Context(), 0, 9)
+		mustRun(t, s, "a", "b")
+		more, err2 := s.Exits(t.Context(), 1, 9)
+		if len(first) != 1 || len(more) != 2 || time.Since(began) != 0 {
+			t.Errorf("%d and %d exits after %v: %v, %v", len(first), len(more), time.Since(began), err1, err2)
+		}
+		mustRun(t, s, "unasked")
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err := s.awaitChange(t.Context()); err != nil || s.durable != s.written || time.Since(began) != syncDelay {
+			t.Errorf("%d of %d records are durable after %v: %v", s.durable, s.written, time.Since(began), err)
+		}
+	})
 }

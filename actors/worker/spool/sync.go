@@ -5,32 +5,69 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"time"
 )
 
 // Sync blocks until everything appended before the call is durable.
 func (s *Spool) Sync(ctx context.Context) error {
 	s.mu.Lock()
-	target := s.written
-	for s.durable < target && s.failed == nil {
-		changed := s.changed
-		s.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		s.mu.Lock()
-	}
 	defer s.mu.Unlock()
+	return s.awaitDurable(ctx, s.written)
+}
+
+// awaitDurable blocks until so many records are durable. The caller holds mu.
+func (s *Spool) awaitDurable(ctx context.Context, records uint64) error {
+	for s.durable < records && s.failed == nil {
+		signal(s.wanted)
+		if err := s.awaitChange(ctx); err != nil {
+			return err
+		}
+	}
 	return s.failed
 }
+
+// awaitChange gives up mu until more is durable, the spool fails or ctx ends.
+func (s *Spool) awaitChange(ctx context.Context) error {
+	changed := s.changed
+	s.mu.Unlock()
+	defer s.mu.Lock()
+	select {
+	case <-changed:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func drain(c chan struct{}) {
+	select {
+	case <-c:
+	default:
+	}
+}
+
+// syncDelay is how long records gather for one fsync while no caller waits for them.
+const syncDelay = 50 * time.Millisecond
 
 // syncer makes what was written durable, group by group, until Close.
 func (s *Spool) syncer() {
 	defer close(s.done)
 	for range s.dirty {
+		select {
+		case <-s.wanted:
+		case <-time.After(syncDelay):
+		}
 		s.mu.Lock()
 		f, target := s.f, s.written
+		drain(s.dirty) // this fsync covers all records so far
+		drain(s.wanted)
 		s.mu.Unlock()
 		err := f.syncData()
 
@@ -146,6 +183,7 @@ func (s *Spool) Close() error {
 	s.fail(ErrClosed)
 	s.mu.Unlock()
 	close(s.dirty)
+	close(s.wanted)
 	<-s.done
 	if cerr := s.f.Close(); err == nil {
 		err = cerr
