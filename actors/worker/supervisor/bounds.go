@@ -61,9 +61,6 @@ func newWarden() *warden {
 
 // grant carries out a wish.
 func (w *warden) grant(wish *wish, fds []int) (r wishReply) {
-	if wish.Reap != 0 {
-		return wish.grant(fds)
-	}
 	if c := wish.Attr.Sys.Credential; c == nil || int(c.Uid) == os.Geteuid() {
 		wish.Bounds.Processes = 0 // the kernel counts by user: the worker's own processes, and its other jobs'
 	}

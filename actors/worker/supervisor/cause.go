@@ -18,7 +18,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/longlog"
-	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // This file finds out what an exit code does not tell: that a disk was full, that
@@ -292,7 +291,7 @@ func fullDisk(dir string) string {
 	if err := unix.Statfs(dir, &fs); err != nil || fs.Flags&readOnly != 0 || fs.Blocks == 0 {
 		return ""
 	}
-	if free, err := system.Free(dir); err == nil && free < fullBelow {
+	if free := fs.Bavail * uint64(fs.Bsize); free < fullBelow {
 		return fmt.Sprintf("has %d bytes left", free)
 	}
 	if fs.Files > 0 && fs.Ffree == 0 {

@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"bytes"
 	"encoding/gob"
 	"errors"
 	"fmt"
@@ -21,56 +22,68 @@ func foster(in *os.File) error {
 		return err
 	}
 	warden := newWarden()
-	requests, answers := gob.NewDecoder(conn), gob.NewEncoder(conn)
+	var body bytes.Buffer
+	wishes := gob.NewDecoder(&body)
 	for {
-		fds, err := receiveFiles(conn)
+		h, fds, err := conn.receive(&body)
 		if errors.Is(err, io.EOF) {
 			return nil
-		}
-		var w wish
-		if err == nil {
-			err = requests.Decode(&w)
 		}
 		if err != nil {
 			return err
 		}
-		r := warden.grant(&w, fds)
+		var r wishReply
+		if h.reap != 0 {
+			r = reapChild(h.reap)
+		} else {
+			var w wish
+			if err := wishes.Decode(&w); err != nil {
+				return err
+			}
+			r = warden.grant(&w, fds)
+		}
 		for _, fd := range fds {
 			_ = unix.Close(fd)
 		}
-		if err := answers.Encode(r); err != nil {
+		if _, err := conn.Write(memoryOf(&r)); err != nil {
 			return err
 		}
 	}
 }
 
-func (w *wish) grant(fds []int) (r wishReply) {
-	var err error
-	if w.Reap != 0 {
-		var pid int
-		for {
-			if pid, err = unix.Wait4(w.Reap, &r.Status, unix.WNOHANG, &r.Usage); err != unix.EINTR {
-				break
-			}
+// reapChild collects a child. EAGAIN means that it has not ended yet.
+func reapChild(pid int) (r wishReply) {
+	for {
+		switch got, err := unix.Wait4(pid, &r.Status, unix.WNOHANG, &r.Usage); {
+		case err == unix.EINTR:
+		case err == nil && got == 0:
+			return wishReply{Errno: unix.EAGAIN}
+		default:
+			r.Errno = errnoOf(err)
+			return r
 		}
-		if err == nil && pid == 0 {
-			err = unix.EAGAIN
-		}
-	} else {
-		w.Attr.Files = w.Attr.Files[:0]
-		for _, fd := range fds {
-			w.Attr.Files = append(w.Attr.Files, uintptr(fd))
-		}
-		if last := len(fds) - 1; beginsIn(w.Attr) >= 0 {
-			beginIn(w.Attr, fds[last])
-			w.Attr.Files = w.Attr.Files[:last]
-		}
-		r.PID, err = w.Same.ForkExec(w.Path, w.Argv, w.Attr)
 	}
-	if err != nil && !errors.As(err, &r.Errno) {
-		r.Errno = syscall.EIO
+}
+
+// grant starts the process with the files that came with the wish.
+func (w *wish) grant(fds []int) wishReply {
+	w.Attr.Files = w.Attr.Files[:0]
+	for _, fd := range fds {
+		w.Attr.Files = append(w.Attr.Files, uintptr(fd))
 	}
-	return r
+	if last := len(fds) - 1; beginsIn(w.Attr) >= 0 {
+		beginIn(w.Attr, fds[last])
+		w.Attr.Files = w.Attr.Files[:last]
+	}
+	pid, err := w.Same.ForkExec(w.Path, w.Argv, w.Attr)
+	return wishReply{PID: pid, Errno: errnoOf(err)}
+}
+
+func errnoOf(err error) syscall.Errno {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok || err == nil {
+		return errno
+	}
+	return syscall.EIO
 }
 
 // socket is one that its thread waits at. A goroutine that is bound to a thread would be
@@ -102,28 +115,45 @@ func (s socket) Write(b []byte) (done int, err error) {
 	return done, nil
 }
 
-// receiveFiles reads the files that begin a request.
-func receiveFiles(conn socket) ([]int, error) {
-	var n [1]byte
-	oob := make([]byte, unix.CmsgSpace(16*4))
-	var got, size int
-	var err error
+// maxFiles bounds the files of a request.
+const maxFiles = 16
+
+// send writes a message, and files with its first byte.
+func (s socket) send(b []byte, fds []int) error {
 	for {
-		if got, size, _, _, err = unix.Recvmsg(int(conn), n[:], oob, receiveFlags); err != unix.EINTR {
+		n, err := unix.SendmsgN(int(s), b, unix.UnixRights(fds...), nil, 0)
+		if err == nil {
+			_, err = s.Write(b[n:])
+		}
+		if err != unix.EINTR {
+			return err
+		}
+	}
+}
+
+// receive reads one request, and no byte of the next: that would lose its files. It
+// appends the wish to body.
+func (s socket) receive(body *bytes.Buffer) (h header, fds []int, err error) {
+	oob := make([]byte, unix.CmsgSpace(maxFiles*4))
+	var got, size int
+	for {
+		if got, size, _, _, err = unix.Recvmsg(int(s), memoryOf(&h), oob, receiveFlags); err != unix.EINTR {
 			break
 		}
 	}
-	switch {
-	case err != nil:
-		return nil, err
-	case got == 0:
-		return nil, io.EOF
-	case n[0] == 0:
-		return nil, nil
+	if err == nil {
+		_, err = io.ReadFull(s, memoryOf(&h)[got:])
+	}
+	if err != nil || h.reap != 0 {
+		return h, nil, err
+	}
+	if _, err := io.CopyN(body, s, int64(h.size)); err != nil {
+		return h, nil, err
 	}
 	messages, err := unix.ParseSocketControlMessage(oob[:size])
 	if err != nil || len(messages) != 1 {
-		return nil, fmt.Errorf("%d messages with files: %w", len(messages), err)
+		return h, nil, fmt.Errorf("%d messages with files: %w", len(messages), err)
 	}
-	return unix.ParseUnixRights(&messages[0])
+	fds, err = unix.ParseUnixRights(&messages[0])
+	return h, fds, err
 }

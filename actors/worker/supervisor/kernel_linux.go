@@ -95,6 +95,10 @@ func peerOf(socket int) (uid int, err error) {
 // no thread: there may be as many leaders as the worker has slots.
 func awaitEnd(pid int) {
 	if fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK); err == nil { // Linux 5.10
+		if readable(uintptr(fd)) { // a short job of a burst
+			_ = unix.Close(fd)
+			return
+		}
 		f := os.NewFile(uintptr(fd), "process")
 		defer f.Close()
 		if conn, err := f.SyscallConn(); err == nil && conn.Read(readable) == nil {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // DefaultIdleExit is how long a supervisor waits for an agent with nothing to do:
@@ -85,6 +86,7 @@ func mainErr(args []string) error {
 		signal.Reset(unix.SIGTERM)
 		return keep(*state, *keeps, os.Stdin, log)
 	}
+	system.PaceCollector(os.Getenv)                                // a supervisor never reaches the main function of its program
 	self := slices.Clone(os.Args[:max(len(os.Args)-len(args), 1)]) // this program, and what led it here
 	return serve(*state, *version, *idleExit, self, term, log)
 }

@@ -1,24 +1,21 @@
 package supervisor
 
 import (
-	"bytes"
-	"encoding/gob"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/exact"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
@@ -34,21 +31,19 @@ type parent struct {
 	children *children
 	suspects *suspects
 	log      *slog.Logger
+	waiting  atomic.Int64 // runs whose process is not started yet
 
-	mu     sync.Mutex // held during a request
-	now    *household // nil before the first job, and after a death
+	mu     sync.Mutex
+	now    *household // nil before the first job
 	none   bool       // none can be started: the supervisor is the parent
 	warden warden     // for what the supervisor starts itself
 }
 
 // household is one parent process and the runs that it started.
 type household struct {
-	pid     int
-	conn    *net.UnixConn
-	request bytes.Buffer
-	out     *gob.Encoder // into request
-	in      *gob.Decoder
-	gone    chan struct{} // closed when the process has died, and its children have come to the supervisor
+	pid  int
+	line *line
+	gone chan struct{} // closed when the process has died, and its children have come to the supervisor
 
 	mu      sync.Mutex
 	over    bool // its pid may name another process
@@ -62,71 +57,43 @@ type child struct {
 	mortal bool // the kernel ends it with its parent; see run.fork
 }
 
-// errBereft means that the parent died while it was to start a process.
-var errBereft = errors.New("the process that starts the worker's jobs was killed while it was to start this one")
-
 // fosterFlag makes a supervisor the parent process of jobs.
 const fosterFlag = "--foster"
-
-// wish is a request to a parent process: to start a process, or to reap one. The
-// files of the attributes go with it, the control group's directory last.
-type wish struct {
-	Path   string
-	Argv   []string
-	Attr   *syscall.ProcAttr
-	Same   exact.Run // what it has to begin with
-	Bounds bounds
-	Reap   int
-}
-
-type wishReply struct {
-	PID    int
-	Errno  syscall.Errno
-	Status unix.WaitStatus
-	Usage  unix.Rusage
-}
 
 // start starts a process for a run. The household is nil when the supervisor itself
 // is the parent.
 func (p *parent) start(w *wish, a *entropy.Assignment) (int, *household, error) {
+	p.waiting.Add(1)
+	defer p.waiting.Add(-1)
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	h := p.household()
 	if h == nil {
+		defer p.mu.Unlock()
 		pid, err := p.direct(w)
 		return pid, nil, err
 	}
-	files := slices.Clone(w.Attr.Files)
-	if group := beginsIn(w.Attr); group >= 0 {
-		files = append(files, uintptr(group))
-	}
-	h.mu.Lock()
-	h.running[a.AssignmentID] = child{spool.Start{JobID: a.JobID, AssignmentID: a.AssignmentID, At: time.Now()}, endsWithParent(w.Attr)}
-	h.mu.Unlock()
-	reply, err := h.ask(w, files)
-	if err != nil {
-		p.log.Warn("the jobs' parent process does not answer", slog.Any("error", err))
-		h.end()
-		p.now = nil
+	p.mu.Unlock()
+	r := request{wish: w, child: child{spool.Start{JobID: a.JobID, AssignmentID: a.AssignmentID, At: time.Now()}, endsWithParent(w.Attr)}}
+	switch err := h.ask(&r); {
+	case errors.Is(err, errUnheard):
+		return p.start(w, a)
+	case err != nil:
+		p.log.Warn("the jobs' parent process does not answer")
 		if pid := p.born(a.AssignmentID); pid != 0 { // most likely it killed its parent, before that could say that it had started it
 			return pid, h, nil
 		}
-		return 0, h, errBereft
+		return 0, h, err
+	case r.reply.Errno != 0:
+		return 0, nil, r.reply.Errno
 	}
-	if reply.Errno != 0 {
-		h.mu.Lock()
-		delete(h.running, a.AssignmentID)
-		h.mu.Unlock()
-		return 0, nil, reply.Errno
-	}
-	return reply.PID, h, nil
+	return r.reply.PID, h, nil
 }
 
 // born returns the process of a run whose parent has died, if it had started it; else 0.
 func (p *parent) born(a entropy.AssignmentID) int {
 	for end := time.Now().Add(killPatience); ; time.Sleep(time.Millisecond) {
 		halfway := false
-		for _, pid := range childPIDs() {
+		for _, pid := range slices.DeleteFunc(childPIDs(), p.children.leads) { // without the next parent
 			if assignmentOf(pid, p.spool) == a {
 				return pid
 			}
@@ -139,26 +106,22 @@ func (p *parent) born(a entropy.AssignmentID) int {
 	}
 }
 
-// reap collects a process that has ended and that a parent process started. An error
-// means that it is the supervisor's to collect.
-func (p *parent) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for p.now != nil {
-		reply, err := p.now.ask(&wish{Reap: pid}, nil)
-		switch {
+// reap collects a child of the process that has ended. An error means that it is the
+// supervisor's to collect.
+func (h *household) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
+	for {
+		r := request{reap: pid}
+		switch err := h.ask(&r); {
 		case err != nil:
-			p.now.end()
-			p.now = nil
-		case reply.Errno == unix.EAGAIN:
+			return 0, unix.Rusage{}, err
+		case r.reply.Errno == unix.EAGAIN:
 			time.Sleep(time.Millisecond)
-		case reply.Errno != 0:
-			return 0, unix.Rusage{}, reply.Errno
+		case r.reply.Errno != 0:
+			return 0, unix.Rusage{}, r.reply.Errno
 		default:
-			return reply.Status, reply.Usage, nil
+			return r.reply.Status, r.reply.Usage, nil
 		}
 	}
-	return 0, unix.Rusage{}, unix.ECHILD
 }
 
 // household returns the parent process that lives, started if need be, or nil. The
@@ -193,23 +156,19 @@ func (p *parent) found() (*household, error) {
 	}
 	theirs := os.NewFile(uintptr(fds[1]), "parent")
 	defer theirs.Close()
-	conn, err := unixConn(os.NewFile(uintptr(fds[0]), "parent"))
-	if err != nil {
-		return nil, err
-	}
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
-		return nil, errors.Join(err, conn.Close())
+		return nil, errors.Join(err, unix.Close(fds[0]))
 	}
 	defer null.Close()
 	attr := &syscall.ProcAttr{Dir: p.state, Env: os.Environ(), Files: []uintptr{theirs.Fd(), null.Fd(), os.Stderr.Fd()}, Sys: &syscall.SysProcAttr{Setsid: true}}
 	argv := append(slices.Clone(p.command), "--state", p.state, fosterFlag)
 	pid, err := p.children.forkLocked(func() (int, error) { return syscall.ForkExec(ownProgram(), argv, attr) })
 	if err != nil {
-		return nil, errors.Join(err, conn.Close())
+		return nil, errors.Join(err, unix.Close(fds[0]))
 	}
-	h := &household{pid: pid, conn: conn, in: gob.NewDecoder(conn), gone: make(chan struct{}), running: map[entropy.AssignmentID]child{}}
-	h.out = gob.NewEncoder(&h.request)
+	h := &household{pid: pid, gone: make(chan struct{}), running: map[entropy.AssignmentID]child{}}
+	h.line = startLine(socket(fds[0]), h.enter)
 	go h.watch(p)
 	return h, nil
 }
@@ -217,6 +176,7 @@ func (p *parent) found() (*household, error) {
 // watch notes the death of the process, and whom it concerned.
 func (h *household) watch(p *parent) {
 	p.children.await(h.pid)
+	h.line.close()
 	h.mu.Lock()
 	h.over = true
 	var starts []spool.Start
@@ -232,7 +192,6 @@ func (h *household) watch(p *parent) {
 	h.mu.Unlock()
 	_, _, _ = p.children.reap(h.pid)
 	close(h.gone)
-	h.conn.Close()
 	if n > 0 {
 		p.log.Warn("the jobs' parent process was killed; its jobs go on, and the next one gets another", slog.Int("jobs", n))
 	}
@@ -243,6 +202,13 @@ func (h *household) blames(job entropy.JobID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.guilty == job
+}
+
+// enter notes the start of a run.
+func (h *household) enter(c child) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.running[c.AssignmentID] = c
 }
 
 // leave notes the end of a run, and says what there is to say if it outlived the
@@ -269,36 +235,13 @@ func (h *household) leave(a *entropy.Assignment) string {
 	return "the process that had started it was killed by one of the jobs that ran here, or from outside; beside it ran " + strings.Join(others, ", ")
 }
 
-// unixConn makes a connection of a socket.
-func unixConn(f *os.File) (*net.UnixConn, error) {
-	defer f.Close()
-	c, err := net.FileConn(f)
+// ask makes a request. After an error the process is dead, and the supervisor has its children.
+func (h *household) ask(r *request) error {
+	err := h.line.ask(r)
 	if err != nil {
-		return nil, err
+		h.end()
 	}
-	return c.(*net.UnixConn), nil
-}
-
-// ask makes a request and returns its answer. The request is one message: the number of
-// the files, which go with it, and what is wished.
-func (h *household) ask(w *wish, files []uintptr) (r wishReply, err error) {
-	fds := make([]int, len(files))
-	for i, f := range files {
-		fds[i] = int(f)
-	}
-	h.request.Reset()
-	h.request.WriteByte(byte(len(fds)))
-	if err := h.out.Encode(w); err != nil {
-		return r, err
-	}
-	n, _, err := h.conn.WriteMsgUnix(h.request.Bytes(), unix.UnixRights(fds...), nil)
-	if err == nil && n < h.request.Len() {
-		_, err = h.conn.Write(h.request.Bytes()[n:])
-	}
-	if err == nil {
-		err = h.in.Decode(&r)
-	}
-	return r, err
+	return err
 }
 
 // end makes sure of the death of a process that does not answer, and waits until its
@@ -347,7 +290,7 @@ func (r *run) diedWithParent(c *entropy.Completion) {
 // reap collects the leader of a run, which has ended, from whoever is its parent.
 func (r *run) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
 	if r.house != nil {
-		if status, usage, err := r.e.parent.reap(pid); err == nil {
+		if status, usage, err := r.house.reap(pid); err == nil {
 			r.e.children.forget(pid)
 			return status, usage, nil
 		}

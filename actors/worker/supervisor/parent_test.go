@@ -51,6 +51,42 @@ func TestParentKilled(t *testing.T) {
 	}
 }
 
+// proves W-8: when jobs kill their parent while many starts wait for it, no job runs twice or
+// gets another's output or exit code. Each death leaves one job in doubt at most.
+func TestParentKilledInBurst(t *testing.T) {
+	t.Parallel()
+	const jobs, killers = 4 * maxStarts, 2
+	dir := t.TempDir()
+	s := startSupervisor(t, sh("0", "echo 0 | tee "+dir+"/0"))
+	var items []StartItem
+	for i := 1; i < jobs; i++ {
+		script := fmt.Sprintf("echo %d; echo %[1]d >>%s/%[1]d; exit %[1]d", i, dir)
+		if i%(jobs/killers) == 9 {
+			script = fmt.Sprintf("[ $PPID = %d ] || kill -9 $PPID; %s", s.pid, script)
+		}
+		items = append(items, sh(fmt.Sprint(i), script+" #"+strings.Repeat("x", i%8*15_000))) // more than the socket holds
+	}
+	ctx := await.Context(t, time.Minute)
+	if _, err := s.client.Start(ctx, items); err != nil {
+		t.Fatal(err)
+	}
+	doubts := 0
+	for seq := range uint64(jobs) {
+		list, err := s.client.Exits(ctx, seq, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, id := list[0].Completion, string(list[0].ID())
+		ran, _ := os.ReadFile(filepath.Join(dir, id))
+		said, _ := os.ReadFile(filepath.Join(s.state, "work", id, "stdout"))
+		if c.ExitCode == nil && len(ran) <= len(id)+1 && doubts < killers {
+			doubts++
+		} else if c.ExitCode == nil || fmt.Sprint(*c.ExitCode) != id || string(ran) != id+"\n" || string(said) != id+"\n" {
+			t.Errorf("job %s noted %q and printed %q: %+v", id, ran, said, c)
+		}
+	}
+}
+
 // proves W-8: of jobs that ran when a supervisor was killed, none is charged until one
 // does it again, alone in its first moments.
 func TestSuspects(t *testing.T) {

@@ -46,7 +46,9 @@ func (r *run) removeTemp() {
 	if r.temp == "" {
 		return
 	}
-	r.e.root.ForgetScratch(r.item.Assignment.AssignmentID, r.shared)
+	if r.shared != "" {
+		r.e.root.ForgetScratch(r.item.Assignment.AssignmentID, r.shared)
+	}
 	if err := r.e.root.RemoveTemp(r.item.Assignment.AssignmentID); err != nil {
 		r.e.log.Warn("a temporary directory cannot be removed yet", slog.Any("error", err), slog.String("assignment_id", string(r.item.Assignment.AssignmentID)))
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/skim"
 )
 
 // protocolVersion is what agent and supervisor must have in common. Fields may
@@ -105,18 +106,22 @@ type decideBody struct {
 	Decisions []spool.Decision `json:"decisions"`
 }
 
-// writeMessage sends a message as its length and its JSON.
+// writeMessage sends a message as its length and its JSON. It copies the body unchecked.
 func writeMessage(w io.Writer, m *message) error {
-	body, err := json.Marshal(m)
+	head, err := json.Marshal(message{ID: m.ID, Op: m.Op, Error: m.Error})
 	if err != nil {
 		return err
 	}
-	if len(body) > maxFrame {
-		return fmt.Errorf("a message of %d bytes, at most %d are allowed", len(body), maxFrame)
+	const name = `,"body":`
+	b := append(make([]byte, 4, 4+len(head)+len(name)+len(m.Body)), head...)
+	if len(m.Body) > 0 {
+		b = append(append(append(b[:len(b)-1], name...), m.Body...), '}')
 	}
-	b := make([]byte, 4, 4+len(body))
-	binary.LittleEndian.PutUint32(b, uint32(len(body)))
-	_, err = w.Write(append(b, body...))
+	if len(b)-4 > maxFrame {
+		return fmt.Errorf("a message of %d bytes, at most %d are allowed", len(b)-4, maxFrame)
+	}
+	binary.LittleEndian.PutUint32(b, uint32(len(b)-4))
+	_, err = w.Write(b)
 	return err
 }
 
@@ -134,8 +139,25 @@ func readMessage(r io.Reader) (message, error) {
 	if _, err := io.ReadFull(r, b); err != nil {
 		return message{}, err
 	}
+	if m := (message{}); skim.Object(b, m.set) {
+		return m, nil
+	}
 	var m message
 	return m, json.Unmarshal(b, &m)
+}
+
+// set takes a member of a message that has no error.
+func (m *message) set(name, value []byte) bool {
+	switch string(name) {
+	case "id":
+		return json.Unmarshal(value, &m.ID) == nil
+	case "op":
+		return skim.String(value, &m.Op)
+	case "body":
+		m.Body = value
+		return true
+	}
+	return false
 }
 
 // withSocket calls f with a name for the socket in a state directory that is

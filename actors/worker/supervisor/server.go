@@ -188,6 +188,7 @@ func (s *server) held(ctx context.Context, b heldBody) (any, error) {
 func (s *server) exits(ctx context.Context, b exitsBody) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.Wait)
 	defer cancel()
+	time.Sleep(restFor(int(s.engine.parent.waiting.Load()))) // each batch costs the control plane three calls
 	list, err := s.engine.spool.Exits(ctx, b.After, b.Limit)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = nil

@@ -21,6 +21,7 @@ type tree struct {
 	client   bool // the leader passes signals on to a container
 	user     int  // a user that the run has for itself; 0: none
 	killed   bool // something outlived the leader, and may have to be reaped here
+	vacant   bool // the control group was empty when the leader had ended
 }
 
 // term sends TERM to every process once, of a container to its first.
@@ -76,6 +77,8 @@ func (t *tree) sweep() (left []leftover) {
 		left = named(t.cgroup.pids())
 		t.killed = true
 		t.cgroup.kill()
+	default:
+		t.vacant = true
 	}
 	return left
 }
@@ -83,7 +86,7 @@ func (t *tree) sweep() (left []leftover) {
 // empty reports whether no process is left. The leader must have been reaped.
 func (t *tree) empty() bool {
 	if t.cgroup != nil {
-		return !t.cgroup.populated() || len(t.cgroup.pids()) == 0
+		return t.vacant || !t.cgroup.populated() || len(t.cgroup.pids()) == 0
 	}
 	for { // members of the group that came here as orphans and have ended
 		if n, err := unix.Wait4(-t.leader, nil, unix.WNOHANG, nil); err != nil || n <= 0 {

@@ -50,8 +50,9 @@ type Root struct {
 	freeTemps map[string]bool // untouched temporary directories, by path, the same
 }
 
-// maxFree bounds Root.free and Root.freeTemps.
-const maxFree = 256
+// maxFree bounds Root.free and Root.freeTemps. A workspace stays until its result is
+// decided, so a busy worker has several for each slot.
+const maxFree = 1024
 
 // OpenRoot returns the directory of workspaces below a worker's state
 // directory, and makes it.

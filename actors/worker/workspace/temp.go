@@ -153,6 +153,9 @@ func (t *temps) name() string {
 			if n > 0 {
 				link += strconv.Itoa(n)
 			}
+			if t.isLink(link) {
+				return link
+			}
 			err := os.Symlink(t.dir, link)
 			if err == nil || t.isLink(link) {
 				return link
@@ -168,15 +171,20 @@ func (t *temps) name() string {
 // isLink reports whether link is this user's and leads to the directory.
 func (t *temps) isLink(link string) bool {
 	target, _ := os.Readlink(link)
-	return target == t.dir && ownLink(link)
+	return target == t.dir && owned(link)
 }
 
 // ownLink reports whether link is this user's and may lead to temporary directories.
 func ownLink(link string) bool {
-	var st unix.Stat_t
 	target, err := os.Readlink(link)
 	base := filepath.Base(target)
-	return err == nil && (base == tempDir || base == scratchDir) && unix.Lstat(link, &st) == nil && int(st.Uid) == os.Geteuid()
+	return err == nil && (base == tempDir || base == scratchDir) && owned(link)
+}
+
+// owned reports whether a link is this user's.
+func owned(link string) bool {
+	var st unix.Stat_t
+	return unix.Lstat(link, &st) == nil && int(st.Uid) == os.Geteuid()
 }
 
 // links returns the links to the directory that are there.
