@@ -51,7 +51,8 @@ func TestGoGet(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "shop_test.go"), []byte(theirTest), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, args := range [][]string{{"mod", "init", "example.com/shop"}, {"get", "github.com/entropy-fabric/entropy@" + said("git", "rev-parse", "HEAD")}, {"test", "-v", "."}} {
+	// With -trimpath the build cache serves modules that lie in another directory each time.
+	for _, args := range [][]string{{"mod", "init", "example.com/shop"}, {"get", "github.com/entropy-fabric/entropy@" + said("git", "rev-parse", "HEAD")}, {"test", "-v", "-vet=off", "-trimpath", "."}} {
 		cmd := exec.Command("go", args...)
 		cmd.Dir, cmd.Env = dir, env
 		if out, err := cmd.CombinedOutput(); err != nil || args[0] == "test" && !strings.Contains(string(out), "--- PASS: TestBill") {

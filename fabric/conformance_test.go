@@ -36,6 +36,7 @@ func openControl(t *testing.T) *fabric.Control {
 
 // The system over the real journal and store keeps the promises of both services.
 func TestConformanceInProcess(t *testing.T) {
+	t.Parallel()
 	entropytest.Service(t, func(t *testing.T) entropytest.Fabric {
 		c := openControl(t)
 		return entropytest.Fabric{Service: c.Service(), Worker: func(name entropy.WorkerID) entropy.WorkerService {
@@ -46,6 +47,7 @@ func TestConformanceInProcess(t *testing.T) {
 
 // The client over HTTP keeps them too, each worker with its own key. proves I-3, S-2
 func TestConformanceOverHTTP(t *testing.T) {
+	t.Parallel()
 	entropytest.Service(t, func(t *testing.T) entropytest.Fabric {
 		c := openControl(t)
 		admin := secret(t, c, fabric.AdminTokenFile)

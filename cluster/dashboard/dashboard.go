@@ -19,6 +19,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 //go:embed dist
@@ -30,8 +31,9 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 
 // file is one file, ready to be sent.
 type file struct {
-	kind, tag     string
-	plain, packed []byte // packed is nil where it would not be smaller
+	kind, tag string
+	plain     []byte
+	packed    func() []byte // compresses at its first call; nil where that would not be smaller
 }
 
 // Console serves the pages. It is made by [Handler] and never changes.
@@ -58,18 +60,24 @@ func prepare(name string, b []byte) *file {
 	sum := sha256.Sum256(b)
 	f := &file{kind: mime.TypeByExtension(path.Ext(name)), tag: `"` + hex.EncodeToString(sum[:8]) + `"`, plain: b}
 	if strings.HasSuffix(name, ".woff2") {
-		f.kind = "font/woff2"
+		f.kind, f.packed = "font/woff2", func() []byte { return nil }
 		return f
 	}
+	f.packed = sync.OnceValue(func() []byte { return compress(b) })
+	return f
+}
+
+// compress returns b as gzip, or nil if that is not smaller.
+func compress(b []byte) []byte {
 	var packed bytes.Buffer
 	z, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
 	if err == nil {
 		_, err = io.Copy(z, bytes.NewReader(b))
 	}
 	if err == nil && z.Close() == nil && packed.Len() < len(b) {
-		f.packed = packed.Bytes()
+		return packed.Bytes()
 	}
-	return f
+	return nil
 }
 
 // Paths are the patterns of the pages and of what they load.
@@ -99,9 +107,9 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	h.Set("Content-Type", f.kind)
 	body := f.plain
-	if f.packed != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") && f.packed() != nil {
 		h.Set("Content-Encoding", "gzip")
-		body = f.packed
+		body = f.packed()
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	_, _ = w.Write(body) // an error means that the browser is gone

@@ -138,6 +138,7 @@ func effectsOf(t *testing.T, file string) []string {
 // proves A-3 and H-6: an executor that is killed after its result was written and
 // before the verdict reports it again after its restart; the handler has run once.
 func TestKilledBeforeTheVerdict(t *testing.T) {
+	t.Parallel()
 	reported := make(chan string, 100)
 	var deaf atomic.Bool
 	deaf.Store(true)
@@ -181,6 +182,7 @@ func TestKilledBeforeTheVerdict(t *testing.T) {
 // proves A-3: an executor that is killed between the effect and its spool reports
 // that the attempt is lost, and does not run it again; the next attempt does.
 func TestKilledInTheHandler(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "effect"))
 	effects := filepath.Join(t.TempDir(), "effects")
 	p := spawn(t, c, "ops-1", effects)
@@ -204,6 +206,7 @@ func TestKilledInTheHandler(t *testing.T) {
 // that are killed at any time, each action ends once and each attempt was begun at
 // most once.
 func TestChaos(t *testing.T) {
+	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	var mu sync.Mutex

@@ -17,6 +17,7 @@ import (
 
 // proves A-3: the SDK passes the suite that the examples in other languages pass.
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	executortest.Conformance(t, func() *exec.Cmd { return exec.Command(os.Args[0]) })
 }
 

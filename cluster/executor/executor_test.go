@@ -57,6 +57,7 @@ func order(command, args string) entropy.ActionOrder {
 // proves A-3: accepted, started, progress, result, under one action_id, and the
 // order is gone from the stream.
 func TestLifeOfAnAction(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "restart_job"))
 	e := executor.New(config(c, "ops-1"))
 	e.Handle("restart_job", func(ctx context.Context, task *executor.Task) (any, error) {
@@ -85,6 +86,7 @@ func TestLifeOfAnAction(t *testing.T) {
 // proves A-3: what a handler's error says about another attempt reaches the
 // control plane, and a panic is a failure.
 func TestErrors(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "fail"))
 	e := executor.New(config(c, "ops-1"))
 	fails := map[string]error{
@@ -136,6 +138,7 @@ func TestErrors(t *testing.T) {
 // reported is that it was canceled. The verdict rides on a heartbeat if the one
 // that was sent by itself is lost.
 func TestCancel(t *testing.T) {
+	t.Parallel()
 	for _, lost := range []bool{false, true} {
 		t.Run(fmt.Sprintf("lost=%v", lost), func(t *testing.T) {
 			c := executortest.Start(t, one("ops-1", "wait"))
@@ -164,6 +167,7 @@ func TestCancel(t *testing.T) {
 // proves H-6: an attempt that another has taken over ends, and its failure does
 // not count, while a late success would.
 func TestSuperseded(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "wait"))
 	e := executor.New(config(c, "ops-1"))
 	var calls atomic.Int32
@@ -191,6 +195,7 @@ func TestSuperseded(t *testing.T) {
 
 // proves A-3: the attempt's time is kept by the executor, too.
 func TestTimeout(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "wait"))
 	e := executor.New(config(c, "ops-1"))
 	e.Handle("wait", func(ctx context.Context, _ *executor.Task) (any, error) {
@@ -208,6 +213,7 @@ func TestTimeout(t *testing.T) {
 // proves H-7: an order that gets no verdict within what is left of its TTL is
 // given up, is not carried out, and the control plane is told.
 func TestTTL(t *testing.T) {
+	t.Parallel()
 	conf := one("ops-1", "noop")
 	conf.Verdict = func(ev *entropy.Event, _ entropy.ActionVerdict) []time.Duration {
 		if ev.Type == entropy.ActionAcceptedType {
@@ -232,6 +238,7 @@ func TestTTL(t *testing.T) {
 
 // proves A-7: a dry run reaches only handlers that know what it is.
 func TestDryRun(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "able", "unable"))
 	e := executor.New(config(c, "ops-1"))
 	e.Handle("able", func(_ context.Context, task *executor.Task) (any, error) { return task.DryRun(), nil }, executor.DryRun())
@@ -254,6 +261,7 @@ func TestDryRun(t *testing.T) {
 // proves A-3: at most Slots handlers run at once, over all commands, and no order
 // is left behind.
 func TestSlots(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "a", "b", "c"))
 	conf := config(c, "ops-1")
 	conf.Slots = 2
@@ -295,6 +303,7 @@ func TestSlots(t *testing.T) {
 // proves A-3: a credential that does not allow what the executor publishes is an
 // error that says so, not a silence.
 func TestForbidden(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, executortest.Config{Executors: map[string][]string{"ops-1": {"restart_job"}, "ops-2": {"other"}}})
 	for name, change := range map[string]func(*executor.Config){
 		"another's name": func(conf *executor.Config) { conf.Name = "ops-2" },
@@ -317,6 +326,7 @@ func TestForbidden(t *testing.T) {
 
 // proves that what is configured wrongly is said at once, all of it.
 func TestConfig(t *testing.T) {
+	t.Parallel()
 	e := executor.New(executor.Config{Name: "a.b", Slots: -1})
 	e.Handle("bad.command", func(context.Context, *executor.Task) (any, error) { return nil, nil })
 	e.Handle("twice", func(context.Context, *executor.Task) (any, error) { return nil, nil })
@@ -332,6 +342,7 @@ func TestConfig(t *testing.T) {
 
 // proves A-3: with the control plane's own connection, which stays open.
 func TestGivenConnection(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("local", "noop"))
 	nc, err := nats.Connect(c.URL(), nats.UserInfo("control", executortest.Password("control")))
 	if err != nil {
@@ -351,6 +362,7 @@ func TestGivenConnection(t *testing.T) {
 // proves A-3: a server that goes away and comes back is reconnected to, with the
 // handler running all the while, and its result arrives.
 func TestServerAway(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "wait"))
 	conf := config(c, "ops-1")
 	conf.Spool = filepath.Join(t.TempDir(), "spool")
@@ -375,6 +387,7 @@ func TestServerAway(t *testing.T) {
 
 // proves A-3: an executor may be started before there is a server.
 func TestServerComesLater(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "noop"))
 	c.Stop()
 	e := executor.New(config(c, "ops-1"))
@@ -389,6 +402,7 @@ func TestServerComesLater(t *testing.T) {
 // proves A-3: an order that cannot be understood is terminated, a verdict that cannot
 // is ignored, and neither keeps the executor from its work.
 func TestNotUnderstood(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "noop"))
 	e := executor.New(config(c, "ops-1"))
 	e.Handle("noop", func(context.Context, *executor.Task) (any, error) { return nil, nil })
@@ -406,6 +420,7 @@ func TestNotUnderstood(t *testing.T) {
 
 // proves A-3: what was canceled before it was taken is not carried out.
 func TestCanceledBeforeItBegan(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "noop"))
 	id := c.Issue(order("noop", `{}`), 1)
 	c.CancelQuietly(id)
@@ -473,6 +488,7 @@ func waitForFile(t *testing.T, dir, text string) {
 // proves A-5: a handler that may be called again goes on after its executor was stopped,
 // and its attempt has one end.
 func TestRepeatable(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "move"))
 	conf := config(c, "ops-1")
 	conf.Spool, conf.Grace = filepath.Join(t.TempDir(), "spool"), time.Minute
@@ -509,6 +525,7 @@ func TestRepeatable(t *testing.T) {
 // What a handler writes is told on its way, whole and before its end; a failure keeps
 // what it has got.
 func TestOutputAndPartialResult(t *testing.T) {
+	t.Parallel()
 	c := executortest.Start(t, one("ops-1", "talk"))
 	e := executor.New(config(c, "ops-1"))
 	e.Handle("talk", func(_ context.Context, task *executor.Task) (any, error) {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/system"
 )
 
@@ -145,7 +146,7 @@ func TestSpoolTornAtEveryByte(t *testing.T) {
 		what string
 		text []byte
 	}{{"nothing", nil}, {"zeros", make([]byte, 50)}, {"rubbish", []byte("\xff\xfe no line\nof a spool\n")}}
-	torn := t.TempDir()
+	torn := leftovers.Memory(t)
 	for cut := 0; cut <= end; cut++ {
 		atBreak := slices.ContainsFunc(marks, func(m mark) bool { return cut >= int(m.size)-2 && cut <= int(m.size)+2 })
 		for i, tail := range tails {
@@ -189,9 +190,9 @@ func TestSpoolDamagedAtEveryByte(t *testing.T) {
 	}
 	want := known(s)
 	s.close()
-	size, torn := int(s.size), t.TempDir()
+	size, torn := int(s.size), leftovers.Memory(t)
 	for at := range size {
-		b := bytes.Clone(whole)
+		b := bytes.Clone(whole[:size+100])              // with some of the zeros that follow
 		_ = os.Remove(filepath.Join(torn, damagedFile)) // of the last turn
 		b[at] ^= 0x10
 		if err := os.WriteFile(filepath.Join(torn, spoolFile), b, 0o600); err != nil {
@@ -269,9 +270,10 @@ func TestSpoolFlushesTogether(t *testing.T) {
 	dir := t.TempDir()
 	s := mustOpen(t, dir)
 	var flushes atomic.Int64
-	begun := make(chan struct{})
+	flushing, begun := make(chan struct{}), make(chan struct{})
 	s.sync = func(f *os.File) error {
 		if flushes.Add(1) == 1 {
+			close(flushing)
 			<-begun // until the others wait
 		}
 		return system.SyncData(f)
@@ -295,6 +297,7 @@ func TestSpoolFlushesTogether(t *testing.T) {
 				}
 			}
 		})
+		<-flushing // the first caller has the first flush to itself
 	}
 	for all := 0; all < callers-1; { // the first is in its flush
 		s.mu.Lock()

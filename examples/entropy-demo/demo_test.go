@@ -23,10 +23,10 @@ func TestTheDemonstration(t *testing.T) {
 		t.Skip("it starts a control plane and a worker")
 	}
 	bin := t.TempDir()
-	program.Compile(t, bin, "github.com/entropy-fabric/entropy/cmd/entropy", ".")
+	program.Compile(t, bin, ".")
 	play := func(args ...string) (string, error) {
 		var out bytes.Buffer
-		demo := exec.Command(filepath.Join(bin, "entropy-demo"), append([]string{"-verdict=false", "-timeout", "3m"}, args...)...)
+		demo := exec.Command(filepath.Join(bin, "entropy-demo"), append([]string{"-entropy", program.Entropy(t), "-verdict=false", "-timeout", "3m"}, args...)...)
 		demo.Stdout, demo.Stderr = &out, &out
 		demo.Env = append(demo.Environ(), "TMPDIR="+t.TempDir())
 		err := demo.Run()

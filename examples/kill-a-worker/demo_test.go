@@ -26,9 +26,9 @@ func TestTheDemonstration(t *testing.T) {
 		t.Skip("it starts four processes and a batch")
 	}
 	bin := t.TempDir()
-	program.Compile(t, bin, "github.com/entropy-fabric/entropy/cmd/entropy", ".", "./prove")
+	program.Compile(t, bin, ".", "./prove")
 	var out bytes.Buffer
-	demo := exec.Command(filepath.Join(bin, "kill-a-worker"), "-jobs", "100", "-timeout", await.Within(2*time.Minute).String())
+	demo := exec.Command(filepath.Join(bin, "kill-a-worker"), "-entropy", program.Entropy(t), "-jobs", "100", "-timeout", await.Within(2*time.Minute).String())
 	demo.Stdout, demo.Stderr = &out, &out
 	demo.Env = append(demo.Environ(), "TMPDIR="+t.TempDir())
 	if err := demo.Run(); err != nil {

@@ -50,7 +50,7 @@ func buildTree(tree []byte, file string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	for _, c := range [][]string{{"tar", "-x"}, {"go", "build", "-buildvcs=false", "-o", "entropy", "./cmd/entropy"}} {
+	for _, c := range [][]string{{"tar", "-x"}, {"go", "build", "-buildvcs=false", "-ldflags=-s", "-o", "entropy", "./cmd/entropy"}} {
 		cmd := exec.Command(c[0], c[1:]...)
 		cmd.Dir, cmd.Stdin = dir, bytes.NewReader(tree)
 		if out, err := cmd.CombinedOutput(); err != nil {

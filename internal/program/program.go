@@ -52,7 +52,7 @@ func Compile(t testing.TB, dir string, packages ...string) {
 // Build builds programs; without packages it is the entropy binary. What the
 // compiler says goes to standard error.
 func Build(to string, race bool, packages ...string) error {
-	args := []string{"build", "-o", to}
+	args := []string{"build", "-ldflags=-s", "-o", to} // debug information takes half of the time to link
 	if race {
 		args = append(args, "-race")
 	}

@@ -35,6 +35,9 @@ var both = []string{module, module + "/actors/harness", module + "/actors/sim", 
 // first are the packages that wait more than they compute: the others run beside them.
 var first = []string{module + "/fabric", module + "/cmd/entropy", module + "/cluster/executor"}
 
+// late are packages under the race detector that follow the plain ones, which end long before the rest.
+var late = []string{"./examples/...", "./persistence/ledger/..."}
+
 func main() {
 	leftovers.Main()
 	hanging := flag.Duration("hanging", time.Hour, "end a package's tests after this time: they hang")
@@ -67,7 +70,11 @@ func run(ctx context.Context, hanging time.Duration, slowest int) (ok bool, err 
 	defer leftovers.Sweep(dir)
 	slowness := await.Slowness()
 	fmt.Printf("this machine is %.1f times slower than a quick one; the tests' limits fit it\n", slowness)
-	raced, err := packages(ctx, plain, both)
+	raced, err := packages(ctx, slices.Concat(plain, late), both)
+	if err != nil {
+		return false, err
+	}
+	unraced, err := list(ctx, plain...)
 	if err != nil {
 		return false, err
 	}
@@ -76,23 +83,25 @@ func run(ctx context.Context, hanging time.Duration, slowest int) (ok bool, err 
 		return false, fmt.Errorf("build the program: %w", err)
 	}
 	environment := append(os.Environ(), fmt.Sprintf("%s=%.2f", await.SlownessVariable, slowness), program.Variable+"="+binary)
+	// By default, each process with the race detector sleeps for a second before it ends.
+	environment = append(environment, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	r := &report{began: began}
 	// The linter vets, and nobody debugs what is linked here: that takes a twelfth of the time.
 	test := []string{"test", "-json", "-vet=off", "-ldflags=-w", "-timeout=" + hanging.String()}
 	var work sync.WaitGroup
-	for _, args := range [][]string{
-		slices.Concat(test, []string{"-p=1"}, plain),
-		slices.Concat(test, []string{"-race", "-p=2", "-parallel=4"}, raced),
-	} {
-		work.Go(func() { r.follow(command(ctx, environment, args...)) })
-	}
+	work.Go(func() {
+		// Simulations make much garbage and keep little.
+		r.follow(command(ctx, append([]string{"GOGC=400"}, environment...), slices.Concat(test, []string{"-p=1"}, plain)...))
+		r.follow(command(ctx, environment, slices.Concat(test, []string{"-race", "-p=1", "-parallel=4"}, late)...))
+	})
+	r.follow(command(ctx, environment, slices.Concat(test, []string{"-race", "-p=2", "-parallel=4"}, raced)...))
 	work.Wait()
 	if ctx.Err() != nil {
 		return false, fmt.Errorf("stopped: %w", context.Cause(ctx))
 	}
 	r.again(func(pkg, pattern string) *exec.Cmd {
 		args := slices.Concat(test, []string{"-count=1", "-run=" + pattern})
-		if slices.Contains(raced, pkg) {
+		if slices.Contains(raced, pkg) || !slices.Contains(unraced, pkg) {
 			args = append(args, "-race")
 		}
 		return command(ctx, environment, append(args, pkg)...)
@@ -110,22 +119,26 @@ func command(ctx context.Context, environment []string, args ...string) *exec.Cm
 	return c
 }
 
-// packages lists the packages of the module without those that are run plainly
-// only, in the order in which to start them.
+// list returns the packages that patterns name.
+func list(ctx context.Context, patterns ...string) ([]string, error) {
+	c := exec.CommandContext(ctx, "go", append([]string{"list"}, patterns...)...)
+	c.Stderr = os.Stderr
+	out, err := c.Output()
+	if err != nil {
+		return nil, fmt.Errorf("list the packages: %w", err)
+	}
+	return strings.Fields(string(out)), nil
+}
+
+// packages lists the packages of the module without some, in the order in which to start them.
 func packages(ctx context.Context, without, but []string) ([]string, error) {
-	list := func(patterns ...string) ([]string, error) {
-		c := exec.CommandContext(ctx, "go", append([]string{"list"}, patterns...)...)
-		c.Stderr = os.Stderr
-		out, err := c.Output()
-		return strings.Fields(string(out)), err
-	}
-	all, err := list("./...")
+	all, err := list(ctx, "./...")
 	if err != nil {
-		return nil, fmt.Errorf("list the packages: %w", err)
+		return nil, err
 	}
-	left, err := list(without...)
+	left, err := list(ctx, without...)
 	if err != nil {
-		return nil, fmt.Errorf("list the packages: %w", err)
+		return nil, err
 	}
 	rest := slices.DeleteFunc(all, func(p string) bool {
 		return slices.Contains(left, p) && !slices.Contains(but, p) || slices.Contains(first, p)

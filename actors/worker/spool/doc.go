@@ -16,9 +16,9 @@
 //
 // Each record is a length, a CRC-32C and a JSON body. The first is the header
 // with the spool's id. A group of records is made durable by one fsync: the
-// syncer begins it as soon as a caller waits for one of them, else after 50 ms. When most of
-// the file is about decided assignments it is rewritten beside the old one and
-// renamed over it.
+// syncer begins it as soon as a caller waits for one of them, else after 50 ms.
+// When most of the file is about decided assignments it is rewritten beside the
+// old one and renamed over it.
 //
 // At open, the file is read up to the first record that is incomplete or does
 // not match its CRC. What follows is cut off and kept in a file of its own.

@@ -22,6 +22,7 @@
 // The supervisor starts the jobs through a process that does nothing else; see
 // parent.go. A job that kills its parent kills only that: the kernel hands the
 // other jobs to the supervisor, which starts another parent for the next.
+// Many requests may wait for the parent at a time; see line.go.
 //
 // # How a process tree is held
 //
