@@ -220,7 +220,10 @@ func (s *story) react(ctx context.Context) error {
 	}
 	s.cured = s.feed.at()
 	say("   Executor %s has it done in %s: the job is %s now.", s.action.Attempts[0].Executor, s.action.FinishedAt.Sub(s.action.CreatedAt).Round(time.Millisecond), s.result)
-	return nil
+	return until(ctx, 30*time.Second, "the ledger has the action's end", func() (bool, error) { // it follows the journal with a delay
+		page, err := s.lab.client.Ledger(ctx, entropy.LedgerFilter{Types: []string{"action.succeeded"}, Limit: 1})
+		return len(page.Entries) > 0, err
+	})
 }
 
 // heal goes on measuring until the deviation has ended.
