@@ -209,6 +209,10 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if err = c.openIdentity(ctx); err != nil {
 		return nil, err
 	}
+	// A migration of the ledger may take minutes. The clock of the leases must not run meanwhile.
+	if c.ledger, err = openOrReplace(ctx, filepath.Join(c.cfg.DataDir, LedgerFile), c.cfg.Logger); err != nil {
+		return nil, err
+	}
 	opened := make(chan struct{})
 	if err = c.openBus(ctx, opened); err != nil {
 		return nil, err
@@ -219,7 +223,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		return nil, err
 	}
 	c.running.Store(c.system)
-	if err = c.openLedger(ctx); err != nil {
+	if err = c.connectLedger(ctx); err != nil {
 		return nil, err
 	}
 	if err = c.openGossip(); err != nil {

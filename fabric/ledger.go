@@ -24,17 +24,14 @@ const (
 	HashKeyFile = "hash.key" // keys the hashes of personal data; without it they cannot be compared any more
 )
 
-// openLedger opens the ledger and the inbox before it.
-func (c *Control) openLedger(ctx context.Context) error {
+// connectLedger gives the ledger its inbox, its followers and the journal's events.
+func (c *Control) connectLedger(ctx context.Context) error {
 	rules := c.cfg.Normalize
 	key, err := hashKey(filepath.Join(c.cfg.DataDir, HashKeyFile))
 	if err != nil {
 		return err
 	}
 	rules.HashKey = key
-	if c.ledger, err = openOrReplace(ctx, filepath.Join(c.cfg.DataDir, LedgerFile), c.cfg.Logger); err != nil {
-		return err
-	}
 	if err = c.ledger.Refer(ctx, c.journal); err != nil {
 		return err
 	}
@@ -65,6 +62,10 @@ func (c *Control) openLedger(ctx context.Context) error {
 // openOrReplace opens the ledger. One that is damaged is set aside: no job needs it, and
 // the journal fills a new one.
 func openOrReplace(ctx context.Context, path string, log *slog.Logger) (*ledgerdb.Ledger, error) {
+	slow := time.AfterFunc(2*time.Second, func() {
+		log.Warn("the ledger is still opening; after an upgrade it is converted once, in about ten seconds for a million events", "file", path)
+	})
+	defer slow.Stop()
 	l, err := ledgerdb.Open(ctx, path)
 	if entropy.ErrorCode(err) != entropy.CodeConflict {
 		return l, err

@@ -24,15 +24,16 @@ func (l *Ledger) Events(ctx context.Context, f entropy.LedgerFilter) (entropy.Le
 		through = page.Entries[n-1].Row
 	}
 	var facts []entropy.LedgerEntry
+	var unread error
 	err = l.eachFact(ctx, &f, int64(through), func(a fact) bool {
 		var e entropy.LedgerEntry
-		if e, err = a.entry(f.Decoded); err != nil {
+		if e, unread = a.entry(f.Decoded); unread != nil {
 			return false
 		}
 		facts = append(withRoom(facts, &f, through), e)
 		return len(facts) < limit(f.Limit)
 	})
-	if len(facts) > 0 && err == nil {
+	if err = cmp.Or(err, unread); len(facts) > 0 && err == nil {
 		facts = append(facts, page.Entries...)
 		slices.SortFunc(facts, func(a, b entropy.LedgerEntry) int { return cmp.Compare(a.Row, b.Row) })
 		page.Entries = facts[:min(len(facts), limit(f.Limit))]
