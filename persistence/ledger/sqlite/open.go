@@ -2,6 +2,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	_ "embed"
@@ -149,6 +150,20 @@ func (l *Ledger) migrate(ctx context.Context) error {
 	case have == len(migrations):
 		return nil
 	}
+	err := l.convert(ctx, have)
+	if have == 0 {
+		return err
+	}
+	_, emptying := l.w.ExecContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)") // the log may be as large as the file, also after a failure
+	if err = cmp.Or(err, emptying); entropy.ErrorCode(l.classify(err)) == entropy.CodeDiskFull {
+		return entropy.Errorf(entropy.CodeDiskFull, "the disk has no room to convert it to format %d; nothing is lost", len(migrations)).
+			WithHint("free twice the size of that file, and start again")
+	}
+	return err
+}
+
+// convert runs the migrations from a format on, in one transaction.
+func (l *Ledger) convert(ctx context.Context, have int) error {
 	tx, err := l.w.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -164,11 +179,7 @@ func (l *Ledger) migrate(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := tx.Commit(); err != nil || have == 0 {
-		return err
-	}
-	_, err = l.w.ExecContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)") // the log may be as large as the file
-	return err
+	return tx.Commit()
 }
 
 // Close releases the file. It is idempotent.
