@@ -10,9 +10,9 @@ import (
 
 // The garbage that a control plane may gather before it collects.
 const (
-	heapRoom    = 512 << 20       // bytes of garbage, less two for each live byte
+	heapRoom    = 400 << 20       // bytes of garbage, less two for each live byte
 	mostGrowth  = 400             // percent of a small live heap
-	leastGrowth = 40              // percent of any
+	leastGrowth = 30              // percent of any
 	enough      = 4 * time.Second // between two collections: rarer ones save nothing
 )
 
