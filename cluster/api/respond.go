@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/identity"
 )
 
 // statusError is an [entropy.Error] with another HTTP status than its code's.
@@ -73,9 +74,8 @@ func (s *Server) fail(w *response, r *http.Request, err error) {
 	}
 	e := s.public(r, err)
 	level := slog.LevelDebug
-	tried := r.Header.Get("Authorization") != "" || r.Pattern == "POST /v1/session" // to come in
-	if e.Code.HTTPStatus() >= 500 || e.Code == entropy.CodeUnauthorized && tried || e.Code == entropy.CodeForbidden && s.failed.Take(remote(r)) {
-		level = slog.LevelWarn // nobody can fill the log with failed attempts: see unauthorized
+	if s.warns(r, e.Code, err) {
+		level = slog.LevelWarn
 	}
 	s.conf.Logger.Log(r.Context(), level, "request failed", "method", r.Method, "route", r.Pattern, "code", e.Code,
 		"error", err, "principal", entropy.PrincipalFrom(r.Context()).String(), "from", remote(r))
@@ -83,6 +83,20 @@ func (s *Server) fail(w *response, r *http.Request, err error) {
 	if e.Code == entropy.CodeTooLarge {
 		w.drain(r)
 	}
+}
+
+// warns reports whether a failed request deserves a warning. Nobody can fill the log with
+// failed attempts: see unauthorized.
+func (s *Server) warns(r *http.Request, code entropy.Code, err error) bool {
+	switch {
+	case code == entropy.CodeForbidden, errors.Is(err, identity.ErrRepeated):
+		return s.failed.Take(remote(r))
+	case errors.Is(err, identity.ErrStale): // every worker learns the run this way, after a start of either side
+		return false
+	case code == entropy.CodeUnauthorized:
+		return r.Header.Get("Authorization") != "" || r.Pattern == "POST /v1/session" // somebody tried to come in
+	}
+	return code.HTTPStatus() >= 500
 }
 
 // public returns what a client may know of an error: an [entropy.Error] as it

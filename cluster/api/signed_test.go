@@ -130,6 +130,7 @@ func TestHeardOnTheWire(t *testing.T) {
 			}
 			change(&s)
 			if key != nil {
+				r.Header.Del(entropy.HeaderRunKey) // with it, no signature by Ed25519 is even tried
 				s.Sign(key, entropy.SignedCall{KeyHash: identity.Hash(w.key("w1")), Method: r.Method, Target: entropy.SignedTarget(r.URL), Epoch: r.Header.Get(entropy.HeaderEpoch)})
 			}
 			r.Header.Set(entropy.HeaderSignature, s.String())
@@ -233,6 +234,28 @@ func TestSignedForAnotherTime(t *testing.T) {
 	}
 	if n := beat(c); n != 2 {
 		t.Errorf("after a restart, a heartbeat took %d calls", n)
+	}
+	if log := w.log.String() + next.log.String(); strings.Contains(log, "level=WARN") {
+		t.Errorf("a start or another time caused a warning:\n%s", log)
+	}
+}
+
+// A call that comes twice causes a warning, but its repetitions cannot fill the log.
+func TestRepeatedCallWarns(t *testing.T) {
+	m := entropytest.NewMemory()
+	w := newWorld(t, m, m, func(c *api.Config) { c.Now = func() time.Time { return time.Unix(1_800_000_000, 0) } })
+	c, reply, tap := w.tapped("w1")
+	if _, err := c.Heartbeat(t.Context(), entropy.Heartbeat{Incarnation: reply.Incarnation, Seq: 1}); err != nil {
+		t.Fatal(err)
+	}
+	const repeats = 70 // an address may fail 60 times at once
+	for range repeats {
+		if status, signFor := tap.send(t, tap.last(), nil); status != 401 || signFor == "" {
+			t.Fatalf("the same again: %d %q", status, signFor)
+		}
+	}
+	if n := strings.Count(w.log.String(), "level=WARN"); n == 0 || n >= repeats {
+		t.Errorf("%d repetitions caused %d warnings", repeats, n)
 	}
 }
 

@@ -3,6 +3,7 @@ package identity
 import (
 	"crypto/ed25519"
 	"crypto/sha256"
+	"fmt"
 	"hash"
 	"io"
 	"net/http"
@@ -37,6 +38,9 @@ const (
 // says what to sign for, and the worker repeats the call.
 var ErrStale = entropy.Errorf(entropy.CodeUnauthorized, "the call was signed for another run of the control plane or another time, or it came twice").
 	WithHint("sign it again, for what the header %s says; entropy worker does so by itself", entropy.HeaderSignFor)
+
+// ErrRepeated is the [ErrStale] of a valid signature that was heard before, or may have been.
+var ErrRepeated = fmt.Errorf("repeated signature: %w", ErrStale)
 
 // boundKey is the public key that belongs to a worker's key.
 type boundKey struct {
@@ -118,7 +122,7 @@ func (a *Authenticator) first(r *http.Request, key Credential, s *entropy.Signat
 		return errUnauthorized
 	}
 	if !a.heard.first([16]byte(s.Value[:16]), s.Run.Time, now.Time) {
-		return ErrStale
+		return ErrRepeated
 	}
 	if r.Body != nil && !entropy.NamesContent(r.URL.Path) {
 		r.Body = &signedBody{r.Body, sha256.New(), s.Body}
