@@ -34,7 +34,8 @@ const shm = "/dev/shm"
 // below it, and returns their exit code. A TestMain that starts processes ends with
 // os.Exit(leftovers.Run(m)), after the parts that the binary plays itself.
 func Run(m *testing.M) int {
-	Main()                              // in the guard that an earlier Run has started of this binary
+	Main() // in the guard that an earlier Run has started of this binary
+	hideEngines()
 	if os.Getenv(guardVariable) != "" { // the whole run has a guard
 		return m.Run()
 	}
@@ -46,6 +47,18 @@ func Run(m *testing.M) int {
 	code := m.Run()
 	Sweep(dir)
 	return code
+}
+
+// hideEngines keeps the tests' workers from the machine's container engines, which a worker
+// probes by default. A test that sets up an engine overrides these variables.
+func hideEngines() {
+	const nowhere = os.DevNull + "/none"
+	_ = os.Setenv("CONTAINERS_CONF", nowhere) // podman does not start without this file
+	_ = os.Setenv("DOCKER_HOST", "unix://"+nowhere)
+	_ = os.Setenv("CONTAINERD_ADDRESS", nowhere)
+	for _, name := range []string{"DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"} {
+		_ = os.Unsetenv(name)
+	}
 }
 
 // Guard makes a directory for temporary files, which this process and those it

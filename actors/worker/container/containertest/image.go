@@ -32,10 +32,16 @@ func Each(t *testing.T, f func(t *testing.T, r *container.Runtime)) {
 	}
 }
 
-// Docker makes the machine's docker ready for a test: [Image] is there until the
-// test ends. It skips the test where no daemon answers.
+// Docker makes a daemon ready for a test: [Image] is there until the test ends.
+// ENTROPY_TEST_DOCKER_HOST gives the address of a daemon that was started for the tests.
+// Without one Docker skips the test: it never looks for the machine's own daemon.
 func Docker(t testing.TB) *container.Runtime {
 	t.Helper()
+	host := os.Getenv("ENTROPY_TEST_DOCKER_HOST")
+	if host == "" {
+		t.Skip("not checked: ENTROPY_TEST_DOCKER_HOST names no docker daemon for the tests")
+	}
+	t.Setenv("DOCKER_HOST", host)
 	if out, err := command(container.Docker, "info"); err != nil {
 		t.Skip("not checked: docker does not answer on this machine: " + container.LastLine(out))
 	}
