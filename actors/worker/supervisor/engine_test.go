@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -233,25 +234,63 @@ func TestStop(t *testing.T) {
 // before trust in its lease ends; a renewal moves that.
 func TestContractEndsBeforeTrust(t *testing.T) {
 	everyWay(t, func(t *testing.T, e *Engine) {
-		dir := t.TempDir()
-		it := sh("a", fmt.Sprintf(`trap "" TERM; echo $$ > %s/pid; while :; do sleep 0.05; done`, dir))
-		it.Assignment.Spec.Disconnect.Worker = entropy.DisconnectStop
-		it.Trust = boottime.Now() + 700*time.Millisecond
-		begin(t, e, it)
-		trust := boottime.Now() + 1200*time.Millisecond
-		e.Renew([]entropy.AssignmentID{"a"}, trust)
-		c := nextExit(t, e, 0).Completion
-		now := boottime.Now()
-		if c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonContract {
+		pid, trust, seq := beginRenewed(t, e)
+		p, err := os.FindProcess(pid)
+		if err != nil {
+			t.Fatal(err)
+		}
+		e.watch.Add("witness", deadline.Limits{Timeout: trust - killLead/2, Grace: 1}, witness{p})
+		c := nextExit(t, e, seq).Completion
+		e.watch.Remove("witness")
+		if c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonContract || c.Signal != "SIGKILL" {
 			t.Fatalf("completion %+v", c)
 		}
-		if now >= trust || now < trust-700*time.Millisecond {
-			t.Fatalf("ended %s before the end of trust", trust-now)
+		if left := trust - boottime.Now(); left > killLead {
+			t.Fatalf("ended %s before the end of trust", left)
 		}
-		if alive(t, awaitFile(t, dir+"/pid")) {
+		if !gone(pid) {
 			t.Fatal("it is alive")
 		}
 	})
+}
+
+// killLead is how long before the end of trust a job's kill is due.
+const killLead = 200 * time.Millisecond
+
+// witness ends a process by SIGUSR1, unless it was killed before. The watch calls Kill one
+// turn after Term, so it has kept all earlier deadlines by then, however slow the machine is.
+type witness struct{ p *os.Process }
+
+func (witness) Term(entropy.Reason) {}
+
+func (w witness) Kill() { _ = w.p.Signal(syscall.SIGUSR1) }
+
+// beginRenewed starts a job under the contract "stop" that ignores TERM, and renews its lease
+// once. If the lease is too short for these steps, it starts another job with a longer one.
+// The job's exit follows seq.
+func beginRenewed(t *testing.T, e *Engine) (pid int, trust time.Duration, seq uint64) {
+	t.Helper()
+	for room := 200 * time.Millisecond; room < await.Within(10*time.Second); room *= 2 {
+		file := filepath.Join(t.TempDir(), "pid")
+		it := sh(fmt.Sprint("a", seq), fmt.Sprintf(`trap "" TERM; echo $$ > %s; exec sleep 600`, file))
+		it.Assignment.Spec.Disconnect.Worker = entropy.DisconnectStop
+		term := boottime.Now() + room
+		it.Trust = term + it.Assignment.Spec.Grace.D() + killLead
+		trust = it.Trust + 400*time.Millisecond
+		begin(t, e, it)
+		e.Renew([]entropy.AssignmentID{it.Assignment.AssignmentID}, trust)
+		await.Until(t, "the job is ready, or late", func() bool {
+			b, _ := os.ReadFile(file)
+			_, err := fmt.Sscan(string(b), &pid)
+			return err == nil || boottime.Now() >= term
+		})
+		if boottime.Now() < term {
+			return pid, trust, seq
+		}
+		seq = nextExit(t, e, seq).Completion.CompletionSeq
+	}
+	t.Fatal("no job began within its lease")
+	return 0, 0, 0
 }
 
 // proves W-6: output of any length does not stop the process. Its beginning and its

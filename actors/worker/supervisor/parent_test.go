@@ -36,8 +36,20 @@ func TestParentKilled(t *testing.T) {
 		seq = list[0].Completion.CompletionSeq
 		return list[0]
 	}
-	kill := `p=$PPID; kill -9 $p; while kill -0 $p 2>/dev/null; do sleep 0.01; done; exit 3`
-	if c := next(sh("killer", kill)).Completion; c.ExitCode == nil || *c.ExitCode != 3 || !strings.Contains(strings.Join(c.Notes, "\n"), "beside it ran job-neighbor") {
+	// The killer lives until the supervisor knows its process. A job that ends before that
+	// is in doubt; see TestParentKilledInBurst.
+	kill := fmt.Sprintf(`cd %s; p=$PPID; kill -9 $p; echo >killed; while kill -0 $p 2>/dev/null || [ ! -e known ]; do sleep 0.01; done; exit 3`, dir)
+	if errs, err := s.client.Start(ctx, []StartItem{sh("killer", kill)}); err != nil || errs[0] != nil {
+		t.Fatal(err, errs)
+	}
+	awaitFile(t, dir+"/killed")
+	if _, err := s.client.Held(ctx); err != nil { // it waits for the starts in progress
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(dir+"/known", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if c := next().Completion; c.ExitCode == nil || *c.ExitCode != 3 || !strings.Contains(strings.Join(c.Notes, "\n"), "beside it ran job-neighbor") {
 		t.Errorf("the killer: %+v", c)
 	}
 	if c := next(sh("after", "exit 5")).Completion; c.ExitCode == nil || *c.ExitCode != 5 {
