@@ -222,12 +222,14 @@ func (p *packing) packSome(ctx context.Context, logs []restingLog) error {
 	}
 	var read []restingLog
 	for _, l := range logs {
-		var summed int64
-		if err := db.QueryRowContext(ctx, "SELECT coalesce(max(size), 0) FROM checksum WHERE assignment=? AND stream=?", l.assignment, l.stream).Scan(&summed); err != nil {
-			return err
-		}
-		if !l.small && p.s.LogSize(l.assignment, l.stream) <= summed {
-			continue
+		if !l.small {
+			var summed int64
+			if err := db.QueryRowContext(ctx, "SELECT coalesce(max(size), 0) FROM checksum WHERE assignment=? AND stream=?", l.assignment, l.stream).Scan(&summed); err != nil {
+				return err
+			}
+			if p.s.LogSize(l.assignment, l.stream) <= summed {
+				continue
+			}
 		}
 		if err := p.readLog(ctx, &l); err == nil {
 			read = append(read, l)
