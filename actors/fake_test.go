@@ -33,6 +33,7 @@ type memory struct {
 	lie      func(entropy.Change) error // as fail, but the change is stored all the same
 	readOnly bool
 	hold     chan struct{} // not nil: appends wait until it is closed
+	saves    chan struct{} // not nil: each save of liveness waits for a token
 
 	unreadable error // what reading the queue gives
 }
@@ -349,6 +350,12 @@ func (m *memory) EachWake(_ context.Context, f func(entropy.JobID, time.Time) er
 }
 
 func (m *memory) SaveLiveness(_ context.Context, l actors.Liveness) error {
+	m.mu.Lock()
+	saves := m.saves
+	m.mu.Unlock()
+	if saves != nil {
+		<-saves
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.readOnly {

@@ -2,7 +2,9 @@ package actors_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -70,6 +72,39 @@ func TestHeardWhileTheDiskIsFull(t *testing.T) {
 		l.want(id, entropy.Running)
 		l.pass(time.Second)
 		l.want(id, entropy.Retrying)
+	})
+}
+
+// proves L-2, L-3: workers that return together share a save. None is answered before a
+// save that holds its own heartbeat is durable.
+func TestReturningWorkersShareASave(t *testing.T) {
+	inLab(t, func(l *lab) {
+		workers := []*node{l.worker("w1"), l.worker("w2"), l.worker("w3"), l.worker("w4")}
+		l.pass(13 * time.Second) // the clock stands from here on, so no periodic save begins
+		saves := make(chan struct{})
+		defer close(saves)
+		l.journal.mu.Lock()
+		l.journal.saves = saves
+		l.journal.mu.Unlock()
+		var answered atomic.Int64
+		for _, w := range workers {
+			go func() {
+				if _, err := l.sys.Heartbeat(w.ctx, entropy.Heartbeat{Incarnation: w.incarnation, Seq: 1}); err != nil {
+					t.Error(err)
+				}
+				answered.Add(1)
+			}()
+			synctest.Wait()
+		}
+		for done, want := range []int64{0, 1, 4} { // the first save began before the other three were heard
+			if done > 0 {
+				saves <- struct{}{}
+				synctest.Wait()
+			}
+			if got := answered.Load(); got != want {
+				l.t.Fatalf("%d workers are answered after %d saves, want %d", got, done, want)
+			}
+		}
 	})
 }
 

@@ -1,0 +1,52 @@
+package sqlite_test
+
+import (
+	"database/sql"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+)
+
+// proves P-4: a conversion that fills the disk before its commit gives back the room of its
+// write-ahead log, says what to do, and loses nothing.
+func TestConversionOnAFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
+		t.Skipf("no tmpfs can be mounted here: %v", err)
+	}
+	t.Cleanup(func() { succeed(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	const events, room = 300, 96 << 10
+	path, filler := filepath.Join(dir, "ledger.db"), filepath.Join(dir, "filler")
+	var obs []entropy.Observation
+	for i := range events {
+		obs = append(obs, observation(fmt.Sprint(i), fmt.Sprint("order:", i), "placed", at))
+	}
+	old(t, path, obs)
+	succeed(t, os.WriteFile(filler, make([]byte, 4<<20-length(t, path)-room), 0o600))
+	// SQLite removes the log with the last connection. Another one keeps it there.
+	other, err := sql.Open("sqlite3", path)
+	succeed(t, err)
+	defer other.Close()
+	_, err = other.Exec("PRAGMA journal_mode=WAL; SELECT count(*) FROM event")
+	succeed(t, err)
+
+	_, err = sqlite.Open(ctx, path)
+	if entropy.ErrorCode(err) != entropy.CodeDiskFull || !strings.Contains(entropy.AsError(err).Hint, "start again") {
+		t.Errorf("the conversion ended with %v", err)
+	}
+	if log, err := os.Stat(path + "-wal"); err == nil && log.Size() > 0 {
+		t.Errorf("the log keeps %d bytes", log.Size())
+	}
+
+	succeed(t, os.Remove(filler))
+	if n := count(t, open(t, path)); n != events {
+		t.Errorf("%d of %d events are left", n, events)
+	}
+	whole(t, path)
+}
