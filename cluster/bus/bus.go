@@ -89,7 +89,7 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("bus: %w", err)
 	}
-	if b.embedded != nil && b.embedded.starting.Load() {
+	if b.starting() {
 		b.working.Go(func() { b.startLate(run) })
 	} else {
 		err := b.prepare(ctx)
@@ -120,7 +120,11 @@ func (b *Bus) options(ctx context.Context) (options []nats.Option, err error) {
 		nats.MaxReconnects(-1), nats.ReconnectWait(200 * time.Millisecond), nats.ReconnectJitter(200*time.Millisecond, 200*time.Millisecond),
 		nats.ReconnectBufSize(-1), nats.PingInterval(10 * time.Second), nats.MaxPingsOutstanding(2),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.Logger.Warn("bus", "error", err) }),
-		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { b.changed(); c.Logger.Warn("the bus is gone", "error", err) }),
+		nats.DisconnectErrHandler(func(nc *nats.Conn, err error) {
+			if b.changed(); err != nil || !nc.IsClosed() {
+				c.Logger.Warn("the bus is gone", "error", err)
+			}
+		}),
 		nats.ReconnectHandler(func(*nats.Conn) { b.changed(); c.Logger.Info("the bus is back"); b.turnOver() }),
 	}
 	patient := []nats.Option{nats.RetryOnFailedConnect(true), nats.IgnoreAuthErrorAbort(), nats.ConnectHandler(func(*nats.Conn) { b.changed(); b.turnOver() })}
@@ -136,7 +140,7 @@ func (b *Bus) options(ctx context.Context) (options []nats.Option, err error) {
 		if b.embedded, err = startEmbedded(ctx, c, public); err != nil {
 			return nil, err
 		}
-		if b.embedded.starting.Load() {
+		if b.starting() {
 			options = append(options, patient...)
 		}
 		return append(options, nats.InProcessServer(b.embedded), nats.Nkey(public, key.Sign)), nil

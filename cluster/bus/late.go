@@ -23,6 +23,9 @@ var errStarting = errors.New("it is reading its streams")
 // holds reports whether the files below dir have at least so many bytes.
 func holds(dir string, bytes int64) bool {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error { // the server reports what cannot be read
+		if bytes <= 0 {
+			return fs.SkipAll
+		}
 		if err != nil || d.IsDir() {
 			return err
 		}
@@ -35,22 +38,22 @@ func holds(dir string, bytes int64) bool {
 	return bytes <= 0
 }
 
-// postpone finds the address at which the server will listen. One that is taken is an error at once.
+// postpone takes the address of the server, and keeps it until the server starts. One that is
+// taken is an error at once.
 func (e *embedded) postpone(ctx context.Context) error {
 	if e.cfg.Listen != "" {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", e.cfg.Listen)
 		if err != nil {
 			return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus does not start: %v", err).WithHint("is the address %s free?", e.cfg.Listen)
 		}
-		e.planned = l.Addr()
-		e.port = e.planned.(*net.TCPAddr).Port
-		if err := l.Close(); err != nil {
-			return err
-		}
+		e.reserved, e.port = l, l.Addr().(*net.TCPAddr).Port
 	}
 	e.starting.Store(true)
 	return nil
 }
+
+// starting reports whether the first start of an embedded server is postponed or under way.
+func (b *Bus) starting() bool { return b.embedded != nil && b.embedded.starting.Load() }
 
 // startLate starts the postponed server and waits for the connection. If that fails, watch tries again.
 func (b *Bus) startLate(ctx context.Context) {

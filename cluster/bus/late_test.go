@@ -38,6 +38,10 @@ func TestLargeStoreStartsLate(t *testing.T) {
 	if early.Connected || !strings.Contains(early.Problem, "is starting") {
 		t.Errorf("while it starts: %+v", early)
 	}
+	if other, err := new(net.ListenConfig).Listen(t.Context(), "tcp", early.Address); err == nil {
+		other.Close()
+		t.Error("another program can take the address meanwhile")
+	}
 	must(t, b.EnsureCommand(t.Context(), "meanwhile"))
 	wantCode(t, b.Publish(t.Context(), SubjectRequested, "early", []byte("{}")), entropy.CodeUnavailable)
 

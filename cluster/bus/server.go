@@ -28,8 +28,8 @@ type embedded struct {
 	cfg  *Config
 	auth *authenticator
 
-	starting atomic.Bool // the first start is postponed or under way: nobody is to wait for mu
-	planned  net.Addr    // where it will listen then
+	starting atomic.Bool  // the first start is postponed or under way: nobody is to wait for mu
+	reserved net.Listener // keeps its address until then
 
 	mu     sync.Mutex
 	server *server.Server // nil once closed, and while it could not be started
@@ -187,6 +187,9 @@ func (e *embedded) restart() error {
 }
 
 func (e *embedded) end() {
+	if e.reserved != nil {
+		_ = e.reserved.Close() // it may be closed already
+	}
 	if e.server != nil {
 		e.server.Shutdown()
 		e.server.WaitForShutdown()
@@ -202,12 +205,15 @@ func (e *embedded) close() {
 }
 
 func (e *embedded) addr() net.Addr {
+	if e.cfg.Listen == "" {
+		return nil
+	}
 	if e.starting.Load() {
-		return e.planned
+		return e.reserved.Addr()
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.server == nil || e.cfg.Listen == "" {
+	if e.server == nil {
 		return nil
 	}
 	return e.server.Addr()

@@ -201,7 +201,7 @@ func (b *Bus) EnsureCommand(ctx context.Context, command string) error {
 		return invalidToken("command", command)
 	}
 	b.mu.Lock()
-	if b.embedded != nil && b.embedded.starting.Load() {
+	if b.starting() {
 		b.commands[command] = true // ensure makes it
 	}
 	known := b.commands[command]
