@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"database/sql/driver"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -37,36 +38,58 @@ const queueRows = 1_000
 // returns an error, which it returns. It does not see one moment: it reads in
 // pieces. It is made for the start, before anything changes.
 func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error {
-	// The driver makes a value of every column, which takes most of the time. So the columns in
-	// which jobs seldom differ come as one, and not at all for a job that is like the first of its piece.
+	// The driver makes a value of every column, which takes most of the time. So a piece comes as
+	// one row, with a line for each job. The columns in which jobs seldom differ come as one
+	// word, and not at all for a job that is like the first of its piece.
 	const (
-		piece = ` FROM job WHERE state='pending' AND state NOT IN ('assigned', 'running') AND ordinal > ?1 ORDER BY ordinal LIMIT `
-		kind  = `priority, held, excluded, queue, tenant, demand, handler`
-		sql   = `SELECT ordinal, id, eligible_ms, iif(ordinal > (SELECT ordinal` + piece + `1) AND (` + kind + `) = (SELECT ` + kind + piece + `1),
-			NULL, concat_ws(char(10), priority, held, excluded, queue, tenant, demand || ' ', handler || ' '))` + piece + `?2`
+		pending = ` FROM job WHERE state='pending' AND state NOT IN ('assigned', 'running') AND ordinal > ?1 ORDER BY ordinal LIMIT `
+		kind    = `priority, held, excluded, queue, tenant, demand, handler`
+		word    = `iif(ordinal > (SELECT ordinal` + pending + `1) AND (` + kind + `) = (SELECT ` + kind + pending + `1),
+			'', hex(concat_ws(char(10), priority, held, excluded, queue, tenant, demand || ' ', handler || ' ')))`
 	)
-	kinds, rows := make(map[string]QueuedJob), 0
-	return scan(ctx, r, sql, queueRows, f, func(row []driver.Value) (q QueuedJob, err error) {
-		q, known := kinds[str(row[3])]
-		if !known {
-			if q, err = decodeQueued(str(row[3])); err != nil {
-				return q, fmt.Errorf("job %s: %w", str(row[1]), err)
-			}
-			kinds[str(row[3])] = q
+	sql := `SELECT max(ordinal), group_concat(line, char(10)) FROM (SELECT ordinal, concat(id, ' ', ifnull(eligible_ms, 0), ' ', ` + word + `) AS line` +
+		pending + strconv.Itoa(queueRows) + `) HAVING count(*) > 0 LIMIT ?2`
+	kinds := make(queuedKinds)
+	return scan(ctx, r, sql, 1, func(lines string) error { return kinds.each(lines, f) },
+		func(row []driver.Value) (string, error) { return str(row[1]), nil })
+}
+
+// queuedKinds holds what like jobs share, by its word. The empty word means the first job of the piece.
+type queuedKinds map[string]QueuedJob
+
+// each calls f for the jobs of one piece.
+func (kinds queuedKinds) each(lines string, f func(QueuedJob) error) error {
+	delete(kinds, "")
+	first := true
+	for line := range strings.SplitSeq(lines, "\n") {
+		id, rest, _ := strings.Cut(line, " ")
+		eligible, word, _ := strings.Cut(rest, " ")
+		ms, err := strconv.ParseInt(eligible, 10, 64)
+		q, known := kinds[word]
+		if err == nil && !known {
+			q, err = decodeQueued(word)
+			kinds[strings.Clone(word)] = q
 		}
-		if rows++; rows%queueRows == 1 {
-			kinds[""] = q
+		if err != nil {
+			return fmt.Errorf("job %s: %w", id, err)
 		}
-		q.ID, q.EligibleAt = entropy.JobID(str(row[1])), time.UnixMilli(num(row[2])).UTC()
-		return q, nil
-	})
+		if first {
+			kinds[""], first = q, false
+		}
+		q.ID, q.EligibleAt = entropy.JobID(strings.Clone(id)), time.UnixMilli(ms).UTC()
+		if err := f(q); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // decodeQueued reads the joined columns of EachQueued. Those that may be empty end in a
 // space, because some versions of SQLite leave empty ones out.
-func decodeQueued(joined string) (q QueuedJob, err error) {
-	f := strings.SplitN(joined, "\n", 7)
-	if len(f) < 7 {
+func decodeQueued(word string) (q QueuedJob, err error) {
+	joined, err := hex.DecodeString(word)
+	f := strings.SplitN(string(joined), "\n", 7)
+	if err != nil || len(f) < 7 {
 		return q, fmt.Errorf("its row is damaged: %.200q", joined)
 	}
 	q = QueuedJob{Held: f[1] != "0", HasExclusions: f[2] != "0", Queue: f[3], Tenant: f[4], Demand: new(entropy.Demand), Handler: strings.TrimSuffix(f[6], " ")}
