@@ -8,16 +8,26 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// entry is one queued job. There may be millions, so most take 64 bytes in all.
-type entry struct {
+// record is what the index holds of every queued job. There may be millions, so it is small
+// and has no pointer: the collector would follow each of them in every cycle.
+type record struct {
 	uuid       uuid // its ID, unless it has a name
 	key        int64
 	at         int64 // since when it waits, Unix nanoseconds
-	level      int32 // its priority now
-	pos        int32 // in the heap of its group, or in its lane's
-	group      *group
 	runTimeout time.Duration
-	*extras    // shared by all that have none: call own before a change
+	level      int32  // its priority now
+	pos        int32  // in the heap of its group, or in its lane's
+	number     uint32 // in the index
+	groupIndex int32
+}
+
+// entry refers to one queued job. Two entries are of the same job when their records are the
+// same. The zero entry is of none.
+type entry struct {
+	_ [0]func() // forbids ==
+	*record
+	*extras // may be shared by all that have none: call index.own before a change
+	group   *group
 }
 
 // extras is what few entries have.
@@ -32,23 +42,9 @@ type extras struct {
 
 var noExtras = new(extras)
 
-// reset makes e the new entry of a job.
-func (e *entry) reset(id entropy.JobID) {
-	*e = entry{extras: noExtras}
-	if !e.uuid.parse(id) {
-		e.own().name = id
-	}
-}
+func (e entry) exists() bool { return e.record != nil }
 
-// own returns the entry's extras for a change.
-func (e *entry) own() *extras {
-	if e.extras == noExtras {
-		e.extras = new(extras)
-	}
-	return e.extras
-}
-
-func (e *entry) id() entropy.JobID {
+func (e entry) id() entropy.JobID {
 	if e.name != "" {
 		return e.name
 	}
@@ -57,7 +53,7 @@ func (e *entry) id() entropy.JobID {
 }
 
 // is reports whether the entry is that of a job.
-func (e *entry) is(id entropy.JobID) bool {
+func (e entry) is(id entropy.JobID) bool {
 	if e.name != "" {
 		return e.name == id
 	}
@@ -65,7 +61,7 @@ func (e *entry) is(id entropy.JobID) bool {
 	return string(text[:]) == string(id)
 }
 
-func (e *entry) before(o *entry) bool {
+func (e entry) before(o entry) bool {
 	switch {
 	case e.key != o.key:
 		return e.key < o.key

@@ -15,17 +15,17 @@ func TestEntriesKeepTheirIDs(t *testing.T) {
 		"01a2a9ae-c202-700b-b744-f73598afa2ca.7": false, "0": false, "build": false,
 	}
 	for a, want := range compact {
-		e := new(index).add(a)
+		e := new(index).add(a, new(group))
 		if e.id() != a || (e.extras == noExtras) != want {
 			t.Errorf("%s is kept as %s, with the name %q", a, e.id(), e.name)
 		}
 		for b := range compact {
-			if e.is(b) != (a == b) || e.before(new(index).add(b)) != (a < b) {
+			if e.is(b) != (a == b) || e.before(new(index).add(b, new(group))) != (a < b) {
 				t.Errorf("%s and %s are confused", a, b)
 			}
 		}
 	}
-	if size := unsafe.Sizeof(entry{}); size > 64 {
-		t.Errorf("an entry has %d bytes", size)
+	if size := unsafe.Sizeof(record{}); size > 56 {
+		t.Errorf("a record has %d bytes", size)
 	}
 }

@@ -42,7 +42,7 @@ const maxCounted = 10_000
 // queued has no hurdles here.
 func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hurdle, never bool) {
 	e := p.queued.get(id)
-	if e == nil {
+	if !e.exists() {
 		return nil, false
 	}
 	x := &explainer{p: p, e: e, g: e.group, now: p.tick(now)}
@@ -64,7 +64,7 @@ func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hu
 
 type explainer struct {
 	p       *Planner
-	e       *entry
+	e       entry
 	g       *group
 	now     time.Time
 	able    []*node // those that could run it if all of them were free
@@ -257,7 +257,7 @@ func (x *explainer) policies() {
 func (x *explainer) key() {
 	if l := x.e.lane; l != nil && l.key.holder != "" {
 		x.add(KeyHeld, "entropy explain "+string(l.key.holder), "only one job of the key %s runs at a time, and %s does", l.key.name, l.key.holder)
-	} else if l != nil && l.head != x.e {
+	} else if l != nil && l.head.record != x.e.record {
 		x.add(KeyHeld, "entropy explain "+string(l.head.id()), "only one job of the key %s runs at a time, and %s goes first", l.key.name, l.head.id())
 	}
 }
@@ -272,7 +272,7 @@ func (x *explainer) room() {
 	var soonest time.Time
 	for _, n := range x.here {
 		if i := n.fits(x.g.needs); i >= 0 {
-			if n.reserved == nil || n.reserved.entry == x.e || x.p.mayPass(n, x.g, &x.g.needs[i], x.now) {
+			if n.reserved == nil || n.reserved.entry.record == x.e.record || x.p.mayPass(n, x.g, &x.g.needs[i], x.now) {
 				return
 			}
 			kept = string(n.reserved.entry.id())
@@ -313,8 +313,8 @@ func (x *explainer) turn() {
 		if ahead > maxCounted || !slices.ContainsFunc(x.here, func(n *node) bool { return n.able.has(g.index) }) {
 			continue
 		}
-		for _, o := range g.jobs {
-			if o.before(x.e) {
+		for i := range g.jobs.Len() {
+			if g.jobs.at(i).before(x.e) {
 				ahead++
 			}
 			if ahead > maxCounted {

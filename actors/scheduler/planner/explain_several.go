@@ -86,7 +86,7 @@ func (x *explainer) hosts() {
 	}
 	code, fix, rest := x.rest()
 	x.add(code, fix, "%d of %d %s are free; %s", free, n.Fewest(), noun, rest)
-	if x.p.block != nil && x.p.block.entry == x.e {
+	if x.p.block != nil && x.p.block.entry.record == x.e.record {
 		x.add(Reserved, "", "room that becomes free on %s is kept for it", few(names(x.p.block.nodes)))
 	}
 }
@@ -100,7 +100,7 @@ func (x *explainer) rest() (code, fix, text string) {
 		return NoneSchedulable, fix, few(why)
 	}
 	for _, s := range seats {
-		if r := s.host.node.reserved; r != nil && r.entry != x.e {
+		if r := s.host.node.reserved; r != nil && r.entry.record != x.e.record {
 			return Reserved, "entropy explain " + string(r.entry.id()), fmt.Sprintf("%s is kept for %s, which goes first", s.host.node.worker.ID, r.entry.id())
 		}
 	}

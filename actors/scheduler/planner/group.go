@@ -45,28 +45,6 @@ type amount struct {
 	n        entropy.Amount
 }
 
-type jobHeap []*entry
-
-func (h jobHeap) Len() int           { return len(h) }
-func (h jobHeap) Less(i, j int) bool { return h[i].before(h[j]) }
-func (h jobHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].pos, h[j].pos = int32(i), int32(j)
-}
-func (h *jobHeap) Push(x any) {
-	e := x.(*entry)
-	e.pos = int32(len(*h))
-	*h = append(*h, e)
-}
-func (h *jobHeap) Pop() any {
-	old := *h
-	last := old[len(old)-1]
-	old[len(old)-1] = nil
-	*h = old[:len(old)-1]
-	last.pos = -1
-	return last
-}
-
 // magnitude is how long a job may run, to a factor of two, −1 without a bound:
 // only the first job of a group may pass a reservation, and a short one should not
 // wait behind a long one.
@@ -122,7 +100,7 @@ func (p *Planner) group(j *entropy.Job) *group {
 	}
 	spec := j.Spec.Demand()
 	g := &group{name: name, queue: p.queue(j.QueueName()), tenant: p.tenant(j.TenantName()), spec: spec.Spec(), priority: j.Spec.Priority, nodes: j.Spec.Nodes, excluded: slices.Clone(j.Excluded)}
-	g.spec.Queue = j.QueueName()
+	g.spec.Queue, g.jobs.index = j.QueueName(), &p.queued
 	for _, n := range g.spec.Needs() {
 		nd := p.need(n)
 		g.needs, g.gpus = append(g.needs, nd), max(g.gpus, nd.gpu)

@@ -10,10 +10,16 @@ import (
 // linear probing. For a million jobs the table takes 16 MiB where a map takes 65. It grows without
 // reading an ID again, and the collector follows no pointer in it. The zero index is empty.
 type index struct {
-	slots []slot // invariant: the length is 0 or a power of two, and a quarter is free
-	pages []*[pageEntries]entry
-	free  []uint32 // numbers of removed entries
-	n     int
+	slots  []slot // invariant: the length is 0 or a power of two, and a quarter is free
+	pages  []page
+	groups []*group // of the entries, by group.index
+	free   []uint32 // numbers of removed entries
+	n      int
+}
+
+type page struct {
+	records *[pageEntries]record
+	extras  *[pageEntries]extras // nil until one of the records has any
 }
 
 type slot struct {
@@ -27,8 +33,21 @@ var indexSeed = maphash.MakeSeed()
 
 func hashID(id entropy.JobID) uint32 { return uint32(maphash.String(indexSeed, string(id))) }
 
-func (x *index) entry(number uint32) *entry {
-	return &x.pages[(number-1)/pageEntries][(number-1)%pageEntries]
+func (x *index) entry(number uint32) entry {
+	p, i := x.pages[(number-1)/pageEntries], (number-1)%pageEntries
+	e := entry{record: &p.records[i], extras: noExtras, group: x.groups[p.records[i].groupIndex]}
+	if p.extras != nil {
+		e.extras = &p.extras[i]
+	}
+	return e
+}
+
+// own returns the entry with extras that may be changed.
+func (x *index) own(e entry) entry {
+	if p := &x.pages[(e.number-1)/pageEntries]; p.extras == nil {
+		p.extras = new([pageEntries]extras)
+	}
+	return x.entry(e.number)
 }
 
 // find returns the place of a job, or the free place at which the search for it ends.
@@ -41,19 +60,19 @@ func (x *index) find(id entropy.JobID) uint32 {
 	}
 }
 
-// get returns the entry of a job, or nil.
-func (x *index) get(id entropy.JobID) *entry {
+// get returns the entry of a job, if it is there.
+func (x *index) get(id entropy.JobID) entry {
 	if x.n == 0 {
-		return nil
+		return entry{}
 	}
 	if s := x.slots[x.find(id)]; s.number != 0 {
 		return x.entry(s.number)
 	}
-	return nil
+	return entry{}
 }
 
 // add returns a new entry for a job that is not there. It may overwrite an entry that was removed.
-func (x *index) add(id entropy.JobID) *entry {
+func (x *index) add(id entropy.JobID, g *group) entry {
 	if x.n++; 4*x.n > 3*len(x.slots) {
 		old := x.slots
 		x.slots = make([]slot, max(8, 2*len(old)))
@@ -67,11 +86,21 @@ func (x *index) add(id entropy.JobID) *entry {
 	if last := len(x.free) - 1; last >= 0 {
 		number, x.free = x.free[last], x.free[:last]
 	} else if x.n > pageEntries*len(x.pages) {
-		x.pages = append(x.pages, new([pageEntries]entry))
+		x.pages = append(x.pages, page{records: new([pageEntries]record)})
 	}
 	x.place(slot{hashID(id), number})
+	for len(x.groups) <= g.index {
+		x.groups = append(x.groups, nil)
+	}
 	e := x.entry(number)
-	e.reset(id)
+	*e.record, e.group, x.groups[g.index] = record{number: number, groupIndex: int32(g.index)}, g, g
+	if e.extras != noExtras {
+		*e.extras = extras{}
+	}
+	if !e.uuid.parse(id) {
+		e = x.own(e)
+		e.name = id
+	}
 	return e
 }
 
@@ -101,7 +130,7 @@ func (x *index) remove(id entropy.JobID) {
 }
 
 // all yields the entries, in no order.
-func (x *index) all(yield func(*entry) bool) {
+func (x *index) all(yield func(entry) bool) {
 	for _, s := range x.slots {
 		if s.number != 0 && !yield(x.entry(s.number)) {
 			return

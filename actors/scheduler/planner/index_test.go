@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -15,14 +16,19 @@ func TestIndex(t *testing.T) {
 	chance := rand.New(rand.NewPCG(1, 2))
 	for _, jobs := range []int{3, 11, 1400} {
 		var x index
-		want := make(map[entropy.JobID]*entry)
+		want := make(map[entropy.JobID]entry)
+		groups := []*group{{index: 0}, {index: 5}, {index: 2}}
 		for range 20_000 {
-			id := entropy.JobID(strconv.Itoa(chance.IntN(jobs)))
-			switch e := want[id]; {
-			case x.get(id) != e || e != nil && e.id() != id:
-				t.Fatalf("job %s: %v, want %v", id, x.get(id), e)
-			case e == nil:
-				want[id] = x.add(id)
+			n := chance.IntN(jobs)
+			id, g := entropy.JobID(strconv.Itoa(n)), groups[n%3]
+			if n%2 == 0 { // names and UUIDs take each other's records
+				id = entropy.JobID(fmt.Sprintf("00000000-0000-0000-0000-%012d", n))
+			}
+			switch e := x.get(id); {
+			case e.record != want[id].record || e.exists() && (e.id() != id || e.group != g):
+				t.Fatalf("job %s: %v, want %v", id, e, want[id])
+			case !e.exists():
+				want[id] = x.add(id, g)
 			default:
 				delete(want, id)
 				x.remove(id)
@@ -34,7 +40,7 @@ func TestIndex(t *testing.T) {
 		for id := range want {
 			x.remove(id)
 		}
-		if e := x.add("again"); x.get("again") != e || len(x.pages) != 1 {
+		if e := x.add("again", groups[1]); x.get("again").record != e.record || len(x.pages) != 1 {
 			t.Errorf("after it was empty: %v in %d pages", x.get("again"), len(x.pages))
 		}
 	}

@@ -1,10 +1,6 @@
 package planner
 
-import (
-	"container/heap"
-
-	"github.com/entropy-fabric/entropy"
-)
+import "github.com/entropy-fabric/entropy"
 
 // concurrency is the state of one concurrency key: of its jobs, in whatever
 // groups they are, at most one runs.
@@ -18,7 +14,7 @@ type concurrency struct {
 // them stands in the group's queue, for all of them.
 type lane struct {
 	key     *concurrency
-	head    *entry
+	head    entry
 	waiting jobHeap
 }
 
@@ -39,56 +35,58 @@ func (p *Planner) forget(k *concurrency) {
 }
 
 // put adds an entry to its group, or to the lane of its concurrency key.
-func (p *Planner) put(e *entry, key string) {
+func (p *Planner) put(e entry, key string) {
 	if key == "" {
-		heap.Push(&e.group.jobs, e)
+		e.group.jobs.add(e)
 		return
 	}
 	k := p.key(key)
-	e.own().lane = k.lanes[e.group]
+	e = p.queued.own(e)
+	e.lane = k.lanes[e.group]
 	if e.lane == nil {
-		e.lane = &lane{key: k}
+		e.lane = &lane{key: k, waiting: jobHeap{index: &p.queued}}
 		k.lanes[e.group] = e.lane
 	}
-	heap.Push(&e.lane.waiting, e)
+	e.lane.waiting.add(e)
 	e.lane.settle(e.group)
 }
 
 // settle makes the first of a lane stand in the group's queue if the key is free,
 // and nobody if it is not.
 func (l *lane) settle(g *group) {
-	if l.head != nil && (l.key.holder != "" || len(l.waiting) > 0 && l.waiting[0].before(l.head)) {
-		heap.Remove(&g.jobs, int(l.head.pos))
-		heap.Push(&l.waiting, l.head)
-		l.head = nil
+	if l.head.exists() && (l.key.holder != "" || l.waiting.Len() > 0 && l.waiting.first().before(l.head)) {
+		g.jobs.remove(l.head)
+		l.waiting.add(l.head)
+		l.head = entry{}
 	}
-	if l.head == nil && l.key.holder == "" && len(l.waiting) > 0 {
-		l.head = heap.Pop(&l.waiting).(*entry)
-		heap.Push(&g.jobs, l.head)
+	if !l.head.exists() && l.key.holder == "" && l.waiting.Len() > 0 {
+		l.head = l.waiting.first()
+		l.waiting.remove(l.head)
+		g.jobs.add(l.head)
 	}
 }
 
 // take removes an entry from wherever it is.
-func (p *Planner) take(e *entry) {
+func (p *Planner) take(e entry) {
 	l := e.lane
 	switch {
 	case l == nil:
-		heap.Remove(&e.group.jobs, int(e.pos))
+		e.group.jobs.remove(e)
 		return
-	case l.head == e:
-		heap.Remove(&e.group.jobs, int(e.pos))
-		l.head = nil
+	case l.head.record == e.record:
+		e.group.jobs.remove(e)
+		l.head = entry{}
 	default:
-		heap.Remove(&l.waiting, int(e.pos))
+		l.waiting.remove(e)
 	}
-	if l.settle(e.group); l.head == nil && len(l.waiting) == 0 {
+	if l.settle(e.group); !l.head.exists() && l.waiting.Len() == 0 {
 		delete(l.key.lanes, e.group)
 		p.forget(l.key)
 	}
 }
 
 // stands reports whether an entry is in its group's queue.
-func (e *entry) stands() bool { return e.lane == nil || e.lane.head == e }
+func (e entry) stands() bool { return e.lane == nil || e.lane.head.record == e.record }
 
 // occupy notes that a job holds a key.
 func (p *Planner) occupy(name string, by entropy.JobID) {

@@ -200,16 +200,16 @@ func (p *Planner) Sync(j *entropy.Job, now time.Time) {
 func (p *Planner) push(j *entropy.Job) {
 	p.remove(j.ID)
 	g := p.group(j)
-	e := p.queued.add(j.ID)
-	e.at, e.level, e.group, e.runTimeout = j.EligibleAt.UnixNano(), int32(j.Priority()), g, j.Spec.RunTimeout.D()
+	e := p.queued.add(j.ID, g)
+	e.at, e.level, e.runTimeout = j.EligibleAt.UnixNano(), int32(j.Priority()), j.Spec.RunTimeout.D()
 	e.key = Key(*j.EligibleAt, j.Priority(), p.policy.AgingStepOrDefault())
 	if g.waiting++; g.waiting == 1 {
 		p.idle--
 	}
 	if g.nodes != nil {
 		p.several++
-		x := e.own()
-		x.since, x.had = p.now, lastMembers(j)
+		e = p.queued.own(e)
+		e.since, e.had = p.now, lastMembers(j)
 	}
 	if g.tenant.queued++; g.tenant.queued == 1 {
 		g.tenant.wake(p)
@@ -223,17 +223,17 @@ func (p *Planner) push(j *entropy.Job) {
 // remove takes a job out of the queue, if it is there.
 func (p *Planner) remove(id entropy.JobID) {
 	e := p.queued.get(id)
-	if e == nil {
+	if !e.exists() {
 		return
 	}
-	p.queued.remove(id)
 	if n := p.reservations[id]; n != nil {
 		p.unreserve(n)
 	}
-	if p.block != nil && p.block.entry == e {
+	if p.block != nil && p.block.entry.record == e.record {
 		p.unblock()
 	}
 	p.take(e)
+	p.queued.remove(id)
 	e.group.tenant.queued--
 	if e.group.nodes != nil {
 		p.several--
@@ -394,7 +394,7 @@ func (p *Planner) Pick(w entropy.WorkerID, n int, now time.Time) []Choice {
 	var chosen []Choice
 	for len(chosen) < n {
 		e, alternative := p.next(node, at)
-		if e == nil {
+		if !e.exists() {
 			break
 		}
 		chosen = append(chosen, p.choose(node, e, alternative, at))
@@ -403,9 +403,9 @@ func (p *Planner) Pick(w entropy.WorkerID, n int, now time.Time) []Choice {
 }
 
 // next returns the job that goes first on a worker, and by which alternative.
-func (p *Planner) next(n *node, now time.Time) (best *entry, alternative int) {
+func (p *Planner) next(n *node, now time.Time) (best entry, alternative int) {
 	if n.slots < 1 {
-		return nil, 0
+		return entry{}, 0
 	}
 	if r := n.reserved; r != nil && r.group.nodes == nil {
 		if i := n.fits(r.group.needs); i >= 0 && p.allowed(r.group) && r.entry.stands() {
@@ -414,19 +414,19 @@ func (p *Planner) next(n *node, now time.Time) (best *entry, alternative int) {
 	}
 	for _, t := range p.inOrder() {
 		for _, g := range t.groups {
-			if len(g.jobs) == 0 || g.nodes != nil || best != nil && !g.jobs[0].before(best) || !n.able.has(g.index) || !p.allowed(g) {
+			if g.jobs.Len() == 0 || g.nodes != nil || best.exists() && !g.jobs.first().before(best) || !n.able.has(g.index) || !p.allowed(g) {
 				continue
 			}
 			if i := n.fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, &g.needs[i], now)) {
-				best, alternative = g.jobs[0], i
+				best, alternative = g.jobs.first(), i
 			}
 		}
-		if best != nil {
+		if best.exists() {
 			p.clock = max(p.clock, t.turn)
 			return best, alternative
 		}
 	}
-	return nil, 0
+	return entry{}, 0
 }
 
 // allowed reports whether queue, tenant and gates let a group's jobs start.
@@ -441,7 +441,7 @@ func (p *Planner) lets(g *group, members int) bool {
 	return g.queue.open() && g.tenant.open(gpus, p.now) && p.passes(g.priority, members)
 }
 
-func (p *Planner) choose(n *node, e *entry, alternative int, now time.Time) Choice {
+func (p *Planner) choose(n *node, e entry, alternative int, now time.Time) Choice {
 	l := p.place(n, e, &e.group.needs[alternative], now)
 	c := Choice{ID: l.job, Waited: e.waited(now), Resources: e.group.needs[alternative].Resources, GPUs: l.gpus}
 	p.remove(l.job)
@@ -450,7 +450,7 @@ func (p *Planner) choose(n *node, e *entry, alternative int, now time.Time) Choi
 }
 
 // waited returns what kept a job waiting, if it waited for long.
-func (e *entry) waited(now time.Time) string {
+func (e entry) waited(now time.Time) string {
 	if now.UnixNano()-e.at > int64(longWait) {
 		return e.group.why
 	}
@@ -458,7 +458,7 @@ func (e *entry) waited(now time.Time) string {
 }
 
 // place returns the lease that a job would have on a worker.
-func (p *Planner) place(n *node, e *entry, nd *need, now time.Time) *lease {
+func (p *Planner) place(n *node, e entry, nd *need, now time.Time) *lease {
 	g := e.group
 	l := &lease{job: e.id(), node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
 		preemptible: g.spec.Preemptible, units: p.units(nd), since: now, runTimeout: e.runTimeout, amounts: nd.amounts, gpus: n.pickGPUs(nd),

@@ -31,12 +31,12 @@ func (p *Planner) Preemptions(now time.Time) (asked []Preemption) {
 	}
 	at := p.tick(now)
 	for _, g := range p.urgent() {
-		for len(g.jobs) > 0 && p.reservations[g.jobs[0].id()] == nil && p.allowed(g) && !p.fitsNow(g) {
+		for g.jobs.Len() > 0 && p.reservations[g.jobs.first().id()] == nil && p.allowed(g) && !p.fitsNow(g) {
 			n, victims := p.victims(g)
 			if n == nil {
 				break
 			}
-			e := g.jobs[0]
+			e := g.jobs.first()
 			for _, l := range victims {
 				p.leases[l.job].ask()
 				asked = append(asked, Preemption{Job: l.job, Assignment: l.assignment, Worker: n.worker.ID, For: e.id()})
@@ -59,7 +59,7 @@ func (l *lease) ask() {
 func (p *Planner) urgent() (groups []*group) {
 	for _, t := range p.order {
 		for _, g := range t.groups {
-			if len(g.jobs) > 0 && g.nodes == nil && g.priority >= *p.policy.PreemptPriority {
+			if g.jobs.Len() > 0 && g.nodes == nil && g.priority >= *p.policy.PreemptPriority {
 				groups = append(groups, g)
 			}
 		}
@@ -68,7 +68,7 @@ func (p *Planner) urgent() (groups []*group) {
 		switch {
 		case a.priority != b.priority:
 			return b.priority - a.priority
-		case a.jobs[0].before(b.jobs[0]):
+		case a.jobs.first().before(b.jobs.first()):
 			return -1
 		}
 		return 1

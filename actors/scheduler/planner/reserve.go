@@ -8,7 +8,7 @@ import (
 
 // reservation keeps a worker for a job that waits for more room than is free.
 type reservation struct {
-	entry *entry
+	entry entry
 	group *group
 	seats []*seat // of a job on several hosts: the members that it keeps room for
 	since time.Time
@@ -57,7 +57,7 @@ func (p *Planner) Reserve(now time.Time) {
 			g.searched = at.Add(time.Duration(len(p.nodes)) * time.Millisecond)
 			continue
 		}
-		p.reserve(n, &reservation{entry: g.jobs[0], group: g, since: at, start: start})
+		p.reserve(n, &reservation{entry: g.jobs.first(), group: g, since: at, start: start})
 	}
 }
 
@@ -82,13 +82,13 @@ func (p *Planner) overdue(now time.Time) (late []*group) {
 	after := p.policy.ReserveAfterOrDefault()
 	for _, t := range p.order {
 		for _, g := range t.groups {
-			if len(g.jobs) > 0 && now.Sub(time.Unix(0, g.jobs[0].at)) >= after && p.reservations[g.jobs[0].id()] == nil && p.allowed(g) && p.lacksRoom(g) {
+			if g.jobs.Len() > 0 && now.Sub(time.Unix(0, g.jobs.first().at)) >= after && p.reservations[g.jobs.first().id()] == nil && p.allowed(g) && p.lacksRoom(g) {
 				late = append(late, g)
 			}
 		}
 	}
 	slices.SortFunc(late, func(a, b *group) int {
-		if a.jobs[0].before(b.jobs[0]) {
+		if a.jobs.first().before(b.jobs.first()) {
 			return -1
 		}
 		return 1
@@ -158,10 +158,10 @@ func (p *Planner) roomAt(n *node, g *group) (at time.Time, ending int) {
 // waits for one that its queue or a gate lets not start now.
 func (p *Planner) mayPass(n *node, g *group, nd *need, now time.Time) bool {
 	r := n.reserved
-	if r.group == g && r.entry == g.jobs[0] || !p.allowed(r.group) || !r.entry.stands() {
+	if r.group == g && r.entry.record == g.jobs.first().record || !p.allowed(r.group) || !r.entry.stands() {
 		return true
 	}
-	if timeout := g.jobs[0].runTimeout; timeout > 0 && !r.start.IsZero() && !now.Add(timeout).After(r.start) {
+	if timeout := g.jobs.first().runTimeout; timeout > 0 && !r.start.IsZero() && !now.Add(timeout).After(r.start) {
 		return true
 	}
 	m := n.imagined()

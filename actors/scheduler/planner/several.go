@@ -39,7 +39,7 @@ func (p *Planner) PickSeveral(ready []Ready, now time.Time) (chosen Several, ok 
 		return chosen, false
 	}
 	for _, g := range p.severals() {
-		e := g.jobs[0]
+		e := g.jobs.first()
 		places := p.gather(g, ready, at)
 		for len(places) > g.nodes.Fewest() && !p.lets(g, len(places)) {
 			places = places[:len(places)-1]
@@ -66,7 +66,7 @@ func (p *Planner) severals() (groups []*group) {
 	for _, t := range p.inOrder() {
 		from := len(groups)
 		for _, g := range t.groups {
-			if g.nodes != nil && len(g.jobs) > 0 && p.allowed(g) {
+			if g.nodes != nil && g.jobs.Len() > 0 && p.allowed(g) {
 				groups = append(groups, g)
 			}
 		}
@@ -76,7 +76,7 @@ func (p *Planner) severals() (groups []*group) {
 }
 
 func byFirst(a, b *group) int {
-	if a.jobs[0].before(b.jobs[0]) {
+	if a.jobs.first().before(b.jobs.first()) {
 		return -1
 	}
 	return 1
@@ -87,7 +87,7 @@ func (p *Planner) HasSeveral() bool { return p.several > 0 }
 
 // patience returns how much longer a job waits for all its hosts when it could start with so
 // many members.
-func (p *Planner) patience(e *entry, members int) time.Duration {
+func (p *Planner) patience(e entry, members int) time.Duration {
 	g := e.group
 	wait := g.nodes.Wait.D()
 	if e.had > 0 && members > e.had { // it grows, and has waited before
@@ -118,8 +118,8 @@ func (p *Planner) gather(g *group, ready []Ready, now time.Time) []*seat {
 		if n == nil || n.slots < 1 || !n.worker.Schedulable() || !n.able.has(g.index) {
 			continue
 		}
-		h := p.hostNow(n, g.jobs[0], now)
-		if h.most = min(h.most, r.Want); n.reserved != nil && n.reserved.entry == g.jobs[0] {
+		h := p.hostNow(n, g.jobs.first(), now)
+		if h.most = min(h.most, r.Want); n.reserved != nil && n.reserved.entry.record == g.jobs.first().record {
 			kept = append(kept, h)
 		} else {
 			others = append(others, h)
@@ -130,11 +130,11 @@ func (p *Planner) gather(g *group, ready []Ready, now time.Time) []*seat {
 
 // hostNow returns the room that a worker would give to a job now. One member at most passes the
 // reservation of another job.
-func (p *Planner) hostNow(n *node, e *entry, now time.Time) *host {
+func (p *Planner) hostNow(n *node, e entry, now time.Time) *host {
 	g := e.group
 	h := &host{node: n, room: n.imagined(), most: g.perHost()}
-	if n.reserved != nil && n.reserved.entry != e {
-		h.most, h.passes = 1, func(nd *need) bool { return len(g.jobs) > 0 && p.mayPass(n, g, nd, now) }
+	if n.reserved != nil && n.reserved.entry.record != e.record {
+		h.most, h.passes = 1, func(nd *need) bool { return g.jobs.Len() > 0 && p.mayPass(n, g, nd, now) }
 	}
 	return h
 }
@@ -148,7 +148,7 @@ func (g *group) perHost() int {
 }
 
 // leaseAll gives a job its seats, and returns its own lease.
-func (p *Planner) leaseAll(e *entry, seats []*seat, now time.Time) (own *lease) {
+func (p *Planner) leaseAll(e entry, seats []*seat, now time.Time) (own *lease) {
 	for rank, s := range seats {
 		l := p.place(s.host.node, e, s.need, now)
 		if l.rank, l.gpus = rank, s.held.gpus; own == nil {
@@ -165,7 +165,7 @@ func (p *Planner) leaseAll(e *entry, seats []*seat, now time.Time) (own *lease) 
 // block is the workers that are reserved for a job on several hosts. There is one at a time,
 // so that two such jobs never keep from each other what each of them lacks.
 type block struct {
-	entry *entry
+	entry entry
 	nodes []*node
 }
 
@@ -187,11 +187,11 @@ func (p *Planner) reserveSeveral(g *group, now time.Time) bool {
 		return false
 	}
 	seats, _ := g.forecast(nodes, members)
-	p.block = &block{entry: g.jobs[0]}
+	p.block = &block{entry: g.jobs.first()}
 	for _, s := range seats {
 		n := s.host.node
 		if n.reserved == nil {
-			n.reserved = &reservation{entry: g.jobs[0], group: g, since: now, seats: s.host.seats}
+			n.reserved = &reservation{entry: g.jobs.first(), group: g, since: now, seats: s.host.seats}
 			p.block.nodes = append(p.block.nodes, n)
 		}
 	}

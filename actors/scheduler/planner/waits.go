@@ -28,7 +28,7 @@ func (p *Planner) Note(now time.Time) {
 	p.noted = p.now
 	for _, g := range p.largest() {
 		e := g.first()
-		if e == nil || at.UnixNano()-e.at < int64(longWait) {
+		if !e.exists() || at.UnixNano()-e.at < int64(longWait) {
 			continue
 		}
 		if hurdles, _ := p.Explain(e.id(), now); len(hurdles) > 0 && hurdles[0].Code != Unclaimed {
@@ -50,12 +50,12 @@ func (p *Planner) largest() []*group {
 }
 
 // first returns the job of a group that goes first, also one that waits for its
-// concurrency key; nil when there is none.
-func (g *group) first() *entry {
-	if len(g.jobs) > 0 {
-		return g.jobs[0]
+// concurrency key, if there is one.
+func (g *group) first() entry {
+	if g.jobs.Len() > 0 {
+		return g.jobs.first()
 	}
-	return nil
+	return entry{}
 }
 
 // Waits returns why jobs are queued, the reason of most first. The first job of those
@@ -66,7 +66,7 @@ func (p *Planner) Waits(now time.Time) []entropy.Waiting {
 	rest := p.queued.n
 	for _, g := range p.largest() {
 		e := g.first()
-		if e == nil {
+		if !e.exists() {
 			continue
 		}
 		rest -= g.waiting
