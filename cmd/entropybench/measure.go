@@ -107,14 +107,19 @@ func diskUsed(dir string) (n int64) {
 }
 
 // rss returns a process's resident memory in MiB, 0 when it cannot be read.
-func rss(pid int) int {
+func rss(pid int) int { return memory(pid, "VmRSS") }
+
+// peakRSS returns the most that rss has been.
+func peakRSS(pid int) int { return memory(pid, "VmHWM") }
+
+func memory(pid int, field string) int {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0
 	}
 	for _, line := range strings.Split(string(b), "\n") {
 		var kib int
-		if _, err := fmt.Sscanf(line, "VmRSS: %d kB", &kib); err == nil {
+		if _, err := fmt.Sscanf(line, field+": %d kB", &kib); err == nil {
 			return kib / 1024
 		}
 	}

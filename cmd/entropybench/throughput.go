@@ -36,7 +36,7 @@ func inProcess(ctx context.Context, b *bench) error {
 	}
 	done.Go(func() { _ = w.Run(ctx) })
 	before, start := cpuTime(), time.Now()
-	if err := throughput(ctx, "no-op jobs, Go handler in process", c.Service(), b.jobs, b.slots, entropy.JobSpec{Handler: "noop"}); err != nil {
+	if err := throughput(ctx, "no-op jobs, Go handler in process", c.Service(), b.jobs, b.slots, noopJob); err != nil {
 		return err
 	}
 	until := func(what string) {
@@ -69,7 +69,7 @@ func behind(ctx context.Context, c *fabric.Control) bool {
 // overHTTP measures the same with a worker in another process, over HTTP.
 func overHTTP(ctx context.Context, b *bench) error {
 	return withProcesses(ctx, filepath.Join(b.dir, "http"), b.slots, func(c *entropy.Client) error {
-		return throughput(ctx, "no-op jobs, Go handler in another process over HTTP", c, b.jobs, b.slots, entropy.JobSpec{Handler: "noop"})
+		return throughput(ctx, "no-op jobs, Go handler in another process over HTTP", c, b.jobs, b.slots, noopJob)
 	})
 }
 
@@ -103,6 +103,11 @@ func withProcesses(ctx context.Context, dir string, slots int, f func(*entropy.C
 		return err
 	}
 	defer stop(control)
+	return withWorker(ctx, dir, url, slots, f)
+}
+
+// withWorker starts a worker of a control plane as a process and stops it.
+func withWorker(ctx context.Context, dir, url string, slots int, f func(*entropy.Client) error) error {
 	w := exec.CommandContext(ctx, os.Args[0], "worker", dir, url, fmt.Sprint(slots))
 	w.Stderr = os.Stderr
 	if err := w.Start(); err != nil {
