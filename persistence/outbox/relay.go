@@ -21,6 +21,7 @@ type Relay struct {
 	idle  bool      // everything was delivered
 	since time.Time // when everything was delivered last, or nothing was to be
 
+	assumed     uint64           // how far the cursor was at the start: the lag counts from there until the sink answers
 	saved       entropy.Position // as in the cursor's file
 	savedAt     time.Time
 	deliveredAt time.Time
@@ -41,7 +42,7 @@ type Stats struct {
 // disk, and what it is behind costs deliveries that are repeated.
 const saveEvery = time.Second
 
-// New returns a relay. It does nothing until Run.
+// New returns a relay. It delivers nothing until Run.
 func New(cfg Config) (*Relay, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -49,6 +50,13 @@ func New(cfg Config) (*Relay, error) {
 	}
 	r := &Relay{cfg: cfg, wake: make(chan struct{}, 1), since: cfg.Now()}
 	r.stats.Name = cfg.Name
+	cursor, err := readCursor(cfg.Cursor)
+	if err != nil {
+		cfg.Logger.Warn("the outbox asks its sink where to go on", "sink", cfg.Name, "error", err)
+	}
+	if r.saved = cursor; r.follows(cursor) {
+		r.assumed = cursor.Seq
+	}
 	return r, nil
 }
 
@@ -80,19 +88,18 @@ func (r *Relay) Stats() Stats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.stats
-	if newest > s.Position.Seq {
-		s.Lag, s.LagFor = newest-s.Position.Seq, r.cfg.Now().Sub(r.since)
+	has := s.Position.Seq
+	if s.Position == (entropy.Position{}) {
+		has = r.assumed
+	}
+	if newest > has {
+		s.Lag, s.LagFor = newest-has, r.cfg.Now().Sub(r.since)
 	}
 	return s
 }
 
 // Run relays until ctx ends.
 func (r *Relay) Run(ctx context.Context) {
-	cursor, err := readCursor(r.cfg.Cursor)
-	if err != nil {
-		r.cfg.Logger.Warn("the outbox asks its sink where to go on", "sink", r.cfg.Name, "error", err)
-	}
-	r.saved = cursor
 	for pause := time.Duration(0); ctx.Err() == nil; {
 		delivered := r.Stats().Delivered
 		err := r.relay(ctx)

@@ -192,6 +192,24 @@ func TestDelivers(t *testing.T) {
 	}
 }
 
+// After a restart a silent sink lacks what came after the cursor, not the whole journal.
+func TestLagAfterRestart(t *testing.T) {
+	src, dst, cursor := at(t, 1000)
+	synctest.Test(t, func(t *testing.T) {
+		_, stop := run(t, Config{Source: src, Sink: dst, Cursor: cursor})
+		synctest.Wait()
+		stop()
+		src.seq.Store(1007)
+		dst.set(func(s *sink) { s.down = errors.New("no route to host") })
+		r, stop := run(t, Config{Source: src, Sink: dst, Cursor: cursor})
+		defer stop()
+		synctest.Wait()
+		if s := r.Stats(); s.Lag != 7 || s.Position.Seq != 0 { // only the sink can confirm a position
+			t.Errorf("stats are %+v, want a lag of 7 and no position", s)
+		}
+	})
+}
+
 // proves H-4: a relay that is behind delivers whole batches as fast as its sink takes them.
 func TestCatchesUp(t *testing.T) {
 	src, dst, cursor := at(t, 10*64)
