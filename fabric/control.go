@@ -70,7 +70,7 @@ type ControlConfig struct {
 	Bus    BusConfig
 	// NoDiscovery leaves the questions of workers that look for their control plane
 	// unanswered, and shows nothing to browsers of the network (mDNS). On loopback
-	// it is always so.
+	// browsers never see it.
 	NoDiscovery bool
 	// Traces sends what became of jobs and actions to an OpenTelemetry collector, which
 	// the environment names by that project's own variables.

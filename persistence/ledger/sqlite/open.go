@@ -157,7 +157,7 @@ func (l *Ledger) migrate(ctx context.Context) error {
 	_, emptying := l.w.ExecContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)") // the log may be as large as the file, also after a failure
 	if err = cmp.Or(err, emptying); entropy.ErrorCode(l.classify(err)) == entropy.CodeDiskFull {
 		return entropy.Errorf(entropy.CodeDiskFull, "the disk has no room to convert it to format %d; nothing is lost", len(migrations)).
-			WithHint("free twice the size of that file, and start again")
+			WithHint("free four times the size of that file, keep its -wal file, and start again")
 	}
 	return err
 }
