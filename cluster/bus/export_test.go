@@ -133,7 +133,7 @@ func TestNoSecretIsPublished(t *testing.T) {
 // proves S-2: what is kept of what people look for is still there.
 func TestExportedKeepsTheRest(t *testing.T) {
 	for in, want := range map[string]struct{ entity, out string }{
-		`{"spec":{"name":"n","env":{"TOKEN":"x","B":"y"}},"spec_hash":"h","state":"pending"}`: {"job:1", `{"spec":{"env":{"B":"(hidden)","TOKEN":"(hidden)"},"name":"n"},"state":"pending"}`},
+		`{"spec":{"name":"n","env":{"TOKEN":"x","B":"y"}},"spec_hash":"h","state":"pending"}`: {"job:1", `{"spec":{"name":"n","env":{"B":"(hidden)","TOKEN":"(hidden)"}},"state":"pending"}`},
 		`{"attempt": 1}`: {"job:1", `{"attempt": 1}`},
 		`{"id":"t","role":"admin","hash":"h","key_hash":"k","later":"added"}`: {"token:t", `{"id":"t","role":"admin"}`},
 		`{"a":1}`:                              {"novelty:1", `{"bytes":7,"withheld":"there is no rule for events of this kind"}`},

@@ -41,6 +41,13 @@ func edit(attrs json.RawMessage, path string, f func(json.RawMessage) json.RawMe
 	if !bytes.Contains(attrs, []byte(`"`+leaf+`"`)) && !bytes.Contains(attrs, []byte(`\u`)) {
 		return attrs
 	}
+	change := f
+	if deeper {
+		change = func(old json.RawMessage) json.RawMessage { return edit(old, rest, f) }
+	}
+	if edited, ok := editPlain(attrs, name, change); ok {
+		return edited
+	}
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(attrs, &fields) != nil {
 		return Withheld("it is not an object", len(attrs))
@@ -49,36 +56,33 @@ func edit(attrs json.RawMessage, path string, f func(json.RawMessage) json.RawMe
 	if !ok || string(old) == "null" {
 		return attrs
 	}
-	if deeper {
-		fields[name] = edit(old, rest, f)
-	} else if v := f(old); v != nil {
-		fields[name] = v
-	} else {
+	if fields[name] = change(old); fields[name] == nil {
 		delete(fields, name)
 	}
 	return encode(fields)
 }
 
-// Drop removes what lies at a path, as in spec.env.
-func Drop(attrs json.RawMessage, path string) json.RawMessage {
-	if !strings.Contains(path, ".") && bytes.Contains(attrs, []byte(path)) {
-		if rest, ok := without(attrs, path); ok {
-			return rest
-		}
-	}
-	return edit(attrs, path, func(json.RawMessage) json.RawMessage { return nil })
-}
-
-// without copies a plain object but for one member. Every submission of a job passes here.
-func without(object []byte, drop string) (rest []byte, ok bool) {
-	rest = append(make([]byte, 0, len(object)), '{')
+// editPlain is edit for one member of an object that skim reads. Every submission of a job passes here.
+func editPlain(object []byte, member string, f func(json.RawMessage) json.RawMessage) (edited []byte, ok bool) {
+	edited, found := append(make([]byte, 0, len(object)), '{'), false
 	ok = skim.Object(object, func(name, value []byte) bool {
-		if string(name) != drop {
-			rest = append(append(append(append(append(rest, '"'), name...), '"', ':'), value...), ',')
+		if string(name) == member && string(value) != "null" {
+			value, found = f(value), true
+		}
+		if value != nil {
+			edited = append(append(append(append(append(edited, '"'), name...), '"', ':'), value...), ',')
 		}
 		return true
 	})
-	return append(bytes.TrimSuffix(rest, []byte(",")), '}'), ok
+	if !found {
+		return object, ok
+	}
+	return append(bytes.TrimSuffix(edited, []byte(",")), '}'), ok
+}
+
+// Drop removes what lies at a path, as in spec.env.
+func Drop(attrs json.RawMessage, path string) json.RawMessage {
+	return edit(attrs, path, func(json.RawMessage) json.RawMessage { return nil })
 }
 
 // Mask keeps the keys of the object at a path, and puts [Hidden] in the place of the values.
