@@ -10,7 +10,7 @@ import (
 
 // The garbage that a control plane may gather before it collects.
 const (
-	heapRoom    = 400 << 20       // bytes of garbage, less two for each live byte
+	heapGoal    = 240 << 20       // bytes, live and garbage; code, stacks and SQLite add up to 150 MiB
 	mostGrowth  = 400             // percent of a small live heap
 	leastGrowth = 30              // percent of any
 	enough      = 4 * time.Second // between two collections: rarer ones save nothing
@@ -45,5 +45,5 @@ func (p *pacer) pace() {
 // growth returns by how many percent a heap may grow, by its live bytes and the bytes that
 // the program allocates in a second.
 func growth(live, rate float64) int {
-	return int(max(leastGrowth, min(mostGrowth, 100*min(heapRoom-2*live, rate*enough.Seconds())/max(live, 1))))
+	return int(max(leastGrowth, min(mostGrowth, 100*min(heapGoal-live, rate*enough.Seconds())/max(live, 1))))
 }
