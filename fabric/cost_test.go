@@ -18,7 +18,7 @@ import (
 // together, at most. Who makes it cheaper lowers the limit.
 const (
 	eventsOfAJob = 4
-	allocsOfAJob = 650
+	allocsOfAJob = 550
 )
 
 // No change makes a job cost more without saying so.
