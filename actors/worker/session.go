@@ -404,6 +404,9 @@ func (s *session) directives() {
 		ctx, cancel := context.WithTimeout(s.ctx, longPoll+pollSlack)
 		d, err := s.n.conf.Service.Directives(ctx, entropy.DirectivesRequest{Incarnation: s.reg.Incarnation, Known: s.n.wanted.version(), Wait: entropy.Duration(longPoll)})
 		cancel()
+		if s.ctx.Err() != nil {
+			return
+		}
 		if err != nil {
 			s.failed(err)
 			s.n.trouble("directives cannot be read", err)

@@ -37,6 +37,9 @@ func (s *session) tunnels() {
 		ctx, cancel := context.WithTimeout(s.ctx, longPoll+pollSlack)
 		reply, err := service.TunnelOrders(ctx, entropy.TunnelPoll{Wait: entropy.Duration(longPoll), Abandoned: s.abandoned(ctx, since)})
 		cancel()
+		if s.ctx.Err() != nil {
+			return
+		}
 		if err != nil {
 			s.failed(err)
 			if entropy.ErrorCode(err) == entropy.CodeNotFound {
