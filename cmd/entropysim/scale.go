@@ -19,7 +19,7 @@ func scaleCommand(args []string, stdout, stderr io.Writer) int {
 	flags.IntVar(&f.Cores, "cores", 8, "processors of each control plane")
 	flags.DurationVar(&f.Job, "job", 5*time.Minute, "mean length of a job")
 	flags.DurationVar(&f.Heartbeat, "heartbeat", 5*time.Second, "time between a worker's heartbeats")
-	flags.DurationVar(&f.Call, "call", 700*time.Microsecond, "processor time of a signed call")
+	flags.DurationVar(&f.Call, "call", 400*time.Microsecond, "processor time of a signed call")
 	flags.DurationVar(&f.Event, "event", 80*time.Microsecond, "processor time of an event, its followers included")
 	flags.DurationVar(&f.Write, "write", 16*time.Microsecond, "the journal's writer's time for an event")
 	flags.DurationVar(&f.Flush, "flush", time.Millisecond, "a commit's wait for the disk")
