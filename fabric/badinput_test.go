@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/leftovers"
 )
 
 // proves L-5, C-3: the second of two nodes with one name is refused, with the host
@@ -158,14 +158,7 @@ func (l *lines) Write(p []byte) (int, error) {
 // refused with the reason, workers stay, and it resumes by itself.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
-	if os.Getuid() != 0 {
-		t.Skip("mounting a small file system needs root")
-	}
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=12m"); err != nil {
-		t.Skipf("no tmpfs can be mounted here: %v", err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	dir := leftovers.SmallDisk(t, "12m")
 	c, err := fabric.OpenControl(context.Background(), fabric.ControlConfig{DataDir: filepath.Join(dir, "data"), Listen: "127.0.0.1:0", Logger: testLogger()})
 	if err != nil {
 		t.Fatal(err)

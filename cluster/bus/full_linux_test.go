@@ -1,41 +1,21 @@
 package bus
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/leftovers"
 )
-
-// smallDisk mounts a file system of its own for a test.
-func smallDisk(t *testing.T, size string) string {
-	t.Helper()
-	dir := t.TempDir()
-	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size)
-	if errors.Is(err, syscall.EPERM) {
-		t.Skip("mounting a small file system needs root")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
-}
 
 // proves H-3 for the bus: a full disk is reported, loses nothing that was
 // acknowledged, and is over when there is room.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
-	dir := smallDisk(t, "24m")
+	dir := leftovers.SmallDisk(t, "24m")
 	b := start(t, Config{Dir: filepath.Join(dir, "nats"), MaxStore: 1 << 30})
 	must(t, b.Health(t.Context()))
 	ballast := filepath.Join(dir, "ballast")

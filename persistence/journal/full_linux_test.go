@@ -4,32 +4,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/leftovers"
 )
-
-// smallDisk mounts a file system of its own for a test.
-func smallDisk(t *testing.T, size string) string {
-	t.Helper()
-	dir := t.TempDir()
-	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size)
-	if errors.Is(err, syscall.EPERM) {
-		t.Skip("mounting a small file system needs root")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
-}
 
 // waitFor polls until what is true, which another goroutine makes so.
 func waitFor(t *testing.T, what string, is func() bool) {
@@ -40,7 +21,7 @@ func waitFor(t *testing.T, what string, is func() bool) {
 // proves H-3, P-3
 func TestAFullDiskMakesTheJournalReadOnlyUntilThereIsRoom(t *testing.T) {
 	t.Parallel()
-	dir := smallDisk(t, "8m")
+	dir := leftovers.SmallDisk(t, "8m")
 	ballast := filepath.Join(dir, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 4<<20), 0o600); err != nil {
 		t.Fatal(err)
@@ -117,7 +98,7 @@ func make64k() []byte {
 // proves H-3: no room to begin with.
 func TestOpeningOnAFullDiskSaysSo(t *testing.T) {
 	t.Parallel()
-	dir := smallDisk(t, "64k")
+	dir := leftovers.SmallDisk(t, "64k")
 	if err := os.WriteFile(filepath.Join(dir, "ballast"), make([]byte, 56<<10), 0o600); err != nil {
 		t.Fatal(err)
 	}

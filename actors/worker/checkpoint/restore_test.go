@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/leftovers"
 )
 
 // two saves two checkpoints that share most of their chunks.
@@ -189,14 +189,7 @@ func TestRestoreTransient(t *testing.T) {
 // proves H-10, H-3: a worker without room says so, in good time or in the middle,
 // and keeps nothing of it
 func TestRestoreDiskFull(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("mounting a small file system needs root")
-	}
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skipf("no tmpfs can be mounted here: %v", err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	dir := leftovers.SmallDisk(t, "4m")
 	r, large := newRemote(), newAttempt(t, 0)
 	large.markFile("state", noise(1, 5<<20))
 	large.save(r, Saved)

@@ -11,10 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/leftovers"
 )
 
 func openAt(t *testing.T, path string) *Spool {
@@ -290,11 +289,7 @@ func BenchmarkStartExitDecide(b *testing.B) {
 // proves H-3 (worker's side): a full disk is said as such, leaves nothing half
 // written, and once there is room the spool goes on as if nothing had been.
 func TestFullDisk(t *testing.T) {
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
-		t.Skipf("cannot mount a small file system: %v", err)
-	}
-	defer unix.Unmount(dir, unix.MNT_DETACH)
+	dir := leftovers.SmallDisk(t, "64k")
 	s, err := Open(Config{Path: dir + "/spool.log"})
 	if err != nil {
 		t.Fatal(err)

@@ -1,14 +1,13 @@
 package supervisor
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/leftovers"
 )
 
 // proves W-6: the end of a job says more than its exit code: who sent a signal, that
@@ -41,29 +40,10 @@ func TestEndsAreExplained(t *testing.T) {
 	})
 }
 
-// smallDisk mounts a file system of its own for a test.
-func smallDisk(t *testing.T, size string) string {
-	t.Helper()
-	dir := t.TempDir()
-	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size)
-	if errors.Is(err, syscall.EPERM) {
-		t.Skip("not checked: a full disk; mounting a small file system needs root")
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
-}
-
 // proves H-3 (worker's side): a job that fills the disk under the worker has its end
 // recorded and told, though neither it nor the log could say anything.
 func TestJobFillsTheDisk(t *testing.T) {
-	e := testEngine(t, smallDisk(t, "4M"))
+	e := testEngine(t, leftovers.SmallDisk(t, "4M"))
 	c := run1(t, e, sh("a", "cat /dev/zero >fill; cat /dev/zero >>fill")).Completion
 	if c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "no space left on device") {
 		t.Errorf("%+v", c)
@@ -73,7 +53,7 @@ func TestJobFillsTheDisk(t *testing.T) {
 // proves H-3 (worker's side): a full working directory is told of a job that failed
 // without a word, and of one that did not notice.
 func TestFullWorkingDirectory(t *testing.T) {
-	e, small := testEngine(t, t.TempDir()), smallDisk(t, "1M")
+	e, small := testEngine(t, t.TempDir()), leftovers.SmallDisk(t, "1M")
 	for _, id := range []string{"silent", "careless"} {
 		it := sh(id, "cat /dev/zero >fill-$0 2>/dev/null || [ $0 = careless ]")
 		it.Assignment.Spec.Command, it.Assignment.Spec.Cwd = append(it.Assignment.Spec.Command, id), small

@@ -6,21 +6,17 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
 // proves P-4: a conversion that fills the disk before its commit gives back the room of its
 // write-ahead log, says what to do, and loses nothing.
 func TestConversionOnAFullDisk(t *testing.T) {
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skipf("no tmpfs can be mounted here: %v", err)
-	}
-	t.Cleanup(func() { succeed(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	dir := leftovers.SmallDisk(t, "4m")
 	const events, room = 300, 96 << 10
 	path, filler := filepath.Join(dir, "ledger.db"), filepath.Join(dir, "filler")
 	var obs []entropy.Observation
