@@ -39,7 +39,7 @@ func holds(dir string, bytes int64) bool {
 }
 
 // postpone takes the address of the server, and keeps it until the server starts. One that is
-// taken is an error at once.
+// taken is an error at once. The server reads its store before it listens, and the address is free meanwhile.
 func (e *embedded) postpone(ctx context.Context) error {
 	if e.cfg.Listen != "" {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", e.cfg.Listen)

@@ -29,7 +29,7 @@ type embedded struct {
 	auth *authenticator
 
 	starting atomic.Bool  // the first start is postponed or under way: nobody is to wait for mu
-	reserved net.Listener // keeps its address until then
+	reserved net.Listener // keeps its address until that start begins
 
 	mu     sync.Mutex
 	server *server.Server // nil once closed, and while it could not be started

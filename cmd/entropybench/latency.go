@@ -18,7 +18,7 @@ func latency(ctx context.Context, b *bench) error {
 		for range 300 {
 			id := entropy.JobID(entropy.NewID())
 			began := time.Now()
-			r, err := c.Submit(ctx, []entropy.Submission{{ID: id, Spec: entropy.JobSpec{Handler: "noop"}}})
+			r, err := c.Submit(ctx, []entropy.Submission{{ID: id, Spec: noopJob}})
 			if err != nil {
 				return err
 			}

@@ -49,8 +49,8 @@ func (p *Planner) largest() []*group {
 	return all[:min(len(all), maxReasons)]
 }
 
-// first returns the job of a group that goes first, also one that waits for its
-// concurrency key, if there is one.
+// first returns the job of a group that goes first. There is none when all wait for their
+// concurrency keys.
 func (g *group) first() entry {
 	if g.jobs.Len() > 0 {
 		return g.jobs.first()
