@@ -1,6 +1,7 @@
 package entropy
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
@@ -67,8 +68,8 @@ type ClientConfig struct {
 }
 
 func (c ClientConfig) withDefaults() ClientConfig {
-	c.RequestTimeout = orDefaultDuration(Duration(c.RequestTimeout), 30*time.Second)
-	c.StallTimeout = orDefaultDuration(Duration(c.StallTimeout), 2*time.Minute)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, 30*time.Second)
+	c.StallTimeout = cmp.Or(c.StallTimeout, 2*time.Minute)
 	c.Token, c.WorkerKey = strings.TrimSpace(c.Token), strings.TrimSpace(c.WorkerKey)
 	return c
 }

@@ -155,7 +155,7 @@ func (c *Client) Authority(ctx context.Context) (AuthorityState, error) {
 // was made already changes nothing.
 func (c *Client) RotateAuthority(ctx context.Context, phase AuthorityPhase) (AuthorityState, error) {
 	var s AuthorityState
-	err := c.call(ctx, call{method: "POST", path: "/v1/authority/rotate", body: AuthorityRotationRequest{phase}, out: &s, mutates: true, repeatable: true})
+	err := c.call(ctx, call{method: "POST", path: "/v1/authority/rotate", body: AuthorityRotationRequest{Phase: phase}, out: &s, mutates: true, repeatable: true})
 	return s, err
 }
 

@@ -170,18 +170,18 @@ func (c *Client) ActionStats(ctx context.Context, f ActionStatsFilter) ([]Action
 // Steps implements [AnalyticsService].
 func (c *Client) Steps(ctx context.Context, f StepFilter) ([]StepCounts, error) {
 	var list StepCountsList
-	err := c.call(ctx, call{method: "GET", path: "/v1/ledger/steps", query: f.query(), out: &list})
+	err := c.call(ctx, call{method: "GET", path: "/v1/ledger/steps", query: stepQuery(f), out: &list})
 	return list.Steps, err
 }
 
 // Transitions implements [AnalyticsService].
 func (c *Client) Transitions(ctx context.Context, f StepFilter) ([]TransitionCount, error) {
 	var list TransitionCountList
-	err := c.call(ctx, call{method: "GET", path: "/v1/ledger/transitions", query: f.query(), out: &list})
+	err := c.call(ctx, call{method: "GET", path: "/v1/ledger/transitions", query: stepQuery(f), out: &list})
 	return list.Transitions, err
 }
 
-func (f StepFilter) query() url.Values {
+func stepQuery(f StepFilter) url.Values {
 	q := url.Values{}
 	setInt(q, "least", int64(f.Least))
 	setInt(q, "limit", int64(f.Limit))
@@ -387,4 +387,18 @@ func (c *Client) answerSuggestion(ctx context.Context, id, verb string) (Suggest
 	var s Suggestion
 	err := c.call(ctx, call{method: "POST", path: "/v1/entropy/suggestions/" + url.PathEscape(id) + "/" + verb, out: &s, mutates: true, repeatable: true})
 	return s, err
+}
+
+// Commands returns what can be asked for, by name.
+func (c *Client) Commands(ctx context.Context) ([]CommandInfo, error) {
+	var list CommandList
+	err := c.call(ctx, call{method: "GET", path: "/v1/commands", out: &list})
+	return list.Commands, err
+}
+
+// Executors returns who may carry out actions, and who did, by name.
+func (c *Client) Executors(ctx context.Context) ([]ExecutorInfo, error) {
+	var list ExecutorList
+	err := c.call(ctx, call{method: "GET", path: "/v1/executors", out: &list})
+	return list.Executors, err
 }

@@ -161,7 +161,7 @@ func (h *heardRun) now() Run {
 
 // sign signs a call of the worker protocol, and leaves any other as it is.
 func (s *signer) sign(req *http.Request) error {
-	if s == nil || !strings.Contains(req.URL.Path, workerRoutes) {
+	if s == nil || !strings.Contains(req.URL.Path, "/v1/worker/") {
 		return nil
 	}
 	heard := s.heard.Load()

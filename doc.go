@@ -1,23 +1,36 @@
-// Package entropy asks a fabric for work and follows it. A program that submits jobs, or
-// does them, finds what it needs sooner in package job, which is made of this one.
+// Package entropy is the Go client of Entropy, a job scheduler for unreliable machines.
+//
+// # Where to start
+//
+// To run Go functions as jobs, with typed input and output, start with package
+// [github.com/entropy-fabric/entropy/job]. To submit commands, or to call any other part
+// of the API, use [NewClient] and [Spawn]:
 //
 //	lab, err := entropy.NewClient(entropy.ClientConfig{Server: "https://lab1:7600", Token: token})
 //	h, err := entropy.Spawn(ctx, lab, entropy.JobSpec{Command: []string{"make", "test"}})
-//	j, err := h.Wait(ctx) // sits out losses, retries and restarts
+//	j, err := h.Wait(ctx) // waits through lost workers, retries and restarts
 //
-// A [Handle] waits, cancels, and reads logs and events. [JobSpec] says what to run, where,
-// and what to do when it fails; [CPUs] and [Bytes] write amounts. [Service] is all that a
-// person or a program asks: [Client] implements it over HTTP, entropytest.Memory in a test.
+// A [JobSpec] describes what to run. A [Handle] waits for the job, cancels it, and reads
+// its logs and events. [Client] implements [Service] over HTTP.
 //
-// # The vocabulary
+// To embed a control plane or a worker in a program, use package
+// [github.com/entropy-fabric/entropy/fabric]. To test a program without a server, use
+// package [github.com/entropy-fabric/entropy/entropytest].
 //
-// These are the words that every other package uses, and the pure state machines behind
-// them. A [Job] is the fold of its events. [Job.Decide] turns a command into events,
-// [Job.Apply] turns one event into the next state, and one table, [JobTransitions], says
-// which event may follow which state. A [Worker] is made the same way. The caller supplies
-// the time. [WorkerService] is what a worker node asks of the fabric: register, claim,
-// acknowledge, heartbeat, complete.
+// # Types
 //
-// The package imports the standard library only. Nothing in it reads a clock, touches a
-// file or starts a goroutine, except [Client] and [Handle].
+// The types are defined by subject in the packages below api, which document their fields
+// and methods (for example, go doc ./api/jobs JobSpec):
+//
+//   - [core]: identifiers, errors, events, durations
+//   - [jobs]: jobs, arrays, workers, leases
+//   - [actions]: actions, executors, dead letters
+//   - [auth]: tokens, enrollment, secrets, signatures
+//   - [schedules]: cron schedules
+//   - [analysis]: imported events, anomalies, suggestions
+//   - [service]: the control plane's interfaces, its policy, HTTP bodies
+//
+// This package re-exports all their names, so one import is enough: entropy.Job and
+// jobs.Job are the same type. Re-exported variables, such as [States], are copies; treat
+// them as read-only. These packages depend on the standard library only.
 package entropy

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -515,7 +516,7 @@ func quote(s string) string {
 // sourceDocs reads the comments of the root package's types and fields.
 func sourceDocs(t *testing.T) map[string]string {
 	docs := map[string]string{}
-	files, err := filepath.Glob("../../*.go")
+	files, err := filepath.Glob("../../api/*/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -538,12 +539,15 @@ func sourceDocs(t *testing.T) map[string]string {
 	return docs
 }
 
+// docLink matches the brackets and the package name of a link in a doc comment.
+var docLink = regexp.MustCompile(`\[([a-z]+\.)?|\]`)
+
 func typeDocs(docs map[string]string, gen *ast.GenDecl, spec *ast.TypeSpec) {
 	st, ok := spec.Type.(*ast.StructType)
 	if !ok {
 		return
 	}
-	docs[spec.Name.Name] = strings.NewReplacer("[", "", "]", "").Replace(gen.Doc.Text())
+	docs[spec.Name.Name] = docLink.ReplaceAllString(gen.Doc.Text(), "")
 	for _, f := range st.Fields.List {
 		for _, name := range f.Names {
 			docs[spec.Name.Name+"."+name.Name] = f.Doc.Text() + f.Comment.Text()

@@ -149,7 +149,7 @@ func TestExportedKeepsTheRest(t *testing.T) {
 // proves S-2: every kind of entity that the fabric has was thought of.
 func TestEveryKindHasARule(t *testing.T) {
 	constant := regexp.MustCompile(`(?m)^(?:const)?\s*(Kind\w+)\s*=\s*"([a-z_]+)"`)
-	use := regexp.MustCompile(`\bEntity\((?:entropy\.)?(Kind\w+),`)
+	use := regexp.MustCompile(`\bEntity\((?:\w+\.)?(Kind\w+),`)
 	kinds, used := map[string]string{}, map[string]bool{}
 	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || filepath.Ext(path) != ".go" {

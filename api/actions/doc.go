@@ -1,0 +1,8 @@
+// Package actions defines actions: requests that an executor carries out once.
+//
+// An [ActionSpec] names a command and its arguments. An [Action] is its state, and
+// [ActionTransitions] lists which event may follow which state. A [DeadLetter] holds
+// a message that could not be processed.
+//
+// Package [github.com/entropy-fabric/entropy] re-exports every name of this package.
+package actions

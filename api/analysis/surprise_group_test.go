@@ -1,0 +1,51 @@
+package analysis
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// proves E-5: what has one cause is one group: a case, a step of an entity, a way of one
+// step of many; what is weeks apart, or about other steps, is not.
+func TestGroupDeviations(t *testing.T) {
+	at := time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)
+	found := func(entity, step, channel, direction, id string, days int, bits float64) Deviation {
+		if id == "" {
+			id = "win:" + entity
+		}
+		return Deviation{EntityID: entity, CorrelationID: id, DeviationAttrs: DeviationAttrs{Step: step, Channel: channel, Direction: direction, At: at.AddDate(0, 0, days), Bits: bits}}
+	}
+	all := []Deviation{found("supplier:3", "answer", "location", "slower", "", 50, 30), found("job:1", "run", "run", "slower", "", 0, 22), found("job:1", "run", "location", "slower", "", 2, 40)}
+	for i := range 59 {
+		id := fmt.Sprint("order:", i)
+		all = append(all, found(id, "packed", "missing", "", id, i/12, 12))
+	}
+	all = append(all, found("order:7", "(end)", "sequence", "order", "order:7", 9, 20), found("order:99", "packed", "missing", "", "order:99", 40, 12))
+	groups := GroupDeviations(all)
+	if len(groups) != 4 {
+		t.Fatalf("%d groups: %+v", len(groups), groups)
+	}
+	for i, want := range []DeviationGroup{{Count: 1, Entities: 1}, {Count: 2, Entities: 1}, {Count: 60, Entities: 59, Cases: 59}, {Count: 1, Entities: 1, Cases: 1}} {
+		g := groups[i]
+		if g.Count != want.Count || g.Entities != want.Entities || g.Cases != want.Cases {
+			t.Errorf("group %d: %+v", i, g)
+		}
+	}
+	if groups[1].Bits != 40 || groups[2].Bits != 20 || !groups[2].First.Equal(at) || !groups[2].Last.Equal(at.AddDate(0, 0, 9)) {
+		t.Errorf("%+v", groups[1:3])
+	}
+}
+
+// proves E-5: a deviation that is found while another of its step lasts has the same cause.
+func TestGroupWhileItLasts(t *testing.T) {
+	at := time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
+	ended := at.AddDate(0, 0, 21)
+	for days, want := range map[int]int{10: 1, 30: 2} {
+		all := []Deviation{{EntityID: "job:a", EndedAt: &ended}, {EntityID: "job:a"}}
+		all[0].At, all[1].At = at, at.AddDate(0, 0, days)
+		if got := GroupDeviations(all); len(got) != want {
+			t.Errorf("after %d days: %+v", days, got)
+		}
+	}
+}

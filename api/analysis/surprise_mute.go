@@ -1,0 +1,85 @@
+package analysis
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// EntropyMuted is the type of the event by which somebody mutes alarms: [EntropyMute].
+const EntropyMuted = "entropy.muted"
+
+// EntropyMute is a span in which nobody wants alarms: maintenance, or a holiday. What is
+// found in it is kept, but not shown by default, and no rule acts on it. Nothing is due in it.
+type EntropyMute struct {
+	ID     string    `json:"id"`     // given by the control plane
+	Entity string    `json:"entity"` // "<kind>:<id>", "<kind>:" for all of a kind; "" means all
+	Step   string    `json:"step"`   // "" means all
+	From   time.Time `json:"from"`
+	Until  time.Time `json:"until"`
+	Repeat string    `json:"repeat"` // "weekly" or "yearly", by the clock on the wall of From; "" means once
+	Reason string    `json:"reason"` // for people
+	By     string    `json:"by"`     // who said so
+	Ended  bool      `json:"ended,omitempty"`
+}
+
+// The ways in which a mute repeats.
+const (
+	MuteWeekly = "weekly"
+	MuteYearly = "yearly"
+)
+
+// Validate returns what is wrong with a mute, or nil.
+func (m *EntropyMute) Validate() error {
+	longest := map[string]time.Duration{"": 10 * 365 * 24 * time.Hour, MuteWeekly: 7 * 24 * time.Hour, MuteYearly: 365 * 24 * time.Hour}[m.Repeat]
+	switch d := m.Until.Sub(m.From); {
+	case longest == 0:
+		return core.Errorf(core.CodeInvalid, "%.40q is no way to repeat", m.Repeat).WithHint("it is weekly or yearly")
+	case m.From.IsZero() || d <= 0:
+		return core.Errorf(core.CodeInvalid, "a mute lasts from a time until a later one")
+	case d > longest:
+		return core.Errorf(core.CodeInvalid, "it lasts %.0f days, longer than until it begins again, or ten years", d.Hours()/24)
+	case len(m.Entity)+len(m.Step)+len(m.Reason) > 1024:
+		return core.Errorf(core.CodeInvalid, "its names and reason have more than 1,024 bytes")
+	}
+	return nil
+}
+
+// Covers reports whether a mute is about a step of an entity at a time.
+func (m *EntropyMute) Covers(entity, step string, at time.Time) bool {
+	kind := strings.HasSuffix(m.Entity, ":") && strings.HasPrefix(entity, m.Entity)
+	if m.Ended || m.Entity != "" && !kind && m.Entity != entity || m.Step != "" && m.Step != step || at.Before(m.From) {
+		return false
+	}
+	from, until := m.From, m.Until
+	at = at.In(from.Location())
+	switch m.Repeat {
+	case MuteWeekly:
+		weeks := int(at.Sub(from).Hours() / (7 * 24))
+		from, until = from.AddDate(0, 0, 7*weeks), until.AddDate(0, 0, 7*weeks)
+	case MuteYearly:
+		years := at.Year() - from.Year()
+		if from.AddDate(years, 0, 0).After(at) {
+			years--
+		}
+		from, until = from.AddDate(years, 0, 0), until.AddDate(years, 0, 0)
+	}
+	return !at.Before(from) && at.Before(until)
+}
+
+// EntropyMuteList is a list of mutes.
+type EntropyMuteList struct {
+	Mutes []EntropyMute `json:"mutes"`
+}
+
+// MuteService mutes alarms. An [EntropyService] may be one.
+type MuteService interface {
+	// Mute mutes alarms and returns what it does, with its ID. CodeInvalid.
+	Mute(ctx context.Context, m EntropyMute) (EntropyMute, error)
+	// Unmute ends a mute. CodeNotFound.
+	Unmute(ctx context.Context, id string) error
+	// Mutes returns those that hold, also those of a span that is over.
+	Mutes(ctx context.Context) ([]EntropyMute, error)
+}

@@ -1,0 +1,16 @@
+package core
+
+import "slices"
+
+// Gossip says how the control plane gossips, so that its workers can.
+type Gossip struct {
+	Address string `json:"address"` // HOST:PORT, UDP and TCP, as the control plane sees itself
+	// Others are further addresses of a host on several networks.
+	Others  []string `json:"others,omitempty"`
+	Profile string   `json:"profile"` // "lan", "fast" or "wan"
+}
+
+// Equal reports whether g and o say the same.
+func (g *Gossip) Equal(o *Gossip) bool {
+	return g.Address == o.Address && g.Profile == o.Profile && slices.Equal(g.Others, o.Others)
+}

@@ -1,0 +1,15 @@
+package core
+
+// Operation makes a mutating call idempotent: the same ID by the same principal
+// is carried out once. An empty ID means that the caller will not repeat it.
+type Operation struct {
+	ID     string `json:"operation_id,omitempty"`
+	Reason string `json:"reason,omitempty"` // for people, recorded with the event
+
+	// Device names one GPU of a worker, for [Service.SetWorker]: its number or its
+	// UUID. "" means the worker itself.
+	Device string `json:"-"`
+}
+
+// MaxBatch bounds the items of one batch call.
+const MaxBatch = 1000

@@ -1,0 +1,61 @@
+package plain
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Nullable returns a pointer to v, or nil if v is zero.
+func Nullable[T comparable](v T) *T {
+	var zero T
+	if v == zero {
+		return nil
+	}
+	return &v
+}
+
+// Value returns *p, or zero if p is nil.
+func Value[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
+	}
+	return v
+}
+
+// Reworded returns an envelope with some of its fields replaced, or left out where
+// the value is nil; what else is in it stays.
+func Reworded(envelope json.RawMessage, fields map[string]any) (json.RawMessage, error) {
+	all := make(map[string]json.RawMessage)
+	if err := json.Unmarshal(envelope, &all); err != nil {
+		return nil, fmt.Errorf("decode an envelope: %w", err)
+	}
+	for name, v := range fields {
+		if v == nil {
+			delete(all, name)
+			continue
+		}
+		b, err := json.Marshal(v)
+		if err != nil {
+			return nil, fmt.Errorf("encode an envelope: %w", err)
+		}
+		all[name] = b
+	}
+	return json.Marshal(all)
+}
+
+// JSONProblem says in words of JSON what was wrong with a text, where the library
+// speaks of Go.
+func JSONProblem(err error) string {
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if e.Field == "" {
+			return "it is a JSON " + e.Value + ", not an object"
+		}
+		return Cut(e.Field) + " may not be a JSON " + Cut(e.Value)
+	}
+	if e, ok := errors.AsType[*time.ParseError](err); ok {
+		return "the time " + Cut(e.Value) + " is not as in 2025-08-10T16:42:00Z"
+	}
+	return err.Error()
+}

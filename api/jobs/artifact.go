@@ -1,0 +1,286 @@
+package jobs
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// Artifact is one file a job left, addressed by its content.
+type Artifact struct {
+	Name   string `json:"name"` // relative path, slash-separated
+	SHA256 string `json:"sha256"`
+	Size   int64  `json:"size"`
+	Mode   uint32 `json:"mode,omitempty"` // permission bits; 0 means 0644
+}
+
+// Perm returns the permission bits of the file.
+func (a *Artifact) Perm() uint32 {
+	if a.Mode == 0 {
+		return 0o644
+	}
+	return a.Mode
+}
+
+// ArtifactQuery selects files that a job left.
+type ArtifactQuery struct {
+	JobID   core.JobID
+	Attempt int      // 0 means the job's result; else what that attempt left though it did not succeed
+	Names   []string // none means all
+	Skip    int      // how many of them to leave out from the beginning
+}
+
+// Select returns the artifacts of j that the query is about. CodeNotFound.
+func (q *ArtifactQuery) Select(j *Job) ([]Artifact, error) {
+	list := j.Artifacts
+	if q.Attempt != 0 {
+		i := slices.IndexFunc(j.Attempts, func(a Attempt) bool { return a.Number == q.Attempt })
+		if i < 0 {
+			return nil, core.Errorf(core.CodeNotFound, "job %s has no attempt %d on record", j.ID, q.Attempt).WithHint("entropy job %s shows its attempts", j.ID)
+		}
+		list = j.Attempts[i].Artifacts
+	}
+	if len(q.Names) > 0 {
+		byName := make(map[string]int, len(list))
+		for i := range list {
+			byName[list[i].Name] = i
+		}
+		chosen := make([]Artifact, len(q.Names))
+		for i, name := range q.Names {
+			k, ok := byName[name]
+			if !ok {
+				return nil, core.Errorf(core.CodeNotFound, "job %s left no artifact %q", j.ID, name).WithHint("entropy artifacts ls %s", j.ID)
+			}
+			chosen[i] = list[k]
+		}
+		list = chosen
+	}
+	return list[min(max(q.Skip, 0), len(list)):], nil
+}
+
+// Values of JobSpec.ArtifactsOn.
+const (
+	ArtifactsAlways    = "always"
+	ArtifactsOnSuccess = "success"
+)
+
+// ArtifactPattern is one pattern by which files of a job are kept, read as a shell
+// reads it.
+type ArtifactPattern struct {
+	Elements []PatternElement // what slashes separate; none: the directory itself
+	Dir      bool             // a final slash: only directories
+}
+
+// PatternElement is the part of a pattern that matches the name of one file or
+// directory, or, as "**", any number of directories.
+type PatternElement struct {
+	Text string
+	Wild bool // it has wildcards; else Text is the name
+}
+
+// Exact reports whether the pattern has no wildcard, and so names one file or directory.
+func (p *ArtifactPattern) Exact() bool {
+	return !slices.ContainsFunc(p.Elements, func(e PatternElement) bool { return e.Wild })
+}
+
+// String returns the pattern as ArtifactPatterns reads it.
+func (p *ArtifactPattern) String() string {
+	words := make([]string, len(p.Elements), len(p.Elements)+1)
+	for i, e := range p.Elements {
+		if words[i] = e.Text; !e.Wild {
+			words[i] = escapePattern(e.Text)
+		}
+	}
+	if p.Dir {
+		words = append(words, "")
+	}
+	return cmp.Or(strings.Join(words, "/"), ".")
+}
+
+// Matches reports whether the element matches a name. A wildcard takes no name that
+// begins with a dot.
+func (e *PatternElement) Matches(name string) bool {
+	if !e.Wild {
+		return e.Text == name
+	}
+	if strings.HasPrefix(name, ".") && !strings.HasPrefix(e.Text, ".") {
+		return false
+	}
+	ok, err := path.Match(e.Text, name)
+	return ok && err == nil
+}
+
+// Deep reports whether the element stands for any number of directories.
+func (e *PatternElement) Deep() bool { return e.Wild && e.Text == "**" }
+
+// ArtifactPatterns reads one entry of JobSpec.Artifacts: one pattern for each
+// alternative in braces. CodeInvalid when it has no meaning, or leaves the
+// directory that it is relative to.
+func ArtifactPatterns(glob string) ([]ArtifactPattern, error) {
+	if len(glob) > 4096 || !utf8.ValidString(glob) || strings.ContainsAny(glob, "\x00\n\r") {
+		return nil, patternError(glob, "is not one line of UTF-8 of at most 4096 bytes", "match such names with *")
+	}
+	texts, err := expandBraces(glob, nil)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]ArtifactPattern, len(texts))
+	for i, text := range texts {
+		if list[i], err = parsePattern(glob, text); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+func patternError(glob, what, hint string) error {
+	return core.Errorf(core.CodeInvalid, "artifact glob %q %s", plain.Cut(glob), what).WithHint("%s", hint)
+}
+
+func parsePattern(glob, text string) (ArtifactPattern, error) {
+	p := ArtifactPattern{Dir: strings.HasSuffix(text, "/")}
+	switch {
+	case text == "":
+		return p, patternError(glob, "is empty", "write . to keep all of the working directory")
+	case text[0] == '/':
+		return p, patternError(glob, "is not relative to the working directory", "write it without that directory's path, or copy the file into $ENTROPY_ARTIFACT_DIR")
+	case text == "~" || strings.HasPrefix(text, "~/"):
+		return p, patternError(glob, "begins with ~, which stands for nothing here", "copy the file into $ENTROPY_ARTIFACT_DIR")
+	}
+	for e := range strings.SplitSeq(text, "/") {
+		switch e {
+		case "", ".":
+			continue
+		case "..":
+			return p, patternError(glob, "leaves the working directory", "copy the file into $ENTROPY_ARTIFACT_DIR")
+		}
+		if strings.Contains(e, "[[:") || strings.Contains(e, "[^[:") || strings.Contains(e, "[![:") {
+			return p, patternError(glob, "has a class of characters by name", "write it as a range, as in [0-9]")
+		}
+		e = strings.ReplaceAll(e, "[!", "[^") // as a shell writes it, as path.Match reads it
+		if _, err := path.Match(e, ""); err != nil {
+			return p, patternError(glob, "is malformed", `close its brackets, or write \ before a character that stands for itself`)
+		}
+		wild := hasWildcard(e)
+		if !wild {
+			e = unescape(e)
+		}
+		p.Elements = append(p.Elements, PatternElement{e, wild})
+	}
+	return p, nil
+}
+
+// hasWildcard reports whether an element matches more than one name.
+func hasWildcard(e string) bool {
+	for i := 0; i < len(e); i++ {
+		switch e[i] {
+		case '\\':
+			i++
+		case '*', '?', '[':
+			return true
+		}
+	}
+	return false
+}
+
+// unescape removes the backslashes before characters that stand for themselves.
+func unescape(s string) string {
+	if !strings.Contains(s, `\`) {
+		return s
+	}
+	b := make([]byte, 0, len(s))
+	for i := 0; i < len(s); i++ {
+		if s[i] == '\\' && i+1 < len(s) {
+			i++
+		}
+		b = append(b, s[i])
+	}
+	return string(b)
+}
+
+// escapePattern writes text so that it stands for itself in a pattern.
+func escapePattern(text string) string {
+	if !strings.ContainsAny(text, `*?[]{},\`) {
+		return text
+	}
+	b := make([]byte, 0, 2*len(text))
+	for i := 0; i < len(text); i++ {
+		if strings.IndexByte(`*?[]{},\`, text[i]) >= 0 {
+			b = append(b, '\\')
+		}
+		b = append(b, text[i])
+	}
+	return string(b)
+}
+
+// expandBraces appends to list what a glob with alternatives in braces stands
+// for. As in a shell, braces without a comma between them stand for themselves.
+func expandBraces(glob string, list []string) ([]string, error) {
+	open, end, commas := findBraces(glob)
+	if open < 0 {
+		if len(list) == MaxGlobs {
+			return nil, patternError(glob, "has too many alternatives", "write a wildcard, or keep a directory")
+		}
+		return append(list, glob), nil
+	}
+	if len(commas) == 0 { // a sequence
+		return nil, patternError(glob, "has a sequence in braces", "write the alternatives with commas, as in {1,2,3}, or a range, as in [1-3]")
+	}
+	from := open + 1
+	var err error
+	for _, to := range append(commas, end) {
+		if list, err = expandBraces(glob[:open]+glob[from:to]+glob[end+1:], list); err != nil {
+			return nil, err
+		}
+		from = to + 1
+	}
+	return list, nil
+}
+
+// findBraces returns the place of the first braces that hold alternatives, and of
+// the commas between them, or that hold a sequence and no commas. Open is -1 when
+// there are none.
+func findBraces(s string) (open, end int, commas []int) {
+	for open = 0; open < len(s); open++ {
+		switch s[open] {
+		case '\\':
+			open++
+			continue
+		case '{':
+		default:
+			continue
+		}
+		if end, commas = closing(s, open); end > 0 && (len(commas) > 0 || strings.Contains(s[open:end], "..")) {
+			return open, end, commas
+		}
+	}
+	return -1, 0, nil
+}
+
+// closing returns where the brace at open is closed, 0 if nowhere, and the commas
+// that are in it and in no brace within.
+func closing(s string, open int) (end int, commas []int) {
+	depth := 0
+	for i := open; i < len(s); i++ {
+		switch s[i] {
+		case '\\':
+			i++
+		case '{':
+			depth++
+		case ',':
+			if depth == 1 {
+				commas = append(commas, i)
+			}
+		case '}':
+			if depth--; depth == 0 {
+				return i, commas
+			}
+		}
+	}
+	return 0, nil
+}

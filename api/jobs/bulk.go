@@ -1,0 +1,158 @@
+package jobs
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// Verb is what a [BulkRequest] does to each job.
+type Verb string
+
+// The verbs.
+const (
+	VerbCancel     Verb = "cancel"
+	VerbRetry      Verb = "retry"
+	VerbHold       Verb = "hold"
+	VerbRelease    Verb = "release"
+	VerbPrioritize Verb = "prioritize"
+)
+
+// Verbs lists every verb.
+var Verbs = []Verb{VerbCancel, VerbRetry, VerbHold, VerbRelease, VerbPrioritize}
+
+// BulkRequest asks for one verb on many jobs.
+type BulkRequest struct {
+	Verb Verb `json:"verb"`
+	// Filter selects the jobs; at least one of its criteria is set. Limit is how
+	// many jobs one call acts on, Cursor is Next of the call before. Without States
+	// it selects those that the verb is about: jobs that have failed or were canceled
+	// for retry, else jobs that have not ended.
+	Filter JobFilter `json:"filter,omitzero"`
+	// IDs names jobs and arrays in place of a filter, at most MaxBatch.
+	IDs []core.JobID `json:"ids,omitempty"`
+	// DryRun counts the jobs that the request selects, and changes nothing.
+	DryRun bool `json:"dry_run,omitempty"`
+	// Priority is what prioritize sets.
+	Priority int `json:"priority,omitempty"`
+	// Dependents makes retry of IDs also make new jobs of those that failed because
+	// one of them did, waiting for the new jobs in place of the old.
+	Dependents bool `json:"dependents,omitempty"`
+	// Operation makes repeating the request harmless: each job has its own part in it.
+	Operation core.Operation `json:"operation,omitzero"`
+}
+
+// BulkReply is the outcome of a [BulkRequest].
+type BulkReply struct {
+	Matched int64      `json:"matched"` // jobs acted on by this call; of a dry run, all that are selected
+	Items   []BulkItem `json:"items"`   // one per job; none of a dry run
+	Next    string     `json:"next,omitempty"`
+}
+
+// BulkItem is the outcome for one job.
+type BulkItem struct {
+	ID    core.JobID  `json:"id"`
+	New   core.JobID  `json:"new,omitempty"` // of retry: the job made from it
+	State State       `json:"state,omitempty"`
+	Error *core.Error `json:"error,omitempty"` // it was not done
+}
+
+// Err returns why it was not done, or nil.
+func (i BulkItem) Err() error { return orNil(i.Error) }
+
+// Validate reports what is wrong with r, as an [core.Error].
+func (r *BulkRequest) Validate() error {
+	f := &r.Filter
+	filtered := len(f.States) > 0 || f.Queue != "" || f.Tenant != "" || f.Name != "" || f.Array != "" || len(f.Labels) > 0 || f.Search != ""
+	switch {
+	case !slices.Contains(Verbs, r.Verb):
+		return core.Errorf(core.CodeInvalid, "there is no verb %.40q", string(r.Verb)).WithHint("it is one of %v", Verbs)
+	case filtered && len(r.IDs) > 0:
+		return core.Errorf(core.CodeInvalid, "the jobs are selected by ids or by a filter, not both")
+	case !filtered && len(r.IDs) == 0:
+		return core.Errorf(core.CodeInvalid, "the request selects every job").WithHint("name a queue, state, label, name, tenant or array; every state, if all are meant")
+	case len(r.IDs) > core.MaxBatch || f.Limit > core.MaxBatch:
+		return core.Errorf(core.CodeTooLarge, "one call acts on at most %d jobs", core.MaxBatch)
+	case f.Limit < 0:
+		return core.Errorf(core.CodeInvalid, "limit is negative")
+	case r.Dependents && (r.Verb != VerbRetry || len(r.IDs) == 0):
+		return core.Errorf(core.CodeInvalid, "dependents is for retry of ids")
+	case r.Verb == VerbPrioritize && (r.Priority < MinPriority || r.Priority > MaxPriority):
+		return core.Errorf(core.CodeInvalid, "priority %d is not in %d to %d", r.Priority, MinPriority, MaxPriority)
+	case r.Operation.ID != "":
+		return core.ValidateID("operation_id", r.Operation.ID)
+	}
+	return nil
+}
+
+// Selected returns the filter with the states that the verb is about, if none are named.
+func (r *BulkRequest) Selected() JobFilter {
+	f := r.Filter
+	switch {
+	case len(f.States) > 0:
+	case r.Verb == VerbRetry:
+		f.States = []State{Failed, Canceled}
+	default:
+		f.States = []State{Scheduled, Pending, Assigned, Running, Lost, Retrying}
+	}
+	if f.Limit == 0 {
+		f.Limit = core.MaxBatch
+	}
+	return f
+}
+
+// Selects reports whether the filter selects j.
+func (f *JobFilter) Selects(j *Job) bool {
+	for k, v := range f.Labels {
+		if got, ok := j.Spec.Labels[k]; !ok || got != v {
+			return false
+		}
+	}
+	switch {
+	case f.Array != "" && (j.Spec.Array == nil || j.Spec.Array.Of != f.Array):
+		return false
+	case f.Queue != "" && f.Queue != j.QueueName(), f.Tenant != "" && f.Tenant != j.TenantName(), f.Name != "" && f.Name != j.Spec.Name:
+		return false
+	}
+	return (len(f.States) == 0 || slices.Contains(f.States, j.State)) && (f.Search == "" || j.matches(strings.Fields(strings.ToLower(f.Search))))
+}
+
+// matches reports whether each of the words, in lower case, is found in the job.
+func (j *Job) matches(words []string) bool {
+	s := &j.Spec
+	text := []string{string(j.ID), s.Name, s.Handler, s.Image, j.QueueName(), j.TenantName()}
+	if j.Lease != nil {
+		text = append(text, string(j.Lease.WorkerID))
+	}
+	for _, m := range j.Members() {
+		text = append(text, string(m.WorkerID))
+	}
+	text = append(text, s.Command...)
+	for _, d := range s.After {
+		text = append(text, string(d.Job))
+	}
+	for k, v := range s.Labels {
+		text = append(text, k+"="+v)
+	}
+	all := strings.ToLower(strings.Join(text, "\x00"))
+	return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(all, w) })
+}
+
+// JobFilter selects jobs. Zero fields select all.
+type JobFilter struct {
+	States []State           `json:"states,omitempty"`
+	Queue  string            `json:"queue,omitempty"`
+	Tenant string            `json:"tenant,omitempty"`
+	Name   string            `json:"name,omitempty"`
+	Array  core.JobID        `json:"array,omitempty"` // the members of this array
+	Labels map[string]string `json:"labels,omitempty"`
+	// Search selects jobs in which each of its words is found, whatever the case of the
+	// letters: in the ID, name, command, handler, image, queue, tenant, or a label
+	// written KEY=VALUE; in the IDs of jobs that it waits for; or as the name of the
+	// worker that has it. A page may then hold fewer jobs than Limit, or none, though
+	// Next says that there are more.
+	Search string `json:"search,omitempty"`
+	Limit  int    `json:"limit,omitempty"`  // 0 means 100, at most MaxBatch
+	Cursor string `json:"cursor,omitempty"` // Next of the page before
+}

@@ -1,0 +1,183 @@
+package jobs
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// Explanation says in words why a job is where it is, and what would change that.
+type Explanation struct {
+	JobID   core.JobID `json:"id"`
+	State   State      `json:"state"`
+	Summary string     `json:"summary"`         // one line
+	Never   bool       `json:"never"`           // as the fabric is now, nothing could ever run it
+	Causes  []Hurdle   `json:"causes"`          // what stands in its way, the most decisive first; none: nothing does
+	Notes   []string   `json:"notes,omitempty"` // what else is known of how its last attempt ended; see [Attempt]
+}
+
+// Hurdle is one thing that keeps a job from running or going on.
+type Hurdle struct {
+	Code string `json:"code"` // stable, for programs
+	Text string `json:"text"` // a sentence, for people
+	Fix  string `json:"fix"`  // the command that would change it; "" when only time or the job's owner can
+}
+
+// The codes of a [Hurdle] that a job's own state gives. Those of the scheduler
+// are in its package.
+const (
+	HurdleHeld       = "held"
+	HurdleNotBefore  = "not_before"
+	HurdleDependency = "dependency"
+	HurdleNotAcked   = "not_acked"
+	HurdleBackoff    = "backoff"
+	HurdleRetrySlot  = "retry_limit"
+	HurdleLost       = "lost"
+	HurdleCancel     = "cancel_requested"
+	HurdlePreempt    = "preempt_requested"
+	HurdleFailed     = "failed"
+	HurdleCanceled   = "canceled"
+)
+
+// Explain says what the job's own state has to say about why it does not run. For
+// a pending job that is only whether it is held: the rest is the scheduler's.
+// Now is used for the words only.
+func (j *Job) Explain(now time.Time) Explanation {
+	x := Explanation{JobID: j.ID, State: j.State, Causes: []Hurdle{}}
+	add := func(code, fix, format string, args ...any) {
+		x.Causes = append(x.Causes, Hurdle{Code: code, Text: fmt.Sprintf(format, args...), Fix: fix})
+	}
+	if j.Held && !j.State.Terminal() {
+		add(HurdleHeld, "entropy release "+string(j.ID), "it is held%s", plain.Because(j.Message))
+	}
+	switch j.State {
+	case Scheduled:
+		j.explainScheduled(add, now)
+	case Assigned:
+		if n := len(j.Members()); n > 0 {
+			add(HurdleNotAcked, "", "its %d members got their hosts %s ago, and start when all have their inputs; it is assigned again after %s",
+				n, plain.Ago(j.Lease.GrantedAt, now), j.Spec.AckTimeoutOrDefault())
+			break
+		}
+		add(HurdleNotAcked, "", "worker %s was given it %s ago and has not said yet that it starts it; it is given to another after %s",
+			j.Lease.WorkerID, plain.Ago(j.Lease.GrantedAt, now), j.Spec.AckTimeoutOrDefault())
+	case Running:
+		j.explainRunning(add)
+	case Lost:
+		j.explainLost(add, now)
+	case Retrying:
+		if !plain.Value(j.RetryAt).After(now) {
+			add(HurdleRetrySlot, "entropy policy show", "its backoff is over and it waits for a retry slot: as many jobs are being retried as the policy allows")
+			break
+		}
+		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s", j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
+	case Failed:
+		add(HurdleFailed, "entropy retry "+string(j.ID), "it failed, reason %s%s", j.Reason, plain.Detail(j.Message))
+	case Canceled:
+		add(HurdleCanceled, "entropy retry "+string(j.ID), "it was canceled%s", plain.Because(j.Message))
+	}
+	x.summarize(j, now)
+	if a := j.shown(); a != nil {
+		x.Notes = a.Notes
+	}
+	return x
+}
+
+func (j *Job) explainScheduled(add func(code, fix, format string, args ...any), now time.Time) {
+	if j.Blocked {
+		add(HurdleDependency, "entropy explain "+string(j.Spec.After[0].Job), "it waits for %s", dependencies(j.Spec.After))
+	}
+	if at := j.Spec.NotBefore; at != nil && at.After(now) {
+		add(HurdleNotBefore, "", "it is not to start before %s, in %s", plain.Stamp(*at), at.Sub(now).Round(time.Second))
+	}
+}
+
+func (j *Job) explainRunning(add func(code, fix, format string, args ...any)) {
+	if j.CancelRequested {
+		add(HurdleCancel, "", "worker %s was asked to end it; it counts as canceled when its processes are gone or its lease has ended", j.Lease.WorkerID)
+	}
+	if j.PreemptRequested && len(j.Members()) > 0 {
+		add(HurdlePreempt, "", "its members are being %s; it is queued again when all have ended", cmp.Or(j.attempt(j.Lease.AssignmentID).Message, "stopped"))
+	} else if j.PreemptRequested {
+		add(HurdlePreempt, "", "worker %s was asked to end it, to make room for a more urgent job; it is queued again when its processes are gone", j.Lease.WorkerID)
+	}
+}
+
+// explainLost says for how long the job waits for its silent worker.
+func (j *Job) explainLost(add func(code, fix, format string, args ...any), now time.Time) {
+	t := j.Awaited()
+	silent := "its worker " + string(t.WorkerID) + " is not heard"
+	if t.SilentSince != nil {
+		silent = fmt.Sprintf("its worker %s has been silent since %s", t.WorkerID, plain.Stamp(*t.SilentSince))
+	}
+	if j.RetryAt == nil {
+		add(HurdleLost, "entropy cancel "+string(j.ID), "%s and it may not run again (--no-retry): it waits for the worker's word, until %s", silent, plain.Stamp(j.WakeAt()))
+		return
+	}
+	at := *j.RetryAt
+	if at.Before(now) {
+		at = now
+	}
+	text := silent + "; it is given to another at " + plain.Stamp(at)
+	if j.Spec.Disconnect.Worker != DisconnectStop {
+		text += ", unless " + string(t.WorkerID) + " comes back with it before"
+	}
+	add(HurdleLost, "entropy retry "+string(j.ID), "%s", text)
+}
+
+// summarize writes the line that says all if one reads no further.
+func (x *Explanation) summarize(j *Job, now time.Time) {
+	switch {
+	case len(x.Causes) > 0:
+		x.Summary = x.Causes[0].Text
+	case j.State == Running:
+		x.Summary = fmt.Sprintf("it has been running on %s for %s, attempt %d", j.Lease.WorkerID, plain.Ago(plain.Value(j.shown().StartedAt), now), j.shown().Number)
+	case j.State == Succeeded:
+		x.Summary = "it succeeded"
+	default:
+		x.Summary = "nothing stands in its way"
+	}
+}
+
+// During says what the worker of a running job does for it, if its program does not run.
+func (x *Explanation) During(p Phase, w core.WorkerID) {
+	switch p {
+	case PhaseInputs:
+		x.Summary = fmt.Sprintf("worker %s fetches its inputs", w)
+	case PhaseFiles:
+		x.Summary = fmt.Sprintf("its program has ended on %s, which reads the files that it left", w)
+	case PhaseSent:
+		x.Summary = fmt.Sprintf("its program has ended on %s, which sends what it left", w)
+	}
+}
+
+func lastEnd(j *Job) string {
+	a := j.LastAttempt()
+	if a == nil {
+		return "ended"
+	}
+	return string(a.End) + plain.Detail(a.Message)
+}
+
+// dependencies names the jobs that a job waits for, at most three of them.
+func dependencies(after []Dependency) string {
+	text := ""
+	for i, d := range after {
+		if i == 3 {
+			return fmt.Sprintf("%s and %d more", text, len(after)-i)
+		}
+		if i > 0 {
+			text += ", "
+		}
+		text += string(d.Job)
+		if d.On == OnEnd {
+			text += " to end"
+		} else {
+			text += " to succeed"
+		}
+	}
+	return text
+}

@@ -1,0 +1,78 @@
+package jobs_test
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/testenv"
+)
+
+// proves J-1, J-2, J-3, J-4, J-6, J-7, P-2
+func TestJobProperties(t *testing.T) {
+	testenv.SkipUnderRace(t)
+	rapid.Check(t, func(t *rapid.T) {
+		r := newRandomJob(rapidChooser{t})
+		for range rapid.IntRange(1, 60).Draw(t, "steps") {
+			r.step(t)
+			if r.pick(4) == 0 {
+				r.reload(t)
+			}
+		}
+		r.replay(t)
+	})
+}
+
+// The same over more lives than rapid takes, from fixed seeds.
+// proves J-1, J-2, J-3, J-4, J-6, J-7, P-2
+func TestJobPropertiesSeeded(t *testing.T) {
+	testenv.SkipUnderRace(t)
+	seen := make(map[string]int)
+	for seed := range uint64(800) {
+		r := newRandomJob(seededChooser{rand.New(rand.NewPCG(seed, 2))})
+		r.seen = func(e jobs.JobEvent) { seen[e.Type]++ }
+		for range 60 {
+			r.step(t)
+			if r.pick(4) == 0 {
+				r.reload(t)
+			}
+		}
+		r.replay(t)
+	}
+	for _, typ := range jobs.JobEventTypes {
+		if seen[typ] < 5 && typ != jobs.JobMemberEnded { // TestMembersProperties has that one
+			t.Errorf("%s happened %d times in 800 lives", typ, seen[typ])
+		}
+	}
+}
+
+// The same over long lives, where attempts are forgotten.
+// proves J-4, J-6 beyond MaxAttemptsKept
+func TestJobPropertiesLongLives(t *testing.T) {
+	testenv.SkipUnderRace(t)
+	forgotten, returned := 0, 0
+	for seed := range uint64(25) {
+		r := newRandomJob(seededChooser{rand.New(rand.NewPCG(seed, 1))})
+		r.patient = true
+		r.spec.NotAfter, r.spec.QueueTimeout = nil, 0
+		r.spec.Retry = jobs.RetryPolicy{MaxAttempts: 1000, MaxLosses: 1000}
+		r.hash = must(r.spec.SpecHash())
+		r.seen = func(e jobs.JobEvent) {
+			if j := r.job; e.Attrs.AssignmentID == j.LastAcked && (e.Type == jobs.JobReattached || e.Attrs.Late) && j.Attempt > jobs.MaxAttemptsKept {
+				returned++
+			}
+		}
+		for range 250 {
+			r.step(t)
+		}
+		r.replay(t)
+		if r.job.Attempt > jobs.MaxAttemptsKept {
+			forgotten++
+		}
+	}
+	if forgotten < 25/3 || returned < 25/10 {
+		t.Errorf("only %d jobs outlived their record of attempts, %d came back after that", forgotten, returned)
+	}
+}

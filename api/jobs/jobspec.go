@@ -1,0 +1,312 @@
+package jobs
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// SpecHash returns the SHA-256 of the spec's JSON, hex: what makes two
+// submissions with one ID the same or a conflict.
+func (s *JobSpec) SpecHash() (string, error) {
+	b, err := encodeSpec(s)
+	if err != nil {
+		return "", core.Errorf(core.CodeInvalid, "the job spec is not valid JSON: %v", err)
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:]), nil
+}
+
+// Validate reports everything that is wrong with s, in one [core.Error].
+func (s *JobSpec) Validate() error {
+	var problems []error
+	bad := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+	s.validateWork(bad)
+	s.validatePlace(bad)
+	s.validateNodes(bad)
+	s.validateFiles(bad)
+	s.validateTime(bad)
+	s.validateCheckpoint(bad)
+	if len(problems) == 0 {
+		return nil
+	}
+	return core.Errorf(core.CodeInvalid, "job spec: %s", strings.ReplaceAll(errors.Join(problems...).Error(), "\n", "; "))
+}
+
+func (s *JobSpec) validateWork(bad plain.Report) {
+	switch {
+	case len(s.Command) == 0 && s.Handler == "" && s.Image == "": // an image has a command of its own
+		bad("there is no command; give one, as in: entropy submit -- echo hello")
+	case len(s.Command) > 0 && s.Handler != "":
+		bad("command and handler exclude each other")
+	case len(s.Command) > 0 && s.Command[0] == "":
+		bad("command[0] is empty")
+	}
+	if len(s.Command) > MaxArgs {
+		bad("command has %d arguments, at most %d are allowed", len(s.Command), MaxArgs)
+	}
+	size := 0
+	for i, a := range s.Command {
+		size += len(a) + 1
+		if strings.IndexByte(a, 0) >= 0 || !utf8.ValidString(a) {
+			bad("command[%d] holds a NUL byte or is not UTF-8", i)
+		}
+	}
+	for k, v := range s.Env {
+		size += len(k) + len(v) + 2
+		if k == "" || strings.ContainsAny(k, "=\x00") || strings.IndexByte(v, 0) >= 0 || !utf8.ValidString(k) || !utf8.ValidString(v) {
+			bad("env %q is not a valid variable of UTF-8 text", k)
+		}
+	}
+	if size > MaxCommandSize {
+		bad("command and env have %d bytes, at most %d are allowed; ship large data with --input", size, MaxCommandSize)
+	}
+	if s.Handler != "" {
+		s.id(bad, "handler", s.Handler)
+	}
+	s.validateSecrets(bad)
+	s.validateImage(bad)
+	s.validateConsole(bad)
+	if len(s.Payload) > MaxPayload {
+		bad("payload has %d bytes, at most %d are allowed; ship large data with --input", len(s.Payload), MaxPayload)
+	}
+	if len(s.Name) > 256 || !utf8.ValidString(s.Name) {
+		bad("name must be UTF-8 of at most 256 bytes")
+	}
+}
+
+// imageReference is the grammar of an OCI image reference: a registry's host, a
+// path, a tag, a digest. Source: github.com/distribution/reference, regexp.go.
+var imageReference = regexp.MustCompile(`^(?:(?:[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?(?:\.[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?)*|\[[0-9A-Fa-f:]+\])(?::[0-9]+)?/)?` +
+	`[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*)*` +
+	`(?::\w[\w.-]{0,127})?(?:@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9A-Fa-f]{32,})?$`)
+
+func (s *JobSpec) validateImage(bad plain.Report) {
+	switch {
+	case s.Image == "":
+	case s.Handler != "":
+		bad("image and handler exclude each other: a Go handler runs in the worker's own process")
+	case len(s.Image) > MaxImage || !imageReference.MatchString(s.Image):
+		bad("image %q is not an image reference of at most %d bytes, as in docker.io/library/python:3.13", plain.Cut(s.Image), MaxImage)
+	case s.Cwd == "/":
+		bad("an image has its own root directory, so cwd cannot be /; name the directory that the job needs")
+	}
+}
+
+func (s *JobSpec) validateConsole(bad plain.Report) {
+	switch a := s.Console; {
+	case a == nil:
+	case s.Handler != "":
+		bad("console and handler exclude each other: a Go handler has no input and output of its own")
+	case s.Require[LabelConsole] == "":
+		bad("console needs require %s=yes, which keeps it from workers that cannot do it", LabelConsole)
+	case a.Rows < 0 || a.Rows > 65535 || a.Cols < 0 || a.Cols > 65535:
+		bad("console: a terminal of %d rows and %d columns; at most 65535 are allowed", a.Rows, a.Cols)
+	}
+}
+
+func (s *JobSpec) id(bad plain.Report, kind, v string) {
+	if err := core.ValidateID(kind, v); err != nil {
+		bad("%w", err)
+	}
+}
+
+func (s *JobSpec) validatePlace(bad plain.Report) {
+	if s.Queue != "" {
+		s.id(bad, "queue", s.Queue)
+	}
+	if s.Tenant != "" {
+		s.id(bad, "tenant", s.Tenant)
+	}
+	if s.Priority < MinPriority || s.Priority > MaxPriority {
+		bad("priority %d is not in %d to %d", s.Priority, MinPriority, MaxPriority)
+	}
+	validateLabels(bad, "labels", s.Labels)
+	validateLabels(bad, "require", s.Require)
+	s.validateNeeds(bad)
+	switch s.Disconnect.Worker {
+	case "", DisconnectContinue, DisconnectStop:
+	default:
+		bad("disconnect.worker is %q; it is continue or stop", s.Disconnect.Worker)
+	}
+	switch s.Disconnect.LateResult {
+	case "", LateAccept, LateDiscard:
+	default:
+		bad("disconnect.late_result is %q; it is accept or discard", s.Disconnect.LateResult)
+	}
+}
+
+// validateNeeds checks what the job asks of the fleet beyond labels.
+func (s *JobSpec) validateNeeds(bad plain.Report) {
+	if len(s.AnyOf) > MaxAlternatives {
+		bad("any_of has %d alternatives, at most %d are allowed", len(s.AnyOf), MaxAlternatives)
+	}
+	validateResources(bad, "resources", s.Resources)
+	validateGPU(bad, "", s.GPU, s.GPUMemory)
+	for i, alt := range s.AnyOf {
+		validateLabels(bad, fmt.Sprintf("any_of[%d].require", i), alt.Require)
+		validateResources(bad, fmt.Sprintf("any_of[%d].resources", i), alt.Resources)
+		validateGPU(bad, fmt.Sprintf("any_of[%d].", i), alt.GPU, alt.GPUMemory)
+	}
+	if s.ConcurrencyKey != "" {
+		s.id(bad, "concurrency_key", s.ConcurrencyKey)
+		if s.Disconnect.Worker != DisconnectStop {
+			bad("concurrency_key needs disconnect.worker stop: a job that runs on while it is cut off cannot keep others of its key from running")
+		}
+	}
+	if s.Preemptible && s.Retry.NoRetry {
+		bad("preemptible and retry.no_retry exclude each other")
+	}
+	if len(s.After) > MaxAfter {
+		bad("after names %d jobs, at most %d are allowed; group them in an array", len(s.After), MaxAfter)
+	}
+	for i, d := range s.After {
+		s.id(bad, fmt.Sprintf("after[%d].job", i), string(d.Job))
+		if d.On != "" && d.On != OnSuccess && d.On != OnEnd {
+			bad("after[%d].on is %q; it is success or end", i, d.On)
+		}
+	}
+	if s.Array != nil && (core.ValidateID("array", string(s.Array.Of)) != nil || s.Array.Index < 0) {
+		bad("array must name an array and an index of at least 0")
+	}
+}
+
+func validateLabels(bad plain.Report, what string, m map[string]string) {
+	if len(m) > MaxLabels {
+		bad("%s has %d entries, at most %d are allowed", what, len(m), MaxLabels)
+	}
+	for k, v := range m {
+		if k == "" || len(k) > 128 || len(v) > 256 || !utf8.ValidString(k) || !utf8.ValidString(v) || strings.ContainsAny(k, "=\x00") || strings.IndexByte(v, 0) >= 0 {
+			bad("%s: %q is not a valid label", what, k)
+		}
+	}
+}
+
+func (s *JobSpec) validateFiles(bad plain.Report) {
+	if s.Cwd != "" && (!path.IsAbs(s.Cwd) || strings.IndexByte(s.Cwd, 0) >= 0 || !utf8.ValidString(s.Cwd)) {
+		bad("cwd %q is not an absolute path at the worker", s.Cwd)
+	}
+	if len(s.Inputs) > MaxInputs {
+		bad("there are %d inputs, at most %d are allowed; ship an archive instead", len(s.Inputs), MaxInputs)
+	}
+	seen := make(map[string]bool, len(s.Inputs))
+	for _, in := range s.Inputs {
+		if !LocalPath(in.Path) || seen[in.Path] {
+			bad("input path %q is not a unique relative path", in.Path)
+		}
+		if in.Dir && (in.SHA256 != "" || in.Size != 0 || in.Mode != 0) {
+			bad("input %q is an empty directory, and has no sha256, size or mode", in.Path)
+		}
+		if !in.Dir && !core.ValidSHA256(in.SHA256) || in.Size < 0 || in.Mode&^0o777 != 0 {
+			bad("input %q has no valid sha256, size or mode", in.Path)
+		}
+		seen[in.Path] = true
+	}
+	if len(s.Artifacts) > MaxGlobs {
+		bad("there are %d artifact globs, at most %d are allowed", len(s.Artifacts), MaxGlobs)
+	}
+	for _, g := range s.Artifacts {
+		if _, err := ArtifactPatterns(g); err != nil {
+			bad("%w", err)
+		}
+	}
+	switch s.ArtifactsOn {
+	case "", ArtifactsAlways, ArtifactsOnSuccess:
+	default:
+		bad("artifacts_on is %q; it is always or success", s.ArtifactsOn)
+	}
+}
+
+func (s *JobSpec) validateTime(bad plain.Report) {
+	for _, d := range []struct {
+		name  string
+		value core.Duration
+	}{
+		{"run_timeout", s.RunTimeout}, {"ack_timeout", s.AckTimeout}, {"queue_timeout", s.QueueTimeout}, {"grace", s.Grace},
+		{"retry.lost_timeout", s.Retry.LostTimeout}, {"retry.backoff", s.Retry.Backoff}, {"retry.backoff_cap", s.Retry.BackoffCap},
+		{"disconnect.reassign_after", s.Disconnect.ReassignAfter},
+	} {
+		if d.value < 0 || d.value.D() > 10*365*24*time.Hour {
+			bad("%s is %s; it must lie between 0 and ten years", d.name, d.value)
+		}
+	}
+	if s.Retry.MaxAttempts < 0 || s.Retry.MaxAttempts > 10_000 || s.Retry.MaxLosses < 0 || s.Retry.MaxLosses > 10_000 {
+		bad("retry.max_attempts and retry.max_losses must lie between 0 and 10,000")
+	}
+	if s.Retry.NoRetry && s.Retry.MaxAttempts > 1 {
+		bad("retry.no_retry excludes retry.max_attempts %d", s.Retry.MaxAttempts)
+	}
+	if s.NotBefore != nil && s.NotAfter != nil && !s.NotAfter.After(*s.NotBefore) {
+		bad("not_after is not later than not_before")
+	}
+}
+
+// LocalPath reports whether p is a clean relative slash-separated path that
+// stays below where it starts.
+func LocalPath(p string) bool {
+	return p != "" && len(p) <= 4096 && !path.IsAbs(p) && path.Clean(p) == p && p != "." && p != ".." &&
+		!strings.HasPrefix(p, "../") && !strings.ContainsAny(p, "\x00\n\r") && utf8.ValidString(p)
+}
+
+// Disconnect is the contract for a worker that is cut off while it runs the job.
+type Disconnect struct {
+	Worker        string        `json:"worker,omitempty"`        // "continue" (default) or "stop"
+	ReassignAfter core.Duration `json:"reassign_after,omitzero"` // how long a silent worker keeps the job; 0 means as the policy says
+	LateResult    string        `json:"late_result,omitempty"`   // "accept" (default) or "discard"
+}
+
+// Values of [Disconnect].
+const (
+	DisconnectContinue = "continue"
+	DisconnectStop     = "stop"
+	LateAccept         = "accept"
+	LateDiscard        = "discard"
+)
+
+// Awaited returns the attempt whose worker's word a lost job waits for, or nil.
+func (j *Job) Awaited() *Attempt {
+	if j.State != Lost {
+		return nil
+	}
+	return j.attempt(j.LastAcked)
+}
+
+// ReassignAt returns when a lost job is given to another worker, unless its own is
+// heard again before, or the zero time when it waits for nothing or without such a
+// limit. Silence is for how long the control plane has listened to the worker in vain:
+// while nobody could hear it, its time does not pass. 0 means that the worker is heard.
+func (j *Job) ReassignAt(silence time.Duration, now time.Time) time.Time {
+	t := j.Awaited()
+	if t == nil || j.RetryAt == nil {
+		return time.Time{}
+	}
+	at := *j.RetryAt
+	if silence == 0 {
+		return at
+	}
+	patience := at.Sub(plain.Value(t.EndedAt))
+	if heardOut := now.Add(patience - silence); heardOut.After(at) {
+		return heardOut
+	}
+	return at
+}
+
+// Reassign gives a lost job to another worker without waiting longer for its own.
+type Reassign struct{ Operation string }
+
+func (c Reassign) decide(j *Job, now time.Time) (Decision, error) {
+	if j.Awaited() == nil || j.RetryAt == nil {
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s is %s; only an ended job can be retried, or a lost one that waits for its worker", j.ID, j.State).
+			WithHint("cancel it first, or wait")
+	}
+	return one(JobRetrying, now, JobAttrs{RetryAt: &now, Operation: c.Operation}), nil
+}

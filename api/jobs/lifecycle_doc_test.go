@@ -1,0 +1,198 @@
+package jobs_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/jobs"
+	"github.com/entropy-fabric/entropy/internal/golden"
+	"github.com/entropy-fabric/entropy/internal/testenv"
+)
+
+// proves J-1: the page is generated from the tables
+func TestLifecycleDoc(t *testing.T) {
+	testenv.SkipUnderRace(t)
+	var b strings.Builder
+	b.WriteString(`# Lifecycles
+
+<!-- Generated from the tables in the code. Do not edit: go test -run '^TestLifecycleDoc$' -update . -->
+
+Which event may follow which state, of a job, of a worker and of an action. Every pair that is not here is refused.
+
+## Job
+
+`)
+	writeJobDiagram(&b)
+	b.WriteString("\n| from | event | to | note |\n|---|---|---|---|\n")
+	for _, x := range jobs.JobTransitions {
+		fmt.Fprintf(&b, "| %s | `%s` | %s | %s |\n", orDash(string(x.From)), x.Event, x.To, x.Note)
+	}
+	b.WriteString(`
+"Late" means after the attempt's lease had ended. ` + "`cancel_requested`" + ` is a flag, not a state: a running job keeps
+running until its worker confirms the end of its processes or its lease ends, and is canceled then, whatever
+its worker reports.
+
+### What the events carry
+
+Beside the envelope, in ` + "`attrs`" + `. What is in parentheses is there only when it has something to say.
+
+| event | attrs |
+|---|---|
+`)
+	attrs := seenAttrs()
+	for _, typ := range jobs.JobEventTypes {
+		fmt.Fprintf(&b, "| `%s` | %s |\n", typ, attrs[typ])
+	}
+	b.WriteString("\n## Worker\n\n")
+	writeWorkerDiagram(&b)
+	b.WriteString("\n| from | event | to | note |\n|---|---|---|---|\n")
+	for _, x := range jobs.WorkerTransitions {
+		fmt.Fprintf(&b, "| %s | `%s` | %s | %s |\n", orDash(string(x.From)), x.Event, x.To, x.Note)
+	}
+	b.WriteString("\nDraining and quarantined are flags beside the state. Only `worker.resumed` clears them.\n")
+	b.WriteString("\n## Action\n\n")
+	writeActionDiagram(&b)
+	b.WriteString("\n| from | event | to | note |\n|---|---|---|---|\n")
+	for _, x := range actions.ActionTransitions {
+		fmt.Fprintf(&b, "| %s | `%s` | %s | %s |\n", orDash(string(x.From)), x.Event, x.To, x.Note)
+	}
+	b.WriteString("\n`cancel_requested` is a flag here, too. What executors say of their progress is no event: it is kept in memory.\n")
+	golden.Check(t, "../../docs/LIFECYCLE.md", []byte(b.String()))
+}
+
+func orDash(s string) string {
+	if s == "" {
+		return "–"
+	}
+	return s
+}
+
+// edges groups the events of a table by the states they join, in its order.
+type edges struct {
+	order  []string
+	labels map[string][]string
+}
+
+func (e *edges) add(from, to, event string) {
+	if e.labels == nil {
+		e.labels = make(map[string][]string)
+	}
+	if from == "" {
+		from = "[*]"
+	}
+	k := from + " --> " + to
+	if e.labels[k] == nil {
+		e.order = append(e.order, k)
+	}
+	e.labels[k] = append(e.labels[k], event[strings.Index(event, ".")+1:])
+}
+
+func (e *edges) write(b *strings.Builder, ends ...string) {
+	b.WriteString("```mermaid\nstateDiagram-v2\n")
+	for _, k := range e.order {
+		fmt.Fprintf(b, "    %s: %s\n", k, strings.Join(e.labels[k], ", "))
+	}
+	for _, s := range ends {
+		fmt.Fprintf(b, "    %s --> [*]\n", s)
+	}
+	b.WriteString("```\n")
+}
+
+func writeJobDiagram(b *strings.Builder) {
+	var e edges
+	for _, x := range jobs.JobTransitions {
+		if x.From != x.To { // what leaves the state as it is would only clutter
+			e.add(string(x.From), string(x.To), x.Event)
+		}
+	}
+	e.write(b, "succeeded", "failed", "canceled")
+}
+
+func writeWorkerDiagram(b *strings.Builder) {
+	var e edges
+	for _, x := range jobs.WorkerTransitions {
+		if string(x.From) != string(x.To) || x.Event == jobs.WorkerRegistered {
+			e.add(string(x.From), string(x.To), x.Event)
+		}
+	}
+	e.write(b)
+}
+
+func writeActionDiagram(b *strings.Builder) {
+	var e edges
+	for _, x := range actions.ActionTransitions {
+		if x.From != x.To {
+			e.add(string(x.From), string(x.To), x.Event)
+		}
+	}
+	e.write(b)
+}
+
+// seenAttrs lives many random lives and lists what each event type carried: a
+// name that was always there plainly, one that was not in parentheses.
+func seenAttrs() map[string]string {
+	count := make(map[string]int)
+	keys := make(map[string]map[string]int)
+	for seed := range uint64(2000) {
+		r := newRandomJob(seededChooser{rand.New(rand.NewPCG(seed, 3))})
+		r.seen = func(e jobs.JobEvent) {
+			var m map[string]json.RawMessage
+			if err := json.Unmarshal(must(json.Marshal(&e.Attrs)), &m); err != nil {
+				panic(err)
+			}
+			count[e.Type]++
+			if keys[e.Type] == nil {
+				keys[e.Type] = make(map[string]int)
+			}
+			for k := range m {
+				keys[e.Type][k]++
+			}
+		}
+		for range 60 {
+			r.step(panicker{})
+		}
+	}
+	return describeAttrs(count, keys)
+}
+
+func describeAttrs(count map[string]int, keys map[string]map[string]int) map[string]string {
+	order := attrOrder()
+	out := make(map[string]string)
+	for typ, seen := range keys {
+		var names []string
+		for _, k := range slices.SortedFunc(maps.Keys(seen), func(a, b string) int { return order[a] - order[b] }) {
+			if seen[k] == count[typ] {
+				names = append(names, "`"+k+"`")
+			} else {
+				names = append(names, "(`"+k+"`)")
+			}
+		}
+		out[typ] = strings.Join(names, ", ")
+	}
+	return out
+}
+
+// attrOrder is the order of JobAttrs' fields, by their names in JSON.
+func attrOrder() map[string]int {
+	order := make(map[string]int)
+	typ := reflect.TypeFor[jobs.JobAttrs]()
+	for i := range typ.NumField() {
+		name, _, _ := strings.Cut(typ.Field(i).Tag.Get("json"), ",")
+		order[name] = i
+	}
+	return order
+}
+
+// panicker is a fataler where no test is at hand.
+type panicker struct{}
+
+func (panicker) Helper() {}
+
+func (panicker) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }

@@ -1,0 +1,382 @@
+package jobs
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// Nodes makes a job run on several hosts at once. It is one job with one lease: all of its
+// members are assigned in one step or none is, they start together, and when one is lost
+// the others are stopped and all of them are tried again.
+type Nodes struct {
+	Most  int           `json:"most"`            // how many members it has, at most MaxMembers
+	Least int           `json:"least,omitempty"` // how many are enough, so that it may shrink and grow; 0 means Most
+	Wait  core.Duration `json:"wait,omitzero"`   // how long it waits for Most hosts before fewer are enough
+	Share bool          `json:"share,omitempty"` // several members may run on one worker
+
+	// Launch says who runs the command: LaunchAll (default), or LaunchFirst for programs
+	// that start the others by themselves, as mpirun does.
+	Launch string `json:"launch,omitempty"`
+
+	// Members says by rank how the needs of the first members differ from the job's. An amount
+	// of 0 takes a resource away. It has at most Fewest entries.
+	Members []Need `json:"members,omitempty"`
+}
+
+// Values of Nodes.Launch.
+const (
+	LaunchAll   = "all"
+	LaunchFirst = "first" // member 0; the others carry out what it starts on them
+)
+
+const (
+	// MaxMembers bounds Nodes.Most.
+	MaxMembers = 256
+	// LabelNodes is the label of workers that take part in jobs on several hosts; its value is "yes".
+	LabelNodes = "nodes"
+	// DefaultJoinTimeout is [JobSpec].AckTimeout of a job on several hosts: its members
+	// accept when their inputs are there.
+	DefaultJoinTimeout = 10 * time.Minute
+)
+
+// Fewest returns with how many members the job may run.
+func (n *Nodes) Fewest() int { return cmp.Or(n.Least, n.Most) }
+
+// ParseNodes reads "4", or "2-4" for a job that may shrink and grow.
+func ParseNodes(s string) (*Nodes, error) {
+	least, most, ranged := strings.Cut(strings.TrimSpace(s), "-")
+	if !ranged {
+		most = least
+	}
+	a, err1 := strconv.Atoi(strings.TrimSpace(least))
+	b, err2 := strconv.Atoi(strings.TrimSpace(most))
+	n := &Nodes{Most: b, Least: a}
+	if a == b {
+		n.Least = 0
+	}
+	if err1 != nil || err2 != nil || a < 1 || n.problem() != "" {
+		return nil, core.Errorf(core.CodeInvalid, "%.40q is not a number of hosts", s).WithHint("write it as 4, or as 2-4 for a job that can run on fewer; at most %d", MaxMembers)
+	}
+	return n, nil
+}
+
+// UnmarshalJSON reads a map, or what [ParseNodes] does: 4 or "2-4".
+func (n *Nodes) UnmarshalJSON(b []byte) error {
+	type plain Nodes
+	if len(b) > 0 && b[0] == '{' {
+		return json.Unmarshal(b, (*plain)(n))
+	}
+	text := string(b)
+	_ = json.Unmarshal(b, &text) // a number stays as it is
+	parsed, err := ParseNodes(text)
+	if err == nil {
+		*n = *parsed
+	}
+	return err
+}
+
+func (n *Nodes) problem() string {
+	switch {
+	case n.Most < 1 || n.Most > MaxMembers:
+		return "nodes.most must lie between 1 and " + strconv.Itoa(MaxMembers)
+	case n.Least < 0 || n.Least > n.Most:
+		return "nodes.least must lie between 0 and nodes.most"
+	case n.Wait < 0 || n.Wait.D() > 365*24*time.Hour:
+		return "nodes.wait must lie between 0 and a year"
+	case n.Launch != "" && n.Launch != LaunchAll && n.Launch != LaunchFirst:
+		return "nodes.launch is all or first"
+	case len(n.Members) > n.Fewest():
+		return "nodes.members names member " + strconv.Itoa(len(n.Members)-1) + ", but the job may run with members 0 to " + strconv.Itoa(n.Fewest()-1) + " alone"
+	}
+	return ""
+}
+
+// validateNodes checks what a job on several hosts asks for.
+func (s *JobSpec) validateNodes(bad plain.Report) {
+	n := s.Nodes
+	if n == nil {
+		return
+	}
+	if why := n.problem(); why != "" {
+		bad("%s", why)
+	}
+	n.validateMembers(bad)
+	switch {
+	case s.Handler != "":
+		bad("nodes and handler exclude each other: a Go handler runs in one worker")
+	case s.Console != nil:
+		bad("nodes and console exclude each other: a terminal belongs to one process")
+	case s.Image != "" && n.Launch == LaunchFirst:
+		bad("nodes.launch first and image exclude each other: what member 0 starts would run outside of the container")
+	}
+	if s.Disconnect.Worker != DisconnectStop {
+		bad("nodes needs disconnect.worker stop: a member that is cut off must not run beside its successor")
+	}
+}
+
+// JobMember is one of the places of an attempt on several hosts: an assignment of its own,
+// at a worker of its own. Its rank is its index.
+type JobMember struct {
+	AssignmentID core.AssignmentID `json:"assignment_id"`
+	WorkerID     core.WorkerID     `json:"worker_id"`
+	Incarnation  uint64            `json:"incarnation,omitempty"` // of the agent that claimed it
+	ClaimSeq     uint64            `json:"claim_seq,omitempty"`
+	Resources    Resources         `json:"resources,omitempty"` // held beside one slot
+	GPUs         []GPUShare        `json:"gpus,omitempty"`
+	MemberPlace
+
+	End         AttemptEnd `json:"end,omitempty"` // "" while it runs; EndPreempted says that it was stopped with the others
+	EndedAt     *time.Time `json:"ended_at,omitempty"`
+	Cause       Cause      `json:"cause,omitempty"`        // of one that was lost
+	SilentSince *time.Time `json:"silent_since,omitempty"` // of one that was lost: when its worker was last heard
+	Counted     string     `json:"counted,omitempty"`      // CountLoss if losing it spends the job's budget
+	Answer      Verdict    `json:"answer,omitempty"`       // the answer its completion got; repeats get the same
+	Reason      Reason     `json:"reason,omitempty"`
+	Message     string     `json:"message,omitempty"`
+	ExitCode    *int       `json:"exit_code,omitempty"`
+	Signal      string     `json:"signal,omitempty"`
+	Usage       *Usage     `json:"usage,omitempty"`
+	Notes       []string   `json:"notes,omitempty"`
+	Artifacts   []Artifact `json:"artifacts,omitempty"` // until the attempt has ended, which then has them
+}
+
+// MemberPlace is where a member of a job on several hosts is reached by the others. Its
+// worker says so when it accepts.
+type MemberPlace struct {
+	Address string `json:"address,omitempty"`  // an IP address or a host's name
+	Port    int    `json:"port,omitempty"`     // kept for the member as long as it runs
+	Key     string `json:"identity,omitempty"` // public key of what carries out member 0's wishes, base64; see LaunchFirst
+
+	CPUs     Amount `json:"cpus,omitempty"`     // that it holds: mpirun starts a process for each
+	Restored string `json:"restored,omitempty"` // the checkpoint that it goes on from; members start only if they all name the same
+}
+
+// Endpoint returns the place as HOST:PORT.
+func (p *MemberPlace) Endpoint() string {
+	if strings.Contains(p.Address, ":") { // IPv6
+		return "[" + p.Address + "]:" + strconv.Itoa(p.Port)
+	}
+	return p.Address + ":" + strconv.Itoa(p.Port)
+}
+
+// memberSeparator stands between the assignment of an attempt and the rank of a member.
+const memberSeparator = "-m"
+
+// MemberAssignment returns the assignment of a member of an attempt. Member 0 has the
+// attempt's own.
+func MemberAssignment(id core.AssignmentID, rank int) core.AssignmentID {
+	if rank == 0 {
+		return id
+	}
+	return id + memberSeparator + core.AssignmentID(strconv.Itoa(rank))
+}
+
+// AttemptOf returns the assignment of the attempt that a member's belongs to.
+func AttemptOf(id core.AssignmentID) core.AssignmentID {
+	attempt, _, _ := strings.Cut(string(id), memberSeparator)
+	return core.AssignmentID(attempt)
+}
+
+// LaunchesFirst reports whether the assignment is of a job whose first member starts the
+// others; see [LaunchFirst].
+func (a *Assignment) LaunchesFirst() bool {
+	return a.Spec.Nodes != nil && a.Spec.Nodes.Launch == LaunchFirst
+}
+
+// Guest reports whether the assignment carries out what member 0 starts, in place of the
+// job's command.
+func (a *Assignment) Guest() bool { return a.Rank > 0 && a.LaunchesFirst() }
+
+// Member returns the rank of an assignment among the members of the attempt, or -1.
+func (t *Attempt) Member(id core.AssignmentID) int {
+	return slices.IndexFunc(t.Members, func(m JobMember) bool { return m.AssignmentID == id })
+}
+
+// PerHost returns an attempt for each member, as if it ran alone; of a job on one host, the
+// attempt.
+func (t *Attempt) PerHost() []Attempt {
+	if len(t.Members) == 0 {
+		return []Attempt{*t}
+	}
+	list := make([]Attempt, len(t.Members))
+	for i := range t.Members {
+		m := &t.Members[i]
+		list[i] = Attempt{Number: t.Number, AssignmentID: m.AssignmentID, WorkerID: m.WorkerID, AssignedAt: t.AssignedAt, StartedAt: t.StartedAt,
+			EndedAt: m.EndedAt, End: m.End, Reason: m.Reason, Message: m.Message, ExitCode: m.ExitCode, Signal: m.Signal, Usage: m.Usage, Notes: m.Notes,
+			Resources: m.Resources, GPUs: m.GPUs}
+		if m.End == "" && t.End != "" { // it never started
+			list[i].End, list[i].EndedAt = t.End, t.EndedAt
+		}
+	}
+	return list
+}
+
+// Assignments returns the assignments of an attempt: one, or those of all its members.
+func (t *Attempt) Assignments() []core.AssignmentID {
+	if len(t.Members) == 0 {
+		return []core.AssignmentID{t.AssignmentID}
+	}
+	ids := make([]core.AssignmentID, len(t.Members))
+	for i := range t.Members {
+		ids[i] = t.Members[i].AssignmentID
+	}
+	return ids
+}
+
+// Holds reports whether an assignment is live: it is the job's, or a member's that has not
+// ended.
+func (j *Job) Holds(id core.AssignmentID) bool {
+	if j.Lease == nil {
+		return false
+	}
+	if j.Spec.Nodes == nil {
+		return j.Lease.AssignmentID == id
+	}
+	m := j.LiveMember(id)
+	return m != nil && m.End == ""
+}
+
+// Holder returns the worker of an assignment that the job holds, else ""; see [Job.Holds].
+func (j *Job) Holder(id core.AssignmentID) core.WorkerID {
+	switch {
+	case !j.Holds(id):
+		return ""
+	case j.Spec.Nodes != nil:
+		return j.LiveMember(id).WorkerID
+	}
+	return j.Lease.WorkerID
+}
+
+// Members returns the members of the live attempt of a job on several hosts, else nil.
+func (j *Job) Members() []JobMember {
+	if j.Lease == nil || j.Spec.Nodes == nil {
+		return nil
+	}
+	if t := j.attempt(j.Lease.AssignmentID); t != nil {
+		return t.Members
+	}
+	return nil
+}
+
+// LiveMember returns the member of the live attempt that has an assignment, or nil.
+func (j *Job) LiveMember(id core.AssignmentID) *JobMember {
+	list := j.Members()
+	for i := range list {
+		if list[i].AssignmentID == id {
+			return &list[i]
+		}
+	}
+	return nil
+}
+
+// assigned returns the attempt that an assignment belongs to and the worker that has it.
+func (j *Job) assigned(id core.AssignmentID) (*Attempt, core.WorkerID) {
+	if t := j.attempt(id); t != nil {
+		return t, t.WorkerID
+	}
+	if j.Spec.Nodes != nil {
+		for i := range slices.Backward(j.Attempts) {
+			t := &j.Attempts[i]
+			if rank := t.Member(id); rank >= 0 {
+				return t, t.Members[rank].WorkerID
+			}
+		}
+	}
+	return nil, ""
+}
+
+// blamed returns the worker that an event about an assignment is about: of a job on several
+// hosts the event names it.
+func (j *Job) blamed(a *JobAttrs) core.WorkerID {
+	t := j.attempt(a.AssignmentID)
+	if len(t.Members) > 0 && a.WorkerID != "" {
+		return a.WorkerID
+	}
+	return t.WorkerID
+}
+
+// Gathering collects the places of an attempt's members until all are there.
+type Gathering struct {
+	places map[core.AssignmentID]MemberPlace
+}
+
+// Add notes where a member is. It returns all places by rank once none is missing, else nil.
+func (g *Gathering) Add(members []JobMember, id core.AssignmentID, at MemberPlace) []MemberPlace {
+	if g.places == nil {
+		g.places = make(map[core.AssignmentID]MemberPlace, len(members))
+	}
+	g.places[id] = at
+	all := make([]MemberPlace, len(members))
+	for i := range members {
+		place, ok := g.places[members[i].AssignmentID]
+		if !ok {
+			return nil
+		}
+		all[i] = place
+	}
+	return all
+}
+
+// Missing returns the assignment of the first member that has not said where it is, or "".
+func (g *Gathering) Missing(members []JobMember) core.AssignmentID {
+	for i := range members {
+		if _, ok := g.places[members[i].AssignmentID]; !ok {
+			return members[i].AssignmentID
+		}
+	}
+	return ""
+}
+
+// AssignmentsOf returns what a worker's claim was given of the job's live lease: one
+// assignment, or one for each member of a job on several hosts that is its.
+func (j *Job) AssignmentsOf(w core.WorkerID, claim uint64) (list []Assignment) {
+	members := j.Members()
+	if len(members) == 0 {
+		return []Assignment{j.AssignmentOf(j.Lease.AssignmentID)}
+	}
+	for i := range members {
+		if m := &members[i]; m.WorkerID == w && m.ClaimSeq == claim {
+			list = append(list, j.AssignmentOf(m.AssignmentID))
+		}
+	}
+	return list
+}
+
+// AssignmentOf returns what the worker of an assignment is told, which the job holds; see
+// [Job.Holds].
+func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
+	a := Assignment{JobID: j.ID, AssignmentID: id, Attempt: j.Attempt, TTL: j.Lease.TTL, AckTimeout: core.Duration(j.Spec.AckTimeoutOrDefault()),
+		Resources: j.Lease.Resources, GPUs: j.Lease.GPUs, Checkpoints: j.ResumeFrom(), Submitter: j.Principal, Spec: j.Spec}
+	if members := j.Members(); len(members) > 0 {
+		a.Rank = slices.IndexFunc(members, func(m JobMember) bool { return m.AssignmentID == id })
+		m := &members[a.Rank]
+		a.Resources, a.GPUs, a.Members = m.Resources, m.GPUs, len(members)
+	}
+	return a
+}
+
+// Places returns where the members of the live attempt are, by rank, once all have accepted.
+func (j *Job) Places() []MemberPlace {
+	if j.Lease == nil || !j.Lease.Acked {
+		return nil
+	}
+	members := j.Members()
+	places := make([]MemberPlace, len(members))
+	for i := range members {
+		places[i] = members[i].MemberPlace
+	}
+	return places
+}
+
+// Ending reports whether a heartbeat that names the job's assignment may have to be told that
+// it should end.
+func (j *Job) Ending() bool {
+	return j.CancelRequested || j.PreemptRequested || j.Spec.NotAfter != nil || j.broken()
+}

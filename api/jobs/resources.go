@@ -1,0 +1,299 @@
+package jobs
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// Amount is a quantity of a counted resource, in thousandths: 1500 is one and a
+// half CPUs. Bytes of memory are counted the same way. Its JSON form is a number; a
+// string such as "64G" is read as well.
+type Amount int64
+
+// Unit is an Amount of one: one CPU, one GPU, one byte.
+const Unit Amount = 1000
+
+// CPUs returns the amount of n processors: Resources{"cpu": CPUs(2)}. GPUs and
+// other things that are counted are written the same way.
+func CPUs(n float64) Amount { return Amount(math.Round(n * float64(Unit))) }
+
+// Bytes returns the amount of n bytes: Resources{"mem": Bytes(8 << 30)}.
+func Bytes(n int64) Amount {
+	if n > int64(MaxAmount/Unit) || n < -int64(MaxAmount/Unit) {
+		return MaxAmount + 1 // which no job may ask for
+	}
+	return Amount(n) * Unit
+}
+
+// MaxAmount bounds what a job asks for and what a worker has: 10¹⁵, a petabyte of
+// memory, so that sums of a few do not overflow.
+const MaxAmount = 1e15 * Unit
+
+// The resources that the fabric knows by name. Others are counted the same way.
+const (
+	ResourceCPU    = "cpu"
+	ResourceMemory = "mem" // bytes
+	ResourceGPU    = "gpu" // whole ones, or a fraction of one; each has an index
+)
+
+// ParseAmount reads "2", "0.5", "64G" or "1Gi": a decimal number of at most three
+// places and an optional unit, decimal (k, M, G, T) or binary (Ki, Mi, Gi, Ti).
+func ParseAmount(s string) (Amount, error) {
+	digits := strings.TrimRight(s, "kKMGTi")
+	scale, ok := amountUnits[s[len(digits):]]
+	whole, frac, _ := strings.Cut(digits, ".")
+	if !ok || len(frac) > 3 || strings.HasSuffix(digits, ".") || whole == "" || strings.ContainsAny(digits, "+-_eExX") {
+		return 0, core.Errorf(core.CodeInvalid, "%q is not an amount", s).WithHint("write a number such as 2, 0.5 or 64G (units k, M, G, T, Ki, Mi, Gi, Ti)")
+	}
+	n, err := strconv.ParseInt(whole+(frac + "000")[:3], 10, 64)
+	if err != nil || n > int64(MaxAmount)/scale {
+		return 0, core.Errorf(core.CodeInvalid, "%q is not an amount, or too large", s).WithHint("write a number such as 2, 0.5 or 64G")
+	}
+	return Amount(n * scale), nil
+}
+
+var amountUnits = map[string]int64{"": 1, "k": 1e3, "K": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40}
+
+// String returns a as a decimal number without a unit.
+func (a Amount) String() string {
+	s := strconv.FormatInt(int64(a)/1000, 10)
+	if a%1000 == 0 {
+		return s
+	}
+	if a < 0 && a > -1000 {
+		s = "-0"
+	}
+	return s + "." + strings.TrimRight(fmt.Sprintf("%03d", abs(int64(a)%1000)), "0")
+}
+
+func abs(n int64) int64 { return max(n, -n) }
+
+// MarshalJSON writes a as a number.
+func (a Amount) MarshalJSON() ([]byte, error) { return []byte(a.String()), nil }
+
+// UnmarshalJSON reads a number, or a string as [ParseAmount] does.
+func (a *Amount) UnmarshalJSON(b []byte) (err error) {
+	s := string(b)
+	if len(b) > 0 && b[0] == '"' {
+		if err := json.Unmarshal(b, &s); err != nil {
+			return err
+		}
+	}
+	*a, err = ParseAmount(s)
+	return err
+}
+
+// Resources is how much of each counted resource somebody has, asks for or holds.
+type Resources map[string]Amount
+
+// Fits reports whether need is within r.
+func (r Resources) Fits(need Resources) bool {
+	for name, n := range need {
+		if r[name] < n {
+			return false
+		}
+	}
+	return true
+}
+
+// String returns r in words, in the order of the names: "cpu 4, gpu 0.5".
+func (r Resources) String() string {
+	parts := make([]string, 0, len(r))
+	for _, name := range slices.Sorted(maps.Keys(r)) {
+		parts = append(parts, name+" "+r[name].String())
+	}
+	return strings.Join(parts, ", ")
+}
+
+// Need is one way in which a job can be satisfied: labels that the worker must
+// carry, resources that it must have free, and which GPUs will do for the resource gpu.
+type Need struct {
+	Require   map[string]string `json:"require,omitempty"`
+	Resources Resources         `json:"resources,omitempty"`
+	GPU       string            `json:"gpu,omitempty"`     // their model, as "h100"; see Device.Suits
+	GPUMemory Amount            `json:"gpu_mem,omitempty"` // that each has at least, in bytes
+}
+
+// Picky reports whether not every GPU will do.
+func (n *Need) Picky() bool { return n.GPU != "" || n.GPUMemory > 0 || n.Require[ResourceGPU] != "" }
+
+// Takes reports whether a GPU of a worker will do, free or not. Two of them or more
+// are never instances: a program can use only one. Where there are several vendors,
+// who names no model gets the first's: a card for the screen is no stand-in.
+func (n *Need) Takes(w *Worker, d *Device) bool {
+	if d.Profile != "" && n.Resources[ResourceGPU] > Unit || n.GPU == "" && len(w.Devices) > 0 && d.Vendor != w.Devices[0].Vendor {
+		return false
+	}
+	if label := n.Require[ResourceGPU]; label != "" && label != d.Label() &&
+		slices.ContainsFunc(w.Devices, func(o Device) bool { return o.Label() == label }) {
+		return false // the label names another of the worker's models
+	}
+	return d.Suits(n.GPU, n.GPUMemory)
+}
+
+// devices reports whether the worker has the GPUs that the need asks for, be they
+// free or not.
+func (n *Need) devices(w *Worker) bool {
+	want := (n.Resources[ResourceGPU] + Unit - 1) / Unit
+	if want == 0 || len(w.Devices) == 0 && !n.Picky() {
+		return true
+	}
+	devices := w.GPUs()
+	for i := range devices {
+		if n.Takes(w, &devices[i]) {
+			want--
+		}
+	}
+	return want <= 0
+}
+
+// GPUShare is a part of one GPU of a worker that an attempt owns.
+type GPUShare struct {
+	Index  int    `json:"index"`          // see [Device]
+	UUID   string `json:"uuid,omitempty"` // "" if the worker sends no inventory
+	Amount Amount `json:"amount"`         // Unit: the whole GPU
+}
+
+// Same reports whether two shares are of one GPU of a worker: by its UUID, or by its
+// index where one of them has none.
+func (s GPUShare) Same(o GPUShare) bool {
+	if s.UUID != "" && o.UUID != "" {
+		return s.UUID == o.UUID
+	}
+	return s.Index == o.Index
+}
+
+// MaxAlternatives bounds JobSpec.AnyOf.
+const MaxAlternatives = 16
+
+// Needs returns the ways in which the job can be satisfied, the preferred first;
+// never none. Each is what the job itself needs, overlaid with one of AnyOf. Who
+// says which GPU will do and not how many needs one.
+func (s *JobSpec) Needs() []Need {
+	own := Need{s.required(), s.Resources, s.GPU, s.GPUMemory}
+	needs := make([]Need, max(1, len(s.AnyOf)))
+	needs[0] = own
+	for i, alt := range s.AnyOf {
+		needs[i] = Need{overlay(own.Require, alt.Require), overlay(own.Resources, alt.Resources), cmp.Or(alt.GPU, own.GPU), cmp.Or(alt.GPUMemory, own.GPUMemory)}
+	}
+	for i := range needs {
+		if n := &needs[i]; (n.GPU != "" || n.GPUMemory > 0) && n.Resources[ResourceGPU] == 0 {
+			n.Resources = overlay(n.Resources, Resources{ResourceGPU: Unit})
+		}
+	}
+	return needs
+}
+
+// Matches reports whether a worker with these labels may run the job, as far as
+// Require goes.
+func (s *JobSpec) Matches(labels map[string]string) bool { return carries(labels, s.required()) }
+
+// Matches reports whether a worker with these labels carries those that are needed.
+func (n *Need) Matches(labels map[string]string) bool { return carries(labels, n.Require) }
+
+func carries(labels, require map[string]string) bool {
+	for k, want := range require {
+		if got, ok := labels[k]; !ok || got != want {
+			return false
+		}
+	}
+	return true
+}
+
+// RequireKey returns a canonical text of what [JobSpec.Matches] asks for: equal requirements have
+// equal keys, so that the scheduler can group jobs by them.
+func (s *JobSpec) RequireKey() string {
+	require := s.required()
+	if len(require) == 0 {
+		return ""
+	}
+	b := make([]byte, 0, 64)
+	for _, k := range slices.Sorted(maps.Keys(require)) {
+		b = append(b, k...)
+		b = append(b, '=')
+		b = append(b, require[k]...)
+		b = append(b, 0)
+	}
+	return string(b)
+}
+
+func overlay[M ~map[string]V, V any](base, over M) M {
+	if len(over) == 0 {
+		return base
+	}
+	m := make(M, len(base)+len(over))
+	maps.Copy(m, base)
+	maps.Copy(m, over)
+	return m
+}
+
+func validateResources(bad plain.Report, what string, r Resources) {
+	if len(r) > MaxLabels {
+		bad("%s has %d entries, at most %d are allowed", what, len(r), MaxLabels)
+	}
+	for name, n := range r {
+		if err := core.ValidateID("resource", name); err != nil {
+			bad("%s: %w", what, err)
+		}
+		if n <= 0 || n > MaxAmount {
+			bad("%s: %s is %s; it must be more than 0", what, name, n)
+		}
+		switch {
+		case name == ResourceCPU && n > 0 && n < Unit/10 && n%10 != 0:
+			bad("%s: cpu is %s; an Amount counts thousandths, so write CPUs(%d) for %d of them", what, n, n, n)
+		case name == ResourceMemory && n > 0 && n%Unit != 0:
+			bad("%s: mem is %s bytes; an Amount counts thousandths, so write Bytes(%d)", what, n, n)
+		}
+		if name == ResourceGPU && n > Unit && n%Unit != 0 {
+			bad("%s: gpu is %s; it must be a whole number, or a fraction of one GPU", what, n)
+		}
+	}
+}
+
+func validateGPU(bad plain.Report, what, model string, memory Amount) {
+	if len(model) > 128 || model != "" && len(modelWords(model)) == 0 || !utf8.ValidString(model) {
+		bad("%sgpu %q is not the name of a model, as h100 or \"rtx 3090\"", what, plain.Cut(model))
+	}
+	if memory < 0 || memory > MaxAmount {
+		bad("%sgpu_mem is %s; it is a size in bytes, as 40G", what, memory)
+	}
+}
+
+// Demand is the part of a spec that says where and when the job may run: all that
+// the scheduler knows of it. Jobs of one kind share theirs.
+type Demand struct {
+	Require        map[string]string `json:"require,omitempty"`
+	Resources      Resources         `json:"resources,omitempty"`
+	GPU            string            `json:"gpu,omitempty"`
+	GPUMemory      Amount            `json:"gpu_mem,omitempty"`
+	AnyOf          []Need            `json:"any_of,omitempty"`
+	Image          string            `json:"image,omitempty"`
+	Handler        string            `json:"handler,omitempty"`
+	Priority       int               `json:"priority,omitempty"` // as submitted
+	Preemptible    bool              `json:"preemptible,omitempty"`
+	ConcurrencyKey string            `json:"concurrency_key,omitempty"`
+	RunTimeout     core.Duration     `json:"run_timeout,omitzero"`
+	Nodes          *Nodes            `json:"nodes,omitempty"`
+}
+
+// Demand returns what s demands. It shares its maps with s.
+func (s *JobSpec) Demand() Demand {
+	return Demand{Require: s.required(), Resources: s.Resources, GPU: s.GPU, GPUMemory: s.GPUMemory, AnyOf: s.AnyOf, Image: s.Image, Handler: s.Handler, Priority: s.Priority,
+		Preemptible: s.Preemptible, ConcurrencyKey: s.ConcurrencyKey, RunTimeout: s.RunTimeout, Nodes: s.Nodes}
+}
+
+// Spec returns a spec that demands d and says nothing else. It shares its maps with d.
+func (d *Demand) Spec() JobSpec {
+	return JobSpec{Require: d.Require, Resources: d.Resources, GPU: d.GPU, GPUMemory: d.GPUMemory, AnyOf: d.AnyOf, Image: d.Image, Handler: d.Handler, Priority: d.Priority,
+		Preemptible: d.Preemptible, ConcurrencyKey: d.ConcurrencyKey, RunTimeout: d.RunTimeout, Nodes: d.Nodes}
+}

@@ -1,0 +1,7 @@
+// Package schedules defines cron schedules, which submit a job or request an action
+// at set times.
+//
+// A [ScheduleSpec] describes what to run and when. A [Schedule] is its state.
+//
+// Package [github.com/entropy-fabric/entropy] re-exports every name of this package.
+package schedules

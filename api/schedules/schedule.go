@@ -1,0 +1,358 @@
+package schedules
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
+
+// ScheduleSpec is what a caller asks to be submitted again and again. It never
+// changes once created: delete the schedule and create it anew.
+type ScheduleSpec struct {
+	Name string `json:"name"`           // unique among the schedules; see ValidateID
+	Cron string `json:"cron"`           // when: five fields, as in "0 3 * * 1-5", or @daily and the like; see ParseCron
+	Zone string `json:"zone,omitempty"` // of the IANA time zone database; "" means UTC
+
+	CatchUp    CatchUp `json:"catch_up,omitempty"`     // none, last or all; "" means none
+	CatchUpMax int     `json:"catch_up_max,omitempty"` // of all: how many, the newest; 0 means 10, at most 1000
+	Overlap    Overlap `json:"overlap,omitempty"`      // allow or skip; "" means allow
+
+	Job   jobs.JobSpec    `json:"job,omitzero"`
+	Array *jobs.ArraySpec `json:"array,omitempty"` // each firing is an array of jobs like Job
+	Hold  bool            `json:"hold,omitempty"`  // each job begins held
+
+	// Action is asked for in place of a job: the envelope of the request, without an ID.
+	Action json.RawMessage `json:"action,omitempty"`
+}
+
+// CatchUp says what becomes of nominal times that passed while nothing could be
+// submitted: the control plane was down, its disk full, or its clock unsettled.
+type CatchUp string
+
+// The ways to catch up.
+const (
+	CatchUpNone CatchUp = "none" // they are skipped; the newest is fired if it is at most Punctual ago
+	CatchUpLast CatchUp = "last" // the newest is fired
+	CatchUpAll  CatchUp = "all"  // the newest CatchUpMax are fired, the oldest of them first
+)
+
+// Overlap says what becomes of a firing while the job of the one before it has
+// not ended.
+type Overlap string
+
+// The ways to deal with an overlap.
+const (
+	OverlapAllow Overlap = "allow" // it is submitted all the same
+	OverlapSkip  Overlap = "skip"  // it is skipped
+)
+
+// Limits and defaults of schedules.
+const (
+	MaxSchedules    = 1000
+	MaxScheduleSize = 256 << 10 // bytes of a ScheduleSpec's JSON
+	MaxCatchUp      = 1000
+	DefaultCatchUp  = 10
+	MaxUpcoming     = 1000 // nominal times that one call tells ahead
+
+	// Punctual is how late a firing may be that is not a matter of catching up.
+	Punctual = 2 * time.Minute
+)
+
+// What a schedule adds to its jobs.
+const (
+	LabelSchedule  = "schedule"             // a label: the schedule's name
+	EnvSchedule    = "ENTROPY_SCHEDULE"     // a variable: the same
+	EnvScheduledAt = "ENTROPY_SCHEDULED_AT" // a variable: the nominal time, RFC 3339 in UTC; not when it was fired by hand
+)
+
+// Schedule submits a job at the times of a [Timetable]. It is a [core.Document]: the
+// fold of its events. A firing is identified by the schedule's Name and Born and
+// by its nominal time in UTC, from which the ID of its job is derived, so that it
+// never makes two jobs.
+type Schedule struct {
+	ScheduleSpec
+	Version   uint64    `json:"version"`
+	Born      uint64    `json:"born"` // version of the event that created it: tells it from a deleted one of its name
+	CreatedAt time.Time `json:"created_at"`
+	Principal string    `json:"principal,omitempty"` // who created it
+	Paused    bool      `json:"paused,omitempty"`
+	Deleted   bool      `json:"deleted,omitempty"`
+	Reason    string    `json:"reason,omitempty"` // of the pause or the deletion, for people
+	// Mark is the high-water mark: what becomes of every nominal time up to it is
+	// on record.
+	Mark      time.Time  `json:"mark"`
+	LastFired *time.Time `json:"last_fired"`         // nominal; nil: never
+	LastJob   core.JobID `json:"last_job,omitempty"` // or the ID of its action
+	Fired     int64      `json:"fired"`              // firings so far, those by hand included
+	Skipped   int64      `json:"skipped"`            // nominal times that were not fired
+}
+
+// ScheduleMode is what SetSchedule sets.
+type ScheduleMode string
+
+// The modes of a schedule.
+const (
+	SchedulePause  ScheduleMode = "pause"  // it fires nothing; what falls into the pause is not caught up
+	ScheduleResume ScheduleMode = "resume" // it fires again, from now on
+	ScheduleDelete ScheduleMode = "delete" // it is gone; its jobs stay
+)
+
+// ScheduleInfo is a schedule and its next nominal times.
+type ScheduleInfo struct {
+	Schedule
+	Next []time.Time `json:"next"` // in UTC; none while it is paused
+	// Recent are its newest jobs, the newest first; of a schedule of arrays, the newest
+	// array, and of one of actions, the newest action. In a list of schedules it is one of each.
+	Recent []ScheduledJob `json:"recent"`
+}
+
+// ScheduledJob is what became of a job that a schedule submitted.
+type ScheduledJob struct {
+	ID         core.JobID  `json:"id"`
+	State      jobs.State  `json:"state"`
+	Reason     jobs.Reason `json:"reason,omitempty"`
+	Message    string      `json:"message,omitempty"`
+	ExitCode   *int        `json:"exit_code,omitempty"`
+	Signal     string      `json:"signal,omitempty"`
+	CreatedAt  time.Time   `json:"created_at"`
+	FinishedAt *time.Time  `json:"finished_at"`
+}
+
+// RecentJobs is how many jobs one schedule is shown with.
+const RecentJobs = 5
+
+// AddRecent adds a job to those that the schedule is shown with.
+func (s *ScheduleInfo) AddRecent(j *jobs.Job) {
+	s.Recent = append(s.Recent, ScheduledJob{j.ID, j.State, j.Reason, j.Message, j.ExitCode, j.Signal, j.CreatedAt, j.FinishedAt})
+}
+
+// ScheduleService is the part of Service that is about schedules.
+type ScheduleService interface {
+	// CreateSchedule begins to submit a job at the times of a cron expression, from
+	// now on. Repeating it with the same spec is harmless. CodeInvalid;
+	// CodeConflict when there is another schedule of this name; CodeTooLarge when
+	// there are MaxSchedules.
+	CreateSchedule(ctx context.Context, spec ScheduleSpec, op core.Operation) (ScheduleInfo, error)
+	// Schedules lists every schedule by name, each with its next nominal time.
+	Schedules(ctx context.Context) ([]ScheduleInfo, error)
+	// Schedule returns one schedule with its next nominal times, at most
+	// MaxUpcoming. CodeNotFound.
+	Schedule(ctx context.Context, name string, next int) (ScheduleInfo, error)
+	// SetSchedule pauses, resumes or deletes a schedule. Repeating it is harmless
+	// but for a deletion, which is CodeNotFound without the same op.ID. CodeNotFound.
+	SetSchedule(ctx context.Context, name string, mode ScheduleMode, op core.Operation) (ScheduleInfo, error)
+	// FireSchedule submits the schedule's job, or asks for its action, now, paused or not, beside its
+	// nominal times. The job's ID is derived from op.ID. CodeNotFound.
+	FireSchedule(ctx context.Context, name string, op core.Operation) (jobs.SubmitResult, error)
+}
+
+// Timetable returns when the schedule fires. CodeInvalid.
+func (s *ScheduleSpec) Timetable() (*Timetable, error) { return NewTimetable(s.Cron, s.Zone) }
+
+// Validate reports everything that is wrong with s, in one [core.Error].
+func (s *ScheduleSpec) Validate() error {
+	var problems []error
+	bad := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+	add := func(err error) {
+		if err != nil {
+			problems = append(problems, err)
+		}
+	}
+	add(core.ValidateID("schedule name", s.Name))
+	_, err := s.Timetable()
+	add(err)
+	switch s.CatchUp {
+	case "", CatchUpNone, CatchUpLast, CatchUpAll:
+	default:
+		bad("catch_up is %q; it is none, last or all", plain.Cut(string(s.CatchUp)))
+	}
+	if s.CatchUpMax < 0 || s.CatchUpMax > MaxCatchUp {
+		bad("catch_up_max is %d; it must lie between 0 and %d", s.CatchUpMax, MaxCatchUp)
+	} else if s.CatchUpMax > 0 && s.CatchUp != CatchUpAll {
+		bad("catch_up_max needs catch_up all")
+	}
+	if s.Overlap != "" && s.Overlap != OverlapAllow && s.Overlap != OverlapSkip {
+		bad("overlap is %q; it is allow or skip", plain.Cut(string(s.Overlap)))
+	}
+	if len(s.Action) > 0 {
+		s.validateAction(bad)
+	} else if s.validateJob(bad); len(problems) == 0 {
+		add(s.validateFiring())
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return core.Errorf(core.CodeInvalid, "schedule: %s", strings.ReplaceAll(errors.Join(problems...).Error(), "\n", "; "))
+}
+
+func (s *ScheduleSpec) validateJob(bad plain.Report) {
+	if s.Job.NotBefore != nil || s.Job.NotAfter != nil {
+		bad("job.not_before and job.not_after name one moment, and a schedule has many")
+	}
+	if s.Job.RetryOf != "" || s.Job.Array != nil {
+		bad("job.retry_of and job.array are set by the fabric")
+	}
+	if name := missingCommand(&s.Job); name != "" && s.Array == nil {
+		bad("job.command %q is relative to a fresh directory that does not have it; ship it as an input, give its full path at the worker, or cwd", plain.Cut(name))
+	}
+	if _, taken := s.Job.Labels[LabelSchedule]; taken {
+		bad("the label %s is set by the schedule", LabelSchedule)
+	}
+	for _, k := range []string{EnvSchedule, EnvScheduledAt} {
+		if _, taken := s.Job.Env[k]; taken {
+			bad("the variable %s is set by the schedule", k)
+		}
+	}
+	if b, err := json.Marshal(s); err != nil {
+		bad("it is not valid JSON: %v", err)
+	} else if len(b) > MaxScheduleSize {
+		bad("it has %d bytes, at most %d are allowed; ship large data with --input", len(b), MaxScheduleSize)
+	}
+}
+
+// validateFiring lays out one firing, as the submission of one would.
+func (s *ScheduleSpec) validateFiring() error {
+	when := time.Unix(0, 0).UTC()
+	sub := (&Schedule{ScheduleSpec: *s}).Submission(core.JobID(core.NewID()), &when)
+	if err := sub.Spec.Validate(); err != nil {
+		return err
+	}
+	if sub.Array == nil {
+		return nil
+	}
+	_, err := jobs.NewGroup([]jobs.Submission{sub}, "", when)
+	return err
+}
+
+// Submission returns what a firing submits, under the ID that the caller has
+// derived from it. Nominal is nil when it is fired by hand.
+func (s *Schedule) Submission(id core.JobID, nominal *time.Time) jobs.Submission {
+	sub := jobs.Submission{ID: id, Spec: s.Job, Array: s.Array, Hold: s.Hold}
+	sub.Spec.Labels, sub.Spec.Env = maps.Clone(s.Job.Labels), maps.Clone(s.Job.Env)
+	if sub.Spec.Labels == nil {
+		sub.Spec.Labels = make(map[string]string, 1)
+	}
+	if sub.Spec.Env == nil {
+		sub.Spec.Env = make(map[string]string, 2)
+	}
+	sub.Spec.Labels[LabelSchedule], sub.Spec.Env[EnvSchedule] = s.Name, s.Name
+	if nominal != nil {
+		sub.Spec.Env[EnvScheduledAt] = nominal.UTC().Format(time.RFC3339)
+	}
+	return sub
+}
+
+// Info returns the schedule with its first n nominal times after now and the mark.
+func (s *Schedule) Info(now time.Time, n int) ScheduleInfo {
+	info := ScheduleInfo{Schedule: *s, Next: []time.Time{}, Recent: []ScheduledJob{}}
+	t, err := s.Timetable()
+	if err != nil || s.Paused || s.Deleted {
+		return info // an error: the zone has left the database since
+	}
+	if s.Mark.After(now) {
+		now = s.Mark
+	}
+	info.Next = t.Upcoming(now, min(n, MaxUpcoming))
+	return info
+}
+
+// Missed are nominal times in a row that are not fired: how many, counted up to
+// 10,000, with the first and the last of them.
+type Missed struct {
+	Count int       `json:"count"`
+	First time.Time `json:"first"`
+	Last  time.Time `json:"last"`
+}
+
+// Due returns the nominal times after the mark and up to now that are to be fired,
+// oldest first, and those before them that were missed. A schedule that is paused
+// or deleted has none.
+func (s *Schedule) Due(t *Timetable, now time.Time) (fire []time.Time, missed Missed) {
+	if s.Paused || s.Deleted {
+		return nil, missed
+	}
+	n := 1
+	if s.CatchUp == CatchUpAll {
+		n = cmp.Or(s.CatchUpMax, DefaultCatchUp)
+	}
+	fire = t.newest(s.Mark, now, n)
+	if len(fire) == 0 {
+		return nil, missed
+	}
+	if newest := fire[len(fire)-1]; cmp.Or(s.CatchUp, CatchUpNone) == CatchUpNone && now.Sub(newest) > Punctual {
+		missed.Count, missed.First = t.before(s.Mark, newest.Add(1))
+		missed.Last = newest
+		return nil, missed
+	}
+	if missed.Count, missed.First = t.before(s.Mark, fire[0]); missed.Count > 0 {
+		missed.Last = t.newest(s.Mark, fire[0].Add(-1), 1)[0]
+	}
+	return fire, missed
+}
+
+// A schedule may ask for an action in place of submitting a job.
+
+// Request returns what a firing asks for, under the ID that the caller has derived from
+// it. Nominal is nil when it is fired by hand.
+func (s *Schedule) Request(id actions.ActionID, nominal *time.Time) (actions.ActionRequest, error) {
+	fields := map[string]any{"id": id, "ts": nil, "event_type": actions.ActionRequestedType, "idempotency_key": nil,
+		"source": core.Source{System: plain.System, NS: map[string]string{"schedule": s.Name}}}
+	var asked core.Event
+	if err := json.Unmarshal(s.Action, &asked); err != nil {
+		return actions.ActionRequest{}, core.Errorf(core.CodeInvalid, "action: %s", plain.JSONProblem(err)).WithHint("docs/ACTIONS.md has an example of an envelope")
+	}
+	if asked.CorrelationID == "" {
+		fields["correlation_id"] = core.Entity(KindSchedule, s.Name)
+		if nominal != nil {
+			fields["correlation_id"] = core.Entity(KindSchedule, s.Name) + "@" + plain.Stamp(*nominal)
+		}
+	}
+	envelope, err := plain.Reworded(s.Action, fields)
+	return actions.ActionRequest{Envelope: envelope}, err
+}
+
+// validateAction lays out one firing, as the request of one would.
+func (s *ScheduleSpec) validateAction(bad plain.Report) {
+	if len(s.Job.Command) > 0 || s.Job.Handler != "" || s.Job.Image != "" || s.Array != nil || s.Hold {
+		bad("job and action exclude each other")
+	}
+	when := time.Unix(0, 0).UTC()
+	r, err := (&Schedule{ScheduleSpec: *s}).Request(actions.ActionID(core.NewID()), &when)
+	if err != nil {
+		bad("%w", err)
+		return
+	}
+	q, err := r.Read(when)
+	switch {
+	case err != nil:
+		bad("%w", err)
+	case q.Spec.NotBefore != nil:
+		bad("action.attrs.not_before names one moment, and a schedule has many")
+	}
+}
+
+// missingCommand returns the command of a job that no worker could ever find: a
+// relative path without a directory of the worker's to start from, which is none of
+// the inputs either. It returns "" for every other job.
+func missingCommand(s *jobs.JobSpec) string {
+	if len(s.Command) == 0 || s.Cwd != "" || s.Image != "" || path.IsAbs(s.Command[0]) || !strings.Contains(s.Command[0], "/") {
+		return ""
+	}
+	for i := range s.Inputs {
+		if s.Inputs[i].Path == path.Clean(s.Command[0]) {
+			return ""
+		}
+	}
+	return s.Command[0]
+}

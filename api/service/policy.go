@@ -1,0 +1,263 @@
+package service
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/actions"
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
+
+// Policy is how the fabric chooses among its jobs: one document, journaled whole
+// whenever it changes. The zero value means the defaults.
+type Policy struct {
+	Version uint64 `json:"version"` // number of changes so far
+
+	// AgingStep is the wait that makes up for one step of priority. 0 means one minute.
+	AgingStep core.Duration `json:"aging_step,omitzero"`
+	// Gates keep slots for urgent jobs: of all slots of the fleet, Slots may only
+	// be taken by jobs submitted with a priority of at least Priority.
+	Gates []Gate `json:"gates,omitempty"`
+	// Tenants that share the fleet otherwise than with equal weight.
+	Tenants map[string]TenantPolicy `json:"tenants,omitempty"`
+	// Queues that are paused or limited.
+	Queues map[string]QueuePolicy `json:"queues,omitempty"`
+	// ReserveAfter is how long the first job of the order waits before a worker is
+	// reserved for it: from then on only jobs that end earlier may pass it there.
+	// 0 means five minutes.
+	ReserveAfter core.Duration `json:"reserve_after,omitzero"`
+	// PreemptPriority lets waiting jobs submitted with at least this priority end
+	// preemptible ones. Nil means that nothing is preempted.
+	PreemptPriority *int `json:"preempt_priority,omitempty"`
+	// MaxRetrying bounds how many jobs on a second or later attempt are queued or
+	// running at once, so that an outage does not become a storm of retries. 0
+	// means no bound.
+	MaxRetrying int `json:"max_retrying,omitempty"`
+	// ReassignAfter is how long a silent worker keeps its jobs before they are given to
+	// others, where neither a job nor its queue says it. 0: only as long as its leases last.
+	ReassignAfter core.Duration `json:"reassign_after,omitzero"`
+	// Commands says how the actions of a command may be carried out, by its name;
+	// [AnyCommand] stands for those that are not named.
+	Commands map[string]actions.CommandPolicy `json:"commands,omitempty"`
+	// Retention says how long what has ended is kept.
+	Retention Retention `json:"retention,omitzero"`
+}
+
+// Gate reserves slots for urgent jobs.
+type Gate struct {
+	Slots    int `json:"slots"`
+	Priority int `json:"priority"`
+}
+
+// TenantPolicy is one tenant's part in the fleet.
+type TenantPolicy struct {
+	Weight     float64     `json:"weight"`                // relative; 0 means 1, as tenants have that are not named
+	MaxRunning int         `json:"max_running,omitempty"` // jobs with a live lease; 0 means no limit
+	MaxGPUs    jobs.Amount `json:"max_gpus,omitempty"`    // that its jobs hold at once; 0 means no limit
+	GPUHours   jobs.Amount `json:"gpu_hours,omitempty"`   // that its jobs may hold in a week, see WeekOf; 0 means no limit
+	MaxQueued  int         `json:"max_queued,omitempty"`  // jobs that wait; more are not accepted. 0 means no limit
+	MaxStorage jobs.Amount `json:"max_storage,omitempty"` // bytes of results and output; with more, no job is accepted. 0 means no limit
+}
+
+// QueuePolicy is the state and the limits of one queue. 0 means no limit.
+type QueuePolicy struct {
+	Paused      bool   `json:"paused,omitempty"`
+	Reason      string `json:"reason,omitempty"`       // of the pause, for people
+	MaxRunning  int    `json:"max_running,omitempty"`  // jobs with a live lease
+	MaxRetrying int    `json:"max_retrying,omitempty"` // as Policy.MaxRetrying, within the queue
+
+	ReassignAfter core.Duration `json:"reassign_after,omitzero"` // as Policy.ReassignAfter, in its place
+}
+
+// WeekOf returns when the week began in which [TenantPolicy.GPUHours] are counted: on Monday
+// at midnight, UTC.
+func WeekOf(t time.Time) time.Time {
+	y, m, d := t.UTC().Date()
+	return time.Date(y, m, d-(int(t.UTC().Weekday())+6)%7, 0, 0, 0, 0, time.UTC)
+}
+
+// Defaults and limits of [Policy].
+const (
+	DefaultAgingStep    = time.Minute
+	DefaultReserveAfter = 5 * time.Minute
+	MaxPolicyEntries    = 1000
+	MaxWeight           = 1e6
+)
+
+// KindPolicy is the entity kind of the policy; its one entity is PolicyID.
+const (
+	KindPolicy    = "policy"
+	PolicyID      = "scheduling"
+	PolicyChanged = "policy.changed"
+	PolicySchema  = 1
+)
+
+// AgingStepOrDefault returns the wait that makes up for one step of priority.
+func (p *Policy) AgingStepOrDefault() time.Duration {
+	return cmp.Or(p.AgingStep.D(), DefaultAgingStep)
+}
+
+// ReserveAfterOrDefault returns how long a job waits before a worker is reserved for it.
+func (p *Policy) ReserveAfterOrDefault() time.Duration {
+	return cmp.Or(p.ReserveAfter.D(), DefaultReserveAfter)
+}
+
+// ReassignAfterIn returns how long a silent worker keeps the jobs of a queue that do not
+// say it themselves.
+func (p *Policy) ReassignAfterIn(queue string) time.Duration {
+	return cmp.Or(p.Queues[queue].ReassignAfter.D(), p.ReassignAfter.D())
+}
+
+// Weight returns the weight of a tenant, more than 0.
+func (p *Policy) Weight(tenant string) float64 {
+	return cmp.Or(p.Tenants[tenant].Weight, 1)
+}
+
+// Validate reports everything that is wrong with p, in one [core.Error].
+func (p *Policy) Validate() error {
+	var problems []error
+	bad := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
+	if p.AgingStep < 0 || p.AgingStep.D() > 365*24*time.Hour || p.ReserveAfter < 0 || p.MaxRetrying < 0 || p.ReassignAfter < 0 {
+		bad("aging_step, reserve_after, reassign_after and max_retrying must not be negative")
+	}
+	if max(len(p.Gates), len(p.Tenants), len(p.Queues), len(p.Commands)) > MaxPolicyEntries {
+		bad("at most %d gates, tenants, queues and commands are allowed", MaxPolicyEntries)
+	}
+	for _, g := range p.Gates {
+		if g.Slots < 1 || g.Priority < jobs.MinPriority || g.Priority > jobs.MaxPriority {
+			bad("gate of %d slots at priority %d: it needs at least one slot and a priority in %d to %d", g.Slots, g.Priority, jobs.MinPriority, jobs.MaxPriority)
+		}
+	}
+	if q := p.PreemptPriority; q != nil && (*q < jobs.MinPriority || *q > jobs.MaxPriority) {
+		bad("preempt_priority %d is not in %d to %d", *q, jobs.MinPriority, jobs.MaxPriority)
+	}
+	for name, t := range p.Tenants {
+		if err := core.ValidateID("tenant", name); err != nil {
+			bad("%w", err)
+		}
+		if !(t.Weight >= 0 && t.Weight <= MaxWeight) || t == (TenantPolicy{}) {
+			bad("tenant %s: weight %v is not more than 0 and at most %v", name, t.Weight, float64(MaxWeight))
+		}
+		if min(t.MaxRunning, t.MaxQueued) < 0 || min(t.MaxGPUs, t.GPUHours, t.MaxStorage) < 0 {
+			bad("tenant %s: its limits must not be negative", name)
+		}
+	}
+	for name, q := range p.Queues {
+		if err := core.ValidateID("queue", name); err != nil {
+			bad("%w", err)
+		}
+		if q.MaxRunning < 0 || q.MaxRetrying < 0 || q.ReassignAfter < 0 || len(q.Reason) > jobs.MaxMessage {
+			bad("queue %s: its limits must not be negative", name)
+		}
+	}
+	for name, c := range p.Commands {
+		validateCommandPolicy(name, &c, bad)
+	}
+	p.Retention.validate(bad)
+	if len(problems) == 0 {
+		return nil
+	}
+	return core.Errorf(core.CodeInvalid, "policy: %s", strings.ReplaceAll(errors.Join(problems...).Error(), "\n", "; "))
+}
+
+// Change returns the event that replaces p by next, and the policy after it. The
+// caller has validated next.
+func (p *Policy) Change(next Policy, principal string, op core.Operation, now time.Time) (core.Event, *Policy, error) {
+	next.Version = p.Version + 1
+	attrs, err := json.Marshal(policyAttrs{&next, principal, plain.Cut(op.Reason), op.ID})
+	if err != nil {
+		return core.Event{}, nil, fmt.Errorf("encode policy: %w", err)
+	}
+	return core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: PolicyChanged, IdempotencyKey: op.ID,
+		Source: core.Source{System: plain.System}, Attrs: attrs, Schema: PolicySchema}, &next, nil
+}
+
+type policyAttrs struct {
+	Policy    *Policy `json:"policy"`
+	Principal string  `json:"principal,omitempty"`
+	Reason    string  `json:"reason,omitempty"`
+	Operation string  `json:"operation_id,omitempty"`
+}
+
+// Entity implements [core.Document]: there is one policy.
+func (p *Policy) Entity() (id string, version uint64) {
+	return core.Entity(KindPolicy, PolicyID), p.Version
+}
+
+// Apply makes p the policy after e. On an error p is as it was.
+func (p *Policy) Apply(e core.Event) error {
+	var a policyAttrs
+	if err := json.Unmarshal(e.Attrs, &a); err != nil {
+		return fmt.Errorf("decode %s: %w", e.Type, err)
+	}
+	if e.Type != PolicyChanged || a.Policy == nil || a.Policy.Version != p.Version+1 {
+		return fmt.Errorf("policy: event %s does not follow version %d", e.Type, p.Version)
+	}
+	*p = *a.Policy
+	return nil
+}
+
+// TenantUse is what a tenant has of the fleet.
+type TenantUse struct {
+	Running  int         `json:"running"`   // jobs with a live lease
+	Queued   int         `json:"queued"`    // jobs that wait, for whatever
+	GPUs     jobs.Amount `json:"gpus"`      // that its jobs hold
+	GPUHours jobs.Amount `json:"gpu_hours"` // that they have held since Monday, see WeekOf
+	// Storage is the bytes of results and output of jobs that have ended; nil of a tenant
+	// without a limit, whose are not counted.
+	Storage *jobs.Amount `json:"storage"`
+}
+
+// TenantInfo is a tenant: its part in the fleet, its limits, and what it has.
+type TenantInfo struct {
+	Name string `json:"name"`
+	TenantPolicy
+	Use TenantUse `json:"use"`
+}
+
+// TenantList is a list of tenants, by name.
+type TenantList struct {
+	Tenants []TenantInfo `json:"tenants"`
+}
+
+// Command returns the policy of a command. One of which only the executor was said has
+// the rest from [actions.AnyCommand].
+func (p *Policy) Command(name string) actions.CommandPolicy {
+	c, ok := p.Commands[name]
+	if ok && (c.Executor == "" || c != actions.CommandPolicy{Executor: c.Executor}) {
+		return c
+	}
+	rest := p.Commands[actions.AnyCommand]
+	rest.Executor = cmp.Or(c.Executor, rest.Executor)
+	return rest
+}
+
+const maxCommandRate = 1e6
+
+// validateCommandPolicy reports what is wrong with the policy of a command.
+func validateCommandPolicy(name string, c *actions.CommandPolicy, bad plain.Report) {
+	if name != actions.AnyCommand {
+		if err := actions.ValidateCommand(name); err != nil {
+			bad("commands: %w", err)
+		}
+	}
+	switch cmp.Or(c.Mode, actions.CommandAllow) {
+	case actions.CommandAllow, actions.CommandAsk, actions.CommandDryRun, actions.CommandDeny:
+	default:
+		bad("command %s: mode is %q; it is allow, ask, dry_run or deny", name, plain.Cut(string(c.Mode)))
+	}
+	switch c.Executor {
+	case "", actions.ByFabric, actions.BySubscriber:
+	default:
+		bad("command %s: executor is %q; it is fabric or subscriber", name, plain.Cut(string(c.Executor)))
+	}
+	if !(c.Rate >= 0 && c.Rate <= maxCommandRate) || c.Burst < 0 || c.Burst > maxCommandRate || c.BreakAfter < 0 || c.BreakFor < 0 || c.BreakFor.D() > actions.MaxTTL {
+		bad("command %s: rate, burst, break_after and break_for must not be negative, rate and burst are at most %v", name, float64(maxCommandRate))
+	}
+}

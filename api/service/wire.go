@@ -1,0 +1,151 @@
+package service
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
+
+// This file holds what is on the wire and is not already a type of [Service] or
+// [WorkerService]: the bodies of the HTTP API, shared by its server and Client.
+
+// The headers of the HTTP API.
+const (
+	// HeaderAPI is on every answer of a control plane, with the value APIVersion,
+	// so that a client can tell one from another program on the port.
+	HeaderAPI = "Entropy-Api"
+	// HeaderWorkerKey carries a worker's own key beside a join token at registration.
+	HeaderWorkerKey = "Entropy-Worker-Key"
+	// APIVersion is the version of the HTTP API that this release speaks.
+	APIVersion = "v1"
+)
+
+const (
+	// MaxWait bounds one long poll. A longer wait is made of several.
+	MaxWait = 60 * time.Second
+	// MaxLogPiece bounds the body of one log upload, in bytes.
+	MaxLogPiece = 1 << 20
+	// MaxRequest bounds the body of one submission or completion request, in
+	// bytes; Client splits larger batches.
+	MaxRequest = 8 << 20
+)
+
+// SubmitBatch is the body of a batch submission.
+type SubmitBatch struct {
+	Jobs []jobs.Submission `json:"jobs"`
+}
+
+// SubmitResults answers a [SubmitBatch], one result per submission, in order.
+type SubmitResults struct {
+	Results []jobs.SubmitResult `json:"results"`
+}
+
+// WorkerRequest is the body of POST /v1/workers/{name}/{mode}.
+type WorkerRequest struct {
+	ID     string `json:"operation_id,omitempty"`
+	Reason string `json:"reason,omitempty"`
+	Device string `json:"device,omitempty"` // the number or UUID of one of its GPUs; "" means the worker itself
+}
+
+// PriorityRequest is the body of a change of priority.
+type PriorityRequest struct {
+	Priority int    `json:"priority"`
+	ID       string `json:"operation_id,omitempty"` // as Operation.ID
+	Reason   string `json:"reason,omitempty"`
+}
+
+// WaitRequest is the body of a wait for several jobs.
+type WaitRequest struct {
+	IDs     []core.JobID  `json:"ids"`
+	Timeout core.Duration `json:"timeout,omitzero"` // at most MaxWait; 0 means do not wait
+	Any     bool          `json:"any,omitempty"`    // answer as soon as one has ended
+}
+
+// JobList is a list of jobs.
+type JobList struct {
+	Jobs []*jobs.Job `json:"jobs"`
+}
+
+// BlobList is a list of content hashes: those asked for, or those missing.
+type BlobList struct {
+	SHA256 []string `json:"sha256"`
+}
+
+// ArtifactList is the list of a job's artifacts.
+type ArtifactList struct {
+	Artifacts []jobs.Artifact `json:"artifacts"`
+}
+
+// WorkerList is the list of workers.
+type WorkerList struct {
+	Workers []WorkerInfo `json:"workers"`
+}
+
+// ItemResults answers a batch of ACKs or refusals, in order.
+type ItemResults struct {
+	Results []jobs.ItemResult `json:"results"`
+}
+
+// CompletionReplies answers a [jobs.CompleteRequest], in order.
+type CompletionReplies struct {
+	Results []jobs.CompletionReply `json:"results"`
+}
+
+// Stored answers an upload: how many bytes of the whole are now stored.
+type Stored struct {
+	Size int64 `json:"size"`
+}
+
+// eventPageJSON is EventPage on the wire: the position as "epoch:seq".
+type eventPageJSON struct {
+	Events []core.Event `json:"events"`
+	Next   string       `json:"next"`
+}
+
+// MarshalJSON writes {"events": […], "next": "epoch:seq"}.
+func (p EventPage) MarshalJSON() ([]byte, error) {
+	v := eventPageJSON{Events: p.Events, Next: p.Next.String()}
+	if v.Events == nil {
+		v.Events = []core.Event{}
+	}
+	return json.Marshal(v)
+}
+
+// UnmarshalJSON reads what MarshalJSON writes.
+func (p *EventPage) UnmarshalJSON(b []byte) error {
+	var v eventPageJSON
+	if err := json.Unmarshal(b, &v); err != nil {
+		return err
+	}
+	next, err := core.ParsePosition(v.Next)
+	*p = EventPage{Events: v.Events, Next: next}
+	return err
+}
+
+// jobPageJSON is JobPage on the wire: next is null on the last page.
+type jobPageJSON struct {
+	Jobs []*jobs.Job `json:"jobs"`
+	Next *string     `json:"next"`
+}
+
+// MarshalJSON writes {"jobs": […], "next": cursor or null}.
+func (p JobPage) MarshalJSON() ([]byte, error) {
+	v := jobPageJSON{Jobs: p.Jobs, Next: plain.Nullable(p.Next)}
+	if v.Jobs == nil {
+		v.Jobs = []*jobs.Job{}
+	}
+	return json.Marshal(v)
+}
+
+// UnmarshalJSON reads what MarshalJSON writes.
+func (p *JobPage) UnmarshalJSON(b []byte) error {
+	var v jobPageJSON
+	if err := json.Unmarshal(b, &v); err != nil {
+		return err
+	}
+	*p = JobPage{Jobs: v.Jobs, Next: plain.Value(v.Next)}
+	return nil
+}

@@ -1,0 +1,83 @@
+package repocheck
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// namedTests returns the rows of a page's tables by their first cell, and fails for each test or
+// script that the page names and that does not exist.
+func namedTests(t *testing.T, page string) (rows map[string][]string) {
+	t.Helper()
+	doc, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var tests strings.Builder
+	err = filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && strings.HasSuffix(path, "_test.go") {
+			var b []byte
+			b, err = os.ReadFile(path)
+			tests.Write(b)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows = map[string][]string{}
+	for line := range strings.Lines(string(doc)) {
+		cells := strings.Split(line, "|")
+		for _, m := range regexp.MustCompile("`(Test\\w+|[\\w/]*testdata/[^`]+\\.txt)`").FindAllStringSubmatch(line, -1) {
+			name := m[1]
+			if _, err := os.Stat(name); strings.HasSuffix(name, ".txt") && err != nil {
+				t.Errorf("%s: %v", name, err)
+			} else if !strings.HasSuffix(name, ".txt") && !strings.Contains(tests.String(), "func "+name+"(") {
+				t.Errorf("%s: there is no test %s", page, name)
+			}
+			if len(cells) > 1 {
+				id, _, _ := strings.Cut(strings.TrimSpace(cells[1]), " ")
+				rows[id] = append(rows[id], name)
+			}
+		}
+	}
+	return rows
+}
+
+// proves that docs/HARD-CASES.md names only tests and scripts that exist
+func TestHardCasesAreTested(t *testing.T) {
+	rows := namedTests(t, "docs/HARD-CASES.md")
+	for _, h := range []string{"H-1", "H-2", "H-3", "H-4", "H-8", "H-9", "H-10", "H-11", "H-12", "H-13"} {
+		if len(rows[h]) == 0 {
+			t.Errorf("%s is not there, or names no test", h)
+		}
+	}
+}
+
+// proves S-5: each kind of misuse has its outcome and a test, and so has each promise
+func TestMisuseIsTested(t *testing.T) {
+	rows := namedTests(t, "docs/MISUSE.md")
+	for i := range 30 {
+		if len(rows[fmt.Sprint(i+1)]) == 0 {
+			t.Errorf("row %d is not there, or names no test", i+1)
+		}
+	}
+	namedTests(t, "docs/GUARANTEES.md")
+	page, err := os.ReadFile("docs/GUARANTEES.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, promise := range strings.Split(string(page), "\n### ")[1:] {
+		name, rest, _ := strings.Cut(promise, "\n")
+		for _, says := range []string{"Kept", "Proved", "Broken"} {
+			if strings.Count(rest, "\n- **"+says+" by:** ") != 1 {
+				t.Errorf("%s: it does not say once what it is %s by", name, strings.ToLower(says))
+			}
+		}
+	}
+}
