@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // theirTest is what somebody writes who has read package job.
@@ -32,13 +34,11 @@ func TestBill(t *testing.T) {
 // proves I-4: a module elsewhere gets this one by go get from its git repository, and runs
 // its first job.
 func TestGoGet(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it compiles a program")
-	}
+	testenv.Integration(t) // it downloads modules
 	said := func(name string, args ...string) string {
 		out, err := exec.Command(name, args...).Output()
 		if err != nil {
-			t.Skipf("%s says nothing, as where this is no clone of a git repository: %v", name, err)
+			testenv.Missing(t, "%s failed; the test needs a git clone: %v", name, err)
 		}
 		return strings.TrimSpace(string(out))
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // mdnsGroup is where multicast DNS is spoken (RFC 6762).
@@ -124,7 +125,7 @@ func TestBrowsersSeeTheControlPlane(t *testing.T) {
 		}
 	}
 	h.secretsIn(seen)
-	h.avahi(cluster)
+	t.Run("avahi", func(t *testing.T) { h.avahi(t, cluster) })
 
 	h.nft("w1", "ip daddr { 224.0.0.176, 10.77.0.255 } udp dport 7602 drop", "ip6 daddr ff12::7602 drop")
 	at := time.Now()
@@ -168,21 +169,16 @@ func (h *hosts) secretsIn(seen string) {
 	}
 }
 
-// avahi lets the browser that most Linux machines have look as well, where it is
-// installed: browse, which speaks the protocol by itself, proves the same without.
-func (h *hosts) avahi(cluster string) {
-	h.t.Helper()
+// avahi checks the advert with the browser that most Linux machines have.
+func (h *hosts) avahi(t *testing.T, cluster string) {
 	for _, program := range []string{"avahi-daemon", "avahi-browse", "dbus-daemon"} {
-		if _, err := exec.LookPath(program); err != nil {
-			h.t.Logf("avahi did not look in this run: there is no %s", program)
-			return
-		}
+		testenv.Program(t, program)
 	}
 	for _, host := range []string{"pc", "ctl"} { // beside Entropy it must keep its peace
 		out, err := exec.Command("ip", "netns", "exec", h.ns(host), "sh", "testdata/avahi-browse.sh", h.dir).CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte("cluster="+cluster)) || bytes.Contains(bytes.ToLower(out), []byte("conflict")) {
-			h.t.Errorf("avahi on %s: %v\n%s", host, err, out)
+			t.Errorf("avahi on %s: %v\n%s", host, err, out)
 		}
-		h.t.Logf("avahi on %s sees %s", host, bytes.TrimSpace(out))
+		t.Logf("avahi on %s sees %s", host, bytes.TrimSpace(out))
 	}
 }

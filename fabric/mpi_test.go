@@ -9,14 +9,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // compileSum compiles the example of MPI, or skips the test.
 func (h *hosts) compileSum(compiler string) string {
 	h.t.Helper()
-	if _, err := exec.LookPath(compiler); err != nil {
-		h.t.Skipf("%s is missing: scripts/setup installs it", compiler)
-	}
+	testenv.Program(h.t, compiler)
 	program := h.path("sum." + compiler)
 	if out, err := exec.Command(compiler, "-o", program, "../examples/several-hosts/mpi/sum.c").CombinedOutput(); err != nil {
 		h.t.Fatalf("%v: %s", err, out)

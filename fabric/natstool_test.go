@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // natsTool returns the file of the official command line of NATS. Go builds it once, and
@@ -32,9 +33,10 @@ var natsTool = sync.OnceValues(func() (string, error) {
 // shell runs a script in which nats is that tool, and returns what it prints.
 func shell(t *testing.T, dir, script string) string {
 	t.Helper()
+	testenv.Integration(t)
 	tool, err := natsTool()
 	if err != nil {
-		t.Skipf("not checked: the nats tool cannot be built here: %v", err)
+		testenv.Missing(t, "the nats tool cannot be built here: %v", err)
 	}
 	cmd := exec.CommandContext(await.Context(t, time.Minute), "sh", "-euc", "nats() { '"+tool+"' \"$@\"; }\n"+script)
 	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "XDG_CONFIG_HOME="+dir), t.Output()

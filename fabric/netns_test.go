@@ -21,6 +21,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // hosts is a lab of network namespaces: two switches in a namespace of their own,
@@ -37,15 +38,11 @@ var made atomic.Int32
 // newHosts makes the switches, or skips the test where it may not.
 func newHosts(t *testing.T, env ...string) *hosts {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("network namespaces need root: run the tests as root to prove what several hosts do")
-	}
-	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("network namespaces need the program ip (iproute2)")
-	}
+	testenv.Root(t, "create network namespaces")
+	testenv.Program(t, "ip")
 	h := &hosts{lab: &lab{t: t, dir: t.TempDir(), listen: "0.0.0.0:7600", ttl: 8 * time.Second, env: env}, prefix: fmt.Sprintf("ent%d%c", os.Getpid(), 'a'+made.Add(1)%26)}
 	if out, err := exec.Command("ip", "netns", "add", h.ns("sw")).CombinedOutput(); err != nil {
-		t.Skipf("no network namespace can be made here: %s", out)
+		testenv.Missing(t, "no network namespace can be made here: %s", out)
 	}
 	t.Cleanup(func() { _ = exec.Command("ip", "netns", "del", h.ns("sw")).Run() })
 	h.ip("sw", "link set lo up")
@@ -191,9 +188,7 @@ func (h *hosts) inside(host string, f func()) {
 // Both directions are filtered.
 func (h *hosts) nft(host string, rules ...string) {
 	h.t.Helper()
-	if _, err := exec.LookPath("nft"); err != nil {
-		h.t.Fatal("a blocked network needs the program nft (nftables): scripts/setup installs it")
-	}
+	testenv.Program(h.t, "nft")
 	all := []string{"add table inet cut", "add chain inet cut in { type filter hook input priority 0 ; }", "add chain inet cut out { type filter hook output priority 0 ; }"}
 	for _, r := range rules {
 		all = append(all, "add rule inet cut in "+r, "add rule inet cut out "+r)

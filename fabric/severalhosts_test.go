@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // ringRounds is how many rounds the example takes. gatedRing saves its state after the third
@@ -63,6 +64,7 @@ func (h *hosts) ring(nodes entropy.Nodes) (id entropy.JobID, open func()) {
 		h.t.Fatal(err)
 	}
 	gate := h.path("gate")
+	testenv.Program(h.t, "python3")
 	spec := entropy.JobSpec{Command: []string{"python3", "-c", gatedRing, fmt.Sprint(ringRounds)}, Nodes: &nodes, Checkpoint: &entropy.CheckpointPolicy{},
 		Env: map[string]string{"EXAMPLE": example, "GATE": gate, "PYTHONDONTWRITEBYTECODE": "1"}, Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
 	return h.submit(h.client(), spec), func() {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 	"github.com/entropy-fabric/entropy/persistence"
 )
 
@@ -22,11 +23,9 @@ func TestCheck(t *testing.T) {
 	if err := persistence.Check(dir); err != nil {
 		t.Errorf("a directory as it should be: %v", err)
 	}
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount file systems and give files away")
-	}
+	testenv.Root(t, "mount file systems and change owners")
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=1m,nr_inodes=20,mode=755"); err != nil {
-		t.Skip("no file system can be mounted here:", err)
+		testenv.Missing(t, "no file system can be mounted here: %v", err)
 	}
 	defer syscall.Unmount(dir, syscall.MNT_DETACH)
 	want := func(parts ...string) {

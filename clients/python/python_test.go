@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
@@ -19,12 +20,9 @@ func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 // interpreter returns a Python that is new enough.
 func interpreter(t *testing.T) string {
 	t.Helper()
-	python, err := exec.LookPath("python3")
-	if err != nil {
-		t.Skip("not checked: there is no python3; as root, scripts/setup installs it")
-	}
+	python := testenv.Program(t, "python3")
 	if err := exec.Command(python, "-c", "import sys; sys.exit(sys.version_info < (3, 9))").Run(); err != nil {
-		t.Skip("not checked: python3 is older than 3.9")
+		testenv.Missing(t, "python3 is older than 3.9")
 	}
 	return python
 }
@@ -34,7 +32,7 @@ func install(t *testing.T) string {
 	t.Helper()
 	python, dir := interpreter(t), t.TempDir()
 	if err := exec.Command(python, "-c", "import ensurepip, venv").Run(); err != nil {
-		t.Skip("not checked: this python3 makes no virtual environments; as root, scripts/setup installs python3-venv")
+		testenv.Missing(t, "python3 has no module venv; scripts/install-test-tools installs it")
 	}
 	run(t, exec.Command(python, "-m", "venv", dir))
 	python = filepath.Join(dir, "bin", "python")

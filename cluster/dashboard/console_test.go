@@ -22,6 +22,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
@@ -30,11 +31,8 @@ func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 // skips the test where that cannot be had.
 func tools(t *testing.T) string {
 	t.Helper()
-	for _, tool := range []string{"node", "npm"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("not checked: %s is not installed, so the console's source cannot be built or tried; apt-get install nodejs npm", tool)
-		}
-	}
+	testenv.Program(t, "node")
+	testenv.Program(t, "npm")
 	lock, err := os.ReadFile("web/package-lock.json")
 	if err != nil {
 		t.Fatal(err)
@@ -46,7 +44,7 @@ func tools(t *testing.T) string {
 	npm := exec.CommandContext(t.Context(), "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund")
 	npm.Dir = "web"
 	if out, err := npm.CombinedOutput(); err != nil {
-		t.Skipf("not checked: npm could not get what builds the console: %v\n%.1000s", err, out)
+		testenv.Missing(t, "npm could not get what builds the console: %v\n%.1000s", err, out)
 	}
 	if err := os.WriteFile(stamp, lock, 0o600); err != nil {
 		t.Fatal(err)
@@ -138,15 +136,7 @@ func (w *wire) set(cut bool) {
 // proves O-2, O-1: what people do most in the console, in a real browser
 func TestConsole(t *testing.T) {
 	web := tools(t)
-	browser := ""
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if path, err := exec.LookPath(name); err == nil && browser == "" {
-			browser = path
-		}
-	}
-	if browser == "" {
-		t.Skip("not checked: there is no Chromium, so the console is not tried in a browser; apt-get install chromium")
-	}
+	browser := testenv.Program(t, "chromium", "chromium-browser", "google-chrome")
 	dir := t.TempDir()
 	up := exec.Command(program.Entropy(t), "up", "--data", dir, "--listen", "127.0.0.1:0", "--no-discovery", "--no-gossip", "--slots", "4", "--name", "lab-1")
 	out, err := up.StdoutPipe()

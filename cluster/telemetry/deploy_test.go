@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 const deploy = "../../deploy"
@@ -56,10 +57,7 @@ func TestDeployedNames(t *testing.T) {
 
 // proves O-3: Prometheus takes the alert rules, and they say what they should
 func TestAlertRules(t *testing.T) {
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		t.Skip("not checked: there is no promtool, so the alert rules are not tried; apt-get install prometheus")
-	}
+	promtool := testenv.Program(t, "promtool")
 	for _, args := range [][]string{{"check", "rules", "entropy.rules.yml"}, {"test", "rules", "entropy.rules.test.yml"}} {
 		cmd := exec.Command(promtool, args...)
 		cmd.Dir = filepath.Join(deploy, "prometheus")

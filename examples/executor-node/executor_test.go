@@ -11,18 +11,16 @@ import (
 
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // proves A-3: an executor with the official client for Node.js keeps the protocol
 // of docs/PROTOCOL.md.
 func TestConformance(t *testing.T) {
-	for _, tool := range []string{"node", "npm"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("not checked: there is no %s; as root, scripts/setup installs it", tool)
-		}
-	}
+	testenv.Program(t, "node")
+	testenv.Program(t, "npm")
 	if err := exec.Command("node", "-e", "process.exit(Number(process.versions.node.split('.')[0]) < 20 ? 1 : 0)").Run(); err != nil {
-		t.Skip("not checked: node is older than 20")
+		testenv.Missing(t, "node is older than 20")
 	}
 	dir := install(t)
 	executortest.Conformance(t, func() *exec.Cmd {
@@ -51,7 +49,7 @@ func install(t *testing.T) string {
 	cmd := exec.CommandContext(ctx, "npm", "ci", "--prefer-offline", "--no-audit", "--no-fund", "--ignore-scripts")
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Skipf("not checked: npm could not install the client: %v\n%.500s", err, out)
+		testenv.Missing(t, "npm could not install the client: %v\n%.500s", err, out)
 	}
 	return dir
 }

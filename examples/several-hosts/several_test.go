@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // TestMain leaves nothing behind, however the tests end.
@@ -62,9 +63,7 @@ func TestReadme(t *testing.T) {
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	for i, name := range []string{"ring.py", "mpi/sum.c"} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := exec.LookPath("mpicc"); name == "mpi/sum.c" && err != nil {
-				t.Skip("mpicc is missing: scripts/setup installs it")
-			}
+			testenv.Program(t, []string{"python3", "mpicc"}[i])
 			t.Parallel()
 			env, dir := lab(t), t.TempDir()
 			if err := os.CopyFS(dir, os.DirFS(".")); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // TestMain leaves nothing behind, however the tests end.
@@ -18,11 +19,10 @@ func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 
 // proves C-1, C-4: the script does what it says.
 func TestTwoHosts(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("network namespaces need root")
-	}
+	testenv.Root(t, "create network namespaces")
+	testenv.Program(t, "ip")
 	if out, err := exec.Command("ip", "netns", "list").CombinedOutput(); err != nil {
-		t.Skipf("no network namespaces here: %v %s", err, out)
+		testenv.Missing(t, "no network namespaces here: %v %s", err, out)
 	}
 	ctx := await.Context(t, 100*time.Second)
 	script := exec.CommandContext(ctx, "./two-hosts.sh", program.Entropy(t))

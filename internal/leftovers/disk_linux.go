@@ -4,16 +4,19 @@ import (
 	"errors"
 	"syscall"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
-// SmallDisk mounts a file system of a size, such as "4m", until the test ends. It skips the
-// test only where mounting is not permitted.
+// SmallDisk mounts a file system of a size, such as "4m", until the test ends. It makes the
+// test an integration test.
 func SmallDisk(t testing.TB, size string) string {
 	t.Helper()
+	testenv.Root(t, "mount a small file system")
 	dir := t.TempDir()
 	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size)
 	if errors.Is(err, syscall.EPERM) {
-		t.Skip("not checked: a full disk; mounting a small file system needs root")
+		testenv.Missing(t, "mounting a small file system is not permitted here")
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -8,16 +8,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // Release is the commit whose program [Previous] builds: the release before this one.
 const Release = "9d1e97c"
 
 // Previous returns the entropy binary of the release before, built from the history of this
-// clone and kept in the user's cache for the next run. A test that wants it is skipped in a
-// clone without that history.
+// clone and kept in the user's cache for the next run. It makes the test an integration test.
 func Previous(t testing.TB) string {
 	t.Helper()
+	testenv.Integration(t)
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)
@@ -28,11 +30,11 @@ func Previous(t testing.TB) string {
 	}
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
-		t.Skipf("this is no clone, so the release before cannot be built: %v", err)
+		testenv.Missing(t, "this is no clone, so the release before cannot be built: %v", err)
 	}
 	tree, err := exec.Command("git", "-C", strings.TrimSpace(string(root)), "archive", Release).Output()
 	if err != nil {
-		t.Skipf("this clone has no commit %s, so the release before cannot be built: git fetch --unshallow", Release)
+		testenv.Missing(t, "this clone has no commit %s, so the release before cannot be built: git fetch --unshallow", Release)
 	}
 	if err := buildTree(tree, file); err != nil {
 		t.Fatalf("build the release before: %v", err)

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // Variable names the binary that was built for the whole run.
@@ -32,7 +34,7 @@ func Entropy(t testing.TB) string {
 		var dir string
 		if dir, built.err = os.MkdirTemp("", "entropy-program-"); built.err == nil {
 			built.file = filepath.Join(dir, "entropy")
-			built.err = Build(built.file, raceEnabled, source)
+			built.err = Build(built.file, testenv.Race, source)
 		}
 	})
 	if built.err != nil {
@@ -44,7 +46,7 @@ func Entropy(t testing.TB) string {
 // Compile builds programs of this module into a directory, as Entropy is built.
 func Compile(t testing.TB, dir string, packages ...string) {
 	t.Helper()
-	if err := Build(dir+"/", raceEnabled, packages...); err != nil {
+	if err := Build(dir+"/", testenv.Race, packages...); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func partOf(b []byte) entropy.CheckpointPart {
@@ -244,9 +245,10 @@ func TestCheckpointCrashAtEveryStep(t *testing.T) {
 // proves H-10, H-3: a disk without room refuses a checkpoint before it is full:
 // what everything else needs stays free, and nothing is left of what was refused
 func TestCheckpointDiskFull(t *testing.T) {
+	testenv.Root(t, "mount a small file system")
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m"); err != nil {
-		t.Skipf("cannot mount a small file system here: %v", err)
+		testenv.Missing(t, "cannot mount a small file system here: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 var errCrash = errors.New("the process is gone")
@@ -241,9 +242,10 @@ func TestDiskFull(t *testing.T) {
 // proves H-3 on a real file system of one megabyte, where the machine lets us
 // mount one.
 func TestDiskFullForReal(t *testing.T) {
+	testenv.Root(t, "mount a small file system")
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
-		t.Skipf("cannot mount a small file system here: %v", err)
+		testenv.Missing(t, "cannot mount a small file system here: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {

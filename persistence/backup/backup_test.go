@@ -12,12 +12,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // startS3 builds and starts an S3 server, a module of its own, and returns a place there.
 func startS3(t *testing.T) string {
 	t.Helper()
+	testenv.Integration(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -87,47 +89,50 @@ func take(t *testing.T, dir, place string, keep int) Result {
 // proves P-4: what was backed up comes back byte for byte; a further backup stores only
 // what has changed; of those that are kept, each comes back as it was.
 func TestBackupAndRestore(t *testing.T) {
-	for _, place := range []string{filepath.Join(t.TempDir(), "backups"), startS3(t)} {
-		dir := dataDir(t)
-		first := take(t, dir, place, 0)
-		if first.Files != 5 || first.Bytes < 1_600_000 {
-			t.Errorf("%s: the first backup is %+v", place, first)
+	t.Run("directory", func(t *testing.T) { backUpAndRestore(t, filepath.Join(t.TempDir(), "backups")) })
+	t.Run("s3", func(t *testing.T) { backUpAndRestore(t, startS3(t)) })
+}
+
+func backUpAndRestore(t *testing.T, place string) {
+	dir := dataDir(t)
+	first := take(t, dir, place, 0)
+	if first.Files != 5 || first.Bytes < 1_600_000 {
+		t.Errorf("%s: the first backup is %+v", place, first)
+	}
+	write(t, dir, "store/log/1/a.stdout", "hello\nworld\n")
+	second := take(t, dir, place, 0)
+	if second.Stored > 20_000 || second.Name <= first.Name {
+		t.Errorf("%s: a changed log made the backup store %d bytes", place, second.Stored)
+	}
+	for name, log := range map[string]string{first.Name: "hello\n", "": "hello\nworld\n"} {
+		restored := filepath.Join(t.TempDir(), "new")
+		info, err := Restore(t.Context(), place, name, restored)
+		if err != nil || info.ClusterID != first.ClusterID {
+			t.Fatalf("%s: %+v, %v", place, info, err)
 		}
-		write(t, dir, "store/log/1/a.stdout", "hello\nworld\n")
-		second := take(t, dir, place, 0)
-		if second.Stored > 20_000 || second.Name <= first.Name {
-			t.Errorf("%s: a changed log made the backup store %d bytes", place, second.Stored)
-		}
-		for name, log := range map[string]string{first.Name: "hello\n", "": "hello\nworld\n"} {
-			restored := filepath.Join(t.TempDir(), "new")
-			info, err := Restore(t.Context(), place, name, restored)
-			if err != nil || info.ClusterID != first.ClusterID {
-				t.Fatalf("%s: %+v, %v", place, info, err)
-			}
-			for path, want := range map[string]string{"store/log/1/a.stdout": log, "store/log/2/empty.stdout": "", "admin.token": "secret",
-				"store/blob/a/large": strings.Repeat("0123456789abcdef", 100_000)} {
-				if got, err := os.ReadFile(filepath.Join(restored, path)); err != nil || string(got) != want {
-					t.Errorf("%s: %s has %d bytes, %v; want %d", place, path, len(got), err, len(want))
-				}
-			}
-			if _, err := os.Stat(filepath.Join(restored, "nats")); !os.IsNotExist(err) {
-				t.Errorf("%s: what was left out is there", place)
-			}
-			if report, err := journal.VerifyFile(t.Context(), filepath.Join(restored, "journal.db")); err != nil || report.ProblemCount > 0 {
-				t.Errorf("%s: the journal has %+v, %v", place, report.Problems, err)
+		for path, want := range map[string]string{"store/log/1/a.stdout": log, "store/log/2/empty.stdout": "", "admin.token": "secret",
+			"store/blob/a/large": strings.Repeat("0123456789abcdef", 100_000)} {
+			if got, err := os.ReadFile(filepath.Join(restored, path)); err != nil || string(got) != want {
+				t.Errorf("%s: %s has %d bytes, %v; want %d", place, path, len(got), err, len(want))
 			}
 		}
-		if third := take(t, dir, place, 2); third.Removed != 1 {
-			t.Errorf("%s: %d backups were removed, want 1", place, third.Removed)
+		if _, err := os.Stat(filepath.Join(restored, "nats")); !os.IsNotExist(err) {
+			t.Errorf("%s: what was left out is there", place)
 		}
-		all, err := List(t.Context(), place)
-		if err != nil || len(all) != 2 || all[0].Name != second.Name {
-			t.Errorf("%s: there are %+v, %v", place, all, err)
+		if report, err := journal.VerifyFile(t.Context(), filepath.Join(restored, "journal.db")); err != nil || report.ProblemCount > 0 {
+			t.Errorf("%s: the journal has %+v, %v", place, report.Problems, err)
 		}
-		for _, b := range all {
-			if _, err := Restore(t.Context(), place, b.Name, filepath.Join(t.TempDir(), "new")); err != nil {
-				t.Errorf("%s: after older ones were removed: %v", place, err)
-			}
+	}
+	if third := take(t, dir, place, 2); third.Removed != 1 {
+		t.Errorf("%s: %d backups were removed, want 1", place, third.Removed)
+	}
+	all, err := List(t.Context(), place)
+	if err != nil || len(all) != 2 || all[0].Name != second.Name {
+		t.Errorf("%s: there are %+v, %v", place, all, err)
+	}
+	for _, b := range all {
+		if _, err := Restore(t.Context(), place, b.Name, filepath.Join(t.TempDir(), "new")); err != nil {
+			t.Errorf("%s: after older ones were removed: %v", place, err)
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // The embedded engine: a package of npm, of which only the engine for this platform
@@ -35,11 +36,8 @@ const (
 // the user's cache, or skips the test and says what it did not check.
 func kuzu(t *testing.T) string {
 	t.Helper()
-	for _, tool := range []string{"node", "npm"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("not checked: there is no %s, so the statements were not executed; as root, scripts/setup installs it", tool)
-		}
-	}
+	testenv.Program(t, "node")
+	testenv.Program(t, "npm")
 	arch := map[string]string{"amd64": "x64", "arm64": "arm64"}[runtime.GOARCH]
 	if runtime.GOOS != "linux" || arch == "" {
 		t.Skip("not checked: the embedded engine is not made for this platform, so the statements were not executed")
@@ -58,7 +56,7 @@ func kuzu(t *testing.T) string {
 	cmd := exec.CommandContext(ctx, "npm", "pack", kuzuPackage, "--prefer-offline", "--ignore-scripts", "--silent")
 	cmd.Dir = download
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Skipf("not checked: npm could not get %s, so the statements were not executed: %v\n%.500s", kuzuPackage, err, out)
+		testenv.Missing(t, "npm could not get %s, so the statements were not executed: %v\n%.500s", kuzuPackage, err, out)
 	}
 	files, _ := filepath.Glob(filepath.Join(download, "*.tgz"))
 	if len(files) != 1 {

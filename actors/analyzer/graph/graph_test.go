@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // small returns a graph of three steps, given in another order than its own.
@@ -88,16 +90,14 @@ func TestHostileNamesInDOT(t *testing.T) {
 			rest = rest[i+1+end+1:]
 		}
 	}
-	if _, err := exec.LookPath("dot"); err != nil {
-		t.Log("not checked: Graphviz is not installed, so it did not read the drawing")
-		return
-	}
-	cmd := exec.CommandContext(t.Context(), "dot", "-Tplain")
-	cmd.Stdin = bytes.NewReader(dot)
-	out, err := cmd.CombinedOutput()
-	if err != nil || bytes.Count(out, []byte("\nnode ")) != len(g.Nodes) || bytes.Count(out, []byte("\nedge ")) != len(g.Edges) {
-		t.Errorf("%v\n%s", err, out)
-	}
+	t.Run("Graphviz", func(t *testing.T) {
+		cmd := exec.CommandContext(t.Context(), testenv.Program(t, "dot"), "-Tplain")
+		cmd.Stdin = bytes.NewReader(dot)
+		out, err := cmd.CombinedOutput()
+		if err != nil || bytes.Count(out, []byte("\nnode ")) != len(g.Nodes) || bytes.Count(out, []byte("\nedge ")) != len(g.Edges) {
+			t.Errorf("%v\n%s", err, out)
+		}
+	})
 }
 
 // closing returns where a string of DOT ends.

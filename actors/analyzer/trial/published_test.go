@@ -10,15 +10,15 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/score"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // published returns the directory of the published sets, or skips the test and
 // says what it did not check. It is ENTROPY_DATA, or beside the project.
 func published(t *testing.T, set string) string {
 	t.Helper()
-	if raceEnabled {
-		t.Skip("not under the race detector: " + set + " is checked by the plain tests and by make bench-entropy")
-	}
+	testenv.Integration(t)
+	testenv.SkipUnderRace(t)
 	dir := filepath.Join(cmp.Or(os.Getenv("ENTROPY_DATA"), filepath.Join("..", "..", "..", "..", "shared", "data")), set)
 	if _, err := os.Stat(dir); err != nil {
 		t.Skipf("%s is not here: its score was not checked; set ENTROPY_DATA to where it is", set)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
@@ -13,9 +14,7 @@ func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 // proves S-4: files are opened with the account's rights and no others, and then with the
 // worker's again.
 func TestDo(t *testing.T) {
-	if !CanChange() {
-		t.Skip("only root can take another account's rights")
-	}
+	testenv.Root(t, "take another account's rights")
 	dir, err := os.MkdirTemp("/tmp", "runas")
 	if err != nil {
 		t.Fatal(err)
@@ -58,9 +57,7 @@ func TestDo(t *testing.T) {
 // proves S-4: no user is lent twice, by whichever worker, nor one that somebody has; one that
 // was given back is lent last.
 func TestPool(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("the lock file is root's")
-	}
+	testenv.Root(t, "lock the pool of accounts")
 	defer func(was string) { lockFile = was }(lockFile)
 	lockFile = filepath.Join(t.TempDir(), "users")
 	taken := func(ids []int) map[int]bool {

@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/longlog"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // everyWay runs a test with control groups, where this machine has them, without, and in
@@ -29,9 +30,12 @@ func everyWay(t *testing.T, f func(t *testing.T, e *Engine)) {
 	})
 	for _, cgroups := range []bool{true, false} {
 		t.Run(fmt.Sprintf("cgroups=%t", cgroups), func(t *testing.T) {
+			if cgroups {
+				testenv.Root(t, "create cgroups")
+			}
 			e := testEngine(t, t.TempDir())
 			if cgroups && e.slots.cgroups == nil {
-				t.Skip("this machine has no writable cgroup v2")
+				testenv.Missing(t, "this machine has no writable cgroup v2")
 			}
 			if !cgroups {
 				e.slots.cgroups = nil

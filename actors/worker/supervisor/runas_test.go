@@ -13,18 +13,16 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
-	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // guarded runs a test with an engine that gives each job an account of its own, with
 // control groups and without.
 func guarded(t *testing.T, f func(t *testing.T, e *Engine)) {
 	t.Helper()
-	if !runas.CanChange() {
-		t.Skip("only root can run jobs by other accounts")
-	}
+	testenv.Root(t, "run jobs as other accounts")
 	for _, cgroups := range []bool{true, false} {
 		t.Run(fmt.Sprintf("cgroups=%t", cgroups), func(t *testing.T) {
 			state := t.TempDir()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 const nativeConfig = `<yandex><logger><level>warning</level><console>1</console></logger><listen_host>127.0.0.1</listen_host><tcp_port>%d</tcp_port>
@@ -26,10 +27,7 @@ const nativeUsers = `<yandex><profiles><default/></profiles><quotas><default/></
 // native starts Debian's ClickHouse, which is old, for a test.
 func native(t *testing.T) (addr string) {
 	t.Helper()
-	bin, err := exec.LookPath("clickhouse-server")
-	if err != nil {
-		t.Skip("the native protocol was not checked: there is no clickhouse-server; in a container of Debian, as root, scripts/setup installs it")
-	}
+	bin := testenv.Program(t, "clickhouse-server")
 	dir := t.TempDir()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

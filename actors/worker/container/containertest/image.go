@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // Image is what [Podman] and [Docker] make. Its program /box does what its
@@ -34,16 +35,21 @@ func Each(t *testing.T, f func(t *testing.T, r *container.Runtime)) {
 
 // Docker makes a daemon ready for a test: [Image] is there until the test ends.
 // ENTROPY_TEST_DOCKER_HOST gives the address of a daemon that was started for the tests.
-// Without one Docker skips the test: it never looks for the machine's own daemon.
+// Without it, make test-integration starts a private daemon, and other runs skip the test.
+// Docker never looks for the machine's own daemon.
 func Docker(t testing.TB) *container.Runtime {
 	t.Helper()
+	testenv.Program(t, container.Docker)
 	host := os.Getenv("ENTROPY_TEST_DOCKER_HOST")
 	if host == "" {
-		t.Skip("not checked: ENTROPY_TEST_DOCKER_HOST names no docker daemon for the tests")
+		if testenv.Tier() != testenv.TierIntegration {
+			t.Skip("ENTROPY_TEST_DOCKER_HOST names no docker daemon for the tests")
+		}
+		host = startDaemon(t)
 	}
 	t.Setenv("DOCKER_HOST", host)
 	if out, err := command(container.Docker, "info"); err != nil {
-		t.Skip("not checked: docker does not answer on this machine: " + container.LastLine(out))
+		testenv.Missing(t, "docker does not answer: %s", container.LastLine(out))
 	}
 	dir := t.TempDir()
 	root, err := writeRoot(dir)

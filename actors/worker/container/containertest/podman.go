@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // Podman makes podman ready for a test and for the processes it starts, with an
@@ -18,9 +18,7 @@ import (
 // or runs no container at all, and says why.
 func Podman(t testing.TB) *container.Runtime {
 	t.Helper()
-	if _, err := exec.LookPath(container.Podman); err != nil {
-		t.Skip("not checked: podman is not installed (scripts/setup installs it as root)")
-	}
+	testenv.Program(t, container.Podman)
 	dir, err := os.MkdirTemp("", "entropybox") // t.TempDir is removed before the containers are
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +49,7 @@ func Podman(t testing.TB) *container.Runtime {
 		}
 	}
 	if err != nil {
-		t.Skipf("not checked: podman runs no container on this machine: %s", last)
+		testenv.Missing(t, "podman runs no container on this machine: %s", last)
 	}
 	return find(t, container.Podman)
 }

@@ -14,13 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/s3"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 const (
@@ -37,6 +37,7 @@ var signed = flag.Bool("signed", false, "test against versitygw, which checks si
 // own, in testdata.
 func server(t *testing.T) (endpoint string) {
 	t.Helper()
+	testenv.Integration(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +57,7 @@ func server(t *testing.T) (endpoint string) {
 	build := exec.CommandContext(await.Context(t, buildFor), "go", "build", "-o", bin, program)
 	build.Dir = filepath.Join("testdata", module)
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Skipf("not checked: the S3 server cannot be built here: %v\n%.500s", err, out)
+		testenv.Missing(t, "the S3 server cannot be built here: %v\n%.500s", err, out)
 	}
 	cmd := exec.Command(bin, args...)
 	cmd.Env = append(os.Environ(), "ROOT_ACCESS_KEY="+accessKey, "ROOT_SECRET_KEY="+secretKey)

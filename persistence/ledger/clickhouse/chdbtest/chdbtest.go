@@ -17,6 +17,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // Server is a ClickHouse that is running, or was stopped.
@@ -40,6 +42,7 @@ func Start(t testing.TB) *Server { return StartWith(t, "") }
 // StartWith is Start with a password for the user default.
 func StartWith(t testing.TB, password string) *Server {
 	t.Helper()
+	testenv.Integration(t)
 	ctx, done := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer done()
 	if _, err := Library(ctx); err != nil {
