@@ -2,7 +2,7 @@
 #
 # A linter is here because it finds bugs or keeps a rule of CONTRIBUTING.md; the
 # ones left out are named at the end, with the reason. What even a machine
-# without the linter must check is in tidy_test.go.
+# without the linter must check is in internal/repocheck.
 version: "2"
 
 run:
@@ -46,12 +46,12 @@ linters:
 
   settings:
     depguard:
-      # The layers: the same rules as TestLayers in tidy_test.go.
+      # The layers: the same rules as TestLayers in internal/repocheck.
       rules:
         root:
           list-mode: strict
-          files: ["${config-path}/*.go", "!$test"]
-          allow: [$gostd]
+          files: ["${config-path}/*.go", "${config-path}/api/**/*.go", "!$test"]
+          allow: [$gostd, github.com/entropy-fabric/entropy/api]
         actors:
           files: ["**/actors/**/*.go"]
           deny:
@@ -205,7 +205,7 @@ linters:
         linters: [forbidigo, errcheck] # what cannot be printed cannot be reported either
       - path: ^actors/worker/(supervisor|device)/ # a process of its own, with an environment and an output; what the worker's environment hides of its GPUs
         linters: [forbidigo]
-      - path: ^(internal/(await|leftovers|program|testrun)|actors/worker/container/containertest|cluster/bus/bustest|persistence/ledger/clickhouse/chdbtest)/ # what runs the tests, and servers for them, as processes of their own
+      - path: ^(internal/(await|journey|leftovers|program|testenv|testrun)|actors/worker/container/containertest|cluster/bus/bustest|persistence/ledger/clickhouse/chdbtest)/ # what runs the tests, and servers for them, as processes of their own
         linters: [forbidigo]
       - path: ^persistence/backup/s3\.go$ # where the S3 server is, by the variables that the AWS tools read
         linters: [forbidigo]

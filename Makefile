@@ -11,24 +11,23 @@ FUZZTIME ?= 30s
 DATA ?= ../shared/data
 EVENTS ?= 1000000
 ARCHS ?=
-BASE ?= 9d1e97c
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
-GOLANGCI_LINT_VERSION := v2.15.0
 export CGO_ENABLED := 1
 
-# The tests that renew a generated document when they are given a flag, and
-# fail when it is stale when they are not.
-GENERATED_ROOT := ^TestLifecycleDoc$$
+# The tests that rewrite a generated file when they are given a flag, and
+# otherwise fail if it is stale.
+GENERATED_REPO := ^Test(Aliases|Requirements)$$
+GENERATED_JOBS := ^TestLifecycleDoc$$
 GENERATED_CLI := ^TestTheReferenceIsFresh$$
 GENERATED_API := ^TestOpenAPI
 
-.PHONY: help setup build cross packages package-trial vm-arm64 release demo demo-entropy test bench bench-peers bench-entropy vm soak lint compat console screenshots generate verify-generated fuzz clean
+.PHONY: help setup build cross packages package-trial vm-arm64 release demo demo-entropy test test-integration bench bench-peers bench-entropy vm soak lint compat console screenshots generate verify-generated fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-18s %s\n", $$1, $$2}'
 
-setup: ## check for Go, git and a C compiler; as root, install the latter two
+setup: ## check for Go and a C compiler; it installs nothing
 	@./scripts/setup
 
 build: setup bin/entropy ## build bin/entropy and bin/entropysim
@@ -70,11 +69,13 @@ demo-entropy: setup bin/entropy ## make a service slow: see the surprise, its wh
 	go build -o bin/demo-entropy ./examples/entropy-demo
 	./bin/demo-entropy -entropy ./bin/entropy $(if $(wildcard $(DATA)/nab),-data $(DATA))
 
-# internal/testrun says which packages run under the race detector and which
-# without. Its parent has to be make, whose end is then its own.
-test: setup ## format, and every test: with the race detector where there is concurrency
-	@unformatted=$$(gofmt -l .); [ -z "$$unformatted" ] || { echo "not gofmt-ed:" $$unformatted; exit 1; }
-	@go build -race -o bin/testrun ./internal/testrun && exec ./bin/testrun
+# The runner's parent must be make: the runner stops when its parent is gone.
+test: setup ## run the tests that need no outside program and no root
+	@go build -o bin/testrun ./internal/testrun && exec ./bin/testrun
+
+test-integration: setup ## as root, install system packages; then run all tests, with the race detector
+	@./scripts/install-test-tools
+	@go build -o bin/testrun ./internal/testrun && exec ./bin/testrun -integration
 
 # The last lines take some seven minutes: 20 kills by each gossip profile, from the
 # kill to LOST and to its job running elsewhere, and 200 members in one process.
@@ -102,8 +103,8 @@ soak: setup ## fresh seeds, the crash tests and cuts of minutes, in turn, for BU
 fuzz: setup ## every fuzz target for FUZZTIME (default 30s)
 	./scripts/fuzz $(FUZZTIME)
 
-lint: setup ## golangci-lint with .golangci.yml
-	./scripts/lint $(GOLANGCI_LINT_VERSION)
+lint: setup ## lint Go, and new Python, TypeScript and shell files; the linters go into bin/tools
+	./scripts/lint
 
 console: setup ## build the pages of the console from their source
 	cd cluster/dashboard/web && npm ci --ignore-scripts --no-audit --no-fund && node build.mjs
@@ -111,18 +112,20 @@ console: setup ## build the pages of the console from their source
 screenshots: console bin/entropy ## renew the pictures in docs/console: a small lab runs for some minutes
 	./scripts/screenshots
 
-generate: setup ## renew docs/LIFECYCLE.md, docs/CLI.md and cluster/api/openapi.yaml
-	go test . -run '$(GENERATED_ROOT)' -update
+generate: setup ## regenerate aliases.go, openapi.yaml and the pages CLI, LIFECYCLE and REQUIREMENTS
+	go test ./internal/repocheck -run '$(GENERATED_REPO)' -update
+	go test ./api/jobs -run '$(GENERATED_JOBS)' -update
 	go test ./cmd/entropy -run '$(GENERATED_CLI)' -rewrite
 	go test ./cluster/api -run '$(GENERATED_API)' -update
 
 verify-generated: setup ## fail when a generated document is stale
-	go test -count 1 . -run '$(GENERATED_ROOT)'
+	go test -count 1 ./internal/repocheck -run '$(GENERATED_REPO)'
+	go test -count 1 ./api/jobs -run '$(GENERATED_JOBS)'
 	go test -count 1 ./cmd/entropy -run '$(GENERATED_CLI)'
 	go test -count 1 ./cluster/api -run '$(GENERATED_API)'
 
-compat: setup ## name the Go names, commands, flags and routes that BASE offered and this tree does not
-	./scripts/compat $(BASE)
+compat: setup ## check that the names, commands, flags and routes of earlier releases still exist
+	./scripts/compat
 
 clean: ## remove what was built
 	rm -rf bin

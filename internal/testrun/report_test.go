@@ -1,9 +1,9 @@
 package main
 
 import (
-	"os/exec"
 	"strings"
 	"testing"
+	"time"
 )
 
 // What go test -json says of five tests: one passes, one fails, one does not say
@@ -22,59 +22,29 @@ const said = `{"Action":"run","Package":"github.com/entropy-fabric/entropy/fabri
 `
 
 func TestReport(t *testing.T) {
-	r := new(report)
-	r.read(strings.NewReader(said))
 	var out strings.Builder
-	if r.print(&out, 2) {
+	r := newReport(&out)
+	r.read(strings.NewReader(said))
+	if r.print(time.Minute) {
 		t.Error("a failed test reads as success")
 	}
-	_, text, _ := strings.Cut(out.String(), "\n")
-	text, _, _ = strings.Cut(text, " in ")
-	const want = `The slowest tests:
+	const want = `    a_test.go:7: it broke
+
+Slowest tests:
    12.5 s  fabric TestSlow
     1.0 s  actors/sim TestBoth
 
-Not checked:
+Skipped:
   TestDisk: mounting needs root: say so
-  TestMute: it does not say why
+  TestMute: no reason given
 
 Failed:
   fabric TestBroken
 
-2 passed, 1 failed, 2 skipped`
-	if text != want {
-		t.Errorf("it says:\n%s", text)
-	}
-}
-
-// A test that fails once and passes alone is named and costs nothing; one that fails again,
-// a package that broke down, and many at once do.
-func TestRunAgain(t *testing.T) {
-	event := func(action, pkg, test string) string {
-		return `{"Action":"` + action + `","Package":"` + pkg + `","Test":"` + test + `"}` + "\n"
-	}
-	late := event("pass", "p", "TestGood") + event("fail", "p", "TestLate") + event("fail", "p", "")
-	for name, c := range map[string]struct {
-		first, then string
-		good        bool
-	}{
-		"passes":      {late, event("pass", "p", "TestLate"), true},
-		"fails again": {late, event("fail", "p", "TestLate"), false},
-		"is not run":  {late, "", false},
-		"no build":    {late + event("fail", "q", ""), event("pass", "p", "TestLate"), false},
-		"many":        {late + strings.Repeat(event("fail", "p", "TestMore"), fewAgain), event("pass", "p", "TestLate"), false},
-	} {
-		r := new(report)
-		r.read(strings.NewReader(c.first))
-		r.again(func(pkg, pattern string) *exec.Cmd {
-			if pkg != "p" || pattern != "^(TestLate)$" {
-				t.Errorf("%s: %s of %s is run again", name, pattern, pkg)
-			}
-			return exec.Command("printf", "%s", c.then)
-		})
-		var out strings.Builder
-		if good := r.print(&out, 0); good != c.good || good != strings.Contains(out.String(), "want a look") {
-			t.Errorf("%s: %t\n%s", name, good, out.String())
-		}
+Finished in 1m0s.
+2 passed, 1 failed, 2 skipped
+`
+	if out.String() != want {
+		t.Errorf("the report is:\n%s", &out)
 	}
 }

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+)
+
+const module = "github.com/entropy-fabric/entropy"
+
+// sequential are the packages whose tests are one goroutine, or simulate many in virtual
+// time. They run without the race detector, which would make them ten times slower.
+var sequential = []string{
+	"./api/...", "./actors/sim/...", "./actors/explore/...", "./actors/harness/...", "./actors/analyzer/...",
+	"./actors/scheduler/planner/...", "./cmd/entropysim/...", "./deploy/...", "./internal/compat/...", "./internal/repocheck/...",
+}
+
+// mixed are the sequential packages that also have concurrent tests, and so run both ways.
+var mixed = []string{module + "/actors/harness", module + "/actors/sim", module + "/actors/analyzer/live"}
+
+// waiting are the packages that wait more than they compute. They start first, and the
+// others use the processors meanwhile.
+var waiting = []string{module + "/fabric", module + "/cmd/entropy", module + "/cluster/executor"}
+
+// batch is one go test command. The batches of a tier run at the same time.
+type batch struct {
+	packages []string // in the order in which they start
+	race     bool
+	at       int // how many packages are built or tested at a time
+}
+
+// planQuick plans make test: every package, without the race detector.
+func planQuick(ctx context.Context) ([]batch, error) {
+	all, err := list(ctx, "./...")
+	return []batch{{packages: waitingFirst(all), at: 5}}, err
+}
+
+// planIntegration plans make test-integration: every package again, now with the tests that
+// need outside programs and with all seeds, and under the race detector unless it is sequential.
+func planIntegration(ctx context.Context) ([]batch, error) {
+	all, err := list(ctx, "./...")
+	if err != nil {
+		return nil, err
+	}
+	plain, err := list(ctx, sequential...)
+	if err != nil {
+		return nil, err
+	}
+	raced := slices.DeleteFunc(all, func(p string) bool { return slices.Contains(plain, p) && !slices.Contains(mixed, p) })
+	return []batch{{packages: waitingFirst(raced), race: true, at: 3}, {packages: plain, at: 1}}, nil
+}
+
+func waitingFirst(packages []string) []string {
+	return slices.Concat(waiting, slices.DeleteFunc(packages, func(p string) bool { return slices.Contains(waiting, p) }))
+}
+
+// list returns the packages that match patterns.
+func list(ctx context.Context, patterns ...string) ([]string, error) {
+	c := exec.CommandContext(ctx, "go", append([]string{"list"}, patterns...)...)
+	c.Stderr = os.Stderr
+	out, err := c.Output()
+	if err != nil {
+		return nil, fmt.Errorf("list the packages: %w", err)
+	}
+	return strings.Fields(string(out)), nil
+}
