@@ -99,6 +99,12 @@ type Config struct {
 	Pruner Pruner
 	// Journal says on every answer how far it is; nil means that there is none.
 	Journal Journal
+	// Epoch is the journal's epoch, for a server without a Journal. The server reports it in
+	// every response, and is superseded when a worker or an administrator has seen a later
+	// one. Other callers can no longer stop the server: they only get an error. 0 means none.
+	//
+	// Deprecated: Set Journal, which also detects lost events within an epoch.
+	Epoch uint64
 	// Superseded is called when somebody who is believed has seen a position that the
 	// history does not have: another control plane has taken over, and this one answers
 	// no more.
@@ -137,6 +143,9 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Journal == nil && c.Epoch > 0 {
+		c.Journal = epochOnly(c.Epoch)
 	}
 	if c.Superseded == nil {
 		c.Superseded = func(entropy.Position) {}

@@ -17,6 +17,13 @@ type Journal interface {
 	Contains(pos entropy.Position) bool
 }
 
+// epochOnly is the [Journal] of a server that has only Config.Epoch.
+type epochOnly uint64
+
+func (e epochOnly) Position() entropy.Position { return entropy.Position{Epoch: uint64(e)} }
+
+func (e epochOnly) Contains(pos entropy.Position) bool { return pos.Epoch <= uint64(e) }
+
 var errSuperseded = entropy.Errorf(entropy.CodeUnavailable, "another control plane has taken over from this one, which acknowledges nothing any more").
 	WithHint("use the newer control plane; the data directory of this one is kept as it is, for inspection")
 

@@ -48,6 +48,13 @@ type Config struct {
 	Cursor string
 	// Batch is how many events are delivered at a time. 0 means 256.
 	Batch int
+	// GiveWay throttles the relay in favor of the journal's writers. While it delivers full
+	// batches of events younger than GiveWay, it works only a quarter of the time. Older
+	// events, as after an outage, are delivered at full speed. 0 means no throttling.
+	//
+	// Deprecated: Leave it 0. A throttled relay delays subscribers and must read its events
+	// from disk again, which costs more than it saves.
+	GiveWay time.Duration
 	// Gather is how long after one delivery the next may begin at the earliest, unless it
 	// is a whole batch: under a steady flow a sink then takes many events at once, each
 	// flush of its disk pays for all. After a rest the first event is delivered at once.

@@ -19,6 +19,16 @@ import (
 // MaxSize bounds a job file, in bytes.
 const MaxSize = yamlfile.MaxSize
 
+// MaxNodes limits the values in a job file. A value counts once for each alias that repeats it.
+//
+// Deprecated: [Read] enforces the limit and names it in its error.
+const MaxNodes = yamlfile.MaxNodes
+
+// MaxDepth limits the nesting of lists and maps in a job file.
+//
+// Deprecated: [Read] enforces the limit and names it in its error.
+const MaxDepth = yamlfile.MaxDepth
+
 // Job is one job, or one array, of a job file. The zero value of each field means
 // what it means in [entropy.JobSpec] and [entropy.Submission].
 type Job struct {
