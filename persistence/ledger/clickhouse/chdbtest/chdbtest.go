@@ -49,7 +49,7 @@ func StartWith(t testing.TB, password string) *Server {
 		if os.Getenv("CI") != "" && !errors.Is(err, ErrUnsupported) {
 			t.Fatalf("the engine of ClickHouse: %v", err)
 		}
-		t.Skipf("not checked, for want of the engine of ClickHouse: %v", err)
+		testenv.Missing(t, "the ClickHouse engine is not available: %v", err)
 	}
 	s, err := Launch(ctx, t.TempDir(), password)
 	if err != nil {

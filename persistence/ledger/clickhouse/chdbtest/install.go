@@ -71,7 +71,7 @@ func lock(path string) (unlock func(), err error) {
 func install(ctx context.Context, dir, lib string) error {
 	npm, err := exec.LookPath("npm")
 	if err != nil {
-		return fmt.Errorf("%w: there is no npm; as root, scripts/setup installs it", ErrUnsupported)
+		return fmt.Errorf("%w: there is no npm; scripts/install-test-tools installs it", ErrUnsupported)
 	}
 	tmp, err := os.MkdirTemp(dir, "get-")
 	if err != nil {

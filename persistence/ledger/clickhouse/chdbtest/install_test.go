@@ -32,7 +32,7 @@ func TestOtherPackage(t *testing.T) {
 		t.Errorf("no network: %v", err)
 	}
 	t.Setenv("PATH", "")
-	if _, err := Library(context.Background()); !errors.Is(err, ErrUnsupported) || !strings.Contains(err.Error(), "scripts/setup") {
+	if _, err := Library(context.Background()); !errors.Is(err, ErrUnsupported) || !strings.Contains(err.Error(), "scripts/install-test-tools") {
 		t.Errorf("no npm: %v", err)
 	}
 }
