@@ -47,7 +47,7 @@ func locked(dir string, depth int) string {
 	for _, e := range names {
 		path := filepath.Join(dir, e.Name())
 		err := unix.Faccessat(unix.AT_FDCWD, path, unix.W_OK, unix.AT_EACCESS)
-		if errors.Is(err, os.ErrPermission) {
+		if errors.Is(err, os.ErrPermission) && !protectedByWorker(path) {
 			return path
 		}
 		if e.IsDir() && depth > 0 {
@@ -59,9 +59,19 @@ func locked(dir string, depth int) string {
 	return ""
 }
 
+// protectedByWorker reports whether path is in the state directory of this account's worker,
+// which keeps the inputs of jobs read-only. entropy up puts that directory inside its own.
+func protectedByWorker(path string) bool {
+	return filepath.Base(filepath.Dir(path)) == "worker-state" && ownerOf(path) == account(os.Geteuid())
+}
+
 // notOurs says who may write a data directory or something in it, and who is to.
 func notOurs(dir, path string) error {
 	me, owner := account(os.Geteuid()), ownerOf(path)
+	if fi, err := os.Stat(path); err == nil && owner == me && fi.Mode()&0o200 == 0 {
+		// The hint covers the neighbors, because SQLite gives its other files the mode of the database.
+		return entropy.Errorf(entropy.CodeInvalid, "%s cannot be written: it is read-only", path).WithHint("chmod u+w %s/*", filepath.Dir(path))
+	}
 	e := entropy.Errorf(entropy.CodeInvalid, "%s cannot be written: it belongs to %s, and this process runs as %s", path, owner, me)
 	if all := ownerOf(dir); all != me {
 		return e.WithHint("run as %s, or choose another --data", all)
