@@ -17,31 +17,28 @@ const Variable = "ENTROPY_TEST_PROGRAM"
 
 const source = "github.com/entropy-fabric/entropy/cmd/entropy"
 
-// built is the binary of this process, where the run has none.
-var built struct {
-	once sync.Once
-	file string
-	err  error
-}
-
 // Entropy returns the path of the binary.
 func Entropy(t testing.TB) string {
 	t.Helper()
-	if file := os.Getenv(Variable); file != "" {
-		return file
+	file, err := Path()
+	if err != nil {
+		t.Fatal(err)
 	}
-	built.once.Do(func() {
-		var dir string
-		if dir, built.err = os.MkdirTemp("", "entropy-program-"); built.err == nil {
-			built.file = filepath.Join(dir, "entropy")
-			built.err = Build(built.file, testenv.Race, source)
-		}
-	})
-	if built.err != nil {
-		t.Fatal(built.err)
-	}
-	return built.file
+	return file
 }
+
+// Path is [Entropy] for a TestMain.
+var Path = sync.OnceValues(func() (string, error) {
+	if file := os.Getenv(Variable); file != "" {
+		return file, nil
+	}
+	dir, err := os.MkdirTemp("", "entropy-program-")
+	if err != nil {
+		return "", err
+	}
+	file := filepath.Join(dir, "entropy")
+	return file, Build(file, testenv.Race)
+})
 
 // Compile builds programs of this module into a directory, as Entropy is built.
 func Compile(t testing.TB, dir string, packages ...string) {

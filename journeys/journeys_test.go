@@ -1,0 +1,95 @@
+// Package journeys has the acceptance tests. Each file NAME.txtar does what a user does, from
+// start to result, with the real binary and documented commands, as an ordinary account.
+//
+// The files are scripts for [testscript]. Each starts in an empty home directory that holds
+// bin/entropy and the files listed at its end. Beside testscript's own commands there are:
+//
+//	await [PATTERN] -- COMMAND...   repeat a command until it succeeds and its stdout matches
+//	capture NAME                    set $NAME to the stdout of the previous command
+//
+// $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
+//
+// To run one: go test ./journeys -run TestJourneys/NAME -v.
+package journeys
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/entropy-fabric/entropy/internal/await"
+)
+
+func TestJourneys(t *testing.T) {
+	if os.Geteuid() == 0 {
+		t.Fatal("the journeys are running as root")
+	}
+	testscript.Run(t, testscript.Params{
+		Dir:                 stage,
+		RequireExplicitExec: true,
+		Deadline:            time.Now().Add(await.Within(5 * time.Minute)),
+		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture},
+		Setup: func(env *testscript.Env) error {
+			bin := filepath.Join(env.WorkDir, "bin")
+			env.Setenv("HOME", env.WorkDir)
+			env.Setenv("PATH", bin+":/usr/bin:/bin")
+			env.Setenv("PRIVATE", "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 --no-discovery")
+			env.Setenv("GORACE", "atexit_sleep_ms=0 halt_on_error=1")
+			for _, name := range []string{"CONTAINERS_CONF", "DOCKER_HOST", "CONTAINERD_ADDRESS"} {
+				env.Setenv(name, os.Getenv(name)) // leftovers.Run has pointed them away from the machine's engines
+			}
+			return os.Symlink(filepath.Join(stage, "bin"), bin)
+		},
+	})
+}
+
+func awaitCommand(ts *testscript.TestScript, negated bool, args []string) {
+	at := slices.Index(args, "--")
+	if negated || at < 0 || at > 1 || at == len(args)-1 {
+		ts.Fatalf("usage: await [PATTERN] -- COMMAND...")
+	}
+	pattern, err := regexp.Compile("(?m)" + strings.Join(args[:at], ""))
+	ts.Check(err)
+	limit := time.After(await.Within(await.Limit))
+	for ts.Exec(args[at+1], args[at+2:]...) != nil || !pattern.MatchString(ts.ReadFile("stdout")) {
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-limit:
+			ts.Fatalf("timed out waiting for %s", strings.Join(args, " "))
+		}
+	}
+}
+
+func capture(ts *testscript.TestScript, negated bool, args []string) {
+	if negated || len(args) != 1 {
+		ts.Fatalf("usage: capture NAME")
+	}
+	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
+}
+
+// TestReadmeIsAJourney checks that readme.txtar runs each entropy command that the README shows.
+func TestReadmeIsAJourney(t *testing.T) {
+	readme, err := os.ReadFile(filepath.Join(stage, "README.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	journey, err := os.ReadFile(filepath.Join(stage, "readme.txtar"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	commands := regexp.MustCompile(`(?m)^\$ (bin/entropy [^#\n]*)`).FindAllSubmatch(readme, -1)
+	if len(commands) == 0 {
+		t.Fatal("the README shows no command")
+	}
+	for _, m := range commands {
+		if command := strings.TrimSpace(string(m[1])); !strings.Contains(string(journey), "exec "+command) {
+			t.Errorf("readme.txtar does not run %q", command)
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package journeys
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/program"
+)
+
+// stageVariable passes the stage to the copy of the test binary that runs the tests.
+const stageVariable = "ENTROPY_TEST_STAGE"
+
+// nobody is the account that runs the journeys when the tests are started by root.
+const nobody = 65534
+
+// stage is a directory with a copy of everything that the journeys need, because an
+// ordinary account may not be able to read root's checkout.
+var stage = os.Getenv(stageVariable)
+
+func TestMain(m *testing.M) {
+	leftovers.Main()
+	if stage != "" {
+		os.Exit(leftovers.Run(m))
+	}
+	if err := runOnStage(); err != nil {
+		fmt.Fprintln(os.Stderr, "journeys:", err)
+		os.Exit(1)
+	}
+}
+
+// runOnStage sets up the stage and runs this test binary again there, without root.
+func runOnStage() error {
+	if os.Geteuid() == 0 {
+		os.Setenv("TMPDIR", "/tmp") // root's own may be closed to others
+	}
+	dir, err := leftovers.Guard("journeys")
+	if err != nil {
+		return err
+	}
+	defer leftovers.Sweep(dir)
+	if err := fillStage(dir); err != nil {
+		return err
+	}
+	// Only go test's own account may write its log of opened files.
+	args := slices.DeleteFunc(os.Args[1:], func(arg string) bool { return strings.HasPrefix(arg, "-test.testlogfile=") })
+	tests := exec.Command(filepath.Join(dir, "journeys.test"), args...)
+	tests.Dir, tests.Stdout, tests.Stderr = dir, os.Stdout, os.Stderr
+	tests.Env = append(os.Environ(), stageVariable+"="+dir, "GORACE=atexit_sleep_ms=0")
+	if os.Geteuid() == 0 {
+		tests.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+		if err := errors.Join(os.Chown(dir, nobody, nobody), os.Chown(filepath.Join(dir, "bin"), nobody, nobody)); err != nil {
+			return err
+		}
+	}
+	return tests.Run()
+}
+
+// fillStage copies the scripts, the README, the entropy binary and this test binary into dir.
+func fillStage(dir string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	entropy, err := program.Path()
+	if err != nil {
+		return err
+	}
+	scripts, err := filepath.Glob("*.txtar")
+	if err != nil {
+		return err
+	}
+	files := map[string]string{"journeys.test": self, "bin/entropy": entropy, "README.md": "../README.md"}
+	for _, name := range scripts {
+		files[name] = name
+	}
+	if err := os.Mkdir(filepath.Join(dir, "bin"), 0o755); err != nil {
+		return err
+	}
+	for name, from := range files {
+		to := filepath.Join(dir, name)
+		b, err := os.ReadFile(from)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(os.WriteFile(to, b, 0o755), os.Chmod(to, 0o755)); err != nil { // whatever the umask
+			return err
+		}
+	}
+	return nil
+}
