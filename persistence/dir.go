@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/system"
 )
 
@@ -94,14 +95,7 @@ func makeDir(path string) error {
 
 // SyncDir makes the names in a directory durable: files created, renamed or
 // removed before the call are still so after a power cut.
-func SyncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer d.Close() //nolint:errcheck // it was only read
-	return d.Sync()
-}
+func SyncDir(path string) error { return atomicfile.SyncDir(path) }
 
 // heldError says that another process holds the lock.
 type heldError struct{ holder string }

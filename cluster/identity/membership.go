@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 )
 
 // The files that a worker keeps in its data directory, and a control plane too
@@ -81,5 +82,5 @@ func Forget(dir string) (removed []string, err error) {
 	if len(removed) == 0 {
 		return nil, nil
 	}
-	return removed, syncDir(dir)
+	return removed, atomicfile.SyncDir(dir)
 }

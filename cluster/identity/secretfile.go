@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
@@ -24,53 +25,17 @@ func WriteSecretFile(path, secret string) error { return writeFile(path, secret+
 
 // writeFile replaces a file as a whole, durably.
 func writeFile(path, text string, mode fs.FileMode) error {
-	tmp, err := stage(path, text, mode)
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(tmp, path); err != nil {
-		os.Remove(tmp)
+	if err := atomicfile.Write(path, []byte(text), mode); err != nil {
 		return fmt.Errorf("write %s: %w", filepath.Base(path), err)
 	}
-	return syncDir(filepath.Dir(path))
+	return nil
 }
 
 // createSecretFile is WriteSecretFile for a path that must not exist yet; else
 // the error is fs.ErrExist.
 func createSecretFile(path, secret string) error {
-	tmp, err := stage(path, secret+"\n", 0o600)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp)
-	if err := os.Link(tmp, path); err != nil { // unlike rename, never replaces
+	if err := atomicfile.Create(path, []byte(secret+"\n"), 0o600); err != nil {
 		return fmt.Errorf("write secret: %w", err)
-	}
-	return syncDir(filepath.Dir(path))
-}
-
-// stage writes the text to a temporary file beside path.
-func stage(path, text string, mode fs.FileMode) (tmp string, err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // CreateTemp makes it 0600
-	if err != nil {
-		return "", fmt.Errorf("write secret: %w", err)
-	}
-	_, werr := f.WriteString(text)
-	if err := errors.Join(f.Chmod(mode), werr, f.Sync(), f.Close()); err != nil {
-		os.Remove(f.Name())
-		return "", fmt.Errorf("write secret: %w", err)
-	}
-	return f.Name(), nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return fmt.Errorf("sync directory of secret: %w", err)
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil {
-		return fmt.Errorf("sync directory of secret: %w", err)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 )
 
 // The files of a [Succession] beside those of an [Authority].
@@ -147,7 +148,7 @@ func remove(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove %s: %w", filepath.Base(path), err)
 	}
-	return syncDir(filepath.Dir(path))
+	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
 // Prepare makes the next authority, durably, and returns its pin. One that was prepared
@@ -219,7 +220,7 @@ func (s *Succession) Promote() error {
 	if err := os.Rename(s.path(nextKeyFile), s.path(CAKeyFile)); err != nil {
 		return fmt.Errorf("replace the authority's key: %w", err)
 	}
-	if err := syncDir(s.dir); err != nil {
+	if err := atomicfile.SyncDir(s.dir); err != nil {
 		return err
 	}
 	s.change(s.next, nil, line)

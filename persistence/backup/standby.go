@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 	"github.com/entropy-fabric/entropy/persistence"
 )
 
@@ -243,14 +244,11 @@ const noteInterval = 2 * time.Second
 
 // note replaces the file with the state. A power cut leaves the old one or the new one.
 func (s *standby) note() error {
-	f, err := os.OpenFile(s.path(StandbyFile+anewSuffix), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	b, err := json.Marshal(s.state)
 	if err != nil {
-		return directory(s.dir).fault(err)
-	}
-	if err := errors.Join(json.NewEncoder(f).Encode(s.state), f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), s.path(StandbyFile))
+	return directory(s.dir).fault(atomicfile.Write(s.path(StandbyFile), append(b, '\n'), 0o600))
 }
 
 // redo writes the pages of the log into the databases, if the log has a commit. Doing so

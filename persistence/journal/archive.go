@@ -20,6 +20,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 )
 
 // archiveEvents is about how many events a file of an archive has.
@@ -99,7 +100,7 @@ func noteSum(dir, name string, sum hash.Hash) error {
 		return fmt.Errorf("write the archive: %w", err)
 	}
 	_, err = fmt.Fprintf(f, "%s  %s\n", hex.EncodeToString(sum.Sum(nil)), name)
-	if err = errors.Join(err, f.Sync(), f.Close(), syncDir(dir)); err != nil {
+	if err = errors.Join(err, f.Sync(), f.Close(), atomicfile.SyncDir(dir)); err != nil {
 		return fmt.Errorf("write the archive: %w", err)
 	}
 	return nil

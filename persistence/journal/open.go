@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3"
 )
 
@@ -101,7 +102,7 @@ func openWriter(ctx context.Context, cfg *Config) (_ *writer, err error) {
 	for _, step := range []func() error{
 		func() error { return w.tune(ctx, cfg) },
 		func() error { return w.migrate(ctx, cfg.Now()) },
-		func() error { return syncDir(filepath.Dir(cfg.Path)) },
+		func() error { return atomicfile.SyncDir(filepath.Dir(cfg.Path)) },
 		w.prepareStatements,
 	} {
 		if err := step(); err != nil {
@@ -222,16 +223,6 @@ func (w *writer) migrate(ctx context.Context, now time.Time) error {
 		}
 	}
 	return nil
-}
-
-// syncDir makes the names of new files durable.
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer d.Close() //nolint:errcheck // it was only read
-	return d.Sync()
 }
 
 // openError says what is wrong with a file that cannot be opened, and what to do.

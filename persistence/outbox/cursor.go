@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 )
 
 // A cursor is a file of one line: the position and its CRC. It is replaced by a
@@ -35,26 +36,12 @@ func readCursor(path string) (entropy.Position, error) {
 func checksum(text string) string { return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(text))) }
 
 func writeCursor(path string, pos entropy.Position) error {
-	dir := filepath.Dir(path)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("write the cursor: %w", err)
-	}
-	f, err := os.CreateTemp(dir, filepath.Base(path)+".*")
-	if err != nil {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return fmt.Errorf("write the cursor: %w", err)
 	}
 	text := pos.String()
-	_, err = f.WriteString(text + " " + checksum(text) + "\n")
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return fmt.Errorf("write the cursor: %w", errors.Join(err, os.Remove(f.Name())))
-	}
-	d, err := os.Open(dir)
-	if err != nil {
+	if err := atomicfile.Write(path, []byte(text+" "+checksum(text)+"\n"), 0o600); err != nil {
 		return fmt.Errorf("write the cursor: %w", err)
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return nil
 }

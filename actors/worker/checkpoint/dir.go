@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 )
 
 // Dir is the part of an assignment's workspace that is about checkpoints:
@@ -134,11 +135,7 @@ func writeJSON(path string, v any) error {
 	if err != nil {
 		return err
 	}
-	next := path + ".next"
-	if err := os.WriteFile(next, b, 0o600); err != nil {
-		return errors.Join(err, os.RemoveAll(next))
-	}
-	return os.Rename(next, path)
+	return atomicfile.Write(path, b, 0o600)
 }
 
 func readJSON(path string, v any) error {

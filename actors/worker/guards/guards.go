@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 )
 
 // File is the name of the file in the worker's directory.
@@ -79,21 +80,8 @@ func (g Guards) Save(dir string) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(dir, "."+File+"-*")
-	if err != nil {
+	if err := atomicfile.Write(filepath.Join(dir, File), append(b, '\n'), 0o600); err != nil {
 		return fmt.Errorf("remember the worker's guards: %w", err)
 	}
-	defer os.Remove(f.Name()) // fails once it is renamed
-	_, err = f.Write(append(b, '\n'))
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), filepath.Join(dir, File))
-	}
-	if err != nil {
-		return fmt.Errorf("remember the worker's guards: %w", err)
-	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
 )
 
 // boxes is what an engine knows of the containers of its runs: which runtimes
@@ -79,23 +80,7 @@ func writeRuntimes(state string, list []container.Runtime) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(state, ".containers-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // fails once it is renamed
-	_, err = f.Write(body)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), runtimesFile(state)); err != nil {
-		return err
-	}
-	d, err := os.Open(state)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return atomicfile.Write(runtimesFile(state), body, 0o600)
 }
 
 func (b *boxes) client(r *container.Runtime) *container.Client {
