@@ -11,6 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 // Disposition is what becomes of a consumed message. The zero value is [Ack].
@@ -122,7 +124,7 @@ func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Han
 		}
 		// A turn ends the pause, but not at once: what is there for one may be missing
 		// for another for a moment, in a cluster.
-		if !pause(ctx, nil, leastPause) || !pause(ctx, turn, backoff(failures, 100*time.Millisecond, 5*time.Second)) {
+		if sleep.For(ctx, leastPause) != nil || sleep.Wakeable(ctx, backoff(failures, 100*time.Millisecond, 5*time.Second), turn) != nil {
 			return nil
 		}
 	}
@@ -324,16 +326,4 @@ func (b *Bus) Remove(ctx context.Context, stream string, seq uint64) error {
 // backoff doubles from first with every failure, up to most.
 func backoff(failures int, first, most time.Duration) time.Duration {
 	return min(most, first<<min(failures, 20))
-}
-
-// pause waits, until the bus turns over at most; false when ctx has ended.
-func pause(ctx context.Context, turn <-chan struct{}, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-turn:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 // PairingCode is what a worker without a token shows to the person who lets it in.
@@ -91,8 +92,8 @@ func (p *pairer) pair(ctx context.Context) (err error) {
 			cfg.Logger.Info("paired with a control plane", "server", cfg.Server, "cluster", p.cluster, "ca_pin", p.pin)
 			return identity.SaveMembership(cfg.Dir, identity.Membership{ClusterID: p.cluster, CAPin: p.pin}, identity.Keyring{})
 		}
-		if err := pause(ctx, pairingAgain); err != nil {
-			return err
+		if sleep.For(ctx, pairingAgain) != nil {
+			return context.Cause(ctx)
 		}
 	}
 }
@@ -198,8 +199,8 @@ func (p *pairer) attempt(ctx context.Context) (done bool, err error) {
 		case err == nil && state.Confirmed:
 			return false, p.stranger("was not told the code that this worker shows")
 		}
-		if err := pause(ctx, pairingLooks); err != nil {
-			return false, err
+		if sleep.For(ctx, pairingLooks) != nil {
+			return false, context.Cause(ctx)
 		}
 	}
 }
@@ -222,16 +223,4 @@ func (p *pairer) show(code PairingCode) {
 		return
 	}
 	p.cfg.Logger.Info("to let this worker in, run at the control plane: entropy worker pair CODE", "code", code.Code, "server", code.Server, "cluster", code.ClusterID)
-}
-
-// pause waits, or returns why ctx has ended.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 const (
@@ -30,7 +31,7 @@ func (r *run) pull(ctx context.Context, h *handler) {
 	pause := time.Duration(0)
 	for ctx.Err() == nil {
 		if pause > 0 {
-			r.sleep(ctx, pause)
+			_ = sleep.Wakeable(ctx, pause, r.back()) // ends early when the connection is back; the loop checks ctx
 		}
 		if slots.wait(ctx) != nil {
 			return
@@ -73,17 +74,6 @@ func (r *run) room(h *handler) *slots {
 		return h.slots
 	}
 	return r.slots
-}
-
-// sleep waits, but not once the connection is back.
-func (r *run) sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-r.back():
-	case <-t.C:
-	}
 }
 
 func (r *run) consumer(ctx context.Context, command string) (jetstream.Consumer, error) {

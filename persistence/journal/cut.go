@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 // Cut says what to remove from the oldest part of a journal.
@@ -132,7 +133,7 @@ func (j *Journal) step(ctx context.Context, c *Cut, upto uint64, report *CutRepo
 	j.cut.Store(p.end.last)
 	report.Events += p.count
 	report.add(gone)
-	return pause(ctx, time.Since(began))
+	return sleep.For(ctx, time.Since(began))
 }
 
 func (r *CutReport) add(gone []*cutLife) {
@@ -370,7 +371,7 @@ func (j *Journal) clear(ctx context.Context, c *Cut, report *CutReport) error {
 			return err
 		}
 		report.add(gone)
-		if err := pause(ctx, time.Since(began)); err != nil {
+		if err := sleep.For(ctx, time.Since(began)); err != nil {
 			return err
 		}
 	}
@@ -394,18 +395,6 @@ func leftover(ctx context.Context, c *conn, no int64) (*cutLife, error) {
 	}
 	l.job, err = s.recordedJob()
 	return l, err
-}
-
-// pause lets those go first who append.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // remove does in one transaction what a piece says.

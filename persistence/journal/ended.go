@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 // Ended is a job that has ended, or an action, as far as it matters for how long it is kept.
@@ -227,7 +228,7 @@ func (j *Journal) ForgetOperations(ctx context.Context, before time.Time) (n int
 		})
 		if old = old[len(some):]; err == nil {
 			n += len(some)
-			err = pause(ctx, time.Since(began))
+			err = sleep.For(ctx, time.Since(began))
 		}
 	}
 	return n, err

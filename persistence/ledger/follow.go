@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 // Source is a ledger that can be followed.
@@ -82,13 +83,16 @@ func (f *Follower) Run(ctx context.Context) error {
 		case err != nil && ctx.Err() == nil:
 			pause = min(max(2*pause, firstPause), longestStay)
 			log.Warn("the ledger cannot be followed now; it is tried again", slog.String("follower", f.Name), slog.Duration("in", pause), slog.Any("error", err))
-			wait(ctx, nil, pause)
+			_ = sleep.For(ctx, pause) // the loop checks ctx
 		case err == nil && next == at: // all was there
 			if f.Reached != nil {
 				f.Reached(at)
 			}
 			pause = 0
-			wait(ctx, changed, 0)
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
 		case err == nil:
 			at, pause = next, 0
 		}
@@ -123,19 +127,4 @@ func (f *Follower) step(ctx context.Context, at uint64) (next uint64, handled bo
 		return max(last, page.Next), len(page.Entries) > 0, nil
 	}
 	return page.Next, true, nil
-}
-
-// wait returns when c is closed, d has passed (0: never) or ctx has ended.
-func wait(ctx context.Context, c <-chan struct{}, d time.Duration) {
-	var after <-chan time.Time
-	if d > 0 {
-		t := time.NewTimer(d)
-		defer t.Stop()
-		after = t.C
-	}
-	select {
-	case <-ctx.Done():
-	case <-c:
-	case <-after:
-	}
 }

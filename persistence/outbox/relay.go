@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 // Relay delivers a journal to one sink. Wake, Audit and Stats are safe for
@@ -111,7 +112,7 @@ func (r *Relay) Run(ctx context.Context) {
 		}
 		pause = min(max(2*pause, r.cfg.FirstBackoff), r.cfg.MaxBackoff)
 		r.failed(err, pause)
-		sleep(ctx, pause/2+rand.N(pause/2+1))
+		_ = sleep.For(ctx, pause/2+rand.N(pause/2+1))
 	}
 	r.save()
 }
@@ -126,7 +127,7 @@ func (r *Relay) relay(ctx context.Context) error {
 	for ctx.Err() == nil {
 		lag := r.cfg.Source.Seq() - pos.Seq
 		if rest := r.cfg.Gather - time.Since(r.deliveredAt); rest > 0 && lag > 0 && lag < uint64(r.cfg.Batch) {
-			sleep(ctx, rest) // and see what has come by then
+			_ = sleep.For(ctx, rest) // and see what has come by then
 		}
 		page, err := r.cfg.Source.Events(ctx, entropy.EventFilter{After: pos, Limit: r.cfg.Batch})
 		if err != nil {
@@ -274,13 +275,4 @@ func (r *Relay) save() {
 		return
 	}
 	r.saved = pos
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -67,7 +68,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 // take sends the next batch, and returns the row that it ends with.
 func (m *Mirror) take(ctx context.Context, _, last uint64) (uint64, error) {
 	if m.state.Pending <= m.state.Sent && last-m.state.Sent < uint64(m.ledger.cfg.Batch) {
-		if err := pause(ctx, m.ledger.cfg.Pause-time.Since(m.last)); err != nil {
+		if err := sleep.For(ctx, m.ledger.cfg.Pause-time.Since(m.last)); err != nil {
 			return m.state.Sent, err
 		}
 	}
@@ -79,20 +80,6 @@ func (m *Mirror) take(ctx context.Context, _, last uint64) (uint64, error) {
 		return m.state.Sent, errors.Join(err, m.ledger.Close())
 	}
 	return m.state.Sent, nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
-	}
 }
 
 // note keeps how it went, and says it when that has changed.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 const (
@@ -70,7 +71,7 @@ func (a *api) run(ctx context.Context, t *executor.Task) (any, error) {
 			if ids, unsure := a.find(ctx, &o, t.ActionID()); unsure == nil && len(ids) > 0 {
 				return a.found(ctx, t, &o, ids)
 			}
-			if a.pause(ctx) != nil {
+			if sleep.For(ctx, time.Duration(a.Poll)) != nil {
 				break
 			}
 		}
@@ -207,18 +208,8 @@ func (a *api) wait(ctx context.Context, t *executor.Task, result map[string]any,
 			seen = true
 			t.Progress(100*float64(ended)/float64(len(jobs)), fmt.Sprintf("%d of %d jobs have ended", ended, len(jobs)))
 		}
-		if err := a.pause(ctx); err != nil {
-			return nil, fmt.Errorf("the jobs run on at Control-M: %w", err)
+		if sleep.For(ctx, time.Duration(a.Poll)) != nil {
+			return nil, fmt.Errorf("the jobs run on at Control-M: %w", context.Cause(ctx))
 		}
-	}
-}
-
-// pause waits between two looks. The error is why ctx ended.
-func (a *api) pause(ctx context.Context) error {
-	select {
-	case <-time.After(time.Duration(a.Poll)):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }
