@@ -17,11 +17,10 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 		a.adoptWays(k, step, at)
 	}
 	id := seriesOf(entity, step)
-	e, ok := a.series.items[id]
+	s, ok := a.series.Peek(id)
 	if !ok {
 		return false
 	}
-	s := e.value
 	if s.deviating() {
 		a.adopt(s, at)
 	}
@@ -34,7 +33,7 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 	if x := s.outcomes; x != nil && !x.opened.IsZero() {
 		a.adoptOutcomes(s, at)
 	}
-	a.values.remove(id) // another is learned from the next on
+	a.values.Remove(id) // another is learned from the next on
 	a.adoptAbsences(s, at)
 	return true
 }
@@ -43,7 +42,7 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 // an alarm. Their gaps are learned again, beginning with one case that ended there.
 func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 	relearned := map[*series]bool{}
-	for s := range a.series.all() {
+	for _, s := range a.series.NewestFirst() {
 		if s != named && s.above != named || !s.missed {
 			continue
 		}
@@ -61,7 +60,7 @@ func (a *Analyzer) adoptAbsences(named *series, at time.Time) {
 		s.ceased()
 	}
 	clear(a.mixed)
-	for c := range a.cases.all() {
+	for _, c := range a.cases.NewestFirst() {
 		if w := &c.wait; relearned[w.level] && !w.of.settled {
 			a.absentEnded(w, at, EndedAdopted)
 			w.stage = idle // the case ends when the wait is due

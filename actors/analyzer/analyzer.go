@@ -6,6 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
+	"github.com/entropy-fabric/entropy/actors/analyzer/internal/lru"
 	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
 	"github.com/entropy-fabric/entropy/actors/analyzer/sketch"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
@@ -15,9 +16,9 @@ import (
 // owned by one goroutine.
 type Analyzer struct {
 	config    Config
-	series    *lru[seriesID, *series]
-	cases     *lru[string, *openCase]
-	values    *lru[seriesID, *watched]
+	series    *lru.Map[seriesID, *series]
+	cases     *lru.Map[string, *openCase]
+	values    *lru.Map[seriesID, *watched]
 	kinds     map[string]*kind
 	waits     waits
 	keys      recent
@@ -67,8 +68,8 @@ func New(c Config) *Analyzer {
 	a.keys.size = a.config.Remember
 	a.discovery = detect.NewDiscovery(a.config.windows())
 	a.whole, a.numbers = detect.NewDiscovery(a.config.singles()), detect.NewDiscovery(a.config.singles())
-	a.series = newLRU[seriesID](a.config.Series, a.forget)
-	a.cases = newLRU[string](a.config.Cases, func(c *openCase) {
+	a.series = lru.New[seriesID](a.config.Series, a.forget)
+	a.cases = lru.New[string](a.config.Cases, func(c *openCase) {
 		a.waits.disarm(&c.wait)
 		if c.settled {
 			a.settled--
@@ -76,7 +77,7 @@ func New(c Config) *Analyzer {
 		}
 		a.absentEnded(&c.wait, c.wait.due, EndedForgotten)
 	})
-	a.values = newLRU[seriesID](a.config.Values, func(*watched) {})
+	a.values = lru.New[seriesID, *watched](a.config.Values, nil)
 	return a
 }
 
@@ -100,8 +101,8 @@ func (a *Analyzer) forget(s *series) {
 // Health returns what the analyzer knows of itself.
 func (a *Analyzer) Health() Health {
 	h := a.health
-	h.Series, h.Cases, h.Values, h.Open = a.series.len(), a.cases.len()-a.settled, a.values.len(), a.open
-	h.Evicted, h.CasesCut = a.series.evicted+a.values.evicted, a.cases.evicted
+	h.Series, h.Cases, h.Values, h.Open = a.series.Len(), a.cases.Len()-a.settled, a.values.Len(), a.open
+	h.Evicted, h.CasesCut = a.series.Evicted()+a.values.Evicted(), a.cases.Evicted()
 	for _, k := range a.kinds {
 		h.Unlearned += k.model.Dropped()
 	}
@@ -130,7 +131,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	class, _ := entropy.SplitEntity(o.Entity)
 	own := a.at(seriesID{entity: o.Entity, step: o.Step})
 	if own.above != nil && own.above.place != nil {
-		a.series.touch(own.above.place)
+		a.series.Touch(own.above.place)
 	} else {
 		own.above = a.at(seriesID{class, o.Step, true})
 	}
@@ -164,12 +165,12 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 
 // at returns the series of an id, and makes it when there is none.
 func (a *Analyzer) at(id seriesID) *series {
-	s, ok := a.series.get(id)
+	s, ok := a.series.Get(id)
 	if !ok {
 		if s = (&series{seriesID: id, label: id.entity}); id.kind {
 			s.peers, s.label = new(baseline.Baseline), id.entity+":*"
 		}
-		s.place = a.series.add(id, s)
+		s.place = a.series.Put(id, s)
 	}
 	return s
 }
@@ -184,11 +185,8 @@ func (a *Analyzer) parent(s *series) *series {
 		return s.above
 	}
 	class, _ := entropy.SplitEntity(s.entity)
-	e, ok := a.series.items[seriesID{class, s.step, true}]
-	if !ok {
-		return nil
-	}
-	return e.value
+	above, _ := a.series.Peek(seriesID{class, s.step, true})
+	return above
 }
 
 // windowed is what the tests of windows are told of as.

@@ -48,12 +48,12 @@ const (
 // follow learns that a step came after the others of its case.
 func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Reading) {
 	k := a.kind(class)
-	c, ok := a.cases.get(o.Case)
+	c, ok := a.cases.Get(o.Case)
 	if !ok {
 		c = &openCase{id: o.Case, class: class, entity: o.Entity, from: o.At, at: o.At}
 		c.steps, c.since, c.symbols = make([]string, 0, fewSteps), make([]float32, 0, fewSteps), make([]sequence.Symbol, 0, fewSteps)
 		c.wait.of = c
-		a.cases.add(o.Case, c)
+		a.cases.Put(o.Case, c)
 		if k != nil {
 			k.counts.Begin()
 		}
@@ -403,11 +403,10 @@ type Prediction struct {
 
 // Predict returns what is expected next of an open case.
 func (a *Analyzer) Predict(id string) (Prediction, bool) {
-	e, ok := a.cases.items[id]
+	c, ok := a.cases.Peek(id)
 	if !ok {
 		return Prediction{}, false
 	}
-	c := e.value
 	if c.settled {
 		return Prediction{}, false
 	}

@@ -75,7 +75,7 @@ func dueWords(w *wait, zone *time.Location) string {
 // empty. At most limit, in order of the due time. It looks at every series.
 func (a *Analyzer) Due(entity string, now time.Time, limit int) []entropy.EntropyDue {
 	all := []entropy.EntropyDue{}
-	for s := range a.series.all() {
+	for _, s := range a.series.NewestFirst() {
 		if s.days == nil || entity != "" && s.entity != entity {
 			continue
 		}

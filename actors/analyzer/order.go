@@ -120,11 +120,8 @@ func (a *Analyzer) ofKind(kind string, n *graph.Node) *series {
 	if n.Role != graph.Step {
 		return nil
 	}
-	e, ok := a.series.items[seriesID{kind, n.Step, true}]
-	if !ok {
-		return nil
-	}
-	return e.value
+	above, _ := a.series.Peek(seriesID{kind, n.Step, true})
+	return above
 }
 
 func inMilliseconds(d time.Duration) *float64 {

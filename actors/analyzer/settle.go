@@ -11,7 +11,7 @@ import (
 func (a *Analyzer) closeCase(c *openCase, at time.Time) {
 	a.settle(c, at)
 	a.settled--
-	a.cases.remove(c.id)
+	a.cases.Remove(c.id)
 }
 
 // settle lets a case end at a time: its order is compared with the others'. It is

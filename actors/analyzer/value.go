@@ -38,10 +38,10 @@ func (a *Analyzer) value(o *Observation) {
 		return
 	}
 	id := seriesID{entity: o.Entity, step: o.Step}
-	w, ok := a.values.get(id)
+	w, ok := a.values.Get(id)
 	if !ok {
 		w = &watched{detector: numeric.New(numeric.Config{})}
-		a.values.add(id, w)
+		a.values.Put(id, w)
 	}
 	if o.At.Before(w.latest) {
 		a.health.Reordered++

@@ -92,7 +92,7 @@ func TestStrangeValues(t *testing.T) {
 	if got := a.Health().Reordered; got != old+1 {
 		t.Errorf("%d older ones, not %d", got, old+1)
 	}
-	w, _ := a.values.get(seriesID{entity: "sensor:1", step: "x"})
+	w, _ := a.values.Get(seriesID{entity: "sensor:1", step: "x"})
 	if r := w.detector.Observe(monday.Add(time.Hour), 2); r.N != 4 || math.IsNaN(r.Bits) || math.IsNaN(r.Usual) || math.IsInf(r.Usual, 0) {
 		t.Errorf("%+v", r)
 	}

@@ -44,11 +44,10 @@ func (v *View) Cases() []string { return v.examples }
 // View returns what is known of a series; the entity "<kind>:*" is the whole kind.
 // False when it is not remembered. It changes nothing.
 func (a *Analyzer) View(entity, step string) (View, bool) {
-	e, ok := a.series.items[seriesOf(entity, step)]
+	s, ok := a.series.Peek(seriesOf(entity, step))
 	if !ok {
 		return View{}, false
 	}
-	s := e.value
 	v := View{Entity: s.name(), Step: s.step, N: s.base.N(), Tested: s.tested, Deviating: s.opened, Channel: s.as, Recent: s.past.Recent()}
 	if x := s.outcomes; x != nil {
 		v.Outcomes = make(map[string][2]float64)
@@ -71,8 +70,8 @@ func (a *Analyzer) View(entity, step string) (View, bool) {
 		v.Again = &x
 	}
 	trace := &s.trace
-	if w, ok := a.values.items[seriesID{entity: entity, step: step}]; ok {
-		trace, v.Valued = &w.value.trace, true
+	if w, ok := a.values.Peek(seriesID{entity: entity, step: step}); ok {
+		trace, v.Valued = &w.trace, true
 	}
 	v.Trace, v.TraceWidth = slices.Collect(trace.Points()), trace.Width()
 	if s.base.Weight() > 0 || s.now.n > 0 {
@@ -117,7 +116,7 @@ func seriesOf(name, step string) seriesID {
 func (a *Analyzer) Steps(entity string, limit int) []string {
 	want := seriesOf(entity, "")
 	var steps []string
-	for id := range a.series.items {
+	for id := range a.series.NewestFirst() {
 		if id.entity == want.entity && id.kind == want.kind {
 			steps = append(steps, id.step)
 		}
@@ -131,7 +130,7 @@ func (a *Analyzer) Steps(entity string, limit int) []string {
 func (a *Analyzer) Digest() string {
 	h := sha256.New()
 	counts, hours := make([]float64, sketch.Buckets), make([]float64, baseline.Hours)
-	for s := range a.series.all() {
+	for _, s := range a.series.NewestFirst() {
 		next, _ := s.next.Expect()
 		self, _ := s.self.Expect()
 		fmt.Fprintf(h, "%q %q %v %v %v %v %v %v %v %d %d %d\n", s.entity, s.step, s.kind, s.base.Counts(counts), s.base.Starts(hours), next, self,
@@ -140,7 +139,7 @@ func (a *Analyzer) Digest() string {
 			fmt.Fprintf(h, "%v %v %v %v\n", x.base, x.now, x.scores, x.openFrom.UnixNano())
 		}
 	}
-	for c := range a.cases.all() {
+	for _, c := range a.cases.NewestFirst() {
 		fmt.Fprintf(h, "%q %q %d %d %q\n", c.id, c.class, c.at.UnixNano(), c.wait.stage, c.steps)
 	}
 	health := a.Health()

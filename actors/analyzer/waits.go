@@ -118,11 +118,11 @@ func (a *Analyzer) elsewhere(w *wait) bool {
 	if len(next) == 0 {
 		return false
 	}
-	e, ok := a.series.items[seriesID{w.of.class, next[0].Step, true}]
+	s, ok := a.series.Peek(seriesID{w.of.class, next[0].Step, true})
 	if !ok {
 		return false
 	}
-	by := e.value.by
+	by := s.by
 	if by == "" || by == w.source {
 		return false
 	}

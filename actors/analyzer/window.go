@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
+	"github.com/entropy-fabric/entropy/actors/analyzer/internal/lru"
 	"github.com/entropy-fabric/entropy/actors/analyzer/sketch"
 )
 
@@ -14,9 +15,9 @@ import (
 type series struct {
 	seriesID
 
-	place *entry[seriesID, *series] // among the series that are remembered; nil: it was forgotten
-	label string                    // the entity that it is reported as
-	above *series                   // of the whole kind, as last looked up
+	place *lru.Entry[seriesID, *series] // among the series that are remembered; nil: it was forgotten
+	label string                        // the entity that it is reported as
+	above *series                       // of the whole kind, as last looked up
 
 	base   baseline.Baseline
 	peers  *baseline.Baseline // of a kind: each entity once a window; what its windows are compared with

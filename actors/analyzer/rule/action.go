@@ -44,7 +44,7 @@ func (e *Engine) followAction(ev *entropy.Event) {
 	if json.Unmarshal(ev.Attrs, &at) != nil || at.ActionID == "" {
 		return
 	}
-	a, ok := e.acts.get(at.ActionID)
+	a, ok := e.acts.Peek(at.ActionID)
 	if !ok {
 		if ev.Type != entropy.ActionRequestedType {
 			return // its beginning is forgotten
@@ -54,7 +54,7 @@ func (e *Engine) followAction(ev *entropy.Event) {
 			Attrs entropy.ActionSpec `json:"attrs"`
 		}
 		_ = json.Unmarshal(at.Request, &request) // what is of another shape touches nothing that is known
-		e.acts.put(a.id, a)
+		e.acts.Put(a.id, a)
 		e.touchAll(a, at.Target, ev.CorrelationID, request.Attrs.Args)
 	}
 	a.asked = true
@@ -78,11 +78,11 @@ func (e *Engine) followAction(ev *entropy.Event) {
 
 // decided makes an act of a suggestion whose action is asked for.
 func (e *Engine) decided(s *entropy.Suggestion, t time.Time) {
-	if _, ok := e.acts.get(s.ActionID); ok {
+	if _, ok := e.acts.Peek(s.ActionID); ok {
 		return
 	}
 	a := &act{id: s.ActionID, command: s.Command, state: entropy.ActionRequested, since: t, suggestion: s}
-	e.acts.put(a.id, a)
+	e.acts.Put(a.id, a)
 	k := treatedBy(s)
 	e.treatments[k] = append(e.treatments[k], a)
 	e.unjudged = append(e.unjudged, a)
@@ -179,10 +179,10 @@ func (e *Engine) ownEffect(d *deviation, t time.Time) bool {
 			return true
 		}
 	}
-	if a, ok := e.acts.get(entropy.ActionID(d.event.CausationID)); ok && a.own() && a.since.Before(t) {
+	if a, ok := e.acts.Peek(entropy.ActionID(d.event.CausationID)); ok && a.own() && a.since.Before(t) {
 		return true
 	}
-	if s, ok := e.suggestions.get(d.event.CausationID); ok && s.At.Before(t) {
+	if s, ok := e.suggestions.Peek(d.event.CausationID); ok && s.At.Before(t) {
 		return true
 	}
 	if c := d.event.CorrelationID; c != "" && e.ofOwn(c, t) {

@@ -156,7 +156,7 @@ func (e *Engine) environment(d *deviation, t time.Time) *env {
 		if err != nil {
 			return 0, err
 		}
-		tr, ok := e.trails.get(d.event.EntityID)
+		tr, ok := e.trails.Peek(d.event.EntityID)
 		if !ok {
 			return 0, nil
 		}

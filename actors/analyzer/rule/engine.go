@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/actors/analyzer/internal/lru"
 )
 
 // Bounds of what an engine remembers.
@@ -36,19 +37,19 @@ type Engine struct {
 	phi        float64
 	deviations int64
 
-	machines *shelf[machineKey, *machine]
+	machines *lru.Map[machineKey, *machine]
 	holding  queue
 	counts   map[string]*count
 
-	spells *shelf[subject, *spell]
+	spells *lru.Map[subject, *spell]
 	openOf map[string]map[string]int // how many are open, by entity and channel
-	trails *shelf[string, *trail]
+	trails *lru.Map[string, *trail]
 	ended  []*spell
 
-	suggestions *shelf[string, *entropy.Suggestion]
+	suggestions *lru.Map[string, *entropy.Suggestion]
 	firings     []firing // by time
 
-	acts       *shelf[entropy.ActionID, *act]
+	acts       *lru.Map[entropy.ActionID, *act]
 	touched    map[string][]*act
 	treatments map[subject][]*act
 	unjudged   []*act
@@ -85,11 +86,11 @@ func New(s *Set) *Engine {
 	for _, r := range s.Rules {
 		e.counts[r.Name] = &count{suppressed: make(map[string]int64)}
 	}
-	e.machines = newShelf[machineKey, *machine](maxMachines, nil)
-	e.spells = newShelf[subject, *spell](maxSpells, func(s *spell) { e.notOpen(s.subject) })
-	e.trails = newShelf[string, *trail](maxTrails, nil)
-	e.suggestions = newShelf[string, *entropy.Suggestion](maxSuggestions, nil)
-	e.acts = newShelf[entropy.ActionID, *act](maxActs, e.forgetAct)
+	e.machines = lru.New[machineKey, *machine](maxMachines, nil)
+	e.spells = lru.New[subject, *spell](maxSpells, func(s *spell) { e.notOpen(s.subject) })
+	e.trails = lru.New[string, *trail](maxTrails, nil)
+	e.suggestions = lru.New[string, *entropy.Suggestion](maxSuggestions, nil)
+	e.acts = lru.New[entropy.ActionID, *act](maxActs, e.forgetAct)
 	return e
 }
 
@@ -166,18 +167,18 @@ func (e *Engine) remember(d *deviation, t time.Time) {
 	if d.Channel != analyzer.Unseen && d.Channel != analyzer.Transition && d.Channel != analyzer.Schedule { // which are about one moment
 		e.open(d, t)
 	}
-	tr, ok := e.trails.get(d.event.EntityID)
+	tr, ok := e.trails.Peek(d.event.EntityID)
 	if !ok {
 		tr = &trail{entity: d.event.EntityID, kind: d.kind}
 	}
 	tr.add(mark{t, d.Bits})
-	e.trails.put(tr.entity, tr)
+	e.trails.Put(tr.entity, tr)
 }
 
 // open begins a spell, or goes on with it.
 func (e *Engine) open(d *deviation, t time.Time) {
 	k := d.subject()
-	s, ok := e.spells.get(k)
+	s, ok := e.spells.Peek(k)
 	if ok && t.Sub(s.last) > staleSpell {
 		e.close(s, time.Time{})
 		ok = false
@@ -190,7 +191,7 @@ func (e *Engine) open(d *deviation, t time.Time) {
 		e.openOf[k.entity][k.channel]++
 	}
 	s.last = t
-	e.spells.put(k, s)
+	e.spells.Put(k, s)
 }
 
 // recover ends the spells that an event says have ended: of its step, channel and
@@ -201,7 +202,7 @@ func (e *Engine) recover(d *deviation, t time.Time) {
 		// What was late before it was missing comes with it.
 		if d.Channel == "" || channel == d.Channel || channel == analyzer.Late && d.Channel == analyzer.Missing {
 			k.channel = channel
-			if s, ok := e.spells.get(k); ok {
+			if s, ok := e.spells.Peek(k); ok {
 				e.close(s, t)
 			}
 		}
@@ -210,7 +211,7 @@ func (e *Engine) recover(d *deviation, t time.Time) {
 
 // close ends a spell; one that ended at no time is forgotten.
 func (e *Engine) close(s *spell, t time.Time) {
-	e.spells.remove(s.subject)
+	e.spells.Remove(s.subject)
 	e.notOpen(s.subject)
 	if t.IsZero() {
 		return

@@ -94,7 +94,7 @@ func (e *Engine) recallHarm(ev *entropy.Event) {
 		if len(h.verdicts) > maxVerdicts {
 			h.verdicts = slices.Delete(h.verdicts, 0, maxVerdicts/10)
 		}
-		if a, ok := e.acts.get(at.ActionID); ok {
+		if a, ok := e.acts.Peek(at.ActionID); ok {
 			a.judged = true
 		}
 	case entropy.RuleDemotedType, entropy.RuleResetType:
@@ -224,11 +224,11 @@ func (e *Engine) judgeAct(a *act, t time.Time) Order {
 		_, after = tr.within(a.ended, a.ended.Add(e.set.Judge))
 		return before, after
 	}
-	if tr, ok := e.trails.get(s.Entity); ok {
+	if tr, ok := e.trails.Peek(s.Entity); ok {
 		at.Before, at.After = change(tr)
 	}
 	at.Before = max(at.Before, s.Bits) // what it was asked for came before, whatever the clocks say
-	e.trails.each(func(entity string, tr *trail) bool {
+	for entity, tr := range e.trails.OldestFirst() {
 		treated := slices.ContainsFunc(e.touched["e:"+entity], func(b *act) bool {
 			return b.own() && b.since.Before(t) && (b.ended.IsZero() || b.ended.After(a.since.Add(-e.set.Judge)))
 		})
@@ -237,8 +237,7 @@ func (e *Engine) judgeAct(a *act, t time.Time) Order {
 			at.Control += after - before
 			at.Controls++
 		}
-		return true
-	})
+	}
 	if at.Controls > 0 {
 		at.Control /= float64(at.Controls)
 	}

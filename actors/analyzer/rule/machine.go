@@ -48,7 +48,7 @@ func (e *Engine) match(r *Rule, d *deviation, v *env, t time.Time, live bool) []
 		return nil
 	}
 	k := machineKey{r.Name, d.event.EntityID}
-	m, ok := e.machines.get(k)
+	m, ok := e.machines.Peek(k)
 	switch {
 	case ok && !m.until.IsZero() && t.Before(m.until):
 		c.suppressed[coolingCause]++
@@ -61,7 +61,7 @@ func (e *Engine) match(r *Rule, d *deviation, v *env, t time.Time, live bool) []
 	switch {
 	case r.Hold > 0 && m.first == nil:
 		m.first, m.due = d, t.Add(r.Hold)
-		if s, ok := e.spells.get(d.subject()); ok {
+		if s, ok := e.spells.Peek(d.subject()); ok {
 			m.began = s.began
 		}
 		e.hold(m)
@@ -69,7 +69,7 @@ func (e *Engine) match(r *Rule, d *deviation, v *env, t time.Time, live bool) []
 	case m.matches >= r.Matches:
 		return e.fire(r, d, v, m, t, live)
 	}
-	e.machines.put(k, m)
+	e.machines.Put(k, m)
 	c.suppressed[pendingCause]++
 	return nil
 }
@@ -78,7 +78,7 @@ func (e *Engine) match(r *Rule, d *deviation, v *env, t time.Time, live bool) []
 func (e *Engine) fireDue(t time.Time, live bool) (orders []Order) {
 	for len(e.holding) > 0 && !t.Before(e.holding[0].due) {
 		m := heap.Pop(&e.holding).(*machine)
-		if now, ok := e.machines.get(m.key); ok && now == m && m.until.IsZero() { // else it was forgotten
+		if now, ok := e.machines.Peek(m.key); ok && now == m && m.until.IsZero() { // else it was forgotten
 			orders = append(orders, e.held(m, live)...)
 		}
 	}
@@ -89,7 +89,7 @@ func (e *Engine) fireDue(t time.Time, live bool) (orders []Order) {
 func (e *Engine) hold(m *machine) {
 	if len(e.holding) > 2*maxMachines { // half of them are forgotten
 		e.holding = slices.DeleteFunc(e.holding, func(m *machine) bool {
-			now, ok := e.machines.get(m.key)
+			now, ok := e.machines.Peek(m.key)
 			return !ok || now != m
 		})
 		heap.Init(&e.holding)
@@ -120,9 +120,9 @@ func (q *queue) Pop() any {
 
 // held decides about a machine whose time is over.
 func (e *Engine) held(m *machine, live bool) []Order {
-	e.machines.remove(m.key)
+	e.machines.Remove(m.key)
 	r := e.set.rule(m.key.rule)
-	s, ok := e.spells.get(m.first.subject())
+	s, ok := e.spells.Peek(m.first.subject())
 	if !ok || !s.began.Equal(m.began) { // it has recovered
 		return nil
 	}
@@ -139,9 +139,9 @@ func (e *Engine) fire(r *Rule, d *deviation, v *env, m *machine, t time.Time, li
 	cool := func() {
 		c.fired++
 		m.until, m.since, m.due, m.first, m.matches = t.Add(r.Cooldown), t, time.Time{}, nil, 0
-		e.machines.put(m.key, m)
+		e.machines.Put(m.key, m)
 	}
-	e.machines.remove(m.key)
+	e.machines.Remove(m.key)
 	if r.Mode == entropy.RuleObserve {
 		cool()
 		return nil
@@ -155,7 +155,7 @@ func (e *Engine) fire(r *Rule, d *deviation, v *env, m *machine, t time.Time, li
 	if acting && e.stormAt(t) && t.After(e.wanted) {
 		e.wanted = t
 	}
-	if _, known := e.suggestions.get(s.ID); known {
+	if _, known := e.suggestions.Peek(s.ID); known {
 		cool()
 		return nil
 	}

@@ -37,9 +37,9 @@ func (e *Engine) Report(t time.Time) entropy.RuleReport {
 // entities returns where a rule stands for the entities for which it is not idle.
 func (e *Engine) entities(r *Rule, t time.Time) []entropy.RuleEntityState {
 	all := []entropy.RuleEntityState{}
-	e.machines.newest(func(k machineKey, m *machine) bool {
+	for k, m := range e.machines.NewestFirst() {
 		if k.rule != r.Name {
-			return true
+			continue
 		}
 		st := entropy.RuleEntityState{Entity: k.entity, State: "pending", Since: m.since, Until: m.due, Matches: m.matches}
 		if !m.until.IsZero() {
@@ -48,8 +48,10 @@ func (e *Engine) entities(r *Rule, t time.Time) []entropy.RuleEntityState {
 		if st.State == "pending" || t.Before(m.until) {
 			all = append(all, st)
 		}
-		return len(all) < maxShown
-	})
+		if len(all) >= maxShown {
+			break
+		}
+	}
 	return all
 }
 
@@ -62,13 +64,13 @@ func (e *Engine) Deviations() int64 { return e.deviations }
 // shown returns a copy of a suggestion with what became of it.
 func (e *Engine) shown(s *entropy.Suggestion, t time.Time) entropy.Suggestion {
 	c := *s
-	if a, ok := e.acts.get(s.ActionID); ok && a.asked {
+	if a, ok := e.acts.Peek(s.ActionID); ok && a.asked {
 		c.Outcome = a.state
 	}
 	if c.State == entropy.SuggestionOpen && t.Sub(c.At) > entropy.SuggestionTTL {
 		c.State = entropy.SuggestionExpired
 	}
-	if a, ok := e.acts.get(s.ActionID); ok && a.judged {
+	if a, ok := e.acts.Peek(s.ActionID); ok && a.judged {
 		for _, v := range e.harmOf(a.harmKey()).verdicts {
 			if v.action == a.id {
 				c.Verdict = v.word
@@ -80,7 +82,7 @@ func (e *Engine) shown(s *entropy.Suggestion, t time.Time) entropy.Suggestion {
 
 // Suggestion returns one suggestion, and whether it is known.
 func (e *Engine) Suggestion(id string, t time.Time) (entropy.Suggestion, bool) {
-	s, ok := e.suggestions.get(id)
+	s, ok := e.suggestions.Peek(id)
 	if !ok {
 		return entropy.Suggestion{}, false
 	}
@@ -94,13 +96,15 @@ func (e *Engine) Suggestions(f entropy.SuggestionFilter, t time.Time) []entropy.
 		limit = 100
 	}
 	all := []entropy.Suggestion{}
-	e.suggestions.newest(func(_ string, s *entropy.Suggestion) bool {
+	for _, s := range e.suggestions.NewestFirst() {
 		c := e.shown(s, t)
 		if (f.State == "" || f.State == c.State) && (f.Rule == "" || f.Rule == c.Rule) && (f.Entity == "" || f.Entity == c.Entity) {
 			all = append(all, c)
 		}
-		return len(all) < limit
-	})
+		if len(all) >= limit {
+			break
+		}
+	}
 	return all
 }
 

@@ -162,10 +162,10 @@ func TestBounded(t *testing.T) {
 		w.engine.Apply(r, true)
 	}
 	e := w.engine
-	if n := len(e.machines.items); n > maxMachines {
+	if n := e.machines.Len(); n > maxMachines {
 		t.Errorf("%d machines", n)
 	}
-	if len(e.spells.items) > maxSpells || len(e.openOf) > maxSpells || len(e.trails.items) > maxTrails || len(e.firings) > maxWindow || len(e.suggestions.items) > maxSuggestions {
-		t.Errorf("%d spells, %d open, %d trails, %d firings, %d suggestions", len(e.spells.items), len(e.openOf), len(e.trails.items), len(e.firings), len(e.suggestions.items))
+	if e.spells.Len() > maxSpells || len(e.openOf) > maxSpells || e.trails.Len() > maxTrails || len(e.firings) > maxWindow || e.suggestions.Len() > maxSuggestions {
+		t.Errorf("%d spells, %d open, %d trails, %d firings, %d suggestions", e.spells.Len(), len(e.openOf), e.trails.Len(), len(e.firings), e.suggestions.Len())
 	}
 }

@@ -102,7 +102,7 @@ func Request(s *entropy.Suggestion) (entropy.ActionRequest, error) {
 
 func (e *Engine) recallSuggestion(ev *entropy.Event) {
 	s := new(entropy.Suggestion)
-	if _, known := e.suggestions.get(ev.ID); known || json.Unmarshal(ev.Attrs, s) != nil || s.ID != ev.ID {
+	if _, known := e.suggestions.Peek(ev.ID); known || json.Unmarshal(ev.Attrs, s) != nil || s.ID != ev.ID {
 		return
 	}
 	s.State = entropy.SuggestionOpen
@@ -110,7 +110,7 @@ func (e *Engine) recallSuggestion(ev *entropy.Event) {
 	if acting {
 		s.State = entropy.SuggestionRequested
 	}
-	e.suggestions.put(s.ID, s)
+	e.suggestions.Put(s.ID, s)
 	if acting {
 		e.decided(s, s.At)
 	}
@@ -131,7 +131,7 @@ func (e *Engine) recallAnswer(ev *entropy.Event) {
 	if json.Unmarshal(ev.Attrs, &a) != nil {
 		return
 	}
-	s, ok := e.suggestions.get(a.Suggestion)
+	s, ok := e.suggestions.Peek(a.Suggestion)
 	if !ok || ev.Type != entropy.SuggestionRefusedType && s.State != entropy.SuggestionOpen {
 		return
 	}
@@ -155,7 +155,7 @@ func (e *Engine) answer(typ string, s *entropy.Suggestion, by, message string, t
 }
 
 func (e *Engine) answerable(id string, t time.Time) (*entropy.Suggestion, error) {
-	s, ok := e.suggestions.get(id)
+	s, ok := e.suggestions.Peek(id)
 	if !ok {
 		return nil, entropy.Errorf(entropy.CodeNotFound, "there is no suggestion %.100q", id).WithHint("entropy suggestions lists them")
 	}
@@ -203,7 +203,7 @@ func (e *Engine) Dismiss(id, by string, t time.Time) (entropy.Suggestion, []Orde
 
 // Refused says that the action of a suggestion could not be asked for, and never will.
 func (e *Engine) Refused(id, why string, t time.Time) []Order {
-	s, ok := e.suggestions.get(id)
+	s, ok := e.suggestions.Peek(id)
 	if !ok || s.State == entropy.SuggestionRefused {
 		return nil
 	}
@@ -215,17 +215,16 @@ func (e *Engine) Refused(id, why string, t time.Time) []Order {
 // action may wait are refused: what was right then need not be now.
 func (e *Engine) Unasked(t time.Time) (orders []Order) {
 	var old []*entropy.Suggestion
-	e.suggestions.each(func(_ string, s *entropy.Suggestion) bool {
-		if a, ok := e.acts.get(s.ActionID); !ok || a.asked || s.State != entropy.SuggestionRequested {
-			return true
+	for _, s := range e.suggestions.OldestFirst() {
+		if a, ok := e.acts.Peek(s.ActionID); !ok || a.asked || s.State != entropy.SuggestionRequested {
+			continue
 		}
 		if ttl := (&entropy.ActionSpec{TTL: s.TTL}).TTLOrDefault(); t.Sub(s.At) > max(ttl, entropy.DefaultTTL) && s.By == "" {
 			old = append(old, s)
-			return true
+			continue
 		}
 		orders = append(orders, Order{Event: suggestionEvent(s), Ask: s}) // it is recorded: the event changes nothing
-		return true
-	})
+	}
 	for _, s := range old {
 		orders = append(orders, e.answer(entropy.SuggestionRefusedType, s, "", "the control plane stopped before its action was asked for, and was away too long", t))
 	}

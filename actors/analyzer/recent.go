@@ -1,0 +1,34 @@
+package analyzer
+
+// recent remembers keys in two generations: at least size of the newest, at
+// most twice as many.
+type recent struct {
+	size     int
+	now, old map[uint64]struct{}
+}
+
+// seen reports whether a key was seen before, and remembers it.
+func (r *recent) seen(key string) bool {
+	h := hash(key)
+	if _, ok := r.now[h]; ok {
+		return true
+	}
+	_, ok := r.old[h]
+	if len(r.now) >= r.size {
+		r.now, r.old = make(map[uint64]struct{}), r.now
+	}
+	if r.now == nil {
+		r.now = make(map[uint64]struct{})
+	}
+	r.now[h] = struct{}{}
+	return ok
+}
+
+// hash is FNV-1a of 64 bits.
+func hash(s string) uint64 {
+	h := uint64(14695981039346656037)
+	for i := range len(s) {
+		h = (h ^ uint64(s[i])) * 1099511628211
+	}
+	return h
+}
