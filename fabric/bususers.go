@@ -19,6 +19,9 @@ var busRoles = map[entropy.Role]bus.Role{
 }
 
 // BusRole returns the bus's own word for the role of a token; "" when it is none there.
+//
+// Deprecated: The control plane maps token roles to the bus itself. Use the [bus.Role]
+// constants to name a role on the bus.
 func BusRole(r entropy.Role) bus.Role { return busRoles[r] }
 
 // User implements [bus.Users].

@@ -12,6 +12,8 @@ import (
 
 // Health is readiness made of named checks. The zero value is ready. It is safe
 // for concurrent use.
+//
+// Deprecated: Entropy does not use Health. Keep readiness checks in your own program.
 type Health struct {
 	mu     sync.RWMutex
 	checks map[string]func() error

@@ -17,6 +17,8 @@ const (
 // NewLogger returns a logger that writes lines to w. format is FormatText or
 // FormatJSON and level debug, info, warn or error; "" means text and info. Times
 // are UTC. Values are quoted, so that no input can start a line of its own.
+//
+// Deprecated: Use [slog.New] with [slog.NewTextHandler] or [slog.NewJSONHandler].
 func NewLogger(w io.Writer, format, level string) (*slog.Logger, error) {
 	var lv slog.Level
 	if level != "" {

@@ -1,6 +1,5 @@
 // Package telemetry is how the fabric is watched: a Prometheus registry over
-// small sources, the set-up of structured logs, and readiness made of named
-// checks.
+// small sources.
 //
 // Metrics are named entropy_<subsystem>_<noun>_<unit>, with _total for counters.
 // Every label has few values by construction: states, route patterns, methods
