@@ -280,7 +280,7 @@ func TestCheckpointNoRoom(t *testing.T) {
 			t.Errorf("refused %q, %d parts, checkpoints %+v", j.CheckpointRefused, l.parts.count(id), j.Checkpoints)
 		}
 		refusals := 0
-		for _, e := range l.journal.events {
+		for _, e := range l.journal.Store.Log() {
 			if e.Type == entropy.JobCheckpointRefused {
 				refusals++
 			}

@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"maps"
-	"slices"
 	"sync"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/memjournal"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
@@ -18,16 +16,10 @@ import (
 // below fail may be set to make it misbehave.
 type memory struct {
 	entropytest.Queries
-	mu       sync.Mutex
-	taps     []func([]entropy.Change)
-	jobs     map[entropy.JobID]*entropy.Job
-	workers  map[entropy.WorkerID]*entropy.Worker
-	docs     map[string]entropy.Document
-	ops      map[string]*entropy.OperationRecord
-	claims   map[entropy.WorkerID]claim
-	events   []entropy.Event
-	liveness actors.Liveness
-	fatal    chan struct{}
+	memjournal.Reader
+	mu    sync.Mutex // serializes appends, and guards the fields below
+	taps  []func([]entropy.Change)
+	fatal chan struct{}
 
 	fail     func(entropy.Change) error // nil: no failure
 	lie      func(entropy.Change) error // as fail, but the change is stored all the same
@@ -38,20 +30,11 @@ type memory struct {
 	unreadable error // what reading the queue gives
 }
 
-type claim struct {
-	incarnation, seq uint64
-	items            []entropy.Held
-}
+func newMemory() *memory { return openMemory(memjournal.New()) }
 
-func newMemory() *memory {
-	m := &memory{jobs: map[entropy.JobID]*entropy.Job{}, workers: map[entropy.WorkerID]*entropy.Worker{}, docs: map[string]entropy.Document{},
-		ops: map[string]*entropy.OperationRecord{}, claims: map[entropy.WorkerID]claim{}, fatal: make(chan struct{})}
-	return m.answering()
-}
-
-// answering gives m its queries.
-func (m *memory) answering() *memory {
-	m.Each = func(f func(*entropy.Job) error) error { return m.each(f, func(*entropy.Job) bool { return true }) }
+func openMemory(s *memjournal.Store) *memory {
+	m := &memory{Reader: memjournal.Reader{Store: s}, fatal: make(chan struct{})}
+	m.Each = m.EachJob
 	return m
 }
 
@@ -59,9 +42,7 @@ func (m *memory) answering() *memory {
 func (m *memory) restart() *memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next := &memory{jobs: maps.Clone(m.jobs), workers: maps.Clone(m.workers), docs: maps.Clone(m.docs), ops: maps.Clone(m.ops), claims: maps.Clone(m.claims),
-		events: slices.Clone(m.events), liveness: m.liveness, fatal: make(chan struct{})}
-	return next.answering()
+	return openMemory(m.Store.Clone())
 }
 
 func (m *memory) Append(_ context.Context, changes ...entropy.Change) (entropy.Position, error) {
@@ -78,8 +59,8 @@ func (m *memory) Append(_ context.Context, changes ...entropy.Change) (entropy.P
 			return entropy.Position{}, err
 		}
 	}
-	for i := range changes {
-		m.store(&changes[i])
+	if _, err := m.Store.Commit(changes...); err != nil {
+		return entropy.Position{}, err
 	}
 	for _, f := range m.taps {
 		f(changes)
@@ -89,7 +70,7 @@ func (m *memory) Append(_ context.Context, changes ...entropy.Change) (entropy.P
 			return entropy.Position{}, err
 		}
 	}
-	return m.position(), nil
+	return m.Position(), nil
 }
 
 func (m *memory) AppendThen(change entropy.Change, then func(error)) {
@@ -117,236 +98,24 @@ func (m *memory) check(ch *entropy.Change) error {
 			return err
 		}
 	}
-	if op := ch.Operation; op != nil && m.ops[op.Principal+" "+op.ID] != nil {
-		return entropy.Errorf(entropy.CodeConflict, "operation %s was carried out before", op.ID)
-	}
-	var have uint64
-	switch s := ch.State.(type) {
-	case *entropy.Job:
-		if j := m.jobs[s.ID]; j != nil {
-			have = j.Version
-		}
-	case *entropy.Worker:
-		if w := m.workers[s.ID]; w != nil {
-			have = w.Version
-		}
-	case entropy.Document:
-		if d := m.docs[ch.Entity]; d != nil {
-			_, have = d.Entity()
-		}
-	}
-	if op := ch.Operation; op != nil && m.ops[op.Principal+" "+op.ID] != nil {
-		return entropy.Errorf(entropy.CodeConflict, "operation %s was carried out before", op.ID)
-	}
-	if have != ch.Expected && len(ch.Events) > 0 {
-		return entropy.Errorf(entropy.CodeConflict, "%s is at version %d, not %d", ch.Entity, have, ch.Expected)
-	}
-	return nil
-}
-
-func (m *memory) store(ch *entropy.Change) {
-	for i := range ch.Events {
-		e := &ch.Events[i]
-		e.EntityID, e.Version, e.Seq = ch.Entity, ch.Expected+uint64(i)+1, uint64(len(m.events))+1
-		m.events = append(m.events, *e)
-	}
-	if op := ch.Operation; op != nil {
-		m.ops[op.Principal+" "+op.ID] = op
-	}
-	switch s := ch.State.(type) {
-	case *entropy.Worker:
-		m.workers[s.ID] = s
-	case entropy.Document:
-		m.docs[ch.Entity] = s
-	case *entropy.Job:
-		m.jobs[s.ID] = s
-		if l := s.Lease; l != nil && ch.Events[len(ch.Events)-1].Type == entropy.JobAssigned {
-			c := m.claims[l.WorkerID]
-			if c.incarnation != l.Incarnation || c.seq != l.ClaimSeq {
-				c = claim{incarnation: l.Incarnation, seq: l.ClaimSeq}
-			}
-			c.items = append(slices.Clone(c.items), entropy.Held{JobID: s.ID, AssignmentID: l.AssignmentID})
-			m.claims[l.WorkerID] = c
-		}
-	}
-}
-
-func (m *memory) position() entropy.Position {
-	return entropy.Position{Epoch: 1, Seq: uint64(len(m.events))}
+	return m.Store.Check(ch)
 }
 
 func (m *memory) Tap(f func([]entropy.Change)) { m.taps = append(m.taps, f) }
 
-func (m *memory) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if j := m.jobs[id]; j != nil {
-		return j, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "there is no job %s", id)
-}
-
-func (m *memory) Jobs(_ context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	var page entropy.JobPage
-	for _, j := range m.jobs {
-		if f.Selects(j) {
-			page.Jobs = append(page.Jobs, j)
-		}
-	}
-	return page, nil
-}
-
-func (m *memory) Events(_ context.Context, f entropy.EventFilter) (entropy.EventPage, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	page := entropy.EventPage{Next: m.position()}
-	for _, e := range m.events {
-		if e.Seq > f.After.Seq && !f.Latest && (f.Entity == "" || e.EntityID == f.Entity) {
-			page.Events = append(page.Events, e)
-		}
-	}
-	return page, nil
-}
-
-func (m *memory) Counts(context.Context) (map[entropy.State]int64, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	counts := make(map[entropy.State]int64)
-	for _, j := range m.jobs {
-		counts[j.State]++
-	}
-	return counts, nil
-}
-
-func (m *memory) Workers(context.Context) ([]*entropy.Worker, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return slices.Collect(maps.Values(m.workers)), nil
-}
-
-func (m *memory) Retried(context.Context) (map[string]int, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	n := make(map[string]int)
-	for _, j := range m.jobs {
-		if j.Retried() {
-			n[j.QueueName()]++
-		}
-	}
-	return n, nil
-}
-
-func (m *memory) Waiting(context.Context) (map[string]int, error) {
-	n := make(map[string]int)
-	return n, m.each(func(j *entropy.Job) error {
-		n[j.TenantName()]++
-		return nil
-	}, func(j *entropy.Job) bool { return !j.State.Terminal() && j.Lease == nil })
-}
-
-func (m *memory) EachPast(_ context.Context, since time.Time, _ bool, f func(*entropy.Job) error) error {
-	return m.each(f, func(j *entropy.Job) bool { return j.FinishedAt == nil || !j.FinishedAt.Before(since) })
-}
-
-func (m *memory) Document(_ context.Context, entity string) (entropy.Document, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if d := m.docs[entity]; d != nil {
-		return d, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "there is no %s", entity)
-}
-
-func (m *memory) Documents(_ context.Context, kind string, f func(entropy.Document) error) error {
-	m.mu.Lock()
-	docs := maps.Clone(m.docs)
-	m.mu.Unlock()
-	for _, entity := range slices.Sorted(maps.Keys(docs)) {
-		if k, _ := entropy.SplitEntity(entity); k == kind {
-			if err := f(docs[entity]); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (m *memory) UnmadeArrays(ctx context.Context) (arrays []*entropy.Array, err error) {
-	err = m.Documents(ctx, entropy.KindArray, func(d entropy.Document) error {
-		if a := d.(*entropy.Array); a.Unmade() > 0 {
-			arrays = append(arrays, a)
-		}
-		return nil
-	})
-	return arrays, err
-}
-
 func (m *memory) Actions(_ context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	var all []*entropy.Action
-	for i := range m.events {
-		if a, ok := m.docs[m.events[i].EntityID].(*entropy.Action); ok && m.events[i].Type == entropy.ActionRequestedType {
-			all = append(all, a)
-		}
+	all, err := m.AllActions()
+	if err != nil {
+		return entropy.ActionPage{}, err
 	}
 	return entropytest.SelectActions(all, f)
 }
 
-func (m *memory) Leases(_ context.Context, w entropy.WorkerID) ([]entropy.Held, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	var held []entropy.Held
-	for _, j := range m.jobs {
-		if j.Lease != nil && j.Lease.WorkerID == w {
-			held = append(held, entropy.Held{JobID: j.ID, AssignmentID: j.Lease.AssignmentID})
-		}
-	}
-	return held, nil
-}
-
-func (m *memory) LastClaim(_ context.Context, w entropy.WorkerID) (uint64, uint64, []entropy.Held, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	c := m.claims[w]
-	return c.incarnation, c.seq, c.items, nil
-}
-
-func (m *memory) Operation(_ context.Context, principal, id string) (*entropy.OperationRecord, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.ops[principal+" "+id], nil
-}
-
-func (m *memory) each(f func(*entropy.Job) error, want func(*entropy.Job) bool) error {
-	m.mu.Lock()
-	jobs := slices.Collect(maps.Values(m.jobs))
-	m.mu.Unlock()
-	for _, j := range jobs {
-		if want(j) {
-			if err := f(j); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (m *memory) EachQueued(_ context.Context, f func(*entropy.Job) error) error {
+func (m *memory) EachQueued(ctx context.Context, f func(*entropy.Job) error) error {
 	if m.unreadable != nil {
 		return m.unreadable
 	}
-	return m.each(f, func(j *entropy.Job) bool { return j.State == entropy.Pending })
-}
-
-func (m *memory) EachLeased(_ context.Context, f func(*entropy.Job) error) error {
-	return m.each(f, func(j *entropy.Job) bool { return j.Lease != nil })
-}
-
-func (m *memory) EachWake(_ context.Context, f func(entropy.JobID, time.Time) error) error {
-	return m.each(func(j *entropy.Job) error { return f(j.ID, j.WakeAt()) }, func(j *entropy.Job) bool { return !j.WakeAt().IsZero() })
+	return m.Reader.EachQueued(ctx, f)
 }
 
 func (m *memory) SaveLiveness(_ context.Context, l actors.Liveness) error {
@@ -361,19 +130,12 @@ func (m *memory) SaveLiveness(_ context.Context, l actors.Liveness) error {
 	if m.readOnly {
 		return entropy.Errorf(entropy.CodeDiskFull, "full")
 	}
-	m.liveness = l
+	m.Store.SetLiveness(l)
 	return nil
 }
 
-func (m *memory) LoadLiveness(context.Context) (actors.Liveness, error) { return m.liveness, nil }
-func (m *memory) ClusterID() string                                     { return "test" }
-func (m *memory) Fatal() <-chan struct{}                                { return m.fatal }
-
-func (m *memory) Position() entropy.Position {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.position()
-}
+func (m *memory) ClusterID() string      { return "test" }
+func (m *memory) Fatal() <-chan struct{} { return m.fatal }
 
 func (m *memory) ReadOnly() bool {
 	m.mu.Lock()

@@ -53,7 +53,7 @@ func (l *lab) firings(name string) []string {
 	l.journal.mu.Lock()
 	defer l.journal.mu.Unlock()
 	var at []string
-	for _, j := range l.journal.jobs {
+	for j := range l.journal.Store.AllJobs() {
 		if j.Spec.Labels[entropy.LabelSchedule] == name {
 			at = append(at, j.Spec.Env[entropy.EnvScheduledAt])
 		}
@@ -114,7 +114,7 @@ func TestScheduleFires(t *testing.T) {
 			t.Errorf("%+v created at %s", j.Spec, j.CreatedAt)
 		}
 		var principal string
-		for _, e := range l.journal.events {
+		for _, e := range l.journal.Store.Log() {
 			if e.EntityID == entropy.Entity(entropy.KindJob, string(info.LastJob)) {
 				principal += string(e.Attrs)
 			}
@@ -375,9 +375,7 @@ func TestScheduleTrouble(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.schedule(broken)
-		l.journal.mu.Lock()
-		delete(l.journal.jobs, "nobody") // as retention does
-		l.journal.mu.Unlock()
+		l.journal.Store.Forget(entropy.Entity(entropy.KindJob, "nobody")) // as retention does
 		full := entropy.Errorf(entropy.CodeDiskFull, "full")
 		l.pass(10*time.Minute - time.Second)
 		l.journal.set(func(entropy.Change) error { return full })
@@ -402,7 +400,7 @@ func TestScheduleTrouble(t *testing.T) {
 		l.pass(10 * time.Second)
 		l.wantFirings("s", "2000-01-01T", "00:10 00:20")
 		var why string
-		for _, e := range l.journal.events {
+		for _, e := range l.journal.Store.Log() {
 			if e.Type == entropy.ScheduleSkipped {
 				why += string(e.Attrs)
 			}

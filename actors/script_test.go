@@ -275,7 +275,7 @@ func (s *script) jobs() error {
 	s.l.journal.mu.Lock()
 	defer s.l.journal.mu.Unlock()
 	var lines []string
-	for _, j := range s.l.journal.jobs {
+	for j := range s.l.journal.Store.AllJobs() {
 		text := fmt.Sprintf("%s %s, attempt %d", s.job(j.ID), j.State, j.Attempt)
 		if j.Failures+j.Losses > 0 {
 			text += fmt.Sprintf(", failures %d, losses %d", j.Failures, j.Losses)
@@ -297,10 +297,9 @@ func (s *script) name(a entropy.AssignmentID, id entropy.JobID) string {
 	return s.job(id) + " as " + s.names[a]
 }
 
-// job names a job: one of a schedule by its nominal time. The caller holds the
-// journal's lock, or nothing changes it.
+// job names a job: one of a schedule by its nominal time.
 func (s *script) job(id entropy.JobID) string {
-	if j := s.l.journal.jobs[id]; j != nil && j.Spec.Labels[entropy.LabelSchedule] != "" {
+	if j, err := s.l.journal.Job(context.Background(), id); err == nil && j.Spec.Labels[entropy.LabelSchedule] != "" {
 		at, _ := time.Parse(time.RFC3339, j.Spec.Env[entropy.EnvScheduledAt])
 		return j.Spec.Labels[entropy.LabelSchedule] + at.Format("@15:04")
 	}
@@ -320,8 +319,8 @@ func (s *script) entity(name string) string {
 func (s *script) recorded() {
 	s.l.journal.mu.Lock()
 	defer s.l.journal.mu.Unlock()
-	events := slices.Clone(s.l.journal.events[s.seen:])
-	s.seen = len(s.l.journal.events)
+	events := slices.Clone(s.l.journal.Store.Log()[s.seen:])
+	s.seen = len(s.l.journal.Store.Log())
 	slices.SortStableFunc(events, func(a, b entropy.Event) int { // those of one moment come in any order
 		return cmp.Or(a.TS.Compare(b.TS), strings.Compare(s.entity(a.EntityID), s.entity(b.EntityID)), cmp.Compare(a.Version, b.Version))
 	})

@@ -146,13 +146,8 @@ func (k *checker) promised(what string, durable bool) {
 	}
 }
 
-// journaled follows one durable event, from its bytes.
-func (k *checker) journaled(b []byte) {
-	var e entropy.Event
-	if err := json.Unmarshal(b, &e); err != nil {
-		k.w.fail("INV-2", "event %d does not read back: %v", k.seq+1, err)
-		return
-	}
+// journaled follows one durable event.
+func (k *checker) journaled(e entropy.Event) {
 	k.seq++
 	if e.Seq != k.seq {
 		k.w.fail("INV-2", "event %d follows event %d", e.Seq, k.seq-1)
@@ -191,22 +186,22 @@ func (k *checker) projected(entity string) {
 	if k.w.broken != nil {
 		return
 	}
-	h := k.w.disk.heads[entity]
+	record, storedSpec, _ := k.w.disk.Record(entity)
 	var got []byte
 	switch kind, id := entropy.SplitEntity(entity); kind {
 	case entropy.KindJob:
 		j := k.job(entropy.JobID(id))
 		got = must(j.fold.EncodeRecord())
-		if spec := must(j.fold.EncodeSpec()); !bytes.Equal(spec, h.spec) {
-			k.w.fail("INV-3", "%s: the spec %s replays as %s", entity, h.spec, spec)
+		if spec := must(j.fold.EncodeSpec()); !bytes.Equal(spec, storedSpec) {
+			k.w.fail("INV-3", "%s: the spec %s replays as %s", entity, storedSpec, spec)
 		}
 	case entropy.KindWorker:
 		got = must(k.worker(entropy.WorkerID(id)).fold.EncodeRecord())
 	default:
 		got = must(json.Marshal(k.docs[entity]))
 	}
-	if !bytes.Equal(got, h.record) {
-		k.w.fail("INV-3", "%s: live %s replays as %s", entity, h.record, got)
+	if !bytes.Equal(got, record) {
+		k.w.fail("INV-3", "%s: live %s replays as %s", entity, record, got)
 	}
 }
 
@@ -247,4 +242,11 @@ func (k *checker) gaps(a, b time.Duration) (n int) {
 		}
 	}
 	return n
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
 }

@@ -386,20 +386,20 @@ func (w *world) patience() time.Duration {
 // final checks the whole once more: every job's record, as a restart would find
 // it, and the fold of all events.
 func (k *checker) final() {
-	if int(k.seq) != len(k.w.disk.log) {
-		k.w.fail("INV-2", "the journal has %d events, %d were written", len(k.w.disk.log), k.seq)
+	if int(k.seq) != len(k.w.disk.Log()) {
+		k.w.fail("INV-2", "the journal has %d events, %d were written", len(k.w.disk.Log()), k.seq)
 	}
 	for _, j := range k.order {
 		if !j.submitted {
 			continue
 		}
-		h := k.w.disk.heads[entropy.Entity(entropy.KindJob, string(j.id))]
-		if h == nil {
+		record, _, ok := k.w.disk.Record(entropy.Entity(entropy.KindJob, string(j.id)))
+		if !ok {
 			k.w.fail("INV-1", "%s is gone", j.id)
 			continue
 		}
-		if fold := string(must(j.fold.EncodeRecord())); fold != string(h.record) {
-			k.w.fail("INV-3", "%s: the record %s replays as %s", j.id, h.record, fold)
+		if fold := string(must(j.fold.EncodeRecord())); fold != string(record) {
+			k.w.fail("INV-3", "%s: the record %s replays as %s", j.id, record, fold)
 		}
 	}
 }

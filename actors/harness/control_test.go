@@ -64,7 +64,7 @@ func (w *world) startControl() {
 	c := &control{w: w, plane: p, journal: newJournal(w, p), beats: make(map[entropy.WorkerID]*beats)}
 	w.ctl = c
 	w.check.listens(false)
-	w.note("the control plane starts with %d events", len(w.disk.log))
+	w.note("the control plane starts with %d events", len(w.disk.Log()))
 	begin, back := w.con.enter(p), w.con.enter(p)
 	go func() {
 		if !begin() {

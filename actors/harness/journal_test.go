@@ -2,21 +2,27 @@ package harness
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/memjournal"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
+
+// disk is what a control plane finds again after a crash, and how well it works.
+type disk struct {
+	*memjournal.Store
+	full    bool    // no room now
+	ioError ioError // of the next commit
+}
 
 // journal is one life of the journal: its one writer gathers what is pending into
 // a batch, and a crash loses what is not durable. It is what a System is given.
 type journal struct {
 	entropytest.Queries
+	memjournal.Reader
 	w     *world
 	plane *plane
 	disk  *disk
@@ -44,7 +50,8 @@ type appending struct {
 
 func newJournal(w *world, p *plane) *journal {
 	j := &journal{w: w, plane: p, disk: w.disk, fatal: make(chan struct{})}
-	j.Each = func(f func(*entropy.Job) error) error { return j.eachIf(func(*entropy.Job) bool { return true }, f) }
+	j.Reader = memjournal.Reader{Store: w.disk.Store, Before: j.reading}
+	j.Each = j.EachJob
 	return j
 }
 
@@ -160,14 +167,17 @@ func (j *journal) commit(batch []*appending) {
 	appends := 0
 	for _, a := range batch {
 		if a.liveness != nil {
-			j.disk.saveLiveness(*a.liveness, w.mutant == LivenessStale)
+			if w.mutant == LivenessStale {
+				maps.Copy(a.liveness.Heard, j.disk.Liveness().Heard)
+			}
+			j.disk.SetLiveness(*a.liveness)
 			continue
 		}
 		if appends++; appends == 2 {
 			w.tally[GroupCommit]++
 		}
 		for i := range a.changes {
-			if a.err = j.disk.conflict(&a.changes[i]); a.err != nil {
+			if a.err = j.disk.Check(&a.changes[i]); a.err != nil {
 				break
 			}
 		}
@@ -178,12 +188,16 @@ func (j *journal) commit(batch []*appending) {
 		}
 		a.stored = true
 		for i := range a.changes {
-			for _, b := range j.disk.store(&a.changes[i]) {
-				w.check.journaled(b)
+			events, err := j.disk.Commit(a.changes[i])
+			if err != nil {
+				w.fail("INV-2", "%v", err)
+			}
+			for _, e := range events {
+				w.check.journaled(e)
 			}
 			w.check.projected(a.changes[i].Entity)
 		}
-		a.pos = j.position()
+		a.pos = j.Position()
 	}
 }
 
@@ -225,227 +239,48 @@ func (j *journal) crash() {
 		w.tally[CrashBeforeCommit]++
 	}
 	if w.mutant == TornRecovery {
-		j.disk.tear()
+		j.disk.Tear()
 	}
 	release(j.writing, gone())
 	release(j.pending, gone())
 	j.writing, j.pending = nil, nil
 }
 
-// reading lets others run before a read, sometimes. It reports whether there is
-// anybody left to read for.
-func (j *journal) reading() bool {
-	if !j.w.con.alive(j.plane) {
-		return false
-	}
-	if j.w.chance(j.w.shape.read) {
-		return j.w.con.enter(j.plane)()
-	}
-	return true
-}
-
-func (j *journal) position() entropy.Position {
-	if !j.w.con.alive(j.plane) {
-		return entropy.Position{Epoch: 1}
-	}
-	return entropy.Position{Epoch: 1, Seq: uint64(len(j.disk.log))}
-}
-
-// Tap, Job and the methods below are what actors.Journal says of them.
-func (j *journal) Tap(f func([]entropy.Change)) { j.taps = append(j.taps, f) }
-
-func (j *journal) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
-	if !j.reading() {
-		return nil, gone()
-	}
-	if job := j.disk.job(id); job != nil {
-		return job, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "there is no job %s", id)
-}
-
-func (j *journal) Jobs(context.Context, entropy.JobFilter) (page entropy.JobPage, err error) {
-	if !j.reading() {
-		return page, gone()
-	}
-	return page, j.disk.each(func(job *entropy.Job) error {
-		page.Jobs = append(page.Jobs, job)
-		return nil
-	})
-}
-
-func (j *journal) Events(_ context.Context, f entropy.EventFilter) (entropy.EventPage, error) {
-	if !j.reading() {
-		return entropy.EventPage{}, gone()
-	}
-	page := entropy.EventPage{Next: j.position()}
-	if f.Latest {
-		return page, nil
-	}
-	limit := f.Limit
-	if limit == 0 {
-		limit = 1000
-	}
-	for i := int(f.After.Seq); i < len(j.disk.log); i++ {
-		if len(page.Events) == limit {
-			page.Next.Seq = uint64(i)
-			break
-		}
-		var e entropy.Event
-		if err := json.Unmarshal(j.disk.log[i], &e); err != nil {
-			return page, err
-		}
-		if (f.Entity == "" || f.Entity == e.EntityID) && (f.Type == "" || f.Type == e.Type || strings.HasSuffix(f.Type, ".") && strings.HasPrefix(e.Type, f.Type)) {
-			page.Events = append(page.Events, e)
-		}
-	}
-	return page, nil
-}
-
-func (j *journal) Counts(context.Context) (map[entropy.State]int64, error) {
-	counts := make(map[entropy.State]int64)
-	if !j.reading() {
-		return nil, gone()
-	}
-	return counts, j.disk.each(func(job *entropy.Job) error {
-		counts[job.State]++
-		return nil
-	})
-}
-
-func (j *journal) Workers(context.Context) (all []*entropy.Worker, err error) {
-	if !j.reading() {
-		return nil, gone()
-	}
-	for _, entity := range j.disk.order {
-		if kind, _ := entropy.SplitEntity(entity); kind == entropy.KindWorker {
-			all = append(all, must(entropy.DecodeWorker(j.disk.heads[entity].record)))
-		}
-	}
-	return all, nil
-}
-
-func (j *journal) Retried(context.Context) (map[string]int, error) {
-	n := make(map[string]int)
-	return n, j.eachIf((*entropy.Job).Retried, func(job *entropy.Job) error {
-		n[job.QueueName()]++
-		return nil
-	})
-}
-
-func (j *journal) Waiting(context.Context) (map[string]int, error) {
-	n := make(map[string]int)
-	return n, j.eachIf(func(job *entropy.Job) bool {
-		return !job.State.Terminal() && job.Lease == nil
-	}, func(job *entropy.Job) error {
-		n[job.TenantName()]++
-		return nil
-	})
-}
-
-func (j *journal) EachPast(_ context.Context, since time.Time, _ bool, f func(*entropy.Job) error) error {
-	return j.eachIf(func(job *entropy.Job) bool {
-		return job.FinishedAt == nil && len(job.Attempts) > 0 || job.FinishedAt != nil && !job.FinishedAt.Before(since)
-	}, f)
-}
-
-func (j *journal) Document(_ context.Context, entity string) (entropy.Document, error) {
-	if !j.reading() {
-		return nil, gone()
-	}
-	if d := j.disk.document(entity); d != nil {
-		return d, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "there is no %s", entity)
-}
-
-func (j *journal) Documents(_ context.Context, kind string, f func(entropy.Document) error) error {
-	if !j.reading() {
+// reading lets others run before a read, sometimes. It fails if there is nobody
+// left to read for.
+func (j *journal) reading() error {
+	if !j.w.con.alive(j.plane) || j.w.chance(j.w.shape.read) && !j.w.con.enter(j.plane)() {
 		return gone()
-	}
-	for _, entity := range slices.Sorted(slices.Values(j.disk.order)) {
-		if k, _ := entropy.SplitEntity(entity); k == kind {
-			if err := f(j.disk.document(entity)); err != nil {
-				return err
-			}
-		}
 	}
 	return nil
 }
+
+func (j *journal) Position() entropy.Position {
+	if !j.w.con.alive(j.plane) {
+		return entropy.Position{Epoch: 1}
+	}
+	return j.Reader.Position()
+}
+
+// Tap and the methods below are what actors.Journal says of them.
+func (j *journal) Tap(f func([]entropy.Change)) { j.taps = append(j.taps, f) }
 
 // UnmadeArrays finds none: the arrays of a history are small.
 func (j *journal) UnmadeArrays(context.Context) ([]*entropy.Array, error) { return nil, nil }
 
 func (j *journal) Actions(_ context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {
-	if !j.reading() {
-		return entropy.ActionPage{}, gone()
-	}
-	var all []*entropy.Action
-	for _, entity := range j.disk.order {
-		if kind, _ := entropy.SplitEntity(entity); kind == entropy.KindAction {
-			all = append(all, j.disk.document(entity).(*entropy.Action))
-		}
+	all, err := j.AllActions()
+	if err != nil {
+		return entropy.ActionPage{}, err
 	}
 	return entropytest.SelectActions(all, f)
 }
 
-func (j *journal) Leases(_ context.Context, w entropy.WorkerID) (held []entropy.Held, err error) {
-	if !j.reading() {
-		return nil, gone()
-	}
-	return held, j.disk.each(func(job *entropy.Job) error {
-		if l := job.Lease; l != nil && l.WorkerID == w {
-			held = append(held, entropy.Held{JobID: job.ID, AssignmentID: l.AssignmentID})
-		}
-		return nil
-	})
-}
-
-func (j *journal) LastClaim(_ context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error) {
-	if !j.reading() {
-		return 0, 0, nil, gone()
-	}
+func (j *journal) LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error) {
 	if j.w.mutant == ClaimForgotten {
-		return 0, 0, nil, nil
+		return 0, 0, nil, j.reading()
 	}
-	c := j.disk.claims[w]
-	return c.incarnation, c.seq, c.items, nil
-}
-
-func (j *journal) Operation(_ context.Context, principal, id string) (*entropy.OperationRecord, error) {
-	if !j.reading() {
-		return nil, gone()
-	}
-	op, known := j.disk.ops[principal+" "+id]
-	if !known {
-		return nil, nil
-	}
-	return &op, nil
-}
-
-func (j *journal) eachIf(want func(*entropy.Job) bool, f func(*entropy.Job) error) error {
-	if !j.reading() {
-		return gone()
-	}
-	return j.disk.each(func(job *entropy.Job) error {
-		if !want(job) {
-			return nil
-		}
-		return f(job)
-	})
-}
-
-func (j *journal) EachQueued(_ context.Context, f func(*entropy.Job) error) error {
-	return j.eachIf(func(job *entropy.Job) bool { return job.State == entropy.Pending }, f)
-}
-
-func (j *journal) EachLeased(_ context.Context, f func(*entropy.Job) error) error {
-	return j.eachIf(func(job *entropy.Job) bool { return job.Lease != nil }, f)
-}
-
-func (j *journal) EachWake(_ context.Context, f func(entropy.JobID, time.Time) error) error {
-	return j.eachIf(func(job *entropy.Job) bool { return !job.WakeAt().IsZero() },
-		func(job *entropy.Job) error { return f(job.ID, job.WakeAt()) })
+	return j.Reader.LastClaim(ctx, w)
 }
 
 // SaveLiveness goes with the next batch.
@@ -469,11 +304,6 @@ func (j *journal) SaveLiveness(_ context.Context, l actors.Liveness) error {
 	return a.err
 }
 
-func (j *journal) LoadLiveness(context.Context) (actors.Liveness, error) {
-	return j.disk.liveness, nil
-}
-
-func (j *journal) ClusterID() string          { return "harness" }
-func (j *journal) Position() entropy.Position { return j.position() }
-func (j *journal) ReadOnly() bool             { return j.w.con.alive(j.plane) && j.readOnly && j.disk.full }
-func (j *journal) Fatal() <-chan struct{}     { return j.fatal }
+func (j *journal) ClusterID() string      { return "harness" }
+func (j *journal) ReadOnly() bool         { return j.w.con.alive(j.plane) && j.readOnly && j.disk.full }
+func (j *journal) Fatal() <-chan struct{} { return j.fatal }

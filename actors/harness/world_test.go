@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/memjournal"
 	"github.com/entropy-fabric/entropy/internal/await"
 )
 
@@ -114,7 +115,7 @@ func history(t *testing.T, o options) (r report) {
 		w.start()
 		w.con.run(w.finished)
 		r = report{seed: o.seed, broken: w.broken, tail: w.trace.tail(), all: w.trace.all, hash: w.trace.hash,
-			turns: w.con.turns, events: len(w.disk.log), virtual: w.now(), tally: w.tally}
+			turns: w.con.turns, events: len(w.disk.Log()), virtual: w.now(), tally: w.tally}
 		w.end()
 	})
 	return r
@@ -122,7 +123,7 @@ func history(t *testing.T, o options) (r report) {
 
 func newWorld(o options) *world {
 	rng := rand.New(rand.NewPCG(o.seed, 0x6861726e657373))
-	w := &world{rng: rng, mutant: o.mutant, began: time.Now(), con: newConductor(rng), disk: newDisk(), stored: newStored(), tally: make(tally), chaos: true,
+	w := &world{rng: rng, mutant: o.mutant, began: time.Now(), con: newConductor(rng), disk: &disk{Store: memjournal.NewEncoded()}, stored: newStored(), tally: make(tally), chaos: true,
 		trace: trace{verbose: o.verbose, names: make(map[string]string)}}
 	w.shape = drawShape(rng)
 	if o.mutant == ContractIgnored { // it lives where jobs must stop and hosts are cut off
