@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
 // client submits jobs, cancels some, retries some that have ended, drains workers,
@@ -15,14 +16,14 @@ import (
 type client struct {
 	w     *world
 	plane *plane
-	link  link
+	link  simnet.Link
 	open  int // calls whose outcome is not known
 	known map[entropy.JobID]bool
 }
 
 func newClient(w *world) *client {
 	p := &plane{name: "client"}
-	return &client{w: w, plane: p, link: link{name: "client"}, known: make(map[entropy.JobID]bool)}
+	return &client{w: w, plane: p, link: simnet.Link{Name: "client"}, known: make(map[entropy.JobID]bool)}
 }
 
 // begin has f run after d; the history does not end before f has begun.

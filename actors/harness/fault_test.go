@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
 // ioError is how the journal fails to commit.
@@ -76,16 +77,16 @@ func (w *world) cutPower() {
 }
 
 // cutLink cuts a link, in one direction or both.
-func (w *world) cutLink(l *link) {
+func (w *world) cutLink(l *simnet.Link) {
 	until := w.now() + w.between(time.Second, 3*w.shape.ttl)
 	side := w.rng.IntN(3)
 	if side != 0 {
-		l.upCut = until
+		l.Up.CutUntil = until
 	}
 	if side != 1 {
-		l.downCut = until
+		l.Down.CutUntil = until
 	}
-	w.note("%s is cut off (%d) until %s", l.name, side, until)
+	w.note("%s is cut off (%d) until %s", l.Name, side, until)
 }
 
 // isolate cuts a host off that has just started something, sometimes, and makes
@@ -97,7 +98,7 @@ func (w *world) isolate(h *host) time.Duration {
 	}
 	w.after(nil, w.between(0, w.shape.heartbeat), func() {
 		until := w.now() + w.between(w.shape.ttl, 3*w.shape.ttl)
-		h.link.upCut, h.link.downCut = until, until
+		h.link.Up.CutUntil, h.link.Down.CutUntil = until, until
 		w.note("%s is isolated until %s", h.id, until)
 	})
 	return w.between(w.shape.ttl, longest*w.shape.ttl)
@@ -171,15 +172,15 @@ func (w *world) forge() {
 
 // heal ends the first phase: nothing fails any more, and everybody is back.
 func (w *world) heal() {
-	w.chaos, w.healed = false, w.now()
+	w.chaos, w.healed, w.net.Faults = false, w.now(), simnet.Faults{}
 	w.note("everything heals")
 	w.disk.full, w.disk.ioError = false, noError
-	w.client.link.upCut, w.client.link.downCut = 0, 0
+	w.client.link.Heal()
 	if w.ctl == nil { // one that is stopped goes on by itself, within two leases
 		w.startControl()
 	}
 	for _, h := range w.hosts {
-		h.link.upCut, h.link.downCut = 0, 0
+		h.link.Heal()
 		switch {
 		case !h.up():
 			h.boot()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
 // host is a model worker: its supervisor, its spool, and the agent that talks to
@@ -16,7 +17,7 @@ import (
 type host struct {
 	w      *world
 	id     entropy.WorkerID
-	link   link
+	link   simnet.Link
 	slots  int
 	cpu    entropy.Amount
 	labels map[string]string
@@ -53,7 +54,7 @@ type entry struct {
 func (w *world) buildHosts() {
 	for i := range w.shape.hosts {
 		id := entropy.WorkerID(fmt.Sprintf("w%d", i+1))
-		h := &host{w: w, id: id, link: link{name: string(id)}, slots: 1 + w.rng.IntN(w.shape.slots),
+		h := &host{w: w, id: id, link: simnet.Link{Name: string(id)}, slots: 1 + w.rng.IntN(w.shape.slots),
 			cpu:    entropy.Amount(2+w.rng.IntN(3)) * entropy.Unit,
 			labels: map[string]string{"zone": []string{"a", "b"}[i%2]}, plane: &plane{name: string(id), dead: true}, spoolID: w.name("spool"),
 			started: make(map[entropy.AssignmentID]bool), decided: make(map[entropy.AssignmentID]entropy.Verdict)}

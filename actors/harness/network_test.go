@@ -7,19 +7,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
-
-// link is the way of one host, or of the clients, to the control plane and back.
-// A cut direction swallows whatever arrives while it lasts.
-type link struct {
-	name           string
-	upCut, downCut time.Duration // until when
-}
 
 // request is a call on its way.
 type request struct {
 	w     *world
-	link  *link
+	link  *simnet.Link
 	from  *plane // of the caller: if it dies, nobody hears the answer
 	what  string
 	ctx   context.Context
@@ -29,30 +23,13 @@ type request struct {
 }
 
 // deliver has f run on p when a message arrives there, as often as it arrives.
-func (w *world) deliver(p *plane, cut *time.Duration, f func()) {
-	copies := 1
-	if w.chaos && w.chance(w.shape.dup) {
-		copies = 2
-	}
-	for range copies {
-		if w.chaos && w.chance(w.shape.drop) {
-			continue
-		}
-		took := w.between(100*time.Microsecond, 3*time.Millisecond)
-		if w.chaos && w.chance(w.shape.late) {
-			took = w.between(0, w.shape.latest)
-		}
-		w.after(p, took, func() {
-			if w.now() >= *cut {
-				f()
-			}
-		})
-	}
+func (w *world) deliver(p *plane, path *simnet.Path, f func()) {
+	w.net.Send(path, func(d time.Duration, arrive func()) { w.after(p, d, arrive) }, f)
 }
 
 // send sends the call to the control plane.
 func (r *request) send() {
-	r.w.deliver(nil, &r.link.upCut, r.arrive)
+	r.w.deliver(nil, &r.link.Up, r.arrive)
 }
 
 // arrive has the control plane carry out the call, if it is there.
@@ -67,7 +44,7 @@ func (r *request) arrive() {
 		if !begin() {
 			return
 		}
-		w.note("%s> %s", r.link.name, r.what)
+		w.note("%s> %s", r.link.Name, r.what)
 		ctx, cancel := context.WithTimeout(r.ctx, r.limit) // the server sees the caller go
 		defer cancel()
 		v, err := r.do(ctx, c.sys)
@@ -75,14 +52,14 @@ func (r *request) arrive() {
 			return // the process died, and the answer with it
 		}
 		if ctx.Err() == nil {
-			w.note("%s: %s: %s", r.link.name, r.what, w.describeAnswer(v, err))
+			w.note("%s: %s: %s", r.link.Name, r.what, w.describeAnswer(v, err))
 			r.answer(v, err)
 		}
 	}()
 }
 
 func (r *request) answer(v any, err error) {
-	r.w.deliver(r.from, &r.link.downCut, func() { r.heard(v, err) })
+	r.w.deliver(r.from, &r.link.Down, func() { r.heard(v, err) })
 }
 
 // describeAnswer writes an answer for the trace.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/memjournal"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/internal/await"
 )
 
@@ -23,6 +24,7 @@ type world struct {
 	con    *conductor
 	trace  trace
 
+	net    simnet.Network
 	disk   *disk
 	stored stored
 	ctl    *control // nil while it is down; starting or serving otherwise
@@ -129,6 +131,8 @@ func newWorld(o options) *world {
 	if o.mutant == ContractIgnored { // it lives where jobs must stop and hosts are cut off
 		w.shape.stop, w.shape.isolating, w.shape.hosts = 1, .5, max(w.shape.hosts, 2)
 	}
+	w.net = simnet.Network{Slowest: 3 * time.Millisecond, Now: w.now, Chance: w.chance, Between: w.between,
+		Faults: simnet.Faults{Drop: w.shape.drop, Duplicate: w.shape.dup, Late: w.shape.late, Latest: w.shape.latest}}
 	w.con.order, w.con.lag = w.shape.order, w.shape.lag
 	w.con.step = func(g *gate) { w.trace.turn(g.number, w.now()) }
 	w.check = newChecker(w)

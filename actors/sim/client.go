@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
 // client submits jobs, has wishes about some, and operates the fabric. It repeats
@@ -17,7 +18,7 @@ type client struct {
 }
 
 func (cl *client) start(w *world) {
-	cl.w, cl.link = w, link{name: "client"}
+	cl.w, cl.link = w, link{Link: simnet.Link{Name: "client"}}
 	for i := range w.shape.jobs {
 		sub := entropy.Submission{ID: entropy.JobID("j" + strconv.Itoa(i+1)), Spec: w.drawSpec(i)}
 		at := w.between(0, w.shape.horizon*2/3)

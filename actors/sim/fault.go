@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
 // FaultKind is something that goes wrong.
@@ -226,7 +228,7 @@ func (w *world) stepClock(by time.Duration) {
 // heal ends the first phase: nothing fails any more, everybody is back, and the
 // clock is right.
 func (w *world) heal() {
-	w.chaos, w.healedAt = false, w.now
+	w.chaos, w.healedAt, w.net.Faults = false, w.now, simnet.Faults{}
 	w.happens('h', "heal")
 	w.note("everything heals")
 	if w.offset != 0 {

@@ -4,46 +4,23 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
-// link is somebody's way to the control plane and back. A cut direction swallows
-// whatever arrives while it lasts.
+// link is the connection of a worker or the client to the control plane.
 type link struct {
-	name           string
-	upCut, downCut time.Duration // until when
-	session        entropy.WorkerID
-	host           *worker // whose end it is; nil of the client
+	simnet.Link
+	session entropy.WorkerID
+	host    *worker // whose end it is; nil of the client
 }
 
 // cut cuts the way up, the way down, or both, until a time.
 func (l *link) cut(side int, until time.Duration) {
 	if side != 1 {
-		l.upCut = max(l.upCut, until)
+		l.Up.CutUntil = max(l.Up.CutUntil, until)
 	}
 	if side != 0 {
-		l.downCut = max(l.downCut, until)
-	}
-}
-
-// deliver has f run when a message arrives, as often as it arrives.
-func (w *world) deliver(cut *time.Duration, f func()) {
-	copies := 1
-	if w.chaos && w.chance(w.shape.dup) {
-		copies = 2
-	}
-	for range copies {
-		if w.chaos && w.chance(w.shape.drop) {
-			continue
-		}
-		took := w.between(100*time.Microsecond, 5*time.Millisecond)
-		if w.chaos && w.chance(w.shape.late) {
-			took = w.between(0, w.shape.latest)
-		}
-		w.after(took, func() {
-			if w.now >= *cut {
-				f()
-			}
-		})
+		l.Down.CutUntil = max(l.Down.CutUntil, until)
 	}
 }
 
@@ -59,28 +36,28 @@ func (w *world) request(l *link, body any, answered func(any, error)) {
 		}
 		c := w.ctl
 		c.guard(func() {
-			w.happens('>', l.name)
+			w.happens('>', l.Name)
 			w.trace.mixString(kindOf(body))
 			if w.trace.on {
-				w.note("%s> %s", l.name, describe(body))
+				w.note("%s> %s", l.Name, describe(body))
 			}
 			c.receive(c.session(l.session), body, func(v any, err error) { w.respond(l, v, err, answered) })
 		})()
 	}
-	w.deliver(&l.upCut, arrive)
-	if _, ok := body.(*entropy.Registration); ok && w.chaos && w.shape.late > 0 && w.chance(.2) {
+	w.net.Send(&l.Up, w.after, arrive)
+	if _, ok := body.(*entropy.Registration); ok && w.net.Faults.Late > 0 && w.chance(.2) {
 		w.after(w.between(0, w.shape.latest), arrive) // registrations are few; a late copy of one is the hardest
 	}
 }
 
 // respond sends an answer back.
 func (w *world) respond(l *link, v any, err error, answered func(any, error)) {
-	w.deliver(&l.downCut, func() {
+	w.net.Send(&l.Down, w.after, func() {
 		arrive := func() {
-			w.happens('<', l.name)
+			w.happens('<', l.Name)
 			w.trace.mixString(string(entropy.ErrorCode(err)))
 			if w.trace.on {
-				w.note("%s< %s %s", l.name, describe(v), describeError(err))
+				w.note("%s< %s %s", l.Name, describe(v), describeError(err))
 			}
 			answered(v, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
 // worker is one host: its executor, its spool, and the agent that talks to the
@@ -60,7 +61,7 @@ type entry struct {
 func (w *world) buildWorkers() {
 	for i := range w.shape.workers {
 		id := entropy.WorkerID(fmt.Sprintf("w%d", i+1))
-		wk := &worker{w: w, id: id, link: link{name: string(id), session: id}, slots: 1 + w.rng.IntN(w.shape.slots),
+		wk := &worker{w: w, id: id, link: link{Link: simnet.Link{Name: string(id)}, session: id}, slots: 1 + w.rng.IntN(w.shape.slots),
 			labels: map[string]string{"zone": []string{"a", "b"}[i%2]}, spoolID: w.name("spool"), started: make(map[entropy.AssignmentID]bool)}
 		wk.resources = entropy.Resources{entropy.ResourceCPU: 4 * entropy.Unit, entropy.ResourceGPU: entropy.Amount(2-i%2) * entropy.Unit}
 		if w.shape.several > 0 {
@@ -190,7 +191,8 @@ func (wk *worker) suspend(d time.Duration) {
 
 // heal brings everything back.
 func (wk *worker) heal() {
-	wk.link.upCut, wk.link.downCut, wk.rumorUntil, wk.spoolBadUntil = 0, 0, 0, 0
+	wk.link.Heal()
+	wk.rumorUntil, wk.spoolBadUntil = 0, 0
 	if !wk.up {
 		wk.boot()
 	} else if wk.agent == nil {

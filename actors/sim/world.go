@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 )
 
 // world is one history in progress. It is used by one goroutine.
@@ -19,6 +20,7 @@ type world struct {
 	trace trace
 
 	policy  entropy.Policy
+	net     simnet.Network
 	disk    disk
 	ctl     *control // nil while it is down
 	workers []*worker
@@ -100,8 +102,9 @@ func newWorld(cfg Config) *world {
 	w := &world{cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0x656e74726f7079)), disk: newDisk(), tally: make(Tally),
 		trace: trace{on: cfg.Trace, keep: cfg.Tail}, chaos: true}
 	w.shape = drawShape(w.rng)
-	if cfg.Calm {
-		w.shape.drop, w.shape.dup, w.shape.late = 0, 0, 0
+	w.net = simnet.Network{Slowest: 5 * time.Millisecond, Now: func() time.Duration { return w.now }, Chance: w.chance, Between: w.between}
+	if !cfg.Calm {
+		w.net.Faults = simnet.Faults{Drop: w.shape.drop, Duplicate: w.shape.dup, Late: w.shape.late, Latest: w.shape.latest}
 	}
 	w.drawSeveral()
 	w.policy = w.drawPolicy()
