@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
 // agent is one life of a host's agent process.
@@ -344,7 +345,7 @@ func (a *agent) complete(entries []*entry) {
 	for _, e := range entries {
 		a.w.check.reports(e)
 		if e.agent != a {
-			a.w.tally[SpoolReplayed]++
+			a.w.tally[tally.SpoolReplayed]++
 		}
 		r.Items = append(r.Items, e.completion)
 		if a.w.mutant == SpoolForgetsEarly {

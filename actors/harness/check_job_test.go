@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
 // jobEvent follows one durable event of a job.
@@ -146,7 +147,7 @@ func (k *checker) expired(j *jobModel) {
 	}
 	for r := range j.executing {
 		if r.held.AssignmentID == j.live.id && !r.over {
-			k.w.tally[ExpiredAlive]++
+			k.w.tally[tally.ExpiredAlive]++
 		}
 	}
 }
@@ -163,7 +164,7 @@ func (k *checker) mayReturn(j *jobModel, id entropy.AssignmentID, how string) *a
 		k.w.fail("INV-6", "%s: %s was %s after its completion was decided", j.id, id, how)
 		return nil
 	case j.live != nil && how != "found failed":
-		k.w.tally[SuccessorRevoked]++
+		k.w.tally[tally.SuccessorRevoked]++
 		j.live = nil
 	}
 	return m
@@ -250,11 +251,11 @@ func (k *checker) budgets(j *jobModel, d *entropy.JobEvent) {
 	}
 	switch {
 	case d.Type == entropy.JobRetrying && j.losses == losses:
-		k.w.tally[PoisonGuard]++
+		k.w.tally[tally.PoisonGuard]++
 	case d.Type == entropy.JobFailed && j.losses >= losses:
-		k.w.tally[LossesSpent]++
+		k.w.tally[tally.LossesSpent]++
 	case d.Type == entropy.JobFailed && j.failures == failures:
-		k.w.tally[FailuresSpent]++
+		k.w.tally[tally.FailuresSpent]++
 	}
 }
 
@@ -277,30 +278,30 @@ func (k *checker) reached(j *jobModel, d *entropy.JobEvent) {
 	t, a := k.w.tally, &d.Attrs
 	switch {
 	case d.Type == entropy.JobEvidence && a.Answer == entropy.VerdictSuperseded:
-		t[StaleRefused]++
+		t[tally.StaleRefused]++
 	case d.Type == entropy.JobLateFailure, d.Type == entropy.JobFailed && a.Late:
-		t[LateFailure]++
+		t[tally.LateFailure]++
 	case a.Late:
-		t[LateAccepted]++
+		t[tally.LateAccepted]++
 	case d.Type == entropy.JobReattached:
-		t[Reattached]++
+		t[tally.Reattached]++
 	case d.Type == entropy.JobPreempted:
-		t[Preempted]++
+		t[tally.PreemptedGone]++
 	case d.Type == entropy.JobEligible && len(j.spec.After) > 0:
 		t[Unblocked]++
 	case d.Type == entropy.JobFailed && a.Reason == entropy.ReasonDependency:
-		t[DependencyFailed]++
+		t[tally.DependencyFailed]++
 	case d.Type == entropy.JobReleased && a.Cause == entropy.CauseNoAck:
 		t[NoAck]++
 	case d.Type == entropy.JobLost && a.Cause == entropy.CauseRebooted:
-		t[HostRebooted]++
+		t[tally.HostRebooted]++
 	case d.Type == entropy.JobFailed && a.Reason == entropy.ReasonPolicy:
-		t[RefusedByAll]++
+		t[tally.RefusedByAll]++
 	case d.Type == entropy.JobFailed && a.Reason == entropy.ReasonLost && j.spec.Retry.NoRetry && a.AssignmentID == "":
-		t[NoRetryWaited]++
+		t[tally.NoRetryWaited]++
 	case d.Type == entropy.JobCanceled && j.cancelAsked && a.Outcome == "":
-		t[CanceledByLease]++
+		t[tally.CanceledByLease]++
 	case d.Type == entropy.JobCanceled && j.cancelAsked:
-		t[CanceledRunning]++
+		t[tally.CanceledRunning]++
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
@@ -87,7 +88,7 @@ func (c *control) beat(id entropy.WorkerID, b *entropy.Heartbeat) {
 		return
 	}
 	if b.Incarnation == m.incarnation && b.Seq <= m.seq {
-		c.w.tally[StaleBeatDropped]++
+		c.w.tally[tally.StaleBeatDropped]++
 		return
 	}
 	m.incarnation, m.seq = b.Incarnation, b.Seq
@@ -127,7 +128,7 @@ func (w *world) claim(ctx context.Context, s *actors.System, h *host, r entropy.
 	}
 	g := w.check.grant(claimKey{h.id, r.Incarnation, asked})
 	if g.answered != nil {
-		w.tally[ClaimReplayed]++
+		w.tally[tally.ClaimReplayed]++
 	} else {
 		for _, a := range v.Assignments {
 			g.answered = append(g.answered, a.AssignmentID)
@@ -163,7 +164,7 @@ func (w *world) complete(ctx context.Context, s *actors.System, h *host, r entro
 		id := r.Items[i].AssignmentID
 		first, again := w.check.answers[id]
 		if again {
-			w.tally[FirstAnswerAgain]++
+			w.tally[tally.FirstAnswerAgain]++
 		}
 		if again && first != reply.Verdict {
 			w.fail("INV-7", "%s: the completion of %s was answered %s and then %s", h.id, id, first, reply.Verdict)

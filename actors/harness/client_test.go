@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
 // client submits jobs, cancels some, retries some that have ended, drains workers,
@@ -192,7 +193,7 @@ func (cl *client) impostor(sub entropy.Submission) {
 		if entropy.ErrorCode(err) != entropy.CodeConflict {
 			cl.w.fail("INV-4", "another job was accepted under the ID %s: %v", sub.ID, err)
 		}
-		cl.w.tally[ConflictingSubmit]++
+		cl.w.tally[tally.ConflictingSubmit]++
 	})
 }
 

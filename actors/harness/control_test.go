@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/fleet"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
@@ -126,7 +127,7 @@ func (w *world) pauseControl() {
 	// A gap of less than half a heartbeat may count as listening.
 	d := w.between(w.shape.heartbeat/2+200*time.Millisecond, 2*w.shape.ttl)
 	w.note("the control plane is stopped for %s", d)
-	w.tally[ControlPaused]++
+	w.tally[tally.ControlPaused]++
 	w.con.pause(c.plane, true)
 	w.check.listens(false)
 	w.after(nil, d, func() {

@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
 // ioError is how the journal fails to commit.
@@ -68,7 +69,7 @@ func (w *world) busyHost() *host {
 }
 
 func (w *world) cutPower() {
-	w.tally[LabPowerCut]++
+	w.tally[tally.LabPowerCut]++
 	w.note("the power fails")
 	w.crashControl(w.between(time.Second, 10*time.Second))
 	for _, h := range w.hosts {
@@ -120,7 +121,7 @@ func (w *world) cutAll() {
 func (w *world) stepClock() {
 	by := -w.between(3*time.Second, 2*time.Hour)
 	w.note("the wall clock is set back by %s", by)
-	w.tally[ClockStepped]++
+	w.tally[tally.ClockStepped]++
 	w.ahead.Store(int64(by))
 	w.after(nil, w.between(time.Second, 45*time.Second), func() {
 		w.note("the wall clock is set right")
@@ -160,7 +161,7 @@ func (w *world) forge() {
 		do: func(ctx context.Context, s *actors.System) (any, error) {
 			v, err := s.Complete(ctx, r)
 			if err == nil && v[0].Verdict == entropy.VerdictRefused {
-				w.tally[ForgeryRefused]++
+				w.tally[tally.ForgeryRefused]++
 			}
 			if err == nil && (v[0].Verdict == entropy.VerdictAccepted || v[0].Verdict == entropy.VerdictSuperseded) {
 				w.fail("INV-14", "%s reported the completion of %s, which is not its own, and was answered %s", h.id, target.id, v[0].Verdict)

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
 var (
@@ -55,7 +57,7 @@ type sum struct {
 	virtual time.Duration
 	hash    uint64 // of all of them, in whatever order they ran
 	slowest report
-	tally   tally
+	tally   tally.Counts[hard]
 }
 
 func (s *sum) add(r *report) {
@@ -66,7 +68,7 @@ func (s *sum) add(r *report) {
 	s.turns += r.turns
 	s.virtual += r.virtual
 	s.hash += r.hash * (2*r.seed + 1)
-	s.tally.add(r.tally)
+	s.tally.Add(r.tally)
 	if r.wall > s.slowest.wall {
 		s.slowest = *r
 	}
@@ -120,7 +122,7 @@ func watched(t *testing.T, o options) report {
 func TestHarness(t *testing.T) {
 	n := count(500, 20)
 	began := time.Now()
-	total := sum{tally: make(tally)}
+	total := sum{tally: make(tally.Counts[hard])}
 	each(t, options{seed: *seed, verbose: *show}, n, func(t *testing.T, r *report) {
 		total.add(r)
 		if *show {
@@ -133,8 +135,8 @@ func TestHarness(t *testing.T) {
 	wall := time.Since(began)
 	t.Logf("%d histories, %d events, %d turns, %s of virtual time in %s: %.0f histories/s, hash %x; the slowest is seed %d with %s\n%s",
 		total.n, total.events, total.turns, total.virtual.Round(time.Second), wall.Round(time.Millisecond), float64(total.n)/wall.Seconds(),
-		total.hash, total.slowest.seed, total.slowest.wall.Round(time.Millisecond), total.tally)
-	if missing := total.tally.missing(); n >= 500 && !t.Failed() && len(missing) > 0 {
+		total.hash, total.slowest.seed, total.slowest.wall.Round(time.Millisecond), total.tally.Table(hardStates))
+	if missing := total.tally.Rare(hardStates, 1); n >= 500 && !t.Failed() && len(missing) > 0 {
 		t.Errorf("these hard states were never reached, so little was shown of them: %q", missing)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
 
 // host is a model worker: its supervisor, its spool, and the agent that talks to
@@ -89,7 +90,7 @@ func (h *host) reboot(down time.Duration) {
 	h.runs = nil
 	before := len(h.spool)
 	h.spool = slices.DeleteFunc(h.spool, func(e *entry) bool { return !e.durable })
-	h.w.tally[ResultLostUnsynced] += before - len(h.spool)
+	h.w.tally[tally.ResultLostUnsynced] += before - len(h.spool)
 	h.w.after(nil, down, h.boot)
 }
 
@@ -100,7 +101,7 @@ func (h *host) suspend(d time.Duration) {
 		return
 	}
 	h.w.note("%s sleeps for %s", h.id, d)
-	h.w.tally[HostSlept]++
+	h.w.tally[tally.WorkerSuspended]++
 	h.w.con.pause(p, true)
 	h.w.after(p.parent, d, func() {
 		if p.dead {
@@ -195,7 +196,7 @@ func (h *host) keepContract(r *run) {
 		r.trust = h.w.now() + time.Hour
 	}
 	if !r.over && r.spec.Disconnect.Worker == entropy.DisconnectStop && h.w.now() >= r.trust-killLead {
-		h.w.tally[StoppedByContract]++
+		h.w.tally[tally.StoppedByContract]++
 		h.finish(r, entropy.Completion{Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/actors/internal/memjournal"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
@@ -127,7 +128,7 @@ func (j *journal) finish() {
 	case ioError != noError:
 		j.breakDown(batch, ioError)
 	case j.disk.full:
-		j.w.tally[DiskFull]++
+		j.w.tally[tally.DiskFull]++
 		j.w.note("journal: no room for %d appends", len(batch))
 		j.readOnly = true
 		release(batch, entropy.Errorf(entropy.CodeDiskFull, "the disk is full; nothing was recorded"))
@@ -144,7 +145,7 @@ func (j *journal) finish() {
 // breakDown ends the journal: whether the batch is durable nobody can know.
 func (j *journal) breakDown(batch []*appending, how ioError) {
 	w := j.w
-	w.tally[OutcomeUnknown]++
+	w.tally[tally.CommitUnknown]++
 	w.note("journal: an I/O error, durable: %t", how == afterWrite)
 	if how == afterWrite {
 		j.commit(batch)
@@ -234,9 +235,9 @@ func (j *journal) crash() {
 	switch {
 	case len(j.writing) > 0 && j.failed == nil && !j.disk.full && w.chance(.5):
 		j.commit(j.writing)
-		w.tally[CrashBeforeReply]++
+		w.tally[tally.CrashBeforeReply]++
 	case len(j.writing)+len(j.pending) > 0:
-		w.tally[CrashBeforeCommit]++
+		w.tally[tally.CrashBeforeCommit]++
 	}
 	if w.mutant == TornRecovery {
 		j.disk.Tear()

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/memjournal"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/internal/await"
 )
 
@@ -31,7 +32,7 @@ type world struct {
 	hosts  []*host
 	client *client
 	check  *checker
-	tally  tally
+	tally  tally.Counts[hard]
 
 	ahead atomic.Int64 // of the control plane's wall clock, in nanoseconds
 
@@ -99,7 +100,7 @@ type report struct {
 	events  int // journaled
 	virtual time.Duration
 	wall    time.Duration
-	tally   tally
+	tally   tally.Counts[hard]
 }
 
 // options say which history to run, and how.
@@ -125,7 +126,7 @@ func history(t *testing.T, o options) (r report) {
 
 func newWorld(o options) *world {
 	rng := rand.New(rand.NewPCG(o.seed, 0x6861726e657373))
-	w := &world{rng: rng, mutant: o.mutant, began: time.Now(), con: newConductor(rng), disk: &disk{Store: memjournal.NewEncoded()}, stored: newStored(), tally: make(tally), chaos: true,
+	w := &world{rng: rng, mutant: o.mutant, began: time.Now(), con: newConductor(rng), disk: &disk{Store: memjournal.NewEncoded()}, stored: newStored(), tally: make(tally.Counts[hard]), chaos: true,
 		trace: trace{verbose: o.verbose, names: make(map[string]string)}}
 	w.shape = drawShape(rng)
 	if o.mutant == ContractIgnored { // it lives where jobs must stop and hosts are cut off

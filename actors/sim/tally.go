@@ -1,10 +1,6 @@
 package sim
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-)
+import "github.com/entropy-fabric/entropy/actors/internal/tally"
 
 // Hard is a hard state that a run of many histories must have reached, or it has
 // shown little.
@@ -12,52 +8,52 @@ type Hard string
 
 // The hard states.
 const (
-	StaleRefused         Hard = "stale completion refused"
-	LateAccepted         Hard = "late result accepted"
-	LateFailure          Hard = "late failure counted once"
-	Reattached           Hard = "reattachment"
-	SuccessorRevoked     Hard = "successor without ACK revoked"
-	ClaimReplayed        Hard = "claim replayed"
-	CrashBeforeReply     Hard = "crash between commit and reply"
-	CrashBeforeCommit    Hard = "crash before commit"
-	CommitUnknown        Hard = "commit of unknown outcome"
+	StaleRefused         Hard = tally.StaleRefused
+	LateAccepted         Hard = tally.LateAccepted
+	LateFailure          Hard = tally.LateFailure
+	Reattached           Hard = tally.Reattached
+	SuccessorRevoked     Hard = tally.SuccessorRevoked
+	ClaimReplayed        Hard = tally.ClaimReplayed
+	CrashBeforeReply     Hard = tally.CrashBeforeReply
+	CrashBeforeCommit    Hard = tally.CrashBeforeCommit
+	CommitUnknown        Hard = tally.CommitUnknown
 	CommitUnknownWritten Hard = "commit failed after it was written"
-	DiskFull             Hard = "disk full"
+	DiskFull             Hard = tally.DiskFull
 	ShortTrust           Hard = "heartbeat that renewed less, the disk being full"
-	ExpiredAlive         Hard = "lease expired while the worker lived"
-	SpoolReplayed        Hard = "spool replay after restart"
+	ExpiredAlive         Hard = tally.ExpiredAlive
+	SpoolReplayed        Hard = tally.SpoolReplayed
 	SpoolDiskBad         Hard = "spool could not be written"
-	FirstAnswerAgain     Hard = "repeated completion given the first answer"
-	StaleBeatDropped     Hard = "stale heartbeat dropped"
+	FirstAnswerAgain     Hard = tally.FirstAnswerAgain
+	StaleBeatDropped     Hard = tally.StaleBeatDropped
 	OldRegistration      Hard = "delayed registration refused"
-	HostRebooted         Hard = "job lost by reboot"
+	HostRebooted         Hard = tally.HostRebooted
 	LostByGossip         Hard = "job lost early by gossip"
-	PoisonGuard          Hard = "poison guard spared a job"
-	LossesSpent          Hard = "losses spent"
-	FailuresSpent        Hard = "failures spent"
+	PoisonGuard          Hard = tally.PoisonGuard
+	LossesSpent          Hard = tally.LossesSpent
+	FailuresSpent        Hard = tally.FailuresSpent
 	RetriesFull          Hard = "limit of retries reached"
-	CanceledRunning      Hard = "running job canceled"
-	CanceledByLease      Hard = "canceled by the end of the lease"
-	StoppedByContract    Hard = "stopped by contract"
+	CanceledRunning      Hard = tally.CanceledRunning
+	CanceledByLease      Hard = tally.CanceledByLease
+	StoppedByContract    Hard = tally.StoppedByContract
 	Preempted            Hard = "preemption requested"
-	PreemptedGone        Hard = "preempted job made room"
+	PreemptedGone        Hard = tally.PreemptedGone
 	PreemptBeaten        Hard = "preemption beaten by exit"
-	RefusedByAll         Hard = "refused by every worker"
+	RefusedByAll         Hard = tally.RefusedByAll
 	ProbationFailed      Hard = "quarantined worker resumed by the operator"
-	DependencyFailed     Hard = "failed by its dependency"
+	DependencyFailed     Hard = tally.DependencyFailed
 	QueuePaused          Hard = "queue paused"
-	NoRetryWaited        Hard = "no-retry job waited for its worker"
+	NoRetryWaited        Hard = tally.NoRetryWaited
 	SilentGivenUp        Hard = "job given away after its worker's silence"
-	ControlPaused        Hard = "control plane paused"
-	LabPowerCut          Hard = "whole-lab crash"
-	ClockStepped         Hard = "clock step"
-	WorkerSuspended      Hard = "suspended worker"
+	ControlPaused        Hard = tally.ControlPaused
+	LabPowerCut          Hard = tally.LabPowerCut
+	ClockStepped         Hard = tally.ClockStepped
+	WorkerSuspended      Hard = tally.WorkerSuspended
 	SuspendedPastTrust   Hard = "suspended past the trust in its lease"
-	ConflictingSubmit    Hard = "other job under a known ID refused"
+	ConflictingSubmit    Hard = tally.ConflictingSubmit
 	OperationRepeated    Hard = "repeated operation done once"
 	Forged               Hard = "message forged by another worker"
-	ForgeryRefused       Hard = "forged completion refused"
-	ResultLostUnsynced   Hard = "result lost before it was on disk"
+	ForgeryRefused       Hard = tally.ForgeryRefused
+	ResultLostUnsynced   Hard = tally.ResultLostUnsynced
 	MemberLost           Hard = "member lost while others ran"
 	LateMemberRefused    Hard = "member accepted after its end"
 	FewerHosts           Hard = "job started on fewer hosts than it wants"
@@ -78,30 +74,10 @@ var HardStates = []Hard{StaleRefused, LateAccepted, LateFailure, Reattached, Suc
 type Tally map[Hard]int
 
 // Add adds the counts of o to t.
-func (t Tally) Add(o Tally) {
-	for k, n := range o {
-		t[k] += n
-	}
-}
+func (t Tally) Add(o Tally) { tally.Counts[Hard](t).Add(tally.Counts[Hard](o)) }
 
 // Rare lists the hard states that were reached fewer than least times.
-func (t Tally) Rare(least int) []Hard {
-	var m []Hard
-	for _, k := range HardStates {
-		if t[k] < least {
-			m = append(m, k)
-		}
-	}
-	return m
-}
+func (t Tally) Rare(least int) []Hard { return tally.Counts[Hard](t).Rare(HardStates, least) }
 
 // String lists the counts, one a line, the rarest first.
-func (t Tally) String() string {
-	all := slices.Clone(HardStates)
-	slices.SortStableFunc(all, func(a, b Hard) int { return t[a] - t[b] })
-	var b strings.Builder
-	for _, k := range all {
-		fmt.Fprintf(&b, "%9d  %s\n", t[k], k)
-	}
-	return b.String()
-}
+func (t Tally) String() string { return tally.Counts[Hard](t).Table(HardStates) }

@@ -1,0 +1,77 @@
+// Package tally counts the hard states that simulated histories reach: rare
+// situations, such as a crash between commit and reply. A run that never reaches
+// one proves nothing about it.
+package tally
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// The hard states that both the simulator and the harness count. Each has more of
+// its own, and its own list of those that a run must reach.
+const (
+	StaleRefused       = "stale completion refused"
+	LateAccepted       = "late result accepted"
+	LateFailure        = "late failure counted once"
+	Reattached         = "reattachment"
+	SuccessorRevoked   = "successor without ACK revoked"
+	ClaimReplayed      = "claim replayed"
+	CrashBeforeReply   = "crash between commit and reply"
+	CrashBeforeCommit  = "crash before commit"
+	CommitUnknown      = "commit of unknown outcome"
+	DiskFull           = "disk full"
+	ExpiredAlive       = "lease expired while the worker lived"
+	SpoolReplayed      = "spool replay after restart"
+	FirstAnswerAgain   = "repeated completion given the first answer"
+	StaleBeatDropped   = "stale heartbeat dropped"
+	HostRebooted       = "job lost by reboot"
+	PoisonGuard        = "poison guard spared a job"
+	LossesSpent        = "losses spent"
+	FailuresSpent      = "failures spent"
+	CanceledRunning    = "running job canceled"
+	CanceledByLease    = "canceled by the end of the lease"
+	StoppedByContract  = "stopped by contract"
+	PreemptedGone      = "preempted job made room"
+	RefusedByAll       = "refused by every worker"
+	DependencyFailed   = "failed by its dependency"
+	NoRetryWaited      = "no-retry job waited for its worker"
+	ControlPaused      = "control plane paused"
+	LabPowerCut        = "whole-lab crash"
+	ClockStepped       = "clock step"
+	WorkerSuspended    = "suspended worker"
+	ConflictingSubmit  = "other job under a known ID refused"
+	ForgeryRefused     = "forged completion refused"
+	ResultLostUnsynced = "result lost before it was on disk"
+)
+
+// Counts is how often each state was reached.
+type Counts[S ~string] map[S]int
+
+// Add adds the counts of other to c.
+func (c Counts[S]) Add(other Counts[S]) {
+	for state, n := range other {
+		c[state] += n
+	}
+}
+
+// Rare returns those of the states that were reached fewer than least times.
+func (c Counts[S]) Rare(states []S, least int) []S {
+	var rare []S
+	for _, state := range states {
+		if c[state] < least {
+			rare = append(rare, state)
+		}
+	}
+	return rare
+}
+
+// Table formats the counts of the states, one per line, the rarest first.
+func (c Counts[S]) Table(states []S) string {
+	var b strings.Builder
+	for _, state := range slices.SortedStableFunc(slices.Values(states), func(x, y S) int { return c[x] - c[y] }) {
+		fmt.Fprintf(&b, "%9d  %s\n", c[state], state)
+	}
+	return b.String()
+}
