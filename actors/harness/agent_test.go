@@ -343,7 +343,7 @@ func (a *agent) stage(e *entry) {
 func (a *agent) complete(entries []*entry) {
 	r := entropy.CompleteRequest{Incarnation: a.inc}
 	for _, e := range entries {
-		a.w.check.reports(e)
+		a.w.check.Reported(&e.completion, e.durable)
 		if e.agent != a {
 			a.w.tally[tally.SpoolReplayed]++
 		}

@@ -1,27 +1,20 @@
 package harness
 
 import (
-	"bytes"
-	"encoding/json"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 )
 
-// checker follows the durable journal with a small model of its own, and holds
-// what was acknowledged and what was executed against it.
+// checker adds to the shared invariant checker what only the harness can observe:
+// the messages between the real actors, and when they arrive.
 type checker struct {
-	w       *world
-	seq     uint64
-	jobs    map[entropy.JobID]*jobModel
-	order   []*jobModel
-	workers map[entropy.WorkerID]*workerModel
+	*invariant.Checker
+	w        *world
+	notes    map[entropy.JobID]*jobNotes
+	renewals map[*invariant.Assignment][]*renewal
 
-	executed map[completionKey]entropy.AssignmentID
-	grants   map[claimKey]*grant
-	answers  map[entropy.AssignmentID]entropy.Verdict // the first of each completion
-
-	docs     map[string]entropy.Document // by the real Apply
 	policy   entropy.Policy
 	governed time.Duration // when it last changed
 
@@ -32,38 +25,11 @@ type checker struct {
 // span is a stretch of time; until is 0 while it lasts.
 type span struct{ from, until time.Duration }
 
-// jobModel is what the checker knows of a job.
-type jobModel struct {
-	id          entropy.JobID
-	version     uint64
-	submitted   bool
-	spec        entropy.JobSpec
-	fold        *entropy.Job // by the real Apply, from the journal's bytes
-	assignments []*assignmentModel
-	live        *assignmentModel
-	lastAcked   *assignmentModel
-	acks        int
-	failures    int
-	losses      int
-	cancelAsked bool
-	givenAway   []string      // operations that ended a wait for its silent worker
-	ended       string        // the terminal event
-	moved       time.Duration // when it last changed
-	ticked      time.Duration // when its actor last looked at its lease
-
-	executing map[*run]*host
-}
-
-// assignmentModel is what the checker knows of an assignment.
-type assignmentModel struct {
-	id       entropy.AssignmentID
-	worker   entropy.WorkerID
-	attempt  int
-	acked    bool
-	counted  string
-	decided  bool // its completion was
-	starts   int
-	renewals []*renewal
+// jobNotes is what the harness knows about a job besides its model.
+type jobNotes struct {
+	givenAway []string      // operations that ended a wait for its silent worker
+	moved     time.Duration // when it last changed
+	ticked    time.Duration // when its actor last looked at its lease
 }
 
 // renewal is a message of a worker that renewed a lease.
@@ -73,136 +39,42 @@ type renewal struct {
 	less     time.Duration // of it, as it was told
 }
 
-type workerModel struct {
-	version     uint64
-	incarnation uint64
-	fold        *entropy.Worker
-}
-
-// completionKey names what a worker executed, as its spool does.
-type completionKey struct {
-	spool string
-	seq   uint64
-}
-
-type claimKey struct {
-	worker           entropy.WorkerID
-	incarnation, seq uint64
-}
-
-// grant is what a claim was given.
-type grant struct {
-	assigned []entropy.AssignmentID
-	answered []entropy.AssignmentID // nil: not yet, or with nothing
-}
-
 func newChecker(w *world) *checker {
-	return &checker{w: w, jobs: make(map[entropy.JobID]*jobModel), workers: make(map[entropy.WorkerID]*workerModel),
-		executed: make(map[completionKey]entropy.AssignmentID), grants: make(map[claimKey]*grant),
-		answers: make(map[entropy.AssignmentID]entropy.Verdict), docs: make(map[string]entropy.Document)}
+	k := &checker{w: w, notes: make(map[entropy.JobID]*jobNotes), renewals: make(map[*invariant.Assignment][]*renewal)}
+	k.Checker = invariant.New(invariant.Config{
+		Fail:            w.fail,
+		Failed:          func() bool { return w.broken != nil },
+		Reached:         func(state string) { w.tally[hard(state)]++ },
+		BeforeJobEvent:  k.beforeJobEvent,
+		AfterOtherEvent: k.afterOtherEvent,
+		Labels:          w.labels,
+		RetryLimit:      k.retryLimit,
+	})
+	return k
 }
 
-func (k *checker) job(id entropy.JobID) *jobModel {
-	j := k.jobs[id]
-	if j == nil {
-		j = &jobModel{id: id, fold: &entropy.Job{ID: id}, executing: make(map[*run]*host)}
-		k.jobs[id] = j
-		k.order = append(k.order, j)
+func (w *world) labels(id entropy.WorkerID) (map[string]string, bool) {
+	if h := w.host(id); h != nil {
+		return h.labels, true
 	}
-	return j
+	return nil, false
 }
 
-func (k *checker) worker(id entropy.WorkerID) *workerModel {
-	m := k.workers[id]
-	if m == nil {
-		m = &workerModel{fold: &entropy.Worker{ID: id}}
-		k.workers[id] = m
+func (k *checker) notesOf(id entropy.JobID) *jobNotes {
+	n := k.notes[id]
+	if n == nil {
+		n = new(jobNotes)
+		k.notes[id] = n
 	}
-	return m
+	return n
 }
 
-func (k *checker) assignment(j entropy.JobID, id entropy.AssignmentID) *assignmentModel {
-	for _, a := range k.job(j).assignments {
-		if a.id == id {
-			return a
-		}
+// afterOtherEvent traces an event of a worker or a document, and follows the policy.
+func (k *checker) afterOtherEvent(at invariant.Place, eventType string) {
+	if p, ok := k.Document(at.Entity).(*entropy.Policy); ok {
+		k.policy, k.governed = *p, k.w.now()
 	}
-	return nil
-}
-
-func (k *checker) grant(key claimKey) *grant {
-	g := k.grants[key]
-	if g == nil {
-		g = &grant{}
-		k.grants[key] = g
-	}
-	return g
-}
-
-// promised checks that what somebody was just told is durable.
-func (k *checker) promised(what string, durable bool) {
-	if !durable {
-		k.w.fail("INV-1", "%s was acknowledged and is not in the journal", what)
-	}
-}
-
-// journaled follows one durable event.
-func (k *checker) journaled(e entropy.Event) {
-	k.seq++
-	if e.Seq != k.seq {
-		k.w.fail("INV-2", "event %d follows event %d", e.Seq, k.seq-1)
-	}
-	switch kind, id := entropy.SplitEntity(e.EntityID); kind {
-	case entropy.KindJob:
-		k.jobEvent(k.job(entropy.JobID(id)), e)
-	case entropy.KindWorker:
-		k.workerEvent(k.worker(entropy.WorkerID(id)), e)
-	default:
-		k.documentEvent(e.EntityID, e)
-	}
-}
-
-func (k *checker) workerEvent(m *workerModel, e entropy.Event) {
-	d, err := entropy.DecodeWorkerEvent(e)
-	if err == nil {
-		err = m.fold.Apply(d)
-	}
-	if m.version++; err != nil || e.Version != m.version {
-		k.w.fail("INV-2", "%s version %d after %d: %v", e.EntityID, e.Version, m.version-1, err)
-		return
-	}
-	k.w.note("  %d %s v%d %s", e.Seq, e.EntityID, e.Version, e.Type)
-	if e.Type == entropy.WorkerRegistered {
-		if d.Attrs.Incarnation <= m.incarnation {
-			k.w.fail("L-5", "%s: incarnation %d after %d", e.EntityID, d.Attrs.Incarnation, m.incarnation)
-		}
-		m.incarnation = d.Attrs.Incarnation
-	}
-}
-
-// projected compares what the journal stores of an entity with the fold of the
-// events that it stores.
-func (k *checker) projected(entity string) {
-	if k.w.broken != nil {
-		return
-	}
-	record, storedSpec, _ := k.w.disk.Record(entity)
-	var got []byte
-	switch kind, id := entropy.SplitEntity(entity); kind {
-	case entropy.KindJob:
-		j := k.job(entropy.JobID(id))
-		got = must(j.fold.EncodeRecord())
-		if spec := must(j.fold.EncodeSpec()); !bytes.Equal(spec, storedSpec) {
-			k.w.fail("INV-3", "%s: the spec %s replays as %s", entity, storedSpec, spec)
-		}
-	case entropy.KindWorker:
-		got = must(k.worker(entropy.WorkerID(id)).fold.EncodeRecord())
-	default:
-		got = must(json.Marshal(k.docs[entity]))
-	}
-	if !bytes.Equal(got, record) {
-		k.w.fail("INV-3", "%s: live %s replays as %s", entity, record, got)
-	}
+	k.w.note("  %d %s v%d %s", at.Seq, at.Entity, at.Version, eventType)
 }
 
 // listens notes that the control plane can hear from now on, or cannot.
@@ -242,11 +114,4 @@ func (k *checker) gaps(a, b time.Duration) (n int) {
 		}
 	}
 	return n
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/actors/job"
 )
@@ -84,7 +86,7 @@ func number(incarnation, seq uint64) uint64 { return incarnation<<32 | seq }
 // than all before it renews leases.
 func (c *control) beat(id entropy.WorkerID, b *entropy.Heartbeat) {
 	k, m := c.w.check, c.heard(id)
-	if b.Incarnation != k.worker(id).incarnation {
+	if b.Incarnation != k.Worker(id).Incarnation {
 		return
 	}
 	if b.Incarnation == m.incarnation && b.Seq <= m.seq {
@@ -93,9 +95,9 @@ func (c *control) beat(id entropy.WorkerID, b *entropy.Heartbeat) {
 	}
 	m.incarnation, m.seq = b.Incarnation, b.Seq
 	for _, held := range b.Held {
-		if a := k.assignment(held.JobID, held.AssignmentID); a != nil && a.worker == id {
+		if a := k.Assignment(held.JobID, held.AssignmentID); a != nil && a.Worker == id {
 			r, nth := &renewal{at: c.w.now()}, number(b.Incarnation, b.Seq)
-			m.renewing[a.id] = append(m.renewing[a.id], r)
+			m.renewing[a.ID] = append(m.renewing[a.ID], r)
 			m.promised[nth] = append(m.promised[nth], r)
 		}
 	}
@@ -110,8 +112,8 @@ func (c *control) renew(r *job.Renew) {
 		return
 	}
 	m.renewing[r.AssignmentID] = waiting[1:]
-	if live := k.job(r.JobID).live; live != nil && live.id == r.AssignmentID {
-		live.renewals = append(live.renewals, waiting[0])
+	if live := k.Job(r.JobID).Live; live != nil && live.ID == r.AssignmentID {
+		k.renewals[live] = append(k.renewals[live], waiting[0])
 	}
 }
 
@@ -120,26 +122,19 @@ func (c *control) renew(r *job.Renew) {
 func (w *world) claim(ctx context.Context, s *actors.System, h *host, r entropy.ClaimRequest) (any, error) {
 	c, asked := w.ctl, r.ClaimSeq
 	if w.mutant == ClaimAgain {
-		r.ClaimSeq = uint64(w.con.turns) // rises, and is never the same
+		r.ClaimSeq = 1<<32 + uint64(w.con.turns) // rises, and is never the same, nor one that a worker uses
 	}
 	v, err := s.Claim(ctx, r)
 	if err != nil || w.ctl != c || len(v.Assignments) == 0 {
 		return v, err
 	}
-	g := w.check.grant(claimKey{h.id, r.Incarnation, asked})
-	if g.answered != nil {
+	items := make([]entropy.Held, len(v.Assignments))
+	for i, a := range v.Assignments {
+		items[i] = entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID}
+	}
+	slices.SortFunc(items, func(a, b entropy.Held) int { return cmp.Compare(a.AssignmentID, b.AssignmentID) }) // a repeat may have another order
+	if w.check.Claimed(h.id, r.Incarnation, asked, items) {
 		w.tally[tally.ClaimReplayed]++
-	} else {
-		for _, a := range v.Assignments {
-			g.answered = append(g.answered, a.AssignmentID)
-		}
-	}
-	same := len(g.answered) == len(v.Assignments)
-	for _, a := range v.Assignments {
-		same = same && slices.Contains(g.answered, a.AssignmentID)
-	}
-	if !same {
-		w.fail("INV-8", "%s: claim (%d, %d) was answered with %v and then with %v", h.id, r.Incarnation, asked, g.answered, v.Assignments)
 	}
 	return v, nil
 }
@@ -156,22 +151,9 @@ func (w *world) complete(ctx context.Context, s *actors.System, h *host, r entro
 		return v, err
 	}
 	for i, reply := range v {
-		switch reply.Verdict {
-		case entropy.VerdictAccepted, entropy.VerdictSuperseded, entropy.VerdictRefused:
-		default:
-			continue
-		}
-		id := r.Items[i].AssignmentID
-		first, again := w.check.answers[id]
-		if again {
+		if w.check.Completed(h.id, &r.Items[i], reply.Verdict) {
 			w.tally[tally.FirstAnswerAgain]++
 		}
-		if again && first != reply.Verdict {
-			w.fail("INV-7", "%s: the completion of %s was answered %s and then %s", h.id, id, first, reply.Verdict)
-		}
-		w.check.answers[id] = reply.Verdict
-		m := w.check.assignment(r.Items[i].JobID, id)
-		w.check.promised("the completion of "+string(id), m != nil && m.decided || reply.Verdict == entropy.VerdictRefused)
 	}
 	return v, nil
 }
@@ -180,8 +162,8 @@ func (w *world) complete(ctx context.Context, s *actors.System, h *host, r entro
 func (w *world) unfenced(r entropy.CompleteRequest) entropy.CompleteRequest {
 	items := append([]entropy.Completion(nil), r.Items...)
 	for i := range items {
-		if live := w.check.job(items[i].JobID).live; live != nil && live.acked {
-			items[i].AssignmentID = live.id
+		if live := w.check.Job(items[i].JobID).Live; live != nil && live.Acked {
+			items[i].AssignmentID = live.ID
 		}
 	}
 	r.Items = items
@@ -190,88 +172,23 @@ func (w *world) unfenced(r entropy.CompleteRequest) entropy.CompleteRequest {
 
 // registered checks an answered registration.
 func (k *checker) registered(h *host, r *entropy.Registered) {
-	k.promised("the registration of "+string(h.id), k.worker(h.id).incarnation >= r.Incarnation)
+	k.Promised("the registration of "+string(h.id), k.Worker(h.id).Incarnation >= r.Incarnation)
 }
 
 // granted checks an assignment that a worker was told of.
 func (k *checker) granted(a *entropy.Assignment) {
-	k.promised("the grant of "+string(a.AssignmentID), k.assignment(a.JobID, a.AssignmentID) != nil)
+	k.Promised("the grant of "+string(a.AssignmentID), k.Assignment(a.JobID, a.AssignmentID) != nil)
 }
 
 // acked checks an answered ACK.
 func (k *checker) acked(a *entropy.Assignment) {
-	m := k.assignment(a.JobID, a.AssignmentID)
-	k.promised("the ACK of "+string(a.AssignmentID), m != nil && m.acked)
+	m := k.Assignment(a.JobID, a.AssignmentID)
+	k.Promised("the ACK of "+string(a.AssignmentID), m != nil && m.Acked)
 }
 
-// starts checks that an execution may start.
-func (k *checker) starts(h *host, a *entropy.Assignment) {
-	m := k.assignment(a.JobID, a.AssignmentID)
-	if m == nil || !m.acked {
-		k.w.fail("INV-13", "%s starts %s before its ACK is durable", h.id, a.AssignmentID)
-		return
-	}
-	if m.starts++; m.starts > 1 {
-		k.w.fail("INV-13", "%s starts %s again", h.id, a.AssignmentID)
-	}
-	if len(h.runs) >= h.slots {
-		k.w.fail("INV-12", "%s starts %s with all its %d slots taken", h.id, a.AssignmentID, h.slots)
-	}
-}
-
-// runs notes an execution that has started.
-func (k *checker) runs(h *host, r *run) {
-	k.job(r.held.JobID).executing[r] = h
-	k.overlaps(h)
-}
-
-// overlaps checks that no job that must not runs twice at once. What a sleeping
-// machine holds does not run; whether it may go on is checked when it wakes.
-func (k *checker) overlaps(h *host) {
-	for _, r := range h.runs {
-		j := k.job(r.held.JobID)
-		k.keyHeld(h, r, j)
-		for o, other := range j.executing { // the order shows only in the message
-			if o.over {
-				delete(j.executing, o)
-			} else if o != r && j.spec.Disconnect.Worker == entropy.DisconnectStop && !other.plane.paused {
-				k.w.fail("J-11", "%s runs %s of %s while %s still runs on %s", h.id, r.held.AssignmentID, j.id, o.held.AssignmentID, other.id)
-			}
-		}
-	}
-}
-
-// keyHeld checks that no other job of the same concurrency key runs.
-func (k *checker) keyHeld(h *host, r *run, j *jobModel) {
-	if j.spec.ConcurrencyKey == "" {
-		return
-	}
-	for _, other := range k.w.hosts {
-		for _, o := range other.runs {
-			if o != r && o.spec.ConcurrencyKey == j.spec.ConcurrencyKey && !other.plane.paused {
-				k.w.fail("H-9", "%s runs on %s while %s, of the same concurrency key, runs on %s", r.held.JobID, h.id, o.held.JobID, other.id)
-			}
-		}
-	}
-}
-
-// ends notes what an execution put into its worker's spool.
-func (k *checker) ends(c *entropy.Completion) {
-	k.executed[completionKey{c.SpoolID, c.CompletionSeq}] = c.AssignmentID
-}
-
-// reports checks that a result is on disk before anybody hears of it.
-func (k *checker) reports(e *entry) {
-	if !e.durable {
-		k.w.fail("W-4", "the result of %s was reported before it was on disk", e.completion.AssignmentID)
-	}
-}
-
-// forgets checks that a spool entry is deleted only once it was decided.
-func (k *checker) forgets(c *entropy.Completion) {
-	if m := k.assignment(c.JobID, c.AssignmentID); m == nil || !m.decided {
-		k.w.fail("INV-10", "the spool entry of %s was deleted and nothing in the journal decides it", c.AssignmentID)
-	}
+// starts checks the start of a run.
+func (k *checker) starts(h *host, a *entropy.Assignment, r *run) {
+	k.Started(&invariant.Run{Assignment: a, Worker: h.id, Over: func() bool { return r.over }, Suspended: func() bool { return h.plane.paused }}, h.slots)
 }
 
 // atRest reports whether everything has come to its end.
@@ -279,8 +196,8 @@ func (k *checker) atRest() bool {
 	if k.w.client.open > 0 || k.w.ctl == nil || k.w.ctl.sys == nil {
 		return false
 	}
-	for _, j := range k.order {
-		if j.submitted && j.ended == "" {
+	for _, j := range k.Jobs() {
+		if j.Submitted && j.Ended == "" {
 			return false
 		}
 	}
@@ -303,9 +220,9 @@ func (k *checker) progress() {
 		return // after a step the wall clock may be mistrusted for a minute
 	}
 	bound := 2*s.ttl + 3*s.heartbeat + 10*time.Second // beside the fabric's own: pauses of 5 s after a refused write
-	for _, j := range k.order {
-		if j.submitted && j.ended == "" && !k.waits(j) && k.w.now()-k.due(j) > bound {
-			k.w.fail("LIV-1", "%s is %s and has not moved since %s; it could since %s (version %d)", j.id, j.fold.State, j.moved, k.due(j), j.version)
+	for _, j := range k.Jobs() {
+		if j.Submitted && j.Ended == "" && !k.waits(j) && k.w.now()-k.due(j) > bound {
+			k.w.fail("LIV-1", "%s is %s and has not moved since %s; it could since %s (version %d)", j.ID, j.Fold.State, k.notesOf(j.ID).moved, k.due(j), j.Version)
 		}
 	}
 }
@@ -313,9 +230,9 @@ func (k *checker) progress() {
 // stuck names what has not come to its end.
 func (k *checker) stuck() {
 	var jobs, spools []string
-	for _, j := range k.order {
-		if j.submitted && j.ended == "" {
-			jobs = append(jobs, fmt.Sprintf("%s (%s, blocked %t, held %t, excluded %v)", j.id, j.fold.State, j.fold.Blocked, j.fold.Held, j.fold.Excluded))
+	for _, j := range k.Jobs() {
+		if j.Submitted && j.Ended == "" {
+			jobs = append(jobs, fmt.Sprintf("%s (%s, blocked %t, held %t, excluded %v)", j.ID, j.Fold.State, j.Fold.Blocked, j.Fold.Held, j.Fold.Excluded))
 		}
 	}
 	for _, h := range k.w.hosts {
@@ -334,39 +251,40 @@ func (k *checker) stuck() {
 }
 
 // due returns when a job that waits for nothing else should have begun to move.
-func (k *checker) due(j *jobModel) time.Duration {
-	at := max(j.moved, k.w.healed, k.trouble)
+func (k *checker) due(j *invariant.Job) time.Duration {
+	notes := k.notesOf(j.ID)
+	at := max(notes.moved, k.w.healed, k.trouble)
 	later := func(t *time.Time) {
 		if t != nil {
 			at = max(at, t.Sub(k.w.began))
 		}
 	}
-	switch j.fold.State {
+	switch j.Fold.State {
 	case entropy.Scheduled:
-		later(j.spec.NotBefore)
+		later(j.Spec.NotBefore)
 	case entropy.Retrying:
-		later(j.fold.RetryAt)
+		later(j.Fold.RetryAt)
 	case entropy.Lost:
-		if later(j.fold.RetryAt); j.fold.RetryAt == nil {
-			at += j.spec.Retry.LostTimeout.D()
+		if later(j.Fold.RetryAt); j.Fold.RetryAt == nil {
+			at += j.Spec.Retry.LostTimeout.D()
 		}
 	case entropy.Running:
 		at += max(k.w.shape.longestRun, longest*k.w.shape.ttl)
 	case entropy.Assigned:
-		at += j.spec.AckTimeoutOrDefault()
+		at += j.Spec.AckTimeoutOrDefault()
 	case entropy.Pending:
 		if !k.room(j) {
 			at = k.w.now()
-			j.moved = max(j.moved, at) // its wait begins when there is room
+			notes.moved = max(notes.moved, at) // its wait begins when there is room
 		}
 	}
 	return at
 }
 
 // room reports whether a worker that may run the job has a free slot.
-func (k *checker) room(j *jobModel) bool {
+func (k *checker) room(j *invariant.Job) bool {
 	for _, h := range k.w.hosts {
-		if h.agent != nil && j.spec.Matches(h.labels) && len(h.runs)+len(h.agent.claimed) < h.slots && !j.fold.Excludes(h.id) && !h.agent.drain {
+		if h.agent != nil && j.Spec.Matches(h.labels) && len(h.runs)+len(h.agent.claimed) < h.slots && !j.Fold.Excludes(h.id) && !h.agent.drain {
 			return true
 		}
 	}
@@ -382,25 +300,4 @@ func (w *world) patience() time.Duration {
 	}
 	attempts := 6*(w.shape.jobs+4)/slots + 6
 	return 5*time.Minute + time.Duration(attempts)*(max(w.shape.longestRun, longest*w.shape.ttl)+10*time.Second)
-}
-
-// final checks the whole once more: every job's record, as a restart would find
-// it, and the fold of all events.
-func (k *checker) final() {
-	if int(k.seq) != len(k.w.disk.Log()) {
-		k.w.fail("INV-2", "the journal has %d events, %d were written", len(k.w.disk.Log()), k.seq)
-	}
-	for _, j := range k.order {
-		if !j.submitted {
-			continue
-		}
-		record, _, ok := k.w.disk.Record(entropy.Entity(entropy.KindJob, string(j.id)))
-		if !ok {
-			k.w.fail("INV-1", "%s is gone", j.id)
-			continue
-		}
-		if fold := string(must(j.fold.EncodeRecord())); fold != string(record) {
-			k.w.fail("INV-3", "%s: the record %s replays as %s", j.id, record, fold)
-		}
-	}
 }

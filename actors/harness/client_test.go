@@ -161,7 +161,7 @@ func (cl *client) submit(subs []entropy.Submission) {
 			case r.Error != nil:
 				cl.w.fail("INV-4", "the submission of %s was refused: %v", r.ID, r.Error)
 			default:
-				cl.w.check.promised("the submission of "+string(r.ID), cl.w.check.job(r.ID).submitted)
+				cl.w.check.Promised("the submission of "+string(r.ID), cl.w.check.Job(r.ID).Submitted)
 				cl.known[r.ID] = true
 			}
 		}
@@ -202,7 +202,7 @@ func (cl *client) cancel(id entropy.JobID, op string) {
 	cl.call("cancel "+string(id), func(ctx context.Context, s *actors.System) (any, error) {
 		return s.Cancel(ctx, id, entropy.Operation{ID: op})
 	}, func(_ any, err error) {
-		j := cl.w.check.job(id)
+		j := cl.w.check.Job(id)
 		switch entropy.ErrorCode(err) {
 		case entropy.CodeNotFound: // its submission has not arrived yet
 			if known {
@@ -210,9 +210,9 @@ func (cl *client) cancel(id entropy.JobID, op string) {
 			}
 			cl.begin(time.Second, func() { cl.cancel(id, op) })
 		case "":
-			cl.w.check.promised("the cancellation of "+string(id), j.cancelAsked || j.ended == entropy.JobCanceled)
+			cl.w.check.Promised("the cancellation of "+string(id), j.CancelAsked || j.Ended == entropy.JobCanceled)
 		case entropy.CodeConflict:
-			cl.w.check.promised("the end of "+string(id), j.ended != "")
+			cl.w.check.Promised("the end of "+string(id), j.Ended != "")
 		default:
 			cl.w.fail("J-14", "the cancellation of %s: %v", id, err)
 		}
@@ -233,11 +233,11 @@ func (cl *client) retry(id entropy.JobID, op string, patience int) {
 		case "":
 			again := v.(*entropy.Job)
 			if again.ID == id {
-				cl.w.check.promised("the end of the wait for the worker of "+string(id), slices.Contains(cl.w.check.job(id).givenAway, op))
+				cl.w.check.Promised("the end of the wait for the worker of "+string(id), slices.Contains(cl.w.check.notesOf(id).givenAway, op))
 				return
 			}
-			j := cl.w.check.job(again.ID)
-			cl.w.check.promised("the retry of "+string(id), j.submitted && j.spec.RetryOf == id)
+			j := cl.w.check.Job(again.ID)
+			cl.w.check.Promised("the retry of "+string(id), j.Submitted && j.Spec.RetryOf == id)
 			cl.w.tally[Retried]++
 		default:
 			cl.w.fail("J-2", "the retry of %s: %v", id, err)

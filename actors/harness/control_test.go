@@ -55,7 +55,7 @@ func (c conducting) Deliver(actor string, msg any) {
 		}
 	}
 	if kind, id := entropy.SplitEntity(actor); kind == entropy.KindJob && fmt.Sprintf("%T", msg) == "job.tick" {
-		w.check.job(entropy.JobID(id)).ticked = w.now()
+		w.check.notesOf(entropy.JobID(id)).ticked = w.now()
 	}
 }
 

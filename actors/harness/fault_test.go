@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
@@ -145,17 +146,17 @@ func (w *world) forge() {
 	if h.agent == nil || h.agent.inc == 0 {
 		return
 	}
-	var target *assignmentModel
+	var target *invariant.Assignment
 	var id entropy.JobID
-	for _, j := range w.check.order {
-		if j.live != nil && j.live.worker != h.id {
-			target, id = j.live, j.id
+	for _, j := range w.check.Jobs() {
+		if j.Live != nil && j.Live.Worker != h.id {
+			target, id = j.Live, j.ID
 		}
 	}
 	if target == nil {
 		return
 	}
-	r := entropy.CompleteRequest{Incarnation: h.agent.inc, Items: []entropy.Completion{{JobID: id, AssignmentID: target.id,
+	r := entropy.CompleteRequest{Incarnation: h.agent.inc, Items: []entropy.Completion{{JobID: id, AssignmentID: target.ID,
 		SpoolID: h.spoolID, CompletionSeq: 1 << 40, Outcome: entropy.OutcomeSucceeded}}}
 	q := &request{w: w, link: &h.link, from: h.agent.plane, what: "forged completion", ctx: as(entropy.RoleWorker, string(h.id)), limit: timeout,
 		do: func(ctx context.Context, s *actors.System) (any, error) {
@@ -164,7 +165,7 @@ func (w *world) forge() {
 				w.tally[tally.ForgeryRefused]++
 			}
 			if err == nil && (v[0].Verdict == entropy.VerdictAccepted || v[0].Verdict == entropy.VerdictSuperseded) {
-				w.fail("INV-14", "%s reported the completion of %s, which is not its own, and was answered %s", h.id, target.id, v[0].Verdict)
+				w.fail("INV-14", "%s reported the completion of %s, which is not its own, and was answered %s", h.id, target.ID, v[0].Verdict)
 			}
 			return v, err
 		}, heard: func(any, error) {}}

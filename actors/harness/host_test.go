@@ -112,7 +112,7 @@ func (h *host) suspend(d time.Duration) {
 		for _, r := range slices.Clone(h.runs) { // the supervisor looks at the clock before anything else
 			h.keepContract(r)
 		}
-		h.w.check.overlaps(h)
+		h.w.check.Resumed(h.id)
 	})
 }
 
@@ -165,9 +165,8 @@ func (h *host) start(a *entropy.Assignment, trust time.Duration) {
 		return
 	}
 	w.note("%s starts %s %s", h.id, a.JobID, w.trace.short(string(a.AssignmentID)))
-	w.check.starts(h, a)
+	w.check.starts(h, a, r)
 	h.runs = append(h.runs, r)
-	w.check.runs(h, r)
 	took := w.between(10*time.Millisecond, w.shape.longestRun)
 	if long := w.isolate(h); long > 0 {
 		took = long
@@ -254,7 +253,7 @@ func (h *host) finish(r *run, c entropy.Completion) {
 	c.JobID, c.AssignmentID, c.SpoolID, c.CompletionSeq = r.held.JobID, r.held.AssignmentID, h.spoolID, h.spooled
 	e := &entry{completion: c, agent: h.agent}
 	h.spool = append(h.spool, e)
-	w.check.ends(&c)
+	w.check.Spooled(&c)
 	w.note("%s ended %s %s: %s %s", h.id, c.JobID, w.trace.short(string(c.AssignmentID)), c.Outcome, c.Reason)
 	took := w.between(0, 4*w.shape.fsync)
 	if w.chaos && w.chance(3*w.shape.slowSync) {
@@ -283,7 +282,7 @@ func (h *host) wakeAgent() {
 
 // forget deletes a spool entry, which only a decision of the control plane allows.
 func (h *host) forget(e *entry) {
-	h.w.check.forgets(&e.completion)
+	h.w.check.Forgotten(&e.completion)
 	h.spool = slices.DeleteFunc(h.spool, func(o *entry) bool { return o == e })
 }
 

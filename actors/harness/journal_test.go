@@ -194,9 +194,11 @@ func (j *journal) commit(batch []*appending) {
 				w.fail("INV-2", "%v", err)
 			}
 			for _, e := range events {
-				w.check.journaled(e)
+				w.check.Event(e)
 			}
-			w.check.projected(a.changes[i].Entity)
+			if record, spec, ok := j.disk.Record(a.changes[i].Entity); ok {
+				w.check.Record(a.changes[i].Entity, record, spec)
+			}
 		}
 		a.pos = j.Position()
 	}

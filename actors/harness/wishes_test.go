@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 )
 
 // This file holds what clients wish beside that jobs run: that some wait, go
@@ -50,7 +51,7 @@ func (cl *client) hold(id entropy.JobID) {
 		op := cl.w.name("hold")
 		cl.treat("hold", id, func(ctx context.Context, s *actors.System) (*entropy.Job, error) {
 			return s.Hold(ctx, id, entropy.Operation{ID: op})
-		}, func(j *jobModel) bool { return j.fold.Held }, func() {
+		}, func(j *invariant.Job) bool { return j.Fold.Held }, func() {
 			if people--; people > 0 { // the other finds it held
 				return
 			}
@@ -63,7 +64,7 @@ func (cl *client) hold(id entropy.JobID) {
 func (cl *client) release(id entropy.JobID, op string) {
 	cl.treat("release", id, func(ctx context.Context, s *actors.System) (*entropy.Job, error) {
 		return s.Release(ctx, id, entropy.Operation{ID: op})
-	}, func(j *jobModel) bool { return !j.fold.Held }, func() {})
+	}, func(j *invariant.Job) bool { return !j.Fold.Held }, func() {})
 }
 
 // prioritize gives a job another priority.
@@ -71,24 +72,24 @@ func (cl *client) prioritize(id entropy.JobID) {
 	op, priority := cl.w.name("prioritize"), cl.w.rng.IntN(20)
 	cl.treat("prioritize", id, func(ctx context.Context, s *actors.System) (*entropy.Job, error) {
 		return s.Prioritize(ctx, id, priority, entropy.Operation{ID: op})
-	}, func(j *jobModel) bool { return j.fold.Priority() == priority }, func() {})
+	}, func(j *invariant.Job) bool { return j.Fold.Priority() == priority }, func() {})
 }
 
 // treat asks something about a job. So must be durable when it is acknowledged,
 // unless the job has ended.
-func (cl *client) treat(verb string, id entropy.JobID, do func(ctx context.Context, s *actors.System) (*entropy.Job, error), so func(j *jobModel) bool, then func()) {
+func (cl *client) treat(verb string, id entropy.JobID, do func(ctx context.Context, s *actors.System) (*entropy.Job, error), so func(j *invariant.Job) bool, then func()) {
 	cl.call(verb+" "+string(id), func(ctx context.Context, s *actors.System) (any, error) {
 		return do(ctx, s)
 	}, func(_ any, err error) {
-		j := cl.w.check.job(id)
+		j := cl.w.check.Job(id)
 		switch entropy.ErrorCode(err) {
 		case entropy.CodeNotFound: // it has not arrived yet
 			cl.begin(time.Second, func() { cl.treat(verb, id, do, so, then) })
 		case "":
-			cl.w.check.promised("the "+verb+" of "+string(id), so(j) || j.ended != "")
+			cl.w.check.Promised("the "+verb+" of "+string(id), so(j) || j.Ended != "")
 			then()
 		case entropy.CodeConflict:
-			cl.w.check.promised("the end of "+string(id), j.ended != "")
+			cl.w.check.Promised("the end of "+string(id), j.Ended != "")
 		default:
 			cl.w.fail("J-14", "%s of %s: %v", verb, id, err)
 		}
@@ -109,7 +110,7 @@ func (cl *client) govern() {
 	}, func(v any, err error) {
 		switch entropy.ErrorCode(err) {
 		case "":
-			cl.w.check.promised("the policy", cl.w.check.policy.Version >= v.(entropy.Policy).Version)
+			cl.w.check.Promised("the policy", cl.w.check.policy.Version >= v.(entropy.Policy).Version)
 			cl.w.tally[PolicyChanged]++
 		case entropy.CodeConflict: // somebody else was first
 		default:
@@ -118,74 +119,37 @@ func (cl *client) govern() {
 	})
 }
 
-// documentEvent follows one durable event of a document.
-func (k *checker) documentEvent(entity string, e entropy.Event) {
-	d := k.docs[entity]
-	if d == nil {
-		if d = entropy.NewDocument(entity); d == nil {
-			k.w.fail("INV-2", "event %d is of the unknown entity %s", e.Seq, entity)
-			return
-		}
-		k.docs[entity] = d
+// hasCPUs checks an assignment against the CPUs that the host really has. Unlike the
+// shared check of capacity, it also counts leases that were reattached.
+func (k *checker) hasCPUs(j *invariant.Job, w entropy.WorkerID) {
+	h := k.w.host(w)
+	if h == nil || j.Spec.Resources == nil {
+		return
 	}
-	_, before := d.Entity()
-	if err := d.Apply(e); err != nil || e.Version != before+1 {
-		k.w.fail("INV-2", "%s version %d after %d: %v", entity, e.Version, before, err)
-	}
-	if p, ok := d.(*entropy.Policy); ok {
-		k.policy, k.governed = *p, k.w.now()
-	}
-	k.w.note("  %d %s v%d %s", e.Seq, entity, e.Version, e.Type)
-}
-
-// mayStart checks what an assigned job had to wait for.
-func (k *checker) mayStart(j *jobModel, w entropy.WorkerID) {
-	if j.fold.Held || j.fold.Blocked {
-		k.w.fail("J-14", "%s is assigned though it is held (%t) or waits for others (%t)", j.id, j.fold.Held, j.fold.Blocked)
-	}
-	for _, d := range j.spec.After {
-		if up := k.job(d.Job); up.ended == "" || d.On != entropy.OnEnd && up.ended != entropy.JobSucceeded {
-			k.w.fail("J-10", "%s is assigned, and %s, which it waits for, has not ended as it should (%q)", j.id, d.Job, up.ended)
+	used := j.Spec.Resources["cpu"]
+	for _, o := range k.Jobs() {
+		if o != j && o.Live != nil && o.Live.Worker == w {
+			used += o.Spec.Resources["cpu"]
 		}
 	}
-	used := make(entropy.Resources)
-	for _, o := range k.order {
-		if o == j || o.live == nil {
-			continue
-		}
-		if o.spec.ConcurrencyKey != "" && o.spec.ConcurrencyKey == j.spec.ConcurrencyKey {
-			k.w.fail("H-9", "%s and %s hold the concurrency key %s", o.id, j.id, j.spec.ConcurrencyKey)
-		}
-		if o.live.worker == w {
-			used["cpu"] += o.spec.Resources["cpu"]
-		}
-	}
-	if used["cpu"] += j.spec.Resources["cpu"]; used["cpu"] > k.w.host(w).cpu && j.spec.Resources != nil {
-		k.w.fail("INV-12", "%s is assigned to %s, whose leases then take %s of its %s CPUs", j.id, w, used["cpu"], k.w.host(w).cpu)
+	if used > h.cpu {
+		k.w.fail("INV-12", "%s is assigned to %s, whose leases then take %s of its %s CPUs", j.ID, w, used, h.cpu)
 	}
 }
 
-// requeued checks that no more jobs are tried again than the policy allows.
-func (k *checker) requeued(j *jobModel) {
-	if k.policy.MaxRetrying == 0 || k.w.now()-k.governed < 5*time.Second {
-		return // a lower limit lets go on what is under way
+// retryLimit returns the policy's limit of retries, or 0 while it may be exceeded.
+func (k *checker) retryLimit() int {
+	if k.w.now()-k.governed < 5*time.Second || !k.settled() {
+		return 0 // a lower limit lets go on what is under way
 	}
-	n := 0
-	for _, o := range k.order {
-		if o == j || o.fold.Retried() {
-			n++
-		}
-	}
-	if n > k.policy.MaxRetrying && k.settled() {
-		k.w.fail("J-7", "%s is queued again as the %dth, and the policy allows %d", j.id, n, k.policy.MaxRetrying)
-	}
+	return k.policy.MaxRetrying
 }
 
 // settled reports whether nobody took up a retry slot otherwise than by asking:
 // one that is preempted, released or reattached keeps what it had.
 func (k *checker) settled() bool {
-	for _, o := range k.order {
-		if o.fold.Retried() && (o.fold.PreemptRequested || o.assignments[len(o.assignments)-1] != o.live && o.live != nil) {
+	for _, o := range k.Jobs() {
+		if o.Fold.Retried() && (o.Fold.PreemptRequested || o.Assignments[len(o.Assignments)-1] != o.Live && o.Live != nil) {
 			return false
 		}
 	}
@@ -194,6 +158,6 @@ func (k *checker) settled() bool {
 
 // waits reports whether a job may have to wait for others, for longer than
 // anybody can tell.
-func (k *checker) waits(j *jobModel) bool {
-	return len(j.spec.After) > 0 || j.spec.ConcurrencyKey != "" || j.spec.Resources != nil || j.fold.Held || k.policy.MaxRetrying > 0
+func (k *checker) waits(j *invariant.Job) bool {
+	return len(j.Spec.After) > 0 || j.Spec.ConcurrencyKey != "" || j.Spec.Resources != nil || j.Fold.Held || k.policy.MaxRetrying > 0
 }

@@ -161,7 +161,7 @@ func (w *world) watch() {
 			w.check.progress()
 		}
 		if !w.chaos && w.check.atRest() {
-			w.check.final()
+			w.check.Final(uint64(len(w.disk.Log())), w.disk.Record)
 			w.over = true
 			return
 		}

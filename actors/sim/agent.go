@@ -92,7 +92,7 @@ func (a *agent) tryRegister(nonce string) {
 }
 
 func (a *agent) registered(r *entropy.Registered) {
-	a.w.check.promised("registration", a.w.check.incarnation(r.WorkerID) >= r.Incarnation)
+	a.w.check.Promised("registration", a.w.check.Worker(r.WorkerID).Incarnation >= r.Incarnation)
 	a.inc = r.Incarnation
 	for _, h := range r.Held {
 		if h.Verdict == entropy.VerdictStop {
@@ -168,7 +168,7 @@ func (a *agent) tryClaim(r *entropy.ClaimRequest) {
 
 // take accepts an assignment or refuses it.
 func (a *agent) take(item *entropy.Assignment) {
-	a.w.check.promised("the grant of "+string(item.AssignmentID), a.w.check.assignment(item.JobID, item.AssignmentID) != nil)
+	a.w.check.Promised("the grant of "+string(item.AssignmentID), a.w.check.Assignment(item.JobID, item.AssignmentID) != nil)
 	a.claimed = append(a.claimed, item.AssignmentID)
 	switch {
 	case a.wk.refuses(item.JobID):
@@ -222,8 +222,8 @@ func (a *agent) ack(item *entropy.Assignment, first time.Duration) {
 		case err != nil && retryable(err):
 			return // the next try will tell
 		case err == nil && v.(*entropy.ItemResult).Error == nil: // every copy of the answer says so
-			acked := a.w.check.assignment(item.JobID, item.AssignmentID)
-			a.w.check.promised("the ACK of "+string(item.AssignmentID), acked != nil && acked.lead().acked)
+			acked := a.w.check.Assignment(item.JobID, item.AssignmentID)
+			a.w.check.Promised("the ACK of "+string(item.AssignmentID), acked != nil && acked.Lead().Acked)
 			// An answer that was overtaken by another has no say any more.
 			if slices.Contains(a.claimed, item.AssignmentID) || a.w.mutant(StartTwice) {
 				a.wk.start(item, first+a.trusted())
@@ -267,7 +267,7 @@ func (a *agent) report() {
 
 func (a *agent) send(e *entry) {
 	e.sending = true
-	a.w.check.reports(e)
+	a.w.check.Reported(&e.completion, e.durable)
 	if e.agent != a {
 		a.w.tally[SpoolReplayed]++
 	}
@@ -277,9 +277,10 @@ func (a *agent) send(e *entry) {
 	r := &entropy.CompleteRequest{Incarnation: a.inc, Items: []entropy.Completion{e.completion}}
 	a.call(r, timeout, func(v any, err error, answered bool) {
 		if answered && err == nil {
-			switch v.(*entropy.CompletionReply).Verdict {
+			switch verdict := v.(*entropy.CompletionReply).Verdict; verdict {
 			case entropy.VerdictAccepted, entropy.VerdictSuperseded, entropy.VerdictRefused:
 				a.wk.forget(e)
+				a.w.check.Completed(a.wk.id, &e.completion, verdict)
 				return
 			case entropy.VerdictNotFound:
 				a.w.fail(Durability, "the control plane knows nothing of %s", e.completion.AssignmentID)

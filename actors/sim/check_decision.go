@@ -10,7 +10,7 @@ import (
 
 // decided looks at a decision about a job before it is written.
 func (k *checker) decided(j *entropy.Job, cmd entropy.JobCommand, d *entropy.Decision) {
-	m := k.job(j.ID)
+	m := k.timesOf(k.Job(j.ID))
 	switch x := cmd.(type) {
 	case entropy.EndLease:
 		k.leaseEnds(j, &x)
@@ -62,7 +62,7 @@ func (k *checker) completed(j *entropy.Job, m *entropy.Complete, d *entropy.Deci
 // woken checks that a wait that is a duration was as long by the true time (no
 // restart in between, which knows no better), and that what names a time of day
 // did not act on a clock that was just set.
-func (k *checker) woken(m *jobModel, j *entropy.Job, d *entropy.Decision) {
+func (k *checker) woken(m *jobTimes, j *entropy.Job, d *entropy.Decision) {
 	const tolerance = 10 * time.Millisecond
 	now := k.w.now
 	e := &d.Events[0]
@@ -92,7 +92,7 @@ func (k *checker) patient(j *entropy.Job) {
 	const tolerance = 10 * time.Millisecond
 	k.w.tally[SilentGivenUp]++
 	t, after := j.Awaited(), j.Spec.Disconnect.ReassignAfter.D()
-	silence := k.listened() - k.assignment(j.ID, t.AssignmentID).renewedAt
+	silence := k.listened() - k.renewedAt[k.Assignment(j.ID, t.AssignmentID)]
 	if k.w.ctl.silence(t.WorkerID) > 0 && silence < after-tolerance {
 		k.w.fail(ContractKept, "%s is given away after %s of its worker's silence, it is to wait for %s", j.ID, silence, after)
 	}
@@ -105,14 +105,12 @@ func (k *checker) leaseEnds(j *entropy.Job, m *entropy.EndLease) {
 		return
 	}
 	const tolerance = 10 * time.Millisecond
-	a := k.assignment(j.ID, m.AssignmentID)
-	if since := k.listened() - a.renewedAt; l.Acked && since < l.TTL.D()-tolerance {
+	a := k.Assignment(j.ID, m.AssignmentID)
+	if since := k.listened() - k.renewedAt[a]; l.Acked && since < l.TTL.D()-tolerance {
 		k.w.fail(ListeningTime, "the lease of %s %s ended %s of listening time after its renewal, its TTL is %s", j.ID, l.AssignmentID, since, l.TTL)
 	}
-	for _, x := range k.executing {
-		if x.run.held.AssignmentID == m.AssignmentID && !x.run.over {
-			k.w.tally[ExpiredAlive]++
-		}
+	if k.Executing(m.AssignmentID) {
+		k.w.tally[ExpiredAlive]++
 	}
 }
 
@@ -122,7 +120,7 @@ func (k *checker) picked(c *control, w *entropy.Worker, chosen []planner.Choice)
 	if len(chosen) == 0 {
 		return
 	}
-	if m := k.worker(w.ID).fold; m.Draining || m.Quarantined {
+	if m := k.Worker(w.ID).Fold; m.Draining || m.Quarantined {
 		k.w.fail(DrainKept, "%s takes no work and is given %s", w.ID, chosen[0].ID)
 	}
 	if own, _ := orders(c.planner); own || k.w.shape.reserves || k.w.shape.preempts { // who has a reservation goes first

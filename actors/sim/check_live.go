@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 )
 
 // bound is how soon after the healing everything that can go on must: two leases
@@ -33,8 +34,8 @@ func (k *checker) advances(c *control) {
 		}
 	}
 	var rooms map[entropy.WorkerID]*room // made when they are needed
-	for _, j := range k.order {
-		if j.submitted && j.ended == "" && w.now-j.eventAt > bound {
+	for _, j := range k.Jobs() {
+		if j.Submitted && j.Ended == "" && w.now-k.timesOf(j).eventAt > bound {
 			if rooms == nil {
 				rooms = c.rooms()
 			}
@@ -44,25 +45,26 @@ func (k *checker) advances(c *control) {
 }
 
 // advance fails when a job could have gone on all the time.
-func (k *checker) advance(c *control, rooms map[entropy.WorkerID]*room, j *jobModel) {
+func (k *checker) advance(c *control, rooms map[entropy.WorkerID]*room, j *invariant.Job) {
+	t := k.timesOf(j)
 	switch {
 	case k.waits(c, rooms, j):
-		j.stuckSince = 0
-	case j.stuckSince == 0:
-		j.stuckSince = k.w.now
-	case k.w.now-j.stuckSince > k.bound():
-		invariant := Advance
-		if j.spec.Nodes != nil && j.fold.State == entropy.Pending {
-			invariant = SeveralAdvance
+		t.stuckSince = 0
+	case t.stuckSince == 0:
+		t.stuckSince = k.w.now
+	case k.w.now-t.stuckSince > k.bound():
+		broken := Advance
+		if j.Spec.Nodes != nil && j.Fold.State == entropy.Pending {
+			broken = SeveralAdvance
 		}
-		k.w.fail(invariant, "%s is %s and nothing has happened to it since %s, though it could go on since %s", j.id, j.fold.State, j.eventAt, j.stuckSince)
+		k.w.fail(broken, "%s is %s and nothing has happened to it since %s, though it could go on since %s", j.ID, j.Fold.State, t.eventAt, t.stuckSince)
 	}
 }
 
 // waits reports whether a job has a reason to stand still.
-func (k *checker) waits(c *control, rooms map[entropy.WorkerID]*room, j *jobModel) bool {
-	w, f := k.w, j.fold
-	since := w.now - j.eventAt
+func (k *checker) waits(c *control, rooms map[entropy.WorkerID]*room, j *invariant.Job) bool {
+	w, f := k.w, j.Fold
+	since := w.now - k.timesOf(j).eventAt
 	if names(f) && (f.State == entropy.Scheduled || f.State == entropy.Lost || f.State == entropy.Retrying) && (c.clock.unsettled || f.WakeAt().After(c.now())) {
 		return f.State != entropy.Scheduled || !f.Blocked || k.upstream(j)
 	}
@@ -75,7 +77,7 @@ func (k *checker) waits(c *control, rooms map[entropy.WorkerID]*room, j *jobMode
 	case entropy.Assigned:
 		return since <= f.Spec.AckTimeoutOrDefault()
 	case entropy.Running:
-		return !slices.ContainsFunc(j.live.crew(), func(m *assignmentModel) bool { return !m.ended && !k.alive(m.id) })
+		return !slices.ContainsFunc(j.Live.Crew(), func(m *invariant.Assignment) bool { return !m.Ended && !k.alive(m.ID) })
 	case entropy.Lost:
 		return since <= lasting(f)
 	case entropy.Retrying:
@@ -85,9 +87,9 @@ func (k *checker) waits(c *control, rooms map[entropy.WorkerID]*room, j *jobMode
 }
 
 // upstream reports whether a job waits for another that has not ended.
-func (k *checker) upstream(j *jobModel) bool {
-	for _, d := range j.spec.After {
-		if k.job(d.Job).ended == "" {
+func (k *checker) upstream(j *invariant.Job) bool {
+	for _, d := range j.Spec.After {
+		if k.Job(d.Job).Ended == "" {
 			return true
 		}
 	}
@@ -135,7 +137,7 @@ func (k *checker) alive(id entropy.AssignmentID) bool {
 
 // atRest reports whether everything has come to its end.
 func (k *checker) atRest() bool {
-	if k.w.client.open > 0 || k.open > 0 {
+	if k.w.client.open > 0 || k.Open() > 0 {
 		return false
 	}
 	for _, wk := range k.w.workers {
@@ -148,40 +150,28 @@ func (k *checker) atRest() bool {
 
 // final checks the whole once more: every job's record, as a restart would find it.
 func (k *checker) final() {
-	if k.seq != k.w.disk.seq {
-		k.w.fail(Contiguity, "the journal has %d events, %d were written", k.w.disk.seq, k.seq)
-	}
-	for _, j := range k.order {
-		h := k.w.disk.heads[entropy.Entity(entropy.KindJob, string(j.id))]
+	k.Final(k.w.disk.seq, func(entity string) (record, spec []byte, ok bool) {
+		h := k.w.disk.heads[entity]
 		if h == nil {
-			k.w.fail(Durability, "%s is gone", j.id)
-			continue
+			return nil, nil, false
 		}
-		if live := k.w.ctl.jobs[j.id]; live == nil {
-			k.w.fail(Determinism, "%s: the control plane has forgotten it", j.id)
+		return h.record, h.spec, true
+	})
+	for _, j := range k.Jobs() {
+		if live := k.w.ctl.jobs[j.ID]; live == nil {
+			k.w.fail(Determinism, "%s: the control plane has forgotten it", j.ID)
 		} else {
-			k.sameJob("the control plane's "+string(j.id), live.job, j.fold)
+			k.sameJob("the control plane's "+string(j.ID), live.job, j.Fold)
 		}
-		k.readsBack(j, h)
-	}
-}
-
-func (k *checker) readsBack(j *jobModel, h *head) {
-	if h.record == nil {
-		return
-	}
-	back := must(entropy.DecodeJob(h.record, h.spec))
-	if again := must(back.EncodeRecord()); string(again) != string(h.record) {
-		k.w.fail(Determinism, "%s: the record %s reads back as %s", j.id, h.record, again)
 	}
 }
 
 // unrest names what did not come to its end in time.
 func (k *checker) unrest() {
 	var stuck []string
-	for _, j := range k.order {
-		if j.ended == "" {
-			stuck = append(stuck, string(j.id)+" ("+string(j.fold.State)+")")
+	for _, j := range k.Jobs() {
+		if j.Ended == "" {
+			stuck = append(stuck, string(j.ID)+" ("+string(j.Fold.State)+")")
 		}
 	}
 	for _, wk := range k.w.workers {
@@ -189,9 +179,9 @@ func (k *checker) unrest() {
 			stuck = append(stuck, "the spool of "+string(wk.id))
 		}
 	}
-	invariant := Baseline
+	broken := Baseline
 	if k.compete() {
-		invariant = SeveralAdvance
+		broken = SeveralAdvance
 	}
-	k.w.fail(invariant, "%s after the healing there is no rest: %d calls of the client are open; %s", k.w.now-k.w.healedAt, k.w.client.open, strings.Join(stuck, ", "))
+	k.w.fail(broken, "%s after the healing there is no rest: %d calls of the client are open; %s", k.w.now-k.w.healedAt, k.w.client.open, strings.Join(stuck, ", "))
 }

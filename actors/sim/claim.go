@@ -79,7 +79,7 @@ func (s *session) replay(m *entropy.ClaimRequest, items []entropy.Held, reply fu
 	if len(items) > 0 {
 		s.c.w.tally[ClaimReplayed]++
 	}
-	s.c.w.check.claimed(s.id, m.Incarnation, m.ClaimSeq, items)
+	s.c.w.check.Claimed(s.id, m.Incarnation, m.ClaimSeq, items)
 	reply(out, nil)
 }
 
@@ -89,7 +89,7 @@ func (s *session) answer(cl *openClaim) {
 	for _, a := range cl.granted {
 		cl.items = append(cl.items, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
 	}
-	s.c.w.check.claimed(s.id, s.worker.Incarnation, cl.seq, cl.items)
+	s.c.w.check.Claimed(s.id, s.worker.Incarnation, cl.seq, cl.items)
 	for _, reply := range cl.waiters {
 		reply(out, nil)
 	}

@@ -77,13 +77,13 @@ func (cl *client) submit(sub entropy.Submission) {
 			cl.w.fail(SubmitIdempotency, "the submission of %s was refused: %v", sub.ID, err)
 			return
 		}
-		cl.w.check.promised("the submission of "+string(sub.ID), cl.w.check.job(sub.ID).submitted)
+		cl.w.check.Promised("the submission of "+string(sub.ID), cl.w.check.Job(sub.ID).Submitted)
 	})
 }
 
 // impostor submits another job under an ID that is taken, if it is by then.
 func (cl *client) impostor(sub entropy.Submission) {
-	if !cl.w.check.job(sub.ID).submitted {
+	if !cl.w.check.Job(sub.ID).Submitted {
 		cl.open--
 		return
 	}
@@ -107,13 +107,13 @@ func (cl *client) wish(id entropy.JobID, cmd entropy.JobCommand, then func()) {
 
 func (cl *client) tryWish(id entropy.JobID, cmd entropy.JobCommand, op string, then func()) {
 	cl.call(&wishRequest{id, cmd, op}, func(v any, err error) {
-		j := cl.w.check.job(id)
+		j := cl.w.check.Job(id)
 		switch entropy.ErrorCode(err) {
 		case entropy.CodeNotFound: // its submission has not arrived yet
 			cl.w.after(time.Second, func() { cl.tryWish(id, cmd, op, then) })
 			return
 		case entropy.CodeConflict:
-			cl.w.check.promised("the end of "+string(id), j.ended != "")
+			cl.w.check.Promised("the end of "+string(id), j.Ended != "")
 		case "":
 			cl.w.check.granted(j, cmd)
 		}
@@ -171,7 +171,7 @@ func (cl *client) operate() {
 // patrol resumes, after the healing, the workers that have failed their probation.
 func (cl *client) patrol() {
 	for _, wk := range cl.w.workers {
-		if cl.w.check.worker(wk.id).fold.Quarantined {
+		if cl.w.check.Worker(wk.id).Fold.Quarantined {
 			cl.w.tally[ProbationFailed]++
 			cl.open++
 			cl.call(&operateRequest{op: cl.w.name("op"), worker: wk.id, event: entropy.WorkerResumed}, func(any, error) { cl.open-- })

@@ -2,12 +2,13 @@ package sim
 
 import (
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 )
 
 // Principals: who asks for a command.
 const (
-	byControl = "control" // its own timers and looks
-	byClient  = "admin:sim"
+	byControl = invariant.ByControl // its own timers and looks
+	byClient  = invariant.ByClient
 )
 
 // outcome hears what came of a command, once that is durable.

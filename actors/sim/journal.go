@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/invariant"
 )
 
 // disk is what the control plane finds again after a crash, and how well it works.
@@ -171,14 +172,14 @@ func (j *journal) write(batch []*change) {
 			e = throughBytes(w, at, e, (*entropy.JobEvent).Envelope, entropy.DecodeJobEvent)
 			j.rememberClaim(ch, &e)
 			w.disk.remember(e.Attrs.Operation)
-			w.check.jobWritten(at, &e)
+			w.check.JobEvent(at, &e)
 		}
 		for i := range ch.wkEvents {
 			e := ch.wkEvents[i]
 			at := j.place(ch, h, e.TS)
 			e = throughBytes(w, at, e, (*entropy.WorkerEvent).Envelope, entropy.DecodeWorkerEvent)
 			w.disk.remember(e.Attrs.Operation)
-			w.check.workerWritten(at, &e)
+			w.check.WorkerEvent(at, &e)
 		}
 		if last >= 0 {
 			j.project(h, ch)
@@ -194,14 +195,8 @@ func (d *disk) remember(operation string) {
 	}
 }
 
-// place is where an event stands in the journal.
-type place struct {
-	seq, version uint64
-	entity       string
-	principal    string
-}
-
-func (j *journal) place(ch *change, h *head, ts time.Time) place {
+// place numbers the next event of a change.
+func (j *journal) place(ch *change, h *head, ts time.Time) invariant.Place {
 	d := &j.c.w.disk
 	d.seq++
 	h.version++
@@ -209,17 +204,18 @@ func (j *journal) place(ch *change, h *head, ts time.Time) place {
 		d.lastTS = ts
 	}
 	j.c.w.happens('j', ch.entity)
-	return place{d.seq, h.version, ch.entity, ch.principal}
+	return invariant.Place{Seq: d.seq, Version: h.version, Entity: ch.entity, Principal: ch.principal}
 }
 
 // throughBytes writes an event as the journal would and reads it back, in a
 // history of bytes.
-func throughBytes[E any](w *world, at place, e E, envelope func(*E) (entropy.Event, error), decode func(entropy.Event) (E, error)) E {
+func throughBytes[E any](w *world, at invariant.Place, e E, envelope func(*E) (entropy.Event, error), decode func(entropy.Event) (E, error)) E {
 	if !w.shape.bytes {
 		return e
 	}
-	env := must(envelope(&e))
-	env.Seq, env.EntityID, env.Version, env.ID = at.seq, at.entity, at.version, fmt.Sprint("e", at.seq) // its own ID is random
+	written := e // only this copy escapes to the heap
+	env := must(envelope(&written))
+	env.Seq, env.EntityID, env.Version, env.ID = at.Seq, at.Entity, at.Version, fmt.Sprint("e", at.Seq) // its own ID is random
 	b := must(json.Marshal(env))
 	w.trace.mixString(string(b))
 	var back entropy.Event
@@ -227,8 +223,8 @@ func throughBytes[E any](w *world, at place, e E, envelope func(*E) (entropy.Eve
 	if err == nil {
 		e, err = decode(back)
 	}
-	if err != nil || back.Seq != at.seq || back.Version != at.version || back.EntityID != at.entity {
-		w.fail(Contiguity, "event %d does not read back: %s: %v", at.seq, b, err)
+	if err != nil || back.Seq != at.Seq || back.Version != at.Version || back.EntityID != at.Entity {
+		w.fail(Contiguity, "event %d does not read back: %s: %v", at.Seq, b, err)
 	}
 	return e
 }

@@ -23,7 +23,6 @@ func (wk *worker) start(a *entropy.Assignment, trust time.Duration) {
 	}
 	w.check.starts(wk, a, r)
 	wk.runs = append(wk.runs, r)
-	w.check.runs(wk, r)
 	w.happens('e', string(a.AssignmentID))
 	w.note("%s starts %s %s", wk.id, a.JobID, a.AssignmentID)
 	r.exits = w.now + w.between(10*time.Millisecond, w.shape.longestRun)
@@ -117,7 +116,7 @@ func (wk *worker) end(r *run, c entropy.Completion) {
 	c.JobID, c.AssignmentID, c.SpoolID, c.CompletionSeq = r.held.JobID, r.held.AssignmentID, wk.spoolID, wk.spooled
 	e := &entry{completion: c, agent: wk.agent, at: wk.w.now}
 	wk.spool = append(wk.spool, e)
-	wk.w.check.ends(&c)
+	wk.w.check.Spooled(&c)
 	wk.w.happens('o', string(c.AssignmentID))
 	wk.w.note("%s ended %s %s: %s %s", wk.id, c.JobID, c.AssignmentID, c.Outcome, c.Reason)
 	wk.sync(e)
@@ -156,7 +155,7 @@ func (wk *worker) wakeAgent() {
 
 // forget deletes a spool entry, which only a decision of the control plane allows.
 func (wk *worker) forget(e *entry) {
-	wk.w.check.forgets(&e.completion)
+	wk.w.check.Forgotten(&e.completion)
 	wk.spool = slices.DeleteFunc(wk.spool, func(o *entry) bool { return o == e })
 }
 

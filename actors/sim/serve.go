@@ -124,7 +124,7 @@ func (c *control) onAck(s *session, m *entropy.AckRequest, reply func(any, error
 	}
 	h, asked := m.Items[0], c.w.check.listened()
 	if h.Place != nil {
-		c.w.check.accepts(s.id, h)
+		c.w.check.Accepted(s.id, h)
 		c.join(c.actor(h.JobID), &joiner{s, h, asked, reply})
 		return
 	}

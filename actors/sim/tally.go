@@ -31,7 +31,7 @@ const (
 	PoisonGuard          Hard = tally.PoisonGuard
 	LossesSpent          Hard = tally.LossesSpent
 	FailuresSpent        Hard = tally.FailuresSpent
-	RetriesFull          Hard = "limit of retries reached"
+	RetriesFull          Hard = tally.RetriesFull
 	CanceledRunning      Hard = tally.CanceledRunning
 	CanceledByLease      Hard = tally.CanceledByLease
 	StoppedByContract    Hard = tally.StoppedByContract
@@ -54,9 +54,9 @@ const (
 	Forged               Hard = "message forged by another worker"
 	ForgeryRefused       Hard = tally.ForgeryRefused
 	ResultLostUnsynced   Hard = tally.ResultLostUnsynced
-	MemberLost           Hard = "member lost while others ran"
-	LateMemberRefused    Hard = "member accepted after its end"
-	FewerHosts           Hard = "job started on fewer hosts than it wants"
+	MemberLost           Hard = tally.MemberLost
+	LateMemberRefused    Hard = tally.LateMemberRefused
+	FewerHosts           Hard = tally.FewerHosts
 	SeveralCompete       Hard = "jobs on several hosts competed"
 	Grown                Hard = "job asked to go on with more hosts"
 )

@@ -186,7 +186,7 @@ func (wk *worker) suspend(d time.Duration) {
 			w.tally[SuspendedPastTrust]++
 		}
 	}
-	w.at(wk.frozenUntil+2*firstTimer, func() { w.check.thawed(wk) })
+	w.at(wk.frozenUntil+2*firstTimer, func() { w.check.Resumed(wk.id) })
 }
 
 // heal brings everything back.

@@ -46,6 +46,14 @@ const (
 	ResultLostUnsynced = "result lost before it was on disk"
 )
 
+// The hard states that the invariant checker counts, and only the simulator requires.
+const (
+	RetriesFull       = "limit of retries reached"
+	MemberLost        = "member lost while others ran"
+	LateMemberRefused = "member accepted after its end"
+	FewerHosts        = "job started on fewer hosts than it wants"
+)
+
 // Counts is how often each state was reached.
 type Counts[S ~string] map[S]int
 

@@ -1,0 +1,63 @@
+package invariant
+
+import (
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+type claimKey struct {
+	worker           entropy.WorkerID
+	incarnation, seq uint64
+}
+
+// Promised checks that an acknowledged fact is in the journal.
+func (k *Checker) Promised(what string, durable bool) {
+	if !durable {
+		k.fail(durability, "%s was acknowledged and is not in the journal", what)
+	}
+}
+
+// Claimed checks that every answer to a claim grants the same assignments, in the
+// same order. It reports whether the claim was answered before.
+func (k *Checker) Claimed(id entropy.WorkerID, incarnation, seq uint64, items []entropy.Held) (repeat bool) {
+	if len(items) == 0 {
+		return false
+	}
+	key := claimKey{id, incarnation, seq}
+	first, repeat := k.answers[key]
+	if !repeat {
+		for _, h := range items {
+			first = append(first, h.AssignmentID)
+		}
+		k.answers[key] = first
+	}
+	if !slices.EqualFunc(first, items, func(a entropy.AssignmentID, h entropy.Held) bool { return a == h.AssignmentID }) {
+		k.fail(claimIdempotency, "%s: claim (%d, %d) was answered with %v and then with %v", id, incarnation, seq, first, items)
+	}
+	return repeat
+}
+
+// given checks that a claim is granted nothing more after it was answered.
+func (k *Checker) given(c claimKey, id entropy.AssignmentID) {
+	if answered := k.answers[c]; answered != nil && !slices.Contains(answered, id) {
+		k.fail(claimIdempotency, "claim (%s, %d, %d) was answered with %v and then granted %s", c.worker, c.incarnation, c.seq, answered, id)
+	}
+}
+
+// Completed checks the verdict that a worker gets on its completion: it is durable,
+// and a repeat gets the same. It reports whether there was a verdict before.
+func (k *Checker) Completed(by entropy.WorkerID, c *entropy.Completion, verdict entropy.Verdict) (repeat bool) {
+	if verdict != entropy.VerdictAccepted && verdict != entropy.VerdictSuperseded && verdict != entropy.VerdictRefused {
+		return false // not final
+	}
+	first, repeat := k.verdicts[c.AssignmentID]
+	if repeat && first != verdict {
+		k.fail(oneTerminal, "%s: the completion of %s was answered %s and then %s", by, c.AssignmentID, first, verdict)
+	}
+	k.verdicts[c.AssignmentID] = verdict
+	if m := k.Assignment(c.JobID, c.AssignmentID); (m == nil || !m.Decided) && verdict != entropy.VerdictRefused {
+		k.fail(durability, "the completion of %s was acknowledged and is not in the journal", c.AssignmentID)
+	}
+	return repeat
+}

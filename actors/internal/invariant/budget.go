@@ -1,0 +1,74 @@
+package invariant
+
+import (
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/tally"
+)
+
+// budgets counts anew what each attempt spent, and checks the limits.
+func (k *Checker) budgets(j *Job, d *entropy.JobEvent) {
+	var failed, lost int
+	for _, a := range j.Assignments {
+		switch a.counted {
+		case entropy.CountFailure:
+			failed++
+		case entropy.CountLoss:
+			lost++
+		}
+	}
+	if j.Fold.Failures != failed || j.Fold.Losses != lost {
+		k.fail(budgets, "%s has spent %d failures and %d losses, its record says %d and %d", j.ID, failed, lost, j.Fold.Failures, j.Fold.Losses)
+	}
+	failures, losses := limits(&j.Spec.Retry)
+	again := d.Type == entropy.JobAttemptFailed || d.Type == entropy.JobLateFailure
+	if failed > failures || again && failed == failures {
+		k.fail(budgets, "%s: %s with %d failures of %d", j.ID, d.Type, failed, failures)
+	}
+	// One more on another worker tells whether the job or the first worker is to blame.
+	if lost > losses+1 || d.Type == entropy.JobRetrying && lost > losses {
+		k.fail(budgets, "%s: %s with %d losses of %d", j.ID, d.Type, lost, losses)
+	}
+	switch {
+	case d.Type == entropy.JobRetrying && lost == losses:
+		k.conf.Reached(tally.PoisonGuard)
+	case d.Type == entropy.JobFailed && lost >= losses:
+		k.conf.Reached(tally.LossesSpent)
+	case d.Type == entropy.JobFailed && failed == failures:
+		k.conf.Reached(tally.FailuresSpent)
+	}
+}
+
+func limits(p *entropy.RetryPolicy) (failures, losses int) {
+	failures, losses = p.MaxAttempts, p.MaxLosses
+	if failures == 0 {
+		failures = entropy.DefaultMaxAttempts
+	}
+	if losses == 0 {
+		losses = entropy.DefaultMaxLosses
+	}
+	if p.NoRetry {
+		failures = 1
+	}
+	return failures, losses
+}
+
+// retries checks that no more jobs are tried again at once than the limit allows
+// (J-7).
+func (k *Checker) retries(j *Job) {
+	limit := k.conf.RetryLimit()
+	if limit == 0 {
+		return
+	}
+	n := 0
+	for _, o := range k.order {
+		if o == j || o.Fold.Retried() {
+			n++
+		}
+	}
+	if n > limit {
+		k.fail(noRetryAbsolute, "%s is the retry number %d at once, %d are allowed", j.ID, n, limit)
+	}
+	if n == limit {
+		k.conf.Reached(tally.RetriesFull)
+	}
+}

@@ -1,0 +1,296 @@
+package invariant
+
+import (
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// authorized checks that whoever caused an event may: a worker speaks of its own
+// assignments, a person of jobs, and the rest is the control plane's.
+func (k *Checker) authorized(j *Job, by string, e *entropy.JobEvent) {
+	a := &e.Attrs
+	if j.Spec.Nodes != nil && e.Type != entropy.JobEvidence && e.Type != entropy.JobMemberEnded && a.AssignmentID != "" {
+		k.authorizedCrew(j, by, e)
+		return
+	}
+	workers := e.Type == entropy.JobStarted || e.Type == entropy.JobReattached || a.Outcome != "" ||
+		e.Type == entropy.JobReleased && (a.Cause == entropy.CauseRefused || a.Cause == entropy.CauseTransient)
+	if workers {
+		if m := j.assignment(a.AssignmentID); m == nil || string(m.Worker) != by {
+			k.fail(authority, "%s: %s of %s was caused by %s", j.ID, e.Type, a.AssignmentID, by)
+		}
+		return
+	}
+	switch e.Type {
+	case entropy.JobSubmitted, entropy.JobCancelRequested, entropy.JobHeld, entropy.JobUnheld, entropy.JobReprioritized:
+		if by != ByClient {
+			k.fail(authority, "%s: %s was caused by %s", j.ID, e.Type, by)
+		}
+	}
+}
+
+// once checks that an operation is carried out only once.
+func (k *Checker) once(j *Job, e *entropy.JobEvent) {
+	if op := e.Attrs.Operation; op != "" {
+		if k.done[op] {
+			k.fail(operations, "%s: %s is done again by the repeat of operation %s", j.ID, e.Type, op)
+		}
+		k.done[op] = true
+	}
+}
+
+// follow is the checker's own idea of what each event may do.
+func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
+	a := &d.Attrs
+	switch d.Type {
+	case entropy.JobSubmitted:
+		if j.Submitted {
+			k.fail(submitIdempotency, "%s was submitted twice", j.ID)
+		}
+		j.Submitted, j.Spec = true, *a.Spec
+		if a.State == entropy.Pending {
+			k.independent(j, d.Type)
+		}
+	case entropy.JobEligible, entropy.JobUnblocked:
+		k.independent(j, d.Type)
+	case entropy.JobAssigned:
+		k.assigned(j, a)
+	case entropy.JobStarted:
+		k.acked(j, a)
+	case entropy.JobReleased:
+		if j.Live == nil || j.Live.ID != a.AssignmentID || j.Live.Acked {
+			k.fail(leaseExclusivity, "%s: %s was released and is not the live assignment without ACK", j.ID, a.AssignmentID)
+		}
+		j.Live = nil
+	case entropy.JobMemberEnded:
+		k.memberEnded(j, a)
+	case entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted:
+		k.ended(j, d)
+	case entropy.JobReattached:
+		if m := k.mayReturn(j, a.AssignmentID, "reattached"); m != nil {
+			m.counted, m.reattached, j.Live = "", true, m
+			k.keyed(j, "given back")
+		}
+	case entropy.JobCancelRequested:
+		j.CancelAsked = true
+	case entropy.JobHeld, entropy.JobUnheld:
+		j.Held = d.Type == entropy.JobHeld
+	case entropy.JobLateFailure:
+		if m := k.mayReturn(j, a.AssignmentID, "found failed"); m != nil {
+			k.complete(j, a)
+			m.counted = a.Counted
+		}
+	case entropy.JobEvidence:
+		k.evidence(j, a)
+	case entropy.JobSucceeded, entropy.JobFailed, entropy.JobCanceled:
+		k.terminal(j, d)
+	}
+}
+
+// independent checks that what a job waits for has ended as it should.
+func (k *Checker) independent(j *Job, what string) {
+	for _, d := range j.Spec.After {
+		if up := k.Job(d.Job); up.Ended == "" || d.On != entropy.OnEnd && up.Ended != entropy.JobSucceeded {
+			k.fail(dependenciesKept, "%s: %s while it waits for %s (%q)", j.ID, what, d.Job, up.Ended)
+		}
+	}
+}
+
+func (k *Checker) assigned(j *Job, a *entropy.JobAttrs) {
+	if j.Live != nil {
+		k.fail(leaseExclusivity, "%s is assigned as %s while %s is live", j.ID, a.AssignmentID, j.Live.ID)
+	}
+	if a.Attempt != len(j.Assignments)+1 {
+		k.fail(leaseExclusivity, "%s: attempt %d after %d", j.ID, a.Attempt, len(j.Assignments))
+	}
+	if j.assignment(a.AssignmentID) != nil {
+		k.fail(leaseExclusivity, "%s: assignment %s is not new", j.ID, a.AssignmentID)
+	}
+	if j.Held {
+		k.fail(heldStays, "%s is held and assigned as %s", j.ID, a.AssignmentID)
+	}
+	k.independent(j, entropy.JobAssigned)
+	j.Live = &Assignment{ID: a.AssignmentID, Worker: a.WorkerID, resources: a.Resources, gpus: a.GPUs}
+	j.Assignments = append(j.Assignments, j.Live)
+	k.together(j, a)
+	k.fits(j.Live)
+	k.keyed(j, "assigned")
+	k.given(claimKey{a.WorkerID, a.Incarnation, a.ClaimSeq}, a.AssignmentID)
+	for i, m := range j.Live.others {
+		k.fits(m)
+		k.given(claimKey{m.Worker, a.Members[i+1].Incarnation, a.Members[i+1].ClaimSeq}, m.ID)
+	}
+	k.eligible(j, a.WorkerID)
+}
+
+// eligible checks that the replayed job may start, and on this worker.
+func (k *Checker) eligible(j *Job, w entropy.WorkerID) {
+	if j.Fold.Held || j.Fold.Blocked {
+		k.fail(heldStays, "%s is assigned though it is held (%t) or waits for others (%t)", j.ID, j.Fold.Held, j.Fold.Blocked)
+	}
+	if labels, ok := k.conf.Labels(w); !ok || !j.Spec.Matches(labels) || slices.Contains(j.Fold.Excluded, w) {
+		k.fail(capacity, "%s is assigned to %s, which cannot or may not run it", j.ID, w)
+	}
+}
+
+// fits checks that a worker's leases are within what it has. One that came back
+// was not chosen: the worker never let go of what it holds.
+func (k *Checker) fits(of *Assignment) {
+	w := k.Worker(of.Worker).Fold
+	slots, used := 0, make(entropy.Resources)
+	gpus := make(map[int]entropy.Amount)
+	add := func(m *Assignment) {
+		if m.Worker != of.Worker || m.Ended {
+			return
+		}
+		slots++
+		for name, n := range m.resources {
+			used[name] += n
+		}
+		for _, g := range m.gpus {
+			if gpus[g.Index] += g.Amount; gpus[g.Index] > entropy.Unit || g.Index >= int(w.Resources[entropy.ResourceGPU]/entropy.Unit) {
+				k.fail(capacity, "%s of GPU %d of %s are leased", gpus[g.Index], g.Index, w.ID)
+			}
+		}
+	}
+	for _, j := range k.order {
+		if j.Live == nil || j.Live.reattached {
+			continue
+		}
+		add(j.Live)
+		for _, m := range j.Live.others {
+			add(m)
+		}
+	}
+	if slots > w.Capacity() || !w.Resources.Fits(used) {
+		k.fail(capacity, "%s has %d slots and %s; with %s, %d slots and %s are leased", w.ID, w.Slots, w.Resources, of.ID, slots, used)
+	}
+}
+
+// keyed checks that no other job of a concurrency key has a lease.
+func (k *Checker) keyed(j *Job, how string) {
+	if j.Spec.ConcurrencyKey == "" {
+		return
+	}
+	for _, o := range k.order {
+		if o != j && o.Live != nil && o.Spec.ConcurrencyKey == j.Spec.ConcurrencyKey {
+			k.fail(keyExclusive, "%s is %s while %s of the same key has a lease", j.ID, how, o.ID)
+		}
+	}
+}
+
+func (k *Checker) acked(j *Job, a *entropy.JobAttrs) {
+	if j.Live == nil || j.Live.ID != a.AssignmentID || j.Live.Acked {
+		k.fail(fencing, "%s: %s was ACKed and is not the live assignment", j.ID, a.AssignmentID)
+		return
+	}
+	if j.Live.Worker != a.WorkerID {
+		k.fail(fencing, "%s: %s was ACKed by %s and is assigned to %s", j.ID, a.AssignmentID, a.WorkerID, j.Live.Worker)
+	}
+	if j.Spec.Nodes != nil {
+		k.gathered(j)
+	}
+	j.Live.Acked, j.lastAcked = true, j.Live
+	if j.acks++; j.acks > 1 && j.Spec.Retry.NoRetry {
+		k.fail(noRetryAbsolute, "%s is not to be tried again, and %s is its second attempt that was ACKed", j.ID, a.AssignmentID)
+	}
+}
+
+// ended follows an attempt's end that does not end the job.
+func (k *Checker) ended(j *Job, d *entropy.JobEvent) {
+	a := &d.Attrs
+	if j.Live == nil || j.Live.ID != a.AssignmentID || !j.Live.Acked {
+		k.fail(fencing, "%s: %s names %s, which is not the live and ACKed assignment", j.ID, d.Type, a.AssignmentID)
+		return
+	}
+	k.concludes(j, a)
+	if d.Type == entropy.JobPreempted && a.Counted != "" || a.Cause == entropy.CauseContract && a.Counted != "" {
+		k.fail(budgets, "%s: %s (%s) spends the budget of its %s", j.ID, d.Type, a.Cause, a.Counted)
+	}
+	j.Live.counted = a.Counted
+	j.Live = nil
+}
+
+// mayReturn returns an assignment that comes back after its lease had ended, and
+// ends a successor that was not ACKed.
+func (k *Checker) mayReturn(j *Job, id entropy.AssignmentID, how string) *Assignment {
+	m := j.assignment(id)
+	switch {
+	case j.Spec.Nodes != nil:
+		k.fail(lateMember, "%s runs on several hosts, and %s was %s after its end", j.ID, id, how)
+		return nil
+	case m != nil && m.Decided:
+		k.fail(oneTerminal, "%s: %s was %s after its completion was decided", j.ID, id, how)
+		return nil
+	case m == nil || m != j.lastAcked || m == j.Live:
+		k.fail(fencing, "%s: %s was %s and is not the last that was ACKed", j.ID, id, how)
+		return nil
+	case j.Live != nil && how != "found failed":
+		j.Live = nil
+	}
+	return m
+}
+
+// concludes follows the end of the live attempt: by its completion, or by the ends of all
+// members, each of which has said how.
+func (k *Checker) concludes(j *Job, a *entropy.JobAttrs) {
+	if j.Spec.Nodes != nil {
+		k.disbanded(j, a)
+		return
+	}
+	k.complete(j, a)
+}
+
+// complete notes that a completion was applied, if the event came from one.
+func (k *Checker) complete(j *Job, a *entropy.JobAttrs) {
+	if a.Outcome == "" {
+		return
+	}
+	m := j.assignment(a.AssignmentID)
+	if m.Decided {
+		k.fail(oneTerminal, "%s: a completion of %s was accepted twice", j.ID, m.ID)
+	}
+	m.Decided = true
+	if executed := k.executed[completionKey{a.SpoolID, a.CompletedSeq}]; executed != a.AssignmentID {
+		k.fail(fencing, "%s: the result of %s was accepted for %s", j.ID, executed, a.AssignmentID)
+	}
+}
+
+func (k *Checker) evidence(j *Job, a *entropy.JobAttrs) {
+	m := j.assignment(a.AssignmentID)
+	if m == nil || m.Decided {
+		k.fail(oneTerminal, "%s: evidence about %s, which is unknown or was decided before", j.ID, a.AssignmentID)
+		return
+	}
+	m.Decided = true
+}
+
+func (k *Checker) terminal(j *Job, d *entropy.JobEvent) {
+	a := &d.Attrs
+	j.Ended = d.Type
+	k.open--
+	switch {
+	case a.AssignmentID == "" && d.Type == entropy.JobSucceeded:
+		k.fail(fencing, "%s succeeded without an assignment", j.ID)
+	case a.AssignmentID == "":
+		if j.Live != nil && j.Live.Acked && j.Spec.Nodes != nil {
+			k.disbanded(j, a)
+		}
+	case j.Live != nil && j.Live.ID == a.AssignmentID:
+		if !j.Live.Acked {
+			k.fail(fencing, "%s ended by %s, which was not ACKed", j.ID, a.AssignmentID)
+		}
+		k.concludes(j, a)
+		j.Live.counted = a.Counted
+	default:
+		if m := k.mayReturn(j, a.AssignmentID, "given a late result"); m != nil {
+			k.complete(j, a)
+			m.counted = a.Counted
+		}
+		if j.Spec.Disconnect.LateResult == entropy.LateDiscard {
+			k.fail(contractKept, "%s discards late results and ended by one", j.ID)
+		}
+	}
+	j.Live = nil
+}
