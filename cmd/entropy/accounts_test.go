@@ -99,7 +99,7 @@ func TestJobsReadNothingOfOthers(t *testing.T) {
 func doctorOf(t *testing.T, b *bench, data string) string {
 	t.Helper()
 	b.run("doctor", "-o", "json", "--data", data)
-	var all []finding
+	var all []doctorLine
 	if err := json.Unmarshal(b.stdout.Bytes(), &all); err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -63,7 +64,7 @@ func (a *app) actionsListCommand() *cobra.Command {
 			for _, x := range all {
 				attempt, executor := "-", "-"
 				if n := len(x.Attempts); n > 0 {
-					attempt, executor = itoa(x.Attempts[n-1].Number), dash(x.Attempts[n-1].Executor)
+					attempt, executor = strconv.Itoa(x.Attempts[n-1].Number), dash(x.Attempts[n-1].Executor)
 				}
 				t.row(string(x.ID), x.Spec.Command, actionState(x), dash(x.Target), dash(x.Tenant), attempt, age(&x.CreatedAt, now), executor, shorten(printable(dash(cmp.Or(waiting(x), x.Message))), 60))
 			}
@@ -126,7 +127,7 @@ func (a *app) showAction(info *entropy.ActionInfo) error {
 			if x.Late {
 				outcome += ", late"
 			}
-			t.row(itoa(x.Number), dash(x.Executor), outcome, stamp(&x.IssuedAt), stamp(x.StartedAt), stamp(x.EndedAt), dash(strings.TrimSpace(x.Kind+" "+x.Error)))
+			t.row(strconv.Itoa(x.Number), dash(x.Executor), outcome, stamp(&x.IssuedAt), stamp(x.StartedAt), stamp(x.EndedAt), dash(strings.TrimSpace(x.Kind+" "+x.Error)))
 		}
 		if err := a.printf("\n"); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -87,7 +88,7 @@ func (a *app) showCommand(x *entropy.CommandInfo) error {
 	}
 	t = new(table)
 	t.row("ARGUMENT", "TYPE", "NEEDED", "MEANING")
-	for _, name := range sortedKeys(s.Properties) {
+	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
 		p := s.Properties[name]
 		needed, meaning := "", p.Description
 		if slices.Contains(s.Required, name) {

@@ -204,7 +204,7 @@ func (a *app) requestAction(ctx context.Context, envelope json.RawMessage, f *re
 		return err
 	}
 	var result entropy.ActionResult
-	err = (&patience{a: a, limit: sendPatience}).do(ctx, func() (err error) {
+	err = a.newPatience(sendPatience).do(ctx, func() (err error) {
 		result, err = service.RequestAction(ctx, entropy.ActionRequest{Envelope: envelope})
 		return err
 	})
@@ -226,7 +226,7 @@ const soonTaken = 2 * time.Second
 // awaitAction waits for the end of an action and shows it.
 func (a *app) awaitAction(ctx context.Context, service entropy.Service, id entropy.ActionID, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
-	p := &patience{a: a, limit: watchPatience}
+	p := a.newPatience(watchPatience)
 	looked := false
 	for {
 		wait := entropy.MaxWait
@@ -244,7 +244,7 @@ func (a *app) awaitAction(ctx context.Context, service entropy.Service, id entro
 			}
 			continue
 		case !info.State.Terminal() && limit > 0 && !time.Now().Before(deadline):
-			return outcome{exitTimedOut, "action " + string(id) + " is still " + string(info.State)}
+			return outcome{code: exitTimedOut, message: "action " + string(id) + " is still " + string(info.State)}
 		case !info.State.Terminal():
 			p.ok()
 			if why := info.Waits(); !looked && why != "" {
@@ -265,5 +265,5 @@ func actionOutcome(info *entropy.ActionInfo) error {
 	if info.State == entropy.ActionSucceeded {
 		return nil
 	}
-	return outcome{exitJobFailed, "action " + string(info.ID) + " " + actionState(&info.Action)}
+	return outcome{code: exitJobFailed, message: "action " + string(info.ID) + " " + actionState(&info.Action)}
 }

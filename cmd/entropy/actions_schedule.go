@@ -45,7 +45,7 @@ func (a *app) actionsScheduleCommand() *cobra.Command {
 // sendSchedule creates a schedule and shows when it fires next.
 func (a *app) sendSchedule(ctx context.Context, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
 	op := entropy.Operation{ID: entropy.NewID()}
-	err = (&patience{a: a, limit: sendPatience}).do(ctx, func() (err error) {
+	err = a.newPatience(sendPatience).do(ctx, func() (err error) {
 		info, err = service.CreateSchedule(ctx, spec, op)
 		return err
 	})

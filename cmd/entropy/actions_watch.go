@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"strconv"
 	"strings"
 	"time"
 
@@ -35,7 +36,7 @@ func (a *app) actionsWatchCommand() *cobra.Command {
 
 func (a *app) watchAction(ctx context.Context, service entropy.Service, id entropy.ActionID) error {
 	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindAction, string(id))}
-	p := &patience{a: a, limit: watchPatience}
+	p := a.newPatience(watchPatience)
 	var last time.Time // of the progress that was shown
 	var seen int64     // bytes of the output
 	for {
@@ -112,7 +113,7 @@ func eventWords(e *entropy.Event) string {
 		words[0] += ", dry run"
 	}
 	if at.Attempt > 0 {
-		words = append(words, "attempt "+itoa(at.Attempt))
+		words = append(words, "attempt "+strconv.Itoa(at.Attempt))
 	}
 	if who := at.Executor + at.Principal; who != "" {
 		words = append(words, "by "+who)

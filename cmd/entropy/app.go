@@ -17,6 +17,8 @@ import (
 // app is everything a command touches outside its arguments, so that a test can
 // run the whole program in its own process.
 type app struct {
+	version string // of this binary
+
 	stdin  io.Reader
 	stdout io.Writer
 	stderr io.Writer
@@ -31,13 +33,12 @@ type app struct {
 	failure int // see failsWith; 0: each error has its own exit code
 	global  globalFlags
 	started bool // a command's own code has begun: errors before it are usage errors
-	offline offlineFlags
 }
 
 // run executes one command line and returns the exit code. What went wrong is
 // on stderr by then, in one or two lines.
-func (a *app) run(ctx context.Context, args []string) int {
-	root := a.root()
+func (a *app) run(ctx context.Context, root *cobra.Command, args []string) int {
+	a.started = false
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {

@@ -61,7 +61,7 @@ func (a *app) backupCommand() *cobra.Command {
 			return usagef("--keep is %d", keep).WithHint("1 is the least; leave it out to keep all")
 		}
 		p := a.newProgress(0, 0)
-		r, err := fabric.Backup(ctx, data, to, keep, programVersion(), func(n int64) { p.add(0, n) })
+		r, err := fabric.Backup(ctx, data, to, keep, a.version, func(n int64) { p.add(0, n) })
 		p.clear()
 		if err != nil {
 			return err

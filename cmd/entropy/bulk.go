@@ -58,7 +58,7 @@ func (a *app) changeCommand(c *cobra.Command, r *entropy.BulkRequest, named func
 		case selected && len(args) > 0:
 			return usagef("job IDs and flags that select jobs exclude each other")
 		case !selected && len(args) == 0:
-			return usageError{usagef("a job ID is missing").WithHint("name jobs, or select them as with --queue night --yes"), c}
+			return usageError{err: usagef("a job ID is missing").WithHint("name jobs, or select them as with --queue night --yes"), command: c}
 		case f.yes && !selected:
 			return usagef("--yes is for jobs that are selected by flags")
 		case selected:
@@ -76,7 +76,7 @@ func (a *app) bulk(ctx context.Context, r *entropy.BulkRequest, do bool) error {
 	if err != nil {
 		return err
 	}
-	p := &patience{a: a, limit: sendPatience}
+	p := a.newPatience(sendPatience)
 	r.Operation.ID = entropy.NewID()
 	if !do {
 		return a.countSelected(ctx, service, p, r)

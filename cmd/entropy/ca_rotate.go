@@ -94,7 +94,9 @@ const authorityEnds = 365 * 24 * time.Hour
 // somebody. A control plane of an earlier release, and a person who may not ask, say nothing.
 func examineAuthority(ctx context.Context, service entropy.Service, now time.Time) []finding {
 	const subject = "authority"
-	authority, ok := service.(authorityService)
+	authority, ok := service.(interface {
+		Authority(ctx context.Context) (entropy.AuthorityState, error)
+	})
 	if !ok {
 		return nil
 	}

@@ -73,7 +73,7 @@ func (a *app) change(ctx context.Context, args []string, reason string, do chang
 	if err != nil {
 		return err
 	}
-	p := &patience{a: a, limit: sendPatience}
+	p := a.newPatience(sendPatience)
 	var first error
 	for _, id := range ids {
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}

@@ -53,7 +53,7 @@ func (a *app) chaosCommand() *cobra.Command {
 			return err
 		}
 		found := map[string]*faults.Node{}
-		for _, name := range sortedKeys(nodes) {
+		for _, name := range slices.Sorted(maps.Keys(nodes)) {
 			if found[name], err = faults.Find(nodes[name]); err != nil {
 				return err
 			}

@@ -37,7 +37,7 @@ func (a *app) clone(ctx context.Context, given *pflag.FlagSet, f *submitFlags, a
 	if err != nil {
 		return err
 	}
-	p := &patience{a: a, limit: sendPatience}
+	p := a.newPatience(sendPatience)
 	var old *entropy.Job
 	if err := p.do(ctx, func() (err error) {
 		old, err = service.Job(ctx, id)
@@ -49,7 +49,7 @@ func (a *app) clone(ctx context.Context, given *pflag.FlagSet, f *submitFlags, a
 	if err != nil {
 		return err
 	}
-	if err := files.upload(ctx, service, p); err != nil {
+	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
 	result, err := a.send(ctx, service, p, sub)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
@@ -85,7 +87,7 @@ func (files *inputFiles) shipCommand(ctx context.Context, spec *entropy.JobSpec,
 	if err != nil {
 		return err
 	}
-	return (&submitFlags{image: spec.Image, require: sortedKeys(spec.Require)}).interpreted(name, p)
+	return (&submitFlags{image: spec.Image, require: slices.Sorted(maps.Keys(spec.Require))}).interpreted(name, p)
 }
 
 // interpreters are programs whose first argument is the script that they run.

@@ -124,7 +124,7 @@ func (f *controlFlags) config(a *app) (fabric.ControlConfig, error) {
 	return fabric.ControlConfig{
 		Analyzer: analyzer, Bus: f.bus.BusConfig, Ledger: f.ledger, Backup: f.backup, AllowStandby: f.allowStandby, Executors: executors, Builtin: f.builtin, Normalize: rules, Rules: f.rules, Gossip: f.gossip, NoDiscovery: f.noDiscovery, Traces: a.tracesWanted(),
 		DataDir: f.data, Listen: f.listen, Insecure: f.insecure, TLS: f.tls, MTLS: f.mtls, SignedWorkers: f.signedWorkers, TrustLAN: f.trustLAN,
-		LeaseTTL: f.leaseTTL, Heartbeat: f.heartbeat, Version: programVersion(), Logger: logger,
+		LeaseTTL: f.leaseTTL, Heartbeat: f.heartbeat, Version: a.version, Logger: logger,
 	}, err
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -95,7 +96,7 @@ func deadLetterTable(d *entropy.DeadLetter) *table {
 		t.row("More", "entropy actions show "+string(d.Action))
 	} else {
 		t.row("Subject", d.Subject)
-		t.row("Size", itoa(d.Size)+" bytes")
+		t.row("Size", strconv.Itoa(d.Size)+" bytes")
 		t.row("Content", string(d.Raw))
 	}
 	if d.ClosedAt != nil {

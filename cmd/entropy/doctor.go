@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"time"
 
@@ -47,8 +48,7 @@ func (a *app) doctorCommand() *cobra.Command {
 	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of a control plane on this host (default: as for entropy control)")
 	hideDefault(c.Flags(), "data")
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		v := buildVersion()
-		all := []finding{{"program", levelOK, fmt.Sprintf("entropy %s (%s, %s)", v.Version, v.Go, v.Platform), ""}}
+		all := []finding{{"program", levelOK, fmt.Sprintf("entropy %s (%s, %s/%s)", a.version, runtime.Version(), runtime.GOOS, runtime.GOARCH), ""}}
 		all = append(all, examineData(ctx, data)...)
 		all = append(all, examineJobs(data)...)
 		all = append(all, a.examineServer(ctx)...)
@@ -99,7 +99,7 @@ func (a *app) examineServer(ctx context.Context) []finding {
 	if err != nil {
 		return append(out, failure("workers", err))
 	}
-	out = append(out, examineWorkers(workers), versionFinding(status.Version, workers))
+	out = append(out, examineWorkers(workers), versionFinding(a.version, status.Version, workers))
 	out = append(out, examineAnalyzer(ctx, service)...)
 	out = append(out, examineAuthority(ctx, service, a.now())...)
 	asked := a.now()
@@ -179,11 +179,11 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 }
 
 // versionFinding compares this program with the control plane and its workers.
-func versionFinding(theirs string, workers []entropy.WorkerInfo) finding {
+func versionFinding(ours, theirs string, workers []entropy.WorkerInfo) finding {
 	other := warnings(checkVersions(theirs, workers))
 	switch {
-	case theirs != programVersion():
-		return finding{"versions", levelWarn, fmt.Sprintf("this program is %s, the control plane %s", programVersion(), dash(theirs)), "install the newer of the two in both places"}
+	case theirs != ours:
+		return finding{"versions", levelWarn, fmt.Sprintf("this program is %s, the control plane %s", ours, dash(theirs)), "install the newer of the two in both places"}
 	case len(other) > 0:
 		return finding{"versions", levelWarn, fmt.Sprintf("%d workers run another version than the control plane", len(other)), "entropy net check names them"}
 	}

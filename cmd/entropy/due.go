@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -76,7 +77,7 @@ func dueTable(runs []entropy.EntropyDue, zone *time.Location) *table {
 	t := new(table)
 	t.row("ENTITY", "STEP", "STATUS", "DUE", "FROM", "UNTIL", "RAN", "RUNS")
 	for _, r := range runs {
-		ran, runs := "", itoa(r.N)
+		ran, runs := "", strconv.Itoa(r.N)
 		if r.RanAt != nil {
 			ran = r.RanAt.In(zone).Format("15:04")
 		}

@@ -7,11 +7,15 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
 )
+
+// followRound is how long one call waits for new events.
+const followRound = 20 * time.Second
 
 type eventsFlags struct {
 	follow              bool
@@ -61,7 +65,7 @@ func (f eventsFlags) filter() (entropy.EventFilter, error) {
 		return filter, usagef("--limit is %d", f.limit).WithHint("it is not negative; 0 means none")
 	}
 	if f.follow {
-		filter.Wait = waitRound
+		filter.Wait = followRound
 	}
 	return filter, nil
 }
@@ -82,7 +86,7 @@ func (a *app) events(ctx context.Context, f eventsFlags) error {
 		return err
 	}
 	sink := newEventSink(a)
-	p := &patience{a: a, limit: sendPatience}
+	p := a.newPatience(sendPatience)
 	for {
 		if f.limit > 0 {
 			filter.Limit = min(f.limit-sink.count, entropy.MaxBatch)

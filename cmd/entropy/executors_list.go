@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -42,7 +43,7 @@ func (a *app) executorsCommand() *cobra.Command {
 				if x.LastAt != nil {
 					last = age(x.LastAt, now) + " ago"
 				}
-				t.row(printable(x.Name), connected, itoa(x.Running), itoa(x.Succeeded), itoa(x.Failed), last,
+				t.row(printable(x.Name), connected, strconv.Itoa(x.Running), strconv.Itoa(x.Succeeded), strconv.Itoa(x.Failed), last,
 					shorten(printable(dash(strings.Join(x.Commands, ", "))), 60), shorten(printable(dash(x.LastError)), 60))
 			}
 			return t

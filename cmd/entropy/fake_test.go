@@ -256,7 +256,8 @@ func newBench(t *testing.T) *bench {
 		env:     map[string]string{"ENTROPY_TOKEN": "secret", "XDG_STATE_HOME": t.TempDir()},
 	}
 	b.app = &app{
-		stdin: strings.NewReader(""), stdout: &b.stdout, stderr: &b.stderr,
+		version: programVersion(),
+		stdin:   strings.NewReader(""), stdout: &b.stdout, stderr: &b.stderr,
 		env: func(k string) string { return b.env[k] },
 		now: func() time.Time { return noon },
 		dial: func(c entropy.ClientConfig) (entropy.Service, error) {
@@ -269,10 +270,9 @@ func newBench(t *testing.T) *bench {
 
 // run runs one command line and returns its exit code.
 func (b *bench) run(args ...string) int {
-	b.app.started = false
 	b.stdout.Reset()
 	b.stderr.Reset()
-	return b.app.run(context.Background(), args)
+	return b.app.run(context.Background(), b.app.root(), args)
 }
 
 // golden compares got with a file of testdata, or rewrites it.

@@ -59,7 +59,7 @@ func (a *app) fetch(ctx context.Context, service entropy.Service, dir string, al
 		return fmt.Errorf("open the directory to write to: %w", err)
 	}
 	defer root.Close()
-	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: &patience{a: a, limit: sendPatience}, bar: a.newProgress(total(all)), shared: isTerminal(a.stdout),
+	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.newPatience(sendPatience), bar: a.newProgress(total(all)), shared: isTerminal(a.stdout),
 		slots: make(chan struct{}, writers), written: make(chan *arrival, 4*writers)}
 	defer f.bar.clear()
 	ctx, stop := context.WithCancelCause(ctx)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -124,7 +125,7 @@ func durationVar(s *pflag.FlagSet, to *time.Duration, name string, value time.Du
 
 // notNegative refuses durations below zero. The pairs are flag names and values.
 func notNegative(flags map[string]time.Duration) error {
-	for _, name := range sortedKeys(flags) {
+	for _, name := range slices.Sorted(maps.Keys(flags)) {
 		if flags[name] < 0 {
 			return usagef("--%s is %s", name, flags[name]).WithHint("a duration is not negative, as in --%s 90s; 0 means no limit", name)
 		}
@@ -152,15 +153,6 @@ func argument(least, most int, what string) cobra.PositionalArgs {
 		}
 		return nil
 	}
-}
-
-func sortedKeys[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
 }
 
 // hideDefault keeps a default that depends on this machine out of the help.

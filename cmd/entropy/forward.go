@@ -100,7 +100,7 @@ type forwarder struct {
 
 // awaitStart blocks until the job runs, and says once what it waits for.
 func (f *forwarder) awaitStart(ctx context.Context) error {
-	p := &patience{a: f.a, limit: sendPatience}
+	p := f.a.newPatience(sendPatience)
 	for said := false; ; said = true {
 		var j *entropy.Job
 		err := p.do(ctx, func() (err error) {

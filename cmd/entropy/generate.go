@@ -184,7 +184,7 @@ func trialTable(results []trial.Result) *table {
 	t := new(table)
 	t.row("SEED", "EVENTS", "FALSE ALARMS", "PER 1,000 KEY-DAYS", "DOUBLED, FOUND IN TIME", "LATE PRECISION", "LATE RECALL", "MISSING RECALL", "WITHIN × P99", "WRONGLY MISSING PER 1,000")
 	row := func(name string, r trial.Result) {
-		t.row(name, itoa(r.Events), itoa(r.FalseAlarms), decimal(r.PerThousand, 2), itoa(r.InTime)+" of "+itoa(r.Doubled),
+		t.row(name, strconv.Itoa(r.Events), strconv.Itoa(r.FalseAlarms), decimal(r.PerThousand, 2), strconv.Itoa(r.InTime)+" of "+strconv.Itoa(r.Doubled),
 			decimal(r.LatePrecision, 3), decimal(r.LateRecall, 3), decimal(r.MissingRecall, 3), decimal(r.MissingMost, 2), decimal(r.FalselyMissing, 2))
 	}
 	for _, r := range results {

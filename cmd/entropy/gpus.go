@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
@@ -32,7 +33,7 @@ func gpuTable(list []workerGPU) *table {
 		if d.Memory > 0 {
 			memory = size(d.Memory)
 		}
-		t.row(string(list[i].Worker), itoa(d.Index), dash(strings.TrimSpace(d.Model+" "+d.Profile)), memory, dash(d.UUID), gpuState(d))
+		t.row(string(list[i].Worker), strconv.Itoa(d.Index), dash(strings.TrimSpace(d.Model+" "+d.Profile)), memory, dash(d.UUID), gpuState(d))
 	}
 	return t
 }
@@ -59,9 +60,9 @@ func usableGPUs(w *entropy.Worker) string {
 		}
 	}
 	if usable == len(all) {
-		return itoa(usable)
+		return strconv.Itoa(usable)
 	}
-	return itoa(usable) + " of " + itoa(len(all))
+	return strconv.Itoa(usable) + " of " + strconv.Itoa(len(all))
 }
 
 // gpuLike says which GPUs a job asks for.
@@ -80,7 +81,7 @@ func gpuShares(j *entropy.Job) string {
 	}
 	names := make([]string, len(t.GPUs))
 	for i, s := range t.GPUs {
-		names[i] = itoa(s.Index)
+		names[i] = strconv.Itoa(s.Index)
 		if s.Amount < entropy.Unit {
 			names[i] = s.Amount.String() + " of " + names[i]
 		}

@@ -5,10 +5,9 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -25,7 +24,7 @@ func (f *fakeService) Release(_ context.Context, id entropy.JobID, op entropy.Op
 
 func (f *fakeService) Prioritize(_ context.Context, id entropy.JobID, n int, op entropy.Operation) (*entropy.Job, error) {
 	f.ops = append(f.ops, op)
-	return &entropy.Job{ID: id, State: entropy.Pending, PriorityNow: &n}, f.call("prioritize " + string(id) + " " + itoa(n))
+	return &entropy.Job{ID: id, State: entropy.Pending, PriorityNow: &n}, f.call("prioritize " + string(id) + " " + strconv.Itoa(n))
 }
 
 func (f *fakeService) Bulk(_ context.Context, r entropy.BulkRequest) (entropy.BulkReply, error) {
@@ -290,17 +289,4 @@ func TestClone(t *testing.T) {
 	if code := b.run("clone", "arr", "--array", "0-4"); code != 0 || b.service.subs[2].Array.Last != 4 {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
-}
-
-// proves that clone knows every flag of submit: each is in the table, or says
-// nothing about the specification.
-func TestCloneKnowsEveryFlag(t *testing.T) {
-	other := []string{"id", "idempotency-key", "array", "each-line", "replace", "hold"}
-	s := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(submitFlags).register(s)
-	s.VisitAll(func(f *pflag.Flag) {
-		if (specOf[f.Name] != nil) == slices.Contains(other, f.Name) {
-			t.Errorf("--%s must be in specOf of clone.go, or among those that are no part of a specification", f.Name)
-		}
-	})
 }

@@ -49,6 +49,6 @@ func (a *app) prioritizeCommand() *cobra.Command {
 		set := func(s entropy.Service, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 			return s.Prioritize(ctx, id, r.Priority, op)
 		}
-		return a.change(ctx, args, "", set, func(j *entropy.Job) string { return string(j.ID) + "  priority " + itoa(r.Priority) })
+		return a.change(ctx, args, "", set, func(j *entropy.Job) string { return string(j.ID) + "  priority " + strconv.Itoa(r.Priority) })
 	})
 }

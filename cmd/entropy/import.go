@@ -207,7 +207,7 @@ func (a *app) importFile(ctx context.Context, in entropy.IngestService, name str
 		a.notef("%s: %s", name, about)
 	}
 	r.Interleave()
-	b := &batch{in: in, total: total, p: &patience{a: a, limit: sendPatience}, rules: rules, a: a, file: filepath.Base(name), most: firstBatch}
+	b := &batch{in: in, total: total, p: a.newPatience(sendPatience), rules: rules, a: a, file: filepath.Base(name), most: firstBatch}
 	for {
 		rec, err := r.Next()
 		if errors.Is(err, io.EOF) {

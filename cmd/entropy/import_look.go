@@ -310,7 +310,7 @@ func (a *app) drawLook(l *looked) error {
 	t.row("FIELD", "SEEMS TO BE", "VALUES", "SUCH AS")
 	for i := range l.Fields {
 		f := &l.Fields[i]
-		t.row(f.Name, f.Use, itoa(f.Values), strings.Join(f.Examples, "  "))
+		t.row(f.Name, f.Use, strconv.Itoa(f.Values), strings.Join(f.Examples, "  "))
 	}
 	if err := t.write(a.stdout); err != nil {
 		return err

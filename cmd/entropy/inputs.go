@@ -7,8 +7,10 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -116,14 +118,14 @@ func hashInput(file, name string) (inputFile, error) {
 }
 
 // upload ships the contents that the control plane does not have yet, each once.
-func (files inputFiles) upload(ctx context.Context, service entropy.Service, p *patience) error {
+func (files inputFiles) upload(ctx context.Context, a *app, service entropy.Service, p *patience) error {
 	byHash := make(map[string]inputFile, len(files))
 	for _, f := range files {
 		if !f.Dir {
 			byHash[f.SHA256] = f
 		}
 	}
-	hashes := sortedKeys(byHash)
+	hashes := slices.Sorted(maps.Keys(byHash))
 	for len(hashes) > 0 {
 		n := min(len(hashes), entropy.MaxBatch)
 		var missing []string
@@ -138,7 +140,7 @@ func (files inputFiles) upload(ctx context.Context, service entropy.Service, p *
 		for _, sum := range missing {
 			total += byHash[sum].Size
 		}
-		bar := p.a.newProgress(len(missing), total)
+		bar := a.newProgress(len(missing), total)
 		defer bar.clear()
 		for _, sum := range missing {
 			if err := p.do(ctx, func() error { return putFile(ctx, service, byHash[sum], bar) }); err != nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,8 +13,6 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 )
-
-func itoa(n int) string { return strconv.Itoa(n) }
 
 func (a *app) jobCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -113,7 +112,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		add("Attempt", fmt.Sprintf("%d (failures %d, losses %d)", j.Attempt, j.Failures, j.Losses))
 	}
 	if j.ExitCode != nil {
-		add("Exit code", itoa(*j.ExitCode))
+		add("Exit code", strconv.Itoa(*j.ExitCode))
 	}
 	add("Signal", j.Signal)
 	add("Memory", memoryOf(j))
@@ -202,7 +201,7 @@ func atWords(t *time.Time, now time.Time) string {
 
 func pairs(m map[string]string) string {
 	var b strings.Builder
-	for i, k := range sortedKeys(m) {
+	for i, k := range slices.Sorted(maps.Keys(m)) {
 		if i > 0 {
 			b.WriteByte(' ')
 		}
@@ -220,7 +219,7 @@ func attemptTable(attempts []entropy.Attempt) *table {
 		if end == "" {
 			end = "live"
 		}
-		t.row("  "+itoa(at.Number), workersOf(at), stamp(&at.AssignedAt), stamp(at.StartedAt), stamp(at.EndedAt), end, attemptNote(at))
+		t.row("  "+strconv.Itoa(at.Number), workersOf(at), stamp(&at.AssignedAt), stamp(at.StartedAt), stamp(at.EndedAt), end, attemptNote(at))
 	}
 	return t
 }
@@ -238,7 +237,7 @@ func hostsOf(n *entropy.Nodes) string {
 	if n == nil {
 		return ""
 	}
-	text := itoa(n.Most)
+	text := strconv.Itoa(n.Most)
 	if n.Fewest() < n.Most {
 		text = fmt.Sprintf("%d to %d", n.Fewest(), n.Most)
 	}
@@ -272,7 +271,7 @@ func rankTable(at *entropy.Attempt) *table {
 		if p := &at.Members[rank].MemberPlace; p.Port > 0 {
 			place = p.Endpoint()
 		}
-		t.row("  "+itoa(rank), string(m.WorkerID), place, dash(m.Resources.String()), stamp(m.EndedAt), end, attemptNote(&m))
+		t.row("  "+strconv.Itoa(rank), string(m.WorkerID), place, dash(m.Resources.String()), stamp(m.EndedAt), end, attemptNote(&m))
 	}
 	return t
 }

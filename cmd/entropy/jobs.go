@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -98,7 +99,7 @@ func attemptOf(j *entropy.Job) string {
 	if j.Attempt == 0 {
 		return "-"
 	}
-	return itoa(j.Attempt)
+	return strconv.Itoa(j.Attempt)
 }
 
 func workerOf(j *entropy.Job) string {

@@ -64,7 +64,7 @@ func (a *app) logs(ctx context.Context, f logsFlags, arg string) error {
 	if !f.raw && isTerminal(a.stdout) {
 		out = &tame{w: a.stdout}
 	}
-	l := &logReader{a: a, service: service, out: out, patience: &patience{a: a, limit: sendPatience}}
+	l := &logReader{a: a, service: service, out: out, patience: a.newPatience(sendPatience)}
 	l.all = f.member < 0
 	if f.follow {
 		q.Wait = waitRound

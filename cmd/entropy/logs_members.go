@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
@@ -25,11 +26,11 @@ func (l *logReader) together(ctx context.Context, q entropy.LogQuery, of several
 		var work sync.WaitGroup
 		errs := make([]error, of.members)
 		merged := &mergedLines{w: l.out}
-		width := len(itoa(of.members - 1))
+		width := len(strconv.Itoa(of.members - 1))
 		for rank := range of.members {
 			one, query := *l, q
 			one.out = &lineWriter{to: merged, prefix: fmt.Sprintf("%*d| ", width, rank)}
-			one.patience = &patience{a: l.a, limit: sendPatience}
+			one.patience = l.a.newPatience(sendPatience)
 			one.all, query.Member = false, rank
 			work.Go(func() {
 				if follow {

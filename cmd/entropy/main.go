@@ -22,18 +22,19 @@ var version = ""
 
 func main() {
 	a := &app{
-		stdin:  os.Stdin,
-		stdout: os.Stdout,
-		stderr: os.Stderr,
-		env:    os.Getenv,
-		now:    time.Now,
+		version: programVersion(),
+		stdin:   os.Stdin,
+		stdout:  os.Stdout,
+		stderr:  os.Stderr,
+		env:     os.Getenv,
+		now:     time.Now,
 		dial: func(c entropy.ClientConfig) (entropy.Service, error) {
 			return entropy.NewClient(c)
 		},
 	}
 	ctx, stop, take := untilSignal(context.Background())
 	a.takeSignals = take
-	code := a.run(ctx, asSlurm(os.Args[0], os.Args[1:]))
+	code := a.run(ctx, a.root(), asSlurm(os.Args[0], os.Args[1:]))
 	stop()
 	os.Exit(code)
 }
@@ -50,13 +51,13 @@ func untilSignal(parent context.Context) (ctx context.Context, stop func(), take
 	go func() {
 		select {
 		case s := <-signals:
-			cancel(signaled{s.(syscall.Signal)})
+			cancel(signaled{signal: s.(syscall.Signal)})
 		case <-done:
 			return
 		}
 		select {
 		case s := <-signals:
-			os.Exit(signaled{s.(syscall.Signal)}.exitCode())
+			os.Exit(signaled{signal: s.(syscall.Signal)}.exitCode())
 		case <-done:
 		}
 	}()

@@ -102,6 +102,27 @@ func whole(text string) bool {
 	return err == nil && len(said) == 0
 }
 
+// shellWord matches one word of a shell, or a comment to the end of the line.
+var shellWord = regexp.MustCompile(`^(?:#.*|(?:[^ \pC'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+)`)
+
+// shellQuoting matches what quotes a part of a word; one of its groups holds that part.
+var shellQuoting = regexp.MustCompile(`\\(.)|'([^']*)'|"((?:[^"\\]|\\.)*)"`)
+
+// shellSplit splits a line into words as a shell does, and expands nothing.
+func shellSplit(line string) (words []string, err error) {
+	for {
+		line = strings.TrimLeft(line, " \t")
+		word := shellWord.FindString(line)
+		switch {
+		case line == "" || strings.HasPrefix(word, "#"):
+			return words, nil
+		case word == "":
+			return nil, fmt.Errorf("unclosed quote or control character at %q", line)
+		}
+		words, line = append(words, shellQuoting.ReplaceAllString(word, "$1$2$3")), line[len(word):]
+	}
+}
+
 // spelled returns what is wrong with the words of a call of entropy: a command or a flag
 // that does not exist. Arguments are looked at in blocks alone, for prose leaves them out.
 func spelled(t *testing.T, text string, prose bool) error {
@@ -110,7 +131,7 @@ func spelled(t *testing.T, text string, prose bool) error {
 	for _, end := range []string{" | ", " > ", " < ", "; ", " && ", " &", ")"} {
 		text, _, _ = strings.Cut(text, end)
 	}
-	words, err := splitWords(text)
+	words, err := shellSplit(text)
 	if err != nil || len(words) == 0 {
 		return err
 	}

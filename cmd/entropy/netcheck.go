@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -34,11 +35,11 @@ when something should be done.`
 
 func (a *app) netCommand() *cobra.Command {
 	c := &cobra.Command{Use: "check", Short: "Say what is wrong between the nodes, and what to do", Long: netCheckLong, Args: argument(0, 0, "")}
-	a.command(c, a.netCheck)
+	a.command(c, func(ctx context.Context, _ []string) error { return a.netCheck(ctx) })
 	return a.group(&cobra.Command{Use: "net", Short: "Look at the network between the nodes"}, c)
 }
 
-func (a *app) netCheck(ctx context.Context, _ []string) error {
+func (a *app) netCheck(ctx context.Context) error {
 	service, err := a.connect()
 	if err != nil {
 		return err
@@ -194,13 +195,13 @@ func checkNames(members []entropy.Member) []check {
 		}
 	}
 	var out []check
-	for _, id := range sortedKeys(ids) {
+	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		if at := ids[id]; len(at) > 1 {
 			out = append(out, check{"identity", false, "one worker's identity is used at " + strings.Join(at, " and "),
 				"one disk is a copy of the other: run entropy worker reset-identity on the copy, and join it under a name of its own"})
 		}
 	}
-	for _, name := range sortedKeys(names) {
+	for _, name := range slices.Sorted(maps.Keys(names)) {
 		if at := names[name]; len(at) > 1 && len(out) == 0 {
 			out = append(out, check{"name " + name, false, "it is used by the workers at " + strings.Join(at, " and "), "start one of them with another --name"})
 		}
@@ -254,7 +255,7 @@ func checkRefused(events []entropy.Event, now time.Time) []check {
 			"the log of that worker says what to do: another --name where two have one, a new token where it is used up"}
 	}
 	var out []check
-	for _, name := range sortedKeys(last) {
+	for _, name := range slices.Sorted(maps.Keys(last)) {
 		out = append(out, last[name])
 	}
 	return out

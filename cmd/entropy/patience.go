@@ -37,6 +37,11 @@ type patience struct {
 	pause time.Duration
 }
 
+// newPatience returns a patience that sits out an outage of at most limit.
+func (a *app) newPatience(limit time.Duration) *patience {
+	return &patience{a: a, limit: limit}
+}
+
 // ok notes that a call was answered.
 func (p *patience) ok() {
 	if !p.since.IsZero() {

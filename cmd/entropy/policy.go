@@ -44,13 +44,13 @@ func policyTable(p *entropy.Policy) *table {
 	t.row("reserve after", p.ReserveAfterOrDefault().String())
 	preempt := "off"
 	if p.PreemptPriority != nil {
-		preempt = "for priority " + itoa(*p.PreemptPriority) + " and more"
+		preempt = "for priority " + strconv.Itoa(*p.PreemptPriority) + " and more"
 	}
 	t.row("preempt", preempt)
 	t.row("retries at once", limit(p.MaxRetrying))
 	t.row("reassign after", cmp.Or(shownDuration(p.ReassignAfter), "the lease"))
 	for _, g := range p.Gates {
-		t.row("gate", itoa(g.Slots)+" slots for priority "+itoa(g.Priority)+" and more")
+		t.row("gate", strconv.Itoa(g.Slots)+" slots for priority "+strconv.Itoa(g.Priority)+" and more")
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Tenants)) {
 		t.row("tenant "+name, tenantWords(p.Tenants[name]))
@@ -78,7 +78,7 @@ func limit(n int) string {
 	if n == 0 {
 		return "no limit"
 	}
-	return itoa(n)
+	return strconv.Itoa(n)
 }
 
 func queueWords(q entropy.QueuePolicy) string {
@@ -87,10 +87,10 @@ func queueWords(q entropy.QueuePolicy) string {
 		words = append(words, "paused"+inBrackets(q.Reason))
 	}
 	if q.MaxRunning > 0 {
-		words = append(words, "runs at most "+itoa(q.MaxRunning))
+		words = append(words, "runs at most "+strconv.Itoa(q.MaxRunning))
 	}
 	if q.MaxRetrying > 0 {
-		words = append(words, "retries at most "+itoa(q.MaxRetrying))
+		words = append(words, "retries at most "+strconv.Itoa(q.MaxRetrying))
 	}
 	if q.ReassignAfter > 0 {
 		words = append(words, "silent workers keep its jobs for "+q.ReassignAfter.String())
@@ -129,7 +129,7 @@ func (a *app) changePolicy(ctx context.Context, reason string, edit func(*entrop
 		}
 		var now entropy.Policy
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
-		sending := &patience{a: a, limit: sendPatience}
+		sending := a.newPatience(sendPatience)
 		err = sending.do(ctx, func() (err error) {
 			now, err = service.SetPolicy(ctx, p, op)
 			return err

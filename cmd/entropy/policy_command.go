@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
@@ -92,10 +93,10 @@ func commandWords(c entropy.CommandPolicy) string {
 		words[0] = string(c.Mode)
 	}
 	if c.Rate > 0 {
-		words = append(words, weight(c.Rate)+" a second, "+itoa(c.BurstOrDefault())+" at once")
+		words = append(words, weight(c.Rate)+" a second, "+strconv.Itoa(c.BurstOrDefault())+" at once")
 	}
 	if c.BreakAfter > 0 {
-		words = append(words, "rests "+c.BreakForOrDefault().String()+" after "+itoa(c.BreakAfter)+" failures")
+		words = append(words, "rests "+c.BreakForOrDefault().String()+" after "+strconv.Itoa(c.BreakAfter)+" failures")
 	}
 	if c.Executor != "" {
 		words = append(words, executorWords[c.Executor])

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -233,7 +234,7 @@ func retentionTable(r *entropy.Retention) *table {
 		if rule.Queue != "" {
 			which = "queue " + rule.Queue
 		}
-		for _, k := range sortedKeys(rule.Labels) {
+		for _, k := range slices.Sorted(maps.Keys(rule.Labels)) {
 			which += " " + k + "=" + rule.Labels[k]
 		}
 		most := limit(rule.MaxJobs)

@@ -23,6 +23,21 @@ const (
 
 var outputs = []string{outputText, outputJSON, outputLines}
 
+// newRoot returns the command "entropy" without subcommands: it has the streams of a,
+// and the flags that every command has.
+func (a *app) newRoot() *cobra.Command {
+	root := a.group(&cobra.Command{Use: "entropy", SilenceErrors: true, SilenceUsage: true})
+	root.SetIn(a.stdin)
+	root.SetOut(a.stdout)
+	root.SetErr(a.stderr)
+	flags := root.PersistentFlags()
+	flags.StringVar(&a.global.server, "server", "", "`URL` of the control plane; standbys follow after commas (ENTROPY_SERVER)")
+	flags.StringVar(&a.global.tokenFile, "token-file", "", "`FILE` that holds the token (ENTROPY_TOKEN_FILE)")
+	flags.StringVar(&a.global.caFile, "ca-file", "", "`FILE` with the CA certificates to trust, PEM (ENTROPY_CA_FILE)")
+	flags.StringVarP(&a.global.output, "output", "o", outputText, "`FORMAT` of the output: text, json or jsonl")
+	return root
+}
+
 func (g *globalFlags) validate() error {
 	if !slices.Contains(outputs, g.output) {
 		return usagef("--output is %q", g.output).WithHint("it is text, json or jsonl")
@@ -49,21 +64,8 @@ After entropy login, and on the control plane's own host, none of them is needed
 
 // root assembles the program: one line per command.
 func (a *app) root() *cobra.Command {
-	root := a.group(&cobra.Command{
-		Use:           "entropy",
-		Short:         "Run jobs on machines that cannot be trusted",
-		Long:          rootLong,
-		SilenceErrors: true,
-		SilenceUsage:  true,
-	})
-	root.SetIn(a.stdin)
-	root.SetOut(a.stdout)
-	root.SetErr(a.stderr)
-	flags := root.PersistentFlags()
-	flags.StringVar(&a.global.server, "server", "", "`URL` of the control plane; standbys follow after commas (ENTROPY_SERVER)")
-	flags.StringVar(&a.global.tokenFile, "token-file", "", "`FILE` that holds the token (ENTROPY_TOKEN_FILE)")
-	flags.StringVar(&a.global.caFile, "ca-file", "", "`FILE` with the CA certificates to trust, PEM (ENTROPY_CA_FILE)")
-	flags.StringVarP(&a.global.output, "output", "o", outputText, "`FORMAT` of the output: text, json or jsonl")
+	root := a.newRoot()
+	root.Short, root.Long = "Run jobs on machines that cannot be trusted", rootLong
 
 	root.AddGroup(
 		&cobra.Group{ID: "jobs", Title: "Jobs:"},

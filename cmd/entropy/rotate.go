@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
@@ -94,7 +95,7 @@ func workerNames(ids []entropy.WorkerID) string {
 		names = append(names, printable(string(id)))
 	}
 	if more := len(ids) - few; more > 0 {
-		names = append(names, "and "+itoa(more)+" more")
+		names = append(names, "and "+strconv.Itoa(more)+" more")
 	}
 	return strings.Join(names, ", ")
 }

@@ -89,7 +89,7 @@ func (a *app) drawHarm(r *entropy.RuleReport) error {
 			if h.Demoted {
 				demoted = "asks: entropy rules reset " + h.Rule
 			}
-			t.row(h.Rule, h.Command, h.Kind, itoa(h.Better), itoa(h.Worse), itoa(h.Same), decimal(h.Evidence, 1), demoted)
+			t.row(h.Rule, h.Command, h.Kind, strconv.Itoa(h.Better), strconv.Itoa(h.Worse), strconv.Itoa(h.Same), decimal(h.Evidence, 1), demoted)
 		}
 		if err := a.drawUnder("what followed the actions", t); err != nil {
 			return err
@@ -101,7 +101,7 @@ func (a *app) drawHarm(r *entropy.RuleReport) error {
 	t := new(table)
 	t.row("COMMAND", "OF", "CHANNEL", "ACTED ON", "NOT ACTED ON", "PRECISION", "RECALL")
 	for _, w := range r.Worth {
-		t.row(w.Command, w.Kind, w.Channel, itoa(w.Treated), itoa(w.Untreated), share(w.Precision), share(w.Recall))
+		t.row(w.Command, w.Kind, w.Channel, strconv.Itoa(w.Treated), strconv.Itoa(w.Untreated), share(w.Precision), share(w.Recall))
 	}
 	return a.drawUnder("deviations that have ended", t)
 }

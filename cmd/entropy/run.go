@@ -211,7 +211,7 @@ func (r *runner) signaled(ctx context.Context, s syscall.Signal) error {
 	switch s {
 	case syscall.SIGHUP, syscall.SIGPIPE: // the terminal or the reader of the output is gone: nobody hears anything
 		r.abandon()
-		return outcome{code: signaled{s}.exitCode()}
+		return outcome{code: signaled{signal: s}.exitCode()}
 	case signalResized:
 		r.stream.resize(r.a.stdin)
 		return nil
@@ -226,7 +226,7 @@ func (r *runner) signaled(ctx context.Context, s syscall.Signal) error {
 	}
 	r.asked = max(r.asked, 2)
 	if r.asked > 2 {
-		return outcome{signaled{s}.exitCode(), fmt.Sprintf("job %s is being canceled; it was not waited for", r.id)}
+		return outcome{code: signaled{signal: s}.exitCode(), message: fmt.Sprintf("job %s is being canceled; it was not waited for", r.id)}
 	}
 	r.a.notef("canceling job %s; press Ctrl-C again to leave without waiting", r.id)
 	go r.cancel(ctx)
@@ -235,7 +235,7 @@ func (r *runner) signaled(ctx context.Context, s syscall.Signal) error {
 
 // cancel asks that the job end. A job that has ended meanwhile needs no asking.
 func (r *runner) cancel(ctx context.Context) {
-	p := &patience{a: r.a, limit: watchPatience}
+	p := r.a.newPatience(watchPatience)
 	op := entropy.Operation{ID: entropy.NewID(), Reason: "interrupted at entropy run"}
 	err := p.do(ctx, func() error {
 		_, err := r.service.Cancel(ctx, r.id, op)
@@ -272,9 +272,9 @@ func (r *runner) verdict(j *entropy.Job) error {
 	case j.State == entropy.Succeeded && j.ExitCode == nil: // a Go handler has none
 		return nil
 	case j.ExitCode != nil && (j.State == entropy.Succeeded || j.Reason == entropy.ReasonExit):
-		return outcome{*j.ExitCode, causeOf(j, fmt.Sprintf("exited with code %d", *j.ExitCode))}
+		return outcome{code: *j.ExitCode, message: causeOf(j, fmt.Sprintf("exited with code %d", *j.ExitCode))}
 	case j.State == entropy.Canceled && r.asked > 0:
-		return outcome{code: signaled{syscall.SIGINT}.exitCode()}
+		return outcome{code: signaled{signal: syscall.SIGINT}.exitCode()}
 	}
-	return outcome{exitFabric, fmt.Sprintf("job %s %s (look with: entropy job %s)", j.ID, endOf(j), j.ID)}
+	return outcome{code: exitFabric, message: fmt.Sprintf("job %s %s (look with: entropy job %s)", j.ID, endOf(j), j.ID)}
 }

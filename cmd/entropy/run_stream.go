@@ -106,7 +106,7 @@ func (r *runner) attend(ctx context.Context, tunnels entropy.TunnelService) (*en
 // serve carries one attempt's streams to their end, over as many connections as it
 // takes. Only an attempt after the last is served.
 func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer *tunnel.Peer, last int) error {
-	p := &patience{a: r.a, limit: runPatience}
+	p := r.a.newPatience(runPatience)
 	for {
 		after := last
 		if n := peer.Attempt(); n > 0 {
@@ -175,12 +175,12 @@ func (r *runner) withoutTunnel(ctx context.Context, peer *tunnel.Peer, cause err
 	}
 	if transient(cause) {
 		r.abandon()
-		return nil, outcome{exitFabric, fmt.Sprintf("job %s was given up: it is canceled as soon as its worker can be told", r.id)}
+		return nil, outcome{code: exitFabric, message: fmt.Sprintf("job %s was given up: it is canceled as soon as its worker can be told", r.id)}
 	}
 	if n := peer.Attempt(); n > 0 {
 		for i, stream := range []string{"stdout", "stderr"} {
 			out := []io.Writer{r.out(), r.a.stderr}[i]
-			l := &logReader{a: r.a, service: r.service, out: out, patience: &patience{a: r.a, limit: runPatience}}
+			l := &logReader{a: r.a, service: r.service, out: out, patience: r.a.newPatience(runPatience)}
 			if err := l.follow(ctx, entropy.LogQuery{JobID: r.id, Stream: stream, Attempt: n, Offset: peer.Received(i), Wait: waitRound}, false); err != nil {
 				return nil, err
 			}
@@ -196,7 +196,7 @@ func (r *runner) readLogs(ctx context.Context) (*entropy.Job, error) {
 	silent.stderr = io.Discard // an outage is told by the other stream
 	errs := make(chan error, 2)
 	read := func(a *app, stream string, out io.Writer) {
-		l := &logReader{a: a, service: r.service, out: out, patience: &patience{a: a, limit: runPatience}}
+		l := &logReader{a: a, service: r.service, out: out, patience: a.newPatience(runPatience)}
 		errs <- l.follow(ctx, entropy.LogQuery{JobID: r.id, Stream: stream, Wait: waitRound}, true)
 	}
 	go read(r.a, "stdout", r.out())
@@ -209,7 +209,7 @@ func (r *runner) readLogs(ctx context.Context) (*entropy.Job, error) {
 
 // await blocks until the job has ended.
 func (r *runner) await(ctx context.Context) (*entropy.Job, error) {
-	p := &patience{a: r.a, limit: runPatience}
+	p := r.a.newPatience(runPatience)
 	for {
 		var jobs []*entropy.Job
 		err := p.do(ctx, func() (err error) {

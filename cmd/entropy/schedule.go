@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -141,8 +142,8 @@ func (a *app) createSchedule(ctx context.Context, name string, f *scheduleFlags,
 	if err != nil {
 		return err
 	}
-	p := &patience{a: a, limit: sendPatience}
-	if err := files.upload(ctx, service, p); err != nil {
+	p := a.newPatience(sendPatience)
+	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
 	info, err := a.sendSchedule(ctx, service, spec)
@@ -204,7 +205,7 @@ func (a *app) scheduleListCommand() *cobra.Command {
 				if len(s.Next) > 0 {
 					next = s.Next[0].Format(time.RFC3339)
 				}
-				t.row(s.Name, s.Cron, zoneOf(s), scheduleState(&s.Schedule), next, itoa(int(s.Fired)), itoa(int(s.Skipped)), dash(string(s.LastJob)), lastEndOf(s))
+				t.row(s.Name, s.Cron, zoneOf(s), scheduleState(&s.Schedule), next, strconv.Itoa(int(s.Fired)), strconv.Itoa(int(s.Skipped)), dash(string(s.LastJob)), lastEndOf(s))
 			}
 			return t
 		})
@@ -263,13 +264,13 @@ func scheduleTable(s *entropy.ScheduleInfo) *table {
 	t.row("Cron", s.Cron+" in "+zoneOf(s))
 	catchUp := string(s.CatchUp)
 	if s.CatchUp == entropy.CatchUpAll && s.CatchUpMax > 0 {
-		catchUp += ", at most " + itoa(s.CatchUpMax)
+		catchUp += ", at most " + strconv.Itoa(s.CatchUpMax)
 	}
 	t.row("Catch up", dash(catchUp))
 	t.row("Overlap", dash(string(s.Overlap)))
 	t.row("Created", stamp(&s.CreatedAt)+" by "+dash(s.Principal))
-	t.row("Fired", itoa(int(s.Fired))+", last for "+stamp(s.LastFired))
-	t.row("Skipped", itoa(int(s.Skipped)))
+	t.row("Fired", strconv.Itoa(int(s.Fired))+", last for "+stamp(s.LastFired))
+	t.row("Skipped", strconv.Itoa(int(s.Skipped)))
 	for i := range s.Recent {
 		t.row("Job", string(s.Recent[i].ID)+"  "+stamp(&s.Recent[i].CreatedAt)+"  "+scheduledEnd(&s.Recent[i]))
 	}
@@ -355,7 +356,7 @@ func (a *app) scheduleModeCommand(use, short string, mode entropy.ScheduleMode) 
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
 		var info entropy.ScheduleInfo
-		err = (&patience{a: a, limit: sendPatience}).do(ctx, func() (err error) {
+		err = a.newPatience(sendPatience).do(ctx, func() (err error) {
 			info, err = service.SetSchedule(ctx, args[0], mode, op)
 			return err
 		})
@@ -385,7 +386,7 @@ func (a *app) scheduleFireCommand() *cobra.Command {
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
 		var result entropy.SubmitResult
-		err = (&patience{a: a, limit: sendPatience}).do(ctx, func() (err error) {
+		err = a.newPatience(sendPatience).do(ctx, func() (err error) {
 			result, err = service.FireSchedule(ctx, args[0], op)
 			return err
 		})

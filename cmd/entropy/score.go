@@ -72,7 +72,7 @@ func (a *app) drawNAB(s *nabScore) error {
 	t = new(table)
 	t.row("PROFILE", "SCORE", "WINDOWS HIT", "FALSE ALARMS")
 	for _, r := range s.Scores {
-		t.row(r.Profile, decimal(r.Score, 2), itoa(r.Hit)+" of "+itoa(r.Windows), itoa(r.False))
+		t.row(r.Profile, decimal(r.Score, 2), strconv.Itoa(r.Hit)+" of "+strconv.Itoa(r.Windows), strconv.Itoa(r.False))
 	}
 	if err := a.printf("\n"); err != nil {
 		return err
@@ -196,10 +196,10 @@ func (a *app) drawDrift(s *driftScore) error {
 	t.row("LOG", "CASES", "CHANGE AT", "BITS", "WHAT CHANGED MOST")
 	for _, l := range s.Logs {
 		if len(l.Changes) == 0 {
-			t.row(filepath.Base(l.File), itoa(l.Cases), "none", "", "")
+			t.row(filepath.Base(l.File), strconv.Itoa(l.Cases), "none", "", "")
 		}
 		for _, c := range l.Changes {
-			t.row(filepath.Base(l.File), itoa(l.Cases), itoa(c.Case), decimal(c.Bits, 0), shiftWords(c.Why))
+			t.row(filepath.Base(l.File), strconv.Itoa(l.Cases), strconv.Itoa(c.Case), decimal(c.Bits, 0), shiftWords(c.Why))
 		}
 	}
 	if err := t.write(a.stdout); err != nil || s.Rates == nil {
@@ -208,7 +208,7 @@ func (a *app) drawDrift(s *driftScore) error {
 	if err := a.printf("\n"); err != nil {
 		return err
 	}
-	return a.drawRates([]namedRates{{"changes, within " + itoa(s.Tolerance) + " cases", *s.Rates}}, "mean distance", decimal(s.MeanLag, 1)+" cases")
+	return a.drawRates([]namedRates{{"changes, within " + strconv.Itoa(s.Tolerance) + " cases", *s.Rates}}, "mean distance", decimal(s.MeanLag, 1)+" cases")
 }
 
 func shiftWords(why []sequence.Shift) string {

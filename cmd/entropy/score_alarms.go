@@ -112,7 +112,7 @@ func (a *app) scoreDriftAlarms(dir, order string, arrange func([]entropy.Event))
 			truth = []int{1199, 2399, 3599, 4799}
 		}
 		var events []entropy.Event
-		if _, err := a.eachEvent(file, func(o *entropy.Observation) { events = append(events, o.Event) }); err != nil {
+		if _, err := a.eachEvent(file, "", func(o *entropy.Observation) { events = append(events, o.Event) }); err != nil {
 			return alarmScore{}, err
 		}
 		arrange(events)

@@ -32,7 +32,7 @@ func (a *app) selectedCommand(c *cobra.Command, s *selected) *cobra.Command {
 		case all && len(args) > 0:
 			return usagef("IDs and flags that select exclude each other")
 		case !all && len(args) == 0:
-			return usageError{usagef("the ID of the %s is missing", s.what), c}
+			return usageError{err: usagef("the ID of the %s is missing", s.what), command: c}
 		case s.yes && !all:
 			return usagef("--yes is for what is selected by flags")
 		}
@@ -78,7 +78,7 @@ func (s *selected) each(ctx context.Context, a *app, service entropy.Service, id
 	failed := 0
 	for _, id := range ids {
 		op := entropy.Operation{ID: entropy.NewID(), Reason: s.reason}
-		err := (&patience{a: a, limit: sendPatience}).do(ctx, func() error { return s.do(ctx, service, id, op) })
+		err := a.newPatience(sendPatience).do(ctx, func() error { return s.do(ctx, service, id, op) })
 		if err == nil {
 			err = s.show()
 		}

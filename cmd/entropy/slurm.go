@@ -206,8 +206,9 @@ func (a *app) sbatchCommand() *cobra.Command {
 		}
 		var id bytes.Buffer
 		inner := *a
-		inner.stdout, inner.started = &id, false
-		root := inner.root()
+		inner.stdout = &id
+		root := inner.newRoot()
+		root.AddCommand(inner.submitCommand())
 		root.SetArgs(submit)
 		if err := root.ExecuteContext(ctx); err != nil {
 			return err

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -130,7 +132,7 @@ func jobCounts(jobs map[entropy.State]int64) string {
 
 func counts[N int | float64](m map[string]N) string {
 	var parts []string
-	for _, k := range sortedKeys(m) {
+	for _, k := range slices.Sorted(maps.Keys(m)) {
 		if m[k] != 0 {
 			parts = append(parts, fmt.Sprintf("%v %s", m[k], k))
 		}

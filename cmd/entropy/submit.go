@@ -256,8 +256,8 @@ func (a *app) deliver(ctx context.Context, sub entropy.Submission, files inputFi
 	if err := wholeAfter(ctx, service, sub.Spec.After); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
-	p := &patience{a: a, limit: sendPatience}
-	if err := files.upload(ctx, service, p); err != nil {
+	p := a.newPatience(sendPatience)
+	if err := files.upload(ctx, a, service, p); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
 	result, err := a.send(ctx, service, p, sub)

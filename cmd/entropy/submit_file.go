@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -44,8 +45,8 @@ func (a *app) submitFile(ctx context.Context, given *pflag.FlagSet, f *submitFla
 	if err != nil {
 		return err
 	}
-	p := &patience{a: a, limit: sendPatience}
-	if err := files.upload(ctx, service, p); err != nil {
+	p := a.newPatience(sendPatience)
+	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
 	return a.submitAll(ctx, service, p, f, subs)
@@ -82,7 +83,7 @@ func (a *app) fileSubmissions(ctx context.Context, name, dir string, jobs []jobf
 		j, sub := &jobs[i], &subs[i]
 		bad := func(err error) error {
 			e := *entropy.AsError(err)
-			e.Message = name + ":" + itoa(j.Line) + ": " + e.Message
+			e.Message = name + ":" + strconv.Itoa(j.Line) + ": " + e.Message
 			return &e
 		}
 		switch {

@@ -21,7 +21,9 @@ func TestMemberFlags(t *testing.T) {
 	}
 	for i, hosts := range []string{"3", "3 to 4", "3; members may share one"} {
 		spec := &b.service.subs[i].Spec
-		if got := hostsOf(spec.Nodes); got != hosts+"; member 0 starts the others" || !spec.Checkpoint.Shards {
+		b.service.jobs["new"] = &entropy.Job{ID: "new", Spec: *spec}
+		b.run("job", "new")
+		if got := b.stdout.String(); !strings.Contains(got, "  "+hosts+"; member 0 starts the others\n") || !spec.Checkpoint.Shards {
 			t.Errorf("job %d: %s, %+v", i, got, spec.Checkpoint)
 		}
 		for rank, want := range []string{"cpu 2||a", "cpu 2, gpu 1|h100|a", "gpu 1|h100|"} {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -33,15 +34,14 @@ func (a *app) suggestionsCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, a.suggestionTable)
+		return list(a, all, func(all []entropy.Suggestion) *table { return suggestionTable(all, a.now()) })
 	})
 	c.AddCommand(a.answerCommand("accept", "Ask for the action of a suggestion", entropy.RuleService.AcceptSuggestion),
 		a.answerCommand("dismiss", "Say that a suggestion is not wanted", entropy.RuleService.DismissSuggestion))
 	return c
 }
 
-func (a *app) suggestionTable(all []entropy.Suggestion) *table {
-	now := a.now()
+func suggestionTable(all []entropy.Suggestion, now time.Time) *table {
 	t := new(table)
 	t.row("ID", "AGE", "RULE", "MODE", "STATE", "COMMAND", "FOR", "BITS", "REASON", "BENEFIT")
 	for i := range all {

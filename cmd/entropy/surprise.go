@@ -35,7 +35,8 @@ func (a *app) surpriseCommand() *cobra.Command {
 	c.Flags().BoolVar(&each, "each", false, "a line for each, also for those that seem to have one cause; -o json always has each")
 	c.Flags().BoolVar(&f.Recent, "recent", false, "the newest first")
 	c.Flags().IntVar(&f.Limit, "limit", 20, "at most `N`, up to 1000")
-	a.offlineFlags(c.Flags())
+	var offline offlineFlags
+	offline.register(c.Flags())
 	c.AddCommand(a.surpriseShowCommand(), a.surpriseAdoptCommand(), a.surpriseMuteCommand(), a.surpriseMutesCommand(), a.surpriseVariantsCommand(), a.surpriseUnmuteCommand(), a.surprisePhiCommand(), a.surpriseEffectCommand(), a.surprisePredictCommand())
 	return a.command(c, func(ctx context.Context, _ []string) error {
 		var err error
@@ -46,7 +47,7 @@ func (a *app) surpriseCommand() *cobra.Command {
 		if f.Limit < 1 || f.Limit > 1000 {
 			return usagef("--limit is %d", f.Limit).WithHint("it is from 1 to 1000")
 		}
-		service, err := a.entropyService()
+		service, err := offline.service(a)
 		if err != nil {
 			return err
 		}
@@ -173,9 +174,6 @@ func pastTime(s string, now time.Time) (time.Time, error) {
 
 // entropyService connects to who knows what surprises.
 func (a *app) entropyService() (entropy.EntropyService, error) {
-	if len(a.offline.files) > 0 {
-		return a.analyze()
-	}
 	service, err := a.connect()
 	if err != nil {
 		return nil, err
@@ -215,9 +213,10 @@ func deviationTable(all []entropy.DeviationGroup) *table {
 func (a *app) surpriseShowCommand() *cobra.Command {
 	c := &cobra.Command{Use: "show ENTITY STEP", Short: "Show one step of an entity: how it is now beside how it normally is, and why", Args: argument(2, 2, "an entity and a step"),
 		Example: "  entropy surprise show supplier:3 process\n  entropy surprise show 'supplier:*' process -o json"}
-	a.offlineFlags(c.Flags())
+	var offline offlineFlags
+	offline.register(c.Flags())
 	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.entropyService()
+		service, err := offline.service(a)
 		if err != nil {
 			return err
 		}
@@ -231,9 +230,10 @@ func (a *app) surpriseShowCommand() *cobra.Command {
 
 func (a *app) surprisePredictCommand() *cobra.Command {
 	c := &cobra.Command{Use: "predict CASE", Short: "Say what comes next in a case that is under way, when, and how sure that is", Args: argument(1, 1, "a case")}
-	a.offlineFlags(c.Flags())
+	var offline offlineFlags
+	offline.register(c.Flags())
 	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.entropyService()
+		service, err := offline.service(a)
 		if err != nil {
 			return err
 		}
@@ -265,9 +265,10 @@ func (a *app) surprisePhiCommand() *cobra.Command {
 known before them; what is late or missing counts as surprising as it is improbable.
 Where all is as usual it is the entropy of what the system does; it rises when that changes.`}
 	c.Flags().BoolVar(&minutes, "minutes", false, "by minute, not by hour")
-	a.offlineFlags(c.Flags())
+	var offline offlineFlags
+	offline.register(c.Flags())
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.entropyService()
+		service, err := offline.service(a)
 		if err != nil {
 			return err
 		}

@@ -26,17 +26,25 @@ type offlineFlags struct {
 	muted string // a calendar
 }
 
-func (a *app) offlineFlags(f *pflag.FlagSet) {
-	f.StringArrayVar(&a.offline.files, "events", nil, "analyze this `FILE` here, without a control plane: a table, JSON, XES or a system log, as entropy import reads them; repeatable")
-	f.StringVar(&a.offline.rules, "normalize", "", "with --events: `FILE` of rules that say what its fields mean (default: as they look)")
-	f.StringVar(&a.offline.muted, "calendar", "", "with --events: `FILE` in iCalendar of maintenance and holidays, in which nobody wants alarms")
-	f.StringVar(&a.offline.zone, "zone", "", "with --events: time `ZONE` of the hours of the week, as in Europe/Berlin (default UTC)")
+func (f *offlineFlags) register(s *pflag.FlagSet) {
+	s.StringArrayVar(&f.files, "events", nil, "analyze this `FILE` here, without a control plane: a table, JSON, XES or a system log, as entropy import reads them; repeatable")
+	s.StringVar(&f.rules, "normalize", "", "with --events: `FILE` of rules that say what its fields mean (default: as they look)")
+	s.StringVar(&f.muted, "calendar", "", "with --events: `FILE` in iCalendar of maintenance and holidays, in which nobody wants alarms")
+	s.StringVar(&f.zone, "zone", "", "with --events: time `ZONE` of the hours of the week, as in Europe/Berlin (default UTC)")
+}
+
+// service analyzes the files that the flags name, or else connects to the control plane.
+func (f *offlineFlags) service(a *app) (entropy.EntropyService, error) {
+	if len(f.files) > 0 {
+		return f.analyze(a)
+	}
+	return a.entropyService()
 }
 
 // muteOffline mutes what a calendar says in an analysis in this process.
-func (a *app) muteOffline(service entropy.EntropyService) error {
+func (f *offlineFlags) muteOffline(service entropy.EntropyService) error {
 	var all []entropy.EntropyMute
-	if err := reading(a.offline.muted, func(r io.Reader) (err error) {
+	if err := reading(f.muted, func(r io.Reader) (err error) {
 		all, err = readCalendar(r, entropy.EntropyMute{})
 		return err
 	}); err != nil {
@@ -51,14 +59,14 @@ func (a *app) muteOffline(service entropy.EntropyService) error {
 }
 
 // analyze learns from the files that the flags name, all their events in order of time.
-func (a *app) analyze() (entropy.EntropyService, error) {
-	zone, err := time.LoadLocation(cmp.Or(a.offline.zone, "UTC"))
+func (f *offlineFlags) analyze(a *app) (entropy.EntropyService, error) {
+	zone, err := time.LoadLocation(cmp.Or(f.zone, "UTC"))
 	if err != nil {
-		return nil, usagef("--zone %q is no time zone", a.offline.zone).WithHint("write it as in Europe/Berlin")
+		return nil, usagef("--zone %q is no time zone", f.zone).WithHint("write it as in Europe/Berlin")
 	}
 	o := live.NewOffline(live.Config{Analyzer: analyzer.Config{Zone: zone}}, a.now())
-	if a.offline.muted != "" {
-		if err := a.muteOffline(o.Service()); err != nil {
+	if f.muted != "" {
+		if err := f.muteOffline(o.Service()); err != nil {
 			return nil, err
 		}
 	}
@@ -69,8 +77,8 @@ func (a *app) analyze() (entropy.EntropyService, error) {
 		}
 	}
 	taken := 0
-	for _, file := range a.offline.files {
-		n, err := a.eachEvent(file, func(e *entropy.Observation) {
+	for _, file := range f.files {
+		n, err := a.eachEvent(file, f.rules, func(e *entropy.Observation) {
 			if sorter.Add(e.Event.TS, records.Record{Data: e.Body}) {
 				drain()
 			}
@@ -81,7 +89,7 @@ func (a *app) analyze() (entropy.EntropyService, error) {
 		taken += n
 	}
 	if taken == 0 {
-		return nil, usagef("%s holds no event that is understood", strings.Join(a.offline.files, ", ")).WithHint("entropy import --look FILE shows what it seems to be; --normalize says what its fields mean")
+		return nil, usagef("%s holds no event that is understood", strings.Join(f.files, ", ")).WithHint("entropy import --look FILE shows what it seems to be; --normalize says what its fields mean")
 	}
 	drain()
 	o.Finish()
@@ -89,8 +97,8 @@ func (a *app) analyze() (entropy.EntropyService, error) {
 }
 
 // eachEvent hands the events of a file to take, and returns how many there were.
-func (a *app) eachEvent(file string, take func(*entropy.Observation)) (taken int, err error) {
-	how := &importing{rules: a.offline.rules}
+func (a *app) eachEvent(file, rulesFile string, take func(*entropy.Observation)) (taken int, err error) {
+	how := &importing{rules: rulesFile}
 	rules, err := a.offlineRules(how, file)
 	if err != nil {
 		return 0, err

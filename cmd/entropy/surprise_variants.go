@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,13 +24,14 @@ func (a *app) surpriseVariantsCommand() *cobra.Command {
 	var most int
 	c := &cobra.Command{Use: "variants [KIND]", Short: "Show how long cases take, where they wait, and in which ways they go", Long: variantsLong, Args: argument(0, 1, "a kind of entities, or one of them"),
 		Example: "  entropy surprise variants order\n  entropy surprise variants jobs:build\n  entropy surprise variants --events orders.csv"}
-	a.offlineFlags(c.Flags())
+	var offline offlineFlags
+	offline.register(c.Flags())
 	c.Flags().IntVar(&most, "limit", entropy.DefaultVariants, "at most `N` variants, the most frequent")
 	return a.command(c, func(ctx context.Context, args []string) error {
 		if most < 1 || most > entropy.MaxVariants {
 			return usagef("--limit is %d", most).WithHint("it is from 1 to %d", entropy.MaxVariants)
 		}
-		x, err := a.casesOf(ctx, strings.TrimSuffix(strings.Join(args, ""), ":"), most)
+		x, err := a.casesOf(ctx, &offline, strings.TrimSuffix(strings.Join(args, ""), ":"), most)
 		if err != nil {
 			return err
 		}
@@ -38,9 +40,9 @@ func (a *app) surpriseVariantsCommand() *cobra.Command {
 }
 
 // casesOf asks how the cases of an entity went, or looks at those of files.
-func (a *app) casesOf(ctx context.Context, entity string, most int) (x entropy.EntropyCases, err error) {
-	if len(a.offline.files) > 0 {
-		return a.fileCases(entity, most)
+func (a *app) casesOf(ctx context.Context, offline *offlineFlags, entity string, most int) (x entropy.EntropyCases, err error) {
+	if len(offline.files) > 0 {
+		return a.fileCases(offline, entity, most)
 	}
 	if entity == "" {
 		return x, usagef("which cases?").WithHint("name a kind of entities, as in entropy surprise variants order, or a file with --events")
@@ -53,14 +55,14 @@ func (a *app) casesOf(ctx context.Context, entity string, most int) (x entropy.E
 }
 
 // fileCases looks at the cases of files, of an entity where one is named.
-func (a *app) fileCases(entity string, most int) (entropy.EntropyCases, error) {
+func (a *app) fileCases(offline *offlineFlags, entity string, most int) (entropy.EntropyCases, error) {
 	type step struct {
 		at   time.Time
 		name string
 	}
 	index, ids, steps := map[string]int{}, []string{}, [][]step{}
-	for _, file := range a.offline.files {
-		if _, err := a.eachEvent(file, func(o *entropy.Observation) {
+	for _, file := range offline.files {
+		if _, err := a.eachEvent(file, offline.rules, func(o *entropy.Observation) {
 			e := &o.Event
 			kind, _ := entropy.SplitEntity(e.EntityID)
 			if e.CorrelationID == "" || entity != "" && entity != kind && entity != e.EntityID {
@@ -102,7 +104,7 @@ func (a *app) drawCases(x *entropy.EntropyCases) error {
 		if w.Share < 0.005 {
 			break
 		}
-		waits.row(decimal(100*w.Share, 1)+" %", bar(w.Share, 1, 20), shorten(printable(w.After+" → "+w.Then), 60), itoa(w.Times), words(w.P50), words(w.P90))
+		waits.row(decimal(100*w.Share, 1)+" %", bar(w.Share, 1, 20), shorten(printable(w.After+" → "+w.Then), 60), strconv.Itoa(w.Times), words(w.P50), words(w.P90))
 	}
 	if err := waits.write(a.stdout); err != nil {
 		return err
@@ -115,7 +117,7 @@ func (a *app) drawCases(x *entropy.EntropyCases) error {
 		if v.Waits != "" {
 			longest = shorten(printable(v.Waits), 40) + " (" + words(v.Waiting) + ")"
 		}
-		t.row(decimal(100*v.Share, 1)+" %", itoa(v.Cases), words(v.P50), words(v.P90), longest, shorten(printable(strings.Join(v.Steps, " → ")), 100))
+		t.row(decimal(100*v.Share, 1)+" %", strconv.Itoa(v.Cases), words(v.P50), words(v.P90), longest, shorten(printable(strings.Join(v.Steps, " → ")), 100))
 	}
 	if err := a.printf("\n"); err != nil {
 		return err

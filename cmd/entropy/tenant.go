@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -42,7 +43,7 @@ func (a *app) tenantListCommand() *cobra.Command {
 				if x.Use.Storage != nil {
 					stored = of(size(int64(*x.Use.Storage/entropy.Unit)), size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
 				}
-				t.row(printable(x.Name), weight(cmp.Or(x.Weight, 1)), of(itoa(x.Use.Running), itoa(x.MaxRunning), x.MaxRunning > 0), of(itoa(x.Use.Queued), itoa(x.MaxQueued), x.MaxQueued > 0),
+				t.row(printable(x.Name), weight(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
 					of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored)
 			}
 			return t
@@ -139,8 +140,8 @@ func tenantWords(t entropy.TenantPolicy) string {
 			words = append(words, text)
 		}
 	}
-	add(t.MaxRunning > 0, "runs at most "+itoa(t.MaxRunning))
-	add(t.MaxQueued > 0, "queues at most "+itoa(t.MaxQueued))
+	add(t.MaxRunning > 0, "runs at most "+strconv.Itoa(t.MaxRunning))
+	add(t.MaxQueued > 0, "queues at most "+strconv.Itoa(t.MaxQueued))
 	add(t.MaxGPUs > 0, "holds at most "+t.MaxGPUs.String()+" GPUs")
 	add(t.GPUHours > 0, "has at most "+t.GPUHours.String()+" GPU hours a week")
 	add(t.MaxStorage > 0, "stores at most "+size(int64(t.MaxStorage/entropy.Unit)))

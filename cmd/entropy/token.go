@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
@@ -125,9 +126,9 @@ func tokenTable(tokens []entropy.TokenInfo) *table {
 		k := &tokens[i]
 		uses, expires := "-", "never"
 		if k.Role == entropy.RoleJoin {
-			uses = itoa(k.Uses)
+			uses = strconv.Itoa(k.Uses)
 			if k.MaxUses > 0 {
-				uses += " of " + itoa(k.MaxUses)
+				uses += " of " + strconv.Itoa(k.MaxUses)
 			}
 		}
 		if k.ExpiresAt != nil {
@@ -137,7 +138,7 @@ func tokenTable(tokens []entropy.TokenInfo) *table {
 		if k.FormerUntil != nil {
 			state += " (old secret until " + k.FormerUntil.UTC().Format(time.RFC3339) + ")"
 		}
-		t.row(k.ID, string(k.Role), dash(k.Name), state, tokenCommands(k), uses, itoa(k.Refused), expires, k.CreatedAt.UTC().Format(time.RFC3339), dash(k.Note))
+		t.row(k.ID, string(k.Role), dash(k.Name), state, tokenCommands(k), uses, strconv.Itoa(k.Refused), expires, k.CreatedAt.UTC().Format(time.RFC3339), dash(k.Note))
 	}
 	return t
 }

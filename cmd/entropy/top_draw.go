@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
@@ -148,7 +149,7 @@ func (t *top) queueLines() (string, []topLine) {
 			state, color = "paused", yellow
 		}
 		if q.MaxRunning > 0 {
-			most = itoa(q.MaxRunning)
+			most = strconv.Itoa(q.MaxRunning)
 		}
 		lines = append(lines, topLine{fmt.Sprintf("%-24s %-8s %s", shorten(name, 24), state, most), color})
 	}

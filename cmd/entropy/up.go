@@ -34,7 +34,7 @@ func (a *app) upCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		wc, err := wf.config(cc.Logger)
+		wc, err := wf.config(a.version, cc.Logger)
 		if err != nil {
 			return err
 		}

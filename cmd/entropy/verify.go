@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -79,7 +80,7 @@ func (a *app) verifyCommand() *cobra.Command {
 			return err
 		}
 		if n := v.problems(); n > 0 {
-			return outcome{exitError, fmt.Sprintf("%d problems were found in %s", n, data)}
+			return outcome{code: exitError, message: fmt.Sprintf("%d problems were found in %s", n, data)}
 		}
 		return nil
 	})
@@ -170,8 +171,8 @@ func findingTable(findings []journal.JobFinding) *table {
 	t.row("JOB", "STATE", "ASSIGNED", "STARTED", "LOST", "FAILED", "RELEASED", "REATTACHED", "LATE", "EVIDENCE", "SUCCEEDED", "ENDS")
 	for i := range findings {
 		f := &findings[i]
-		t.row(string(f.ID), string(f.State), itoa(f.Assigned), itoa(f.Started), itoa(f.Lost), itoa(f.Failed), itoa(f.Released),
-			itoa(f.Reattached), itoa(f.Late), itoa(f.Evidence), itoa(f.Succeeded), itoa(f.Terminal))
+		t.row(string(f.ID), string(f.State), strconv.Itoa(f.Assigned), strconv.Itoa(f.Started), strconv.Itoa(f.Lost), strconv.Itoa(f.Failed), strconv.Itoa(f.Released),
+			strconv.Itoa(f.Reattached), strconv.Itoa(f.Late), strconv.Itoa(f.Evidence), strconv.Itoa(f.Succeeded), strconv.Itoa(f.Terminal))
 	}
 	return t
 }

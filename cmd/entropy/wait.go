@@ -106,7 +106,7 @@ const (
 
 // waitFor waits until every job has ended. Its error carries the exit code.
 func (a *app) waitFor(ctx context.Context, service entropy.Service, ids []entropy.JobID, o waitOptions) error {
-	w := &waiter{a: a, service: service, quiet: o.quiet, patience: &patience{a: a, limit: sendPatience}}
+	w := &waiter{a: a, service: service, quiet: o.quiet, patience: a.newPatience(sendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.now().Add(o.timeout)
 		var cancel context.CancelFunc
@@ -124,14 +124,14 @@ func (a *app) waitFor(ctx context.Context, service entropy.Service, ids []entrop
 		bar.note(len(ids) - len(open))
 		open, err = w.round(ctx, open)
 		if len(open) > 0 && (w.left(waitRound) <= 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) {
-			return outcome{exitTimedOut, fmt.Sprintf("%d of %d jobs had not ended after %s", len(open), len(ids), o.timeout)}
+			return outcome{code: exitTimedOut, message: fmt.Sprintf("%d of %d jobs had not ended after %s", len(open), len(ids), o.timeout)}
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if len(w.bad) > 0 {
-		return outcome{exitJobFailed, w.verdict(len(ids))}
+		return outcome{code: exitJobFailed, message: w.verdict(len(ids))}
 	}
 	return nil
 }

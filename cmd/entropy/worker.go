@@ -59,7 +59,7 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 }
 
 // config checks the flags and returns what the facade wants of them.
-func (f *workerFlags) config(logger *slog.Logger) (fabric.WorkerConfig, error) {
+func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.WorkerConfig, error) {
 	var none fabric.WorkerConfig
 	name := f.name
 	if name == "" {
@@ -90,7 +90,7 @@ func (f *workerFlags) config(logger *slog.Logger) (fabric.WorkerConfig, error) {
 	if err != nil {
 		return none, err
 	}
-	return fabric.WorkerConfig{Name: entropy.WorkerID(name), Slots: f.slots, Labels: labels, Resources: resources, Version: programVersion(), Logger: logger,
+	return fabric.WorkerConfig{Name: entropy.WorkerID(name), Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
 		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs, ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits}, nil
 }
 
@@ -150,7 +150,7 @@ func (a *app) workerCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		conf, err := f.config(logger)
+		conf, err := f.config(a.version, logger)
 		if err != nil {
 			return err
 		}
@@ -167,7 +167,7 @@ func (a *app) workerCommand() *cobra.Command {
 		if conf.RootCAs, err = connect.ReadRoots(cmp.Or(a.global.caFile, a.env("ENTROPY_CA_FILE"))); err != nil {
 			return err
 		}
-		conf.TrustLAN, conf.ShowCode = trustLAN, a.showCode
+		conf.TrustLAN, conf.ShowCode = trustLAN, func(c fabric.PairingCode) { a.showCode(c) }
 		return runWorker(ctx, conf)
 	})
 }

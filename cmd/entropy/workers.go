@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -50,7 +51,7 @@ func workerTable(workers []entropy.WorkerInfo, now time.Time) *table {
 		if w.LastHeartbeat != nil {
 			beat = age(w.LastHeartbeat, now) + " ago"
 		}
-		cells := []string{string(w.ID), workerState(&w.Worker), itoa(w.Slots), itoa(w.Running), itoa(w.Spooled), beat,
+		cells := []string{string(w.ID), workerState(&w.Worker), strconv.Itoa(w.Slots), strconv.Itoa(w.Running), strconv.Itoa(w.Spooled), beat,
 			dash(w.Hostname), dash(w.AgentVersion), shorten(printable(dash(pairs(w.Labels))), 60)}
 		if gpus {
 			cells = slices.Insert(cells, 3, usableGPUs(&w.Worker))
@@ -69,7 +70,7 @@ func workerState(w *entropy.Worker) string {
 		words = append(words, "quarantined")
 	}
 	if w.Probation > 0 {
-		words = append(words, "on probation for "+itoa(w.Probation)+" jobs")
+		words = append(words, "on probation for "+strconv.Itoa(w.Probation)+" jobs")
 	}
 	s := strings.Join(words, ",")
 	if w.Reason != "" {
@@ -110,7 +111,7 @@ func (a *app) modeCommand(mode entropy.WorkerMode, short string) *cobra.Command 
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason, Device: gpu}
 		var info entropy.WorkerInfo
-		p := &patience{a: a, limit: sendPatience}
+		p := a.newPatience(sendPatience)
 		err = p.do(ctx, func() (err error) {
 			info, err = service.SetWorker(ctx, entropy.WorkerID(args[0]), mode, op)
 			return err
