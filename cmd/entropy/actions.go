@@ -16,19 +16,19 @@ import (
 const actionsLong = `Ask for actions and follow them. An action is a wish that is carried out once, by one
 executor of its command; each change of it is an event. docs/ACTIONS.md has the whole.`
 
-func (a *app) actionsCommand() *cobra.Command {
+func actionsCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "actions", Short: "Ask for actions and follow them", Long: actionsLong},
-		a.actionsListCommand(), a.actionsShowCommand(), a.actionsRequestCommand(), a.actionsWatchCommand(), a.actionsStatsCommand(),
-		a.actionsCommandsCommand(), a.actionsScheduleCommand(),
-		a.actionVerbCommand("approve ID…", "Approve actions that somebody else asked for", entropy.ActionApprove),
-		a.actionVerbCommand("reject ID…", "Refuse actions that wait for approval", entropy.ActionReject), a.actionsCancelCommand())
+		actionsListCommand(a), actionsShowCommand(a), actionsRequestCommand(a), actionsWatchCommand(a), actionsStatsCommand(a),
+		actionsCommandsCommand(a), actionsScheduleCommand(a),
+		actionVerbCommand(a, "approve ID…", "Approve actions that somebody else asked for", entropy.ActionApprove),
+		actionVerbCommand(a, "reject ID…", "Refuse actions that wait for approval", entropy.ActionReject), actionsCancelCommand(a))
 }
 
 func actionIDOf(s string) (entropy.ActionID, error) {
 	return entropy.ActionID(s), entropy.ValidateID("action id", s)
 }
 
-func (a *app) actionsListCommand() *cobra.Command {
+func actionsListCommand(a *app) *cobra.Command {
 	var f entropy.ActionFilter
 	var states []string
 	c := &cobra.Command{Use: "ls", Short: "List actions, the newest first", Args: argument(0, 0, ""),
@@ -92,7 +92,7 @@ func actionState(x *entropy.Action) string {
 	return s
 }
 
-func (a *app) actionsShowCommand() *cobra.Command {
+func actionsShowCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "show ID", Short: "Show one action: its attempts, its end, its result", Args: argument(1, 1, "an action's ID")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		id, err := actionIDOf(args[0])
@@ -107,16 +107,16 @@ func (a *app) actionsShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.showAction(&info)
+		return showAction(a, &info)
 	})
 }
 
-func (a *app) showAction(info *entropy.ActionInfo) error {
+func showAction(a *app, info *entropy.ActionInfo) error {
 	return a.one(info, func() error {
 		if err := actionTable(info).write(a.stdout); err != nil || len(info.Attempts) == 0 {
 			return err
 		}
-		if err := a.replies(info); err != nil {
+		if err := replies(a, info); err != nil {
 			return err
 		}
 		t := new(table)
@@ -179,7 +179,7 @@ func actionTable(x *entropy.ActionInfo) *table {
 }
 
 // replies shows what became of an action for many entities.
-func (a *app) replies(info *entropy.ActionInfo) error {
+func replies(a *app, info *entropy.ActionInfo) error {
 	var r entropy.ForEachResult
 	if info.Spec.Command != entropy.CommandForEach || json.Unmarshal(info.Result, &r) != nil || len(r.Replies) == 0 {
 		return nil
@@ -206,13 +206,13 @@ func progressWords(p *entropy.ActionProgress) string {
 	return dash(strings.Join(words, " "))
 }
 
-func (a *app) actionVerbCommand(use, short string, verb entropy.ActionVerb) *cobra.Command {
+func actionVerbCommand(a *app, use, short string, verb entropy.ActionVerb) *cobra.Command {
 	var info entropy.ActionInfo
-	return a.selectedCommand(&cobra.Command{Use: use, Short: short}, a.actionVerb(verb, &info))
+	return selectedCommand(a, &cobra.Command{Use: use, Short: short}, actionVerb(a, verb, &info))
 }
 
 // actionVerb does something to actions that are named.
-func (a *app) actionVerb(verb entropy.ActionVerb, info *entropy.ActionInfo) *selected {
+func actionVerb(a *app, verb entropy.ActionVerb, info *entropy.ActionInfo) *selected {
 	return &selected{what: "action", verb: string(verb),
 		do: func(ctx context.Context, s entropy.Service, id string, op entropy.Operation) (err error) {
 			*info, err = s.SetAction(ctx, entropy.ActionID(id), verb, op)
@@ -225,10 +225,10 @@ func (a *app) actionVerb(verb entropy.ActionVerb, info *entropy.ActionInfo) *sel
 
 // actionsCancelCommand ends actions that are named, or all that flags select and that
 // have not ended.
-func (a *app) actionsCancelCommand() *cobra.Command {
+func actionsCancelCommand(a *app) *cobra.Command {
 	var f entropy.ActionFilter
 	var info entropy.ActionInfo
-	s := a.actionVerb(entropy.ActionCancel, &info)
+	s := actionVerb(a, entropy.ActionCancel, &info)
 	s.given = func() bool { return f.Command != "" || f.Tenant != "" || f.Target != "" || f.CorrelationID != "" }
 	s.page = func(ctx context.Context, service entropy.Service, cursor string) (ids []string, next string, err error) {
 		f.States = []entropy.ActionState{entropy.ActionRequested, entropy.ActionAwaiting, entropy.ActionAccepted, entropy.ActionStarted, entropy.ActionRetrying}
@@ -241,7 +241,7 @@ func (a *app) actionsCancelCommand() *cobra.Command {
 	}
 	c := &cobra.Command{Use: "cancel ID…", Short: "Ask that actions end", Example: "  entropy actions cancel act-5f0c\n  entropy actions cancel --command restart_job --yes"}
 	actionFilterFlags(c.Flags(), &f)
-	return a.selectedCommand(c, s)
+	return selectedCommand(a, c, s)
 }
 
 // actionFilterFlags are those that select actions by what they are.

@@ -17,7 +17,7 @@ const actionsCommandsLong = `List what can be asked for with entropy actions req
 who carries it out. With NAME, its arguments. Executors say it of their commands; one
 that says nothing is listed all the same.`
 
-func (a *app) actionsCommandsCommand() *cobra.Command {
+func actionsCommandsCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "commands [NAME]", Short: "List what can be asked for, and with which arguments", Long: actionsCommandsLong, Args: argument(0, 1, "a command"),
 		Example: "  entropy actions commands\n  entropy actions commands restart_job"}
 	return a.command(c, func(ctx context.Context, args []string) error {
@@ -43,7 +43,7 @@ func (a *app) actionsCommandsCommand() *cobra.Command {
 		if i < 0 {
 			return entropy.Errorf(entropy.CodeNotFound, "nobody carries out the command %s", args[0]).WithHint("entropy actions commands lists what can be asked for")
 		}
-		return a.one(all[i], func() error { return a.showCommand(&all[i]) })
+		return a.one(all[i], func() error { return showCommand(a, &all[i]) })
 	})
 }
 
@@ -69,7 +69,7 @@ type argumentSchema struct {
 	Required []string `json:"required"`
 }
 
-func (a *app) showCommand(x *entropy.CommandInfo) error {
+func showCommand(a *app, x *entropy.CommandInfo) error {
 	t := new(table)
 	t.row("Command", x.Name)
 	t.row("Does", printable(dash(x.Description)))
@@ -128,8 +128,8 @@ func typesOf(v any) []string {
 // argumentTypes are the types that a command wants its arguments to have.
 type argumentTypes map[string][]string
 
-// argumentTypes asks for the types of a command's arguments; none when they are not known.
-func (a *app) argumentTypes(ctx context.Context, command string) argumentTypes {
+// askArgumentTypes asks for the types of a command's arguments; none when they are not known.
+func askArgumentTypes(ctx context.Context, a *app, command string) argumentTypes {
 	types := argumentTypes{}
 	service, err := a.connect()
 	if err != nil {

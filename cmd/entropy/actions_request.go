@@ -39,7 +39,7 @@ is gathered: the action succeeds when all have.
 With --wait: exit code 0 when it succeeded, 7 when it failed or was canceled, 8 when
 the timeout was reached first.`
 
-func (a *app) actionsRequestCommand() *cobra.Command {
+func actionsRequestCommand(a *app) *cobra.Command {
 	var f requestFlags
 	c := &cobra.Command{Use: "request COMMAND | -f FILE", Short: "Ask for an action and print its ID", Long: requestLong, Args: argument(0, 1, "a command"),
 		Example: `  entropy actions request restart_job --arg job_id=abc123 --entity job:abc123 --wait
@@ -59,7 +59,7 @@ func (a *app) actionsRequestCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.requestAction(ctx, envelope, &f)
+		return requestAction(ctx, a, envelope, &f)
 	})
 }
 
@@ -159,7 +159,7 @@ func (f *requestFlags) arguments(ctx context.Context, a *app, command string) (j
 	}
 	types := argumentTypes{}
 	if len(f.arg) > 0 {
-		types = a.argumentTypes(ctx, command)
+		types = askArgumentTypes(ctx, a, command)
 	}
 	for _, kv := range f.arg {
 		k, v, ok := strings.Cut(kv, "=")
@@ -198,7 +198,7 @@ func readEnvelope(a *app, file string) (json.RawMessage, error) {
 	return json.Marshal(all)
 }
 
-func (a *app) requestAction(ctx context.Context, envelope json.RawMessage, f *requestFlags) error {
+func requestAction(ctx context.Context, a *app, envelope json.RawMessage, f *requestFlags) error {
 	service, err := a.connect()
 	if err != nil {
 		return err
@@ -217,14 +217,14 @@ func (a *app) requestAction(ctx context.Context, envelope json.RawMessage, f *re
 	if !f.wait {
 		return a.one(result, func() error { return a.printf("%s\n", result.Action.ID) })
 	}
-	return a.awaitAction(ctx, service, result.Action.ID, f.waitTimeout)
+	return awaitAction(ctx, a, service, result.Action.ID, f.waitTimeout)
 }
 
 // soonTaken is how long an action is waited for before it is said why nobody takes it.
 const soonTaken = 2 * time.Second
 
 // awaitAction waits for the end of an action and shows it.
-func (a *app) awaitAction(ctx context.Context, service entropy.Service, id entropy.ActionID, limit time.Duration) error {
+func awaitAction(ctx context.Context, a *app, service entropy.Service, id entropy.ActionID, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
 	p := a.newPatience(watchPatience)
 	looked := false
@@ -253,7 +253,7 @@ func (a *app) awaitAction(ctx context.Context, service entropy.Service, id entro
 			looked = true
 			continue
 		}
-		if err := a.showAction(&info); err != nil {
+		if err := showAction(a, &info); err != nil {
 			return err
 		}
 		return actionOutcome(&info)

@@ -13,7 +13,7 @@ like those of jobs, and entropy schedule lists, pauses, fires and deletes it.
 
 Its actions have the correlation id schedule:NAME@TIME, if none is given.`
 
-func (a *app) actionsScheduleCommand() *cobra.Command {
+func actionsScheduleCommand(a *app) *cobra.Command {
 	var f scheduleFlags
 	var request requestFlags
 	c := &cobra.Command{Use: "schedule NAME COMMAND --cron CRON", Short: "Ask for an action again and again, by the clock", Long: actionsScheduleLong, Args: argument(2, 2, "a name and a command"),
@@ -37,13 +37,13 @@ func (a *app) actionsScheduleCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		_, err = a.sendSchedule(ctx, service, spec)
+		_, err = sendSchedule(ctx, a, service, spec)
 		return err
 	})
 }
 
 // sendSchedule creates a schedule and shows when it fires next.
-func (a *app) sendSchedule(ctx context.Context, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
+func sendSchedule(ctx context.Context, a *app, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
 	op := entropy.Operation{ID: entropy.NewID()}
 	err = a.newPatience(sendPatience).do(ctx, func() (err error) {
 		info, err = service.CreateSchedule(ctx, spec, op)

@@ -20,7 +20,7 @@ one was asked for to its success (MTTR), and the errors by kind, the most freque
 runs are not counted. The numbers are ClickHouse's where one is configured and there,
 else the embedded ledger's; they are the same (docs/LEDGER.md).`
 
-func (a *app) actionsStatsCommand() *cobra.Command {
+func actionsStatsCommand(a *app) *cobra.Command {
 	var f entropy.ActionStatsFilter
 	var from, to string
 	c := &cobra.Command{Use: "stats", Short: "Show how actions went: MTTA, MTTR, success rate, errors", Long: actionsStatsLong, Args: argument(0, 0, ""),

@@ -19,7 +19,7 @@ const watchLong = `Follow one action until it has ended: one line for each event
 executor says of its progress, and what its work writes. Exit code 0 when it succeeded, 7 when it failed or
 was canceled.`
 
-func (a *app) actionsWatchCommand() *cobra.Command {
+func actionsWatchCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "watch ID", Short: "Follow one action until it has ended", Long: watchLong, Args: argument(1, 1, "an action's ID")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		id, err := actionIDOf(args[0])
@@ -30,11 +30,11 @@ func (a *app) actionsWatchCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.watchAction(ctx, service, id)
+		return watchAction(ctx, a, service, id)
 	})
 }
 
-func (a *app) watchAction(ctx context.Context, service entropy.Service, id entropy.ActionID) error {
+func watchAction(ctx context.Context, a *app, service entropy.Service, id entropy.ActionID) error {
 	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindAction, string(id))}
 	p := a.newPatience(watchPatience)
 	var last time.Time // of the progress that was shown
@@ -60,7 +60,7 @@ func (a *app) watchAction(ctx context.Context, service entropy.Service, id entro
 		}
 		if w := info.Progress; w != nil && w.At.After(last) {
 			last = w.At
-			if err := a.showProgress(w, seen); err != nil {
+			if err := showProgress(a, w, seen); err != nil {
 				return err
 			}
 			seen = w.Written
@@ -75,7 +75,7 @@ func (a *app) watchAction(ctx context.Context, service entropy.Service, id entro
 }
 
 // showProgress shows how far an executor is, and what its work has written beyond what was seen.
-func (a *app) showProgress(w *entropy.ActionProgress, seen int64) error {
+func showProgress(a *app, w *entropy.ActionProgress, seen int64) error {
 	if a.global.output != outputText {
 		return nil
 	}

@@ -19,7 +19,7 @@ Of a job that did not succeed these are the files of its newest attempt that lef
 any; --attempt chooses another. Of an array each member has a folder, named by its
 index; of several jobs each has one, named by its ID. A NAME is looked for in all.`
 
-func (a *app) artifactsCommand() *cobra.Command {
+func artifactsCommand(a *app) *cobra.Command {
 	var attempt int
 	attemptFlag := func(c *cobra.Command) *cobra.Command {
 		c.Flags().IntVar(&attempt, "attempt", 0, "the `NUMBER` of an attempt that did not succeed, for what it left")
@@ -29,7 +29,7 @@ func (a *app) artifactsCommand() *cobra.Command {
 		Use:   "ls JOB",
 		Short: "List the files a job left",
 		Args:  argument(1, 1, "a job ID"),
-	}), func(ctx context.Context, args []string) error { return a.listArtifacts(ctx, args[0], attempt) })
+	}), func(ctx context.Context, args []string) error { return listArtifacts(ctx, a, args[0], attempt) })
 
 	var dir string
 	get := attemptFlag(&cobra.Command{
@@ -40,7 +40,7 @@ func (a *app) artifactsCommand() *cobra.Command {
 		Args:    argument(1, -1, "a job ID"),
 	})
 	get.Flags().StringVarP(&dir, "output-dir", "O", ".", "`DIR` to write to; made when it is not there")
-	a.command(get, func(ctx context.Context, args []string) error { return a.getArtifacts(ctx, dir, args, attempt) })
+	a.command(get, func(ctx context.Context, args []string) error { return getArtifacts(ctx, a, dir, args, attempt) })
 	return a.group(&cobra.Command{Use: "artifacts", Short: "List and download the files jobs left"}, ls, get)
 }
 
@@ -74,7 +74,7 @@ func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
 }
 
 // leavings returns what the jobs left, for an array what each of its members did.
-func (a *app) leavings(ctx context.Context, service entropy.Service, j *entropy.Job, attempt int) ([]leaving, error) {
+func leavings(ctx context.Context, a *app, service entropy.Service, j *entropy.Job, attempt int) ([]leaving, error) {
 	if j.Array == nil {
 		l, err := leavingOf(j, attempt)
 		if err == nil && l.attempt != 0 && attempt == 0 {
@@ -128,7 +128,7 @@ func arrayMembers(ctx context.Context, service entropy.Service, array entropy.Jo
 	return members, nil
 }
 
-func (a *app) listArtifacts(ctx context.Context, arg string, attempt int) error {
+func listArtifacts(ctx context.Context, a *app, arg string, attempt int) error {
 	id, err := jobID(arg)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (a *app) listArtifacts(ctx context.Context, arg string, attempt int) error 
 	if err != nil {
 		return err
 	}
-	all, err := a.leavings(ctx, service, j, attempt)
+	all, err := leavings(ctx, a, service, j, attempt)
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func artifactTable(artifacts []entropy.Artifact) *table {
 	return t
 }
 
-func (a *app) getArtifacts(ctx context.Context, dir string, args []string, attempt int) error {
+func getArtifacts(ctx context.Context, a *app, dir string, args []string, attempt int) error {
 	service, err := a.connect()
 	if err != nil {
 		return err
@@ -175,7 +175,7 @@ func (a *app) getArtifacts(ctx context.Context, dir string, args []string, attem
 	}
 	var all []leaving
 	for _, j := range jobs {
-		ls, err := a.leavings(ctx, service, j, attempt)
+		ls, err := leavings(ctx, a, service, j, attempt)
 		if err != nil {
 			return err
 		}
@@ -194,11 +194,11 @@ func (a *app) getArtifacts(ctx context.Context, dir string, args []string, attem
 		a.notef("job %s left no artifacts", jobs[0].ID)
 		return nil
 	}
-	return a.fetch(ctx, service, dir, all)
+	return fetch(ctx, a, service, dir, all)
 }
 
 // drawLeft lists the files of attempts that did not succeed.
-func (a *app) drawLeft(attempts []entropy.Attempt) error {
+func drawLeft(a *app, attempts []entropy.Attempt) error {
 	for i := range attempts {
 		if t := &attempts[i]; len(t.Artifacts) > 0 {
 			a.printf("\nFiles of attempt %d, which did not succeed:\n", t.Number)

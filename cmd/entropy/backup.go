@@ -33,7 +33,7 @@ start one with --data DIR. Workers go along with it and keep the jobs that it kn
 what was submitted or ended after the backup is not in it, so that such jobs are missing,
 or run again. Who follows the events is told to read them again.`
 
-func (a *app) backupCommand() *cobra.Command {
+func backupCommand(a *app) *cobra.Command {
 	var data, to string
 	var keep int
 	c := &cobra.Command{
@@ -48,7 +48,7 @@ func (a *app) backupCommand() *cobra.Command {
 	hideDefault(c.Flags(), "data")
 	c.Flags().StringVar(&to, "to", "", "`PLACE` of the backups: a directory, or s3://BUCKET/PREFIX (default: where the last one went)")
 	c.Flags().IntVar(&keep, "keep", 0, "how many backups to keep there; older ones are removed (default: all)")
-	c.AddCommand(a.backupListCommand())
+	c.AddCommand(backupListCommand(a))
 	return a.command(c, func(ctx context.Context, _ []string) error {
 		if to == "" {
 			last, err := fabric.LastBackup(data)
@@ -77,7 +77,7 @@ func (a *app) backupCommand() *cobra.Command {
 	})
 }
 
-func (a *app) backupListCommand() *cobra.Command {
+func backupListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "ls PLACE",
 		Short:   "List the backups of a place",
@@ -108,7 +108,7 @@ type restoration struct {
 	GoesOnAt string `json:"goes_on_at"`
 }
 
-func (a *app) restoreCommand() *cobra.Command {
+func restoreCommand(a *app) *cobra.Command {
 	var data, at string
 	c := &cobra.Command{
 		Use:   "restore PLACE",

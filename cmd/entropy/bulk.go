@@ -46,7 +46,7 @@ func (f *selectFlags) given() (given bool, err error) {
 
 // changeCommand finishes a command that does one thing to jobs that are named by
 // ID, or selected by flags.
-func (a *app) changeCommand(c *cobra.Command, r *entropy.BulkRequest, named func(ctx context.Context, args []string) error) *cobra.Command {
+func changeCommand(a *app, c *cobra.Command, r *entropy.BulkRequest, named func(ctx context.Context, args []string) error) *cobra.Command {
 	var f selectFlags
 	f.register(c)
 	c.Args = cobra.ArbitraryArgs
@@ -63,7 +63,7 @@ func (a *app) changeCommand(c *cobra.Command, r *entropy.BulkRequest, named func
 			return usagef("--yes is for jobs that are selected by flags")
 		case selected:
 			r.Filter = f.filter
-			return a.bulk(ctx, r, f.yes)
+			return bulk(ctx, a, r, f.yes)
 		}
 		return named(ctx, args)
 	})
@@ -71,7 +71,7 @@ func (a *app) changeCommand(c *cobra.Command, r *entropy.BulkRequest, named func
 
 // bulk carries out a request page by page. Each page is repeated over an outage;
 // its operation ID makes that harmless. The first error decides the exit code.
-func (a *app) bulk(ctx context.Context, r *entropy.BulkRequest, do bool) error {
+func bulk(ctx context.Context, a *app, r *entropy.BulkRequest, do bool) error {
 	service, err := a.connect()
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func (a *app) bulk(ctx context.Context, r *entropy.BulkRequest, do bool) error {
 	p := a.newPatience(sendPatience)
 	r.Operation.ID = entropy.NewID()
 	if !do {
-		return a.countSelected(ctx, service, p, r)
+		return countSelected(ctx, a, service, p, r)
 	}
 	var first error
 	total, failed := 0, 0
@@ -98,7 +98,7 @@ func (a *app) bulk(ctx context.Context, r *entropy.BulkRequest, do bool) error {
 		}
 		for i := range reply.Items {
 			total++
-			if err := a.sayItem(r.Verb, &reply.Items[i]); err != nil {
+			if err := sayItem(a, r.Verb, &reply.Items[i]); err != nil {
 				return err
 			}
 			if e := reply.Items[i].Error; e != nil {
@@ -119,7 +119,7 @@ func (a *app) bulk(ctx context.Context, r *entropy.BulkRequest, do bool) error {
 	return first
 }
 
-func (a *app) countSelected(ctx context.Context, service entropy.Service, p *patience, r *entropy.BulkRequest) error {
+func countSelected(ctx context.Context, a *app, service entropy.Service, p *patience, r *entropy.BulkRequest) error {
 	r.DryRun = true
 	var reply entropy.BulkReply
 	err := p.do(ctx, func() (err error) {
@@ -138,7 +138,7 @@ func (a *app) countSelected(ctx context.Context, service entropy.Service, p *pat
 }
 
 // sayItem writes the outcome for one job; one that was refused goes to stderr.
-func (a *app) sayItem(verb entropy.Verb, it *entropy.BulkItem) error {
+func sayItem(a *app, verb entropy.Verb, it *entropy.BulkItem) error {
 	if a.global.output != outputText {
 		return a.writeLine(it)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
-func (a *app) busCommand() *cobra.Command {
-	return a.group(&cobra.Command{Use: "bus", Short: "Set up a NATS server of your own"}, a.busPermissionsCommand())
+func busCommand(a *app) *cobra.Command {
+	return a.group(&cobra.Command{Use: "bus", Short: "Set up a NATS server of your own"}, busPermissionsCommand(a))
 }
 
 const busPermissionsLong = `Print the accounts of a NATS server's configuration: they allow everybody on it what
@@ -23,7 +23,7 @@ without any, they are those who have a token for the bus.
 Passwords are variables, as in $PASSWORD_KARMA: set them in the configuration, or in
 the server's environment. The control plane is the user "control".`
 
-func (a *app) busPermissionsCommand() *cobra.Command {
+func busPermissionsCommand(a *app) *cobra.Command {
 	var sources []string
 	c := &cobra.Command{
 		Use:   "permissions [ROLE:NAME[:COMMAND,...]]...",
@@ -39,7 +39,7 @@ func (a *app) busPermissionsCommand() *cobra.Command {
 		if len(args) > 0 {
 			specs, err = busUsers(args)
 		} else {
-			specs, err = a.usersOfBus(ctx)
+			specs, err = usersOfBus(ctx, a)
 		}
 		if err != nil {
 			return err
@@ -75,7 +75,7 @@ func busUsers(args []string) (specs []entropy.TokenSpec, err error) {
 }
 
 // usersOfBus returns those who have a token for the bus.
-func (a *app) usersOfBus(ctx context.Context) (specs []entropy.TokenSpec, err error) {
+func usersOfBus(ctx context.Context, a *app) (specs []entropy.TokenSpec, err error) {
 	service, err := a.connect()
 	if err != nil {
 		return nil, err

@@ -24,16 +24,16 @@ type authorityInfo struct {
 	NotAfter  time.Time `json:"not_after"`
 }
 
-func (a *app) caCommand() *cobra.Command {
+func caCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "ca", Short: "See and rotate the cluster's certificate authority, and have certificates issued"},
-		a.caShowCommand(), a.caRotateCommand(), a.caIssueCommand())
+		caShowCommand(a), caRotateCommand(a), caIssueCommand(a))
 }
 
 const caShowLong = `Show the authority of the control plane on this host: the cluster it is of, and
 its pin, which every token made by the control plane carries. Where a client
 has a token without a pin, give it the file by --ca-file or ENTROPY_CA_FILE.`
 
-func (a *app) caShowCommand() *cobra.Command {
+func caShowCommand(a *app) *cobra.Command {
 	var data string
 	c := &cobra.Command{Use: "show", Short: "Show the authority's pin and validity", Long: caShowLong, Args: argument(0, 0, "")}
 	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of the control plane (default: as entropy control)")
@@ -71,7 +71,7 @@ spool and the files of its jobs stay.
 It is the cure for a disk that was cloned together with its worker, and the way
 to move a worker to another cluster. Stop the worker first.`
 
-func (a *app) resetIdentityCommand() *cobra.Command {
+func resetIdentityCommand(a *app) *cobra.Command {
 	var data string
 	c := &cobra.Command{
 		Use:     "reset-identity",

@@ -33,7 +33,7 @@ long that was: the old authority has signed the new one. Who had read ca.key can
 deceive those who know the old authority alone: after a theft give people new tokens
 (entropy token rotate), and see who has not heard (entropy ca rotate).`
 
-func (a *app) caRotateCommand() *cobra.Command {
+func caRotateCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:       "rotate [start | finish]",
 		Short:     "Replace the authority by which the control plane proves itself",
@@ -63,11 +63,11 @@ func (a *app) caRotateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(state, func() error { return a.printAuthority(state) })
+		return a.one(state, func() error { return printAuthority(a, state) })
 	})
 }
 
-func (a *app) printAuthority(s entropy.AuthorityState) error {
+func printAuthority(a *app, s entropy.AuthorityState) error {
 	t := new(table)
 	t.row("in force", s.Pin)
 	t.row("until", s.NotAfter.UTC().Format(time.DateOnly))

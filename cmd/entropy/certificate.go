@@ -24,7 +24,7 @@ not Entropy's: curl, clients of NATS, a browser.
 Run again, it has the next certificate issued for the same key. For a browser:
 openssl pkcs12 -export -inkey client.key -in client.pem -out client.p12`
 
-func (a *app) caIssueCommand() *cobra.Command {
+func caIssueCommand(a *app) *cobra.Command {
 	var out string
 	var ttl time.Duration
 	c := &cobra.Command{

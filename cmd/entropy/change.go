@@ -11,7 +11,7 @@ import (
 const cancelLong = `Cancel jobs. A queued job is canceled at once; a running one when its processes
 are confirmed gone or its lease has ended. Canceling a job twice is harmless.`
 
-func (a *app) cancelCommand() *cobra.Command {
+func cancelCommand(a *app) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbCancel}
 	c := &cobra.Command{
 		Use:     "cancel JOB… | - | --queue Q --yes",
@@ -20,8 +20,8 @@ func (a *app) cancelCommand() *cobra.Command {
 		Example: "  entropy cancel --queue night --state pending --yes",
 	}
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "why, for people; recorded with the event")
-	return a.changeCommand(c, r, func(ctx context.Context, args []string) error {
-		return a.change(ctx, args, r.Operation.Reason, entropy.Service.Cancel, func(j *entropy.Job) string {
+	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
+		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Cancel, func(j *entropy.Job) string {
 			if j.State.Terminal() {
 				return string(j.ID) + "  " + string(j.State)
 			}
@@ -33,7 +33,7 @@ func (a *app) cancelCommand() *cobra.Command {
 const retryLong = `Submit a new job with the specification of one that has ended, and print the
 new job's ID. Of an array that is a new array of the members that did not succeed.`
 
-func (a *app) retryCommand() *cobra.Command {
+func retryCommand(a *app) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRetry}
 	c := &cobra.Command{
 		Use:     "retry JOB… | - | --queue Q --yes",
@@ -43,29 +43,29 @@ func (a *app) retryCommand() *cobra.Command {
 	}
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "why, for people; recorded with the event")
 	c.Flags().BoolVar(&r.Dependents, "dependents", false, "also make new jobs of those that failed because these did; all or none")
-	return a.changeCommand(c, r, func(ctx context.Context, args []string) error {
+	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
 		if r.Dependents {
-			return a.retryDependents(ctx, r, args)
+			return retryDependents(ctx, a, r, args)
 		}
-		return a.change(ctx, args, r.Operation.Reason, entropy.Service.Retry, func(j *entropy.Job) string { return string(j.ID) })
+		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Retry, func(j *entropy.Job) string { return string(j.ID) })
 	})
 }
 
 // retryDependents makes new jobs of some and of those that failed because of them.
-func (a *app) retryDependents(ctx context.Context, r *entropy.BulkRequest, args []string) (err error) {
-	if r.IDs, err = a.readIDs(args); err != nil || len(r.IDs) == 0 {
+func retryDependents(ctx context.Context, a *app, r *entropy.BulkRequest, args []string) (err error) {
+	if r.IDs, err = readIDs(a, args); err != nil || len(r.IDs) == 0 {
 		return err
 	}
-	return a.bulk(ctx, r, true)
+	return bulk(ctx, a, r, true)
 }
 
 type changer func(entropy.Service, context.Context, entropy.JobID, entropy.Operation) (*entropy.Job, error)
 
-// change asks for one thing for each of several jobs. Each has its own operation
+// changeJobs asks for one thing for each of several jobs. Each has its own operation
 // ID, made before the first send, so that repeating a send is harmless. All jobs
 // are tried; the first error decides the exit code.
-func (a *app) change(ctx context.Context, args []string, reason string, do changer, say func(*entropy.Job) string) error {
-	ids, err := a.readIDs(args)
+func changeJobs(ctx context.Context, a *app, args []string, reason string, do changer, say func(*entropy.Job) string) error {
+	ids, err := readIDs(a, args)
 	if err != nil || len(ids) == 0 {
 		return err
 	}

@@ -38,7 +38,7 @@ only read.
 When the script is over and the jobs that it met have ended, what it cost is printed,
 beside what a study says of the same jobs, workers and outages.`
 
-func (a *app) chaosCommand() *cobra.Command {
+func chaosCommand(a *app) *cobra.Command {
 	var nodes map[string]string
 	var really bool
 	var patience time.Duration
@@ -67,7 +67,7 @@ func (a *app) chaosCommand() *cobra.Command {
 		if !really {
 			return usagef("nothing was done").WithHint("with --break the nodes are broken as listed, and healed afterwards")
 		}
-		return a.chaos(ctx, script, found, patience)
+		return chaos(ctx, a, script, found, patience)
 	})
 }
 
@@ -87,7 +87,7 @@ func readScriptOf(name string) ([]study.Outage, error) {
 }
 
 // chaos plays a script and says what it cost.
-func (a *app) chaos(ctx context.Context, script []study.Outage, nodes map[string]*faults.Node, patience time.Duration) error {
+func chaos(ctx context.Context, a *app, script []study.Outage, nodes map[string]*faults.Node, patience time.Duration) error {
 	service, err := a.connect()
 	if err != nil {
 		return err
@@ -97,20 +97,20 @@ func (a *app) chaos(ctx context.Context, script []study.Outage, nodes map[string
 		return err
 	}
 	begun := a.now()
-	err = a.play(ctx, script, nodes)
+	err = play(ctx, script, nodes)
 	if err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
 	a.notef("all is healed; waiting for the jobs")
-	jobs, err := a.metJobs(ctx, service, begun, patience)
+	jobs, err := metJobs(ctx, a, service, begun, patience)
 	if err != nil {
 		return err
 	}
-	return a.compare(script, jobs, workers, begun)
+	return compare(a, script, jobs, workers, begun)
 }
 
 // play does what the script says, each thing at its time, and heals everything at its end.
-func (a *app) play(ctx context.Context, script []study.Outage, nodes map[string]*faults.Node) error {
+func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.Node) error {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var errs []error
@@ -172,7 +172,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 }
 
 // metJobs waits until no job is queued or running, and returns those that ended since a time.
-func (a *app) metJobs(ctx context.Context, service entropy.Service, since time.Time, patience time.Duration) ([]*entropy.Job, error) {
+func metJobs(ctx context.Context, a *app, service entropy.Service, since time.Time, patience time.Duration) ([]*entropy.Job, error) {
 	limit := a.now().Add(patience)
 	for {
 		status, err := service.Status(ctx)
@@ -203,7 +203,7 @@ type comparison struct {
 	Simulated map[string]float64 `json:"simulated"`
 }
 
-func (a *app) compare(script []study.Outage, jobs []*entropy.Job, workers []entropy.WorkerInfo, begun time.Time) error {
+func compare(a *app, script []study.Outage, jobs []*entropy.Job, workers []entropy.WorkerInfo, begun time.Time) error {
 	if len(jobs) == 0 {
 		return a.printf("no job was there to be struck\n")
 	}

@@ -17,15 +17,15 @@ are given, and print its ID. What follows "--" replaces the command line. A flag
 that may be repeated replaces all values of the old job, but for --env, --secret,
 --label, --require and --resource, which change only the keys they name.`
 
-func (a *app) cloneCommand() *cobra.Command {
+func cloneCommand(a *app) *cobra.Command {
 	var f submitFlags
 	c := &cobra.Command{Use: "clone JOB [flags] [-- ARGV…]", Short: "Submit a job like another, with changes", Long: cloneLong,
 		Example: "  entropy clone 0198c0de --gpus 2 --name bigger", Args: argument(1, -1, "a job ID")}
 	f.register(c.Flags())
-	return a.command(c, func(ctx context.Context, args []string) error { return a.clone(ctx, c.Flags(), &f, args) })
+	return a.command(c, func(ctx context.Context, args []string) error { return clone(ctx, a, c.Flags(), &f, args) })
 }
 
-func (a *app) clone(ctx context.Context, given *pflag.FlagSet, f *submitFlags, args []string) error {
+func clone(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, args []string) error {
 	id, err := jobID(args[0])
 	if err != nil {
 		return err
@@ -45,14 +45,14 @@ func (a *app) clone(ctx context.Context, given *pflag.FlagSet, f *submitFlags, a
 	}); err != nil {
 		return err
 	}
-	sub, files, err := a.changed(ctx, given, f, old, args[1:])
+	sub, files, err := changed(ctx, a, given, f, old, args[1:])
 	if err != nil {
 		return err
 	}
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
-	result, err := a.send(ctx, service, p, sub)
+	result, err := send(ctx, service, p, sub)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (a *app) clone(ctx context.Context, given *pflag.FlagSet, f *submitFlags, a
 }
 
 // changed returns a submission like an old job, changed by what is given.
-func (a *app) changed(ctx context.Context, given *pflag.FlagSet, f *submitFlags, old *entropy.Job, argv []string) (entropy.Submission, inputFiles, error) {
+func changed(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, old *entropy.Job, argv []string) (entropy.Submission, inputFiles, error) {
 	command := old.Spec.Command
 	if len(argv) > 0 {
 		command = argv

@@ -20,7 +20,7 @@ import (
 // be there. A job begins in a fresh directory that has its inputs and nothing else,
 // so a relative command, as in ./backup, is one of them, or is shipped as one if it
 // lies below dir here; a job that could never run is refused.
-func (a *app) placeCommand(ctx context.Context, sub *entropy.Submission, files *inputFiles, dir string) error {
+func placeCommand(ctx context.Context, sub *entropy.Submission, files *inputFiles, dir string) error {
 	spec := &sub.Spec
 	if len(spec.Command) > 0 && spec.Cwd == "" && !filepath.IsAbs(spec.Command[0]) && (sub.Array == nil || !strings.Contains(spec.Command[0], placeholder(sub.Array))) {
 		place := files.shipCommand

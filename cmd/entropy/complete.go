@@ -18,7 +18,7 @@ type names func(ctx context.Context, s entropy.Service, word string) ([]string, 
 
 // completion has shells complete the names of jobs, workers and schedules, as they are
 // now, wherever a command's usage names one.
-func (a *app) completion(root *cobra.Command) {
+func completion(a *app, root *cobra.Command) {
 	words := []struct {
 		is string
 		f  names
@@ -36,12 +36,12 @@ func (a *app) completion(root *cobra.Command) {
 		_, arguments, _ := strings.Cut(use, " ")
 		for _, w := range words {
 			if c.ValidArgsFunction == nil && strings.Contains(arguments, w.is) {
-				c.ValidArgsFunction = a.complete(w.f)
+				c.ValidArgsFunction = complete(a, w.f)
 			}
 		}
 		for name, f := range flags {
 			if f != nil && c.LocalNonPersistentFlags().Lookup(name) != nil {
-				_ = c.RegisterFlagCompletionFunc(name, a.complete(f)) // it fails only when there is one
+				_ = c.RegisterFlagCompletionFunc(name, complete(a, f)) // it fails only when there is one
 			}
 		}
 		for _, sub := range c.Commands() {
@@ -52,7 +52,7 @@ func (a *app) completion(root *cobra.Command) {
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(outputs, cobra.ShellCompDirectiveNoFileComp))
 }
 
-func (a *app) complete(f names) cobra.CompletionFunc {
+func complete(a *app, f names) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 		service, err := a.connect()
 		if err != nil {

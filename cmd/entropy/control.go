@@ -120,9 +120,9 @@ func (f *controlFlags) config(a *app) (fabric.ControlConfig, error) {
 	if slices.Equal(f.builtin, []string{"none"}) {
 		f.builtin = []string{}
 	}
-	logger, err := a.logger(f.logLevel)
+	logger, err := logger(a, f.logLevel)
 	return fabric.ControlConfig{
-		Analyzer: analyzer, Bus: f.bus.BusConfig, Ledger: f.ledger, Backup: f.backup, AllowStandby: f.allowStandby, Executors: executors, Builtin: f.builtin, Normalize: rules, Rules: f.rules, Gossip: f.gossip, NoDiscovery: f.noDiscovery, Traces: a.tracesWanted(),
+		Analyzer: analyzer, Bus: f.bus.BusConfig, Ledger: f.ledger, Backup: f.backup, AllowStandby: f.allowStandby, Executors: executors, Builtin: f.builtin, Normalize: rules, Rules: f.rules, Gossip: f.gossip, NoDiscovery: f.noDiscovery, Traces: tracesWanted(a),
 		DataDir: f.data, Listen: f.listen, Insecure: f.insecure, TLS: f.tls, MTLS: f.mtls, SignedWorkers: f.signedWorkers, TrustLAN: f.trustLAN,
 		LeaseTTL: f.leaseTTL, Heartbeat: f.heartbeat, Version: a.version, Logger: logger,
 	}, err
@@ -135,7 +135,7 @@ by its owner only: admin.token for people and programs, worker.token for workers
 that join; and its own certificate authority, which both pin. On other addresses
 than the loopback's it serves TLS. It may be killed at any moment; what it acknowledged is on disk.`
 
-func (a *app) controlCommand() *cobra.Command {
+func controlCommand(a *app) *cobra.Command {
 	var f controlFlags
 	c := &cobra.Command{
 		Use:   "control",
@@ -149,12 +149,12 @@ func (a *app) controlCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.runControl(ctx, conf)
+		return runControl(ctx, a, conf)
 	})
 }
 
 // runControl runs a control plane until ctx ends.
-func (a *app) runControl(ctx context.Context, conf fabric.ControlConfig) error {
+func runControl(ctx context.Context, a *app, conf fabric.ControlConfig) error {
 	system.PaceCollector(os.Getenv)
 	control, err := fabric.OpenControl(ctx, conf)
 	if err != nil {
@@ -165,6 +165,6 @@ func (a *app) runControl(ctx context.Context, conf fabric.ControlConfig) error {
 }
 
 // tracesWanted reports whether the environment names a collector, as OpenTelemetry says.
-func (a *app) tracesWanted() bool {
+func tracesWanted(a *app) bool {
 	return cmp.Or(a.env("OTEL_EXPORTER_OTLP_ENDPOINT"), a.env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT")) != "" && a.env("OTEL_SDK_DISABLED") != "true"
 }

@@ -13,12 +13,12 @@ const dlqLong = `Dead letters are actions that failed for good, and messages tha
 understood. Nothing is done about them by itself: replay asks for the action again,
 under a new ID and with the old one as its cause; drop forgets it.`
 
-func (a *app) dlqCommand() *cobra.Command {
+func dlqCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "dlq", Short: "See, replay and drop dead letters", Long: dlqLong},
-		a.dlqListCommand(), a.dlqShowCommand(), a.dlqReplayCommand(), a.dlqDropCommand())
+		dlqListCommand(a), dlqShowCommand(a), dlqReplayCommand(a), dlqDropCommand(a))
 }
 
-func (a *app) dlqListCommand() *cobra.Command {
+func dlqListCommand(a *app) *cobra.Command {
 	var f entropy.DeadLetterFilter
 	c := &cobra.Command{Use: "ls", Short: "List dead letters", Args: argument(0, 0, "")}
 	s := c.Flags()
@@ -38,7 +38,7 @@ func (a *app) dlqListCommand() *cobra.Command {
 		if page.Next != "" {
 			a.notef("there are more: --cursor %s", printable(page.Next))
 		}
-		a.noteElsewhere(ctx, service, func(s *entropy.Status) (int64, string) {
+		noteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) {
 			return s.DeadItems, "from outside, for the ledger: entropy ledger dead ls"
 		})
 		now := a.now()
@@ -54,7 +54,7 @@ func (a *app) dlqListCommand() *cobra.Command {
 }
 
 // noteElsewhere says how many dead letters of another kind there are, and where.
-func (a *app) noteElsewhere(ctx context.Context, service entropy.Service, look func(*entropy.Status) (n int64, where string)) {
+func noteElsewhere(ctx context.Context, a *app, service entropy.Service, look func(*entropy.Status) (n int64, where string)) {
 	s, err := service.Status(ctx)
 	if err != nil {
 		return // it is by the way
@@ -64,7 +64,7 @@ func (a *app) noteElsewhere(ctx context.Context, service entropy.Service, look f
 	}
 }
 
-func (a *app) dlqShowCommand() *cobra.Command {
+func dlqShowCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "show ID", Short: "Show one dead letter, with its message", Args: argument(1, 1, "a dead letter's ID")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("dead letter", args[0]); err != nil {
@@ -108,9 +108,9 @@ func deadLetterTable(d *entropy.DeadLetter) *table {
 	return t
 }
 
-func (a *app) dlqReplayCommand() *cobra.Command {
+func dlqReplayCommand(a *app) *cobra.Command {
 	var result entropy.ActionResult
-	return a.dlqVerbCommand("replay ID…", "Ask for actions again, and print the IDs of the new ones", &selected{verb: "replay",
+	return dlqVerbCommand(a, "replay ID…", "Ask for actions again, and print the IDs of the new ones", &selected{verb: "replay",
 		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
 			result, err = service.ReplayDeadLetter(ctx, id, op)
 			return err
@@ -119,9 +119,9 @@ func (a *app) dlqReplayCommand() *cobra.Command {
 		}})
 }
 
-func (a *app) dlqDropCommand() *cobra.Command {
+func dlqDropCommand(a *app) *cobra.Command {
 	var d *entropy.DeadLetter
-	return a.dlqVerbCommand("drop ID…", "Forget dead letters", &selected{verb: "drop",
+	return dlqVerbCommand(a, "drop ID…", "Forget dead letters", &selected{verb: "drop",
 		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
 			d, err = service.DropDeadLetter(ctx, id, op)
 			return err
@@ -131,7 +131,7 @@ func (a *app) dlqDropCommand() *cobra.Command {
 }
 
 // dlqVerbCommand makes a command that does something about dead letters, once each.
-func (a *app) dlqVerbCommand(use, short string, s *selected) *cobra.Command {
+func dlqVerbCommand(a *app, use, short string, s *selected) *cobra.Command {
 	var f entropy.DeadLetterFilter
 	var all bool
 	s.what = "dead letter"
@@ -147,5 +147,5 @@ func (a *app) dlqVerbCommand(use, short string, s *selected) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short}
 	c.Flags().BoolVar(&all, "all", false, "all that nothing was done about yet")
 	c.Flags().StringVar(&f.Command, "command", "", "all of this `COMMAND` that nothing was done about yet")
-	return a.selectedCommand(c, s)
+	return selectedCommand(a, c, s)
 }

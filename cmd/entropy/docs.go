@@ -20,10 +20,10 @@ const docsHead = `# The command line
 //go:generate sh -c "go run . docs > ../../docs/CLI.md"
 
 // docsCommand writes docs/CLI.md from the commands themselves.
-func (a *app) docsCommand() *cobra.Command {
+func docsCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "docs", Short: "Write the reference of the command line", Hidden: true, Args: argument(0, 0, "")}
 	return a.command(c, func(context.Context, []string) error {
-		root := (&app{stdout: io.Discard, stderr: io.Discard, env: func(string) string { return "" }, now: a.now}).root()
+		root := root((&app{stdout: io.Discard, stderr: io.Discard, env: func(string) string { return "" }, now: a.now}))
 		root.InitDefaultHelpFlag()
 		var b strings.Builder
 		b.WriteString(docsHead)

@@ -42,7 +42,7 @@ entropy net check looks further into the network, entropy verify into the journa
 
 Exit code 1: something failed.`
 
-func (a *app) doctorCommand() *cobra.Command {
+func doctorCommand(a *app) *cobra.Command {
 	var data string
 	c := &cobra.Command{Use: "doctor", Short: "Say what is well, what is not, and what to do about it", Long: doctorLong, Args: argument(0, 0, "")}
 	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of a control plane on this host (default: as for entropy control)")
@@ -51,7 +51,7 @@ func (a *app) doctorCommand() *cobra.Command {
 		all := []finding{{"program", levelOK, fmt.Sprintf("entropy %s (%s, %s/%s)", a.version, runtime.Version(), runtime.GOOS, runtime.GOARCH), ""}}
 		all = append(all, examineData(ctx, data)...)
 		all = append(all, examineJobs(data)...)
-		all = append(all, a.examineServer(ctx)...)
+		all = append(all, examineServer(ctx, a)...)
 		if err := list(a, all, findingsTable); err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func failure(subject string, err error) finding {
 }
 
 // examineServer asks the control plane. What it cannot answer fails once.
-func (a *app) examineServer(ctx context.Context) []finding {
+func examineServer(ctx context.Context, a *app) []finding {
 	const subject = "control plane"
 	service, err := a.connect()
 	if err != nil {

@@ -10,16 +10,16 @@ import (
 )
 
 // width returns how many columns there are to draw in.
-func (a *app) width() int {
-	if n := a.columns(); n > 0 {
+func width(a *app) int {
+	if n := terminalColumns(a); n > 0 {
 		return n
 	}
 	return 80
 }
 
-// columns returns how many columns the terminal has: COLUMNS, else what it says; 0
+// terminalColumns returns how many columns the terminal has: COLUMNS, else what it says; 0
 // where there is none.
-func (a *app) columns() int {
+func terminalColumns(a *app) int {
 	if n, err := strconv.Atoi(a.env("COLUMNS")); err == nil && n > 0 {
 		return max(n, leastWidth)
 	}
@@ -100,9 +100,9 @@ func ranges(all []entropy.EntropyRange) []entropy.EntropyRange {
 }
 
 // drawSeries draws a window beside what is normal, and says why.
-func (a *app) drawSeries(s *entropy.EntropySeries) error {
+func drawSeries(a *app, s *entropy.EntropySeries) error {
 	var b strings.Builder
-	width := a.width()
+	width := width(a)
 	fmt.Fprintf(&b, "%s  %s\n", printable(s.EntityID), printable(s.Step))
 	state := "as usual"
 	switch {

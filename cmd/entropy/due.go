@@ -21,7 +21,7 @@ It is what the control plane has learned (in the zone of --analyzer-zone; --zone
 of the display) or, with --events, what a file of events in the envelope teaches, one
 JSON object a line ("-" is the standard input), of what belongs to no case.`
 
-func (a *app) dueCommand() *cobra.Command {
+func dueCommand(a *app) *cobra.Command {
 	var events, zone, at string
 	c := &cobra.Command{Use: "due [ENTITY]", Short: "List when what recurs is due", Long: dueLong, Args: argument(0, 1, "the entity")}
 	f := c.Flags()
@@ -37,7 +37,7 @@ func (a *app) dueCommand() *cobra.Command {
 		if len(args) > 0 {
 			entity = args[0]
 		}
-		runs, err := a.dueRuns(ctx, entity, events, at, location)
+		runs, err := dueRuns(ctx, a, entity, events, at, location)
 		if err != nil {
 			return err
 		}
@@ -50,18 +50,18 @@ func (a *app) dueCommand() *cobra.Command {
 
 // dueRuns returns the due times, learned from a file or, when none is named, as the
 // control plane has them.
-func (a *app) dueRuns(ctx context.Context, entity, events, at string, zone *time.Location) ([]entropy.EntropyDue, error) {
+func dueRuns(ctx context.Context, a *app, entity, events, at string, zone *time.Location) ([]entropy.EntropyDue, error) {
 	if events == "" && at != "" {
 		return nil, usagef("--at is for --events only").WithHint("a control plane says it as of now")
 	}
 	if events == "" {
-		service, err := a.entropyService()
+		service, err := entropyService(a)
 		if err != nil {
 			return nil, err
 		}
 		return service.EntropyDue(ctx, entity)
 	}
-	an, now, err := a.learn(events, analyzer.Config{Zone: zone})
+	an, now, err := learn(a, events, analyzer.Config{Zone: zone})
 	if err != nil {
 		return nil, err
 	}

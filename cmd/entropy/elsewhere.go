@@ -18,8 +18,8 @@ const elsewhereLong = `This program has no control plane in it: that runs on Lin
 elsewhere. Install the Linux package of a release on a Linux machine, and sign in to it
 from here: entropy login https://HOST:7600.`
 
-// lacking makes a command whose work this program cannot do, whatever its flags.
-func (a *app) lacking(name, short string) *cobra.Command {
+// lackingCommand makes a command whose work this program cannot do, whatever its flags.
+func lackingCommand(a *app, name, short string) *cobra.Command {
 	c := &cobra.Command{Use: name, Short: short + " (on Linux)", Long: elsewhereLong, Args: cobra.ArbitraryArgs}
 	c.FParseErrWhitelist.UnknownFlags = true
 	return a.command(c, func(context.Context, []string) error {
@@ -31,38 +31,40 @@ func (a *app) lacking(name, short string) *cobra.Command {
 	})
 }
 
-func (a *app) upCommand() *cobra.Command {
-	return a.lacking("up", "Run a control plane and a worker on this machine")
+func upCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "up", "Run a control plane and a worker on this machine")
 }
 
-func (a *app) controlCommand() *cobra.Command { return a.lacking("control", "Run a control plane") }
-
-func (a *app) verifyCommand() *cobra.Command {
-	return a.lacking("verify", "Verify a control plane's data directory")
+func controlCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "control", "Run a control plane")
 }
 
-func (a *app) backupCommand() *cobra.Command {
-	return a.lacking("backup", "Back up a control plane's data directory while it works")
+func verifyCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "verify", "Verify a control plane's data directory")
 }
 
-func (a *app) restoreCommand() *cobra.Command {
-	return a.lacking("restore", "Restore a backup into a new data directory")
+func backupCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "backup", "Back up a control plane's data directory while it works")
 }
 
-func (a *app) repairCommand() *cobra.Command {
-	return a.lacking("repair", "Save what is whole of a damaged journal")
+func restoreCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "restore", "Restore a backup into a new data directory")
 }
 
-func (a *app) standbyCommand() *cobra.Command {
-	return a.lacking("standby", "Keep a copy of a control plane that can take over")
+func repairCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "repair", "Save what is whole of a damaged journal")
 }
 
-func (a *app) promoteCommand() *cobra.Command {
-	return a.lacking("promote", "Have a control plane take over from another of its history")
+func standbyCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "standby", "Keep a copy of a control plane that can take over")
 }
 
-func (a *app) chaosCommand() *cobra.Command {
-	return a.lacking("chaos", "Break nodes of this machine by a script, and heal them")
+func promoteCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "promote", "Have a control plane take over from another of its history")
+}
+
+func chaosCommand(a *app) *cobra.Command {
+	return lackingCommand(a, "chaos", "Break nodes of this machine by a script, and heal them")
 }
 
 // readArchive reads nothing: no control plane has made an archive on this machine.

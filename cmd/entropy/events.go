@@ -29,7 +29,7 @@ it stands in the journal. Each line begins with the event's position, EPOCH:SEQ,
 from which --after continues. With --follow and no --after, only what happens
 from now on; --after 0:0 is the beginning.`
 
-func (a *app) eventsCommand() *cobra.Command {
+func eventsCommand(a *app) *cobra.Command {
 	var f eventsFlags
 	c := &cobra.Command{
 		Use:   "events",
@@ -46,7 +46,7 @@ func (a *app) eventsCommand() *cobra.Command {
 	s.StringVar(&f.kind, "type", "", "only this `TYPE`, as in job.lost, or a prefix that ends in a dot, as in job.")
 	s.IntVar(&f.limit, "limit", 0, "stop after this many (default: none)")
 	s.StringVar(&f.archive, "archive", "", "read the events in this `DIR`, which the retention has taken out of the journal")
-	return a.command(c, func(ctx context.Context, _ []string) error { return a.events(ctx, f) })
+	return a.command(c, func(ctx context.Context, _ []string) error { return events(ctx, a, f) })
 }
 
 func (f eventsFlags) filter() (entropy.EventFilter, error) {
@@ -70,13 +70,13 @@ func (f eventsFlags) filter() (entropy.EventFilter, error) {
 	return filter, nil
 }
 
-func (a *app) events(ctx context.Context, f eventsFlags) error {
+func events(ctx context.Context, a *app, f eventsFlags) error {
 	filter, err := f.filter()
 	if err != nil {
 		return err
 	}
 	if f.archive != "" {
-		return a.archivedEvents(f, &filter)
+		return archivedEvents(a, f, &filter)
 	}
 	if f.follow && a.global.output == outputJSON {
 		return usagef("--follow has no end, a JSON array has one").WithHint("use -o jsonl")
@@ -112,7 +112,7 @@ func (a *app) events(ctx context.Context, f eventsFlags) error {
 }
 
 // archivedEvents prints events that are not in the journal any more.
-func (a *app) archivedEvents(f eventsFlags, filter *entropy.EventFilter) error {
+func archivedEvents(a *app, f eventsFlags, filter *entropy.EventFilter) error {
 	if f.follow {
 		return usagef("an archive does not go on: --archive and --follow exclude each other")
 	}

@@ -13,7 +13,7 @@ import (
 const executorsLong = `List who carries out actions: the control plane itself ("fabric"), those who have a
 token for it, and who else reported. The counts are of the newest 1,000 actions.`
 
-func (a *app) executorsCommand() *cobra.Command {
+func executorsCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "executors", Short: "List who carries out actions, which commands, and how that went", Long: executorsLong, Args: argument(0, 0, "")}
 	return a.command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.connect()

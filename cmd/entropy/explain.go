@@ -13,7 +13,7 @@ const explainLong = `Say in words why a job is where it is: what it waits for, w
 the fabric could ever run it, and the command that would change that. Of an action it
 says the same: who or what has to come first, and whether anybody takes its order.`
 
-func (a *app) explainCommand() *cobra.Command {
+func explainCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain ID… | -",
 		Short: "Say why jobs are not running, or actions not carried out",
@@ -21,7 +21,7 @@ func (a *app) explainCommand() *cobra.Command {
 		Args:  argument(1, -1, "the ID of a job or an action"),
 	}
 	return a.command(c, func(ctx context.Context, args []string) error {
-		ids, err := a.readIDs(args)
+		ids, err := readIDs(a, args)
 		if err != nil || len(ids) == 0 {
 			return err
 		}
@@ -30,7 +30,7 @@ func (a *app) explainCommand() *cobra.Command {
 			return err
 		}
 		for _, id := range ids {
-			if err := a.explain(ctx, service, id); err != nil {
+			if err := explain(ctx, a, service, id); err != nil {
 				return err
 			}
 		}
@@ -39,7 +39,7 @@ func (a *app) explainCommand() *cobra.Command {
 }
 
 // explain explains a job, or else an action of that ID.
-func (a *app) explain(ctx context.Context, service entropy.Service, id entropy.JobID) error {
+func explain(ctx context.Context, a *app, service entropy.Service, id entropy.JobID) error {
 	x, err := service.Explain(ctx, id)
 	if err == nil {
 		return a.one(x, func() error { return a.printf("%s", explained(&x)) })

@@ -272,7 +272,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) run(args ...string) int {
 	b.stdout.Reset()
 	b.stderr.Reset()
-	return b.app.run(context.Background(), b.app.root(), args)
+	return b.app.run(context.Background(), root(b.app), args)
 }
 
 // golden compares got with a file of testdata, or rewrites it.

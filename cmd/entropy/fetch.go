@@ -50,7 +50,7 @@ type arrival struct {
 
 // fetch downloads files into dir, and prints the paths. What cannot be written or
 // is damaged costs no other file; it ends the command with an error after all.
-func (a *app) fetch(ctx context.Context, service entropy.Service, dir string, all []leaving) error {
+func fetch(ctx context.Context, a *app, service entropy.Service, dir string, all []leaving) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make the directory to write to: %w", err)
 	}

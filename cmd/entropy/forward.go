@@ -28,7 +28,7 @@ const forwardExample = `  JOB=$(entropy submit --gpus 1 -- jupyter lab --no-brow
   entropy forward $JOB 8888        # then open the address that entropy logs --stderr $JOB shows
   entropy forward $JOB 9000:6006   # port 6006 there is http://127.0.0.1:9000 here`
 
-func (a *app) forwardCommand() *cobra.Command {
+func forwardCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "forward JOB [LOCAL:]PORT…",
 		Short:   "Reach a port inside a job, as that of a notebook",
@@ -36,7 +36,7 @@ func (a *app) forwardCommand() *cobra.Command {
 		Example: forwardExample,
 		Args:    argument(2, -1, "a job ID or a port"),
 	}
-	return a.command(c, func(ctx context.Context, args []string) error { return a.forward(ctx, args[0], args[1:]) })
+	return a.command(c, func(ctx context.Context, args []string) error { return forward(ctx, a, args[0], args[1:]) })
 }
 
 // portPair is one port here and the one there that it leads to.
@@ -56,7 +56,7 @@ func parsePorts(s string) (portPair, error) {
 	return portPair{local, remote}, nil
 }
 
-func (a *app) forward(ctx context.Context, job string, ports []string) error {
+func forward(ctx context.Context, a *app, job string, ports []string) error {
 	id, err := jobID(job)
 	if err != nil {
 		return err

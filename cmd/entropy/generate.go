@@ -32,7 +32,7 @@ Every event that an overlay touched has the tag "label"; those it took away are 
 
   entropy generate --days 14 --overlay drift,entity=3,step=process,from=10d,for=1d`
 
-func (a *app) generateCommand() *cobra.Command {
+func generateCommand(a *app) *cobra.Command {
 	var cfg generate.Config
 	var overlays []string
 	var start, labels string
@@ -62,12 +62,12 @@ func (a *app) generateCommand() *cobra.Command {
 			}
 			cfg.Overlays = append(cfg.Overlays, o)
 		}
-		return a.generate(ctx, cfg, labels)
+		return generateEvents(ctx, a, cfg, labels)
 	})
 }
 
-// generate writes the stream to stdout and the labels to a file.
-func (a *app) generate(ctx context.Context, cfg generate.Config, labels string) error {
+// generateEvents writes the stream to stdout and the labels to a file.
+func generateEvents(ctx context.Context, a *app, cfg generate.Config, labels string) error {
 	out := bufio.NewWriter(a.stdout)
 	events := json.NewEncoder(out)
 	var truth *json.Encoder
@@ -162,7 +162,7 @@ const scoreGeneratedLong = `Run the analyzer over generated streams of a month w
 learn, two quiet weeks in which every alarm is false, then ten series whose median is
 doubled, a fifth of ten entities' deliveries late, a twentieth of ten others' missing.`
 
-func (a *app) scoreGeneratedCommand() *cobra.Command {
+func scoreGeneratedCommand(a *app) *cobra.Command {
 	var seeds []int
 	var sigma float64
 	c := &cobra.Command{Use: "generated", Short: "Score the analyzer on streams with known faults", Long: scoreGeneratedLong, Args: argument(0, 0, "")}

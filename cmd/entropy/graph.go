@@ -33,7 +33,7 @@ const (
 	outputGraphML = "graphml"
 )
 
-func (a *app) graphCommand() *cobra.Command {
+func graphCommand(a *app) *cobra.Command {
 	var events, format string
 	var nodes, edges int
 	var bolt boltFlags
@@ -51,12 +51,12 @@ func (a *app) graphCommand() *cobra.Command {
 		if nodes < 2 || edges < 1 || nodes > entropy.MaxGraphNodes || edges > entropy.MaxGraphEdges {
 			return usagef("--nodes is from 2 to %d, --edges from 1 to %d", entropy.MaxGraphNodes, entropy.MaxGraphEdges)
 		}
-		g, err := a.graphOf(ctx, args[0], events, nodes, edges)
+		g, err := graphOf(ctx, a, args[0], events, nodes, edges)
 		if err != nil {
 			return err
 		}
 		if bolt.url == "" {
-			return a.writeGraph(g, format)
+			return writeGraph(a, g, format)
 		}
 		if err := bolt.write(ctx, a, g, a.now()); err != nil {
 			return err
@@ -67,16 +67,16 @@ func (a *app) graphCommand() *cobra.Command {
 
 // graphOf returns the graph of a kind, learned from a file or, when none is named, as
 // the control plane has it.
-func (a *app) graphOf(ctx context.Context, kind, events string, nodes, edges int) (*graph.Graph, error) {
+func graphOf(ctx context.Context, a *app, kind, events string, nodes, edges int) (*graph.Graph, error) {
 	if events == "" {
-		service, err := a.entropyService()
+		service, err := entropyService(a)
 		if err != nil {
 			return nil, err
 		}
 		g, err := service.EntropyGraph(ctx, kind, nodes, edges)
 		return &g, err
 	}
-	an, newest, err := a.learn(events, analyzer.Config{})
+	an, newest, err := learn(a, events, analyzer.Config{})
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func kindWords(an *analyzer.Analyzer) string {
 	return printable(strings.Join(kinds[:min(20, len(kinds))], ", "))
 }
 
-func (a *app) writeGraph(g *graph.Graph, format string) error {
+func writeGraph(a *app, g *graph.Graph, format string) error {
 	switch format {
 	case outputDOT:
 		return a.printf("%s", graph.DOT(g))
@@ -108,10 +108,10 @@ func (a *app) writeGraph(g *graph.Graph, format string) error {
 		return a.printf("%s", text)
 	}
 	a.global.output = format
-	return a.one(g, func() error { return a.drawGraph(g) })
+	return a.one(g, func() error { return drawGraph(a, g) })
 }
 
-func (a *app) drawGraph(g *graph.Graph) error {
+func drawGraph(a *app, g *graph.Graph) error {
 	name := map[string]string{}
 	for _, n := range g.Nodes {
 		name[n.ID] = n.Step

@@ -12,26 +12,26 @@ import (
 const holdLong = `Keep jobs from being assigned until they are released. What runs goes on. An
 array is held with all its members. Jobs are named by ID, or selected by flags.`
 
-func (a *app) holdCommand() *cobra.Command {
+func holdCommand(a *app) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbHold}
 	c := &cobra.Command{Use: "hold JOB… | - | --queue Q --yes", Short: "Keep jobs from being assigned", Long: holdLong,
 		Example: "  entropy hold --queue night --reason 'cooling is down' --yes"}
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "why, for people; recorded with the event")
-	return a.changeCommand(c, r, func(ctx context.Context, args []string) error {
-		return a.change(ctx, args, r.Operation.Reason, entropy.Service.Hold, func(j *entropy.Job) string { return string(j.ID) + "  " + stateOf(j) })
+	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
+		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Hold, func(j *entropy.Job) string { return string(j.ID) + "  " + stateOf(j) })
 	})
 }
 
-func (a *app) releaseCommand() *cobra.Command {
+func releaseCommand(a *app) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRelease}
 	c := &cobra.Command{Use: "release JOB… | - | --queue Q --yes", Short: "Let held jobs go on",
 		Long: "End a hold. A released job queues as if it had been submitted now."}
-	return a.changeCommand(c, r, func(ctx context.Context, args []string) error {
-		return a.change(ctx, args, "", entropy.Service.Release, func(j *entropy.Job) string { return string(j.ID) + "  " + stateOf(j) })
+	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
+		return changeJobs(ctx, a, args, "", entropy.Service.Release, func(j *entropy.Job) string { return string(j.ID) + "  " + stateOf(j) })
 	})
 }
 
-func (a *app) prioritizeCommand() *cobra.Command {
+func prioritizeCommand(a *app) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbPrioritize}
 	var priority string
 	c := &cobra.Command{Use: "prioritize --priority N JOB… | - | --queue Q --yes", Short: "Give jobs another priority",
@@ -45,10 +45,10 @@ func (a *app) prioritizeCommand() *cobra.Command {
 		return nil
 	}
 	c.PreRunE = read
-	return a.changeCommand(c, r, func(ctx context.Context, args []string) error {
+	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
 		set := func(s entropy.Service, ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
 			return s.Prioritize(ctx, id, r.Priority, op)
 		}
-		return a.change(ctx, args, "", set, func(j *entropy.Job) string { return string(j.ID) + "  priority " + strconv.Itoa(r.Priority) })
+		return changeJobs(ctx, a, args, "", set, func(j *entropy.Job) string { return string(j.ID) + "  priority " + strconv.Itoa(r.Priority) })
 	})
 }

@@ -40,7 +40,7 @@ one file are events of their own. What is not understood is kept with its line, 
 entropy ledger dead; then the exit code is 1. When nothing at the beginning of a file
 is understood, the rest is not sent. docs/INGEST.md has the rules and the limits.`
 
-func (a *app) importCommand() *cobra.Command {
+func importCommand(a *app) *cobra.Command {
 	var o importing
 	var look bool
 	c := &cobra.Command{Use: "import FILE… | -", Short: "Take events from tables, JSON and logs", Long: importLong,
@@ -57,9 +57,9 @@ func (a *app) importCommand() *cobra.Command {
 	f.BoolVar(&look, "look", false, "take nothing in: show what the file seems to be")
 	return a.command(c, func(ctx context.Context, args []string) error {
 		if look {
-			return a.look(&o, args)
+			return lookAtFiles(a, &o, args)
 		}
-		return a.importFiles(ctx, &o, args)
+		return importFiles(ctx, a, &o, args)
 	})
 }
 
@@ -70,14 +70,14 @@ type importing struct {
 	times                   map[string]string
 }
 
-func (a *app) importFiles(ctx context.Context, o *importing, args []string) error {
-	in, err := a.ingestService()
+func importFiles(ctx context.Context, a *app, o *importing, args []string) error {
+	in, err := ingestService(a)
 	if err != nil {
 		return err
 	}
 	total := new(imported)
 	for _, name := range args {
-		if err := a.importFile(ctx, in, name, o, total); err != nil {
+		if err := importFile(ctx, a, in, name, o, total); err != nil {
 			return err
 		}
 	}
@@ -95,7 +95,7 @@ func (a *app) importFiles(ctx context.Context, o *importing, args []string) erro
 }
 
 // ingestService connects to who takes events from outside.
-func (a *app) ingestService() (entropy.IngestService, error) {
+func ingestService(a *app) (entropy.IngestService, error) {
 	service, err := a.connect()
 	if err != nil {
 		return nil, err
@@ -163,8 +163,8 @@ func (t *imported) count(reason, where string) {
 	}
 }
 
-// records opens a file as it is to be read. The caller calls done.
-func (a *app) records(name string, o *importing) (r *records.Reader, done func(), err error) {
+// openRecords opens a file as it is to be read. The caller calls done.
+func openRecords(a *app, name string, o *importing) (r *records.Reader, done func(), err error) {
 	in, done := a.stdin, func() {}
 	if name != "-" {
 		f, err := os.Open(name)
@@ -193,12 +193,12 @@ func fileError(name string, err error) error {
 	return &e
 }
 
-func (a *app) importFile(ctx context.Context, in entropy.IngestService, name string, o *importing, total *imported) error {
+func importFile(ctx context.Context, a *app, in entropy.IngestService, name string, o *importing, total *imported) error {
 	rules, err := o.normalizer(name)
 	if err != nil {
 		return err
 	}
-	r, done, err := a.records(name, o)
+	r, done, err := openRecords(a, name, o)
 	if err != nil {
 		return err
 	}

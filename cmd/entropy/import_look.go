@@ -46,19 +46,19 @@ type field struct {
 
 const sampled = 500 // records that are looked at
 
-func (a *app) look(o *importing, args []string) error {
+func lookAtFiles(a *app, o *importing, args []string) error {
 	if len(args) != 1 {
 		return usagef("--look takes one file")
 	}
-	l, err := a.lookAt(o, args[0])
+	l, err := lookAt(a, o, args[0])
 	if err != nil {
 		return err
 	}
-	return a.one(l, func() error { return a.drawLook(l) })
+	return a.one(l, func() error { return drawLook(a, l) })
 }
 
-func (a *app) lookAt(o *importing, name string) (*looked, error) {
-	r, done, err := a.records(name, o)
+func lookAt(a *app, o *importing, name string) (*looked, error) {
+	r, done, err := openRecords(a, name, o)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (a *app) lookAt(o *importing, name string) (*looked, error) {
 	if len(all) == 0 {
 		return l, nil
 	}
-	return l, a.interpret(l, o, name, all)
+	return l, interpret(a, l, o, name, all)
 }
 
 // note counts the values of an object, and of those in it.
@@ -217,7 +217,7 @@ func (l *looked) has(c columns) error {
 
 // interpret finds the rules by which the records are events: none, ready ones, or one that
 // is made from what the fields seem to mean.
-func (a *app) interpret(l *looked, o *importing, name string, all []json.RawMessage) error {
+func interpret(a *app, l *looked, o *importing, name string, all []json.RawMessage) error {
 	understood := func(c ingest.Config) (n int) {
 		rules, err := ingest.New(c)
 		if err != nil {
@@ -298,7 +298,7 @@ func ruleText(c *ingest.Config) map[string]any {
 	return out
 }
 
-func (a *app) drawLook(l *looked) error {
+func drawLook(a *app, l *looked) error {
 	about := map[string]string{records.CSV: "a table", records.JSON: "JSON", records.XES: "an event log in XES", records.Syslog: "a system log"}[l.Format]
 	if l.About != "" {
 		about += ", " + l.About

@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-func (a *app) jobCommand() *cobra.Command {
+func jobCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "job ID",
 		Short: "Show one job: its attempts, its end, its artifacts",
@@ -33,12 +33,12 @@ func (a *app) jobCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(j, func() error { return a.drawJob(j) })
+		return a.one(j, func() error { return drawJob(a, j) })
 	})
 }
 
 // drawJob writes a job for people: facts, the timeline of its attempts, artifacts.
-func (a *app) drawJob(j *entropy.Job) error {
+func drawJob(a *app, j *entropy.Job) error {
 	facts := new(table)
 	for _, f := range jobFacts(j, a.now()) {
 		facts.row(f[0], f[1])
@@ -58,8 +58,8 @@ func (a *app) drawJob(j *entropy.Job) error {
 			return err
 		}
 	}
-	a.drawNotes(j.Attempts)
-	if err := a.drawLeft(j.Attempts); err != nil {
+	drawNotes(a, j.Attempts)
+	if err := drawLeft(a, j.Attempts); err != nil {
 		return err
 	}
 	if len(j.Artifacts) > 0 {
@@ -70,7 +70,7 @@ func (a *app) drawJob(j *entropy.Job) error {
 }
 
 // drawNotes writes what is to be said of the attempts beside their ends.
-func (a *app) drawNotes(attempts []entropy.Attempt) {
+func drawNotes(a *app, attempts []entropy.Attempt) {
 	title := "\nNotes:\n"
 	for i := range attempts {
 		for _, n := range attempts[i].Notes {

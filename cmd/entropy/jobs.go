@@ -18,7 +18,7 @@ type jobsFlags struct {
 	filter entropy.JobFilter
 }
 
-func (a *app) jobsCommand() *cobra.Command {
+func jobsCommand(a *app) *cobra.Command {
 	var f jobsFlags
 	c := &cobra.Command{
 		Use:   "jobs",
@@ -37,10 +37,10 @@ func (a *app) jobsCommand() *cobra.Command {
 	s.StringArrayVar(&f.labels, "label", nil, "only jobs with this label `KEY=VALUE` (repeatable)")
 	s.IntVar(&f.filter.Limit, "limit", 100, "at most this many, up to 1000")
 	s.StringVar(&f.filter.Cursor, "cursor", "", "continue after the page that named this `CURSOR`")
-	return a.command(c, func(ctx context.Context, _ []string) error { return a.jobs(ctx, f) })
+	return a.command(c, func(ctx context.Context, _ []string) error { return jobs(ctx, a, f) })
 }
 
-func (a *app) jobs(ctx context.Context, f jobsFlags) (err error) {
+func jobs(ctx context.Context, a *app, f jobsFlags) (err error) {
 	if f.filter.Limit < 1 || f.filter.Limit > entropy.MaxBatch {
 		return usagef("--limit is %d", f.filter.Limit).WithHint("it is from 1 to %d", entropy.MaxBatch)
 	}

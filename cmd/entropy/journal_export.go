@@ -13,15 +13,15 @@ import (
 	"github.com/entropy-fabric/entropy/actors/sim/study"
 )
 
-func (a *app) journalCommand() *cobra.Command {
-	return a.group(&cobra.Command{Use: "journal", Short: "Take the history of the fabric elsewhere"}, a.journalExportCommand())
+func journalCommand(a *app) *cobra.Command {
+	return a.group(&cobra.Command{Use: "journal", Short: "Take the history of the fabric elsewhere"}, journalExportCommand(a))
 }
 
 const journalExportLong = `Write what the fabric did into a directory, so that entropysim study can do it again
 with other settings: jobs.csv has the jobs that have ended, outages.csv when workers had
 no power. The command that does it again is printed.`
 
-func (a *app) journalExportCommand() *cobra.Command {
+func journalExportCommand(a *app) *cobra.Command {
 	var since time.Duration
 	c := &cobra.Command{Use: "export DIR", Short: "Write jobs and outages for a study", Long: journalExportLong, Args: argument(1, 1, "DIR"),
 		Example: "  entropy journal export last-month --since 30d"}
@@ -60,7 +60,7 @@ func (a *app) journalExportCommand() *cobra.Command {
 			notice = 15 * time.Second
 		}
 		outages := study.Outages(events, from, now, notice)
-		return a.writeStudy(args[0], work, outages, study.Fleet(workers), notice)
+		return writeStudy(a, args[0], work, outages, study.Fleet(workers), notice)
 	})
 }
 
@@ -105,7 +105,7 @@ func workerEvents(ctx context.Context, service entropy.Service) (all []entropy.E
 	}
 }
 
-func (a *app) writeStudy(dir string, work study.Workload, outages []study.Outage, fleet []study.Kind, notice time.Duration) error {
+func writeStudy(a *app, dir string, work study.Workload, outages []study.Outage, fleet []study.Kind, notice time.Duration) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return usagef("%v", err)
 	}

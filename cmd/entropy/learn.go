@@ -16,7 +16,7 @@ import (
 // standard input, in the order of the file. It returns the analyzer
 // and the time of the newest event. A line that is no event is an error that
 // names it; what teaches nothing is counted on stderr.
-func (a *app) learn(file string, cfg analyzer.Config) (*analyzer.Analyzer, time.Time, error) {
+func learn(a *app, file string, cfg analyzer.Config) (*analyzer.Analyzer, time.Time, error) {
 	an := analyzer.New(cfg)
 	var newest time.Time
 	line, learned, other := 0, 0, 0
@@ -42,7 +42,7 @@ func (a *app) learn(file string, cfg analyzer.Config) (*analyzer.Analyzer, time.
 		}
 		return nil
 	}
-	r, done, err := a.records(file, new(importing))
+	r, done, err := openRecords(a, file, new(importing))
 	if err != nil {
 		return nil, newest, err
 	}

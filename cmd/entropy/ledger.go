@@ -15,13 +15,13 @@ import (
 const ledgerLong = `Look at the ledger: the events that came from outside, in the one envelope, in the
 order in which they came; and at the dead letters, what was not understood.`
 
-func (a *app) ledgerCommand() *cobra.Command {
+func ledgerCommand(a *app) *cobra.Command {
 	dead := a.group(&cobra.Command{Use: "dead", Short: "Look at what was not understood, and try it again"},
-		a.deadListCommand(), a.deadShowCommand(), a.deadReplayCommand(), a.deadDropCommand())
-	return a.group(&cobra.Command{Use: "ledger", Short: "Look at events from outside", Long: ledgerLong}, a.ledgerEventsCommand(), a.ledgerStepsCommand(), a.ledgerTransitionsCommand(), dead)
+		deadListCommand(a), deadShowCommand(a), deadReplayCommand(a), deadDropCommand(a))
+	return a.group(&cobra.Command{Use: "ledger", Short: "Look at events from outside", Long: ledgerLong}, ledgerEventsCommand(a), ledgerStepsCommand(a), ledgerTransitionsCommand(a), dead)
 }
 
-func (a *app) ledgerEventsCommand() *cobra.Command {
+func ledgerEventsCommand(a *app) *cobra.Command {
 	var f entropy.LedgerFilter
 	var from, to string
 	c := &cobra.Command{Use: "events", Short: "List events of the ledger", Args: argument(0, 0, ""),
@@ -37,7 +37,7 @@ func (a *app) ledgerEventsCommand() *cobra.Command {
 		if err := cmp.Or(readTime(from, &f.From), readTime(to, &f.To)); err != nil {
 			return err
 		}
-		in, err := a.ingestService()
+		in, err := ingestService(a)
 		if err != nil {
 			return err
 		}
@@ -70,14 +70,14 @@ func head(s string, n int) string {
 	return s[:n] + "…"
 }
 
-func (a *app) deadListCommand() *cobra.Command {
+func deadListCommand(a *app) *cobra.Command {
 	var after int64
 	limit := 100
 	c := &cobra.Command{Use: "ls", Short: "List dead letters, oldest first", Args: argument(0, 0, "")}
 	c.Flags().Int64Var(&after, "after", 0, "those behind this `ID`")
 	c.Flags().IntVar(&limit, "limit", limit, "at most `N`, up to 1000")
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		in, err := a.ingestService()
+		in, err := ingestService(a)
 		if err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func (a *app) deadListCommand() *cobra.Command {
 			return err
 		}
 		if service, err := a.connect(); err == nil {
-			a.noteElsewhere(ctx, service, func(s *entropy.Status) (int64, string) { return s.DeadLetters, "of actions: entropy dlq ls" })
+			noteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) { return s.DeadLetters, "of actions: entropy dlq ls" })
 		}
 		return list(a, letters, func(all []entropy.DeadItem) *table {
 			t := new(table)
@@ -108,14 +108,14 @@ func letterID(s string) (int64, error) {
 	return id, nil
 }
 
-func (a *app) deadShowCommand() *cobra.Command {
+func deadShowCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "show ID", Short: "Print a dead letter as it came", Args: argument(1, 1, "ID")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		id, err := letterID(args[0])
 		if err != nil {
 			return err
 		}
-		in, err := a.ingestService()
+		in, err := ingestService(a)
 		if err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (a *app) deadShowCommand() *cobra.Command {
 	})
 }
 
-func (a *app) deadReplayCommand() *cobra.Command {
+func deadReplayCommand(a *app) *cobra.Command {
 	var all bool
 	c := &cobra.Command{Use: "replay ID… | --all", Short: "Normalize dead letters again, by the rules of now", Args: argument(0, 1000, "ID")}
 	c.Flags().BoolVar(&all, "all", false, "every one of them")
@@ -138,7 +138,7 @@ func (a *app) deadReplayCommand() *cobra.Command {
 		if all == (len(args) > 0) {
 			return usagef("say which: IDs, or --all")
 		}
-		in, err := a.ingestService()
+		in, err := ingestService(a)
 		if err != nil {
 			return err
 		}
@@ -183,7 +183,7 @@ func eachLetter(ctx context.Context, in entropy.IngestService, args []string, al
 	return nil
 }
 
-func (a *app) deadDropCommand() *cobra.Command {
+func deadDropCommand(a *app) *cobra.Command {
 	var all bool
 	c := &cobra.Command{Use: "drop ID… | --all", Short: "Forget dead letters", Args: argument(0, 1000, "ID")}
 	c.Flags().BoolVar(&all, "all", false, "every one of them")
@@ -191,7 +191,7 @@ func (a *app) deadDropCommand() *cobra.Command {
 		if all == (len(args) > 0) {
 			return usagef("say which: IDs, or --all")
 		}
-		in, err := a.ingestService()
+		in, err := ingestService(a)
 		if err != nil {
 			return err
 		}

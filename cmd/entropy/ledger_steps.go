@@ -30,7 +30,7 @@ func stepFlags(c *cobra.Command, f *entropy.StepFilter) (read func() error) {
 	return func() error { return cmp.Or(readTime(*from, &f.From), readTime(*to, &f.To)) }
 }
 
-func (a *app) ledgerStepsCommand() *cobra.Command {
+func ledgerStepsCommand(a *app) *cobra.Command {
 	var f entropy.StepFilter
 	c := &cobra.Command{Use: "steps", Short: "Show what is counted of steps: latencies, entropy, what is normal", Long: ledgerStepsLong, Args: argument(0, 0, ""),
 		Example: "  entropy ledger steps --entity order:7\n  entropy ledger steps --from 2026-01-31T00:00:00Z -o json"}
@@ -69,7 +69,7 @@ func stepsTable(all []entropy.StepCounts) *table {
 	return t
 }
 
-func (a *app) ledgerTransitionsCommand() *cobra.Command {
+func ledgerTransitionsCommand(a *app) *cobra.Command {
 	var f entropy.StepFilter
 	c := &cobra.Command{Use: "transitions", Short: "Show which step came how often after which", Args: argument(0, 0, ""),
 		Long: "Show which step came how often after which, in its case (correlation_id), by entity. An\nevent that is older than what its case already has is none.", Example: "  entropy ledger transitions --entity 'job:*'"}

@@ -27,7 +27,7 @@ input or from --token-file.
 
 ENTROPY_SERVER, ENTROPY_TOKEN and their flags come before it. entropy logout ends it.`
 
-func (a *app) loginCommand() *cobra.Command {
+func loginCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "login [SERVER]",
 		Short: "Sign in to a control plane, for all that you do from now on",
@@ -48,7 +48,7 @@ func (a *app) loginCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		token, err := a.askToken()
+		token, err := askToken(a)
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func (a *app) loginCommand() *cobra.Command {
 }
 
 // askToken returns the token that somebody signs in with.
-func (a *app) askToken() (string, error) {
+func askToken(a *app) (string, error) {
 	if a.global.tokenFile != "" {
 		return a.finder().Token("")
 	}
@@ -103,7 +103,7 @@ func (a *app) askToken() (string, error) {
 	return connect.CheckToken("standard input", line)
 }
 
-func (a *app) logoutCommand() *cobra.Command {
+func logoutCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "logout", Short: "Forget what entropy login has kept", Args: argument(0, 0, "")}
 	return a.command(c, func(context.Context, []string) error {
 		if file := a.finder().LoginFile(); file != "" {
@@ -115,7 +115,7 @@ func (a *app) logoutCommand() *cobra.Command {
 	})
 }
 
-func (a *app) whoamiCommand() *cobra.Command {
+func whoamiCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "whoami", Short: "Say as whom you ask, and where", Args: argument(0, 0, "")}
 	return a.command(c, func(ctx context.Context, _ []string) error {
 		server, err := a.finder().Address()

@@ -25,7 +25,7 @@ printed, each line behind the number of its member.
 On a terminal, control sequences other than colors are shown as escapes; --raw,
 a file or a pipe gets the bytes as they were written.`
 
-func (a *app) logsCommand() *cobra.Command {
+func logsCommand(a *app) *cobra.Command {
 	var f logsFlags
 	c := &cobra.Command{
 		Use:   "logs [-f] ID",
@@ -41,10 +41,10 @@ func (a *app) logsCommand() *cobra.Command {
 	s.Lookup("member").DefValue = "0" // the help names no default
 	s.Int64Var(&f.tail, "tail", 0, "only the last `BYTES`")
 	s.BoolVar(&f.raw, "raw", false, "write the bytes as they are, on a terminal too")
-	return a.command(c, func(ctx context.Context, args []string) error { return a.logs(ctx, f, args[0]) })
+	return a.command(c, func(ctx context.Context, args []string) error { return logs(ctx, a, f, args[0]) })
 }
 
-func (a *app) logs(ctx context.Context, f logsFlags, arg string) error {
+func logs(ctx context.Context, a *app, f logsFlags, arg string) error {
 	id, err := jobID(arg)
 	if err != nil {
 		return err

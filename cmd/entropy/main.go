@@ -34,7 +34,7 @@ func main() {
 	}
 	ctx, stop, take := untilSignal(context.Background())
 	a.takeSignals = take
-	code := a.run(ctx, a.root(), asSlurm(os.Args[0], os.Args[1:]))
+	code := a.run(ctx, root(a), asSlurm(os.Args[0], os.Args[1:]))
 	stop()
 	os.Exit(code)
 }

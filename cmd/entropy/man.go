@@ -14,7 +14,7 @@ import (
 
 // manCommand writes the manual's pages. The library's own generator reads help texts as
 // Markdown, which ours are not.
-func (a *app) manCommand() *cobra.Command {
+func manCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "man DIR", Short: "Write manual pages, one for each command", Args: argument(1, 1, "a directory"),
 		Example: "  entropy man /usr/local/share/man/man1", Long: "Write manual pages into a directory, one for each command: man entropy-submit."}
 	return a.command(c, func(_ context.Context, args []string) error {

@@ -14,13 +14,13 @@ type fabricView interface {
 	Members(ctx context.Context) (entropy.MemberList, error)
 }
 
-func (a *app) membersCommand() *cobra.Command {
+func membersCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "members",
 		Short: "List the nodes that the control plane knows by gossip",
 		Args:  argument(0, 0, ""),
 	}
-	c.AddCommand(a.rotateKeyCommand())
+	c.AddCommand(rotateKeyCommand(a))
 	return a.command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.connect()
 		if err != nil {

@@ -33,13 +33,13 @@ refused of late; nodes of another version; and a clock of this machine that is o
 Without gossip work goes on: leases alone tell then when a worker is lost. It exits 1
 when something should be done.`
 
-func (a *app) netCommand() *cobra.Command {
+func netCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "check", Short: "Say what is wrong between the nodes, and what to do", Long: netCheckLong, Args: argument(0, 0, "")}
-	a.command(c, func(ctx context.Context, _ []string) error { return a.netCheck(ctx) })
+	a.command(c, func(ctx context.Context, _ []string) error { return netCheck(ctx, a) })
 	return a.group(&cobra.Command{Use: "net", Short: "Look at the network between the nodes"}, c)
 }
 
-func (a *app) netCheck(ctx context.Context) error {
+func netCheck(ctx context.Context, a *app) error {
 	service, err := a.connect()
 	if err != nil {
 		return err

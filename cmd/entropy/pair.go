@@ -27,7 +27,7 @@ you talked to the right control plane.
 A code lasts ten minutes. Whoever floods the control plane with requests can hold
 pairing up, and nothing else: join tokens always work.`
 
-func (a *app) pairCommand() *cobra.Command {
+func pairCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "pair [CODE]",
 		Short:   "Let a worker without a token in, by the code on its screen",

@@ -18,7 +18,7 @@ const policyLong = `How the fabric chooses among its jobs: gates that keep slots
 how fast a waiting job gains on more urgent ones, when a worker is reserved for
 a large one, and who may end whom. Queues and tenants have commands of their own.`
 
-func (a *app) policyCommand() *cobra.Command {
+func policyCommand(a *app) *cobra.Command {
 	group := a.group(&cobra.Command{Use: "policy", Short: "See and change how jobs are chosen", Long: policyLong})
 	show := &cobra.Command{Use: "show", Short: "Show the policy", Args: argument(0, 0, "")}
 	group.AddCommand(a.command(show, func(ctx context.Context, _ []string) error {
@@ -32,8 +32,8 @@ func (a *app) policyCommand() *cobra.Command {
 		}
 		return a.one(p, func() error { return policyTable(&p).write(a.stdout) })
 	}))
-	group.AddCommand(a.policySetCommand())
-	group.AddCommand(a.policyCommandCommand())
+	group.AddCommand(policySetCommand(a))
+	group.AddCommand(policyCommandCommand(a))
 	return group
 }
 
@@ -113,7 +113,7 @@ func inBrackets(s string) string {
 const policyTries = 5
 
 // changePolicy reads the policy, has edit change it, and puts it back.
-func (a *app) changePolicy(ctx context.Context, reason string, edit func(*entropy.Policy) error) (entropy.Policy, error) {
+func changePolicy(ctx context.Context, a *app, reason string, edit func(*entropy.Policy) error) (entropy.Policy, error) {
 	var none entropy.Policy
 	service, err := a.connect()
 	if err != nil {
@@ -150,7 +150,7 @@ type policyFlags struct {
 	reason         string
 }
 
-func (a *app) policySetCommand() *cobra.Command {
+func policySetCommand(a *app) *cobra.Command {
 	var f policyFlags
 	c := &cobra.Command{Use: "set", Short: "Change settings of the policy; the others stay", Args: argument(0, 0, ""),
 		Example: `  entropy policy set --gate 4@50 --preempt-priority 80
@@ -167,7 +167,7 @@ func (a *app) policySetCommand() *cobra.Command {
 		if s.NFlag() == 0 {
 			return usagef("there is nothing to change").WithHint("name a setting, as in entropy policy set --max-retrying 20")
 		}
-		p, err := a.changePolicy(ctx, f.reason, func(p *entropy.Policy) error { return f.edit(p, s.Changed) })
+		p, err := changePolicy(ctx, a, f.reason, func(p *entropy.Policy) error { return f.edit(p, s.Changed) })
 		if err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ executor has a token for it, whether that is there or not. --executor fabric giv
 back to the control plane, --executor subscriber keeps it for who has no token, and
 --executor '' leaves it to the tokens.`
 
-func (a *app) policyCommandCommand() *cobra.Command {
+func policyCommandCommand(a *app) *cobra.Command {
 	var mode, reason, executor string
 	var rate float64
 	var burst, breakAfter int
@@ -46,7 +46,7 @@ func (a *app) policyCommandCommand() *cobra.Command {
 	s.StringVar(&reason, "reason", "", "why, for people; recorded with the event")
 	return a.command(c, func(ctx context.Context, args []string) error {
 		given := c.Flags().Changed
-		p, err := a.changePolicy(ctx, reason, func(p *entropy.Policy) error {
+		p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
 			if p.Commands == nil {
 				p.Commands = make(map[string]entropy.CommandPolicy)
 			}

@@ -87,7 +87,7 @@ type tally struct {
 }
 
 // newTally returns nil unless a person is looking and there are several.
-func (a *app) newTally(all int) *tally {
+func newTally(a *app, all int) *tally {
 	if all < 2 || !isTerminal(a.stderr) {
 		return nil
 	}

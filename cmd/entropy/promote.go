@@ -29,7 +29,7 @@ type promotion struct {
 	Position string `json:"position"` // from where the history goes on
 }
 
-func (a *app) promoteCommand() *cobra.Command {
+func promoteCommand(a *app) *cobra.Command {
 	var data string
 	var dead bool
 	c := &cobra.Command{

@@ -31,7 +31,7 @@ type pruner interface {
 	Pruned(ctx context.Context) (entropy.PruneReport, error)
 }
 
-func (a *app) pruneCommand() *cobra.Command {
+func pruneCommand(a *app) *cobra.Command {
 	var req entropy.PruneRequest
 	c := &cobra.Command{
 		Use:     "prune",
@@ -63,11 +63,11 @@ func (a *app) pruneCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(r, func() error { return a.drawPruned(&r) })
+		return a.one(r, func() error { return drawPruned(a, &r) })
 	})
 }
 
-func (a *app) drawPruned(r *entropy.PruneReport) error {
+func drawPruned(a *app, r *entropy.PruneReport) error {
 	verb := "WENT"
 	if r.DryRun {
 		verb = "WOULD GO"
@@ -106,7 +106,7 @@ func (a *app) drawPruned(r *entropy.PruneReport) error {
 	return nil
 }
 
-func (a *app) retentionCommand() *cobra.Command {
+func retentionCommand(a *app) *cobra.Command {
 	group := a.group(&cobra.Command{Use: "retention", Short: "See and change how long what has ended is kept", Long: retentionLong})
 	show := &cobra.Command{Use: "show", Short: "Show the retention", Args: argument(0, 0, "")}
 	group.AddCommand(a.command(show, func(ctx context.Context, _ []string) error {
@@ -120,11 +120,11 @@ func (a *app) retentionCommand() *cobra.Command {
 		}
 		return a.one(p.Retention, func() error { return retentionTable(&p.Retention).write(a.stdout) })
 	}))
-	group.AddCommand(a.retentionSetCommand(), a.pinCommand("pin", "Keep jobs whatever the retention says", true), a.pinCommand("unpin", "Let jobs go as the retention says", false))
+	group.AddCommand(retentionSetCommand(a), pinCommand(a, "pin", "Keep jobs whatever the retention says", true), pinCommand(a, "unpin", "Let jobs go as the retention says", false))
 	return group
 }
 
-func (a *app) retentionSetCommand() *cobra.Command {
+func retentionSetCommand(a *app) *cobra.Command {
 	var rule entropy.RetentionRule
 	var labels []string
 	var bytes, reason string
@@ -154,7 +154,7 @@ func (a *app) retentionSetCommand() *cobra.Command {
 			return err
 		}
 		given := c.Flags().Changed
-		p, err := a.changePolicy(ctx, reason, func(p *entropy.Policy) error {
+		p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
 			now := rule
 			if i := slices.IndexFunc(p.Retention.Rules, func(r entropy.RetentionRule) bool { return r.SameJobs(&rule) }); i >= 0 {
 				now = p.Retention.Rules[i]
@@ -186,7 +186,7 @@ func (a *app) retentionSetCommand() *cobra.Command {
 	})
 }
 
-func (a *app) pinCommand(name, short string, pin bool) *cobra.Command {
+func pinCommand(a *app, name, short string, pin bool) *cobra.Command {
 	c := &cobra.Command{Use: name + " JOB…", Short: short, Args: argument(1, -1, "jobs")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		service, err := a.connect()
@@ -201,7 +201,7 @@ func (a *app) pinCommand(name, short string, pin bool) *cobra.Command {
 			}
 			ids[i] = j.ID
 		}
-		p, err := a.changePolicy(ctx, "", func(p *entropy.Policy) error {
+		p, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
 			keep := slices.DeleteFunc(slices.Clone(p.Retention.Pinned), func(id entropy.JobID) bool { return slices.Contains(ids, id) })
 			if pin {
 				keep = append(keep, ids...)

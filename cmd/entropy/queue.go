@@ -16,7 +16,7 @@ const queueLong = `Pause and limit queues. A queue exists as soon as a job names
 not listed here has no limits. Pausing keeps queued jobs from starting and leaves
 those that run alone.`
 
-func (a *app) queueCommand() *cobra.Command {
+func queueCommand(a *app) *cobra.Command {
 	group := a.group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
 	ls := &cobra.Command{Use: "ls", Short: "List the queues that are paused or limited", Args: argument(0, 0, "")}
 	group.AddCommand(a.command(ls, func(ctx context.Context, _ []string) error {
@@ -31,9 +31,9 @@ func (a *app) queueCommand() *cobra.Command {
 		return list(a, queuesOf(&p), queueTable)
 	}))
 	group.AddCommand(
-		a.queueChange("pause NAME", "Keep a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
-		a.queueChange("resume NAME", "Let a paused queue's jobs start again", func(q *entropy.QueuePolicy, _ string) { q.Paused, q.Reason = false, "" }),
-		a.queueSetCommand())
+		queueChange(a, "pause NAME", "Keep a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
+		queueChange(a, "resume NAME", "Let a paused queue's jobs start again", func(q *entropy.QueuePolicy, _ string) { q.Paused, q.Reason = false, "" }),
+		queueSetCommand(a))
 	return group
 }
 
@@ -64,16 +64,16 @@ func queueTable(queues []namedQueue) *table {
 	return t
 }
 
-func (a *app) queueChange(use, short string, change func(q *entropy.QueuePolicy, reason string)) *cobra.Command {
+func queueChange(a *app, use, short string, change func(q *entropy.QueuePolicy, reason string)) *cobra.Command {
 	var reason string
 	c := &cobra.Command{Use: use, Short: short, Args: argument(1, 1, "a queue's name")}
 	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the queue")
 	return a.command(c, func(ctx context.Context, args []string) error {
-		return a.changeQueue(ctx, args[0], reason, func(q *entropy.QueuePolicy) { change(q, reason) })
+		return changeQueue(ctx, a, args[0], reason, func(q *entropy.QueuePolicy) { change(q, reason) })
 	})
 }
 
-func (a *app) queueSetCommand() *cobra.Command {
+func queueSetCommand(a *app) *cobra.Command {
 	var running, retrying int
 	var reassign time.Duration
 	c := &cobra.Command{Use: "set NAME", Short: "Limit a queue; what is not given stays", Args: argument(1, 1, "a queue's name"),
@@ -86,7 +86,7 @@ func (a *app) queueSetCommand() *cobra.Command {
 		if s.NFlag() == 0 {
 			return usagef("there is nothing to change").WithHint("name a limit, as in entropy queue set %s --max-running 8", args[0])
 		}
-		return a.changeQueue(ctx, args[0], "", func(q *entropy.QueuePolicy) {
+		return changeQueue(ctx, a, args[0], "", func(q *entropy.QueuePolicy) {
 			if s.Changed("max-running") {
 				q.MaxRunning = running
 			}
@@ -102,11 +102,11 @@ func (a *app) queueSetCommand() *cobra.Command {
 
 // changeQueue changes one queue's policy and shows it. A queue without any limit
 // is left out of the policy.
-func (a *app) changeQueue(ctx context.Context, name, reason string, change func(*entropy.QueuePolicy)) error {
+func changeQueue(ctx context.Context, a *app, name, reason string, change func(*entropy.QueuePolicy)) error {
 	if err := entropy.ValidateID("queue", name); err != nil {
 		return err
 	}
-	p, err := a.changePolicy(ctx, reason, func(p *entropy.Policy) error {
+	p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
 		q := p.Queues[name]
 		change(&q)
 		p.Queues = maps.Clone(p.Queues)

@@ -25,7 +25,7 @@ type repaired struct {
 	Aside string `json:"aside"` // the damaged file
 }
 
-func (a *app) repairCommand() *cobra.Command {
+func repairCommand(a *app) *cobra.Command {
 	var data string
 	c := &cobra.Command{Use: "repair", Short: "Save what is whole of a damaged journal", Long: repairLong, Args: argument(0, 0, ""),
 		Example: "  entropy verify --data /var/lib/entropy\n  entropy repair --data /var/lib/entropy"}

@@ -19,7 +19,7 @@ their end, and its jobs go elsewhere. Its name stays taken.
 
 It still knows the key that the members share: run entropy members rotate-key next.`
 
-func (a *app) revokeWorkerCommand() *cobra.Command {
+func revokeWorkerCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "revoke NAME", Short: "Shut a worker out for good", Long: revokeWorkerLong, Args: argument(1, 1, "a worker's name")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("worker name", args[0]); err != nil {

@@ -63,7 +63,7 @@ Environment: ENTROPY_SERVER, ENTROPY_TOKEN or ENTROPY_TOKEN_FILE, ENTROPY_CA_FIL
 After entropy login, and on the control plane's own host, none of them is needed.`
 
 // root assembles the program: one line per command.
-func (a *app) root() *cobra.Command {
+func root(a *app) *cobra.Command {
 	root := a.newRoot()
 	root.Short, root.Long = "Run jobs on machines that cannot be trusted", rootLong
 
@@ -78,12 +78,12 @@ func (a *app) root() *cobra.Command {
 			root.AddCommand(c)
 		}
 	}
-	add("jobs", a.submitCommand(), a.runCommand(), a.forwardCommand(), a.waitCommand(), a.jobsCommand(), a.jobCommand(), a.logsCommand(),
-		a.cancelCommand(), a.retryCommand(), a.cloneCommand(), a.holdCommand(), a.releaseCommand(), a.prioritizeCommand(), a.artifactsCommand(), a.scheduleCommand(), a.importCommand(), a.actionsCommand(), a.dlqCommand(), a.suggestionsCommand())
-	add("look", a.uiCommand(), a.topCommand(), a.explainCommand(), a.workersCommand(), a.executorsCommand(), a.membersCommand(), a.netCommand(), a.eventsCommand(), a.ledgerCommand(), a.surpriseCommand(), a.rulesCommand(), a.statusCommand(), a.doctorCommand(), a.scoreCommand(), a.graphCommand(), a.dueCommand(), a.generateCommand(), a.loginCommand(), a.logoutCommand(), a.whoamiCommand(), a.versionCommand())
-	add("roles", a.upCommand(), a.controlCommand(), a.workerCommand(), a.queueCommand(), a.tenantCommand(), a.policyCommand(), a.userCommand(), a.secretCommand(), a.tokenCommand(), a.busCommand(), a.caCommand(), a.retentionCommand(), a.pruneCommand(), a.verifyCommand(), a.backupCommand(), a.restoreCommand(), a.repairCommand(), a.standbyCommand(), a.promoteCommand(), a.journalCommand(), a.chaosCommand())
-	root.AddCommand(a.supervisorCommand(), a.docsCommand(), a.manCommand())
-	root.AddCommand(a.slurmCommands()...)
-	a.completion(root)
+	add("jobs", submitCommand(a), runCommand(a), forwardCommand(a), waitCommand(a), jobsCommand(a), jobCommand(a), logsCommand(a),
+		cancelCommand(a), retryCommand(a), cloneCommand(a), holdCommand(a), releaseCommand(a), prioritizeCommand(a), artifactsCommand(a), scheduleCommand(a), importCommand(a), actionsCommand(a), dlqCommand(a), suggestionsCommand(a))
+	add("look", uiCommand(a), topCommand(a), explainCommand(a), workersCommand(a), executorsCommand(a), membersCommand(a), netCommand(a), eventsCommand(a), ledgerCommand(a), surpriseCommand(a), rulesCommand(a), statusCommand(a), doctorCommand(a), scoreCommand(a), graphCommand(a), dueCommand(a), generateCommand(a), loginCommand(a), logoutCommand(a), whoamiCommand(a), versionCommand(a))
+	add("roles", upCommand(a), controlCommand(a), workerCommand(a), queueCommand(a), tenantCommand(a), policyCommand(a), userCommand(a), secretCommand(a), tokenCommand(a), busCommand(a), caCommand(a), retentionCommand(a), pruneCommand(a), verifyCommand(a), backupCommand(a), restoreCommand(a), repairCommand(a), standbyCommand(a), promoteCommand(a), journalCommand(a), chaosCommand(a))
+	root.AddCommand(supervisorCommand(a), docsCommand(a), manCommand(a))
+	root.AddCommand(slurmCommands(a)...)
+	completion(a, root)
 	return root
 }

@@ -29,7 +29,7 @@ before, up to a minute. A worker that is away gets the key when it comes back.
 The command waits for the end. Interrupted, or with --no-wait, the rotation goes on
 by itself; run again, the command finds it.`
 
-func (a *app) rotateKeyCommand() *cobra.Command {
+func rotateKeyCommand(a *app) *cobra.Command {
 	var noWait bool
 	c := &cobra.Command{
 		Use:   "rotate-key",
@@ -56,7 +56,7 @@ func (a *app) rotateKeyCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(r, func() error { return a.printRotation(r) })
+		return a.one(r, func() error { return printRotation(a, r) })
 	})
 }
 
@@ -74,7 +74,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (a *app) printRotation(r entropy.KeyRotation) error {
+func printRotation(a *app, r entropy.KeyRotation) error {
 	if r.Stage != entropy.KeysSettled {
 		return a.printf("the fresh key is %s; waiting for %s\n", r.Stage, workerNames(r.Waiting))
 	}

@@ -18,10 +18,10 @@ suggestion that a person may accept (suggest), an action that a person approves 
 or an action (act). They are in a file that is given to entropy control --rules FILE;
 without one, rules are in force that only suggest. See docs/RULES.md.`
 
-func (a *app) rulesCommand() *cobra.Command {
+func rulesCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "rules", Short: "See, check and reset the rules by which surprise becomes action", Long: rulesLong, Args: argument(0, 0, "")}
 	a.command(c, func(ctx context.Context, _ []string) error {
-		rules, err := a.ruleService()
+		rules, err := ruleService(a)
 		if err != nil {
 			return err
 		}
@@ -29,14 +29,14 @@ func (a *app) rulesCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(r, func() error { return a.drawRules(&r) })
+		return a.one(r, func() error { return drawRules(a, &r) })
 	})
-	c.AddCommand(a.rulesCheckCommand(), a.rulesResetCommand())
+	c.AddCommand(rulesCheckCommand(a), rulesResetCommand(a))
 	return c
 }
 
 // ruleService connects to who applies the rules.
-func (a *app) ruleService() (entropy.RuleService, error) {
+func ruleService(a *app) (entropy.RuleService, error) {
 	service, err := a.connect()
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (a *app) ruleService() (entropy.RuleService, error) {
 	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane applies no rules")
 }
 
-func (a *app) drawRules(r *entropy.RuleReport) error {
+func drawRules(a *app, r *entropy.RuleReport) error {
 	if r.Problem != "" {
 		a.notef("the file has changed and is wrong; the rules of before are in force: %s", printableLines(r.Problem))
 	}
@@ -76,11 +76,11 @@ func (a *app) drawRules(r *entropy.RuleReport) error {
 	if err := t.write(a.stdout); err != nil {
 		return err
 	}
-	return a.drawHarm(r)
+	return drawHarm(a, r)
 }
 
 // drawHarm shows what the actions were followed by, and what they were worth.
-func (a *app) drawHarm(r *entropy.RuleReport) error {
+func drawHarm(a *app, r *entropy.RuleReport) error {
 	if len(r.Harm) > 0 {
 		t := new(table)
 		t.row("RULE", "COMMAND", "OF", "BETTER", "WORSE", "SAME", "EVIDENCE OF HARM", "")
@@ -91,7 +91,7 @@ func (a *app) drawHarm(r *entropy.RuleReport) error {
 			}
 			t.row(h.Rule, h.Command, h.Kind, strconv.Itoa(h.Better), strconv.Itoa(h.Worse), strconv.Itoa(h.Same), decimal(h.Evidence, 1), demoted)
 		}
-		if err := a.drawUnder("what followed the actions", t); err != nil {
+		if err := drawUnder(a, "what followed the actions", t); err != nil {
 			return err
 		}
 	}
@@ -103,10 +103,10 @@ func (a *app) drawHarm(r *entropy.RuleReport) error {
 	for _, w := range r.Worth {
 		t.row(w.Command, w.Kind, w.Channel, strconv.Itoa(w.Treated), strconv.Itoa(w.Untreated), share(w.Precision), share(w.Recall))
 	}
-	return a.drawUnder("deviations that have ended", t)
+	return drawUnder(a, "deviations that have ended", t)
 }
 
-func (a *app) drawUnder(title string, t *table) error {
+func drawUnder(a *app, title string, t *table) error {
 	if err := a.printf("\n%s\n", title); err != nil {
 		return err
 	}
@@ -143,13 +143,13 @@ func states(all []entropy.RuleEntityState) string {
 	return s
 }
 
-func (a *app) rulesResetCommand() *cobra.Command {
+func rulesResetCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "reset RULE", Short: "Trust a rule again whose actions made it worse", Args: argument(1, 1, "a rule's name")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("rule", args[0]); err != nil {
 			return err
 		}
-		rules, err := a.ruleService()
+		rules, err := ruleService(a)
 		if err != nil {
 			return err
 		}

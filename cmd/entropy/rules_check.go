@@ -24,7 +24,7 @@ own. These are JSON lines in the envelope, by time: deviations as entropy ledger
 looks for deviations first. Each action is taken to succeed after a minute. Nothing
 is asked for.`
 
-func (a *app) rulesCheckCommand() *cobra.Command {
+func rulesCheckCommand(a *app) *cobra.Command {
 	var against string
 	c := &cobra.Command{Use: "check FILE | -", Short: "Check a file of rules, and show what it would do", Long: rulesCheckLong,
 		Example: "  entropy rules check rules.yaml\n  entropy rules check rules.yaml --against events.jsonl", Args: argument(1, 1, "a file of rules")}
@@ -33,13 +33,13 @@ func (a *app) rulesCheckCommand() *cobra.Command {
 		if args[0] == "-" && against == "-" {
 			return usagef("standard input holds the rules or the events, not both")
 		}
-		set, err := a.readRuleFile(args[0])
+		set, err := readRuleFile(a, args[0])
 		if err != nil {
 			return err
 		}
 		rows := sampleRows()
 		if against != "" {
-			if rows, err = a.deviationRows(ctx, against, set.Zone); err != nil {
+			if rows, err = deviationRows(ctx, a, against, set.Zone); err != nil {
 				return err
 			}
 			if len(rows) == 0 {
@@ -47,11 +47,11 @@ func (a *app) rulesCheckCommand() *cobra.Command {
 			}
 		}
 		out := rule.Rehearse(set, rows)
-		return a.one(out, func() error { return a.drawRehearsal(&out, len(rows)) })
+		return a.one(out, func() error { return drawRehearsal(a, &out, len(rows)) })
 	})
 }
 
-func (a *app) readRuleFile(name string) (*rule.Set, error) {
+func readRuleFile(a *app, name string) (*rule.Set, error) {
 	var text []byte
 	var err error
 	if name == "-" {
@@ -68,7 +68,7 @@ func (a *app) readRuleFile(name string) (*rule.Set, error) {
 	return rule.Parse(text)
 }
 
-func (a *app) drawRehearsal(out *rule.Rehearsal, n int) error {
+func drawRehearsal(a *app, out *rule.Rehearsal, n int) error {
 	t := new(table)
 	t.row("AT", "RULE", "WOULD", "COMMAND", "FOR", "ARGS", "BECAUSE OF")
 	for _, s := range out.Suggestions {
@@ -89,7 +89,7 @@ func (a *app) drawRehearsal(out *rule.Rehearsal, n int) error {
 	for _, r := range out.Report.Rules {
 		sum.row(r.Name, string(r.Mode), count(r.Matched), count(r.Fired), causes(r.Suppressed), dash(shorten(r.LastError, 80)))
 	}
-	return a.drawUnder("rules", sum)
+	return drawUnder(a, "rules", sum)
 }
 
 // sampleRows are deviations of every kind, hours apart.
@@ -133,7 +133,7 @@ func deviationRow(d *analyzer.Deviation, n int) rule.Row {
 
 // deviationRows returns the deviations of a file of events: those in it, or, when
 // there are none, those that the analyzer finds.
-func (a *app) deviationRows(ctx context.Context, file string, zone *time.Location) ([]rule.Row, error) {
+func deviationRows(ctx context.Context, a *app, file string, zone *time.Location) ([]rule.Row, error) {
 	var given, found []rule.Row
 	an := analyzer.New(analyzer.Config{Zone: zone})
 	var now time.Time
@@ -172,7 +172,7 @@ func (a *app) deviationRows(ctx context.Context, file string, zone *time.Locatio
 		}
 		return s.Err()
 	}
-	if err := a.input(file, read); err != nil {
+	if err := input(a, file, read); err != nil {
 		return nil, err
 	}
 	if len(given) > 0 {

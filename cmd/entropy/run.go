@@ -45,7 +45,7 @@ const runExample = `  entropy run -- nvidia-smi
 // Docker and timeout(1) use it for themselves, too.
 const exitFabric = 125
 
-func (a *app) runCommand() *cobra.Command {
+func runCommand(a *app) *cobra.Command {
 	var f submitFlags
 	var tty bool
 	c := &cobra.Command{
@@ -60,12 +60,12 @@ func (a *app) runCommand() *cobra.Command {
 	f.register(s)
 	s.BoolVar(&tty, "pty", false, "run it on a terminal of its own, as a shell or an editor needs it")
 	return a.command(c, func(ctx context.Context, args []string) error {
-		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return a.runJob(ctx, f, tty, argv) })
+		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return runJob(ctx, a, f, tty, argv) })
 	})
 }
 
 // runJob submits a job and stays with it to its end.
-func (a *app) runJob(ctx context.Context, f *submitFlags, tty bool, args []string) error {
+func runJob(ctx context.Context, a *app, f *submitFlags, tty bool, args []string) error {
 	if f.graph.array != "" || f.graph.eachLine != "" {
 		return usagef("run stays with one job, not with an array").WithHint("entropy submit --wait waits for an array")
 	}
@@ -73,14 +73,14 @@ func (a *app) runJob(ctx context.Context, f *submitFlags, tty bool, args []strin
 		f.maxAttempts = 1
 		f.noRetry = f.noRetry || !f.graph.preemptible // a preemptible job may have to begin again
 	}
-	sub, files, err := a.prepare(ctx, f, args)
+	sub, files, err := prepare(ctx, a, f, args)
 	if err != nil {
 		return err
 	}
-	if err := a.addConsole(&sub.Spec, tty); err != nil {
+	if err := addConsole(a, &sub.Spec, tty); err != nil {
 		return err
 	}
-	service, result, err := a.deliver(ctx, sub, files)
+	service, result, err := deliver(ctx, a, sub, files)
 	if err != nil {
 		if ctx.Err() != nil && service != nil { // it may have been accepted all the same
 			(&runner{a: a, service: service, id: sub.ID}).abandon()
@@ -94,7 +94,7 @@ func (a *app) runJob(ctx context.Context, f *submitFlags, tty bool, args []strin
 
 // addConsole asks that this command be connected with the job. A Go handler has no
 // input and output of its own: its log is followed.
-func (a *app) addConsole(spec *entropy.JobSpec, tty bool) error {
+func addConsole(a *app, spec *entropy.JobSpec, tty bool) error {
 	if spec.Handler != "" {
 		if tty {
 			return usagef("--pty and --handler exclude each other")

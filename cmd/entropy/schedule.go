@@ -39,12 +39,12 @@ them as they are now. To change them, delete the schedule and create it again.
 Each job has the label schedule=NAME and finds ENTROPY_SCHEDULE and ENTROPY_SCHEDULED_AT, its nominal
 time, in its environment.`
 
-func (a *app) scheduleCommand() *cobra.Command {
+func scheduleCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "schedule", Short: "Submit a job again and again, by the clock", Long: scheduleLong},
-		a.scheduleCreateCommand(), a.scheduleListCommand(), a.scheduleShowCommand(), a.scheduleNextCommand(), a.scheduleFireCommand(),
-		a.scheduleModeCommand("pause NAME", "Keep a schedule from firing; what it misses is not caught up", entropy.SchedulePause),
-		a.scheduleModeCommand("resume NAME", "Let a paused schedule fire again, from now on", entropy.ScheduleResume),
-		a.scheduleModeCommand("delete NAME", "Delete a schedule; its jobs stay", entropy.ScheduleDelete))
+		scheduleCreateCommand(a), scheduleListCommand(a), scheduleShowCommand(a), scheduleNextCommand(a), scheduleFireCommand(a),
+		scheduleModeCommand(a, "pause NAME", "Keep a schedule from firing; what it misses is not caught up", entropy.SchedulePause),
+		scheduleModeCommand(a, "resume NAME", "Let a paused schedule fire again, from now on", entropy.ScheduleResume),
+		scheduleModeCommand(a, "delete NAME", "Delete a schedule; its jobs stay", entropy.ScheduleDelete))
 }
 
 // scheduleFlags are the flags of schedule create beside those of a job.
@@ -66,7 +66,7 @@ func (f *scheduleFlags) spec(name string) entropy.ScheduleSpec {
 	return entropy.ScheduleSpec{Name: name, Cron: f.cron, Zone: f.zone, CatchUp: entropy.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: entropy.Overlap(f.overlap)}
 }
 
-func (a *app) scheduleCreateCommand() *cobra.Command {
+func scheduleCreateCommand(a *app) *cobra.Command {
 	var f scheduleFlags
 	var job submitFlags
 	c := &cobra.Command{Use: "create NAME --cron CRON [flags] -- ARGV…", Short: "Create a schedule", Long: scheduleCreateLong,
@@ -97,7 +97,7 @@ func (a *app) scheduleCreateCommand() *cobra.Command {
 		if merged.done != nil {
 			defer merged.done()
 		}
-		return a.createSchedule(ctx, args[0], &f, merged, argv)
+		return createSchedule(ctx, a, args[0], &f, merged, argv)
 	})
 }
 
@@ -128,8 +128,8 @@ func (f *submitFlags) scheduled(given *pflag.FlagSet, argv []string) (*submitFla
 	return merged, script.argv(argv[1:]), nil
 }
 
-func (a *app) createSchedule(ctx context.Context, name string, f *scheduleFlags, job *submitFlags, argv []string) error {
-	sub, files, err := a.prepare(ctx, job, argv)
+func createSchedule(ctx context.Context, a *app, name string, f *scheduleFlags, job *submitFlags, argv []string) error {
+	sub, files, err := prepare(ctx, a, job, argv)
 	if err != nil {
 		return err
 	}
@@ -146,15 +146,15 @@ func (a *app) createSchedule(ctx context.Context, name string, f *scheduleFlags,
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
-	info, err := a.sendSchedule(ctx, service, spec)
+	info, err := sendSchedule(ctx, a, service, spec)
 	if err == nil {
-		a.warnUnfit(ctx, service, &info.Job)
+		warnUnfit(ctx, a, service, &info.Job)
 	}
 	return err
 }
 
 // warnUnfit says so when no worker that the fabric knows could run a schedule's jobs.
-func (a *app) warnUnfit(ctx context.Context, service entropy.Service, spec *entropy.JobSpec) {
+func warnUnfit(ctx context.Context, a *app, service entropy.Service, spec *entropy.JobSpec) {
 	workers, err := service.Workers(ctx)
 	if err == nil && !slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return w.Offers(spec) }) {
 		a.notef("no worker that the fabric knows could run its jobs; see what they have: entropy workers")
@@ -185,7 +185,7 @@ func scheduleState(s *entropy.Schedule) string {
 	return "active"
 }
 
-func (a *app) scheduleListCommand() *cobra.Command {
+func scheduleListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List the schedules", Args: argument(0, 0, "")}
 	return a.command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.connect()
@@ -234,10 +234,10 @@ func zoneOf(s *entropy.ScheduleInfo) string {
 	return s.Zone
 }
 
-func (a *app) scheduleShowCommand() *cobra.Command {
+func scheduleShowCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "show NAME", Short: "Show one schedule", Args: argument(1, 1, "a schedule's name")}
 	return a.command(c, func(ctx context.Context, args []string) error {
-		info, err := a.schedule(ctx, args[0], 3)
+		info, err := schedule(ctx, a, args[0], 3)
 		if err != nil {
 			return err
 		}
@@ -246,7 +246,7 @@ func (a *app) scheduleShowCommand() *cobra.Command {
 }
 
 // schedule asks for one schedule and its next times.
-func (a *app) schedule(ctx context.Context, name string, next int) (entropy.ScheduleInfo, error) {
+func schedule(ctx context.Context, a *app, name string, next int) (entropy.ScheduleInfo, error) {
 	if err := entropy.ValidateID("schedule name", name); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
@@ -308,7 +308,7 @@ type nominal struct {
 	Local string    `json:"local"` // in the schedule's zone, RFC 3339
 }
 
-func (a *app) scheduleNextCommand() *cobra.Command {
+func scheduleNextCommand(a *app) *cobra.Command {
 	var n int
 	c := &cobra.Command{Use: "next NAME", Short: "Show when a schedule fires next", Args: argument(1, 1, "a schedule's name"),
 		Example: "  entropy schedule next nightly -n 10"}
@@ -317,7 +317,7 @@ func (a *app) scheduleNextCommand() *cobra.Command {
 		if n < 1 || n > entropy.MaxUpcoming {
 			return usagef("--number is %d", n).WithHint("it is from 1 to %d", entropy.MaxUpcoming)
 		}
-		info, err := a.schedule(ctx, args[0], n)
+		info, err := schedule(ctx, a, args[0], n)
 		if err != nil {
 			return err
 		}
@@ -342,7 +342,7 @@ func (a *app) scheduleNextCommand() *cobra.Command {
 	})
 }
 
-func (a *app) scheduleModeCommand(use, short string, mode entropy.ScheduleMode) *cobra.Command {
+func scheduleModeCommand(a *app, use, short string, mode entropy.ScheduleMode) *cobra.Command {
 	var reason string
 	c := &cobra.Command{Use: use, Short: short, Args: argument(1, 1, "a schedule's name")}
 	c.Flags().StringVar(&reason, "reason", "", "why, for people; recorded with the event")
@@ -372,7 +372,7 @@ func (a *app) scheduleModeCommand(use, short string, mode entropy.ScheduleMode) 
 	})
 }
 
-func (a *app) scheduleFireCommand() *cobra.Command {
+func scheduleFireCommand(a *app) *cobra.Command {
 	var reason string
 	c := &cobra.Command{Use: "fire NAME", Short: "Submit a schedule's job now, beside its times, and print its ID", Args: argument(1, 1, "a schedule's name")}
 	c.Flags().StringVar(&reason, "reason", "", "why, for people; recorded with the event")

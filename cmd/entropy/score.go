@@ -25,9 +25,9 @@ const scoreLong = `Measure the entropy layer on files, at the one setting that i
 it detects, and the score by the benchmark's own rules. It needs no control plane
 and changes nothing. docs/ENTROPY.md has the scores on the published sets.`
 
-func (a *app) scoreCommand() *cobra.Command {
+func scoreCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "score", Short: "Measure the detection of anomalies on files", Long: scoreLong},
-		a.scoreNABCommand(), a.scoreDriftCommand(), a.scoreSequencesCommand(), a.scoreGeneratedCommand(), a.scoreAlarmsCommand())
+		scoreNABCommand(a), scoreDriftCommand(a), scoreSequencesCommand(a), scoreGeneratedCommand(a), scoreAlarmsCommand(a))
 }
 
 // nabScore is the answer of score nab.
@@ -45,7 +45,7 @@ detection at all, 100 perfect. The detector's own threshold is used, for all ser
 where published scores use the one that is best on the set. The benchmark has known
 flaws (Wu & Keogh, arXiv 2009.13807).`
 
-func (a *app) scoreNABCommand() *cobra.Command {
+func scoreNABCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "nab DIR", Short: "Score the detector of numeric series on NAB", Long: scoreNABLong, Args: argument(1, 1, "the directory")}
 	return a.command(c, func(_ context.Context, args []string) error {
 		set, err := readNAB(args[0])
@@ -56,11 +56,11 @@ func (a *app) scoreNABCommand() *cobra.Command {
 		for _, p := range score.Profiles {
 			s.Scores = append(s.Scores, score.NAB(set, p, 1))
 		}
-		return a.one(s, func() error { return a.drawNAB(&s) })
+		return a.one(s, func() error { return drawNAB(a, &s) })
 	})
 }
 
-func (a *app) drawNAB(s *nabScore) error {
+func drawNAB(a *app, s *nabScore) error {
 	t := new(table)
 	t.row("SERIES", "AT", "VALUE", "BITS", "SEEN AS")
 	for _, d := range s.Detections {
@@ -136,7 +136,7 @@ With --truth, or FILE@N,N,… for one file, the changes are scored as in the pub
 comparison (Adams et al., PVLDB 16(8), 2023): a detection counts within 200 cases of a
 change, one for one; precision, recall and F1 over all logs together.`
 
-func (a *app) scoreDriftCommand() *cobra.Command {
+func scoreDriftCommand(a *app) *cobra.Command {
 	var truth []int
 	c := &cobra.Command{Use: "drift [--truth N,N,…] FILE.xes.gz…", Short: "Score the detector of changed order on event logs", Long: scoreDriftLong, Args: argument(1, -1, "a log")}
 	c.Flags().IntSliceVar(&truth, "truth", nil, "the `CASES`, from 0, at which each log changes")
@@ -156,7 +156,7 @@ func (a *app) scoreDriftCommand() *cobra.Command {
 			s.Rates = &r
 			s.MeanLag = float64(distance) / float64(max(1, matched))
 		}
-		return a.one(s, func() error { return a.drawDrift(&s) })
+		return a.one(s, func() error { return drawDrift(a, &s) })
 	})
 }
 
@@ -191,7 +191,7 @@ func scoreLog(arg string, truth []int) (driftLog, int, error) {
 	return l, lag, nil
 }
 
-func (a *app) drawDrift(s *driftScore) error {
+func drawDrift(a *app, s *driftScore) error {
 	t := new(table)
 	t.row("LOG", "CASES", "CHANGE AT", "BITS", "WHAT CHANGED MOST")
 	for _, l := range s.Logs {
@@ -208,7 +208,7 @@ func (a *app) drawDrift(s *driftScore) error {
 	if err := a.printf("\n"); err != nil {
 		return err
 	}
-	return a.drawRates([]namedRates{{"changes, within " + strconv.Itoa(s.Tolerance) + " cases", *s.Rates}}, "mean distance", decimal(s.MeanLag, 1)+" cases")
+	return drawRates(a, []namedRates{{"changes, within " + strconv.Itoa(s.Tolerance) + " cases", *s.Rates}}, "mean distance", decimal(s.MeanLag, 1)+" cases")
 }
 
 func shiftWords(why []sequence.Shift) string {
@@ -226,7 +226,7 @@ type namedRates struct {
 }
 
 // drawRates writes rates, and further pairs of names and values.
-func (a *app) drawRates(rows []namedRates, more ...string) error {
+func drawRates(a *app, rows []namedRates, more ...string) error {
 	t := new(table)
 	t.row("", "PRECISION", "RECALL", "F1", "TRUE", "FALSE", "MISSED")
 	for _, r := range rows {
@@ -267,7 +267,7 @@ func cutLast(s, sep string) (before, after string, found bool) {
 }
 
 // input hands a file to f, or the standard input when it is called "-".
-func (a *app) input(file string, f func(io.Reader) error) error {
+func input(a *app, file string, f func(io.Reader) error) error {
 	if file == "-" {
 		return f(a.stdin)
 	}

@@ -38,7 +38,7 @@ type alarmScore struct {
 	Published string  `json:"published,omitempty"`
 }
 
-func (a *app) scoreAlarmsCommand() *cobra.Command {
+func scoreAlarmsCommand(a *app) *cobra.Command {
 	var seeds []int
 	c := &cobra.Command{Use: "alarms [DIR]", Short: "Score the alarms that people get", Long: scoreAlarmsLong, Args: argument(0, 1, "the directory")}
 	c.Flags().IntSliceVar(&seeds, "seed", []int{1}, "generated months of these `SEEDS`")
@@ -46,7 +46,7 @@ func (a *app) scoreAlarmsCommand() *cobra.Command {
 		var all []alarmScore
 		if len(args) > 0 {
 			var err error
-			if all, err = a.scorePublished(args[0]); err != nil {
+			if all, err = scorePublished(a, args[0]); err != nil {
 				return err
 			}
 		}
@@ -62,14 +62,14 @@ func (a *app) scoreAlarmsCommand() *cobra.Command {
 	})
 }
 
-func (a *app) scorePublished(dir string) (all []alarmScore, err error) {
+func scorePublished(a *app, dir string) (all []alarmScore, err error) {
 	for _, set := range []struct {
 		file  string
 		score func(string) (alarmScore, error)
 	}{
 		{"nab", scoreNABAlarms},
-		{"cdrift", func(dir string) (alarmScore, error) { return a.scoreDriftAlarms(dir, "in file order", trial.InTurn) }},
-		{"cdrift", func(dir string) (alarmScore, error) { return a.scoreDriftAlarms(dir, "by their times", trial.ByTime) }},
+		{"cdrift", func(dir string) (alarmScore, error) { return scoreDriftAlarms(a, dir, "in file order", trial.InTurn) }},
+		{"cdrift", func(dir string) (alarmScore, error) { return scoreDriftAlarms(a, dir, "by their times", trial.ByTime) }},
 		{"hdfs/hdfs_2pct_timed.tsv.gz", scoreCaseAlarms},
 	} {
 		file := filepath.Join(dir, set.file)
@@ -99,7 +99,7 @@ func scoreNABAlarms(dir string) (alarmScore, error) {
 		Published: "HTM 66.6, ARTime 67.9 on 33 series"}, nil
 }
 
-func (a *app) scoreDriftAlarms(dir, order string, arrange func([]entropy.Event)) (alarmScore, error) {
+func scoreDriftAlarms(a *app, dir, order string, arrange func([]entropy.Event)) (alarmScore, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*", "*.xes.gz"))
 	if err != nil || len(files) == 0 {
 		return alarmScore{}, usagef("%s holds no log", dir).WithHint("they are <name>/<file>.xes.gz")
@@ -112,7 +112,7 @@ func (a *app) scoreDriftAlarms(dir, order string, arrange func([]entropy.Event))
 			truth = []int{1199, 2399, 3599, 4799}
 		}
 		var events []entropy.Event
-		if _, err := a.eachEvent(file, "", func(o *entropy.Observation) { events = append(events, o.Event) }); err != nil {
+		if _, err := eachEvent(a, file, "", func(o *entropy.Observation) { events = append(events, o.Event) }); err != nil {
 			return alarmScore{}, err
 		}
 		arrange(events)

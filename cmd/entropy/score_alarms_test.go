@@ -32,7 +32,7 @@ func TestScorePublished(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &app{stderr: io.Discard, now: time.Now}
-	s, err := a.scorePublished(dir)
+	s, err := scorePublished(a, dir)
 	if err != nil || len(s) != 1 || s[0].Sensitive != 1 {
 		t.Errorf("%+v, %v", s, err)
 	}

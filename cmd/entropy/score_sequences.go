@@ -40,7 +40,7 @@ judged, as several published scores are taken.
 Without --normal the false alarms are estimated: training cases are judged by models
 that did not see them, and weigh together as much as --normals says.`
 
-func (a *app) scoreSequencesCommand() *cobra.Command {
+func scoreSequencesCommand(a *app) *cobra.Command {
 	var train, normal, abnormal string
 	var normals int
 	c := &cobra.Command{Use: "sequences --train F [--normal F] --abnormal F", Short: "Score the surprise of whole cases", Long: scoreSequencesLong, Args: argument(0, 0, "")}
@@ -57,7 +57,7 @@ func (a *app) scoreSequencesCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(s, func() error { return a.drawSequences(s) })
+		return a.one(s, func() error { return drawSequences(a, s) })
 	})
 }
 
@@ -115,7 +115,7 @@ func caseWords(v *trial.Verdict) string {
 // shownCases bounds how many of the cases called abnormal a person is shown.
 const shownCases = 20
 
-func (a *app) drawSequences(s *sequenceScore) error {
+func drawSequences(a *app, s *sequenceScore) error {
 	t := new(table)
 	t.row("CASE", "IS", "BITS BEYOND", "WHY")
 	for _, d := range s.Detections[:min(shownCases, len(s.Detections))] {
@@ -140,6 +140,6 @@ func (a *app) drawSequences(s *sequenceScore) error {
 	if s.Estimate {
 		what = ", an estimate"
 	}
-	return a.drawRates([]namedRates{{"at the frozen limit" + what, s.Frozen}, {"at the best limit" + what, s.Best}},
+	return drawRates(a, []namedRates{{"at the frozen limit" + what, s.Frozen}, {"at the best limit" + what, s.Best}},
 		"normal cases called abnormal", fmt.Sprintf("%.3f %%", 100*s.FalseRate))
 }

@@ -21,7 +21,7 @@ type secretService interface {
 	RemoveSecret(ctx context.Context, name, tenant string) (entropy.SecretInfo, error)
 }
 
-func (a *app) secretService() (secretService, error) {
+func connectSecrets(a *app) (secretService, error) {
 	service, err := a.connect()
 	if err != nil {
 		return nil, err
@@ -42,9 +42,9 @@ a job finds it in a variable:
 A secret belongs to a tenant. Whoever may submit its jobs with secrets can have a job
 print them.`
 
-func (a *app) secretCommand() *cobra.Command {
+func secretCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "secret", Short: "Keep secrets for jobs", Long: secretLong},
-		a.secretSetCommand(), a.secretListCommand(), a.secretRemoveCommand())
+		secretSetCommand(a), secretListCommand(a), secretRemoveCommand(a))
 }
 
 const secretTenant = "whose it is (default: your own, or \"default\")"
@@ -53,7 +53,7 @@ const secretSetLong = `Keep a secret, or give it another value, for the next sta
 it. The value is asked for without showing it, or read from standard input or a file.
 Line ends behind it are left out. It has at most 64 KiB and no NUL byte.`
 
-func (a *app) secretSetCommand() *cobra.Command {
+func secretSetCommand(a *app) *cobra.Command {
 	var v entropy.SecretValue
 	var file string
 	c := &cobra.Command{
@@ -69,7 +69,7 @@ func (a *app) secretSetCommand() *cobra.Command {
 	return a.command(c, func(ctx context.Context, args []string) error {
 		err := entropy.ValidateID("secret", args[0])
 		if err == nil {
-			v.Value, err = a.askSecret(args[0], file)
+			v.Value, err = askSecret(a, args[0], file)
 		}
 		if err == nil {
 			v.Value, err = entropy.SecretText(v.Value)
@@ -77,7 +77,7 @@ func (a *app) secretSetCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		service, err := a.secretService()
+		service, err := connectSecrets(a)
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (a *app) secretSetCommand() *cobra.Command {
 }
 
 // askSecret reads the value of a secret, whatever bytes it has.
-func (a *app) askSecret(name, file string) ([]byte, error) {
+func askSecret(a *app, name, file string) ([]byte, error) {
 	in := a.stdin
 	if file != "" {
 		f, err := os.Open(file)
@@ -112,10 +112,10 @@ func (a *app) askSecret(name, file string) ([]byte, error) {
 	return b, nil
 }
 
-func (a *app) secretListCommand() *cobra.Command {
+func secretListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List the secrets, without their values", Args: argument(0, 0, "")}
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.secretService()
+		service, err := connectSecrets(a)
 		if err != nil {
 			return err
 		}
@@ -134,12 +134,12 @@ func (a *app) secretListCommand() *cobra.Command {
 	})
 }
 
-func (a *app) secretRemoveCommand() *cobra.Command {
+func secretRemoveCommand(a *app) *cobra.Command {
 	var tenant string
 	c := &cobra.Command{Use: "rm NAME", Short: "Forget a secret; jobs that run keep it", Args: argument(1, 1, "a name")}
 	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
 	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.secretService()
+		service, err := connectSecrets(a)
 		if err != nil {
 			return err
 		}

@@ -21,7 +21,7 @@ type selected struct {
 	reason string
 }
 
-func (a *app) selectedCommand(c *cobra.Command, s *selected) *cobra.Command {
+func selectedCommand(a *app, c *cobra.Command, s *selected) *cobra.Command {
 	c.Flags().StringVar(&s.reason, "reason", "", "why, for people; recorded with the event")
 	if s.given != nil {
 		c.Flags().BoolVar(&s.yes, "yes", false, "do it; without this flag what is selected is only counted")

@@ -32,8 +32,8 @@ func asSlurm(program string, args []string) []string {
 	return args
 }
 
-func (a *app) slurmCommands() []*cobra.Command {
-	return []*cobra.Command{a.squeueCommand(), a.sbatchCommand(), a.scancelCommand(), a.sinfoCommand()}
+func slurmCommands(a *app) []*cobra.Command {
+	return []*cobra.Command{squeueCommand(a), sbatchCommand(a), scancelCommand(a), sinfoCommand(a)}
 }
 
 // slurmStates are Slurm's letters and words for states.
@@ -42,7 +42,7 @@ var slurmStates = map[entropy.State][2]string{
 	entropy.Lost: {"NF", "NODE_FAIL"}, entropy.Retrying: {"RQ", "REQUEUED"}, entropy.Succeeded: {"CD", "COMPLETED"}, entropy.Failed: {"F", "FAILED"}, entropy.Canceled: {"CA", "CANCELLED"}, //nolint:misspell // as Slurm has it
 }
 
-func (a *app) squeueCommand() *cobra.Command {
+func squeueCommand(a *app) *cobra.Command {
 	var user, name, states, partition, jobs string
 	c := &cobra.Command{Use: "squeue", Hidden: true, Short: "List queued and running jobs in Slurm's columns", Args: argument(0, 0, "")}
 	s := c.Flags()
@@ -79,7 +79,7 @@ func (a *app) squeueCommand() *cobra.Command {
 			}
 			nodes, where := slurmNodes(j)
 			if j.State == entropy.Pending || j.State == entropy.Scheduled {
-				where = "(" + a.slurmReason(ctx, service, j) + ")"
+				where = "(" + slurmReason(ctx, service, j) + ")"
 			}
 			if err := a.printf("%36s %9s %8s %8s %2s %10s %5d %s\n", j.ID, shorten(j.QueueName(), 9), shorten(printable(cmp.Or(j.Spec.Name, workOf(&j.Spec))), 8), shorten(j.TenantName(), 8),
 				slurmStates[j.State][0], slurmTime(j, a.now()), nodes, where); err != nil {
@@ -91,7 +91,7 @@ func (a *app) squeueCommand() *cobra.Command {
 }
 
 // slurmReason says in one of Slurm's words why a job waits, and where there is none in ours.
-func (a *app) slurmReason(ctx context.Context, s entropy.Service, j *entropy.Job) string {
+func slurmReason(ctx context.Context, s entropy.Service, j *entropy.Job) string {
 	switch {
 	case j.Held:
 		return "JobHeldUser"
@@ -129,7 +129,7 @@ func slurmTime(j *entropy.Job, now time.Time) string {
 	return fmt.Sprintf("%d:%02d", s/60, s%60)
 }
 
-func (a *app) scancelCommand() *cobra.Command {
+func scancelCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "scancel JOB…", Hidden: true, Short: "Cancel jobs", Args: argument(1, -1, "a job ID")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		service, err := a.connect()
@@ -149,7 +149,7 @@ func (a *app) scancelCommand() *cobra.Command {
 	})
 }
 
-func (a *app) sinfoCommand() *cobra.Command {
+func sinfoCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "sinfo", Hidden: true, Short: "Show the workers in Slurm's columns", Args: argument(0, 0, "")}
 	return a.command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.connect()
@@ -195,7 +195,7 @@ those of the command line override. $SLURM_ARRAY_TASK_ID and its like are set.
 
 What is left out is said. What the job writes is kept by the fabric: entropy logs JOB.`
 
-func (a *app) sbatchCommand() *cobra.Command {
+func sbatchCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "sbatch [flags] SCRIPT [ARG…]", Hidden: true, Short: "Submit a batch script written for Slurm", Long: sbatchLong}
 	var o sbatch
 	o.register(c.Flags())
@@ -208,7 +208,7 @@ func (a *app) sbatchCommand() *cobra.Command {
 		inner := *a
 		inner.stdout = &id
 		root := inner.newRoot()
-		root.AddCommand(inner.submitCommand())
+		root.AddCommand(submitCommand(&inner))
 		root.SetArgs(submit)
 		if err := root.ExecuteContext(ctx); err != nil {
 			return err

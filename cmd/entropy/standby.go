@@ -27,7 +27,7 @@ This process then becomes the control plane. So it takes all flags of entropy co
 give it --listen at least. Clients and workers move to it when their --server names both
 addresses, with a comma between. The old control plane is stopped if it comes back.`
 
-func (a *app) standbyCommand() *cobra.Command {
+func standbyCommand(a *app) *cobra.Command {
 	var f controlFlags
 	c := &cobra.Command{Use: "standby", Short: "Keep a copy of a control plane that can take over", Long: standbyLong, Args: argument(0, 0, ""),
 		Example: "  entropy standby --server https://lab-1:7600 --data /var/lib/entropy-standby --listen :7600"}
@@ -67,7 +67,7 @@ func (a *app) standbyCommand() *cobra.Command {
 			return err
 		}
 		client.CloseIdle()
-		return a.runControl(ctx, conf)
+		return runControl(ctx, a, conf)
 	})
 }
 

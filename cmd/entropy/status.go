@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-func (a *app) statusCommand() *cobra.Command {
+func statusCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the control plane at a glance",
@@ -28,11 +28,11 @@ func (a *app) statusCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(s, func() error { return a.drawStatus(&s) })
+		return a.one(s, func() error { return drawStatus(a, &s) })
 	})
 }
 
-func (a *app) drawStatus(s *entropy.Status) error {
+func drawStatus(a *app, s *entropy.Status) error {
 	t := new(table)
 	t.row("Version", dash(s.Version))
 	t.row("Cluster", dash(s.ClusterID))

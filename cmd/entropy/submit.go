@@ -57,7 +57,7 @@ const submitExample = `  entropy submit -- echo hello
   entropy submit ./train.sh --fold 3
   entropy submit -f pipeline.yaml --wait`
 
-func (a *app) submitCommand() *cobra.Command {
+func submitCommand(a *app) *cobra.Command {
 	var f submitFlags
 	c := &cobra.Command{
 		Use:     "submit [flags] -- ARGV… | SCRIPT [ARG…] | -f FILE",
@@ -73,9 +73,9 @@ func (a *app) submitCommand() *cobra.Command {
 	durationVar(s, &f.waitTimeout, "wait-timeout", 0, "`LIMIT` on --wait; exit 8 when it is reached")
 	return a.command(c, func(ctx context.Context, args []string) error {
 		if f.file != "" {
-			return a.submitFile(ctx, c.Flags(), &f, args)
+			return submitFile(ctx, a, c.Flags(), &f, args)
 		}
-		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return a.submit(ctx, f, argv) })
+		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return submit(ctx, a, f, argv) })
 	})
 }
 
@@ -213,12 +213,12 @@ func payload(s string) (json.RawMessage, error) {
 	return compact.Bytes(), nil
 }
 
-func (a *app) submit(ctx context.Context, f *submitFlags, args []string) error {
-	sub, files, err := a.prepare(ctx, f, args)
+func submit(ctx context.Context, a *app, f *submitFlags, args []string) error {
+	sub, files, err := prepare(ctx, a, f, args)
 	if err != nil {
 		return err
 	}
-	service, result, err := a.deliver(ctx, sub, files)
+	service, result, err := deliver(ctx, a, sub, files)
 	if err != nil {
 		return err
 	}
@@ -227,12 +227,12 @@ func (a *app) submit(ctx context.Context, f *submitFlags, args []string) error {
 		return err
 	}
 	a.notef("waiting for it; its output so far: entropy logs -f %s", result.ID)
-	return a.waitFor(ctx, service, []entropy.JobID{result.ID}, waitOptions{timeout: f.waitTimeout, quiet: true})
+	return waitFor(ctx, a, service, []entropy.JobID{result.ID}, waitOptions{timeout: f.waitTimeout, quiet: true})
 }
 
 // prepare builds the submission that the flags and the command line ask for, and
 // finds its inputs.
-func (a *app) prepare(ctx context.Context, f *submitFlags, args []string) (sub entropy.Submission, files inputFiles, err error) {
+func prepare(ctx context.Context, a *app, f *submitFlags, args []string) (sub entropy.Submission, files inputFiles, err error) {
 	if sub, err = f.submission(args, a.now()); err != nil {
 		return sub, nil, err
 	}
@@ -243,12 +243,12 @@ func (a *app) prepare(ctx context.Context, f *submitFlags, args []string) (sub e
 		return sub, nil, err
 	}
 	files.makeExecutable(f.script)
-	err = a.placeCommand(ctx, &sub, &files, ".")
+	err = placeCommand(ctx, &sub, &files, ".")
 	return sub, files, err
 }
 
 // deliver ships a job's inputs and submits it.
-func (a *app) deliver(ctx context.Context, sub entropy.Submission, files inputFiles) (entropy.Service, entropy.SubmitResult, error) {
+func deliver(ctx context.Context, a *app, sub entropy.Submission, files inputFiles) (entropy.Service, entropy.SubmitResult, error) {
 	service, err := a.connect()
 	if err != nil {
 		return nil, entropy.SubmitResult{}, err
@@ -260,12 +260,12 @@ func (a *app) deliver(ctx context.Context, sub entropy.Submission, files inputFi
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
-	result, err := a.send(ctx, service, p, sub)
+	result, err := send(ctx, service, p, sub)
 	return service, result, err
 }
 
 // send submits one job, repeating it over an outage.
-func (a *app) send(ctx context.Context, service entropy.Service, p *patience, sub entropy.Submission) (entropy.SubmitResult, error) {
+func send(ctx context.Context, service entropy.Service, p *patience, sub entropy.Submission) (entropy.SubmitResult, error) {
 	var result entropy.SubmitResult
 	err := p.do(ctx, func() error {
 		results, err := service.Submit(ctx, []entropy.Submission{sub})

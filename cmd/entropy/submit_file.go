@@ -15,7 +15,7 @@ import (
 
 // submitFile submits the jobs of a job file as a whole and prints their IDs, in
 // its order.
-func (a *app) submitFile(ctx context.Context, given *pflag.FlagSet, f *submitFlags, args []string) error {
+func submitFile(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, args []string) error {
 	var other string
 	given.Visit(func(fl *pflag.Flag) {
 		if f.describes(fl.Name) {
@@ -33,11 +33,11 @@ func (a *app) submitFile(ctx context.Context, given *pflag.FlagSet, f *submitFla
 	if err := notNegative(map[string]time.Duration{"wait-timeout": f.waitTimeout}); err != nil {
 		return err
 	}
-	jobs, dir, err := a.readJobFile(f.file)
+	jobs, dir, err := readJobFile(a, f.file)
 	if err != nil {
 		return err
 	}
-	subs, files, err := a.fileSubmissions(ctx, f.file, dir, jobs)
+	subs, files, err := fileSubmissions(ctx, a, f.file, dir, jobs)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (a *app) submitFile(ctx context.Context, given *pflag.FlagSet, f *submitFla
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
-	return a.submitAll(ctx, service, p, f, subs)
+	return submitAll(ctx, a, service, p, f, subs)
 }
 
 // describes reports whether a flag says what a job is.
@@ -60,7 +60,7 @@ func (f *submitFlags) describes(name string) bool {
 }
 
 // readJobFile returns the jobs of a file and the directory that its paths start from.
-func (a *app) readJobFile(name string) (jobs []jobfile.Job, dir string, err error) {
+func readJobFile(a *app, name string) (jobs []jobfile.Job, dir string, err error) {
 	if name == "-" {
 		jobs, err = jobfile.Read("standard input", a.stdin)
 		return jobs, ".", err
@@ -76,7 +76,7 @@ func (a *app) readJobFile(name string) (jobs []jobfile.Job, dir string, err erro
 
 // fileSubmissions completes the submissions of a job file with what lies on this
 // machine: inputs and lines.
-func (a *app) fileSubmissions(ctx context.Context, name, dir string, jobs []jobfile.Job) ([]entropy.Submission, inputFiles, error) {
+func fileSubmissions(ctx context.Context, a *app, name, dir string, jobs []jobfile.Job) ([]entropy.Submission, inputFiles, error) {
 	subs := jobfile.Submissions(jobs, entropy.NewID)
 	var all inputFiles
 	for i := range jobs {
@@ -90,7 +90,7 @@ func (a *app) fileSubmissions(ctx context.Context, name, dir string, jobs []jobf
 		case j.EachLine != "" && sub.Array != nil:
 			return nil, nil, bad(usagef("array and each_line exclude each other"))
 		case j.EachLine != "":
-			array, err := a.readLines(below(dir, j.EachLine))
+			array, err := readLines(a, below(dir, j.EachLine))
 			if err != nil {
 				return nil, nil, bad(err)
 			}
@@ -107,7 +107,7 @@ func (a *app) fileSubmissions(ctx context.Context, name, dir string, jobs []jobf
 		if err != nil {
 			return nil, nil, bad(err)
 		}
-		if err := a.placeCommand(ctx, sub, &files, dir); err != nil {
+		if err := placeCommand(ctx, sub, &files, dir); err != nil {
 			return nil, nil, bad(err)
 		}
 		all = append(all, files...)
@@ -125,7 +125,7 @@ func below(dir, path string) string {
 }
 
 // submitAll sends submissions that belong together, repeating them over an outage.
-func (a *app) submitAll(ctx context.Context, service entropy.Service, p *patience, f *submitFlags, subs []entropy.Submission) error {
+func submitAll(ctx context.Context, a *app, service entropy.Service, p *patience, f *submitFlags, subs []entropy.Submission) error {
 	var results []entropy.SubmitResult
 	err := p.do(ctx, func() (err error) {
 		results, err = service.Submit(ctx, subs)
@@ -148,5 +148,5 @@ func (a *app) submitAll(ctx context.Context, service entropy.Service, p *patienc
 	if err != nil || !f.wait {
 		return err
 	}
-	return a.waitFor(ctx, service, ids, waitOptions{timeout: f.waitTimeout, quiet: true})
+	return waitFor(ctx, a, service, ids, waitOptions{timeout: f.waitTimeout, quiet: true})
 }

@@ -111,7 +111,7 @@ func (f *graphFlags) arraySpec(a *app) (spec *entropy.ArraySpec, err error) {
 	case f.array != "":
 		spec, err = entropy.ParseArray(f.array)
 	case f.eachLine != "":
-		spec, err = a.readLines(f.eachLine)
+		spec, err = readLines(a, f.eachLine)
 	case f.replace != "":
 		return nil, usagef("--replace needs --array or --each-line")
 	}
@@ -124,7 +124,7 @@ func (f *graphFlags) arraySpec(a *app) (spec *entropy.ArraySpec, err error) {
 // readLines reads the lines of a file as an array; "-" is standard input. Lines
 // count as they are, empty ones too, but the last line break ends a line and
 // begins none.
-func (a *app) readLines(name string) (*entropy.ArraySpec, error) {
+func readLines(a *app, name string) (*entropy.ArraySpec, error) {
 	raw := a.stdin
 	if name != "-" {
 		file, err := os.Open(name)

@@ -14,7 +14,7 @@ const suggestionsLong = `List what rules suggest, or have asked for, about what 
 accept asks for the action, in your name; dismiss says that it is not wanted. A
 suggestion may be accepted for a day.`
 
-func (a *app) suggestionsCommand() *cobra.Command {
+func suggestionsCommand(a *app) *cobra.Command {
 	var f entropy.SuggestionFilter
 	var state string
 	c := &cobra.Command{Use: "suggestions", Short: "List what rules suggest; accept or dismiss it", Long: suggestionsLong,
@@ -26,7 +26,7 @@ func (a *app) suggestionsCommand() *cobra.Command {
 	s.IntVar(&f.Limit, "limit", 100, "at most `N`, up to 1000")
 	a.command(c, func(ctx context.Context, _ []string) error {
 		f.State = entropy.SuggestionState(state)
-		rules, err := a.ruleService()
+		rules, err := ruleService(a)
 		if err != nil {
 			return err
 		}
@@ -36,8 +36,8 @@ func (a *app) suggestionsCommand() *cobra.Command {
 		}
 		return list(a, all, func(all []entropy.Suggestion) *table { return suggestionTable(all, a.now()) })
 	})
-	c.AddCommand(a.answerCommand("accept", "Ask for the action of a suggestion", entropy.RuleService.AcceptSuggestion),
-		a.answerCommand("dismiss", "Say that a suggestion is not wanted", entropy.RuleService.DismissSuggestion))
+	c.AddCommand(answerCommand(a, "accept", "Ask for the action of a suggestion", entropy.RuleService.AcceptSuggestion),
+		answerCommand(a, "dismiss", "Say that a suggestion is not wanted", entropy.RuleService.DismissSuggestion))
 	return c
 }
 
@@ -66,7 +66,7 @@ func suggestionTable(all []entropy.Suggestion, now time.Time) *table {
 	return t
 }
 
-func (a *app) answerCommand(verb, short string, do func(entropy.RuleService, context.Context, string) (entropy.Suggestion, error)) *cobra.Command {
+func answerCommand(a *app, verb, short string, do func(entropy.RuleService, context.Context, string) (entropy.Suggestion, error)) *cobra.Command {
 	c := &cobra.Command{Use: verb + " ID…", Short: short, Args: argument(1, 100, "the ID of a suggestion")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		for _, id := range args {
@@ -74,7 +74,7 @@ func (a *app) answerCommand(verb, short string, do func(entropy.RuleService, con
 				return err
 			}
 		}
-		rules, err := a.ruleService()
+		rules, err := ruleService(a)
 		if err != nil {
 			return err
 		}

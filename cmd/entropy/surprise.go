@@ -19,7 +19,7 @@ surprise: 10 bits is one in a thousand, 20 one in a million.
 The analyzer learns what is normal by itself, from the events of the ledger: those from
 outside (entropy import) and the fabric's own. See docs/ENTROPY.md.`
 
-func (a *app) surpriseCommand() *cobra.Command {
+func surpriseCommand(a *app) *cobra.Command {
 	var f entropy.DeviationFilter
 	var since string
 	var single, each bool
@@ -37,7 +37,7 @@ func (a *app) surpriseCommand() *cobra.Command {
 	c.Flags().IntVar(&f.Limit, "limit", 20, "at most `N`, up to 1000")
 	var offline offlineFlags
 	offline.register(c.Flags())
-	c.AddCommand(a.surpriseShowCommand(), a.surpriseAdoptCommand(), a.surpriseMuteCommand(), a.surpriseMutesCommand(), a.surpriseVariantsCommand(), a.surpriseUnmuteCommand(), a.surprisePhiCommand(), a.surpriseEffectCommand(), a.surprisePredictCommand())
+	c.AddCommand(surpriseShowCommand(a), surpriseAdoptCommand(a), surpriseMuteCommand(a), surpriseMutesCommand(a), surpriseVariantsCommand(a), surpriseUnmuteCommand(a), surprisePhiCommand(a), surpriseEffectCommand(a), surprisePredictCommand(a))
 	return a.command(c, func(ctx context.Context, _ []string) error {
 		var err error
 		f.Bounded = !single
@@ -63,15 +63,15 @@ func (a *app) surpriseCommand() *cobra.Command {
 			return list(a, all, func([]entropy.Deviation) *table { return new(table) })
 		}
 		if len(all) == 0 {
-			return a.quiet(ctx, service)
+			return quiet(ctx, a, service)
 		}
-		a.noteSilence(ctx, service)
-		return a.drawFound(all, most, each)
+		noteSilence(ctx, a, service)
+		return drawFound(a, all, most, each)
 	})
 }
 
 // drawFound draws what was found, what has one cause together, at most so many.
-func (a *app) drawFound(all []entropy.Deviation, most int, each bool) error {
+func drawFound(a *app, all []entropy.Deviation, most int, each bool) error {
 	var groups []entropy.DeviationGroup
 	if each {
 		for _, d := range all {
@@ -84,8 +84,8 @@ func (a *app) drawFound(all []entropy.Deviation, most int, each bool) error {
 		a.notef("%d more are less surprising; --limit shows them", n)
 		groups = groups[:most]
 	}
-	if n := a.columns(); n > 0 && n < tableWidth {
-		return a.drawDeviations(groups, n)
+	if n := terminalColumns(a); n > 0 && n < tableWidth {
+		return drawDeviations(a, groups, n)
 	}
 	return deviationTable(groups).write(a.stdout)
 }
@@ -104,7 +104,7 @@ func others(g *entropy.DeviationGroup) string {
 }
 
 // noteSilence says which sources nothing is heard of, as nothing of theirs is late.
-func (a *app) noteSilence(ctx context.Context, service entropy.EntropyService) {
+func noteSilence(ctx context.Context, a *app, service entropy.EntropyService) {
 	st, err := service.Entropy(ctx, false)
 	if err != nil {
 		return // what was asked for is there
@@ -123,7 +123,7 @@ func (a *app) noteSilence(ctx context.Context, service entropy.EntropyService) {
 const tableWidth = 110
 
 // drawDeviations draws deviations where there is no room for a table: a few lines each.
-func (a *app) drawDeviations(all []entropy.DeviationGroup, width int) error {
+func drawDeviations(a *app, all []entropy.DeviationGroup, width int) error {
 	for i := range all {
 		d := &all[i].Deviation
 		lines := []string{fmt.Sprintf("%s bits  %s  %s", decimal(d.Bits, 1), printable(d.EntityID), printable(d.Step)),
@@ -173,7 +173,7 @@ func pastTime(s string, now time.Time) (time.Time, error) {
 }
 
 // entropyService connects to who knows what surprises.
-func (a *app) entropyService() (entropy.EntropyService, error) {
+func entropyService(a *app) (entropy.EntropyService, error) {
 	service, err := a.connect()
 	if err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (a *app) entropyService() (entropy.EntropyService, error) {
 }
 
 // quiet says that nothing was found, and in what.
-func (a *app) quiet(ctx context.Context, service entropy.EntropyService) error {
+func quiet(ctx context.Context, a *app, service entropy.EntropyService) error {
 	st, err := service.Entropy(ctx, false)
 	if err != nil {
 		return err
@@ -210,7 +210,7 @@ func deviationTable(all []entropy.DeviationGroup) *table {
 	return t
 }
 
-func (a *app) surpriseShowCommand() *cobra.Command {
+func surpriseShowCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "show ENTITY STEP", Short: "Show one step of an entity: how it is now beside how it normally is, and why", Args: argument(2, 2, "an entity and a step"),
 		Example: "  entropy surprise show supplier:3 process\n  entropy surprise show 'supplier:*' process -o json"}
 	var offline offlineFlags
@@ -224,11 +224,11 @@ func (a *app) surpriseShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(s, func() error { return a.drawSeries(&s) })
+		return a.one(s, func() error { return drawSeries(a, &s) })
 	})
 }
 
-func (a *app) surprisePredictCommand() *cobra.Command {
+func surprisePredictCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "predict CASE", Short: "Say what comes next in a case that is under way, when, and how sure that is", Args: argument(1, 1, "a case")}
 	var offline offlineFlags
 	offline.register(c.Flags())
@@ -259,7 +259,7 @@ func (a *app) surprisePredictCommand() *cobra.Command {
 	})
 }
 
-func (a *app) surprisePhiCommand() *cobra.Command {
+func surprisePhiCommand(a *app) *cobra.Command {
 	minutes := false
 	c := &cobra.Command{Use: "phi", Short: "Show the system entropy, now and over time", Args: argument(0, 0, ""), Long: `Show the system entropy: how surprising events are on average, in bits each, by what was
 known before them; what is late or missing counts as surprising as it is improbable.
@@ -276,18 +276,18 @@ Where all is as usual it is the entropy of what the system does; it rises when t
 		if err != nil {
 			return err
 		}
-		return a.one(st, func() error { return a.drawPhi(&st, minutes) })
+		return a.one(st, func() error { return drawPhi(a, &st, minutes) })
 	})
 }
 
-func (a *app) drawPhi(st *entropy.EntropyStatus, minutes bool) error {
+func drawPhi(a *app, st *entropy.EntropyStatus, minutes bool) error {
 	points, unit := st.Hours, "hours"
 	if minutes {
 		points, unit = st.Minutes, "minutes"
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "system entropy %.2f bits per event (%s, %d events, %d series)\n", st.Phi, st.State, st.Health.Events, st.Health.Series)
-	if width := a.width() - 2; len(points) > width {
+	if width := width(a) - 2; len(points) > width {
 		points = points[len(points)-width:]
 	}
 	if len(points) > 1 {

@@ -10,13 +10,13 @@ const surpriseAdoptLong = `Say that what a step of an entity has become is norma
 made it slower, say. What deviates of it ends, and it is learned from the beginning. What
 you leave alone becomes normal by itself when it has lasted for days.`
 
-func (a *app) surpriseAdoptCommand() *cobra.Command {
+func surpriseAdoptCommand(a *app) *cobra.Command {
 	var reason string
 	c := &cobra.Command{Use: "adopt ENTITY STEP", Short: "Say that something is the new normal", Long: surpriseAdoptLong, Args: argument(2, 2, "an entity and a step"),
 		Example: "  entropy surprise adopt jobs:nightly-train attempt --reason 'twice the data'"}
 	c.Flags().StringVar(&reason, "reason", "", "the `REASON`, for people")
 	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.entropyService()
+		service, err := entropyService(a)
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ const effectLong = `Compare the system entropy before and after an action, or an
 entities that it was about, and of all others, which say what would have happened anyway.
 Below zero, it became less surprising.`
 
-func (a *app) surpriseEffectCommand() *cobra.Command {
+func surpriseEffectCommand(a *app) *cobra.Command {
 	var q entropy.EffectQuery
 	var at string
 	c := &cobra.Command{Use: "effect [ACTION]", Short: "Compare the system entropy before and after an action", Long: effectLong, Args: argument(0, 1, "an action's ID"),

@@ -38,7 +38,7 @@ func (f *offlineFlags) service(a *app) (entropy.EntropyService, error) {
 	if len(f.files) > 0 {
 		return f.analyze(a)
 	}
-	return a.entropyService()
+	return entropyService(a)
 }
 
 // muteOffline mutes what a calendar says in an analysis in this process.
@@ -78,7 +78,7 @@ func (f *offlineFlags) analyze(a *app) (entropy.EntropyService, error) {
 	}
 	taken := 0
 	for _, file := range f.files {
-		n, err := a.eachEvent(file, f.rules, func(e *entropy.Observation) {
+		n, err := eachEvent(a, file, f.rules, func(e *entropy.Observation) {
 			if sorter.Add(e.Event.TS, records.Record{Data: e.Body}) {
 				drain()
 			}
@@ -97,13 +97,13 @@ func (f *offlineFlags) analyze(a *app) (entropy.EntropyService, error) {
 }
 
 // eachEvent hands the events of a file to take, and returns how many there were.
-func (a *app) eachEvent(file, rulesFile string, take func(*entropy.Observation)) (taken int, err error) {
+func eachEvent(a *app, file, rulesFile string, take func(*entropy.Observation)) (taken int, err error) {
 	how := &importing{rules: rulesFile}
-	rules, err := a.offlineRules(how, file)
+	rules, err := offlineRules(a, how, file)
 	if err != nil {
 		return 0, err
 	}
-	r, done, err := a.records(file, how)
+	r, done, err := openRecords(a, file, how)
 	if err != nil {
 		return 0, err
 	}
@@ -143,9 +143,9 @@ func (a *app) eachEvent(file, rulesFile string, take func(*entropy.Observation))
 
 // offlineRules returns the rules that say what the fields of a file mean: those given,
 // else what entropy import --look finds.
-func (a *app) offlineRules(how *importing, file string) (*ingest.Normalizer, error) {
+func offlineRules(a *app, how *importing, file string) (*ingest.Normalizer, error) {
 	if how.rules == "" && file != "-" {
-		l, err := a.lookAt(how, file)
+		l, err := lookAt(a, how, file)
 		if err != nil {
 			return nil, err
 		}

@@ -21,7 +21,7 @@ each is a mute, also one that comes back every week or year.
   entropy surprise mute supplier:3 --for 2h --reason 'new scanner'
   entropy surprise mute --calendar holidays.ics`
 
-func (a *app) surpriseMuteCommand() *cobra.Command {
+func surpriseMuteCommand(a *app) *cobra.Command {
 	var m entropy.EntropyMute
 	var from, until, calendar string
 	var long time.Duration
@@ -53,7 +53,7 @@ func (a *app) surpriseMuteCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		service, err := a.muteService()
+		service, err := muteService(a)
 		if err != nil {
 			return err
 		}
@@ -86,8 +86,8 @@ func muteSpan(from, until string, long time.Duration, now time.Time) (begin, end
 	return begin, end, nil
 }
 
-func (a *app) muteService() (entropy.MuteService, error) {
-	service, err := a.entropyService()
+func muteService(a *app) (entropy.MuteService, error) {
+	service, err := entropyService(a)
 	if err != nil {
 		return nil, err
 	}
@@ -107,10 +107,10 @@ func muteTable(all []entropy.EntropyMute) *table {
 	return t
 }
 
-func (a *app) surpriseMutesCommand() *cobra.Command {
+func surpriseMutesCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "mutes", Short: "List when nobody wants alarms", Args: argument(0, 0, "")}
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.muteService()
+		service, err := muteService(a)
 		if err != nil {
 			return err
 		}
@@ -122,10 +122,10 @@ func (a *app) surpriseMutesCommand() *cobra.Command {
 	})
 }
 
-func (a *app) surpriseUnmuteCommand() *cobra.Command {
+func surpriseUnmuteCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "unmute ID", Short: "Want alarms again", Args: argument(1, 1, "the ID of a mute")}
 	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.muteService()
+		service, err := muteService(a)
 		if err != nil {
 			return err
 		}

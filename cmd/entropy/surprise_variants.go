@@ -20,7 +20,7 @@ and in which ways they went, with their shares.
 Of a control plane, name a kind of entities, or one of them: what counts is the last 1,024
 cases of the kind that have ended. Of a file all cases count, those under way as they are.`
 
-func (a *app) surpriseVariantsCommand() *cobra.Command {
+func surpriseVariantsCommand(a *app) *cobra.Command {
 	var most int
 	c := &cobra.Command{Use: "variants [KIND]", Short: "Show how long cases take, where they wait, and in which ways they go", Long: variantsLong, Args: argument(0, 1, "a kind of entities, or one of them"),
 		Example: "  entropy surprise variants order\n  entropy surprise variants jobs:build\n  entropy surprise variants --events orders.csv"}
@@ -31,23 +31,23 @@ func (a *app) surpriseVariantsCommand() *cobra.Command {
 		if most < 1 || most > entropy.MaxVariants {
 			return usagef("--limit is %d", most).WithHint("it is from 1 to %d", entropy.MaxVariants)
 		}
-		x, err := a.casesOf(ctx, &offline, strings.TrimSuffix(strings.Join(args, ""), ":"), most)
+		x, err := casesOf(ctx, a, &offline, strings.TrimSuffix(strings.Join(args, ""), ":"), most)
 		if err != nil {
 			return err
 		}
-		return a.one(x, func() error { return a.drawCases(&x) })
+		return a.one(x, func() error { return drawCases(a, &x) })
 	})
 }
 
 // casesOf asks how the cases of an entity went, or looks at those of files.
-func (a *app) casesOf(ctx context.Context, offline *offlineFlags, entity string, most int) (x entropy.EntropyCases, err error) {
+func casesOf(ctx context.Context, a *app, offline *offlineFlags, entity string, most int) (x entropy.EntropyCases, err error) {
 	if len(offline.files) > 0 {
-		return a.fileCases(offline, entity, most)
+		return fileCases(a, offline, entity, most)
 	}
 	if entity == "" {
 		return x, usagef("which cases?").WithHint("name a kind of entities, as in entropy surprise variants order, or a file with --events")
 	}
-	service, err := a.entropyService()
+	service, err := entropyService(a)
 	if err != nil {
 		return x, err
 	}
@@ -55,14 +55,14 @@ func (a *app) casesOf(ctx context.Context, offline *offlineFlags, entity string,
 }
 
 // fileCases looks at the cases of files, of an entity where one is named.
-func (a *app) fileCases(offline *offlineFlags, entity string, most int) (entropy.EntropyCases, error) {
+func fileCases(a *app, offline *offlineFlags, entity string, most int) (entropy.EntropyCases, error) {
 	type step struct {
 		at   time.Time
 		name string
 	}
 	index, ids, steps := map[string]int{}, []string{}, [][]step{}
 	for _, file := range offline.files {
-		if _, err := a.eachEvent(file, offline.rules, func(o *entropy.Observation) {
+		if _, err := eachEvent(a, file, offline.rules, func(o *entropy.Observation) {
 			e := &o.Event
 			kind, _ := entropy.SplitEntity(e.EntityID)
 			if e.CorrelationID == "" || entity != "" && entity != kind && entity != e.EntityID {
@@ -93,7 +93,7 @@ func (a *app) fileCases(offline *offlineFlags, entity string, most int) (entropy
 }
 
 // drawCases draws how cases went: their time, where it went, and their ways.
-func (a *app) drawCases(x *entropy.EntropyCases) error {
+func drawCases(a *app, x *entropy.EntropyCases) error {
 	words := func(ms int64) string { return detect.Words(time.Duration(ms) * time.Millisecond) }
 	if err := a.printf("%d cases: half take up to %s, 9 in 10 up to %s\n\n", x.Cases, words(x.P50), words(x.P90)); err != nil {
 		return err

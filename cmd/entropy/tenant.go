@@ -18,12 +18,12 @@ weight, one that is not named with weight 1. Limits say how much a tenant may ha
 while the rest of the fleet is idle. A user's tenant is theirs alone unless you put several
 into one, so that these are the limits of people, too.`
 
-func (a *app) tenantCommand() *cobra.Command {
+func tenantCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "tenant", Short: "Set what part of the fleet a tenant gets", Long: tenantLong},
-		a.tenantListCommand(), a.tenantSetCommand())
+		tenantListCommand(a), tenantSetCommand(a))
 }
 
-func (a *app) tenantListCommand() *cobra.Command {
+func tenantListCommand(a *app) *cobra.Command {
 	ls := &cobra.Command{Use: "ls", Short: "List the tenants: what they have, of what they may have", Args: argument(0, 0, "")}
 	return a.command(ls, func(ctx context.Context, _ []string) error {
 		service, err := a.connect()
@@ -75,7 +75,7 @@ func tenants(ctx context.Context, service entropy.Service) ([]entropy.TenantInfo
 	return all, err
 }
 
-func (a *app) tenantSetCommand() *cobra.Command {
+func tenantSetCommand(a *app) *cobra.Command {
 	var w float64
 	var running, queued int
 	var gpus, hours, storage string
@@ -103,7 +103,7 @@ func (a *app) tenantSetCommand() *cobra.Command {
 			}
 			amounts[name] = n
 		}
-		p, err := a.changePolicy(ctx, "", func(p *entropy.Policy) error {
+		p, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
 			t := p.Tenants[args[0]]
 			t.Weight = cmp.Or(t.Weight, 1)
 			change(s.Changed("weight"), &t.Weight, w)

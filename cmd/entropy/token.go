@@ -20,7 +20,7 @@ type tokenService interface {
 	RotateToken(ctx context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error)
 }
 
-func (a *app) tokenService() (tokenService, error) {
+func connectTokens(a *app) (tokenService, error) {
 	service, err := a.connect()
 	if err != nil {
 		return nil, err
@@ -37,9 +37,9 @@ A token is one line of text that says which cluster it is for, how that cluster'
 control plane proves itself, and a secret. A client or a worker that has it
 sends the secret to no other server. The control plane keeps only a hash of it.`
 
-func (a *app) tokenCommand() *cobra.Command {
+func tokenCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "token", Short: "Let workers and people in, and shut them out", Long: tokenLong},
-		a.tokenCreateCommand(), a.tokenListCommand(), a.tokenRotateCommand(), a.tokenRevokeCommand())
+		tokenCreateCommand(a), tokenListCommand(a), tokenRotateCommand(a), tokenRevokeCommand(a))
 }
 
 const tokenCreateLong = `Make a token and print it, and nothing else. It cannot be shown again.
@@ -58,7 +58,7 @@ programs and touch no jobs or workers of the fabric: all but submit_job, restart
 retry_step, cancel_job, drain_worker, quarantine_worker and the programs that the control
 plane runs itself.`
 
-func (a *app) tokenCreateCommand() *cobra.Command {
+func tokenCreateCommand(a *app) *cobra.Command {
 	var spec entropy.TokenSpec
 	var ttl time.Duration
 	c := &cobra.Command{
@@ -92,7 +92,7 @@ func (a *app) tokenCreateCommand() *cobra.Command {
 		if err := spec.Validate(); err != nil {
 			return err
 		}
-		service, err := a.tokenService()
+		service, err := connectTokens(a)
 		if err != nil {
 			return err
 		}
@@ -104,10 +104,10 @@ func (a *app) tokenCreateCommand() *cobra.Command {
 	})
 }
 
-func (a *app) tokenListCommand() *cobra.Command {
+func tokenListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List the tokens, without their secrets", Args: argument(0, 0, "")}
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.tokenService()
+		service, err := connectTokens(a)
 		if err != nil {
 			return err
 		}
@@ -163,7 +163,7 @@ The files admin.token and worker.token of the control plane's data directory are
 rewritten when they hold the old secret. A secret that somebody else has got hold
 of should not overlap: make another token, and revoke this one.`
 
-func (a *app) tokenRotateCommand() *cobra.Command {
+func tokenRotateCommand(a *app) *cobra.Command {
 	var overlap time.Duration
 	c := &cobra.Command{
 		Use:     "rotate ID",
@@ -184,7 +184,7 @@ func (a *app) tokenRotateCommand() *cobra.Command {
 		if err := r.Validate(); err != nil {
 			return err
 		}
-		service, err := a.tokenService()
+		service, err := connectTokens(a)
 		if err != nil {
 			return err
 		}
@@ -210,13 +210,13 @@ func validTokenID(id string) error {
 const tokenRevokeLong = `End a token. The next call with it is refused, and streams that it holds open end
 within a second. Workers that joined with it have keys of their own and stay.`
 
-func (a *app) tokenRevokeCommand() *cobra.Command {
+func tokenRevokeCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "revoke ID", Short: "End a token", Long: tokenRevokeLong, Args: argument(1, 1, "a token's ID")}
 	return a.command(c, func(ctx context.Context, args []string) error {
 		if err := validTokenID(args[0]); err != nil {
 			return err
 		}
-		service, err := a.tokenService()
+		service, err := connectTokens(a)
 		if err != nil {
 			return err
 		}

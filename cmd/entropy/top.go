@@ -22,7 +22,7 @@ const topLong = `Watch the fabric on a terminal: jobs, workers, GPUs, queues, an
 One key does each thing; they are at the foot of the screen. It looks again every two
 seconds, and at once after a key.`
 
-func (a *app) topCommand() *cobra.Command {
+func topCommand(a *app) *cobra.Command {
 	var find string
 	c := &cobra.Command{Use: "top", Short: "Watch jobs, workers, GPUs and queues", Long: topLong, Args: argument(0, 0, ""), Example: "  entropy top\n  entropy top --find vision"}
 	c.Flags().StringVar(&find, "find", "", "only jobs in which these `WORDS` are found")

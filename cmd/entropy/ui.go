@@ -23,7 +23,7 @@ know its authority: then the command passes the pages on through an address of t
 machine, and stays until you end it with Ctrl-C. With --no-open it prints the control
 plane's own address and ends; the browser asks whether you trust the certificate.`
 
-func (a *app) uiCommand() *cobra.Command {
+func uiCommand(a *app) *cobra.Command {
 	var noOpen bool
 	c := &cobra.Command{
 		Use:     "ui",

@@ -18,7 +18,7 @@ const upLong = `Run a control plane and one worker in this process, and print wh
 The worker's files are in DIR/worker. Ctrl-C stops both in order; a second one at
 once. Started again on the same directory, it goes on where it was.`
 
-func (a *app) upCommand() *cobra.Command {
+func upCommand(a *app) *cobra.Command {
 	var cf controlFlags
 	var wf workerFlags
 	c := &cobra.Command{
@@ -38,12 +38,12 @@ func (a *app) upCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.up(ctx, cc, wc)
+		return up(ctx, a, cc, wc)
 	})
 }
 
 // up runs both roles. The worker stops first, so that it can still say goodbye.
-func (a *app) up(ctx context.Context, cc fabric.ControlConfig, wc fabric.WorkerConfig) error {
+func up(ctx context.Context, a *app, cc fabric.ControlConfig, wc fabric.WorkerConfig) error {
 	system.PaceCollector(os.Getenv)
 	control, err := fabric.OpenControl(ctx, cc)
 	if err != nil && ctx.Err() != nil {
@@ -64,7 +64,7 @@ func (a *app) up(ctx context.Context, cc fabric.ControlConfig, wc fabric.WorkerC
 	}()
 
 	wc.Control, wc.DataDir = control, filepath.Join(control.DataDir(), "worker")
-	a.greet(control, wc)
+	greet(a, control, wc)
 	workerErr := runWorker(working, wc)
 	stopServing()
 	if err := <-controlEnd; err != nil {
@@ -78,7 +78,7 @@ func workerTokenOf(c *fabric.Control) string {
 }
 
 // greet says what runs and what to type next.
-func (a *app) greet(c *fabric.Control, wc fabric.WorkerConfig) {
+func greet(a *app, c *fabric.Control, wc fabric.WorkerConfig) {
 	a.printf("Entropy is up at %s: a control plane, and worker %s with %d slots.\n%sData is in %s.\n\nNext, in another terminal:\n",
 		c.URL(), wc.Name, wc.Slots, busLine(c), c.DataDir())
 	if c.DataDir() != a.dataDir() {

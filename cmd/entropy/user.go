@@ -23,15 +23,15 @@ A tenant is who shares work and a part of the fleet. A user has one of their own
 or one with others: --tenant. A role keeps people apart at the control plane; at a
 worker all jobs run by the worker's account.`
 
-func (a *app) userCommand() *cobra.Command {
+func userCommand(a *app) *cobra.Command {
 	return a.group(&cobra.Command{Use: "user", Short: "Let people in, each with a role", Long: userLong},
-		a.userAddCommand(), a.userListCommand(), a.userSetCommand(), a.userRemoveCommand())
+		userAddCommand(a), userListCommand(a), userSetCommand(a), userRemoveCommand(a))
 }
 
 const userAddLong = `Let somebody in, and print the token that they sign in with, and nothing else. It cannot
 be shown again. They sign in with it by entropy login, and at the console.`
 
-func (a *app) userAddCommand() *cobra.Command {
+func userAddCommand(a *app) *cobra.Command {
 	spec := entropy.TokenSpec{Role: entropy.RolePerson}
 	var ttl time.Duration
 	c := &cobra.Command{
@@ -52,7 +52,7 @@ func (a *app) userAddCommand() *cobra.Command {
 		if err := spec.Validate(); err != nil {
 			return err
 		}
-		service, err := a.tokenService()
+		service, err := connectTokens(a)
 		if err != nil {
 			return err
 		}
@@ -76,10 +76,10 @@ func roleFlag(c *cobra.Command, level *entropy.Role, usual string) {
 	c.Flags().StringVar((*string)(level), "role", usual, "admin, operator, user or viewer")
 }
 
-func (a *app) userListCommand() *cobra.Command {
+func userListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List the people who may come", Args: argument(0, 0, "")}
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		people, err := a.people(ctx)
+		people, err := people(ctx, a)
 		if err != nil {
 			return err
 		}
@@ -100,8 +100,8 @@ func (a *app) userListCommand() *cobra.Command {
 }
 
 // people returns those who may come, by name.
-func (a *app) people(ctx context.Context) ([]entropy.TokenInfo, error) {
-	service, err := a.tokenService()
+func people(ctx context.Context, a *app) ([]entropy.TokenInfo, error) {
+	service, err := connectTokens(a)
 	if err != nil {
 		return nil, err
 	}
@@ -115,8 +115,8 @@ func (a *app) people(ctx context.Context) ([]entropy.TokenInfo, error) {
 }
 
 // known returns the token of somebody.
-func (a *app) known(ctx context.Context, name string) (entropy.TokenInfo, error) {
-	people, err := a.people(ctx)
+func known(ctx context.Context, a *app, name string) (entropy.TokenInfo, error) {
+	people, err := people(ctx, a)
 	if err != nil {
 		return entropy.TokenInfo{}, err
 	}
@@ -128,7 +128,7 @@ func (a *app) known(ctx context.Context, name string) (entropy.TokenInfo, error)
 	return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is nobody named %s", printable(name)).WithHint("entropy user ls shows the people")
 }
 
-func (a *app) userSetCommand() *cobra.Command {
+func userSetCommand(a *app) *cobra.Command {
 	var change entropy.TokenChange
 	c := &cobra.Command{
 		Use:     "set NAME",
@@ -142,11 +142,11 @@ func (a *app) userSetCommand() *cobra.Command {
 		if err := change.Validate(); err != nil {
 			return err
 		}
-		p, err := a.known(ctx, args[0])
+		p, err := known(ctx, a, args[0])
 		if err != nil {
 			return err
 		}
-		service, err := a.tokenService()
+		service, err := connectTokens(a)
 		if err != nil {
 			return err
 		}
@@ -159,14 +159,14 @@ func (a *app) userSetCommand() *cobra.Command {
 	})
 }
 
-func (a *app) userRemoveCommand() *cobra.Command {
+func userRemoveCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "rm NAME", Short: "Shut somebody out; their jobs run on", Args: argument(1, 1, "a name")}
 	return a.command(c, func(ctx context.Context, args []string) error {
-		p, err := a.known(ctx, args[0])
+		p, err := known(ctx, a, args[0])
 		if err != nil {
 			return err
 		}
-		service, err := a.tokenService()
+		service, err := connectTokens(a)
 		if err != nil {
 			return err
 		}

@@ -58,7 +58,7 @@ output that is older than a day or two. It changes nothing.
 The control plane must be stopped, except with --journal-only. Exit code 1: at
 least one problem was found.`
 
-func (a *app) verifyCommand() *cobra.Command {
+func verifyCommand(a *app) *cobra.Command {
 	var data string
 	var journalOnly, jobs bool
 	c := &cobra.Command{
@@ -76,7 +76,7 @@ func (a *app) verifyCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := a.one(v, func() error { return a.drawVerification(v, jobs) }); err != nil {
+		if err := a.one(v, func() error { return drawVerification(a, v, jobs) }); err != nil {
 			return err
 		}
 		if n := v.problems(); n > 0 {
@@ -177,7 +177,7 @@ func findingTable(findings []journal.JobFinding) *table {
 	return t
 }
 
-func (a *app) drawVerification(v *verification, jobs bool) error {
+func drawVerification(a *app, v *verification, jobs bool) error {
 	r := &v.Journal
 	if jobs {
 		if err := findingTable(r.Findings).write(a.stdout); err != nil {

@@ -23,7 +23,7 @@ const waitLong = `Wait until the jobs have ended, and print one line for each as
 7: at least one failed or was canceled; 8: the timeout was reached first. Ctrl-C
 (exit 130) leaves the jobs alone. A restart of the control plane is sat out.`
 
-func (a *app) waitCommand() *cobra.Command {
+func waitCommand(a *app) *cobra.Command {
 	var o waitOptions
 	c := &cobra.Command{
 		Use:     "wait JOB… | -",
@@ -37,7 +37,7 @@ func (a *app) waitCommand() *cobra.Command {
 		if err := notNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
 		}
-		ids, err := a.readIDs(args)
+		ids, err := readIDs(a, args)
 		if err != nil || len(ids) == 0 {
 			return err
 		}
@@ -45,13 +45,13 @@ func (a *app) waitCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.waitFor(ctx, service, ids, o)
+		return waitFor(ctx, a, service, ids, o)
 	})
 }
 
 // readIDs returns the distinct job IDs of the arguments, in order; "-" stands for
 // the lines of standard input.
-func (a *app) readIDs(args []string) ([]entropy.JobID, error) {
+func readIDs(a *app, args []string) ([]entropy.JobID, error) {
 	var ids []entropy.JobID
 	seen := make(map[entropy.JobID]bool)
 	add := func(s string) error {
@@ -105,7 +105,7 @@ const (
 )
 
 // waitFor waits until every job has ended. Its error carries the exit code.
-func (a *app) waitFor(ctx context.Context, service entropy.Service, ids []entropy.JobID, o waitOptions) error {
+func waitFor(ctx context.Context, a *app, service entropy.Service, ids []entropy.JobID, o waitOptions) error {
 	w := &waiter{a: a, service: service, quiet: o.quiet, patience: a.newPatience(sendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.now().Add(o.timeout)
@@ -116,7 +116,7 @@ func (a *app) waitFor(ctx context.Context, service entropy.Service, ids []entrop
 	if err := w.patience.do(ctx, func() error { return wholeIDs(ctx, service, ids) }); err != nil {
 		return err
 	}
-	bar := a.newTally(len(ids))
+	bar := newTally(a, len(ids))
 	defer bar.clear()
 	w.bar = bar
 	for open := ids; len(open) > 0; {

@@ -51,7 +51,7 @@ func TestWaitCtrlCLeavesTheJobsAlone(t *testing.T) {
 		b.service.jobs["open"] = &entropy.Job{ID: "open", State: entropy.Running}
 		ctx, cancel := context.WithCancelCause(context.Background())
 		b.service.onWait = func([]entropy.JobID) { cancel(signaled{signal: syscall.SIGINT}) }
-		if code := b.app.run(ctx, b.app.root(), []string{"wait", "open"}); code != 130 {
+		if code := b.app.run(ctx, root(b.app), []string{"wait", "open"}); code != 130 {
 			t.Errorf("exit %d, want 130 (%s)", code, b.stderr.String())
 		}
 		if got := strings.Join(b.service.calls, " "); got != "wait" {

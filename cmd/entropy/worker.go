@@ -119,7 +119,7 @@ Without an address it looks for the control plane on the networks of this machin
 and it looks again when the control plane is no longer where it was. Stopping it leaves its running jobs to its
 supervisor process: a worker started again on the same directory finds them.`
 
-func (a *app) workerCommand() *cobra.Command {
+func workerCommand(a *app) *cobra.Command {
 	var f workerFlags
 	var data, logLevel, join string
 	var gossip fabric.GossipConfig
@@ -144,9 +144,9 @@ func (a *app) workerCommand() *cobra.Command {
 	registerGossip(c.Flags(), &gossip)
 	c.Flags().BoolVar(&noDiscovery, "no-discovery", false, "do not look for the control plane on the networks of this machine")
 	c.Flags().BoolVar(&trustLAN, "trust-lan", false, "without a token, ask to be let in by a code that you carry to the control plane")
-	c.AddCommand(append(a.workerManagement(), a.workerDoctorCommand(), a.resetIdentityCommand())...)
+	c.AddCommand(append(workerManagement(a), workerDoctorCommand(a), resetIdentityCommand(a))...)
 	return a.command(c, func(ctx context.Context, _ []string) error {
-		logger, err := a.logger(logLevel)
+		logger, err := logger(a, logLevel)
 		if err != nil {
 			return err
 		}
@@ -158,16 +158,16 @@ func (a *app) workerCommand() *cobra.Command {
 			return usagef("--data is empty").WithHint("name a directory, as in --data /var/lib/entropy-worker")
 		}
 		conf.DataDir, conf.Gossip, conf.NoDiscovery = data, gossip, noDiscovery
-		if conf.Server, err = a.workerServer(join, data, noDiscovery, trustLAN); err != nil {
+		if conf.Server, err = workerServer(a, join, data, noDiscovery, trustLAN); err != nil {
 			return err
 		}
-		if conf.TokenFile, err = a.joinTokenFile(conf.Server); err != nil {
+		if conf.TokenFile, err = joinTokenFile(a, conf.Server); err != nil {
 			return err
 		}
 		if conf.RootCAs, err = connect.ReadRoots(cmp.Or(a.global.caFile, a.env("ENTROPY_CA_FILE"))); err != nil {
 			return err
 		}
-		conf.TrustLAN, conf.ShowCode = trustLAN, func(c fabric.PairingCode) { a.showCode(c) }
+		conf.TrustLAN, conf.ShowCode = trustLAN, func(c fabric.PairingCode) { showCode(a, c) }
 		return runWorker(ctx, conf)
 	})
 }
@@ -175,7 +175,7 @@ func (a *app) workerCommand() *cobra.Command {
 // workerServer returns the control plane's address that a worker is told: by --join,
 // --server or the environment, or by a control plane that has its data on this
 // host. It is "" when the worker remembers it, or is to look for it.
-func (a *app) workerServer(join, data string, noDiscovery, trustLAN bool) (string, error) {
+func workerServer(a *app, join, data string, noDiscovery, trustLAN bool) (string, error) {
 	told := cmp.Or(a.global.server, a.env("ENTROPY_SERVER"))
 	if join == "" && told != "" {
 		return told, nil
@@ -204,7 +204,7 @@ func (a *app) workerServer(join, data string, noDiscovery, trustLAN bool) (strin
 }
 
 // showCode tells the person at the worker what to do.
-func (a *app) showCode(c fabric.PairingCode) {
+func showCode(a *app, c fabric.PairingCode) {
 	a.printf("This worker has no token. To let it into cluster %s at %s, run where you manage it:\n\n  entropy worker pair %s\n\nIf it is refused there, use a join token: somebody may stand in between.\n",
 		printable(c.ClusterID), c.Server, c.Code)
 }
@@ -229,7 +229,7 @@ func unlessStopped(ctx context.Context, err error) error {
 // joinTokenFile returns the file with the token to join with: the flag's, the
 // environment's, or that of a control plane on this host. It is "" when there
 // is none: a worker that has joined before needs none.
-func (a *app) joinTokenFile(server string) (string, error) {
+func joinTokenFile(a *app, server string) (string, error) {
 	if file := cmp.Or(a.global.tokenFile, a.env("ENTROPY_TOKEN_FILE")); file != "" {
 		_, err := connect.ReadToken(file)
 		return file, err
@@ -249,7 +249,7 @@ func registerGossip(s *pflag.FlagSet, g *fabric.GossipConfig) {
 }
 
 // supervisorCommand is what a worker starts to hold its jobs' processes.
-func (a *app) supervisorCommand() *cobra.Command {
+func supervisorCommand(a *app) *cobra.Command {
 	c := &cobra.Command{Use: "supervisor", Short: "Hold the processes of a worker's jobs", Hidden: true, DisableFlagParsing: true}
 	return a.command(c, func(_ context.Context, args []string) error {
 		if code := fabric.SupervisorMain(args); code != 0 {
@@ -260,7 +260,7 @@ func (a *app) supervisorCommand() *cobra.Command {
 }
 
 // logger returns the log of a role: text for people at a terminal, else JSON.
-func (a *app) logger(level string) (*slog.Logger, error) {
+func logger(a *app, level string) (*slog.Logger, error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		return nil, usagef("--log-level is %q", level).WithHint("it is debug, info, warn or error")

@@ -24,7 +24,7 @@ that you start from here: that may differ from one that systemd starts.
 
 Ask as the user of the worker, or as root. docs/LIMITS.md says more.`
 
-func (a *app) workerDoctorCommand() *cobra.Command {
+func workerDoctorCommand(a *app) *cobra.Command {
 	var data string
 	c := &cobra.Command{Use: "doctor", Short: "Say what holds the jobs of this machine's worker, and what does not", Long: workerDoctorLong, Args: argument(0, 0, ""),
 		Example: "  entropy worker doctor\n  sudo entropy worker doctor --data /var/lib/entropy-worker"}

@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-func (a *app) workersCommand() *cobra.Command {
+func workersCommand(a *app) *cobra.Command {
 	var gpus bool
 	c := &cobra.Command{
 		Use:   "workers",
@@ -81,18 +81,18 @@ func workerState(w *entropy.Worker) string {
 
 // workerManagement makes the commands below entropy worker that ask the control plane:
 // they work from any machine.
-func (a *app) workerManagement() []*cobra.Command {
+func workerManagement(a *app) []*cobra.Command {
 	return []*cobra.Command{
-		a.modeCommand(entropy.WorkerDrain, "Let a worker finish what it runs and take no more"),
-		a.modeCommand(entropy.WorkerResume, "Let a drained or quarantined worker take work again"),
-		a.modeCommand(entropy.WorkerQuarantine, "Give a worker no more work because it is not trusted"),
-		a.pairCommand(),
-		a.revokeWorkerCommand(),
+		modeCommand(a, entropy.WorkerDrain, "Let a worker finish what it runs and take no more"),
+		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take work again"),
+		modeCommand(a, entropy.WorkerQuarantine, "Give a worker no more work because it is not trusted"),
+		pairCommand(a),
+		revokeWorkerCommand(a),
 	}
 }
 
 // modeCommand makes drain, resume and quarantine.
-func (a *app) modeCommand(mode entropy.WorkerMode, short string) *cobra.Command {
+func modeCommand(a *app, mode entropy.WorkerMode, short string) *cobra.Command {
 	var reason, gpu string
 	c := &cobra.Command{
 		Use:   string(mode) + " NAME",
