@@ -16,29 +16,30 @@ import (
 const actionsLong = `Ask for actions and follow them. An action is a wish that is carried out once, by one
 executor of its command; each change of it is an event. docs/ACTIONS.md has the whole.`
 
-func actionsCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "actions", Short: "Ask for actions and follow them", Long: actionsLong},
+func actionsCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "actions", Short: "Ask for actions and follow them", Long: actionsLong},
 		actionsListCommand(a), actionsShowCommand(a), actionsRequestCommand(a), actionsWatchCommand(a), actionsStatsCommand(a),
 		actionsCommandsCommand(a), actionsScheduleCommand(a),
 		actionVerbCommand(a, "approve ID…", "Approve actions that somebody else asked for", entropy.ActionApprove),
 		actionVerbCommand(a, "reject ID…", "Refuse actions that wait for approval", entropy.ActionReject), actionsCancelCommand(a))
 }
 
-func actionIDOf(s string) (entropy.ActionID, error) {
+// ParseActionID validates an action ID that was given as an argument.
+func ParseActionID(s string) (entropy.ActionID, error) {
 	return entropy.ActionID(s), entropy.ValidateID("action id", s)
 }
 
-func actionsListCommand(a *app) *cobra.Command {
+func actionsListCommand(a *App) *cobra.Command {
 	var f entropy.ActionFilter
 	var states []string
-	c := &cobra.Command{Use: "ls", Short: "List actions, the newest first", Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "ls", Short: "List actions, the newest first", Args: Argument(0, 0, ""),
 		Example: "  entropy actions ls --state awaiting_approval\n  entropy actions ls --command restart_job -o json"}
 	s := c.Flags()
 	s.StringSliceVar(&states, "state", nil, "only those in this `STATE`, or these")
 	actionFilterFlags(s, &f)
 	s.IntVar(&f.Limit, "limit", 100, "at most this many, up to 1000")
 	s.StringVar(&f.Cursor, "cursor", "", "go on after the page that ended with this `CURSOR`")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		for _, word := range states {
 			state, err := entropy.ParseActionState(word)
 			if err != nil {
@@ -46,7 +47,7 @@ func actionsListCommand(a *app) *cobra.Command {
 			}
 			f.States = append(f.States, state)
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -55,18 +56,18 @@ func actionsListCommand(a *app) *cobra.Command {
 			return err
 		}
 		if page.Next != "" {
-			a.notef("there are more: --cursor %s", printable(page.Next))
+			a.Notef("there are more: --cursor %s", Printable(page.Next))
 		}
-		now := a.now()
-		return list(a, page.Actions, func(all []*entropy.Action) *table {
-			t := new(table)
-			t.row("ID", "COMMAND", "STATE", "ENTITY", "TENANT", "ATTEMPT", "AGE", "EXECUTOR", "MESSAGE")
+		now := a.Now()
+		return List(a, page.Actions, func(all []*entropy.Action) *Table {
+			t := new(Table)
+			t.Row("ID", "COMMAND", "STATE", "ENTITY", "TENANT", "ATTEMPT", "AGE", "EXECUTOR", "MESSAGE")
 			for _, x := range all {
 				attempt, executor := "-", "-"
 				if n := len(x.Attempts); n > 0 {
-					attempt, executor = strconv.Itoa(x.Attempts[n-1].Number), dash(x.Attempts[n-1].Executor)
+					attempt, executor = strconv.Itoa(x.Attempts[n-1].Number), Dash(x.Attempts[n-1].Executor)
 				}
-				t.row(string(x.ID), x.Spec.Command, actionState(x), dash(x.Target), dash(x.Tenant), attempt, age(&x.CreatedAt, now), executor, shorten(printable(dash(cmp.Or(waiting(x), x.Message))), 60))
+				t.Row(string(x.ID), x.Spec.Command, actionState(x), Dash(x.Target), Dash(x.Tenant), attempt, Age(&x.CreatedAt, now), executor, Shorten(Printable(Dash(cmp.Or(waiting(x), x.Message))), 60))
 			}
 			return t
 		})
@@ -82,7 +83,7 @@ func waiting(x *entropy.Action) string {
 }
 
 func actionState(x *entropy.Action) string {
-	s := string(x.State) + inBrackets(string(x.Reason))
+	s := string(x.State) + InBrackets(string(x.Reason))
 	if x.Spec.DryRun {
 		s += ", dry run"
 	}
@@ -92,14 +93,14 @@ func actionState(x *entropy.Action) string {
 	return s
 }
 
-func actionsShowCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "show ID", Short: "Show one action: its attempts, its end, its result", Args: argument(1, 1, "an action's ID")}
-	return a.command(c, func(ctx context.Context, args []string) error {
-		id, err := actionIDOf(args[0])
+func actionsShowCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Show one action: its attempts, its end, its result", Args: Argument(1, 1, "an action's ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		id, err := ParseActionID(args[0])
 		if err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -111,66 +112,66 @@ func actionsShowCommand(a *app) *cobra.Command {
 	})
 }
 
-func showAction(a *app, info *entropy.ActionInfo) error {
-	return a.one(info, func() error {
-		if err := actionTable(info).write(a.stdout); err != nil || len(info.Attempts) == 0 {
+func showAction(a *App, info *entropy.ActionInfo) error {
+	return a.One(info, func() error {
+		if err := actionTable(info).Write(a.Stdout); err != nil || len(info.Attempts) == 0 {
 			return err
 		}
 		if err := replies(a, info); err != nil {
 			return err
 		}
-		t := new(table)
-		t.row("ATTEMPT", "EXECUTOR", "OUTCOME", "ISSUED", "STARTED", "ENDED", "ERROR")
+		t := new(Table)
+		t.Row("ATTEMPT", "EXECUTOR", "OUTCOME", "ISSUED", "STARTED", "ENDED", "ERROR")
 		for i := range info.Attempts {
 			x := &info.Attempts[i]
-			outcome := dash(string(x.Outcome))
+			outcome := Dash(string(x.Outcome))
 			if x.Late {
 				outcome += ", late"
 			}
-			t.row(strconv.Itoa(x.Number), dash(x.Executor), outcome, stamp(&x.IssuedAt), stamp(x.StartedAt), stamp(x.EndedAt), dash(strings.TrimSpace(x.Kind+" "+x.Error)))
+			t.Row(strconv.Itoa(x.Number), Dash(x.Executor), outcome, Stamp(&x.IssuedAt), Stamp(x.StartedAt), Stamp(x.EndedAt), Dash(strings.TrimSpace(x.Kind+" "+x.Error)))
 		}
-		if err := a.printf("\n"); err != nil {
+		if err := a.Printf("\n"); err != nil {
 			return err
 		}
-		return t.write(a.stdout)
+		return t.Write(a.Stdout)
 	})
 }
 
-func actionTable(x *entropy.ActionInfo) *table {
-	t := new(table)
-	t.row("ID", string(x.ID))
-	t.row("State", actionState(&x.Action))
-	t.row("Command", x.Spec.Command)
+func actionTable(x *entropy.ActionInfo) *Table {
+	t := new(Table)
+	t.Row("ID", string(x.ID))
+	t.Row("State", actionState(&x.Action))
+	t.Row("Command", x.Spec.Command)
 	optional := func(name, value string) {
 		if value != "" {
-			t.row(name, value)
+			t.Row(name, value)
 		}
 	}
 	optional("Args", string(x.Spec.Args))
 	optional("Message", x.Message)
 	optional("Waits", x.Waits())
 	if p := x.Progress; p != nil && !x.State.Terminal() {
-		t.row("Progress", progressWords(p))
+		t.Row("Progress", progressWords(p))
 		lines := strings.Split(strings.TrimSpace(p.Output), "\n")
-		optional("Output", shorten(printable(lines[len(lines)-1]), 100))
+		optional("Output", Shorten(Printable(lines[len(lines)-1]), 100))
 	}
 	optional("Entity", x.Target)
 	optional("Tenant", x.Tenant)
 	optional("Correlation", x.CorrelationID)
 	optional("Cause", x.CausationID)
 	optional("Compensates", string(x.Compensates))
-	t.row("Asked", stamp(&x.CreatedAt)+" by "+dash(x.Principal))
+	t.Row("Asked", Stamp(&x.CreatedAt)+" by "+Dash(x.Principal))
 	optional("Approver", x.Approver)
-	t.row("Deadline", stamp(&x.Deadline))
+	t.Row("Deadline", Stamp(&x.Deadline))
 	switch {
 	case x.RetryAt == nil:
 	case len(x.Attempts) == 0:
-		t.row("Not before", stamp(x.RetryAt))
+		t.Row("Not before", Stamp(x.RetryAt))
 	default:
-		t.row("Retry at", stamp(x.RetryAt))
+		t.Row("Retry at", Stamp(x.RetryAt))
 	}
 	if x.FinishedAt != nil {
-		t.row("Finished", stamp(x.FinishedAt))
+		t.Row("Finished", Stamp(x.FinishedAt))
 	}
 	if x.Spec.Command != entropy.CommandForEach { // whose replies are a table of their own
 		optional("Result", string(x.Result))
@@ -179,53 +180,53 @@ func actionTable(x *entropy.ActionInfo) *table {
 }
 
 // replies shows what became of an action for many entities.
-func replies(a *app, info *entropy.ActionInfo) error {
+func replies(a *App, info *entropy.ActionInfo) error {
 	var r entropy.ForEachResult
 	if info.Spec.Command != entropy.CommandForEach || json.Unmarshal(info.Result, &r) != nil || len(r.Replies) == 0 {
 		return nil
 	}
-	t := new(table)
-	t.row("ENTITY", "STATE", "ACTION", "MESSAGE OR RESULT")
+	t := new(Table)
+	t.Row("ENTITY", "STATE", "ACTION", "MESSAGE OR RESULT")
 	for _, x := range r.Replies {
-		t.row(printable(x.EntityID), dash(string(x.State)), dash(string(x.ActionID)), shorten(printable(dash(cmp.Or(x.Message, string(x.Result)))), 80))
+		t.Row(Printable(x.EntityID), Dash(string(x.State)), Dash(string(x.ActionID)), Shorten(Printable(Dash(cmp.Or(x.Message, string(x.Result)))), 80))
 	}
-	if err := a.printf("\n"); err != nil {
+	if err := a.Printf("\n"); err != nil {
 		return err
 	}
-	return t.write(a.stdout)
+	return t.Write(a.Stdout)
 }
 
 func progressWords(p *entropy.ActionProgress) string {
 	var words []string
 	if p.Percent != nil {
-		words = append(words, weight(*p.Percent)+" %")
+		words = append(words, Float(*p.Percent)+" %")
 	}
 	if p.Message != "" {
 		words = append(words, p.Message)
 	}
-	return dash(strings.Join(words, " "))
+	return Dash(strings.Join(words, " "))
 }
 
-func actionVerbCommand(a *app, use, short string, verb entropy.ActionVerb) *cobra.Command {
+func actionVerbCommand(a *App, use, short string, verb entropy.ActionVerb) *cobra.Command {
 	var info entropy.ActionInfo
 	return selectedCommand(a, &cobra.Command{Use: use, Short: short}, actionVerb(a, verb, &info))
 }
 
 // actionVerb does something to actions that are named.
-func actionVerb(a *app, verb entropy.ActionVerb, info *entropy.ActionInfo) *selected {
+func actionVerb(a *App, verb entropy.ActionVerb, info *entropy.ActionInfo) *selected {
 	return &selected{what: "action", verb: string(verb),
 		do: func(ctx context.Context, s entropy.Service, id string, op entropy.Operation) (err error) {
 			*info, err = s.SetAction(ctx, entropy.ActionID(id), verb, op)
 			return err
 		},
 		show: func() error {
-			return a.one(*info, func() error { return a.printf("%s  %s\n", info.ID, actionState(&info.Action)) })
+			return a.One(*info, func() error { return a.Printf("%s  %s\n", info.ID, actionState(&info.Action)) })
 		}}
 }
 
 // actionsCancelCommand ends actions that are named, or all that flags select and that
 // have not ended.
-func actionsCancelCommand(a *app) *cobra.Command {
+func actionsCancelCommand(a *App) *cobra.Command {
 	var f entropy.ActionFilter
 	var info entropy.ActionInfo
 	s := actionVerb(a, entropy.ActionCancel, &info)

@@ -17,11 +17,11 @@ const actionsCommandsLong = `List what can be asked for with entropy actions req
 who carries it out. With NAME, its arguments. Executors say it of their commands; one
 that says nothing is listed all the same.`
 
-func actionsCommandsCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "commands [NAME]", Short: "List what can be asked for, and with which arguments", Long: actionsCommandsLong, Args: argument(0, 1, "a command"),
+func actionsCommandsCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "commands [NAME]", Short: "List what can be asked for, and with which arguments", Long: actionsCommandsLong, Args: Argument(0, 1, "a command"),
 		Example: "  entropy actions commands\n  entropy actions commands restart_job"}
-	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -30,11 +30,11 @@ func actionsCommandsCommand(a *app) *cobra.Command {
 			return err
 		}
 		if len(args) == 0 {
-			return list(a, all, func(all []entropy.CommandInfo) *table {
-				t := new(table)
-				t.row("COMMAND", "EXECUTORS", "WHAT IT DOES")
+			return List(a, all, func(all []entropy.CommandInfo) *Table {
+				t := new(Table)
+				t.Row("COMMAND", "EXECUTORS", "WHAT IT DOES")
 				for _, x := range all {
-					t.row(x.Name, shorten(printable(dash(strings.Join(x.Executors, ", "))), 40), shorten(printable(dash(x.Description)), 80))
+					t.Row(x.Name, Shorten(Printable(Dash(strings.Join(x.Executors, ", "))), 40), Shorten(Printable(Dash(x.Description)), 80))
 				}
 				return t
 			})
@@ -43,7 +43,7 @@ func actionsCommandsCommand(a *app) *cobra.Command {
 		if i < 0 {
 			return entropy.Errorf(entropy.CodeNotFound, "nobody carries out the command %s", args[0]).WithHint("entropy actions commands lists what can be asked for")
 		}
-		return a.one(all[i], func() error { return showCommand(a, &all[i]) })
+		return a.One(all[i], func() error { return showCommand(a, &all[i]) })
 	})
 }
 
@@ -69,25 +69,25 @@ type argumentSchema struct {
 	Required []string `json:"required"`
 }
 
-func showCommand(a *app, x *entropy.CommandInfo) error {
-	t := new(table)
-	t.row("Command", x.Name)
-	t.row("Does", printable(dash(x.Description)))
-	t.row("Executors", printable(dash(strings.Join(x.Executors, ", "))))
+func showCommand(a *App, x *entropy.CommandInfo) error {
+	t := new(Table)
+	t.Row("Command", x.Name)
+	t.Row("Does", Printable(Dash(x.Description)))
+	t.Row("Executors", Printable(Dash(strings.Join(x.Executors, ", "))))
 	dry := "no"
 	if x.DryRun {
 		dry = "yes"
 	}
-	t.row("Dry run", dry)
-	if err := t.write(a.stdout); err != nil {
+	t.Row("Dry run", dry)
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
 	var s argumentSchema
 	if len(x.Args) == 0 || json.Unmarshal(x.Args, &s) != nil || len(s.Properties) == 0 {
 		return nil
 	}
-	t = new(table)
-	t.row("ARGUMENT", "TYPE", "NEEDED", "MEANING")
+	t = new(Table)
+	t.Row("ARGUMENT", "TYPE", "NEEDED", "MEANING")
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
 		p := s.Properties[name]
 		needed, meaning := "", p.Description
@@ -100,12 +100,12 @@ func showCommand(a *app, x *entropy.CommandInfo) error {
 		if len(p.Enum) > 0 {
 			meaning += " one of " + strings.Trim(fmt.Sprint(p.Enum), "[]")
 		}
-		t.row(printable(name), printable(strings.Join(typesOf(p.Type), " or ")), needed, printable(strings.TrimSpace(meaning)))
+		t.Row(Printable(name), Printable(strings.Join(typesOf(p.Type), " or ")), needed, Printable(strings.TrimSpace(meaning)))
 	}
-	if err := a.printf("\n"); err != nil {
+	if err := a.Printf("\n"); err != nil {
 		return err
 	}
-	return t.write(a.stdout)
+	return t.Write(a.Stdout)
 }
 
 // typesOf reads the keyword type of a JSON Schema: a name, or several.
@@ -129,9 +129,9 @@ func typesOf(v any) []string {
 type argumentTypes map[string][]string
 
 // askArgumentTypes asks for the types of a command's arguments; none when they are not known.
-func askArgumentTypes(ctx context.Context, a *app, command string) argumentTypes {
+func askArgumentTypes(ctx context.Context, a *App, command string) argumentTypes {
 	types := argumentTypes{}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return types // the request says so
 	}

@@ -39,9 +39,9 @@ is gathered: the action succeeds when all have.
 With --wait: exit code 0 when it succeeded, 7 when it failed or was canceled, 8 when
 the timeout was reached first.`
 
-func actionsRequestCommand(a *app) *cobra.Command {
+func actionsRequestCommand(a *App) *cobra.Command {
 	var f requestFlags
-	c := &cobra.Command{Use: "request COMMAND | -f FILE", Short: "Ask for an action and print its ID", Long: requestLong, Args: argument(0, 1, "a command"),
+	c := &cobra.Command{Use: "request COMMAND | -f FILE", Short: "Ask for an action and print its ID", Long: requestLong, Args: Argument(0, 1, "a command"),
 		Example: `  entropy actions request restart_job --arg job_id=abc123 --entity job:abc123 --wait
   entropy actions request deploy --args '{"version": 7}' --dry-run
   entropy actions request restart_printer --each printer:1,printer:2 --wait
@@ -53,8 +53,8 @@ func actionsRequestCommand(a *app) *cobra.Command {
 	s.StringVar(&f.key, "idempotency-key", "", "a `KEY` that names what is to be done once")
 	s.StringVar(&f.notBefore, "not-before", "", "`TIME` at which it is carried out: RFC 3339, or a duration from now")
 	s.BoolVar(&f.wait, "wait", false, "wait for its end and show it")
-	durationVar(s, &f.waitTimeout, "wait-timeout", 0, "`LIMIT` after which to exit with 8 (default: none)")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	DurationVar(s, &f.waitTimeout, "wait-timeout", 0, "`LIMIT` after which to exit with 8 (default: none)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		envelope, err := f.envelope(ctx, a, args)
 		if err != nil {
 			return err
@@ -73,26 +73,26 @@ func (f *requestFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.corr, "correlation-id", "", "what it belongs to")
 	s.StringVar(&f.args, "args", "", "the arguments, a `JSON` object")
 	s.StringArrayVar(&f.arg, "arg", nil, "one argument, `KEY=VALUE`; may be repeated. It is text, unless the command wants another type")
-	durationVar(s, &f.ttl, "ttl", 0, "how long it may wait to be taken (default 10m)")
-	durationVar(s, &f.timeout, "timeout", 0, "how long an attempt may take (default: the TTL)")
-	durationVar(s, &f.heartbeat, "heartbeat", 0, "how long its executor may be silent (default: no limit)")
+	DurationVar(s, &f.ttl, "ttl", 0, "how long it may wait to be taken (default 10m)")
+	DurationVar(s, &f.timeout, "timeout", 0, "how long an attempt may take (default: the TTL)")
+	DurationVar(s, &f.heartbeat, "heartbeat", 0, "how long its executor may be silent (default: no limit)")
 	s.IntVar(&f.tries, "max-attempts", 0, "attempts in all (default 1)")
 	s.BoolVar(&f.dryRun, "dry-run", false, "have the executor say what it would do")
 	s.BoolVar(&f.approval, "approval", false, "let somebody else approve it first")
 }
 
 // envelope makes the request, or reads it.
-func (f *requestFlags) envelope(ctx context.Context, a *app, args []string) (json.RawMessage, error) {
+func (f *requestFlags) envelope(ctx context.Context, a *App, args []string) (json.RawMessage, error) {
 	if f.file != "" {
 		if len(args) > 0 {
-			return nil, usagef("a command and -f exclude each other")
+			return nil, Usagef("a command and -f exclude each other")
 		}
 		return readEnvelope(a, f.file)
 	}
 	if len(args) == 0 {
-		return nil, usagef("the command is missing").WithHint("name it, as in entropy actions request restart_job, or give the envelope with -f")
+		return nil, Usagef("the command is missing").WithHint("name it, as in entropy actions request restart_job, or give the envelope with -f")
 	}
-	if err := notNegative(map[string]time.Duration{"ttl": f.ttl, "timeout": f.timeout, "heartbeat": f.heartbeat, "wait-timeout": f.waitTimeout}); err != nil {
+	if err := NotNegative(map[string]time.Duration{"ttl": f.ttl, "timeout": f.timeout, "heartbeat": f.heartbeat, "wait-timeout": f.waitTimeout}); err != nil {
 		return nil, err
 	}
 	spec := entropy.ActionSpec{Command: args[0], TTL: seconds(f.ttl), Timeout: seconds(f.timeout), Heartbeat: seconds(f.heartbeat),
@@ -104,7 +104,7 @@ func (f *requestFlags) envelope(ctx context.Context, a *app, args []string) (jso
 	if spec, err = f.forEach(spec); err != nil {
 		return nil, err
 	}
-	if spec.NotBefore, err = moment("not-before", f.notBefore, a.now()); err != nil {
+	if spec.NotBefore, err = Moment("not-before", f.notBefore, a.Now()); err != nil {
 		return nil, err
 	}
 	attrs, err := json.Marshal(&spec)
@@ -121,7 +121,7 @@ func (f *requestFlags) envelope(ctx context.Context, a *app, args []string) (jso
 	if f.priority != "" {
 		tags["priority"] = f.priority
 	}
-	return json.Marshal(entropy.Event{ID: f.id, TS: a.now().UTC(), Type: entropy.ActionRequestedType, EntityID: f.entity, CorrelationID: f.corr,
+	return json.Marshal(entropy.Event{ID: f.id, TS: a.Now().UTC(), Type: entropy.ActionRequestedType, EntityID: f.entity, CorrelationID: f.corr,
 		IdempotencyKey: f.key, Source: entropy.Source{System: "cli"}, Tags: tags, Attrs: attrs})
 }
 
@@ -135,26 +135,26 @@ const gatherFor = 24 * time.Hour
 func (f *requestFlags) forEach(spec entropy.ActionSpec) (entropy.ActionSpec, error) {
 	if len(f.each) == 0 {
 		if f.atOnce != 0 {
-			return spec, usagef("--at-once is for --each")
+			return spec, Usagef("--at-once is for --each")
 		}
 		return spec, nil
 	}
 	if f.entity != "" {
-		return spec, usagef("--entity and --each exclude each other")
+		return spec, Usagef("--entity and --each exclude each other")
 	}
 	args, err := json.Marshal(entropy.ForEach{Entities: f.each, Action: spec, AtOnce: f.atOnce})
 	return entropy.ActionSpec{Command: entropy.CommandForEach, Args: args, TTL: spec.TTL, Timeout: seconds(gatherFor), DryRun: spec.DryRun}, err
 }
 
 // arguments joins --args and --arg into one object.
-func (f *requestFlags) arguments(ctx context.Context, a *app, command string) (json.RawMessage, error) {
+func (f *requestFlags) arguments(ctx context.Context, a *App, command string) (json.RawMessage, error) {
 	if f.args == "" && len(f.arg) == 0 {
 		return nil, nil
 	}
 	all := make(map[string]any)
 	if f.args != "" {
 		if err := json.Unmarshal([]byte(f.args), &all); err != nil {
-			return nil, usagef("--args is not a JSON object: %v", err)
+			return nil, Usagef("--args is not a JSON object: %v", err)
 		}
 	}
 	types := argumentTypes{}
@@ -164,7 +164,7 @@ func (f *requestFlags) arguments(ctx context.Context, a *app, command string) (j
 	for _, kv := range f.arg {
 		k, v, ok := strings.Cut(kv, "=")
 		if !ok || k == "" {
-			return nil, usagef("--arg %q is not KEY=VALUE", kv)
+			return nil, Usagef("--arg %q is not KEY=VALUE", kv)
 		}
 		all[k] = types.value(k, v)
 	}
@@ -173,23 +173,23 @@ func (f *requestFlags) arguments(ctx context.Context, a *app, command string) (j
 
 // readEnvelope reads an envelope, and gives it an ID when it has none: the CLI
 // repeats the request over an outage.
-func readEnvelope(a *app, file string) (json.RawMessage, error) {
-	in := a.stdin
+func readEnvelope(a *App, file string) (json.RawMessage, error) {
+	in := a.Stdin
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
-			return nil, usagef("the envelope cannot be read: %v", err)
+			return nil, Usagef("the envelope cannot be read: %v", err)
 		}
 		defer f.Close() //nolint:errcheck // it was only read
 		in = f
 	}
 	b, err := io.ReadAll(io.LimitReader(in, entropy.MaxActionSize+1))
 	if err != nil {
-		return nil, usagef("the envelope cannot be read: %v", err)
+		return nil, Usagef("the envelope cannot be read: %v", err)
 	}
 	all := make(map[string]json.RawMessage)
 	if err := json.Unmarshal(b, &all); err != nil {
-		return nil, usagef("%s is not an envelope: %v", file, err).WithHint("docs/ACTIONS.md has an example")
+		return nil, Usagef("%s is not an envelope: %v", file, err).WithHint("docs/ACTIONS.md has an example")
 	}
 	if all["id"] != nil || all["idempotency_key"] != nil {
 		return b, nil
@@ -198,13 +198,13 @@ func readEnvelope(a *app, file string) (json.RawMessage, error) {
 	return json.Marshal(all)
 }
 
-func requestAction(ctx context.Context, a *app, envelope json.RawMessage, f *requestFlags) error {
-	service, err := a.connect()
+func requestAction(ctx context.Context, a *App, envelope json.RawMessage, f *requestFlags) error {
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
 	var result entropy.ActionResult
-	err = a.newPatience(sendPatience).do(ctx, func() (err error) {
+	err = a.NewPatience(SendPatience).Do(ctx, func() (err error) {
 		result, err = service.RequestAction(ctx, entropy.ActionRequest{Envelope: envelope})
 		return err
 	})
@@ -212,10 +212,10 @@ func requestAction(ctx context.Context, a *app, envelope json.RawMessage, f *req
 		return err
 	}
 	if result.Duplicate {
-		a.notef("it was asked for before, and is %s", actionState(&result.Action.Action))
+		a.Notef("it was asked for before, and is %s", actionState(&result.Action.Action))
 	}
 	if !f.wait {
-		return a.one(result, func() error { return a.printf("%s\n", result.Action.ID) })
+		return a.One(result, func() error { return a.Printf("%s\n", result.Action.ID) })
 	}
 	return awaitAction(ctx, a, service, result.Action.ID, f.waitTimeout)
 }
@@ -224,9 +224,9 @@ func requestAction(ctx context.Context, a *app, envelope json.RawMessage, f *req
 const soonTaken = 2 * time.Second
 
 // awaitAction waits for the end of an action and shows it.
-func awaitAction(ctx context.Context, a *app, service entropy.Service, id entropy.ActionID, limit time.Duration) error {
+func awaitAction(ctx context.Context, a *App, service entropy.Service, id entropy.ActionID, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
-	p := a.newPatience(watchPatience)
+	p := a.NewPatience(WatchPatience)
 	looked := false
 	for {
 		wait := entropy.MaxWait
@@ -239,16 +239,16 @@ func awaitAction(ctx context.Context, a *app, service entropy.Service, id entrop
 		info, err := service.WaitAction(ctx, id, wait)
 		switch {
 		case err != nil:
-			if err := p.failed(ctx, err); err != nil {
+			if err := p.Failed(ctx, err); err != nil {
 				return err
 			}
 			continue
 		case !info.State.Terminal() && limit > 0 && !time.Now().Before(deadline):
-			return outcome{code: exitTimedOut, message: "action " + string(id) + " is still " + string(info.State)}
+			return Outcome{Code: ExitTimedOut, Message: "action " + string(id) + " is still " + string(info.State)}
 		case !info.State.Terminal():
-			p.ok()
+			p.OK()
 			if why := info.Waits(); !looked && why != "" {
-				a.notef("it waits %s", printable(why))
+				a.Notef("it waits %s", Printable(why))
 			}
 			looked = true
 			continue
@@ -265,5 +265,5 @@ func actionOutcome(info *entropy.ActionInfo) error {
 	if info.State == entropy.ActionSucceeded {
 		return nil
 	}
-	return outcome{code: exitJobFailed, message: "action " + string(info.ID) + " " + actionState(&info.Action)}
+	return Outcome{Code: ExitJobFailed, Message: "action " + string(info.ID) + " " + actionState(&info.Action)}
 }

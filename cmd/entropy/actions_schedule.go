@@ -13,44 +13,44 @@ like those of jobs, and entropy schedule lists, pauses, fires and deletes it.
 
 Its actions have the correlation id schedule:NAME@TIME, if none is given.`
 
-func actionsScheduleCommand(a *app) *cobra.Command {
-	var f scheduleFlags
+func actionsScheduleCommand(a *App) *cobra.Command {
+	var f ScheduleFlags
 	var request requestFlags
-	c := &cobra.Command{Use: "schedule NAME COMMAND --cron CRON", Short: "Ask for an action again and again, by the clock", Long: actionsScheduleLong, Args: argument(2, 2, "a name and a command"),
+	c := &cobra.Command{Use: "schedule NAME COMMAND --cron CRON", Short: "Ask for an action again and again, by the clock", Long: actionsScheduleLong, Args: Argument(2, 2, "a name and a command"),
 		Example: `  entropy actions schedule reboot-printers restart_printer --cron "0 6 * * 1" --zone Europe/Berlin --each printer:1,printer:2`}
-	f.register(c.Flags())
+	f.Register(c.Flags())
 	request.register(c.Flags())
-	return a.command(c, func(ctx context.Context, args []string) error {
-		if f.cron == "" {
-			return usagef("--cron is missing").WithHint(`say when, as in --cron "0 3 * * *"`)
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if f.Cron == "" {
+			return Usagef("--cron is missing").WithHint(`say when, as in --cron "0 3 * * *"`)
 		}
 		envelope, err := request.envelope(ctx, a, args[1:])
 		if err != nil {
 			return err
 		}
-		spec := f.spec(args[0])
+		spec := f.Spec(args[0])
 		spec.Action = envelope
 		if err := spec.Validate(); err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
-		_, err = sendSchedule(ctx, a, service, spec)
+		_, err = SendSchedule(ctx, a, service, spec)
 		return err
 	})
 }
 
-// sendSchedule creates a schedule and shows when it fires next.
-func sendSchedule(ctx context.Context, a *app, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
+// SendSchedule creates a schedule and shows when it fires next.
+func SendSchedule(ctx context.Context, a *App, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
 	op := entropy.Operation{ID: entropy.NewID()}
-	err = a.newPatience(sendPatience).do(ctx, func() (err error) {
+	err = a.NewPatience(SendPatience).Do(ctx, func() (err error) {
 		info, err = service.CreateSchedule(ctx, spec, op)
 		return err
 	})
 	if err != nil {
 		return info, err
 	}
-	return info, a.one(info, func() error { return a.printf("%s  next %s\n", info.Name, nextOf(&info)) })
+	return info, a.One(info, func() error { return a.Printf("%s  next %s\n", info.Name, nextOf(&info)) })
 }

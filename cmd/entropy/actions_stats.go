@@ -20,10 +20,10 @@ one was asked for to its success (MTTR), and the errors by kind, the most freque
 runs are not counted. The numbers are ClickHouse's where one is configured and there,
 else the embedded ledger's; they are the same (docs/LEDGER.md).`
 
-func actionsStatsCommand(a *app) *cobra.Command {
+func actionsStatsCommand(a *App) *cobra.Command {
 	var f entropy.ActionStatsFilter
 	var from, to string
-	c := &cobra.Command{Use: "stats", Short: "Show how actions went: MTTA, MTTR, success rate, errors", Long: actionsStatsLong, Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "stats", Short: "Show how actions went: MTTA, MTTR, success rate, errors", Long: actionsStatsLong, Args: Argument(0, 0, ""),
 		Example: "  entropy actions stats\n  entropy actions stats --command restart_job --from 2026-01-01T00:00:00Z -o json"}
 	s := c.Flags()
 	s.StringVar(&f.Command, "command", "", "only those of this `COMMAND`")
@@ -31,11 +31,11 @@ func actionsStatsCommand(a *app) *cobra.Command {
 	s.StringVar(&from, "from", "", "asked for at this `TIME` or later, RFC 3339")
 	s.StringVar(&to, "to", "", "asked for before this `TIME`")
 	s.IntVar(&f.Limit, "limit", 1000, "at most this many rows, up to 10000")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		if err := cmp.Or(readTime(from, &f.From), readTime(to, &f.To)); err != nil {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		if err := cmp.Or(ReadTime(from, &f.From), ReadTime(to, &f.To)); err != nil {
 			return err
 		}
-		l, err := a.analyticsService()
+		l, err := a.AnalyticsService()
 		if err != nil {
 			return err
 		}
@@ -43,13 +43,13 @@ func actionsStatsCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, actionStatsTable)
+		return List(a, all, actionStatsTable)
 	})
 }
 
-// analyticsService connects to who answers questions about the ledger.
-func (a *app) analyticsService() (entropy.AnalyticsService, error) {
-	service, err := a.connect()
+// AnalyticsService connects to who answers questions about the ledger.
+func (a *App) AnalyticsService() (entropy.AnalyticsService, error) {
+	service, err := a.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -59,9 +59,9 @@ func (a *app) analyticsService() (entropy.AnalyticsService, error) {
 	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane keeps no ledger")
 }
 
-func actionStatsTable(all []entropy.ActionStats) *table {
-	t := new(table)
-	t.row("COMMAND", "TENANT", "ASKED", "OPEN", "OK", "FAILED", "CANCELED", "SUCCESS", "RETRIES", "MTTA", "MTTR", "ERRORS")
+func actionStatsTable(all []entropy.ActionStats) *Table {
+	t := new(Table)
+	t.Row("COMMAND", "TENANT", "ASKED", "OPEN", "OK", "FAILED", "CANCELED", "SUCCESS", "RETRIES", "MTTA", "MTTR", "ERRORS")
 	n := func(n uint64) string { return strconv.FormatUint(n, 10) }
 	for i := range all {
 		s := &all[i]
@@ -73,8 +73,8 @@ func actionStatsTable(all []entropy.ActionStats) *table {
 		if s.SuccessRate != nil {
 			success = fmt.Sprintf("%.1f%%", 100**s.SuccessRate)
 		}
-		t.row(printable(s.Command), dash(printable(s.Tenant)), n(s.Requested), n(s.Open), n(s.Succeeded), n(s.Failed), n(s.Canceled), success, n(s.Retries),
-			meanTime(s.MTTA), meanTime(s.MTTR), shorten(printable(dash(strings.Join(errs, ", "))), 60))
+		t.Row(Printable(s.Command), Dash(Printable(s.Tenant)), n(s.Requested), n(s.Open), n(s.Succeeded), n(s.Failed), n(s.Canceled), success, n(s.Retries),
+			meanTime(s.MTTA), meanTime(s.MTTR), Shorten(Printable(Dash(strings.Join(errs, ", "))), 60))
 	}
 	return t
 }
@@ -94,14 +94,14 @@ func meanTime(s *float64) string {
 	return d.Round(time.Second).String()
 }
 
-// readTime reads the time of a flag; what is empty leaves it as it is.
-func readTime(text string, to *time.Time) error {
+// ReadTime reads the time of a flag; what is empty leaves it as it is.
+func ReadTime(text string, to *time.Time) error {
 	if text == "" {
 		return nil
 	}
 	t, err := (&when.Style{Zone: time.Local}).Parse(text)
 	if err != nil {
-		return usagef("the time %v", err).WithHint("write it as in 2026-01-31 16:42 or 2026-01-31T16:42:00Z")
+		return Usagef("the time %v", err).WithHint("write it as in 2026-01-31 16:42 or 2026-01-31T16:42:00Z")
 	}
 	*to = t
 	return nil

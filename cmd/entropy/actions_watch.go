@@ -19,14 +19,14 @@ const watchLong = `Follow one action until it has ended: one line for each event
 executor says of its progress, and what its work writes. Exit code 0 when it succeeded, 7 when it failed or
 was canceled.`
 
-func actionsWatchCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "watch ID", Short: "Follow one action until it has ended", Long: watchLong, Args: argument(1, 1, "an action's ID")}
-	return a.command(c, func(ctx context.Context, args []string) error {
-		id, err := actionIDOf(args[0])
+func actionsWatchCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "watch ID", Short: "Follow one action until it has ended", Long: watchLong, Args: Argument(1, 1, "an action's ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		id, err := ParseActionID(args[0])
 		if err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -34,9 +34,9 @@ func actionsWatchCommand(a *app) *cobra.Command {
 	})
 }
 
-func watchAction(ctx context.Context, a *app, service entropy.Service, id entropy.ActionID) error {
+func watchAction(ctx context.Context, a *App, service entropy.Service, id entropy.ActionID) error {
 	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindAction, string(id))}
-	p := a.newPatience(watchPatience)
+	p := a.NewPatience(WatchPatience)
 	var last time.Time // of the progress that was shown
 	var seen int64     // bytes of the output
 	for {
@@ -46,15 +46,15 @@ func watchAction(ctx context.Context, a *app, service entropy.Service, id entrop
 			page, err = service.Events(ctx, f)
 		}
 		if err != nil {
-			if err := p.failed(ctx, err); err != nil {
+			if err := p.Failed(ctx, err); err != nil {
 				return err
 			}
 			continue
 		}
-		p.ok()
+		p.OK()
 		for i := range page.Events {
 			e := &page.Events[i]
-			if err := a.one(e, func() error { return a.printf("%s  %s\n", stamp(&e.TS), eventWords(e)) }); err != nil {
+			if err := a.One(e, func() error { return a.Printf("%s  %s\n", Stamp(&e.TS), eventWords(e)) }); err != nil {
 				return err
 			}
 		}
@@ -75,25 +75,25 @@ func watchAction(ctx context.Context, a *app, service entropy.Service, id entrop
 }
 
 // showProgress shows how far an executor is, and what its work has written beyond what was seen.
-func showProgress(a *app, w *entropy.ActionProgress, seen int64) error {
-	if a.global.output != outputText {
+func showProgress(a *App, w *entropy.ActionProgress, seen int64) error {
+	if a.Global.Output != OutputText {
 		return nil
 	}
 	if w.Percent != nil || w.Message != "" {
-		if err := a.printf("%s  progress  %s\n", stamp(&w.At), printable(progressWords(w))); err != nil {
+		if err := a.Printf("%s  progress  %s\n", Stamp(&w.At), Printable(progressWords(w))); err != nil {
 			return err
 		}
 	}
 	output, missing := w.Since(seen)
 	if missing > 0 {
-		if err := a.printf("  [%d bytes were written too quickly to be shown]\n", missing); err != nil {
+		if err := a.Printf("  [%d bytes were written too quickly to be shown]\n", missing); err != nil {
 			return err
 		}
 	}
 	if output = strings.TrimSuffix(output, "\n"); output == "" {
 		return nil
 	}
-	return a.printf("  %s\n", strings.ReplaceAll(printableLines(output), "\n", "\n  "))
+	return a.Printf("  %s\n", strings.ReplaceAll(PrintableLines(output), "\n", "\n  "))
 }
 
 // eventWords is an event of an action on one line.
@@ -124,5 +124,5 @@ func eventWords(e *entropy.Event) string {
 	if why := at.Message + at.Error; why != "" {
 		words = append(words, why)
 	}
-	return printable(strings.Join(words, "  "))
+	return Printable(strings.Join(words, "  "))
 }

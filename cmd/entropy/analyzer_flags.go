@@ -29,7 +29,7 @@ func (f *analyzerFlags) config() (fabric.AnalyzerConfig, error) {
 	if f.memory != "" {
 		n, err := entropy.ParseAmount(f.memory)
 		if err != nil {
-			return c, usagef("--analyzer-memory: %v", entropy.AsError(err).Message).WithHint("write a number of bytes such as 256Mi or 1Gi")
+			return c, Usagef("--analyzer-memory: %v", entropy.AsError(err).Message).WithHint("write a number of bytes such as 256Mi or 1Gi")
 		}
 		c.Memory = int64(n / entropy.Unit)
 		if c.Memory == 0 {
@@ -38,7 +38,7 @@ func (f *analyzerFlags) config() (fabric.AnalyzerConfig, error) {
 	}
 	if err := c.Validate(); err != nil {
 		e := entropy.AsError(err)
-		return c, usagef("%s", e.Message).WithHint("%s", e.Hint)
+		return c, Usagef("%s", e.Message).WithHint("%s", e.Hint)
 	}
 	return c, nil
 }

@@ -19,16 +19,16 @@ Of a job that did not succeed these are the files of its newest attempt that lef
 any; --attempt chooses another. Of an array each member has a folder, named by its
 index; of several jobs each has one, named by its ID. A NAME is looked for in all.`
 
-func artifactsCommand(a *app) *cobra.Command {
+func artifactsCommand(a *App) *cobra.Command {
 	var attempt int
 	attemptFlag := func(c *cobra.Command) *cobra.Command {
 		c.Flags().IntVar(&attempt, "attempt", 0, "the `NUMBER` of an attempt that did not succeed, for what it left")
 		return c
 	}
-	ls := a.command(attemptFlag(&cobra.Command{
+	ls := a.Command(attemptFlag(&cobra.Command{
 		Use:   "ls JOB",
 		Short: "List the files a job left",
-		Args:  argument(1, 1, "a job ID"),
+		Args:  Argument(1, 1, "a job ID"),
 	}), func(ctx context.Context, args []string) error { return listArtifacts(ctx, a, args[0], attempt) })
 
 	var dir string
@@ -37,11 +37,11 @@ func artifactsCommand(a *app) *cobra.Command {
 		Short:   "Download the files that jobs left, checked against their SHA-256",
 		Long:    artifactsGetLong,
 		Example: "  entropy artifacts get $JOB -O results",
-		Args:    argument(1, -1, "a job ID"),
+		Args:    Argument(1, -1, "a job ID"),
 	})
 	get.Flags().StringVarP(&dir, "output-dir", "O", ".", "`DIR` to write to; made when it is not there")
-	a.command(get, func(ctx context.Context, args []string) error { return getArtifacts(ctx, a, dir, args, attempt) })
-	return a.group(&cobra.Command{Use: "artifacts", Short: "List and download the files jobs left"}, ls, get)
+	a.Command(get, func(ctx context.Context, args []string) error { return getArtifacts(ctx, a, dir, args, attempt) })
+	return a.Group(&cobra.Command{Use: "artifacts", Short: "List and download the files jobs left"}, ls, get)
 }
 
 // leaving is what one job left.
@@ -74,11 +74,11 @@ func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
 }
 
 // leavings returns what the jobs left, for an array what each of its members did.
-func leavings(ctx context.Context, a *app, service entropy.Service, j *entropy.Job, attempt int) ([]leaving, error) {
+func leavings(ctx context.Context, a *App, service entropy.Service, j *entropy.Job, attempt int) ([]leaving, error) {
 	if j.Array == nil {
 		l, err := leavingOf(j, attempt)
 		if err == nil && l.attempt != 0 && attempt == 0 {
-			a.notef("job %s is %s; these are the files of its attempt %d", j.ID, j.State, l.attempt)
+			a.Notef("job %s is %s; these are the files of its attempt %d", j.ID, j.State, l.attempt)
 		}
 		return []leaving{l}, err
 	}
@@ -103,7 +103,7 @@ func leavings(ctx context.Context, a *app, service entropy.Service, j *entropy.J
 		}
 	}
 	if failed > 0 && attempt == 0 {
-		a.notef("of %d members %d did not succeed; of those these are the files of an attempt", len(members), failed)
+		a.Notef("of %d members %d did not succeed; of those these are the files of an attempt", len(members), failed)
 	}
 	return list, nil
 }
@@ -128,12 +128,12 @@ func arrayMembers(ctx context.Context, service entropy.Service, array entropy.Jo
 	return members, nil
 }
 
-func listArtifacts(ctx context.Context, a *app, arg string, attempt int) error {
+func listArtifacts(ctx context.Context, a *App, arg string, attempt int) error {
 	id, err := jobID(arg)
 	if err != nil {
 		return err
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -152,20 +152,20 @@ func listArtifacts(ctx context.Context, a *app, arg string, attempt int) error {
 			files = append(files, f)
 		}
 	}
-	return list(a, files, artifactTable)
+	return List(a, files, artifactTable)
 }
 
-func artifactTable(artifacts []entropy.Artifact) *table {
-	t := new(table)
-	t.row("SHA256", "SIZE", "NAME")
+func artifactTable(artifacts []entropy.Artifact) *Table {
+	t := new(Table)
+	t.Row("SHA256", "SIZE", "NAME")
 	for _, f := range artifacts {
-		t.row(f.SHA256, size(f.Size), f.Name)
+		t.Row(f.SHA256, Size(f.Size), f.Name)
 	}
 	return t
 }
 
-func getArtifacts(ctx context.Context, a *app, dir string, args []string, attempt int) error {
-	service, err := a.connect()
+func getArtifacts(ctx context.Context, a *App, dir string, args []string, attempt int) error {
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -191,18 +191,18 @@ func getArtifacts(ctx context.Context, a *app, dir string, args []string, attemp
 	}
 	all = slices.DeleteFunc(all, func(l leaving) bool { return len(l.files) == 0 })
 	if len(all) == 0 {
-		a.notef("job %s left no artifacts", jobs[0].ID)
+		a.Notef("job %s left no artifacts", jobs[0].ID)
 		return nil
 	}
 	return fetch(ctx, a, service, dir, all)
 }
 
 // drawLeft lists the files of attempts that did not succeed.
-func drawLeft(a *app, attempts []entropy.Attempt) error {
+func drawLeft(a *App, attempts []entropy.Attempt) error {
 	for i := range attempts {
 		if t := &attempts[i]; len(t.Artifacts) > 0 {
-			a.printf("\nFiles of attempt %d, which did not succeed:\n", t.Number)
-			if err := artifactTable(t.Artifacts).write(a.stdout); err != nil {
+			a.Printf("\nFiles of attempt %d, which did not succeed:\n", t.Number)
+			if err := artifactTable(t.Artifacts).Write(a.Stdout); err != nil {
 				return err
 			}
 		}

@@ -33,7 +33,7 @@ start one with --data DIR. Workers go along with it and keep the jobs that it kn
 what was submitted or ended after the backup is not in it, so that such jobs are missing,
 or run again. Who follows the events is told to read them again.`
 
-func backupCommand(a *app) *cobra.Command {
+func backupCommand(a *App) *cobra.Command {
 	var data, to string
 	var keep int
 	c := &cobra.Command{
@@ -42,59 +42,59 @@ func backupCommand(a *app) *cobra.Command {
 		Long:  backupLong,
 		Example: `  entropy backup --to /mnt/nas/entropy
   entropy backup --data /var/lib/entropy --to s3://lab-backups/entropy --keep 30`,
-		Args: argument(0, 0, ""),
+		Args: Argument(0, 0, ""),
 	}
-	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of the control plane (default: as for entropy control)")
-	hideDefault(c.Flags(), "data")
+	DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as for entropy control)")
+	HideDefault(c.Flags(), "data")
 	c.Flags().StringVar(&to, "to", "", "`PLACE` of the backups: a directory, or s3://BUCKET/PREFIX (default: where the last one went)")
 	c.Flags().IntVar(&keep, "keep", 0, "how many backups to keep there; older ones are removed (default: all)")
 	c.AddCommand(backupListCommand(a))
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if to == "" {
 			last, err := fabric.LastBackup(data)
 			if err != nil || last == nil {
-				return usagef("it is not said where the backup goes").WithHint("name the place with --to, a directory on another disk or s3://BUCKET/PREFIX")
+				return Usagef("it is not said where the backup goes").WithHint("name the place with --to, a directory on another disk or s3://BUCKET/PREFIX")
 			}
 			to = last.Place
 		}
 		if keep < 0 {
-			return usagef("--keep is %d", keep).WithHint("1 is the least; leave it out to keep all")
+			return Usagef("--keep is %d", keep).WithHint("1 is the least; leave it out to keep all")
 		}
-		p := a.newProgress(0, 0)
-		r, err := fabric.Backup(ctx, data, to, keep, a.version, func(n int64) { p.add(0, n) })
-		p.clear()
+		p := a.NewProgress(0, 0)
+		r, err := fabric.Backup(ctx, data, to, keep, a.Version, func(n int64) { p.Add(0, n) })
+		p.Clear()
 		if err != nil {
 			return err
 		}
-		return a.one(r, func() error {
-			a.printf("%s has backup %s, of %s up to position %s: %d files, %s, of which %s were new; it took %s\n",
-				r.Place, r.Name, r.ClusterID, r.Position, r.Files, size(r.Bytes), size(r.Stored), r.Took.D().Round(time.Millisecond))
+		return a.One(r, func() error {
+			a.Printf("%s has backup %s, of %s up to position %s: %d files, %s, of which %s were new; it took %s\n",
+				r.Place, r.Name, r.ClusterID, r.Position, r.Files, Size(r.Bytes), Size(r.Stored), r.Took.D().Round(time.Millisecond))
 			if r.Removed > 0 {
-				a.printf("older backups removed: %d\n", r.Removed)
+				a.Printf("older backups removed: %d\n", r.Removed)
 			}
 			return nil
 		})
 	})
 }
 
-func backupListCommand(a *app) *cobra.Command {
+func backupListCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "ls PLACE",
 		Short:   "List the backups of a place",
 		Example: "  entropy backup ls /mnt/nas/entropy",
-		Args:    argument(1, 1, "PLACE"),
+		Args:    Argument(1, 1, "PLACE"),
 	}
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		all, err := backup.List(ctx, args[0])
 		if err != nil {
 			return err
 		}
-		return list(a, all, func(all []backup.Info) *table {
-			t := new(table)
-			t.row("NAME", "MADE", "POSITION", "HOST", "VERSION")
+		return List(a, all, func(all []backup.Info) *Table {
+			t := new(Table)
+			t.Row("NAME", "MADE", "POSITION", "HOST", "VERSION")
 			for i := range all {
 				b := &all[i]
-				t.row(b.Name, age(&b.At, a.now())+" ago", b.Position, b.Host, b.Version)
+				t.Row(b.Name, Age(&b.At, a.Now())+" ago", b.Position, b.Host, b.Version)
 			}
 			return t
 		})
@@ -108,7 +108,7 @@ type restoration struct {
 	GoesOnAt string `json:"goes_on_at"`
 }
 
-func restoreCommand(a *app) *cobra.Command {
+func restoreCommand(a *App) *cobra.Command {
 	var data, at string
 	c := &cobra.Command{
 		Use:   "restore PLACE",
@@ -116,20 +116,20 @@ func restoreCommand(a *app) *cobra.Command {
 		Long:  restoreLong,
 		Example: `  entropy restore /mnt/nas/entropy --data /var/lib/entropy-restored
   entropy restore s3://lab-backups/entropy --at 20270104T020000Z --data /srv/entropy`,
-		Args: argument(1, 1, "PLACE"),
+		Args: Argument(1, 1, "PLACE"),
 	}
-	dataVar(c.Flags(), &data, "", "new or empty `DIR` for the restored control plane")
+	DataVar(c.Flags(), &data, "", "new or empty `DIR` for the restored control plane")
 	c.Flags().StringVar(&at, "at", "", "`NAME` of the backup, as entropy backup ls shows it (default: the newest)")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if data == "" {
-			return usagef("it is not said where to restore to").WithHint("name a new directory with --data")
+			return Usagef("it is not said where to restore to").WithHint("name a new directory with --data")
 		}
 		info, pos, err := fabric.Restore(ctx, args[0], at, data)
 		if err != nil {
 			return err
 		}
-		return a.one(restoration{info, data, pos.String()}, func() error {
-			_, err := fmt.Fprintf(a.stdout, "%s has what was there at %s, up to position %s, and was checked.\nStart its control plane: entropy control --data %s\n",
+		return a.One(restoration{info, data, pos.String()}, func() error {
+			_, err := fmt.Fprintf(a.Stdout, "%s has what was there at %s, up to position %s, and was checked.\nStart its control plane: entropy control --data %s\n",
 				data, info.At.Format(time.RFC3339), info.Position, data)
 			return err
 		})

@@ -32,7 +32,7 @@ func (f *selectFlags) given() (given bool, err error) {
 	if f.filter.States, err = jobStates(f.states); err != nil {
 		return false, err
 	}
-	if f.filter.Labels, err = keyValues("label", f.labels); err != nil {
+	if f.filter.Labels, err = KeyValues("label", f.labels); err != nil {
 		return false, err
 	}
 	if f.array != "" {
@@ -46,21 +46,21 @@ func (f *selectFlags) given() (given bool, err error) {
 
 // changeCommand finishes a command that does one thing to jobs that are named by
 // ID, or selected by flags.
-func changeCommand(a *app, c *cobra.Command, r *entropy.BulkRequest, named func(ctx context.Context, args []string) error) *cobra.Command {
+func changeCommand(a *App, c *cobra.Command, r *entropy.BulkRequest, named func(ctx context.Context, args []string) error) *cobra.Command {
 	var f selectFlags
 	f.register(c)
 	c.Args = cobra.ArbitraryArgs
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		selected, err := f.given()
 		switch {
 		case err != nil:
 			return err
 		case selected && len(args) > 0:
-			return usagef("job IDs and flags that select jobs exclude each other")
+			return Usagef("job IDs and flags that select jobs exclude each other")
 		case !selected && len(args) == 0:
-			return usageError{err: usagef("a job ID is missing").WithHint("name jobs, or select them as with --queue night --yes"), command: c}
+			return UsageError{Err: Usagef("a job ID is missing").WithHint("name jobs, or select them as with --queue night --yes"), Command: c}
 		case f.yes && !selected:
-			return usagef("--yes is for jobs that are selected by flags")
+			return Usagef("--yes is for jobs that are selected by flags")
 		case selected:
 			r.Filter = f.filter
 			return bulk(ctx, a, r, f.yes)
@@ -71,12 +71,12 @@ func changeCommand(a *app, c *cobra.Command, r *entropy.BulkRequest, named func(
 
 // bulk carries out a request page by page. Each page is repeated over an outage;
 // its operation ID makes that harmless. The first error decides the exit code.
-func bulk(ctx context.Context, a *app, r *entropy.BulkRequest, do bool) error {
-	service, err := a.connect()
+func bulk(ctx context.Context, a *App, r *entropy.BulkRequest, do bool) error {
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	p := a.newPatience(sendPatience)
+	p := a.NewPatience(SendPatience)
 	r.Operation.ID = entropy.NewID()
 	if !do {
 		return countSelected(ctx, a, service, p, r)
@@ -85,7 +85,7 @@ func bulk(ctx context.Context, a *app, r *entropy.BulkRequest, do bool) error {
 	total, failed := 0, 0
 	for more := true; more; more = r.Filter.Cursor != "" {
 		var reply entropy.BulkReply
-		err := p.do(ctx, func() (err error) {
+		err := p.Do(ctx, func() (err error) {
 			reply, err = service.Bulk(ctx, *r)
 			return err
 		})
@@ -94,7 +94,7 @@ func bulk(ctx context.Context, a *app, r *entropy.BulkRequest, do bool) error {
 		}
 		if unmade := int(reply.Matched) - len(reply.Items); unmade > 0 && len(r.IDs) == 0 {
 			total += unmade
-			a.notef("this includes %d members of large arrays that are not made yet; they are not listed", unmade)
+			a.Notef("this includes %d members of large arrays that are not made yet; they are not listed", unmade)
 		}
 		for i := range reply.Items {
 			total++
@@ -111,43 +111,43 @@ func bulk(ctx context.Context, a *app, r *entropy.BulkRequest, do bool) error {
 		r.Filter.Cursor = reply.Next
 	}
 	if failed > 1 {
-		a.notef("%d of %d jobs refused; the first:", failed, total)
+		a.Notef("%d of %d jobs refused; the first:", failed, total)
 	}
 	if total == 0 {
-		a.notef("no job is selected")
+		a.Notef("no job is selected")
 	}
 	return first
 }
 
-func countSelected(ctx context.Context, a *app, service entropy.Service, p *patience, r *entropy.BulkRequest) error {
+func countSelected(ctx context.Context, a *App, service entropy.Service, p *Patience, r *entropy.BulkRequest) error {
 	r.DryRun = true
 	var reply entropy.BulkReply
-	err := p.do(ctx, func() (err error) {
+	err := p.Do(ctx, func() (err error) {
 		reply, err = service.Bulk(ctx, *r)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return a.one(reply, func() error {
+	return a.One(reply, func() error {
 		if reply.Matched > 0 {
-			a.notef("nothing is done yet: repeat it with --yes to %s them", r.Verb)
+			a.Notef("nothing is done yet: repeat it with --yes to %s them", r.Verb)
 		}
-		return a.printf("%d jobs are selected\n", reply.Matched)
+		return a.Printf("%d jobs are selected\n", reply.Matched)
 	})
 }
 
 // sayItem writes the outcome for one job; one that was refused goes to stderr.
-func sayItem(a *app, verb entropy.Verb, it *entropy.BulkItem) error {
-	if a.global.output != outputText {
-		return a.writeLine(it)
+func sayItem(a *App, verb entropy.Verb, it *entropy.BulkItem) error {
+	if a.Global.Output != OutputText {
+		return a.WriteLine(it)
 	}
 	switch {
 	case it.Error != nil:
-		a.notef("%s: %s", it.ID, printable(it.Error.Message))
+		a.Notef("%s: %s", it.ID, Printable(it.Error.Message))
 		return nil
 	case verb == entropy.VerbRetry:
-		return a.printf("%s\n", it.New)
+		return a.Printf("%s\n", it.New)
 	}
-	return a.printf("%s  %s\n", it.ID, it.State)
+	return a.Printf("%s  %s\n", it.ID, it.State)
 }

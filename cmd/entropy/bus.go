@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus"
 )
 
-func busCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "bus", Short: "Set up a NATS server of your own"}, busPermissionsCommand(a))
+func busCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "bus", Short: "Set up a NATS server of your own"}, busPermissionsCommand(a))
 }
 
 const busPermissionsLong = `Print the accounts of a NATS server's configuration: they allow everybody on it what
@@ -23,7 +23,7 @@ without any, they are those who have a token for the bus.
 Passwords are variables, as in $PASSWORD_KARMA: set them in the configuration, or in
 the server's environment. The control plane is the user "control".`
 
-func busPermissionsCommand(a *app) *cobra.Command {
+func busPermissionsCommand(a *App) *cobra.Command {
 	var sources []string
 	c := &cobra.Command{
 		Use:   "permissions [ROLE:NAME[:COMMAND,...]]...",
@@ -34,7 +34,7 @@ func busPermissionsCommand(a *app) *cobra.Command {
 		Args: cobra.ArbitraryArgs,
 	}
 	c.Flags().StringSliceVar(&sources, "nats-source", nil, "as for entropy control: sources may publish events on events.normalized.`TOKEN`.>; repeatable")
-	return a.command(c, func(ctx context.Context, args []string) (err error) {
+	return a.Command(c, func(ctx context.Context, args []string) (err error) {
 		var specs []entropy.TokenSpec
 		if len(args) > 0 {
 			specs, err = busUsers(args)
@@ -48,7 +48,7 @@ func busPermissionsCommand(a *app) *cobra.Command {
 		for i, s := range specs {
 			users[i] = bus.Credential{Name: s.Name, Role: bus.Role(s.Role), Commands: s.Commands}
 		}
-		return a.printf("%s", bus.ServerConfig(users, sources...))
+		return a.Printf("%s", bus.ServerConfig(users, sources...))
 	})
 }
 
@@ -61,13 +61,13 @@ func busUsers(args []string) (specs []entropy.TokenSpec, err error) {
 			s.Commands = strings.Split(part[2], ",")
 		}
 		if !s.Role.OnBus() || s.Name == "" {
-			return nil, usagef("%q is no user of the bus", arg).WithHint("write ROLE:NAME, as in producer:karma; the role is producer, viewer, executor or source")
+			return nil, Usagef("%q is no user of the bus", arg).WithHint("write ROLE:NAME, as in producer:karma; the role is producer, viewer, executor or source")
 		}
 		if err := s.Validate(); err != nil {
 			return nil, err
 		}
 		if slices.ContainsFunc(specs, func(o entropy.TokenSpec) bool { return o.Name == s.Name }) {
-			return nil, usagef("%s is given twice", s.Name).WithHint("each user has a name of its own")
+			return nil, Usagef("%s is given twice", s.Name).WithHint("each user has a name of its own")
 		}
 		specs = append(specs, s)
 	}
@@ -75,8 +75,8 @@ func busUsers(args []string) (specs []entropy.TokenSpec, err error) {
 }
 
 // usersOfBus returns those who have a token for the bus.
-func usersOfBus(ctx context.Context, a *app) (specs []entropy.TokenSpec, err error) {
-	service, err := a.connect()
+func usersOfBus(ctx context.Context, a *App) (specs []entropy.TokenSpec, err error) {
+	service, err := a.Connect()
 	if err != nil {
 		return nil, err
 	}

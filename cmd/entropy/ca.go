@@ -24,8 +24,8 @@ type authorityInfo struct {
 	NotAfter  time.Time `json:"not_after"`
 }
 
-func caCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "ca", Short: "See and rotate the cluster's certificate authority, and have certificates issued"},
+func caCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "ca", Short: "See and rotate the cluster's certificate authority, and have certificates issued"},
 		caShowCommand(a), caRotateCommand(a), caIssueCommand(a))
 }
 
@@ -33,12 +33,12 @@ const caShowLong = `Show the authority of the control plane on this host: the cl
 its pin, which every token made by the control plane carries. Where a client
 has a token without a pin, give it the file by --ca-file or ENTROPY_CA_FILE.`
 
-func caShowCommand(a *app) *cobra.Command {
+func caShowCommand(a *App) *cobra.Command {
 	var data string
-	c := &cobra.Command{Use: "show", Short: "Show the authority's pin and validity", Long: caShowLong, Args: argument(0, 0, "")}
-	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of the control plane (default: as entropy control)")
-	hideDefault(c.Flags(), "data")
-	return a.command(c, func(context.Context, []string) error {
+	c := &cobra.Command{Use: "show", Short: "Show the authority's pin and validity", Long: caShowLong, Args: Argument(0, 0, "")}
+	DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as entropy control)")
+	HideDefault(c.Flags(), "data")
+	return a.Command(c, func(context.Context, []string) error {
 		path := filepath.Join(data, identity.CACertFile)
 		b, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -52,13 +52,13 @@ func caShowCommand(a *app) *cobra.Command {
 			return err
 		}
 		info := authorityInfo{File: path, ClusterID: cert.Subject.SerialNumber, Pin: identity.PinOf(cert), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter}
-		return a.one(info, func() error {
-			t := new(table)
-			t.row("file", info.File)
-			t.row("cluster", info.ClusterID)
-			t.row("pin", info.Pin)
-			t.row("valid", info.NotBefore.UTC().Format(time.DateOnly)+" to "+info.NotAfter.UTC().Format(time.DateOnly))
-			return t.write(a.stdout)
+		return a.One(info, func() error {
+			t := new(Table)
+			t.Row("file", info.File)
+			t.Row("cluster", info.ClusterID)
+			t.Row("pin", info.Pin)
+			t.Row("valid", info.NotBefore.UTC().Format(time.DateOnly)+" to "+info.NotAfter.UTC().Format(time.DateOnly))
+			return t.Write(a.Stdout)
 		})
 	})
 }
@@ -71,18 +71,18 @@ spool and the files of its jobs stay.
 It is the cure for a disk that was cloned together with its worker, and the way
 to move a worker to another cluster. Stop the worker first.`
 
-func resetIdentityCommand(a *app) *cobra.Command {
+func resetIdentityCommand(a *App) *cobra.Command {
 	var data string
 	c := &cobra.Command{
 		Use:     "reset-identity",
 		Short:   "Make a worker's data directory forget its cluster and its key",
 		Long:    resetIdentityLong,
 		Example: "  entropy worker reset-identity --data /var/lib/entropy/worker",
-		Args:    argument(0, 0, ""),
+		Args:    Argument(0, 0, ""),
 	}
-	dataVar(c.Flags(), &data, filepath.Join(a.dataDir(), "worker"), "data `DIR` of the worker (default: as entropy worker)")
-	hideDefault(c.Flags(), "data")
-	return a.command(c, func(context.Context, []string) error {
+	DataVar(c.Flags(), &data, filepath.Join(a.DataDir(), "worker"), "data `DIR` of the worker (default: as entropy worker)")
+	HideDefault(c.Flags(), "data")
+	return a.Command(c, func(context.Context, []string) error {
 		if _, err := os.Stat(data); err != nil {
 			return entropy.Errorf(entropy.CodeNotFound, "there is no worker's directory %s", data).WithHint("name it with --data")
 		}
@@ -91,8 +91,8 @@ func resetIdentityCommand(a *app) *cobra.Command {
 			return err
 		}
 		if len(removed) == 0 {
-			return a.printf("%s holds no identity; nothing was changed\n", data)
+			return a.Printf("%s holds no identity; nothing was changed\n", data)
 		}
-		return a.printf("removed %s from %s; start the worker again with a join token and a --name of its own\n", strings.Join(removed, ", "), data)
+		return a.Printf("removed %s from %s; start the worker again with a join token and a --name of its own\n", strings.Join(removed, ", "), data)
 	})
 }

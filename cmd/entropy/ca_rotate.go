@@ -33,17 +33,17 @@ long that was: the old authority has signed the new one. Who had read ca.key can
 deceive those who know the old authority alone: after a theft give people new tokens
 (entropy token rotate), and see who has not heard (entropy ca rotate).`
 
-func caRotateCommand(a *app) *cobra.Command {
+func caRotateCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:       "rotate [start | finish]",
 		Short:     "Replace the authority by which the control plane proves itself",
 		Long:      caRotateLong,
 		Example:   "  entropy ca rotate start\n  entropy ca rotate finish",
-		Args:      argument(0, 1, "start or finish"),
+		Args:      Argument(0, 1, "start or finish"),
 		ValidArgs: []string{string(entropy.AuthorityStart), string(entropy.AuthorityFinish)},
 	}
-	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -63,26 +63,26 @@ func caRotateCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(state, func() error { return printAuthority(a, state) })
+		return a.One(state, func() error { return printAuthority(a, state) })
 	})
 }
 
-func printAuthority(a *app, s entropy.AuthorityState) error {
-	t := new(table)
-	t.row("in force", s.Pin)
-	t.row("until", s.NotAfter.UTC().Format(time.DateOnly))
+func printAuthority(a *App, s entropy.AuthorityState) error {
+	t := new(Table)
+	t.Row("in force", s.Pin)
+	t.Row("until", s.NotAfter.UTC().Format(time.DateOnly))
 	if s.Next != "" {
-		t.row("next", s.Next)
-		t.row("started", s.StartedAt.Local().Format("2006-01-02 15:04")+" by "+printable(s.StartedBy))
+		t.Row("next", s.Next)
+		t.Row("started", s.StartedAt.Local().Format("2006-01-02 15:04")+" by "+Printable(s.StartedBy))
 	} else if s.FinishedAt != nil {
-		t.row("rotated", s.FinishedAt.Local().Format("2006-01-02 15:04")+" by "+printable(s.FinishedBy))
+		t.Row("rotated", s.FinishedAt.Local().Format("2006-01-02 15:04")+" by "+Printable(s.FinishedBy))
 	}
 	if len(s.Waiting) > 0 {
-		t.row("not told yet", workerNames(s.Waiting))
+		t.Row("not told yet", workerNames(s.Waiting))
 	}
-	err := t.write(a.stdout)
+	err := t.Write(a.Stdout)
 	if s.Next != "" {
-		err = errors.Join(err, a.printf("replace copies of ca.pem, then: entropy ca rotate finish\n"))
+		err = errors.Join(err, a.Printf("replace copies of ca.pem, then: entropy ca rotate finish\n"))
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func examineAuthority(ctx context.Context, service entropy.Service, now time.Tim
 	case err != nil:
 		return []finding{failure(subject, err)}
 	case s.Next != "":
-		return []finding{{subject, levelWarn, fmt.Sprintf("a rotation that %s began %s ago is not finished; %d live workers have not heard of it", s.StartedBy, age(s.StartedAt, now), len(s.Waiting)),
+		return []finding{{subject, levelWarn, fmt.Sprintf("a rotation that %s began %s ago is not finished; %d live workers have not heard of it", s.StartedBy, Age(s.StartedAt, now), len(s.Waiting)),
 			"replace copies of ca.pem, then: entropy ca rotate finish"}}
 	case s.NotAfter.Sub(now) < authorityEnds:
 		return []finding{{subject, levelWarn, "it ends at " + s.NotAfter.UTC().Format(time.DateOnly), "entropy ca rotate start"}}

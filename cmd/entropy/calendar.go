@@ -30,7 +30,7 @@ func readCalendar(r io.Reader, m entropy.EntropyMute) (all []entropy.EntropyMute
 				e.Until = e.From.AddDate(0, 0, 1)
 			}
 			if err := e.Validate(); err != nil {
-				return nil, usagef("the event %q of the calendar: %v", e.Reason, entropy.AsError(err).Message)
+				return nil, Usagef("the event %q of the calendar: %v", e.Reason, entropy.AsError(err).Message)
 			}
 			all, e = append(all, e.EntropyMute), nil
 		default:
@@ -40,7 +40,7 @@ func readCalendar(r io.Reader, m entropy.EntropyMute) (all []entropy.EntropyMute
 		}
 	}
 	if len(all) == 0 {
-		return nil, usagef("the calendar holds no event").WithHint("it is a file in iCalendar, with BEGIN:VEVENT and DTSTART")
+		return nil, Usagef("the calendar holds no event").WithHint("it is a file in iCalendar, with BEGIN:VEVENT and DTSTART")
 	}
 	return all, nil
 }
@@ -65,7 +65,7 @@ func (e *calendarEvent) property(name, params, value string) (err error) {
 	case "RRULE":
 		e.Repeat = map[string]string{"FREQ=WEEKLY": entropy.MuteWeekly, "FREQ=YEARLY": entropy.MuteYearly}[strings.ToUpper(value)]
 		if e.Repeat == "" {
-			return usagef("the calendar repeats an event by %q", value).WithHint("FREQ=WEEKLY and FREQ=YEARLY are understood; write others as events of their own")
+			return Usagef("the calendar repeats an event by %q", value).WithHint("FREQ=WEEKLY and FREQ=YEARLY are understood; write others as events of their own")
 		}
 	}
 	return err
@@ -92,7 +92,7 @@ func calendarTime(params, value string) (at time.Time, day bool, err error) {
 	for _, p := range strings.Split(params, ";") {
 		if name, ok := strings.CutPrefix(p, "TZID="); ok {
 			if zone, err = time.LoadLocation(strings.Trim(name, `"`)); err != nil {
-				return at, false, usagef("the calendar names the time zone %q, which is not known here", name)
+				return at, false, Usagef("the calendar names the time zone %q, which is not known here", name)
 			}
 		}
 	}
@@ -101,5 +101,5 @@ func calendarTime(params, value string) (at time.Time, day bool, err error) {
 			return at, whole, nil
 		}
 	}
-	return at, false, usagef("the calendar has the time %q", value).WithHint("it is written as 20261225 or 20261225T100000Z")
+	return at, false, Usagef("the calendar has the time %q", value).WithHint("it is written as 20261225 or 20261225T100000Z")
 }

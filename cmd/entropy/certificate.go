@@ -24,7 +24,7 @@ not Entropy's: curl, clients of NATS, a browser.
 Run again, it has the next certificate issued for the same key. For a browser:
 openssl pkcs12 -export -inkey client.key -in client.pem -out client.p12`
 
-func caIssueCommand(a *app) *cobra.Command {
+func caIssueCommand(a *App) *cobra.Command {
 	var out string
 	var ttl time.Duration
 	c := &cobra.Command{
@@ -33,12 +33,12 @@ func caIssueCommand(a *app) *cobra.Command {
 		Long:  caIssueLong,
 		Example: `  entropy ca issue --token-file robot.token --out /etc/robot
   curl --cert client.pem --key client.key --cacert ca.pem -H "Authorization: Bearer $TOKEN" https://lab1:7600/v1/status`,
-		Args: argument(0, 0, ""),
+		Args: Argument(0, 0, ""),
 	}
 	c.Flags().StringVar(&out, "out", ".", "`DIR` for the files")
-	durationVar(c.Flags(), &ttl, "ttl", entropy.MaxCertificateLife, "how long the certificate is good for, at most 90d")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		conf, err := a.finder().Client()
+	DurationVar(c.Flags(), &ttl, "ttl", entropy.MaxCertificateLife, "how long the certificate is good for, at most 90d")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		conf, err := a.Finder().Client()
 		if err != nil {
 			return err
 		}
@@ -55,8 +55,8 @@ func caIssueCommand(a *app) *cobra.Command {
 		if err := os.WriteFile(filepath.Join(out, identity.CACertFile), []byte(issued.CA), 0o644); err != nil {
 			return err
 		}
-		return a.one(issued, func() error {
-			return a.printf("%s, %s and %s; good until %s\n", files.KeyFile, files.CertFile, filepath.Join(out, identity.CACertFile), issued.NotAfter.Local().Format("2006-01-02 15:04"))
+		return a.One(issued, func() error {
+			return a.Printf("%s, %s and %s; good until %s\n", files.KeyFile, files.CertFile, filepath.Join(out, identity.CACertFile), issued.NotAfter.Local().Format("2006-01-02 15:04"))
 		})
 	})
 }

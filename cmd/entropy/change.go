@@ -11,7 +11,7 @@ import (
 const cancelLong = `Cancel jobs. A queued job is canceled at once; a running one when its processes
 are confirmed gone or its lease has ended. Canceling a job twice is harmless.`
 
-func cancelCommand(a *app) *cobra.Command {
+func cancelCommand(a *App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbCancel}
 	c := &cobra.Command{
 		Use:     "cancel JOB… | - | --queue Q --yes",
@@ -33,7 +33,7 @@ func cancelCommand(a *app) *cobra.Command {
 const retryLong = `Submit a new job with the specification of one that has ended, and print the
 new job's ID. Of an array that is a new array of the members that did not succeed.`
 
-func retryCommand(a *app) *cobra.Command {
+func retryCommand(a *App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRetry}
 	c := &cobra.Command{
 		Use:     "retry JOB… | - | --queue Q --yes",
@@ -52,7 +52,7 @@ func retryCommand(a *app) *cobra.Command {
 }
 
 // retryDependents makes new jobs of some and of those that failed because of them.
-func retryDependents(ctx context.Context, a *app, r *entropy.BulkRequest, args []string) (err error) {
+func retryDependents(ctx context.Context, a *App, r *entropy.BulkRequest, args []string) (err error) {
 	if r.IDs, err = readIDs(a, args); err != nil || len(r.IDs) == 0 {
 		return err
 	}
@@ -64,36 +64,36 @@ type changer func(entropy.Service, context.Context, entropy.JobID, entropy.Opera
 // changeJobs asks for one thing for each of several jobs. Each has its own operation
 // ID, made before the first send, so that repeating a send is harmless. All jobs
 // are tried; the first error decides the exit code.
-func changeJobs(ctx context.Context, a *app, args []string, reason string, do changer, say func(*entropy.Job) string) error {
+func changeJobs(ctx context.Context, a *App, args []string, reason string, do changer, say func(*entropy.Job) string) error {
 	ids, err := readIDs(a, args)
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	p := a.newPatience(sendPatience)
+	p := a.NewPatience(SendPatience)
 	var first error
 	for _, id := range ids {
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
 		var j *entropy.Job
-		err := p.do(ctx, func() (err error) {
+		err := p.Do(ctx, func() (err error) {
 			j, err = do(service, ctx, id, op)
 			return err
 		})
 		if err == nil {
-			err = a.one(j, func() error { return a.printf("%s\n", say(j)) })
+			err = a.One(j, func() error { return a.Printf("%s\n", say(j)) })
 		}
 		switch {
 		case err == nil:
-		case ctx.Err() != nil || transient(err):
+		case ctx.Err() != nil || Transient(err):
 			return err // the rest would fare no better
 		case first == nil:
 			first = err
 		default:
-			message, _ := describe(err)
-			a.notef("%s", message)
+			message, _ := Describe(err)
+			a.Notef("%s", message)
 		}
 	}
 	return first

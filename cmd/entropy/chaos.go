@@ -38,16 +38,16 @@ only read.
 When the script is over and the jobs that it met have ended, what it cost is printed,
 beside what a study says of the same jobs, workers and outages.`
 
-func chaosCommand(a *app) *cobra.Command {
+func chaosCommand(a *App) *cobra.Command {
 	var nodes map[string]string
 	var really bool
 	var patience time.Duration
-	c := &cobra.Command{Use: "chaos FILE", Short: "Break nodes of this machine by a script, and heal them", Long: chaosLong, Args: argument(1, 1, "FILE"),
+	c := &cobra.Command{Use: "chaos FILE", Short: "Break nodes of this machine by a script, and heal them", Long: chaosLong, Args: Argument(1, 1, "FILE"),
 		Example: "  entropy chaos outages.csv --node lab-1=/var/lib/entropy/worker --break"}
 	c.Flags().StringToStringVar(&nodes, "node", nil, "the data directory of a node, as `NAME=DIR`; control is the control plane (repeatable)")
 	c.Flags().BoolVar(&really, "break", false, "do it")
-	durationVar(c.Flags(), &patience, "wait", 10*time.Minute, "how long to wait for the jobs afterwards")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	DurationVar(c.Flags(), &patience, "wait", 10*time.Minute, "how long to wait for the jobs afterwards")
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		script, err := readScriptOf(args[0])
 		if err != nil {
 			return err
@@ -60,12 +60,12 @@ func chaosCommand(a *app) *cobra.Command {
 		}
 		for _, o := range script {
 			if found[o.What] == nil && o.What != study.AllWorkers {
-				return usagef("the script names %s, whose data is not known", o.What).WithHint("say where it lies: --node %s=DIR", o.What)
+				return Usagef("the script names %s, whose data is not known", o.What).WithHint("say where it lies: --node %s=DIR", o.What)
 			}
-			a.notef("at %s for %s: %s %s", o.At, o.For, orKill(o.How), o.What)
+			a.Notef("at %s for %s: %s %s", o.At, o.For, orKill(o.How), o.What)
 		}
 		if !really {
-			return usagef("nothing was done").WithHint("with --break the nodes are broken as listed, and healed afterwards")
+			return Usagef("nothing was done").WithHint("with --break the nodes are broken as listed, and healed afterwards")
 		}
 		return chaos(ctx, a, script, found, patience)
 	})
@@ -76,7 +76,7 @@ func orKill(how string) string { return cmp.Or(how, study.Kill) }
 func readScriptOf(name string) ([]study.Outage, error) {
 	f, err := textfile.Open(name, textfile.Options{})
 	if err != nil {
-		return nil, usagef("%s", entropy.AsError(err).Message)
+		return nil, Usagef("%s", entropy.AsError(err).Message)
 	}
 	defer f.Close()
 	script, err := study.ReadOutages(f)
@@ -87,8 +87,8 @@ func readScriptOf(name string) ([]study.Outage, error) {
 }
 
 // chaos plays a script and says what it cost.
-func chaos(ctx context.Context, a *app, script []study.Outage, nodes map[string]*faults.Node, patience time.Duration) error {
-	service, err := a.connect()
+func chaos(ctx context.Context, a *App, script []study.Outage, nodes map[string]*faults.Node, patience time.Duration) error {
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -96,12 +96,12 @@ func chaos(ctx context.Context, a *app, script []study.Outage, nodes map[string]
 	if err != nil {
 		return err
 	}
-	begun := a.now()
+	begun := a.Now()
 	err = play(ctx, script, nodes)
 	if err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
-	a.notef("all is healed; waiting for the jobs")
+	a.Notef("all is healed; waiting for the jobs")
 	jobs, err := metJobs(ctx, a, service, begun, patience)
 	if err != nil {
 		return err
@@ -172,8 +172,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 }
 
 // metJobs waits until no job is queued or running, and returns those that ended since a time.
-func metJobs(ctx context.Context, a *app, service entropy.Service, since time.Time, patience time.Duration) ([]*entropy.Job, error) {
-	limit := a.now().Add(patience)
+func metJobs(ctx context.Context, a *App, service entropy.Service, since time.Time, patience time.Duration) ([]*entropy.Job, error) {
+	limit := a.Now().Add(patience)
 	for {
 		status, err := service.Status(ctx)
 		open := int64(0)
@@ -187,7 +187,7 @@ func metJobs(ctx context.Context, a *app, service entropy.Service, since time.Ti
 		if err == nil && open == 0 {
 			break
 		}
-		if a.now().After(limit) {
+		if a.Now().After(limit) {
 			return nil, entropy.Errorf(entropy.CodeUnavailable, "%d jobs have not ended within %s", open, patience).WithHint("entropy jobs shows them; a longer --wait waits for them")
 		}
 		if !pause(ctx, time.Second) {
@@ -203,9 +203,9 @@ type comparison struct {
 	Simulated map[string]float64 `json:"simulated"`
 }
 
-func compare(a *app, script []study.Outage, jobs []*entropy.Job, workers []entropy.WorkerInfo, begun time.Time) error {
+func compare(a *App, script []study.Outage, jobs []*entropy.Job, workers []entropy.WorkerInfo, begun time.Time) error {
 	if len(jobs) == 0 {
-		return a.printf("no job was there to be struck\n")
+		return a.Printf("no job was there to be struck\n")
 	}
 	from := begun
 	for _, j := range jobs {
@@ -223,13 +223,13 @@ func compare(a *app, script []study.Outage, jobs []*entropy.Job, workers []entro
 		return err
 	}
 	out := comparison{figuresOf(&lab), figuresOf(&sum)}
-	return a.one(out, func() error {
-		t := new(table)
-		t.row("", "THE LAB", "SIMULATED")
+	return a.One(out, func() error {
+		t := new(Table)
+		t.Row("", "THE LAB", "SIMULATED")
 		for _, name := range shownFigures {
-			t.row(strings.ReplaceAll(name, "_", " "), rounded(out.Lab[name]), rounded(out.Simulated[name]))
+			t.Row(strings.ReplaceAll(name, "_", " "), rounded(out.Lab[name]), rounded(out.Simulated[name]))
 		}
-		return t.write(a.stdout)
+		return t.Write(a.Stdout)
 	})
 }
 
@@ -245,4 +245,4 @@ func figuresOf(s *study.Summary) map[string]float64 {
 	return all
 }
 
-func rounded(x float64) string { return strings.TrimSuffix(strings.TrimRight(decimal(x, 2), "0"), ".") }
+func rounded(x float64) string { return strings.TrimSuffix(strings.TrimRight(Decimal(x, 2), "0"), ".") }

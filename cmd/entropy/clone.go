@@ -17,29 +17,29 @@ are given, and print its ID. What follows "--" replaces the command line. A flag
 that may be repeated replaces all values of the old job, but for --env, --secret,
 --label, --require and --resource, which change only the keys they name.`
 
-func cloneCommand(a *app) *cobra.Command {
+func cloneCommand(a *App) *cobra.Command {
 	var f submitFlags
 	c := &cobra.Command{Use: "clone JOB [flags] [-- ARGV…]", Short: "Submit a job like another, with changes", Long: cloneLong,
-		Example: "  entropy clone 0198c0de --gpus 2 --name bigger", Args: argument(1, -1, "a job ID")}
+		Example: "  entropy clone 0198c0de --gpus 2 --name bigger", Args: Argument(1, -1, "a job ID")}
 	f.register(c.Flags())
-	return a.command(c, func(ctx context.Context, args []string) error { return clone(ctx, a, c.Flags(), &f, args) })
+	return a.Command(c, func(ctx context.Context, args []string) error { return clone(ctx, a, c.Flags(), &f, args) })
 }
 
-func clone(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, args []string) error {
+func clone(ctx context.Context, a *App, given *pflag.FlagSet, f *submitFlags, args []string) error {
 	id, err := jobID(args[0])
 	if err != nil {
 		return err
 	}
 	if len(args) > 1 && given.ArgsLenAtDash() != 1 {
-		return usagef("%q is one argument too many", args[1]).WithHint("write -- before the new command line")
+		return Usagef("%q is one argument too many", args[1]).WithHint("write -- before the new command line")
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	p := a.newPatience(sendPatience)
+	p := a.NewPatience(SendPatience)
 	var old *entropy.Job
-	if err := p.do(ctx, func() (err error) {
+	if err := p.Do(ctx, func() (err error) {
 		old, err = service.Job(ctx, id)
 		return err
 	}); err != nil {
@@ -56,11 +56,11 @@ func clone(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, ar
 	if err != nil {
 		return err
 	}
-	return a.one(result, func() error { return a.printf("%s\n", result.ID) })
+	return a.One(result, func() error { return a.Printf("%s\n", result.ID) })
 }
 
 // changed returns a submission like an old job, changed by what is given.
-func changed(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, old *entropy.Job, argv []string) (entropy.Submission, inputFiles, error) {
+func changed(ctx context.Context, a *App, given *pflag.FlagSet, f *submitFlags, old *entropy.Job, argv []string) (entropy.Submission, inputFiles, error) {
 	command := old.Spec.Command
 	if len(argv) > 0 {
 		command = argv
@@ -70,7 +70,7 @@ func changed(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, 
 	if n := old.Spec.Nodes; n != nil && !given.Changed("nodes") { // the flags about members need it
 		f.graph.nodes.nodes = fmt.Sprintf("%d-%d", n.Fewest(), n.Most)
 	}
-	sub, err := f.submission(command, a.now())
+	sub, err := f.submission(command, a.Now())
 	if err == nil {
 		err = f.graph.apply(a, &sub)
 	}
@@ -78,7 +78,7 @@ func changed(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, 
 		return sub, nil, err
 	}
 	if old.Array != nil && sub.Array == nil {
-		return sub, nil, usagef("%s is an array", old.ID).WithHint("say of what: with --array or --each-line")
+		return sub, nil, Usagef("%s is an array", old.ID).WithHint("say of what: with --array or --each-line")
 	}
 	files, err := gatherInputs(ctx, f.input)
 	if err != nil {

@@ -64,19 +64,19 @@ func (files *inputFiles) shipCommand(ctx context.Context, spec *entropy.JobSpec,
 		case spec.Image != "" && (err != nil || !info.Mode().IsRegular()):
 			return nil // an argument of the image's own program
 		case errors.Is(err, fs.ErrNotExist):
-			return usagef("the command %s is neither here nor an input, and a job begins in a fresh directory", name).
+			return Usagef("the command %s is neither here nor an input, and a job begins in a fresh directory", name).
 				WithHint("correct it, or say where the workers have it: by its full path, or with --cwd DIR")
 		case err != nil:
-			return usagef("the command %s cannot be shipped: %v", name, err)
+			return Usagef("the command %s cannot be shipped: %v", name, err)
 		case !info.Mode().IsRegular():
-			return usagef("the command %s is no file", name).WithHint("name the program in it")
+			return Usagef("the command %s is no file", name).WithHint("name the program in it")
 		}
 		shipped, err := gatherInputs(ctx, []string{local})
 		if err != nil {
 			return err
 		}
 		if other := files.find(shipped[0].Path); other != nil {
-			return usagef("the command %s and the input %s would be one file, %s, to the job", name, other.local, other.Path).WithHint("rename one of them")
+			return Usagef("the command %s and the input %s would be one file, %s, to the job", name, other.local, other.Path).WithHint("rename one of them")
 		}
 		*files = append(*files, shipped...)
 		in = &(*files)[len(*files)-1]
@@ -107,8 +107,8 @@ func (files *inputFiles) checkScript(_ context.Context, spec *entropy.JobSpec, d
 		return nil // whatever the worker makes of it
 	}
 	if base := path.Base(name); files.find(base) != nil {
-		return usagef("the input %s is to the job %s, in its working directory", name, base).WithHint("write: %s %s", spec.Command[0], base)
+		return Usagef("the input %s is to the job %s, in its working directory", name, base).WithHint("write: %s %s", spec.Command[0], base)
 	}
-	return usagef("%s is not shipped, and a job begins in a fresh directory, so %s would not find it", name, spec.Command[0]).
+	return Usagef("%s is not shipped, and a job begins in a fresh directory, so %s would not find it", name, spec.Command[0]).
 		WithHint("ship it with --input %s; in a job file, inputs: [%s]", name, name)
 }

@@ -5,19 +5,19 @@ import (
 	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
-// finder finds the control plane and the credential: flags come first.
-func (a *app) finder() *connect.Finder {
-	return &connect.Finder{Env: a.env, Server: a.global.server, TokenFile: a.global.tokenFile, CAFile: a.global.caFile, Note: a.notef}
+// Finder finds the control plane and the credential: flags come first.
+func (a *App) Finder() *connect.Finder {
+	return &connect.Finder{Env: a.Env, Server: a.Global.Server, TokenFile: a.Global.TokenFile, CAFile: a.Global.CAFile, Note: a.Notef}
 }
 
-// dataDir returns the data directory that is used when none is named.
-func (a *app) dataDir() string { return a.finder().DataDir() }
+// DataDir returns the data directory that is used when none is named.
+func (a *App) DataDir() string { return a.Finder().DataDir() }
 
-// connect returns a client of the control plane.
-func (a *app) connect() (entropy.Service, error) {
-	conf, err := a.finder().Client()
+// Connect returns a client of the control plane.
+func (a *App) Connect() (entropy.Service, error) {
+	conf, err := a.Finder().Client()
 	if err != nil {
 		return nil, err
 	}
-	return a.dial(conf)
+	return a.Dial(conf)
 }

@@ -13,21 +13,21 @@ const dlqLong = `Dead letters are actions that failed for good, and messages tha
 understood. Nothing is done about them by itself: replay asks for the action again,
 under a new ID and with the old one as its cause; drop forgets it.`
 
-func dlqCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "dlq", Short: "See, replay and drop dead letters", Long: dlqLong},
+func dlqCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "dlq", Short: "See, replay and drop dead letters", Long: dlqLong},
 		dlqListCommand(a), dlqShowCommand(a), dlqReplayCommand(a), dlqDropCommand(a))
 }
 
-func dlqListCommand(a *app) *cobra.Command {
+func dlqListCommand(a *App) *cobra.Command {
 	var f entropy.DeadLetterFilter
-	c := &cobra.Command{Use: "ls", Short: "List dead letters", Args: argument(0, 0, "")}
+	c := &cobra.Command{Use: "ls", Short: "List dead letters", Args: Argument(0, 0, "")}
 	s := c.Flags()
 	s.BoolVar(&f.All, "all", false, "those too that were replayed or dropped")
 	s.StringVar(&f.Command, "command", "", "only those of this `COMMAND`")
 	s.IntVar(&f.Limit, "limit", 100, "at most this many, up to 1000")
 	s.StringVar(&f.Cursor, "cursor", "", "go on after the page that ended with this `CURSOR`")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -36,41 +36,41 @@ func dlqListCommand(a *app) *cobra.Command {
 			return err
 		}
 		if page.Next != "" {
-			a.notef("there are more: --cursor %s", printable(page.Next))
+			a.Notef("there are more: --cursor %s", Printable(page.Next))
 		}
-		noteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) {
+		NoteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) {
 			return s.DeadItems, "from outside, for the ledger: entropy ledger dead ls"
 		})
-		now := a.now()
-		return list(a, page.Letters, func(all []*entropy.DeadLetter) *table {
-			t := new(table)
-			t.row("ID", "COMMAND", "ENTITY", "REASON", "STATE", "AGE", "MESSAGE")
+		now := a.Now()
+		return List(a, page.Letters, func(all []*entropy.DeadLetter) *Table {
+			t := new(Table)
+			t.Row("ID", "COMMAND", "ENTITY", "REASON", "STATE", "AGE", "MESSAGE")
 			for _, d := range all {
-				t.row(d.ID, dash(d.Command+d.Subject), dash(d.Target), d.Reason, string(d.State), age(&d.At, now), shorten(printable(dash(d.Message)), 80))
+				t.Row(d.ID, Dash(d.Command+d.Subject), Dash(d.Target), d.Reason, string(d.State), Age(&d.At, now), Shorten(Printable(Dash(d.Message)), 80))
 			}
 			return t
 		})
 	})
 }
 
-// noteElsewhere says how many dead letters of another kind there are, and where.
-func noteElsewhere(ctx context.Context, a *app, service entropy.Service, look func(*entropy.Status) (n int64, where string)) {
+// NoteElsewhere says how many dead letters of another kind there are, and where.
+func NoteElsewhere(ctx context.Context, a *App, service entropy.Service, look func(*entropy.Status) (n int64, where string)) {
 	s, err := service.Status(ctx)
 	if err != nil {
 		return // it is by the way
 	}
 	if n, where := look(&s); n > 0 {
-		a.notef("elsewhere: %d %s", n, where)
+		a.Notef("elsewhere: %d %s", n, where)
 	}
 }
 
-func dlqShowCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "show ID", Short: "Show one dead letter, with its message", Args: argument(1, 1, "a dead letter's ID")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+func dlqShowCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Show one dead letter, with its message", Args: Argument(1, 1, "a dead letter's ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("dead letter", args[0]); err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -78,60 +78,60 @@ func dlqShowCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(d, func() error { return deadLetterTable(d).write(a.stdout) })
+		return a.One(d, func() error { return deadLetterTable(d).Write(a.Stdout) })
 	})
 }
 
-func deadLetterTable(d *entropy.DeadLetter) *table {
-	t := new(table)
-	t.row("ID", d.ID)
-	t.row("State", string(d.State))
-	t.row("Reason", d.Reason)
-	t.row("Message", dash(d.Message))
-	t.row("At", stamp(&d.At))
+func deadLetterTable(d *entropy.DeadLetter) *Table {
+	t := new(Table)
+	t.Row("ID", d.ID)
+	t.Row("State", string(d.State))
+	t.Row("Reason", d.Reason)
+	t.Row("Message", Dash(d.Message))
+	t.Row("At", Stamp(&d.At))
 	if d.Action != "" {
-		t.row("Command", d.Command)
-		t.row("Entity", dash(d.Target))
-		t.row("Tenant", dash(d.Tenant))
-		t.row("More", "entropy actions show "+string(d.Action))
+		t.Row("Command", d.Command)
+		t.Row("Entity", Dash(d.Target))
+		t.Row("Tenant", Dash(d.Tenant))
+		t.Row("More", "entropy actions show "+string(d.Action))
 	} else {
-		t.row("Subject", d.Subject)
-		t.row("Size", strconv.Itoa(d.Size)+" bytes")
-		t.row("Content", string(d.Raw))
+		t.Row("Subject", d.Subject)
+		t.Row("Size", strconv.Itoa(d.Size)+" bytes")
+		t.Row("Content", string(d.Raw))
 	}
 	if d.ClosedAt != nil {
-		t.row("Closed", stamp(d.ClosedAt)+" by "+dash(d.Principal))
+		t.Row("Closed", Stamp(d.ClosedAt)+" by "+Dash(d.Principal))
 	}
 	if d.Replay != "" {
-		t.row("Replay", string(d.Replay))
+		t.Row("Replay", string(d.Replay))
 	}
 	return t
 }
 
-func dlqReplayCommand(a *app) *cobra.Command {
+func dlqReplayCommand(a *App) *cobra.Command {
 	var result entropy.ActionResult
 	return dlqVerbCommand(a, "replay ID…", "Ask for actions again, and print the IDs of the new ones", &selected{verb: "replay",
 		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
 			result, err = service.ReplayDeadLetter(ctx, id, op)
 			return err
 		}, show: func() error {
-			return a.one(result, func() error { return a.printf("%s\n", result.Action.ID) })
+			return a.One(result, func() error { return a.Printf("%s\n", result.Action.ID) })
 		}})
 }
 
-func dlqDropCommand(a *app) *cobra.Command {
+func dlqDropCommand(a *App) *cobra.Command {
 	var d *entropy.DeadLetter
 	return dlqVerbCommand(a, "drop ID…", "Forget dead letters", &selected{verb: "drop",
 		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
 			d, err = service.DropDeadLetter(ctx, id, op)
 			return err
 		}, show: func() error {
-			return a.one(d, func() error { return a.printf("%s  %s\n", d.ID, d.State) })
+			return a.One(d, func() error { return a.Printf("%s  %s\n", d.ID, d.State) })
 		}})
 }
 
 // dlqVerbCommand makes a command that does something about dead letters, once each.
-func dlqVerbCommand(a *app, use, short string, s *selected) *cobra.Command {
+func dlqVerbCommand(a *App, use, short string, s *selected) *cobra.Command {
 	var f entropy.DeadLetterFilter
 	var all bool
 	s.what = "dead letter"

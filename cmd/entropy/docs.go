@@ -20,16 +20,16 @@ const docsHead = `# The command line
 //go:generate sh -c "go run . docs > ../../docs/CLI.md"
 
 // docsCommand writes docs/CLI.md from the commands themselves.
-func docsCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "docs", Short: "Write the reference of the command line", Hidden: true, Args: argument(0, 0, "")}
-	return a.command(c, func(context.Context, []string) error {
-		root := root((&app{stdout: io.Discard, stderr: io.Discard, env: func(string) string { return "" }, now: a.now}))
+func docsCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "docs", Short: "Write the reference of the command line", Hidden: true, Args: Argument(0, 0, "")}
+	return a.Command(c, func(context.Context, []string) error {
+		root := root((&App{Stdout: io.Discard, Stderr: io.Discard, Env: func(string) string { return "" }, Now: a.Now}))
 		root.InitDefaultHelpFlag()
 		var b strings.Builder
 		b.WriteString(docsHead)
 		b.WriteString("```text\n" + root.Long + "\n```\n\nFlags of every command:\n\n" + flagTable(root.PersistentFlags()))
 		writeCommands(&b, root)
-		_, err := io.WriteString(a.stdout, b.String())
+		_, err := io.WriteString(a.Stdout, b.String())
 		return err
 	})
 }

@@ -42,35 +42,35 @@ entropy net check looks further into the network, entropy verify into the journa
 
 Exit code 1: something failed.`
 
-func doctorCommand(a *app) *cobra.Command {
+func doctorCommand(a *App) *cobra.Command {
 	var data string
-	c := &cobra.Command{Use: "doctor", Short: "Say what is well, what is not, and what to do about it", Long: doctorLong, Args: argument(0, 0, "")}
-	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of a control plane on this host (default: as for entropy control)")
-	hideDefault(c.Flags(), "data")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		all := []finding{{"program", levelOK, fmt.Sprintf("entropy %s (%s, %s/%s)", a.version, runtime.Version(), runtime.GOOS, runtime.GOARCH), ""}}
+	c := &cobra.Command{Use: "doctor", Short: "Say what is well, what is not, and what to do about it", Long: doctorLong, Args: Argument(0, 0, "")}
+	DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of a control plane on this host (default: as for entropy control)")
+	HideDefault(c.Flags(), "data")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		all := []finding{{"program", levelOK, fmt.Sprintf("entropy %s (%s, %s/%s)", a.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH), ""}}
 		all = append(all, examineData(ctx, data)...)
 		all = append(all, examineJobs(data)...)
 		all = append(all, examineServer(ctx, a)...)
-		if err := list(a, all, findingsTable); err != nil {
+		if err := List(a, all, findingsTable); err != nil {
 			return err
 		}
 		for _, f := range all {
 			if f.Level == levelFail {
-				return outcome{code: exitError}
+				return Outcome{Code: ExitError}
 			}
 		}
 		return nil
 	})
 }
 
-func findingsTable(all []finding) *table {
-	t := new(table)
-	t.row("", "SUBJECT", "FINDING")
+func findingsTable(all []finding) *Table {
+	t := new(Table)
+	t.Row("", "SUBJECT", "FINDING")
 	for _, f := range all {
-		t.row(f.Level, f.Subject, printable(f.Finding))
+		t.Row(f.Level, f.Subject, Printable(f.Finding))
 		if f.Advice != "" {
-			t.row("", "", "-> "+printable(f.Advice))
+			t.Row("", "", "-> "+Printable(f.Advice))
 		}
 	}
 	return t
@@ -78,14 +78,14 @@ func findingsTable(all []finding) *table {
 
 // failure is the finding of an error, with its hint for advice.
 func failure(subject string, err error) finding {
-	message, hint := describe(err)
+	message, hint := Describe(err)
 	return finding{subject, levelFail, message, cmp.Or(hint, "entropy --help")}
 }
 
 // examineServer asks the control plane. What it cannot answer fails once.
-func examineServer(ctx context.Context, a *app) []finding {
+func examineServer(ctx context.Context, a *App) []finding {
 	const subject = "control plane"
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return []finding{failure(subject, err)}
 	}
@@ -93,18 +93,18 @@ func examineServer(ctx context.Context, a *app) []finding {
 	if err != nil {
 		return []finding{failure(subject, err)}
 	}
-	out := []finding{{subject, levelOK, fmt.Sprintf("answers; version %s, at %s, up for %s", dash(status.Version), entropy.Position{Epoch: status.Epoch, Seq: status.Seq}, age(&status.StartedAt, a.now())), ""}}
+	out := []finding{{subject, levelOK, fmt.Sprintf("answers; version %s, at %s, up for %s", Dash(status.Version), entropy.Position{Epoch: status.Epoch, Seq: status.Seq}, Age(&status.StartedAt, a.Now())), ""}}
 	out = append(out, examineStatus(&status)...)
 	workers, err := service.Workers(ctx)
 	if err != nil {
 		return append(out, failure("workers", err))
 	}
-	out = append(out, examineWorkers(workers), versionFinding(a.version, status.Version, workers))
+	out = append(out, examineWorkers(workers), versionFinding(a.Version, status.Version, workers))
 	out = append(out, examineAnalyzer(ctx, service)...)
-	out = append(out, examineAuthority(ctx, service, a.now())...)
-	asked := a.now()
-	if known, err := membersOf(ctx, service); err == nil {
-		out = append(out, warnings(checkClock(known.Now, asked, a.now().Sub(asked)))...)
+	out = append(out, examineAuthority(ctx, service, a.Now())...)
+	asked := a.Now()
+	if known, err := MembersOf(ctx, service); err == nil {
+		out = append(out, warnings(CheckClock(known.Now, asked, a.Now().Sub(asked)))...)
 	}
 	return out
 }
@@ -168,7 +168,7 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 			n["ready"]++
 		}
 	}
-	text := counts(n)
+	text := Counts(n)
 	switch {
 	case n["ready"] == 0:
 		return finding{"workers", levelWarn, "none takes work (" + text + ")", "entropy worker starts one; entropy workers says which are drained or in quarantine"}
@@ -180,10 +180,10 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 
 // versionFinding compares this program with the control plane and its workers.
 func versionFinding(ours, theirs string, workers []entropy.WorkerInfo) finding {
-	other := warnings(checkVersions(theirs, workers))
+	other := warnings(CheckVersions(theirs, workers))
 	switch {
 	case theirs != ours:
-		return finding{"versions", levelWarn, fmt.Sprintf("this program is %s, the control plane %s", ours, dash(theirs)), "install the newer of the two in both places"}
+		return finding{"versions", levelWarn, fmt.Sprintf("this program is %s, the control plane %s", ours, Dash(theirs)), "install the newer of the two in both places"}
 	case len(other) > 0:
 		return finding{"versions", levelWarn, fmt.Sprintf("%d workers run another version than the control plane", len(other)), "entropy net check names them"}
 	}
@@ -191,7 +191,7 @@ func versionFinding(ours, theirs string, workers []entropy.WorkerInfo) finding {
 }
 
 // warnings are the findings of network checks.
-func warnings(checks []check) (out []finding) {
+func warnings(checks []Check) (out []finding) {
 	for _, c := range checks {
 		level := levelOK
 		if !c.OK {

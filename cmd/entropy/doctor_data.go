@@ -56,7 +56,7 @@ func examineRoom(dir string) finding {
 }
 
 func roomFinding(dir string, free, total int64) finding {
-	text := fmt.Sprintf("%s of %s are free", size(free), size(total))
+	text := fmt.Sprintf("%s of %s are free", Size(free), Size(total))
 	advice := "free space on the file system of " + dir + "; du -xsh " + filepath.Join(dir, "*") + " says what takes it"
 	switch {
 	case free < roomFail:

@@ -10,7 +10,7 @@ import (
 )
 
 // width returns how many columns there are to draw in.
-func width(a *app) int {
+func width(a *App) int {
 	if n := terminalColumns(a); n > 0 {
 		return n
 	}
@@ -19,19 +19,20 @@ func width(a *app) int {
 
 // terminalColumns returns how many columns the terminal has: COLUMNS, else what it says; 0
 // where there is none.
-func terminalColumns(a *app) int {
-	if n, err := strconv.Atoi(a.env("COLUMNS")); err == nil && n > 0 {
-		return max(n, leastWidth)
+func terminalColumns(a *App) int {
+	if n, err := strconv.Atoi(a.Env("COLUMNS")); err == nil && n > 0 {
+		return max(n, LeastWidth)
 	}
-	if f, ok := terminal.Is(a.stdout); ok {
+	if f, ok := terminal.Is(a.Stdout); ok {
 		if _, cols, err := terminal.Size(f); err == nil && cols > 0 {
-			return max(cols, leastWidth)
+			return max(cols, LeastWidth)
 		}
 	}
 	return 0
 }
 
-const leastWidth = 20
+// LeastWidth is the narrowest terminal that commands draw for, in columns.
+const LeastWidth = 20
 
 // sparkline draws values between low and high as blocks of eight heights.
 func sparkline(values []float64, low, high float64) string {
@@ -48,8 +49,8 @@ func sparkline(values []float64, low, high float64) string {
 	return b.String()
 }
 
-// bar draws a share of a whole over n columns, to an eighth of one.
-func bar(share, whole float64, n int) string {
+// Bar draws a share of a whole over n columns, to an eighth of one.
+func Bar(share, whole float64, n int) string {
 	const eighths = "▏▎▍▌▋▊▉█"
 	if whole <= 0 || share <= 0 {
 		return ""
@@ -100,10 +101,10 @@ func ranges(all []entropy.EntropyRange) []entropy.EntropyRange {
 }
 
 // drawSeries draws a window beside what is normal, and says why.
-func drawSeries(a *app, s *entropy.EntropySeries) error {
+func drawSeries(a *App, s *entropy.EntropySeries) error {
 	var b strings.Builder
 	width := width(a)
-	fmt.Fprintf(&b, "%s  %s\n", printable(s.EntityID), printable(s.Step))
+	fmt.Fprintf(&b, "%s  %s\n", Printable(s.EntityID), Printable(s.Step))
 	state := "as usual"
 	switch {
 	case s.Open:
@@ -119,10 +120,10 @@ func drawSeries(a *app, s *entropy.EntropySeries) error {
 		fmt.Fprintf(&b, "entropy %.2f bits (normally %.2f), %.3f bits apart, p %.2g\n", s.Entropy, s.Normal, s.JSDBits, s.P)
 	}
 	for _, w := range s.Why {
-		fmt.Fprintf(&b, "  %s\n", printable(w))
+		fmt.Fprintf(&b, "  %s\n", Printable(w))
 	}
 	drawRest(&b, s, width)
-	return a.printf("%s", b.String())
+	return a.Printf("%s", b.String())
 }
 
 // drawHistogram draws the two distributions side by side, or where there is no room
@@ -145,8 +146,8 @@ func drawHistogram(b *strings.Builder, rows []entropy.EntropyRange, width int) {
 	n = min(n, 40)
 	fmt.Fprintf(b, "%*s  %-*s  %s\n", labelWidth, "", n+number, "normal", "now")
 	for _, r := range rows {
-		normal := bar(r.Normal, most, n)
-		fmt.Fprintf(b, "%*s %4.0f%% %s%s %4.0f%% %s\n", labelWidth, label(r), 100*r.Normal, normal, strings.Repeat(" ", n-len([]rune(normal))), 100*r.Now, bar(r.Now, most, n))
+		normal := Bar(r.Normal, most, n)
+		fmt.Fprintf(b, "%*s %4.0f%% %s%s %4.0f%% %s\n", labelWidth, label(r), 100*r.Normal, normal, strings.Repeat(" ", n-len([]rune(normal))), 100*r.Now, Bar(r.Now, most, n))
 	}
 }
 
@@ -155,7 +156,7 @@ func drawRest(b *strings.Builder, s *entropy.EntropySeries, width int) {
 	if len(s.Outcomes) > 0 {
 		var parts []string
 		for _, o := range s.Outcomes {
-			parts = append(parts, fmt.Sprintf("%s %.3g %% (now %.0f)", printable(o.Outcome), 100*o.Normal, o.Now))
+			parts = append(parts, fmt.Sprintf("%s %.3g %% (now %.0f)", Printable(o.Outcome), 100*o.Normal, o.Now))
 		}
 		fmt.Fprintf(b, "ends: %s\n", strings.Join(parts, ", "))
 	}
@@ -164,13 +165,13 @@ func drawRest(b *strings.Builder, s *entropy.EntropySeries, width int) {
 	drawOver(b, s, width)
 	drawWeek(b, s.Hours)
 	if len(s.Examples) > 0 {
-		fmt.Fprintf(b, "cases: %s\n", printable(strings.Join(s.Examples, ", ")))
+		fmt.Fprintf(b, "cases: %s\n", Printable(strings.Join(s.Examples, ", ")))
 	}
 	for i := range s.Found {
 		d := &s.Found[i]
 		state := "open"
 		if !d.Open {
-			state = "ended: " + dash(d.Ended)
+			state = "ended: " + Dash(d.Ended)
 		}
 		fmt.Fprintf(b, "%s  %s %s, %.1f bits, %s\n", d.At.UTC().Format("2006-01-02 15:04"), d.Channel, d.Direction, d.Bits, state)
 	}

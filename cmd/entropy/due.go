@@ -21,17 +21,17 @@ It is what the control plane has learned (in the zone of --analyzer-zone; --zone
 of the display) or, with --events, what a file of events in the envelope teaches, one
 JSON object a line ("-" is the standard input), of what belongs to no case.`
 
-func dueCommand(a *app) *cobra.Command {
+func dueCommand(a *App) *cobra.Command {
 	var events, zone, at string
-	c := &cobra.Command{Use: "due [ENTITY]", Short: "List when what recurs is due", Long: dueLong, Args: argument(0, 1, "the entity")}
+	c := &cobra.Command{Use: "due [ENTITY]", Short: "List when what recurs is due", Long: dueLong, Args: Argument(0, 1, "the entity")}
 	f := c.Flags()
 	f.StringVar(&events, "events", "", "learn from this `FILE`, JSON lines, without a control plane")
 	f.StringVar(&zone, "zone", "UTC", "time `ZONE` of the due times, as in Europe/Berlin")
 	f.StringVar(&at, "at", "", "as of this `TIME`, RFC 3339 (default: of the newest event)")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		location, err := time.LoadLocation(zone)
 		if err != nil {
-			return usagef("--zone is %q: %v", zone, err).WithHint("write it as in Europe/Berlin")
+			return Usagef("--zone is %q: %v", zone, err).WithHint("write it as in Europe/Berlin")
 		}
 		entity := ""
 		if len(args) > 0 {
@@ -42,17 +42,17 @@ func dueCommand(a *app) *cobra.Command {
 			return err
 		}
 		if len(runs) == 0 {
-			a.notef("nothing has a due time: it takes 20 runs, of what belongs to no case and runs about once a day")
+			a.Notef("nothing has a due time: it takes 20 runs, of what belongs to no case and runs about once a day")
 		}
-		return list(a, runs, func(runs []entropy.EntropyDue) *table { return dueTable(runs, location) })
+		return List(a, runs, func(runs []entropy.EntropyDue) *Table { return dueTable(runs, location) })
 	})
 }
 
 // dueRuns returns the due times, learned from a file or, when none is named, as the
 // control plane has them.
-func dueRuns(ctx context.Context, a *app, entity, events, at string, zone *time.Location) ([]entropy.EntropyDue, error) {
+func dueRuns(ctx context.Context, a *App, entity, events, at string, zone *time.Location) ([]entropy.EntropyDue, error) {
 	if events == "" && at != "" {
-		return nil, usagef("--at is for --events only").WithHint("a control plane says it as of now")
+		return nil, Usagef("--at is for --events only").WithHint("a control plane says it as of now")
 	}
 	if events == "" {
 		service, err := entropyService(a)
@@ -67,15 +67,15 @@ func dueRuns(ctx context.Context, a *app, entity, events, at string, zone *time.
 	}
 	if at != "" {
 		if now, err = time.Parse(time.RFC3339, at); err != nil {
-			return nil, usagef("--at is %q", at).WithHint("write it as in 2026-03-02T10:00:00Z")
+			return nil, Usagef("--at is %q", at).WithHint("write it as in 2026-03-02T10:00:00Z")
 		}
 	}
 	return an.Due(entity, now, entropy.MaxDue), nil
 }
 
-func dueTable(runs []entropy.EntropyDue, zone *time.Location) *table {
-	t := new(table)
-	t.row("ENTITY", "STEP", "STATUS", "DUE", "FROM", "UNTIL", "RAN", "RUNS")
+func dueTable(runs []entropy.EntropyDue, zone *time.Location) *Table {
+	t := new(Table)
+	t.Row("ENTITY", "STEP", "STATUS", "DUE", "FROM", "UNTIL", "RAN", "RUNS")
 	for _, r := range runs {
 		ran, runs := "", strconv.Itoa(r.N)
 		if r.RanAt != nil {
@@ -84,7 +84,7 @@ func dueTable(runs []entropy.EntropyDue, zone *time.Location) *table {
 		if r.Pooled {
 			runs += ", all days"
 		}
-		t.row(r.EntityID, r.Step, r.Status, r.DueAt.In(zone).Format("Mon 2006-01-02 15:04"), r.From.In(zone).Format("15:04"), r.Until.In(zone).Format("15:04"), ran, runs)
+		t.Row(r.EntityID, r.Step, r.Status, r.DueAt.In(zone).Format("Mon 2006-01-02 15:04"), r.From.In(zone).Format("15:04"), r.Until.In(zone).Format("15:04"), ran, runs)
 	}
 	return t
 }

@@ -19,10 +19,10 @@ elsewhere. Install the Linux package of a release on a Linux machine, and sign i
 from here: entropy login https://HOST:7600.`
 
 // lackingCommand makes a command whose work this program cannot do, whatever its flags.
-func lackingCommand(a *app, name, short string) *cobra.Command {
+func lackingCommand(a *App, name, short string) *cobra.Command {
 	c := &cobra.Command{Use: name, Short: short + " (on Linux)", Long: elsewhereLong, Args: cobra.ArbitraryArgs}
 	c.FParseErrWhitelist.UnknownFlags = true
-	return a.command(c, func(context.Context, []string) error {
+	return a.Command(c, func(context.Context, []string) error {
 		why, next := "it needs Linux", "install the Linux package of a release on a Linux machine, and sign in to it from here: entropy login https://HOST:7600"
 		if runtime.GOOS == "linux" {
 			why, next = "it was built without cgo", "install the package of a release for this machine, or build with CGO_ENABLED=1 and a C compiler"
@@ -31,39 +31,39 @@ func lackingCommand(a *app, name, short string) *cobra.Command {
 	})
 }
 
-func upCommand(a *app) *cobra.Command {
+func upCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "up", "Run a control plane and a worker on this machine")
 }
 
-func controlCommand(a *app) *cobra.Command {
+func controlCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "control", "Run a control plane")
 }
 
-func verifyCommand(a *app) *cobra.Command {
+func verifyCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "verify", "Verify a control plane's data directory")
 }
 
-func backupCommand(a *app) *cobra.Command {
+func backupCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "backup", "Back up a control plane's data directory while it works")
 }
 
-func restoreCommand(a *app) *cobra.Command {
+func restoreCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "restore", "Restore a backup into a new data directory")
 }
 
-func repairCommand(a *app) *cobra.Command {
+func repairCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "repair", "Save what is whole of a damaged journal")
 }
 
-func standbyCommand(a *app) *cobra.Command {
+func standbyCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "standby", "Keep a copy of a control plane that can take over")
 }
 
-func promoteCommand(a *app) *cobra.Command {
+func promoteCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "promote", "Have a control plane take over from another of its history")
 }
 
-func chaosCommand(a *app) *cobra.Command {
+func chaosCommand(a *App) *cobra.Command {
 	return lackingCommand(a, "chaos", "Break nodes of this machine by a script, and heal them")
 }
 

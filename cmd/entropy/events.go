@@ -29,7 +29,7 @@ it stands in the journal. Each line begins with the event's position, EPOCH:SEQ,
 from which --after continues. With --follow and no --after, only what happens
 from now on; --after 0:0 is the beginning.`
 
-func eventsCommand(a *app) *cobra.Command {
+func eventsCommand(a *App) *cobra.Command {
 	var f eventsFlags
 	c := &cobra.Command{
 		Use:   "events",
@@ -37,7 +37,7 @@ func eventsCommand(a *app) *cobra.Command {
 		Long:  eventsLong,
 		Example: `  entropy events --follow
   entropy events --entity job:nightly-42 -o jsonl`,
-		Args: argument(0, 0, ""),
+		Args: Argument(0, 0, ""),
 	}
 	s := c.Flags()
 	s.BoolVarP(&f.follow, "follow", "f", false, "go on as things happen")
@@ -46,7 +46,7 @@ func eventsCommand(a *app) *cobra.Command {
 	s.StringVar(&f.kind, "type", "", "only this `TYPE`, as in job.lost, or a prefix that ends in a dot, as in job.")
 	s.IntVar(&f.limit, "limit", 0, "stop after this many (default: none)")
 	s.StringVar(&f.archive, "archive", "", "read the events in this `DIR`, which the retention has taken out of the journal")
-	return a.command(c, func(ctx context.Context, _ []string) error { return events(ctx, a, f) })
+	return a.Command(c, func(ctx context.Context, _ []string) error { return events(ctx, a, f) })
 }
 
 func (f eventsFlags) filter() (entropy.EventFilter, error) {
@@ -59,10 +59,10 @@ func (f eventsFlags) filter() (entropy.EventFilter, error) {
 		filter.After = p
 	}
 	if kind, id := entropy.SplitEntity(f.entity); f.entity != "" && (kind == "" || id == "") {
-		return filter, usagef("--entity %q is not an entity", f.entity).WithHint("write KIND:ID, as in job:nightly-42")
+		return filter, Usagef("--entity %q is not an entity", f.entity).WithHint("write KIND:ID, as in job:nightly-42")
 	}
 	if f.limit < 0 {
-		return filter, usagef("--limit is %d", f.limit).WithHint("it is not negative; 0 means none")
+		return filter, Usagef("--limit is %d", f.limit).WithHint("it is not negative; 0 means none")
 	}
 	if f.follow {
 		filter.Wait = followRound
@@ -70,7 +70,7 @@ func (f eventsFlags) filter() (entropy.EventFilter, error) {
 	return filter, nil
 }
 
-func events(ctx context.Context, a *app, f eventsFlags) error {
+func events(ctx context.Context, a *App, f eventsFlags) error {
 	filter, err := f.filter()
 	if err != nil {
 		return err
@@ -78,28 +78,28 @@ func events(ctx context.Context, a *app, f eventsFlags) error {
 	if f.archive != "" {
 		return archivedEvents(a, f, &filter)
 	}
-	if f.follow && a.global.output == outputJSON {
-		return usagef("--follow has no end, a JSON array has one").WithHint("use -o jsonl")
+	if f.follow && a.Global.Output == OutputJSON {
+		return Usagef("--follow has no end, a JSON array has one").WithHint("use -o jsonl")
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
 	sink := newEventSink(a)
-	p := a.newPatience(sendPatience)
+	p := a.NewPatience(SendPatience)
 	for {
 		if f.limit > 0 {
 			filter.Limit = min(f.limit-sink.count, entropy.MaxBatch)
 		}
 		var page entropy.EventPage
-		err := p.do(ctx, func() (err error) {
+		err := p.Do(ctx, func() (err error) {
 			page, err = service.Events(ctx, filter)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		p.limit = watchPatience
+		p.Limit = WatchPatience
 		if err := sink.write(page); err != nil {
 			return err
 		}
@@ -112,9 +112,9 @@ func events(ctx context.Context, a *app, f eventsFlags) error {
 }
 
 // archivedEvents prints events that are not in the journal any more.
-func archivedEvents(a *app, f eventsFlags, filter *entropy.EventFilter) error {
+func archivedEvents(a *App, f eventsFlags, filter *entropy.EventFilter) error {
 	if f.follow {
-		return usagef("an archive does not go on: --archive and --follow exclude each other")
+		return Usagef("an archive does not go on: --archive and --follow exclude each other")
 	}
 	sink := newEventSink(a)
 	err := readArchive(f.archive, func(e entropy.Event) error {
@@ -136,11 +136,11 @@ func archivedEvents(a *app, f eventsFlags, filter *entropy.EventFilter) error {
 
 // eventSink writes events in the chosen format as they come.
 type eventSink struct {
-	a     *app
+	a     *App
 	count int
 }
 
-func newEventSink(a *app) *eventSink { return &eventSink{a: a} }
+func newEventSink(a *App) *eventSink { return &eventSink{a: a} }
 
 func (s *eventSink) write(page entropy.EventPage) error {
 	for i := range page.Events {
@@ -153,32 +153,32 @@ func (s *eventSink) write(page entropy.EventPage) error {
 }
 
 func (s *eventSink) event(epoch uint64, e *entropy.Event) error {
-	switch s.a.global.output {
-	case outputLines:
-		return s.a.writeLine(e)
-	case outputJSON:
+	switch s.a.Global.Output {
+	case OutputLines:
+		return s.a.WriteLine(e)
+	case OutputJSON:
 		b, err := json.Marshal(e)
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(s.a.stdout, "%s\n  %s", []string{"[", ","}[min(s.count, 1)], b)
+		_, err = fmt.Fprintf(s.a.Stdout, "%s\n  %s", []string{"[", ","}[min(s.count, 1)], b)
 		return err
 	}
 	at := entropy.Position{Epoch: epoch, Seq: e.Seq}
-	_, err := fmt.Fprintf(s.a.stdout, "%-10s %s  %-20s %s%s\n", at, stamp(&e.TS), printable(e.Type), printable(e.EntityID), eventDetail(e))
+	_, err := fmt.Fprintf(s.a.Stdout, "%-10s %s  %-20s %s%s\n", at, Stamp(&e.TS), Printable(e.Type), Printable(e.EntityID), eventDetail(e))
 	return err
 }
 
 // close ends a JSON array.
 func (s *eventSink) close() error {
-	if s.a.global.output != outputJSON {
+	if s.a.Global.Output != OutputJSON {
 		return nil
 	}
 	end := "\n]\n"
 	if s.count == 0 {
 		end = "[]\n"
 	}
-	_, err := io.WriteString(s.a.stdout, end)
+	_, err := io.WriteString(s.a.Stdout, end)
 	return err
 }
 
@@ -198,7 +198,7 @@ func eventDetail(e *entropy.Event) string {
 		switch v := attrs[k].(type) {
 		case map[string]any, []any, nil:
 		default:
-			fmt.Fprintf(&b, "  %s=%s", strings.TrimSuffix(k, "_id"), shorten(printable(fmt.Sprint(v)), 80))
+			fmt.Fprintf(&b, "  %s=%s", strings.TrimSuffix(k, "_id"), Shorten(Printable(fmt.Sprint(v)), 80))
 		}
 	}
 	return b.String()

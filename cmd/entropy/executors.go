@@ -18,7 +18,7 @@ func readExecutors(file string) (all.Config, error) {
 	}
 	text, err := textfile.ReadFile(file, yamlfile.MaxSize)
 	if err != nil {
-		return c, usagef("--executors: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+		return c, Usagef("--executors: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
 	d := &yamlfile.Decoder{File: file, Keys: "docs/EXECUTORS.md"}
 	docs, err := d.Documents(text)
@@ -28,7 +28,7 @@ func readExecutors(file string) (all.Config, error) {
 		}
 	}
 	if err != nil {
-		return c, usagef("--executors %s", entropy.AsError(err).Message).WithHint("docs/EXECUTORS.md has every setting")
+		return c, Usagef("--executors %s", entropy.AsError(err).Message).WithHint("docs/EXECUTORS.md has every setting")
 	}
 	return c, nil
 }

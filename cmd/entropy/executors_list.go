@@ -13,10 +13,10 @@ import (
 const executorsLong = `List who carries out actions: the control plane itself ("fabric"), those who have a
 token for it, and who else reported. The counts are of the newest 1,000 actions.`
 
-func executorsCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "executors", Short: "List who carries out actions, which commands, and how that went", Long: executorsLong, Args: argument(0, 0, "")}
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+func executorsCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "executors", Short: "List who carries out actions, which commands, and how that went", Long: executorsLong, Args: Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -30,10 +30,10 @@ func executorsCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		now := a.now()
-		return list(a, all, func(all []entropy.ExecutorInfo) *table {
-			t := new(table)
-			t.row("NAME", "CONNECTED", "RUNNING", "SUCCEEDED", "FAILED", "LAST", "COMMANDS", "LAST ERROR")
+		now := a.Now()
+		return List(a, all, func(all []entropy.ExecutorInfo) *Table {
+			t := new(Table)
+			t.Row("NAME", "CONNECTED", "RUNNING", "SUCCEEDED", "FAILED", "LAST", "COMMANDS", "LAST ERROR")
 			for i := range all {
 				x := &all[i]
 				connected, last := "-", "-"
@@ -41,10 +41,10 @@ func executorsCommand(a *app) *cobra.Command {
 					connected = map[bool]string{true: "yes", false: "no"}[*x.Connected]
 				}
 				if x.LastAt != nil {
-					last = age(x.LastAt, now) + " ago"
+					last = Age(x.LastAt, now) + " ago"
 				}
-				t.row(printable(x.Name), connected, strconv.Itoa(x.Running), strconv.Itoa(x.Succeeded), strconv.Itoa(x.Failed), last,
-					shorten(printable(dash(strings.Join(x.Commands, ", "))), 60), shorten(printable(dash(x.LastError)), 60))
+				t.Row(Printable(x.Name), connected, strconv.Itoa(x.Running), strconv.Itoa(x.Succeeded), strconv.Itoa(x.Failed), last,
+					Shorten(Printable(Dash(strings.Join(x.Commands, ", "))), 60), Shorten(Printable(Dash(x.LastError)), 60))
 			}
 			return t
 		})

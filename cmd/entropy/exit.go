@@ -13,99 +13,99 @@ import (
 
 // The exit codes that scripts rely on.
 const (
-	exitOK          = 0
-	exitError       = 1
-	exitUsage       = 2
-	exitNotFound    = 3
-	exitNotAllowed  = 4
-	exitConflict    = 5
-	exitUnreachable = 6 // or the outcome is unknown
-	exitJobFailed   = 7
-	exitTimedOut    = 8
+	ExitOK          = 0
+	ExitError       = 1
+	ExitUsage       = 2
+	ExitNotFound    = 3
+	ExitNotAllowed  = 4
+	ExitConflict    = 5
+	ExitUnreachable = 6 // or the outcome is unknown
+	ExitJobFailed   = 7
+	ExitTimedOut    = 8
 )
 
 // exitCodes is the one place where an error's code becomes an exit code.
 var exitCodes = map[entropy.Code]int{
-	entropy.CodeInvalid:      exitUsage,
-	entropy.CodeTooLarge:     exitUsage,
-	entropy.CodeUnauthorized: exitNotAllowed,
-	entropy.CodeForbidden:    exitNotAllowed,
-	entropy.CodeNotFound:     exitNotFound,
-	entropy.CodeConflict:     exitConflict,
-	entropy.CodeSuperseded:   exitConflict,
-	entropy.CodeStale:        exitConflict,
-	entropy.CodeOverloaded:   exitUnreachable,
-	entropy.CodeUnavailable:  exitUnreachable,
-	entropy.CodeUnknown:      exitUnreachable,
-	entropy.CodeDiskFull:     exitUnreachable,
-	entropy.CodeInternal:     exitError,
+	entropy.CodeInvalid:      ExitUsage,
+	entropy.CodeTooLarge:     ExitUsage,
+	entropy.CodeUnauthorized: ExitNotAllowed,
+	entropy.CodeForbidden:    ExitNotAllowed,
+	entropy.CodeNotFound:     ExitNotFound,
+	entropy.CodeConflict:     ExitConflict,
+	entropy.CodeSuperseded:   ExitConflict,
+	entropy.CodeStale:        ExitConflict,
+	entropy.CodeOverloaded:   ExitUnreachable,
+	entropy.CodeUnavailable:  ExitUnreachable,
+	entropy.CodeUnknown:      ExitUnreachable,
+	entropy.CodeDiskFull:     ExitUnreachable,
+	entropy.CodeInternal:     ExitError,
 }
 
-// failsWith is the annotation of a command whose exit codes belong to a job. Its
+// FailsWith is the annotation of a command whose exit codes belong to a job. Its
 // value is the one exit code for all that goes wrong with the command itself.
-const failsWith = "fails-with"
+const FailsWith = "fails-with"
 
-// outcome ends the program with a code that is an answer, not a breakdown.
-type outcome struct {
-	code    int
-	message string // for stderr; "" says nothing
+// Outcome ends the program with a code that is an answer, not a breakdown.
+type Outcome struct {
+	Code    int
+	Message string // for stderr; "" says nothing
 }
 
-func (o outcome) Error() string { return o.message }
+func (o Outcome) Error() string { return o.Message }
 
-// usageError is a command line that cannot be carried out.
-type usageError struct {
-	err     error
-	command *cobra.Command // the one that refused, for the hint
+// UsageError is a command line that cannot be carried out.
+type UsageError struct {
+	Err     error
+	Command *cobra.Command // the one that refused, for the hint
 }
 
-func (e usageError) Error() string { return e.err.Error() }
+func (e UsageError) Error() string { return e.Err.Error() }
 
-func (e usageError) Unwrap() error { return e.err }
+func (e UsageError) Unwrap() error { return e.Err }
 
-// usagef returns an error for a command line that cannot be carried out.
-func usagef(format string, args ...any) *entropy.Error {
+// Usagef returns an error for a command line that cannot be carried out.
+func Usagef(format string, args ...any) *entropy.Error {
 	return entropy.Errorf(entropy.CodeInvalid, format, args...)
 }
 
 // fail reports err on stderr, as what happened and what to do next, and returns
 // the exit code. It never prints a stack.
-func (a *app) fail(ctx context.Context, err error) int {
-	if cause, ok := errors.AsType[signaled](context.Cause(ctx)); ok && (errors.Is(err, context.Canceled) || errors.Is(err, cause)) {
-		return cause.exitCode()
+func (a *App) fail(ctx context.Context, err error) int {
+	if cause, ok := errors.AsType[Signaled](context.Cause(ctx)); ok && (errors.Is(err, context.Canceled) || errors.Is(err, cause)) {
+		return cause.ExitCode()
 	}
-	if o, ok := errors.AsType[outcome](err); ok {
-		if o.message != "" {
-			a.notef("%s", printable(o.message))
+	if o, ok := errors.AsType[Outcome](err); ok {
+		if o.Message != "" {
+			a.Notef("%s", Printable(o.Message))
 		}
-		return o.code
+		return o.Code
 	}
-	message, hint := describe(err)
-	a.notef("%s", message)
+	message, hint := Describe(err)
+	a.Notef("%s", message)
 	if hint != "" {
-		fmt.Fprintf(a.stderr, "  next: %s\n", hint)
+		fmt.Fprintf(a.Stderr, "  next: %s\n", hint)
 	}
-	if a.failure != exitOK {
+	if a.failure != ExitOK {
 		return a.failure
 	}
-	if u, ok := errors.AsType[usageError](err); ok && entropy.ErrorCode(u.err) == entropy.CodeInternal {
-		return exitUsage
+	if u, ok := errors.AsType[UsageError](err); ok && entropy.ErrorCode(u.Err) == entropy.CodeInternal {
+		return ExitUsage
 	}
 	if code, ok := exitCodes[entropy.ErrorCode(err)]; ok {
 		return code
 	}
-	return exitError
+	return ExitError
 }
 
-// describe splits err into what happened and what to do next. The text around
+// Describe splits err into what happened and what to do next. The text around
 // an [entropy.Error] is kept, its hint is moved to the end.
-func describe(err error) (message, hint string) {
+func Describe(err error) (message, hint string) {
 	message = err.Error()
 	if e, ok := errors.AsType[*entropy.Error](err); ok && e.Hint != "" {
 		message = strings.Replace(message, "; "+e.Hint, "", 1)
 		hint = e.Hint
-	} else if u, ok := errors.AsType[usageError](err); ok && u.command != nil {
-		hint = u.command.CommandPath() + " --help"
+	} else if u, ok := errors.AsType[UsageError](err); ok && u.Command != nil {
+		hint = u.Command.CommandPath() + " --help"
 	}
-	return printableLines(message), printableLines(hint)
+	return PrintableLines(message), PrintableLines(hint)
 }

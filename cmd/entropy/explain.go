@@ -13,19 +13,19 @@ const explainLong = `Say in words why a job is where it is: what it waits for, w
 the fabric could ever run it, and the command that would change that. Of an action it
 says the same: who or what has to come first, and whether anybody takes its order.`
 
-func explainCommand(a *app) *cobra.Command {
+func explainCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain ID… | -",
 		Short: "Say why jobs are not running, or actions not carried out",
 		Long:  explainLong,
-		Args:  argument(1, -1, "the ID of a job or an action"),
+		Args:  Argument(1, -1, "the ID of a job or an action"),
 	}
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		ids, err := readIDs(a, args)
 		if err != nil || len(ids) == 0 {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -39,10 +39,10 @@ func explainCommand(a *app) *cobra.Command {
 }
 
 // explain explains a job, or else an action of that ID.
-func explain(ctx context.Context, a *app, service entropy.Service, id entropy.JobID) error {
+func explain(ctx context.Context, a *App, service entropy.Service, id entropy.JobID) error {
 	x, err := service.Explain(ctx, id)
 	if err == nil {
-		return a.one(x, func() error { return a.printf("%s", explained(&x)) })
+		return a.One(x, func() error { return a.Printf("%s", explained(&x)) })
 	}
 	if entropy.ErrorCode(err) != entropy.CodeNotFound {
 		return err
@@ -54,8 +54,8 @@ func explain(ctx context.Context, a *app, service entropy.Service, id entropy.Jo
 	if noAction != nil {
 		return noAction
 	}
-	return a.one(y, func() error {
-		return a.printf("%s  %s\n%s", y.ActionID, y.State, hurdles(y.Causes, y.Summary))
+	return a.One(y, func() error {
+		return a.Printf("%s  %s\n%s", y.ActionID, y.State, hurdles(y.Causes, y.Summary))
 	})
 }
 
@@ -68,7 +68,7 @@ func explained(x *entropy.Explanation) string {
 	}
 	b.WriteString("\n" + hurdles(x.Causes, x.Summary))
 	for _, n := range x.Notes {
-		b.WriteString("  note: " + printable(n) + "\n")
+		b.WriteString("  note: " + Printable(n) + "\n")
 	}
 	return b.String()
 }
@@ -77,12 +77,12 @@ func explained(x *entropy.Explanation) string {
 func hurdles(causes []entropy.Hurdle, summary string) string {
 	var b strings.Builder
 	if len(causes) == 0 {
-		b.WriteString("  " + printable(summary) + "\n")
+		b.WriteString("  " + Printable(summary) + "\n")
 	}
 	for _, c := range causes {
-		b.WriteString("  " + printable(c.Text) + "\n")
+		b.WriteString("  " + Printable(c.Text) + "\n")
 		if c.Fix != "" {
-			b.WriteString("    try: " + printable(c.Fix) + "\n")
+			b.WriteString("    try: " + Printable(c.Fix) + "\n")
 		}
 	}
 	return b.String()

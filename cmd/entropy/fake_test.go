@@ -241,7 +241,7 @@ func (f *fakeService) Status(context.Context) (entropy.Status, error) {
 
 // bench is one program under test with its surroundings.
 type bench struct {
-	app            *app
+	app            *App
 	service        *fakeService
 	stdout, stderr bytes.Buffer
 	env            map[string]string
@@ -255,12 +255,12 @@ func newBench(t *testing.T) *bench {
 		service: &fakeService{jobs: map[entropy.JobID]*entropy.Job{}, blobs: map[string][]byte{}, pieces: map[string][]entropy.LogChunk{}, files: map[string][]byte{}},
 		env:     map[string]string{"ENTROPY_TOKEN": "secret", "XDG_STATE_HOME": t.TempDir()},
 	}
-	b.app = &app{
-		version: programVersion(),
-		stdin:   strings.NewReader(""), stdout: &b.stdout, stderr: &b.stderr,
-		env: func(k string) string { return b.env[k] },
-		now: func() time.Time { return noon },
-		dial: func(c entropy.ClientConfig) (entropy.Service, error) {
+	b.app = &App{
+		Version: programVersion(),
+		Stdin:   strings.NewReader(""), Stdout: &b.stdout, Stderr: &b.stderr,
+		Env: func(k string) string { return b.env[k] },
+		Now: func() time.Time { return noon },
+		Dial: func(c entropy.ClientConfig) (entropy.Service, error) {
 			b.dialed = c
 			return b.service, nil
 		},
@@ -272,7 +272,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) run(args ...string) int {
 	b.stdout.Reset()
 	b.stderr.Reset()
-	return b.app.run(context.Background(), root(b.app), args)
+	return b.app.Run(context.Background(), root(b.app), args)
 }
 
 // golden compares got with a file of testdata, or rewrites it.

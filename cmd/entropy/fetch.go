@@ -28,12 +28,12 @@ const (
 
 // fetcher downloads files below one directory.
 type fetcher struct {
-	a       *app
+	a       *App
 	service entropy.Service
 	root    *os.Root // no name and no symbolic link below it leads out of it
 	dir     string
-	retry   *patience
-	bar     *progress
+	retry   *Patience
+	bar     *Progress
 	shared  bool // the paths are printed on a terminal, as the progress is
 
 	slots   chan struct{} // one for each file that is being written
@@ -50,7 +50,7 @@ type arrival struct {
 
 // fetch downloads files into dir, and prints the paths. What cannot be written or
 // is damaged costs no other file; it ends the command with an error after all.
-func fetch(ctx context.Context, a *app, service entropy.Service, dir string, all []leaving) error {
+func fetch(ctx context.Context, a *App, service entropy.Service, dir string, all []leaving) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make the directory to write to: %w", err)
 	}
@@ -59,9 +59,9 @@ func fetch(ctx context.Context, a *app, service entropy.Service, dir string, all
 		return fmt.Errorf("open the directory to write to: %w", err)
 	}
 	defer root.Close()
-	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.newPatience(sendPatience), bar: a.newProgress(total(all)), shared: isTerminal(a.stdout),
+	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.NewPatience(SendPatience), bar: a.NewProgress(total(all)), shared: IsTerminal(a.Stdout),
 		slots: make(chan struct{}, writers), written: make(chan *arrival, 4*writers)}
-	defer f.bar.clear()
+	defer f.bar.Clear()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	told := make(chan error, 1)
@@ -91,9 +91,9 @@ func (f *fetcher) tell(stop context.CancelCauseFunc) error {
 				Path string `json:"path"`
 			}{w.file, filepath.Join(f.dir, w.path)}
 			if f.shared {
-				f.bar.clear()
+				f.bar.Clear()
 			}
-			err = f.a.one(done, func() error { return f.a.printf("%s\n", printable(done.Path)) })
+			err = f.a.One(done, func() error { return f.a.Printf("%s\n", Printable(done.Path)) })
 			if err != nil {
 				fatal = err
 			}
@@ -111,8 +111,8 @@ func (f *fetcher) tell(stop context.CancelCauseFunc) error {
 		if bad++; first == nil {
 			first = err
 		} else if bad <= 10 {
-			f.bar.clear()
-			f.a.notef("%s", printable(err.Error()))
+			f.bar.Clear()
+			f.a.Notef("%s", Printable(err.Error()))
 		}
 	}
 	switch {
@@ -128,7 +128,7 @@ func (f *fetcher) tell(stop context.CancelCauseFunc) error {
 func (f *fetcher) job(ctx context.Context, l *leaving) error {
 	many := true
 	for at := 0; at < len(l.files); {
-		err := f.retry.do(ctx, func() error {
+		err := f.retry.Do(ctx, func() error {
 			if many {
 				return f.many(ctx, l, &at)
 			}
@@ -167,7 +167,7 @@ func (f *fetcher) many(ctx context.Context, l *leaving, at *int) error {
 		if err != nil && err != io.EOF {
 			return broken(l.files[*at].Name, err)
 		}
-		f.retry.ok()
+		f.retry.OK()
 		if err == io.EOF || h.Name != l.files[*at].Name {
 			f.deliver(l, *at).done <- entropy.Errorf(entropy.CodeNotFound, "the control plane has lost the content of %s", l.files[*at].Name).
 				WithHint("run entropy verify on the control plane's host")
@@ -221,7 +221,7 @@ func (f *fetcher) receive(l *leaving, at int, content io.Reader) error {
 		if from.err != nil {
 			return broken(file.Name, from.err)
 		}
-		f.bar.add(1, 0)
+		f.bar.Add(1, 0)
 		f.deliver(l, at).done <- err
 		return nil
 	}
@@ -234,7 +234,7 @@ func (f *fetcher) receive(l *leaving, at int, content io.Reader) error {
 	go func() {
 		defer func() { <-f.slots }()
 		w.done <- f.write(l.folder, file, bytes.NewReader(b))
-		f.bar.add(1, int64(len(b)))
+		f.bar.Add(1, int64(len(b)))
 	}()
 	return nil
 }
@@ -242,7 +242,7 @@ func (f *fetcher) receive(l *leaving, at int, content io.Reader) error {
 // source is content on its way here. It remembers how it broke off.
 type source struct {
 	r   io.Reader
-	bar *progress
+	bar *Progress
 	err error
 }
 
@@ -252,7 +252,7 @@ func (s *source) Read(p []byte) (int, error) {
 	if err != nil && err != io.EOF {
 		s.err = err
 	}
-	s.bar.add(0, int64(n))
+	s.bar.Add(0, int64(n))
 	return n, err
 }
 

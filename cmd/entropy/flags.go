@@ -15,8 +15,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/when"
 )
 
-// keyValues reads repeated k=v flags. The last of equal keys wins.
-func keyValues(flag string, pairs []string) (map[string]string, error) {
+// KeyValues reads repeated k=v flags. The last of equal keys wins.
+func KeyValues(flag string, pairs []string) (map[string]string, error) {
 	if len(pairs) == 0 {
 		return nil, nil
 	}
@@ -24,16 +24,16 @@ func keyValues(flag string, pairs []string) (map[string]string, error) {
 	for _, p := range pairs {
 		k, v, ok := strings.Cut(p, "=")
 		if !ok || k == "" {
-			return nil, usagef("--%s %q is not of the form key=value", flag, p).WithHint("write it as in --%s key=value", flag)
+			return nil, Usagef("--%s %q is not of the form key=value", flag, p).WithHint("write it as in --%s key=value", flag)
 		}
 		m[k] = v
 	}
 	return m, nil
 }
 
-// dataVar registers --data. A relative directory is kept as an absolute one: what is
+// DataVar registers --data. A relative directory is kept as an absolute one: what is
 // printed of it is copied to other places.
-func dataVar(s *pflag.FlagSet, p *string, value, usage string) {
+func DataVar(s *pflag.FlagSet, p *string, value, usage string) {
 	*p = value
 	s.Var((*directory)(p), "data", usage)
 }
@@ -61,7 +61,7 @@ func jobStates(names []string) ([]entropy.State, error) {
 	for _, n := range names {
 		s := entropy.State(n)
 		if !slices.Contains(entropy.States, s) {
-			return nil, usagef("--state %q is not a state", n).WithHint("it is one of %s", joinStates())
+			return nil, Usagef("--state %q is not a state", n).WithHint("it is one of %s", joinStates())
 		}
 		states = append(states, s)
 	}
@@ -76,9 +76,9 @@ func joinStates() string {
 	return strings.Join(names, ", ")
 }
 
-// moment reads a point in time: a duration from now, or a time, in the zone of this
+// Moment reads a point in time: a duration from now, or a time, in the zone of this
 // machine when it names none.
-func moment(flag, s string, now time.Time) (*time.Time, error) {
+func Moment(flag, s string, now time.Time) (*time.Time, error) {
 	if s == "" {
 		return nil, nil
 	}
@@ -88,7 +88,7 @@ func moment(flag, s string, now time.Time) (*time.Time, error) {
 	}
 	t, err := (&when.Style{Zone: time.Local}).Parse(s)
 	if err != nil {
-		return nil, usagef("--%s %v", flag, err).WithHint("write it as in 2026-11-20 16:42, 2026-11-20T16:42:00Z, or a duration from now as in 90s or 2d")
+		return nil, Usagef("--%s %v", flag, err).WithHint("write it as in 2026-11-20 16:42, 2026-11-20T16:42:00Z, or a duration from now as in 90s or 2d")
 	}
 	return &t, nil
 }
@@ -118,16 +118,17 @@ func (d *duration) Set(s string) error {
 	return nil
 }
 
-func durationVar(s *pflag.FlagSet, to *time.Duration, name string, value time.Duration, usage string) {
+// DurationVar registers a duration flag that also accepts days and weeks.
+func DurationVar(s *pflag.FlagSet, to *time.Duration, name string, value time.Duration, usage string) {
 	*to = value
 	s.Var((*duration)(to), name, usage)
 }
 
-// notNegative refuses durations below zero. The pairs are flag names and values.
-func notNegative(flags map[string]time.Duration) error {
+// NotNegative refuses durations below zero. The pairs are flag names and values.
+func NotNegative(flags map[string]time.Duration) error {
 	for _, name := range slices.Sorted(maps.Keys(flags)) {
 		if flags[name] < 0 {
-			return usagef("--%s is %s", name, flags[name]).WithHint("a duration is not negative, as in --%s 90s; 0 means no limit", name)
+			return Usagef("--%s is %s", name, flags[name]).WithHint("a duration is not negative, as in --%s 90s; 0 means no limit", name)
 		}
 	}
 	return nil
@@ -141,46 +142,46 @@ func jobID(s string) (entropy.JobID, error) {
 	return entropy.JobID(s), nil
 }
 
-// argument is the form cobra wants of the arguments a command takes, with an
+// Argument is the form cobra wants of the arguments a command takes, with an
 // error that says what is missing.
-func argument(least, most int, what string) cobra.PositionalArgs {
+func Argument(least, most int, what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return usagef("%s is missing", what)
+			return Usagef("%s is missing", what)
 		case most >= 0 && len(args) > most:
-			return usagef("%q is one argument too many", args[most])
+			return Usagef("%q is one argument too many", args[most])
 		}
 		return nil
 	}
 }
 
-// hideDefault keeps a default that depends on this machine out of the help.
-func hideDefault(s *pflag.FlagSet, flag string) { s.Lookup(flag).DefValue = "" }
+// HideDefault keeps a default that depends on this machine out of the help.
+func HideDefault(s *pflag.FlagSet, flag string) { s.Lookup(flag).DefValue = "" }
 
-// amounts reads the values NAME=AMOUNT of a repeatable flag.
-func amounts(flag string, values []string) (entropy.Resources, error) {
-	pairs, err := keyValues(flag, values)
+// Amounts reads the values NAME=AMOUNT of a repeatable flag.
+func Amounts(flag string, values []string) (entropy.Resources, error) {
+	pairs, err := KeyValues(flag, values)
 	if err != nil || len(pairs) == 0 {
 		return nil, err
 	}
 	r := make(entropy.Resources, len(pairs))
 	for name, text := range pairs {
 		if err := entropy.ValidateID("resource", name); err != nil {
-			return nil, usagef("--%s: %v", flag, err)
+			return nil, Usagef("--%s: %v", flag, err)
 		}
-		if r[name], err = amount("--"+flag+" "+name+"=", text); err != nil {
+		if r[name], err = Amount("--"+flag+" "+name+"=", text); err != nil {
 			return nil, err
 		}
 	}
 	return r, nil
 }
 
-// amount reads the amount that follows a flag.
-func amount(flag, text string) (entropy.Amount, error) {
+// Amount reads the amount that follows a flag.
+func Amount(flag, text string) (entropy.Amount, error) {
 	n, err := entropy.ParseAmount(text)
 	if err != nil {
-		return 0, usagef("%s%s is not an amount, or too large", flag, text).WithHint("write %s2, 0.5 or 64G; there are up to three decimals, and the units k, M, G, T, Ki, Mi, Gi and Ti", flag)
+		return 0, Usagef("%s%s is not an amount, or too large", flag, text).WithHint("write %s2, 0.5 or 64G; there are up to three decimals, and the units k, M, G, T, Ki, Mi, Gi and Ti", flag)
 	}
 	return n, nil
 }

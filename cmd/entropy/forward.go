@@ -28,15 +28,15 @@ const forwardExample = `  JOB=$(entropy submit --gpus 1 -- jupyter lab --no-brow
   entropy forward $JOB 8888        # then open the address that entropy logs --stderr $JOB shows
   entropy forward $JOB 9000:6006   # port 6006 there is http://127.0.0.1:9000 here`
 
-func forwardCommand(a *app) *cobra.Command {
+func forwardCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "forward JOB [LOCAL:]PORT…",
 		Short:   "Reach a port inside a job, as that of a notebook",
 		Long:    forwardLong,
 		Example: forwardExample,
-		Args:    argument(2, -1, "a job ID or a port"),
+		Args:    Argument(2, -1, "a job ID or a port"),
 	}
-	return a.command(c, func(ctx context.Context, args []string) error { return forward(ctx, a, args[0], args[1:]) })
+	return a.Command(c, func(ctx context.Context, args []string) error { return forward(ctx, a, args[0], args[1:]) })
 }
 
 // portPair is one port here and the one there that it leads to.
@@ -51,12 +51,12 @@ func parsePorts(s string) (portPair, error) {
 	local, err1 := strconv.Atoi(here)
 	remote, err2 := strconv.Atoi(there)
 	if err1 != nil || err2 != nil || local < 0 || local > 65535 || remote < 1 || remote > 65535 {
-		return portPair{}, usagef("%q is not a port", s).WithHint("write 8888, or 9000:8888 to listen on port 9000 here")
+		return portPair{}, Usagef("%q is not a port", s).WithHint("write 8888, or 9000:8888 to listen on port 9000 here")
 	}
 	return portPair{local, remote}, nil
 }
 
-func forward(ctx context.Context, a *app, job string, ports []string) error {
+func forward(ctx context.Context, a *App, job string, ports []string) error {
 	id, err := jobID(job)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func forward(ctx context.Context, a *app, job string, ports []string) error {
 			return err
 		}
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func forward(ctx context.Context, a *app, job string, ports []string) error {
 
 // forwarder carries connections to one job.
 type forwarder struct {
-	a       *app
+	a       *App
 	service entropy.Service
 	tunnels entropy.TunnelService
 	id      entropy.JobID
@@ -100,10 +100,10 @@ type forwarder struct {
 
 // awaitStart blocks until the job runs, and says once what it waits for.
 func (f *forwarder) awaitStart(ctx context.Context) error {
-	p := f.a.newPatience(sendPatience)
+	p := f.a.NewPatience(SendPatience)
 	for said := false; ; said = true {
 		var j *entropy.Job
-		err := p.do(ctx, func() (err error) {
+		err := p.Do(ctx, func() (err error) {
 			if said {
 				_, err = f.service.Wait(ctx, []entropy.JobID{f.id}, time.Second)
 			}
@@ -116,13 +116,13 @@ func (f *forwarder) awaitStart(ctx context.Context) error {
 		case err != nil:
 			return err
 		case j.Array != nil:
-			return usagef("%s is an array", f.id).WithHint("name one of its jobs, as in %s", entropy.MemberID(f.id, j.Array.First))
+			return Usagef("%s is an array", f.id).WithHint("name one of its jobs, as in %s", entropy.MemberID(f.id, j.Array.First))
 		case j.State.Terminal():
 			return entropy.Errorf(entropy.CodeConflict, "job %s has ended: %s", f.id, endOf(j))
 		case j.State == entropy.Running:
 			return nil
 		case !said:
-			f.a.notef("job %s is %s; waiting for it to start (see why: entropy explain %s)", f.id, j.State, f.id)
+			f.a.Notef("job %s is %s; waiting for it to start (see why: entropy explain %s)", f.id, j.State, f.id)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (f *forwarder) awaitEnd(ctx context.Context) error {
 	r := &runner{a: f.a, service: f.service, id: f.id}
 	j, err := r.await(ctx)
 	if err == nil {
-		f.a.notef("job %s has ended: %s", f.id, endOf(j))
+		f.a.Notef("job %s has ended: %s", f.id, endOf(j))
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func (f *forwarder) listen(ctx context.Context, p portPair) error {
 			WithHint("choose another, as in entropy forward %s %d:%d", f.id, (p.local+1)%65536, p.remote)
 	}
 	context.AfterFunc(ctx, func() { l.Close() })
-	if err := f.a.printf("http://%s leads to port %d of job %s\n", l.Addr(), p.remote, f.id); err != nil {
+	if err := f.a.Printf("http://%s leads to port %d of job %s\n", l.Addr(), p.remote, f.id); err != nil {
 		return err
 	}
 	go func() {
@@ -155,7 +155,7 @@ func (f *forwarder) listen(ctx context.Context, p portPair) error {
 				return
 			}
 			if err != nil { // too many open files, which passes
-				time.Sleep(firstPause)
+				time.Sleep(FirstPause)
 				continue
 			}
 			go f.carry(ctx, conn, p.remote)
@@ -178,12 +178,12 @@ func (f *forwarder) carry(ctx context.Context, conn net.Conn, port int) {
 	if ctx.Err() != nil {
 		return
 	}
-	message, hint := describe(err)
+	message, hint := Describe(err)
 	if _, again := f.said.LoadOrStore(message, true); again {
 		return
 	}
-	f.a.notef("%s", message)
+	f.a.Notef("%s", message)
 	if hint != "" {
-		fmt.Fprintf(f.a.stderr, "  next: %s\n", hint)
+		fmt.Fprintf(f.a.Stderr, "  next: %s\n", hint)
 	}
 }

@@ -32,28 +32,28 @@ Every event that an overlay touched has the tag "label"; those it took away are 
 
   entropy generate --days 14 --overlay drift,entity=3,step=process,from=10d,for=1d`
 
-func generateCommand(a *app) *cobra.Command {
+func generateCommand(a *App) *cobra.Command {
 	var cfg generate.Config
 	var overlays []string
 	var start, labels string
-	c := &cobra.Command{Use: "generate", Short: "Make a stream of events with known faults", Long: generateLong, Args: argument(0, 0, "")}
+	c := &cobra.Command{Use: "generate", Short: "Make a stream of events with known faults", Long: generateLong, Args: Argument(0, 0, "")}
 	f := c.Flags()
 	f.Uint64Var(&cfg.Seed, "seed", 1, "`SEED` of everything that is drawn")
 	f.IntVar(&cfg.Days, "days", 30, "`DAYS` of the stream")
 	f.IntVar(&cfg.Entities, "entities", 50, "`NUMBER` of entities")
-	durationVar(f, &cfg.Every, "every", 20*time.Minute, "mean `DURATION` between two cases of an entity")
+	DurationVar(f, &cfg.Every, "every", 20*time.Minute, "mean `DURATION` between two cases of an entity")
 	f.Float64Var(&cfg.Sigma, "sigma", 0.5, "scatter of the logarithm of a step's time")
 	f.BoolVar(&cfg.Flat, "flat", false, "no rhythm of day and week")
 	f.StringVar(&start, "start", "2026-01-05", "first `DAY`, UTC")
 	f.StringArrayVar(&overlays, "overlay", nil, "`KIND,key=value,…`, repeatable")
 	f.StringVar(&labels, "labels", "", "write every labeled event, also those taken away, to `FILE`")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		var err error
 		if cfg.Start, err = time.Parse(time.DateOnly, start); err != nil {
-			return usagef("--start is %q", start).WithHint("write a day, as in 2026-01-05")
+			return Usagef("--start is %q", start).WithHint("write a day, as in 2026-01-05")
 		}
 		if cfg.Days < 1 || cfg.Days > 3660 || cfg.Entities < 1 || cfg.Entities > 100_000 || cfg.Every < time.Second || cfg.Sigma <= 0 {
-			return usagef("--days is from 1 to 3,660, --entities from 1 to 100,000, --every is a second or more, --sigma positive")
+			return Usagef("--days is from 1 to 3,660, --entities from 1 to 100,000, --every is a second or more, --sigma positive")
 		}
 		for _, s := range overlays {
 			o, err := overlay(s)
@@ -67,8 +67,8 @@ func generateCommand(a *app) *cobra.Command {
 }
 
 // generateEvents writes the stream to stdout and the labels to a file.
-func generateEvents(ctx context.Context, a *app, cfg generate.Config, labels string) error {
-	out := bufio.NewWriter(a.stdout)
+func generateEvents(ctx context.Context, a *App, cfg generate.Config, labels string) error {
+	out := bufio.NewWriter(a.Stdout)
 	events := json.NewEncoder(out)
 	var truth *json.Encoder
 	if labels != "" {
@@ -140,11 +140,11 @@ func overlay(s string) (generate.Overlay, error) {
 			err = fmt.Errorf("%q is not a key", k)
 		}
 		if err != nil {
-			return o, usagef("--overlay %q: %v", s, err).WithHint("keys are entity, step, from, for, factor and share")
+			return o, Usagef("--overlay %q: %v", s, err).WithHint("keys are entity, step, from, for, factor and share")
 		}
 	}
 	if err := o.Validate(); err != nil {
-		return o, usagef("--overlay %q: %v", s, err)
+		return o, Usagef("--overlay %q: %v", s, err)
 	}
 	return o, nil
 }
@@ -162,30 +162,30 @@ const scoreGeneratedLong = `Run the analyzer over generated streams of a month w
 learn, two quiet weeks in which every alarm is false, then ten series whose median is
 doubled, a fifth of ten entities' deliveries late, a twentieth of ten others' missing.`
 
-func scoreGeneratedCommand(a *app) *cobra.Command {
+func scoreGeneratedCommand(a *App) *cobra.Command {
 	var seeds []int
 	var sigma float64
-	c := &cobra.Command{Use: "generated", Short: "Score the analyzer on streams with known faults", Long: scoreGeneratedLong, Args: argument(0, 0, "")}
+	c := &cobra.Command{Use: "generated", Short: "Score the analyzer on streams with known faults", Long: scoreGeneratedLong, Args: Argument(0, 0, "")}
 	c.Flags().IntSliceVar(&seeds, "seed", []int{1}, "`SEEDS` of the streams")
 	c.Flags().Float64Var(&sigma, "sigma", 0.5, "scatter of the logarithm of a step's time")
-	return a.command(c, func(context.Context, []string) error {
+	return a.Command(c, func(context.Context, []string) error {
 		if sigma <= 0 || sigma > 3 {
-			return usagef("--sigma is %v", sigma).WithHint("it is more than 0 and at most 3")
+			return Usagef("--sigma is %v", sigma).WithHint("it is more than 0 and at most 3")
 		}
 		var results []trial.Result
 		for _, s := range seeds {
 			results = append(results, trial.Run(uint64(s), sigma))
 		}
-		return list(a, results, trialTable)
+		return List(a, results, trialTable)
 	})
 }
 
-func trialTable(results []trial.Result) *table {
-	t := new(table)
-	t.row("SEED", "EVENTS", "FALSE ALARMS", "PER 1,000 KEY-DAYS", "DOUBLED, FOUND IN TIME", "LATE PRECISION", "LATE RECALL", "MISSING RECALL", "WITHIN × P99", "WRONGLY MISSING PER 1,000")
+func trialTable(results []trial.Result) *Table {
+	t := new(Table)
+	t.Row("SEED", "EVENTS", "FALSE ALARMS", "PER 1,000 KEY-DAYS", "DOUBLED, FOUND IN TIME", "LATE PRECISION", "LATE RECALL", "MISSING RECALL", "WITHIN × P99", "WRONGLY MISSING PER 1,000")
 	row := func(name string, r trial.Result) {
-		t.row(name, strconv.Itoa(r.Events), strconv.Itoa(r.FalseAlarms), decimal(r.PerThousand, 2), strconv.Itoa(r.InTime)+" of "+strconv.Itoa(r.Doubled),
-			decimal(r.LatePrecision, 3), decimal(r.LateRecall, 3), decimal(r.MissingRecall, 3), decimal(r.MissingMost, 2), decimal(r.FalselyMissing, 2))
+		t.Row(name, strconv.Itoa(r.Events), strconv.Itoa(r.FalseAlarms), Decimal(r.PerThousand, 2), strconv.Itoa(r.InTime)+" of "+strconv.Itoa(r.Doubled),
+			Decimal(r.LatePrecision, 3), Decimal(r.LateRecall, 3), Decimal(r.MissingRecall, 3), Decimal(r.MissingMost, 2), Decimal(r.FalselyMissing, 2))
 	}
 	for _, r := range results {
 		row(strconv.FormatUint(r.Seed, 10), r)

@@ -25,15 +25,15 @@ func gpusOf(workers []entropy.WorkerInfo) (list []workerGPU) {
 	return list
 }
 
-func gpuTable(list []workerGPU) *table {
-	t := new(table)
-	t.row("WORKER", "GPU", "MODEL", "MEMORY", "UUID", "STATE")
+func gpuTable(list []workerGPU) *Table {
+	t := new(Table)
+	t.Row("WORKER", "GPU", "MODEL", "MEMORY", "UUID", "STATE")
 	for i := range list {
 		d, memory := &list[i].Device, "-"
 		if d.Memory > 0 {
-			memory = size(d.Memory)
+			memory = Size(d.Memory)
 		}
-		t.row(string(list[i].Worker), strconv.Itoa(d.Index), dash(strings.TrimSpace(d.Model+" "+d.Profile)), memory, dash(d.UUID), gpuState(d))
+		t.Row(string(list[i].Worker), strconv.Itoa(d.Index), Dash(strings.TrimSpace(d.Model+" "+d.Profile)), memory, Dash(d.UUID), gpuState(d))
 	}
 	return t
 }
@@ -70,7 +70,7 @@ func gpuLike(s *entropy.JobSpec) string {
 	if s.GPUMemory == 0 {
 		return s.GPU
 	}
-	return strings.TrimSpace(s.GPU + " with " + size(int64(s.GPUMemory/entropy.Unit)))
+	return strings.TrimSpace(s.GPU + " with " + Size(int64(s.GPUMemory/entropy.Unit)))
 }
 
 // gpuShares names the GPUs that the newest attempt of a job has or had.

@@ -33,23 +33,23 @@ const (
 	outputGraphML = "graphml"
 )
 
-func graphCommand(a *app) *cobra.Command {
+func graphCommand(a *App) *cobra.Command {
 	var events, format string
 	var nodes, edges int
 	var bolt boltFlags
-	c := &cobra.Command{Use: "graph KIND", Short: "Show the order of steps as a graph", Long: graphLong, Args: argument(1, 1, "the kind of entities")}
+	c := &cobra.Command{Use: "graph KIND", Short: "Show the order of steps as a graph", Long: graphLong, Args: Argument(1, 1, "the kind of entities")}
 	f := c.Flags()
 	f.StringVar(&events, "events", "", "learn from this `FILE`, JSON lines, without a control plane")
 	f.IntVar(&nodes, "nodes", entropy.DefaultGraphNodes, "show at most so many `STEPS`, the most frequent")
 	f.IntVar(&edges, "edges", entropy.DefaultGraphEdges, "show at most so many `TRANSITIONS`, the most frequent")
-	f.StringVarP(&format, "output", "o", outputText, "`FORMAT` of the output: text, json, jsonl, dot or graphml")
+	f.StringVarP(&format, "output", "o", OutputText, "`FORMAT` of the output: text, json, jsonl, dot or graphml")
 	bolt.add(f)
-	return a.command(c, func(ctx context.Context, args []string) error {
-		if !slices.Contains(append([]string{outputDOT, outputGraphML}, outputs...), format) {
-			return usagef("--output is %q", format).WithHint("it is text, json, jsonl, dot or graphml")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if !slices.Contains(append([]string{outputDOT, outputGraphML}, Outputs...), format) {
+			return Usagef("--output is %q", format).WithHint("it is text, json, jsonl, dot or graphml")
 		}
 		if nodes < 2 || edges < 1 || nodes > entropy.MaxGraphNodes || edges > entropy.MaxGraphEdges {
-			return usagef("--nodes is from 2 to %d, --edges from 1 to %d", entropy.MaxGraphNodes, entropy.MaxGraphEdges)
+			return Usagef("--nodes is from 2 to %d, --edges from 1 to %d", entropy.MaxGraphNodes, entropy.MaxGraphEdges)
 		}
 		g, err := graphOf(ctx, a, args[0], events, nodes, edges)
 		if err != nil {
@@ -58,16 +58,16 @@ func graphCommand(a *app) *cobra.Command {
 		if bolt.url == "" {
 			return writeGraph(a, g, format)
 		}
-		if err := bolt.write(ctx, a, g, a.now()); err != nil {
+		if err := bolt.write(ctx, a, g, a.Now()); err != nil {
 			return err
 		}
-		return a.printf("wrote %d steps and %d transitions of %s\n", len(g.Nodes), len(g.Edges), printable(g.Kind))
+		return a.Printf("wrote %d steps and %d transitions of %s\n", len(g.Nodes), len(g.Edges), Printable(g.Kind))
 	})
 }
 
 // graphOf returns the graph of a kind, learned from a file or, when none is named, as
 // the control plane has it.
-func graphOf(ctx context.Context, a *app, kind, events string, nodes, edges int) (*graph.Graph, error) {
+func graphOf(ctx context.Context, a *App, kind, events string, nodes, edges int) (*graph.Graph, error) {
 	if events == "" {
 		service, err := entropyService(a)
 		if err != nil {
@@ -93,49 +93,49 @@ func kindWords(an *analyzer.Analyzer) string {
 	if len(kinds) == 0 {
 		return "none"
 	}
-	return printable(strings.Join(kinds[:min(20, len(kinds))], ", "))
+	return Printable(strings.Join(kinds[:min(20, len(kinds))], ", "))
 }
 
-func writeGraph(a *app, g *graph.Graph, format string) error {
+func writeGraph(a *App, g *graph.Graph, format string) error {
 	switch format {
 	case outputDOT:
-		return a.printf("%s", graph.DOT(g))
+		return a.Printf("%s", graph.DOT(g))
 	case outputGraphML:
 		text, err := graph.GraphML(g)
 		if err != nil {
 			return err
 		}
-		return a.printf("%s", text)
+		return a.Printf("%s", text)
 	}
-	a.global.output = format
-	return a.one(g, func() error { return drawGraph(a, g) })
+	a.Global.Output = format
+	return a.One(g, func() error { return drawGraph(a, g) })
 }
 
-func drawGraph(a *app, g *graph.Graph) error {
+func drawGraph(a *App, g *graph.Graph) error {
 	name := map[string]string{}
 	for _, n := range g.Nodes {
 		name[n.ID] = n.Step
 	}
-	t := new(table)
-	t.row("STEP", "THEN", "COUNT", "SHARE", "BITS", "HALF WITHIN", "99 % WITHIN", "CHANGED")
+	t := new(Table)
+	t.Row("STEP", "THEN", "COUNT", "SHARE", "BITS", "HALF WITHIN", "99 % WITHIN", "CHANGED")
 	for _, e := range g.Edges {
 		half, most, change := "", "", ""
 		if e.Median != nil && e.P99 != nil {
 			half, most = msWords(*e.Median), msWords(*e.P99)
 		}
 		if e.Change != nil {
-			change = decimal(100*e.Change.Was, 0) + " % → " + decimal(100*e.Change.Is, 0) + " %"
+			change = Decimal(100*e.Change.Was, 0) + " % → " + Decimal(100*e.Change.Is, 0) + " %"
 		}
-		t.row(name[e.From], name[e.To], decimal(e.Count, 0), decimal(100*e.P, 1)+" %", decimal(e.Bits, 1), half, most, change)
+		t.Row(name[e.From], name[e.To], Decimal(e.Count, 0), Decimal(100*e.P, 1)+" %", Decimal(e.Bits, 1), half, most, change)
 	}
-	if err := t.write(a.stdout); err != nil {
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
-	if err := a.printf("\n%d cases ended, %.0f steps, %.2f bits a transition\n", g.Cases, g.Events, g.Rate); err != nil {
+	if err := a.Printf("\n%d cases ended, %.0f steps, %.2f bits a transition\n", g.Cases, g.Events, g.Rate); err != nil {
 		return err
 	}
 	if left := g.LeftOut.String(); left != "" {
-		return a.printf("%s (--nodes and --edges show more)\n", left)
+		return a.Printf("%s (--nodes and --edges show more)\n", left)
 	}
 	return nil
 }

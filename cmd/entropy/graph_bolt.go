@@ -24,8 +24,8 @@ func (b *boltFlags) add(f *pflag.FlagSet) {
 }
 
 // write makes the database hold a graph, taken at a time.
-func (b *boltFlags) write(ctx context.Context, a *app, g *graph.Graph, at time.Time) error {
-	c := graphdb.Config{URL: b.url, Database: b.database, Note: func(s string) { a.notef("%s", printable(s)) }}
+func (b *boltFlags) write(ctx context.Context, a *App, g *graph.Graph, at time.Time) error {
+	c := graphdb.Config{URL: b.url, Database: b.database, Note: func(s string) { a.Notef("%s", Printable(s)) }}
 	if b.credentials != "" {
 		secret, err := identity.ReadSecretFile(b.credentials)
 		if err != nil {
@@ -33,7 +33,7 @@ func (b *boltFlags) write(ctx context.Context, a *app, g *graph.Graph, at time.T
 		}
 		user, password, ok := strings.Cut(secret, ":")
 		if !ok || user == "" || password == "" {
-			return usagef("%s does not hold USER:PASSWORD", b.credentials).WithHint("write both on one line, with a colon between them")
+			return Usagef("%s does not hold USER:PASSWORD", b.credentials).WithHint("write both on one line, with a colon between them")
 		}
 		c.User, c.Password = user, password
 	}

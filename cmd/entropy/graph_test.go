@@ -62,7 +62,7 @@ func TestSubmitEachLine(t *testing.T) {
 	if code := b.run("submit", "--id", "a", "--each-line", file, "--", "echo", "{}"); code != 0 {
 		t.Fatal(b.stderr.String())
 	}
-	b.app.stdin = strings.NewReader("x\ny\n")
+	b.app.Stdin = strings.NewReader("x\ny\n")
 	if code := b.run("submit", "--id", "b", "--each-line", "-", "--", "echo", "{}"); code != 0 {
 		t.Fatal(b.stderr.String())
 	}

@@ -12,7 +12,7 @@ import (
 const holdLong = `Keep jobs from being assigned until they are released. What runs goes on. An
 array is held with all its members. Jobs are named by ID, or selected by flags.`
 
-func holdCommand(a *app) *cobra.Command {
+func holdCommand(a *App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbHold}
 	c := &cobra.Command{Use: "hold JOB… | - | --queue Q --yes", Short: "Keep jobs from being assigned", Long: holdLong,
 		Example: "  entropy hold --queue night --reason 'cooling is down' --yes"}
@@ -22,7 +22,7 @@ func holdCommand(a *app) *cobra.Command {
 	})
 }
 
-func releaseCommand(a *app) *cobra.Command {
+func releaseCommand(a *App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRelease}
 	c := &cobra.Command{Use: "release JOB… | - | --queue Q --yes", Short: "Let held jobs go on",
 		Long: "End a hold. A released job queues as if it had been submitted now."}
@@ -31,7 +31,7 @@ func releaseCommand(a *app) *cobra.Command {
 	})
 }
 
-func prioritizeCommand(a *app) *cobra.Command {
+func prioritizeCommand(a *App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbPrioritize}
 	var priority string
 	c := &cobra.Command{Use: "prioritize --priority N JOB… | - | --queue Q --yes", Short: "Give jobs another priority",
@@ -40,7 +40,7 @@ func prioritizeCommand(a *app) *cobra.Command {
 	c.Flags().StringVar(&priority, "priority", "", "`NUMBER` from -100 to 100; higher is sooner (required)")
 	read := func(_ *cobra.Command, _ []string) (err error) {
 		if r.Priority, err = strconv.Atoi(priority); err != nil || r.Priority < entropy.MinPriority || r.Priority > entropy.MaxPriority {
-			return usagef("--priority %q is not a whole number from %d to %d", priority, entropy.MinPriority, entropy.MaxPriority)
+			return Usagef("--priority %q is not a whole number from %d to %d", priority, entropy.MinPriority, entropy.MaxPriority)
 		}
 		return nil
 	}

@@ -47,8 +47,8 @@ func newNetwork(t *testing.T) *network {
 	listener := httptest.NewServer(server.Handler())
 	t.Cleanup(listener.Close)
 	n.env["ENTROPY_SERVER"], n.env["ENTROPY_TOKEN"] = listener.URL, secret
-	n.app.now = time.Now
-	n.app.dial = func(c entropy.ClientConfig) (entropy.Service, error) { return entropy.NewClient(c) }
+	n.app.Now = time.Now
+	n.app.Dial = func(c entropy.ClientConfig) (entropy.Service, error) { return entropy.NewClient(c) }
 
 	n.worker = n.memory.Fabric().Worker("lab-1")
 	reg, err := n.worker.Register(context.Background(), entropy.Registration{Nonce: "n", KeyHash: entropytest.KeyHash("lab-1"), BootID: "b", SpoolID: "s", Hostname: "host", Version: "v", Slots: 8})

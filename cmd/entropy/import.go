@@ -40,11 +40,11 @@ one file are events of their own. What is not understood is kept with its line, 
 entropy ledger dead; then the exit code is 1. When nothing at the beginning of a file
 is understood, the rest is not sent. docs/INGEST.md has the rules and the limits.`
 
-func importCommand(a *app) *cobra.Command {
+func importCommand(a *App) *cobra.Command {
 	var o importing
 	var look bool
 	c := &cobra.Command{Use: "import FILE… | -", Short: "Take events from tables, JSON and logs", Long: importLong,
-		Example: "  entropy import orders.csv\n  entropy import --look orders.csv", Args: argument(1, 1000, "FILE")}
+		Example: "  entropy import orders.csv\n  entropy import --look orders.csv", Args: Argument(1, 1000, "FILE")}
 	f := c.Flags()
 	f.StringVar(&o.format, "format", "", "`FORMAT`: csv, json, jsonl, xes or syslog (default: as the file looks)")
 	f.StringVar(&o.encoding, "encoding", "", "`NAME` of its encoding, as in windows-1252 (default: UTF-8, or UTF-16 where it is that)")
@@ -55,7 +55,7 @@ func importCommand(a *app) *cobra.Command {
 	f.StringVar(&o.columns.entity, "entity", "", "the `FIELD` that says to whom or where, as a host or a supplier")
 	f.StringToStringVar(&o.times, "times", nil, "how times are written, where that is not clear: `first=day`, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
 	f.BoolVar(&look, "look", false, "take nothing in: show what the file seems to be")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if look {
 			return lookAtFiles(a, &o, args)
 		}
@@ -70,7 +70,7 @@ type importing struct {
 	times                   map[string]string
 }
 
-func importFiles(ctx context.Context, a *app, o *importing, args []string) error {
+func importFiles(ctx context.Context, a *App, o *importing, args []string) error {
 	in, err := ingestService(a)
 	if err != nil {
 		return err
@@ -81,12 +81,12 @@ func importFiles(ctx context.Context, a *app, o *importing, args []string) error
 			return err
 		}
 	}
-	if err := a.one(total, func() error { return a.printf("%s\n", total) }); err != nil {
+	if err := a.One(total, func() error { return a.Printf("%s\n", total) }); err != nil {
 		return err
 	}
 	if total.Dead > 0 {
 		for _, g := range total.groups {
-			a.notef("%d × %s", g.n, printable(g.first))
+			a.Notef("%d × %s", g.n, Printable(g.first))
 		}
 		return entropy.Errorf(entropy.CodeInternal, "%d were not understood; they are kept", total.Dead).
 			WithHint("entropy ledger dead ls has them; after a change of the rules: entropy ledger dead replay --all")
@@ -95,8 +95,8 @@ func importFiles(ctx context.Context, a *app, o *importing, args []string) error
 }
 
 // ingestService connects to who takes events from outside.
-func ingestService(a *app) (entropy.IngestService, error) {
-	service, err := a.connect()
+func ingestService(a *App) (entropy.IngestService, error) {
+	service, err := a.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -164,20 +164,20 @@ func (t *imported) count(reason, where string) {
 }
 
 // openRecords opens a file as it is to be read. The caller calls done.
-func openRecords(a *app, name string, o *importing) (r *records.Reader, done func(), err error) {
-	in, done := a.stdin, func() {}
+func openRecords(a *App, name string, o *importing) (r *records.Reader, done func(), err error) {
+	in, done := a.Stdin, func() {}
 	if name != "-" {
 		f, err := os.Open(name)
 		if err != nil {
-			return nil, done, usagef("%v", err).WithHint("name a readable file, or - for the standard input")
+			return nil, done, Usagef("%v", err).WithHint("name a readable file, or - for the standard input")
 		}
 		in, done = f, func() { f.Close() }
 		if info, err := f.Stat(); err == nil {
-			bar := a.newProgress(1, info.Size())
-			in, done = bar.watch(f), func() { bar.clear(); f.Close() }
+			bar := a.NewProgress(1, info.Size())
+			in, done = bar.Watch(f), func() { bar.Clear(); f.Close() }
 		}
 	}
-	if r, err = records.NewReader(in, records.Options{Name: name, Format: o.format, Encoding: o.encoding, Now: a.now()}); err != nil {
+	if r, err = records.NewReader(in, records.Options{Name: name, Format: o.format, Encoding: o.encoding, Now: a.Now()}); err != nil {
 		done()
 		return nil, done, fileError(name, err)
 	}
@@ -193,7 +193,7 @@ func fileError(name string, err error) error {
 	return &e
 }
 
-func importFile(ctx context.Context, a *app, in entropy.IngestService, name string, o *importing, total *imported) error {
+func importFile(ctx context.Context, a *App, in entropy.IngestService, name string, o *importing, total *imported) error {
 	rules, err := o.normalizer(name)
 	if err != nil {
 		return err
@@ -204,10 +204,10 @@ func importFile(ctx context.Context, a *app, in entropy.IngestService, name stri
 	}
 	defer done()
 	if about := r.About(); about != "" {
-		a.notef("%s: %s", name, about)
+		a.Notef("%s: %s", name, about)
 	}
 	r.Interleave()
-	b := &batch{in: in, total: total, p: a.newPatience(sendPatience), rules: rules, a: a, file: filepath.Base(name), most: firstBatch}
+	b := &batch{in: in, total: total, p: a.NewPatience(SendPatience), rules: rules, a: a, file: filepath.Base(name), most: firstBatch}
 	for {
 		rec, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -235,10 +235,10 @@ func importFile(ctx context.Context, a *app, in entropy.IngestService, name stri
 
 // batch collects items and sends them when there are enough.
 type batch struct {
-	a     *app
+	a     *App
 	in    entropy.IngestService
 	total *imported
-	p     *patience
+	p     *Patience
 	rules *ingest.Normalizer // nil: the control plane's
 	file  string
 	equal records.Equals
@@ -255,7 +255,7 @@ const (
 func (b *batch) add(ctx context.Context, r *records.Record) error {
 	equal := b.equal.Next(r.Data)
 	if b.rules != nil && r.Wrong == "" {
-		o, kept, err := b.rules.NormalizeNext(r.Data, equal, b.a.now())
+		o, kept, err := b.rules.NormalizeNext(r.Data, equal, b.a.Now())
 		switch {
 		case err != nil:
 			r.Wrong = err.Error()
@@ -288,7 +288,7 @@ func (b *batch) send(ctx context.Context) error {
 		b.next.Wrong = nil
 	}
 	var results []entropy.IngestResult
-	err := b.p.do(ctx, func() (err error) {
+	err := b.p.Do(ctx, func() (err error) {
 		results, err = b.in.IngestFile(ctx, b.next)
 		return err
 	})

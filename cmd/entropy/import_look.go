@@ -46,18 +46,18 @@ type field struct {
 
 const sampled = 500 // records that are looked at
 
-func lookAtFiles(a *app, o *importing, args []string) error {
+func lookAtFiles(a *App, o *importing, args []string) error {
 	if len(args) != 1 {
-		return usagef("--look takes one file")
+		return Usagef("--look takes one file")
 	}
 	l, err := lookAt(a, o, args[0])
 	if err != nil {
 		return err
 	}
-	return a.one(l, func() error { return drawLook(a, l) })
+	return a.One(l, func() error { return drawLook(a, l) })
 }
 
-func lookAt(a *app, o *importing, name string) (*looked, error) {
+func lookAt(a *App, o *importing, name string) (*looked, error) {
 	r, done, err := openRecords(a, name, o)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (f *field) add(v any) {
 	if f.seen[s] == 0 {
 		f.Values++
 		if len(f.Examples) < 3 {
-			f.Examples = append(f.Examples, shorten(s, 40))
+			f.Examples = append(f.Examples, Shorten(s, 40))
 		}
 	}
 	f.seen[s]++
@@ -202,7 +202,7 @@ func (l *looked) has(c columns) error {
 		if text == "" || strings.Contains(text, "{") || slices.Contains(names, text) {
 			continue
 		}
-		e := usagef("--%s %s: there is no such field", flag, text)
+		e := Usagef("--%s %s: there is no such field", flag, text)
 		best := spelling.Closest(text, names)
 		if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(n, text) }); i >= 0 {
 			best = names[i]
@@ -210,14 +210,14 @@ func (l *looked) has(c columns) error {
 		if best != "" {
 			return e.WithHint("did you mean %s?", best)
 		}
-		return e.WithHint("there are %s", shorten(strings.Join(names, ", "), 200))
+		return e.WithHint("there are %s", Shorten(strings.Join(names, ", "), 200))
 	}
 	return nil
 }
 
 // interpret finds the rules by which the records are events: none, ready ones, or one that
 // is made from what the fields seem to mean.
-func interpret(a *app, l *looked, o *importing, name string, all []json.RawMessage) error {
+func interpret(a *App, l *looked, o *importing, name string, all []json.RawMessage) error {
 	understood := func(c ingest.Config) (n int) {
 		rules, err := ingest.New(c)
 		if err != nil {
@@ -225,7 +225,7 @@ func interpret(a *app, l *looked, o *importing, name string, all []json.RawMessa
 		}
 		l.Events = l.Events[:0]
 		for _, item := range all {
-			if ev, kept, err := rules.Normalize(item, a.now()); err == nil && kept {
+			if ev, kept, err := rules.Normalize(item, a.Now()); err == nil && kept {
 				if n++; len(l.Events) < 3 {
 					l.Events = append(l.Events, ev.Body)
 				}
@@ -233,7 +233,7 @@ func interpret(a *app, l *looked, o *importing, name string, all []json.RawMessa
 		}
 		return n
 	}
-	given, err := readRules(o.rules)
+	given, err := ReadImportRules(o.rules)
 	if err != nil {
 		return err
 	}
@@ -260,8 +260,8 @@ func interpret(a *app, l *looked, o *importing, name string, all []json.RawMessa
 	}
 	config := ingest.Config{Times: ingest.Times{First: o.times["first"], Zone: o.times["zone"], Unit: o.times["unit"], Format: o.times["format"]}, Rules: []ingest.Rule{c.rule(name)}}
 	if understood(config) == 0 {
-		err := o.try(name, all[0], a.now())
-		return usagef("%s: %v", name, err).WithHint("--times says how its times are written; docs/INGEST.md has the ways")
+		err := o.try(name, all[0], a.Now())
+		return Usagef("%s: %v", name, err).WithHint("--times says how its times are written; docs/INGEST.md has the ways")
 	}
 	text, err := yaml.Marshal(ruleText(&config))
 	if err != nil {
@@ -298,25 +298,25 @@ func ruleText(c *ingest.Config) map[string]any {
 	return out
 }
 
-func drawLook(a *app, l *looked) error {
+func drawLook(a *App, l *looked) error {
 	about := map[string]string{records.CSV: "a table", records.JSON: "JSON", records.XES: "an event log in XES", records.Syslog: "a system log"}[l.Format]
 	if l.About != "" {
 		about += ", " + l.About
 	}
-	if err := a.printf("%s is %s. %d records were looked at.\n\n", l.File, about, l.Records); err != nil {
+	if err := a.Printf("%s is %s. %d records were looked at.\n\n", l.File, about, l.Records); err != nil {
 		return err
 	}
-	t := new(table)
-	t.row("FIELD", "SEEMS TO BE", "VALUES", "SUCH AS")
+	t := new(Table)
+	t.Row("FIELD", "SEEMS TO BE", "VALUES", "SUCH AS")
 	for i := range l.Fields {
 		f := &l.Fields[i]
-		t.row(f.Name, f.Use, strconv.Itoa(f.Values), strings.Join(f.Examples, "  "))
+		t.Row(f.Name, f.Use, strconv.Itoa(f.Values), strings.Join(f.Examples, "  "))
 	}
-	if err := t.write(a.stdout); err != nil {
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
 	for _, b := range l.Broken {
-		if err := a.printf("\n%s\n", printable(b)); err != nil {
+		if err := a.Printf("\n%s\n", Printable(b)); err != nil {
 			return err
 		}
 	}
@@ -324,18 +324,18 @@ func drawLook(a *app, l *looked) error {
 		return entropy.Errorf(entropy.CodeInvalid, "no field looks like a time").WithHint("name it with --time, and how it is written with --times")
 	}
 	if len(l.Events) > 0 {
-		if err := a.printf("\nThe first events:\n\n"); err != nil {
+		if err := a.Printf("\nThe first events:\n\n"); err != nil {
 			return err
 		}
 		for _, e := range l.Events {
-			if err := a.printf("%s\n", printable(string(e))); err != nil {
+			if err := a.Printf("%s\n", Printable(string(e))); err != nil {
 				return err
 			}
 		}
 	}
 	if strings.Contains(l.Rules, "\n") {
 		file := strings.Fields(l.Take)[3]
-		return a.printf("\nThis rule says so. Save it as %s, change what is wrong, then: %s\n\n%s", file, l.Take, l.Rules)
+		return a.Printf("\nThis rule says so. Save it as %s, change what is wrong, then: %s\n\n%s", file, l.Take, l.Rules)
 	}
-	return a.printf("\nTo take it in: %s\n", l.Take)
+	return a.Printf("\nTo take it in: %s\n", l.Take)
 }

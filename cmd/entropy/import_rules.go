@@ -15,9 +15,9 @@ import (
 	"github.com/entropy-fabric/entropy/internal/yamlfile"
 )
 
-// readRules reads a file of rules, or takes a ready one of that name; "" means none.
+// ReadImportRules reads a file of rules, or takes a ready one of that name; "" means none.
 // Unknown keys are errors. The rules of several documents count one after the other.
-func readRules(file string) (ingest.Config, error) {
+func ReadImportRules(file string) (ingest.Config, error) {
 	var c ingest.Config
 	if file == "" {
 		return c, nil
@@ -28,14 +28,14 @@ func readRules(file string) (ingest.Config, error) {
 			return ready, nil
 		}
 		if errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "no such file") {
-			return c, usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("name a file of rules, or one of the ready ones: %s", strings.Join(ingest.ReadyNames(), ", "))
+			return c, Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("name a file of rules, or one of the ready ones: %s", strings.Join(ingest.ReadyNames(), ", "))
 		}
-		return c, usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+		return c, Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
 	c, err = ingest.Parse(file, text)
 	if err != nil {
 		e := entropy.AsError(err)
-		return c, usagef("--normalize %s", e.Message).WithHint("%s", e.Hint)
+		return c, Usagef("--normalize %s", e.Message).WithHint("%s", e.Hint)
 	}
 	return c, nil
 }
@@ -101,20 +101,20 @@ func (c columns) rule(file string) ingest.Rule {
 
 // normalizer returns the rules that are used here; nil means that the control plane's are.
 func (o *importing) normalizer(file string) (*ingest.Normalizer, error) {
-	c, err := readRules(o.rules)
+	c, err := ReadImportRules(o.rules)
 	if err != nil {
 		return nil, err
 	}
 	for k, v := range o.times {
 		to := map[string]*string{"first": &c.Times.First, "zone": &c.Times.Zone, "unit": &c.Times.Unit, "format": &c.Times.Format}[k]
 		if to == nil {
-			return nil, usagef("--times knows no %q", k).WithHint("it is first, zone, unit or format, as in --times first=day,zone=Europe/Berlin")
+			return nil, Usagef("--times knows no %q", k).WithHint("it is first, zone, unit or format, as in --times first=day,zone=Europe/Berlin")
 		}
 		*to = v
 	}
 	switch {
 	case o.columns != (columns{}) && o.columns.time == "":
-		return nil, usagef("--time is missing: an event has a time").WithHint("entropy import --look shows the fields")
+		return nil, Usagef("--time is missing: an event has a time").WithHint("entropy import --look shows the fields")
 	case o.columns.time != "":
 		c.Rules = append([]ingest.Rule{o.columns.rule(file)}, c.Rules...)
 	case o.rules == "" && len(o.times) == 0:
@@ -122,7 +122,7 @@ func (o *importing) normalizer(file string) (*ingest.Normalizer, error) {
 	}
 	n, err := ingest.New(c)
 	if err != nil {
-		return nil, usagef("%s", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+		return nil, Usagef("%s", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
 	return n, nil
 }

@@ -51,7 +51,7 @@ func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
 	for _, p := range paths {
 		abs, err := filepath.Abs(p)
 		if err != nil {
-			return nil, usagef("--input %s: %v", p, err)
+			return nil, Usagef("--input %s: %v", p, err)
 		}
 		parent := filepath.Dir(abs)
 		err = filepath.WalkDir(abs, func(file string, entry fs.DirEntry, err error) error {
@@ -66,7 +66,7 @@ func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
 				return err
 			}
 			if len(files) == entropy.MaxInputs {
-				return usagef("there are more than %d input files", entropy.MaxInputs).WithHint("ship an archive instead")
+				return Usagef("there are more than %d input files", entropy.MaxInputs).WithHint("ship an archive instead")
 			}
 			if entry.IsDir() {
 				files = append(files, inputFile{local: file, Input: entropy.Input{Path: filepath.ToSlash(name), Dir: true}})
@@ -80,7 +80,7 @@ func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
 			if _, own := errors.AsType[*entropy.Error](err); own || ctx.Err() != nil {
 				return nil, err
 			}
-			return nil, usagef("--input %s: %v", p, err).WithHint("name a readable file or directory on this machine")
+			return nil, Usagef("--input %s: %v", p, err).WithHint("name a readable file or directory on this machine")
 		}
 	}
 	return files, nil
@@ -101,7 +101,7 @@ func hashInput(file, name string) (inputFile, error) {
 		return inputFile{}, err
 	}
 	if !info.Mode().IsRegular() {
-		return inputFile{}, usagef("--input: %s is neither a file nor a directory", file).WithHint("ship what it leads to by its own path")
+		return inputFile{}, Usagef("--input: %s is neither a file nor a directory", file).WithHint("ship what it leads to by its own path")
 	}
 	f, err := os.Open(file)
 	if err != nil {
@@ -118,7 +118,7 @@ func hashInput(file, name string) (inputFile, error) {
 }
 
 // upload ships the contents that the control plane does not have yet, each once.
-func (files inputFiles) upload(ctx context.Context, a *app, service entropy.Service, p *patience) error {
+func (files inputFiles) upload(ctx context.Context, a *App, service entropy.Service, p *Patience) error {
 	byHash := make(map[string]inputFile, len(files))
 	for _, f := range files {
 		if !f.Dir {
@@ -129,7 +129,7 @@ func (files inputFiles) upload(ctx context.Context, a *app, service entropy.Serv
 	for len(hashes) > 0 {
 		n := min(len(hashes), entropy.MaxBatch)
 		var missing []string
-		err := p.do(ctx, func() (err error) {
+		err := p.Do(ctx, func() (err error) {
 			missing, err = service.HasBlobs(ctx, hashes[:n])
 			return err
 		})
@@ -140,28 +140,28 @@ func (files inputFiles) upload(ctx context.Context, a *app, service entropy.Serv
 		for _, sum := range missing {
 			total += byHash[sum].Size
 		}
-		bar := a.newProgress(len(missing), total)
-		defer bar.clear()
+		bar := a.NewProgress(len(missing), total)
+		defer bar.Clear()
 		for _, sum := range missing {
-			if err := p.do(ctx, func() error { return putFile(ctx, service, byHash[sum], bar) }); err != nil {
+			if err := p.Do(ctx, func() error { return putFile(ctx, service, byHash[sum], bar) }); err != nil {
 				return err
 			}
-			bar.add(1, 0)
+			bar.Add(1, 0)
 		}
 		hashes = hashes[n:]
 	}
 	return nil
 }
 
-func putFile(ctx context.Context, service entropy.Service, in inputFile, bar *progress) error {
+func putFile(ctx context.Context, service entropy.Service, in inputFile, bar *Progress) error {
 	f, err := os.Open(in.local)
 	if err != nil {
-		return usagef("--input: %v", err)
+		return Usagef("--input: %v", err)
 	}
 	defer f.Close()
-	err = service.PutBlob(ctx, in.SHA256, in.Size, bar.watch(f))
+	err = service.PutBlob(ctx, in.SHA256, in.Size, bar.Watch(f))
 	if entropy.ErrorCode(err) == entropy.CodeInvalid {
-		return usagef("--input: %s changed while it was being shipped", in.local).WithHint("submit again when nothing writes to it")
+		return Usagef("--input: %s changed while it was being shipped", in.local).WithHint("submit again when nothing writes to it")
 	}
 	return err
 }

@@ -14,18 +14,18 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-func jobCommand(a *app) *cobra.Command {
+func jobCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "job ID",
 		Short: "Show one job: its attempts, its end, its artifacts",
-		Args:  argument(1, 1, "a job ID"),
+		Args:  Argument(1, 1, "a job ID"),
 	}
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		id, err := jobID(args[0])
 		if err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -33,28 +33,28 @@ func jobCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(j, func() error { return drawJob(a, j) })
+		return a.One(j, func() error { return drawJob(a, j) })
 	})
 }
 
 // drawJob writes a job for people: facts, the timeline of its attempts, artifacts.
-func drawJob(a *app, j *entropy.Job) error {
-	facts := new(table)
-	for _, f := range jobFacts(j, a.now()) {
-		facts.row(f[0], f[1])
+func drawJob(a *App, j *entropy.Job) error {
+	facts := new(Table)
+	for _, f := range jobFacts(j, a.Now()) {
+		facts.Row(f[0], f[1])
 	}
-	if err := facts.write(a.stdout); err != nil {
+	if err := facts.Write(a.Stdout); err != nil {
 		return err
 	}
 	if len(j.Attempts) > 0 {
-		a.printf("\nAttempts:\n")
-		if err := attemptTable(j.Attempts).write(a.stdout); err != nil {
+		a.Printf("\nAttempts:\n")
+		if err := attemptTable(j.Attempts).Write(a.Stdout); err != nil {
 			return err
 		}
 	}
 	if n := len(j.Attempts); n > 0 && len(j.Attempts[n-1].Members) > 0 {
-		a.printf("\nMembers of attempt %d:\n", j.Attempts[n-1].Number)
-		if err := rankTable(&j.Attempts[n-1]).write(a.stdout); err != nil {
+		a.Printf("\nMembers of attempt %d:\n", j.Attempts[n-1].Number)
+		if err := rankTable(&j.Attempts[n-1]).Write(a.Stdout); err != nil {
 			return err
 		}
 	}
@@ -63,18 +63,18 @@ func drawJob(a *app, j *entropy.Job) error {
 		return err
 	}
 	if len(j.Artifacts) > 0 {
-		a.printf("\nArtifacts:\n")
-		return artifactTable(j.Artifacts).write(a.stdout)
+		a.Printf("\nArtifacts:\n")
+		return artifactTable(j.Artifacts).Write(a.Stdout)
 	}
 	return nil
 }
 
 // drawNotes writes what is to be said of the attempts beside their ends.
-func drawNotes(a *app, attempts []entropy.Attempt) {
+func drawNotes(a *App, attempts []entropy.Attempt) {
 	title := "\nNotes:\n"
 	for i := range attempts {
 		for _, n := range attempts[i].Notes {
-			a.printf("%s  attempt %d: %s\n", title, attempts[i].Number, n)
+			a.Printf("%s  attempt %d: %s\n", title, attempts[i].Number, n)
 			title = ""
 		}
 	}
@@ -96,7 +96,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		add("Progress", j.Progress.String())
 	}
 	add("Message", j.Message)
-	add("Command", workOf(&j.Spec))
+	add("Command", WorkOf(&j.Spec))
 	add("Queue", fmt.Sprintf("%s (tenant %s, priority %d)", j.QueueName(), j.TenantName(), j.Priority()))
 	add("Array", arrayOf(j))
 	add("Waits for", afterOf(j))
@@ -104,10 +104,10 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Resources", j.Spec.Resources.String())
 	add("GPU like", gpuLike(&j.Spec))
 	add("GPUs", gpuShares(j))
-	add("Labels", pairs(j.Spec.Labels))
-	add("Requires", pairs(j.Spec.Require))
-	add("Secrets", pairs(j.Spec.Secrets))
-	add("Worker", workerOf(j))
+	add("Labels", Pairs(j.Spec.Labels))
+	add("Requires", Pairs(j.Spec.Require))
+	add("Secrets", Pairs(j.Spec.Secrets))
+	add("Worker", WorkerOf(j))
 	if j.Attempt > 0 {
 		add("Attempt", fmt.Sprintf("%d (failures %d, losses %d)", j.Attempt, j.Failures, j.Losses))
 	}
@@ -131,7 +131,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		add("Next try", atWords(j.RetryAt, now))
 	}
 	add("Finished", atWords(j.FinishedAt, now))
-	add("Took", took(j, now))
+	add("Took", Took(j, now))
 	return facts
 }
 
@@ -141,9 +141,9 @@ func memoryOf(j *entropy.Job) string {
 		switch u := at.Usage; {
 		case u == nil:
 		case u.MaxMemory > 0:
-			return "at most " + size(u.MaxMemory) + ", all its processes together with the files they cached"
+			return "at most " + Size(u.MaxMemory) + ", all its processes together with the files they cached"
 		case u.MaxRSS > 0:
-			return "at most " + size(u.MaxRSS) + " in its largest process"
+			return "at most " + Size(u.MaxRSS) + " in its largest process"
 		}
 	}
 	return ""
@@ -156,7 +156,7 @@ func checkpointOf(j *entropy.Job, now time.Time) string {
 		return ""
 	}
 	c := from[0]
-	return fmt.Sprintf("%d of attempt %d, %s, %s", c.Seq, c.Attempt, size(c.Size), atWords(&c.At, now))
+	return fmt.Sprintf("%d of attempt %d, %s, %s", c.Seq, c.Attempt, Size(c.Size), atWords(&c.At, now))
 }
 
 // arrayOf says how the members of an array stand, or of which array a job is a member.
@@ -192,14 +192,15 @@ func atWords(t *time.Time, now time.Time) string {
 	if t == nil || t.IsZero() {
 		return ""
 	}
-	d := age(t, now)
+	d := Age(t, now)
 	if strings.HasPrefix(d, "in ") {
-		return stamp(t) + " (" + d + ")"
+		return Stamp(t) + " (" + d + ")"
 	}
-	return stamp(t) + " (" + d + " ago)"
+	return Stamp(t) + " (" + d + " ago)"
 }
 
-func pairs(m map[string]string) string {
+// Pairs formats a map as "k=v k=v", sorted by key.
+func Pairs(m map[string]string) string {
 	var b strings.Builder
 	for i, k := range slices.Sorted(maps.Keys(m)) {
 		if i > 0 {
@@ -210,16 +211,16 @@ func pairs(m map[string]string) string {
 	return b.String()
 }
 
-func attemptTable(attempts []entropy.Attempt) *table {
-	t := new(table)
-	t.row("  #", "WORKER", "ASSIGNED", "STARTED", "ENDED", "END", "NOTE")
+func attemptTable(attempts []entropy.Attempt) *Table {
+	t := new(Table)
+	t.Row("  #", "WORKER", "ASSIGNED", "STARTED", "ENDED", "END", "NOTE")
 	for i := range attempts {
 		at := &attempts[i]
 		end := string(at.End)
 		if end == "" {
 			end = "live"
 		}
-		t.row("  "+strconv.Itoa(at.Number), workersOf(at), stamp(&at.AssignedAt), stamp(at.StartedAt), stamp(at.EndedAt), end, attemptNote(at))
+		t.Row("  "+strconv.Itoa(at.Number), workersOf(at), Stamp(&at.AssignedAt), Stamp(at.StartedAt), Stamp(at.EndedAt), end, attemptNote(at))
 	}
 	return t
 }
@@ -251,9 +252,9 @@ func hostsOf(n *entropy.Nodes) string {
 }
 
 // rankTable shows the members of an attempt on several hosts.
-func rankTable(at *entropy.Attempt) *table {
-	t := new(table)
-	t.row("  #", "WORKER", "ADDRESS", "HOLDS", "ENDED", "END", "NOTE")
+func rankTable(at *entropy.Attempt) *Table {
+	t := new(Table)
+	t.Row("  #", "WORKER", "ADDRESS", "HOLDS", "ENDED", "END", "NOTE")
 	for rank, m := range at.PerHost() {
 		end, place := string(m.End), "-"
 		switch {
@@ -271,7 +272,7 @@ func rankTable(at *entropy.Attempt) *table {
 		if p := &at.Members[rank].MemberPlace; p.Port > 0 {
 			place = p.Endpoint()
 		}
-		t.row("  "+strconv.Itoa(rank), string(m.WorkerID), place, dash(m.Resources.String()), stamp(m.EndedAt), end, attemptNote(&m))
+		t.Row("  "+strconv.Itoa(rank), string(m.WorkerID), place, Dash(m.Resources.String()), Stamp(m.EndedAt), end, attemptNote(&m))
 	}
 	return t
 }

@@ -18,14 +18,14 @@ type jobsFlags struct {
 	filter entropy.JobFilter
 }
 
-func jobsCommand(a *app) *cobra.Command {
+func jobsCommand(a *App) *cobra.Command {
 	var f jobsFlags
 	c := &cobra.Command{
 		Use:   "jobs",
 		Short: "List jobs, newest first",
 		Example: `  entropy jobs --state running,lost
   entropy jobs --label team=vision -o jsonl`,
-		Args: argument(0, 0, ""),
+		Args: Argument(0, 0, ""),
 	}
 	s := c.Flags()
 	s.StringSliceVar(&f.states, "state", nil, "only these `STATES`, separated by commas")
@@ -37,20 +37,20 @@ func jobsCommand(a *app) *cobra.Command {
 	s.StringArrayVar(&f.labels, "label", nil, "only jobs with this label `KEY=VALUE` (repeatable)")
 	s.IntVar(&f.filter.Limit, "limit", 100, "at most this many, up to 1000")
 	s.StringVar(&f.filter.Cursor, "cursor", "", "continue after the page that named this `CURSOR`")
-	return a.command(c, func(ctx context.Context, _ []string) error { return jobs(ctx, a, f) })
+	return a.Command(c, func(ctx context.Context, _ []string) error { return jobs(ctx, a, f) })
 }
 
-func jobs(ctx context.Context, a *app, f jobsFlags) (err error) {
+func jobs(ctx context.Context, a *App, f jobsFlags) (err error) {
 	if f.filter.Limit < 1 || f.filter.Limit > entropy.MaxBatch {
-		return usagef("--limit is %d", f.filter.Limit).WithHint("it is from 1 to %d", entropy.MaxBatch)
+		return Usagef("--limit is %d", f.filter.Limit).WithHint("it is from 1 to %d", entropy.MaxBatch)
 	}
 	if f.filter.States, err = jobStates(f.states); err != nil {
 		return err
 	}
-	if f.filter.Labels, err = keyValues("label", f.labels); err != nil {
+	if f.filter.Labels, err = KeyValues("label", f.labels); err != nil {
 		return err
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -58,20 +58,20 @@ func jobs(ctx context.Context, a *app, f jobsFlags) (err error) {
 	if err != nil {
 		return err
 	}
-	now := a.now()
-	err = list(a, page.Jobs, func(jobs []*entropy.Job) *table { return jobTable(jobs, now) })
+	now := a.Now()
+	err = List(a, page.Jobs, func(jobs []*entropy.Job) *Table { return jobTable(jobs, now) })
 	if err == nil && page.Next != "" {
-		a.notef("there are more: entropy jobs --cursor %s", printable(page.Next))
+		a.Notef("there are more: entropy jobs --cursor %s", Printable(page.Next))
 	}
 	return err
 }
 
-func jobTable(jobs []*entropy.Job, now time.Time) *table {
-	t := new(table)
-	t.row("ID", "STATE", "NAME", "ATTEMPT", "WORKER", "AGE", "TOOK", "COMMAND")
+func jobTable(jobs []*entropy.Job, now time.Time) *Table {
+	t := new(Table)
+	t.Row("ID", "STATE", "NAME", "ATTEMPT", "WORKER", "AGE", "TOOK", "COMMAND")
 	for _, j := range jobs {
-		t.row(string(j.ID), stateOf(j), shorten(dash(printable(j.Spec.Name)), 24), attemptOf(j), dash(workerOf(j)),
-			age(&j.CreatedAt, now), took(j, now), shorten(printable(workOf(&j.Spec)), 48))
+		t.Row(string(j.ID), stateOf(j), Shorten(Dash(Printable(j.Spec.Name)), 24), attemptOf(j), Dash(WorkerOf(j)),
+			Age(&j.CreatedAt, now), Took(j, now), Shorten(Printable(WorkOf(&j.Spec)), 48))
 	}
 	return t
 }
@@ -102,7 +102,9 @@ func attemptOf(j *entropy.Job) string {
 	return strconv.Itoa(j.Attempt)
 }
 
-func workerOf(j *entropy.Job) string {
+// WorkerOf returns the worker that has or last had a job, or all workers of a
+// multi-node job. It returns "" if the job was never assigned.
+func WorkerOf(j *entropy.Job) string {
 	if a := j.LastAttempt(); a != nil && len(a.Members) > 0 {
 		return workersOf(a)
 	}
@@ -115,24 +117,24 @@ func workerOf(j *entropy.Job) string {
 	return ""
 }
 
-// took is the time between a job's first start and its end, or until now.
-func took(j *entropy.Job, now time.Time) string {
+// Took is the time between a job's first start and its end, or until now.
+func Took(j *entropy.Job, now time.Time) string {
 	switch {
 	case j.StartedAt == nil:
 		return "-"
 	case j.FinishedAt != nil:
-		return span(max(0, j.FinishedAt.Sub(*j.StartedAt)))
+		return Span(max(0, j.FinishedAt.Sub(*j.StartedAt)))
 	}
-	return span(max(0, now.Sub(*j.StartedAt)))
+	return Span(max(0, now.Sub(*j.StartedAt)))
 }
 
-// workOf writes what a job runs.
-func workOf(s *entropy.JobSpec) string {
+// WorkOf writes what a job runs.
+func WorkOf(s *entropy.JobSpec) string {
 	if s.Handler != "" {
 		return strings.TrimSpace("handler " + s.Handler + " " + string(s.Payload))
 	}
 	if s.Image != "" {
-		return strings.TrimSpace("image " + s.Image + " " + shellWords(s.Command))
+		return strings.TrimSpace("image " + s.Image + " " + ShellWords(s.Command))
 	}
-	return shellWords(s.Command)
+	return ShellWords(s.Command)
 }

@@ -13,25 +13,25 @@ import (
 	"github.com/entropy-fabric/entropy/actors/sim/study"
 )
 
-func journalCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "journal", Short: "Take the history of the fabric elsewhere"}, journalExportCommand(a))
+func journalCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "journal", Short: "Take the history of the fabric elsewhere"}, journalExportCommand(a))
 }
 
 const journalExportLong = `Write what the fabric did into a directory, so that entropysim study can do it again
 with other settings: jobs.csv has the jobs that have ended, outages.csv when workers had
 no power. The command that does it again is printed.`
 
-func journalExportCommand(a *app) *cobra.Command {
+func journalExportCommand(a *App) *cobra.Command {
 	var since time.Duration
-	c := &cobra.Command{Use: "export DIR", Short: "Write jobs and outages for a study", Long: journalExportLong, Args: argument(1, 1, "DIR"),
+	c := &cobra.Command{Use: "export DIR", Short: "Write jobs and outages for a study", Long: journalExportLong, Args: Argument(1, 1, "DIR"),
 		Example: "  entropy journal export last-month --since 30d"}
-	durationVar(c.Flags(), &since, "since", 30*24*time.Hour, "how far back")
-	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.connect()
+	DurationVar(c.Flags(), &since, "since", 30*24*time.Hour, "how far back")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
-		now := a.now()
+		now := a.Now()
 		from := now.Add(-since)
 		jobs, err := eachJob(ctx, service, func(j *entropy.Job) bool { return j.CreatedAt.After(from) })
 		if err != nil {
@@ -105,9 +105,9 @@ func workerEvents(ctx context.Context, service entropy.Service) (all []entropy.E
 	}
 }
 
-func writeStudy(a *app, dir string, work study.Workload, outages []study.Outage, fleet []study.Kind, notice time.Duration) error {
+func writeStudy(a *App, dir string, work study.Workload, outages []study.Outage, fleet []study.Kind, notice time.Duration) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return usagef("%v", err)
+		return Usagef("%v", err)
 	}
 	known := map[string]bool{}
 	for _, k := range fleet {
@@ -125,13 +125,13 @@ func writeStudy(a *app, dir string, work study.Workload, outages []study.Outage,
 	} {
 		f, err := os.Create(filepath.Join(dir, name))
 		if err != nil {
-			return usagef("%v", err)
+			return Usagef("%v", err)
 		}
 		if err := firstError(write(f), f.Close()); err != nil {
 			return err
 		}
 	}
-	return a.printf("entropysim study -trace %s -outages %s -notice %s -fleet %q\n", filepath.Join(dir, "jobs.csv"), filepath.Join(dir, "outages.csv"), notice.Round(time.Millisecond), study.FleetText(fleet))
+	return a.Printf("entropysim study -trace %s -outages %s -notice %s -fleet %q\n", filepath.Join(dir, "jobs.csv"), filepath.Join(dir, "outages.csv"), notice.Round(time.Millisecond), study.FleetText(fleet))
 }
 
 func firstError(errs ...error) error {

@@ -16,7 +16,7 @@ import (
 // standard input, in the order of the file. It returns the analyzer
 // and the time of the newest event. A line that is no event is an error that
 // names it; what teaches nothing is counted on stderr.
-func learn(a *app, file string, cfg analyzer.Config) (*analyzer.Analyzer, time.Time, error) {
+func learn(a *App, file string, cfg analyzer.Config) (*analyzer.Analyzer, time.Time, error) {
 	an := analyzer.New(cfg)
 	var newest time.Time
 	line, learned, other := 0, 0, 0
@@ -28,7 +28,7 @@ func learn(a *app, file string, cfg analyzer.Config) (*analyzer.Analyzer, time.T
 			err = errors.New(r.Wrong)
 		}
 		if err != nil {
-			return usagef("%s, line %d: %v", file, r.Line, err).WithHint("each line is one event in the envelope, as entropy generate writes them; docs/INGEST.md says how events of other shapes become it")
+			return Usagef("%s, line %d: %v", file, r.Line, err).WithHint("each line is one event in the envelope, as entropy generate writes them; docs/INGEST.md says how events of other shapes become it")
 		}
 		o, ok := analyzer.FromEvent(&e)
 		if !ok || e.TS.IsZero() {
@@ -36,7 +36,7 @@ func learn(a *app, file string, cfg analyzer.Config) (*analyzer.Analyzer, time.T
 			return nil
 		}
 		learned++
-		if r := an.Observe(o, a.now()); !r.Skewed && o.At.After(newest) {
+		if r := an.Observe(o, a.Now()); !r.Skewed && o.At.After(newest) {
 			newest = o.At
 			an.Advance(newest)
 		}
@@ -61,11 +61,11 @@ func learn(a *app, file string, cfg analyzer.Config) (*analyzer.Analyzer, time.T
 	}
 	h := an.Health()
 	if n := uint64(other) + h.Skewed + h.Duplicates + h.Reordered; n > 0 {
-		a.notef("of %d events %d have no entity, type or time, %d are from the future, %d came twice, %d are older than what their case or series holds: they teach little or nothing",
+		a.Notef("of %d events %d have no entity, type or time, %d are from the future, %d came twice, %d are older than what their case or series holds: they teach little or nothing",
 			line, other, h.Skewed, h.Duplicates, h.Reordered)
 	}
 	if learned == 0 {
-		return nil, newest, usagef("%s holds no event that the analyzer can learn from", file).WithHint("an event has entity_id, event_type and ts, and its type does not begin with %s", analyzer.OwnPrefix)
+		return nil, newest, Usagef("%s holds no event that the analyzer can learn from", file).WithHint("an event has entity_id, event_type and ts, and its type does not begin with %s", analyzer.OwnPrefix)
 	}
 	return an, newest, nil
 }

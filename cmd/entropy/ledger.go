@@ -15,16 +15,16 @@ import (
 const ledgerLong = `Look at the ledger: the events that came from outside, in the one envelope, in the
 order in which they came; and at the dead letters, what was not understood.`
 
-func ledgerCommand(a *app) *cobra.Command {
-	dead := a.group(&cobra.Command{Use: "dead", Short: "Look at what was not understood, and try it again"},
+func ledgerCommand(a *App) *cobra.Command {
+	dead := a.Group(&cobra.Command{Use: "dead", Short: "Look at what was not understood, and try it again"},
 		deadListCommand(a), deadShowCommand(a), deadReplayCommand(a), deadDropCommand(a))
-	return a.group(&cobra.Command{Use: "ledger", Short: "Look at events from outside", Long: ledgerLong}, ledgerEventsCommand(a), ledgerStepsCommand(a), ledgerTransitionsCommand(a), dead)
+	return a.Group(&cobra.Command{Use: "ledger", Short: "Look at events from outside", Long: ledgerLong}, ledgerEventsCommand(a), ledgerStepsCommand(a), ledgerTransitionsCommand(a), dead)
 }
 
-func ledgerEventsCommand(a *app) *cobra.Command {
+func ledgerEventsCommand(a *App) *cobra.Command {
 	var f entropy.LedgerFilter
 	var from, to string
-	c := &cobra.Command{Use: "events", Short: "List events of the ledger", Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "events", Short: "List events of the ledger", Args: Argument(0, 0, ""),
 		Example: "  entropy ledger events --entity order:7\n  entropy ledger events --type order.packed --from 2026-01-31T00:00:00Z -o jsonl"}
 	c.Flags().Uint64Var(&f.After, "after", 0, "those behind this `ROW`")
 	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`")
@@ -33,8 +33,8 @@ func ledgerEventsCommand(a *app) *cobra.Command {
 	c.Flags().StringVar(&from, "from", "", "not older than this `TIME`, RFC 3339, by the event's own time")
 	c.Flags().StringVar(&to, "to", "", "older than this `TIME`")
 	c.Flags().IntVar(&f.Limit, "limit", 100, "at most `N`, up to 1000")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		if err := cmp.Or(readTime(from, &f.From), readTime(to, &f.To)); err != nil {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		if err := cmp.Or(ReadTime(from, &f.From), ReadTime(to, &f.To)); err != nil {
 			return err
 		}
 		in, err := ingestService(a)
@@ -45,19 +45,19 @@ func ledgerEventsCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, page.Entries, entryTable)
+		return List(a, page.Entries, entryTable)
 	})
 }
 
-func entryTable(entries []entropy.LedgerEntry) *table {
-	t := new(table)
-	t.row("ROW", "TIME", "TYPE", "ENTITY", "ORIGIN", "ATTRS")
+func entryTable(entries []entropy.LedgerEntry) *Table {
+	t := new(Table)
+	t.Row("ROW", "TIME", "TYPE", "ENTITY", "ORIGIN", "ATTRS")
 	for i := range entries {
 		var e entropy.Event
 		if json.Unmarshal(entries[i].Event, &e) != nil {
 			e.Type = "?" // -o json shows it as it is
 		}
-		t.row(strconv.FormatUint(entries[i].Row, 10), e.TS.Format(time.RFC3339), e.Type, e.EntityID, entries[i].Origin, head(string(e.Attrs), 60))
+		t.Row(strconv.FormatUint(entries[i].Row, 10), e.TS.Format(time.RFC3339), e.Type, e.EntityID, entries[i].Origin, head(string(e.Attrs), 60))
 	}
 	return t
 }
@@ -70,13 +70,13 @@ func head(s string, n int) string {
 	return s[:n] + "…"
 }
 
-func deadListCommand(a *app) *cobra.Command {
+func deadListCommand(a *App) *cobra.Command {
 	var after int64
 	limit := 100
-	c := &cobra.Command{Use: "ls", Short: "List dead letters, oldest first", Args: argument(0, 0, "")}
+	c := &cobra.Command{Use: "ls", Short: "List dead letters, oldest first", Args: Argument(0, 0, "")}
 	c.Flags().Int64Var(&after, "after", 0, "those behind this `ID`")
 	c.Flags().IntVar(&limit, "limit", limit, "at most `N`, up to 1000")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		in, err := ingestService(a)
 		if err != nil {
 			return err
@@ -85,14 +85,14 @@ func deadListCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if service, err := a.connect(); err == nil {
-			noteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) { return s.DeadLetters, "of actions: entropy dlq ls" })
+		if service, err := a.Connect(); err == nil {
+			NoteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) { return s.DeadLetters, "of actions: entropy dlq ls" })
 		}
-		return list(a, letters, func(all []entropy.DeadItem) *table {
-			t := new(table)
-			t.row("ID", "RECEIVED", "TIMES", "ORIGIN", "REASON", "RAW")
+		return List(a, letters, func(all []entropy.DeadItem) *Table {
+			t := new(Table)
+			t.Row("ID", "RECEIVED", "TIMES", "ORIGIN", "REASON", "RAW")
 			for _, d := range all {
-				t.row(strconv.FormatInt(d.ID, 10), d.ReceivedAt.Format(time.RFC3339), strconv.FormatInt(d.Times, 10), d.Origin, head(d.Reason, 80), head(d.Raw, 60))
+				t.Row(strconv.FormatInt(d.ID, 10), d.ReceivedAt.Format(time.RFC3339), strconv.FormatInt(d.Times, 10), d.Origin, head(d.Reason, 80), head(d.Raw, 60))
 			}
 			return t
 		})
@@ -103,14 +103,14 @@ func deadListCommand(a *app) *cobra.Command {
 func letterID(s string) (int64, error) {
 	id, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || id < 1 {
-		return 0, usagef("%q is not the number of a dead letter", s).WithHint("entropy ledger dead ls lists them")
+		return 0, Usagef("%q is not the number of a dead letter", s).WithHint("entropy ledger dead ls lists them")
 	}
 	return id, nil
 }
 
-func deadShowCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "show ID", Short: "Print a dead letter as it came", Args: argument(1, 1, "ID")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+func deadShowCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Print a dead letter as it came", Args: Argument(1, 1, "ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		id, err := letterID(args[0])
 		if err != nil {
 			return err
@@ -126,17 +126,17 @@ func deadShowCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(letters[0], func() error { return a.printf("%s\n", printableLines(letters[0].Raw)) })
+		return a.One(letters[0], func() error { return a.Printf("%s\n", PrintableLines(letters[0].Raw)) })
 	})
 }
 
-func deadReplayCommand(a *app) *cobra.Command {
+func deadReplayCommand(a *App) *cobra.Command {
 	var all bool
-	c := &cobra.Command{Use: "replay ID… | --all", Short: "Normalize dead letters again, by the rules of now", Args: argument(0, 1000, "ID")}
+	c := &cobra.Command{Use: "replay ID… | --all", Short: "Normalize dead letters again, by the rules of now", Args: Argument(0, 1000, "ID")}
 	c.Flags().BoolVar(&all, "all", false, "every one of them")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if all == (len(args) > 0) {
-			return usagef("say which: IDs, or --all")
+			return Usagef("say which: IDs, or --all")
 		}
 		in, err := ingestService(a)
 		if err != nil {
@@ -153,7 +153,7 @@ func deadReplayCommand(a *app) *cobra.Command {
 		if err := eachLetter(ctx, in, args, all, replay); err != nil {
 			return err
 		}
-		return a.one(total, func() error { return a.printf("%s\n", total) })
+		return a.One(total, func() error { return a.Printf("%s\n", total) })
 	})
 }
 
@@ -183,13 +183,13 @@ func eachLetter(ctx context.Context, in entropy.IngestService, args []string, al
 	return nil
 }
 
-func deadDropCommand(a *app) *cobra.Command {
+func deadDropCommand(a *App) *cobra.Command {
 	var all bool
-	c := &cobra.Command{Use: "drop ID… | --all", Short: "Forget dead letters", Args: argument(0, 1000, "ID")}
+	c := &cobra.Command{Use: "drop ID… | --all", Short: "Forget dead letters", Args: Argument(0, 1000, "ID")}
 	c.Flags().BoolVar(&all, "all", false, "every one of them")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if all == (len(args) > 0) {
-			return usagef("say which: IDs, or --all")
+			return Usagef("say which: IDs, or --all")
 		}
 		in, err := ingestService(a)
 		if err != nil {

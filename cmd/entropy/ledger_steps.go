@@ -27,20 +27,20 @@ func stepFlags(c *cobra.Command, f *entropy.StepFilter) (read func() error) {
 	from := s.String("from", "", "not before this whole hour, `TIME` as in 2026-01-31T16:00:00Z, by the events' own time")
 	to := s.String("to", "", "before this `TIME`, a whole hour too")
 	s.IntVar(&f.Limit, "limit", 1000, "at most `N`, up to 10000")
-	return func() error { return cmp.Or(readTime(*from, &f.From), readTime(*to, &f.To)) }
+	return func() error { return cmp.Or(ReadTime(*from, &f.From), ReadTime(*to, &f.To)) }
 }
 
-func ledgerStepsCommand(a *app) *cobra.Command {
+func ledgerStepsCommand(a *App) *cobra.Command {
 	var f entropy.StepFilter
-	c := &cobra.Command{Use: "steps", Short: "Show what is counted of steps: latencies, entropy, what is normal", Long: ledgerStepsLong, Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "steps", Short: "Show what is counted of steps: latencies, entropy, what is normal", Long: ledgerStepsLong, Args: Argument(0, 0, ""),
 		Example: "  entropy ledger steps --entity order:7\n  entropy ledger steps --from 2026-01-31T00:00:00Z -o json"}
 	read := stepFlags(c, &f)
 	c.Flags().IntVar(&f.Least, "least", 20, "an hour counts for what is normal when it has `N` timed events")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if err := read(); err != nil {
 			return err
 		}
-		l, err := a.analyticsService()
+		l, err := a.AnalyticsService()
 		if err != nil {
 			return err
 		}
@@ -48,13 +48,13 @@ func ledgerStepsCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, stepsTable)
+		return List(a, all, stepsTable)
 	})
 }
 
-func stepsTable(all []entropy.StepCounts) *table {
-	t := new(table)
-	t.row("ENTITY", "STEP", "EVENTS", "TIMED", "BITS", "HOURS", "NORMAL")
+func stepsTable(all []entropy.StepCounts) *Table {
+	t := new(Table)
+	t.Row("ENTITY", "STEP", "EVENTS", "TIMED", "BITS", "HOURS", "NORMAL")
 	for i := range all {
 		s := &all[i]
 		bits, normal := "-", "-"
@@ -64,21 +64,21 @@ func stepsTable(all []entropy.StepCounts) *table {
 		if s.Windows > 0 {
 			normal = fmt.Sprintf("%.2f ± %.2f", s.Median, s.Scale)
 		}
-		t.row(printable(s.Entity), printable(s.Step), strconv.FormatUint(s.N, 10), strconv.FormatUint(s.Timed, 10), bits, strconv.Itoa(s.Windows), normal)
+		t.Row(Printable(s.Entity), Printable(s.Step), strconv.FormatUint(s.N, 10), strconv.FormatUint(s.Timed, 10), bits, strconv.Itoa(s.Windows), normal)
 	}
 	return t
 }
 
-func ledgerTransitionsCommand(a *app) *cobra.Command {
+func ledgerTransitionsCommand(a *App) *cobra.Command {
 	var f entropy.StepFilter
-	c := &cobra.Command{Use: "transitions", Short: "Show which step came how often after which", Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "transitions", Short: "Show which step came how often after which", Args: Argument(0, 0, ""),
 		Long: "Show which step came how often after which, in its case (correlation_id), by entity. An\nevent that is older than what its case already has is none.", Example: "  entropy ledger transitions --entity 'job:*'"}
 	read := stepFlags(c, &f)
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if err := read(); err != nil {
 			return err
 		}
-		l, err := a.analyticsService()
+		l, err := a.AnalyticsService()
 		if err != nil {
 			return err
 		}
@@ -86,11 +86,11 @@ func ledgerTransitionsCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, func(all []entropy.TransitionCount) *table {
-			t := new(table)
-			t.row("ENTITY", "FROM", "TO", "TIMES")
+		return List(a, all, func(all []entropy.TransitionCount) *Table {
+			t := new(Table)
+			t.Row("ENTITY", "FROM", "TO", "TIMES")
 			for _, x := range all {
-				t.row(printable(x.Entity), printable(x.From), printable(x.To), strconv.FormatUint(x.N, 10))
+				t.Row(Printable(x.Entity), Printable(x.From), Printable(x.To), strconv.FormatUint(x.N, 10))
 			}
 			return t
 		})

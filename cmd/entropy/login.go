@@ -27,24 +27,24 @@ input or from --token-file.
 
 ENTROPY_SERVER, ENTROPY_TOKEN and their flags come before it. entropy logout ends it.`
 
-func loginCommand(a *app) *cobra.Command {
+func loginCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "login [SERVER]",
 		Short: "Sign in to a control plane, for all that you do from now on",
 		Long:  loginLong,
 		Example: `  entropy login https://lab1:7600
   entropy login https://lab1:7600 < alice.token`,
-		Args: argument(0, 1, "a control plane's address"),
+		Args: Argument(0, 1, "a control plane's address"),
 	}
-	return a.command(c, func(ctx context.Context, args []string) error {
-		file := a.finder().LoginFile()
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		file := a.Finder().LoginFile()
 		if file == "" {
-			return usagef("there is no home directory to keep the login in").WithHint("set HOME or XDG_CONFIG_HOME, or use ENTROPY_SERVER and ENTROPY_TOKEN_FILE")
+			return Usagef("there is no home directory to keep the login in").WithHint("set HOME or XDG_CONFIG_HOME, or use ENTROPY_SERVER and ENTROPY_TOKEN_FILE")
 		}
 		if len(args) > 0 {
-			a.global.server = args[0]
+			a.Global.Server = args[0]
 		}
-		server, err := a.finder().Address()
+		server, err := a.Finder().Address()
 		if err != nil {
 			return err
 		}
@@ -52,11 +52,11 @@ func loginCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		roots, err := a.finder().Roots(server, token)
+		roots, err := a.Finder().Roots(server, token)
 		if err != nil {
 			return err
 		}
-		service, err := a.dial(a.finder().Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots}))
+		service, err := a.Dial(a.Finder().Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots}))
 		if err != nil {
 			return err
 		}
@@ -74,25 +74,25 @@ func loginCommand(a *app) *cobra.Command {
 		if err := identity.WriteSecretFile(file, string(kept)); err != nil {
 			return err
 		}
-		return a.one(who, func() error { return a.printf("%s\n", printable(nameOf(who, server))) })
+		return a.One(who, func() error { return a.Printf("%s\n", Printable(nameOf(who, server))) })
 	})
 }
 
 // askToken returns the token that somebody signs in with.
-func askToken(a *app) (string, error) {
-	if a.global.tokenFile != "" {
-		return a.finder().Token("")
+func askToken(a *App) (string, error) {
+	if a.Global.TokenFile != "" {
+		return a.Finder().Token("")
 	}
-	if f, ok := terminal.Is(a.stdin); ok {
-		fmt.Fprint(a.stderr, "Token: ")
+	if f, ok := terminal.Is(a.Stdin); ok {
+		fmt.Fprint(a.Stderr, "Token: ")
 		text, err := terminal.Secret(f)
-		fmt.Fprintln(a.stderr)
+		fmt.Fprintln(a.Stderr)
 		if err != nil {
 			return "", fmt.Errorf("read the token: %w", err)
 		}
 		return connect.CheckToken("what you typed", text)
 	}
-	in, err := textfile.NewReader(io.LimitReader(a.stdin, 1<<16), textfile.Options{})
+	in, err := textfile.NewReader(io.LimitReader(a.Stdin, 1<<16), textfile.Options{})
 	if err != nil {
 		return "", err
 	}
@@ -103,10 +103,10 @@ func askToken(a *app) (string, error) {
 	return connect.CheckToken("standard input", line)
 }
 
-func logoutCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "logout", Short: "Forget what entropy login has kept", Args: argument(0, 0, "")}
-	return a.command(c, func(context.Context, []string) error {
-		if file := a.finder().LoginFile(); file != "" {
+func logoutCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "logout", Short: "Forget what entropy login has kept", Args: Argument(0, 0, "")}
+	return a.Command(c, func(context.Context, []string) error {
+		if file := a.Finder().LoginFile(); file != "" {
 			if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("forget the login: %w", err)
 			}
@@ -115,14 +115,14 @@ func logoutCommand(a *app) *cobra.Command {
 	})
 }
 
-func whoamiCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "whoami", Short: "Say as whom you ask, and where", Args: argument(0, 0, "")}
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		server, err := a.finder().Address()
+func whoamiCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "whoami", Short: "Say as whom you ask, and where", Args: Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		server, err := a.Finder().Address()
 		if err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func whoamiCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(who, func() error { return a.printf("%s\n", printable(nameOf(who, server))) })
+		return a.One(who, func() error { return a.Printf("%s\n", Printable(nameOf(who, server))) })
 	})
 }
 

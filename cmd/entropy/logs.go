@@ -25,13 +25,13 @@ printed, each line behind the number of its member.
 On a terminal, control sequences other than colors are shown as escapes; --raw,
 a file or a pipe gets the bytes as they were written.`
 
-func logsCommand(a *app) *cobra.Command {
+func logsCommand(a *App) *cobra.Command {
 	var f logsFlags
 	c := &cobra.Command{
 		Use:   "logs [-f] ID",
 		Short: "Print what a job wrote",
 		Long:  logsLong,
-		Args:  argument(1, 1, "a job ID"),
+		Args:  Argument(1, 1, "a job ID"),
 	}
 	s := c.Flags()
 	s.BoolVarP(&f.follow, "follow", "f", false, "go on until the job has ended")
@@ -41,18 +41,18 @@ func logsCommand(a *app) *cobra.Command {
 	s.Lookup("member").DefValue = "0" // the help names no default
 	s.Int64Var(&f.tail, "tail", 0, "only the last `BYTES`")
 	s.BoolVar(&f.raw, "raw", false, "write the bytes as they are, on a terminal too")
-	return a.command(c, func(ctx context.Context, args []string) error { return logs(ctx, a, f, args[0]) })
+	return a.Command(c, func(ctx context.Context, args []string) error { return logs(ctx, a, f, args[0]) })
 }
 
-func logs(ctx context.Context, a *app, f logsFlags, arg string) error {
+func logs(ctx context.Context, a *App, f logsFlags, arg string) error {
 	id, err := jobID(arg)
 	if err != nil {
 		return err
 	}
 	if f.attempt < 0 || f.tail < 0 {
-		return usagef("--attempt and --tail are not negative")
+		return Usagef("--attempt and --tail are not negative")
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -60,11 +60,11 @@ func logs(ctx context.Context, a *app, f logsFlags, arg string) error {
 	if f.stderr {
 		q.Stream = "stderr"
 	}
-	out := a.stdout
-	if !f.raw && isTerminal(a.stdout) {
-		out = &tame{w: a.stdout}
+	out := a.Stdout
+	if !f.raw && IsTerminal(a.Stdout) {
+		out = &tame{w: a.Stdout}
 	}
-	l := &logReader{a: a, service: service, out: out, patience: a.newPatience(sendPatience)}
+	l := &logReader{a: a, service: service, out: out, patience: a.NewPatience(SendPatience)}
 	l.all = f.member < 0
 	if f.follow {
 		q.Wait = waitRound
@@ -79,17 +79,17 @@ func logs(ctx context.Context, a *app, f logsFlags, arg string) error {
 }
 
 type logReader struct {
-	a        *app
+	a        *App
 	service  entropy.Service
 	out      io.Writer
-	patience *patience
+	patience *Patience
 	all      bool // of a job on several hosts all members are wanted: see severalLogs
 }
 
 // next reads one piece and writes it. The query it returns asks for what follows.
 func (l *logReader) next(ctx context.Context, q entropy.LogQuery) (entropy.LogQuery, entropy.LogChunk, error) {
 	var chunk entropy.LogChunk
-	err := l.patience.do(ctx, func() (err error) {
+	err := l.patience.Do(ctx, func() (err error) {
 		chunk, err = l.service.Log(ctx, q)
 		return err
 	})
@@ -99,7 +99,7 @@ func (l *logReader) next(ctx context.Context, q entropy.LogQuery) (entropy.LogQu
 	if l.all && chunk.Members > 0 {
 		return q, chunk, severalLogs{chunk.Attempt, chunk.Members}
 	}
-	l.patience.limit = watchPatience
+	l.patience.Limit = WatchPatience
 	if _, err := l.out.Write(chunk.Data); err != nil {
 		return q, chunk, err
 	}
@@ -143,7 +143,7 @@ func (l *logReader) follow(ctx context.Context, q entropy.LogQuery, later bool) 
 		case err != nil:
 			return err
 		case newest > q.Attempt:
-			l.a.notef("attempt %d of job %s:", newest, q.JobID)
+			l.a.Notef("attempt %d of job %s:", newest, q.JobID)
 			q.Attempt, q.Offset = newest, 0
 		case !live:
 			return l.read(ctx, q) // what a late result may have brought
@@ -158,7 +158,7 @@ func (l *logReader) breathe(ctx context.Context, chunk entropy.LogChunk) error {
 		return nil
 	}
 	select {
-	case <-time.After(firstPause):
+	case <-time.After(FirstPause):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -171,7 +171,7 @@ func (l *logReader) breathe(ctx context.Context, chunk entropy.LogChunk) error {
 func (l *logReader) newest(ctx context.Context, q entropy.LogQuery) (newest int, live bool, err error) {
 	for {
 		var j *entropy.Job
-		err := l.patience.do(ctx, func() (err error) {
+		err := l.patience.Do(ctx, func() (err error) {
 			if _, err = l.service.Wait(ctx, []entropy.JobID{q.JobID}, time.Second); err == nil {
 				j, err = l.service.Job(ctx, q.JobID)
 			}

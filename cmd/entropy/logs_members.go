@@ -30,7 +30,7 @@ func (l *logReader) together(ctx context.Context, q entropy.LogQuery, of several
 		for rank := range of.members {
 			one, query := *l, q
 			one.out = &lineWriter{to: merged, prefix: fmt.Sprintf("%*d| ", width, rank)}
-			one.patience = l.a.newPatience(sendPatience)
+			one.patience = l.a.NewPatience(SendPatience)
 			one.all, query.Member = false, rank
 			work.Go(func() {
 				if follow {
@@ -59,7 +59,7 @@ func (l *logReader) together(ctx context.Context, q entropy.LogQuery, of several
 			return err
 		}
 		if newest > q.Attempt {
-			l.a.notef("attempt %d of job %s:", newest, q.JobID)
+			l.a.Notef("attempt %d of job %s:", newest, q.JobID)
 			if of, err = l.membersOf(ctx, q.JobID, newest); err != nil {
 				return err
 			}
@@ -70,7 +70,7 @@ func (l *logReader) together(ctx context.Context, q entropy.LogQuery, of several
 
 // membersOf returns how many logs an attempt has.
 func (l *logReader) membersOf(ctx context.Context, id entropy.JobID, attempt int) (of severalLogs, err error) {
-	err = l.patience.do(ctx, func() error {
+	err = l.patience.Do(ctx, func() error {
 		j, err := l.service.Job(ctx, id)
 		if err != nil {
 			return err

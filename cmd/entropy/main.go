@@ -21,20 +21,20 @@ import (
 var version = ""
 
 func main() {
-	a := &app{
-		version: programVersion(),
-		stdin:   os.Stdin,
-		stdout:  os.Stdout,
-		stderr:  os.Stderr,
-		env:     os.Getenv,
-		now:     time.Now,
-		dial: func(c entropy.ClientConfig) (entropy.Service, error) {
+	a := &App{
+		Version: programVersion(),
+		Stdin:   os.Stdin,
+		Stdout:  os.Stdout,
+		Stderr:  os.Stderr,
+		Env:     os.Getenv,
+		Now:     time.Now,
+		Dial: func(c entropy.ClientConfig) (entropy.Service, error) {
 			return entropy.NewClient(c)
 		},
 	}
 	ctx, stop, take := untilSignal(context.Background())
-	a.takeSignals = take
-	code := a.run(ctx, root(a), asSlurm(os.Args[0], os.Args[1:]))
+	a.TakeSignals = take
+	code := a.Run(ctx, root(a), asSlurm(os.Args[0], os.Args[1:]))
 	stop()
 	os.Exit(code)
 }
@@ -51,13 +51,13 @@ func untilSignal(parent context.Context) (ctx context.Context, stop func(), take
 	go func() {
 		select {
 		case s := <-signals:
-			cancel(signaled{signal: s.(syscall.Signal)})
+			cancel(Signaled{Signal: s.(syscall.Signal)})
 		case <-done:
 			return
 		}
 		select {
 		case s := <-signals:
-			os.Exit(signaled{signal: s.(syscall.Signal)}.exitCode())
+			os.Exit(Signaled{Signal: s.(syscall.Signal)}.ExitCode())
 		case <-done:
 		}
 	}()
@@ -71,7 +71,7 @@ func untilSignal(parent context.Context) (ctx context.Context, stop func(), take
 	}
 	return ctx, stop, func() <-chan os.Signal {
 		own := make(chan os.Signal, 8)
-		for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, signalResized} {
+		for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, SignalResized} {
 			if !signal.Ignored(s) { // as nohup wants it
 				signal.Notify(own, s)
 			}
@@ -82,10 +82,10 @@ func untilSignal(parent context.Context) (ctx context.Context, stop func(), take
 	}
 }
 
-// signaled is the cause of a context that a signal ended.
-type signaled struct{ signal syscall.Signal }
+// Signaled is the cause of a context that a signal ended.
+type Signaled struct{ Signal syscall.Signal }
 
-func (s signaled) Error() string { return "stopped by " + s.signal.String() }
+func (s Signaled) Error() string { return "stopped by " + s.Signal.String() }
 
-// exitCode follows the shell's convention: 128 plus the signal's number.
-func (s signaled) exitCode() int { return 128 + int(s.signal) }
+// ExitCode follows the shell's convention: 128 plus the signal's number.
+func (s Signaled) ExitCode() int { return 128 + int(s.Signal) }

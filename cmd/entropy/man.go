@@ -14,10 +14,10 @@ import (
 
 // manCommand writes the manual's pages. The library's own generator reads help texts as
 // Markdown, which ours are not.
-func manCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "man DIR", Short: "Write manual pages, one for each command", Args: argument(1, 1, "a directory"),
+func manCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "man DIR", Short: "Write manual pages, one for each command", Args: Argument(1, 1, "a directory"),
 		Example: "  entropy man /usr/local/share/man/man1", Long: "Write manual pages into a directory, one for each command: man entropy-submit."}
-	return a.command(c, func(_ context.Context, args []string) error {
+	return a.Command(c, func(_ context.Context, args []string) error {
 		if err := os.MkdirAll(args[0], 0o755); err != nil {
 			return err
 		}

@@ -14,28 +14,29 @@ type fabricView interface {
 	Members(ctx context.Context) (entropy.MemberList, error)
 }
 
-func membersCommand(a *app) *cobra.Command {
+func membersCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "members",
 		Short: "List the nodes that the control plane knows by gossip",
-		Args:  argument(0, 0, ""),
+		Args:  Argument(0, 0, ""),
 	}
-	c.AddCommand(rotateKeyCommand(a))
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+	c.AddCommand(RotateKeyCommand(a))
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
-		known, err := membersOf(ctx, service)
+		known, err := MembersOf(ctx, service)
 		if err != nil {
 			return err
 		}
-		now := a.now()
-		return list(a, known.Members, func(ms []entropy.Member) *table { return memberTable(ms, now) })
+		now := a.Now()
+		return List(a, known.Members, func(ms []entropy.Member) *Table { return memberTable(ms, now) })
 	})
 }
 
-func membersOf(ctx context.Context, service entropy.Service) (entropy.MemberList, error) {
+// MembersOf asks the control plane for the members of the cluster.
+func MembersOf(ctx context.Context, service entropy.Service) (entropy.MemberList, error) {
 	view, ok := service.(fabricView)
 	if !ok {
 		return entropy.MemberList{}, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot be asked for its members").WithHint("upgrade it")
@@ -43,9 +44,9 @@ func membersOf(ctx context.Context, service entropy.Service) (entropy.MemberList
 	return view.Members(ctx)
 }
 
-func memberTable(members []entropy.Member, now time.Time) *table {
-	t := new(table)
-	t.row("NAME", "ROLE", "STATE", "ADDRESS", "RTT", "SINCE", "VERSION")
+func memberTable(members []entropy.Member, now time.Time) *Table {
+	t := new(Table)
+	t.Row("NAME", "ROLE", "STATE", "ADDRESS", "RTT", "SINCE", "VERSION")
 	for i := range members {
 		m := &members[i]
 		rtt := "-"
@@ -55,7 +56,7 @@ func memberTable(members []entropy.Member, now time.Time) *table {
 		case m.RTT > 0:
 			rtt = m.RTT.D().Round(10 * time.Microsecond).String()
 		}
-		t.row(printable(dash(m.Name)), printable(m.Role), string(m.State), m.Address, rtt, age(&m.Since, now)+" ago", printable(dash(m.Version)))
+		t.Row(Printable(Dash(m.Name)), Printable(m.Role), string(m.State), m.Address, rtt, Age(&m.Since, now)+" ago", Printable(Dash(m.Version)))
 	}
 	return t
 }

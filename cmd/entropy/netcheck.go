@@ -16,8 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// check is one finding of the network check.
-type check struct {
+// Check is one finding of the network check.
+type Check struct {
 	Subject string `json:"subject"`
 	OK      bool   `json:"ok"`
 	Finding string `json:"finding"`
@@ -33,14 +33,14 @@ refused of late; nodes of another version; and a clock of this machine that is o
 Without gossip work goes on: leases alone tell then when a worker is lost. It exits 1
 when something should be done.`
 
-func netCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "check", Short: "Say what is wrong between the nodes, and what to do", Long: netCheckLong, Args: argument(0, 0, "")}
-	a.command(c, func(ctx context.Context, _ []string) error { return netCheck(ctx, a) })
-	return a.group(&cobra.Command{Use: "net", Short: "Look at the network between the nodes"}, c)
+func netCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "check", Short: "Say what is wrong between the nodes, and what to do", Long: netCheckLong, Args: Argument(0, 0, "")}
+	a.Command(c, func(ctx context.Context, _ []string) error { return netCheck(ctx, a) })
+	return a.Group(&cobra.Command{Use: "net", Short: "Look at the network between the nodes"}, c)
 }
 
-func netCheck(ctx context.Context, a *app) error {
-	service, err := a.connect()
+func netCheck(ctx context.Context, a *App) error {
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -52,37 +52,37 @@ func netCheck(ctx context.Context, a *app) error {
 	if err != nil {
 		return err
 	}
-	asked := a.now()
-	known, err := membersOf(ctx, service)
+	asked := a.Now()
+	known, err := MembersOf(ctx, service)
 	if err != nil {
 		return err
 	}
-	checks := append(checkClock(known.Now, asked, a.now().Sub(asked)), checkMembers(workers, known.Members, known.Now)...)
+	checks := append(CheckClock(known.Now, asked, a.Now().Sub(asked)), checkMembers(workers, known.Members, known.Now)...)
 	checks = append(checks, checkNames(known.Members)...)
 	checks = append(checks, checkRefused(refusals(ctx, service), known.Now)...)
-	checks = append(checks, checkVersions(status.Version, workers)...)
-	if err := list(a, checks, checkTable); err != nil {
+	checks = append(checks, CheckVersions(status.Version, workers)...)
+	if err := List(a, checks, checkTable); err != nil {
 		return err
 	}
 	for _, c := range checks {
 		if !c.OK {
-			return outcome{code: exitError}
+			return Outcome{Code: ExitError}
 		}
 	}
 	return nil
 }
 
-func checkTable(checks []check) *table {
-	t := new(table)
-	t.row("", "SUBJECT", "FINDING")
+func checkTable(checks []Check) *Table {
+	t := new(Table)
+	t.Row("", "SUBJECT", "FINDING")
 	for _, c := range checks {
 		mark := "ok"
 		if !c.OK {
 			mark = "!!"
 		}
-		t.row(mark, c.Subject, c.Finding)
+		t.Row(mark, c.Subject, c.Finding)
 		if c.Advice != "" {
-			t.row("", "", "-> "+c.Advice)
+			t.Row("", "", "-> "+c.Advice)
 		}
 	}
 	return t
@@ -91,23 +91,23 @@ func checkTable(checks []check) *table {
 // clockSlack is how far two clocks may be apart before a person should know.
 const clockSlack = 2 * time.Second
 
-// checkClock compares this machine's clock with the control plane's, which was
+// CheckClock compares this machine's clock with the control plane's, which was
 // read somewhere within the call.
-func checkClock(theirs, asked time.Time, took time.Duration) []check {
+func CheckClock(theirs, asked time.Time, took time.Duration) []Check {
 	off := asked.Add(took / 2).Sub(theirs)
 	if off.Abs() <= clockSlack+took/2 {
-		return []check{{"clock", true, fmt.Sprintf("this machine agrees with the control plane; a call takes %s", took.Round(100*time.Microsecond)), ""}}
+		return []Check{{"clock", true, fmt.Sprintf("this machine agrees with the control plane; a call takes %s", took.Round(100*time.Microsecond)), ""}}
 	}
-	return []check{{"clock", false, fmt.Sprintf("this machine's clock is %s off the control plane's", off.Round(time.Second)),
+	return []Check{{"clock", false, fmt.Sprintf("this machine's clock is %s off the control plane's", off.Round(time.Second)),
 		"set both clocks: timedatectl set-ntp true; a worker more than two minutes off is not answered when it looks for its control plane"}}
 }
 
 // checkMembers compares heartbeats with gossip, worker by worker.
-func checkMembers(workers []entropy.WorkerInfo, members []entropy.Member, now time.Time) []check {
+func checkMembers(workers []entropy.WorkerInfo, members []entropy.Member, now time.Time) []Check {
 	if len(members) == 0 {
-		return []check{{"gossip", true, "the control plane takes no part in gossip: leases alone tell when a worker is lost", ""}}
+		return []Check{{"gossip", true, "the control plane takes no part in gossip: leases alone tell when a worker is lost", ""}}
 	}
-	var out []check
+	var out []Check
 	for _, w := range workers {
 		if w.State == entropy.WorkerAlive {
 			out = append(out, checkMember(w, members, now))
@@ -117,29 +117,29 @@ func checkMembers(workers []entropy.WorkerInfo, members []entropy.Member, now ti
 }
 
 // checkMember says what gossip knows of a worker whose heartbeats arrive.
-func checkMember(w entropy.WorkerInfo, members []entropy.Member, now time.Time) check {
+func checkMember(w entropy.WorkerInfo, members []entropy.Member, now time.Time) Check {
 	m, control := newest(members, string(w.ID)), members[0] // control planes come first
 	_, port, _ := net.SplitHostPort(control.Address)
 	subject := "worker " + string(w.ID)
 	switch {
 	case m == nil && w.BootID != "" && w.BootID == control.BootID:
-		return check{subject, true, "on the control plane's own machine, and no member of gossip: it needs none", ""}
+		return Check{subject, true, "on the control plane's own machine, and no member of gossip: it needs none", ""}
 	case m == nil:
-		return check{subject, false, "its heartbeats arrive, and gossip has never heard of it",
-			"a firewall is in the way: open port " + port + " of " + control.Address + " for TCP and UDP from " + dash(printable(w.Hostname)) + ", unless it was started with --no-gossip"}
+		return Check{subject, false, "its heartbeats arrive, and gossip has never heard of it",
+			"a firewall is in the way: open port " + port + " of " + control.Address + " for TCP and UDP from " + Dash(Printable(w.Hostname)) + ", unless it was started with --no-gossip"}
 	case m.State == entropy.MemberAlive && m.RTT == 0 && now.Sub(m.Since) > probedWithin(len(members)):
-		return check{subject, false, "a member at " + m.Address + ", but by TCP only: UDP is blocked",
-			"open that port for UDP, both ways, on " + dash(printable(w.Hostname)) + " and on the way; until then gossip is slow to tell who is dead"}
+		return Check{subject, false, "a member at " + m.Address + ", but by TCP only: UDP is blocked",
+			"open that port for UDP, both ways, on " + Dash(Printable(w.Hostname)) + " and on the way; until then gossip is slow to tell who is dead"}
 	case m.State == entropy.MemberAlive && m.RTT == 0:
-		return check{subject, true, "a member at " + m.Address + "; no direct probe was answered yet", ""}
+		return Check{subject, true, "a member at " + m.Address + "; no direct probe was answered yet", ""}
 	case m.State == entropy.MemberAlive:
-		return check{subject, true, "a member at " + m.Address + ", " + m.RTT.D().Round(10*time.Microsecond).String() + " away", ""}
+		return Check{subject, true, "a member at " + m.Address + ", " + m.RTT.D().Round(10*time.Microsecond).String() + " away", ""}
 	}
-	out := check{subject, false, "its heartbeats arrive, but gossip calls it " + string(m.State) + " at " + m.Address, ""}
+	out := Check{subject, false, "its heartbeats arrive, but gossip calls it " + string(m.State) + " at " + m.Address, ""}
 	if alone(m, members) {
 		out.Advice = "nobody else is on that network: it is behind NAT, or the address is wrong; start it with --advertise and the address that others reach, or behind NAT with --no-gossip"
 	} else {
-		out.Advice = "others are on that network, so a firewall is in the way: open that port for UDP and TCP on " + dash(printable(w.Hostname)) + "; or the address is wrong: --advertise"
+		out.Advice = "others are on that network, so a firewall is in the way: open that port for UDP and TCP on " + Dash(Printable(w.Hostname)) + "; or the address is wrong: --advertise"
 	}
 	return out
 }
@@ -186,7 +186,7 @@ func newest(members []entropy.Member, name string) *entropy.Member {
 }
 
 // checkNames finds names, and data directories, that two living nodes share.
-func checkNames(members []entropy.Member) []check {
+func checkNames(members []entropy.Member) []Check {
 	names, ids := map[string][]string{}, map[string][]string{}
 	for _, m := range members {
 		if m.State == entropy.MemberAlive && m.Role == "worker" {
@@ -194,16 +194,16 @@ func checkNames(members []entropy.Member) []check {
 			ids[m.NodeID] = append(ids[m.NodeID], m.Address)
 		}
 	}
-	var out []check
+	var out []Check
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		if at := ids[id]; len(at) > 1 {
-			out = append(out, check{"identity", false, "one worker's identity is used at " + strings.Join(at, " and "),
+			out = append(out, Check{"identity", false, "one worker's identity is used at " + strings.Join(at, " and "),
 				"one disk is a copy of the other: run entropy worker reset-identity on the copy, and join it under a name of its own"})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		if at := names[name]; len(at) > 1 && len(out) == 0 {
-			out = append(out, check{"name " + name, false, "it is used by the workers at " + strings.Join(at, " and "), "start one of them with another --name"})
+			out = append(out, Check{"name " + name, false, "it is used by the workers at " + strings.Join(at, " and "), "start one of them with another --name"})
 		}
 	}
 	return out
@@ -243,30 +243,30 @@ func refusals(ctx context.Context, service entropy.Service) []entropy.Event {
 const refusedLately = 15 * time.Minute
 
 // checkRefused names the workers that were refused of late, each once, with the last reason.
-func checkRefused(events []entropy.Event, now time.Time) []check {
-	last := map[string]check{}
+func checkRefused(events []entropy.Event, now time.Time) []Check {
+	last := map[string]Check{}
 	for _, e := range events {
 		var use entropy.TokenUse
 		if json.Unmarshal(e.Attrs, &use) != nil || now.Sub(e.TS) > refusedLately {
 			continue
 		}
-		name := printable(string(use.Worker))
-		last[name] = check{"join " + name, false, "a worker of that name was refused " + age(&e.TS, now) + " ago: " + printable(use.Reason),
+		name := Printable(string(use.Worker))
+		last[name] = Check{"join " + name, false, "a worker of that name was refused " + Age(&e.TS, now) + " ago: " + Printable(use.Reason),
 			"the log of that worker says what to do: another --name where two have one, a new token where it is used up"}
 	}
-	var out []check
+	var out []Check
 	for _, name := range slices.Sorted(maps.Keys(last)) {
 		out = append(out, last[name])
 	}
 	return out
 }
 
-// checkVersions finds workers that run another version than the control plane.
-func checkVersions(version string, workers []entropy.WorkerInfo) []check {
-	var out []check
+// CheckVersions finds workers that run another version than the control plane.
+func CheckVersions(version string, workers []entropy.WorkerInfo) []Check {
+	var out []Check
 	for _, w := range workers {
 		if w.State == entropy.WorkerAlive && w.AgentVersion != version {
-			out = append(out, check{"worker " + string(w.ID), false, "it runs version " + dash(printable(w.AgentVersion)) + ", the control plane " + dash(version),
+			out = append(out, Check{"worker " + string(w.ID), false, "it runs version " + Dash(Printable(w.AgentVersion)) + ", the control plane " + Dash(version),
 				"upgrade the older of the two; a worker's agent may be replaced while its jobs run"})
 		}
 	}

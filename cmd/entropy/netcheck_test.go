@@ -27,7 +27,7 @@ func TestNetChecks(t *testing.T) {
 	own := worker("up", "lab0", "1")
 	own.BootID, ctl.BootID = "kernel", "kernel"
 	for name, c := range map[string]struct {
-		checks []check
+		checks []Check
 		want   []string // of what is wrong; none means that all is well
 	}{
 		"well": {checkMembers([]entropy.WorkerInfo{worker("a", "h1", "1"), own},
@@ -49,9 +49,9 @@ func TestNetChecks(t *testing.T) {
 		"cloned disk": {checkNames([]entropy.Member{ctl, member("a", "worker", entropy.MemberAlive, "x:1", "1"), member("a", "worker", entropy.MemberAlive, "y:1", "1")}),
 			[]string{"x:1 and y:1", "reset-identity"}},
 		"old name":     {checkNames([]entropy.Member{ctl, member("a", "worker", entropy.MemberAlive, "x:1", "1"), member("a", "worker", entropy.MemberFailed, "y:1", "1")}), nil},
-		"versions":     {checkVersions("2", []entropy.WorkerInfo{worker("a", "h1", "1"), worker("b", "h2", "2")}), []string{"worker a", "version 1", "upgrade"}},
-		"clock":        {checkClock(now.Add(-time.Hour), now, 20*time.Millisecond), []string{"1h0m0s off", "set-ntp"}},
-		"clock agrees": {checkClock(now.Add(time.Second), now, 20*time.Millisecond), nil},
+		"versions":     {CheckVersions("2", []entropy.WorkerInfo{worker("a", "h1", "1"), worker("b", "h2", "2")}), []string{"worker a", "version 1", "upgrade"}},
+		"clock":        {CheckClock(now.Add(-time.Hour), now, 20*time.Millisecond), []string{"1h0m0s off", "set-ntp"}},
+		"clock agrees": {CheckClock(now.Add(time.Second), now, 20*time.Millisecond), nil},
 	} {
 		var wrong []string
 		for _, x := range c.checks {

@@ -6,16 +6,16 @@ import "github.com/spf13/cobra"
 
 // This file stands for the worker where it cannot be built: it needs Linux or macOS.
 
-func supervisorCommand(a *app) *cobra.Command {
+func supervisorCommand(a *App) *cobra.Command {
 	c := lackingCommand(a, "supervisor", "Hold the processes of a worker's jobs")
 	c.Hidden = true
 	return c
 }
 
 // workerCommand runs no worker here, but manages those of the fabric.
-func workerCommand(a *app) *cobra.Command {
+func workerCommand(a *App) *cobra.Command {
 	c := lackingCommand(a, "worker", "Manage the workers of the fabric, or run one")
-	c.AddCommand(append(workerManagement(a),
+	c.AddCommand(append(WorkerCommands(a),
 		lackingCommand(a, "doctor", "Say what holds the jobs of this machine's worker, and what does not"),
 		lackingCommand(a, "reset-identity", "Make a worker's data directory forget its cluster and its key"))...)
 	return c

@@ -27,16 +27,17 @@ you talked to the right control plane.
 A code lasts ten minutes. Whoever floods the control plane with requests can hold
 pairing up, and nothing else: join tokens always work.`
 
-func pairCommand(a *app) *cobra.Command {
+// PairCommand returns the command "worker pair".
+func PairCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "pair [CODE]",
 		Short:   "Let a worker without a token in, by the code on its screen",
 		Long:    pairLong,
 		Example: "  entropy worker pair\n  entropy worker pair K7QX2-9MFTB3",
-		Args:    argument(0, 1, ""),
+		Args:    Argument(0, 1, ""),
 	}
-	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -49,29 +50,29 @@ func pairCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			now := a.now()
-			return list(a, waiting, func(ps []entropy.Pairing) *table { return pairTable(ps, now) })
+			now := a.Now()
+			return List(a, waiting, func(ps []entropy.Pairing) *Table { return pairTable(ps, now) })
 		}
 		p, err := pairs.ConfirmPairing(ctx, args[0])
 		if err != nil {
 			return err
 		}
-		return a.one(p, func() error {
-			return a.printf("%s on host %s is let in\n", printable(string(p.Worker)), printable(dash(p.Hostname)))
+		return a.One(p, func() error {
+			return a.Printf("%s on host %s is let in\n", Printable(string(p.Worker)), Printable(Dash(p.Hostname)))
 		})
 	})
 }
 
-func pairTable(pairings []entropy.Pairing, now time.Time) *table {
-	t := new(table)
-	t.row("CODE BEGINS", "NAME", "HOST", "ADDRESS", "WAITS FOR", "CONFIRMED")
+func pairTable(pairings []entropy.Pairing, now time.Time) *Table {
+	t := new(Table)
+	t.Row("CODE BEGINS", "NAME", "HOST", "ADDRESS", "WAITS FOR", "CONFIRMED")
 	for i := range pairings {
 		p := &pairings[i]
 		confirmed := "no"
 		if p.Confirmed {
 			confirmed = "yes"
 		}
-		t.row(printable(p.Check), printable(string(p.Worker)), printable(dash(p.Hostname)), printable(p.Address), age(&p.StartedAt, now), confirmed)
+		t.Row(Printable(p.Check), Printable(string(p.Worker)), Printable(Dash(p.Hostname)), Printable(p.Address), Age(&p.StartedAt, now), confirmed)
 	}
 	return t
 }

@@ -8,19 +8,20 @@ import (
 )
 
 const (
-	// sendPatience is how long a call that is safe to repeat is repeated while
+	// SendPatience is how long a call that is safe to repeat is repeated while
 	// the control plane cannot be reached: long enough for a restart.
-	sendPatience = 15 * time.Second
-	// watchPatience is how long a command that was already watching keeps trying.
+	SendPatience = 15 * time.Second
+	// WatchPatience is how long a command that was already watching keeps trying.
 	// A control plane that was killed comes back with every job it had.
-	watchPatience = 5 * time.Minute
+	WatchPatience = 5 * time.Minute
 
-	firstPause = 200 * time.Millisecond
+	// FirstPause is the delay before the first retry.
+	FirstPause = 200 * time.Millisecond
 	maxPause   = 3 * time.Second
 )
 
-// transient reports whether repeating a call later may help.
-func transient(err error) bool {
+// Transient reports whether repeating a call later may help.
+func Transient(err error) bool {
 	switch entropy.ErrorCode(err) {
 	case entropy.CodeUnavailable, entropy.CodeUnknown, entropy.CodeOverloaded, entropy.CodeDiskFull:
 		return true
@@ -28,45 +29,45 @@ func transient(err error) bool {
 	return false
 }
 
-// patience repeats calls over an outage of the control plane, with growing
+// Patience repeats calls over an outage of the control plane, with growing
 // pauses. An outage lasts from the first error to the next success.
-type patience struct {
-	a     *app
-	limit time.Duration // longest outage that is sat out
+type Patience struct {
+	a     *App
+	Limit time.Duration // longest outage that is sat out
 	since time.Time     // start of the outage, zero while there is none
 	pause time.Duration
 }
 
-// newPatience returns a patience that sits out an outage of at most limit.
-func (a *app) newPatience(limit time.Duration) *patience {
-	return &patience{a: a, limit: limit}
+// NewPatience returns a patience that sits out an outage of at most limit.
+func (a *App) NewPatience(limit time.Duration) *Patience {
+	return &Patience{a: a, Limit: limit}
 }
 
-// ok notes that a call was answered.
-func (p *patience) ok() {
+// OK notes that a call was answered.
+func (p *Patience) OK() {
 	if !p.since.IsZero() {
-		p.a.notef("the control plane answers again")
+		p.a.Notef("the control plane answers again")
 	}
 	p.since, p.pause = time.Time{}, 0
 }
 
-// failed judges an error. It returns nil after a pause when the call should be
+// Failed judges an error. It returns nil after a pause when the call should be
 // made again, and the error to end with otherwise.
-func (p *patience) failed(ctx context.Context, err error) error {
-	if !transient(err) || ctx.Err() != nil {
+func (p *Patience) Failed(ctx context.Context, err error) error {
+	if !Transient(err) || ctx.Err() != nil {
 		return err
 	}
-	now := p.a.now()
+	now := p.a.Now()
 	if p.since.IsZero() {
 		p.since = now
-		if p.limit > 0 {
-			p.a.notef("no answer, trying again for up to %s: %s", p.limit, printable(entropy.AsError(err).Message))
+		if p.Limit > 0 {
+			p.a.Notef("no answer, trying again for up to %s: %s", p.Limit, Printable(entropy.AsError(err).Message))
 		}
 	}
-	if now.Sub(p.since) >= p.limit {
+	if now.Sub(p.since) >= p.Limit {
 		return err
 	}
-	p.pause = min(max(2*p.pause, firstPause), maxPause)
+	p.pause = min(max(2*p.pause, FirstPause), maxPause)
 	timer := time.NewTimer(p.pause)
 	defer timer.Stop()
 	select {
@@ -77,20 +78,20 @@ func (p *patience) failed(ctx context.Context, err error) error {
 	}
 }
 
-// do makes a call that is safe to repeat until it is answered or patience ends.
-func (p *patience) do(ctx context.Context, call func() error) error {
+// Do makes a call that is safe to repeat until it is answered or patience ends.
+func (p *Patience) Do(ctx context.Context, call func() error) error {
 	var unknown error
 	for {
 		err := call()
 		if err == nil {
-			p.ok()
+			p.OK()
 			return nil
 		}
 		if entropy.ErrorCode(err) == entropy.CodeUnknown {
 			unknown = err
 		}
-		if err := p.failed(ctx, err); err != nil {
-			if unknown != nil && transient(err) {
+		if err := p.Failed(ctx, err); err != nil {
+			if unknown != nil && Transient(err) {
 				return unknown // what came after it does not make it known
 			}
 			return err

@@ -18,11 +18,11 @@ const policyLong = `How the fabric chooses among its jobs: gates that keep slots
 how fast a waiting job gains on more urgent ones, when a worker is reserved for
 a large one, and who may end whom. Queues and tenants have commands of their own.`
 
-func policyCommand(a *app) *cobra.Command {
-	group := a.group(&cobra.Command{Use: "policy", Short: "See and change how jobs are chosen", Long: policyLong})
-	show := &cobra.Command{Use: "show", Short: "Show the policy", Args: argument(0, 0, "")}
-	group.AddCommand(a.command(show, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+func policyCommand(a *App) *cobra.Command {
+	group := a.Group(&cobra.Command{Use: "policy", Short: "See and change how jobs are chosen", Long: policyLong})
+	show := &cobra.Command{Use: "show", Short: "Show the policy", Args: Argument(0, 0, "")}
+	group.AddCommand(a.Command(show, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -30,41 +30,42 @@ func policyCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(p, func() error { return policyTable(&p).write(a.stdout) })
+		return a.One(p, func() error { return policyTable(&p).Write(a.Stdout) })
 	}))
 	group.AddCommand(policySetCommand(a))
 	group.AddCommand(policyCommandCommand(a))
 	return group
 }
 
-func policyTable(p *entropy.Policy) *table {
-	t := new(table)
-	t.row("SETTING", "VALUE")
-	t.row("aging step", p.AgingStepOrDefault().String())
-	t.row("reserve after", p.ReserveAfterOrDefault().String())
+func policyTable(p *entropy.Policy) *Table {
+	t := new(Table)
+	t.Row("SETTING", "VALUE")
+	t.Row("aging step", p.AgingStepOrDefault().String())
+	t.Row("reserve after", p.ReserveAfterOrDefault().String())
 	preempt := "off"
 	if p.PreemptPriority != nil {
 		preempt = "for priority " + strconv.Itoa(*p.PreemptPriority) + " and more"
 	}
-	t.row("preempt", preempt)
-	t.row("retries at once", limit(p.MaxRetrying))
-	t.row("reassign after", cmp.Or(shownDuration(p.ReassignAfter), "the lease"))
+	t.Row("preempt", preempt)
+	t.Row("retries at once", limit(p.MaxRetrying))
+	t.Row("reassign after", cmp.Or(shownDuration(p.ReassignAfter), "the lease"))
 	for _, g := range p.Gates {
-		t.row("gate", strconv.Itoa(g.Slots)+" slots for priority "+strconv.Itoa(g.Priority)+" and more")
+		t.Row("gate", strconv.Itoa(g.Slots)+" slots for priority "+strconv.Itoa(g.Priority)+" and more")
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Tenants)) {
-		t.row("tenant "+name, tenantWords(p.Tenants[name]))
+		t.Row("tenant "+name, tenantWords(p.Tenants[name]))
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Queues)) {
-		t.row("queue "+name, queueWords(p.Queues[name]))
+		t.Row("queue "+name, queueWords(p.Queues[name]))
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Commands)) {
-		t.row("command "+name, commandWords(p.Command(name)))
+		t.Row("command "+name, commandWords(p.Command(name)))
 	}
 	return t
 }
 
-func weight(w float64) string { return strconv.FormatFloat(w, 'g', -1, 64) }
+// Float formats a number with as few digits as represent it exactly.
+func Float(w float64) string { return strconv.FormatFloat(w, 'g', -1, 64) }
 
 // shownDuration returns d in words, or "" for 0.
 func shownDuration(d entropy.Duration) string {
@@ -84,7 +85,7 @@ func limit(n int) string {
 func queueWords(q entropy.QueuePolicy) string {
 	var words []string
 	if q.Paused {
-		words = append(words, "paused"+inBrackets(q.Reason))
+		words = append(words, "paused"+InBrackets(q.Reason))
 	}
 	if q.MaxRunning > 0 {
 		words = append(words, "runs at most "+strconv.Itoa(q.MaxRunning))
@@ -101,7 +102,8 @@ func queueWords(q entropy.QueuePolicy) string {
 	return strings.Join(words, ", ")
 }
 
-func inBrackets(s string) string {
+// InBrackets returns " (s)", or "" if s is empty.
+func InBrackets(s string) string {
 	if s == "" {
 		return ""
 	}
@@ -113,9 +115,9 @@ func inBrackets(s string) string {
 const policyTries = 5
 
 // changePolicy reads the policy, has edit change it, and puts it back.
-func changePolicy(ctx context.Context, a *app, reason string, edit func(*entropy.Policy) error) (entropy.Policy, error) {
+func changePolicy(ctx context.Context, a *App, reason string, edit func(*entropy.Policy) error) (entropy.Policy, error) {
 	var none entropy.Policy
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return none, err
 	}
@@ -129,8 +131,8 @@ func changePolicy(ctx context.Context, a *app, reason string, edit func(*entropy
 		}
 		var now entropy.Policy
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
-		sending := a.newPatience(sendPatience)
-		err = sending.do(ctx, func() (err error) {
+		sending := a.NewPatience(SendPatience)
+		err = sending.Do(ctx, func() (err error) {
 			now, err = service.SetPolicy(ctx, p, op)
 			return err
 		})
@@ -150,28 +152,28 @@ type policyFlags struct {
 	reason         string
 }
 
-func policySetCommand(a *app) *cobra.Command {
+func policySetCommand(a *App) *cobra.Command {
 	var f policyFlags
-	c := &cobra.Command{Use: "set", Short: "Change settings of the policy; the others stay", Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "set", Short: "Change settings of the policy; the others stay", Args: Argument(0, 0, ""),
 		Example: `  entropy policy set --gate 4@50 --preempt-priority 80
   entropy policy set --gate none --max-retrying 20`}
 	s := c.Flags()
-	durationVar(s, &f.aging, "aging-step", 0, "the `WAIT` that makes up for one step of priority")
-	durationVar(s, &f.reserve, "reserve-after", 0, "how long the first job waits before a worker is reserved for it (`WAIT`)")
+	DurationVar(s, &f.aging, "aging-step", 0, "the `WAIT` that makes up for one step of priority")
+	DurationVar(s, &f.reserve, "reserve-after", 0, "how long the first job waits before a worker is reserved for it (`WAIT`)")
 	s.StringVar(&f.preempt, "preempt-priority", "", "jobs of `PRIORITY` and more may end preemptible ones; off: nobody may")
 	s.IntVar(&f.retrying, "max-retrying", 0, "how many retried jobs are queued or running at once (`N`; 0: no limit)")
-	durationVar(s, &f.reassign, "reassign-after", 0, "how long a silent worker keeps its jobs, where neither they nor their queue say it (`TIME`; 0: as long as its leases last)")
+	DurationVar(s, &f.reassign, "reassign-after", 0, "how long a silent worker keeps its jobs, where neither they nor their queue say it (`TIME`; 0: as long as its leases last)")
 	s.StringArrayVar(&f.gates, "gate", nil, "keep `SLOTS@PRIORITY` for urgent jobs; replaces all gates; none: no gates (repeatable)")
 	s.StringVar(&f.reason, "reason", "", "why, for people; recorded with the event")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if s.NFlag() == 0 {
-			return usagef("there is nothing to change").WithHint("name a setting, as in entropy policy set --max-retrying 20")
+			return Usagef("there is nothing to change").WithHint("name a setting, as in entropy policy set --max-retrying 20")
 		}
 		p, err := changePolicy(ctx, a, f.reason, func(p *entropy.Policy) error { return f.edit(p, s.Changed) })
 		if err != nil {
 			return err
 		}
-		return a.one(p, func() error { return policyTable(&p).write(a.stdout) })
+		return a.One(p, func() error { return policyTable(&p).Write(a.Stdout) })
 	})
 }
 
@@ -193,7 +195,7 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 		if f.preempt != "off" {
 			n, err := strconv.Atoi(f.preempt)
 			if err != nil {
-				return usagef("--preempt-priority is %q", f.preempt).WithHint("it is a priority such as 80, or off")
+				return Usagef("--preempt-priority is %q", f.preempt).WithHint("it is a priority such as 80, or off")
 			}
 			p.PreemptPriority = &n
 		}
@@ -210,7 +212,7 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 		n, err := strconv.Atoi(slots)
 		at, err2 := strconv.Atoi(priority)
 		if err != nil || err2 != nil {
-			return usagef("--gate is %q", text).WithHint("write SLOTS@PRIORITY, as in 4@50")
+			return Usagef("--gate is %q", text).WithHint("write SLOTS@PRIORITY, as in 4@50")
 		}
 		p.Gates = append(p.Gates, entropy.Gate{Slots: n, Priority: at})
 	}

@@ -24,13 +24,13 @@ executor has a token for it, whether that is there or not. --executor fabric giv
 back to the control plane, --executor subscriber keeps it for who has no token, and
 --executor '' leaves it to the tokens.`
 
-func policyCommandCommand(a *app) *cobra.Command {
+func policyCommandCommand(a *App) *cobra.Command {
 	var mode, reason, executor string
 	var rate float64
 	var burst, breakAfter int
 	var breakFor time.Duration
 	var reset bool
-	c := &cobra.Command{Use: "command NAME", Short: "Say how the actions of a command may be carried out", Long: policyCommandLong, Args: argument(1, 1, "a command, or *"),
+	c := &cobra.Command{Use: "command NAME", Short: "Say how the actions of a command may be carried out", Long: policyCommandLong, Args: Argument(1, 1, "a command, or *"),
 		Example: `  entropy policy command deploy --mode ask
   entropy policy command restart_job --rate 0.5 --burst 3 --break-after 5
   entropy policy command restart_job --executor fabric
@@ -40,11 +40,11 @@ func policyCommandCommand(a *app) *cobra.Command {
 	s.Float64Var(&rate, "rate", 0, "orders in a second, 0 for no limit")
 	s.IntVar(&burst, "burst", 0, "orders at once after a pause")
 	s.IntVar(&breakAfter, "break-after", 0, "failed attempts in a row that break the circuit, 0 for none")
-	durationVar(s, &breakFor, "break-for", 0, "how long it stays broken (default 30s)")
+	DurationVar(s, &breakFor, "break-for", 0, "how long it stays broken (default 30s)")
 	s.StringVar(&executor, "executor", "", "who carries it out: fabric, subscriber, or '' for who has a token for it")
 	s.BoolVar(&reset, "reset", false, "forget what was said of this command")
 	s.StringVar(&reason, "reason", "", "why, for people; recorded with the event")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		given := c.Flags().Changed
 		p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
 			if p.Commands == nil {
@@ -78,7 +78,7 @@ func policyCommandCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(p, func() error { return policyTable(&p).write(a.stdout) })
+		return a.One(p, func() error { return policyTable(&p).Write(a.Stdout) })
 	})
 }
 
@@ -93,7 +93,7 @@ func commandWords(c entropy.CommandPolicy) string {
 		words[0] = string(c.Mode)
 	}
 	if c.Rate > 0 {
-		words = append(words, weight(c.Rate)+" a second, "+strconv.Itoa(c.BurstOrDefault())+" at once")
+		words = append(words, Float(c.Rate)+" a second, "+strconv.Itoa(c.BurstOrDefault())+" at once")
 	}
 	if c.BreakAfter > 0 {
 		words = append(words, "rests "+c.BreakForOrDefault().String()+" after "+strconv.Itoa(c.BreakAfter)+" failures")

@@ -8,23 +8,24 @@ import (
 	"unicode/utf8"
 )
 
-// table collects rows and writes them aligned. Cells are made printable, so a
+// Table collects rows and writes them aligned. Cells are made printable, so a
 // name chosen by somebody else cannot move the cursor or forge a row.
-type table struct {
-	rows [][]string
+type Table struct {
+	Rows [][]string
 }
 
-// row adds a row; the first is the header.
-func (t *table) row(cells ...string) {
+// Row adds a row; the first is the header.
+func (t *Table) Row(cells ...string) {
 	for i, c := range cells {
-		cells[i] = printable(c)
+		cells[i] = Printable(c)
 	}
-	t.rows = append(t.rows, cells)
+	t.Rows = append(t.Rows, cells)
 }
 
-func (t *table) write(w io.Writer) error {
+// Write writes the rows to w in aligned columns.
+func (t *Table) Write(w io.Writer) error {
 	var widths []int
-	for _, r := range t.rows {
+	for _, r := range t.Rows {
 		for i, c := range r {
 			if i == len(widths) {
 				widths = append(widths, 0)
@@ -33,7 +34,7 @@ func (t *table) write(w io.Writer) error {
 		}
 	}
 	b := bufio.NewWriter(w)
-	for _, r := range t.rows {
+	for _, r := range t.Rows {
 		for i, c := range r {
 			b.WriteString(c)
 			if i < len(r)-1 {
@@ -45,46 +46,47 @@ func (t *table) write(w io.Writer) error {
 	return b.Flush()
 }
 
-// list writes a listing in the chosen format: text draws the table that build
+// List writes a listing in the chosen format: text draws the table that build
 // returns, json is one array, jsonl one object a line.
-func list[T any](a *app, items []T, build func([]T) *table) error {
-	switch a.global.output {
-	case outputJSON:
+func List[T any](a *App, items []T, build func([]T) *Table) error {
+	switch a.Global.Output {
+	case OutputJSON:
 		if items == nil {
 			items = []T{}
 		}
 		return a.writeJSON(items)
-	case outputLines:
+	case OutputLines:
 		for i := range items {
-			if err := a.writeLine(items[i]); err != nil {
+			if err := a.WriteLine(items[i]); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	return build(items).write(a.stdout)
+	return build(items).Write(a.Stdout)
 }
 
-// one writes a single object: text calls draw, json indents, jsonl is one line.
-func (a *app) one(v any, draw func() error) error {
-	switch a.global.output {
-	case outputJSON:
+// One writes a single object: text calls draw, json indents, jsonl is one line.
+func (a *App) One(v any, draw func() error) error {
+	switch a.Global.Output {
+	case OutputJSON:
 		return a.writeJSON(v)
-	case outputLines:
-		return a.writeLine(v)
+	case OutputLines:
+		return a.WriteLine(v)
 	}
 	return draw()
 }
 
-func (a *app) writeJSON(v any) error {
-	e := json.NewEncoder(a.stdout)
+func (a *App) writeJSON(v any) error {
+	e := json.NewEncoder(a.Stdout)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
 }
 
-func (a *app) writeLine(v any) error {
-	e := json.NewEncoder(a.stdout)
+// WriteLine writes v to stdout as one line of JSON.
+func (a *App) WriteLine(v any) error {
+	e := json.NewEncoder(a.Stdout)
 	e.SetEscapeHTML(false)
 	return e.Encode(v)
 }

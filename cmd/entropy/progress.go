@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// progress shows on a terminal how far a transfer is. The nil progress shows nothing.
-type progress struct {
+// Progress shows on a terminal how far a transfer is. The nil progress shows nothing.
+type Progress struct {
 	to  io.Writer
 	now func() time.Time
 
@@ -20,16 +20,16 @@ type progress struct {
 	next         time.Time // not drawn again before
 }
 
-// newProgress returns nil unless a person is looking.
-func (a *app) newProgress(files int, bytes int64) *progress {
-	if !isTerminal(a.stderr) {
+// NewProgress returns nil unless a person is looking.
+func (a *App) NewProgress(files int, bytes int64) *Progress {
+	if !IsTerminal(a.Stderr) {
 		return nil
 	}
-	return &progress{to: a.stderr, now: a.now, allFiles: int64(files), allBytes: bytes}
+	return &Progress{to: a.Stderr, now: a.Now, allFiles: int64(files), allBytes: bytes}
 }
 
-// add notes what has arrived, and draws a few times a second.
-func (p *progress) add(files, bytes int64) {
+// Add notes what has arrived, and draws a few times a second.
+func (p *Progress) Add(files, bytes int64) {
 	if p == nil {
 		return
 	}
@@ -39,15 +39,15 @@ func (p *progress) add(files, bytes int64) {
 	if now := p.now(); now.After(p.next) {
 		p.next, p.drawn = now.Add(200*time.Millisecond), true
 		if p.allFiles == 0 { // nobody knows how much it will be
-			fmt.Fprintf(p.to, "\r\x1b[K%s", size(p.bytes))
+			fmt.Fprintf(p.to, "\r\x1b[K%s", Size(p.bytes))
 			return
 		}
-		fmt.Fprintf(p.to, "\r\x1b[K%d of %d files, %s of %s", p.files, p.allFiles, size(p.bytes), size(p.allBytes))
+		fmt.Fprintf(p.to, "\r\x1b[K%d of %d files, %s of %s", p.files, p.allFiles, Size(p.bytes), Size(p.allBytes))
 	}
 }
 
-// watch notes what is read of a file.
-func (p *progress) watch(r io.Reader) io.Reader {
+// Watch notes what is read of a file.
+func (p *Progress) Watch(r io.Reader) io.Reader {
 	if p == nil {
 		return r
 	}
@@ -56,17 +56,17 @@ func (p *progress) watch(r io.Reader) io.Reader {
 
 type watched struct {
 	io.Reader
-	p *progress
+	p *Progress
 }
 
 func (w watched) Read(b []byte) (int, error) {
 	n, err := w.Reader.Read(b)
-	w.p.add(0, int64(n))
+	w.p.Add(0, int64(n))
 	return n, err
 }
 
-// clear makes room for a line of something else.
-func (p *progress) clear() {
+// Clear makes room for a line of something else.
+func (p *Progress) Clear() {
 	if p == nil {
 		return
 	}
@@ -87,17 +87,17 @@ type tally struct {
 }
 
 // newTally returns nil unless a person is looking and there are several.
-func newTally(a *app, all int) *tally {
-	if all < 2 || !isTerminal(a.stderr) {
+func newTally(a *App, all int) *tally {
+	if all < 2 || !IsTerminal(a.Stderr) {
 		return nil
 	}
-	return &tally{to: a.stderr, all: all}
+	return &tally{to: a.Stderr, all: all}
 }
 
 func (t *tally) note(done int) {
 	if t != nil {
 		t.drawn = true
-		fmt.Fprintf(t.to, "\r\x1b[K%-20s %d of %d have ended", bar(float64(done), float64(t.all), 20), done, t.all)
+		fmt.Fprintf(t.to, "\r\x1b[K%-20s %d of %d have ended", Bar(float64(done), float64(t.all), 20), done, t.all)
 	}
 }
 

@@ -29,7 +29,7 @@ type promotion struct {
 	Position string `json:"position"` // from where the history goes on
 }
 
-func promoteCommand(a *app) *cobra.Command {
+func promoteCommand(a *App) *cobra.Command {
 	var data string
 	var dead bool
 	c := &cobra.Command{
@@ -37,15 +37,15 @@ func promoteCommand(a *app) *cobra.Command {
 		Short:   "Have a control plane take over from another of its history",
 		Long:    promoteLong,
 		Example: "  entropy promote --data /var/lib/entropy --old-is-dead",
-		Args:    argument(0, 0, ""),
+		Args:    Argument(0, 0, ""),
 	}
-	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of the control plane (default: as for entropy control)")
-	hideDefault(c.Flags(), "data")
+	DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as for entropy control)")
+	HideDefault(c.Flags(), "data")
 	c.Flags().BoolVar(&dead, "old-is-dead", false, "the other control plane was stopped and will not be started again")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		next := "Start its control plane"
 		if s, err := backup.ReadState(data); err == nil && s != nil && s.Whole { // Promote says what is wrong
-			a.notef("the standby is %s; it lacks what the old control plane has acknowledged since", lagOf(s.Commit, a.now()))
+			a.Notef("the standby is %s; it lacks what the old control plane has acknowledged since", lagOf(s.Commit, a.Now()))
 			next = "A running standby serves it now. Otherwise, and at each later start"
 		}
 		if !dead {
@@ -56,8 +56,8 @@ func promoteCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(promotion{pos.String()}, func() error {
-			return a.printf("The history goes on from %s. %s: entropy control --data %s\n", pos, next, data)
+		return a.One(promotion{pos.String()}, func() error {
+			return a.Printf("The history goes on from %s. %s: entropy control --data %s\n", pos, next, data)
 		})
 	})
 }

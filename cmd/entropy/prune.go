@@ -31,19 +31,19 @@ type pruner interface {
 	Pruned(ctx context.Context) (entropy.PruneReport, error)
 }
 
-func pruneCommand(a *app) *cobra.Command {
+func pruneCommand(a *App) *cobra.Command {
 	var req entropy.PruneRequest
 	c := &cobra.Command{
 		Use:     "prune",
 		Short:   "Remove what is older or more than the retention says",
 		Long:    pruneLong,
 		Example: "  entropy prune --dry-run",
-		Args:    argument(0, 0, ""),
+		Args:    Argument(0, 0, ""),
 	}
 	c.Flags().BoolVar(&req.DryRun, "dry-run", false, "remove nothing, say what would go")
 	c.Flags().BoolVar(&req.ClockIsRight, "clock-is-right", false, "confirm the clock of the control plane, after it has leaped by more than a day")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -63,17 +63,17 @@ func pruneCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(r, func() error { return drawPruned(a, &r) })
+		return a.One(r, func() error { return drawPruned(a, &r) })
 	})
 }
 
-func drawPruned(a *app, r *entropy.PruneReport) error {
+func drawPruned(a *App, r *entropy.PruneReport) error {
 	verb := "WENT"
 	if r.DryRun {
 		verb = "WOULD GO"
 	}
-	t := new(table)
-	t.row(verb, "NUMBER", "SIZE")
+	t := new(Table)
+	t.Row(verb, "NUMBER", "SIZE")
 	for _, l := range []struct {
 		what  string
 		n     int
@@ -91,26 +91,26 @@ func drawPruned(a *app, r *entropy.PruneReport) error {
 		}
 		bytes := ""
 		if l.bytes > 0 {
-			bytes = size(l.bytes)
+			bytes = Size(l.bytes)
 		}
-		t.row(l.what, fmt.Sprint(l.n), bytes)
+		t.Row(l.what, fmt.Sprint(l.n), bytes)
 	}
-	if len(t.rows) == 1 {
-		a.printf("nothing %s\n", strings.ToLower(verb))
-	} else if err := t.write(a.stdout); err != nil {
+	if len(t.Rows) == 1 {
+		a.Printf("nothing %s\n", strings.ToLower(verb))
+	} else if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
 	if r.Note != "" {
-		a.printf("%s\n", printable(r.Note))
+		a.Printf("%s\n", Printable(r.Note))
 	}
 	return nil
 }
 
-func retentionCommand(a *app) *cobra.Command {
-	group := a.group(&cobra.Command{Use: "retention", Short: "See and change how long what has ended is kept", Long: retentionLong})
-	show := &cobra.Command{Use: "show", Short: "Show the retention", Args: argument(0, 0, "")}
-	group.AddCommand(a.command(show, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+func retentionCommand(a *App) *cobra.Command {
+	group := a.Group(&cobra.Command{Use: "retention", Short: "See and change how long what has ended is kept", Long: retentionLong})
+	show := &cobra.Command{Use: "show", Short: "Show the retention", Args: Argument(0, 0, "")}
+	group.AddCommand(a.Command(show, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -118,20 +118,20 @@ func retentionCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(p.Retention, func() error { return retentionTable(&p.Retention).write(a.stdout) })
+		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	}))
 	group.AddCommand(retentionSetCommand(a), pinCommand(a, "pin", "Keep jobs whatever the retention says", true), pinCommand(a, "unpin", "Let jobs go as the retention says", false))
 	return group
 }
 
-func retentionSetCommand(a *app) *cobra.Command {
+func retentionSetCommand(a *App) *cobra.Command {
 	var rule entropy.RetentionRule
 	var labels []string
 	var bytes, reason string
 	var jobs, output, files, actions time.Duration
 	var archive, reset bool
 	c := &cobra.Command{Use: "set", Short: "Say how long the jobs of a queue, with a label, or all are kept",
-		Long: retentionLong + "\n\nWhat is not given of a rule stays as it is.", Args: argument(0, 0, ""),
+		Long: retentionLong + "\n\nWhat is not given of a rule stays as it is.", Args: Argument(0, 0, ""),
 		Example: `  entropy retention set --jobs 90d --output 30d
   entropy retention set --queue ci --jobs 14d --max-jobs 5000
   entropy retention set --label keep=long --jobs 1000d
@@ -139,18 +139,18 @@ func retentionSetCommand(a *app) *cobra.Command {
 	s := c.Flags()
 	s.StringVar(&rule.Queue, "queue", "", "a rule for the jobs of this `QUEUE`")
 	s.StringArrayVar(&labels, "label", nil, "a rule for the jobs with this label, `KEY=VALUE`; all of several")
-	durationVar(s, &jobs, "jobs", 0, "a job goes so long after its end, with all that it has; 0 for never")
+	DurationVar(s, &jobs, "jobs", 0, "a job goes so long after its end, with all that it has; 0 for never")
 	s.IntVar(&rule.MaxJobs, "max-jobs", 0, "of more than so many, the oldest go; 0 for no limit")
 	s.StringVar(&bytes, "max-bytes", "", "of more than so much output and files, as in 100GiB, the oldest jobs go; 0 for no limit")
-	durationVar(s, &output, "output", 0, "what a job has printed goes so long after its end; 0 for with the job")
-	durationVar(s, &files, "files", 0, "its artifacts likewise")
-	durationVar(s, &actions, "actions", 0, "how long ended actions are kept; 0 for good")
+	DurationVar(s, &output, "output", 0, "what a job has printed goes so long after its end; 0 for with the job")
+	DurationVar(s, &files, "files", 0, "its artifacts likewise")
+	DurationVar(s, &actions, "actions", 0, "how long ended actions are kept; 0 for good")
 	s.BoolVar(&archive, "archive", true, "write events into the archive before they go")
 	s.BoolVar(&reset, "reset", false, "forget the rule")
 	s.StringVar(&reason, "reason", "", "why, for people; recorded with the event")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		var err error
-		if rule.Labels, err = keyValues("label", labels); err != nil {
+		if rule.Labels, err = KeyValues("label", labels); err != nil {
 			return err
 		}
 		given := c.Flags().Changed
@@ -170,7 +170,7 @@ func retentionSetCommand(a *app) *cobra.Command {
 			}
 			if given("max-bytes") {
 				if now.MaxBytes, err = entropy.ParseAmount(bytes); err != nil {
-					return usagef("--max-bytes: %v", err)
+					return Usagef("--max-bytes: %v", err)
 				}
 			}
 			if reset {
@@ -182,14 +182,14 @@ func retentionSetCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(p.Retention, func() error { return retentionTable(&p.Retention).write(a.stdout) })
+		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	})
 }
 
-func pinCommand(a *app, name, short string, pin bool) *cobra.Command {
-	c := &cobra.Command{Use: name + " JOB…", Short: short, Args: argument(1, -1, "jobs")}
-	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.connect()
+func pinCommand(a *App, name, short string, pin bool) *cobra.Command {
+	c := &cobra.Command{Use: name + " JOB…", Short: short, Args: Argument(1, -1, "jobs")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -212,13 +212,13 @@ func pinCommand(a *app, name, short string, pin bool) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(p.Retention, func() error { return retentionTable(&p.Retention).write(a.stdout) })
+		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	})
 }
 
-func retentionTable(r *entropy.Retention) *table {
-	t := new(table)
-	t.row("JOBS", "KEPT", "AT MOST", "OUTPUT", "FILES")
+func retentionTable(r *entropy.Retention) *Table {
+	t := new(Table)
+	t.Row("JOBS", "KEPT", "AT MOST", "OUTPUT", "FILES")
 	forever := func(d entropy.Duration, word string) string {
 		if d == 0 {
 			return word
@@ -239,16 +239,16 @@ func retentionTable(r *entropy.Retention) *table {
 		}
 		most := limit(rule.MaxJobs)
 		if rule.MaxBytes > 0 {
-			most += ", " + size(int64(rule.MaxBytes/entropy.Unit))
+			most += ", " + Size(int64(rule.MaxBytes/entropy.Unit))
 		}
-		t.row(which, forever(rule.Jobs, "for good"), most, forever(rule.Output, "with the job"), forever(rule.Files, "with the job"))
+		t.Row(which, forever(rule.Jobs, "for good"), most, forever(rule.Output, "with the job"), forever(rule.Files, "with the job"))
 	}
 	if len(r.Rules) == 0 {
-		t.row("all", "for good", "no limit", "with the job", "with the job")
+		t.Row("all", "for good", "no limit", "with the job", "with the job")
 	}
-	t.row("actions", forever(r.Actions, "for good"), "", "", "")
+	t.Row("actions", forever(r.Actions, "for good"), "", "", "")
 	if len(r.Pinned) > 0 {
-		t.row("pinned", fmt.Sprintf("%d jobs", len(r.Pinned)), "", "", "")
+		t.Row("pinned", fmt.Sprintf("%d jobs", len(r.Pinned)), "", "", "")
 	}
 	return t
 }

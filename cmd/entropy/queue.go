@@ -16,11 +16,11 @@ const queueLong = `Pause and limit queues. A queue exists as soon as a job names
 not listed here has no limits. Pausing keeps queued jobs from starting and leaves
 those that run alone.`
 
-func queueCommand(a *app) *cobra.Command {
-	group := a.group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
-	ls := &cobra.Command{Use: "ls", Short: "List the queues that are paused or limited", Args: argument(0, 0, "")}
-	group.AddCommand(a.command(ls, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+func queueCommand(a *App) *cobra.Command {
+	group := a.Group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
+	ls := &cobra.Command{Use: "ls", Short: "List the queues that are paused or limited", Args: Argument(0, 0, "")}
+	group.AddCommand(a.Command(ls, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func queueCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, queuesOf(&p), queueTable)
+		return List(a, queuesOf(&p), queueTable)
 	}))
 	group.AddCommand(
 		queueChange(a, "pause NAME", "Keep a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
@@ -51,40 +51,40 @@ func queuesOf(p *entropy.Policy) []namedQueue {
 	return queues
 }
 
-func queueTable(queues []namedQueue) *table {
-	t := new(table)
-	t.row("QUEUE", "STATE", "MAX RUNNING", "MAX RETRYING", "REASSIGN AFTER")
+func queueTable(queues []namedQueue) *Table {
+	t := new(Table)
+	t.Row("QUEUE", "STATE", "MAX RUNNING", "MAX RETRYING", "REASSIGN AFTER")
 	for _, q := range queues {
 		state := "open"
 		if q.Paused {
-			state = "paused" + inBrackets(q.Reason)
+			state = "paused" + InBrackets(q.Reason)
 		}
-		t.row(q.Name, state, limit(q.MaxRunning), limit(q.MaxRetrying), cmp.Or(shownDuration(q.ReassignAfter), "as the policy says"))
+		t.Row(q.Name, state, limit(q.MaxRunning), limit(q.MaxRetrying), cmp.Or(shownDuration(q.ReassignAfter), "as the policy says"))
 	}
 	return t
 }
 
-func queueChange(a *app, use, short string, change func(q *entropy.QueuePolicy, reason string)) *cobra.Command {
+func queueChange(a *App, use, short string, change func(q *entropy.QueuePolicy, reason string)) *cobra.Command {
 	var reason string
-	c := &cobra.Command{Use: use, Short: short, Args: argument(1, 1, "a queue's name")}
+	c := &cobra.Command{Use: use, Short: short, Args: Argument(1, 1, "a queue's name")}
 	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the queue")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		return changeQueue(ctx, a, args[0], reason, func(q *entropy.QueuePolicy) { change(q, reason) })
 	})
 }
 
-func queueSetCommand(a *app) *cobra.Command {
+func queueSetCommand(a *App) *cobra.Command {
 	var running, retrying int
 	var reassign time.Duration
-	c := &cobra.Command{Use: "set NAME", Short: "Limit a queue; what is not given stays", Args: argument(1, 1, "a queue's name"),
+	c := &cobra.Command{Use: "set NAME", Short: "Limit a queue; what is not given stays", Args: Argument(1, 1, "a queue's name"),
 		Example: "  entropy queue set gpu --max-running 8"}
 	s := c.Flags()
 	s.IntVar(&running, "max-running", 0, "how many of its jobs run at once (`N`; 0: no limit)")
 	s.IntVar(&retrying, "max-retrying", 0, "how many of its retried jobs are queued or running at once (`N`; 0: no limit)")
-	durationVar(s, &reassign, "reassign-after", 0, "how long a silent worker keeps its jobs that do not say it themselves (`TIME`; 0: as the policy says)")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	DurationVar(s, &reassign, "reassign-after", 0, "how long a silent worker keeps its jobs that do not say it themselves (`TIME`; 0: as the policy says)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
-			return usagef("there is nothing to change").WithHint("name a limit, as in entropy queue set %s --max-running 8", args[0])
+			return Usagef("there is nothing to change").WithHint("name a limit, as in entropy queue set %s --max-running 8", args[0])
 		}
 		return changeQueue(ctx, a, args[0], "", func(q *entropy.QueuePolicy) {
 			if s.Changed("max-running") {
@@ -102,7 +102,7 @@ func queueSetCommand(a *app) *cobra.Command {
 
 // changeQueue changes one queue's policy and shows it. A queue without any limit
 // is left out of the policy.
-func changeQueue(ctx context.Context, a *app, name, reason string, change func(*entropy.QueuePolicy)) error {
+func changeQueue(ctx context.Context, a *App, name, reason string, change func(*entropy.QueuePolicy)) error {
 	if err := entropy.ValidateID("queue", name); err != nil {
 		return err
 	}
@@ -122,5 +122,5 @@ func changeQueue(ctx context.Context, a *app, name, reason string, change func(*
 		return err
 	}
 	q := namedQueue{name, p.Queues[name]}
-	return a.one(q, func() error { return a.printf("%s  %s\n", name, queueWords(q.QueuePolicy)) })
+	return a.One(q, func() error { return a.Printf("%s  %s\n", name, queueWords(q.QueuePolicy)) })
 }

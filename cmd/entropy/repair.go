@@ -25,26 +25,26 @@ type repaired struct {
 	Aside string `json:"aside"` // the damaged file
 }
 
-func repairCommand(a *app) *cobra.Command {
+func repairCommand(a *App) *cobra.Command {
 	var data string
-	c := &cobra.Command{Use: "repair", Short: "Save what is whole of a damaged journal", Long: repairLong, Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "repair", Short: "Save what is whole of a damaged journal", Long: repairLong, Args: Argument(0, 0, ""),
 		Example: "  entropy verify --data /var/lib/entropy\n  entropy repair --data /var/lib/entropy"}
-	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of the control plane (default: as for entropy control)")
-	hideDefault(c.Flags(), "data")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as for entropy control)")
+	HideDefault(c.Flags(), "data")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		r, aside, err := fabric.Repair(ctx, data)
 		if err != nil {
 			return err
 		}
-		return a.one(repaired{r, aside}, func() error {
-			a.printf("%d jobs and the events %d to %d were saved, and checked.\n", r.Jobs, r.From, r.Seq)
+		return a.One(repaired{r, aside}, func() error {
+			a.Printf("%d jobs and the events %d to %d were saved, and checked.\n", r.Jobs, r.From, r.Seq)
 			if r.Damage != "" {
-				a.printf("At least %d events are lost: %s\n", r.Lost, printable(r.Damage))
+				a.Printf("At least %d events are lost: %s\n", r.Lost, Printable(r.Damage))
 			}
 			if r.Missing > 0 {
-				a.printf("%d jobs, workers or other things could not be read in full. Such a job keeps its outcome; if it had not ended, it is held until: entropy release JOB\n", r.Missing)
+				a.Printf("%d jobs, workers or other things could not be read in full. Such a job keeps its outcome; if it had not ended, it is held until: entropy release JOB\n", r.Missing)
 			}
-			a.printf("The damaged journal is kept as %s.\n", aside)
+			a.Printf("The damaged journal is kept as %s.\n", aside)
 			return nil
 		})
 	})

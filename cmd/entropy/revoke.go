@@ -19,13 +19,14 @@ their end, and its jobs go elsewhere. Its name stays taken.
 
 It still knows the key that the members share: run entropy members rotate-key next.`
 
-func revokeWorkerCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "revoke NAME", Short: "Shut a worker out for good", Long: revokeWorkerLong, Args: argument(1, 1, "a worker's name")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+// RevokeWorkerCommand returns the command "worker revoke".
+func RevokeWorkerCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "revoke NAME", Short: "Shut a worker out for good", Long: revokeWorkerLong, Args: Argument(1, 1, "a worker's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("worker name", args[0]); err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -37,8 +38,8 @@ func revokeWorkerCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(w, func() error {
-			return a.printf("%s on host %s is shut out; next: entropy members rotate-key\n", printable(string(w.WorkerID)), printable(dash(w.Hostname)))
+		return a.One(w, func() error {
+			return a.Printf("%s on host %s is shut out; next: entropy members rotate-key\n", Printable(string(w.WorkerID)), Printable(Dash(w.Hostname)))
 		})
 	})
 }

@@ -99,8 +99,8 @@ func (r *role) client(t *testing.T, data string) *bench {
 	b := newBench(t)
 	delete(b.env, "ENTROPY_TOKEN")
 	b.env["ENTROPY_SERVER"], b.env["ENTROPY_TOKEN_FILE"] = r.url, filepath.Join(data, "admin.token")
-	b.app.now = time.Now
-	b.app.dial = func(c entropy.ClientConfig) (entropy.Service, error) { return entropy.NewClient(c) }
+	b.app.Now = time.Now
+	b.app.Dial = func(c entropy.ClientConfig) (entropy.Service, error) { return entropy.NewClient(c) }
 	return b
 }
 

@@ -6,41 +6,42 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// globalFlags are the flags that every command has.
-type globalFlags struct {
-	server    string
-	tokenFile string
-	caFile    string
-	output    string
+// GlobalFlags are the flags that every command has.
+type GlobalFlags struct {
+	Server    string
+	TokenFile string
+	CAFile    string
+	Output    string
 }
 
 // The values of --output.
 const (
-	outputText  = "text"
-	outputJSON  = "json"
-	outputLines = "jsonl"
+	OutputText  = "text"
+	OutputJSON  = "json"
+	OutputLines = "jsonl"
 )
 
-var outputs = []string{outputText, outputJSON, outputLines}
+// Outputs lists the valid values of --output.
+var Outputs = []string{OutputText, OutputJSON, OutputLines}
 
-// newRoot returns the command "entropy" without subcommands: it has the streams of a,
+// NewRoot returns the command "entropy" without subcommands: it has the streams of a,
 // and the flags that every command has.
-func (a *app) newRoot() *cobra.Command {
-	root := a.group(&cobra.Command{Use: "entropy", SilenceErrors: true, SilenceUsage: true})
-	root.SetIn(a.stdin)
-	root.SetOut(a.stdout)
-	root.SetErr(a.stderr)
+func (a *App) NewRoot() *cobra.Command {
+	root := a.Group(&cobra.Command{Use: "entropy", SilenceErrors: true, SilenceUsage: true})
+	root.SetIn(a.Stdin)
+	root.SetOut(a.Stdout)
+	root.SetErr(a.Stderr)
 	flags := root.PersistentFlags()
-	flags.StringVar(&a.global.server, "server", "", "`URL` of the control plane; standbys follow after commas (ENTROPY_SERVER)")
-	flags.StringVar(&a.global.tokenFile, "token-file", "", "`FILE` that holds the token (ENTROPY_TOKEN_FILE)")
-	flags.StringVar(&a.global.caFile, "ca-file", "", "`FILE` with the CA certificates to trust, PEM (ENTROPY_CA_FILE)")
-	flags.StringVarP(&a.global.output, "output", "o", outputText, "`FORMAT` of the output: text, json or jsonl")
+	flags.StringVar(&a.Global.Server, "server", "", "`URL` of the control plane; standbys follow after commas (ENTROPY_SERVER)")
+	flags.StringVar(&a.Global.TokenFile, "token-file", "", "`FILE` that holds the token (ENTROPY_TOKEN_FILE)")
+	flags.StringVar(&a.Global.CAFile, "ca-file", "", "`FILE` with the CA certificates to trust, PEM (ENTROPY_CA_FILE)")
+	flags.StringVarP(&a.Global.Output, "output", "o", OutputText, "`FORMAT` of the output: text, json or jsonl")
 	return root
 }
 
-func (g *globalFlags) validate() error {
-	if !slices.Contains(outputs, g.output) {
-		return usagef("--output is %q", g.output).WithHint("it is text, json or jsonl")
+func (g *GlobalFlags) validate() error {
+	if !slices.Contains(Outputs, g.Output) {
+		return Usagef("--output is %q", g.Output).WithHint("it is text, json or jsonl")
 	}
 	return nil
 }
@@ -63,8 +64,8 @@ Environment: ENTROPY_SERVER, ENTROPY_TOKEN or ENTROPY_TOKEN_FILE, ENTROPY_CA_FIL
 After entropy login, and on the control plane's own host, none of them is needed.`
 
 // root assembles the program: one line per command.
-func root(a *app) *cobra.Command {
-	root := a.newRoot()
+func root(a *App) *cobra.Command {
+	root := a.NewRoot()
 	root.Short, root.Long = "Run jobs on machines that cannot be trusted", rootLong
 
 	root.AddGroup(

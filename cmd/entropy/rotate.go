@@ -29,17 +29,18 @@ before, up to a minute. A worker that is away gets the key when it comes back.
 The command waits for the end. Interrupted, or with --no-wait, the rotation goes on
 by itself; run again, the command finds it.`
 
-func rotateKeyCommand(a *app) *cobra.Command {
+// RotateKeyCommand returns the command "members rotate-key".
+func RotateKeyCommand(a *App) *cobra.Command {
 	var noWait bool
 	c := &cobra.Command{
 		Use:   "rotate-key",
 		Short: "Replace the key that the members share",
 		Long:  rotateKeyLong,
-		Args:  argument(0, 0, ""),
+		Args:  Argument(0, 0, ""),
 	}
 	c.Flags().BoolVar(&noWait, "no-wait", false, "begin the rotation, or show how far it is, and return")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -56,7 +57,7 @@ func rotateKeyCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(r, func() error { return printRotation(a, r) })
+		return a.One(r, func() error { return printRotation(a, r) })
 	})
 }
 
@@ -74,14 +75,14 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func printRotation(a *app, r entropy.KeyRotation) error {
+func printRotation(a *App, r entropy.KeyRotation) error {
 	if r.Stage != entropy.KeysSettled {
-		return a.printf("the fresh key is %s; waiting for %s\n", r.Stage, workerNames(r.Waiting))
+		return a.Printf("the fresh key is %s; waiting for %s\n", r.Stage, workerNames(r.Waiting))
 	}
 	if len(r.Behind) > 0 {
-		a.notef("%s did not confirm in time; their gossip is refused until they have fetched the key, and leases alone tell when they are lost", workerNames(r.Behind))
+		a.Notef("%s did not confirm in time; their gossip is refused until they have fetched the key, and leases alone tell when they are lost", workerNames(r.Behind))
 	}
-	return a.printf("the members' key is replaced\n")
+	return a.Printf("the members' key is replaced\n")
 }
 
 // workerNames lists names for people: a few of them.
@@ -92,7 +93,7 @@ func workerNames(ids []entropy.WorkerID) string {
 	}
 	names := make([]string, 0, few)
 	for _, id := range ids[:min(len(ids), few)] {
-		names = append(names, printable(string(id)))
+		names = append(names, Printable(string(id)))
 	}
 	if more := len(ids) - few; more > 0 {
 		names = append(names, "and "+strconv.Itoa(more)+" more")

@@ -18,9 +18,9 @@ suggestion that a person may accept (suggest), an action that a person approves 
 or an action (act). They are in a file that is given to entropy control --rules FILE;
 without one, rules are in force that only suggest. See docs/RULES.md.`
 
-func rulesCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "rules", Short: "See, check and reset the rules by which surprise becomes action", Long: rulesLong, Args: argument(0, 0, "")}
-	a.command(c, func(ctx context.Context, _ []string) error {
+func rulesCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "rules", Short: "See, check and reset the rules by which surprise becomes action", Long: rulesLong, Args: Argument(0, 0, "")}
+	a.Command(c, func(ctx context.Context, _ []string) error {
 		rules, err := ruleService(a)
 		if err != nil {
 			return err
@@ -29,15 +29,15 @@ func rulesCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(r, func() error { return drawRules(a, &r) })
+		return a.One(r, func() error { return drawRules(a, &r) })
 	})
 	c.AddCommand(rulesCheckCommand(a), rulesResetCommand(a))
 	return c
 }
 
 // ruleService connects to who applies the rules.
-func ruleService(a *app) (entropy.RuleService, error) {
-	service, err := a.connect()
+func ruleService(a *App) (entropy.RuleService, error) {
+	service, err := a.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -47,49 +47,49 @@ func ruleService(a *app) (entropy.RuleService, error) {
 	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane applies no rules")
 }
 
-func drawRules(a *app, r *entropy.RuleReport) error {
+func drawRules(a *App, r *entropy.RuleReport) error {
 	if r.Problem != "" {
-		a.notef("the file has changed and is wrong; the rules of before are in force: %s", printableLines(r.Problem))
+		a.Notef("the file has changed and is wrong; the rules of before are in force: %s", PrintableLines(r.Problem))
 	}
 	if !r.CaughtUp {
-		a.notef("the rules are still looking at the ledger")
+		a.Notef("the rules are still looking at the ledger")
 	}
 	file := r.File
 	if file == "" {
 		file = "the rules that come along"
 	}
-	storm := fmt.Sprintf("%d of %d actions within %s", r.Storm.Within, r.Storm.AtMost, span(r.Storm.Window.D()))
+	storm := fmt.Sprintf("%d of %d actions within %s", r.Storm.Within, r.Storm.AtMost, Span(r.Storm.Window.D()))
 	if r.Storm.On {
-		storm = "STORM since " + stamp(r.Storm.Since) + ": every rule only suggests; " + storm
+		storm = "STORM since " + Stamp(r.Storm.Since) + ": every rule only suggests; " + storm
 	}
-	if err := a.printf("%s, %d deviations, %s\n\n", printable(file), r.Deviations, storm); err != nil {
+	if err := a.Printf("%s, %d deviations, %s\n\n", Printable(file), r.Deviations, storm); err != nil {
 		return err
 	}
-	t := new(table)
-	t.row("RULE", "MODE", "COMMAND", "MATCHED", "FIRED", "SUPPRESSED", "NOT IDLE", "WHEN")
+	t := new(Table)
+	t.Row("RULE", "MODE", "COMMAND", "MATCHED", "FIRED", "SUPPRESSED", "NOT IDLE", "WHEN")
 	for _, x := range r.Rules {
 		if x.Errors > 0 {
-			a.notef("rule %s failed %d times, lately: %s", printable(x.Name), x.Errors, printable(x.LastError))
+			a.Notef("rule %s failed %d times, lately: %s", Printable(x.Name), x.Errors, Printable(x.LastError))
 		}
-		t.row(x.Name, string(x.Mode), dash(x.Command), count(x.Matched), count(x.Fired), causes(x.Suppressed), states(x.Entities), shorten(x.When, 60))
+		t.Row(x.Name, string(x.Mode), Dash(x.Command), count(x.Matched), count(x.Fired), causes(x.Suppressed), states(x.Entities), Shorten(x.When, 60))
 	}
-	if err := t.write(a.stdout); err != nil {
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
 	return drawHarm(a, r)
 }
 
 // drawHarm shows what the actions were followed by, and what they were worth.
-func drawHarm(a *app, r *entropy.RuleReport) error {
+func drawHarm(a *App, r *entropy.RuleReport) error {
 	if len(r.Harm) > 0 {
-		t := new(table)
-		t.row("RULE", "COMMAND", "OF", "BETTER", "WORSE", "SAME", "EVIDENCE OF HARM", "")
+		t := new(Table)
+		t.Row("RULE", "COMMAND", "OF", "BETTER", "WORSE", "SAME", "EVIDENCE OF HARM", "")
 		for _, h := range r.Harm {
 			demoted := ""
 			if h.Demoted {
 				demoted = "asks: entropy rules reset " + h.Rule
 			}
-			t.row(h.Rule, h.Command, h.Kind, strconv.Itoa(h.Better), strconv.Itoa(h.Worse), strconv.Itoa(h.Same), decimal(h.Evidence, 1), demoted)
+			t.Row(h.Rule, h.Command, h.Kind, strconv.Itoa(h.Better), strconv.Itoa(h.Worse), strconv.Itoa(h.Same), Decimal(h.Evidence, 1), demoted)
 		}
 		if err := drawUnder(a, "what followed the actions", t); err != nil {
 			return err
@@ -98,26 +98,26 @@ func drawHarm(a *app, r *entropy.RuleReport) error {
 	if len(r.Worth) == 0 {
 		return nil
 	}
-	t := new(table)
-	t.row("COMMAND", "OF", "CHANNEL", "ACTED ON", "NOT ACTED ON", "PRECISION", "RECALL")
+	t := new(Table)
+	t.Row("COMMAND", "OF", "CHANNEL", "ACTED ON", "NOT ACTED ON", "PRECISION", "RECALL")
 	for _, w := range r.Worth {
-		t.row(w.Command, w.Kind, w.Channel, strconv.Itoa(w.Treated), strconv.Itoa(w.Untreated), share(w.Precision), share(w.Recall))
+		t.Row(w.Command, w.Kind, w.Channel, strconv.Itoa(w.Treated), strconv.Itoa(w.Untreated), share(w.Precision), share(w.Recall))
 	}
 	return drawUnder(a, "deviations that have ended", t)
 }
 
-func drawUnder(a *app, title string, t *table) error {
-	if err := a.printf("\n%s\n", title); err != nil {
+func drawUnder(a *App, title string, t *Table) error {
+	if err := a.Printf("\n%s\n", title); err != nil {
 		return err
 	}
-	return t.write(a.stdout)
+	return t.Write(a.Stdout)
 }
 
 func share(x *float64) string {
 	if x == nil {
 		return "-"
 	}
-	return decimal(*x, 2)
+	return Decimal(*x, 2)
 }
 
 func count(n int64) string { return strconv.FormatInt(n, 10) }
@@ -128,7 +128,7 @@ func causes(m map[string]int64) string {
 	for _, why := range slices.Sorted(maps.Keys(m)) {
 		all = append(all, fmt.Sprintf("%s %d", why, m[why]))
 	}
-	return dash(strings.Join(all, ", "))
+	return Dash(strings.Join(all, ", "))
 }
 
 // states names where a rule stands for the entities for which it is not idle.
@@ -143,9 +143,9 @@ func states(all []entropy.RuleEntityState) string {
 	return s
 }
 
-func rulesResetCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "reset RULE", Short: "Trust a rule again whose actions made it worse", Args: argument(1, 1, "a rule's name")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+func rulesResetCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "reset RULE", Short: "Trust a rule again whose actions made it worse", Args: Argument(1, 1, "a rule's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("rule", args[0]); err != nil {
 			return err
 		}
@@ -156,6 +156,6 @@ func rulesResetCommand(a *app) *cobra.Command {
 		if err := rules.ResetRule(ctx, args[0]); err != nil {
 			return err
 		}
-		return a.printf("%s is trusted again; what was judged before counts no more\n", args[0])
+		return a.Printf("%s is trusted again; what was judged before counts no more\n", args[0])
 	})
 }

@@ -24,14 +24,14 @@ own. These are JSON lines in the envelope, by time: deviations as entropy ledger
 looks for deviations first. Each action is taken to succeed after a minute. Nothing
 is asked for.`
 
-func rulesCheckCommand(a *app) *cobra.Command {
+func rulesCheckCommand(a *App) *cobra.Command {
 	var against string
 	c := &cobra.Command{Use: "check FILE | -", Short: "Check a file of rules, and show what it would do", Long: rulesCheckLong,
-		Example: "  entropy rules check rules.yaml\n  entropy rules check rules.yaml --against events.jsonl", Args: argument(1, 1, "a file of rules")}
+		Example: "  entropy rules check rules.yaml\n  entropy rules check rules.yaml --against events.jsonl", Args: Argument(1, 1, "a file of rules")}
 	c.Flags().StringVar(&against, "against", "", "`FILE` of events, JSON lines (.gz too), or - for standard input")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if args[0] == "-" && against == "-" {
-			return usagef("standard input holds the rules or the events, not both")
+			return Usagef("standard input holds the rules or the events, not both")
 		}
 		set, err := readRuleFile(a, args[0])
 		if err != nil {
@@ -43,19 +43,19 @@ func rulesCheckCommand(a *app) *cobra.Command {
 				return err
 			}
 			if len(rows) == 0 {
-				a.notef("nothing in %s deviates", against)
+				a.Notef("nothing in %s deviates", against)
 			}
 		}
 		out := rule.Rehearse(set, rows)
-		return a.one(out, func() error { return drawRehearsal(a, &out, len(rows)) })
+		return a.One(out, func() error { return drawRehearsal(a, &out, len(rows)) })
 	})
 }
 
-func readRuleFile(a *app, name string) (*rule.Set, error) {
+func readRuleFile(a *App, name string) (*rule.Set, error) {
 	var text []byte
 	var err error
 	if name == "-" {
-		text, err = io.ReadAll(io.LimitReader(a.stdin, rule.MaxFile+1))
+		text, err = io.ReadAll(io.LimitReader(a.Stdin, rule.MaxFile+1))
 	} else {
 		err = reading(name, func(r io.Reader) (err error) {
 			text, err = io.ReadAll(io.LimitReader(r, rule.MaxFile+1))
@@ -68,26 +68,26 @@ func readRuleFile(a *app, name string) (*rule.Set, error) {
 	return rule.Parse(text)
 }
 
-func drawRehearsal(a *app, out *rule.Rehearsal, n int) error {
-	t := new(table)
-	t.row("AT", "RULE", "WOULD", "COMMAND", "FOR", "ARGS", "BECAUSE OF")
+func drawRehearsal(a *App, out *rule.Rehearsal, n int) error {
+	t := new(Table)
+	t.Row("AT", "RULE", "WOULD", "COMMAND", "FOR", "ARGS", "BECAUSE OF")
 	for _, s := range out.Suggestions {
 		would := string(s.Mode)
 		if s.Because != "" {
 			would += " (" + s.Because + ")"
 		}
-		t.row(stamp(&s.At), s.Rule, would, s.Command, s.Target, dash(shorten(string(s.Args), 60)), fmt.Sprintf("%s %s %s, %.0f bits", s.Entity, s.Step, s.Channel, s.Bits))
+		t.Row(Stamp(&s.At), s.Rule, would, s.Command, s.Target, Dash(Shorten(string(s.Args), 60)), fmt.Sprintf("%s %s %s, %.0f bits", s.Entity, s.Step, s.Channel, s.Bits))
 	}
-	if err := a.printf("%d deviations, %d suggestions or actions\n\n", n, len(out.Suggestions)); err != nil {
+	if err := a.Printf("%d deviations, %d suggestions or actions\n\n", n, len(out.Suggestions)); err != nil {
 		return err
 	}
-	if err := t.write(a.stdout); err != nil {
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
-	sum := new(table)
-	sum.row("RULE", "MODE", "MATCHED", "FIRED", "SUPPRESSED", "ERRORS")
+	sum := new(Table)
+	sum.Row("RULE", "MODE", "MATCHED", "FIRED", "SUPPRESSED", "ERRORS")
 	for _, r := range out.Report.Rules {
-		sum.row(r.Name, string(r.Mode), count(r.Matched), count(r.Fired), causes(r.Suppressed), dash(shorten(r.LastError, 80)))
+		sum.Row(r.Name, string(r.Mode), count(r.Matched), count(r.Fired), causes(r.Suppressed), Dash(Shorten(r.LastError, 80)))
 	}
 	return drawUnder(a, "rules", sum)
 }
@@ -133,7 +133,7 @@ func deviationRow(d *analyzer.Deviation, n int) rule.Row {
 
 // deviationRows returns the deviations of a file of events: those in it, or, when
 // there are none, those that the analyzer finds.
-func deviationRows(ctx context.Context, a *app, file string, zone *time.Location) ([]rule.Row, error) {
+func deviationRows(ctx context.Context, a *App, file string, zone *time.Location) ([]rule.Row, error) {
 	var given, found []rule.Row
 	an := analyzer.New(analyzer.Config{Zone: zone})
 	var now time.Time

@@ -45,7 +45,7 @@ const runExample = `  entropy run -- nvidia-smi
 // Docker and timeout(1) use it for themselves, too.
 const exitFabric = 125
 
-func runCommand(a *app) *cobra.Command {
+func runCommand(a *App) *cobra.Command {
 	var f submitFlags
 	var tty bool
 	c := &cobra.Command{
@@ -53,21 +53,21 @@ func runCommand(a *app) *cobra.Command {
 		Short:       "Run a command on a worker as if it ran here",
 		Long:        runLong,
 		Example:     runExample,
-		Annotations: map[string]string{failsWith: fmt.Sprint(exitFabric)},
+		Annotations: map[string]string{FailsWith: fmt.Sprint(exitFabric)},
 	}
 	s := c.Flags()
 	s.SetInterspersed(false) // flags after the command's name are the command's own
 	f.register(s)
 	s.BoolVar(&tty, "pty", false, "run it on a terminal of its own, as a shell or an editor needs it")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return runJob(ctx, a, f, tty, argv) })
 	})
 }
 
 // runJob submits a job and stays with it to its end.
-func runJob(ctx context.Context, a *app, f *submitFlags, tty bool, args []string) error {
+func runJob(ctx context.Context, a *App, f *submitFlags, tty bool, args []string) error {
 	if f.graph.array != "" || f.graph.eachLine != "" {
-		return usagef("run stays with one job, not with an array").WithHint("entropy submit --wait waits for an array")
+		return Usagef("run stays with one job, not with an array").WithHint("entropy submit --wait waits for an array")
 	}
 	if f.maxAttempts == 0 {
 		f.maxAttempts = 1
@@ -88,16 +88,16 @@ func runJob(ctx context.Context, a *app, f *submitFlags, tty bool, args []string
 		return err
 	}
 	r := &runner{a: a, service: service, id: result.ID, tty: tty, console: sub.Spec.Console != nil, own: make(chan os.Signal, 1)}
-	signals := a.takeSignals()
+	signals := a.TakeSignals()
 	return r.run(context.WithoutCancel(ctx), signals)
 }
 
 // addConsole asks that this command be connected with the job. A Go handler has no
 // input and output of its own: its log is followed.
-func addConsole(a *app, spec *entropy.JobSpec, tty bool) error {
+func addConsole(a *App, spec *entropy.JobSpec, tty bool) error {
 	if spec.Handler != "" {
 		if tty {
-			return usagef("--pty and --handler exclude each other")
+			return Usagef("--pty and --handler exclude each other")
 		}
 		return nil
 	}
@@ -106,11 +106,11 @@ func addConsole(a *app, spec *entropy.JobSpec, tty bool) error {
 	if !tty {
 		return nil
 	}
-	if f, ok := terminal.Is(a.stdin); ok {
+	if f, ok := terminal.Is(a.Stdin); ok {
 		spec.Console.Rows, spec.Console.Cols, _ = terminal.Size(f) // 0 is a usual size
 	}
-	if _, given := spec.Env["TERM"]; !given && a.env("TERM") != "" {
-		spec.Env = joined(spec.Env, map[string]string{"TERM": a.env("TERM")})
+	if _, given := spec.Env["TERM"]; !given && a.Env("TERM") != "" {
+		spec.Env = joined(spec.Env, map[string]string{"TERM": a.Env("TERM")})
 	}
 	return spec.Validate()
 }
@@ -118,7 +118,7 @@ func addConsole(a *app, spec *entropy.JobSpec, tty bool) error {
 // runner stays with one job: it passes on what the job writes and what the person
 // at the keyboard wants.
 type runner struct {
-	a       *app
+	a       *App
 	service entropy.Service
 	id      entropy.JobID
 	tty     bool
@@ -200,9 +200,9 @@ func (r *runner) sayWhy(ctx context.Context) {
 	if len(x.Causes) > 0 {
 		why = x.Causes[0].Text
 	}
-	r.a.notef("job %s waits: %s", r.id, printable(why))
+	r.a.Notef("job %s waits: %s", r.id, Printable(why))
 	if len(x.Causes) > 0 && x.Causes[0].Fix != "" {
-		fmt.Fprintf(r.a.stderr, "  next: %s\n", printable(x.Causes[0].Fix))
+		fmt.Fprintf(r.a.Stderr, "  next: %s\n", Printable(x.Causes[0].Fix))
 	}
 }
 
@@ -211,9 +211,9 @@ func (r *runner) signaled(ctx context.Context, s syscall.Signal) error {
 	switch s {
 	case syscall.SIGHUP, syscall.SIGPIPE: // the terminal or the reader of the output is gone: nobody hears anything
 		r.abandon()
-		return outcome{code: signaled{signal: s}.exitCode()}
-	case signalResized:
-		r.stream.resize(r.a.stdin)
+		return Outcome{Code: Signaled{Signal: s}.ExitCode()}
+	case SignalResized:
+		r.stream.resize(r.a.Stdin)
 		return nil
 	}
 	if again := time.Since(r.heard) < oneAsking; again {
@@ -226,23 +226,23 @@ func (r *runner) signaled(ctx context.Context, s syscall.Signal) error {
 	}
 	r.asked = max(r.asked, 2)
 	if r.asked > 2 {
-		return outcome{code: signaled{signal: s}.exitCode(), message: fmt.Sprintf("job %s is being canceled; it was not waited for", r.id)}
+		return Outcome{Code: Signaled{Signal: s}.ExitCode(), Message: fmt.Sprintf("job %s is being canceled; it was not waited for", r.id)}
 	}
-	r.a.notef("canceling job %s; press Ctrl-C again to leave without waiting", r.id)
+	r.a.Notef("canceling job %s; press Ctrl-C again to leave without waiting", r.id)
 	go r.cancel(ctx)
 	return nil
 }
 
 // cancel asks that the job end. A job that has ended meanwhile needs no asking.
 func (r *runner) cancel(ctx context.Context) {
-	p := r.a.newPatience(watchPatience)
+	p := r.a.NewPatience(WatchPatience)
 	op := entropy.Operation{ID: entropy.NewID(), Reason: "interrupted at entropy run"}
-	err := p.do(ctx, func() error {
+	err := p.Do(ctx, func() error {
 		_, err := r.service.Cancel(ctx, r.id, op)
 		return err
 	})
 	if err != nil && entropy.ErrorCode(err) != entropy.CodeConflict && ctx.Err() == nil {
-		r.a.notef("job %s could not be canceled: %s", r.id, printable(err.Error()))
+		r.a.Notef("job %s could not be canceled: %s", r.id, Printable(err.Error()))
 	}
 }
 
@@ -262,9 +262,9 @@ var signalNames = strings.Split(" SIGHUP SIGINT SIGQUIT SIGILL SIGTRAP SIGABRT S
 // own exit code does not tell is said.
 func (r *runner) verdict(j *entropy.Job) error {
 	if n := slices.Index(signalNames, j.Signal); j.Signal != "" && n > 0 {
-		o := outcome{code: 128 + n}
+		o := Outcome{Code: 128 + n}
 		if j.Reason != entropy.ReasonExit && r.asked == 0 {
-			o.message = fmt.Sprintf("job %s %s", j.ID, endOf(j))
+			o.Message = fmt.Sprintf("job %s %s", j.ID, endOf(j))
 		}
 		return o
 	}
@@ -272,9 +272,9 @@ func (r *runner) verdict(j *entropy.Job) error {
 	case j.State == entropy.Succeeded && j.ExitCode == nil: // a Go handler has none
 		return nil
 	case j.ExitCode != nil && (j.State == entropy.Succeeded || j.Reason == entropy.ReasonExit):
-		return outcome{code: *j.ExitCode, message: causeOf(j, fmt.Sprintf("exited with code %d", *j.ExitCode))}
+		return Outcome{Code: *j.ExitCode, Message: causeOf(j, fmt.Sprintf("exited with code %d", *j.ExitCode))}
 	case j.State == entropy.Canceled && r.asked > 0:
-		return outcome{code: signaled{signal: syscall.SIGINT}.exitCode()}
+		return Outcome{Code: Signaled{Signal: syscall.SIGINT}.ExitCode()}
 	}
-	return outcome{code: exitFabric, message: fmt.Sprintf("job %s %s (look with: entropy job %s)", j.ID, endOf(j), j.ID)}
+	return Outcome{Code: exitFabric, Message: fmt.Sprintf("job %s %s (look with: entropy job %s)", j.ID, endOf(j), j.ID)}
 }

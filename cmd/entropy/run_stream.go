@@ -82,7 +82,7 @@ func (s *stream) close() {
 // returns the job when it has ended.
 func (r *runner) attend(ctx context.Context, tunnels entropy.TunnelService) (*entropy.Job, error) {
 	for last := 0; ; {
-		peer := tunnel.New(tunnel.Config{Out: 1, In: []io.Writer{r.out(), r.a.stderr}, OnlyIn: true})
+		peer := tunnel.New(tunnel.Config{Out: 1, In: []io.Writer{r.out(), r.a.Stderr}, OnlyIn: true})
 		r.stream.mu.Lock()
 		r.stream.peer = peer
 		r.stream.mu.Unlock()
@@ -106,7 +106,7 @@ func (r *runner) attend(ctx context.Context, tunnels entropy.TunnelService) (*en
 // serve carries one attempt's streams to their end, over as many connections as it
 // takes. Only an attempt after the last is served.
 func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer *tunnel.Peer, last int) error {
-	p := r.a.newPatience(runPatience)
+	p := r.a.NewPatience(runPatience)
 	for {
 		after := last
 		if n := peer.Attempt(); n > 0 {
@@ -120,18 +120,18 @@ func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer 
 			continue
 		}
 		if err != nil {
-			if err := p.failed(ctx, err); err != nil {
+			if err := p.Failed(ctx, err); err != nil {
 				return err
 			}
 			continue
 		}
-		p.ok()
+		p.OK()
 		if r.tty {
-			r.stream.raw(r.a.stdin)
-			r.stream.resize(r.a.stdin)
+			r.stream.raw(r.a.Stdin)
+			r.stream.resize(r.a.Stdin)
 		}
 		err = peer.Serve(conn)
-		if _, refused := errors.AsType[*tunnel.Refusal](err); err == nil || refused && !transient(err) {
+		if _, refused := errors.AsType[*tunnel.Refusal](err); err == nil || refused && !Transient(err) {
 			return err
 		}
 		r.stream.cooked()
@@ -147,7 +147,7 @@ var errNoStreams = errors.New("the job's streams are no longer there")
 // pause keeps a connection that breaks at once from being made in a tight loop.
 func (r *runner) pause(ctx context.Context) error {
 	select {
-	case <-time.After(firstPause):
+	case <-time.After(FirstPause):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -155,8 +155,8 @@ func (r *runner) pause(ctx context.Context) error {
 }
 
 // ended reports whether the job has.
-func (r *runner) ended(ctx context.Context, p *patience) (ended bool, err error) {
-	err = p.do(ctx, func() error {
+func (r *runner) ended(ctx context.Context, p *Patience) (ended bool, err error) {
+	err = p.Do(ctx, func() error {
 		jobs, err := r.service.Wait(ctx, []entropy.JobID{r.id}, 0)
 		ended = len(jobs) == 1
 		return err
@@ -171,16 +171,16 @@ func (r *runner) withoutTunnel(ctx context.Context, peer *tunnel.Peer, cause err
 		return nil, ctx.Err()
 	}
 	if !errors.Is(cause, errNoStreams) {
-		r.a.notef("%s", printable(cause.Error()))
+		r.a.Notef("%s", Printable(cause.Error()))
 	}
-	if transient(cause) {
+	if Transient(cause) {
 		r.abandon()
-		return nil, outcome{code: exitFabric, message: fmt.Sprintf("job %s was given up: it is canceled as soon as its worker can be told", r.id)}
+		return nil, Outcome{Code: exitFabric, Message: fmt.Sprintf("job %s was given up: it is canceled as soon as its worker can be told", r.id)}
 	}
 	if n := peer.Attempt(); n > 0 {
 		for i, stream := range []string{"stdout", "stderr"} {
-			out := []io.Writer{r.out(), r.a.stderr}[i]
-			l := &logReader{a: r.a, service: r.service, out: out, patience: r.a.newPatience(runPatience)}
+			out := []io.Writer{r.out(), r.a.Stderr}[i]
+			l := &logReader{a: r.a, service: r.service, out: out, patience: r.a.NewPatience(runPatience)}
 			if err := l.follow(ctx, entropy.LogQuery{JobID: r.id, Stream: stream, Attempt: n, Offset: peer.Received(i), Wait: waitRound}, false); err != nil {
 				return nil, err
 			}
@@ -193,14 +193,14 @@ func (r *runner) withoutTunnel(ctx context.Context, peer *tunnel.Peer, cause err
 // readLogs copies the job's output from its logs and returns it when it has ended.
 func (r *runner) readLogs(ctx context.Context) (*entropy.Job, error) {
 	silent := *r.a
-	silent.stderr = io.Discard // an outage is told by the other stream
+	silent.Stderr = io.Discard // an outage is told by the other stream
 	errs := make(chan error, 2)
-	read := func(a *app, stream string, out io.Writer) {
-		l := &logReader{a: a, service: r.service, out: out, patience: a.newPatience(runPatience)}
+	read := func(a *App, stream string, out io.Writer) {
+		l := &logReader{a: a, service: r.service, out: out, patience: a.NewPatience(runPatience)}
 		errs <- l.follow(ctx, entropy.LogQuery{JobID: r.id, Stream: stream, Wait: waitRound}, true)
 	}
 	go read(r.a, "stdout", r.out())
-	go read(&silent, "stderr", r.a.stderr)
+	go read(&silent, "stderr", r.a.Stderr)
 	if err := errors.Join(<-errs, <-errs); err != nil {
 		return nil, err
 	}
@@ -209,10 +209,10 @@ func (r *runner) readLogs(ctx context.Context) (*entropy.Job, error) {
 
 // await blocks until the job has ended.
 func (r *runner) await(ctx context.Context) (*entropy.Job, error) {
-	p := r.a.newPatience(runPatience)
+	p := r.a.NewPatience(runPatience)
 	for {
 		var jobs []*entropy.Job
-		err := p.do(ctx, func() (err error) {
+		err := p.Do(ctx, func() (err error) {
 			jobs, err = r.service.Wait(ctx, []entropy.JobID{r.id}, waitRound)
 			return err
 		})
@@ -233,7 +233,7 @@ type outlet struct {
 }
 
 func (r *runner) out() io.Writer {
-	return &outlet{r.a.stdout, func() { r.tell(syscall.SIGPIPE) }}
+	return &outlet{r.a.Stdout, func() { r.tell(syscall.SIGPIPE) }}
 }
 
 // Write writes to standard output.
@@ -247,8 +247,8 @@ func (o *outlet) Write(p []byte) (int, error) {
 
 // feed passes standard input on to the job.
 func (r *runner) feed(ctx context.Context, to *tunnel.Outgoing) {
-	in := r.a.stdin
-	if f, ok := terminal.Is(r.a.stdin); ok {
+	in := r.a.Stdin
+	if f, ok := terminal.Is(r.a.Stdin); ok {
 		failInBackground()
 		in = &keyboard{f: f, ctx: ctx}
 		if r.tty {

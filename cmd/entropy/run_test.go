@@ -30,10 +30,10 @@ func TestRunEndsAsTheJobDid(t *testing.T) {
 		{job: entropy.Job{State: entropy.Canceled}, asked: 2, want: 130},
 		{job: entropy.Job{State: entropy.Canceled, Reason: entropy.ReasonCancel, Signal: "SIGTERM"}, asked: 2, want: 143},
 	} {
-		var got outcome
+		var got Outcome
 		errors.As((&runner{asked: c.asked}).verdict(&c.job), &got)
-		if got.code != c.want || !strings.Contains(got.message, c.says) || c.says == "" && got.message != "" {
-			t.Errorf("%s %s %s: exit %d, %q; want %d, %q", c.job.State, c.job.Reason, c.job.Signal, got.code, got.message, c.want, c.says)
+		if got.Code != c.want || !strings.Contains(got.Message, c.says) || c.says == "" && got.Message != "" {
+			t.Errorf("%s %s %s: exit %d, %q; want %d, %q", c.job.State, c.job.Reason, c.job.Signal, got.Code, got.Message, c.want, c.says)
 		}
 	}
 }

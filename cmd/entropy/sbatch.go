@@ -61,9 +61,9 @@ func (o *sbatch) register(s *pflag.FlagSet) {
 }
 
 // submit returns the command line of entropy submit that means the same.
-func (o *sbatch) submit(a *app, args []string) ([]string, error) {
+func (o *sbatch) submit(a *App, args []string) ([]string, error) {
 	if len(args) == 0 && o.wrap == "" {
-		return nil, usagef("there is no script").WithHint("sbatch job.sh, or sbatch --wrap 'command'")
+		return nil, Usagef("there is no script").WithHint("sbatch job.sh, or sbatch --wrap 'command'")
 	}
 	out := []string{"submit"}
 	command := []string{"sh", "-c", o.wrap}
@@ -74,7 +74,7 @@ func (o *sbatch) submit(a *app, args []string) ([]string, error) {
 		}
 		from, notes := readForeign(args[0], header)
 		for _, n := range notes {
-			a.notef("sbatch: %s", printable(n))
+			a.Notef("sbatch: %s", Printable(n))
 		}
 		o.complete(from) // what the command line says is stronger
 		base := filepath.Base(args[0])
@@ -88,7 +88,7 @@ func (o *sbatch) submit(a *app, args []string) ([]string, error) {
 	}
 	for name, v := range o.ignored {
 		if *v != "" {
-			a.notef("sbatch: --%s is left out; %s", name, cmp.Or(without[name], "it has no meaning here"))
+			a.Notef("sbatch: --%s is left out; %s", name, cmp.Or(without[name], "it has no meaning here"))
 		}
 	}
 	out = append(append(out, more...), "--", "sh", "-c", slurmVariables+`exec "$@"`, "sh")
@@ -147,7 +147,7 @@ func (o *sbatch) flags() (out []string, err error) {
 	if o.array != "" {
 		span, _, _ := strings.Cut(o.array, "%") // how many at once is the queue's business
 		if strings.ContainsAny(span, ",:") {
-			return nil, usagef("--array is %q", o.array).WithHint("one range without a step is understood, as in 0-99")
+			return nil, Usagef("--array is %q", o.array).WithHint("one range without a step is understood, as in 0-99")
 		}
 		if !strings.Contains(span, "-") {
 			span += "-" + span
@@ -179,7 +179,7 @@ func (o *sbatch) resources(add func(name, value string)) error {
 		n, unit := strings.TrimRight(o.memCPU, "KMGTkmgt"), strings.TrimLeft(o.memCPU, "0123456789")
 		each, err := strconv.Atoi(n)
 		if err != nil {
-			return usagef("--mem-per-cpu is %q", o.memCPU)
+			return Usagef("--mem-per-cpu is %q", o.memCPU)
 		}
 		mem = strconv.Itoa(each*max(o.cpus, 1)*max(o.tasks, 1)) + unit
 	}
@@ -193,7 +193,7 @@ func (o *sbatch) resources(add func(name, value string)) error {
 	if rest, ok := strings.CutPrefix(o.gres, "gpu"); ok && gpus == "" {
 		gpus = cmp.Or(strings.TrimPrefix(rest, ":"), "1")
 	} else if o.gres != "" && !ok {
-		return usagef("--gres is %q", o.gres).WithHint("gpu[:MODEL]:NUMBER is understood")
+		return Usagef("--gres is %q", o.gres).WithHint("gpu[:MODEL]:NUMBER is understood")
 	}
 	if model, n, ok := strings.Cut(gpus, ":"); ok {
 		add("gpu", model)
@@ -213,7 +213,7 @@ func (o *sbatch) after(add func(name, value string)) error {
 		end := map[string]string{"afterok": "", "afterany": ":end"}
 		suffix, ok := end[kind]
 		if !ok || ids == "" {
-			return usagef("--dependency is %q", o.dependency).WithHint("afterok:JOB and afterany:JOB are understood")
+			return Usagef("--dependency is %q", o.dependency).WithHint("afterok:JOB and afterany:JOB are understood")
 		}
 		for id := range strings.SplitSeq(ids, ":") {
 			add("after", id+suffix)
@@ -225,7 +225,7 @@ func (o *sbatch) after(add func(name, value string)) error {
 // slurmLimit reads a time limit: minutes, minutes:seconds, hours:minutes:seconds, and
 // with days before them days-hours[:minutes[:seconds]]. 0 means none.
 func slurmLimit(s string) (time.Duration, error) {
-	bad := usagef("--time is %q", s).WithHint("write minutes, HOURS:MINUTES:SECONDS or DAYS-HOURS")
+	bad := Usagef("--time is %q", s).WithHint("write minutes, HOURS:MINUTES:SECONDS or DAYS-HOURS")
 	if strings.EqualFold(s, "infinite") || strings.EqualFold(s, "unlimited") {
 		return 0, nil
 	}
@@ -263,7 +263,7 @@ func readBatch(path string) (header []foreignLine, interpreter []string, err err
 	first, _ := bufio.NewReader(text).ReadString('\n') // an empty script has no first line
 	run, is := strings.CutPrefix(first, "#!")
 	if !is {
-		return nil, nil, usagef("%s is no batch script: its first line does not begin with #!", path).WithHint("write #!/bin/bash there")
+		return nil, nil, Usagef("%s is no batch script: its first line does not begin with #!", path).WithHint("write #!/bin/bash there")
 	}
 	return slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark != slurmMark }), strings.Fields(run), nil
 }

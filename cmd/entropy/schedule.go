@@ -39,35 +39,36 @@ them as they are now. To change them, delete the schedule and create it again.
 Each job has the label schedule=NAME and finds ENTROPY_SCHEDULE and ENTROPY_SCHEDULED_AT, its nominal
 time, in its environment.`
 
-func scheduleCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "schedule", Short: "Submit a job again and again, by the clock", Long: scheduleLong},
+func scheduleCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "schedule", Short: "Submit a job again and again, by the clock", Long: scheduleLong},
 		scheduleCreateCommand(a), scheduleListCommand(a), scheduleShowCommand(a), scheduleNextCommand(a), scheduleFireCommand(a),
 		scheduleModeCommand(a, "pause NAME", "Keep a schedule from firing; what it misses is not caught up", entropy.SchedulePause),
 		scheduleModeCommand(a, "resume NAME", "Let a paused schedule fire again, from now on", entropy.ScheduleResume),
 		scheduleModeCommand(a, "delete NAME", "Delete a schedule; its jobs stay", entropy.ScheduleDelete))
 }
 
-// scheduleFlags are the flags of schedule create beside those of a job.
-type scheduleFlags struct {
-	cron, zone, catchUp, overlap string
+// ScheduleFlags are the flags of schedule create beside those of a job.
+type ScheduleFlags struct {
+	Cron, zone, catchUp, overlap string
 	catchUpMax                   int
 }
 
-func (f *scheduleFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.cron, "cron", "", "when: a cron expression, `CRON`")
+// Register adds the flags to s.
+func (f *ScheduleFlags) Register(s *pflag.FlagSet) {
+	s.StringVar(&f.Cron, "cron", "", "when: a cron expression, `CRON`")
 	s.StringVar(&f.zone, "zone", "UTC", "the `ZONE` whose clock it follows, as in Europe/Berlin")
 	s.StringVar(&f.catchUp, "catch-up", string(entropy.CatchUpNone), "`WHICH` of the times that were missed fire late: none, last or all")
 	s.IntVar(&f.catchUpMax, "catch-up-max", 0, "of all: at most `N`, the newest (default 10)")
 	s.StringVar(&f.overlap, "overlap", string(entropy.OverlapAllow), "`WHAT` becomes of a firing while the one before has not ended: allow or skip")
 }
 
-// spec returns when a schedule fires.
-func (f *scheduleFlags) spec(name string) entropy.ScheduleSpec {
-	return entropy.ScheduleSpec{Name: name, Cron: f.cron, Zone: f.zone, CatchUp: entropy.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: entropy.Overlap(f.overlap)}
+// Spec returns when a schedule fires.
+func (f *ScheduleFlags) Spec(name string) entropy.ScheduleSpec {
+	return entropy.ScheduleSpec{Name: name, Cron: f.Cron, Zone: f.zone, CatchUp: entropy.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: entropy.Overlap(f.overlap)}
 }
 
-func scheduleCreateCommand(a *app) *cobra.Command {
-	var f scheduleFlags
+func scheduleCreateCommand(a *App) *cobra.Command {
+	var f ScheduleFlags
 	var job submitFlags
 	c := &cobra.Command{Use: "create NAME --cron CRON [flags] -- ARGV…", Short: "Create a schedule", Long: scheduleCreateLong,
 		Example: `  entropy schedule create nightly --cron "0 3 * * 1-5" --zone Europe/Berlin -- ./backup
@@ -78,17 +79,17 @@ func scheduleCreateCommand(a *app) *cobra.Command {
 	for _, name := range []string{"id", "idempotency-key", "not-before"} {
 		_ = s.MarkHidden(name) // they name one job, and are refused below
 	}
-	f.register(s)
-	return a.command(c, func(ctx context.Context, args []string) error {
+	f.Register(s)
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		switch dash := c.ArgsLenAtDash(); {
 		case len(args) == 0 || dash == 0:
-			return usagef("the schedule's name is missing")
+			return Usagef("the schedule's name is missing")
 		case dash > 1 || dash < 0 && len(args) > 1:
-			return usagef("%q is one argument too many", args[1]).WithHint("write the command after --, as in entropy schedule create %s --cron @daily -- echo hi", args[0])
-		case f.cron == "":
-			return usagef("--cron is missing").WithHint(`say when, as in --cron "0 3 * * *"`)
+			return Usagef("%q is one argument too many", args[1]).WithHint("write the command after --, as in entropy schedule create %s --cron @daily -- echo hi", args[0])
+		case f.Cron == "":
+			return Usagef("--cron is missing").WithHint(`say when, as in --cron "0 3 * * *"`)
 		case job.id != "" || job.key != "" || job.notBefore != "":
-			return usagef("--id, --idempotency-key and --not-before name one job, and a schedule makes many")
+			return Usagef("--id, --idempotency-key and --not-before name one job, and a schedule makes many")
 		}
 		merged, argv, err := job.scheduled(s, args[1:])
 		if err != nil {
@@ -123,30 +124,30 @@ func (f *submitFlags) scheduled(given *pflag.FlagSet, argv []string) (*submitFla
 	merged.done = script.close
 	if merged.notBefore != "" {
 		script.close()
-		return nil, nil, usagef("%s: --not-before names one moment, and a schedule has many", script.path)
+		return nil, nil, Usagef("%s: --not-before names one moment, and a schedule has many", script.path)
 	}
 	return merged, script.argv(argv[1:]), nil
 }
 
-func createSchedule(ctx context.Context, a *app, name string, f *scheduleFlags, job *submitFlags, argv []string) error {
+func createSchedule(ctx context.Context, a *App, name string, f *ScheduleFlags, job *submitFlags, argv []string) error {
 	sub, files, err := prepare(ctx, a, job, argv)
 	if err != nil {
 		return err
 	}
-	spec := f.spec(name)
+	spec := f.Spec(name)
 	spec.Job, spec.Array, spec.Hold = sub.Spec, sub.Array, sub.Hold
 	if err := spec.Validate(); err != nil {
 		return err
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	p := a.newPatience(sendPatience)
+	p := a.NewPatience(SendPatience)
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
-	info, err := sendSchedule(ctx, a, service, spec)
+	info, err := SendSchedule(ctx, a, service, spec)
 	if err == nil {
 		warnUnfit(ctx, a, service, &info.Job)
 	}
@@ -154,10 +155,10 @@ func createSchedule(ctx context.Context, a *app, name string, f *scheduleFlags, 
 }
 
 // warnUnfit says so when no worker that the fabric knows could run a schedule's jobs.
-func warnUnfit(ctx context.Context, a *app, service entropy.Service, spec *entropy.JobSpec) {
+func warnUnfit(ctx context.Context, a *App, service entropy.Service, spec *entropy.JobSpec) {
 	workers, err := service.Workers(ctx)
 	if err == nil && !slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return w.Offers(spec) }) {
-		a.notef("no worker that the fabric knows could run its jobs; see what they have: entropy workers")
+		a.Notef("no worker that the fabric knows could run its jobs; see what they have: entropy workers")
 	}
 }
 
@@ -180,15 +181,15 @@ func inZone(info *entropy.ScheduleInfo, at time.Time) string {
 
 func scheduleState(s *entropy.Schedule) string {
 	if s.Paused {
-		return "paused" + inBrackets(s.Reason)
+		return "paused" + InBrackets(s.Reason)
 	}
 	return "active"
 }
 
-func scheduleListCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Short: "List the schedules", Args: argument(0, 0, "")}
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+func scheduleListCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the schedules", Args: Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -196,16 +197,16 @@ func scheduleListCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, func(all []entropy.ScheduleInfo) *table {
-			t := new(table)
-			t.row("NAME", "CRON", "ZONE", "STATE", "NEXT", "FIRED", "SKIPPED", "LAST JOB", "ITS END")
+		return List(a, all, func(all []entropy.ScheduleInfo) *Table {
+			t := new(Table)
+			t.Row("NAME", "CRON", "ZONE", "STATE", "NEXT", "FIRED", "SKIPPED", "LAST JOB", "ITS END")
 			for i := range all {
 				s := &all[i]
 				next := "-"
 				if len(s.Next) > 0 {
 					next = s.Next[0].Format(time.RFC3339)
 				}
-				t.row(s.Name, s.Cron, zoneOf(s), scheduleState(&s.Schedule), next, strconv.Itoa(int(s.Fired)), strconv.Itoa(int(s.Skipped)), dash(string(s.LastJob)), lastEndOf(s))
+				t.Row(s.Name, s.Cron, zoneOf(s), scheduleState(&s.Schedule), next, strconv.Itoa(int(s.Fired)), strconv.Itoa(int(s.Skipped)), Dash(string(s.LastJob)), lastEndOf(s))
 			}
 			return t
 		})
@@ -234,56 +235,56 @@ func zoneOf(s *entropy.ScheduleInfo) string {
 	return s.Zone
 }
 
-func scheduleShowCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "show NAME", Short: "Show one schedule", Args: argument(1, 1, "a schedule's name")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+func scheduleShowCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show one schedule", Args: Argument(1, 1, "a schedule's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		info, err := schedule(ctx, a, args[0], 3)
 		if err != nil {
 			return err
 		}
-		return a.one(info, func() error { return scheduleTable(&info).write(a.stdout) })
+		return a.One(info, func() error { return scheduleTable(&info).Write(a.Stdout) })
 	})
 }
 
 // schedule asks for one schedule and its next times.
-func schedule(ctx context.Context, a *app, name string, next int) (entropy.ScheduleInfo, error) {
+func schedule(ctx context.Context, a *App, name string, next int) (entropy.ScheduleInfo, error) {
 	if err := entropy.ValidateID("schedule name", name); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
 	return service.Schedule(ctx, name, next)
 }
 
-func scheduleTable(s *entropy.ScheduleInfo) *table {
-	t := new(table)
-	t.row("Name", s.Name)
-	t.row("State", scheduleState(&s.Schedule))
-	t.row("Cron", s.Cron+" in "+zoneOf(s))
+func scheduleTable(s *entropy.ScheduleInfo) *Table {
+	t := new(Table)
+	t.Row("Name", s.Name)
+	t.Row("State", scheduleState(&s.Schedule))
+	t.Row("Cron", s.Cron+" in "+zoneOf(s))
 	catchUp := string(s.CatchUp)
 	if s.CatchUp == entropy.CatchUpAll && s.CatchUpMax > 0 {
 		catchUp += ", at most " + strconv.Itoa(s.CatchUpMax)
 	}
-	t.row("Catch up", dash(catchUp))
-	t.row("Overlap", dash(string(s.Overlap)))
-	t.row("Created", stamp(&s.CreatedAt)+" by "+dash(s.Principal))
-	t.row("Fired", strconv.Itoa(int(s.Fired))+", last for "+stamp(s.LastFired))
-	t.row("Skipped", strconv.Itoa(int(s.Skipped)))
+	t.Row("Catch up", Dash(catchUp))
+	t.Row("Overlap", Dash(string(s.Overlap)))
+	t.Row("Created", Stamp(&s.CreatedAt)+" by "+Dash(s.Principal))
+	t.Row("Fired", strconv.Itoa(int(s.Fired))+", last for "+Stamp(s.LastFired))
+	t.Row("Skipped", strconv.Itoa(int(s.Skipped)))
 	for i := range s.Recent {
-		t.row("Job", string(s.Recent[i].ID)+"  "+stamp(&s.Recent[i].CreatedAt)+"  "+scheduledEnd(&s.Recent[i]))
+		t.Row("Job", string(s.Recent[i].ID)+"  "+Stamp(&s.Recent[i].CreatedAt)+"  "+scheduledEnd(&s.Recent[i]))
 	}
-	work := shellWords(s.Job.Command)
+	work := ShellWords(s.Job.Command)
 	switch {
 	case len(s.Action) > 0:
 		work = actionWords(s.Action)
 	case s.Job.Handler != "":
 		work = "handler " + s.Job.Handler
 	}
-	t.row("Command", strings.TrimSpace(s.Job.Image+" "+work))
+	t.Row("Command", strings.TrimSpace(s.Job.Image+" "+work))
 	for _, at := range s.Next {
-		t.row("Next", inZone(s, at))
+		t.Row("Next", inZone(s, at))
 	}
 	return t
 }
@@ -299,7 +300,7 @@ func actionWords(envelope json.RawMessage) string {
 	if e.EntityID != "" {
 		words += " of " + e.EntityID
 	}
-	return printable(words + " " + string(e.Attrs.Args))
+	return Printable(words + " " + string(e.Attrs.Args))
 }
 
 // nominal is a time at which a schedule fires, as a listing shows it.
@@ -308,21 +309,21 @@ type nominal struct {
 	Local string    `json:"local"` // in the schedule's zone, RFC 3339
 }
 
-func scheduleNextCommand(a *app) *cobra.Command {
+func scheduleNextCommand(a *App) *cobra.Command {
 	var n int
-	c := &cobra.Command{Use: "next NAME", Short: "Show when a schedule fires next", Args: argument(1, 1, "a schedule's name"),
+	c := &cobra.Command{Use: "next NAME", Short: "Show when a schedule fires next", Args: Argument(1, 1, "a schedule's name"),
 		Example: "  entropy schedule next nightly -n 10"}
 	c.Flags().IntVarP(&n, "number", "n", 5, "how many times ahead, up to 1000")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if n < 1 || n > entropy.MaxUpcoming {
-			return usagef("--number is %d", n).WithHint("it is from 1 to %d", entropy.MaxUpcoming)
+			return Usagef("--number is %d", n).WithHint("it is from 1 to %d", entropy.MaxUpcoming)
 		}
 		info, err := schedule(ctx, a, args[0], n)
 		if err != nil {
 			return err
 		}
 		if info.Paused {
-			a.notef("%s is paused; entropy schedule resume %s lets it fire", info.Name, info.Name)
+			a.Notef("%s is paused; entropy schedule resume %s lets it fire", info.Name, info.Name)
 		}
 		zone := time.UTC
 		if t, err := info.Timetable(); err == nil {
@@ -332,67 +333,67 @@ func scheduleNextCommand(a *app) *cobra.Command {
 		for i, at := range info.Next {
 			times[i] = nominal{at, at.In(zone).Format(time.RFC3339)}
 		}
-		return list(a, times, func(times []nominal) *table {
-			t := new(table)
+		return List(a, times, func(times []nominal) *Table {
+			t := new(Table)
 			for _, at := range times {
-				t.row(inZone(&info, at.At))
+				t.Row(inZone(&info, at.At))
 			}
 			return t
 		})
 	})
 }
 
-func scheduleModeCommand(a *app, use, short string, mode entropy.ScheduleMode) *cobra.Command {
+func scheduleModeCommand(a *App, use, short string, mode entropy.ScheduleMode) *cobra.Command {
 	var reason string
-	c := &cobra.Command{Use: use, Short: short, Args: argument(1, 1, "a schedule's name")}
+	c := &cobra.Command{Use: use, Short: short, Args: Argument(1, 1, "a schedule's name")}
 	c.Flags().StringVar(&reason, "reason", "", "why, for people; recorded with the event")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("schedule name", args[0]); err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
 		var info entropy.ScheduleInfo
-		err = a.newPatience(sendPatience).do(ctx, func() (err error) {
+		err = a.NewPatience(SendPatience).Do(ctx, func() (err error) {
 			info, err = service.SetSchedule(ctx, args[0], mode, op)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		return a.one(info, func() error {
+		return a.One(info, func() error {
 			if info.Deleted {
-				return a.printf("%s  deleted\n", info.Name)
+				return a.Printf("%s  deleted\n", info.Name)
 			}
-			return a.printf("%s  %s, next %s\n", info.Name, scheduleState(&info.Schedule), nextOf(&info))
+			return a.Printf("%s  %s, next %s\n", info.Name, scheduleState(&info.Schedule), nextOf(&info))
 		})
 	})
 }
 
-func scheduleFireCommand(a *app) *cobra.Command {
+func scheduleFireCommand(a *App) *cobra.Command {
 	var reason string
-	c := &cobra.Command{Use: "fire NAME", Short: "Submit a schedule's job now, beside its times, and print its ID", Args: argument(1, 1, "a schedule's name")}
+	c := &cobra.Command{Use: "fire NAME", Short: "Submit a schedule's job now, beside its times, and print its ID", Args: Argument(1, 1, "a schedule's name")}
 	c.Flags().StringVar(&reason, "reason", "", "why, for people; recorded with the event")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("schedule name", args[0]); err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
 		var result entropy.SubmitResult
-		err = a.newPatience(sendPatience).do(ctx, func() (err error) {
+		err = a.NewPatience(SendPatience).Do(ctx, func() (err error) {
 			result, err = service.FireSchedule(ctx, args[0], op)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		return a.one(result, func() error { return a.printf("%s\n", result.ID) })
+		return a.One(result, func() error { return a.Printf("%s\n", result.ID) })
 	})
 }

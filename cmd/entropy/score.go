@@ -25,8 +25,8 @@ const scoreLong = `Measure the entropy layer on files, at the one setting that i
 it detects, and the score by the benchmark's own rules. It needs no control plane
 and changes nothing. docs/ENTROPY.md has the scores on the published sets.`
 
-func scoreCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "score", Short: "Measure the detection of anomalies on files", Long: scoreLong},
+func scoreCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "score", Short: "Measure the detection of anomalies on files", Long: scoreLong},
 		scoreNABCommand(a), scoreDriftCommand(a), scoreSequencesCommand(a), scoreGeneratedCommand(a), scoreAlarmsCommand(a))
 }
 
@@ -45,9 +45,9 @@ detection at all, 100 perfect. The detector's own threshold is used, for all ser
 where published scores use the one that is best on the set. The benchmark has known
 flaws (Wu & Keogh, arXiv 2009.13807).`
 
-func scoreNABCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "nab DIR", Short: "Score the detector of numeric series on NAB", Long: scoreNABLong, Args: argument(1, 1, "the directory")}
-	return a.command(c, func(_ context.Context, args []string) error {
+func scoreNABCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "nab DIR", Short: "Score the detector of numeric series on NAB", Long: scoreNABLong, Args: Argument(1, 1, "the directory")}
+	return a.Command(c, func(_ context.Context, args []string) error {
 		set, err := readNAB(args[0])
 		if err != nil {
 			return err
@@ -56,28 +56,28 @@ func scoreNABCommand(a *app) *cobra.Command {
 		for _, p := range score.Profiles {
 			s.Scores = append(s.Scores, score.NAB(set, p, 1))
 		}
-		return a.one(s, func() error { return drawNAB(a, &s) })
+		return a.One(s, func() error { return drawNAB(a, &s) })
 	})
 }
 
-func drawNAB(a *app, s *nabScore) error {
-	t := new(table)
-	t.row("SERIES", "AT", "VALUE", "BITS", "SEEN AS")
+func drawNAB(a *App, s *nabScore) error {
+	t := new(Table)
+	t.Row("SERIES", "AT", "VALUE", "BITS", "SEEN AS")
 	for _, d := range s.Detections {
-		t.row(d.Series, d.At.Format("2006-01-02 15:04:05"), strconv.FormatFloat(d.Value, 'g', 6, 64), decimal(d.Bits, 1), d.View)
+		t.Row(d.Series, d.At.Format("2006-01-02 15:04:05"), strconv.FormatFloat(d.Value, 'g', 6, 64), Decimal(d.Bits, 1), d.View)
 	}
-	if err := t.write(a.stdout); err != nil {
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
-	t = new(table)
-	t.row("PROFILE", "SCORE", "WINDOWS HIT", "FALSE ALARMS")
+	t = new(Table)
+	t.Row("PROFILE", "SCORE", "WINDOWS HIT", "FALSE ALARMS")
 	for _, r := range s.Scores {
-		t.row(r.Profile, decimal(r.Score, 2), strconv.Itoa(r.Hit)+" of "+strconv.Itoa(r.Windows), strconv.Itoa(r.False))
+		t.Row(r.Profile, Decimal(r.Score, 2), strconv.Itoa(r.Hit)+" of "+strconv.Itoa(r.Windows), strconv.Itoa(r.False))
 	}
-	if err := a.printf("\n"); err != nil {
+	if err := a.Printf("\n"); err != nil {
 		return err
 	}
-	return t.write(a.stdout)
+	return t.Write(a.Stdout)
 }
 
 // readNAB reads the series of a directory, in order of their names.
@@ -93,7 +93,7 @@ func readNAB(dir string) ([]score.Series, error) {
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "data", "*", "*.csv"))
 	if err != nil || len(files) == 0 {
-		return nil, usagef("%s holds no series", filepath.Join(dir, "data")).WithHint("they are data/<category>/<file>.csv")
+		return nil, Usagef("%s holds no series", filepath.Join(dir, "data")).WithHint("they are data/<category>/<file>.csv")
 	}
 	slices.Sort(files)
 	var set []score.Series
@@ -136,11 +136,11 @@ With --truth, or FILE@N,N,… for one file, the changes are scored as in the pub
 comparison (Adams et al., PVLDB 16(8), 2023): a detection counts within 200 cases of a
 change, one for one; precision, recall and F1 over all logs together.`
 
-func scoreDriftCommand(a *app) *cobra.Command {
+func scoreDriftCommand(a *App) *cobra.Command {
 	var truth []int
-	c := &cobra.Command{Use: "drift [--truth N,N,…] FILE.xes.gz…", Short: "Score the detector of changed order on event logs", Long: scoreDriftLong, Args: argument(1, -1, "a log")}
+	c := &cobra.Command{Use: "drift [--truth N,N,…] FILE.xes.gz…", Short: "Score the detector of changed order on event logs", Long: scoreDriftLong, Args: Argument(1, -1, "a log")}
 	c.Flags().IntSliceVar(&truth, "truth", nil, "the `CASES`, from 0, at which each log changes")
-	return a.command(c, func(_ context.Context, args []string) error {
+	return a.Command(c, func(_ context.Context, args []string) error {
 		s := driftScore{Tolerance: score.Tolerance}
 		var found, expected, matched, distance int
 		for _, arg := range args {
@@ -156,7 +156,7 @@ func scoreDriftCommand(a *app) *cobra.Command {
 			s.Rates = &r
 			s.MeanLag = float64(distance) / float64(max(1, matched))
 		}
-		return a.one(s, func() error { return drawDrift(a, &s) })
+		return a.One(s, func() error { return drawDrift(a, &s) })
 	})
 }
 
@@ -191,24 +191,24 @@ func scoreLog(arg string, truth []int) (driftLog, int, error) {
 	return l, lag, nil
 }
 
-func drawDrift(a *app, s *driftScore) error {
-	t := new(table)
-	t.row("LOG", "CASES", "CHANGE AT", "BITS", "WHAT CHANGED MOST")
+func drawDrift(a *App, s *driftScore) error {
+	t := new(Table)
+	t.Row("LOG", "CASES", "CHANGE AT", "BITS", "WHAT CHANGED MOST")
 	for _, l := range s.Logs {
 		if len(l.Changes) == 0 {
-			t.row(filepath.Base(l.File), strconv.Itoa(l.Cases), "none", "", "")
+			t.Row(filepath.Base(l.File), strconv.Itoa(l.Cases), "none", "", "")
 		}
 		for _, c := range l.Changes {
-			t.row(filepath.Base(l.File), strconv.Itoa(l.Cases), strconv.Itoa(c.Case), decimal(c.Bits, 0), shiftWords(c.Why))
+			t.Row(filepath.Base(l.File), strconv.Itoa(l.Cases), strconv.Itoa(c.Case), Decimal(c.Bits, 0), shiftWords(c.Why))
 		}
 	}
-	if err := t.write(a.stdout); err != nil || s.Rates == nil {
+	if err := t.Write(a.Stdout); err != nil || s.Rates == nil {
 		return err
 	}
-	if err := a.printf("\n"); err != nil {
+	if err := a.Printf("\n"); err != nil {
 		return err
 	}
-	return drawRates(a, []namedRates{{"changes, within " + strconv.Itoa(s.Tolerance) + " cases", *s.Rates}}, "mean distance", decimal(s.MeanLag, 1)+" cases")
+	return drawRates(a, []namedRates{{"changes, within " + strconv.Itoa(s.Tolerance) + " cases", *s.Rates}}, "mean distance", Decimal(s.MeanLag, 1)+" cases")
 }
 
 func shiftWords(why []sequence.Shift) string {
@@ -226,32 +226,33 @@ type namedRates struct {
 }
 
 // drawRates writes rates, and further pairs of names and values.
-func drawRates(a *app, rows []namedRates, more ...string) error {
-	t := new(table)
-	t.row("", "PRECISION", "RECALL", "F1", "TRUE", "FALSE", "MISSED")
+func drawRates(a *App, rows []namedRates, more ...string) error {
+	t := new(Table)
+	t.Row("", "PRECISION", "RECALL", "F1", "TRUE", "FALSE", "MISSED")
 	for _, r := range rows {
-		t.row(r.name, decimal(r.rates.Precision, 4), decimal(r.rates.Recall, 4), decimal(r.rates.F1, 4),
-			decimal(r.rates.TP, 0), decimal(r.rates.FP, 0), decimal(r.rates.FN, 0))
+		t.Row(r.name, Decimal(r.rates.Precision, 4), Decimal(r.rates.Recall, 4), Decimal(r.rates.F1, 4),
+			Decimal(r.rates.TP, 0), Decimal(r.rates.FP, 0), Decimal(r.rates.FN, 0))
 	}
-	if err := t.write(a.stdout); err != nil {
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
 	for i := 0; i+1 < len(more); i += 2 {
-		if err := a.printf("%s: %s\n", more[i], more[i+1]); err != nil {
+		if err := a.Printf("%s: %s\n", more[i], more[i+1]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func decimal(x float64, digits int) string { return strconv.FormatFloat(x, 'f', digits, 64) }
+// Decimal formats x with the given number of digits after the point.
+func Decimal(x float64, digits int) string { return strconv.FormatFloat(x, 'f', digits, 64) }
 
 func numbers(list string) ([]int, error) {
 	var all []int
 	for _, s := range strings.Split(list, ",") {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 0 {
-			return nil, usagef("%q is not a list of cases", list).WithHint("write it as in 1199,2399")
+			return nil, Usagef("%q is not a list of cases", list).WithHint("write it as in 1199,2399")
 		}
 		all = append(all, n)
 	}
@@ -267,9 +268,9 @@ func cutLast(s, sep string) (before, after string, found bool) {
 }
 
 // input hands a file to f, or the standard input when it is called "-".
-func input(a *app, file string, f func(io.Reader) error) error {
+func input(a *App, file string, f func(io.Reader) error) error {
 	if file == "-" {
-		return f(a.stdin)
+		return f(a.Stdin)
 	}
 	return reading(file, f)
 }
@@ -280,15 +281,15 @@ func reading(file string, f func(io.Reader) error) error {
 	in, err := textfile.Open(file, textfile.Options{})
 	if err != nil {
 		e := entropy.AsError(err)
-		return usagef("%s", e.Message).WithHint("%s", e.Hint)
+		return Usagef("%s", e.Message).WithHint("%s", e.Hint)
 	}
 	defer in.Close()
 	err = f(in)
 	if known, ok := errors.AsType[*entropy.Error](err); ok {
-		return usagef("%s: %s", file, known.Message).WithHint("%s", known.Hint)
+		return Usagef("%s: %s", file, known.Message).WithHint("%s", known.Hint)
 	}
 	if err != nil {
-		return usagef("%s: %v", file, err)
+		return Usagef("%s: %v", file, err)
 	}
 	return nil
 }
@@ -296,7 +297,7 @@ func reading(file string, f func(io.Reader) error) error {
 // missingFile makes a file that is not there a usage error.
 func missingFile(err error, hint string) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return usagef("%v", err).WithHint("%s", hint)
+		return Usagef("%v", err).WithHint("%s", hint)
 	}
 	return err
 }

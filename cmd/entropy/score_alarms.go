@@ -38,11 +38,11 @@ type alarmScore struct {
 	Published string  `json:"published,omitempty"`
 }
 
-func scoreAlarmsCommand(a *app) *cobra.Command {
+func scoreAlarmsCommand(a *App) *cobra.Command {
 	var seeds []int
-	c := &cobra.Command{Use: "alarms [DIR]", Short: "Score the alarms that people get", Long: scoreAlarmsLong, Args: argument(0, 1, "the directory")}
+	c := &cobra.Command{Use: "alarms [DIR]", Short: "Score the alarms that people get", Long: scoreAlarmsLong, Args: Argument(0, 1, "the directory")}
 	c.Flags().IntSliceVar(&seeds, "seed", []int{1}, "generated months of these `SEEDS`")
-	return a.command(c, func(_ context.Context, args []string) error {
+	return a.Command(c, func(_ context.Context, args []string) error {
 		var all []alarmScore
 		if len(args) > 0 {
 			var err error
@@ -51,18 +51,18 @@ func scoreAlarmsCommand(a *app) *cobra.Command {
 			}
 		}
 		all = append(all, scoreQuietMonths(seeds))
-		return list(a, all, func(all []alarmScore) *table {
-			t := new(table)
-			t.row("SET", "MEASURE", "QUIET", "SENSITIVE", "", "PUBLISHED")
+		return List(a, all, func(all []alarmScore) *Table {
+			t := new(Table)
+			t.Row("SET", "MEASURE", "QUIET", "SENSITIVE", "", "PUBLISHED")
 			for _, s := range all {
-				t.row(s.Set, s.Measure, decimal(s.Quiet, 3), decimal(s.Sensitive, 3), s.Detail, s.Published)
+				t.Row(s.Set, s.Measure, Decimal(s.Quiet, 3), Decimal(s.Sensitive, 3), s.Detail, s.Published)
 			}
 			return t
 		})
 	})
 }
 
-func scorePublished(a *app, dir string) (all []alarmScore, err error) {
+func scorePublished(a *App, dir string) (all []alarmScore, err error) {
 	for _, set := range []struct {
 		file  string
 		score func(string) (alarmScore, error)
@@ -83,7 +83,7 @@ func scorePublished(a *app, dir string) (all []alarmScore, err error) {
 		all = append(all, s)
 	}
 	if len(all) == 0 {
-		return nil, usagef("%s holds none of the published sets", dir).WithHint("they are nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz; docs/ENTROPY.md says where they are from")
+		return nil, Usagef("%s holds none of the published sets", dir).WithHint("they are nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz; docs/ENTROPY.md says where they are from")
 	}
 	return all, nil
 }
@@ -99,10 +99,10 @@ func scoreNABAlarms(dir string) (alarmScore, error) {
 		Published: "HTM 66.6, ARTime 67.9 on 33 series"}, nil
 }
 
-func scoreDriftAlarms(a *app, dir, order string, arrange func([]entropy.Event)) (alarmScore, error) {
+func scoreDriftAlarms(a *App, dir, order string, arrange func([]entropy.Event)) (alarmScore, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*", "*.xes.gz"))
 	if err != nil || len(files) == 0 {
-		return alarmScore{}, usagef("%s holds no log", dir).WithHint("they are <name>/<file>.xes.gz")
+		return alarmScore{}, Usagef("%s holds no log", dir).WithHint("they are <name>/<file>.xes.gz")
 	}
 	var found, matched [2]int
 	changes := 0

@@ -31,7 +31,7 @@ func TestScorePublished(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "hdfs", "hdfs_2pct_timed.tsv.gz"), []byte(log.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a := &app{stderr: io.Discard, now: time.Now}
+	a := &App{Stderr: io.Discard, Now: time.Now}
 	s, err := scorePublished(a, dir)
 	if err != nil || len(s) != 1 || s[0].Sensitive != 1 {
 		t.Errorf("%+v, %v", s, err)

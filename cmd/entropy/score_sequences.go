@@ -40,24 +40,24 @@ judged, as several published scores are taken.
 Without --normal the false alarms are estimated: training cases are judged by models
 that did not see them, and weigh together as much as --normals says.`
 
-func scoreSequencesCommand(a *app) *cobra.Command {
+func scoreSequencesCommand(a *App) *cobra.Command {
 	var train, normal, abnormal string
 	var normals int
-	c := &cobra.Command{Use: "sequences --train F [--normal F] --abnormal F", Short: "Score the surprise of whole cases", Long: scoreSequencesLong, Args: argument(0, 0, "")}
+	c := &cobra.Command{Use: "sequences --train F [--normal F] --abnormal F", Short: "Score the surprise of whole cases", Long: scoreSequencesLong, Args: Argument(0, 0, "")}
 	c.Flags().StringVar(&train, "train", "", "`FILE` of normal cases to learn from")
 	c.Flags().StringVar(&normal, "normal", "", "`FILE` of normal cases to judge (default: an estimate)")
 	c.Flags().StringVar(&abnormal, "abnormal", "", "`FILE` of abnormal cases to judge")
 	c.Flags().IntVar(&normals, "normals", 0, "of an estimate: how many normal cases there would be (default: as many as were learned)")
-	hideDefault(c.Flags(), "normals")
-	return a.command(c, func(context.Context, []string) error {
+	HideDefault(c.Flags(), "normals")
+	return a.Command(c, func(context.Context, []string) error {
 		if train == "" || abnormal == "" || normals < 0 {
-			return usagef("--train and --abnormal name files, --normals is a count").WithHint("entropy score sequences --train F --normal F --abnormal F")
+			return Usagef("--train and --abnormal name files, --normals is a count").WithHint("entropy score sequences --train F --normal F --abnormal F")
 		}
 		s, err := scoreSequences(train, normal, abnormal, normals)
 		if err != nil {
 			return err
 		}
-		return a.one(s, func() error { return drawSequences(a, s) })
+		return a.One(s, func() error { return drawSequences(a, s) })
 	})
 }
 
@@ -79,7 +79,7 @@ func scoreSequences(train, normal, abnormal string, normals int) (*sequenceScore
 			return told && bad != (i == 2)
 		})
 		if len(sets[i]) == 0 {
-			return nil, usagef("%s holds no case", file)
+			return nil, Usagef("%s holds no case", file)
 		}
 	}
 	if normals == 0 {
@@ -115,25 +115,25 @@ func caseWords(v *trial.Verdict) string {
 // shownCases bounds how many of the cases called abnormal a person is shown.
 const shownCases = 20
 
-func drawSequences(a *app, s *sequenceScore) error {
-	t := new(table)
-	t.row("CASE", "IS", "BITS BEYOND", "WHY")
+func drawSequences(a *App, s *sequenceScore) error {
+	t := new(Table)
+	t.Row("CASE", "IS", "BITS BEYOND", "WHY")
 	for _, d := range s.Detections[:min(shownCases, len(s.Detections))] {
 		is := "normal"
 		if d.Abnormal {
 			is = "abnormal"
 		}
-		t.row(shorten(printable(d.Case), 40), is, decimal(d.Excess, 1), d.Why)
+		t.Row(Shorten(Printable(d.Case), 40), is, Decimal(d.Excess, 1), d.Why)
 	}
-	if err := t.write(a.stdout); err != nil {
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
 	if n := len(s.Detections) - shownCases; n > 0 {
-		if err := a.printf("and %d more; -o json has them all\n", n); err != nil {
+		if err := a.Printf("and %d more; -o json has them all\n", n); err != nil {
 			return err
 		}
 	}
-	if err := a.printf("\n"); err != nil {
+	if err := a.Printf("\n"); err != nil {
 		return err
 	}
 	what := ""

@@ -54,11 +54,11 @@ func (f *submitFlags) readScript(word string) (*script, error) {
 		return nil, nil // placeCommand has the last word
 	}
 	if err != nil {
-		return nil, usagef("%s: %v", word, err)
+		return nil, Usagef("%s: %v", word, err)
 	}
 	s := &script{path: word, shipped: word}
 	if err := s.unmark(); err != nil {
-		return nil, usagef("%s: %v", word, err)
+		return nil, Usagef("%s: %v", word, err)
 	}
 	p, err := runnable.Read(s.shipped)
 	if err != nil || p.Interpreter == "" {
@@ -125,7 +125,7 @@ func (f *submitFlags) interpreted(name string, p runnable.Program) error {
 		return nil
 	}
 	if missing := p.Missing(); missing != "" {
-		return usagef("%s is to be run by %s, which is not on this machine", name, missing).
+		return Usagef("%s is to be run by %s, which is not on this machine", name, missing).
 			WithHint("correct its first line; if the workers have it, say so with --require os=linux")
 	}
 	return nil
@@ -155,7 +155,7 @@ func (s *script) readHeader() error {
 		}
 	}
 	if err := lines.Err(); err != nil && !errors.Is(err, bufio.ErrTooLong) { // a longer line is no directive
-		return usagef("%s: %v", s.path, err)
+		return Usagef("%s: %v", s.path, err)
 	}
 	said, err := s.adopt()
 	s.notes = append(said, s.late...)
@@ -178,7 +178,7 @@ func (s *script) read(n int, line string, header, comments bool) error {
 		}
 		words, err := splitWords(rest)
 		if err != nil {
-			return usagef("%s:%d: %v", s.path, n, err)
+			return Usagef("%s:%d: %v", s.path, n, err)
 		}
 		if mark == directiveMark {
 			s.directives = append(s.directives, directive{n, words})
@@ -244,13 +244,13 @@ func (s *script) flags(given *pflag.FlagSet, cli *submitFlags) (*submitFlags, er
 	merged.register(header)
 	for _, d := range s.directives {
 		if err := header.Parse(d.words); err != nil {
-			return nil, usagef("%s:%d: %v", s.path, d.line, err).WithHint("a line %s holds flags of entropy submit; see entropy submit --help", directiveMark)
+			return nil, Usagef("%s:%d: %v", s.path, d.line, err).WithHint("a line %s holds flags of entropy submit; see entropy submit --help", directiveMark)
 		}
 		if header.NArg() > 0 {
-			return nil, usagef("%s:%d: %q is not a flag", s.path, d.line, header.Arg(0)).WithHint("quote a value that has spaces, as in --name 'two words'")
+			return nil, Usagef("%s:%d: %q is not a flag", s.path, d.line, header.Arg(0)).WithHint("quote a value that has spaces, as in --name 'two words'")
 		}
 		if header.Changed("id") || header.Changed("idempotency-key") {
-			return nil, usagef("%s:%d: a script cannot choose its job's ID", s.path, d.line).WithHint("give --id on the command line")
+			return nil, Usagef("%s:%d: a script cannot choose its job's ID", s.path, d.line).WithHint("give --id on the command line")
 		}
 	}
 	if err := override(header, given); err != nil {

@@ -21,8 +21,8 @@ type secretService interface {
 	RemoveSecret(ctx context.Context, name, tenant string) (entropy.SecretInfo, error)
 }
 
-func connectSecrets(a *app) (secretService, error) {
-	service, err := a.connect()
+func connectSecrets(a *App) (secretService, error) {
+	service, err := a.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -42,8 +42,8 @@ a job finds it in a variable:
 A secret belongs to a tenant. Whoever may submit its jobs with secrets can have a job
 print them.`
 
-func secretCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "secret", Short: "Keep secrets for jobs", Long: secretLong},
+func secretCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "secret", Short: "Keep secrets for jobs", Long: secretLong},
 		secretSetCommand(a), secretListCommand(a), secretRemoveCommand(a))
 }
 
@@ -53,7 +53,7 @@ const secretSetLong = `Keep a secret, or give it another value, for the next sta
 it. The value is asked for without showing it, or read from standard input or a file.
 Line ends behind it are left out. It has at most 64 KiB and no NUL byte.`
 
-func secretSetCommand(a *app) *cobra.Command {
+func secretSetCommand(a *App) *cobra.Command {
 	var v entropy.SecretValue
 	var file string
 	c := &cobra.Command{
@@ -62,11 +62,11 @@ func secretSetCommand(a *app) *cobra.Command {
 		Long:  secretSetLong,
 		Example: `  entropy secret set hf
   entropy secret set deploy-key --from ~/.ssh/deploy`,
-		Args: argument(1, 1, "a name"),
+		Args: Argument(1, 1, "a name"),
 	}
 	c.Flags().StringVar(&file, "from", "", "the `FILE` that holds the value")
 	c.Flags().StringVar(&v.Tenant, "tenant", "", secretTenant)
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		err := entropy.ValidateID("secret", args[0])
 		if err == nil {
 			v.Value, err = askSecret(a, args[0], file)
@@ -85,36 +85,36 @@ func secretSetCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(s, func() error { return a.printf("%s  of tenant %s\n", printable(s.Name), printable(s.Tenant)) })
+		return a.One(s, func() error { return a.Printf("%s  of tenant %s\n", Printable(s.Name), Printable(s.Tenant)) })
 	})
 }
 
 // askSecret reads the value of a secret, whatever bytes it has.
-func askSecret(a *app, name, file string) ([]byte, error) {
-	in := a.stdin
+func askSecret(a *App, name, file string) ([]byte, error) {
+	in := a.Stdin
 	if file != "" {
 		f, err := os.Open(file)
 		if err != nil {
-			return nil, usagef("--from: %v", err)
+			return nil, Usagef("--from: %v", err)
 		}
 		defer f.Close()
 		in = f
-	} else if f, ok := terminal.Is(a.stdin); ok {
-		fmt.Fprintf(a.stderr, "Value of %s: ", name)
+	} else if f, ok := terminal.Is(a.Stdin); ok {
+		fmt.Fprintf(a.Stderr, "Value of %s: ", name)
 		text, err := terminal.Secret(f)
-		fmt.Fprintln(a.stderr)
+		fmt.Fprintln(a.Stderr)
 		return []byte(text), err
 	}
 	b, err := io.ReadAll(io.LimitReader(in, entropy.MaxSecret+3)) // with a line end, and one byte too many
 	if err != nil {
-		return nil, usagef("the value cannot be read: %v", err)
+		return nil, Usagef("the value cannot be read: %v", err)
 	}
 	return b, nil
 }
 
-func secretListCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Short: "List the secrets, without their values", Args: argument(0, 0, "")}
-	return a.command(c, func(ctx context.Context, _ []string) error {
+func secretListCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the secrets, without their values", Args: Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := connectSecrets(a)
 		if err != nil {
 			return err
@@ -123,22 +123,22 @@ func secretListCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, func(all []entropy.SecretInfo) *table {
-			t := new(table)
-			t.row("NAME", "TENANT", "SET BY", "SET AT")
+		return List(a, all, func(all []entropy.SecretInfo) *Table {
+			t := new(Table)
+			t.Row("NAME", "TENANT", "SET BY", "SET AT")
 			for _, s := range all {
-				t.row(printable(s.Name), printable(s.Tenant), printable(cmp.Or(s.SetBy, "-")), s.SetAt.UTC().Format(time.RFC3339))
+				t.Row(Printable(s.Name), Printable(s.Tenant), Printable(cmp.Or(s.SetBy, "-")), s.SetAt.UTC().Format(time.RFC3339))
 			}
 			return t
 		})
 	})
 }
 
-func secretRemoveCommand(a *app) *cobra.Command {
+func secretRemoveCommand(a *App) *cobra.Command {
 	var tenant string
-	c := &cobra.Command{Use: "rm NAME", Short: "Forget a secret; jobs that run keep it", Args: argument(1, 1, "a name")}
+	c := &cobra.Command{Use: "rm NAME", Short: "Forget a secret; jobs that run keep it", Args: Argument(1, 1, "a name")}
 	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := connectSecrets(a)
 		if err != nil {
 			return err
@@ -147,6 +147,6 @@ func secretRemoveCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(s, func() error { return a.printf("%s  removed\n", printable(s.Name)) })
+		return a.One(s, func() error { return a.Printf("%s  removed\n", Printable(s.Name)) })
 	})
 }

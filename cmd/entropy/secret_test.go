@@ -21,7 +21,7 @@ func TestSecretCommands(t *testing.T) {
 	}
 	admin := r.client(t, data)
 	alice := r.signIn(t, admin.ok(t, "user", "add", "alice"))
-	alice.app.stdin = strings.NewReader("of standard input\n")
+	alice.app.Stdin = strings.NewReader("of standard input\n")
 	alice.ok(t, "secret", "set", "one")
 	file := filepath.Join(openDir(t), "two")
 	write(t, file, "of a file\n\n")
@@ -55,13 +55,13 @@ func TestSecretCommands(t *testing.T) {
 		"may hold letters":    {"secret", "set", "a/b"},
 		"no such file or dir": {"secret", "set", "x", "--from", file + "no"},
 	} {
-		admin.app.stdin = strings.NewReader("\n")
-		if code := admin.run(args...); code == exitOK || !strings.Contains(admin.stderr.String(), want) {
+		admin.app.Stdin = strings.NewReader("\n")
+		if code := admin.run(args...); code == ExitOK || !strings.Contains(admin.stderr.String(), want) {
 			t.Errorf("%q: exit %d, %s; want %q", args, code, admin.stderr.String(), want)
 		}
 	}
 	alice.ok(t, "secret", "rm", "one")
-	if code := alice.run("submit", "--secret", "ONE=one", "--", "true"); code != exitNotFound || !strings.Contains(alice.stderr.String(), "entropy secret set one") {
+	if code := alice.run("submit", "--secret", "ONE=one", "--", "true"); code != ExitNotFound || !strings.Contains(alice.stderr.String(), "entropy secret set one") {
 		t.Errorf("without its secret: exit %d, %s", code, alice.stderr.String())
 	}
 }

@@ -21,27 +21,27 @@ type selected struct {
 	reason string
 }
 
-func selectedCommand(a *app, c *cobra.Command, s *selected) *cobra.Command {
+func selectedCommand(a *App, c *cobra.Command, s *selected) *cobra.Command {
 	c.Flags().StringVar(&s.reason, "reason", "", "why, for people; recorded with the event")
 	if s.given != nil {
 		c.Flags().BoolVar(&s.yes, "yes", false, "do it; without this flag what is selected is only counted")
 	}
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		all := s.given != nil && s.given()
 		switch {
 		case all && len(args) > 0:
-			return usagef("IDs and flags that select exclude each other")
+			return Usagef("IDs and flags that select exclude each other")
 		case !all && len(args) == 0:
-			return usageError{err: usagef("the ID of the %s is missing", s.what), command: c}
+			return UsageError{Err: Usagef("the ID of the %s is missing", s.what), Command: c}
 		case s.yes && !all:
-			return usagef("--yes is for what is selected by flags")
+			return Usagef("--yes is for what is selected by flags")
 		}
 		for _, id := range args {
 			if err := entropy.ValidateID(s.what, id); err != nil {
 				return err
 			}
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -51,9 +51,9 @@ func selectedCommand(a *app, c *cobra.Command, s *selected) *cobra.Command {
 			}
 			switch {
 			case len(args) == 0:
-				a.notef("no %s is selected", s.what)
+				a.Notef("no %s is selected", s.what)
 			case !s.yes:
-				a.notef("%d are selected; nothing is done yet: repeat it with --yes to %s them", len(args), s.verb)
+				a.Notef("%d are selected; nothing is done yet: repeat it with --yes to %s them", len(args), s.verb)
 				return nil
 			}
 		}
@@ -74,11 +74,11 @@ func (s *selected) list(ctx context.Context, service entropy.Service) (ids []str
 
 // each does it to one after the other. What is refused is said, and the first error
 // decides the exit code.
-func (s *selected) each(ctx context.Context, a *app, service entropy.Service, ids []string) (first error) {
+func (s *selected) each(ctx context.Context, a *App, service entropy.Service, ids []string) (first error) {
 	failed := 0
 	for _, id := range ids {
 		op := entropy.Operation{ID: entropy.NewID(), Reason: s.reason}
-		err := a.newPatience(sendPatience).do(ctx, func() error { return s.do(ctx, service, id, op) })
+		err := a.NewPatience(SendPatience).Do(ctx, func() error { return s.do(ctx, service, id, op) })
 		if err == nil {
 			err = s.show()
 		}
@@ -89,12 +89,12 @@ func (s *selected) each(ctx context.Context, a *app, service entropy.Service, id
 			if failed++; first == nil {
 				first = err
 			} else {
-				a.notef("%s: %s", id, printable(err.Error()))
+				a.Notef("%s: %s", id, Printable(err.Error()))
 			}
 		}
 	}
 	if failed > 1 {
-		a.notef("%d of %d %ss refused; the first:", failed, len(ids), s.what)
+		a.Notef("%d of %d %ss refused; the first:", failed, len(ids), s.what)
 	}
 	return first
 }

@@ -32,7 +32,7 @@ func asSlurm(program string, args []string) []string {
 	return args
 }
 
-func slurmCommands(a *app) []*cobra.Command {
+func slurmCommands(a *App) []*cobra.Command {
 	return []*cobra.Command{squeueCommand(a), sbatchCommand(a), scancelCommand(a), sinfoCommand(a)}
 }
 
@@ -42,9 +42,9 @@ var slurmStates = map[entropy.State][2]string{
 	entropy.Lost: {"NF", "NODE_FAIL"}, entropy.Retrying: {"RQ", "REQUEUED"}, entropy.Succeeded: {"CD", "COMPLETED"}, entropy.Failed: {"F", "FAILED"}, entropy.Canceled: {"CA", "CANCELLED"}, //nolint:misspell // as Slurm has it
 }
 
-func squeueCommand(a *app) *cobra.Command {
+func squeueCommand(a *App) *cobra.Command {
 	var user, name, states, partition, jobs string
-	c := &cobra.Command{Use: "squeue", Hidden: true, Short: "List queued and running jobs in Slurm's columns", Args: argument(0, 0, "")}
+	c := &cobra.Command{Use: "squeue", Hidden: true, Short: "List queued and running jobs in Slurm's columns", Args: Argument(0, 0, "")}
 	s := c.Flags()
 	s.StringVarP(&user, "user", "u", "", "of this `USER`: a tenant here; your own name means everybody's, for a lab shares one token")
 	s.StringVarP(&name, "name", "n", "", "of this `NAME`")
@@ -52,9 +52,9 @@ func squeueCommand(a *app) *cobra.Command {
 	s.StringVarP(&partition, "partition", "p", "", "of this `PARTITION`: a queue here")
 	s.StringVarP(&jobs, "jobs", "j", "", "these `JOBS`, separated by commas")
 	s.Bool("me", false, "yours")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		f := entropy.JobFilter{Name: name, Queue: partition, Limit: entropy.MaxBatch}
-		if user != "" && user != a.env("USER") {
+		if user != "" && user != a.Env("USER") {
 			f.Tenant = user
 		}
 		for state, words := range slurmStates {
@@ -64,7 +64,7 @@ func squeueCommand(a *app) *cobra.Command {
 			}
 		}
 		slices.Sort(f.States)
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func squeueCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		a.printf("%36s %9s %8s %8s %2s %10s %5s %s\n", "JOBID", "PARTITION", "NAME", "USER", "ST", "TIME", "NODES", "NODELIST(REASON)")
+		a.Printf("%36s %9s %8s %8s %2s %10s %5s %s\n", "JOBID", "PARTITION", "NAME", "USER", "ST", "TIME", "NODES", "NODELIST(REASON)")
 		for _, j := range page.Jobs {
 			if jobs != "" && !slices.ContainsFunc(strings.Split(jobs, ","), func(id string) bool { return strings.HasPrefix(string(j.ID), id) }) {
 				continue
@@ -81,8 +81,8 @@ func squeueCommand(a *app) *cobra.Command {
 			if j.State == entropy.Pending || j.State == entropy.Scheduled {
 				where = "(" + slurmReason(ctx, service, j) + ")"
 			}
-			if err := a.printf("%36s %9s %8s %8s %2s %10s %5d %s\n", j.ID, shorten(j.QueueName(), 9), shorten(printable(cmp.Or(j.Spec.Name, workOf(&j.Spec))), 8), shorten(j.TenantName(), 8),
-				slurmStates[j.State][0], slurmTime(j, a.now()), nodes, where); err != nil {
+			if err := a.Printf("%36s %9s %8s %8s %2s %10s %5d %s\n", j.ID, Shorten(j.QueueName(), 9), Shorten(Printable(cmp.Or(j.Spec.Name, WorkOf(&j.Spec))), 8), Shorten(j.TenantName(), 8),
+				slurmStates[j.State][0], slurmTime(j, a.Now()), nodes, where); err != nil {
 				return err
 			}
 		}
@@ -107,7 +107,7 @@ func slurmReason(ctx context.Context, s entropy.Service, j *entropy.Job) string 
 	if word := map[string]string{"busy": "Resources", "reserved": "Resources", "turn": "Priority", "next_claim": "None", "queue_limit": "QOSMaxJobsPerUserLimit"}[x.Causes[0].Code]; word != "" {
 		return word
 	}
-	return printable(x.Causes[0].Text)
+	return Printable(x.Causes[0].Text)
 }
 
 // slurmTime writes how long a job has run as [DAYS-]HOURS:MINUTES:SECONDS.
@@ -129,10 +129,10 @@ func slurmTime(j *entropy.Job, now time.Time) string {
 	return fmt.Sprintf("%d:%02d", s/60, s%60)
 }
 
-func scancelCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "scancel JOB…", Hidden: true, Short: "Cancel jobs", Args: argument(1, -1, "a job ID")}
-	return a.command(c, func(ctx context.Context, args []string) error {
-		service, err := a.connect()
+func scancelCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "scancel JOB…", Hidden: true, Short: "Cancel jobs", Args: Argument(1, -1, "a job ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -149,10 +149,10 @@ func scancelCommand(a *app) *cobra.Command {
 	})
 }
 
-func sinfoCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "sinfo", Hidden: true, Short: "Show the workers in Slurm's columns", Args: argument(0, 0, "")}
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+func sinfoCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "sinfo", Hidden: true, Short: "Show the workers in Slurm's columns", Args: Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -178,10 +178,10 @@ func sinfoCommand(a *app) *cobra.Command {
 			}
 			by[state] = append(by[state], string(w.ID))
 		}
-		a.printf("%-9s %5s %10s %6s %6s %s\n", "PARTITION", "AVAIL", "TIMELIMIT", "NODES", "STATE", "NODELIST")
+		a.Printf("%-9s %5s %10s %6s %6s %s\n", "PARTITION", "AVAIL", "TIMELIMIT", "NODES", "STATE", "NODELIST")
 		for _, state := range []string{"down*", "drain", "mix", "alloc", "idle"} {
 			if n := len(by[state]); n > 0 {
-				if err := a.printf("%-9s %5s %10s %6d %6s %s\n", entropy.DefaultQueue+"*", "up", "infinite", n, state, strings.Join(by[state], ",")); err != nil {
+				if err := a.Printf("%-9s %5s %10s %6d %6s %s\n", entropy.DefaultQueue+"*", "up", "infinite", n, state, strings.Join(by[state], ",")); err != nil {
 					return err
 				}
 			}
@@ -195,35 +195,35 @@ those of the command line override. $SLURM_ARRAY_TASK_ID and its like are set.
 
 What is left out is said. What the job writes is kept by the fabric: entropy logs JOB.`
 
-func sbatchCommand(a *app) *cobra.Command {
+func sbatchCommand(a *App) *cobra.Command {
 	c := &cobra.Command{Use: "sbatch [flags] SCRIPT [ARG…]", Hidden: true, Short: "Submit a batch script written for Slurm", Long: sbatchLong}
 	var o sbatch
 	o.register(c.Flags())
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		submit, err := o.submit(a, args)
 		if err != nil {
 			return err
 		}
 		var id bytes.Buffer
 		inner := *a
-		inner.stdout = &id
-		root := inner.newRoot()
+		inner.Stdout = &id
+		root := inner.NewRoot()
 		root.AddCommand(submitCommand(&inner))
 		root.SetArgs(submit)
 		if err := root.ExecuteContext(ctx); err != nil {
 			return err
 		}
 		if o.parsable {
-			return a.printf("%s", id.String())
+			return a.Printf("%s", id.String())
 		}
-		return a.printf("Submitted batch job %s", id.String())
+		return a.Printf("Submitted batch job %s", id.String())
 	})
 }
 
 // slurmNodes returns the columns NODES and NODELIST of a job.
 func slurmNodes(j *entropy.Job) (int, string) {
 	if j.Spec.Nodes == nil {
-		return 1, workerOf(j)
+		return 1, WorkerOf(j)
 	}
 	var hosts []string
 	if a := j.LastAttempt(); a != nil {

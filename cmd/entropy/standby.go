@@ -27,23 +27,23 @@ This process then becomes the control plane. So it takes all flags of entropy co
 give it --listen at least. Clients and workers move to it when their --server names both
 addresses, with a comma between. The old control plane is stopped if it comes back.`
 
-func standbyCommand(a *app) *cobra.Command {
+func standbyCommand(a *App) *cobra.Command {
 	var f controlFlags
-	c := &cobra.Command{Use: "standby", Short: "Keep a copy of a control plane that can take over", Long: standbyLong, Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "standby", Short: "Keep a copy of a control plane that can take over", Long: standbyLong, Args: Argument(0, 0, ""),
 		Example: "  entropy standby --server https://lab-1:7600 --data /var/lib/entropy-standby --listen :7600"}
 	f.register(c.Flags(), "")
 	c.Flags().VisitAll(func(flag *pflag.Flag) { flag.Hidden = flag.Name != "data" && flag.Name != "listen" })
 	c.Flags().Lookup("data").Usage = "`DIR` of the copy, new or that of this standby"
 	c.Flags().Lookup("listen").Usage = "`HOST:PORT` to serve the API on once it is promoted"
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if f.data == "" {
-			return usagef("it is not said where the copy is kept").WithHint("name a directory of its own with --data")
+			return Usagef("it is not said where the copy is kept").WithHint("name a directory of its own with --data")
 		}
 		conf, err := f.config(a)
 		if err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -53,14 +53,14 @@ func standbyCommand(a *app) *cobra.Command {
 		}
 		said, failing := time.Time{}, ""
 		err = fabric.RunStandby(ctx, client, f.data, func(c backup.Commit, err error) {
-			now := a.now()
+			now := a.Now()
 			switch {
 			case err != nil && err.Error() != failing:
 				failing = err.Error()
-				a.printf("%s  no connection: %s\n", now.Format(time.TimeOnly), printable(failing))
+				a.Printf("%s  no connection: %s\n", now.Format(time.TimeOnly), Printable(failing))
 			case err == nil && (failing != "" || now.Sub(said) >= time.Minute):
 				said, failing = now, ""
-				a.printf("%s  the copy is %s\n", now.Format(time.TimeOnly), lagOf(c, now))
+				a.Printf("%s  the copy is %s\n", now.Format(time.TimeOnly), lagOf(c, now))
 			}
 		})
 		if !errors.Is(err, fabric.ErrPromoted) {

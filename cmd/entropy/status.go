@@ -13,14 +13,14 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-func statusCommand(a *app) *cobra.Command {
+func statusCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show the control plane at a glance",
-		Args:  argument(0, 0, ""),
+		Args:  Argument(0, 0, ""),
 	}
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -28,34 +28,34 @@ func statusCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(s, func() error { return drawStatus(a, &s) })
+		return a.One(s, func() error { return drawStatus(a, &s) })
 	})
 }
 
-func drawStatus(a *app, s *entropy.Status) error {
-	t := new(table)
-	t.row("Version", dash(s.Version))
-	t.row("Cluster", dash(s.ClusterID))
-	t.row("Position", entropy.Position{Epoch: s.Epoch, Seq: s.Seq}.String())
-	t.row("Up", age(&s.StartedAt, a.now()))
-	t.row("Jobs", jobCounts(s.Jobs))
-	t.row("Workers", counts(s.Workers))
-	t.row("Disk", diskRow(s.Disk))
-	t.row("Backup", backupRow(s.Backup, a.now()))
-	t.row("Bus", busRow(s.Bus, a.now()))
+func drawStatus(a *App, s *entropy.Status) error {
+	t := new(Table)
+	t.Row("Version", Dash(s.Version))
+	t.Row("Cluster", Dash(s.ClusterID))
+	t.Row("Position", entropy.Position{Epoch: s.Epoch, Seq: s.Seq}.String())
+	t.Row("Up", Age(&s.StartedAt, a.Now()))
+	t.Row("Jobs", JobCounts(s.Jobs))
+	t.Row("Workers", Counts(s.Workers))
+	t.Row("Disk", diskRow(s.Disk))
+	t.Row("Backup", backupRow(s.Backup, a.Now()))
+	t.Row("Bus", busRow(s.Bus, a.Now()))
 	for _, r := range s.Relays {
-		t.row("Outbox", relayRow(&r))
+		t.Row("Outbox", relayRow(&r))
 	}
-	t.row("Dead letters", fmt.Sprintf("%d (entropy dlq ls), %d from outside (entropy ledger dead ls)", s.DeadLetters, s.DeadItems))
-	t.row("Since start", counts(s.Counters))
+	t.Row("Dead letters", fmt.Sprintf("%d (entropy dlq ls), %d from outside (entropy ledger dead ls)", s.DeadLetters, s.DeadItems))
+	t.Row("Since start", Counts(s.Counters))
 	if s.ReadOnly {
-		t.row("Read-only", "yes: nothing is accepted until the disk has room again")
+		t.Row("Read-only", "yes: nothing is accepted until the disk has room again")
 	}
-	if err := t.write(a.stdout); err != nil {
+	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
 	for _, alarm := range s.Alarms {
-		a.printf("ALARM  %s\n", printable(alarm))
+		a.Printf("ALARM  %s\n", Printable(alarm))
 	}
 	return nil
 }
@@ -65,9 +65,9 @@ func diskRow(d *entropy.DiskStatus) string {
 	if d == nil {
 		return "-"
 	}
-	line := size(d.Free) + " of " + size(d.Total) + " free"
+	line := Size(d.Free) + " of " + Size(d.Total) + " free"
 	if d.PerDay > 0 {
-		line += ", " + size(d.PerDay) + " less each day"
+		line += ", " + Size(d.PerDay) + " less each day"
 	}
 	if d.FullAt != nil {
 		line += ", full on " + d.FullAt.Format(time.DateOnly)
@@ -81,9 +81,9 @@ func backupRow(b *entropy.BackupStatus, now time.Time) string {
 	case b == nil:
 		return "none was made: entropy backup --to PLACE"
 	case b.At == nil:
-		return "none succeeded, to " + printable(b.Place)
+		return "none succeeded, to " + Printable(b.Place)
 	}
-	return fmt.Sprintf("%s ago, %s, to %s", age(b.At, now), size(b.Bytes), printable(b.Place))
+	return fmt.Sprintf("%s ago, %s, to %s", Age(b.At, now), Size(b.Bytes), Printable(b.Place))
 }
 
 // busRow says in one line how the bus is.
@@ -98,7 +98,7 @@ func busRow(b *entropy.BusStatus, now time.Time) string {
 	if !b.Connected {
 		state = "NOT connected"
 	}
-	line := fmt.Sprintf("%s, %s for %s at %s, %s of %s stored", kind, state, age(&b.Since, now), dash(printable(b.Address)), size(int64(b.Bytes)), size(b.MaxBytes))
+	line := fmt.Sprintf("%s, %s for %s at %s, %s of %s stored", kind, state, Age(&b.Since, now), Dash(Printable(b.Address)), Size(int64(b.Bytes)), Size(b.MaxBytes))
 	for _, s := range b.Streams {
 		if s.Rebuilding {
 			line += ", " + s.Name + " is being filled again"
@@ -114,28 +114,30 @@ func relayRow(r *entropy.RelayStatus) string {
 		line = fmt.Sprintf("%s: %d events behind, for %.1f s", r.Sink, r.Lag, r.LagSeconds)
 	}
 	if r.Problem != "" {
-		line += ": " + printable(r.Problem)
+		line += ": " + Printable(r.Problem)
 	}
 	return line
 }
 
-// jobCounts lists the states of a job's life in order, those with jobs only.
-func jobCounts(jobs map[entropy.State]int64) string {
+// JobCounts lists the states of a job's life in order, those with jobs only.
+func JobCounts(jobs map[entropy.State]int64) string {
 	var parts []string
 	for _, state := range entropy.States {
 		if n := jobs[state]; n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, state))
 		}
 	}
-	return dash(strings.Join(parts, ", "))
+	return Dash(strings.Join(parts, ", "))
 }
 
-func counts[N int | float64](m map[string]N) string {
+// Counts formats the nonzero entries of m as "2 alive, 1 lost", sorted by key.
+// It returns "-" if there are none.
+func Counts[N int | float64](m map[string]N) string {
 	var parts []string
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		if m[k] != 0 {
 			parts = append(parts, fmt.Sprintf("%v %s", m[k], k))
 		}
 	}
-	return dash(strings.Join(parts, ", "))
+	return Dash(strings.Join(parts, ", "))
 }

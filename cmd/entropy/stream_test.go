@@ -31,13 +31,13 @@ func sampleEvents() []entropy.EventPage {
 func TestEventsInEveryFormat(t *testing.T) {
 	b := newBench(t)
 	var out strings.Builder
-	for _, format := range outputs {
+	for _, format := range Outputs {
 		b.service.events = sampleEvents()
 		if code := b.run("events", "-o", format); code != 0 {
 			t.Fatalf("exit %d: %s", code, b.stderr.String())
 		}
 		out.WriteString(b.stdout.String())
-		if format == outputJSON && !json.Valid(b.stdout.Bytes()) {
+		if format == OutputJSON && !json.Valid(b.stdout.Bytes()) {
 			t.Error("-o json is not JSON")
 		}
 	}
@@ -52,7 +52,7 @@ func TestEventsInEveryFormat(t *testing.T) {
 func TestEventsFollowContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.app.now = time.Now
+		b.app.Now = time.Now
 		b.service.events = sampleEvents()
 		b.service.errs = []error{nil, entropy.Errorf(entropy.CodeUnavailable, "gone"), nil, nil}
 		if code := b.run("events", "--follow", "--limit", "3", "--type", "job."); code != 0 || strings.Count(b.stdout.String(), "\n") != 3 {
@@ -78,7 +78,7 @@ func TestEventsFollowContinues(t *testing.T) {
 func TestLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.app.now = time.Now
+		b.app.Now = time.Now
 		b.service.pieces["stderr"] = []entropy.LogChunk{{Data: []byte("raw\x1b[2J\xff"), Next: 8, Attempt: 1}, {Next: 8, Attempt: 1}}
 		if code := b.run("logs", "--stderr", "j"); code != 0 || b.stdout.String() != "raw\x1b[2J\xff" {
 			t.Errorf("exit %d, stdout %q", code, b.stdout.String())

@@ -57,7 +57,7 @@ const submitExample = `  entropy submit -- echo hello
   entropy submit ./train.sh --fold 3
   entropy submit -f pipeline.yaml --wait`
 
-func submitCommand(a *app) *cobra.Command {
+func submitCommand(a *App) *cobra.Command {
 	var f submitFlags
 	c := &cobra.Command{
 		Use:     "submit [flags] -- ARGV… | SCRIPT [ARG…] | -f FILE",
@@ -70,8 +70,8 @@ func submitCommand(a *app) *cobra.Command {
 	f.register(s)
 	s.StringVarP(&f.file, "file", "f", "", "a job `FILE` in YAML, or - for standard input, instead of ARGV")
 	s.BoolVar(&f.wait, "wait", false, "wait until the job has ended; exit 7 when it did not succeed")
-	durationVar(s, &f.waitTimeout, "wait-timeout", 0, "`LIMIT` on --wait; exit 8 when it is reached")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	DurationVar(s, &f.waitTimeout, "wait-timeout", 0, "`LIMIT` on --wait; exit 8 when it is reached")
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if f.file != "" {
 			return submitFile(ctx, a, c.Flags(), &f, args)
 		}
@@ -81,7 +81,7 @@ func submitCommand(a *app) *cobra.Command {
 
 // orScript calls do with the flags and the command line or, when the first word
 // without "--" is a script, with those that its header makes of them.
-func (f *submitFlags) orScript(a *app, c *cobra.Command, args []string, do func(f *submitFlags, argv []string) error) error {
+func (f *submitFlags) orScript(a *App, c *cobra.Command, args []string, do func(f *submitFlags, argv []string) error) error {
 	if c.ArgsLenAtDash() >= 0 || len(args) == 0 {
 		return do(f, args)
 	}
@@ -95,7 +95,7 @@ func (f *submitFlags) orScript(a *app, c *cobra.Command, args []string, do func(
 		return err
 	}
 	for _, n := range script.notes {
-		a.notef("%s", printable(n))
+		a.Notef("%s", Printable(n))
 	}
 	return do(merged, script.argv(args[1:]))
 }
@@ -119,8 +119,8 @@ func (f *submitFlags) register(s *pflag.FlagSet) {
 	s.IntVar(&f.priority, "priority", 0, "`NUMBER` from -100 to 100; higher is sooner")
 	s.IntVar(&f.maxAttempts, "max-attempts", 0, "the `NUMBER` of failures allowed before the job fails (default 3)")
 	s.BoolVar(&f.noRetry, "no-retry", false, "never run it a second time, for any reason")
-	durationVar(s, &f.runTimeout, "run-timeout", 0, "`LIMIT` on one attempt, as in 90s or 2h")
-	durationVar(s, &f.queueTimeout, "queue-timeout", 0, "`LIMIT` on the time it may wait for its first start")
+	DurationVar(s, &f.runTimeout, "run-timeout", 0, "`LIMIT` on one attempt, as in 90s or 2h")
+	DurationVar(s, &f.queueTimeout, "queue-timeout", 0, "`LIMIT` on the time it may wait for its first start")
 	s.StringVar(&f.notBefore, "not-before", "", "`TIME` before which it does not start: RFC 3339, or a duration from now")
 	s.StringArrayVar(&f.require, "require", nil, "a label `KEY=VALUE` the worker must carry (repeatable)")
 	s.StringArrayVar(&f.input, "input", nil, "a file or directory `PATH` to ship into its working directory and ENTROPY_INPUT_DIR (repeatable)")
@@ -131,7 +131,7 @@ func (f *submitFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.cwd, "cwd", "", "absolute `DIR` at the worker to run in (default: a fresh scratch directory)")
 	s.StringArrayVar(&f.label, "label", nil, "a label `KEY=VALUE` of the job, for people and filters (repeatable)")
 	s.StringVar(&f.disconnect, "disconnect", "", "`MODE` of its worker when cut off: continue or stop (default continue)")
-	durationVar(s, &f.reassignAfter, "reassign-after", 0, "how long (`TIME`) its worker may be silent before another gets the job; it goes on where it is when the worker is back in time (default: as the queue or the policy says, else the 15s of a lease)")
+	DurationVar(s, &f.reassignAfter, "reassign-after", 0, "how long (`TIME`) its worker may be silent before another gets the job; it goes on where it is when the worker is back in time (default: as the queue or the policy says, else the 15s of a lease)")
 	s.StringVar(&f.handler, "handler", "", "`NAME` of a Go handler at the worker, instead of ARGV")
 	s.StringVar(&f.image, "image", "", "the OCI image `REF` that ARGV runs in; without ARGV, its own command; its workers have podman, docker or nerdctl")
 	s.BoolVar(&f.checkpoint, "checkpoint", false, "it saves its state by renaming it into $ENTROPY_CHECKPOINT_DIR/ready/, and finds it again in restored/")
@@ -142,12 +142,12 @@ func (f *submitFlags) register(s *pflag.FlagSet) {
 func (f *submitFlags) submission(args []string, now time.Time) (entropy.Submission, error) {
 	sub := entropy.Submission{ID: entropy.JobID(f.id), IdempotencyKey: f.key}
 	if f.id != "" && f.key != "" {
-		return sub, usagef("--id and --idempotency-key exclude each other")
+		return sub, Usagef("--id and --idempotency-key exclude each other")
 	}
 	if f.waitTimeout != 0 && !f.wait {
-		return sub, usagef("--wait-timeout needs --wait")
+		return sub, Usagef("--wait-timeout needs --wait")
 	}
-	if err := notNegative(map[string]time.Duration{"run-timeout": f.runTimeout, "queue-timeout": f.queueTimeout, "reassign-after": f.reassignAfter, "wait-timeout": f.waitTimeout}); err != nil {
+	if err := NotNegative(map[string]time.Duration{"run-timeout": f.runTimeout, "queue-timeout": f.queueTimeout, "reassign-after": f.reassignAfter, "wait-timeout": f.waitTimeout}); err != nil {
 		return sub, err
 	}
 	sub.Spec = entropy.JobSpec{
@@ -175,19 +175,19 @@ func (f *submitFlags) submission(args []string, now time.Time) (entropy.Submissi
 }
 
 func (f *submitFlags) maps(spec *entropy.JobSpec, now time.Time) (err error) {
-	if spec.Require, err = keyValues("require", f.require); err != nil {
+	if spec.Require, err = KeyValues("require", f.require); err != nil {
 		return err
 	}
-	if spec.Labels, err = keyValues("label", f.label); err != nil {
+	if spec.Labels, err = KeyValues("label", f.label); err != nil {
 		return err
 	}
-	if spec.Env, err = keyValues("env", f.env); err != nil {
+	if spec.Env, err = KeyValues("env", f.env); err != nil {
 		return err
 	}
-	if spec.Secrets, err = keyValues("secret", f.secret); err != nil {
+	if spec.Secrets, err = KeyValues("secret", f.secret); err != nil {
 		return err
 	}
-	if spec.NotBefore, err = moment("not-before", f.notBefore, now); err != nil {
+	if spec.NotBefore, err = Moment("not-before", f.notBefore, now); err != nil {
 		return err
 	}
 	spec.Payload, err = payload(f.payload)
@@ -203,17 +203,17 @@ func payload(s string) (json.RawMessage, error) {
 	if name, ok := strings.CutPrefix(s, "@"); ok {
 		var err error
 		if b, err = textfile.ReadFile(name, entropy.MaxRequest); err != nil {
-			return nil, usagef("--payload: %s", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+			return nil, Usagef("--payload: %s", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 		}
 	}
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, b); err != nil {
-		return nil, usagef("--payload is not JSON: %v", err).WithHint(`quote it for the shell, as in --payload '{"n": 3}'`)
+		return nil, Usagef("--payload is not JSON: %v", err).WithHint(`quote it for the shell, as in --payload '{"n": 3}'`)
 	}
 	return compact.Bytes(), nil
 }
 
-func submit(ctx context.Context, a *app, f *submitFlags, args []string) error {
+func submit(ctx context.Context, a *App, f *submitFlags, args []string) error {
 	sub, files, err := prepare(ctx, a, f, args)
 	if err != nil {
 		return err
@@ -222,18 +222,18 @@ func submit(ctx context.Context, a *app, f *submitFlags, args []string) error {
 	if err != nil {
 		return err
 	}
-	err = a.one(result, func() error { return a.printf("%s\n", result.ID) })
+	err = a.One(result, func() error { return a.Printf("%s\n", result.ID) })
 	if err != nil || !f.wait {
 		return err
 	}
-	a.notef("waiting for it; its output so far: entropy logs -f %s", result.ID)
+	a.Notef("waiting for it; its output so far: entropy logs -f %s", result.ID)
 	return waitFor(ctx, a, service, []entropy.JobID{result.ID}, waitOptions{timeout: f.waitTimeout, quiet: true})
 }
 
 // prepare builds the submission that the flags and the command line ask for, and
 // finds its inputs.
-func prepare(ctx context.Context, a *app, f *submitFlags, args []string) (sub entropy.Submission, files inputFiles, err error) {
-	if sub, err = f.submission(args, a.now()); err != nil {
+func prepare(ctx context.Context, a *App, f *submitFlags, args []string) (sub entropy.Submission, files inputFiles, err error) {
+	if sub, err = f.submission(args, a.Now()); err != nil {
 		return sub, nil, err
 	}
 	if err = f.graph.apply(a, &sub); err != nil {
@@ -248,15 +248,15 @@ func prepare(ctx context.Context, a *app, f *submitFlags, args []string) (sub en
 }
 
 // deliver ships a job's inputs and submits it.
-func deliver(ctx context.Context, a *app, sub entropy.Submission, files inputFiles) (entropy.Service, entropy.SubmitResult, error) {
-	service, err := a.connect()
+func deliver(ctx context.Context, a *App, sub entropy.Submission, files inputFiles) (entropy.Service, entropy.SubmitResult, error) {
+	service, err := a.Connect()
 	if err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
 	if err := wholeAfter(ctx, service, sub.Spec.After); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
-	p := a.newPatience(sendPatience)
+	p := a.NewPatience(SendPatience)
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
@@ -265,9 +265,9 @@ func deliver(ctx context.Context, a *app, sub entropy.Submission, files inputFil
 }
 
 // send submits one job, repeating it over an outage.
-func send(ctx context.Context, service entropy.Service, p *patience, sub entropy.Submission) (entropy.SubmitResult, error) {
+func send(ctx context.Context, service entropy.Service, p *Patience, sub entropy.Submission) (entropy.SubmitResult, error) {
 	var result entropy.SubmitResult
-	err := p.do(ctx, func() error {
+	err := p.Do(ctx, func() error {
 		results, err := service.Submit(ctx, []entropy.Submission{sub})
 		if err != nil {
 			return err

@@ -15,7 +15,7 @@ import (
 
 // submitFile submits the jobs of a job file as a whole and prints their IDs, in
 // its order.
-func submitFile(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlags, args []string) error {
+func submitFile(ctx context.Context, a *App, given *pflag.FlagSet, f *submitFlags, args []string) error {
 	var other string
 	given.Visit(func(fl *pflag.Flag) {
 		if f.describes(fl.Name) {
@@ -24,13 +24,13 @@ func submitFile(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlag
 	})
 	switch {
 	case len(args) > 0:
-		return usagef("-f and a command line exclude each other").WithHint("write the command into the file, as command: [%s]", args[0])
+		return Usagef("-f and a command line exclude each other").WithHint("write the command into the file, as command: [%s]", args[0])
 	case other != "":
-		return usagef("--%s and -f exclude each other", other).WithHint("write it into the file")
+		return Usagef("--%s and -f exclude each other", other).WithHint("write it into the file")
 	case f.waitTimeout != 0 && !f.wait:
-		return usagef("--wait-timeout needs --wait")
+		return Usagef("--wait-timeout needs --wait")
 	}
-	if err := notNegative(map[string]time.Duration{"wait-timeout": f.waitTimeout}); err != nil {
+	if err := NotNegative(map[string]time.Duration{"wait-timeout": f.waitTimeout}); err != nil {
 		return err
 	}
 	jobs, dir, err := readJobFile(a, f.file)
@@ -41,11 +41,11 @@ func submitFile(ctx context.Context, a *app, given *pflag.FlagSet, f *submitFlag
 	if err != nil {
 		return err
 	}
-	service, err := a.connect()
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	p := a.newPatience(sendPatience)
+	p := a.NewPatience(SendPatience)
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
@@ -60,14 +60,14 @@ func (f *submitFlags) describes(name string) bool {
 }
 
 // readJobFile returns the jobs of a file and the directory that its paths start from.
-func readJobFile(a *app, name string) (jobs []jobfile.Job, dir string, err error) {
+func readJobFile(a *App, name string) (jobs []jobfile.Job, dir string, err error) {
 	if name == "-" {
-		jobs, err = jobfile.Read("standard input", a.stdin)
+		jobs, err = jobfile.Read("standard input", a.Stdin)
 		return jobs, ".", err
 	}
 	file, err := os.Open(name)
 	if err != nil {
-		return nil, "", usagef("-f: %v", err)
+		return nil, "", Usagef("-f: %v", err)
 	}
 	defer file.Close()
 	jobs, err = jobfile.Read(name, file)
@@ -76,7 +76,7 @@ func readJobFile(a *app, name string) (jobs []jobfile.Job, dir string, err error
 
 // fileSubmissions completes the submissions of a job file with what lies on this
 // machine: inputs and lines.
-func fileSubmissions(ctx context.Context, a *app, name, dir string, jobs []jobfile.Job) ([]entropy.Submission, inputFiles, error) {
+func fileSubmissions(ctx context.Context, a *App, name, dir string, jobs []jobfile.Job) ([]entropy.Submission, inputFiles, error) {
 	subs := jobfile.Submissions(jobs, entropy.NewID)
 	var all inputFiles
 	for i := range jobs {
@@ -88,7 +88,7 @@ func fileSubmissions(ctx context.Context, a *app, name, dir string, jobs []jobfi
 		}
 		switch {
 		case j.EachLine != "" && sub.Array != nil:
-			return nil, nil, bad(usagef("array and each_line exclude each other"))
+			return nil, nil, bad(Usagef("array and each_line exclude each other"))
 		case j.EachLine != "":
 			array, err := readLines(a, below(dir, j.EachLine))
 			if err != nil {
@@ -97,7 +97,7 @@ func fileSubmissions(ctx context.Context, a *app, name, dir string, jobs []jobfi
 			array.Replace = j.Replace
 			sub.Array = array
 		case j.Replace != "" && sub.Array == nil:
-			return nil, nil, bad(usagef("replace needs array or each_line"))
+			return nil, nil, bad(Usagef("replace needs array or each_line"))
 		}
 		paths := make([]string, len(j.Inputs))
 		for k, p := range j.Inputs {
@@ -112,7 +112,7 @@ func fileSubmissions(ctx context.Context, a *app, name, dir string, jobs []jobfi
 		}
 		all = append(all, files...)
 	}
-	_, err := entropy.NewGroup(subs, "", a.now()) // says here what the control plane would say
+	_, err := entropy.NewGroup(subs, "", a.Now()) // says here what the control plane would say
 	return subs, all, err
 }
 
@@ -125,9 +125,9 @@ func below(dir, path string) string {
 }
 
 // submitAll sends submissions that belong together, repeating them over an outage.
-func submitAll(ctx context.Context, a *app, service entropy.Service, p *patience, f *submitFlags, subs []entropy.Submission) error {
+func submitAll(ctx context.Context, a *App, service entropy.Service, p *Patience, f *submitFlags, subs []entropy.Submission) error {
 	var results []entropy.SubmitResult
-	err := p.do(ctx, func() (err error) {
+	err := p.Do(ctx, func() (err error) {
 		results, err = service.Submit(ctx, subs)
 		return err
 	})
@@ -138,10 +138,10 @@ func submitAll(ctx context.Context, a *app, service entropy.Service, p *patience
 	for i := range results {
 		ids[i] = results[i].ID
 	}
-	err = list(a, results, func(results []entropy.SubmitResult) *table {
-		t := new(table)
+	err = List(a, results, func(results []entropy.SubmitResult) *Table {
+		t := new(Table)
 		for i := range results {
-			t.row(string(results[i].ID))
+			t.Row(string(results[i].ID))
 		}
 		return t
 	})

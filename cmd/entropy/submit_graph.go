@@ -46,7 +46,7 @@ func (f *graphFlags) registerNeeds(s *pflag.FlagSet) {
 }
 
 // apply adds what the flags say to a submission.
-func (f *graphFlags) apply(a *app, sub *entropy.Submission) (err error) {
+func (f *graphFlags) apply(a *App, sub *entropy.Submission) (err error) {
 	spec := &sub.Spec
 	sub.Hold, spec.Preemptible, spec.ConcurrencyKey = f.hold, f.preemptible, f.key
 	if f.key != "" && spec.Disconnect.Worker == "" {
@@ -75,13 +75,13 @@ func (f *graphFlags) apply(a *app, sub *entropy.Submission) (err error) {
 func (f *graphFlags) need() (n entropy.Need, err error) {
 	n.GPU = f.gpu
 	if n.Resources, err = f.resources(); err == nil && f.gpuMemory != "" {
-		n.GPUMemory, err = amount("--gpu-mem ", f.gpuMemory)
+		n.GPUMemory, err = Amount("--gpu-mem ", f.gpuMemory)
 	}
 	return n, err
 }
 
 func (f *graphFlags) resources() (entropy.Resources, error) {
-	r, err := amounts("resource", f.resource)
+	r, err := Amounts("resource", f.resource)
 	if err != nil {
 		return nil, err
 	}
@@ -89,12 +89,12 @@ func (f *graphFlags) resources() (entropy.Resources, error) {
 		if p.amount == "" {
 			continue
 		}
-		n, err := amount("--"+p.flag+" ", p.amount)
+		n, err := Amount("--"+p.flag+" ", p.amount)
 		if err != nil {
 			return nil, err
 		}
 		if p.name == entropy.ResourceMemory && n > 0 && n < 1<<20*entropy.Unit {
-			return nil, usagef("--mem %s is %s bytes, which is hardly meant", p.amount, n).WithHint("write a unit, as in --mem %sM or --mem 4Gi", p.amount)
+			return nil, Usagef("--mem %s is %s bytes, which is hardly meant", p.amount, n).WithHint("write a unit, as in --mem %sM or --mem 4Gi", p.amount)
 		}
 		if r == nil {
 			r = make(entropy.Resources, 1)
@@ -104,16 +104,16 @@ func (f *graphFlags) resources() (entropy.Resources, error) {
 	return r, nil
 }
 
-func (f *graphFlags) arraySpec(a *app) (spec *entropy.ArraySpec, err error) {
+func (f *graphFlags) arraySpec(a *App) (spec *entropy.ArraySpec, err error) {
 	switch {
 	case f.array != "" && f.eachLine != "":
-		return nil, usagef("--array and --each-line exclude each other")
+		return nil, Usagef("--array and --each-line exclude each other")
 	case f.array != "":
 		spec, err = entropy.ParseArray(f.array)
 	case f.eachLine != "":
 		spec, err = readLines(a, f.eachLine)
 	case f.replace != "":
-		return nil, usagef("--replace needs --array or --each-line")
+		return nil, Usagef("--replace needs --array or --each-line")
 	}
 	if spec != nil {
 		spec.Replace = f.replace
@@ -124,39 +124,39 @@ func (f *graphFlags) arraySpec(a *app) (spec *entropy.ArraySpec, err error) {
 // readLines reads the lines of a file as an array; "-" is standard input. Lines
 // count as they are, empty ones too, but the last line break ends a line and
 // begins none.
-func readLines(a *app, name string) (*entropy.ArraySpec, error) {
-	raw := a.stdin
+func readLines(a *App, name string) (*entropy.ArraySpec, error) {
+	raw := a.Stdin
 	if name != "-" {
 		file, err := os.Open(name)
 		if err != nil {
-			return nil, usagef("--each-line: %v", err)
+			return nil, Usagef("--each-line: %v", err)
 		}
 		defer file.Close()
 		raw = file
 	}
 	in, err := textfile.NewReader(raw, textfile.Options{})
 	if err != nil {
-		return nil, usagef("--each-line: %s", entropy.AsError(textfile.Name(name, err)).Message).WithHint("%s", entropy.AsError(err).Hint)
+		return nil, Usagef("--each-line: %s", entropy.AsError(textfile.Name(name, err)).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, entropy.MaxCommandSize)
 	spec, size := new(entropy.ArraySpec), 0
 	for lines.Scan() {
 		if size += len(lines.Bytes()); size > entropy.MaxRequest/2 {
-			return nil, usagef("--each-line: %s has over %d bytes", name, entropy.MaxRequest/2).WithHint("ship the data with --input and make an array of line numbers")
+			return nil, Usagef("--each-line: %s has over %d bytes", name, entropy.MaxRequest/2).WithHint("ship the data with --input and make an array of line numbers")
 		}
 		if len(spec.Lines) == entropy.MaxArray {
-			return nil, usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).WithHint("submit it in pieces, as with split -l %d", entropy.MaxArray)
+			return nil, Usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).WithHint("submit it in pieces, as with split -l %d", entropy.MaxArray)
 		}
 		spec.Lines = append(spec.Lines, lines.Text())
 	}
 	switch err := lines.Err(); {
 	case err != nil && entropy.ErrorCode(err) == entropy.CodeInvalid:
-		return nil, usagef("--each-line: %s: %s", name, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+		return nil, Usagef("--each-line: %s: %s", name, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	case err != nil:
-		return nil, usagef("--each-line: %s: %v", name, err).WithHint("a line has at most %d bytes", entropy.MaxCommandSize)
+		return nil, Usagef("--each-line: %s: %v", name, err).WithHint("a line has at most %d bytes", entropy.MaxCommandSize)
 	case len(spec.Lines) == 0:
-		return nil, usagef("--each-line: %s has no lines", name).WithHint("an array has at least one member")
+		return nil, Usagef("--each-line: %s has no lines", name).WithHint("an array has at least one member")
 	}
 	return spec, spec.Validate()
 }

@@ -25,7 +25,7 @@ type nodesFlags struct {
 
 func (f *nodesFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.nodes, "nodes", "", "run on `NUMBER` hosts at once, or on 2-4 if it can shrink and grow; resources are those of each; implies --disconnect stop")
-	durationVar(s, &f.wait, "wait-for-host", 0, "how long (`TIME`) it waits for all its hosts before it runs on fewer, with --nodes 2-4")
+	DurationVar(s, &f.wait, "wait-for-host", 0, "how long (`TIME`) it waits for all its hosts before it runs on fewer, with --nodes 2-4")
 	s.BoolVar(&f.share, "share-hosts", false, "several of its members may run on one host")
 	s.StringVar(&f.launch, "launch", "", "`WHO` runs ARGV with --nodes: all members, or only the first, which starts the others as mpirun does (default all)")
 	s.StringArrayVar(&f.members, "member", nil, "`RANKS:FLAGS`, the needs of members that differ from the others, as in '0: --gpus 0 --mem 64G' or '1-2: --require rack=a' (repeatable)")
@@ -35,7 +35,7 @@ func (f *nodesFlags) register(s *pflag.FlagSet) {
 func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
 	if f.nodes == "" {
 		if f.wait != 0 || f.share || f.launch != "" || f.shards || len(f.members) > 0 {
-			return usagef("--wait-for-host, --share-hosts, --launch, --member and --checkpoint-shards need --nodes")
+			return Usagef("--wait-for-host, --share-hosts, --launch, --member and --checkpoint-shards need --nodes")
 		}
 		return nil
 	}
@@ -44,12 +44,12 @@ func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
 		return err
 	}
 	if f.wait != 0 && n.Fewest() == n.Most {
-		return usagef("--wait-for-host needs a range of hosts, as --nodes 2-4").WithHint("with --nodes %d the job waits until all are there; --queue-timeout limits that", n.Most)
+		return Usagef("--wait-for-host needs a range of hosts, as --nodes 2-4").WithHint("with --nodes %d the job waits until all are there; --queue-timeout limits that", n.Most)
 	}
 	n.Wait, n.Share, n.Launch = entropy.Duration(f.wait), f.share, f.launch
 	for _, text := range f.members {
 		if err := addMember(n, text); err != nil {
-			return usagef("--member %.80q: %v", text, err).WithHint("write it as '0: --gpus 0 --mem 64G'; it takes --cpus, --mem, --gpus, --gpu, --gpu-mem, --resource and --require")
+			return Usagef("--member %.80q: %v", text, err).WithHint("write it as '0: --gpus 0 --mem 64G'; it takes --cpus, --mem, --gpus, --gpu, --gpu-mem, --resource and --require")
 		}
 	}
 	if spec.Nodes = n; f.shards {
@@ -99,7 +99,7 @@ func parseNeed(text string) (need entropy.Need, err error) {
 		return need, fmt.Errorf("%q is not a flag", s.Arg(0))
 	}
 	if need, err = f.need(); err == nil {
-		need.Require, err = keyValues("require", *require)
+		need.Require, err = KeyValues("require", *require)
 	}
 	return need, err
 }

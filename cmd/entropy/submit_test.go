@@ -40,7 +40,7 @@ func TestSubmitSaysWhatTheFlagsSay(t *testing.T) {
 func TestSubmitRepeatsWithTheSameID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.app.now = time.Now
+		b.app.Now = time.Now
 		unknown := entropy.Errorf(entropy.CodeUnknown, "the connection broke")
 		b.service.errs = []error{unknown, entropy.Errorf(entropy.CodeUnavailable, "refused"), unknown}
 		if code := b.run("submit", "--", "true"); code != 0 {
@@ -66,7 +66,7 @@ func TestSubmitRepeatsWithTheSameID(t *testing.T) {
 func TestSubmitGivesUpNamingTheID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.app.now = time.Now
+		b.app.Now = time.Now
 		for range 1000 {
 			b.service.errs = append(b.service.errs, entropy.Errorf(entropy.CodeUnknown, "the connection broke"))
 		}
@@ -76,8 +76,8 @@ func TestSubmitGivesUpNamingTheID(t *testing.T) {
 			t.Errorf("exit %d, stdout %q, stderr %q", code, b.stdout.String(), b.stderr.String())
 		}
 		const maxPause = 3 * time.Second // between two tries
-		if took := time.Since(start); took < sendPatience || took > sendPatience+2*maxPause {
-			t.Errorf("gave up after %s, want about %s", took, sendPatience)
+		if took := time.Since(start); took < SendPatience || took > SendPatience+2*maxPause {
+			t.Errorf("gave up after %s, want about %s", took, SendPatience)
 		}
 	})
 }

@@ -14,17 +14,17 @@ const suggestionsLong = `List what rules suggest, or have asked for, about what 
 accept asks for the action, in your name; dismiss says that it is not wanted. A
 suggestion may be accepted for a day.`
 
-func suggestionsCommand(a *app) *cobra.Command {
+func suggestionsCommand(a *App) *cobra.Command {
 	var f entropy.SuggestionFilter
 	var state string
 	c := &cobra.Command{Use: "suggestions", Short: "List what rules suggest; accept or dismiss it", Long: suggestionsLong,
-		Example: "  entropy suggestions --state open\n  entropy suggestions accept sug-4bb8…", Args: argument(0, 0, "")}
+		Example: "  entropy suggestions --state open\n  entropy suggestions accept sug-4bb8…", Args: Argument(0, 0, "")}
 	s := c.Flags()
 	s.StringVar(&state, "state", "", "only those in this `STATE`: open, requested, dismissed, expired or refused")
 	s.StringVar(&f.Rule, "rule", "", "only those of this `RULE`")
 	s.StringVar(&f.Entity, "entity", "", "only those of this entity, as `KIND:ID`")
 	s.IntVar(&f.Limit, "limit", 100, "at most `N`, up to 1000")
-	a.command(c, func(ctx context.Context, _ []string) error {
+	a.Command(c, func(ctx context.Context, _ []string) error {
 		f.State = entropy.SuggestionState(state)
 		rules, err := ruleService(a)
 		if err != nil {
@@ -34,16 +34,16 @@ func suggestionsCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, func(all []entropy.Suggestion) *table { return suggestionTable(all, a.now()) })
+		return List(a, all, func(all []entropy.Suggestion) *Table { return suggestionTable(all, a.Now()) })
 	})
 	c.AddCommand(answerCommand(a, "accept", "Ask for the action of a suggestion", entropy.RuleService.AcceptSuggestion),
 		answerCommand(a, "dismiss", "Say that a suggestion is not wanted", entropy.RuleService.DismissSuggestion))
 	return c
 }
 
-func suggestionTable(all []entropy.Suggestion, now time.Time) *table {
-	t := new(table)
-	t.row("ID", "AGE", "RULE", "MODE", "STATE", "COMMAND", "FOR", "BITS", "REASON", "BENEFIT")
+func suggestionTable(all []entropy.Suggestion, now time.Time) *Table {
+	t := new(Table)
+	t.Row("ID", "AGE", "RULE", "MODE", "STATE", "COMMAND", "FOR", "BITS", "REASON", "BENEFIT")
 	for i := range all {
 		s := &all[i]
 		mode := string(s.Mode)
@@ -61,14 +61,14 @@ func suggestionTable(all []entropy.Suggestion, now time.Time) *table {
 		if s.DryRun {
 			command += ", dry run"
 		}
-		t.row(s.ID, age(&s.At, now), s.Rule, mode, state, command, s.Target, decimal(s.Bits, 0), dash(shorten(s.Reason, 60)), dash(shorten(s.Benefit, 60)))
+		t.Row(s.ID, Age(&s.At, now), s.Rule, mode, state, command, s.Target, Decimal(s.Bits, 0), Dash(Shorten(s.Reason, 60)), Dash(Shorten(s.Benefit, 60)))
 	}
 	return t
 }
 
-func answerCommand(a *app, verb, short string, do func(entropy.RuleService, context.Context, string) (entropy.Suggestion, error)) *cobra.Command {
-	c := &cobra.Command{Use: verb + " ID…", Short: short, Args: argument(1, 100, "the ID of a suggestion")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+func answerCommand(a *App, verb, short string, do func(entropy.RuleService, context.Context, string) (entropy.Suggestion, error)) *cobra.Command {
+	c := &cobra.Command{Use: verb + " ID…", Short: short, Args: Argument(1, 100, "the ID of a suggestion")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		for _, id := range args {
 			if err := entropy.ValidateID("suggestion", id); err != nil {
 				return err
@@ -83,11 +83,11 @@ func answerCommand(a *app, verb, short string, do func(entropy.RuleService, cont
 			if err != nil {
 				return err
 			}
-			if err := a.one(s, func() error {
+			if err := a.One(s, func() error {
 				if s.State == entropy.SuggestionRequested {
-					return a.printf("%s\n", s.ActionID)
+					return a.Printf("%s\n", s.ActionID)
 				}
-				return a.printf("%s is %s\n", s.ID, s.State)
+				return a.Printf("%s is %s\n", s.ID, s.State)
 			}); err != nil {
 				return err
 			}

@@ -19,11 +19,11 @@ surprise: 10 bits is one in a thousand, 20 one in a million.
 The analyzer learns what is normal by itself, from the events of the ledger: those from
 outside (entropy import) and the fabric's own. See docs/ENTROPY.md.`
 
-func surpriseCommand(a *app) *cobra.Command {
+func surpriseCommand(a *App) *cobra.Command {
 	var f entropy.DeviationFilter
 	var since string
 	var single, each bool
-	c := &cobra.Command{Use: "surprise", Short: "Show what is not as it normally is", Long: surpriseLong, Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "surprise", Short: "Show what is not as it normally is", Long: surpriseLong, Args: Argument(0, 0, ""),
 		Example: "  entropy surprise --open\n  entropy surprise --entity supplier: --since 24h\n  entropy surprise show supplier:3 process"}
 	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`, or KIND: for all of a kind")
 	c.Flags().StringVar(&f.Step, "step", "", "of this `STEP`")
@@ -38,29 +38,29 @@ func surpriseCommand(a *app) *cobra.Command {
 	var offline offlineFlags
 	offline.register(c.Flags())
 	c.AddCommand(surpriseShowCommand(a), surpriseAdoptCommand(a), surpriseMuteCommand(a), surpriseMutesCommand(a), surpriseVariantsCommand(a), surpriseUnmuteCommand(a), surprisePhiCommand(a), surpriseEffectCommand(a), surprisePredictCommand(a))
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		var err error
 		f.Bounded = !single
-		if f.Since, err = pastTime(since, a.now()); err != nil {
+		if f.Since, err = pastTime(since, a.Now()); err != nil {
 			return err
 		}
 		if f.Limit < 1 || f.Limit > 1000 {
-			return usagef("--limit is %d", f.Limit).WithHint("it is from 1 to 1000")
+			return Usagef("--limit is %d", f.Limit).WithHint("it is from 1 to 1000")
 		}
 		service, err := offline.service(a)
 		if err != nil {
 			return err
 		}
 		most := f.Limit
-		if each = each || a.global.output != outputText; !each {
+		if each = each || a.Global.Output != OutputText; !each {
 			f.Limit = 1000
 		}
 		all, err := service.Deviations(ctx, f)
 		if err != nil {
 			return err
 		}
-		if a.global.output != outputText {
-			return list(a, all, func([]entropy.Deviation) *table { return new(table) })
+		if a.Global.Output != OutputText {
+			return List(a, all, func([]entropy.Deviation) *Table { return new(Table) })
 		}
 		if len(all) == 0 {
 			return quiet(ctx, a, service)
@@ -71,7 +71,7 @@ func surpriseCommand(a *app) *cobra.Command {
 }
 
 // drawFound draws what was found, what has one cause together, at most so many.
-func drawFound(a *app, all []entropy.Deviation, most int, each bool) error {
+func drawFound(a *App, all []entropy.Deviation, most int, each bool) error {
 	var groups []entropy.DeviationGroup
 	if each {
 		for _, d := range all {
@@ -81,13 +81,13 @@ func drawFound(a *app, all []entropy.Deviation, most int, each bool) error {
 		groups = entropy.GroupDeviations(all)
 	}
 	if n := len(groups) - most; n > 0 {
-		a.notef("%d more are less surprising; --limit shows them", n)
+		a.Notef("%d more are less surprising; --limit shows them", n)
 		groups = groups[:most]
 	}
 	if n := terminalColumns(a); n > 0 && n < tableWidth {
 		return drawDeviations(a, groups, n)
 	}
-	return deviationTable(groups).write(a.stdout)
+	return deviationTable(groups).Write(a.Stdout)
 }
 
 // others says how many deviations a group has beside the one that it is shown as.
@@ -104,17 +104,17 @@ func others(g *entropy.DeviationGroup) string {
 }
 
 // noteSilence says which sources nothing is heard of, as nothing of theirs is late.
-func noteSilence(ctx context.Context, a *app, service entropy.EntropyService) {
+func noteSilence(ctx context.Context, a *App, service entropy.EntropyService) {
 	st, err := service.Entropy(ctx, false)
 	if err != nil {
 		return // what was asked for is there
 	}
 	if st.Problem != "" {
-		a.notef("the analyzer waits: %s", printable(st.Problem))
+		a.Notef("the analyzer waits: %s", Printable(st.Problem))
 	}
 	for _, s := range st.Sources {
 		if s.Silent {
-			a.notef("source %s is silent since %s, longer than it ever is; nothing of it is called late meanwhile", printable(s.System), stamp(&s.Heard))
+			a.Notef("source %s is silent since %s, longer than it ever is; nothing of it is called late meanwhile", Printable(s.System), Stamp(&s.Heard))
 		}
 	}
 }
@@ -123,19 +123,19 @@ func noteSilence(ctx context.Context, a *app, service entropy.EntropyService) {
 const tableWidth = 110
 
 // drawDeviations draws deviations where there is no room for a table: a few lines each.
-func drawDeviations(a *app, all []entropy.DeviationGroup, width int) error {
+func drawDeviations(a *App, all []entropy.DeviationGroup, width int) error {
 	for i := range all {
 		d := &all[i].Deviation
-		lines := []string{fmt.Sprintf("%s bits  %s  %s", decimal(d.Bits, 1), printable(d.EntityID), printable(d.Step)),
+		lines := []string{fmt.Sprintf("%s bits  %s  %s", Decimal(d.Bits, 1), Printable(d.EntityID), Printable(d.Step)),
 			fmt.Sprintf("  %s, %s, %s", channelWords(d), d.At.UTC().Format("01-02 15:04"), stateWords(d))}
 		for _, w := range d.Why[:min(1, len(d.Why))] {
-			lines = append(lines, "  "+printable(w))
+			lines = append(lines, "  "+Printable(w))
 		}
 		if more := others(&all[i]); more != "" {
 			lines = append(lines, "  "+strings.TrimPrefix(more, "; "))
 		}
 		for _, l := range lines {
-			if err := a.printf("%s\n", shorten(l, width)); err != nil {
+			if err := a.Printf("%s\n", Shorten(l, width)); err != nil {
 				return err
 			}
 		}
@@ -145,16 +145,16 @@ func drawDeviations(a *app, all []entropy.DeviationGroup, width int) error {
 
 func channelWords(d *entropy.Deviation) string {
 	if d.Direction == "" {
-		return printable(d.Channel)
+		return Printable(d.Channel)
 	}
-	return printable(d.Channel + " (" + d.Direction + ")")
+	return Printable(d.Channel + " (" + d.Direction + ")")
 }
 
 func stateWords(d *entropy.Deviation) string {
 	if d.Open {
 		return "open"
 	}
-	return dash(printable(d.Ended))
+	return Dash(Printable(d.Ended))
 }
 
 // pastTime reads a time in the past: RFC 3339, or how long ago.
@@ -167,14 +167,14 @@ func pastTime(s string, now time.Time) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339, s)
 	if err != nil {
-		return t, usagef("--since %q is not a time", s).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z, or how long ago as in 24h or 7d")
+		return t, Usagef("--since %q is not a time", s).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z, or how long ago as in 24h or 7d")
 	}
 	return t, nil
 }
 
 // entropyService connects to who knows what surprises.
-func entropyService(a *app) (entropy.EntropyService, error) {
-	service, err := a.connect()
+func entropyService(a *App) (entropy.EntropyService, error) {
+	service, err := a.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -185,37 +185,37 @@ func entropyService(a *app) (entropy.EntropyService, error) {
 }
 
 // quiet says that nothing was found, and in what.
-func quiet(ctx context.Context, a *app, service entropy.EntropyService) error {
+func quiet(ctx context.Context, a *App, service entropy.EntropyService) error {
 	st, err := service.Entropy(ctx, false)
 	if err != nil {
 		return err
 	}
 	if st.State == entropy.EntropyRebuilding {
-		return a.printf("nothing yet: the analyzer reads the past, row %d of %d\n", st.Row, st.LastRow)
+		return a.Printf("nothing yet: the analyzer reads the past, row %d of %d\n", st.Row, st.LastRow)
 	}
-	return a.printf("nothing surprising in %d events of %d series; system entropy %.2f bits per event\n", st.Health.Events, st.Health.Series, st.Phi)
+	return a.Printf("nothing surprising in %d events of %d series; system entropy %.2f bits per event\n", st.Health.Events, st.Health.Series, st.Phi)
 }
 
-func deviationTable(all []entropy.DeviationGroup) *table {
-	t := new(table)
-	t.row("BITS", "ENTITY", "STEP", "CHANNEL", "WHEN", "STATE", "WHY")
+func deviationTable(all []entropy.DeviationGroup) *Table {
+	t := new(Table)
+	t.Row("BITS", "ENTITY", "STEP", "CHANNEL", "WHEN", "STATE", "WHY")
 	for i := range all {
 		d := &all[i].Deviation
 		why := ""
 		if len(d.Why) > 0 {
 			why = d.Why[0]
 		}
-		t.row(decimal(d.Bits, 1), shorten(printable(d.EntityID), 40), shorten(printable(d.Step), 30), channelWords(d), d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), shorten(printable(why), 110)+others(&all[i]))
+		t.Row(Decimal(d.Bits, 1), Shorten(Printable(d.EntityID), 40), Shorten(Printable(d.Step), 30), channelWords(d), d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), Shorten(Printable(why), 110)+others(&all[i]))
 	}
 	return t
 }
 
-func surpriseShowCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "show ENTITY STEP", Short: "Show one step of an entity: how it is now beside how it normally is, and why", Args: argument(2, 2, "an entity and a step"),
+func surpriseShowCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "show ENTITY STEP", Short: "Show one step of an entity: how it is now beside how it normally is, and why", Args: Argument(2, 2, "an entity and a step"),
 		Example: "  entropy surprise show supplier:3 process\n  entropy surprise show 'supplier:*' process -o json"}
 	var offline offlineFlags
 	offline.register(c.Flags())
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := offline.service(a)
 		if err != nil {
 			return err
@@ -224,15 +224,15 @@ func surpriseShowCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(s, func() error { return drawSeries(a, &s) })
+		return a.One(s, func() error { return drawSeries(a, &s) })
 	})
 }
 
-func surprisePredictCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "predict CASE", Short: "Say what comes next in a case that is under way, when, and how sure that is", Args: argument(1, 1, "a case")}
+func surprisePredictCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "predict CASE", Short: "Say what comes next in a case that is under way, when, and how sure that is", Args: Argument(1, 1, "a case")}
 	var offline offlineFlags
 	offline.register(c.Flags())
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := offline.service(a)
 		if err != nil {
 			return err
@@ -241,33 +241,33 @@ func surprisePredictCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(p, func() error {
-			t := new(table)
-			t.row("NEXT", "PROBABILITY")
+		return a.One(p, func() error {
+			t := new(Table)
+			t.Row("NEXT", "PROBABILITY")
 			for _, n := range p.Next {
-				t.row(n.Step, decimal(100*n.P, 1)+" %")
+				t.Row(n.Step, Decimal(100*n.P, 1)+" %")
 			}
-			if err := a.printf("%s of %s since %s\n", printable(p.Step), printable(p.Case), stamp(&p.Since)); err != nil {
+			if err := a.Printf("%s of %s since %s\n", Printable(p.Step), Printable(p.Case), Stamp(&p.Since)); err != nil {
 				return err
 			}
-			if err := t.write(a.stdout); err != nil || p.Expected == nil {
+			if err := t.Write(a.Stdout); err != nil || p.Expected == nil {
 				return err
 			}
-			return a.printf("half come within %s, 99 %% within %s; late from %s on; confidence %.0f %%\n",
-				inWords(p.Expected.P50), inWords(p.Expected.P99), stamp(p.Deadline), 100*p.Confidence)
+			return a.Printf("half come within %s, 99 %% within %s; late from %s on; confidence %.0f %%\n",
+				inWords(p.Expected.P50), inWords(p.Expected.P99), Stamp(p.Deadline), 100*p.Confidence)
 		})
 	})
 }
 
-func surprisePhiCommand(a *app) *cobra.Command {
+func surprisePhiCommand(a *App) *cobra.Command {
 	minutes := false
-	c := &cobra.Command{Use: "phi", Short: "Show the system entropy, now and over time", Args: argument(0, 0, ""), Long: `Show the system entropy: how surprising events are on average, in bits each, by what was
+	c := &cobra.Command{Use: "phi", Short: "Show the system entropy, now and over time", Args: Argument(0, 0, ""), Long: `Show the system entropy: how surprising events are on average, in bits each, by what was
 known before them; what is late or missing counts as surprising as it is improbable.
 Where all is as usual it is the entropy of what the system does; it rises when that changes.`}
 	c.Flags().BoolVar(&minutes, "minutes", false, "by minute, not by hour")
 	var offline offlineFlags
 	offline.register(c.Flags())
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := offline.service(a)
 		if err != nil {
 			return err
@@ -276,11 +276,11 @@ Where all is as usual it is the entropy of what the system does; it rises when t
 		if err != nil {
 			return err
 		}
-		return a.one(st, func() error { return drawPhi(a, &st, minutes) })
+		return a.One(st, func() error { return drawPhi(a, &st, minutes) })
 	})
 }
 
-func drawPhi(a *app, st *entropy.EntropyStatus, minutes bool) error {
+func drawPhi(a *App, st *entropy.EntropyStatus, minutes bool) error {
 	points, unit := st.Hours, "hours"
 	if minutes {
 		points, unit = st.Minutes, "minutes"
@@ -302,13 +302,13 @@ func drawPhi(a *app, st *entropy.EntropyStatus, minutes bool) error {
 		fmt.Fprintf(&b, "%s\n%s to %s, %d %s with events, from %.2f to %.2f\n", sparkline(values, low, high),
 			points[0].At.UTC().Format("2006-01-02 15:04"), points[len(points)-1].At.UTC().Format("2006-01-02 15:04"), len(points), unit, low, high)
 	}
-	if err := a.printf("%s", b.String()); err != nil || len(st.Kinds) == 0 {
+	if err := a.Printf("%s", b.String()); err != nil || len(st.Kinds) == 0 {
 		return err
 	}
-	t := new(table)
-	t.row("KIND", "BITS PER EVENT", "EVENTS", "LATE OR MISSING")
+	t := new(Table)
+	t.Row("KIND", "BITS PER EVENT", "EVENTS", "LATE OR MISSING")
 	for _, k := range st.Kinds {
-		t.row(dash(k.Kind), decimal(k.Phi, 2), decimal(k.Events, 0), decimal(k.Absent, 0))
+		t.Row(Dash(k.Kind), Decimal(k.Phi, 2), Decimal(k.Events, 0), Decimal(k.Absent, 0))
 	}
-	return t.write(a.stdout)
+	return t.Write(a.Stdout)
 }

@@ -10,12 +10,12 @@ const surpriseAdoptLong = `Say that what a step of an entity has become is norma
 made it slower, say. What deviates of it ends, and it is learned from the beginning. What
 you leave alone becomes normal by itself when it has lasted for days.`
 
-func surpriseAdoptCommand(a *app) *cobra.Command {
+func surpriseAdoptCommand(a *App) *cobra.Command {
 	var reason string
-	c := &cobra.Command{Use: "adopt ENTITY STEP", Short: "Say that something is the new normal", Long: surpriseAdoptLong, Args: argument(2, 2, "an entity and a step"),
+	c := &cobra.Command{Use: "adopt ENTITY STEP", Short: "Say that something is the new normal", Long: surpriseAdoptLong, Args: Argument(2, 2, "an entity and a step"),
 		Example: "  entropy surprise adopt jobs:nightly-train attempt --reason 'twice the data'"}
 	c.Flags().StringVar(&reason, "reason", "", "the `REASON`, for people")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := entropyService(a)
 		if err != nil {
 			return err
@@ -23,6 +23,6 @@ func surpriseAdoptCommand(a *app) *cobra.Command {
 		if err := service.Adopt(ctx, args[0], args[1], reason); err != nil {
 			return err
 		}
-		return a.printf("%s of %s is normal as it is now\n", printable(args[1]), printable(args[0]))
+		return a.Printf("%s of %s is normal as it is now\n", Printable(args[1]), Printable(args[0]))
 	})
 }

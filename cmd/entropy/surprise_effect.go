@@ -14,24 +14,24 @@ const effectLong = `Compare the system entropy before and after an action, or an
 entities that it was about, and of all others, which say what would have happened anyway.
 Below zero, it became less surprising.`
 
-func surpriseEffectCommand(a *app) *cobra.Command {
+func surpriseEffectCommand(a *App) *cobra.Command {
 	var q entropy.EffectQuery
 	var at string
-	c := &cobra.Command{Use: "effect [ACTION]", Short: "Compare the system entropy before and after an action", Long: effectLong, Args: argument(0, 1, "an action's ID"),
+	c := &cobra.Command{Use: "effect [ACTION]", Short: "Compare the system entropy before and after an action", Long: effectLong, Args: Argument(0, 1, "an action's ID"),
 		Example: "  entropy surprise effect 0198c0de-0000-7000-8000-000000000002\n  entropy surprise effect --at 2026-01-31T16:42:00Z --kind supplier --before 6h --after 6h"}
 	c.Flags().StringVar(&at, "at", "", "the moment, in place of an action: a `TIME`, RFC 3339, or how long ago")
 	c.Flags().StringSliceVar(&q.Kinds, "kind", nil, "`KINDS` of entities that were touched (default: that of the action's entity; else all)")
-	durationVar(c.Flags(), &q.Before, "before", time.Hour, "how much before it")
-	durationVar(c.Flags(), &q.After, "after", time.Hour, "how much after it")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	DurationVar(c.Flags(), &q.Before, "before", time.Hour, "how much before it")
+	DurationVar(c.Flags(), &q.After, "after", time.Hour, "how much after it")
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if (len(args) == 0) == (at == "") {
-			return usagef("an action or a moment is compared around").WithHint("name an action, or give --at TIME")
+			return Usagef("an action or a moment is compared around").WithHint("name an action, or give --at TIME")
 		}
 		var err error
-		if q.At, err = pastTime(at, a.now()); err != nil {
-			return usagef("--at %q is not a time", at).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z, or how long ago as in 24h")
+		if q.At, err = pastTime(at, a.Now()); err != nil {
+			return Usagef("--at %q is not a time", at).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z, or how long ago as in 24h")
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -48,22 +48,22 @@ func surpriseEffectCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(x, func() error {
-			t := new(table)
-			t.row("", "BEFORE", "AFTER", "EVENTS BEFORE", "EVENTS AFTER")
-			t.row("touched", decimal(x.Before, 2), decimal(x.After, 2), decimal(x.EventsBefore, 0), decimal(x.EventsAfter, 0))
-			t.row("others", decimal(x.ControlBefore, 2), decimal(x.ControlAfter, 2), decimal(x.ControlEventsBefore, 0), decimal(x.ControlEventsAfter, 0))
-			if err := t.write(a.stdout); err != nil {
+		return a.One(x, func() error {
+			t := new(Table)
+			t.Row("", "BEFORE", "AFTER", "EVENTS BEFORE", "EVENTS AFTER")
+			t.Row("touched", Decimal(x.Before, 2), Decimal(x.After, 2), Decimal(x.EventsBefore, 0), Decimal(x.EventsAfter, 0))
+			t.Row("others", Decimal(x.ControlBefore, 2), Decimal(x.ControlAfter, 2), Decimal(x.ControlEventsBefore, 0), Decimal(x.ControlEventsAfter, 0))
+			if err := t.Write(a.Stdout); err != nil {
 				return err
 			}
-			return a.printf("change %+.2f bits per event around %s\n", x.Change, stamp(&q.At))
+			return a.Printf("change %+.2f bits per event around %s\n", x.Change, Stamp(&q.At))
 		})
 	})
 }
 
 // momentOf fills in when an action was carried out and what kind of entity it touched.
 func momentOf(ctx context.Context, service entropy.Service, id string, q *entropy.EffectQuery) error {
-	action, err := actionIDOf(id)
+	action, err := ParseActionID(id)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func examineAnalyzer(ctx context.Context, service entropy.Service) (out []findin
 	}
 	for _, x := range st.Sources {
 		if x.Silent {
-			out = append(out, finding{"source " + x.System, levelWarn, "source " + x.System + " is silent since " + stamp(&x.Heard) + ", longer than it ever is", "look after what sends its events; nothing of it is called late meanwhile"})
+			out = append(out, finding{"source " + x.System, levelWarn, "source " + x.System + " is silent since " + Stamp(&x.Heard) + ", longer than it ever is", "look after what sends its events; nothing of it is called late meanwhile"})
 		}
 	}
 	return out

@@ -34,7 +34,7 @@ func (f *offlineFlags) register(s *pflag.FlagSet) {
 }
 
 // service analyzes the files that the flags name, or else connects to the control plane.
-func (f *offlineFlags) service(a *app) (entropy.EntropyService, error) {
+func (f *offlineFlags) service(a *App) (entropy.EntropyService, error) {
 	if len(f.files) > 0 {
 		return f.analyze(a)
 	}
@@ -59,12 +59,12 @@ func (f *offlineFlags) muteOffline(service entropy.EntropyService) error {
 }
 
 // analyze learns from the files that the flags name, all their events in order of time.
-func (f *offlineFlags) analyze(a *app) (entropy.EntropyService, error) {
+func (f *offlineFlags) analyze(a *App) (entropy.EntropyService, error) {
 	zone, err := time.LoadLocation(cmp.Or(f.zone, "UTC"))
 	if err != nil {
-		return nil, usagef("--zone %q is no time zone", f.zone).WithHint("write it as in Europe/Berlin")
+		return nil, Usagef("--zone %q is no time zone", f.zone).WithHint("write it as in Europe/Berlin")
 	}
-	o := live.NewOffline(live.Config{Analyzer: analyzer.Config{Zone: zone}}, a.now())
+	o := live.NewOffline(live.Config{Analyzer: analyzer.Config{Zone: zone}}, a.Now())
 	if f.muted != "" {
 		if err := f.muteOffline(o.Service()); err != nil {
 			return nil, err
@@ -89,7 +89,7 @@ func (f *offlineFlags) analyze(a *app) (entropy.EntropyService, error) {
 		taken += n
 	}
 	if taken == 0 {
-		return nil, usagef("%s holds no event that is understood", strings.Join(f.files, ", ")).WithHint("entropy import --look FILE shows what it seems to be; --normalize says what its fields mean")
+		return nil, Usagef("%s holds no event that is understood", strings.Join(f.files, ", ")).WithHint("entropy import --look FILE shows what it seems to be; --normalize says what its fields mean")
 	}
 	drain()
 	o.Finish()
@@ -97,7 +97,7 @@ func (f *offlineFlags) analyze(a *app) (entropy.EntropyService, error) {
 }
 
 // eachEvent hands the events of a file to take, and returns how many there were.
-func eachEvent(a *app, file, rulesFile string, take func(*entropy.Observation)) (taken int, err error) {
+func eachEvent(a *App, file, rulesFile string, take func(*entropy.Observation)) (taken int, err error) {
 	how := &importing{rules: rulesFile}
 	rules, err := offlineRules(a, how, file)
 	if err != nil {
@@ -120,7 +120,7 @@ func eachEvent(a *app, file, rulesFile string, take func(*entropy.Observation)) 
 		}
 		reason := rec.Wrong
 		if reason == "" {
-			event, kept, err := rules.NormalizeNext(rec.Data, equal.Next(rec.Data), a.now())
+			event, kept, err := rules.NormalizeNext(rec.Data, equal.Next(rec.Data), a.Now())
 			if err == nil && kept {
 				take(&event)
 				taken++
@@ -136,14 +136,14 @@ func eachEvent(a *app, file, rulesFile string, take func(*entropy.Observation)) 
 		}
 	}
 	if dead > 0 {
-		a.notef("%s: %d records are not understood; the first: %s", file, dead, printable(first))
+		a.Notef("%s: %d records are not understood; the first: %s", file, dead, Printable(first))
 	}
 	return taken, nil
 }
 
 // offlineRules returns the rules that say what the fields of a file mean: those given,
 // else what entropy import --look finds.
-func offlineRules(a *app, how *importing, file string) (*ingest.Normalizer, error) {
+func offlineRules(a *App, how *importing, file string) (*ingest.Normalizer, error) {
 	if how.rules == "" && file != "-" {
 		l, err := lookAt(a, how, file)
 		if err != nil {
@@ -158,7 +158,7 @@ func offlineRules(a *app, how *importing, file string) (*ingest.Normalizer, erro
 		}
 		how.rules = l.Rules
 	}
-	c, err := readRules(how.rules)
+	c, err := ReadImportRules(how.rules)
 	if err != nil {
 		return nil, err
 	}

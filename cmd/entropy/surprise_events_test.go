@@ -36,7 +36,7 @@ func TestSurpriseOfFiles(t *testing.T) {
 	if err := os.WriteFile(file, []byte("a,b\n1,2\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code := b.run("surprise", "--events", file); code != exitUsage || !strings.Contains(b.stderr.String(), "--normalize") {
+	if code := b.run("surprise", "--events", file); code != ExitUsage || !strings.Contains(b.stderr.String(), "--normalize") {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }
@@ -61,7 +61,7 @@ func TestHolidays(t *testing.T) {
 		}
 	}
 	write(events, lines.String())
-	b.app.now = func() time.Time { return time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC) }
+	b.app.Now = func() time.Time { return time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC) }
 	holiday := "BEGIN:VCALENDAR\r\nBEGIN:VEVENT\r\nDTSTART;VALUE=DATE:20250421\r\nSUMMARY:A day\r\n  off\r\nRRULE:FREQ=YEARLY\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n"
 	write(calendar, holiday)
 	for args, want := range map[string]string{"": "it took 3.", " --calendar " + calendar: "nothing surprising", " --all --calendar " + calendar: "it took 3."} {
@@ -70,7 +70,7 @@ func TestHolidays(t *testing.T) {
 		}
 	}
 	write(calendar, strings.Replace(holiday, "YEARLY", "MONTHLY", 1))
-	if code := b.run("surprise", "--events", events, "--calendar", calendar); code != exitUsage || !strings.Contains(b.stderr.String(), "FREQ=MONTHLY") {
+	if code := b.run("surprise", "--events", events, "--calendar", calendar); code != ExitUsage || !strings.Contains(b.stderr.String(), "FREQ=MONTHLY") {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }
@@ -96,7 +96,7 @@ func TestVariants(t *testing.T) {
 			t.Errorf("exit %d, no %q: %s%s", code, want, b.stdout.String(), b.stderr.String())
 		}
 	}
-	if code := b.run("surprise", "variants"); code != exitUsage {
+	if code := b.run("surprise", "variants"); code != ExitUsage {
 		t.Errorf("of nothing: exit %d", code)
 	}
 	s, _ := newSurpriseBench(t)

@@ -21,18 +21,18 @@ each is a mute, also one that comes back every week or year.
   entropy surprise mute supplier:3 --for 2h --reason 'new scanner'
   entropy surprise mute --calendar holidays.ics`
 
-func surpriseMuteCommand(a *app) *cobra.Command {
+func surpriseMuteCommand(a *App) *cobra.Command {
 	var m entropy.EntropyMute
 	var from, until, calendar string
 	var long time.Duration
-	c := &cobra.Command{Use: "mute [ENTITY [STEP]]", Short: "Say when nobody wants alarms", Long: muteLong, Args: argument(0, 2, "an entity and a step")}
+	c := &cobra.Command{Use: "mute [ENTITY [STEP]]", Short: "Say when nobody wants alarms", Long: muteLong, Args: Argument(0, 2, "an entity and a step")}
 	c.Flags().StringVar(&from, "from", "", "from this `TIME` on, RFC 3339 (default: now)")
 	c.Flags().StringVar(&until, "until", "", "until this `TIME`, RFC 3339")
-	durationVar(c.Flags(), &long, "for", 0, "for so long, instead of --until")
+	DurationVar(c.Flags(), &long, "for", 0, "for so long, instead of --until")
 	c.Flags().StringVar(&m.Repeat, "repeat", "", "`HOW` it comes back: weekly or yearly")
 	c.Flags().StringVar(&m.Reason, "reason", "", "the `REASON`, for people")
 	c.Flags().StringVar(&calendar, "calendar", "", "take the events of this `FILE` in iCalendar")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if len(args) > 0 {
 			m.Entity = args[0]
 		}
@@ -47,7 +47,7 @@ func surpriseMuteCommand(a *app) *cobra.Command {
 				return err
 			})
 		} else {
-			m.From, m.Until, err = muteSpan(from, until, long, a.now())
+			m.From, m.Until, err = muteSpan(from, until, long, a.Now())
 			all = append(all, m)
 		}
 		if err != nil {
@@ -62,7 +62,7 @@ func surpriseMuteCommand(a *app) *cobra.Command {
 				return err
 			}
 		}
-		return list(a, all, muteTable)
+		return List(a, all, muteTable)
 	})
 }
 
@@ -71,22 +71,22 @@ func muteSpan(from, until string, long time.Duration, now time.Time) (begin, end
 	begin = now
 	if from != "" {
 		if begin, err = time.Parse(time.RFC3339, from); err != nil {
-			return begin, end, usagef("--from %q is not a time", from).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z")
+			return begin, end, Usagef("--from %q is not a time", from).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z")
 		}
 	}
 	if (until == "") == (long <= 0) {
-		return begin, end, usagef("a mute ends").WithHint("say --for 2h, or --until TIME")
+		return begin, end, Usagef("a mute ends").WithHint("say --for 2h, or --until TIME")
 	}
 	if until == "" {
 		return begin, begin.Add(long), nil
 	}
 	if end, err = time.Parse(time.RFC3339, until); err != nil {
-		return begin, end, usagef("--until %q is not a time", until).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z")
+		return begin, end, Usagef("--until %q is not a time", until).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z")
 	}
 	return begin, end, nil
 }
 
-func muteService(a *app) (entropy.MuteService, error) {
+func muteService(a *App) (entropy.MuteService, error) {
 	service, err := entropyService(a)
 	if err != nil {
 		return nil, err
@@ -97,19 +97,19 @@ func muteService(a *app) (entropy.MuteService, error) {
 	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane cannot mute alarms")
 }
 
-func muteTable(all []entropy.EntropyMute) *table {
-	t := new(table)
-	t.row("ID", "ENTITY", "STEP", "FROM", "UNTIL", "REPEAT", "REASON")
+func muteTable(all []entropy.EntropyMute) *Table {
+	t := new(Table)
+	t.Row("ID", "ENTITY", "STEP", "FROM", "UNTIL", "REPEAT", "REASON")
 	for i := range all {
 		m := &all[i]
-		t.row(m.ID, dash(printable(m.Entity)), dash(printable(m.Step)), stamp(&m.From), stamp(&m.Until), dash(m.Repeat), printable(m.Reason))
+		t.Row(m.ID, Dash(Printable(m.Entity)), Dash(Printable(m.Step)), Stamp(&m.From), Stamp(&m.Until), Dash(m.Repeat), Printable(m.Reason))
 	}
 	return t
 }
 
-func surpriseMutesCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "mutes", Short: "List when nobody wants alarms", Args: argument(0, 0, "")}
-	return a.command(c, func(ctx context.Context, _ []string) error {
+func surpriseMutesCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "mutes", Short: "List when nobody wants alarms", Args: Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := muteService(a)
 		if err != nil {
 			return err
@@ -118,13 +118,13 @@ func surpriseMutesCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, muteTable)
+		return List(a, all, muteTable)
 	})
 }
 
-func surpriseUnmuteCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "unmute ID", Short: "Want alarms again", Args: argument(1, 1, "the ID of a mute")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+func surpriseUnmuteCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "unmute ID", Short: "Want alarms again", Args: Argument(1, 1, "the ID of a mute")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := muteService(a)
 		if err != nil {
 			return err
@@ -132,6 +132,6 @@ func surpriseUnmuteCommand(a *app) *cobra.Command {
 		if err := service.Unmute(ctx, args[0]); err != nil {
 			return err
 		}
-		return a.printf("%s is over\n", args[0])
+		return a.Printf("%s is over\n", args[0])
 	})
 }

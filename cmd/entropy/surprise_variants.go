@@ -20,32 +20,32 @@ and in which ways they went, with their shares.
 Of a control plane, name a kind of entities, or one of them: what counts is the last 1,024
 cases of the kind that have ended. Of a file all cases count, those under way as they are.`
 
-func surpriseVariantsCommand(a *app) *cobra.Command {
+func surpriseVariantsCommand(a *App) *cobra.Command {
 	var most int
-	c := &cobra.Command{Use: "variants [KIND]", Short: "Show how long cases take, where they wait, and in which ways they go", Long: variantsLong, Args: argument(0, 1, "a kind of entities, or one of them"),
+	c := &cobra.Command{Use: "variants [KIND]", Short: "Show how long cases take, where they wait, and in which ways they go", Long: variantsLong, Args: Argument(0, 1, "a kind of entities, or one of them"),
 		Example: "  entropy surprise variants order\n  entropy surprise variants jobs:build\n  entropy surprise variants --events orders.csv"}
 	var offline offlineFlags
 	offline.register(c.Flags())
 	c.Flags().IntVar(&most, "limit", entropy.DefaultVariants, "at most `N` variants, the most frequent")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if most < 1 || most > entropy.MaxVariants {
-			return usagef("--limit is %d", most).WithHint("it is from 1 to %d", entropy.MaxVariants)
+			return Usagef("--limit is %d", most).WithHint("it is from 1 to %d", entropy.MaxVariants)
 		}
 		x, err := casesOf(ctx, a, &offline, strings.TrimSuffix(strings.Join(args, ""), ":"), most)
 		if err != nil {
 			return err
 		}
-		return a.one(x, func() error { return drawCases(a, &x) })
+		return a.One(x, func() error { return drawCases(a, &x) })
 	})
 }
 
 // casesOf asks how the cases of an entity went, or looks at those of files.
-func casesOf(ctx context.Context, a *app, offline *offlineFlags, entity string, most int) (x entropy.EntropyCases, err error) {
+func casesOf(ctx context.Context, a *App, offline *offlineFlags, entity string, most int) (x entropy.EntropyCases, err error) {
 	if len(offline.files) > 0 {
 		return fileCases(a, offline, entity, most)
 	}
 	if entity == "" {
-		return x, usagef("which cases?").WithHint("name a kind of entities, as in entropy surprise variants order, or a file with --events")
+		return x, Usagef("which cases?").WithHint("name a kind of entities, as in entropy surprise variants order, or a file with --events")
 	}
 	service, err := entropyService(a)
 	if err != nil {
@@ -55,7 +55,7 @@ func casesOf(ctx context.Context, a *app, offline *offlineFlags, entity string, 
 }
 
 // fileCases looks at the cases of files, of an entity where one is named.
-func fileCases(a *app, offline *offlineFlags, entity string, most int) (entropy.EntropyCases, error) {
+func fileCases(a *App, offline *offlineFlags, entity string, most int) (entropy.EntropyCases, error) {
 	type step struct {
 		at   time.Time
 		name string
@@ -79,7 +79,7 @@ func fileCases(a *app, offline *offlineFlags, entity string, most int) (entropy.
 		}
 	}
 	if len(ids) == 0 {
-		return entropy.EntropyCases{}, usagef("no event of the file is of such a case").WithHint("a case is what events share a correlation_id for; --normalize says which field that is")
+		return entropy.EntropyCases{}, Usagef("no event of the file is of such a case").WithHint("a case is what events share a correlation_id for; --normalize says which field that is")
 	}
 	cases := make([]paths.Case, len(ids))
 	for i, all := range steps {
@@ -93,34 +93,34 @@ func fileCases(a *app, offline *offlineFlags, entity string, most int) (entropy.
 }
 
 // drawCases draws how cases went: their time, where it went, and their ways.
-func drawCases(a *app, x *entropy.EntropyCases) error {
+func drawCases(a *App, x *entropy.EntropyCases) error {
 	words := func(ms int64) string { return detect.Words(time.Duration(ms) * time.Millisecond) }
-	if err := a.printf("%d cases: half take up to %s, 9 in 10 up to %s\n\n", x.Cases, words(x.P50), words(x.P90)); err != nil {
+	if err := a.Printf("%d cases: half take up to %s, 9 in 10 up to %s\n\n", x.Cases, words(x.P50), words(x.P90)); err != nil {
 		return err
 	}
-	waits := new(table)
-	waits.row("SHARE OF THE TIME", "", "BETWEEN", "TIMES", "HALF WAIT", "9 IN 10")
+	waits := new(Table)
+	waits.Row("SHARE OF THE TIME", "", "BETWEEN", "TIMES", "HALF WAIT", "9 IN 10")
 	for _, w := range x.Waits {
 		if w.Share < 0.005 {
 			break
 		}
-		waits.row(decimal(100*w.Share, 1)+" %", bar(w.Share, 1, 20), shorten(printable(w.After+" → "+w.Then), 60), strconv.Itoa(w.Times), words(w.P50), words(w.P90))
+		waits.Row(Decimal(100*w.Share, 1)+" %", Bar(w.Share, 1, 20), Shorten(Printable(w.After+" → "+w.Then), 60), strconv.Itoa(w.Times), words(w.P50), words(w.P90))
 	}
-	if err := waits.write(a.stdout); err != nil {
+	if err := waits.Write(a.Stdout); err != nil {
 		return err
 	}
-	t := new(table)
-	t.row("SHARE", "CASES", "HALF TAKE", "9 IN 10", "WAITS LONGEST", "STEPS")
+	t := new(Table)
+	t.Row("SHARE", "CASES", "HALF TAKE", "9 IN 10", "WAITS LONGEST", "STEPS")
 	for i := range x.Variants {
 		v := &x.Variants[i]
 		longest := "-"
 		if v.Waits != "" {
-			longest = shorten(printable(v.Waits), 40) + " (" + words(v.Waiting) + ")"
+			longest = Shorten(Printable(v.Waits), 40) + " (" + words(v.Waiting) + ")"
 		}
-		t.row(decimal(100*v.Share, 1)+" %", strconv.Itoa(v.Cases), words(v.P50), words(v.P90), longest, shorten(printable(strings.Join(v.Steps, " → ")), 100))
+		t.Row(Decimal(100*v.Share, 1)+" %", strconv.Itoa(v.Cases), words(v.P50), words(v.P90), longest, Shorten(Printable(strings.Join(v.Steps, " → ")), 100))
 	}
-	if err := a.printf("\n"); err != nil {
+	if err := a.Printf("\n"); err != nil {
 		return err
 	}
-	return t.write(a.stdout)
+	return t.Write(a.Stdout)
 }

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// signalResized says that the terminal has another size.
-const signalResized = syscall.SIGWINCH
+// SignalResized says that the terminal has another size.
+const SignalResized = syscall.SIGWINCH
 
 // failInBackground has reading from the terminal fail, and not stop this command, while
 // its shell keeps it in the background.

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// signalResized is never sent: Windows has no signal for it.
-const signalResized = syscall.Signal(0x1c)
+// SignalResized is never sent: Windows has no signal for it.
+const SignalResized = syscall.Signal(0x1c)
 
 func failInBackground() {}
 

@@ -89,5 +89,5 @@ func writeSafe(out *bytes.Buffer, r rune) {
 		out.WriteRune(r)
 		return
 	}
-	out.WriteString(printable(string(r)))
+	out.WriteString(Printable(string(r)))
 }

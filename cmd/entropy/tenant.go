@@ -18,15 +18,15 @@ weight, one that is not named with weight 1. Limits say how much a tenant may ha
 while the rest of the fleet is idle. A user's tenant is theirs alone unless you put several
 into one, so that these are the limits of people, too.`
 
-func tenantCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "tenant", Short: "Set what part of the fleet a tenant gets", Long: tenantLong},
+func tenantCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "tenant", Short: "Set what part of the fleet a tenant gets", Long: tenantLong},
 		tenantListCommand(a), tenantSetCommand(a))
 }
 
-func tenantListCommand(a *app) *cobra.Command {
-	ls := &cobra.Command{Use: "ls", Short: "List the tenants: what they have, of what they may have", Args: argument(0, 0, "")}
-	return a.command(ls, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+func tenantListCommand(a *App) *cobra.Command {
+	ls := &cobra.Command{Use: "ls", Short: "List the tenants: what they have, of what they may have", Args: Argument(0, 0, "")}
+	return a.Command(ls, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -34,16 +34,16 @@ func tenantListCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, all, func(all []entropy.TenantInfo) *table {
-			t := new(table)
-			t.row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE")
+		return List(a, all, func(all []entropy.TenantInfo) *Table {
+			t := new(Table)
+			t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE")
 			for i := range all {
 				x := &all[i]
 				stored := "-"
 				if x.Use.Storage != nil {
-					stored = of(size(int64(*x.Use.Storage/entropy.Unit)), size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
+					stored = of(Size(int64(*x.Use.Storage/entropy.Unit)), Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
 				}
-				t.row(printable(x.Name), weight(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
+				t.Row(Printable(x.Name), Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
 					of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored)
 			}
 			return t
@@ -75,11 +75,11 @@ func tenants(ctx context.Context, service entropy.Service) ([]entropy.TenantInfo
 	return all, err
 }
 
-func tenantSetCommand(a *app) *cobra.Command {
+func tenantSetCommand(a *App) *cobra.Command {
 	var w float64
 	var running, queued int
 	var gpus, hours, storage string
-	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and limits; what is not given stays", Args: argument(1, 1, "a tenant's name"),
+	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and limits; what is not given stays", Args: Argument(1, 1, "a tenant's name"),
 		Example: "  entropy tenant set physics --weight 3\n  entropy tenant set alice --max-running 20 --max-gpus 4 --gpu-hours 200"}
 	s := c.Flags()
 	s.Float64Var(&w, "weight", 1, "its part relative to the others' (`W`, more than 0)")
@@ -88,18 +88,18 @@ func tenantSetCommand(a *app) *cobra.Command {
 	s.StringVar(&gpus, "max-gpus", "0", "how many GPUs its jobs hold at once (`N`; 0: no limit)")
 	s.StringVar(&hours, "gpu-hours", "0", "for how many hours its jobs hold GPUs in a week, from Monday to Sunday in UTC; then they wait (`N`; 0: no limit)")
 	s.StringVar(&storage, "max-storage", "0", "how much its jobs may have left, results and output; then new ones are refused (`SIZE`, as in 500G; 0: no limit)")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
-			return usagef("there is nothing to change").WithHint("name a weight or a limit, as in entropy tenant set %s --max-gpus 4", args[0])
+			return Usagef("there is nothing to change").WithHint("name a weight or a limit, as in entropy tenant set %s --max-gpus 4", args[0])
 		}
 		if s.Changed("weight") && w <= 0 {
-			return usagef("--weight is %v and not more than 0", w).WithHint("write a number, as in --weight 0.5")
+			return Usagef("--weight is %v and not more than 0", w).WithHint("write a number, as in --weight 0.5")
 		}
 		amounts := map[string]entropy.Amount{}
 		for name, text := range map[string]string{"max-gpus": gpus, "gpu-hours": hours, "max-storage": storage} {
 			n, err := entropy.ParseAmount(text)
 			if err != nil {
-				return usagef("--%s: %s", name, entropy.AsError(err).Message).WithHint("write a number, as in --%s 4", name)
+				return Usagef("--%s: %s", name, entropy.AsError(err).Message).WithHint("write a number, as in --%s 4", name)
 			}
 			amounts[name] = n
 		}
@@ -123,7 +123,7 @@ func tenantSetCommand(a *app) *cobra.Command {
 			return err
 		}
 		t := p.Tenants[args[0]]
-		return a.one(t, func() error { return a.printf("%s  %s\n", args[0], tenantWords(t)) })
+		return a.One(t, func() error { return a.Printf("%s  %s\n", args[0], tenantWords(t)) })
 	})
 }
 
@@ -134,7 +134,7 @@ func change[T any](given bool, at *T, to T) {
 }
 
 func tenantWords(t entropy.TenantPolicy) string {
-	words := []string{"weight " + weight(cmp.Or(t.Weight, 1))}
+	words := []string{"weight " + Float(cmp.Or(t.Weight, 1))}
 	add := func(limited bool, text string) {
 		if limited {
 			words = append(words, text)
@@ -144,6 +144,6 @@ func tenantWords(t entropy.TenantPolicy) string {
 	add(t.MaxQueued > 0, "queues at most "+strconv.Itoa(t.MaxQueued))
 	add(t.MaxGPUs > 0, "holds at most "+t.MaxGPUs.String()+" GPUs")
 	add(t.GPUHours > 0, "has at most "+t.GPUHours.String()+" GPU hours a week")
-	add(t.MaxStorage > 0, "stores at most "+size(int64(t.MaxStorage/entropy.Unit)))
+	add(t.MaxStorage > 0, "stores at most "+Size(int64(t.MaxStorage/entropy.Unit)))
 	return strings.Join(words, ", ")
 }

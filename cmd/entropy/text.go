@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 )
 
-// printable makes text from outside safe to show on one line of a terminal:
+// Printable makes text from outside safe to show on one line of a terminal:
 // control bytes, escape sequences, line breaks, marks that turn the direction of
 // writing, invisible characters and broken UTF-8 are shown as escapes.
-func printable(s string) string {
+func Printable(s string) string {
 	clean := true
 	for _, r := range s {
 		if r == utf8.RuneError || !unicode.IsPrint(r) {
@@ -40,26 +40,26 @@ func printable(s string) string {
 	return b.String()
 }
 
-// printableLines is printable for a text that may have several lines.
-func printableLines(s string) string {
+// PrintableLines is printable for a text that may have several lines.
+func PrintableLines(s string) string {
 	lines := strings.Split(s, "\n")
 	for i, l := range lines {
-		lines[i] = printable(l)
+		lines[i] = Printable(l)
 	}
 	return strings.Join(lines, "\n")
 }
 
-// shorten cuts printable text to n runes, the last of which is then "…".
-func shorten(s string, n int) string {
+// Shorten cuts printable text to n runes, the last of which is then "…".
+func Shorten(s string, n int) string {
 	if utf8.RuneCountInString(s) <= n {
 		return s
 	}
 	return string([]rune(s)[:n-1]) + "…"
 }
 
-// shellWords writes argv as a person would type it, quoting where a shell
+// ShellWords writes argv as a person would type it, quoting where a shell
 // would need it.
-func shellWords(argv []string) string {
+func ShellWords(argv []string) string {
 	words := make([]string, len(argv))
 	for i, w := range argv {
 		words[i] = w
@@ -70,20 +70,20 @@ func shellWords(argv []string) string {
 	return strings.Join(words, " ")
 }
 
-// age writes the time between t and now in one or two units, as in "3m12s".
-func age(t *time.Time, now time.Time) string {
+// Age writes the time between t and now in one or two units, as in "3m12s".
+func Age(t *time.Time, now time.Time) string {
 	if t == nil || t.IsZero() {
 		return "-"
 	}
 	d := now.Sub(*t)
 	if d < 0 {
-		return "in " + span(-d)
+		return "in " + Span(-d)
 	}
-	return span(d)
+	return Span(d)
 }
 
-// span writes a duration in one or two units.
-func span(d time.Duration) string {
+// Span writes a duration in one or two units.
+func Span(d time.Duration) string {
 	switch {
 	case d < time.Second:
 		return fmt.Sprintf("%dms", d.Milliseconds())
@@ -97,8 +97,8 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
 }
 
-// size writes a number of bytes with a binary unit.
-func size(n int64) string {
+// Size writes a number of bytes with a binary unit.
+func Size(n int64) string {
 	const units = "KMGTPE"
 	if n < 1024 {
 		return fmt.Sprintf("%d B", n)
@@ -110,16 +110,16 @@ func size(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", v, units[i])
 }
 
-// stamp writes a time as RFC 3339 in UTC, to the millisecond; "-" for none.
-func stamp(t *time.Time) string {
+// Stamp writes a time as RFC 3339 in UTC, to the millisecond; "-" for none.
+func Stamp(t *time.Time) string {
 	if t == nil || t.IsZero() {
 		return "-"
 	}
 	return t.UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// dash writes "-" for an empty text.
-func dash(s string) string {
+// Dash writes "-" for an empty text.
+func Dash(s string) string {
 	if s == "" {
 		return "-"
 	}

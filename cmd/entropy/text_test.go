@@ -18,7 +18,7 @@ func TestPrintable(t *testing.T) {
 		"c1\u009b31m":            `c1\u009b31m`,
 		"tab\tnbsp\u00a0del\x7f": `tab\tnbsp\u00a0del\x7f`,
 	} {
-		if got := printable(in); got != want {
+		if got := Printable(in); got != want {
 			t.Errorf("printable(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -29,19 +29,19 @@ func TestSpansAndSizes(t *testing.T) {
 		3 * time.Millisecond: "3ms", 59 * time.Second: "59s", 61 * time.Second: "1m01s",
 		90 * time.Minute: "1h30m", 50 * time.Hour: "2d02h",
 	} {
-		if got := span(d); got != want {
+		if got := Span(d); got != want {
 			t.Errorf("span(%s) = %s, want %s", d, got, want)
 		}
 	}
 	for n, want := range map[int64]string{0: "0 B", 1023: "1023 B", 1536: "1.5 KiB", 5 << 30: "5.0 GiB"} {
-		if got := size(n); got != want {
+		if got := Size(n); got != want {
 			t.Errorf("size(%d) = %s, want %s", n, got, want)
 		}
 	}
-	if got := shorten("abcdef", 4); got != "abc…" {
+	if got := Shorten("abcdef", 4); got != "abc…" {
 		t.Errorf("shorten = %q", got)
 	}
-	if got := shellWords([]string{"sh", "-c", "echo 'a b'", ""}); got != `sh -c 'echo '\''a b'\''' ''` {
+	if got := ShellWords([]string{"sh", "-c", "echo 'a b'", ""}); got != `sh -c 'echo '\''a b'\''' ''` {
 		t.Errorf("shellWords = %s", got)
 	}
 }

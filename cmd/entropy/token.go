@@ -20,8 +20,8 @@ type tokenService interface {
 	RotateToken(ctx context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error)
 }
 
-func connectTokens(a *app) (tokenService, error) {
-	service, err := a.connect()
+func connectTokens(a *App) (tokenService, error) {
+	service, err := a.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -37,8 +37,8 @@ A token is one line of text that says which cluster it is for, how that cluster'
 control plane proves itself, and a secret. A client or a worker that has it
 sends the secret to no other server. The control plane keeps only a hash of it.`
 
-func tokenCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "token", Short: "Let workers and people in, and shut them out", Long: tokenLong},
+func tokenCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "token", Short: "Let workers and people in, and shut them out", Long: tokenLong},
 		tokenCreateCommand(a), tokenListCommand(a), tokenRotateCommand(a), tokenRevokeCommand(a))
 }
 
@@ -58,7 +58,7 @@ programs and touch no jobs or workers of the fabric: all but submit_job, restart
 retry_step, cancel_job, drain_worker, quarantine_worker and the programs that the control
 plane runs itself.`
 
-func tokenCreateCommand(a *app) *cobra.Command {
+func tokenCreateCommand(a *App) *cobra.Command {
 	var spec entropy.TokenSpec
 	var ttl time.Duration
 	c := &cobra.Command{
@@ -69,24 +69,24 @@ func tokenCreateCommand(a *app) *cobra.Command {
   entropy token create --role admin --note "the CI" --ttl 2160h
   entropy token create --role executor --name mailer --command notify_supplier
   entropy token create --role producer --name karma --command restart_job,notify_supplier`,
-		Args: argument(0, 0, ""),
+		Args: Argument(0, 0, ""),
 	}
 	c.Flags().StringVar((*string)(&spec.Role), "role", "", "admin, for people and programs; join, for workers; executor, producer, source or viewer, for the bus")
 	c.Flags().StringVar(&spec.Name, "name", "", "the user `NAME` on the bus; an executor reports on actions.result.NAME (default: the token's id)")
 	c.Flags().StringSliceVar(&spec.Commands, "command", nil, "a `COMMAND` that an executor may execute, or a producer ask for; may be repeated")
 	c.Flags().StringVar(&spec.PublicKey, "public-key", "", "the public `KEY` of an nkey by which the user may come instead of by password")
 	c.Flags().IntVar(&spec.Uses, "uses", 0, "how many workers may join with it (default: any number)")
-	durationVar(c.Flags(), &ttl, "ttl", 0, "how long it is valid, by the control plane's clock (default: for ever)")
+	DurationVar(c.Flags(), &ttl, "ttl", 0, "how long it is valid, by the control plane's clock (default: for ever)")
 	c.Flags().StringVar(&spec.Note, "note", "", "what it is for, shown by entropy token ls")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if spec.Role == "" {
-			return usagef("--role is missing").WithHint("it is admin, for people and programs; join, for workers; executor, producer, source or viewer, for the bus")
+			return Usagef("--role is missing").WithHint("it is admin, for people and programs; join, for workers; executor, producer, source or viewer, for the bus")
 		}
 		if spec.Role == entropy.RolePerson {
-			return usagef("people are let in by another command").WithHint("entropy user add NAME")
+			return Usagef("people are let in by another command").WithHint("entropy user add NAME")
 		}
 		if c.Flags().Changed("uses") && spec.Uses < 1 || c.Flags().Changed("ttl") && ttl <= 0 {
-			return usagef("--uses and --ttl are more than nothing").WithHint("leave them out for any number, and for ever")
+			return Usagef("--uses and --ttl are more than nothing").WithHint("leave them out for any number, and for ever")
 		}
 		spec.TTL = entropy.Duration(ttl)
 		if err := spec.Validate(); err != nil {
@@ -100,13 +100,13 @@ func tokenCreateCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(t, func() error { return a.printf("%s\n", printable(t.Token)) })
+		return a.One(t, func() error { return a.Printf("%s\n", Printable(t.Token)) })
 	})
 }
 
-func tokenListCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Short: "List the tokens, without their secrets", Args: argument(0, 0, "")}
-	return a.command(c, func(ctx context.Context, _ []string) error {
+func tokenListCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the tokens, without their secrets", Args: Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := connectTokens(a)
 		if err != nil {
 			return err
@@ -115,13 +115,13 @@ func tokenListCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return list(a, tokens, tokenTable)
+		return List(a, tokens, tokenTable)
 	})
 }
 
-func tokenTable(tokens []entropy.TokenInfo) *table {
-	t := new(table)
-	t.row("ID", "ROLE", "NAME", "STATE", "COMMANDS", "USES", "REFUSED", "EXPIRES", "CREATED", "NOTE")
+func tokenTable(tokens []entropy.TokenInfo) *Table {
+	t := new(Table)
+	t.Row("ID", "ROLE", "NAME", "STATE", "COMMANDS", "USES", "REFUSED", "EXPIRES", "CREATED", "NOTE")
 	for i := range tokens {
 		k := &tokens[i]
 		uses, expires := "-", "never"
@@ -138,7 +138,7 @@ func tokenTable(tokens []entropy.TokenInfo) *table {
 		if k.FormerUntil != nil {
 			state += " (old secret until " + k.FormerUntil.UTC().Format(time.RFC3339) + ")"
 		}
-		t.row(k.ID, string(k.Role), dash(k.Name), state, tokenCommands(k), uses, strconv.Itoa(k.Refused), expires, k.CreatedAt.UTC().Format(time.RFC3339), dash(k.Note))
+		t.Row(k.ID, string(k.Role), Dash(k.Name), state, tokenCommands(k), uses, strconv.Itoa(k.Refused), expires, k.CreatedAt.UTC().Format(time.RFC3339), Dash(k.Note))
 	}
 	return t
 }
@@ -151,7 +151,7 @@ func tokenCommands(k *entropy.TokenInfo) string {
 	case k.Role == entropy.RoleProducer && len(k.Commands) == 0:
 		return "all but jobs and workers"
 	}
-	return dash(strings.Join(k.Commands, ","))
+	return Dash(strings.Join(k.Commands, ","))
 }
 
 const tokenRotateLong = `Give a token a new secret, and print it like entropy token create: it cannot be
@@ -163,23 +163,23 @@ The files admin.token and worker.token of the control plane's data directory are
 rewritten when they hold the old secret. A secret that somebody else has got hold
 of should not overlap: make another token, and revoke this one.`
 
-func tokenRotateCommand(a *app) *cobra.Command {
+func tokenRotateCommand(a *App) *cobra.Command {
 	var overlap time.Duration
 	c := &cobra.Command{
 		Use:     "rotate ID",
 		Short:   "Give a token a new secret; the old one stays good for a while",
 		Long:    tokenRotateLong,
 		Example: "  (umask 077; entropy token rotate 3f9c62d18a0b4e57 --overlap 2h > admin.token)",
-		Args:    argument(1, 1, "a token's ID"),
+		Args:    Argument(1, 1, "a token's ID"),
 	}
-	durationVar(c.Flags(), &overlap, "overlap", entropy.DefaultOverlap, "how long the old secret stays good")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	DurationVar(c.Flags(), &overlap, "overlap", entropy.DefaultOverlap, "how long the old secret stays good")
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		id, r := args[0], entropy.TokenRotation{Overlap: entropy.Duration(overlap)}
 		if err := validTokenID(id); err != nil {
 			return err
 		}
 		if overlap == 0 {
-			return usagef("--overlap is 0").WithHint("to end the old secret at once, make another token and revoke this one")
+			return Usagef("--overlap is 0").WithHint("to end the old secret at once, make another token and revoke this one")
 		}
 		if err := r.Validate(); err != nil {
 			return err
@@ -193,9 +193,9 @@ func tokenRotateCommand(a *app) *cobra.Command {
 			return err
 		}
 		if t.FormerUntil != nil {
-			a.notef("the old secret is good until %s", t.FormerUntil.UTC().Format(time.RFC3339))
+			a.Notef("the old secret is good until %s", t.FormerUntil.UTC().Format(time.RFC3339))
 		}
-		return a.one(t, func() error { return a.printf("%s\n", printable(t.Token)) })
+		return a.One(t, func() error { return a.Printf("%s\n", Printable(t.Token)) })
 	})
 }
 
@@ -210,9 +210,9 @@ func validTokenID(id string) error {
 const tokenRevokeLong = `End a token. The next call with it is refused, and streams that it holds open end
 within a second. Workers that joined with it have keys of their own and stay.`
 
-func tokenRevokeCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "revoke ID", Short: "End a token", Long: tokenRevokeLong, Args: argument(1, 1, "a token's ID")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+func tokenRevokeCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "revoke ID", Short: "End a token", Long: tokenRevokeLong, Args: Argument(1, 1, "a token's ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := validTokenID(args[0]); err != nil {
 			return err
 		}
@@ -224,6 +224,6 @@ func tokenRevokeCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.one(t, func() error { return a.printf("%s  %s\n", printable(t.ID), t.State) })
+		return a.One(t, func() error { return a.Printf("%s  %s\n", Printable(t.ID), t.State) })
 	})
 }

@@ -11,8 +11,8 @@ func TestTokenTable(t *testing.T) {
 	all := tokenTable([]entropy.TokenInfo{{ID: "a", Role: entropy.RoleJoin, MaxUses: 3}, {ID: "b", Role: entropy.RoleProducer, Name: "old"},
 		{ID: "c", Role: entropy.RoleProducer, Limited: true}, {ID: "d", Role: entropy.RoleProducer, Limited: true, Commands: []string{"x", "y"}}})
 	for i, want := range []string{"COMMANDS", "-", "* (older token, not limited)", "all but jobs and workers", "x,y"} {
-		if row := all.rows[i]; len(row) != len(all.rows[0]) || row[4] != want {
-			t.Errorf("%v, want %q among %d", row, want, len(all.rows[0]))
+		if row := all.Rows[i]; len(row) != len(all.Rows[0]) || row[4] != want {
+			t.Errorf("%v, want %q among %d", row, want, len(all.Rows[0]))
 		}
 	}
 }

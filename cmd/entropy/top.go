@@ -22,21 +22,21 @@ const topLong = `Watch the fabric on a terminal: jobs, workers, GPUs, queues, an
 One key does each thing; they are at the foot of the screen. It looks again every two
 seconds, and at once after a key.`
 
-func topCommand(a *app) *cobra.Command {
+func topCommand(a *App) *cobra.Command {
 	var find string
-	c := &cobra.Command{Use: "top", Short: "Watch jobs, workers, GPUs and queues", Long: topLong, Args: argument(0, 0, ""), Example: "  entropy top\n  entropy top --find vision"}
+	c := &cobra.Command{Use: "top", Short: "Watch jobs, workers, GPUs and queues", Long: topLong, Args: Argument(0, 0, ""), Example: "  entropy top\n  entropy top --find vision"}
 	c.Flags().StringVar(&find, "find", "", "only jobs in which these `WORDS` are found")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		screen, ok := terminal.Is(a.stdout)
-		keyboard, typed := terminal.Is(a.stdin)
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		screen, ok := terminal.Is(a.Stdout)
+		keyboard, typed := terminal.Is(a.Stdin)
 		if !ok || !typed {
-			return usagef("top needs a terminal").WithHint("in a script, use entropy status -o json, or entropy jobs -o json")
+			return Usagef("top needs a terminal").WithHint("in a script, use entropy status -o json, or entropy jobs -o json")
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
-		t := &top{a: a, service: service, find: find, color: a.env("NO_COLOR") == "" && a.env("TERM") != "dumb"}
+		t := &top{a: a, service: service, find: find, color: a.Env("NO_COLOR") == "" && a.Env("TERM") != "dumb"}
 		return t.run(ctx, screen, keyboard)
 	})
 }
@@ -46,7 +46,7 @@ const topEvery = 2 * time.Second
 
 // top is what is on the screen. One goroutine owns it.
 type top struct {
-	a       *app
+	a       *App
 	service entropy.Service
 	color   bool
 
@@ -78,14 +78,14 @@ func (t *top) run(ctx context.Context, screen, keyboard *os.File) error {
 	keys := make(chan string)
 	go readKeys(ctx, keyboard, keys)
 	resized := make(chan os.Signal, 1)
-	signal.Notify(resized, signalResized)
+	signal.Notify(resized, SignalResized)
 	defer signal.Stop(resized)
 	tick := time.NewTicker(topEvery)
 	defer tick.Stop()
 	t.view = 'j'
 	for t.look(ctx); ; {
 		rows, columns, err := terminal.Size(screen)
-		if err != nil || rows < 4 || columns < leastWidth {
+		if err != nil || rows < 4 || columns < LeastWidth {
 			rows, columns = 24, 80
 		}
 		fmt.Fprint(screen, "\x1b[H"+strings.Join(t.draw(rows, columns), "\x1b[K\r\n")+"\x1b[K\x1b[J")
@@ -245,7 +245,7 @@ func (t *top) typed(k string) {
 	case "back":
 		t.find = string([]rune(t.find)[:max(0, len([]rune(t.find))-1)])
 	default:
-		if printable(k) == k {
+		if Printable(k) == k {
 			t.find += k
 		}
 	}
@@ -289,4 +289,4 @@ func (t *top) change(k string, j *entropy.Job) {
 	}
 }
 
-func orName(j *entropy.Job) string { return cmp.Or(printable(j.Spec.Name), string(j.ID)) }
+func orName(j *entropy.Job) string { return cmp.Or(Printable(j.Spec.Name), string(j.ID)) }

@@ -29,12 +29,12 @@ func (t *top) draw(rows, columns int) []string {
 	n := t.status.Jobs
 	waits := n[entropy.Pending] + n[entropy.Scheduled] + n[entropy.Retrying] + n[entropy.Lost]
 	hour := t.status.Rates["1h"]
-	lines := []string{t.paint(bold, shorten(fmt.Sprintf("Entropy  %d run, %d wait on %d workers; in the last hour %d succeeded, %d failed", n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
+	lines := []string{t.paint(bold, Shorten(fmt.Sprintf("Entropy  %d run, %d wait on %d workers; in the last hour %d succeeded, %d failed", n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
 	for _, alarm := range t.status.Alarms {
-		lines = append(lines, t.paint(red, shorten(printable(alarm), columns)))
+		lines = append(lines, t.paint(red, Shorten(Printable(alarm), columns)))
 	}
 	head, body := t.body(columns)
-	lines = append(lines, "", t.paint(faint, shorten(head, columns)))
+	lines = append(lines, "", t.paint(faint, Shorten(head, columns)))
 	room := max(1, rows-len(lines)-2)
 	from := min(max(0, t.at-room+1), max(0, len(body)-room))
 	if t.view == 'l' {
@@ -42,7 +42,7 @@ func (t *top) draw(rows, columns int) []string {
 	}
 	for i := from; i < min(len(body), from+room); i++ {
 		line := body[i].text
-		if line = shorten(line, columns); i == t.at && t.view == 'j' {
+		if line = Shorten(line, columns); i == t.at && t.view == 'j' {
 			line = t.paint(inverse, line+strings.Repeat(" ", max(0, columns-len([]rune(line)))))
 		} else if body[i].color != 0 {
 			line = t.paint(body[i].color, line)
@@ -59,7 +59,7 @@ func (t *top) draw(rows, columns int) []string {
 	case t.asking != "":
 		foot = t.asking
 	}
-	return append(lines, t.paint(yellow, shorten(printable(t.message), columns)), t.paint(faint, shorten(foot, columns)))
+	return append(lines, t.paint(yellow, Shorten(Printable(t.message), columns)), t.paint(faint, Shorten(foot, columns)))
 }
 
 type topLine struct {
@@ -78,16 +78,16 @@ func (t *top) body(columns int) (head string, lines []topLine) {
 		return t.queueLines()
 	case 'l':
 		for line := range strings.Lines(t.log) {
-			lines = append(lines, topLine{text: printable(strings.TrimRight(line, "\r\n"))})
+			lines = append(lines, topLine{text: Printable(strings.TrimRight(line, "\r\n"))})
 		}
 		return "output of " + string(t.chosen) + "; escape goes back", lines
 	}
 	wide := max(12, min(28, columns/5))
 	head = fmt.Sprintf("%-11s %-*s %-14s %8s  %s", "STATE", wide, "NAME", "WORKER", "TOOK", "WHY, OR WHAT CAME OF IT")
 	for _, j := range t.jobs {
-		why := cmp.Or(t.why[j.ID], j.Message, workOf(&j.Spec))
+		why := cmp.Or(t.why[j.ID], j.Message, WorkOf(&j.Spec))
 		color := map[entropy.State]int{entropy.Running: blue, entropy.Failed: red, entropy.Lost: yellow, entropy.Retrying: yellow}[j.State]
-		lines = append(lines, topLine{fmt.Sprintf("%-11s %-*s %-14s %8s  %s", j.State, wide, shorten(orName(j), wide), shorten(dash(workerOf(j)), 14), took(j, t.a.now()), printable(why)), color})
+		lines = append(lines, topLine{fmt.Sprintf("%-11s %-*s %-14s %8s  %s", j.State, wide, Shorten(orName(j), wide), Shorten(Dash(WorkerOf(j)), 14), Took(j, t.a.Now()), Printable(why)), color})
 	}
 	return head, lines
 }
@@ -98,12 +98,12 @@ func (t *top) workerLines() (string, []topLine) {
 		w := &t.workers[i]
 		load, color := "", 0
 		if l := w.Load; l != nil {
-			load = fmt.Sprintf("%3.0f %%  %s  %s free", 100*l.CPU, size(l.MemoryUsed), size(l.DiskFree))
+			load = fmt.Sprintf("%3.0f %%  %s  %s free", 100*l.CPU, Size(l.MemoryUsed), Size(l.DiskFree))
 		}
 		if w.State != entropy.WorkerAlive || !w.Schedulable() {
 			color = yellow
 		}
-		lines = append(lines, topLine{fmt.Sprintf("%-20s %-12s %3d of %-3d  %s", shorten(string(w.ID), 20), shorten(workerState(&w.Worker), 12), w.Running, w.Slots, load), color})
+		lines = append(lines, topLine{fmt.Sprintf("%-20s %-12s %3d of %-3d  %s", Shorten(string(w.ID), 20), Shorten(WorkerState(&w.Worker), 12), w.Running, w.Slots, load), color})
 	}
 	return fmt.Sprintf("%-20s %-12s %-10s  %s", "WORKER", "STATE", "RUNNING", "PROCESSORS, MEMORY, DISK"), lines
 }
@@ -118,14 +118,14 @@ func (t *top) gpuLines() (string, []topLine) {
 			if w.Load != nil {
 				for _, l := range w.Load.GPUs {
 					if l.UUID == d.UUID {
-						busy = fmt.Sprintf("%-20s %3.0f %%  %s of %s", bar(l.Busy, 1, 20), 100*l.Busy, size(l.MemoryUsed), size(d.Memory))
+						busy = fmt.Sprintf("%-20s %3.0f %%  %s of %s", Bar(l.Busy, 1, 20), 100*l.Busy, Size(l.MemoryUsed), Size(d.Memory))
 					}
 				}
 			}
 			if d.Why() != "" {
-				busy, color = printable(d.Why()), red
+				busy, color = Printable(d.Why()), red
 			}
-			lines = append(lines, topLine{fmt.Sprintf("%-20s %3d  %-24s %s", shorten(string(w.ID), 20), d.Index, shorten(printable(d.Model), 24), busy), color})
+			lines = append(lines, topLine{fmt.Sprintf("%-20s %3d  %-24s %s", Shorten(string(w.ID), 20), d.Index, Shorten(Printable(d.Model), 24), busy), color})
 		}
 	}
 	if len(lines) == 0 {
@@ -151,7 +151,7 @@ func (t *top) queueLines() (string, []topLine) {
 		if q.MaxRunning > 0 {
 			most = strconv.Itoa(q.MaxRunning)
 		}
-		lines = append(lines, topLine{fmt.Sprintf("%-24s %-8s %s", shorten(name, 24), state, most), color})
+		lines = append(lines, topLine{fmt.Sprintf("%-24s %-8s %s", Shorten(name, 24), state, most), color})
 	}
 	return fmt.Sprintf("%-24s %-8s %s", "QUEUE", "STATE", "AT MOST AT ONCE"), lines
 }

@@ -23,18 +23,18 @@ know its authority: then the command passes the pages on through an address of t
 machine, and stays until you end it with Ctrl-C. With --no-open it prints the control
 plane's own address and ends; the browser asks whether you trust the certificate.`
 
-func uiCommand(a *app) *cobra.Command {
+func uiCommand(a *App) *cobra.Command {
 	var noOpen bool
 	c := &cobra.Command{
 		Use:     "ui",
 		Short:   "Open the console in a browser",
 		Long:    uiLong,
 		Example: "  entropy ui\n  entropy ui --no-open",
-		Args:    argument(0, 0, ""),
+		Args:    Argument(0, 0, ""),
 	}
 	c.Flags().BoolVar(&noOpen, "no-open", false, "only print the address, and end")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -52,8 +52,8 @@ func uiCommand(a *app) *cobra.Command {
 				return err
 			}
 		}
-		a.printf("%s%s\n", address, login.Path)
-		if !noOpen && isTerminal(a.stdout) {
+		a.Printf("%s%s\n", address, login.Path)
+		if !noOpen && IsTerminal(a.Stdout) {
 			openBrowser(ctx, address+login.Path)
 		}
 		return wait()

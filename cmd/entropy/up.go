@@ -18,23 +18,23 @@ const upLong = `Run a control plane and one worker in this process, and print wh
 The worker's files are in DIR/worker. Ctrl-C stops both in order; a second one at
 once. Started again on the same directory, it goes on where it was.`
 
-func upCommand(a *app) *cobra.Command {
+func upCommand(a *App) *cobra.Command {
 	var cf controlFlags
 	var wf workerFlags
 	c := &cobra.Command{
 		Use:   "up",
 		Short: "Run a control plane and a worker on this machine",
 		Long:  upLong,
-		Args:  argument(0, 0, ""),
+		Args:  Argument(0, 0, ""),
 	}
-	cf.register(c.Flags(), a.dataDir())
+	cf.register(c.Flags(), a.DataDir())
 	wf.register(c.Flags())
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		cc, err := cf.config(a)
 		if err != nil {
 			return err
 		}
-		wc, err := wf.config(a.version, cc.Logger)
+		wc, err := wf.config(a.Version, cc.Logger)
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func upCommand(a *app) *cobra.Command {
 }
 
 // up runs both roles. The worker stops first, so that it can still say goodbye.
-func up(ctx context.Context, a *app, cc fabric.ControlConfig, wc fabric.WorkerConfig) error {
+func up(ctx context.Context, a *App, cc fabric.ControlConfig, wc fabric.WorkerConfig) error {
 	system.PaceCollector(os.Getenv)
 	control, err := fabric.OpenControl(ctx, cc)
 	if err != nil && ctx.Err() != nil {
@@ -78,15 +78,15 @@ func workerTokenOf(c *fabric.Control) string {
 }
 
 // greet says what runs and what to type next.
-func greet(a *app, c *fabric.Control, wc fabric.WorkerConfig) {
-	a.printf("Entropy is up at %s: a control plane, and worker %s with %d slots.\n%sData is in %s.\n\nNext, in another terminal:\n",
+func greet(a *App, c *fabric.Control, wc fabric.WorkerConfig) {
+	a.Printf("Entropy is up at %s: a control plane, and worker %s with %d slots.\n%sData is in %s.\n\nNext, in another terminal:\n",
 		c.URL(), wc.Name, wc.Slots, busLine(c), c.DataDir())
-	if c.DataDir() != a.dataDir() {
-		a.printf("  export ENTROPY_SERVER=%s ENTROPY_TOKEN_FILE=%s\n", c.URL(), shellWords([]string{filepath.Join(c.DataDir(), fabric.AdminTokenFile)}))
+	if c.DataDir() != a.DataDir() {
+		a.Printf("  export ENTROPY_SERVER=%s ENTROPY_TOKEN_FILE=%s\n", c.URL(), ShellWords([]string{filepath.Join(c.DataDir(), fabric.AdminTokenFile)}))
 	}
-	a.printf("  entropy submit --wait -- echo hello\n  entropy jobs\n  entropy events --follow\n\n")
+	a.Printf("  entropy submit --wait -- echo hello\n  entropy jobs\n  entropy events --follow\n\n")
 	if link, err := c.LoginURL(); err == nil {
-		a.printf("Or in a browser; this link works once, entropy ui makes another:\n  %s\n\n", link)
+		a.Printf("Or in a browser; this link works once, entropy ui makes another:\n  %s\n\n", link)
 	}
 }
 

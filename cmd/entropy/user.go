@@ -23,15 +23,15 @@ A tenant is who shares work and a part of the fleet. A user has one of their own
 or one with others: --tenant. A role keeps people apart at the control plane; at a
 worker all jobs run by the worker's account.`
 
-func userCommand(a *app) *cobra.Command {
-	return a.group(&cobra.Command{Use: "user", Short: "Let people in, each with a role", Long: userLong},
+func userCommand(a *App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "user", Short: "Let people in, each with a role", Long: userLong},
 		userAddCommand(a), userListCommand(a), userSetCommand(a), userRemoveCommand(a))
 }
 
 const userAddLong = `Let somebody in, and print the token that they sign in with, and nothing else. It cannot
 be shown again. They sign in with it by entropy login, and at the console.`
 
-func userAddCommand(a *app) *cobra.Command {
+func userAddCommand(a *App) *cobra.Command {
 	spec := entropy.TokenSpec{Role: entropy.RolePerson}
 	var ttl time.Duration
 	c := &cobra.Command{
@@ -41,13 +41,13 @@ func userAddCommand(a *app) *cobra.Command {
 		Example: `  (umask 077; entropy user add alice > alice.token)
   entropy user add bob --tenant vision
   entropy user add carol --role operator`,
-		Args: argument(1, 1, "a name"),
+		Args: Argument(1, 1, "a name"),
 	}
 	roleFlag(c, &spec.Level, string(entropy.RoleUser))
 	c.Flags().StringVar(&spec.Tenant, "tenant", "", "whose jobs they share (default: a tenant of their own name)")
-	durationVar(c.Flags(), &ttl, "ttl", 0, "how long they may come, by the control plane's clock (default: for ever)")
+	DurationVar(c.Flags(), &ttl, "ttl", 0, "how long they may come, by the control plane's clock (default: for ever)")
 	c.Flags().StringVar(&spec.Note, "note", "", "who it is, shown by entropy user ls")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		spec.Name, spec.TTL = args[0], entropy.Duration(ttl)
 		if err := spec.Validate(); err != nil {
 			return err
@@ -60,15 +60,15 @@ func userAddCommand(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		server, err := a.finder().Address()
+		server, err := a.Finder().Address()
 		if err != nil {
 			return err
 		}
 		if connect.OnLoopback(server) {
 			server = "" // of this machine alone
 		}
-		a.notef("%s signs in with this token: entropy login %s", printable(t.Name), cmp.Or(server, "https://HOST:7600"))
-		return a.one(t, func() error { return a.printf("%s\n", printable(t.Token)) })
+		a.Notef("%s signs in with this token: entropy login %s", Printable(t.Name), cmp.Or(server, "https://HOST:7600"))
+		return a.One(t, func() error { return a.Printf("%s\n", Printable(t.Token)) })
 	})
 }
 
@@ -76,23 +76,23 @@ func roleFlag(c *cobra.Command, level *entropy.Role, usual string) {
 	c.Flags().StringVar((*string)(level), "role", usual, "admin, operator, user or viewer")
 }
 
-func userListCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Short: "List the people who may come", Args: argument(0, 0, "")}
-	return a.command(c, func(ctx context.Context, _ []string) error {
+func userListCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the people who may come", Args: Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		people, err := people(ctx, a)
 		if err != nil {
 			return err
 		}
-		return list(a, people, func(people []entropy.TokenInfo) *table {
-			t := new(table)
-			t.row("NAME", "ROLE", "TENANT", "SINCE", "UNTIL", "TOKEN", "NOTE")
+		return List(a, people, func(people []entropy.TokenInfo) *Table {
+			t := new(Table)
+			t.Row("NAME", "ROLE", "TENANT", "SINCE", "UNTIL", "TOKEN", "NOTE")
 			for i := range people {
 				p := &people[i]
 				until := "-"
 				if p.ExpiresAt != nil {
 					until = p.ExpiresAt.UTC().Format(time.RFC3339)
 				}
-				t.row(printable(p.Name), string(p.Level), printable(p.Tenant), p.CreatedAt.UTC().Format(time.RFC3339), until, p.ID, printable(dash(p.Note)))
+				t.Row(Printable(p.Name), string(p.Level), Printable(p.Tenant), p.CreatedAt.UTC().Format(time.RFC3339), until, p.ID, Printable(Dash(p.Note)))
 			}
 			return t
 		})
@@ -100,7 +100,7 @@ func userListCommand(a *app) *cobra.Command {
 }
 
 // people returns those who may come, by name.
-func people(ctx context.Context, a *app) ([]entropy.TokenInfo, error) {
+func people(ctx context.Context, a *App) ([]entropy.TokenInfo, error) {
 	service, err := connectTokens(a)
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func people(ctx context.Context, a *app) ([]entropy.TokenInfo, error) {
 }
 
 // known returns the token of somebody.
-func known(ctx context.Context, a *app, name string) (entropy.TokenInfo, error) {
+func known(ctx context.Context, a *App, name string) (entropy.TokenInfo, error) {
 	people, err := people(ctx, a)
 	if err != nil {
 		return entropy.TokenInfo{}, err
@@ -125,20 +125,20 @@ func known(ctx context.Context, a *app, name string) (entropy.TokenInfo, error) 
 			return p, nil
 		}
 	}
-	return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is nobody named %s", printable(name)).WithHint("entropy user ls shows the people")
+	return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is nobody named %s", Printable(name)).WithHint("entropy user ls shows the people")
 }
 
-func userSetCommand(a *app) *cobra.Command {
+func userSetCommand(a *App) *cobra.Command {
 	var change entropy.TokenChange
 	c := &cobra.Command{
 		Use:     "set NAME",
 		Short:   "Give somebody another role or tenant",
 		Example: "  entropy user set alice --role operator",
-		Args:    argument(1, 1, "a name"),
+		Args:    Argument(1, 1, "a name"),
 	}
 	roleFlag(c, &change.Level, "")
 	c.Flags().StringVar(&change.Tenant, "tenant", "", "whose jobs they share; the jobs that they have made stay where they are")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := change.Validate(); err != nil {
 			return err
 		}
@@ -153,15 +153,15 @@ func userSetCommand(a *app) *cobra.Command {
 		if p, err = service.ChangeToken(ctx, p.ID, change); err != nil {
 			return err
 		}
-		return a.one(p, func() error {
-			return a.printf("%s  %s of tenant %s\n", printable(p.Name), p.Level, printable(p.Tenant))
+		return a.One(p, func() error {
+			return a.Printf("%s  %s of tenant %s\n", Printable(p.Name), p.Level, Printable(p.Tenant))
 		})
 	})
 }
 
-func userRemoveCommand(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "rm NAME", Short: "Shut somebody out; their jobs run on", Args: argument(1, 1, "a name")}
-	return a.command(c, func(ctx context.Context, args []string) error {
+func userRemoveCommand(a *App) *cobra.Command {
+	c := &cobra.Command{Use: "rm NAME", Short: "Shut somebody out; their jobs run on", Args: Argument(1, 1, "a name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		p, err := known(ctx, a, args[0])
 		if err != nil {
 			return err
@@ -173,6 +173,6 @@ func userRemoveCommand(a *app) *cobra.Command {
 		if p, err = service.RevokeToken(ctx, p.ID); err != nil {
 			return err
 		}
-		return a.one(p, func() error { return a.printf("%s  %s\n", printable(p.Name), p.State) })
+		return a.One(p, func() error { return a.Printf("%s  %s\n", Printable(p.Name), p.State) })
 	})
 }

@@ -58,29 +58,29 @@ output that is older than a day or two. It changes nothing.
 The control plane must be stopped, except with --journal-only. Exit code 1: at
 least one problem was found.`
 
-func verifyCommand(a *app) *cobra.Command {
+func verifyCommand(a *App) *cobra.Command {
 	var data string
 	var journalOnly, jobs bool
 	c := &cobra.Command{
 		Use:   "verify",
 		Short: "Verify a control plane's data directory",
 		Long:  verifyLong,
-		Args:  argument(0, 0, ""),
+		Args:  Argument(0, 0, ""),
 	}
-	dataVar(c.Flags(), &data, a.dataDir(), "data `DIR` of the control plane (default: as for entropy control)")
-	hideDefault(c.Flags(), "data")
+	DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as for entropy control)")
+	HideDefault(c.Flags(), "data")
 	c.Flags().BoolVar(&journalOnly, "journal-only", false, "do not read the artifact store; works beside a running control plane")
 	c.Flags().BoolVar(&jobs, "jobs", false, "show each job's life in numbers, counted from its events (of the first 10,000)")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		v, err := verify(ctx, data, journalOnly)
 		if err != nil {
 			return err
 		}
-		if err := a.one(v, func() error { return drawVerification(a, v, jobs) }); err != nil {
+		if err := a.One(v, func() error { return drawVerification(a, v, jobs) }); err != nil {
 			return err
 		}
 		if n := v.problems(); n > 0 {
-			return outcome{code: exitError, message: fmt.Sprintf("%d problems were found in %s", n, data)}
+			return Outcome{Code: ExitError, Message: fmt.Sprintf("%d problems were found in %s", n, data)}
 		}
 		return nil
 	})
@@ -166,21 +166,21 @@ func (c *contentReport) look(store *artifact.Store, j *entropy.Job, files []entr
 }
 
 // findingTable writes what the events say of each job.
-func findingTable(findings []journal.JobFinding) *table {
-	t := new(table)
-	t.row("JOB", "STATE", "ASSIGNED", "STARTED", "LOST", "FAILED", "RELEASED", "REATTACHED", "LATE", "EVIDENCE", "SUCCEEDED", "ENDS")
+func findingTable(findings []journal.JobFinding) *Table {
+	t := new(Table)
+	t.Row("JOB", "STATE", "ASSIGNED", "STARTED", "LOST", "FAILED", "RELEASED", "REATTACHED", "LATE", "EVIDENCE", "SUCCEEDED", "ENDS")
 	for i := range findings {
 		f := &findings[i]
-		t.row(string(f.ID), string(f.State), strconv.Itoa(f.Assigned), strconv.Itoa(f.Started), strconv.Itoa(f.Lost), strconv.Itoa(f.Failed), strconv.Itoa(f.Released),
+		t.Row(string(f.ID), string(f.State), strconv.Itoa(f.Assigned), strconv.Itoa(f.Started), strconv.Itoa(f.Lost), strconv.Itoa(f.Failed), strconv.Itoa(f.Released),
 			strconv.Itoa(f.Reattached), strconv.Itoa(f.Late), strconv.Itoa(f.Evidence), strconv.Itoa(f.Succeeded), strconv.Itoa(f.Terminal))
 	}
 	return t
 }
 
-func drawVerification(a *app, v *verification, jobs bool) error {
+func drawVerification(a *App, v *verification, jobs bool) error {
 	r := &v.Journal
 	if jobs {
-		if err := findingTable(r.Findings).write(a.stdout); err != nil {
+		if err := findingTable(r.Findings).Write(a.Stdout); err != nil {
 			return err
 		}
 	}
@@ -188,30 +188,30 @@ func drawVerification(a *app, v *verification, jobs bool) error {
 	for s, n := range r.States {
 		states[s] = int64(n)
 	}
-	t := new(table)
-	t.row("Journal", fmt.Sprintf("%d events in %d batches, %d jobs (%s), %d workers", r.Events, r.Batches, r.Jobs, jobCounts(states), r.Workers))
+	t := new(Table)
+	t.Row("Journal", fmt.Sprintf("%d events in %d batches, %d jobs (%s), %d workers", r.Events, r.Batches, r.Jobs, JobCounts(states), r.Workers))
 	if v.Content != nil {
-		t.row("Content", fmt.Sprintf("%d files read", v.Content.Checked))
+		t.Row("Content", fmt.Sprintf("%d files read", v.Content.Checked))
 		if n := v.Content.Removed; n > 0 {
-			t.row("Retention", fmt.Sprintf("%d artifacts of old jobs are not kept", n))
+			t.Row("Retention", fmt.Sprintf("%d artifacts of old jobs are not kept", n))
 		}
 	}
 	for _, p := range r.Problems {
-		t.row("PROBLEM", "journal: "+p.String())
+		t.Row("PROBLEM", "journal: "+p.String())
 	}
 	if v.Content != nil {
 		for _, sum := range v.Content.Damaged {
-			t.row("PROBLEM", "content "+sum+" is damaged")
+			t.Row("PROBLEM", "content "+sum+" is damaged")
 		}
 		for _, name := range v.Content.Missing {
-			t.row("PROBLEM", "artifact "+name+" is not stored")
+			t.Row("PROBLEM", "artifact "+name+" is not stored")
 		}
 	}
 	for _, damage := range v.Others {
-		t.row("PROBLEM", damage)
+		t.Row("PROBLEM", damage)
 	}
 	if v.problems() == 0 {
-		t.row("Verified", "no problem found")
+		t.Row("Verified", "no problem found")
 	}
-	return t.write(a.stdout)
+	return t.Write(a.Stdout)
 }

@@ -40,16 +40,16 @@ func buildVersion() versionInfo {
 	return v
 }
 
-func versionCommand(a *app) *cobra.Command {
+func versionCommand(a *App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version of this binary",
-		Args:  argument(0, 0, ""),
+		Args:  Argument(0, 0, ""),
 	}
-	return a.command(c, func(context.Context, []string) error {
+	return a.Command(c, func(context.Context, []string) error {
 		v := buildVersion()
-		return a.one(v, func() error {
-			return a.printf("entropy %s (%s, %s, %s)\n", v.Version, v.Revision, v.Go, v.Platform)
+		return a.One(v, func() error {
+			return a.Printf("entropy %s (%s, %s, %s)\n", v.Version, v.Revision, v.Go, v.Platform)
 		})
 	})
 }

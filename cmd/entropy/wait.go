@@ -23,25 +23,25 @@ const waitLong = `Wait until the jobs have ended, and print one line for each as
 7: at least one failed or was canceled; 8: the timeout was reached first. Ctrl-C
 (exit 130) leaves the jobs alone. A restart of the control plane is sat out.`
 
-func waitCommand(a *app) *cobra.Command {
+func waitCommand(a *App) *cobra.Command {
 	var o waitOptions
 	c := &cobra.Command{
 		Use:     "wait JOB… | -",
 		Short:   "Wait until jobs have ended",
 		Long:    waitLong,
 		Example: "  entropy submit -- make test | entropy wait --timeout 10m -",
-		Args:    argument(1, -1, "a job ID"),
+		Args:    Argument(1, -1, "a job ID"),
 	}
-	durationVar(c.Flags(), &o.timeout, "timeout", 0, "`LIMIT` after which to exit with 8 (default: none)")
-	return a.command(c, func(ctx context.Context, args []string) error {
-		if err := notNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
+	DurationVar(c.Flags(), &o.timeout, "timeout", 0, "`LIMIT` after which to exit with 8 (default: none)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
 		}
 		ids, err := readIDs(a, args)
 		if err != nil || len(ids) == 0 {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func waitCommand(a *app) *cobra.Command {
 
 // readIDs returns the distinct job IDs of the arguments, in order; "-" stands for
 // the lines of standard input.
-func readIDs(a *app, args []string) ([]entropy.JobID, error) {
+func readIDs(a *App, args []string) ([]entropy.JobID, error) {
 	var ids []entropy.JobID
 	seen := make(map[entropy.JobID]bool)
 	add := func(s string) error {
@@ -60,7 +60,7 @@ func readIDs(a *app, args []string) ([]entropy.JobID, error) {
 			return err
 		}
 		if len(ids) == maxWaited {
-			return usagef("more than %d jobs are named", maxWaited)
+			return Usagef("more than %d jobs are named", maxWaited)
 		}
 		seen[id] = true
 		ids = append(ids, id)
@@ -73,7 +73,7 @@ func readIDs(a *app, args []string) ([]entropy.JobID, error) {
 			}
 			continue
 		}
-		lines := bufio.NewScanner(a.stdin)
+		lines := bufio.NewScanner(a.Stdin)
 		for lines.Scan() {
 			if s := strings.TrimSpace(lines.Text()); s != "" {
 				if err := add(s); err != nil {
@@ -82,7 +82,7 @@ func readIDs(a *app, args []string) ([]entropy.JobID, error) {
 			}
 		}
 		if err := lines.Err(); err != nil && !errors.Is(err, io.EOF) {
-			return nil, usagef("standard input cannot be read: %v", err)
+			return nil, Usagef("standard input cannot be read: %v", err)
 		}
 	}
 	return ids, nil
@@ -105,15 +105,15 @@ const (
 )
 
 // waitFor waits until every job has ended. Its error carries the exit code.
-func waitFor(ctx context.Context, a *app, service entropy.Service, ids []entropy.JobID, o waitOptions) error {
-	w := &waiter{a: a, service: service, quiet: o.quiet, patience: a.newPatience(sendPatience)}
+func waitFor(ctx context.Context, a *App, service entropy.Service, ids []entropy.JobID, o waitOptions) error {
+	w := &waiter{a: a, service: service, quiet: o.quiet, patience: a.NewPatience(SendPatience)}
 	if o.timeout > 0 {
-		w.deadline = a.now().Add(o.timeout)
+		w.deadline = a.Now().Add(o.timeout)
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.timeout+answerSlack)
 		defer cancel()
 	}
-	if err := w.patience.do(ctx, func() error { return wholeIDs(ctx, service, ids) }); err != nil {
+	if err := w.patience.Do(ctx, func() error { return wholeIDs(ctx, service, ids) }); err != nil {
 		return err
 	}
 	bar := newTally(a, len(ids))
@@ -124,24 +124,24 @@ func waitFor(ctx context.Context, a *app, service entropy.Service, ids []entropy
 		bar.note(len(ids) - len(open))
 		open, err = w.round(ctx, open)
 		if len(open) > 0 && (w.left(waitRound) <= 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) {
-			return outcome{code: exitTimedOut, message: fmt.Sprintf("%d of %d jobs had not ended after %s", len(open), len(ids), o.timeout)}
+			return Outcome{Code: ExitTimedOut, Message: fmt.Sprintf("%d of %d jobs had not ended after %s", len(open), len(ids), o.timeout)}
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if len(w.bad) > 0 {
-		return outcome{code: exitJobFailed, message: w.verdict(len(ids))}
+		return Outcome{Code: ExitJobFailed, Message: w.verdict(len(ids))}
 	}
 	return nil
 }
 
 type waiter struct {
-	a        *app
+	a        *App
 	service  entropy.Service
 	quiet    bool
 	deadline time.Time // zero: none
-	patience *patience
+	patience *Patience
 	bad      []*entropy.Job // ended otherwise than in success
 	bar      *tally
 }
@@ -151,7 +151,7 @@ func (w *waiter) left(d time.Duration) time.Duration {
 	if w.deadline.IsZero() {
 		return d
 	}
-	return min(d, w.deadline.Sub(w.a.now()))
+	return min(d, w.deadline.Sub(w.a.Now()))
 }
 
 // round asks once about a batch of the open jobs and returns those still open,
@@ -164,10 +164,10 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 	}
 	jobs, err := w.service.Wait(ctx, batch, max(0, w.left(limit)))
 	if err != nil {
-		return open, w.patience.failed(ctx, err)
+		return open, w.patience.Failed(ctx, err)
 	}
-	w.patience.ok()
-	w.patience.limit = watchPatience // it was there once: a restart is worth waiting for
+	w.patience.OK()
+	w.patience.Limit = WatchPatience // it was there once: a restart is worth waiting for
 	ended := make(map[entropy.JobID]bool, len(jobs))
 	for _, j := range jobs {
 		ended[j.ID] = true
@@ -191,15 +191,15 @@ func (w *waiter) end(j *entropy.Job) error {
 	}
 	if w.quiet {
 		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded {
-			w.a.notef("it left %d files: entropy artifacts get %s -O %s", n, j.ID, j.ID)
+			w.a.Notef("it left %d files: entropy artifacts get %s -O %s", n, j.ID, j.ID)
 		}
 		return nil
 	}
 	w.bar.clear()
-	if w.a.global.output != outputText {
-		return w.a.writeLine(j)
+	if w.a.Global.Output != OutputText {
+		return w.a.WriteLine(j)
 	}
-	return w.a.printf("%s  %s\n", j.ID, endOf(j))
+	return w.a.Printf("%s  %s\n", j.ID, endOf(j))
 }
 
 // endOf says in words how a job ended: "failed: exit code 3".
@@ -209,13 +209,13 @@ func endOf(j *entropy.Job) string {
 	case j.State == entropy.Succeeded || j.State == entropy.Canceled:
 		return s
 	case j.Reason == entropy.ReasonExit && j.Signal != "":
-		return s + ": " + withCause(j, printable(j.Signal), "killed by "+j.Signal)
+		return s + ": " + withCause(j, Printable(j.Signal), "killed by "+j.Signal)
 	case j.Reason == entropy.ReasonExit && j.ExitCode != nil:
 		return s + ": " + withCause(j, fmt.Sprintf("exit code %d", *j.ExitCode), fmt.Sprintf("exited with code %d", *j.ExitCode))
 	case j.Array != nil:
-		return s + ": " + printable(j.Message)
+		return s + ": " + Printable(j.Message)
 	case j.Message != "":
-		return fmt.Sprintf("%s: %s: %s", s, j.Reason, printable(j.Message))
+		return fmt.Sprintf("%s: %s: %s", s, j.Reason, Printable(j.Message))
 	}
 	return fmt.Sprintf("%s: %s", s, j.Reason)
 }
@@ -230,7 +230,7 @@ func withCause(j *entropy.Job, end, usual string) string {
 }
 
 func causeOf(j *entropy.Job, usual string) string {
-	return printable(strings.TrimLeft(strings.TrimPrefix(j.Message, usual), "; "))
+	return Printable(strings.TrimLeft(strings.TrimPrefix(j.Message, usual), "; "))
 }
 
 // verdict is the last line of a wait that did not end well.

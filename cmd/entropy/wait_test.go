@@ -17,12 +17,12 @@ import (
 func TestWaitExitCodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.app.now = time.Now
+		b.app.Now = time.Now
 		b.service.jobs["good"] = &entropy.Job{ID: "good", State: entropy.Succeeded}
 		b.service.jobs["bad"] = &entropy.Job{ID: "bad", State: entropy.Failed, Reason: entropy.ReasonTimeout, Message: "over 5s"}
 		b.service.jobs["open"] = &entropy.Job{ID: "open", State: entropy.Running}
 
-		b.app.stdin = strings.NewReader("good\n\ngood\n")
+		b.app.Stdin = strings.NewReader("good\n\ngood\n")
 		if code := b.run("wait", "-"); code != 0 || b.stdout.String() != "good  succeeded\n" {
 			t.Errorf("all well: exit %d, stdout %q", code, b.stdout.String())
 		}
@@ -47,11 +47,11 @@ func TestWaitExitCodes(t *testing.T) {
 func TestWaitCtrlCLeavesTheJobsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.app.now = time.Now
+		b.app.Now = time.Now
 		b.service.jobs["open"] = &entropy.Job{ID: "open", State: entropy.Running}
 		ctx, cancel := context.WithCancelCause(context.Background())
-		b.service.onWait = func([]entropy.JobID) { cancel(signaled{signal: syscall.SIGINT}) }
-		if code := b.app.run(ctx, root(b.app), []string{"wait", "open"}); code != 130 {
+		b.service.onWait = func([]entropy.JobID) { cancel(Signaled{Signal: syscall.SIGINT}) }
+		if code := b.app.Run(ctx, root(b.app), []string{"wait", "open"}); code != 130 {
 			t.Errorf("exit %d, want 130 (%s)", code, b.stderr.String())
 		}
 		if got := strings.Join(b.service.calls, " "); got != "wait" {
@@ -65,7 +65,7 @@ func TestWaitCtrlCLeavesTheJobsAlone(t *testing.T) {
 func TestWaitSitsOutARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.app.now = time.Now
+		b.app.Now = time.Now
 		b.service.jobs["j"] = &entropy.Job{ID: "j", State: entropy.Running}
 		rounds := 0
 		b.service.onWait = func([]entropy.JobID) {
@@ -95,7 +95,7 @@ func TestWaitSitsOutARestart(t *testing.T) {
 func TestWaitForManyJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		b.app.now = time.Now
+		b.app.Now = time.Now
 		var in strings.Builder
 		const n = 2*entropy.MaxBatch + 7
 		for i := range n {
@@ -112,7 +112,7 @@ func TestWaitForManyJobs(t *testing.T) {
 				b.service.jobs["j3"].State = entropy.Succeeded
 			}
 		}
-		b.app.stdin = strings.NewReader(in.String())
+		b.app.Stdin = strings.NewReader(in.String())
 		if code := b.run("wait", "-"); code != 0 || strings.Count(b.stdout.String(), "\n") != n {
 			t.Errorf("exit %d with %d lines, want %d", code, strings.Count(b.stdout.String(), "\n"), n)
 		}

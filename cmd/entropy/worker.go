@@ -55,7 +55,7 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto, "by whose account jobs run: `WHO` is job, submitter, worker or the name of one, and groups may follow, as in job:video (default: job, if the worker is root and has not run jobs as root here)")
 	f.limits.register(s)
 	s.Lookup("slots").DefValue = "0"
-	hideDefault(s, "run-as")
+	HideDefault(s, "run-as")
 }
 
 // config checks the flags and returns what the facade wants of them.
@@ -65,7 +65,7 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 	if name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return none, usagef("this host has no name: %v", err).WithHint("choose one with --name")
+			return none, Usagef("this host has no name: %v", err).WithHint("choose one with --name")
 		}
 		name = host
 	}
@@ -73,16 +73,16 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 		return none, entropy.AsError(err).WithHint("choose one with --name, as in --name lab-3")
 	}
 	if f.slots < 1 || f.slots > maxSlots {
-		return none, usagef("--slots is %d", f.slots).WithHint("it is from 1 to %d; leave it out for one per CPU", maxSlots)
+		return none, Usagef("--slots is %d", f.slots).WithHint("it is from 1 to %d; leave it out for one per CPU", maxSlots)
 	}
-	labels, err := keyValues("label", f.labels)
+	labels, err := KeyValues("label", f.labels)
 	if err != nil {
 		return none, err
 	}
 	if err := checkLabels(labels); err != nil {
 		return none, err
 	}
-	resources, err := amounts("resource", f.resources)
+	resources, err := Amounts("resource", f.resources)
 	if err != nil {
 		return none, err
 	}
@@ -97,11 +97,11 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 // checkLabels refuses labels that no job could ever require.
 func checkLabels(labels map[string]string) error {
 	if len(labels) > entropy.MaxLabels {
-		return usagef("there are %d labels, at most %d are allowed", len(labels), entropy.MaxLabels)
+		return Usagef("there are %d labels, at most %d are allowed", len(labels), entropy.MaxLabels)
 	}
 	for k, v := range labels {
 		if len(k) > 128 || len(v) > 256 || !utf8.ValidString(k) || !utf8.ValidString(v) || strings.IndexByte(k+v, 0) >= 0 {
-			return usagef("--label %q is not a label", k+"="+v).WithHint("a key has up to 128 bytes, a value up to 256, both UTF-8")
+			return Usagef("--label %q is not a label", k+"="+v).WithHint("a key has up to 128 bytes, a value up to 256, both UTF-8")
 		}
 	}
 	return nil
@@ -119,7 +119,7 @@ Without an address it looks for the control plane on the networks of this machin
 and it looks again when the control plane is no longer where it was. Stopping it leaves its running jobs to its
 supervisor process: a worker started again on the same directory finds them.`
 
-func workerCommand(a *app) *cobra.Command {
+func workerCommand(a *App) *cobra.Command {
 	var f workerFlags
 	var data, logLevel, join string
 	var gossip fabric.GossipConfig
@@ -136,26 +136,26 @@ func workerCommand(a *app) *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	f.register(c.Flags())
-	dataVar(c.Flags(), &data, filepath.Join(a.dataDir(), "worker"),
+	DataVar(c.Flags(), &data, filepath.Join(a.DataDir(), "worker"),
 		"data `DIR`; its owner is this worker alone (default: worker below the control plane's default)")
-	hideDefault(c.Flags(), "data")
+	HideDefault(c.Flags(), "data")
 	c.Flags().StringVar(&logLevel, "log-level", "info", "debug, info, warn or error")
 	c.Flags().StringVar(&join, "join", "", "`HOST` or HOST:PORT of the control plane; a name is looked up anew at every try")
 	registerGossip(c.Flags(), &gossip)
 	c.Flags().BoolVar(&noDiscovery, "no-discovery", false, "do not look for the control plane on the networks of this machine")
 	c.Flags().BoolVar(&trustLAN, "trust-lan", false, "without a token, ask to be let in by a code that you carry to the control plane")
-	c.AddCommand(append(workerManagement(a), workerDoctorCommand(a), resetIdentityCommand(a))...)
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	c.AddCommand(append(WorkerCommands(a), workerDoctorCommand(a), resetIdentityCommand(a))...)
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		logger, err := logger(a, logLevel)
 		if err != nil {
 			return err
 		}
-		conf, err := f.config(a.version, logger)
+		conf, err := f.config(a.Version, logger)
 		if err != nil {
 			return err
 		}
 		if data == "" {
-			return usagef("--data is empty").WithHint("name a directory, as in --data /var/lib/entropy-worker")
+			return Usagef("--data is empty").WithHint("name a directory, as in --data /var/lib/entropy-worker")
 		}
 		conf.DataDir, conf.Gossip, conf.NoDiscovery = data, gossip, noDiscovery
 		if conf.Server, err = workerServer(a, join, data, noDiscovery, trustLAN); err != nil {
@@ -164,7 +164,7 @@ func workerCommand(a *app) *cobra.Command {
 		if conf.TokenFile, err = joinTokenFile(a, conf.Server); err != nil {
 			return err
 		}
-		if conf.RootCAs, err = connect.ReadRoots(cmp.Or(a.global.caFile, a.env("ENTROPY_CA_FILE"))); err != nil {
+		if conf.RootCAs, err = connect.ReadRoots(cmp.Or(a.Global.CAFile, a.Env("ENTROPY_CA_FILE"))); err != nil {
 			return err
 		}
 		conf.TrustLAN, conf.ShowCode = trustLAN, func(c fabric.PairingCode) { showCode(a, c) }
@@ -175,14 +175,14 @@ func workerCommand(a *app) *cobra.Command {
 // workerServer returns the control plane's address that a worker is told: by --join,
 // --server or the environment, or by a control plane that has its data on this
 // host. It is "" when the worker remembers it, or is to look for it.
-func workerServer(a *app, join, data string, noDiscovery, trustLAN bool) (string, error) {
-	told := cmp.Or(a.global.server, a.env("ENTROPY_SERVER"))
+func workerServer(a *App, join, data string, noDiscovery, trustLAN bool) (string, error) {
+	told := cmp.Or(a.Global.Server, a.Env("ENTROPY_SERVER"))
 	if join == "" && told != "" {
 		return told, nil
 	}
 	if join != "" {
-		if a.global.server != "" {
-			return "", usagef("--join and --server both name the control plane").WithHint("leave one out")
+		if a.Global.Server != "" {
+			return "", Usagef("--join and --server both name the control plane").WithHint("leave one out")
 		}
 		if _, _, err := net.SplitHostPort(join); err != nil {
 			join = net.JoinHostPort(strings.Trim(join, "[]"), "7600")
@@ -190,23 +190,23 @@ func workerServer(a *app, join, data string, noDiscovery, trustLAN bool) (string
 		return join, nil
 	}
 	known := false // by the worker itself, or by a control plane of this host
-	for _, file := range []string{filepath.Join(data, identity.MembershipFile), filepath.Join(a.dataDir(), fabric.URLFile)} {
+	for _, file := range []string{filepath.Join(data, identity.MembershipFile), filepath.Join(a.DataDir(), fabric.URLFile)} {
 		_, err := os.Stat(file)
 		known = known || err == nil
 	}
-	if token := cmp.Or(a.global.tokenFile, a.env("ENTROPY_TOKEN_FILE")); noDiscovery || token == "" && !known && !trustLAN {
-		return a.finder().Address()
+	if token := cmp.Or(a.Global.TokenFile, a.Env("ENTROPY_TOKEN_FILE")); noDiscovery || token == "" && !known && !trustLAN {
+		return a.Finder().Address()
 	}
-	if _, err := os.Stat(filepath.Join(a.dataDir(), fabric.URLFile)); err == nil {
-		return a.finder().Address()
+	if _, err := os.Stat(filepath.Join(a.DataDir(), fabric.URLFile)); err == nil {
+		return a.Finder().Address()
 	}
 	return "", nil
 }
 
 // showCode tells the person at the worker what to do.
-func showCode(a *app, c fabric.PairingCode) {
-	a.printf("This worker has no token. To let it into cluster %s at %s, run where you manage it:\n\n  entropy worker pair %s\n\nIf it is refused there, use a join token: somebody may stand in between.\n",
-		printable(c.ClusterID), c.Server, c.Code)
+func showCode(a *App, c fabric.PairingCode) {
+	a.Printf("This worker has no token. To let it into cluster %s at %s, run where you manage it:\n\n  entropy worker pair %s\n\nIf it is refused there, use a join token: somebody may stand in between.\n",
+		Printable(c.ClusterID), c.Server, c.Code)
 }
 
 // runWorker runs a worker until ctx ends.
@@ -229,12 +229,12 @@ func unlessStopped(ctx context.Context, err error) error {
 // joinTokenFile returns the file with the token to join with: the flag's, the
 // environment's, or that of a control plane on this host. It is "" when there
 // is none: a worker that has joined before needs none.
-func joinTokenFile(a *app, server string) (string, error) {
-	if file := cmp.Or(a.global.tokenFile, a.env("ENTROPY_TOKEN_FILE")); file != "" {
+func joinTokenFile(a *App, server string) (string, error) {
+	if file := cmp.Or(a.Global.TokenFile, a.Env("ENTROPY_TOKEN_FILE")); file != "" {
 		_, err := connect.ReadToken(file)
 		return file, err
 	}
-	file := filepath.Join(a.dataDir(), fabric.WorkerTokenFile)
+	file := filepath.Join(a.DataDir(), fabric.WorkerTokenFile)
 	if _, err := os.Stat(file); err != nil || !connect.OnLoopback(server) {
 		return "", nil
 	}
@@ -249,25 +249,25 @@ func registerGossip(s *pflag.FlagSet, g *fabric.GossipConfig) {
 }
 
 // supervisorCommand is what a worker starts to hold its jobs' processes.
-func supervisorCommand(a *app) *cobra.Command {
+func supervisorCommand(a *App) *cobra.Command {
 	c := &cobra.Command{Use: "supervisor", Short: "Hold the processes of a worker's jobs", Hidden: true, DisableFlagParsing: true}
-	return a.command(c, func(_ context.Context, args []string) error {
+	return a.Command(c, func(_ context.Context, args []string) error {
 		if code := fabric.SupervisorMain(args); code != 0 {
-			return outcome{code: code}
+			return Outcome{Code: code}
 		}
 		return nil
 	})
 }
 
 // logger returns the log of a role: text for people at a terminal, else JSON.
-func logger(a *app, level string) (*slog.Logger, error) {
+func logger(a *App, level string) (*slog.Logger, error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return nil, usagef("--log-level is %q", level).WithHint("it is debug, info, warn or error")
+		return nil, Usagef("--log-level is %q", level).WithHint("it is debug, info, warn or error")
 	}
 	options := &slog.HandlerOptions{Level: l}
-	if isTerminal(a.stderr) {
-		return slog.New(slog.NewTextHandler(a.stderr, options)), nil
+	if IsTerminal(a.Stderr) {
+		return slog.New(slog.NewTextHandler(a.Stderr, options)), nil
 	}
-	return slog.New(slog.NewJSONHandler(a.stderr, options)), nil
+	return slog.New(slog.NewJSONHandler(a.Stderr, options)), nil
 }

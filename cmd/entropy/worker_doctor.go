@@ -24,18 +24,18 @@ that you start from here: that may differ from one that systemd starts.
 
 Ask as the user of the worker, or as root. docs/LIMITS.md says more.`
 
-func workerDoctorCommand(a *app) *cobra.Command {
+func workerDoctorCommand(a *App) *cobra.Command {
 	var data string
-	c := &cobra.Command{Use: "doctor", Short: "Say what holds the jobs of this machine's worker, and what does not", Long: workerDoctorLong, Args: argument(0, 0, ""),
+	c := &cobra.Command{Use: "doctor", Short: "Say what holds the jobs of this machine's worker, and what does not", Long: workerDoctorLong, Args: Argument(0, 0, ""),
 		Example: "  entropy worker doctor\n  sudo entropy worker doctor --data /var/lib/entropy-worker"}
-	dataVar(c.Flags(), &data, filepath.Join(a.dataDir(), "worker"), "data `DIR` of the worker (default: as for entropy worker and entropy up)")
-	hideDefault(c.Flags(), "data")
-	return a.command(c, func(ctx context.Context, _ []string) error {
+	DataVar(c.Flags(), &data, filepath.Join(a.DataDir(), "worker"), "data `DIR` of the worker (default: as for entropy worker and entropy up)")
+	HideDefault(c.Flags(), "data")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		x, err := fabric.ExamineWorker(ctx, data, nil)
 		if err != nil {
 			return err
 		}
-		return list(a, examineLimits(data, &x), findingsTable)
+		return List(a, examineLimits(data, &x), findingsTable)
 	})
 }
 
@@ -102,7 +102,7 @@ func limitsFinding(r *worker.Rules) finding {
 func filesFinding(l worker.Limits, t *supervisor.Trial) finding {
 	f := finding{"files", levelOK, "a job can write files of any size", ""}
 	if l.On && l.FileSize > 0 {
-		f.Finding = "a job can write files of at most " + size(l.FileSize)
+		f.Finding = "a job can write files of at most " + Size(l.FileSize)
 		switch {
 		case !t.Found.FileSize:
 			f = finding{f.Subject, levelWarn, "a job can write files of any size: the kernel did not hold the limit", "entropy worker --help says more of --max-file-size"}

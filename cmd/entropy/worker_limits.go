@@ -34,23 +34,23 @@ func (f *limitFlags) config() (l worker.Limits, err error) {
 		l.Auto = true
 	case "off":
 	default:
-		return l, usagef("--limits is %q", f.on).WithHint("it is on or off")
+		return l, Usagef("--limits is %q", f.on).WithHint("it is on or off")
 	}
 	switch {
 	case f.processes < 0 || f.processes > 0 && f.processes < minProcesses:
-		return l, usagef("--max-processes is %d, with which no program gets far", f.processes).WithHint("it is at least %d, or 0 for any number", minProcesses)
+		return l, Usagef("--max-processes is %d, with which no program gets far", f.processes).WithHint("it is at least %d, or 0 for any number", minProcesses)
 	case f.processes == 0:
 		l.Processes = -1
 	default:
 		l.Processes = f.processes
 	}
 	if f.fileSize != "" {
-		n, err := amount("--max-file-size ", f.fileSize)
+		n, err := Amount("--max-file-size ", f.fileSize)
 		if err != nil {
 			return l, err
 		}
 		if l.FileSize = int64(n / entropy.Unit); l.FileSize < minFileSize {
-			return l, usagef("--max-file-size is %d bytes", l.FileSize).WithHint("it is at least 1M")
+			return l, Usagef("--max-file-size is %d bytes", l.FileSize).WithHint("it is at least 1M")
 		}
 	}
 	return l, nil

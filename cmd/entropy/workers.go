@@ -12,16 +12,16 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-func workersCommand(a *app) *cobra.Command {
+func workersCommand(a *App) *cobra.Command {
 	var gpus bool
 	c := &cobra.Command{
 		Use:   "workers",
 		Short: "List the workers and what they hold",
-		Args:  argument(0, 0, ""),
+		Args:  Argument(0, 0, ""),
 	}
 	c.Flags().BoolVar(&gpus, "gpus", false, "list their GPUs, each with its model, memory and health")
-	return a.command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.connect()
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -30,38 +30,39 @@ func workersCommand(a *app) *cobra.Command {
 			return err
 		}
 		if gpus {
-			return list(a, gpusOf(workers), gpuTable)
+			return List(a, gpusOf(workers), gpuTable)
 		}
-		now := a.now()
-		return list(a, workers, func(ws []entropy.WorkerInfo) *table { return workerTable(ws, now) })
+		now := a.Now()
+		return List(a, workers, func(ws []entropy.WorkerInfo) *Table { return workerTable(ws, now) })
 	})
 }
 
-func workerTable(workers []entropy.WorkerInfo, now time.Time) *table {
-	t := new(table)
+func workerTable(workers []entropy.WorkerInfo, now time.Time) *Table {
+	t := new(Table)
 	head := []string{"NAME", "STATE", "SLOTS", "RUNNING", "SPOOLED", "HEARTBEAT", "HOST", "VERSION", "LABELS"}
 	gpus := slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return w.Resources[entropy.ResourceGPU] > 0 })
 	if gpus {
 		head = slices.Insert(head, 3, "GPUS")
 	}
-	t.row(head...)
+	t.Row(head...)
 	for i := range workers {
 		w := &workers[i]
 		beat := "-"
 		if w.LastHeartbeat != nil {
-			beat = age(w.LastHeartbeat, now) + " ago"
+			beat = Age(w.LastHeartbeat, now) + " ago"
 		}
-		cells := []string{string(w.ID), workerState(&w.Worker), strconv.Itoa(w.Slots), strconv.Itoa(w.Running), strconv.Itoa(w.Spooled), beat,
-			dash(w.Hostname), dash(w.AgentVersion), shorten(printable(dash(pairs(w.Labels))), 60)}
+		cells := []string{string(w.ID), WorkerState(&w.Worker), strconv.Itoa(w.Slots), strconv.Itoa(w.Running), strconv.Itoa(w.Spooled), beat,
+			Dash(w.Hostname), Dash(w.AgentVersion), Shorten(Printable(Dash(Pairs(w.Labels))), 60)}
 		if gpus {
 			cells = slices.Insert(cells, 3, usableGPUs(&w.Worker))
 		}
-		t.row(cells...)
+		t.Row(cells...)
 	}
 	return t
 }
 
-func workerState(w *entropy.Worker) string {
+// WorkerState describes the state of a worker, as in "alive,draining".
+func WorkerState(w *entropy.Worker) string {
 	words := []string{string(w.State)}
 	if w.Draining {
 		words = append(words, "draining")
@@ -74,56 +75,56 @@ func workerState(w *entropy.Worker) string {
 	}
 	s := strings.Join(words, ",")
 	if w.Reason != "" {
-		s += " (" + shorten(printable(w.Reason), 40) + ")"
+		s += " (" + Shorten(Printable(w.Reason), 40) + ")"
 	}
 	return s
 }
 
-// workerManagement makes the commands below entropy worker that ask the control plane:
+// WorkerCommands makes the commands below entropy worker that ask the control plane:
 // they work from any machine.
-func workerManagement(a *app) []*cobra.Command {
+func WorkerCommands(a *App) []*cobra.Command {
 	return []*cobra.Command{
 		modeCommand(a, entropy.WorkerDrain, "Let a worker finish what it runs and take no more"),
 		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take work again"),
 		modeCommand(a, entropy.WorkerQuarantine, "Give a worker no more work because it is not trusted"),
-		pairCommand(a),
-		revokeWorkerCommand(a),
+		PairCommand(a),
+		RevokeWorkerCommand(a),
 	}
 }
 
 // modeCommand makes drain, resume and quarantine.
-func modeCommand(a *app, mode entropy.WorkerMode, short string) *cobra.Command {
+func modeCommand(a *App, mode entropy.WorkerMode, short string) *cobra.Command {
 	var reason, gpu string
 	c := &cobra.Command{
 		Use:   string(mode) + " NAME",
 		Short: short,
-		Args:  argument(1, 1, "a worker's name"),
+		Args:  Argument(1, 1, "a worker's name"),
 	}
 	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the worker")
 	c.Flags().StringVar(&gpu, "gpu", "", "only this GPU of the worker, by its `NUMBER` or UUID: a drained one is set aside, and jobs go on elsewhere")
-	return a.command(c, func(ctx context.Context, args []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("worker name", args[0]); err != nil {
 			return err
 		}
-		service, err := a.connect()
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason, Device: gpu}
 		var info entropy.WorkerInfo
-		p := a.newPatience(sendPatience)
-		err = p.do(ctx, func() (err error) {
+		p := a.NewPatience(SendPatience)
+		err = p.Do(ctx, func() (err error) {
 			info, err = service.SetWorker(ctx, entropy.WorkerID(args[0]), mode, op)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		return a.one(info, func() error {
+		return a.One(info, func() error {
 			if d, err := info.Device(gpu); gpu != "" && err == nil {
-				return a.printf("%s  %s: %s\n", info.ID, d, gpuState(d))
+				return a.Printf("%s  %s: %s\n", info.ID, d, gpuState(d))
 			}
-			return a.printf("%s  %s, %d running\n", info.ID, workerState(&info.Worker), info.Running)
+			return a.Printf("%s  %s, %d running\n", info.ID, WorkerState(&info.Worker), info.Running)
 		})
 	})
 }
