@@ -87,7 +87,7 @@ func TestActionsStats(t *testing.T) {
 	if out := b.stdout.String(); !strings.Contains(out, `"mtta_sec": null`) || !strings.Contains(out, `"mttr_sec": 3723.4`) || !strings.Contains(out, `"errors": []`) {
 		t.Error(out)
 	}
-	if code := b.run("actions", "stats", "--from", "yesterday"); code != ExitUsage || !strings.Contains(b.stderr.String(), "2026-01-31T16:42:00Z") {
+	if code := b.run("actions", "stats", "--from", "yesterday"); code != exitUsage || !strings.Contains(b.stderr.String(), "2026-01-31T16:42:00Z") {
 		t.Error(code, b.stderr.String())
 	}
 }

@@ -39,7 +39,7 @@ func TestAllow(t *testing.T) {
 	if got := b.ok(t, "logs", id); got != "cat\ninside\n" {
 		t.Errorf("a program in a directory, both held open: %q", got)
 	}
-	if code := b.run("submit", "--wait", "--id", "shell", "--max-attempts", "3", "--", "sh", "-c", "true"); code != ExitJobFailed || !strings.Contains(b.stderr.String(), "does not allow") {
+	if code := b.run("submit", "--wait", "--id", "shell", "--max-attempts", "3", "--", "sh", "-c", "true"); code != exitJobFailed || !strings.Contains(b.stderr.String(), "does not allow") {
 		t.Errorf("a shell: exit %d: %s", code, b.stderr.String())
 	}
 	var refused entropy.Job
@@ -48,13 +48,13 @@ func TestAllow(t *testing.T) {
 	}
 	allow("commands: [{path: /bin/sh, interpreter: true}]\n")
 	b.ok(t, "submit", "--wait", "--", "sh", "-c", "true")
-	if code := b.run("submit", "--wait", "--", "echo"); code != ExitJobFailed {
+	if code := b.run("submit", "--wait", "--", "echo"); code != exitJobFailed {
 		t.Errorf("what is no longer allowed: exit %d: %s", code, b.stderr.String())
 	}
 
 	bad := startRole(t, "worker", "--data", t.TempDir(), "--server", r.url, "--token-file", filepath.Join(data, "worker.token"), "--allow", filepath.Join(data, "none"))
 	<-bad.ended
-	if bad.code != ExitUsage || !strings.Contains(bad.stderr.String(), "next: ") {
+	if bad.code != exitUsage || !strings.Contains(bad.stderr.String(), "next: ") {
 		t.Errorf("without the file: exit %d: %s", bad.code, bad.stderr.String())
 	}
 }

@@ -38,7 +38,7 @@ func TestBusPermissions(t *testing.T) {
 	}
 	for _, bad := range []string{"admin:x", "producer", "executor:ops", "producer:a.b", "producer:a producer:a", "viewer:x:run"} {
 		b := newBench(t)
-		if code := b.run(append([]string{"bus", "permissions"}, strings.Fields(bad)...)...); code != ExitUsage {
+		if code := b.run(append([]string{"bus", "permissions"}, strings.Fields(bad)...)...); code != exitUsage {
 			t.Errorf("%s: exit %d", bad, code)
 		}
 	}

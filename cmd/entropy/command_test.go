@@ -52,12 +52,12 @@ func TestCommandsThatAreFiles(t *testing.T) {
 		b := newBench(t)
 		code := b.run(strings.Fields(line)...)
 		if says, refused := strings.CutPrefix(want, "!"); refused {
-			if code != ExitUsage || !strings.Contains(b.stderr.String(), says) || len(b.service.calls) > 0 {
+			if code != exitUsage || !strings.Contains(b.stderr.String(), says) || len(b.service.calls) > 0 {
 				t.Errorf("%s: exit %d, %v: %s", line, code, b.service.calls, b.stderr.String())
 			}
 			continue
 		}
-		if code != ExitOK {
+		if code != exitOK {
 			t.Errorf("%s: exit %d: %s", line, code, b.stderr.String())
 			continue
 		}
@@ -84,7 +84,7 @@ func TestScheduleShipsItsCommand(t *testing.T) {
 	write(t, filepath.Join(dir, "backup"), "#!/bin/sh\n#ENTROPY --cpus 2\n")
 	write(t, filepath.Join(dir, "once"), "#!/bin/sh\n#ENTROPY --not-before 1h\n")
 	b, m := scheduleBench(t)
-	if code := b.run("schedule", "create", "s", "--cron", "@daily", "--", "./backup", "all"); code != ExitOK {
+	if code := b.run("schedule", "create", "s", "--cron", "@daily", "--", "./backup", "all"); code != exitOK {
 		t.Fatal(b.stderr.String())
 	}
 	info, err := m.Schedule(context.Background(), "s", 1)
@@ -92,7 +92,7 @@ func TestScheduleShipsItsCommand(t *testing.T) {
 		t.Errorf("%+v, %v", info.Job, err)
 	}
 	for command, says := range map[string]string{"./none": "neither here nor an input", "./once": "a schedule has many"} {
-		if code := b.run("schedule", "create", "t", "--cron", "@daily", "--", command); code != ExitUsage || !strings.Contains(b.stderr.String(), says) {
+		if code := b.run("schedule", "create", "t", "--cron", "@daily", "--", command); code != exitUsage || !strings.Contains(b.stderr.String(), says) {
 			t.Errorf("%s: exit %d, %s", command, code, b.stderr.String())
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 )
 
 // completeWithin is how long a shell waits at most for live names.
@@ -18,7 +20,7 @@ type names func(ctx context.Context, s entropy.Service, word string) ([]string, 
 
 // completion has shells complete the names of jobs, workers and schedules, as they are
 // now, wherever a command's usage names one.
-func completion(a *App, root *cobra.Command) {
+func completion(a *cli.App, root *cobra.Command) {
 	words := []struct {
 		is string
 		f  names
@@ -49,10 +51,10 @@ func completion(a *App, root *cobra.Command) {
 		}
 	}
 	walk(root)
-	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(Outputs, cobra.ShellCompDirectiveNoFileComp))
+	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(cli.Outputs, cobra.ShellCompDirectiveNoFileComp))
 }
 
-func complete(a *App, f names) cobra.CompletionFunc {
+func complete(a *cli.App, f names) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 		service, err := a.Connect()
 		if err != nil {
@@ -72,7 +74,7 @@ func jobNames(ctx context.Context, s entropy.Service, word string) (all []string
 	page, err := s.Jobs(ctx, entropy.JobFilter{Search: word, Limit: 50})
 	for _, j := range page.Jobs {
 		if strings.HasPrefix(string(j.ID), word) || word == "" {
-			all = append(all, string(j.ID)+"\t"+strings.TrimSpace(Printable(j.Spec.Name)+" "+string(j.State)))
+			all = append(all, string(j.ID)+"\t"+strings.TrimSpace(cli.Printable(j.Spec.Name)+" "+string(j.State)))
 		}
 	}
 	return all, err
@@ -81,7 +83,7 @@ func jobNames(ctx context.Context, s entropy.Service, word string) (all []string
 func fleetNames(ctx context.Context, s entropy.Service, _ string) (all []string, err error) {
 	workers, err := s.Workers(ctx)
 	for i := range workers {
-		all = append(all, string(workers[i].ID)+"\t"+WorkerState(&workers[i].Worker))
+		all = append(all, string(workers[i].ID)+"\t"+fleetcmd.WorkerState(&workers[i].Worker))
 	}
 	return all, err
 }

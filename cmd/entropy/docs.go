@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 const docsHead = `# The command line
@@ -20,10 +22,10 @@ const docsHead = `# The command line
 //go:generate sh -c "go run . docs > ../../docs/CLI.md"
 
 // docsCommand writes docs/CLI.md from the commands themselves.
-func docsCommand(a *App) *cobra.Command {
-	c := &cobra.Command{Use: "docs", Short: "Write the reference of the command line", Hidden: true, Args: Argument(0, 0, "")}
+func docsCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "docs", Short: "Write the reference of the command line", Hidden: true, Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(context.Context, []string) error {
-		root := root((&App{Stdout: io.Discard, Stderr: io.Discard, Env: func(string) string { return "" }, Now: a.Now}))
+		root := rootCommand(&cli.App{Stdout: io.Discard, Stderr: io.Discard, Env: func(string) string { return "" }, Now: a.Now})
 		root.InitDefaultHelpFlag()
 		var b strings.Builder
 		b.WriteString(docsHead)

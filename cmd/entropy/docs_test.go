@@ -33,7 +33,7 @@ func TestTheReferenceIsFresh(t *testing.T) {
 // proves SPEC §12: every command and flag of the contract that this release
 // offers is there, and says what it is for.
 func TestTheCommandsOfTheContract(t *testing.T) {
-	root := root(newBench(t).app)
+	root := rootCommand(newBench(t).app)
 	for path, flags := range map[string]string{
 		"up":                "data listen slots",
 		"control":           "data listen",

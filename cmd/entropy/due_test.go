@@ -45,10 +45,10 @@ func TestDueCommand(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"due", "--at", "2026-04-12T08:00:00Z"}, ExitUsage, "--events only"},
-		{[]string{"due", "--events", file, "--zone", "Mars/Olympus"}, ExitUsage, "Europe/Berlin"},
-		{[]string{"due", "--events", file, "--at", "noon"}, ExitUsage, "2026-03-02T10:00:00Z"},
-		{[]string{"due", "job:other", "--events", file}, ExitOK, "20 runs"},
+		{[]string{"due", "--at", "2026-04-12T08:00:00Z"}, exitUsage, "--events only"},
+		{[]string{"due", "--events", file, "--zone", "Mars/Olympus"}, exitUsage, "Europe/Berlin"},
+		{[]string{"due", "--events", file, "--at", "noon"}, exitUsage, "2026-03-02T10:00:00Z"},
+		{[]string{"due", "job:other", "--events", file}, exitOK, "20 runs"},
 	} {
 		b := newBench(t)
 		if code := b.run(tt.args...); code != tt.code || !strings.Contains(b.stderr.String(), tt.want) {

@@ -17,9 +17,23 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
+
+// The exit codes, as the manual documents them.
+const (
+	exitOK          = 0
+	exitError       = 1
+	exitUsage       = 2
+	exitNotFound    = 3
+	exitNotAllowed  = 4
+	exitConflict    = 5
+	exitUnreachable = 6
+	exitJobFailed   = 7
+	exitTimedOut    = 8
+)
 
 // noon is when the tests take place.
 var noon = time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)
@@ -241,7 +255,7 @@ func (f *fakeService) Status(context.Context) (entropy.Status, error) {
 
 // bench is one program under test with its surroundings.
 type bench struct {
-	app            *App
+	app            *cli.App
 	service        *fakeService
 	stdout, stderr bytes.Buffer
 	env            map[string]string
@@ -255,7 +269,7 @@ func newBench(t *testing.T) *bench {
 		service: &fakeService{jobs: map[entropy.JobID]*entropy.Job{}, blobs: map[string][]byte{}, pieces: map[string][]entropy.LogChunk{}, files: map[string][]byte{}},
 		env:     map[string]string{"ENTROPY_TOKEN": "secret", "XDG_STATE_HOME": t.TempDir()},
 	}
-	b.app = &App{
+	b.app = &cli.App{
 		Version: programVersion(),
 		Stdin:   strings.NewReader(""), Stdout: &b.stdout, Stderr: &b.stderr,
 		Env: func(k string) string { return b.env[k] },
@@ -272,7 +286,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) run(args ...string) int {
 	b.stdout.Reset()
 	b.stderr.Reset()
-	return b.app.Run(context.Background(), root(b.app), args)
+	return b.app.Run(context.Background(), rootCommand(b.app), args)
 }
 
 // golden compares got with a file of testdata, or rewrites it.

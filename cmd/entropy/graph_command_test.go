@@ -60,12 +60,12 @@ func TestGraphCommandBadInput(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"graph", "a", "--nodes", "1"}, ExitUsage, "--nodes is from 2"},
-		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\n"), "-o", "yaml"}, ExitUsage, "yaml"},
-		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\nrubbish\n")}, ExitUsage, "line 2: it is not JSON"},
-		{[]string{"graph", "a", "--events", writeFile(t, "e", "{}\n")}, ExitUsage, "entity_id"},
-		{[]string{"graph", "a", "--events", "/nowhere"}, ExitUsage, "/nowhere"},
-		{[]string{"graph", "b", "--events", writeFile(t, "e", good+"\n")}, ExitNotFound, "kinds with cases are: a"},
+		{[]string{"graph", "a", "--nodes", "1"}, exitUsage, "--nodes is from 2"},
+		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\n"), "-o", "yaml"}, exitUsage, "yaml"},
+		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\nrubbish\n")}, exitUsage, "line 2: it is not JSON"},
+		{[]string{"graph", "a", "--events", writeFile(t, "e", "{}\n")}, exitUsage, "entity_id"},
+		{[]string{"graph", "a", "--events", "/nowhere"}, exitUsage, "/nowhere"},
+		{[]string{"graph", "b", "--events", writeFile(t, "e", good+"\n")}, exitNotFound, "kinds with cases are: a"},
 	} {
 		b := newBench(t)
 		if code := b.run(tt.args...); code != tt.code || !strings.Contains(b.stderr.String(), tt.want) || b.stdout.Len() > 0 {
@@ -96,13 +96,13 @@ func TestGraphBoltBadInput(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"--graph-bolt", "http://localhost"}, ExitUsage, "bolt://localhost:7687"},
-		{[]string{"--graph-bolt", "bolt://u:hush-hush@localhost"}, ExitUsage, "USER:PASSWORD"},
-		{[]string{"--graph-bolt", "bolt://example.com", "--graph-credentials", private("u:hush-hush\n")}, ExitUsage, "bolt+s://example.com"},
-		{[]string{"--graph-bolt", "bolt://localhost", "--graph-credentials", private("hush-hush\n")}, ExitUsage, "colon"},
-		{[]string{"--graph-bolt", "bolt://localhost", "--graph-credentials", "/nowhere"}, ExitUsage, "/nowhere"},
-		{[]string{"--graph-bolt", "bolt://localhost", "--graph-credentials", writeFile(t, "open", "u:hush-hush\n")}, ExitNotAllowed, "chmod"},
-		{[]string{"--graph-bolt", "bolt://" + l.Addr().String()}, ExitUnreachable, "is it running"},
+		{[]string{"--graph-bolt", "http://localhost"}, exitUsage, "bolt://localhost:7687"},
+		{[]string{"--graph-bolt", "bolt://u:hush-hush@localhost"}, exitUsage, "USER:PASSWORD"},
+		{[]string{"--graph-bolt", "bolt://example.com", "--graph-credentials", private("u:hush-hush\n")}, exitUsage, "bolt+s://example.com"},
+		{[]string{"--graph-bolt", "bolt://localhost", "--graph-credentials", private("hush-hush\n")}, exitUsage, "colon"},
+		{[]string{"--graph-bolt", "bolt://localhost", "--graph-credentials", "/nowhere"}, exitUsage, "/nowhere"},
+		{[]string{"--graph-bolt", "bolt://localhost", "--graph-credentials", writeFile(t, "open", "u:hush-hush\n")}, exitNotAllowed, "chmod"},
+		{[]string{"--graph-bolt", "bolt://" + l.Addr().String()}, exitUnreachable, "is it running"},
 	} {
 		b := newBench(t)
 		code := b.run(append([]string{"graph", "a", "--events", events}, tt.args...)...)
@@ -119,11 +119,11 @@ func TestGraphAndDueOfTheControlPlane(t *testing.T) {
 		code int
 		want string
 	}{
-		{"graph supplier -o dot", ExitOK, "n0 -> n1 [label=\"100 %, 0.0 bits\""},
-		{"graph supplier", ExitOK, "(start)  pick"},
-		{"graph nobody", ExitNotFound, "nobody"},
-		{"due", ExitOK, "EXPECTED  Mon 2026-03-02 09:00"},
-		{"due --zone Europe/Berlin", ExitOK, "EXPECTED  Mon 2026-03-02 10:00"},
+		{"graph supplier -o dot", exitOK, "n0 -> n1 [label=\"100 %, 0.0 bits\""},
+		{"graph supplier", exitOK, "(start)  pick"},
+		{"graph nobody", exitNotFound, "nobody"},
+		{"due", exitOK, "EXPECTED  Mon 2026-03-02 09:00"},
+		{"due --zone Europe/Berlin", exitOK, "EXPECTED  Mon 2026-03-02 10:00"},
 	} {
 		b, _ := newSurpriseBench(t)
 		if code := b.run(strings.Fields(tt.args)...); code != tt.code || !strings.Contains(b.stdout.String()+b.stderr.String(), tt.want) {

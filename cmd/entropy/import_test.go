@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/analysiscmd"
 )
 
 // inbox is a control plane that takes events from outside.
@@ -51,7 +52,7 @@ func importBench(t *testing.T, content, name string) (*bench, *inbox, string) {
 // proves E-1: CSV becomes objects in which numbers are numbers and codes are not.
 func TestImportCSV(t *testing.T) {
 	b, in, file := importBench(t, "\ufeffid,n,x,code,zip,none\n7,1,12.50,007,1e5,\n\"a,\"\"b\",-3,0.5,+1,0x10,\n", "f.csv")
-	if code := b.run("import", file); code != ExitOK {
+	if code := b.run("import", file); code != exitOK {
 		t.Fatal(code, b.stderr.String())
 	}
 	want := []string{`{"id":7,"n":1,"x":12.50,"code":"007","zip":"1e5","none":null}`, `{"id":"a,\"b","n":-3,"x":0.5,"code":"+1","zip":"0x10","none":null}`}
@@ -65,7 +66,7 @@ func TestImportCSV(t *testing.T) {
 func TestImportLines(t *testing.T) {
 	b, in, file := importBench(t, strings.Repeat("{\"a\":1}\n\n", 2500)+"rubbish \xff{\n", "f.jsonl")
 	in.fails = 1
-	if code := b.run("import", file); code != ExitError {
+	if code := b.run("import", file); code != exitError {
 		t.Errorf("exit %d with something not understood", code)
 	}
 	n := 0
@@ -87,12 +88,12 @@ func TestImportBadInput(t *testing.T) {
 		file, content, out, err string
 		code                    int
 	}{
-		"ragged":   {"f.csv", "a,b\n1\n2,3\n", "1 accepted", "f.csv, line 2: the row has 1 cells, and 2 columns have a name", ExitError},
-		"no quote": {"f.csv", "a,b\n\"x,1\n2,3\n", "2 accepted", "", ExitOK},
-		"unknown":  {"f.txt", "a", "", "--format", ExitUsage},
-		"nothing":  {"f.jsonl", strings.Repeat("[1]\n", 500), "", "nothing of its first 100 records is understood: it is not a JSON object", ExitUsage},
-		"column":   {"f.csv", "DATE,b\n2026-01-31,2", "", "did you mean DATE?", ExitUsage},
-		"format":   {"f.csv", "a,b\n1,2", "", "--times knows no", ExitUsage},
+		"ragged":   {"f.csv", "a,b\n1\n2,3\n", "1 accepted", "f.csv, line 2: the row has 1 cells, and 2 columns have a name", exitError},
+		"no quote": {"f.csv", "a,b\n\"x,1\n2,3\n", "2 accepted", "", exitOK},
+		"unknown":  {"f.txt", "a", "", "--format", exitUsage},
+		"nothing":  {"f.jsonl", strings.Repeat("[1]\n", 500), "", "nothing of its first 100 records is understood: it is not a JSON object", exitUsage},
+		"column":   {"f.csv", "DATE,b\n2026-01-31,2", "", "did you mean DATE?", exitUsage},
+		"format":   {"f.csv", "a,b\n1,2", "", "--times knows no", exitUsage},
 	} {
 		b, in, file := importBench(t, c.content, c.file)
 		args := []string{"import", file}
@@ -111,7 +112,7 @@ func TestImportBadInput(t *testing.T) {
 	}
 	for content, want := range map[string]string{"rulez: []": ":1: rules has no key \"rulez\"; did you mean rules?", "rules:\n  - {name: x, machh: {}}": ":2: rules.rules[0] has no key \"machh\"", "rules: [{name: x}]": "match is empty"} {
 		_, _, file := importBench(t, content, "rules.yaml")
-		if _, err := ReadImportRules(file); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := analysiscmd.ReadImportRules(file); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", content, err)
 		}
 	}
@@ -124,7 +125,7 @@ func TestImportColumns(t *testing.T) {
 	b, in, file := importBench(t, content, "orders.csv")
 	args := []string{"import", "--time", "{when} {hour}", "--case", "order", "--step", "state", "--times", "first=day,zone=Europe/Berlin", file}
 	for range 2 {
-		if code := b.run(args...); code != ExitOK {
+		if code := b.run(args...); code != exitOK {
 			t.Fatal(code, b.stderr.String())
 		}
 	}
@@ -145,7 +146,7 @@ func TestImportColumns(t *testing.T) {
 // proves I-5: a look at a file says what it seems to be, and how to take it.
 func TestImportLook(t *testing.T) {
 	b, in, file := importBench(t, "Report of January\n\nhost;order_id;status;date\nlab-1;7;packed;31.01.2026 14:05\nlab-2;7;sent;31.01.2026 15:05\nlab-1;8;packed;31.01.2026 16:05\n", "orders.csv")
-	if code := b.run("import", "--look", file); code != ExitOK || len(in.calls) != 0 {
+	if code := b.run("import", "--look", file); code != exitOK || len(in.calls) != 0 {
 		t.Fatal(code, b.stderr.String())
 	}
 	out := b.stdout.String()
@@ -158,7 +159,7 @@ func TestImportLook(t *testing.T) {
 	if err := os.WriteFile(rules, []byte(out[strings.LastIndex(out, "\n\n")+2:]), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code := b.run("import", "--normalize", rules, file); code != ExitOK || len(in.calls) != 1 || len(in.calls[0]) != 3 {
+	if code := b.run("import", "--normalize", rules, file); code != exitOK || len(in.calls) != 1 || len(in.calls[0]) != 3 {
 		t.Errorf("the rule as it is printed: exit %d, %s", code, b.stderr.String())
 	}
 	b, _, file = importBench(t, `{"__REALTIME_TIMESTAMP":"1767189906000000","_HOSTNAME":"lab-1","MESSAGE":"hi","SYSLOG_IDENTIFIER":"cron"}`, "j.json")

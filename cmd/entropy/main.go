@@ -1,8 +1,9 @@
 // Command entropy is the whole fabric in one binary: the control plane, the
 // worker node, and the client that people and scripts use.
 //
-// This package holds flags, the environment, wiring and words. What the fabric
-// does is in the packages below the module's root.
+// This package assembles the commands, which are in the packages below internal, and
+// generates their reference and shell completion. What the fabric does is in the
+// packages below the module's root.
 package main
 
 import (
@@ -15,13 +16,14 @@ import (
 	_ "time/tzdata" // schedules have zones, and the host may have no table of them: 0.4 MiB
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // version is set at link time: -ldflags "-X main.version=v1.2.3".
 var version = ""
 
 func main() {
-	a := &App{
+	a := &cli.App{
 		Version: programVersion(),
 		Stdin:   os.Stdin,
 		Stdout:  os.Stdout,
@@ -34,7 +36,7 @@ func main() {
 	}
 	ctx, stop, take := untilSignal(context.Background())
 	a.TakeSignals = take
-	code := a.Run(ctx, root(a), asSlurm(os.Args[0], os.Args[1:]))
+	code := a.Run(ctx, rootCommand(a), asSlurm(os.Args[0], os.Args[1:]))
 	stop()
 	os.Exit(code)
 }
@@ -51,13 +53,13 @@ func untilSignal(parent context.Context) (ctx context.Context, stop func(), take
 	go func() {
 		select {
 		case s := <-signals:
-			cancel(Signaled{Signal: s.(syscall.Signal)})
+			cancel(cli.Signaled{Signal: s.(syscall.Signal)})
 		case <-done:
 			return
 		}
 		select {
 		case s := <-signals:
-			os.Exit(Signaled{Signal: s.(syscall.Signal)}.ExitCode())
+			os.Exit(cli.Signaled{Signal: s.(syscall.Signal)}.ExitCode())
 		case <-done:
 		}
 	}()
@@ -71,7 +73,7 @@ func untilSignal(parent context.Context) (ctx context.Context, stop func(), take
 	}
 	return ctx, stop, func() <-chan os.Signal {
 		own := make(chan os.Signal, 8)
-		for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, SignalResized} {
+		for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, cli.SignalResized} {
 			if !signal.Ignored(s) { // as nohup wants it
 				signal.Notify(own, s)
 			}
@@ -81,11 +83,3 @@ func untilSignal(parent context.Context) (ctx context.Context, stop func(), take
 		return own
 	}
 }
-
-// Signaled is the cause of a context that a signal ended.
-type Signaled struct{ Signal syscall.Signal }
-
-func (s Signaled) Error() string { return "stopped by " + s.Signal.String() }
-
-// ExitCode follows the shell's convention: 128 plus the signal's number.
-func (s Signaled) ExitCode() int { return 128 + int(s.Signal) }

@@ -10,12 +10,14 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // manCommand writes the manual's pages. The library's own generator reads help texts as
 // Markdown, which ours are not.
-func manCommand(a *App) *cobra.Command {
-	c := &cobra.Command{Use: "man DIR", Short: "Write manual pages, one for each command", Args: Argument(1, 1, "a directory"),
+func manCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "man DIR", Short: "Write manual pages, one for each command", Args: cli.Argument(1, 1, "a directory"),
 		Example: "  entropy man /usr/local/share/man/man1", Long: "Write manual pages into a directory, one for each command: man entropy-submit."}
 	return a.Command(c, func(_ context.Context, args []string) error {
 		if err := os.MkdirAll(args[0], 0o755); err != nil {

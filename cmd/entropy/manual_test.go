@@ -139,7 +139,7 @@ func spelled(t *testing.T, text string, prose bool) error {
 		words[i], _, _ = strings.Cut(w, "|") // create|ls|revoke
 	}
 	a := newBench(t).app
-	c, rest, err := root(a).Find(words[1:])
+	c, rest, err := rootCommand(a).Find(words[1:])
 	if err != nil {
 		return err
 	}

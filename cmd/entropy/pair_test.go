@@ -54,7 +54,7 @@ func TestPairByHand(t *testing.T) {
 	if got := b.ok(t, "worker", "pair"); !strings.Contains(got, "visitor") || strings.Contains(got, code) {
 		t.Errorf("those that wait, when the worker shows %q:\n%s", code, got)
 	}
-	if exit := b.run("worker", "pair", "00000-000000"); exit == ExitOK || !strings.Contains(b.stderr.String(), "next: ") {
+	if exit := b.run("worker", "pair", "00000-000000"); exit == exitOK || !strings.Contains(b.stderr.String(), "next: ") {
 		t.Errorf("a code that nobody shows: exit %d: %s", exit, b.stderr.String())
 	}
 	if got := b.ok(t, "worker", "pair", code); !strings.HasPrefix(got, "visitor on host ") {

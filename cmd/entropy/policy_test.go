@@ -28,7 +28,7 @@ func TestPolicyCommands(t *testing.T) {
 	} {
 		code := b.run(strings.Fields(c.args)...)
 		out, errs := b.stdout.String(), b.stderr.String()
-		if code != ExitOK || !strings.Contains(out, c.want) {
+		if code != exitOK || !strings.Contains(out, c.want) {
 			t.Errorf("%s: exit %d, %q %q; want %q", c.args, code, out, errs, c.want)
 		}
 	}
@@ -45,7 +45,7 @@ func TestPolicyCommandsRefuse(t *testing.T) {
 		"queue pause", "queue set gpu", "queue pause no/slash", "tenant set", "explain", "policy show gpu",
 	} {
 		b := newBench(t)
-		if code := b.run(strings.Fields(args)...); code != ExitUsage || b.stdout.String() != "" || b.stderr.String() == "" {
+		if code := b.run(strings.Fields(args)...); code != exitUsage || b.stdout.String() != "" || b.stderr.String() == "" {
 			t.Errorf("%s: exit %d, %q %q", args, code, b.stdout.String(), b.stderr.String())
 		}
 	}
@@ -55,7 +55,7 @@ func TestPolicyCommandsRefuse(t *testing.T) {
 func TestPolicyChangeIsMadeAnew(t *testing.T) {
 	b := newBench(t)
 	b.service.errs = []error{nil, entropy.Errorf(entropy.CodeConflict, "it was changed meanwhile")}
-	if code := b.run("queue", "pause", "gpu"); code != ExitOK || !b.service.policy.Queues["gpu"].Paused {
+	if code := b.run("queue", "pause", "gpu"); code != exitOK || !b.service.policy.Queues["gpu"].Paused {
 		t.Errorf("exit %d, %s, %+v", code, b.stderr.String(), b.service.policy)
 	}
 }
@@ -69,7 +69,7 @@ func TestExplainCommand(t *testing.T) {
 	code := b.run("explain", "j1")
 	out := b.stdout.String()
 	want := "j1  pending; nothing that the fabric has could ever run it\n  no worker has gpu=h100\n    try: entropy worker --label gpu=h100\n"
-	if code != ExitOK || !strings.HasPrefix(out, want) || strings.Contains(out, "\x1b") {
+	if code != exitOK || !strings.HasPrefix(out, want) || strings.Contains(out, "\x1b") {
 		t.Errorf("exit %d, %q", code, out)
 	}
 	b.run("explain", "j1", "-o", "jsonl")

@@ -68,7 +68,7 @@ func TestRulesAreShown(t *testing.T) {
 	var out strings.Builder
 	for _, args := range [][]string{{"rules"}, {"suggestions", "--state", "open", "--rule", "a", "--entity", "feed:a", "--limit", "7"}, {"suggestions", "accept", "sug-1", "sug-2"},
 		{"suggestions", "dismiss", "sug-3"}, {"rules", "reset", "a"}} {
-		if code := b.run(args...); code != ExitOK {
+		if code := b.run(args...); code != exitOK {
 			t.Fatalf("%v: %d %s", args, code, b.stderr.String())
 		}
 		fmt.Fprintf(&out, "$ entropy %s\n%s%s\n", strings.Join(args, " "), b.stderr.String(), b.stdout.String())
@@ -80,17 +80,17 @@ func TestRulesAreShown(t *testing.T) {
 	if r.filter != (entropy.SuggestionFilter{State: "open", Rule: "a", Entity: "feed:a", Limit: 7}) {
 		t.Errorf("%+v", r.filter)
 	}
-	if code := b.run("suggestions", "-o", "json"); code != ExitOK || !json.Valid(b.stdout.Bytes()) {
+	if code := b.run("suggestions", "-o", "json"); code != exitOK || !json.Valid(b.stdout.Bytes()) {
 		t.Error(code, b.stdout.String())
 	}
 	r.err = entropy.Errorf(entropy.CodeConflict, "it has expired")
 	for _, args := range [][]string{{"suggestions", "accept", "sug-1"}, {"rules", "reset", "a"}, {"rules"}, {"suggestions"}} {
-		if code := b.run(args...); code != ExitConflict {
+		if code := b.run(args...); code != exitConflict {
 			t.Errorf("%v: %d", args, code)
 		}
 	}
 	for _, args := range [][]string{{"suggestions", "accept"}, {"suggestions", "accept", "../x"}, {"rules", "reset"}, {"rules", "nope"}, {"suggestions", "nope"}} {
-		if code := b.run(args...); code != ExitUsage {
+		if code := b.run(args...); code != exitUsage {
 			t.Errorf("%v: %d", args, code)
 		}
 	}
@@ -101,7 +101,7 @@ func TestRulesAreShown(t *testing.T) {
 func TestRulesCheck(t *testing.T) {
 	b := newBench(t)
 	standard := writeFile(t, "standard.yaml", string(rule.Standard()))
-	if code := b.run("rules", "check", standard); code != ExitOK {
+	if code := b.run("rules", "check", standard); code != exitOK {
 		t.Fatal(code, b.stderr.String())
 	}
 	golden(t, "rules_check.txt", b.stdout.String())
@@ -115,7 +115,7 @@ func TestRulesCheck(t *testing.T) {
 		}
 		ledger.WriteString(e + "\n\n")
 	}
-	if code := b.run("rules", "check", act, "--against", writeFile(t, "ledger.jsonl", ledger.String()), "-o", "json"); code != ExitOK {
+	if code := b.run("rules", "check", act, "--against", writeFile(t, "ledger.jsonl", ledger.String()), "-o", "json"); code != exitOK {
 		t.Fatal(code, b.stderr.String())
 	}
 	var out rule.Rehearsal
@@ -133,7 +133,7 @@ func TestRulesCheck(t *testing.T) {
 		fmt.Fprintf(&events, "{\"id\":\"e%d\",\"ts\":%q,\"event_type\":\"send\",\"entity_id\":\"feed:a\",\"attrs\":{\"duration_ms\":%d}}\n", i, at.Add(time.Duration(i)*10*time.Minute).Format(time.RFC3339), ms)
 	}
 	slow := writeFile(t, "slow.yaml", "rules: [{name: r, when: 'channel == \"location\" && direction == \"slower\"', do: {command: c}}]")
-	if code := b.run("rules", "check", slow, "--against", writeFile(t, "events.jsonl", events.String())); code != ExitOK || !strings.Contains(b.stdout.String(), "feed:a send location") {
+	if code := b.run("rules", "check", slow, "--against", writeFile(t, "events.jsonl", events.String())); code != exitOK || !strings.Contains(b.stdout.String(), "feed:a send location") {
 		t.Errorf("%d %s%s", code, b.stdout.String(), b.stderr.String())
 	}
 }
@@ -151,13 +151,13 @@ func TestRulesCheckBadFiles(t *testing.T) {
 		"not both":                         {"-", "--against", "-"},
 	} {
 		b := newBench(t)
-		if code := b.run(append([]string{"rules", "check"}, args...)...); code == ExitOK || !strings.Contains(b.stderr.String(), want) {
+		if code := b.run(append([]string{"rules", "check"}, args...)...); code == exitOK || !strings.Contains(b.stderr.String(), want) {
 			t.Errorf("%v: %d, %q has no %q", args, code, b.stderr.String(), want)
 		}
 	}
 	b := newBench(t)
 	b.app.Stdin = strings.NewReader("rules: [{name: a, when: 'true', mode: observe}]")
-	if code := b.run("rules", "check", "-"); code != ExitOK {
+	if code := b.run("rules", "check", "-"); code != exitOK {
 		t.Error(code, b.stderr.String())
 	}
 }

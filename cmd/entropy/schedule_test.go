@@ -42,7 +42,7 @@ func TestScheduleCommands(t *testing.T) {
 		{[]string{"delete", "poll"}, "poll  deleted"},
 	} {
 		code := b.run(append([]string{"schedule"}, c.args...)...)
-		if out := b.stdout.String(); code != ExitOK || !strings.Contains(out, c.want) {
+		if out := b.stdout.String(); code != exitOK || !strings.Contains(out, c.want) {
 			t.Errorf("%v: exit %d, %q %q; want %q", c.args, code, out, b.stderr.String(), c.want)
 		}
 	}
@@ -64,7 +64,7 @@ func TestScheduleShipsInputs(t *testing.T) {
 	if err := os.WriteFile(file, []byte("data"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code := b.run("schedule", "create", "s", "--cron", "@daily", "--input", file, "--", "cat"); code != ExitOK {
+	if code := b.run("schedule", "create", "s", "--cron", "@daily", "--input", file, "--", "cat"); code != exitOK {
 		t.Fatal(b.stderr.String())
 	}
 	all, err := m.Schedules(context.Background())
@@ -88,7 +88,7 @@ func TestScheduleCommandsRefuse(t *testing.T) {
 	} {
 		b, _ := scheduleBench(t)
 		code := b.run(append([]string{"schedule"}, strings.Fields(args)...)...)
-		if err := b.stderr.String(); code != ExitUsage || b.stdout.String() != "" || !strings.Contains(err, why) || b.dialed.Server != "" && strings.HasPrefix(args, "create") {
+		if err := b.stderr.String(); code != exitUsage || b.stdout.String() != "" || !strings.Contains(err, why) || b.dialed.Server != "" && strings.HasPrefix(args, "create") {
 			t.Errorf("%s: exit %d, %q %q; want %q", args, code, b.stdout.String(), err, why)
 		}
 	}
@@ -97,7 +97,7 @@ func TestScheduleCommandsRefuse(t *testing.T) {
 	if err := b.stderr.String(); !strings.Contains(err, "never fires") {
 		t.Errorf("%q", err)
 	}
-	if code := b.run("schedule", "show", "s"); code != ExitNotFound {
+	if code := b.run("schedule", "show", "s"); code != exitNotFound {
 		t.Errorf("exit %d", code)
 	}
 }

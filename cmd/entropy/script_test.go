@@ -47,7 +47,7 @@ func TestScriptsFromElsewhere(t *testing.T) {
 		if err := os.WriteFile(file, []byte(c.text), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if code := b.run("submit", file); code != ExitOK {
+		if code := b.run("submit", file); code != exitOK {
 			t.Errorf("%s: exit %d, %s", name, code, b.stderr.String())
 			continue
 		}

@@ -56,12 +56,12 @@ func TestSecretCommands(t *testing.T) {
 		"no such file or dir": {"secret", "set", "x", "--from", file + "no"},
 	} {
 		admin.app.Stdin = strings.NewReader("\n")
-		if code := admin.run(args...); code == ExitOK || !strings.Contains(admin.stderr.String(), want) {
+		if code := admin.run(args...); code == exitOK || !strings.Contains(admin.stderr.String(), want) {
 			t.Errorf("%q: exit %d, %s; want %q", args, code, admin.stderr.String(), want)
 		}
 	}
 	alice.ok(t, "secret", "rm", "one")
-	if code := alice.run("submit", "--secret", "ONE=one", "--", "true"); code != ExitNotFound || !strings.Contains(alice.stderr.String(), "entropy secret set one") {
+	if code := alice.run("submit", "--secret", "ONE=one", "--", "true"); code != exitNotFound || !strings.Contains(alice.stderr.String(), "entropy secret set one") {
 		t.Errorf("without its secret: exit %d, %s", code, alice.stderr.String())
 	}
 }

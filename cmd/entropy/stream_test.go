@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 func sampleEvents() []entropy.EventPage {
@@ -31,13 +32,13 @@ func sampleEvents() []entropy.EventPage {
 func TestEventsInEveryFormat(t *testing.T) {
 	b := newBench(t)
 	var out strings.Builder
-	for _, format := range Outputs {
+	for _, format := range cli.Outputs {
 		b.service.events = sampleEvents()
 		if code := b.run("events", "-o", format); code != 0 {
 			t.Fatalf("exit %d: %s", code, b.stderr.String())
 		}
 		out.WriteString(b.stdout.String())
-		if format == OutputJSON && !json.Valid(b.stdout.Bytes()) {
+		if format == cli.OutputJSON && !json.Valid(b.stdout.Bytes()) {
 			t.Error("-o json is not JSON")
 		}
 	}

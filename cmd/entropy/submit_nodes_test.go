@@ -41,7 +41,7 @@ func TestMemberFlags(t *testing.T) {
 		"--nodes 2 --member 0:cpus=1":     "is not a flag",
 		"--nodes 2 --member 0:--gpus=1.5": "nodes.members[0].resources",
 	} {
-		if code := b.run(strings.Fields("submit " + flags + " -- true")...); code != ExitUsage || !strings.Contains(b.stderr.String(), says) {
+		if code := b.run(strings.Fields("submit " + flags + " -- true")...); code != exitUsage || !strings.Contains(b.stderr.String(), says) {
 			t.Errorf("%s: exit %d: %s", flags, code, b.stderr.String())
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // proves SPEC §12: submit prints the job's ID and nothing else, and every flag
@@ -76,8 +77,8 @@ func TestSubmitGivesUpNamingTheID(t *testing.T) {
 			t.Errorf("exit %d, stdout %q, stderr %q", code, b.stdout.String(), b.stderr.String())
 		}
 		const maxPause = 3 * time.Second // between two tries
-		if took := time.Since(start); took < SendPatience || took > SendPatience+2*maxPause {
-			t.Errorf("gave up after %s, want about %s", took, SendPatience)
+		if took := time.Since(start); took < cli.SendPatience || took > cli.SendPatience+2*maxPause {
+			t.Errorf("gave up after %s, want about %s", took, cli.SendPatience)
 		}
 	})
 }

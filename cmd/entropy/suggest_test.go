@@ -20,7 +20,7 @@ import (
 // and what to type next, is one of the command tree, with flags that it has and values
 // that they take. They are read from the program's text, so that none is forgotten.
 func TestSuggestedCommandsWork(t *testing.T) {
-	found, root := 0, root(newBench(t).app)
+	found, root := 0, rootCommand(newBench(t).app)
 	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err

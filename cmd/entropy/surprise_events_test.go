@@ -36,7 +36,7 @@ func TestSurpriseOfFiles(t *testing.T) {
 	if err := os.WriteFile(file, []byte("a,b\n1,2\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code := b.run("surprise", "--events", file); code != ExitUsage || !strings.Contains(b.stderr.String(), "--normalize") {
+	if code := b.run("surprise", "--events", file); code != exitUsage || !strings.Contains(b.stderr.String(), "--normalize") {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }
@@ -70,7 +70,7 @@ func TestHolidays(t *testing.T) {
 		}
 	}
 	write(calendar, strings.Replace(holiday, "YEARLY", "MONTHLY", 1))
-	if code := b.run("surprise", "--events", events, "--calendar", calendar); code != ExitUsage || !strings.Contains(b.stderr.String(), "FREQ=MONTHLY") {
+	if code := b.run("surprise", "--events", events, "--calendar", calendar); code != exitUsage || !strings.Contains(b.stderr.String(), "FREQ=MONTHLY") {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }
@@ -96,7 +96,7 @@ func TestVariants(t *testing.T) {
 			t.Errorf("exit %d, no %q: %s%s", code, want, b.stdout.String(), b.stderr.String())
 		}
 	}
-	if code := b.run("surprise", "variants"); code != ExitUsage {
+	if code := b.run("surprise", "variants"); code != exitUsage {
 		t.Errorf("of nothing: exit %d", code)
 	}
 	s, _ := newSurpriseBench(t)

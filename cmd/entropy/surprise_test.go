@@ -159,11 +159,11 @@ func TestSurpriseFlags(t *testing.T) {
 	}
 	for _, bad := range []string{"surprise --since yesterday", "surprise --limit 0", "surprise show supplier:3", "surprise phi x", "surprise effect", "surprise effect x --at 2h", "surprise effect --at soon", "control --analyzer-zone Nowhere/At", "control --analyzer-memory x",
 		"control --analyzer-memory 1M", "control --predict always"} {
-		if code := b.run(strings.Fields(bad)...); code != ExitUsage || !strings.Contains(b.stderr.String(), "next:") {
+		if code := b.run(strings.Fields(bad)...); code != exitUsage || !strings.Contains(b.stderr.String(), "next:") {
 			t.Errorf("%s: exit %d: %s", bad, code, b.stderr.String())
 		}
 	}
-	if code := b.run("surprise", "show", "nobody:1", "x"); code != ExitNotFound {
+	if code := b.run("surprise", "show", "nobody:1", "x"); code != exitNotFound {
 		t.Errorf("exit %d", code)
 	}
 	if code := b.run("surprise", "effect", "0198c0de-0000-7000-8000-000000000002", "--after", "2h"); code != 0 || !f.effect.At.Equal(noon.Add(-time.Hour)) || f.effect.Kinds[0] != "jobs" ||
@@ -173,7 +173,7 @@ func TestSurpriseFlags(t *testing.T) {
 	if b.run("surprise", "effect", "--at", "2d", "--kind", "supplier"); !f.effect.At.Equal(noon.Add(-48*time.Hour)) || f.effect.Kinds[0] != "supplier" {
 		t.Errorf("asked with %+v: %s", f.effect, b.stderr.String())
 	}
-	if code := b.run("surprise", "effect", "open"); code != ExitConflict {
+	if code := b.run("surprise", "effect", "open"); code != exitConflict {
 		t.Errorf("of an action that has not ended: exit %d", code)
 	}
 	f.found = nil

@@ -205,7 +205,7 @@ func TestSlurmNames(t *testing.T) {
 		t.Errorf("%q", s.Command)
 	}
 	for _, bad := range [][]string{{"sbatch", "-N", "4000", script}, {"sbatch", "--time", "soon", script}, {"sbatch"}, {"sbatch", "/nowhere"}} {
-		if code := b.run(bad...); code != ExitUsage {
+		if code := b.run(bad...); code != exitUsage {
 			t.Errorf("%q: %d %s", bad, code, b.stderr.String())
 		}
 	}

@@ -55,24 +55,24 @@ func TestTwoPeople(t *testing.T) {
 	}
 	id := strings.TrimSpace(bob.ok(t, "submit", "--", "sleep", "600"))
 	for _, args := range [][]string{{"cancel", id}, {"logs", id}, {"job", id}, {"explain", id}, {"retry", id}} {
-		if code := alice.run(args...); code != ExitNotFound {
+		if code := alice.run(args...); code != exitNotFound {
 			t.Errorf("alice: entropy %s: exit %d: %s", args, code, alice.stderr.String())
 		}
 	}
 	for _, args := range [][]string{{"user", "ls"}, {"worker", "drain", "here"}, {"jobs", "--tenant", "bob"}} {
-		if code := alice.run(args...); code != ExitNotAllowed || !strings.Contains(alice.stderr.String(), "next: ") {
+		if code := alice.run(args...); code != exitNotAllowed || !strings.Contains(alice.stderr.String(), "next: ") {
 			t.Errorf("alice: entropy %s: exit %d: %s", args, code, alice.stderr.String())
 		}
 	}
 
-	if code := admin.run("token", "create", "--role", "person"); code != ExitUsage || !strings.Contains(admin.stderr.String(), "entropy user add") {
+	if code := admin.run("token", "create", "--role", "person"); code != exitUsage || !strings.Contains(admin.stderr.String(), "entropy user add") {
 		t.Errorf("a person by entropy token: exit %d: %s", code, admin.stderr.String())
 	}
-	if code := admin.run("user", "add", "alice"); code != ExitConflict {
+	if code := admin.run("user", "add", "alice"); code != exitConflict {
 		t.Errorf("a second alice: exit %d", code)
 	}
 	admin.ok(t, "user", "set", "alice", "--role", "operator")
-	await.Until(t, "an operator cannot cancel", func() bool { return alice.run("cancel", id) == ExitOK })
+	await.Until(t, "an operator cannot cancel", func() bool { return alice.run("cancel", id) == exitOK })
 	alice.ok(t, "worker", "drain", "here")
 	if got := admin.ok(t, "events", "--type", "worker.drained", "-o", "json"); !strings.Contains(got, "person:alice") {
 		t.Errorf("who drained the worker? %s", got)
@@ -81,11 +81,11 @@ func TestTwoPeople(t *testing.T) {
 		t.Errorf("the people: %s", got)
 	}
 	admin.ok(t, "user", "rm", "bob")
-	if code := bob.run("jobs"); code != ExitNotAllowed || !strings.Contains(bob.stderr.String(), "revoked") {
+	if code := bob.run("jobs"); code != exitNotAllowed || !strings.Contains(bob.stderr.String(), "revoked") {
 		t.Errorf("bob was shut out: exit %d: %s", code, bob.stderr.String())
 	}
 	bob.ok(t, "logout")
-	if code := bob.run("jobs"); code == ExitOK {
+	if code := bob.run("jobs"); code == exitOK {
 		t.Error("bob is still signed in")
 	}
 }

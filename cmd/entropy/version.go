@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // versionInfo is what version prints.
@@ -40,11 +42,11 @@ func buildVersion() versionInfo {
 	return v
 }
 
-func versionCommand(a *App) *cobra.Command {
+func versionCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version of this binary",
-		Args:  Argument(0, 0, ""),
+		Args:  cli.Argument(0, 0, ""),
 	}
 	return a.Command(c, func(context.Context, []string) error {
 		v := buildVersion()

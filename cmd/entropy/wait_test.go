@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // proves SPEC §12: wait exits 0, 7 or 8, prints each job as it ends, and reads
@@ -50,8 +51,8 @@ func TestWaitCtrlCLeavesTheJobsAlone(t *testing.T) {
 		b.app.Now = time.Now
 		b.service.jobs["open"] = &entropy.Job{ID: "open", State: entropy.Running}
 		ctx, cancel := context.WithCancelCause(context.Background())
-		b.service.onWait = func([]entropy.JobID) { cancel(Signaled{Signal: syscall.SIGINT}) }
-		if code := b.app.Run(ctx, root(b.app), []string{"wait", "open"}); code != 130 {
+		b.service.onWait = func([]entropy.JobID) { cancel(cli.Signaled{Signal: syscall.SIGINT}) }
+		if code := b.app.Run(ctx, rootCommand(b.app), []string{"wait", "open"}); code != 130 {
 			t.Errorf("exit %d, want 130 (%s)", code, b.stderr.String())
 		}
 		if got := strings.Join(b.service.calls, " "); got != "wait" {

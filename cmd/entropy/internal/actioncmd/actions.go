@@ -1,0 +1,255 @@
+package actioncmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const actionsLong = `Ask for actions and follow them. An action is a wish that is carried out once, by one
+executor of its command; each change of it is an event. docs/ACTIONS.md has the whole.`
+
+func actionsCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "actions", Short: "Ask for actions and follow them", Long: actionsLong},
+		actionsListCommand(a), actionsShowCommand(a), actionsRequestCommand(a), actionsWatchCommand(a), actionsStatsCommand(a),
+		actionsCommandsCommand(a), actionsScheduleCommand(a),
+		actionVerbCommand(a, "approve ID…", "Approve actions that somebody else asked for", entropy.ActionApprove),
+		actionVerbCommand(a, "reject ID…", "Refuse actions that wait for approval", entropy.ActionReject), actionsCancelCommand(a))
+}
+
+// ParseActionID validates an action ID that was given as an argument.
+func ParseActionID(s string) (entropy.ActionID, error) {
+	return entropy.ActionID(s), entropy.ValidateID("action id", s)
+}
+
+func actionsListCommand(a *cli.App) *cobra.Command {
+	var f entropy.ActionFilter
+	var states []string
+	c := &cobra.Command{Use: "ls", Short: "List actions, the newest first", Args: cli.Argument(0, 0, ""),
+		Example: "  entropy actions ls --state awaiting_approval\n  entropy actions ls --command restart_job -o json"}
+	s := c.Flags()
+	s.StringSliceVar(&states, "state", nil, "only those in this `STATE`, or these")
+	actionFilterFlags(s, &f)
+	s.IntVar(&f.Limit, "limit", 100, "at most this many, up to 1000")
+	s.StringVar(&f.Cursor, "cursor", "", "go on after the page that ended with this `CURSOR`")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		for _, word := range states {
+			state, err := entropy.ParseActionState(word)
+			if err != nil {
+				return err
+			}
+			f.States = append(f.States, state)
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		page, err := service.Actions(ctx, f)
+		if err != nil {
+			return err
+		}
+		if page.Next != "" {
+			a.Notef("there are more: --cursor %s", cli.Printable(page.Next))
+		}
+		now := a.Now()
+		return cli.List(a, page.Actions, func(all []*entropy.Action) *cli.Table {
+			t := new(cli.Table)
+			t.Row("ID", "COMMAND", "STATE", "ENTITY", "TENANT", "ATTEMPT", "AGE", "EXECUTOR", "MESSAGE")
+			for _, x := range all {
+				attempt, executor := "-", "-"
+				if n := len(x.Attempts); n > 0 {
+					attempt, executor = strconv.Itoa(x.Attempts[n-1].Number), cli.Dash(x.Attempts[n-1].Executor)
+				}
+				t.Row(string(x.ID), x.Spec.Command, actionState(x), cli.Dash(x.Target), cli.Dash(x.Tenant), attempt, cli.Age(&x.CreatedAt, now), executor, cli.Shorten(cli.Printable(cli.Dash(cmp.Or(waiting(x), x.Message))), 60))
+			}
+			return t
+		})
+	})
+}
+
+// waiting says for whom an action waits, "" when that is plain.
+func waiting(x *entropy.Action) string {
+	if why := x.Waits(); why != "" {
+		return "waits " + why
+	}
+	return ""
+}
+
+func actionState(x *entropy.Action) string {
+	s := string(x.State) + cli.InBrackets(string(x.Reason))
+	if x.Spec.DryRun {
+		s += ", dry run"
+	}
+	if x.CancelRequested && !x.State.Terminal() {
+		s += ", cancel requested"
+	}
+	return s
+}
+
+func actionsShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Show one action: its attempts, its end, its result", Args: cli.Argument(1, 1, "an action's ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		id, err := ParseActionID(args[0])
+		if err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		info, err := service.Action(ctx, id)
+		if err != nil {
+			return err
+		}
+		return showAction(a, &info)
+	})
+}
+
+func showAction(a *cli.App, info *entropy.ActionInfo) error {
+	return a.One(info, func() error {
+		if err := actionTable(info).Write(a.Stdout); err != nil || len(info.Attempts) == 0 {
+			return err
+		}
+		if err := replies(a, info); err != nil {
+			return err
+		}
+		t := new(cli.Table)
+		t.Row("ATTEMPT", "EXECUTOR", "OUTCOME", "ISSUED", "STARTED", "ENDED", "ERROR")
+		for i := range info.Attempts {
+			x := &info.Attempts[i]
+			outcome := cli.Dash(string(x.Outcome))
+			if x.Late {
+				outcome += ", late"
+			}
+			t.Row(strconv.Itoa(x.Number), cli.Dash(x.Executor), outcome, cli.Stamp(&x.IssuedAt), cli.Stamp(x.StartedAt), cli.Stamp(x.EndedAt), cli.Dash(strings.TrimSpace(x.Kind+" "+x.Error)))
+		}
+		if err := a.Printf("\n"); err != nil {
+			return err
+		}
+		return t.Write(a.Stdout)
+	})
+}
+
+func actionTable(x *entropy.ActionInfo) *cli.Table {
+	t := new(cli.Table)
+	t.Row("ID", string(x.ID))
+	t.Row("State", actionState(&x.Action))
+	t.Row("Command", x.Spec.Command)
+	optional := func(name, value string) {
+		if value != "" {
+			t.Row(name, value)
+		}
+	}
+	optional("Args", string(x.Spec.Args))
+	optional("Message", x.Message)
+	optional("Waits", x.Waits())
+	if p := x.Progress; p != nil && !x.State.Terminal() {
+		t.Row("Progress", progressWords(p))
+		lines := strings.Split(strings.TrimSpace(p.Output), "\n")
+		optional("Output", cli.Shorten(cli.Printable(lines[len(lines)-1]), 100))
+	}
+	optional("Entity", x.Target)
+	optional("Tenant", x.Tenant)
+	optional("Correlation", x.CorrelationID)
+	optional("Cause", x.CausationID)
+	optional("Compensates", string(x.Compensates))
+	t.Row("Asked", cli.Stamp(&x.CreatedAt)+" by "+cli.Dash(x.Principal))
+	optional("Approver", x.Approver)
+	t.Row("Deadline", cli.Stamp(&x.Deadline))
+	switch {
+	case x.RetryAt == nil:
+	case len(x.Attempts) == 0:
+		t.Row("Not before", cli.Stamp(x.RetryAt))
+	default:
+		t.Row("Retry at", cli.Stamp(x.RetryAt))
+	}
+	if x.FinishedAt != nil {
+		t.Row("Finished", cli.Stamp(x.FinishedAt))
+	}
+	if x.Spec.Command != entropy.CommandForEach { // whose replies are a table of their own
+		optional("Result", string(x.Result))
+	}
+	return t
+}
+
+// replies shows what became of an action for many entities.
+func replies(a *cli.App, info *entropy.ActionInfo) error {
+	var r entropy.ForEachResult
+	if info.Spec.Command != entropy.CommandForEach || json.Unmarshal(info.Result, &r) != nil || len(r.Replies) == 0 {
+		return nil
+	}
+	t := new(cli.Table)
+	t.Row("ENTITY", "STATE", "ACTION", "MESSAGE OR RESULT")
+	for _, x := range r.Replies {
+		t.Row(cli.Printable(x.EntityID), cli.Dash(string(x.State)), cli.Dash(string(x.ActionID)), cli.Shorten(cli.Printable(cli.Dash(cmp.Or(x.Message, string(x.Result)))), 80))
+	}
+	if err := a.Printf("\n"); err != nil {
+		return err
+	}
+	return t.Write(a.Stdout)
+}
+
+func progressWords(p *entropy.ActionProgress) string {
+	var words []string
+	if p.Percent != nil {
+		words = append(words, cli.Float(*p.Percent)+" %")
+	}
+	if p.Message != "" {
+		words = append(words, p.Message)
+	}
+	return cli.Dash(strings.Join(words, " "))
+}
+
+func actionVerbCommand(a *cli.App, use, short string, verb entropy.ActionVerb) *cobra.Command {
+	var info entropy.ActionInfo
+	return selectedCommand(a, &cobra.Command{Use: use, Short: short}, actionVerb(a, verb, &info))
+}
+
+// actionVerb does something to actions that are named.
+func actionVerb(a *cli.App, verb entropy.ActionVerb, info *entropy.ActionInfo) *selected {
+	return &selected{what: "action", verb: string(verb),
+		do: func(ctx context.Context, s entropy.Service, id string, op entropy.Operation) (err error) {
+			*info, err = s.SetAction(ctx, entropy.ActionID(id), verb, op)
+			return err
+		},
+		show: func() error {
+			return a.One(*info, func() error { return a.Printf("%s  %s\n", info.ID, actionState(&info.Action)) })
+		}}
+}
+
+// actionsCancelCommand ends actions that are named, or all that flags select and that
+// have not ended.
+func actionsCancelCommand(a *cli.App) *cobra.Command {
+	var f entropy.ActionFilter
+	var info entropy.ActionInfo
+	s := actionVerb(a, entropy.ActionCancel, &info)
+	s.given = func() bool { return f.Command != "" || f.Tenant != "" || f.Target != "" || f.CorrelationID != "" }
+	s.page = func(ctx context.Context, service entropy.Service, cursor string) (ids []string, next string, err error) {
+		f.States = []entropy.ActionState{entropy.ActionRequested, entropy.ActionAwaiting, entropy.ActionAccepted, entropy.ActionStarted, entropy.ActionRetrying}
+		f.Cursor, f.Limit = cursor, entropy.MaxBatch
+		page, err := service.Actions(ctx, f)
+		for _, x := range page.Actions {
+			ids = append(ids, string(x.ID))
+		}
+		return ids, page.Next, err
+	}
+	c := &cobra.Command{Use: "cancel ID…", Short: "Ask that actions end", Example: "  entropy actions cancel act-5f0c\n  entropy actions cancel --command restart_job --yes"}
+	actionFilterFlags(c.Flags(), &f)
+	return selectedCommand(a, c, s)
+}
+
+// actionFilterFlags are those that select actions by what they are.
+func actionFilterFlags(s *pflag.FlagSet, f *entropy.ActionFilter) {
+	s.StringVar(&f.Command, "command", "", "only those of this `COMMAND`")
+	s.StringVar(&f.Tenant, "tenant", "", "only those of this `TENANT`")
+	s.StringVar(&f.Target, "entity", "", "only those that act on this `ENTITY`, as in job:abc123")
+	s.StringVar(&f.CorrelationID, "correlation", "", "only those with this correlation `ID`")
+}

@@ -1,0 +1,160 @@
+package actioncmd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const actionsCommandsLong = `List what can be asked for with entropy actions request: what each command does, and
+who carries it out. With NAME, its arguments. Executors say it of their commands; one
+that says nothing is listed all the same.`
+
+func actionsCommandsCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "commands [NAME]", Short: "List what can be asked for, and with which arguments", Long: actionsCommandsLong, Args: cli.Argument(0, 1, "a command"),
+		Example: "  entropy actions commands\n  entropy actions commands restart_job"}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		all, err := commandsOf(ctx, service)
+		if err != nil {
+			return err
+		}
+		if len(args) == 0 {
+			return cli.List(a, all, func(all []entropy.CommandInfo) *cli.Table {
+				t := new(cli.Table)
+				t.Row("COMMAND", "EXECUTORS", "WHAT IT DOES")
+				for _, x := range all {
+					t.Row(x.Name, cli.Shorten(cli.Printable(cli.Dash(strings.Join(x.Executors, ", "))), 40), cli.Shorten(cli.Printable(cli.Dash(x.Description)), 80))
+				}
+				return t
+			})
+		}
+		i := slices.IndexFunc(all, func(x entropy.CommandInfo) bool { return x.Name == args[0] })
+		if i < 0 {
+			return entropy.Errorf(entropy.CodeNotFound, "nobody carries out the command %s", args[0]).WithHint("entropy actions commands lists what can be asked for")
+		}
+		return a.One(all[i], func() error { return showCommand(a, &all[i]) })
+	})
+}
+
+// commandsOf asks a control plane what can be asked for.
+func commandsOf(ctx context.Context, service entropy.Service) ([]entropy.CommandInfo, error) {
+	view, ok := service.(interface {
+		Commands(ctx context.Context) ([]entropy.CommandInfo, error)
+	})
+	if !ok {
+		return nil, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot be asked for its commands").WithHint("upgrade it")
+	}
+	return view.Commands(ctx)
+}
+
+// argumentSchema is what is read of the JSON Schema of a command's arguments.
+type argumentSchema struct {
+	Properties map[string]struct {
+		Type        any    `json:"type"`
+		Description string `json:"description"`
+		Pattern     string `json:"pattern"`
+		Enum        []any  `json:"enum"`
+	} `json:"properties"`
+	Required []string `json:"required"`
+}
+
+func showCommand(a *cli.App, x *entropy.CommandInfo) error {
+	t := new(cli.Table)
+	t.Row("Command", x.Name)
+	t.Row("Does", cli.Printable(cli.Dash(x.Description)))
+	t.Row("Executors", cli.Printable(cli.Dash(strings.Join(x.Executors, ", "))))
+	dry := "no"
+	if x.DryRun {
+		dry = "yes"
+	}
+	t.Row("Dry run", dry)
+	if err := t.Write(a.Stdout); err != nil {
+		return err
+	}
+	var s argumentSchema
+	if len(x.Args) == 0 || json.Unmarshal(x.Args, &s) != nil || len(s.Properties) == 0 {
+		return nil
+	}
+	t = new(cli.Table)
+	t.Row("ARGUMENT", "TYPE", "NEEDED", "MEANING")
+	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
+		p := s.Properties[name]
+		needed, meaning := "", p.Description
+		if slices.Contains(s.Required, name) {
+			needed = "yes"
+		}
+		if p.Pattern != "" {
+			meaning += " matches " + p.Pattern
+		}
+		if len(p.Enum) > 0 {
+			meaning += " one of " + strings.Trim(fmt.Sprint(p.Enum), "[]")
+		}
+		t.Row(cli.Printable(name), cli.Printable(strings.Join(typesOf(p.Type), " or ")), needed, cli.Printable(strings.TrimSpace(meaning)))
+	}
+	if err := a.Printf("\n"); err != nil {
+		return err
+	}
+	return t.Write(a.Stdout)
+}
+
+// typesOf reads the keyword type of a JSON Schema: a name, or several.
+func typesOf(v any) []string {
+	switch v := v.(type) {
+	case string:
+		return []string{v}
+	case []any:
+		var all []string
+		for _, x := range v {
+			if s, ok := x.(string); ok && s != "null" {
+				all = append(all, s)
+			}
+		}
+		return all
+	}
+	return []string{"any"}
+}
+
+// argumentTypes are the types that a command wants its arguments to have.
+type argumentTypes map[string][]string
+
+// askArgumentTypes asks for the types of a command's arguments; none when they are not known.
+func askArgumentTypes(ctx context.Context, a *cli.App, command string) argumentTypes {
+	types := argumentTypes{}
+	service, err := a.Connect()
+	if err != nil {
+		return types // the request says so
+	}
+	all, err := commandsOf(ctx, service)
+	i := slices.IndexFunc(all, func(x entropy.CommandInfo) bool { return x.Name == command })
+	if err != nil || i < 0 {
+		return types
+	}
+	var s argumentSchema
+	_ = json.Unmarshal(all[i].Args, &s) // what cannot be read has no types
+	for name, p := range s.Properties {
+		types[name] = typesOf(p.Type)
+	}
+	return types
+}
+
+// value reads what somebody typed as an argument: text, unless that is not wanted, and
+// the text is a JSON value.
+func (t argumentTypes) value(name, text string) any {
+	var v any
+	if want := t[name]; len(want) == 0 || slices.Contains(want, "string") || slices.Contains(want, "any") || json.Unmarshal([]byte(text), &v) != nil {
+		return text
+	}
+	return json.RawMessage(text)
+}

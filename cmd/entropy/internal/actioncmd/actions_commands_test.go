@@ -1,0 +1,20 @@
+package actioncmd
+
+import (
+	"encoding/json"
+	"reflect"
+	"testing"
+)
+
+// What somebody types as an argument is text, unless the command wants another type and it is one.
+func TestArgumentTypes(t *testing.T) {
+	types := argumentTypes{"copies": {"integer"}, "name": {"string"}, "either": {"integer", "string"}, "list": {"array"}}
+	for in, want := range map[[2]string]any{
+		{"copies", "2"}: json.RawMessage("2"), {"copies", "two"}: "two", {"name", "2"}: "2", {"either", "2"}: "2",
+		{"list", `["a"]`}: json.RawMessage(`["a"]`), {"unknown", "true"}: "true", {"copies", ""}: "",
+	} {
+		if got := types.value(in[0], in[1]); !reflect.DeepEqual(got, want) {
+			t.Errorf("%v is %#v, want %#v", in, got, want)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package actioncmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const actionsStatsLong = `Show how actions went, by command and tenant: how many were asked for and how they ended,
+the mean time until an executor took one (MTTA), the mean time from what
+one was asked for to its success (MTTR), and the errors by kind, the most frequent first. Dry
+runs are not counted. The numbers are ClickHouse's where one is configured and there,
+else the embedded ledger's; they are the same (docs/LEDGER.md).`
+
+func actionsStatsCommand(a *cli.App) *cobra.Command {
+	var f entropy.ActionStatsFilter
+	var from, to string
+	c := &cobra.Command{Use: "stats", Short: "Show how actions went: MTTA, MTTR, success rate, errors", Long: actionsStatsLong, Args: cli.Argument(0, 0, ""),
+		Example: "  entropy actions stats\n  entropy actions stats --command restart_job --from 2026-01-01T00:00:00Z -o json"}
+	s := c.Flags()
+	s.StringVar(&f.Command, "command", "", "only those of this `COMMAND`")
+	s.StringVar(&f.Tenant, "tenant", "", "only those of this `TENANT`")
+	s.StringVar(&from, "from", "", "asked for at this `TIME` or later, RFC 3339")
+	s.StringVar(&to, "to", "", "asked for before this `TIME`")
+	s.IntVar(&f.Limit, "limit", 1000, "at most this many rows, up to 10000")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		if err := cmp.Or(cli.ReadTime(from, &f.From), cli.ReadTime(to, &f.To)); err != nil {
+			return err
+		}
+		l, err := a.AnalyticsService()
+		if err != nil {
+			return err
+		}
+		all, err := l.ActionStats(ctx, f)
+		if err != nil {
+			return err
+		}
+		return cli.List(a, all, actionStatsTable)
+	})
+}
+
+func actionStatsTable(all []entropy.ActionStats) *cli.Table {
+	t := new(cli.Table)
+	t.Row("COMMAND", "TENANT", "ASKED", "OPEN", "OK", "FAILED", "CANCELED", "SUCCESS", "RETRIES", "MTTA", "MTTR", "ERRORS")
+	n := func(n uint64) string { return strconv.FormatUint(n, 10) }
+	for i := range all {
+		s := &all[i]
+		var errs []string
+		for _, e := range s.Errors {
+			errs = append(errs, fmt.Sprintf("%s %d", e.Kind, e.N))
+		}
+		success := "-"
+		if s.SuccessRate != nil {
+			success = fmt.Sprintf("%.1f%%", 100**s.SuccessRate)
+		}
+		t.Row(cli.Printable(s.Command), cli.Dash(cli.Printable(s.Tenant)), n(s.Requested), n(s.Open), n(s.Succeeded), n(s.Failed), n(s.Canceled), success, n(s.Retries),
+			meanTime(s.MTTA), meanTime(s.MTTR), cli.Shorten(cli.Printable(cli.Dash(strings.Join(errs, ", "))), 60))
+	}
+	return t
+}
+
+// meanTime shows a mean time in three or four digits.
+func meanTime(s *float64) string {
+	if s == nil {
+		return "-"
+	}
+	d := time.Duration(*s * float64(time.Second))
+	switch {
+	case d < time.Second:
+		return d.Round(time.Millisecond).String()
+	case d < time.Minute:
+		return d.Round(10 * time.Millisecond).String()
+	}
+	return d.Round(time.Second).String()
+}

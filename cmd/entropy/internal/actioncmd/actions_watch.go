@@ -1,0 +1,129 @@
+package actioncmd
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// watchEvery is how often the progress of a watched action is asked for.
+const watchEvery = 500 * time.Millisecond
+
+const watchLong = `Follow one action until it has ended: one line for each event, and for what its
+executor says of its progress, and what its work writes. Exit code 0 when it succeeded, 7 when it failed or
+was canceled.`
+
+func actionsWatchCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "watch ID", Short: "Follow one action until it has ended", Long: watchLong, Args: cli.Argument(1, 1, "an action's ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		id, err := ParseActionID(args[0])
+		if err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		return watchAction(ctx, a, service, id)
+	})
+}
+
+func watchAction(ctx context.Context, a *cli.App, service entropy.Service, id entropy.ActionID) error {
+	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindAction, string(id))}
+	p := a.NewPatience(cli.WatchPatience)
+	var last time.Time // of the progress that was shown
+	var seen int64     // bytes of the output
+	for {
+		info, err := service.Action(ctx, id) // before its events: they tell its end
+		var page entropy.EventPage
+		if err == nil {
+			page, err = service.Events(ctx, f)
+		}
+		if err != nil {
+			if err := p.Failed(ctx, err); err != nil {
+				return err
+			}
+			continue
+		}
+		p.OK()
+		for i := range page.Events {
+			e := &page.Events[i]
+			if err := a.One(e, func() error { return a.Printf("%s  %s\n", cli.Stamp(&e.TS), eventWords(e)) }); err != nil {
+				return err
+			}
+		}
+		if w := info.Progress; w != nil && w.At.After(last) {
+			last = w.At
+			if err := showProgress(a, w, seen); err != nil {
+				return err
+			}
+			seen = w.Written
+		}
+		f.After = page.Next
+		if f.Wait = watchEvery; info.State.Terminal() && len(page.Events) == 0 {
+			return actionOutcome(&info)
+		} else if info.State.Terminal() {
+			f.Wait = 0
+		}
+	}
+}
+
+// showProgress shows how far an executor is, and what its work has written beyond what was seen.
+func showProgress(a *cli.App, w *entropy.ActionProgress, seen int64) error {
+	if a.Global.Output != cli.OutputText {
+		return nil
+	}
+	if w.Percent != nil || w.Message != "" {
+		if err := a.Printf("%s  progress  %s\n", cli.Stamp(&w.At), cli.Printable(progressWords(w))); err != nil {
+			return err
+		}
+	}
+	output, missing := w.Since(seen)
+	if missing > 0 {
+		if err := a.Printf("  [%d bytes were written too quickly to be shown]\n", missing); err != nil {
+			return err
+		}
+	}
+	if output = strings.TrimSuffix(output, "\n"); output == "" {
+		return nil
+	}
+	return a.Printf("  %s\n", strings.ReplaceAll(cli.PrintableLines(output), "\n", "\n  "))
+}
+
+// eventWords is an event of an action on one line.
+func eventWords(e *entropy.Event) string {
+	var at struct {
+		Attempt   int    `json:"attempt"`
+		DryRun    bool   `json:"dry_run"`
+		Executor  string `json:"executor"`
+		Reason    string `json:"reason"`
+		Error     string `json:"error"`
+		Message   string `json:"message"`
+		Principal string `json:"principal"`
+	}
+	_ = json.Unmarshal(e.Attrs, &at) // what is not there is not shown
+	words := []string{strings.TrimPrefix(e.Type, "action.")}
+	if at.DryRun {
+		words[0] += ", dry run"
+	}
+	if at.Attempt > 0 {
+		words = append(words, "attempt "+strconv.Itoa(at.Attempt))
+	}
+	if who := at.Executor + at.Principal; who != "" {
+		words = append(words, "by "+who)
+	}
+	if at.Reason != "" {
+		words = append(words, at.Reason)
+	}
+	if why := at.Message + at.Error; why != "" {
+		words = append(words, why)
+	}
+	return cli.Printable(strings.Join(words, "  "))
+}

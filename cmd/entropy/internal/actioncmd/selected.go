@@ -1,0 +1,101 @@
+package actioncmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// selected is a command that does one thing to things that are named by ID, or selected
+// by flags and listed page by page.
+type selected struct {
+	what   string      // "action"
+	verb   string      // "cancel"
+	given  func() bool // whether flags select; nil: things are only named
+	page   func(ctx context.Context, s entropy.Service, cursor string) (ids []string, next string, err error)
+	do     func(ctx context.Context, s entropy.Service, id string, op entropy.Operation) error // repeated over an outage
+	show   func() error                                                                        // what came of the last
+	yes    bool
+	reason string
+}
+
+func selectedCommand(a *cli.App, c *cobra.Command, s *selected) *cobra.Command {
+	c.Flags().StringVar(&s.reason, "reason", "", "why, for people; recorded with the event")
+	if s.given != nil {
+		c.Flags().BoolVar(&s.yes, "yes", false, "do it; without this flag what is selected is only counted")
+	}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		all := s.given != nil && s.given()
+		switch {
+		case all && len(args) > 0:
+			return cli.Usagef("IDs and flags that select exclude each other")
+		case !all && len(args) == 0:
+			return cli.UsageError{Err: cli.Usagef("the ID of the %s is missing", s.what), Command: c}
+		case s.yes && !all:
+			return cli.Usagef("--yes is for what is selected by flags")
+		}
+		for _, id := range args {
+			if err := entropy.ValidateID(s.what, id); err != nil {
+				return err
+			}
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		if all {
+			if args, err = s.list(ctx, service); err != nil {
+				return err
+			}
+			switch {
+			case len(args) == 0:
+				a.Notef("no %s is selected", s.what)
+			case !s.yes:
+				a.Notef("%d are selected; nothing is done yet: repeat it with --yes to %s them", len(args), s.verb)
+				return nil
+			}
+		}
+		return s.each(ctx, a, service, args)
+	})
+}
+
+// list returns the IDs of all that is selected.
+func (s *selected) list(ctx context.Context, service entropy.Service) (ids []string, err error) {
+	for cursor := ""; ; {
+		page, next, err := s.page(ctx, service, cursor)
+		if ids = append(ids, page...); err != nil || next == "" {
+			return ids, err
+		}
+		cursor = next
+	}
+}
+
+// each does it to one after the other. What is refused is said, and the first error
+// decides the exit code.
+func (s *selected) each(ctx context.Context, a *cli.App, service entropy.Service, ids []string) (first error) {
+	failed := 0
+	for _, id := range ids {
+		op := entropy.Operation{ID: entropy.NewID(), Reason: s.reason}
+		err := a.NewPatience(cli.SendPatience).Do(ctx, func() error { return s.do(ctx, service, id, op) })
+		if err == nil {
+			err = s.show()
+		}
+		if ctx.Err() != nil {
+			return err
+		}
+		if err != nil {
+			if failed++; first == nil {
+				first = err
+			} else {
+				a.Notef("%s: %s", id, cli.Printable(err.Error()))
+			}
+		}
+	}
+	if failed > 1 {
+		a.Notef("%d of %d %ss refused; the first:", failed, len(ids), s.what)
+	}
+	return first
+}

@@ -1,0 +1,138 @@
+package analysiscmd
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/ingest"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/yamlfile"
+)
+
+// ReadImportRules reads a file of rules, or takes a ready one of that name; "" means none.
+// Unknown keys are errors. The rules of several documents count one after the other.
+func ReadImportRules(file string) (ingest.Config, error) {
+	var c ingest.Config
+	if file == "" {
+		return c, nil
+	}
+	text, err := textfile.ReadFile(file, yamlfile.MaxSize)
+	if err != nil {
+		if ready, ok := ingest.Ready(file); ok {
+			return ready, nil
+		}
+		if errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "no such file") {
+			return c, cli.Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("name a file of rules, or one of the ready ones: %s", strings.Join(ingest.ReadyNames(), ", "))
+		}
+		return c, cli.Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+	}
+	c, err = ingest.Parse(file, text)
+	if err != nil {
+		e := entropy.AsError(err)
+		return c, cli.Usagef("--normalize %s", e.Message).WithHint("%s", e.Hint)
+	}
+	return c, nil
+}
+
+// columns are what the flags say of the fields of a file.
+type columns struct{ time, step, of, entity string }
+
+// in refuses columns that a table does not have, by its first row.
+func (c columns) in(row []byte) error {
+	l := new(looked)
+	var doc map[string]any
+	if err := json.Unmarshal(row, &doc); err != nil {
+		return err
+	}
+	for name := range doc {
+		l.Fields = append(l.Fields, field{Name: name})
+	}
+	return l.has(c)
+}
+
+// kind makes the name of a kind of entities from that of a column: order_id is of an order.
+func kind(column string) string {
+	column = strings.Trim(column, "{}")
+	for _, end := range []string{"_id", "-id", " id", "_no", ".id", "Id", "ID"} {
+		if short := strings.TrimSuffix(column, end); short != "" {
+			column = short
+		}
+	}
+	column = strings.Map(func(r rune) rune {
+		if r <= ' ' || strings.ContainsRune(":{}|", r) {
+			return '-'
+		}
+		return r
+	}, column)
+	return strings.ToLower(column[strings.LastIndex(column, ".")+1:])
+}
+
+// rule returns the rule that the columns of a file mean.
+func (c columns) rule(file string) ingest.Rule {
+	base, _, _ := strings.Cut(filepath.Base(file), ".")
+	if base == "" || base == "-" {
+		base = "import"
+	}
+	of := kind(base)
+	first := strings.Trim(c.time, "{}")
+	if i := strings.IndexAny(first, "{}"); i > 0 {
+		first = first[:i]
+	}
+	r := ingest.Rule{Name: of, Match: map[string]string{first: "*"}, TS: c.time, Type: of + ".event", Entity: of + ":all", Keep: true, Drop: []string{first}}
+	if c.step != "" {
+		r.Type, r.Tags, r.Drop = of+".step", map[string]string{"step": "{" + c.step + "}"}, append(r.Drop, c.step)
+	}
+	if c.of != "" {
+		r.Correlation, r.Entity, r.Drop = kind(c.of)+":{"+c.of+"}", kind(c.of)+":all", append(r.Drop, c.of)
+	}
+	if c.entity != "" {
+		r.Entity, r.Drop = kind(c.entity)+":{"+c.entity+"}", append(r.Drop, c.entity)
+	}
+	slices.Sort(r.Drop)
+	r.Drop = slices.Compact(r.Drop)
+	return r
+}
+
+// normalizer returns the rules that are used here; nil means that the control plane's are.
+func (o *importing) normalizer(file string) (*ingest.Normalizer, error) {
+	c, err := ReadImportRules(o.rules)
+	if err != nil {
+		return nil, err
+	}
+	for k, v := range o.times {
+		to := map[string]*string{"first": &c.Times.First, "zone": &c.Times.Zone, "unit": &c.Times.Unit, "format": &c.Times.Format}[k]
+		if to == nil {
+			return nil, cli.Usagef("--times knows no %q", k).WithHint("it is first, zone, unit or format, as in --times first=day,zone=Europe/Berlin")
+		}
+		*to = v
+	}
+	switch {
+	case o.columns != (columns{}) && o.columns.time == "":
+		return nil, cli.Usagef("--time is missing: an event has a time").WithHint("entropy import --look shows the fields")
+	case o.columns.time != "":
+		c.Rules = append([]ingest.Rule{o.columns.rule(file)}, c.Rules...)
+	case o.rules == "" && len(o.times) == 0:
+		return nil, nil
+	}
+	n, err := ingest.New(c)
+	if err != nil {
+		return nil, cli.Usagef("%s", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+	}
+	return n, nil
+}
+
+// try says why a record is not understood.
+func (o *importing) try(file string, item []byte, now time.Time) error {
+	n, err := o.normalizer(file)
+	if err == nil && n != nil {
+		_, _, err = n.Normalize(item, now)
+	}
+	return err
+}

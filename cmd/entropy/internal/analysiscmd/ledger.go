@@ -1,0 +1,202 @@
+package analysiscmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/actioncmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const ledgerLong = `Look at the ledger: the events that came from outside, in the one envelope, in the
+order in which they came; and at the dead letters, what was not understood.`
+
+func ledgerCommand(a *cli.App) *cobra.Command {
+	dead := a.Group(&cobra.Command{Use: "dead", Short: "Look at what was not understood, and try it again"},
+		deadListCommand(a), deadShowCommand(a), deadReplayCommand(a), deadDropCommand(a))
+	return a.Group(&cobra.Command{Use: "ledger", Short: "Look at events from outside", Long: ledgerLong}, ledgerEventsCommand(a), ledgerStepsCommand(a), ledgerTransitionsCommand(a), dead)
+}
+
+func ledgerEventsCommand(a *cli.App) *cobra.Command {
+	var f entropy.LedgerFilter
+	var from, to string
+	c := &cobra.Command{Use: "events", Short: "List events of the ledger", Args: cli.Argument(0, 0, ""),
+		Example: "  entropy ledger events --entity order:7\n  entropy ledger events --type order.packed --from 2026-01-31T00:00:00Z -o jsonl"}
+	c.Flags().Uint64Var(&f.After, "after", 0, "those behind this `ROW`")
+	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`")
+	c.Flags().StringVar(&f.CorrelationID, "correlation", "", "with this correlation `ID`")
+	c.Flags().StringSliceVar(&f.Types, "type", nil, "of this `TYPE`, or, with a dot at the end, of those that begin so; may be repeated")
+	c.Flags().StringVar(&from, "from", "", "not older than this `TIME`, RFC 3339, by the event's own time")
+	c.Flags().StringVar(&to, "to", "", "older than this `TIME`")
+	c.Flags().IntVar(&f.Limit, "limit", 100, "at most `N`, up to 1000")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		if err := cmp.Or(cli.ReadTime(from, &f.From), cli.ReadTime(to, &f.To)); err != nil {
+			return err
+		}
+		in, err := ingestService(a)
+		if err != nil {
+			return err
+		}
+		page, err := in.Ledger(ctx, f)
+		if err != nil {
+			return err
+		}
+		return cli.List(a, page.Entries, entryTable)
+	})
+}
+
+func entryTable(entries []entropy.LedgerEntry) *cli.Table {
+	t := new(cli.Table)
+	t.Row("ROW", "TIME", "TYPE", "ENTITY", "ORIGIN", "ATTRS")
+	for i := range entries {
+		var e entropy.Event
+		if json.Unmarshal(entries[i].Event, &e) != nil {
+			e.Type = "?" // -o json shows it as it is
+		}
+		t.Row(strconv.FormatUint(entries[i].Row, 10), e.TS.Format(time.RFC3339), e.Type, e.EntityID, entries[i].Origin, head(string(e.Attrs), 60))
+	}
+	return t
+}
+
+// head returns at most n bytes of s, with an ellipsis when there was more.
+func head(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	return s[:n] + "…"
+}
+
+func deadListCommand(a *cli.App) *cobra.Command {
+	var after int64
+	limit := 100
+	c := &cobra.Command{Use: "ls", Short: "List dead letters, oldest first", Args: cli.Argument(0, 0, "")}
+	c.Flags().Int64Var(&after, "after", 0, "those behind this `ID`")
+	c.Flags().IntVar(&limit, "limit", limit, "at most `N`, up to 1000")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		in, err := ingestService(a)
+		if err != nil {
+			return err
+		}
+		letters, err := in.DeadItems(ctx, after, limit)
+		if err != nil {
+			return err
+		}
+		if service, err := a.Connect(); err == nil {
+			actioncmd.NoteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) { return s.DeadLetters, "of actions: entropy dlq ls" })
+		}
+		return cli.List(a, letters, func(all []entropy.DeadItem) *cli.Table {
+			t := new(cli.Table)
+			t.Row("ID", "RECEIVED", "TIMES", "ORIGIN", "REASON", "RAW")
+			for _, d := range all {
+				t.Row(strconv.FormatInt(d.ID, 10), d.ReceivedAt.Format(time.RFC3339), strconv.FormatInt(d.Times, 10), d.Origin, head(d.Reason, 80), head(d.Raw, 60))
+			}
+			return t
+		})
+	})
+}
+
+// letterID reads the number of a dead letter.
+func letterID(s string) (int64, error) {
+	id, err := strconv.ParseInt(s, 10, 64)
+	if err != nil || id < 1 {
+		return 0, cli.Usagef("%q is not the number of a dead letter", s).WithHint("entropy ledger dead ls lists them")
+	}
+	return id, nil
+}
+
+func deadShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Print a dead letter as it came", Args: cli.Argument(1, 1, "ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		id, err := letterID(args[0])
+		if err != nil {
+			return err
+		}
+		in, err := ingestService(a)
+		if err != nil {
+			return err
+		}
+		letters, err := in.DeadItems(ctx, id-1, 1)
+		if err == nil && (len(letters) == 0 || letters[0].ID != id) {
+			err = entropy.Errorf(entropy.CodeNotFound, "there is no dead letter %d", id).WithHint("entropy ledger dead ls lists them")
+		}
+		if err != nil {
+			return err
+		}
+		return a.One(letters[0], func() error { return a.Printf("%s\n", cli.PrintableLines(letters[0].Raw)) })
+	})
+}
+
+func deadReplayCommand(a *cli.App) *cobra.Command {
+	var all bool
+	c := &cobra.Command{Use: "replay ID… | --all", Short: "Normalize dead letters again, by the rules of now", Args: cli.Argument(0, 1000, "ID")}
+	c.Flags().BoolVar(&all, "all", false, "every one of them")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if all == (len(args) > 0) {
+			return cli.Usagef("say which: IDs, or --all")
+		}
+		in, err := ingestService(a)
+		if err != nil {
+			return err
+		}
+		total := new(imported)
+		replay := func(id int64) error {
+			r, err := in.ReplayDeadItem(ctx, id)
+			if err == nil {
+				total.add([]entropy.IngestResult{r}, func(int) string { return "" })
+			}
+			return err
+		}
+		if err := eachLetter(ctx, in, args, all, replay); err != nil {
+			return err
+		}
+		return a.One(total, func() error { return a.Printf("%s\n", total) })
+	})
+}
+
+// eachLetter calls f with the IDs of args, or of every dead letter.
+func eachLetter(ctx context.Context, in entropy.IngestService, args []string, all bool, f func(id int64) error) error {
+	for _, s := range args {
+		id, err := letterID(s)
+		if err != nil {
+			return err
+		}
+		if err := f(id); err != nil {
+			return err
+		}
+	}
+	for after := int64(0); all; {
+		letters, err := in.DeadItems(ctx, after, entropy.MaxIngest)
+		if err != nil || len(letters) == 0 {
+			return err
+		}
+		for _, d := range letters {
+			if err := f(d.ID); err != nil {
+				return err
+			}
+			after = d.ID
+		}
+	}
+	return nil
+}
+
+func deadDropCommand(a *cli.App) *cobra.Command {
+	var all bool
+	c := &cobra.Command{Use: "drop ID… | --all", Short: "Forget dead letters", Args: cli.Argument(0, 1000, "ID")}
+	c.Flags().BoolVar(&all, "all", false, "every one of them")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if all == (len(args) > 0) {
+			return cli.Usagef("say which: IDs, or --all")
+		}
+		in, err := ingestService(a)
+		if err != nil {
+			return err
+		}
+		return eachLetter(ctx, in, args, all, func(id int64) error { return in.DropDeadItem(ctx, id) })
+	})
+}

@@ -1,0 +1,162 @@
+package analysiscmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const rulesLong = `Rules say what is done about what is surprising: nothing but counting (observe), a
+suggestion that a person may accept (suggest), an action that a person approves (ask),
+or an action (act). They are in a file that is given to entropy control --rules FILE;
+without one, rules are in force that only suggest. See docs/RULES.md.`
+
+func rulesCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "rules", Short: "See, check and reset the rules by which surprise becomes action", Long: rulesLong, Args: cli.Argument(0, 0, "")}
+	a.Command(c, func(ctx context.Context, _ []string) error {
+		rules, err := ruleService(a)
+		if err != nil {
+			return err
+		}
+		r, err := rules.Rules(ctx)
+		if err != nil {
+			return err
+		}
+		return a.One(r, func() error { return drawRules(a, &r) })
+	})
+	c.AddCommand(rulesCheckCommand(a), rulesResetCommand(a))
+	return c
+}
+
+// ruleService connects to who applies the rules.
+func ruleService(a *cli.App) (entropy.RuleService, error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	if rules, ok := service.(entropy.RuleService); ok {
+		return rules, nil
+	}
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane applies no rules")
+}
+
+func drawRules(a *cli.App, r *entropy.RuleReport) error {
+	if r.Problem != "" {
+		a.Notef("the file has changed and is wrong; the rules of before are in force: %s", cli.PrintableLines(r.Problem))
+	}
+	if !r.CaughtUp {
+		a.Notef("the rules are still looking at the ledger")
+	}
+	file := r.File
+	if file == "" {
+		file = "the rules that come along"
+	}
+	storm := fmt.Sprintf("%d of %d actions within %s", r.Storm.Within, r.Storm.AtMost, cli.Span(r.Storm.Window.D()))
+	if r.Storm.On {
+		storm = "STORM since " + cli.Stamp(r.Storm.Since) + ": every rule only suggests; " + storm
+	}
+	if err := a.Printf("%s, %d deviations, %s\n\n", cli.Printable(file), r.Deviations, storm); err != nil {
+		return err
+	}
+	t := new(cli.Table)
+	t.Row("RULE", "MODE", "COMMAND", "MATCHED", "FIRED", "SUPPRESSED", "NOT IDLE", "WHEN")
+	for _, x := range r.Rules {
+		if x.Errors > 0 {
+			a.Notef("rule %s failed %d times, lately: %s", cli.Printable(x.Name), x.Errors, cli.Printable(x.LastError))
+		}
+		t.Row(x.Name, string(x.Mode), cli.Dash(x.Command), count(x.Matched), count(x.Fired), causes(x.Suppressed), states(x.Entities), cli.Shorten(x.When, 60))
+	}
+	if err := t.Write(a.Stdout); err != nil {
+		return err
+	}
+	return drawHarm(a, r)
+}
+
+// drawHarm shows what the actions were followed by, and what they were worth.
+func drawHarm(a *cli.App, r *entropy.RuleReport) error {
+	if len(r.Harm) > 0 {
+		t := new(cli.Table)
+		t.Row("RULE", "COMMAND", "OF", "BETTER", "WORSE", "SAME", "EVIDENCE OF HARM", "")
+		for _, h := range r.Harm {
+			demoted := ""
+			if h.Demoted {
+				demoted = "asks: entropy rules reset " + h.Rule
+			}
+			t.Row(h.Rule, h.Command, h.Kind, strconv.Itoa(h.Better), strconv.Itoa(h.Worse), strconv.Itoa(h.Same), cli.Decimal(h.Evidence, 1), demoted)
+		}
+		if err := drawUnder(a, "what followed the actions", t); err != nil {
+			return err
+		}
+	}
+	if len(r.Worth) == 0 {
+		return nil
+	}
+	t := new(cli.Table)
+	t.Row("COMMAND", "OF", "CHANNEL", "ACTED ON", "NOT ACTED ON", "PRECISION", "RECALL")
+	for _, w := range r.Worth {
+		t.Row(w.Command, w.Kind, w.Channel, strconv.Itoa(w.Treated), strconv.Itoa(w.Untreated), share(w.Precision), share(w.Recall))
+	}
+	return drawUnder(a, "deviations that have ended", t)
+}
+
+func drawUnder(a *cli.App, title string, t *cli.Table) error {
+	if err := a.Printf("\n%s\n", title); err != nil {
+		return err
+	}
+	return t.Write(a.Stdout)
+}
+
+func share(x *float64) string {
+	if x == nil {
+		return "-"
+	}
+	return cli.Decimal(*x, 2)
+}
+
+func count(n int64) string { return strconv.FormatInt(n, 10) }
+
+// causes names why rules that matched did not fire.
+func causes(m map[string]int64) string {
+	var all []string
+	for _, why := range slices.Sorted(maps.Keys(m)) {
+		all = append(all, fmt.Sprintf("%s %d", why, m[why]))
+	}
+	return cli.Dash(strings.Join(all, ", "))
+}
+
+// states names where a rule stands for the entities for which it is not idle.
+func states(all []entropy.RuleEntityState) string {
+	if len(all) == 0 {
+		return "-"
+	}
+	s := all[0].Entity + " " + all[0].State
+	if len(all) > 1 {
+		s += fmt.Sprintf(" and %d more", len(all)-1)
+	}
+	return s
+}
+
+func rulesResetCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "reset RULE", Short: "Trust a rule again whose actions made it worse", Args: cli.Argument(1, 1, "a rule's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := entropy.ValidateID("rule", args[0]); err != nil {
+			return err
+		}
+		rules, err := ruleService(a)
+		if err != nil {
+			return err
+		}
+		if err := rules.ResetRule(ctx, args[0]); err != nil {
+			return err
+		}
+		return a.Printf("%s is trusted again; what was judged before counts no more\n", args[0])
+	})
+}

@@ -1,0 +1,315 @@
+package analysiscmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const surpriseLong = `Show what is not as it normally is, the most surprising first: a step that became
+slower or more chaotic, an order that changed, runs that end badly more often than they
+used to, something that is late or does not come. Everything has one unit, bits of
+surprise: 10 bits is one in a thousand, 20 one in a million.
+
+The analyzer learns what is normal by itself, from the events of the ledger: those from
+outside (entropy import) and the fabric's own. See docs/ENTROPY.md.`
+
+func surpriseCommand(a *cli.App) *cobra.Command {
+	var f entropy.DeviationFilter
+	var since string
+	var single, each bool
+	c := &cobra.Command{Use: "surprise", Short: "Show what is not as it normally is", Long: surpriseLong, Args: cli.Argument(0, 0, ""),
+		Example: "  entropy surprise --open\n  entropy surprise --entity supplier: --since 24h\n  entropy surprise show supplier:3 process"}
+	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`, or KIND: for all of a kind")
+	c.Flags().StringVar(&f.Step, "step", "", "of this `STEP`")
+	c.Flags().StringVar(&f.Channel, "channel", "", "of this `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing")
+	c.Flags().StringVar(&since, "since", "", "known since this `TIME`, RFC 3339, or a duration ago, as in 24h")
+	c.Flags().BoolVar(&f.Open, "open", false, "those that have not ended only")
+	c.Flags().BoolVar(&f.Sensitive, "sensitive", false, "also what is rare, and seldom a fault: cases that go on as fewer than one in 32 do, numbers that look odd every few days")
+	c.Flags().BoolVar(&single, "all", false, "also what was late or missing once, as one in a thousand is by chance, and came after all")
+	c.Flags().BoolVar(&each, "each", false, "a line for each, also for those that seem to have one cause; -o json always has each")
+	c.Flags().BoolVar(&f.Recent, "recent", false, "the newest first")
+	c.Flags().IntVar(&f.Limit, "limit", 20, "at most `N`, up to 1000")
+	var offline offlineFlags
+	offline.register(c.Flags())
+	c.AddCommand(surpriseShowCommand(a), surpriseAdoptCommand(a), surpriseMuteCommand(a), surpriseMutesCommand(a), surpriseVariantsCommand(a), surpriseUnmuteCommand(a), surprisePhiCommand(a), surpriseEffectCommand(a), surprisePredictCommand(a))
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		var err error
+		f.Bounded = !single
+		if f.Since, err = pastTime(since, a.Now()); err != nil {
+			return err
+		}
+		if f.Limit < 1 || f.Limit > 1000 {
+			return cli.Usagef("--limit is %d", f.Limit).WithHint("it is from 1 to 1000")
+		}
+		service, err := offline.service(a)
+		if err != nil {
+			return err
+		}
+		most := f.Limit
+		if each = each || a.Global.Output != cli.OutputText; !each {
+			f.Limit = 1000
+		}
+		all, err := service.Deviations(ctx, f)
+		if err != nil {
+			return err
+		}
+		if a.Global.Output != cli.OutputText {
+			return cli.List(a, all, func([]entropy.Deviation) *cli.Table { return new(cli.Table) })
+		}
+		if len(all) == 0 {
+			return quiet(ctx, a, service)
+		}
+		noteSilence(ctx, a, service)
+		return drawFound(a, all, most, each)
+	})
+}
+
+// drawFound draws what was found, what has one cause together, at most so many.
+func drawFound(a *cli.App, all []entropy.Deviation, most int, each bool) error {
+	var groups []entropy.DeviationGroup
+	if each {
+		for _, d := range all {
+			groups = append(groups, entropy.DeviationGroup{Deviation: d, Count: 1})
+		}
+	} else {
+		groups = entropy.GroupDeviations(all)
+	}
+	if n := len(groups) - most; n > 0 {
+		a.Notef("%d more are less surprising; --limit shows them", n)
+		groups = groups[:most]
+	}
+	if n := terminalColumns(a); n > 0 && n < tableWidth {
+		return drawDeviations(a, groups, n)
+	}
+	return deviationTable(groups).Write(a.Stdout)
+}
+
+// others says how many deviations a group has beside the one that it is shown as.
+func others(g *entropy.DeviationGroup) string {
+	switch {
+	case g.Count < 2:
+		return ""
+	case g.Cases > 1:
+		return fmt.Sprintf("; %d such cases from %s to %s", g.Cases, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
+	case g.Entities > 1:
+		return fmt.Sprintf("; %d such from %s to %s", g.Entities, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
+	}
+	return fmt.Sprintf("; %d times from %s to %s", g.Count, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
+}
+
+// noteSilence says which sources nothing is heard of, as nothing of theirs is late.
+func noteSilence(ctx context.Context, a *cli.App, service entropy.EntropyService) {
+	st, err := service.Entropy(ctx, false)
+	if err != nil {
+		return // what was asked for is there
+	}
+	if st.Problem != "" {
+		a.Notef("the analyzer waits: %s", cli.Printable(st.Problem))
+	}
+	for _, s := range st.Sources {
+		if s.Silent {
+			a.Notef("source %s is silent since %s, longer than it ever is; nothing of it is called late meanwhile", cli.Printable(s.System), cli.Stamp(&s.Heard))
+		}
+	}
+}
+
+// tableWidth is from where on the table of deviations fits.
+const tableWidth = 110
+
+// drawDeviations draws deviations where there is no room for a table: a few lines each.
+func drawDeviations(a *cli.App, all []entropy.DeviationGroup, width int) error {
+	for i := range all {
+		d := &all[i].Deviation
+		lines := []string{fmt.Sprintf("%s bits  %s  %s", cli.Decimal(d.Bits, 1), cli.Printable(d.EntityID), cli.Printable(d.Step)),
+			fmt.Sprintf("  %s, %s, %s", channelWords(d), d.At.UTC().Format("01-02 15:04"), stateWords(d))}
+		for _, w := range d.Why[:min(1, len(d.Why))] {
+			lines = append(lines, "  "+cli.Printable(w))
+		}
+		if more := others(&all[i]); more != "" {
+			lines = append(lines, "  "+strings.TrimPrefix(more, "; "))
+		}
+		for _, l := range lines {
+			if err := a.Printf("%s\n", cli.Shorten(l, width)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func channelWords(d *entropy.Deviation) string {
+	if d.Direction == "" {
+		return cli.Printable(d.Channel)
+	}
+	return cli.Printable(d.Channel + " (" + d.Direction + ")")
+}
+
+func stateWords(d *entropy.Deviation) string {
+	if d.Open {
+		return "open"
+	}
+	return cli.Dash(cli.Printable(d.Ended))
+}
+
+// pastTime reads a time in the past: RFC 3339, or how long ago.
+func pastTime(s string, now time.Time) (time.Time, error) {
+	if s == "" {
+		return time.Time{}, nil
+	}
+	if d, err := daysOr(s); err == nil && d >= 0 {
+		return now.Add(-d), nil
+	}
+	t, err := time.Parse(time.RFC3339, s)
+	if err != nil {
+		return t, cli.Usagef("--since %q is not a time", s).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z, or how long ago as in 24h or 7d")
+	}
+	return t, nil
+}
+
+// entropyService connects to who knows what surprises.
+func entropyService(a *cli.App) (entropy.EntropyService, error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	if s, ok := service.(entropy.EntropyService); ok {
+		return s, nil
+	}
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane runs no analyzer")
+}
+
+// quiet says that nothing was found, and in what.
+func quiet(ctx context.Context, a *cli.App, service entropy.EntropyService) error {
+	st, err := service.Entropy(ctx, false)
+	if err != nil {
+		return err
+	}
+	if st.State == entropy.EntropyRebuilding {
+		return a.Printf("nothing yet: the analyzer reads the past, row %d of %d\n", st.Row, st.LastRow)
+	}
+	return a.Printf("nothing surprising in %d events of %d series; system entropy %.2f bits per event\n", st.Health.Events, st.Health.Series, st.Phi)
+}
+
+func deviationTable(all []entropy.DeviationGroup) *cli.Table {
+	t := new(cli.Table)
+	t.Row("BITS", "ENTITY", "STEP", "CHANNEL", "WHEN", "STATE", "WHY")
+	for i := range all {
+		d := &all[i].Deviation
+		why := ""
+		if len(d.Why) > 0 {
+			why = d.Why[0]
+		}
+		t.Row(cli.Decimal(d.Bits, 1), cli.Shorten(cli.Printable(d.EntityID), 40), cli.Shorten(cli.Printable(d.Step), 30), channelWords(d), d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), cli.Shorten(cli.Printable(why), 110)+others(&all[i]))
+	}
+	return t
+}
+
+func surpriseShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show ENTITY STEP", Short: "Show one step of an entity: how it is now beside how it normally is, and why", Args: cli.Argument(2, 2, "an entity and a step"),
+		Example: "  entropy surprise show supplier:3 process\n  entropy surprise show 'supplier:*' process -o json"}
+	var offline offlineFlags
+	offline.register(c.Flags())
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := offline.service(a)
+		if err != nil {
+			return err
+		}
+		s, err := service.EntropySeries(ctx, args[0], args[1])
+		if err != nil {
+			return err
+		}
+		return a.One(s, func() error { return drawSeries(a, &s) })
+	})
+}
+
+func surprisePredictCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "predict CASE", Short: "Say what comes next in a case that is under way, when, and how sure that is", Args: cli.Argument(1, 1, "a case")}
+	var offline offlineFlags
+	offline.register(c.Flags())
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := offline.service(a)
+		if err != nil {
+			return err
+		}
+		p, err := service.Predict(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		return a.One(p, func() error {
+			t := new(cli.Table)
+			t.Row("NEXT", "PROBABILITY")
+			for _, n := range p.Next {
+				t.Row(n.Step, cli.Decimal(100*n.P, 1)+" %")
+			}
+			if err := a.Printf("%s of %s since %s\n", cli.Printable(p.Step), cli.Printable(p.Case), cli.Stamp(&p.Since)); err != nil {
+				return err
+			}
+			if err := t.Write(a.Stdout); err != nil || p.Expected == nil {
+				return err
+			}
+			return a.Printf("half come within %s, 99 %% within %s; late from %s on; confidence %.0f %%\n",
+				inWords(p.Expected.P50), inWords(p.Expected.P99), cli.Stamp(p.Deadline), 100*p.Confidence)
+		})
+	})
+}
+
+func surprisePhiCommand(a *cli.App) *cobra.Command {
+	minutes := false
+	c := &cobra.Command{Use: "phi", Short: "Show the system entropy, now and over time", Args: cli.Argument(0, 0, ""), Long: `Show the system entropy: how surprising events are on average, in bits each, by what was
+known before them; what is late or missing counts as surprising as it is improbable.
+Where all is as usual it is the entropy of what the system does; it rises when that changes.`}
+	c.Flags().BoolVar(&minutes, "minutes", false, "by minute, not by hour")
+	var offline offlineFlags
+	offline.register(c.Flags())
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := offline.service(a)
+		if err != nil {
+			return err
+		}
+		st, err := service.Entropy(ctx, false)
+		if err != nil {
+			return err
+		}
+		return a.One(st, func() error { return drawPhi(a, &st, minutes) })
+	})
+}
+
+func drawPhi(a *cli.App, st *entropy.EntropyStatus, minutes bool) error {
+	points, unit := st.Hours, "hours"
+	if minutes {
+		points, unit = st.Minutes, "minutes"
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "system entropy %.2f bits per event (%s, %d events, %d series)\n", st.Phi, st.State, st.Health.Events, st.Health.Series)
+	if width := width(a) - 2; len(points) > width {
+		points = points[len(points)-width:]
+	}
+	if len(points) > 1 {
+		low, high := points[0].Phi, points[0].Phi
+		for _, p := range points {
+			low, high = min(low, p.Phi), max(high, p.Phi)
+		}
+		values := make([]float64, len(points))
+		for i, p := range points {
+			values[i] = p.Phi
+		}
+		fmt.Fprintf(&b, "%s\n%s to %s, %d %s with events, from %.2f to %.2f\n", sparkline(values, low, high),
+			points[0].At.UTC().Format("2006-01-02 15:04"), points[len(points)-1].At.UTC().Format("2006-01-02 15:04"), len(points), unit, low, high)
+	}
+	if err := a.Printf("%s", b.String()); err != nil || len(st.Kinds) == 0 {
+		return err
+	}
+	t := new(cli.Table)
+	t.Row("KIND", "BITS PER EVENT", "EVENTS", "LATE OR MISSING")
+	for _, k := range st.Kinds {
+		t.Row(cli.Dash(k.Kind), cli.Decimal(k.Phi, 2), cli.Decimal(k.Events, 0), cli.Decimal(k.Absent, 0))
+	}
+	return t.Write(a.Stdout)
+}

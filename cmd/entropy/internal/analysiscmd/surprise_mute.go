@@ -1,0 +1,138 @@
+package analysiscmd
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const muteLong = `Say when nobody wants alarms: during maintenance, or on holidays. What is found then is
+kept, and shown with --all; rules do not act on it. Nothing is due then, and a fault that
+outlasts the mute is an alarm.
+
+Without ENTITY it is about everything; KIND: is all of a kind. --calendar takes the
+events of a calendar file (iCalendar, .ics), as the holidays of a country are offered:
+each is a mute, also one that comes back every week or year.
+
+  entropy surprise mute supplier:3 --for 2h --reason 'new scanner'
+  entropy surprise mute --calendar holidays.ics`
+
+func surpriseMuteCommand(a *cli.App) *cobra.Command {
+	var m entropy.EntropyMute
+	var from, until, calendar string
+	var long time.Duration
+	c := &cobra.Command{Use: "mute [ENTITY [STEP]]", Short: "Say when nobody wants alarms", Long: muteLong, Args: cli.Argument(0, 2, "an entity and a step")}
+	c.Flags().StringVar(&from, "from", "", "from this `TIME` on, RFC 3339 (default: now)")
+	c.Flags().StringVar(&until, "until", "", "until this `TIME`, RFC 3339")
+	cli.DurationVar(c.Flags(), &long, "for", 0, "for so long, instead of --until")
+	c.Flags().StringVar(&m.Repeat, "repeat", "", "`HOW` it comes back: weekly or yearly")
+	c.Flags().StringVar(&m.Reason, "reason", "", "the `REASON`, for people")
+	c.Flags().StringVar(&calendar, "calendar", "", "take the events of this `FILE` in iCalendar")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if len(args) > 0 {
+			m.Entity = args[0]
+		}
+		if len(args) > 1 {
+			m.Step = args[1]
+		}
+		var all []entropy.EntropyMute
+		var err error
+		if calendar != "" {
+			err = reading(calendar, func(r io.Reader) (err error) {
+				all, err = readCalendar(r, m)
+				return err
+			})
+		} else {
+			m.From, m.Until, err = muteSpan(from, until, long, a.Now())
+			all = append(all, m)
+		}
+		if err != nil {
+			return err
+		}
+		service, err := muteService(a)
+		if err != nil {
+			return err
+		}
+		for i := range all {
+			if all[i], err = service.Mute(ctx, all[i]); err != nil {
+				return err
+			}
+		}
+		return cli.List(a, all, muteTable)
+	})
+}
+
+// muteSpan returns what --from, --until and --for say.
+func muteSpan(from, until string, long time.Duration, now time.Time) (begin, end time.Time, err error) {
+	begin = now
+	if from != "" {
+		if begin, err = time.Parse(time.RFC3339, from); err != nil {
+			return begin, end, cli.Usagef("--from %q is not a time", from).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z")
+		}
+	}
+	if (until == "") == (long <= 0) {
+		return begin, end, cli.Usagef("a mute ends").WithHint("say --for 2h, or --until TIME")
+	}
+	if until == "" {
+		return begin, begin.Add(long), nil
+	}
+	if end, err = time.Parse(time.RFC3339, until); err != nil {
+		return begin, end, cli.Usagef("--until %q is not a time", until).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z")
+	}
+	return begin, end, nil
+}
+
+func muteService(a *cli.App) (entropy.MuteService, error) {
+	service, err := entropyService(a)
+	if err != nil {
+		return nil, err
+	}
+	if m, ok := service.(entropy.MuteService); ok {
+		return m, nil
+	}
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane cannot mute alarms")
+}
+
+func muteTable(all []entropy.EntropyMute) *cli.Table {
+	t := new(cli.Table)
+	t.Row("ID", "ENTITY", "STEP", "FROM", "UNTIL", "REPEAT", "REASON")
+	for i := range all {
+		m := &all[i]
+		t.Row(m.ID, cli.Dash(cli.Printable(m.Entity)), cli.Dash(cli.Printable(m.Step)), cli.Stamp(&m.From), cli.Stamp(&m.Until), cli.Dash(m.Repeat), cli.Printable(m.Reason))
+	}
+	return t
+}
+
+func surpriseMutesCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "mutes", Short: "List when nobody wants alarms", Args: cli.Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := muteService(a)
+		if err != nil {
+			return err
+		}
+		all, err := service.Mutes(ctx)
+		if err != nil {
+			return err
+		}
+		return cli.List(a, all, muteTable)
+	})
+}
+
+func surpriseUnmuteCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "unmute ID", Short: "Want alarms again", Args: cli.Argument(1, 1, "the ID of a mute")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := muteService(a)
+		if err != nil {
+			return err
+		}
+		if err := service.Unmute(ctx, args[0]); err != nil {
+			return err
+		}
+		return a.Printf("%s is over\n", args[0])
+	})
+}

@@ -1,0 +1,127 @@
+package analysiscmd
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
+	"github.com/entropy-fabric/entropy/actors/analyzer/paths"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const variantsLong = `Show how cases went: how long they took as a whole, between which steps their time went,
+and in which ways they went, with their shares.
+
+Of a control plane, name a kind of entities, or one of them: what counts is the last 1,024
+cases of the kind that have ended. Of a file all cases count, those under way as they are.`
+
+func surpriseVariantsCommand(a *cli.App) *cobra.Command {
+	var most int
+	c := &cobra.Command{Use: "variants [KIND]", Short: "Show how long cases take, where they wait, and in which ways they go", Long: variantsLong, Args: cli.Argument(0, 1, "a kind of entities, or one of them"),
+		Example: "  entropy surprise variants order\n  entropy surprise variants jobs:build\n  entropy surprise variants --events orders.csv"}
+	var offline offlineFlags
+	offline.register(c.Flags())
+	c.Flags().IntVar(&most, "limit", entropy.DefaultVariants, "at most `N` variants, the most frequent")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if most < 1 || most > entropy.MaxVariants {
+			return cli.Usagef("--limit is %d", most).WithHint("it is from 1 to %d", entropy.MaxVariants)
+		}
+		x, err := casesOf(ctx, a, &offline, strings.TrimSuffix(strings.Join(args, ""), ":"), most)
+		if err != nil {
+			return err
+		}
+		return a.One(x, func() error { return drawCases(a, &x) })
+	})
+}
+
+// casesOf asks how the cases of an entity went, or looks at those of files.
+func casesOf(ctx context.Context, a *cli.App, offline *offlineFlags, entity string, most int) (x entropy.EntropyCases, err error) {
+	if len(offline.files) > 0 {
+		return fileCases(a, offline, entity, most)
+	}
+	if entity == "" {
+		return x, cli.Usagef("which cases?").WithHint("name a kind of entities, as in entropy surprise variants order, or a file with --events")
+	}
+	service, err := entropyService(a)
+	if err != nil {
+		return x, err
+	}
+	return service.EntropyCases(ctx, entity, most)
+}
+
+// fileCases looks at the cases of files, of an entity where one is named.
+func fileCases(a *cli.App, offline *offlineFlags, entity string, most int) (entropy.EntropyCases, error) {
+	type step struct {
+		at   time.Time
+		name string
+	}
+	index, ids, steps := map[string]int{}, []string{}, [][]step{}
+	for _, file := range offline.files {
+		if _, err := eachEvent(a, file, offline.rules, func(o *entropy.Observation) {
+			e := &o.Event
+			kind, _ := entropy.SplitEntity(e.EntityID)
+			if e.CorrelationID == "" || entity != "" && entity != kind && entity != e.EntityID {
+				return
+			}
+			i, ok := index[e.CorrelationID]
+			if !ok {
+				i = len(ids)
+				index[e.CorrelationID], ids, steps = i, append(ids, e.CorrelationID), append(steps, nil)
+			}
+			steps[i] = append(steps[i], step{e.TS, e.Step()})
+		}); err != nil {
+			return entropy.EntropyCases{}, err
+		}
+	}
+	if len(ids) == 0 {
+		return entropy.EntropyCases{}, cli.Usagef("no event of the file is of such a case").WithHint("a case is what events share a correlation_id for; --normalize says which field that is")
+	}
+	cases := make([]paths.Case, len(ids))
+	for i, all := range steps {
+		slices.SortStableFunc(all, func(x, y step) int { return x.at.Compare(y.at) })
+		cases[i].ID = ids[i]
+		for _, s := range all {
+			cases[i].Steps, cases[i].Since = append(cases[i].Steps, s.name), append(cases[i].Since, s.at.Sub(all[0].at))
+		}
+	}
+	return paths.Summarize(entity, cases, most), nil
+}
+
+// drawCases draws how cases went: their time, where it went, and their ways.
+func drawCases(a *cli.App, x *entropy.EntropyCases) error {
+	words := func(ms int64) string { return detect.Words(time.Duration(ms) * time.Millisecond) }
+	if err := a.Printf("%d cases: half take up to %s, 9 in 10 up to %s\n\n", x.Cases, words(x.P50), words(x.P90)); err != nil {
+		return err
+	}
+	waits := new(cli.Table)
+	waits.Row("SHARE OF THE TIME", "", "BETWEEN", "TIMES", "HALF WAIT", "9 IN 10")
+	for _, w := range x.Waits {
+		if w.Share < 0.005 {
+			break
+		}
+		waits.Row(cli.Decimal(100*w.Share, 1)+" %", cli.Bar(w.Share, 1, 20), cli.Shorten(cli.Printable(w.After+" → "+w.Then), 60), strconv.Itoa(w.Times), words(w.P50), words(w.P90))
+	}
+	if err := waits.Write(a.Stdout); err != nil {
+		return err
+	}
+	t := new(cli.Table)
+	t.Row("SHARE", "CASES", "HALF TAKE", "9 IN 10", "WAITS LONGEST", "STEPS")
+	for i := range x.Variants {
+		v := &x.Variants[i]
+		longest := "-"
+		if v.Waits != "" {
+			longest = cli.Shorten(cli.Printable(v.Waits), 40) + " (" + words(v.Waiting) + ")"
+		}
+		t.Row(cli.Decimal(100*v.Share, 1)+" %", strconv.Itoa(v.Cases), words(v.P50), words(v.P90), longest, cli.Shorten(cli.Printable(strings.Join(v.Steps, " → ")), 100))
+	}
+	if err := a.Printf("\n"); err != nil {
+		return err
+	}
+	return t.Write(a.Stdout)
+}

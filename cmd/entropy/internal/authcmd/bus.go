@@ -1,0 +1,100 @@
+package authcmd
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/bus"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+func busCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "bus", Short: "Set up a NATS server of your own"}, busPermissionsCommand(a))
+}
+
+const busPermissionsLong = `Print the accounts of a NATS server's configuration: they allow everybody on it what
+the embedded server would. Paste them into the configuration of your server, or
+include them as a file. Users are given as ROLE:NAME, and executors with their commands;
+without any, they are those who have a token for the bus.
+
+Passwords are variables, as in $PASSWORD_KARMA: set them in the configuration, or in
+the server's environment. The control plane is the user "control".`
+
+func busPermissionsCommand(a *cli.App) *cobra.Command {
+	var sources []string
+	c := &cobra.Command{
+		Use:   "permissions [ROLE:NAME[:COMMAND,...]]...",
+		Short: "Print who may do what, for the configuration of a NATS server",
+		Long:  busPermissionsLong,
+		Example: `  entropy bus permissions producer:karma viewer:screen executor:ops-1:restart_job,run source:plc > entropy.conf
+  entropy control --nats nats://control:$PASSWORD_CONTROL@nats.example.com:4222`,
+		Args: cobra.ArbitraryArgs,
+	}
+	c.Flags().StringSliceVar(&sources, "nats-source", nil, "as for entropy control: sources may publish events on events.normalized.`TOKEN`.>; repeatable")
+	return a.Command(c, func(ctx context.Context, args []string) (err error) {
+		var specs []entropy.TokenSpec
+		if len(args) > 0 {
+			specs, err = busUsers(args)
+		} else {
+			specs, err = usersOfBus(ctx, a)
+		}
+		if err != nil {
+			return err
+		}
+		users := make([]bus.Credential, len(specs))
+		for i, s := range specs {
+			users[i] = bus.Credential{Name: s.Name, Role: bus.Role(s.Role), Commands: s.Commands}
+		}
+		return a.Printf("%s", bus.ServerConfig(users, sources...))
+	})
+}
+
+// busUsers reads users as they are given: ROLE:NAME:COMMAND,...
+func busUsers(args []string) (specs []entropy.TokenSpec, err error) {
+	for _, arg := range args {
+		part := append(strings.SplitN(arg, ":", 3), "", "")
+		s := entropy.TokenSpec{Role: entropy.Role(part[0]), Name: part[1]}
+		if part[2] != "" {
+			s.Commands = strings.Split(part[2], ",")
+		}
+		if !s.Role.OnBus() || s.Name == "" {
+			return nil, cli.Usagef("%q is no user of the bus", arg).WithHint("write ROLE:NAME, as in producer:karma; the role is producer, viewer, executor or source")
+		}
+		if err := s.Validate(); err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(specs, func(o entropy.TokenSpec) bool { return o.Name == s.Name }) {
+			return nil, cli.Usagef("%s is given twice", s.Name).WithHint("each user has a name of its own")
+		}
+		specs = append(specs, s)
+	}
+	return specs, nil
+}
+
+// usersOfBus returns those who have a token for the bus.
+func usersOfBus(ctx context.Context, a *cli.App) (specs []entropy.TokenSpec, err error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	lister, ok := service.(interface {
+		Tokens(ctx context.Context) ([]entropy.TokenInfo, error)
+	})
+	if !ok {
+		return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane manages no tokens").WithHint("name the users, as in producer:karma")
+	}
+	tokens, err := lister.Tokens(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range tokens {
+		if t.Role.OnBus() && t.State == entropy.TokenActive {
+			specs = append(specs, entropy.TokenSpec{Role: t.Role, Name: t.Name, Commands: t.Commands})
+		}
+	}
+	return specs, nil
+}

@@ -1,0 +1,64 @@
+package authcmd
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// authorityInfo is what `entropy ca show` prints.
+type authorityInfo struct {
+	File      string    `json:"file"`
+	ClusterID string    `json:"cluster_id"`
+	Pin       string    `json:"pin"`
+	NotBefore time.Time `json:"not_before"`
+	NotAfter  time.Time `json:"not_after"`
+}
+
+func caCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "ca", Short: "See and rotate the cluster's certificate authority, and have certificates issued"},
+		caShowCommand(a), caRotateCommand(a), caIssueCommand(a))
+}
+
+const caShowLong = `Show the authority of the control plane on this host: the cluster it is of, and
+its pin, which every token made by the control plane carries. Where a client
+has a token without a pin, give it the file by --ca-file or ENTROPY_CA_FILE.`
+
+func caShowCommand(a *cli.App) *cobra.Command {
+	var data string
+	c := &cobra.Command{Use: "show", Short: "Show the authority's pin and validity", Long: caShowLong, Args: cli.Argument(0, 0, "")}
+	cli.DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as entropy control)")
+	cli.HideDefault(c.Flags(), "data")
+	return a.Command(c, func(context.Context, []string) error {
+		path := filepath.Join(data, identity.CACertFile)
+		b, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return entropy.Errorf(entropy.CodeNotFound, "%s is not there", path).WithHint("name the control plane's directory with --data; it is made at its first start")
+		}
+		if err != nil {
+			return err
+		}
+		cert, err := identity.ParseCertificate(path, string(b))
+		if err != nil {
+			return err
+		}
+		info := authorityInfo{File: path, ClusterID: cert.Subject.SerialNumber, Pin: identity.PinOf(cert), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter}
+		return a.One(info, func() error {
+			t := new(cli.Table)
+			t.Row("file", info.File)
+			t.Row("cluster", info.ClusterID)
+			t.Row("pin", info.Pin)
+			t.Row("valid", info.NotBefore.UTC().Format(time.DateOnly)+" to "+info.NotAfter.UTC().Format(time.DateOnly))
+			return t.Write(a.Stdout)
+		})
+	})
+}

@@ -1,0 +1,63 @@
+package authcmd
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/connect"
+)
+
+const caIssueLong = `Make a key and have a certificate issued for the holder of the token, where the control
+plane wants certificates (entropy control --mtls). The files are for programs that are
+not Entropy's: curl, clients of NATS, a browser.
+
+  client.key   the private key, for its owner alone
+  client.pem   the certificate
+  ca.pem       the authority that vouches for the control plane
+
+Run again, it has the next certificate issued for the same key. For a browser:
+openssl pkcs12 -export -inkey client.key -in client.pem -out client.p12`
+
+func caIssueCommand(a *cli.App) *cobra.Command {
+	var out string
+	var ttl time.Duration
+	c := &cobra.Command{
+		Use:   "issue",
+		Short: "Have a certificate issued for a program that uses a token",
+		Long:  caIssueLong,
+		Example: `  entropy ca issue --token-file robot.token --out /etc/robot
+  curl --cert client.pem --key client.key --cacert ca.pem -H "Authorization: Bearer $TOKEN" https://lab1:7600/v1/status`,
+		Args: cli.Argument(0, 0, ""),
+	}
+	c.Flags().StringVar(&out, "out", ".", "`DIR` for the files")
+	cli.DurationVar(c.Flags(), &ttl, "ttl", entropy.MaxCertificateLife, "how long the certificate is good for, at most 90d")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		conf, err := a.Finder().Client()
+		if err != nil {
+			return err
+		}
+		conf.Certificate = nil
+		var issued entropy.Certificate
+		files := &identity.ClientCertificate{KeyFile: filepath.Join(out, identity.ClientKeyFile), CertFile: filepath.Join(out, identity.ClientCertFile),
+			Fetch: func(ctx context.Context, csr string) (string, error) {
+				issued, err = connect.Certify(ctx, conf, entropy.CertificateRequest{CSR: csr, TTL: entropy.Duration(ttl)})
+				return issued.Certificate, err
+			}}
+		if err := files.Renew(ctx); err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(out, identity.CACertFile), []byte(issued.CA), 0o644); err != nil {
+			return err
+		}
+		return a.One(issued, func() error {
+			return a.Printf("%s, %s and %s; good until %s\n", files.KeyFile, files.CertFile, filepath.Join(out, identity.CACertFile), issued.NotAfter.Local().Format("2006-01-02 15:04"))
+		})
+	})
+}

@@ -1,0 +1,153 @@
+package authcmd
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/terminal"
+	"github.com/entropy-fabric/entropy/internal/textfile"
+)
+
+const loginLong = `Sign in to a control plane, for all that this account does from now on. The token is
+the one that an admin made by entropy user add; it is asked for, or read from standard
+input or from --token-file.
+
+ENTROPY_SERVER, ENTROPY_TOKEN and their flags come before it. entropy logout ends it.`
+
+func loginCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "login [SERVER]",
+		Short: "Sign in to a control plane, for all that you do from now on",
+		Long:  loginLong,
+		Example: `  entropy login https://lab1:7600
+  entropy login https://lab1:7600 < alice.token`,
+		Args: cli.Argument(0, 1, "a control plane's address"),
+	}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		file := a.Finder().LoginFile()
+		if file == "" {
+			return cli.Usagef("there is no home directory to keep the login in").WithHint("set HOME or XDG_CONFIG_HOME, or use ENTROPY_SERVER and ENTROPY_TOKEN_FILE")
+		}
+		if len(args) > 0 {
+			a.Global.Server = args[0]
+		}
+		server, err := a.Finder().Address()
+		if err != nil {
+			return err
+		}
+		token, err := askToken(a)
+		if err != nil {
+			return err
+		}
+		roots, err := a.Finder().Roots(server, token)
+		if err != nil {
+			return err
+		}
+		service, err := a.Dial(a.Finder().Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots}))
+		if err != nil {
+			return err
+		}
+		who, err := whoIs(ctx, service)
+		if err != nil {
+			return err
+		}
+		kept, err := json.Marshal(connect.Login{Server: server, Token: token})
+		if err != nil {
+			return err
+		}
+		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+			return fmt.Errorf("keep the login: %w", err)
+		}
+		if err := identity.WriteSecretFile(file, string(kept)); err != nil {
+			return err
+		}
+		return a.One(who, func() error { return a.Printf("%s\n", cli.Printable(nameOf(who, server))) })
+	})
+}
+
+// askToken returns the token that somebody signs in with.
+func askToken(a *cli.App) (string, error) {
+	if a.Global.TokenFile != "" {
+		return a.Finder().Token("")
+	}
+	if f, ok := terminal.Is(a.Stdin); ok {
+		fmt.Fprint(a.Stderr, "Token: ")
+		text, err := terminal.Secret(f)
+		fmt.Fprintln(a.Stderr)
+		if err != nil {
+			return "", fmt.Errorf("read the token: %w", err)
+		}
+		return connect.CheckToken("what you typed", text)
+	}
+	in, err := textfile.NewReader(io.LimitReader(a.Stdin, 1<<16), textfile.Options{})
+	if err != nil {
+		return "", err
+	}
+	line, err := bufio.NewReader(in).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", fmt.Errorf("read the token: %w", err)
+	}
+	return connect.CheckToken("standard input", line)
+}
+
+func logoutCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "logout", Short: "Forget what entropy login has kept", Args: cli.Argument(0, 0, "")}
+	return a.Command(c, func(context.Context, []string) error {
+		if file := a.Finder().LoginFile(); file != "" {
+			if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return fmt.Errorf("forget the login: %w", err)
+			}
+		}
+		return nil
+	})
+}
+
+func whoamiCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "whoami", Short: "Say as whom you ask, and where", Args: cli.Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		server, err := a.Finder().Address()
+		if err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		who, err := whoIs(ctx, service)
+		if err != nil {
+			return err
+		}
+		return a.One(who, func() error { return a.Printf("%s\n", cli.Printable(nameOf(who, server))) })
+	})
+}
+
+func whoIs(ctx context.Context, service entropy.Service) (entropy.SessionInfo, error) {
+	client, ok := service.(interface {
+		Session(ctx context.Context) (entropy.SessionInfo, error)
+	})
+	if !ok {
+		return entropy.SessionInfo{}, entropy.Errorf(entropy.CodeUnavailable, "this needs a control plane")
+	}
+	return client.Session(ctx)
+}
+
+func nameOf(who entropy.SessionInfo, server string) string {
+	if who.Role != entropy.RolePerson {
+		return fmt.Sprintf("%s token %s at %s", who.Role, who.Name, server)
+	}
+	return strings.TrimSpace(fmt.Sprintf("%s, %s of tenant %s at %s", who.Name, who.Level, who.Tenant, server))
+}

@@ -1,0 +1,153 @@
+package authcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/terminal"
+)
+
+// secretService is what the commands on secrets need of a client.
+type secretService interface {
+	Secrets(ctx context.Context) ([]entropy.SecretInfo, error)
+	SetSecret(ctx context.Context, name string, v entropy.SecretValue) (entropy.SecretInfo, error)
+	RemoveSecret(ctx context.Context, name, tenant string) (entropy.SecretInfo, error)
+}
+
+func connectSecrets(a *cli.App) (secretService, error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	if s, ok := service.(secretService); ok {
+		return s, nil
+	}
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane keeps no secrets")
+}
+
+const secretLong = `Keep secrets for jobs: tokens, passwords and keys that must not be read in a job's
+specification. The control plane keeps them encrypted, and nobody can read one back;
+a job finds it in a variable:
+
+  entropy secret set hf < hf.token
+  entropy submit --secret HF_TOKEN=hf -- ./train
+
+A secret belongs to a tenant. Whoever may submit its jobs with secrets can have a job
+print them.`
+
+func secretCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "secret", Short: "Keep secrets for jobs", Long: secretLong},
+		secretSetCommand(a), secretListCommand(a), secretRemoveCommand(a))
+}
+
+const secretTenant = "whose it is (default: your own, or \"default\")"
+
+const secretSetLong = `Keep a secret, or give it another value, for the next start of each job that refers to
+it. The value is asked for without showing it, or read from standard input or a file.
+Line ends behind it are left out. It has at most 64 KiB and no NUL byte.`
+
+func secretSetCommand(a *cli.App) *cobra.Command {
+	var v entropy.SecretValue
+	var file string
+	c := &cobra.Command{
+		Use:   "set NAME",
+		Short: "Keep a secret, or change it",
+		Long:  secretSetLong,
+		Example: `  entropy secret set hf
+  entropy secret set deploy-key --from ~/.ssh/deploy`,
+		Args: cli.Argument(1, 1, "a name"),
+	}
+	c.Flags().StringVar(&file, "from", "", "the `FILE` that holds the value")
+	c.Flags().StringVar(&v.Tenant, "tenant", "", secretTenant)
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		err := entropy.ValidateID("secret", args[0])
+		if err == nil {
+			v.Value, err = askSecret(a, args[0], file)
+		}
+		if err == nil {
+			v.Value, err = entropy.SecretText(v.Value)
+		}
+		if err != nil {
+			return err
+		}
+		service, err := connectSecrets(a)
+		if err != nil {
+			return err
+		}
+		s, err := service.SetSecret(ctx, args[0], v)
+		if err != nil {
+			return err
+		}
+		return a.One(s, func() error { return a.Printf("%s  of tenant %s\n", cli.Printable(s.Name), cli.Printable(s.Tenant)) })
+	})
+}
+
+// askSecret reads the value of a secret, whatever bytes it has.
+func askSecret(a *cli.App, name, file string) ([]byte, error) {
+	in := a.Stdin
+	if file != "" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, cli.Usagef("--from: %v", err)
+		}
+		defer f.Close()
+		in = f
+	} else if f, ok := terminal.Is(a.Stdin); ok {
+		fmt.Fprintf(a.Stderr, "Value of %s: ", name)
+		text, err := terminal.Secret(f)
+		fmt.Fprintln(a.Stderr)
+		return []byte(text), err
+	}
+	b, err := io.ReadAll(io.LimitReader(in, entropy.MaxSecret+3)) // with a line end, and one byte too many
+	if err != nil {
+		return nil, cli.Usagef("the value cannot be read: %v", err)
+	}
+	return b, nil
+}
+
+func secretListCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the secrets, without their values", Args: cli.Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := connectSecrets(a)
+		if err != nil {
+			return err
+		}
+		all, err := service.Secrets(ctx)
+		if err != nil {
+			return err
+		}
+		return cli.List(a, all, func(all []entropy.SecretInfo) *cli.Table {
+			t := new(cli.Table)
+			t.Row("NAME", "TENANT", "SET BY", "SET AT")
+			for _, s := range all {
+				t.Row(cli.Printable(s.Name), cli.Printable(s.Tenant), cli.Printable(cmp.Or(s.SetBy, "-")), s.SetAt.UTC().Format(time.RFC3339))
+			}
+			return t
+		})
+	})
+}
+
+func secretRemoveCommand(a *cli.App) *cobra.Command {
+	var tenant string
+	c := &cobra.Command{Use: "rm NAME", Short: "Forget a secret; jobs that run keep it", Args: cli.Argument(1, 1, "a name")}
+	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := connectSecrets(a)
+		if err != nil {
+			return err
+		}
+		s, err := service.RemoveSecret(ctx, args[0], tenant)
+		if err != nil {
+			return err
+		}
+		return a.One(s, func() error { return a.Printf("%s  removed\n", cli.Printable(s.Name)) })
+	})
+}

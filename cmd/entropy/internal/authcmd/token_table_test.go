@@ -1,0 +1,18 @@
+package authcmd
+
+import (
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// proves S-2: every column has its value, and a producer that is not limited is marked.
+func TestTokenTable(t *testing.T) {
+	all := tokenTable([]entropy.TokenInfo{{ID: "a", Role: entropy.RoleJoin, MaxUses: 3}, {ID: "b", Role: entropy.RoleProducer, Name: "old"},
+		{ID: "c", Role: entropy.RoleProducer, Limited: true}, {ID: "d", Role: entropy.RoleProducer, Limited: true, Commands: []string{"x", "y"}}})
+	for i, want := range []string{"COMMANDS", "-", "* (older token, not limited)", "all but jobs and workers", "x,y"} {
+		if row := all.Rows[i]; len(row) != len(all.Rows[0]) || row[4] != want {
+			t.Errorf("%v, want %q among %d", row, want, len(all.Rows[0]))
+		}
+	}
+}

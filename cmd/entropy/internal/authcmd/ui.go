@@ -1,0 +1,96 @@
+package authcmd
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"os/exec"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const uiLong = `Open the console in a browser, signed in as you are here.
+
+The address it prints holds a code that lets one browser in, once, within ten minutes;
+the browser stays signed in. Where the control plane serves TLS, a browser does not
+know its authority: then the command passes the pages on through an address of this
+machine, and stays until you end it with Ctrl-C. With --no-open it prints the control
+plane's own address and ends; the browser asks whether you trust the certificate.`
+
+func uiCommand(a *cli.App) *cobra.Command {
+	var noOpen bool
+	c := &cobra.Command{
+		Use:     "ui",
+		Short:   "Open the console in a browser",
+		Long:    uiLong,
+		Example: "  entropy ui\n  entropy ui --no-open",
+		Args:    cli.Argument(0, 0, ""),
+	}
+	c.Flags().BoolVar(&noOpen, "no-open", false, "only print the address, and end")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		client, ok := service.(*entropy.Client)
+		if !ok {
+			return entropy.Errorf(entropy.CodeUnavailable, "this needs a control plane")
+		}
+		login, err := client.Login(ctx)
+		if err != nil {
+			return err
+		}
+		address, wait := strings.TrimSuffix(client.Server(), "/"), func() error { return nil }
+		if strings.HasPrefix(address, "https:") && !noOpen {
+			if address, wait, err = passOn(ctx, client); err != nil {
+				return err
+			}
+		}
+		a.Printf("%s%s\n", address, login.Path)
+		if !noOpen && cli.IsTerminal(a.Stdout) {
+			openBrowser(ctx, address+login.Path)
+		}
+		return wait()
+	})
+}
+
+// passOn serves the control plane at a loopback address. Wait returns when ctx ends.
+func passOn(ctx context.Context, client *entropy.Client) (address string, wait func() error, err error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", nil, err
+	}
+	server := &http.Server{Handler: client.Proxy(), ReadHeaderTimeout: 5 * time.Second}
+	ended := make(chan error, 1)
+	go func() { ended <- server.Serve(l) }()
+	return "http://" + l.Addr().String(), func() error {
+		select {
+		case err := <-ended:
+			return err
+		case <-ctx.Done():
+			if err := server.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+				return err
+			}
+			return nil
+		}
+	}, nil
+}
+
+// openBrowser opens an address as the desktop does. Where there is none, the address
+// that was printed has to do.
+func openBrowser(ctx context.Context, address string) {
+	program := map[string]string{"darwin": "open"}[runtime.GOOS]
+	if program == "" {
+		program = "xdg-open"
+	}
+	if path, err := exec.LookPath(program); err == nil {
+		_ = exec.CommandContext(context.WithoutCancel(ctx), path, address).Start()
+	}
+}

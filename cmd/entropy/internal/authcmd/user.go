@@ -1,0 +1,179 @@
+package authcmd
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/connect"
+)
+
+const userLong = `Let people in, each by a name and with a role of their own.
+
+  admin     everything, also who may enter
+  operator  runs the lab: all jobs, workers, queues and actions
+  user      has jobs, schedules and actions, and sees those of their tenant
+  viewer    sees everything, changes nothing
+
+A tenant is who shares work and a part of the fleet. A user has one of their own name,
+or one with others: --tenant. A role keeps people apart at the control plane; at a
+worker all jobs run by the worker's account.`
+
+func userCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "user", Short: "Let people in, each with a role", Long: userLong},
+		userAddCommand(a), userListCommand(a), userSetCommand(a), userRemoveCommand(a))
+}
+
+const userAddLong = `Let somebody in, and print the token that they sign in with, and nothing else. It cannot
+be shown again. They sign in with it by entropy login, and at the console.`
+
+func userAddCommand(a *cli.App) *cobra.Command {
+	spec := entropy.TokenSpec{Role: entropy.RolePerson}
+	var ttl time.Duration
+	c := &cobra.Command{
+		Use:   "add NAME",
+		Short: "Let somebody in, and print their token",
+		Long:  userAddLong,
+		Example: `  (umask 077; entropy user add alice > alice.token)
+  entropy user add bob --tenant vision
+  entropy user add carol --role operator`,
+		Args: cli.Argument(1, 1, "a name"),
+	}
+	roleFlag(c, &spec.Level, string(entropy.RoleUser))
+	c.Flags().StringVar(&spec.Tenant, "tenant", "", "whose jobs they share (default: a tenant of their own name)")
+	cli.DurationVar(c.Flags(), &ttl, "ttl", 0, "how long they may come, by the control plane's clock (default: for ever)")
+	c.Flags().StringVar(&spec.Note, "note", "", "who it is, shown by entropy user ls")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		spec.Name, spec.TTL = args[0], entropy.Duration(ttl)
+		if err := spec.Validate(); err != nil {
+			return err
+		}
+		service, err := connectTokens(a)
+		if err != nil {
+			return err
+		}
+		t, err := service.CreateToken(ctx, spec)
+		if err != nil {
+			return err
+		}
+		server, err := a.Finder().Address()
+		if err != nil {
+			return err
+		}
+		if connect.OnLoopback(server) {
+			server = "" // of this machine alone
+		}
+		a.Notef("%s signs in with this token: entropy login %s", cli.Printable(t.Name), cmp.Or(server, "https://HOST:7600"))
+		return a.One(t, func() error { return a.Printf("%s\n", cli.Printable(t.Token)) })
+	})
+}
+
+func roleFlag(c *cobra.Command, level *entropy.Role, usual string) {
+	c.Flags().StringVar((*string)(level), "role", usual, "admin, operator, user or viewer")
+}
+
+func userListCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the people who may come", Args: cli.Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		people, err := people(ctx, a)
+		if err != nil {
+			return err
+		}
+		return cli.List(a, people, func(people []entropy.TokenInfo) *cli.Table {
+			t := new(cli.Table)
+			t.Row("NAME", "ROLE", "TENANT", "SINCE", "UNTIL", "TOKEN", "NOTE")
+			for i := range people {
+				p := &people[i]
+				until := "-"
+				if p.ExpiresAt != nil {
+					until = p.ExpiresAt.UTC().Format(time.RFC3339)
+				}
+				t.Row(cli.Printable(p.Name), string(p.Level), cli.Printable(p.Tenant), p.CreatedAt.UTC().Format(time.RFC3339), until, p.ID, cli.Printable(cli.Dash(p.Note)))
+			}
+			return t
+		})
+	})
+}
+
+// people returns those who may come, by name.
+func people(ctx context.Context, a *cli.App) ([]entropy.TokenInfo, error) {
+	service, err := connectTokens(a)
+	if err != nil {
+		return nil, err
+	}
+	all, err := service.Tokens(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(t entropy.TokenInfo) bool { return t.Role != entropy.RolePerson || t.State != entropy.TokenActive })
+	slices.SortFunc(all, func(x, y entropy.TokenInfo) int { return cmp.Compare(x.Name, y.Name) })
+	return all, nil
+}
+
+// known returns the token of somebody.
+func known(ctx context.Context, a *cli.App, name string) (entropy.TokenInfo, error) {
+	people, err := people(ctx, a)
+	if err != nil {
+		return entropy.TokenInfo{}, err
+	}
+	for _, p := range people {
+		if p.Name == name {
+			return p, nil
+		}
+	}
+	return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is nobody named %s", cli.Printable(name)).WithHint("entropy user ls shows the people")
+}
+
+func userSetCommand(a *cli.App) *cobra.Command {
+	var change entropy.TokenChange
+	c := &cobra.Command{
+		Use:     "set NAME",
+		Short:   "Give somebody another role or tenant",
+		Example: "  entropy user set alice --role operator",
+		Args:    cli.Argument(1, 1, "a name"),
+	}
+	roleFlag(c, &change.Level, "")
+	c.Flags().StringVar(&change.Tenant, "tenant", "", "whose jobs they share; the jobs that they have made stay where they are")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := change.Validate(); err != nil {
+			return err
+		}
+		p, err := known(ctx, a, args[0])
+		if err != nil {
+			return err
+		}
+		service, err := connectTokens(a)
+		if err != nil {
+			return err
+		}
+		if p, err = service.ChangeToken(ctx, p.ID, change); err != nil {
+			return err
+		}
+		return a.One(p, func() error {
+			return a.Printf("%s  %s of tenant %s\n", cli.Printable(p.Name), p.Level, cli.Printable(p.Tenant))
+		})
+	})
+}
+
+func userRemoveCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "rm NAME", Short: "Shut somebody out; their jobs run on", Args: cli.Argument(1, 1, "a name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		p, err := known(ctx, a, args[0])
+		if err != nil {
+			return err
+		}
+		service, err := connectTokens(a)
+		if err != nil {
+			return err
+		}
+		if p, err = service.RevokeToken(ctx, p.ID); err != nil {
+			return err
+		}
+		return a.One(p, func() error { return a.Printf("%s  %s\n", cli.Printable(p.Name), p.State) })
+	})
+}

@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// The exit codes that scripts rely on.
+const (
+	ExitOK          = 0
+	ExitError       = 1
+	ExitUsage       = 2
+	ExitNotFound    = 3
+	ExitNotAllowed  = 4
+	ExitConflict    = 5
+	ExitUnreachable = 6 // or the outcome is unknown
+	ExitJobFailed   = 7
+	ExitTimedOut    = 8
+)
+
+// exitCodes is the one place where an error's code becomes an exit code.
+var exitCodes = map[entropy.Code]int{
+	entropy.CodeInvalid:      ExitUsage,
+	entropy.CodeTooLarge:     ExitUsage,
+	entropy.CodeUnauthorized: ExitNotAllowed,
+	entropy.CodeForbidden:    ExitNotAllowed,
+	entropy.CodeNotFound:     ExitNotFound,
+	entropy.CodeConflict:     ExitConflict,
+	entropy.CodeSuperseded:   ExitConflict,
+	entropy.CodeStale:        ExitConflict,
+	entropy.CodeOverloaded:   ExitUnreachable,
+	entropy.CodeUnavailable:  ExitUnreachable,
+	entropy.CodeUnknown:      ExitUnreachable,
+	entropy.CodeDiskFull:     ExitUnreachable,
+	entropy.CodeInternal:     ExitError,
+}
+
+// FailsWith is the annotation of a command whose exit codes belong to a job. Its
+// value is the one exit code for all that goes wrong with the command itself.
+const FailsWith = "fails-with"
+
+// Outcome ends the program with a code that is an answer, not a breakdown.
+type Outcome struct {
+	Code    int
+	Message string // for stderr; "" says nothing
+}
+
+// Error implements error.
+func (o Outcome) Error() string { return o.Message }
+
+// UsageError is a command line that cannot be carried out.
+type UsageError struct {
+	Err     error
+	Command *cobra.Command // the one that refused, for the hint
+}
+
+// Error implements error.
+func (e UsageError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e UsageError) Unwrap() error { return e.Err }
+
+// Usagef returns an error for a command line that cannot be carried out.
+func Usagef(format string, args ...any) *entropy.Error {
+	return entropy.Errorf(entropy.CodeInvalid, format, args...)
+}
+
+// fail reports err on stderr, as what happened and what to do next, and returns
+// the exit code. It never prints a stack.
+func (a *App) fail(ctx context.Context, err error) int {
+	if cause, ok := errors.AsType[Signaled](context.Cause(ctx)); ok && (errors.Is(err, context.Canceled) || errors.Is(err, cause)) {
+		return cause.ExitCode()
+	}
+	if o, ok := errors.AsType[Outcome](err); ok {
+		if o.Message != "" {
+			a.Notef("%s", Printable(o.Message))
+		}
+		return o.Code
+	}
+	message, hint := Describe(err)
+	a.Notef("%s", message)
+	if hint != "" {
+		fmt.Fprintf(a.Stderr, "  next: %s\n", hint)
+	}
+	if a.failure != ExitOK {
+		return a.failure
+	}
+	if u, ok := errors.AsType[UsageError](err); ok && entropy.ErrorCode(u.Err) == entropy.CodeInternal {
+		return ExitUsage
+	}
+	if code, ok := exitCodes[entropy.ErrorCode(err)]; ok {
+		return code
+	}
+	return ExitError
+}
+
+// Describe splits err into what happened and what to do next. The text around
+// an [entropy.Error] is kept, its hint is moved to the end.
+func Describe(err error) (message, hint string) {
+	message = err.Error()
+	if e, ok := errors.AsType[*entropy.Error](err); ok && e.Hint != "" {
+		message = strings.Replace(message, "; "+e.Hint, "", 1)
+		hint = e.Hint
+	} else if u, ok := errors.AsType[UsageError](err); ok && u.Command != nil {
+		hint = u.Command.CommandPath() + " --help"
+	}
+	return PrintableLines(message), PrintableLines(hint)
+}

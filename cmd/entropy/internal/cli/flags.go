@@ -1,0 +1,171 @@
+package cli
+
+import (
+	"errors"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/when"
+)
+
+// KeyValues reads repeated k=v flags. The last of equal keys wins.
+func KeyValues(flag string, pairs []string) (map[string]string, error) {
+	if len(pairs) == 0 {
+		return nil, nil
+	}
+	m := make(map[string]string, len(pairs))
+	for _, p := range pairs {
+		k, v, ok := strings.Cut(p, "=")
+		if !ok || k == "" {
+			return nil, Usagef("--%s %q is not of the form key=value", flag, p).WithHint("write it as in --%s key=value", flag)
+		}
+		m[k] = v
+	}
+	return m, nil
+}
+
+// DataVar registers --data. A relative directory is kept as an absolute one: what is
+// printed of it is copied to other places.
+func DataVar(s *pflag.FlagSet, p *string, value, usage string) {
+	*p = value
+	s.Var((*directory)(p), "data", usage)
+}
+
+// directory is the value of a flag that names a directory.
+type directory string
+
+func (d *directory) String() string { return string(*d) }
+
+// Type implements pflag.Value.
+func (d *directory) Type() string { return "string" }
+
+// Set implements pflag.Value.
+func (d *directory) Set(s string) (err error) {
+	if s != "" {
+		s, err = filepath.Abs(s)
+	}
+	*d = directory(s)
+	return err
+}
+
+// Moment reads a point in time: a duration from now, or a time, in the zone of this
+// machine when it names none.
+func Moment(flag, s string, now time.Time) (*time.Time, error) {
+	if s == "" {
+		return nil, nil
+	}
+	if d, err := entropy.ParseDuration(s); err == nil && d >= 0 {
+		t := now.Add(d).UTC()
+		return &t, nil
+	}
+	t, err := (&when.Style{Zone: time.Local}).Parse(s)
+	if err != nil {
+		return nil, Usagef("--%s %v", flag, err).WithHint("write it as in 2026-11-20 16:42, 2026-11-20T16:42:00Z, or a duration from now as in 90s or 2d")
+	}
+	return &t, nil
+}
+
+// duration is a flag that also knows days and weeks.
+type duration time.Duration
+
+// String implements [pflag.Value].
+func (d *duration) String() string {
+	if *d == 0 {
+		return "0" // which help leaves out
+	}
+	return time.Duration(*d).String()
+}
+
+// Type implements [pflag.Value].
+func (d *duration) Type() string { return "duration" }
+
+// Set implements [pflag.Value].
+func (d *duration) Set(s string) error {
+	v, err := entropy.ParseDuration(s)
+	if err != nil {
+		e := entropy.AsError(err)
+		return errors.New(e.Message + "; " + e.Hint)
+	}
+	*d = duration(v)
+	return nil
+}
+
+// DurationVar registers a duration flag that also accepts days and weeks.
+func DurationVar(s *pflag.FlagSet, to *time.Duration, name string, value time.Duration, usage string) {
+	*to = value
+	s.Var((*duration)(to), name, usage)
+}
+
+// NotNegative refuses durations below zero. The pairs are flag names and values.
+func NotNegative(flags map[string]time.Duration) error {
+	for _, name := range slices.Sorted(maps.Keys(flags)) {
+		if flags[name] < 0 {
+			return Usagef("--%s is %s", name, flags[name]).WithHint("a duration is not negative, as in --%s 90s; 0 means no limit", name)
+		}
+	}
+	return nil
+}
+
+// Argument is the form cobra wants of the arguments a command takes, with an
+// error that says what is missing.
+func Argument(least, most int, what string) cobra.PositionalArgs {
+	return func(_ *cobra.Command, args []string) error {
+		switch {
+		case len(args) < least:
+			return Usagef("%s is missing", what)
+		case most >= 0 && len(args) > most:
+			return Usagef("%q is one argument too many", args[most])
+		}
+		return nil
+	}
+}
+
+// HideDefault keeps a default that depends on this machine out of the help.
+func HideDefault(s *pflag.FlagSet, flag string) { s.Lookup(flag).DefValue = "" }
+
+// Amounts reads the values NAME=AMOUNT of a repeatable flag.
+func Amounts(flag string, values []string) (entropy.Resources, error) {
+	pairs, err := KeyValues(flag, values)
+	if err != nil || len(pairs) == 0 {
+		return nil, err
+	}
+	r := make(entropy.Resources, len(pairs))
+	for name, text := range pairs {
+		if err := entropy.ValidateID("resource", name); err != nil {
+			return nil, Usagef("--%s: %v", flag, err)
+		}
+		if r[name], err = Amount("--"+flag+" "+name+"=", text); err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+// Amount reads the amount that follows a flag.
+func Amount(flag, text string) (entropy.Amount, error) {
+	n, err := entropy.ParseAmount(text)
+	if err != nil {
+		return 0, Usagef("%s%s is not an amount, or too large", flag, text).WithHint("write %s2, 0.5 or 64G; there are up to three decimals, and the units k, M, G, T, Ki, Mi, Gi and Ti", flag)
+	}
+	return n, nil
+}
+
+// ReadTime reads the time of a flag; what is empty leaves it as it is.
+func ReadTime(text string, to *time.Time) error {
+	if text == "" {
+		return nil
+	}
+	t, err := (&when.Style{Zone: time.Local}).Parse(text)
+	if err != nil {
+		return Usagef("the time %v", err).WithHint("write it as in 2026-01-31 16:42 or 2026-01-31T16:42:00Z")
+	}
+	*to = t
+	return nil
+}

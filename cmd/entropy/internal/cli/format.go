@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Bar draws a share of a whole over n columns, to an eighth of one.
+func Bar(share, whole float64, n int) string {
+	const eighths = "▏▎▍▌▋▊▉█"
+	if whole <= 0 || share <= 0 {
+		return ""
+	}
+	units := int(share/whole*float64(n)*8 + 0.5)
+	s := strings.Repeat("█", units/8)
+	if units%8 > 0 {
+		s += string([]rune(eighths)[units%8-1])
+	}
+	return s
+}
+
+// Pairs formats a map as "k=v k=v", sorted by key.
+func Pairs(m map[string]string) string {
+	var b strings.Builder
+	for i, k := range slices.Sorted(maps.Keys(m)) {
+		if i > 0 {
+			b.WriteByte(' ')
+		}
+		b.WriteString(k + "=" + m[k])
+	}
+	return b.String()
+}
+
+// Float formats a number with as few digits as represent it exactly.
+func Float(w float64) string { return strconv.FormatFloat(w, 'g', -1, 64) }
+
+// InBrackets returns " (s)", or "" if s is empty.
+func InBrackets(s string) string {
+	if s == "" {
+		return ""
+	}
+	return " (" + s + ")"
+}
+
+// Decimal formats x with the given number of digits after the point.
+func Decimal(x float64, digits int) string { return strconv.FormatFloat(x, 'f', digits, 64) }
+
+// Counts formats the nonzero entries of m as "2 alive, 1 lost", sorted by key.
+// It returns "-" if there are none.
+func Counts[N int | float64](m map[string]N) string {
+	var parts []string
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		if m[k] != 0 {
+			parts = append(parts, fmt.Sprintf("%v %s", m[k], k))
+		}
+	}
+	return Dash(strings.Join(parts, ", "))
+}
+
+// Age writes the time between t and now in one or two units, as in "3m12s".
+func Age(t *time.Time, now time.Time) string {
+	if t == nil || t.IsZero() {
+		return "-"
+	}
+	d := now.Sub(*t)
+	if d < 0 {
+		return "in " + Span(-d)
+	}
+	return Span(d)
+}
+
+// Span writes a duration in one or two units.
+func Span(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return fmt.Sprintf("%dms", d.Milliseconds())
+	case d < time.Minute:
+		return fmt.Sprintf("%ds", int(d.Seconds()))
+	case d < time.Hour:
+		return fmt.Sprintf("%dm%02ds", int(d.Minutes()), int(d.Seconds())%60)
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%dh%02dm", int(d.Hours()), int(d.Minutes())%60)
+	}
+	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
+}
+
+// Size writes a number of bytes with a binary unit.
+func Size(n int64) string {
+	const units = "KMGTPE"
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+	v, i := float64(n)/1024, 0
+	for v >= 1024 && i < len(units)-1 {
+		v, i = v/1024, i+1
+	}
+	return fmt.Sprintf("%.1f %ciB", v, units[i])
+}
+
+// Stamp writes a time as RFC 3339 in UTC, to the millisecond; "-" for none.
+func Stamp(t *time.Time) string {
+	if t == nil || t.IsZero() {
+		return "-"
+	}
+	return t.UTC().Format("2006-01-02T15:04:05.000Z")
+}
+
+// Dash writes "-" for an empty text.
+func Dash(s string) string {
+	if s == "" {
+		return "-"
+	}
+	return s
+}

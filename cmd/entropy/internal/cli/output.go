@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"bufio"
+	"encoding/json"
+	"io"
+	"strings"
+	"unicode/utf8"
+)
+
+// Table collects rows and writes them aligned. Cells are made printable, so a
+// name chosen by somebody else cannot move the cursor or forge a row.
+type Table struct {
+	Rows [][]string
+}
+
+// Row adds a row; the first is the header.
+func (t *Table) Row(cells ...string) {
+	for i, c := range cells {
+		cells[i] = Printable(c)
+	}
+	t.Rows = append(t.Rows, cells)
+}
+
+// Write writes the rows to w in aligned columns.
+func (t *Table) Write(w io.Writer) error {
+	var widths []int
+	for _, r := range t.Rows {
+		for i, c := range r {
+			if i == len(widths) {
+				widths = append(widths, 0)
+			}
+			widths[i] = max(widths[i], utf8.RuneCountInString(c))
+		}
+	}
+	b := bufio.NewWriter(w)
+	for _, r := range t.Rows {
+		for i, c := range r {
+			b.WriteString(c)
+			if i < len(r)-1 {
+				b.WriteString(strings.Repeat(" ", widths[i]-utf8.RuneCountInString(c)+2))
+			}
+		}
+		b.WriteByte('\n')
+	}
+	return b.Flush()
+}
+
+// List writes a listing in the chosen format: text draws the table that build
+// returns, json is one array, jsonl one object a line.
+func List[T any](a *App, items []T, build func([]T) *Table) error {
+	switch a.Global.Output {
+	case OutputJSON:
+		if items == nil {
+			items = []T{}
+		}
+		return a.writeJSON(items)
+	case OutputLines:
+		for i := range items {
+			if err := a.WriteLine(items[i]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return build(items).Write(a.Stdout)
+}
+
+// One writes a single object: text calls draw, json indents, jsonl is one line.
+func (a *App) One(v any, draw func() error) error {
+	switch a.Global.Output {
+	case OutputJSON:
+		return a.writeJSON(v)
+	case OutputLines:
+		return a.WriteLine(v)
+	}
+	return draw()
+}
+
+func (a *App) writeJSON(v any) error {
+	e := json.NewEncoder(a.Stdout)
+	e.SetEscapeHTML(false)
+	e.SetIndent("", "  ")
+	return e.Encode(v)
+}
+
+// WriteLine writes v to stdout as one line of JSON.
+func (a *App) WriteLine(v any) error {
+	e := json.NewEncoder(a.Stdout)
+	e.SetEscapeHTML(false)
+	return e.Encode(v)
+}

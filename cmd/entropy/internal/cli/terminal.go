@@ -1,0 +1,16 @@
+package cli
+
+import (
+	"io"
+
+	"github.com/entropy-fabric/entropy/internal/terminal"
+)
+
+// IsTerminal reports whether w is a terminal: a person is looking.
+func IsTerminal(w io.Writer) bool {
+	_, ok := terminal.Is(w)
+	return ok
+}
+
+// LeastWidth is the narrowest terminal that commands draw for, in columns.
+const LeastWidth = 20

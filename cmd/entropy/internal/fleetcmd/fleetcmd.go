@@ -1,0 +1,18 @@
+// Package fleetcmd implements the commands that inspect the fleet and set its policy:
+// status, top, workers, members, net, queue, tenant, policy, retention and prune.
+package fleetcmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// Commands returns the top-level commands for the fleet.
+func Commands(a *cli.App) []*cobra.Command {
+	return []*cobra.Command{
+		statusCommand(a), topCommand(a), workersCommand(a), membersCommand(a), netCommand(a),
+		queueCommand(a), tenantCommand(a), policyCommand(a),
+		retentionCommand(a), pruneCommand(a),
+	}
+}

@@ -1,0 +1,64 @@
+package fleetcmd
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/authcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// fabricView is what the commands about the network ask a control plane beside the Service.
+type fabricView interface {
+	Members(ctx context.Context) (entropy.MemberList, error)
+}
+
+func membersCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "members",
+		Short: "List the nodes that the control plane knows by gossip",
+		Args:  cli.Argument(0, 0, ""),
+	}
+	c.AddCommand(authcmd.RotateKeyCommand(a))
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		known, err := MembersOf(ctx, service)
+		if err != nil {
+			return err
+		}
+		now := a.Now()
+		return cli.List(a, known.Members, func(ms []entropy.Member) *cli.Table { return memberTable(ms, now) })
+	})
+}
+
+// MembersOf asks the control plane for the members of the cluster.
+func MembersOf(ctx context.Context, service entropy.Service) (entropy.MemberList, error) {
+	view, ok := service.(fabricView)
+	if !ok {
+		return entropy.MemberList{}, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot be asked for its members").WithHint("upgrade it")
+	}
+	return view.Members(ctx)
+}
+
+func memberTable(members []entropy.Member, now time.Time) *cli.Table {
+	t := new(cli.Table)
+	t.Row("NAME", "ROLE", "STATE", "ADDRESS", "RTT", "SINCE", "VERSION")
+	for i := range members {
+		m := &members[i]
+		rtt := "-"
+		switch {
+		case m.Self:
+			rtt = "self"
+		case m.RTT > 0:
+			rtt = m.RTT.D().Round(10 * time.Microsecond).String()
+		}
+		t.Row(cli.Printable(cli.Dash(m.Name)), cli.Printable(m.Role), string(m.State), m.Address, rtt, cli.Age(&m.Since, now)+" ago", cli.Printable(cli.Dash(m.Version)))
+	}
+	return t
+}

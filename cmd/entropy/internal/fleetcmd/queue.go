@@ -1,0 +1,127 @@
+package fleetcmd
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const queueLong = `Pause and limit queues. A queue exists as soon as a job names it; one that is
+not listed here has no limits. Pausing keeps queued jobs from starting and leaves
+those that run alone.`
+
+func queueCommand(a *cli.App) *cobra.Command {
+	group := a.Group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
+	ls := &cobra.Command{Use: "ls", Short: "List the queues that are paused or limited", Args: cli.Argument(0, 0, "")}
+	group.AddCommand(a.Command(ls, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		p, err := service.Policy(ctx)
+		if err != nil {
+			return err
+		}
+		return cli.List(a, queuesOf(&p), queueTable)
+	}))
+	group.AddCommand(
+		queueChange(a, "pause NAME", "Keep a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
+		queueChange(a, "resume NAME", "Let a paused queue's jobs start again", func(q *entropy.QueuePolicy, _ string) { q.Paused, q.Reason = false, "" }),
+		queueSetCommand(a))
+	return group
+}
+
+// namedQueue is a queue as a listing shows it.
+type namedQueue struct {
+	Name string `json:"name"`
+	entropy.QueuePolicy
+}
+
+func queuesOf(p *entropy.Policy) []namedQueue {
+	var queues []namedQueue
+	for _, name := range slices.Sorted(maps.Keys(p.Queues)) {
+		queues = append(queues, namedQueue{name, p.Queues[name]})
+	}
+	return queues
+}
+
+func queueTable(queues []namedQueue) *cli.Table {
+	t := new(cli.Table)
+	t.Row("QUEUE", "STATE", "MAX RUNNING", "MAX RETRYING", "REASSIGN AFTER")
+	for _, q := range queues {
+		state := "open"
+		if q.Paused {
+			state = "paused" + cli.InBrackets(q.Reason)
+		}
+		t.Row(q.Name, state, limit(q.MaxRunning), limit(q.MaxRetrying), cmp.Or(shownDuration(q.ReassignAfter), "as the policy says"))
+	}
+	return t
+}
+
+func queueChange(a *cli.App, use, short string, change func(q *entropy.QueuePolicy, reason string)) *cobra.Command {
+	var reason string
+	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a queue's name")}
+	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the queue")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		return changeQueue(ctx, a, args[0], reason, func(q *entropy.QueuePolicy) { change(q, reason) })
+	})
+}
+
+func queueSetCommand(a *cli.App) *cobra.Command {
+	var running, retrying int
+	var reassign time.Duration
+	c := &cobra.Command{Use: "set NAME", Short: "Limit a queue; what is not given stays", Args: cli.Argument(1, 1, "a queue's name"),
+		Example: "  entropy queue set gpu --max-running 8"}
+	s := c.Flags()
+	s.IntVar(&running, "max-running", 0, "how many of its jobs run at once (`N`; 0: no limit)")
+	s.IntVar(&retrying, "max-retrying", 0, "how many of its retried jobs are queued or running at once (`N`; 0: no limit)")
+	cli.DurationVar(s, &reassign, "reassign-after", 0, "how long a silent worker keeps its jobs that do not say it themselves (`TIME`; 0: as the policy says)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if s.NFlag() == 0 {
+			return cli.Usagef("there is nothing to change").WithHint("name a limit, as in entropy queue set %s --max-running 8", args[0])
+		}
+		return changeQueue(ctx, a, args[0], "", func(q *entropy.QueuePolicy) {
+			if s.Changed("max-running") {
+				q.MaxRunning = running
+			}
+			if s.Changed("max-retrying") {
+				q.MaxRetrying = retrying
+			}
+			if s.Changed("reassign-after") {
+				q.ReassignAfter = entropy.Duration(reassign)
+			}
+		})
+	})
+}
+
+// changeQueue changes one queue's policy and shows it. A queue without any limit
+// is left out of the policy.
+func changeQueue(ctx context.Context, a *cli.App, name, reason string, change func(*entropy.QueuePolicy)) error {
+	if err := entropy.ValidateID("queue", name); err != nil {
+		return err
+	}
+	p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
+		q := p.Queues[name]
+		change(&q)
+		p.Queues = maps.Clone(p.Queues)
+		if p.Queues == nil {
+			p.Queues = make(map[string]entropy.QueuePolicy)
+		}
+		if p.Queues[name] = q; q == (entropy.QueuePolicy{}) {
+			delete(p.Queues, name)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	q := namedQueue{name, p.Queues[name]}
+	return a.One(q, func() error { return a.Printf("%s  %s\n", name, queueWords(q.QueuePolicy)) })
+}

@@ -1,0 +1,130 @@
+package fleetcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+func statusCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "status",
+		Short: "Show the control plane at a glance",
+		Args:  cli.Argument(0, 0, ""),
+	}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		s, err := service.Status(ctx)
+		if err != nil {
+			return err
+		}
+		return a.One(s, func() error { return drawStatus(a, &s) })
+	})
+}
+
+func drawStatus(a *cli.App, s *entropy.Status) error {
+	t := new(cli.Table)
+	t.Row("Version", cli.Dash(s.Version))
+	t.Row("Cluster", cli.Dash(s.ClusterID))
+	t.Row("Position", entropy.Position{Epoch: s.Epoch, Seq: s.Seq}.String())
+	t.Row("Up", cli.Age(&s.StartedAt, a.Now()))
+	t.Row("Jobs", JobCounts(s.Jobs))
+	t.Row("Workers", cli.Counts(s.Workers))
+	t.Row("Disk", diskRow(s.Disk))
+	t.Row("Backup", backupRow(s.Backup, a.Now()))
+	t.Row("Bus", busRow(s.Bus, a.Now()))
+	for _, r := range s.Relays {
+		t.Row("Outbox", relayRow(&r))
+	}
+	t.Row("Dead letters", fmt.Sprintf("%d (entropy dlq ls), %d from outside (entropy ledger dead ls)", s.DeadLetters, s.DeadItems))
+	t.Row("Since start", cli.Counts(s.Counters))
+	if s.ReadOnly {
+		t.Row("Read-only", "yes: nothing is accepted until the disk has room again")
+	}
+	if err := t.Write(a.Stdout); err != nil {
+		return err
+	}
+	for _, alarm := range s.Alarms {
+		a.Printf("ALARM  %s\n", cli.Printable(alarm))
+	}
+	return nil
+}
+
+// diskRow says in one line how full the disk is.
+func diskRow(d *entropy.DiskStatus) string {
+	if d == nil {
+		return "-"
+	}
+	line := cli.Size(d.Free) + " of " + cli.Size(d.Total) + " free"
+	if d.PerDay > 0 {
+		line += ", " + cli.Size(d.PerDay) + " less each day"
+	}
+	if d.FullAt != nil {
+		line += ", full on " + d.FullAt.Format(time.DateOnly)
+	}
+	return line
+}
+
+// backupRow says in one line how old the last backup is.
+func backupRow(b *entropy.BackupStatus, now time.Time) string {
+	switch {
+	case b == nil:
+		return "none was made: entropy backup --to PLACE"
+	case b.At == nil:
+		return "none succeeded, to " + cli.Printable(b.Place)
+	}
+	return fmt.Sprintf("%s ago, %s, to %s", cli.Age(b.At, now), cli.Size(b.Bytes), cli.Printable(b.Place))
+}
+
+// busRow says in one line how the bus is.
+func busRow(b *entropy.BusStatus, now time.Time) string {
+	if b == nil {
+		return "none"
+	}
+	kind, state := "external", "connected"
+	if b.Embedded {
+		kind = "embedded"
+	}
+	if !b.Connected {
+		state = "NOT connected"
+	}
+	line := fmt.Sprintf("%s, %s for %s at %s, %s of %s stored", kind, state, cli.Age(&b.Since, now), cli.Dash(cli.Printable(b.Address)), cli.Size(int64(b.Bytes)), cli.Size(b.MaxBytes))
+	for _, s := range b.Streams {
+		if s.Rebuilding {
+			line += ", " + s.Name + " is being filled again"
+		}
+	}
+	return line
+}
+
+// relayRow says in one line how far a sink is.
+func relayRow(r *entropy.RelayStatus) string {
+	line := r.Sink + ": up to date"
+	if r.Lag > 0 {
+		line = fmt.Sprintf("%s: %d events behind, for %.1f s", r.Sink, r.Lag, r.LagSeconds)
+	}
+	if r.Problem != "" {
+		line += ": " + cli.Printable(r.Problem)
+	}
+	return line
+}
+
+// JobCounts lists the states of a job's life in order, those with jobs only.
+func JobCounts(jobs map[entropy.State]int64) string {
+	var parts []string
+	for _, state := range entropy.States {
+		if n := jobs[state]; n > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", n, state))
+		}
+	}
+	return cli.Dash(strings.Join(parts, ", "))
+}

@@ -1,0 +1,150 @@
+package fleetcmd
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const tenantLong = `Set what part of the fleet a tenant gets. Tenants that have jobs waiting share it by
+weight, one that is not named with weight 1. Limits say how much a tenant may have, also
+while the rest of the fleet is idle. A user's tenant is theirs alone unless you put several
+into one, so that these are the limits of people, too.`
+
+func tenantCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "tenant", Short: "Set what part of the fleet a tenant gets", Long: tenantLong},
+		tenantListCommand(a), tenantSetCommand(a))
+}
+
+func tenantListCommand(a *cli.App) *cobra.Command {
+	ls := &cobra.Command{Use: "ls", Short: "List the tenants: what they have, of what they may have", Args: cli.Argument(0, 0, "")}
+	return a.Command(ls, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		all, err := tenants(ctx, service)
+		if err != nil {
+			return err
+		}
+		return cli.List(a, all, func(all []entropy.TenantInfo) *cli.Table {
+			t := new(cli.Table)
+			t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE")
+			for i := range all {
+				x := &all[i]
+				stored := "-"
+				if x.Use.Storage != nil {
+					stored = of(cli.Size(int64(*x.Use.Storage/entropy.Unit)), cli.Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
+				}
+				t.Row(cli.Printable(x.Name), cli.Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
+					of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored)
+			}
+			return t
+		})
+	})
+}
+
+// of writes what somebody has, and its limit if there is one.
+func of(has, most string, limited bool) string {
+	if limited {
+		return has + " of " + most
+	}
+	return has
+}
+
+// tenants returns what tenants have and may have, or, of a fabric that does not know the
+// first, the second alone.
+func tenants(ctx context.Context, service entropy.Service) ([]entropy.TenantInfo, error) {
+	if s, ok := service.(interface {
+		Tenants(ctx context.Context) ([]entropy.TenantInfo, error)
+	}); ok {
+		return s.Tenants(ctx)
+	}
+	p, err := service.Policy(ctx)
+	all := make([]entropy.TenantInfo, 0, len(p.Tenants))
+	for _, name := range slices.Sorted(maps.Keys(p.Tenants)) {
+		all = append(all, entropy.TenantInfo{Name: name, TenantPolicy: p.Tenants[name]})
+	}
+	return all, err
+}
+
+func tenantSetCommand(a *cli.App) *cobra.Command {
+	var w float64
+	var running, queued int
+	var gpus, hours, storage string
+	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and limits; what is not given stays", Args: cli.Argument(1, 1, "a tenant's name"),
+		Example: "  entropy tenant set physics --weight 3\n  entropy tenant set alice --max-running 20 --max-gpus 4 --gpu-hours 200"}
+	s := c.Flags()
+	s.Float64Var(&w, "weight", 1, "its part relative to the others' (`W`, more than 0)")
+	s.IntVar(&running, "max-running", 0, "how many of its jobs run at once (`N`; 0: no limit)")
+	s.IntVar(&queued, "max-queued", 0, "how many of its jobs wait; more are refused (`N`; 0: no limit)")
+	s.StringVar(&gpus, "max-gpus", "0", "how many GPUs its jobs hold at once (`N`; 0: no limit)")
+	s.StringVar(&hours, "gpu-hours", "0", "for how many hours its jobs hold GPUs in a week, from Monday to Sunday in UTC; then they wait (`N`; 0: no limit)")
+	s.StringVar(&storage, "max-storage", "0", "how much its jobs may have left, results and output; then new ones are refused (`SIZE`, as in 500G; 0: no limit)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if s.NFlag() == 0 {
+			return cli.Usagef("there is nothing to change").WithHint("name a weight or a limit, as in entropy tenant set %s --max-gpus 4", args[0])
+		}
+		if s.Changed("weight") && w <= 0 {
+			return cli.Usagef("--weight is %v and not more than 0", w).WithHint("write a number, as in --weight 0.5")
+		}
+		amounts := map[string]entropy.Amount{}
+		for name, text := range map[string]string{"max-gpus": gpus, "gpu-hours": hours, "max-storage": storage} {
+			n, err := entropy.ParseAmount(text)
+			if err != nil {
+				return cli.Usagef("--%s: %s", name, entropy.AsError(err).Message).WithHint("write a number, as in --%s 4", name)
+			}
+			amounts[name] = n
+		}
+		p, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
+			t := p.Tenants[args[0]]
+			t.Weight = cmp.Or(t.Weight, 1)
+			change(s.Changed("weight"), &t.Weight, w)
+			change(s.Changed("max-running"), &t.MaxRunning, running)
+			change(s.Changed("max-queued"), &t.MaxQueued, queued)
+			change(s.Changed("max-gpus"), &t.MaxGPUs, amounts["max-gpus"])
+			change(s.Changed("gpu-hours"), &t.GPUHours, amounts["gpu-hours"])
+			change(s.Changed("max-storage"), &t.MaxStorage, amounts["max-storage"])
+			p.Tenants = maps.Clone(p.Tenants)
+			if p.Tenants == nil {
+				p.Tenants = make(map[string]entropy.TenantPolicy)
+			}
+			p.Tenants[args[0]] = t
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		t := p.Tenants[args[0]]
+		return a.One(t, func() error { return a.Printf("%s  %s\n", args[0], tenantWords(t)) })
+	})
+}
+
+func change[T any](given bool, at *T, to T) {
+	if given {
+		*at = to
+	}
+}
+
+func tenantWords(t entropy.TenantPolicy) string {
+	words := []string{"weight " + cli.Float(cmp.Or(t.Weight, 1))}
+	add := func(limited bool, text string) {
+		if limited {
+			words = append(words, text)
+		}
+	}
+	add(t.MaxRunning > 0, "runs at most "+strconv.Itoa(t.MaxRunning))
+	add(t.MaxQueued > 0, "queues at most "+strconv.Itoa(t.MaxQueued))
+	add(t.MaxGPUs > 0, "holds at most "+t.MaxGPUs.String()+" GPUs")
+	add(t.GPUHours > 0, "has at most "+t.GPUHours.String()+" GPU hours a week")
+	add(t.MaxStorage > 0, "stores at most "+cli.Size(int64(t.MaxStorage/entropy.Unit)))
+	return strings.Join(words, ", ")
+}

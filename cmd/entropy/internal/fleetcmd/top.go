@@ -1,0 +1,293 @@
+package fleetcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/terminal"
+)
+
+const topLong = `Watch the fabric on a terminal: jobs, workers, GPUs, queues, and what a job writes.
+
+One key does each thing; they are at the foot of the screen. It looks again every two
+seconds, and at once after a key.`
+
+func topCommand(a *cli.App) *cobra.Command {
+	var find string
+	c := &cobra.Command{Use: "top", Short: "Watch jobs, workers, GPUs and queues", Long: topLong, Args: cli.Argument(0, 0, ""), Example: "  entropy top\n  entropy top --find vision"}
+	c.Flags().StringVar(&find, "find", "", "only jobs in which these `WORDS` are found")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		screen, ok := terminal.Is(a.Stdout)
+		keyboard, typed := terminal.Is(a.Stdin)
+		if !ok || !typed {
+			return cli.Usagef("top needs a terminal").WithHint("in a script, use entropy status -o json, or entropy jobs -o json")
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		t := &top{a: a, service: service, find: find, color: a.Env("NO_COLOR") == "" && a.Env("TERM") != "dumb"}
+		return t.run(ctx, screen, keyboard)
+	})
+}
+
+// topEvery is how often top looks again.
+const topEvery = 2 * time.Second
+
+// top is what is on the screen. One goroutine owns it.
+type top struct {
+	a       *cli.App
+	service entropy.Service
+	color   bool
+
+	view    byte // jobs, workers, GPUs, queues (u) or a log
+	find    string
+	typing  bool // the keys go to find
+	at      int
+	chosen  entropy.JobID
+	asking  string // a question that y answers
+	yes     func(context.Context) error
+	message string
+
+	status  entropy.Status
+	jobs    []*entropy.Job
+	workers []entropy.WorkerInfo
+	policy  entropy.Policy
+	why     map[entropy.JobID]string
+	log     string
+}
+
+func (t *top) run(ctx context.Context, screen, keyboard *os.File) error {
+	restore, err := terminal.Raw(keyboard)
+	if err != nil {
+		return err
+	}
+	defer restore()
+	fmt.Fprint(screen, "\x1b[?1049h\x1b[?25l")       // a screen of its own, without a cursor
+	defer fmt.Fprint(screen, "\x1b[?25h\x1b[?1049l") // as it was
+	keys := make(chan string)
+	go readKeys(ctx, keyboard, keys)
+	resized := make(chan os.Signal, 1)
+	signal.Notify(resized, cli.SignalResized)
+	defer signal.Stop(resized)
+	tick := time.NewTicker(topEvery)
+	defer tick.Stop()
+	t.view = 'j'
+	for t.look(ctx); ; {
+		rows, columns, err := terminal.Size(screen)
+		if err != nil || rows < 4 || columns < cli.LeastWidth {
+			rows, columns = 24, 80
+		}
+		fmt.Fprint(screen, "\x1b[H"+strings.Join(t.draw(rows, columns), "\x1b[K\r\n")+"\x1b[K\x1b[J")
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-resized:
+		case <-tick.C:
+			t.look(ctx)
+		case k, ok := <-keys:
+			if !ok || !t.press(ctx, k) {
+				return nil
+			}
+			t.look(ctx)
+		}
+	}
+}
+
+// keyNames are the keys that are no characters; those of several bytes come first.
+var keyNames = [][2]string{{"\x1b[A", "up"}, {"\x1bOA", "up"}, {"\x1b[B", "down"}, {"\x1bOB", "down"}, {"\x1b", "escape"}, {"\r", "enter"}, {"\n", "enter"}, {"\x7f", "back"}, {"\b", "back"}, {"\x03", "q"}, {"\x04", "q"}}
+
+// keysIn splits what a terminal sent into keys: several may have come at once.
+func keysIn(said string) (keys []string) {
+next:
+	for said != "" {
+		for _, k := range keyNames {
+			if rest, ok := strings.CutPrefix(said, k[0]); ok {
+				keys, said = append(keys, k[1]), rest
+				continue next
+			}
+		}
+		r, n := utf8.DecodeRuneInString(said)
+		keys, said = append(keys, string(r)), said[n:]
+	}
+	return keys
+}
+
+// readKeys sends each key by its character, or its name.
+func readKeys(ctx context.Context, from *os.File, to chan<- string) {
+	defer close(to)
+	b := make([]byte, 64)
+	for {
+		n, err := from.Read(b)
+		if err != nil {
+			return
+		}
+		for _, k := range keysIn(string(b[:n])) {
+			select {
+			case to <- k:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// look asks for what the view shows.
+func (t *top) look(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	err := t.ask(ctx)
+	if err != nil {
+		t.message = "not connected: " + entropy.AsError(err).Message
+	} else if strings.HasPrefix(t.message, "not connected") {
+		t.message = ""
+	}
+}
+
+func (t *top) ask(ctx context.Context) (err error) {
+	if t.status, err = t.service.Status(ctx); err != nil {
+		return err
+	}
+	switch t.view {
+	case 'j', 'l':
+		page, err := t.service.Jobs(ctx, entropy.JobFilter{Search: t.find, Limit: 200})
+		if err != nil {
+			return err
+		}
+		t.jobs = page.Jobs
+		slices.SortStableFunc(t.jobs, func(a, b *entropy.Job) int { return urgency(a) - urgency(b) })
+		if i := slices.IndexFunc(t.jobs, func(j *entropy.Job) bool { return j.ID == t.chosen }); i >= 0 && t.view == 'j' {
+			t.at = i
+		}
+		t.explain(ctx)
+		if t.view == 'l' && t.chosen != "" {
+			chunk, err := t.service.Log(ctx, entropy.LogQuery{JobID: t.chosen, Stream: "stdout", Offset: -32 << 10})
+			if t.log = string(chunk.Data); err != nil {
+				t.log = entropy.AsError(err).Message
+			}
+		}
+	case 'w', 'g':
+		t.workers, err = t.service.Workers(ctx)
+	case 'u':
+		t.policy, err = t.service.Policy(ctx)
+	}
+	return err
+}
+
+// explain asks why the first jobs that wait do.
+func (t *top) explain(ctx context.Context) {
+	t.why = map[entropy.JobID]string{}
+	for _, j := range t.jobs {
+		if j.State == entropy.Pending && len(t.why) < 10 {
+			if x, err := t.service.Explain(ctx, j.ID); err == nil {
+				t.why[j.ID] = x.Summary
+			}
+		}
+	}
+}
+
+// urgency orders jobs: what runs, what waits, what ended.
+func urgency(j *entropy.Job) int {
+	switch j.State {
+	case entropy.Running, entropy.Assigned, entropy.Lost:
+		return 0
+	case entropy.Pending, entropy.Scheduled, entropy.Retrying:
+		return 1
+	}
+	return 2
+}
+
+// press carries out a key, and reports false for the last.
+func (t *top) press(ctx context.Context, k string) bool {
+	switch {
+	case t.asking != "":
+		t.asking = ""
+		if k == "y" {
+			t.message = "done"
+			if err := t.yes(ctx); err != nil {
+				t.message = entropy.AsError(err).Message
+			}
+		}
+	case t.typing:
+		t.typed(k)
+	case k == "q" || k == "escape" && t.view == 'j':
+		return false
+	case k == "escape":
+		t.view = 'j'
+	case k == "j" || k == "w" || k == "g" || k == "u":
+		t.view, t.at, t.message = k[0], 0, ""
+	case k == "/":
+		t.typing, t.view, t.find = true, 'j', ""
+	case k == "up":
+		t.move(-1)
+	case k == "down":
+		t.move(1)
+	case t.view == 'j' && t.job() != nil:
+		t.change(k, t.job())
+	}
+	return true
+}
+
+func (t *top) typed(k string) {
+	switch k {
+	case "enter", "escape":
+		t.typing = false
+	case "back":
+		t.find = string([]rune(t.find)[:max(0, len([]rune(t.find))-1)])
+	default:
+		if cli.Printable(k) == k {
+			t.find += k
+		}
+	}
+}
+
+func (t *top) job() *entropy.Job {
+	if t.at < len(t.jobs) {
+		return t.jobs[t.at]
+	}
+	return nil
+}
+
+func (t *top) move(by int) {
+	t.at = max(0, t.at+by)
+	if t.view == 'j' {
+		t.at = min(t.at, max(0, len(t.jobs)-1))
+		if j := t.job(); j != nil {
+			t.chosen = j.ID
+		}
+	}
+}
+
+// change does something to a job: at once what can be taken back, else after a yes.
+func (t *top) change(k string, j *entropy.Job) {
+	name := orName(j)
+	ask := func(what string, f func(context.Context) error) { t.asking, t.yes = what+" "+name+"? y/n", f }
+	op := entropy.Operation{ID: entropy.NewID()}
+	switch k {
+	case "enter", "l":
+		t.view, t.chosen, t.log = 'l', j.ID, ""
+	case "c":
+		ask("cancel", func(ctx context.Context) error { _, err := t.service.Cancel(ctx, j.ID, op); return err })
+	case "r":
+		ask("run again", func(ctx context.Context) error { _, err := t.service.Retry(ctx, j.ID, op); return err })
+	case "h":
+		if j.Held {
+			ask("release", func(ctx context.Context) error { _, err := t.service.Release(ctx, j.ID, op); return err })
+		} else {
+			ask("hold", func(ctx context.Context) error { _, err := t.service.Hold(ctx, j.ID, op); return err })
+		}
+	}
+}
+
+func orName(j *entropy.Job) string { return cmp.Or(cli.Printable(j.Spec.Name), string(j.ID)) }

@@ -1,0 +1,159 @@
+package fleetcmd
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+)
+
+// paint gives a text a color, by its number, where colors are wanted.
+func (t *top) paint(color int, s string) string {
+	if !t.color {
+		return s
+	}
+	return fmt.Sprintf("\x1b[%dm%s\x1b[0m", color, s)
+}
+
+// The colors: what lives is blue, what heals yellow, what needs a person red.
+const (
+	bold, inverse, red, yellow, blue, faint = 1, 7, 31, 33, 34, 2
+)
+
+// draw returns the lines of the screen.
+func (t *top) draw(rows, columns int) []string {
+	n := t.status.Jobs
+	waits := n[entropy.Pending] + n[entropy.Scheduled] + n[entropy.Retrying] + n[entropy.Lost]
+	hour := t.status.Rates["1h"]
+	lines := []string{t.paint(bold, cli.Shorten(fmt.Sprintf("Entropy  %d run, %d wait on %d workers; in the last hour %d succeeded, %d failed", n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
+	for _, alarm := range t.status.Alarms {
+		lines = append(lines, t.paint(red, cli.Shorten(cli.Printable(alarm), columns)))
+	}
+	head, body := t.body(columns)
+	lines = append(lines, "", t.paint(faint, cli.Shorten(head, columns)))
+	room := max(1, rows-len(lines)-2)
+	from := min(max(0, t.at-room+1), max(0, len(body)-room))
+	if t.view == 'l' {
+		from = max(0, len(body)-room)
+	}
+	for i := from; i < min(len(body), from+room); i++ {
+		line := body[i].text
+		if line = cli.Shorten(line, columns); i == t.at && t.view == 'j' {
+			line = t.paint(inverse, line+strings.Repeat(" ", max(0, columns-len([]rune(line)))))
+		} else if body[i].color != 0 {
+			line = t.paint(body[i].color, line)
+		}
+		lines = append(lines, line)
+	}
+	for len(lines) < rows-2 {
+		lines = append(lines, "")
+	}
+	foot := "j jobs  w workers  g GPUs  u queues  / find  ↑↓ choose  enter log  c cancel  r run again  h hold  q leave"
+	switch {
+	case t.typing:
+		foot = "find: " + t.find + "▏"
+	case t.asking != "":
+		foot = t.asking
+	}
+	return append(lines, t.paint(yellow, cli.Shorten(cli.Printable(t.message), columns)), t.paint(faint, cli.Shorten(foot, columns)))
+}
+
+type topLine struct {
+	text  string
+	color int
+}
+
+// body returns the head and the lines of the view.
+func (t *top) body(columns int) (head string, lines []topLine) {
+	switch t.view {
+	case 'w':
+		return t.workerLines()
+	case 'g':
+		return t.gpuLines()
+	case 'u':
+		return t.queueLines()
+	case 'l':
+		for line := range strings.Lines(t.log) {
+			lines = append(lines, topLine{text: cli.Printable(strings.TrimRight(line, "\r\n"))})
+		}
+		return "output of " + string(t.chosen) + "; escape goes back", lines
+	}
+	wide := max(12, min(28, columns/5))
+	head = fmt.Sprintf("%-11s %-*s %-14s %8s  %s", "STATE", wide, "NAME", "WORKER", "TOOK", "WHY, OR WHAT CAME OF IT")
+	for _, j := range t.jobs {
+		why := cmp.Or(t.why[j.ID], j.Message, jobcmd.WorkOf(&j.Spec))
+		color := map[entropy.State]int{entropy.Running: blue, entropy.Failed: red, entropy.Lost: yellow, entropy.Retrying: yellow}[j.State]
+		lines = append(lines, topLine{fmt.Sprintf("%-11s %-*s %-14s %8s  %s", j.State, wide, cli.Shorten(orName(j), wide), cli.Shorten(cli.Dash(jobcmd.WorkerOf(j)), 14), jobcmd.Took(j, t.a.Now()), cli.Printable(why)), color})
+	}
+	return head, lines
+}
+
+func (t *top) workerLines() (string, []topLine) {
+	var lines []topLine
+	for i := range t.workers {
+		w := &t.workers[i]
+		load, color := "", 0
+		if l := w.Load; l != nil {
+			load = fmt.Sprintf("%3.0f %%  %s  %s free", 100*l.CPU, cli.Size(l.MemoryUsed), cli.Size(l.DiskFree))
+		}
+		if w.State != entropy.WorkerAlive || !w.Schedulable() {
+			color = yellow
+		}
+		lines = append(lines, topLine{fmt.Sprintf("%-20s %-12s %3d of %-3d  %s", cli.Shorten(string(w.ID), 20), cli.Shorten(WorkerState(&w.Worker), 12), w.Running, w.Slots, load), color})
+	}
+	return fmt.Sprintf("%-20s %-12s %-10s  %s", "WORKER", "STATE", "RUNNING", "PROCESSORS, MEMORY, DISK"), lines
+}
+
+func (t *top) gpuLines() (string, []topLine) {
+	var lines []topLine
+	for i := range t.workers {
+		w := &t.workers[i]
+		for k := range w.Devices {
+			d := &w.Devices[k]
+			busy, color := "", 0
+			if w.Load != nil {
+				for _, l := range w.Load.GPUs {
+					if l.UUID == d.UUID {
+						busy = fmt.Sprintf("%-20s %3.0f %%  %s of %s", cli.Bar(l.Busy, 1, 20), 100*l.Busy, cli.Size(l.MemoryUsed), cli.Size(d.Memory))
+					}
+				}
+			}
+			if d.Why() != "" {
+				busy, color = cli.Printable(d.Why()), red
+			}
+			lines = append(lines, topLine{fmt.Sprintf("%-20s %3d  %-24s %s", cli.Shorten(string(w.ID), 20), d.Index, cli.Shorten(cli.Printable(d.Model), 24), busy), color})
+		}
+	}
+	if len(lines) == 0 {
+		lines = []topLine{{text: "no worker has a GPU"}}
+	}
+	return fmt.Sprintf("%-20s %3s  %-24s %s", "WORKER", "GPU", "MODEL", "BUSY, MEMORY"), lines
+}
+
+func (t *top) queueLines() (string, []topLine) {
+	queues := maps.Clone(t.policy.Queues)
+	if queues == nil {
+		queues = map[string]entropy.QueuePolicy{}
+	}
+	if _, ok := queues[entropy.DefaultQueue]; !ok {
+		queues[entropy.DefaultQueue] = entropy.QueuePolicy{}
+	}
+	var lines []topLine
+	for _, name := range slices.Sorted(maps.Keys(queues)) {
+		q, state, most, color := queues[name], "open", "any number", 0
+		if q.Paused {
+			state, color = "paused", yellow
+		}
+		if q.MaxRunning > 0 {
+			most = strconv.Itoa(q.MaxRunning)
+		}
+		lines = append(lines, topLine{fmt.Sprintf("%-24s %-8s %s", cli.Shorten(name, 24), state, most), color})
+	}
+	return fmt.Sprintf("%-24s %-8s %s", "QUEUE", "STATE", "AT MOST AT ONCE"), lines
+}

@@ -1,0 +1,132 @@
+package fleetcmd
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/authcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+func workersCommand(a *cli.App) *cobra.Command {
+	var gpus bool
+	c := &cobra.Command{
+		Use:   "workers",
+		Short: "List the workers and what they hold",
+		Args:  cli.Argument(0, 0, ""),
+	}
+	c.Flags().BoolVar(&gpus, "gpus", false, "list their GPUs, each with its model, memory and health")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		workers, err := service.Workers(ctx)
+		if err != nil {
+			return err
+		}
+		if gpus {
+			return cli.List(a, gpusOf(workers), gpuTable)
+		}
+		now := a.Now()
+		return cli.List(a, workers, func(ws []entropy.WorkerInfo) *cli.Table { return workerTable(ws, now) })
+	})
+}
+
+func workerTable(workers []entropy.WorkerInfo, now time.Time) *cli.Table {
+	t := new(cli.Table)
+	head := []string{"NAME", "STATE", "SLOTS", "RUNNING", "SPOOLED", "HEARTBEAT", "HOST", "VERSION", "LABELS"}
+	gpus := slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return w.Resources[entropy.ResourceGPU] > 0 })
+	if gpus {
+		head = slices.Insert(head, 3, "GPUS")
+	}
+	t.Row(head...)
+	for i := range workers {
+		w := &workers[i]
+		beat := "-"
+		if w.LastHeartbeat != nil {
+			beat = cli.Age(w.LastHeartbeat, now) + " ago"
+		}
+		cells := []string{string(w.ID), WorkerState(&w.Worker), strconv.Itoa(w.Slots), strconv.Itoa(w.Running), strconv.Itoa(w.Spooled), beat,
+			cli.Dash(w.Hostname), cli.Dash(w.AgentVersion), cli.Shorten(cli.Printable(cli.Dash(cli.Pairs(w.Labels))), 60)}
+		if gpus {
+			cells = slices.Insert(cells, 3, usableGPUs(&w.Worker))
+		}
+		t.Row(cells...)
+	}
+	return t
+}
+
+// WorkerState describes the state of a worker, as in "alive,draining".
+func WorkerState(w *entropy.Worker) string {
+	words := []string{string(w.State)}
+	if w.Draining {
+		words = append(words, "draining")
+	}
+	if w.Quarantined {
+		words = append(words, "quarantined")
+	}
+	if w.Probation > 0 {
+		words = append(words, "on probation for "+strconv.Itoa(w.Probation)+" jobs")
+	}
+	s := strings.Join(words, ",")
+	if w.Reason != "" {
+		s += " (" + cli.Shorten(cli.Printable(w.Reason), 40) + ")"
+	}
+	return s
+}
+
+// WorkerCommands makes the commands below entropy worker that ask the control plane:
+// they work from any machine.
+func WorkerCommands(a *cli.App) []*cobra.Command {
+	return []*cobra.Command{
+		modeCommand(a, entropy.WorkerDrain, "Let a worker finish what it runs and take no more"),
+		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take work again"),
+		modeCommand(a, entropy.WorkerQuarantine, "Give a worker no more work because it is not trusted"),
+		authcmd.PairCommand(a),
+		authcmd.RevokeWorkerCommand(a),
+	}
+}
+
+// modeCommand makes drain, resume and quarantine.
+func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Command {
+	var reason, gpu string
+	c := &cobra.Command{
+		Use:   string(mode) + " NAME",
+		Short: short,
+		Args:  cli.Argument(1, 1, "a worker's name"),
+	}
+	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the worker")
+	c.Flags().StringVar(&gpu, "gpu", "", "only this GPU of the worker, by its `NUMBER` or UUID: a drained one is set aside, and jobs go on elsewhere")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := entropy.ValidateID("worker name", args[0]); err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		op := entropy.Operation{ID: entropy.NewID(), Reason: reason, Device: gpu}
+		var info entropy.WorkerInfo
+		p := a.NewPatience(cli.SendPatience)
+		err = p.Do(ctx, func() (err error) {
+			info, err = service.SetWorker(ctx, entropy.WorkerID(args[0]), mode, op)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return a.One(info, func() error {
+			if d, err := info.Device(gpu); gpu != "" && err == nil {
+				return a.Printf("%s  %s: %s\n", info.ID, d, gpuState(d))
+			}
+			return a.Printf("%s  %s, %d running\n", info.ID, WorkerState(&info.Worker), info.Running)
+		})
+	})
+}

@@ -1,0 +1,276 @@
+package jobcmd
+
+import (
+	"context"
+	"path"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const artifactsGetLong = `Download the files a job left: all of them, or those named. Each is checked
+against its SHA-256 while it is written, gets the permissions it had, and appears
+under its name only when it is whole and right. The paths written are printed.
+
+Of a job that did not succeed these are the files of its newest attempt that left
+any; --attempt chooses another. Of an array each member has a folder, named by its
+index; of several jobs each has one, named by its ID. A NAME is looked for in all.`
+
+func artifactsCommand(a *cli.App) *cobra.Command {
+	var attempt int
+	attemptFlag := func(c *cobra.Command) *cobra.Command {
+		c.Flags().IntVar(&attempt, "attempt", 0, "the `NUMBER` of an attempt that did not succeed, for what it left")
+		return c
+	}
+	ls := a.Command(attemptFlag(&cobra.Command{
+		Use:   "ls JOB",
+		Short: "List the files a job left",
+		Args:  cli.Argument(1, 1, "a job ID"),
+	}), func(ctx context.Context, args []string) error { return listArtifacts(ctx, a, args[0], attempt) })
+
+	var dir string
+	get := attemptFlag(&cobra.Command{
+		Use:     "get JOB… [NAME…]",
+		Short:   "Download the files that jobs left, checked against their SHA-256",
+		Long:    artifactsGetLong,
+		Example: "  entropy artifacts get $JOB -O results",
+		Args:    cli.Argument(1, -1, "a job ID"),
+	})
+	get.Flags().StringVarP(&dir, "output-dir", "O", ".", "`DIR` to write to; made when it is not there")
+	a.Command(get, func(ctx context.Context, args []string) error { return getArtifacts(ctx, a, dir, args, attempt) })
+	return a.Group(&cobra.Command{Use: "artifacts", Short: "List and download the files jobs left"}, ls, get)
+}
+
+// leaving is what one job left.
+type leaving struct {
+	job     entropy.JobID
+	folder  string // below the directory to write to; "" for the only job
+	attempt int    // 0: they are the job's result
+	files   []entropy.Artifact
+	chosen  bool // they are not all that it left
+}
+
+// leavingOf returns what a job left: its result, or the files of an attempt. Of a
+// job that did not succeed it is the newest attempt that left any.
+func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
+	l := leaving{job: j.ID, attempt: attempt}
+	if attempt == 0 && j.State != entropy.Succeeded {
+		for i := range j.Attempts {
+			if len(j.Attempts[i].Artifacts) > 0 {
+				l.attempt = j.Attempts[i].Number
+			}
+		}
+	}
+	if t := j.LastAttempt(); t != nil && j.State == entropy.Succeeded && t.Number == attempt {
+		l.attempt = 0
+	}
+	q := entropy.ArtifactQuery{JobID: j.ID, Attempt: l.attempt}
+	var err error
+	l.files, err = q.Select(j)
+	return l, err
+}
+
+// leavings returns what the jobs left, for an array what each of its members did.
+func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, attempt int) ([]leaving, error) {
+	if j.Array == nil {
+		l, err := leavingOf(j, attempt)
+		if err == nil && l.attempt != 0 && attempt == 0 {
+			a.Notef("job %s is %s; these are the files of its attempt %d", j.ID, j.State, l.attempt)
+		}
+		return []leaving{l}, err
+	}
+	members, err := arrayMembers(ctx, service, j.ID)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]leaving, len(members))
+	failed := 0
+	for i, m := range members {
+		if m.State != entropy.Succeeded && m.Attempt > 0 || attempt != 0 { // a listing names no attempts
+			if m, err = service.Job(ctx, m.ID); err != nil {
+				return nil, err
+			}
+		}
+		if list[i], err = leavingOf(m, attempt); err != nil {
+			return nil, err
+		}
+		list[i].folder = strconv.Itoa(members[i].Spec.Array.Index)
+		if list[i].attempt != 0 {
+			failed++
+		}
+	}
+	if failed > 0 && attempt == 0 {
+		a.Notef("of %d members %d did not succeed; of those these are the files of an attempt", len(members), failed)
+	}
+	return list, nil
+}
+
+// arrayMembers returns the members of an array by index.
+func arrayMembers(ctx context.Context, service entropy.Service, array entropy.JobID) ([]*entropy.Job, error) {
+	var members []*entropy.Job
+	filter := entropy.JobFilter{Array: array, Limit: 200}
+	for {
+		page, err := service.Jobs(ctx, filter)
+		if err != nil {
+			return nil, err
+		}
+		members = append(members, page.Jobs...)
+		if page.Next == "" {
+			break
+		}
+		filter.Cursor = page.Next
+	}
+	members = slices.DeleteFunc(members, func(j *entropy.Job) bool { return j.Spec.Array == nil })
+	slices.SortFunc(members, func(x, y *entropy.Job) int { return x.Spec.Array.Index - y.Spec.Array.Index })
+	return members, nil
+}
+
+func listArtifacts(ctx context.Context, a *cli.App, arg string, attempt int) error {
+	id, err := jobID(arg)
+	if err != nil {
+		return err
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	j, err := service.Job(ctx, id)
+	if err != nil {
+		return err
+	}
+	all, err := leavings(ctx, a, service, j, attempt)
+	if err != nil {
+		return err
+	}
+	var files []entropy.Artifact
+	for _, l := range all {
+		for _, f := range l.files {
+			f.Name = path.Join(l.folder, f.Name)
+			files = append(files, f)
+		}
+	}
+	return cli.List(a, files, artifactTable)
+}
+
+func artifactTable(artifacts []entropy.Artifact) *cli.Table {
+	t := new(cli.Table)
+	t.Row("SHA256", "SIZE", "NAME")
+	for _, f := range artifacts {
+		t.Row(f.SHA256, cli.Size(f.Size), f.Name)
+	}
+	return t
+}
+
+func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, attempt int) error {
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	jobs, names, err := wantedJobs(ctx, service, args)
+	if err != nil {
+		return err
+	}
+	var all []leaving
+	for _, j := range jobs {
+		ls, err := leavings(ctx, a, service, j, attempt)
+		if err != nil {
+			return err
+		}
+		for _, l := range ls {
+			if len(jobs) > 1 {
+				l.folder = path.Join(string(j.ID), l.folder)
+			}
+			all = append(all, l)
+		}
+	}
+	if err := choose(all, names); err != nil {
+		return err
+	}
+	all = slices.DeleteFunc(all, func(l leaving) bool { return len(l.files) == 0 })
+	if len(all) == 0 {
+		a.Notef("job %s left no artifacts", jobs[0].ID)
+		return nil
+	}
+	return fetch(ctx, a, service, dir, all)
+}
+
+// drawLeft lists the files of attempts that did not succeed.
+func drawLeft(a *cli.App, attempts []entropy.Attempt) error {
+	for i := range attempts {
+		if t := &attempts[i]; len(t.Artifacts) > 0 {
+			a.Printf("\nFiles of attempt %d, which did not succeed:\n", t.Number)
+			if err := artifactTable(t.Artifacts).Write(a.Stdout); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// wantedJobs reads a command line of jobs and names of files: what is neither the
+// first nor another job is a name. A file of the first job goes before a job.
+func wantedJobs(ctx context.Context, service entropy.Service, args []string) (jobs []*entropy.Job, names []string, err error) {
+	for i, arg := range args {
+		isFile := func(f entropy.Artifact) bool { return f.Name == arg }
+		if i > 0 && (entropy.ValidateID("job ID", arg) != nil || slices.ContainsFunc(jobs[0].Artifacts, isFile)) {
+			names = append(names, arg)
+			continue
+		}
+		id, err := jobID(arg)
+		if err != nil {
+			return nil, nil, err
+		}
+		j, err := service.Job(ctx, id)
+		switch {
+		case err == nil:
+			jobs = append(jobs, j)
+		case i > 0 && entropy.ErrorCode(err) == entropy.CodeNotFound:
+			names = append(names, arg)
+		default:
+			return nil, nil, err
+		}
+	}
+	return jobs, names, nil
+}
+
+// choose leaves of all files those of the names; all of them for no name. A name
+// that nothing has is an error.
+func choose(all []leaving, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	found := make(map[string]bool, len(names))
+	for i := range all {
+		l := &all[i]
+		chosen := make([]entropy.Artifact, 0, len(names))
+		for _, f := range l.files {
+			if slices.Contains(names, f.Name) {
+				chosen = append(chosen, f)
+				found[f.Name] = true
+			}
+		}
+		l.files, l.chosen = chosen, true
+	}
+	for _, n := range names {
+		if !found[n] {
+			return entropy.Errorf(entropy.CodeNotFound, "there is no job %s, and no job that was named left an artifact %q", n, n).
+				WithHint("entropy artifacts ls %s", all[0].job)
+		}
+	}
+	return nil
+}
+
+// total returns the number of files and of their bytes.
+func total(all []leaving) (files int, bytes int64) {
+	for _, l := range all {
+		files += len(l.files)
+		for _, f := range l.files {
+			bytes += f.Size
+		}
+	}
+	return files, bytes
+}

@@ -1,0 +1,154 @@
+package jobcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// selectFlags select jobs by what they are, in place of their IDs.
+type selectFlags struct {
+	states, labels []string
+	filter         entropy.JobFilter
+	array          string
+	yes            bool
+}
+
+func (f *selectFlags) register(c *cobra.Command) {
+	s := c.Flags()
+	s.StringSliceVar(&f.states, "state", nil, "act on jobs in these `STATES` (default: all that this command is about)")
+	s.StringVar(&f.filter.Queue, "queue", "", "act on the jobs of this `QUEUE`")
+	s.StringVar(&f.filter.Tenant, "tenant", "", "act on the jobs of this `TENANT`")
+	s.StringVar(&f.filter.Name, "name", "", "act on the jobs of this `NAME`")
+	s.StringVar(&f.array, "array", "", "act on the members of this array, by its `ID`")
+	s.StringArrayVar(&f.labels, "label", nil, "act on the jobs with this label `KEY=VALUE` (repeatable)")
+	s.BoolVar(&f.yes, "yes", false, "do it; without this flag the selected jobs are only counted")
+}
+
+// given reads the flags and reports whether they select anything.
+func (f *selectFlags) given() (given bool, err error) {
+	if f.filter.States, err = jobStates(f.states); err != nil {
+		return false, err
+	}
+	if f.filter.Labels, err = cli.KeyValues("label", f.labels); err != nil {
+		return false, err
+	}
+	if f.array != "" {
+		if f.filter.Array, err = jobID(f.array); err != nil {
+			return false, err
+		}
+	}
+	given = len(f.states) > 0 || len(f.labels) > 0 || f.filter.Queue != "" || f.filter.Tenant != "" || f.filter.Name != "" || f.array != ""
+	return given, nil
+}
+
+// changeCommand finishes a command that does one thing to jobs that are named by
+// ID, or selected by flags.
+func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named func(ctx context.Context, args []string) error) *cobra.Command {
+	var f selectFlags
+	f.register(c)
+	c.Args = cobra.ArbitraryArgs
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		selected, err := f.given()
+		switch {
+		case err != nil:
+			return err
+		case selected && len(args) > 0:
+			return cli.Usagef("job IDs and flags that select jobs exclude each other")
+		case !selected && len(args) == 0:
+			return cli.UsageError{Err: cli.Usagef("a job ID is missing").WithHint("name jobs, or select them as with --queue night --yes"), Command: c}
+		case f.yes && !selected:
+			return cli.Usagef("--yes is for jobs that are selected by flags")
+		case selected:
+			r.Filter = f.filter
+			return bulk(ctx, a, r, f.yes)
+		}
+		return named(ctx, args)
+	})
+}
+
+// bulk carries out a request page by page. Each page is repeated over an outage;
+// its operation ID makes that harmless. The first error decides the exit code.
+func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) error {
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	p := a.NewPatience(cli.SendPatience)
+	r.Operation.ID = entropy.NewID()
+	if !do {
+		return countSelected(ctx, a, service, p, r)
+	}
+	var first error
+	total, failed := 0, 0
+	for more := true; more; more = r.Filter.Cursor != "" {
+		var reply entropy.BulkReply
+		err := p.Do(ctx, func() (err error) {
+			reply, err = service.Bulk(ctx, *r)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if unmade := int(reply.Matched) - len(reply.Items); unmade > 0 && len(r.IDs) == 0 {
+			total += unmade
+			a.Notef("this includes %d members of large arrays that are not made yet; they are not listed", unmade)
+		}
+		for i := range reply.Items {
+			total++
+			if err := sayItem(a, r.Verb, &reply.Items[i]); err != nil {
+				return err
+			}
+			if e := reply.Items[i].Error; e != nil {
+				failed++
+				if first == nil {
+					first = e
+				}
+			}
+		}
+		r.Filter.Cursor = reply.Next
+	}
+	if failed > 1 {
+		a.Notef("%d of %d jobs refused; the first:", failed, total)
+	}
+	if total == 0 {
+		a.Notef("no job is selected")
+	}
+	return first
+}
+
+func countSelected(ctx context.Context, a *cli.App, service entropy.Service, p *cli.Patience, r *entropy.BulkRequest) error {
+	r.DryRun = true
+	var reply entropy.BulkReply
+	err := p.Do(ctx, func() (err error) {
+		reply, err = service.Bulk(ctx, *r)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return a.One(reply, func() error {
+		if reply.Matched > 0 {
+			a.Notef("nothing is done yet: repeat it with --yes to %s them", r.Verb)
+		}
+		return a.Printf("%d jobs are selected\n", reply.Matched)
+	})
+}
+
+// sayItem writes the outcome for one job; one that was refused goes to stderr.
+func sayItem(a *cli.App, verb entropy.Verb, it *entropy.BulkItem) error {
+	if a.Global.Output != cli.OutputText {
+		return a.WriteLine(it)
+	}
+	switch {
+	case it.Error != nil:
+		a.Notef("%s: %s", it.ID, cli.Printable(it.Error.Message))
+		return nil
+	case verb == entropy.VerbRetry:
+		return a.Printf("%s\n", it.New)
+	}
+	return a.Printf("%s  %s\n", it.ID, it.State)
+}

@@ -1,0 +1,183 @@
+package jobcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const cloneLong = `Submit a new job with the specification of another, changed by the flags that
+are given, and print its ID. What follows "--" replaces the command line. A flag
+that may be repeated replaces all values of the old job, but for --env, --secret,
+--label, --require and --resource, which change only the keys they name.`
+
+func cloneCommand(a *cli.App) *cobra.Command {
+	var f submitFlags
+	c := &cobra.Command{Use: "clone JOB [flags] [-- ARGV…]", Short: "Submit a job like another, with changes", Long: cloneLong,
+		Example: "  entropy clone 0198c0de --gpus 2 --name bigger", Args: cli.Argument(1, -1, "a job ID")}
+	f.register(c.Flags())
+	return a.Command(c, func(ctx context.Context, args []string) error { return clone(ctx, a, c.Flags(), &f, args) })
+}
+
+func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags, args []string) error {
+	id, err := jobID(args[0])
+	if err != nil {
+		return err
+	}
+	if len(args) > 1 && given.ArgsLenAtDash() != 1 {
+		return cli.Usagef("%q is one argument too many", args[1]).WithHint("write -- before the new command line")
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	p := a.NewPatience(cli.SendPatience)
+	var old *entropy.Job
+	if err := p.Do(ctx, func() (err error) {
+		old, err = service.Job(ctx, id)
+		return err
+	}); err != nil {
+		return err
+	}
+	sub, files, err := changed(ctx, a, given, f, old, args[1:])
+	if err != nil {
+		return err
+	}
+	if err := files.upload(ctx, a, service, p); err != nil {
+		return err
+	}
+	result, err := send(ctx, service, p, sub)
+	if err != nil {
+		return err
+	}
+	return a.One(result, func() error { return a.Printf("%s\n", result.ID) })
+}
+
+// changed returns a submission like an old job, changed by what is given.
+func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags, old *entropy.Job, argv []string) (entropy.Submission, inputFiles, error) {
+	command := old.Spec.Command
+	if len(argv) > 0 {
+		command = argv
+	} else if f.handler == "" && old.Spec.Handler != "" {
+		command = []string{"-"} // for the check of the flags alone; the old handler stays
+	}
+	if n := old.Spec.Nodes; n != nil && !given.Changed("nodes") { // the flags about members need it
+		f.graph.nodes.nodes = fmt.Sprintf("%d-%d", n.Fewest(), n.Most)
+	}
+	sub, err := f.submission(command, a.Now())
+	if err == nil {
+		err = f.graph.apply(a, &sub)
+	}
+	if err != nil {
+		return sub, nil, err
+	}
+	if old.Array != nil && sub.Array == nil {
+		return sub, nil, cli.Usagef("%s is an array", old.ID).WithHint("say of what: with --array or --each-line")
+	}
+	files, err := gatherInputs(ctx, f.input)
+	if err != nil {
+		return sub, nil, err
+	}
+	sub.Spec.Inputs = files.inputs()
+	spec := old.Spec
+	spec.RetryOf, spec.Array, spec.Console = "", nil, nil
+	given.Visit(func(fl *pflag.Flag) {
+		if take := specOf[fl.Name]; take != nil {
+			take(&spec, &sub.Spec)
+		}
+	})
+	if len(argv) > 0 {
+		spec.Command, spec.Handler, spec.Payload = argv, "", nil
+	} else if f.handler != "" {
+		spec.Command = nil
+	}
+	sub.Spec = spec
+	return sub, files, sub.Spec.Validate()
+}
+
+// takeNodes returns what takes one setting of a job on several hosts, and keeps the others.
+func takeNodes(take func(to, from *entropy.Nodes)) func(to, from *entropy.JobSpec) {
+	return func(to, from *entropy.JobSpec) {
+		if from.Nodes == nil { // --nodes ""
+			to.Nodes = nil
+			return
+		}
+		n := *cmp.Or(to.Nodes, from.Nodes)
+		take(&n, from.Nodes)
+		to.Nodes, to.Disconnect.Worker = &n, from.Disconnect.Worker
+	}
+}
+
+// specOf says for each flag of submit which part of a specification it sets.
+var specOf = map[string]func(to, from *entropy.JobSpec){
+	"name":          func(to, from *entropy.JobSpec) { to.Name = from.Name },
+	"queue":         func(to, from *entropy.JobSpec) { to.Queue = from.Queue },
+	"tenant":        func(to, from *entropy.JobSpec) { to.Tenant = from.Tenant },
+	"priority":      func(to, from *entropy.JobSpec) { to.Priority = from.Priority },
+	"max-attempts":  func(to, from *entropy.JobSpec) { to.Retry.MaxAttempts = from.Retry.MaxAttempts },
+	"no-retry":      func(to, from *entropy.JobSpec) { to.Retry.NoRetry = from.Retry.NoRetry },
+	"run-timeout":   func(to, from *entropy.JobSpec) { to.RunTimeout = from.RunTimeout },
+	"queue-timeout": func(to, from *entropy.JobSpec) { to.QueueTimeout = from.QueueTimeout },
+	"not-before":    func(to, from *entropy.JobSpec) { to.NotBefore = from.NotBefore },
+	"require":       func(to, from *entropy.JobSpec) { to.Require = joined(to.Require, from.Require) },
+	"label":         func(to, from *entropy.JobSpec) { to.Labels = joined(to.Labels, from.Labels) },
+	"env": func(to, from *entropy.JobSpec) {
+		to.Env, to.Secrets = joined(to.Env, from.Env), lacking(to.Secrets, from.Env)
+	},
+	"secret": func(to, from *entropy.JobSpec) {
+		to.Env, to.Secrets = lacking(to.Env, from.Secrets), joined(to.Secrets, from.Secrets)
+	},
+	"input":        func(to, from *entropy.JobSpec) { to.Inputs = from.Inputs },
+	"artifact":     func(to, from *entropy.JobSpec) { to.Artifacts = from.Artifacts },
+	"artifacts-on": func(to, from *entropy.JobSpec) { to.ArtifactsOn = from.ArtifactsOn },
+	"cwd":          func(to, from *entropy.JobSpec) { to.Cwd = from.Cwd },
+	"disconnect":   func(to, from *entropy.JobSpec) { to.Disconnect.Worker = from.Disconnect.Worker },
+	"image":        func(to, from *entropy.JobSpec) { to.Image = from.Image },
+	"handler":      func(to, from *entropy.JobSpec) { to.Handler = from.Handler },
+	"payload":      func(to, from *entropy.JobSpec) { to.Payload = from.Payload },
+	"after":        func(to, from *entropy.JobSpec) { to.After = from.After },
+	"cpus":         takeResources,
+	"mem":          takeResources,
+	"gpus":         takeResources,
+	"gpu":          func(to, from *entropy.JobSpec) { to.GPU = from.GPU },
+	"gpu-mem":      func(to, from *entropy.JobSpec) { to.GPUMemory = from.GPUMemory },
+	"resource":     takeResources,
+	"checkpoint":   func(to, from *entropy.JobSpec) { to.Checkpoint = from.Checkpoint },
+	"preemptible":  func(to, from *entropy.JobSpec) { to.Preemptible = from.Preemptible },
+	"key": func(to, from *entropy.JobSpec) {
+		to.ConcurrencyKey, to.Disconnect.Worker = from.ConcurrencyKey, from.Disconnect.Worker
+	},
+	"nodes":             takeNodes(func(to, from *entropy.Nodes) { to.Most, to.Least = from.Most, from.Least }),
+	"wait-for-host":     takeNodes(func(to, from *entropy.Nodes) { to.Wait = from.Wait }),
+	"share-hosts":       takeNodes(func(to, from *entropy.Nodes) { to.Share = from.Share }),
+	"launch":            takeNodes(func(to, from *entropy.Nodes) { to.Launch = from.Launch }),
+	"member":            takeNodes(func(to, from *entropy.Nodes) { to.Members = from.Members }),
+	"checkpoint-shards": func(to, from *entropy.JobSpec) { to.Checkpoint = from.Checkpoint },
+	"reassign-after":    func(to, from *entropy.JobSpec) { to.Disconnect.ReassignAfter = from.Disconnect.ReassignAfter },
+}
+
+func takeResources(to, from *entropy.JobSpec) { to.Resources = joined(to.Resources, from.Resources) }
+
+// lacking returns a copy of base that lacks the keys of other.
+func lacking(base, other map[string]string) map[string]string {
+	m := maps.Clone(base)
+	maps.DeleteFunc(m, func(k, _ string) bool { _, there := other[k]; return there })
+	return m
+}
+
+// joined returns a copy of base with the entries of over in place of its own.
+func joined[M ~map[K]V, K comparable, V any](base, over M) M {
+	m := maps.Clone(base)
+	if m == nil {
+		m = make(M, len(over))
+	}
+	maps.Copy(m, over)
+	return m
+}

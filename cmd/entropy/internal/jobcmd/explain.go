@@ -1,0 +1,90 @@
+package jobcmd
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const explainLong = `Say in words why a job is where it is: what it waits for, whether anything in
+the fabric could ever run it, and the command that would change that. Of an action it
+says the same: who or what has to come first, and whether anybody takes its order.`
+
+func explainCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "explain ID… | -",
+		Short: "Say why jobs are not running, or actions not carried out",
+		Long:  explainLong,
+		Args:  cli.Argument(1, -1, "the ID of a job or an action"),
+	}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		ids, err := readIDs(a, args)
+		if err != nil || len(ids) == 0 {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			if err := explain(ctx, a, service, id); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// explain explains a job, or else an action of that ID.
+func explain(ctx context.Context, a *cli.App, service entropy.Service, id entropy.JobID) error {
+	x, err := service.Explain(ctx, id)
+	if err == nil {
+		return a.One(x, func() error { return a.Printf("%s", explained(&x)) })
+	}
+	if entropy.ErrorCode(err) != entropy.CodeNotFound {
+		return err
+	}
+	y, noAction := service.ExplainAction(ctx, entropy.ActionID(id))
+	if entropy.ErrorCode(noAction) == entropy.CodeNotFound {
+		return err
+	}
+	if noAction != nil {
+		return noAction
+	}
+	return a.One(y, func() error {
+		return a.Printf("%s  %s\n%s", y.ActionID, y.State, hurdles(y.Causes, y.Summary))
+	})
+}
+
+// explained draws an explanation: its state, then each cause with its cure.
+func explained(x *entropy.Explanation) string {
+	var b strings.Builder
+	b.WriteString(string(x.JobID) + "  " + string(x.State))
+	if x.Never {
+		b.WriteString("; nothing that the fabric has could ever run it")
+	}
+	b.WriteString("\n" + hurdles(x.Causes, x.Summary))
+	for _, n := range x.Notes {
+		b.WriteString("  note: " + cli.Printable(n) + "\n")
+	}
+	return b.String()
+}
+
+// hurdles draws what stands in somebody's way, or the summary if nothing does.
+func hurdles(causes []entropy.Hurdle, summary string) string {
+	var b strings.Builder
+	if len(causes) == 0 {
+		b.WriteString("  " + cli.Printable(summary) + "\n")
+	}
+	for _, c := range causes {
+		b.WriteString("  " + cli.Printable(c.Text) + "\n")
+		if c.Fix != "" {
+			b.WriteString("    try: " + cli.Printable(c.Fix) + "\n")
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,190 @@
+package jobcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/tunnel"
+)
+
+const forwardLong = `Make a TCP port of a job's worker reachable here, as that of a notebook that the job
+serves: this command listens on 127.0.0.1 and carries each connection to the same port
+of the worker's loopback address. The connection that the worker keeps to the control
+plane is enough; nobody has to reach the worker.
+
+LOCAL:PORT listens on another port here; a LOCAL of 0 takes a free one. It waits for
+a job that has not started, and ends with the job or with Ctrl-C.`
+
+const forwardExample = `  JOB=$(entropy submit --gpus 1 -- jupyter lab --no-browser --port 8888)
+  entropy forward $JOB 8888        # then open the address that entropy logs --stderr $JOB shows
+  entropy forward $JOB 9000:6006   # port 6006 there is http://127.0.0.1:9000 here`
+
+func forwardCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "forward JOB [LOCAL:]PORT…",
+		Short:   "Reach a port inside a job, as that of a notebook",
+		Long:    forwardLong,
+		Example: forwardExample,
+		Args:    cli.Argument(2, -1, "a job ID or a port"),
+	}
+	return a.Command(c, func(ctx context.Context, args []string) error { return forward(ctx, a, args[0], args[1:]) })
+}
+
+// portPair is one port here and the one there that it leads to.
+type portPair struct{ local, remote int }
+
+// parsePorts reads PORT or LOCAL:PORT.
+func parsePorts(s string) (portPair, error) {
+	here, there, two := strings.Cut(s, ":")
+	if !two {
+		there = here
+	}
+	local, err1 := strconv.Atoi(here)
+	remote, err2 := strconv.Atoi(there)
+	if err1 != nil || err2 != nil || local < 0 || local > 65535 || remote < 1 || remote > 65535 {
+		return portPair{}, cli.Usagef("%q is not a port", s).WithHint("write 8888, or 9000:8888 to listen on port 9000 here")
+	}
+	return portPair{local, remote}, nil
+}
+
+func forward(ctx context.Context, a *cli.App, job string, ports []string) error {
+	id, err := jobID(job)
+	if err != nil {
+		return err
+	}
+	pairs := make([]portPair, len(ports))
+	for i, p := range ports {
+		if pairs[i], err = parsePorts(p); err != nil {
+			return err
+		}
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	tunnels, ok := service.(entropy.TunnelService)
+	if !ok {
+		return entropy.Errorf(entropy.CodeInvalid, "this control plane opens no tunnels")
+	}
+	f := &forwarder{a: a, service: service, tunnels: tunnels, id: id}
+	if err := f.awaitStart(ctx); err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, p := range pairs {
+		if err := f.listen(ctx, p); err != nil {
+			return err
+		}
+	}
+	return f.awaitEnd(ctx)
+}
+
+// forwarder carries connections to one job.
+type forwarder struct {
+	a       *cli.App
+	service entropy.Service
+	tunnels entropy.TunnelService
+	id      entropy.JobID
+	said    sync.Map // what was told already: a browser tries again and again
+}
+
+// awaitStart blocks until the job runs, and says once what it waits for.
+func (f *forwarder) awaitStart(ctx context.Context) error {
+	p := f.a.NewPatience(cli.SendPatience)
+	for said := false; ; said = true {
+		var j *entropy.Job
+		err := p.Do(ctx, func() (err error) {
+			if said {
+				_, err = f.service.Wait(ctx, []entropy.JobID{f.id}, time.Second)
+			}
+			if err == nil {
+				j, err = f.service.Job(ctx, f.id)
+			}
+			return err
+		})
+		switch {
+		case err != nil:
+			return err
+		case j.Array != nil:
+			return cli.Usagef("%s is an array", f.id).WithHint("name one of its jobs, as in %s", entropy.MemberID(f.id, j.Array.First))
+		case j.State.Terminal():
+			return entropy.Errorf(entropy.CodeConflict, "job %s has ended: %s", f.id, endOf(j))
+		case j.State == entropy.Running:
+			return nil
+		case !said:
+			f.a.Notef("job %s is %s; waiting for it to start (see why: entropy explain %s)", f.id, j.State, f.id)
+		}
+	}
+}
+
+// awaitEnd blocks until the job has ended.
+func (f *forwarder) awaitEnd(ctx context.Context) error {
+	r := &runner{a: f.a, service: f.service, id: f.id}
+	j, err := r.await(ctx)
+	if err == nil {
+		f.a.Notef("job %s has ended: %s", f.id, endOf(j))
+	}
+	return err
+}
+
+// listen opens a port here and carries its connections until ctx ends.
+func (f *forwarder) listen(ctx context.Context, p portPair) error {
+	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p.local)))
+	if err != nil {
+		return entropy.Errorf(entropy.CodeConflict, "port %d is taken here: %v", p.local, err).
+			WithHint("choose another, as in entropy forward %s %d:%d", f.id, (p.local+1)%65536, p.remote)
+	}
+	context.AfterFunc(ctx, func() { l.Close() })
+	if err := f.a.Printf("http://%s leads to port %d of job %s\n", l.Addr(), p.remote, f.id); err != nil {
+		return err
+	}
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if errors.Is(err, net.ErrClosed) {
+				return
+			}
+			if err != nil { // too many open files, which passes
+				time.Sleep(cli.FirstPause)
+				continue
+			}
+			go f.carry(ctx, conn, p.remote)
+		}
+	}()
+	return nil
+}
+
+// carry takes one connection to the job.
+func (f *forwarder) carry(ctx context.Context, conn net.Conn, port int) {
+	defer conn.Close()
+	far, err := f.tunnels.OpenTunnel(ctx, entropy.TunnelRequest{JobID: f.id, Port: port})
+	if err == nil {
+		defer context.AfterFunc(ctx, func() { far.Close() })()
+		err = tunnel.Carry(far, conn)
+		if _, refused := errors.AsType[*tunnel.Refusal](err); !refused {
+			return // one side broke it off, as a browser does
+		}
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	message, hint := cli.Describe(err)
+	if _, again := f.said.LoadOrStore(message, true); again {
+		return
+	}
+	f.a.Notef("%s", message)
+	if hint != "" {
+		fmt.Fprintf(f.a.Stderr, "  next: %s\n", hint)
+	}
+}

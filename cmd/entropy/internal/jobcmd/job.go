@@ -1,0 +1,326 @@
+package jobcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+func jobCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "job ID",
+		Short: "Show one job: its attempts, its end, its artifacts",
+		Args:  cli.Argument(1, 1, "a job ID"),
+	}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		id, err := jobID(args[0])
+		if err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		j, err := service.Job(ctx, id)
+		if err != nil {
+			return err
+		}
+		return a.One(j, func() error { return drawJob(a, j) })
+	})
+}
+
+// drawJob writes a job for people: facts, the timeline of its attempts, artifacts.
+func drawJob(a *cli.App, j *entropy.Job) error {
+	facts := new(cli.Table)
+	for _, f := range jobFacts(j, a.Now()) {
+		facts.Row(f[0], f[1])
+	}
+	if err := facts.Write(a.Stdout); err != nil {
+		return err
+	}
+	if len(j.Attempts) > 0 {
+		a.Printf("\nAttempts:\n")
+		if err := attemptTable(j.Attempts).Write(a.Stdout); err != nil {
+			return err
+		}
+	}
+	if n := len(j.Attempts); n > 0 && len(j.Attempts[n-1].Members) > 0 {
+		a.Printf("\nMembers of attempt %d:\n", j.Attempts[n-1].Number)
+		if err := rankTable(&j.Attempts[n-1]).Write(a.Stdout); err != nil {
+			return err
+		}
+	}
+	drawNotes(a, j.Attempts)
+	if err := drawLeft(a, j.Attempts); err != nil {
+		return err
+	}
+	if len(j.Artifacts) > 0 {
+		a.Printf("\nArtifacts:\n")
+		return artifactTable(j.Artifacts).Write(a.Stdout)
+	}
+	return nil
+}
+
+// drawNotes writes what is to be said of the attempts beside their ends.
+func drawNotes(a *cli.App, attempts []entropy.Attempt) {
+	title := "\nNotes:\n"
+	for i := range attempts {
+		for _, n := range attempts[i].Notes {
+			a.Printf("%s  attempt %d: %s\n", title, attempts[i].Number, n)
+			title = ""
+		}
+	}
+}
+
+// jobFacts returns what there is to say about a job, label and value. Lines
+// without a value are left out.
+func jobFacts(j *entropy.Job, now time.Time) [][2]string {
+	var facts [][2]string
+	add := func(label, value string) {
+		if value != "" && value != "-" {
+			facts = append(facts, [2]string{label, value})
+		}
+	}
+	add("ID", string(j.ID))
+	add("Name", j.Spec.Name)
+	add("State", stateOf(j))
+	if j.Progress != nil {
+		add("Progress", j.Progress.String())
+	}
+	add("Message", j.Message)
+	add("Command", WorkOf(&j.Spec))
+	add("Queue", fmt.Sprintf("%s (tenant %s, priority %d)", j.QueueName(), j.TenantName(), j.Priority()))
+	add("Array", arrayOf(j))
+	add("Waits for", afterOf(j))
+	add("Hosts", hostsOf(j.Spec.Nodes))
+	add("Resources", j.Spec.Resources.String())
+	add("GPU like", gpuLike(&j.Spec))
+	add("GPUs", gpuShares(j))
+	add("Labels", cli.Pairs(j.Spec.Labels))
+	add("Requires", cli.Pairs(j.Spec.Require))
+	add("Secrets", cli.Pairs(j.Spec.Secrets))
+	add("Worker", WorkerOf(j))
+	if j.Attempt > 0 {
+		add("Attempt", fmt.Sprintf("%d (failures %d, losses %d)", j.Attempt, j.Failures, j.Losses))
+	}
+	if j.ExitCode != nil {
+		add("Exit code", strconv.Itoa(*j.ExitCode))
+	}
+	add("Signal", j.Signal)
+	add("Memory", memoryOf(j))
+	if string(j.Result) != "null" {
+		add("Result", string(j.Result))
+	}
+	add("Checkpoint", checkpointOf(j, now))
+	add("Not saved", j.CheckpointRefused)
+	add("Retry of", string(j.Spec.RetryOf))
+	add("Submitted", atWords(&j.CreatedAt, now))
+	add("Not before", atWords(j.Spec.NotBefore, now))
+	add("Started", atWords(j.StartedAt, now))
+	if j.State == entropy.Lost { // unless its silent worker is heard before
+		add("Reassigned", atWords(j.RetryAt, now))
+	} else {
+		add("Next try", atWords(j.RetryAt, now))
+	}
+	add("Finished", atWords(j.FinishedAt, now))
+	add("Took", Took(j, now))
+	return facts
+}
+
+// memoryOf says how much memory the newest attempt that was counted had at most.
+func memoryOf(j *entropy.Job) string {
+	for _, at := range slices.Backward(j.Attempts) {
+		switch u := at.Usage; {
+		case u == nil:
+		case u.MaxMemory > 0:
+			return "at most " + cli.Size(u.MaxMemory) + ", all its processes together with the files they cached"
+		case u.MaxRSS > 0:
+			return "at most " + cli.Size(u.MaxRSS) + " in its largest process"
+		}
+	}
+	return ""
+}
+
+// checkpointOf says what a next attempt would resume from.
+func checkpointOf(j *entropy.Job, now time.Time) string {
+	from := j.ResumeFrom()
+	if len(from) == 0 {
+		return ""
+	}
+	c := from[0]
+	return fmt.Sprintf("%d of attempt %d, %s, %s", c.Seq, c.Attempt, cli.Size(c.Size), atWords(&c.At, now))
+}
+
+// arrayOf says how the members of an array stand, or of which array a job is a member.
+func arrayOf(j *entropy.Job) string {
+	if m := j.Spec.Array; m != nil {
+		return fmt.Sprintf("member %d of %s", m.Index, m.Of)
+	}
+	if j.Array == nil {
+		return ""
+	}
+	text := fmt.Sprintf("%d members, %d to %d:", j.Array.Count, j.Array.First, j.Array.Last)
+	for _, s := range entropy.States {
+		if n := j.Array.States[s]; n > 0 {
+			text += fmt.Sprintf(" %d %s", n, s)
+		}
+	}
+	return text
+}
+
+// afterOf writes what a job waits for, as --after reads it.
+func afterOf(j *entropy.Job) string {
+	words := make([]string, len(j.Spec.After))
+	for i, d := range j.Spec.After {
+		if words[i] = string(d.Job); d.On == entropy.OnEnd {
+			words[i] += ":end"
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// atWords writes a moment and its distance from now.
+func atWords(t *time.Time, now time.Time) string {
+	if t == nil || t.IsZero() {
+		return ""
+	}
+	d := cli.Age(t, now)
+	if strings.HasPrefix(d, "in ") {
+		return cli.Stamp(t) + " (" + d + ")"
+	}
+	return cli.Stamp(t) + " (" + d + " ago)"
+}
+
+func attemptTable(attempts []entropy.Attempt) *cli.Table {
+	t := new(cli.Table)
+	t.Row("  #", "WORKER", "ASSIGNED", "STARTED", "ENDED", "END", "NOTE")
+	for i := range attempts {
+		at := &attempts[i]
+		end := string(at.End)
+		if end == "" {
+			end = "live"
+		}
+		t.Row("  "+strconv.Itoa(at.Number), workersOf(at), cli.Stamp(&at.AssignedAt), cli.Stamp(at.StartedAt), cli.Stamp(at.EndedAt), end, attemptNote(at))
+	}
+	return t
+}
+
+// workersOf names the worker of an attempt, or the first of several and how many more there are.
+func workersOf(at *entropy.Attempt) string {
+	if n := len(at.Members); n > 1 {
+		return fmt.Sprintf("%s +%d", at.WorkerID, n-1)
+	}
+	return string(at.WorkerID)
+}
+
+// hostsOf says how many hosts a job asks for; "" for a job on one.
+func hostsOf(n *entropy.Nodes) string {
+	if n == nil {
+		return ""
+	}
+	text := strconv.Itoa(n.Most)
+	if n.Fewest() < n.Most {
+		text = fmt.Sprintf("%d to %d", n.Fewest(), n.Most)
+	}
+	if n.Share {
+		text += "; members may share one"
+	}
+	if n.Launch == entropy.LaunchFirst {
+		text += "; member 0 starts the others"
+	}
+	return text
+}
+
+// rankTable shows the members of an attempt on several hosts.
+func rankTable(at *entropy.Attempt) *cli.Table {
+	t := new(cli.Table)
+	t.Row("  #", "WORKER", "ADDRESS", "HOLDS", "ENDED", "END", "NOTE")
+	for rank, m := range at.PerHost() {
+		end, place := string(m.End), "-"
+		switch {
+		case end == "":
+			end = "live"
+		case m.End == entropy.EndPreempted:
+			end = "stopped"
+		}
+		if m.Reason == entropy.ReasonMember {
+			m.Reason, m.Message = "", "another member had ended"
+		}
+		if m.Reason == entropy.ReasonPreempt {
+			m.Reason, m.Message = "", at.Message
+		}
+		if p := &at.Members[rank].MemberPlace; p.Port > 0 {
+			place = p.Endpoint()
+		}
+		t.Row("  "+strconv.Itoa(rank), string(m.WorkerID), place, cli.Dash(m.Resources.String()), cli.Stamp(m.EndedAt), end, attemptNote(&m))
+	}
+	return t
+}
+
+// attemptNote says what is worth knowing about an attempt's end.
+func attemptNote(at *entropy.Attempt) string {
+	var notes []string
+	add := func(ok bool, format string, args ...any) {
+		if ok {
+			notes = append(notes, fmt.Sprintf(format, args...))
+		}
+	}
+	add(at.ExitCode != nil && *at.ExitCode != 0, "exit code %d", value(at.ExitCode))
+	add(at.Signal != "", "%s", at.Signal)
+	add(at.Reason != "" && at.Reason != entropy.ReasonExit, "%s", at.Reason)
+	add(at.Message != "", "%s", at.Message)
+	add(at.Counted != "", "counted as a %s", at.Counted)
+	add(at.Reattached > 0, "reattached %d×", at.Reattached)
+	add(at.Late, "its result came late")
+	return strings.Join(notes, "; ")
+}
+
+func value[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
+	}
+	return v
+}
+
+// jobID reads the one job ID of a command.
+func jobID(s string) (entropy.JobID, error) {
+	if err := entropy.ValidateID("job ID", s); err != nil {
+		return "", err
+	}
+	return entropy.JobID(s), nil
+}
+
+// gpuLike says which GPUs a job asks for.
+func gpuLike(s *entropy.JobSpec) string {
+	if s.GPUMemory == 0 {
+		return s.GPU
+	}
+	return strings.TrimSpace(s.GPU + " with " + cli.Size(int64(s.GPUMemory/entropy.Unit)))
+}
+
+// gpuShares names the GPUs that the newest attempt of a job has or had.
+func gpuShares(j *entropy.Job) string {
+	t := j.LastAttempt()
+	if t == nil {
+		return ""
+	}
+	names := make([]string, len(t.GPUs))
+	for i, s := range t.GPUs {
+		names[i] = strconv.Itoa(s.Index)
+		if s.Amount < entropy.Unit {
+			names[i] = s.Amount.String() + " of " + names[i]
+		}
+		if s.UUID != "" {
+			names[i] += " (" + s.UUID + ")"
+		}
+	}
+	return strings.Join(names, ", ")
+}

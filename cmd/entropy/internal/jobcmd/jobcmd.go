@@ -1,0 +1,20 @@
+// Package jobcmd implements the commands that submit, inspect and change jobs: submit,
+// run, jobs, logs, wait, artifacts, schedule and the stand-ins for Slurm's commands.
+package jobcmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// Commands returns the top-level commands for jobs.
+func Commands(a *cli.App) []*cobra.Command {
+	return []*cobra.Command{
+		submitCommand(a), runCommand(a), forwardCommand(a), waitCommand(a),
+		jobsCommand(a), jobCommand(a), logsCommand(a), explainCommand(a), artifactsCommand(a),
+		cancelCommand(a), retryCommand(a), cloneCommand(a), holdCommand(a), releaseCommand(a), prioritizeCommand(a),
+		scheduleCommand(a),
+		squeueCommand(a), sbatchCommand(a), scancelCommand(a), sinfoCommand(a),
+	}
+}

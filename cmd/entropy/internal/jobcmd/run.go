@@ -1,0 +1,281 @@
+package jobcmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/terminal"
+)
+
+const runLong = `Run a command on a worker as if it ran here: it reads this command's standard input,
+its output is this command's output, and its exit code this command's exit code.
+
+It takes the flags of entropy submit. While the job waits, the reason is said once
+on standard error. Ctrl-C interrupts the job as a terminal would; a second Ctrl-C
+cancels it and waits until its processes are gone, a third waits no longer. A restart
+of the control plane or of the worker's agent is sat out, and nothing is lost by it.
+
+The job ends with this command: it is canceled when this command is told to end or
+its terminal is closed, and two minutes after it has vanished without a word. Use
+entropy submit for what is to go on alone, or run this command in tmux.
+
+--pty runs the command on a terminal of its own, for a shell or an editor. There, all
+keys are the command's; Enter, ~ and . one after the other end it.
+
+The command runs once: it is tried again only with --max-attempts, and a later attempt
+gets no standard input.
+
+Exit codes: the command's own; 128 plus the signal's number when a signal ended it;
+125 when the fabric could not run it, or cannot say how it ended.`
+
+const runExample = `  entropy run -- nvidia-smi
+  entropy run --gpus 1 --pty -- bash
+  entropy run --gpus 1 -- python3 train.py --epochs 1
+  zcat data.gz | entropy run -- sort | gzip > sorted.gz`
+
+// exitFabric is the exit code of run when the fabric, and not the command, failed.
+// Docker and timeout(1) use it for themselves, too.
+const exitFabric = 125
+
+func runCommand(a *cli.App) *cobra.Command {
+	var f submitFlags
+	var tty bool
+	c := &cobra.Command{
+		Use:         "run [flags] -- ARGV… | SCRIPT [ARG…]",
+		Short:       "Run a command on a worker as if it ran here",
+		Long:        runLong,
+		Example:     runExample,
+		Annotations: map[string]string{cli.FailsWith: fmt.Sprint(exitFabric)},
+	}
+	s := c.Flags()
+	s.SetInterspersed(false) // flags after the command's name are the command's own
+	f.register(s)
+	s.BoolVar(&tty, "pty", false, "run it on a terminal of its own, as a shell or an editor needs it")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return runJob(ctx, a, f, tty, argv) })
+	})
+}
+
+// runJob submits a job and stays with it to its end.
+func runJob(ctx context.Context, a *cli.App, f *submitFlags, tty bool, args []string) error {
+	if f.graph.array != "" || f.graph.eachLine != "" {
+		return cli.Usagef("run stays with one job, not with an array").WithHint("entropy submit --wait waits for an array")
+	}
+	if f.maxAttempts == 0 {
+		f.maxAttempts = 1
+		f.noRetry = f.noRetry || !f.graph.preemptible // a preemptible job may have to begin again
+	}
+	sub, files, err := prepare(ctx, a, f, args)
+	if err != nil {
+		return err
+	}
+	if err := addConsole(a, &sub.Spec, tty); err != nil {
+		return err
+	}
+	service, result, err := deliver(ctx, a, sub, files)
+	if err != nil {
+		if ctx.Err() != nil && service != nil { // it may have been accepted all the same
+			(&runner{a: a, service: service, id: sub.ID}).abandon()
+		}
+		return err
+	}
+	r := &runner{a: a, service: service, id: result.ID, tty: tty, console: sub.Spec.Console != nil, own: make(chan os.Signal, 1)}
+	signals := a.TakeSignals()
+	return r.run(context.WithoutCancel(ctx), signals)
+}
+
+// addConsole asks that this command be connected with the job. A Go handler has no
+// input and output of its own: its log is followed.
+func addConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
+	if spec.Handler != "" {
+		if tty {
+			return cli.Usagef("--pty and --handler exclude each other")
+		}
+		return nil
+	}
+	spec.Console = &entropy.Console{TTY: tty}
+	spec.Require = joined(spec.Require, map[string]string{entropy.LabelConsole: "yes"})
+	if !tty {
+		return nil
+	}
+	if f, ok := terminal.Is(a.Stdin); ok {
+		spec.Console.Rows, spec.Console.Cols, _ = terminal.Size(f) // 0 is a usual size
+	}
+	if _, given := spec.Env["TERM"]; !given && a.Env("TERM") != "" {
+		spec.Env = joined(spec.Env, map[string]string{"TERM": a.Env("TERM")})
+	}
+	return spec.Validate()
+}
+
+// runner stays with one job: it passes on what the job writes and what the person
+// at the keyboard wants.
+type runner struct {
+	a       *cli.App
+	service entropy.Service
+	id      entropy.JobID
+	tty     bool
+	console bool // the job has one: see entropy.Console
+	stream  stream
+	own     chan os.Signal // what this process tells itself, as if it were a signal
+	heard   time.Time      // when the person last asked it to end
+	asked   int            // how often the person asked it to end
+}
+
+// briefly is how long a job may wait before the reason is said.
+const briefly = 2 * time.Second
+
+// oneAsking is how soon a second signal is still the first: timeout(1) sends one to
+// the process and one to its group.
+const oneAsking = 100 * time.Millisecond
+
+// run follows the job to its end and returns its exit code as an error.
+func (r *runner) run(ctx context.Context, signals <-chan os.Signal) error {
+	ctx, leave := context.WithCancelCause(ctx)
+	defer leave(nil)
+	defer r.stream.close()
+	type end struct {
+		job *entropy.Job
+		err error
+	}
+	ended := make(chan end, 1)
+	go func() {
+		j, err := r.follow(ctx)
+		ended <- end{j, err}
+	}()
+	waits := time.NewTimer(briefly)
+	defer waits.Stop()
+	for {
+		select {
+		case e := <-ended:
+			if e.err != nil {
+				return e.err
+			}
+			return r.verdict(e.job)
+		case <-waits.C:
+			go r.sayWhy(ctx)
+		case s := <-signals:
+			if err := r.signaled(ctx, s.(syscall.Signal)); err != nil {
+				return err
+			}
+		case s := <-r.own:
+			r.stream.cooked()
+			if err := r.signaled(ctx, s.(syscall.Signal)); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// tell has this process act as if it got a signal.
+func (r *runner) tell(s syscall.Signal) {
+	select {
+	case r.own <- s:
+	default: // it is told already
+	}
+}
+
+// follow copies what the job reads and writes, and returns it when it has ended.
+func (r *runner) follow(ctx context.Context) (*entropy.Job, error) {
+	if tunnels, ok := r.service.(entropy.TunnelService); ok && r.console {
+		return r.attend(ctx, tunnels)
+	}
+	return r.readLogs(ctx)
+}
+
+// sayWhy says once why the job has not started.
+func (r *runner) sayWhy(ctx context.Context) {
+	x, err := r.service.Explain(ctx, r.id)
+	if err != nil || x.State == entropy.Running || x.State.Terminal() {
+		return
+	}
+	why := x.Summary
+	if len(x.Causes) > 0 {
+		why = x.Causes[0].Text
+	}
+	r.a.Notef("job %s waits: %s", r.id, cli.Printable(why))
+	if len(x.Causes) > 0 && x.Causes[0].Fix != "" {
+		fmt.Fprintf(r.a.Stderr, "  next: %s\n", cli.Printable(x.Causes[0].Fix))
+	}
+}
+
+// signaled deals with a signal to this process. An error ends it.
+func (r *runner) signaled(ctx context.Context, s syscall.Signal) error {
+	switch s {
+	case syscall.SIGHUP, syscall.SIGPIPE: // the terminal or the reader of the output is gone: nobody hears anything
+		r.abandon()
+		return cli.Outcome{Code: cli.Signaled{Signal: s}.ExitCode()}
+	case cli.SignalResized:
+		r.stream.resize(r.a.Stdin)
+		return nil
+	}
+	if again := time.Since(r.heard) < oneAsking; again {
+		return nil
+	}
+	r.heard = time.Now()
+	r.asked++
+	if r.asked == 1 && s == syscall.SIGINT && r.stream.interrupt() {
+		return nil
+	}
+	r.asked = max(r.asked, 2)
+	if r.asked > 2 {
+		return cli.Outcome{Code: cli.Signaled{Signal: s}.ExitCode(), Message: fmt.Sprintf("job %s is being canceled; it was not waited for", r.id)}
+	}
+	r.a.Notef("canceling job %s; press Ctrl-C again to leave without waiting", r.id)
+	go r.cancel(ctx)
+	return nil
+}
+
+// cancel asks that the job end. A job that has ended meanwhile needs no asking.
+func (r *runner) cancel(ctx context.Context) {
+	p := r.a.NewPatience(cli.WatchPatience)
+	op := entropy.Operation{ID: entropy.NewID(), Reason: "interrupted at entropy run"}
+	err := p.Do(ctx, func() error {
+		_, err := r.service.Cancel(ctx, r.id, op)
+		return err
+	})
+	if err != nil && entropy.ErrorCode(err) != entropy.CodeConflict && ctx.Err() == nil {
+		r.a.Notef("job %s could not be canceled: %s", r.id, cli.Printable(err.Error()))
+	}
+}
+
+// abandon cancels the job in the little time that a process has that was told to go.
+func (r *runner) abandon() {
+	ctx, stop := context.WithTimeout(context.Background(), 3*time.Second)
+	defer stop()
+	_, _ = r.service.Cancel(ctx, r.id, entropy.Operation{Reason: "entropy run was ended"}) // nobody is left to be told
+}
+
+// signalNames are the names of Linux's signals, each at its number: a job ends by one
+// of them, whatever system this command runs on.
+var signalNames = strings.Split(" SIGHUP SIGINT SIGQUIT SIGILL SIGTRAP SIGABRT SIGBUS SIGFPE SIGKILL SIGUSR1 SIGSEGV SIGUSR2 SIGPIPE SIGALRM SIGTERM SIGSTKFLT"+
+	" SIGCHLD SIGCONT SIGSTOP SIGTSTP SIGTTIN SIGTTOU SIGURG SIGXCPU SIGXFSZ SIGVTALRM SIGPROF SIGWINCH SIGIO SIGPWR SIGSYS", " ")
+
+// verdict turns the end of the job into that of this process. What the command's
+// own exit code does not tell is said.
+func (r *runner) verdict(j *entropy.Job) error {
+	if n := slices.Index(signalNames, j.Signal); j.Signal != "" && n > 0 {
+		o := cli.Outcome{Code: 128 + n}
+		if j.Reason != entropy.ReasonExit && r.asked == 0 {
+			o.Message = fmt.Sprintf("job %s %s", j.ID, endOf(j))
+		}
+		return o
+	}
+	switch {
+	case j.State == entropy.Succeeded && j.ExitCode == nil: // a Go handler has none
+		return nil
+	case j.ExitCode != nil && (j.State == entropy.Succeeded || j.Reason == entropy.ReasonExit):
+		return cli.Outcome{Code: *j.ExitCode, Message: causeOf(j, fmt.Sprintf("exited with code %d", *j.ExitCode))}
+	case j.State == entropy.Canceled && r.asked > 0:
+		return cli.Outcome{Code: cli.Signaled{Signal: syscall.SIGINT}.ExitCode()}
+	}
+	return cli.Outcome{Code: exitFabric, Message: fmt.Sprintf("job %s %s (look with: entropy job %s)", j.ID, endOf(j), j.ID)}
+}

@@ -1,0 +1,413 @@
+package jobcmd
+
+import (
+	"context"
+	"encoding/json"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const scheduleLong = `Submit a job again and again, at the times of a cron expression.
+
+A schedule keeps its time zone. A time that a clock change leaves out (in spring)
+fires once, at the first instant after it; one that comes twice (in autumn) fires
+once, the first time. An expression that names no hour, as in "*/10 * * * *",
+follows the clock through both. Each nominal time makes one job, whatever crashes.`
+
+const scheduleCreateLong = `Create a schedule. CRON has five fields: minute, hour, day of month, month and day
+of week, as in "0 3 * * 1-5" for 03:00 from Monday to Friday; months and weekdays
+may be named (jan, mon); or it is @hourly, @daily, @weekly, @monthly or @yearly.
+
+--catch-up says what becomes of times that passed while the control plane was down
+or its clock could not be trusted: none skips them, last fires the newest, all fires
+the newest --catch-up-max. --overlap skip leaves a firing out while the job of the
+one before has not ended.
+
+The other flags say what the job is, as those of entropy submit. A script or program
+that lies here, as in ./backup, is shipped, as are the files of --input: all jobs get
+them as they are now. To change them, delete the schedule and create it again.
+
+Each job has the label schedule=NAME and finds ENTROPY_SCHEDULE and ENTROPY_SCHEDULED_AT, its nominal
+time, in its environment.`
+
+func scheduleCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "schedule", Short: "Submit a job again and again, by the clock", Long: scheduleLong},
+		scheduleCreateCommand(a), scheduleListCommand(a), scheduleShowCommand(a), scheduleNextCommand(a), scheduleFireCommand(a),
+		scheduleModeCommand(a, "pause NAME", "Keep a schedule from firing; what it misses is not caught up", entropy.SchedulePause),
+		scheduleModeCommand(a, "resume NAME", "Let a paused schedule fire again, from now on", entropy.ScheduleResume),
+		scheduleModeCommand(a, "delete NAME", "Delete a schedule; its jobs stay", entropy.ScheduleDelete))
+}
+
+// ScheduleFlags are the flags of schedule create beside those of a job.
+type ScheduleFlags struct {
+	Cron, zone, catchUp, overlap string
+	catchUpMax                   int
+}
+
+// Register adds the flags to s.
+func (f *ScheduleFlags) Register(s *pflag.FlagSet) {
+	s.StringVar(&f.Cron, "cron", "", "when: a cron expression, `CRON`")
+	s.StringVar(&f.zone, "zone", "UTC", "the `ZONE` whose clock it follows, as in Europe/Berlin")
+	s.StringVar(&f.catchUp, "catch-up", string(entropy.CatchUpNone), "`WHICH` of the times that were missed fire late: none, last or all")
+	s.IntVar(&f.catchUpMax, "catch-up-max", 0, "of all: at most `N`, the newest (default 10)")
+	s.StringVar(&f.overlap, "overlap", string(entropy.OverlapAllow), "`WHAT` becomes of a firing while the one before has not ended: allow or skip")
+}
+
+// Spec returns when a schedule fires.
+func (f *ScheduleFlags) Spec(name string) entropy.ScheduleSpec {
+	return entropy.ScheduleSpec{Name: name, Cron: f.Cron, Zone: f.zone, CatchUp: entropy.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: entropy.Overlap(f.overlap)}
+}
+
+func scheduleCreateCommand(a *cli.App) *cobra.Command {
+	var f ScheduleFlags
+	var job submitFlags
+	c := &cobra.Command{Use: "create NAME --cron CRON [flags] -- ARGV…", Short: "Create a schedule", Long: scheduleCreateLong,
+		Example: `  entropy schedule create nightly --cron "0 3 * * 1-5" --zone Europe/Berlin -- ./backup
+  entropy schedule create poll --cron "*/10 * * * *" --overlap skip --run-timeout 5m -- ./poll
+  entropy schedule create report --cron @monthly --catch-up last --mem 4G -- ./report`}
+	s := c.Flags()
+	job.register(s)
+	for _, name := range []string{"id", "idempotency-key", "not-before"} {
+		_ = s.MarkHidden(name) // they name one job, and are refused below
+	}
+	f.Register(s)
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		switch dash := c.ArgsLenAtDash(); {
+		case len(args) == 0 || dash == 0:
+			return cli.Usagef("the schedule's name is missing")
+		case dash > 1 || dash < 0 && len(args) > 1:
+			return cli.Usagef("%q is one argument too many", args[1]).WithHint("write the command after --, as in entropy schedule create %s --cron @daily -- echo hi", args[0])
+		case f.Cron == "":
+			return cli.Usagef("--cron is missing").WithHint(`say when, as in --cron "0 3 * * *"`)
+		case job.id != "" || job.key != "" || job.notBefore != "":
+			return cli.Usagef("--id, --idempotency-key and --not-before name one job, and a schedule makes many")
+		}
+		merged, argv, err := job.scheduled(s, args[1:])
+		if err != nil {
+			return err
+		}
+		if merged.done != nil {
+			defer merged.done()
+		}
+		return createSchedule(ctx, a, args[0], &f, merged, argv)
+	})
+}
+
+// scheduled returns the flags and the command line of a schedule's jobs. A script
+// that lies here is shipped, with the flags in its header, as submit does it; what
+// has a full path or is found in PATH is the workers' own.
+func (f *submitFlags) scheduled(given *pflag.FlagSet, argv []string) (*submitFlags, []string, error) {
+	if len(argv) == 0 || filepath.IsAbs(argv[0]) || f.cwd != "" {
+		return f, argv, nil
+	}
+	if _, err := exec.LookPath(argv[0]); err == nil && !strings.Contains(argv[0], "/") {
+		return f, argv, nil
+	}
+	script, err := f.readScript(argv[0])
+	if err != nil || script == nil {
+		return f, argv, err
+	}
+	merged, err := script.flags(given, f)
+	if err != nil {
+		script.close()
+		return nil, nil, err
+	}
+	merged.done = script.close
+	if merged.notBefore != "" {
+		script.close()
+		return nil, nil, cli.Usagef("%s: --not-before names one moment, and a schedule has many", script.path)
+	}
+	return merged, script.argv(argv[1:]), nil
+}
+
+func createSchedule(ctx context.Context, a *cli.App, name string, f *ScheduleFlags, job *submitFlags, argv []string) error {
+	sub, files, err := prepare(ctx, a, job, argv)
+	if err != nil {
+		return err
+	}
+	spec := f.Spec(name)
+	spec.Job, spec.Array, spec.Hold = sub.Spec, sub.Array, sub.Hold
+	if err := spec.Validate(); err != nil {
+		return err
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	p := a.NewPatience(cli.SendPatience)
+	if err := files.upload(ctx, a, service, p); err != nil {
+		return err
+	}
+	info, err := SendSchedule(ctx, a, service, spec)
+	if err == nil {
+		warnUnfit(ctx, a, service, &info.Job)
+	}
+	return err
+}
+
+// warnUnfit says so when no worker that the fabric knows could run a schedule's jobs.
+func warnUnfit(ctx context.Context, a *cli.App, service entropy.Service, spec *entropy.JobSpec) {
+	workers, err := service.Workers(ctx)
+	if err == nil && !slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return w.Offers(spec) }) {
+		a.Notef("no worker that the fabric knows could run its jobs; see what they have: entropy workers")
+	}
+}
+
+// nextOf is when a schedule fires next, as its own zone and the rest of the world
+// have it.
+func nextOf(info *entropy.ScheduleInfo) string {
+	if len(info.Next) == 0 {
+		return "-"
+	}
+	return inZone(info, info.Next[0])
+}
+
+func inZone(info *entropy.ScheduleInfo, at time.Time) string {
+	t, err := info.Timetable()
+	if err != nil || t.Zone() == time.UTC {
+		return at.UTC().Format(time.RFC3339)
+	}
+	return at.In(t.Zone()).Format("Mon 2006-01-02 15:04 MST") + " = " + at.UTC().Format(time.RFC3339)
+}
+
+func scheduleState(s *entropy.Schedule) string {
+	if s.Paused {
+		return "paused" + cli.InBrackets(s.Reason)
+	}
+	return "active"
+}
+
+func scheduleListCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the schedules", Args: cli.Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		all, err := service.Schedules(ctx)
+		if err != nil {
+			return err
+		}
+		return cli.List(a, all, func(all []entropy.ScheduleInfo) *cli.Table {
+			t := new(cli.Table)
+			t.Row("NAME", "CRON", "ZONE", "STATE", "NEXT", "FIRED", "SKIPPED", "LAST JOB", "ITS END")
+			for i := range all {
+				s := &all[i]
+				next := "-"
+				if len(s.Next) > 0 {
+					next = s.Next[0].Format(time.RFC3339)
+				}
+				t.Row(s.Name, s.Cron, zoneOf(s), scheduleState(&s.Schedule), next, strconv.Itoa(int(s.Fired)), strconv.Itoa(int(s.Skipped)), cli.Dash(string(s.LastJob)), lastEndOf(s))
+			}
+			return t
+		})
+	})
+}
+
+// lastEndOf says how the newest job of a schedule ended, or how far it is.
+func lastEndOf(s *entropy.ScheduleInfo) string {
+	if len(s.Recent) == 0 {
+		return "-"
+	}
+	return scheduledEnd(&s.Recent[0])
+}
+
+func scheduledEnd(j *entropy.ScheduledJob) string {
+	if !j.State.Terminal() {
+		return string(j.State)
+	}
+	return endOf(&entropy.Job{State: j.State, Reason: j.Reason, Message: j.Message, ExitCode: j.ExitCode, Signal: j.Signal})
+}
+
+func zoneOf(s *entropy.ScheduleInfo) string {
+	if s.Zone == "" {
+		return "UTC"
+	}
+	return s.Zone
+}
+
+func scheduleShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show one schedule", Args: cli.Argument(1, 1, "a schedule's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		info, err := schedule(ctx, a, args[0], 3)
+		if err != nil {
+			return err
+		}
+		return a.One(info, func() error { return scheduleTable(&info).Write(a.Stdout) })
+	})
+}
+
+// schedule asks for one schedule and its next times.
+func schedule(ctx context.Context, a *cli.App, name string, next int) (entropy.ScheduleInfo, error) {
+	if err := entropy.ValidateID("schedule name", name); err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	return service.Schedule(ctx, name, next)
+}
+
+func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
+	t := new(cli.Table)
+	t.Row("Name", s.Name)
+	t.Row("State", scheduleState(&s.Schedule))
+	t.Row("Cron", s.Cron+" in "+zoneOf(s))
+	catchUp := string(s.CatchUp)
+	if s.CatchUp == entropy.CatchUpAll && s.CatchUpMax > 0 {
+		catchUp += ", at most " + strconv.Itoa(s.CatchUpMax)
+	}
+	t.Row("Catch up", cli.Dash(catchUp))
+	t.Row("Overlap", cli.Dash(string(s.Overlap)))
+	t.Row("Created", cli.Stamp(&s.CreatedAt)+" by "+cli.Dash(s.Principal))
+	t.Row("Fired", strconv.Itoa(int(s.Fired))+", last for "+cli.Stamp(s.LastFired))
+	t.Row("Skipped", strconv.Itoa(int(s.Skipped)))
+	for i := range s.Recent {
+		t.Row("Job", string(s.Recent[i].ID)+"  "+cli.Stamp(&s.Recent[i].CreatedAt)+"  "+scheduledEnd(&s.Recent[i]))
+	}
+	work := cli.ShellWords(s.Job.Command)
+	switch {
+	case len(s.Action) > 0:
+		work = actionWords(s.Action)
+	case s.Job.Handler != "":
+		work = "handler " + s.Job.Handler
+	}
+	t.Row("Command", strings.TrimSpace(s.Job.Image+" "+work))
+	for _, at := range s.Next {
+		t.Row("Next", inZone(s, at))
+	}
+	return t
+}
+
+// actionWords says what the envelope of a request asks for.
+func actionWords(envelope json.RawMessage) string {
+	var e struct {
+		EntityID string             `json:"entity_id"`
+		Attrs    entropy.ActionSpec `json:"attrs"`
+	}
+	_ = json.Unmarshal(envelope, &e) // it was read when it was created
+	words := "action " + e.Attrs.Command
+	if e.EntityID != "" {
+		words += " of " + e.EntityID
+	}
+	return cli.Printable(words + " " + string(e.Attrs.Args))
+}
+
+// nominal is a time at which a schedule fires, as a listing shows it.
+type nominal struct {
+	At    time.Time `json:"at"`    // UTC
+	Local string    `json:"local"` // in the schedule's zone, RFC 3339
+}
+
+func scheduleNextCommand(a *cli.App) *cobra.Command {
+	var n int
+	c := &cobra.Command{Use: "next NAME", Short: "Show when a schedule fires next", Args: cli.Argument(1, 1, "a schedule's name"),
+		Example: "  entropy schedule next nightly -n 10"}
+	c.Flags().IntVarP(&n, "number", "n", 5, "how many times ahead, up to 1000")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if n < 1 || n > entropy.MaxUpcoming {
+			return cli.Usagef("--number is %d", n).WithHint("it is from 1 to %d", entropy.MaxUpcoming)
+		}
+		info, err := schedule(ctx, a, args[0], n)
+		if err != nil {
+			return err
+		}
+		if info.Paused {
+			a.Notef("%s is paused; entropy schedule resume %s lets it fire", info.Name, info.Name)
+		}
+		zone := time.UTC
+		if t, err := info.Timetable(); err == nil {
+			zone = t.Zone()
+		}
+		times := make([]nominal, len(info.Next))
+		for i, at := range info.Next {
+			times[i] = nominal{at, at.In(zone).Format(time.RFC3339)}
+		}
+		return cli.List(a, times, func(times []nominal) *cli.Table {
+			t := new(cli.Table)
+			for _, at := range times {
+				t.Row(inZone(&info, at.At))
+			}
+			return t
+		})
+	})
+}
+
+func scheduleModeCommand(a *cli.App, use, short string, mode entropy.ScheduleMode) *cobra.Command {
+	var reason string
+	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a schedule's name")}
+	c.Flags().StringVar(&reason, "reason", "", "why, for people; recorded with the event")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := entropy.ValidateID("schedule name", args[0]); err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
+		var info entropy.ScheduleInfo
+		err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
+			info, err = service.SetSchedule(ctx, args[0], mode, op)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return a.One(info, func() error {
+			if info.Deleted {
+				return a.Printf("%s  deleted\n", info.Name)
+			}
+			return a.Printf("%s  %s, next %s\n", info.Name, scheduleState(&info.Schedule), nextOf(&info))
+		})
+	})
+}
+
+func scheduleFireCommand(a *cli.App) *cobra.Command {
+	var reason string
+	c := &cobra.Command{Use: "fire NAME", Short: "Submit a schedule's job now, beside its times, and print its ID", Args: cli.Argument(1, 1, "a schedule's name")}
+	c.Flags().StringVar(&reason, "reason", "", "why, for people; recorded with the event")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := entropy.ValidateID("schedule name", args[0]); err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
+		var result entropy.SubmitResult
+		err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
+			result, err = service.FireSchedule(ctx, args[0], op)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return a.One(result, func() error { return a.Printf("%s\n", result.ID) })
+	})
+}
+
+// SendSchedule creates a schedule and shows when it fires next.
+func SendSchedule(ctx context.Context, a *cli.App, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
+	op := entropy.Operation{ID: entropy.NewID()}
+	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
+		info, err = service.CreateSchedule(ctx, spec, op)
+		return err
+	})
+	if err != nil {
+		return info, err
+	}
+	return info, a.One(info, func() error { return a.Printf("%s  next %s\n", info.Name, nextOf(&info)) })
+}

@@ -1,0 +1,294 @@
+package jobcmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/textfile"
+)
+
+// submitFlags are the flags of submit, before they are a [entropy.Submission].
+type submitFlags struct {
+	id, key, name, queue, tenant string
+	priority, maxAttempts        int
+	noRetry                      bool
+	runTimeout, queueTimeout     time.Duration
+	notBefore                    string
+	require, label, env, secret  []string
+	input, artifact              []string
+	artifactsOn                  string
+	cwd, disconnect              string
+	reassignAfter                time.Duration
+	handler, payload, image      string
+	graph                        graphFlags
+	file, script                 string
+	wait, checkpoint             bool
+	waitTimeout                  time.Duration
+	done                         func() // removes what was made of a script; nil: nothing
+}
+
+const submitLong = `Submit a job: a command line that a worker runs without a shell.
+
+It prints the job's ID and nothing else; of an array, its one ID. The ID is made here, before the first
+send, and a send without an answer is repeated with it: there is one job, however
+often it was sent. --wait stays until the job has ended.
+
+The job begins in a fresh directory with its inputs and nothing else. A command that
+is a file here, as in ./train, is shipped, too.
+
+Without "--" the first word may name a script on this machine that begins with
+"#!": lines "#ENTROPY --gpus 1 --run-timeout 2h" in its header are flags, which those
+of the command line override. Lines #SBATCH and #PBS are read, too: what they mean here,
+and what they have no counterpart for, is said. -f reads a job file in YAML:
+one job, or several that are accepted as a whole; see docs/JOBFILE.md.`
+
+const submitExample = `  entropy submit -- echo hello
+  entropy submit --wait --artifact 'out/*.csv' --input crunch.py --input data.json -- python3 crunch.py
+  entropy submit --name nightly --max-attempts 5 --run-timeout 2h -- sh -c 'make && ./bench'
+  entropy submit --image docker.io/library/python:3.13 -- python3 -c 'print(1)'
+  entropy submit --array 0-99 --after prepare -- ./train --fold {}
+  entropy submit ./train.sh --fold 3
+  entropy submit -f pipeline.yaml --wait`
+
+func submitCommand(a *cli.App) *cobra.Command {
+	var f submitFlags
+	c := &cobra.Command{
+		Use:     "submit [flags] -- ARGV… | SCRIPT [ARG…] | -f FILE",
+		Short:   "Submit a job and print its ID",
+		Long:    submitLong,
+		Example: submitExample,
+	}
+	s := c.Flags()
+	s.SetInterspersed(false) // flags after the command's name are the command's own
+	f.register(s)
+	s.StringVarP(&f.file, "file", "f", "", "a job `FILE` in YAML, or - for standard input, instead of ARGV")
+	s.BoolVar(&f.wait, "wait", false, "wait until the job has ended; exit 7 when it did not succeed")
+	cli.DurationVar(s, &f.waitTimeout, "wait-timeout", 0, "`LIMIT` on --wait; exit 8 when it is reached")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if f.file != "" {
+			return submitFile(ctx, a, c.Flags(), &f, args)
+		}
+		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return submit(ctx, a, f, argv) })
+	})
+}
+
+// orScript calls do with the flags and the command line or, when the first word
+// without "--" is a script, with those that its header makes of them.
+func (f *submitFlags) orScript(a *cli.App, c *cobra.Command, args []string, do func(f *submitFlags, argv []string) error) error {
+	if c.ArgsLenAtDash() >= 0 || len(args) == 0 {
+		return do(f, args)
+	}
+	script, err := f.readScript(args[0])
+	if err != nil || script == nil {
+		return errOr(err, func() error { return do(f, args) })
+	}
+	defer script.close()
+	merged, err := script.flags(c.Flags(), f)
+	if err != nil {
+		return err
+	}
+	for _, n := range script.notes {
+		a.Notef("%s", cli.Printable(n))
+	}
+	return do(merged, script.argv(args[1:]))
+}
+
+// errOr returns err, or what do returns when it is nil.
+func errOr(err error, do func() error) error {
+	if err != nil {
+		return err
+	}
+	return do()
+}
+
+// register adds the flags that say what a job is.
+func (f *submitFlags) register(s *pflag.FlagSet) {
+	f.graph.register(s)
+	s.StringVar(&f.id, "id", "", "the job's `ID`; repeating a submission with it is harmless")
+	s.StringVar(&f.key, "idempotency-key", "", "a `KEY` that makes repeating this submission harmless, instead of --id")
+	s.StringVar(&f.name, "name", "", "a `NAME` for people; need not be unique")
+	s.StringVar(&f.queue, "queue", "", "the `QUEUE` it waits in (default \"default\", or a user's own)")
+	s.StringVar(&f.tenant, "tenant", "", "the `TENANT` it belongs to (default \"default\")")
+	s.IntVar(&f.priority, "priority", 0, "`NUMBER` from -100 to 100; higher is sooner")
+	s.IntVar(&f.maxAttempts, "max-attempts", 0, "the `NUMBER` of failures allowed before the job fails (default 3)")
+	s.BoolVar(&f.noRetry, "no-retry", false, "never run it a second time, for any reason")
+	cli.DurationVar(s, &f.runTimeout, "run-timeout", 0, "`LIMIT` on one attempt, as in 90s or 2h")
+	cli.DurationVar(s, &f.queueTimeout, "queue-timeout", 0, "`LIMIT` on the time it may wait for its first start")
+	s.StringVar(&f.notBefore, "not-before", "", "`TIME` before which it does not start: RFC 3339, or a duration from now")
+	s.StringArrayVar(&f.require, "require", nil, "a label `KEY=VALUE` the worker must carry (repeatable)")
+	s.StringArrayVar(&f.input, "input", nil, "a file or directory `PATH` to ship into its working directory and ENTROPY_INPUT_DIR (repeatable)")
+	s.StringArrayVar(&f.artifact, "artifact", nil, "a `GLOB` of files to keep from its working directory, as a shell reads it; in an array {} is the index (repeatable)")
+	s.StringVar(&f.artifactsOn, "artifacts-on", "", "keep files `WHEN` an attempt ends: always, also when it fails, or only on success (default always)")
+	s.StringArrayVar(&f.env, "env", nil, "a variable `KEY=VALUE` for the process (repeatable)")
+	s.StringArrayVar(&f.secret, "secret", nil, "a variable `KEY=NAME` that holds a secret of entropy secret set, or KEY=file:/PATH, what is in a file at the worker (repeatable)")
+	s.StringVar(&f.cwd, "cwd", "", "absolute `DIR` at the worker to run in (default: a fresh scratch directory)")
+	s.StringArrayVar(&f.label, "label", nil, "a label `KEY=VALUE` of the job, for people and filters (repeatable)")
+	s.StringVar(&f.disconnect, "disconnect", "", "`MODE` of its worker when cut off: continue or stop (default continue)")
+	cli.DurationVar(s, &f.reassignAfter, "reassign-after", 0, "how long (`TIME`) its worker may be silent before another gets the job; it goes on where it is when the worker is back in time (default: as the queue or the policy says, else the 15s of a lease)")
+	s.StringVar(&f.handler, "handler", "", "`NAME` of a Go handler at the worker, instead of ARGV")
+	s.StringVar(&f.image, "image", "", "the OCI image `REF` that ARGV runs in; without ARGV, its own command; its workers have podman, docker or nerdctl")
+	s.BoolVar(&f.checkpoint, "checkpoint", false, "it saves its state by renaming it into $ENTROPY_CHECKPOINT_DIR/ready/, and finds it again in restored/")
+	s.StringVar(&f.payload, "payload", "", "the handler's argument: `JSON`, or @FILE")
+}
+
+// submission builds what the flags and the command line ask for, inputs aside.
+func (f *submitFlags) submission(args []string, now time.Time) (entropy.Submission, error) {
+	sub := entropy.Submission{ID: entropy.JobID(f.id), IdempotencyKey: f.key}
+	if f.id != "" && f.key != "" {
+		return sub, cli.Usagef("--id and --idempotency-key exclude each other")
+	}
+	if f.waitTimeout != 0 && !f.wait {
+		return sub, cli.Usagef("--wait-timeout needs --wait")
+	}
+	if err := cli.NotNegative(map[string]time.Duration{"run-timeout": f.runTimeout, "queue-timeout": f.queueTimeout, "reassign-after": f.reassignAfter, "wait-timeout": f.waitTimeout}); err != nil {
+		return sub, err
+	}
+	sub.Spec = entropy.JobSpec{
+		Name: f.name, Command: args, Handler: f.handler, Image: f.image, Queue: f.queue, Tenant: f.tenant, Priority: f.priority,
+		Cwd: f.cwd, Artifacts: f.artifact, ArtifactsOn: f.artifactsOn, Disconnect: entropy.Disconnect{Worker: f.disconnect, ReassignAfter: entropy.Duration(f.reassignAfter)},
+		Retry:      entropy.RetryPolicy{MaxAttempts: f.maxAttempts, NoRetry: f.noRetry},
+		RunTimeout: entropy.Duration(f.runTimeout), QueueTimeout: entropy.Duration(f.queueTimeout),
+	}
+	if f.checkpoint {
+		sub.Spec.Checkpoint = new(entropy.CheckpointPolicy)
+	}
+	err := f.maps(&sub.Spec, now)
+	if err == nil {
+		err = sub.Spec.Validate()
+	}
+	if err != nil {
+		return sub, err
+	}
+	if sub.ID == "" && sub.IdempotencyKey == "" {
+		sub.ID = entropy.JobID(entropy.NewID())
+	} else if sub.ID != "" {
+		err = entropy.ValidateID("--id", f.id)
+	}
+	return sub, err
+}
+
+func (f *submitFlags) maps(spec *entropy.JobSpec, now time.Time) (err error) {
+	if spec.Require, err = cli.KeyValues("require", f.require); err != nil {
+		return err
+	}
+	if spec.Labels, err = cli.KeyValues("label", f.label); err != nil {
+		return err
+	}
+	if spec.Env, err = cli.KeyValues("env", f.env); err != nil {
+		return err
+	}
+	if spec.Secrets, err = cli.KeyValues("secret", f.secret); err != nil {
+		return err
+	}
+	if spec.NotBefore, err = cli.Moment("not-before", f.notBefore, now); err != nil {
+		return err
+	}
+	spec.Payload, err = payload(f.payload)
+	return err
+}
+
+// payload reads a handler's argument: JSON, or @ and a file that holds it.
+func payload(s string) (json.RawMessage, error) {
+	if s == "" {
+		return nil, nil
+	}
+	b := []byte(s)
+	if name, ok := strings.CutPrefix(s, "@"); ok {
+		var err error
+		if b, err = textfile.ReadFile(name, entropy.MaxRequest); err != nil {
+			return nil, cli.Usagef("--payload: %s", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+		}
+	}
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, b); err != nil {
+		return nil, cli.Usagef("--payload is not JSON: %v", err).WithHint(`quote it for the shell, as in --payload '{"n": 3}'`)
+	}
+	return compact.Bytes(), nil
+}
+
+func submit(ctx context.Context, a *cli.App, f *submitFlags, args []string) error {
+	sub, files, err := prepare(ctx, a, f, args)
+	if err != nil {
+		return err
+	}
+	service, result, err := deliver(ctx, a, sub, files)
+	if err != nil {
+		return err
+	}
+	err = a.One(result, func() error { return a.Printf("%s\n", result.ID) })
+	if err != nil || !f.wait {
+		return err
+	}
+	a.Notef("waiting for it; its output so far: entropy logs -f %s", result.ID)
+	return waitFor(ctx, a, service, []entropy.JobID{result.ID}, waitOptions{timeout: f.waitTimeout, quiet: true})
+}
+
+// prepare builds the submission that the flags and the command line ask for, and
+// finds its inputs.
+func prepare(ctx context.Context, a *cli.App, f *submitFlags, args []string) (sub entropy.Submission, files inputFiles, err error) {
+	if sub, err = f.submission(args, a.Now()); err != nil {
+		return sub, nil, err
+	}
+	if err = f.graph.apply(a, &sub); err != nil {
+		return sub, nil, err
+	}
+	if files, err = gatherInputs(ctx, f.input); err != nil {
+		return sub, nil, err
+	}
+	files.makeExecutable(f.script)
+	err = placeCommand(ctx, &sub, &files, ".")
+	return sub, files, err
+}
+
+// deliver ships a job's inputs and submits it.
+func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inputFiles) (entropy.Service, entropy.SubmitResult, error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, entropy.SubmitResult{}, err
+	}
+	if err := wholeAfter(ctx, service, sub.Spec.After); err != nil {
+		return nil, entropy.SubmitResult{}, err
+	}
+	p := a.NewPatience(cli.SendPatience)
+	if err := files.upload(ctx, a, service, p); err != nil {
+		return nil, entropy.SubmitResult{}, err
+	}
+	result, err := send(ctx, service, p, sub)
+	return service, result, err
+}
+
+// send submits one job, repeating it over an outage.
+func send(ctx context.Context, service entropy.Service, p *cli.Patience, sub entropy.Submission) (entropy.SubmitResult, error) {
+	var result entropy.SubmitResult
+	err := p.Do(ctx, func() error {
+		results, err := service.Submit(ctx, []entropy.Submission{sub})
+		if err != nil {
+			return err
+		}
+		if len(results) != 1 {
+			return entropy.Errorf(entropy.CodeInternal, "one job was submitted and %d results came back", len(results))
+		}
+		if results[0].Error != nil {
+			return results[0].Error
+		}
+		result = results[0]
+		return nil
+	})
+	if err != nil && entropy.ErrorCode(err) == entropy.CodeUnknown {
+		same := "--id " + string(sub.ID)
+		if sub.ID == "" {
+			same = "the same --idempotency-key"
+		}
+		return result, entropy.Errorf(entropy.CodeUnknown, "the job may or may not have been accepted: %s", entropy.AsError(err).Message).
+			WithHint("repeat the command with %s: if it was accepted, that answers with the same job", same)
+	}
+	return result, err
+}

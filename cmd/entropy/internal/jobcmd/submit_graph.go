@@ -1,0 +1,163 @@
+package jobcmd
+
+import (
+	"bufio"
+	"os"
+
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/textfile"
+)
+
+// graphFlags are the flags of submit about other jobs, arrays and resources.
+type graphFlags struct {
+	after              []string
+	array, eachLine    string
+	replace            string
+	cpus, memory, gpus string
+	gpu, gpuMemory     string
+	resource           []string
+	preemptible, hold  bool
+	key                string
+	nodes              nodesFlags
+}
+
+func (f *graphFlags) register(s *pflag.FlagSet) {
+	s.StringSliceVar(&f.after, "after", nil, "`JOB`, … that must succeed first; JOB:end for any end (an array counts as all its members)")
+	s.StringVar(&f.array, "array", "", "make one job for each index of `FIRST-LAST`; {} in ARGV and ENTROPY_INDEX are the index")
+	s.StringVar(&f.eachLine, "each-line", "", "make one job for each line of `FILE` (- for standard input); {} in ARGV and ENTROPY_LINE are the line")
+	s.StringVar(&f.replace, "replace", "", "`TEXT` in ARGV to replace instead of {}")
+	f.registerNeeds(s)
+	s.BoolVar(&f.preemptible, "preemptible", false, "it may be ended and queued again to make room for an urgent job")
+	s.BoolVar(&f.hold, "hold", false, "submit it held: it waits for entropy release")
+	f.nodes.register(s)
+	s.StringVar(&f.key, "key", "", "of all jobs with this `KEY` at most one runs; implies --disconnect stop")
+}
+
+// registerNeeds adds the flags that say what a job, or one of its members, holds.
+func (f *graphFlags) registerNeeds(s *pflag.FlagSet) {
+	s.StringVar(&f.cpus, "cpus", "", "the `NUMBER` of CPUs it holds while it runs, as in 2 or 0.5")
+	s.StringVar(&f.memory, "mem", "", "the `SIZE` of memory it holds, as in 500M or 64Gi")
+	s.StringVar(&f.gpus, "gpus", "", "the `NUMBER` of GPUs it holds, or a fraction of one")
+	s.StringVar(&f.gpu, "gpu", "", "the `MODEL` of its GPUs, as in h100, a100-80gb or \"rtx 3090\"; without --gpus it holds one")
+	s.StringVar(&f.gpuMemory, "gpu-mem", "", "the `SIZE` of memory that each of its GPUs has at least, as in 40G")
+	s.StringArrayVar(&f.resource, "resource", nil, "another resource it holds, `NAME=AMOUNT` (repeatable)")
+}
+
+// apply adds what the flags say to a submission.
+func (f *graphFlags) apply(a *cli.App, sub *entropy.Submission) (err error) {
+	spec := &sub.Spec
+	sub.Hold, spec.Preemptible, spec.ConcurrencyKey = f.hold, f.preemptible, f.key
+	if f.key != "" && spec.Disconnect.Worker == "" {
+		spec.Disconnect.Worker = entropy.DisconnectStop // else two of them might run while one is cut off
+	}
+	for _, s := range f.after {
+		d, err := entropy.ParseDependency(s)
+		if err != nil {
+			return err
+		}
+		spec.After = append(spec.After, d)
+	}
+	need, err := f.need()
+	if err != nil {
+		return err
+	}
+	spec.Resources, spec.GPU, spec.GPUMemory = need.Resources, need.GPU, need.GPUMemory
+	if err = f.nodes.apply(spec); err != nil {
+		return err
+	}
+	sub.Array, err = f.arraySpec(a)
+	return err
+}
+
+// need returns what the flags of registerNeeds say.
+func (f *graphFlags) need() (n entropy.Need, err error) {
+	n.GPU = f.gpu
+	if n.Resources, err = f.resources(); err == nil && f.gpuMemory != "" {
+		n.GPUMemory, err = cli.Amount("--gpu-mem ", f.gpuMemory)
+	}
+	return n, err
+}
+
+func (f *graphFlags) resources() (entropy.Resources, error) {
+	r, err := cli.Amounts("resource", f.resource)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range []struct{ name, flag, amount string }{{entropy.ResourceCPU, "cpus", f.cpus}, {entropy.ResourceMemory, "mem", f.memory}, {entropy.ResourceGPU, "gpus", f.gpus}} {
+		if p.amount == "" {
+			continue
+		}
+		n, err := cli.Amount("--"+p.flag+" ", p.amount)
+		if err != nil {
+			return nil, err
+		}
+		if p.name == entropy.ResourceMemory && n > 0 && n < 1<<20*entropy.Unit {
+			return nil, cli.Usagef("--mem %s is %s bytes, which is hardly meant", p.amount, n).WithHint("write a unit, as in --mem %sM or --mem 4Gi", p.amount)
+		}
+		if r == nil {
+			r = make(entropy.Resources, 1)
+		}
+		r[p.name] = n
+	}
+	return r, nil
+}
+
+func (f *graphFlags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) {
+	switch {
+	case f.array != "" && f.eachLine != "":
+		return nil, cli.Usagef("--array and --each-line exclude each other")
+	case f.array != "":
+		spec, err = entropy.ParseArray(f.array)
+	case f.eachLine != "":
+		spec, err = readLines(a, f.eachLine)
+	case f.replace != "":
+		return nil, cli.Usagef("--replace needs --array or --each-line")
+	}
+	if spec != nil {
+		spec.Replace = f.replace
+	}
+	return spec, err
+}
+
+// readLines reads the lines of a file as an array; "-" is standard input. Lines
+// count as they are, empty ones too, but the last line break ends a line and
+// begins none.
+func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
+	raw := a.Stdin
+	if name != "-" {
+		file, err := os.Open(name)
+		if err != nil {
+			return nil, cli.Usagef("--each-line: %v", err)
+		}
+		defer file.Close()
+		raw = file
+	}
+	in, err := textfile.NewReader(raw, textfile.Options{})
+	if err != nil {
+		return nil, cli.Usagef("--each-line: %s", entropy.AsError(textfile.Name(name, err)).Message).WithHint("%s", entropy.AsError(err).Hint)
+	}
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, entropy.MaxCommandSize)
+	spec, size := new(entropy.ArraySpec), 0
+	for lines.Scan() {
+		if size += len(lines.Bytes()); size > entropy.MaxRequest/2 {
+			return nil, cli.Usagef("--each-line: %s has over %d bytes", name, entropy.MaxRequest/2).WithHint("ship the data with --input and make an array of line numbers")
+		}
+		if len(spec.Lines) == entropy.MaxArray {
+			return nil, cli.Usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).WithHint("submit it in pieces, as with split -l %d", entropy.MaxArray)
+		}
+		spec.Lines = append(spec.Lines, lines.Text())
+	}
+	switch err := lines.Err(); {
+	case err != nil && entropy.ErrorCode(err) == entropy.CodeInvalid:
+		return nil, cli.Usagef("--each-line: %s: %s", name, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+	case err != nil:
+		return nil, cli.Usagef("--each-line: %s: %v", name, err).WithHint("a line has at most %d bytes", entropy.MaxCommandSize)
+	case len(spec.Lines) == 0:
+		return nil, cli.Usagef("--each-line: %s has no lines", name).WithHint("an array has at least one member")
+	}
+	return spec, spec.Validate()
+}

@@ -1,0 +1,106 @@
+package jobcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// nodesFlags are the flags of submit about jobs on several hosts.
+type nodesFlags struct {
+	nodes   string
+	wait    time.Duration
+	share   bool
+	launch  string
+	shards  bool
+	members []string
+}
+
+func (f *nodesFlags) register(s *pflag.FlagSet) {
+	s.StringVar(&f.nodes, "nodes", "", "run on `NUMBER` hosts at once, or on 2-4 if it can shrink and grow; resources are those of each; implies --disconnect stop")
+	cli.DurationVar(s, &f.wait, "wait-for-host", 0, "how long (`TIME`) it waits for all its hosts before it runs on fewer, with --nodes 2-4")
+	s.BoolVar(&f.share, "share-hosts", false, "several of its members may run on one host")
+	s.StringVar(&f.launch, "launch", "", "`WHO` runs ARGV with --nodes: all members, or only the first, which starts the others as mpirun does (default all)")
+	s.StringArrayVar(&f.members, "member", nil, "`RANKS:FLAGS`, the needs of members that differ from the others, as in '0: --gpus 0 --mem 64G' or '1-2: --require rack=a' (repeatable)")
+	s.BoolVar(&f.shards, "checkpoint-shards", false, "as --checkpoint, and every member saves its own shard as ready/step-N; a step counts once all have saved it")
+}
+
+func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
+	if f.nodes == "" {
+		if f.wait != 0 || f.share || f.launch != "" || f.shards || len(f.members) > 0 {
+			return cli.Usagef("--wait-for-host, --share-hosts, --launch, --member and --checkpoint-shards need --nodes")
+		}
+		return nil
+	}
+	n, err := entropy.ParseNodes(f.nodes)
+	if err != nil {
+		return err
+	}
+	if f.wait != 0 && n.Fewest() == n.Most {
+		return cli.Usagef("--wait-for-host needs a range of hosts, as --nodes 2-4").WithHint("with --nodes %d the job waits until all are there; --queue-timeout limits that", n.Most)
+	}
+	n.Wait, n.Share, n.Launch = entropy.Duration(f.wait), f.share, f.launch
+	for _, text := range f.members {
+		if err := addMember(n, text); err != nil {
+			return cli.Usagef("--member %.80q: %v", text, err).WithHint("write it as '0: --gpus 0 --mem 64G'; it takes --cpus, --mem, --gpus, --gpu, --gpu-mem, --resource and --require")
+		}
+	}
+	if spec.Nodes = n; f.shards {
+		spec.Checkpoint = &entropy.CheckpointPolicy{Shards: true}
+	}
+	if spec.Disconnect.Worker == "" {
+		spec.Disconnect.Worker = entropy.DisconnectStop
+	}
+	return spec.Validate()
+}
+
+// addMember reads one --member. It adds to what earlier ones said of the same ranks.
+func addMember(n *entropy.Nodes, text string) error {
+	head, flags, ok := strings.Cut(text, ":")
+	ranks, err := entropy.ParseArray(strings.TrimSpace(head))
+	if !ok || err != nil {
+		return errors.New("it does not begin with a rank and a colon")
+	}
+	if ranks.Last >= n.Fewest() {
+		return fmt.Errorf("the job may run with members 0 to %d alone", n.Fewest()-1)
+	}
+	need, err := parseNeed(flags)
+	if err != nil {
+		return err
+	}
+	n.Members = append(n.Members, make([]entropy.Need, max(0, ranks.Last+1-len(n.Members)))...)
+	for rank := ranks.First; rank <= ranks.Last; rank++ {
+		m := &n.Members[rank]
+		*m = entropy.Need{Require: joined(m.Require, need.Require), Resources: joined(m.Resources, need.Resources),
+			GPU: cmp.Or(need.GPU, m.GPU), GPUMemory: cmp.Or(need.GPUMemory, m.GPUMemory)}
+	}
+	return nil
+}
+
+// parseNeed reads the flags of a --member.
+func parseNeed(text string) (need entropy.Need, err error) {
+	var f graphFlags
+	s := pflag.NewFlagSet("member", pflag.ContinueOnError)
+	s.SetOutput(io.Discard)
+	f.registerNeeds(s)
+	require := s.StringArray("require", nil, "")
+	words, err := splitWords(text)
+	if err = cmp.Or(err, s.Parse(words)); err != nil {
+		return need, err
+	}
+	if s.NArg() > 0 {
+		return need, fmt.Errorf("%q is not a flag", s.Arg(0))
+	}
+	if need, err = f.need(); err == nil {
+		need.Require, err = cli.KeyValues("require", *require)
+	}
+	return need, err
+}

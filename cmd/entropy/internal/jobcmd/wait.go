@@ -1,0 +1,248 @@
+package jobcmd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// maxWaited bounds the jobs of one wait.
+const maxWaited = 100_000
+
+const waitLong = `Wait until the jobs have ended, and print one line for each as it ends.
+
+"-" reads job IDs from standard input, one a line. Exit code 0: all succeeded;
+7: at least one failed or was canceled; 8: the timeout was reached first. Ctrl-C
+(exit 130) leaves the jobs alone. A restart of the control plane is sat out.`
+
+func waitCommand(a *cli.App) *cobra.Command {
+	var o waitOptions
+	c := &cobra.Command{
+		Use:     "wait JOB… | -",
+		Short:   "Wait until jobs have ended",
+		Long:    waitLong,
+		Example: "  entropy submit -- make test | entropy wait --timeout 10m -",
+		Args:    cli.Argument(1, -1, "a job ID"),
+	}
+	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "`LIMIT` after which to exit with 8 (default: none)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := cli.NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
+			return err
+		}
+		ids, err := readIDs(a, args)
+		if err != nil || len(ids) == 0 {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		return waitFor(ctx, a, service, ids, o)
+	})
+}
+
+// readIDs returns the distinct job IDs of the arguments, in order; "-" stands for
+// the lines of standard input.
+func readIDs(a *cli.App, args []string) ([]entropy.JobID, error) {
+	var ids []entropy.JobID
+	seen := make(map[entropy.JobID]bool)
+	add := func(s string) error {
+		id, err := jobID(s)
+		if err != nil || seen[id] {
+			return err
+		}
+		if len(ids) == maxWaited {
+			return cli.Usagef("more than %d jobs are named", maxWaited)
+		}
+		seen[id] = true
+		ids = append(ids, id)
+		return nil
+	}
+	for _, arg := range args {
+		if arg != "-" {
+			if err := add(arg); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		lines := bufio.NewScanner(a.Stdin)
+		for lines.Scan() {
+			if s := strings.TrimSpace(lines.Text()); s != "" {
+				if err := add(s); err != nil {
+					return nil, err
+				}
+			}
+		}
+		if err := lines.Err(); err != nil && !errors.Is(err, io.EOF) {
+			return nil, cli.Usagef("standard input cannot be read: %v", err)
+		}
+	}
+	return ids, nil
+}
+
+type waitOptions struct {
+	timeout time.Duration // 0: none
+	quiet   bool          // say nothing on stdout
+}
+
+const (
+	// waitRound is how long one call waits for one job.
+	waitRound = 20 * time.Second
+	// manyRound is how long one call waits for several: their ends are reported
+	// when the call returns, so it returns often.
+	manyRound = 2 * time.Second
+	// answerSlack is what the last call may take beyond the timeout, so that its
+	// answer is not thrown away.
+	answerSlack = 3 * time.Second
+)
+
+// waitFor waits until every job has ended. Its error carries the exit code.
+func waitFor(ctx context.Context, a *cli.App, service entropy.Service, ids []entropy.JobID, o waitOptions) error {
+	w := &waiter{a: a, service: service, quiet: o.quiet, patience: a.NewPatience(cli.SendPatience)}
+	if o.timeout > 0 {
+		w.deadline = a.Now().Add(o.timeout)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, o.timeout+answerSlack)
+		defer cancel()
+	}
+	if err := w.patience.Do(ctx, func() error { return wholeIDs(ctx, service, ids) }); err != nil {
+		return err
+	}
+	bar := newTally(a, len(ids))
+	defer bar.clear()
+	w.bar = bar
+	for open := ids; len(open) > 0; {
+		var err error
+		bar.note(len(ids) - len(open))
+		open, err = w.round(ctx, open)
+		if len(open) > 0 && (w.left(waitRound) <= 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) {
+			return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("%d of %d jobs had not ended after %s", len(open), len(ids), o.timeout)}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(w.bad) > 0 {
+		return cli.Outcome{Code: cli.ExitJobFailed, Message: w.verdict(len(ids))}
+	}
+	return nil
+}
+
+type waiter struct {
+	a        *cli.App
+	service  entropy.Service
+	quiet    bool
+	deadline time.Time // zero: none
+	patience *cli.Patience
+	bad      []*entropy.Job // ended otherwise than in success
+	bar      *tally
+}
+
+// left returns d, or the time to the deadline when that is shorter.
+func (w *waiter) left(d time.Duration) time.Duration {
+	if w.deadline.IsZero() {
+		return d
+	}
+	return min(d, w.deadline.Sub(w.a.Now()))
+}
+
+// round asks once about a batch of the open jobs and returns those still open,
+// the ones asked about last.
+func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.JobID, error) {
+	n := min(len(open), entropy.MaxBatch)
+	batch, limit := open[:n], waitRound
+	if len(open) > 1 {
+		limit = manyRound
+	}
+	jobs, err := w.service.Wait(ctx, batch, max(0, w.left(limit)))
+	if err != nil {
+		return open, w.patience.Failed(ctx, err)
+	}
+	w.patience.OK()
+	w.patience.Limit = cli.WatchPatience // it was there once: a restart is worth waiting for
+	ended := make(map[entropy.JobID]bool, len(jobs))
+	for _, j := range jobs {
+		ended[j.ID] = true
+		if err := w.end(j); err != nil {
+			return open, err
+		}
+	}
+	rest := append([]entropy.JobID(nil), open[n:]...)
+	for _, id := range batch {
+		if !ended[id] {
+			rest = append(rest, id)
+		}
+	}
+	return rest, ctx.Err()
+}
+
+// end reports one job that has ended.
+func (w *waiter) end(j *entropy.Job) error {
+	if j.State != entropy.Succeeded {
+		w.bad = append(w.bad, j)
+	}
+	if w.quiet {
+		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded {
+			w.a.Notef("it left %d files: entropy artifacts get %s -O %s", n, j.ID, j.ID)
+		}
+		return nil
+	}
+	w.bar.clear()
+	if w.a.Global.Output != cli.OutputText {
+		return w.a.WriteLine(j)
+	}
+	return w.a.Printf("%s  %s\n", j.ID, endOf(j))
+}
+
+// endOf says in words how a job ended: "failed: exit code 3".
+func endOf(j *entropy.Job) string {
+	s := string(j.State)
+	switch {
+	case j.State == entropy.Succeeded || j.State == entropy.Canceled:
+		return s
+	case j.Reason == entropy.ReasonExit && j.Signal != "":
+		return s + ": " + withCause(j, cli.Printable(j.Signal), "killed by "+j.Signal)
+	case j.Reason == entropy.ReasonExit && j.ExitCode != nil:
+		return s + ": " + withCause(j, fmt.Sprintf("exit code %d", *j.ExitCode), fmt.Sprintf("exited with code %d", *j.ExitCode))
+	case j.Array != nil:
+		return s + ": " + cli.Printable(j.Message)
+	case j.Message != "":
+		return fmt.Sprintf("%s: %s: %s", s, j.Reason, cli.Printable(j.Message))
+	}
+	return fmt.Sprintf("%s: %s", s, j.Reason)
+}
+
+// withCause adds to the bare end of a job what the worker knows of it, as that its command
+// could not be executed. Usual is what it says when it knows no more.
+func withCause(j *entropy.Job, end, usual string) string {
+	if cause := causeOf(j, usual); cause != "" {
+		return end + ": " + cause
+	}
+	return end
+}
+
+func causeOf(j *entropy.Job, usual string) string {
+	return cli.Printable(strings.TrimLeft(strings.TrimPrefix(j.Message, usual), "; "))
+}
+
+// verdict is the last line of a wait that did not end well.
+func (w *waiter) verdict(total int) string {
+	if total == 1 {
+		j := w.bad[0]
+		look := "entropy job"
+		if j.Reason == entropy.ReasonExit {
+			look = "entropy logs --stderr"
+		}
+		return fmt.Sprintf("job %s %s (look with: %s %s)", j.ID, endOf(j), look, j.ID)
+	}
+	return fmt.Sprintf("%d of %d jobs did not succeed, the first is %s: %s", len(w.bad), total, w.bad[0].ID, endOf(w.bad[0]))
+}

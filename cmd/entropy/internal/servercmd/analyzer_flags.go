@@ -1,0 +1,45 @@
+//go:build linux && cgo
+
+package servercmd
+
+import (
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/fabric"
+)
+
+// analyzerFlags are the flags of the analyzer of a control plane.
+type analyzerFlags struct {
+	off                   bool
+	zone, memory, predict string
+}
+
+func (f *analyzerFlags) register(s *pflag.FlagSet) {
+	s.BoolVar(&f.off, "no-analyzer", false, "learn nothing from events, and find nothing in them (docs/ENTROPY.md)")
+	s.StringVar(&f.zone, "analyzer-zone", "", "time `ZONE` of the hours of the week that are learned, as in Europe/Berlin (default UTC)")
+	s.StringVar(&f.memory, "analyzer-memory", "", "about how much memory what is learned may take, as `AMOUNT` (default 512Mi: some 32,000 steps of entities)")
+	s.StringVar(&f.predict, "predict", string(live.PredictSome), "which predictions become events: none, some (the first of a case that is sure, at most 60 a minute) or all")
+}
+
+// config returns what the facade wants of the flags.
+func (f *analyzerFlags) config() (fabric.AnalyzerConfig, error) {
+	c := fabric.AnalyzerConfig{Off: f.off, Zone: f.zone, Predict: live.Predict(f.predict)}
+	if f.memory != "" {
+		n, err := entropy.ParseAmount(f.memory)
+		if err != nil {
+			return c, cli.Usagef("--analyzer-memory: %v", entropy.AsError(err).Message).WithHint("write a number of bytes such as 256Mi or 1Gi")
+		}
+		c.Memory = int64(n / entropy.Unit)
+		if c.Memory == 0 {
+			c.Memory = 1 // too little, and said so
+		}
+	}
+	if err := c.Validate(); err != nil {
+		e := entropy.AsError(err)
+		return c, cli.Usagef("%s", e.Message).WithHint("%s", e.Hint)
+	}
+	return c, nil
+}

@@ -1,0 +1,251 @@
+//go:build linux && cgo
+
+package servercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/sim/study"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/faults"
+	"github.com/entropy-fabric/entropy/internal/textfile"
+)
+
+const chaosLong = `Break a lab by a script, to see that it heals: nodes on this machine lose their power,
+stand still, are cut off, slow, or without disk space, each at its time and for as long as
+the script says. Everything is undone at the end, or at Ctrl-C.
+
+The script is a table, the same that entropysim study reads:
+
+  at,for,what,how
+  30,60,lab-1,kill
+  2m,10s,control,stop
+
+what is a worker, control, or all workers that --node names; how is kill (default), stop,
+cut, slow or disk. --node says where the data of each lies. Without --break the script is
+only read.
+
+When the script is over and the jobs that it met have ended, what it cost is printed,
+beside what a study says of the same jobs, workers and outages.`
+
+func chaosCommand(a *cli.App) *cobra.Command {
+	var nodes map[string]string
+	var really bool
+	var patience time.Duration
+	c := &cobra.Command{Use: "chaos FILE", Short: "Break nodes of this machine by a script, and heal them", Long: chaosLong, Args: cli.Argument(1, 1, "FILE"),
+		Example: "  entropy chaos outages.csv --node lab-1=/var/lib/entropy/worker --break"}
+	c.Flags().StringToStringVar(&nodes, "node", nil, "the data directory of a node, as `NAME=DIR`; control is the control plane (repeatable)")
+	c.Flags().BoolVar(&really, "break", false, "do it")
+	cli.DurationVar(c.Flags(), &patience, "wait", 10*time.Minute, "how long to wait for the jobs afterwards")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		script, err := readScriptOf(args[0])
+		if err != nil {
+			return err
+		}
+		found := map[string]*faults.Node{}
+		for _, name := range slices.Sorted(maps.Keys(nodes)) {
+			if found[name], err = faults.Find(nodes[name]); err != nil {
+				return err
+			}
+		}
+		for _, o := range script {
+			if found[o.What] == nil && o.What != study.AllWorkers {
+				return cli.Usagef("the script names %s, whose data is not known", o.What).WithHint("say where it lies: --node %s=DIR", o.What)
+			}
+			a.Notef("at %s for %s: %s %s", o.At, o.For, orKill(o.How), o.What)
+		}
+		if !really {
+			return cli.Usagef("nothing was done").WithHint("with --break the nodes are broken as listed, and healed afterwards")
+		}
+		return chaos(ctx, a, script, found, patience)
+	})
+}
+
+func orKill(how string) string { return cmp.Or(how, study.Kill) }
+
+func readScriptOf(name string) ([]study.Outage, error) {
+	f, err := textfile.Open(name, textfile.Options{})
+	if err != nil {
+		return nil, cli.Usagef("%s", entropy.AsError(err).Message)
+	}
+	defer f.Close()
+	script, err := study.ReadOutages(f)
+	if err == nil && len(script) == 0 {
+		err = entropy.Errorf(entropy.CodeInvalid, "there is nothing in it")
+	}
+	return script, textfile.Name(name, err)
+}
+
+// chaos plays a script and says what it cost.
+func chaos(ctx context.Context, a *cli.App, script []study.Outage, nodes map[string]*faults.Node, patience time.Duration) error {
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	workers, err := service.Workers(ctx)
+	if err != nil {
+		return err
+	}
+	begun := a.Now()
+	err = play(ctx, script, nodes)
+	if err != nil || ctx.Err() != nil {
+		return errors.Join(err, ctx.Err())
+	}
+	a.Notef("all is healed; waiting for the jobs")
+	jobs, err := metJobs(ctx, a, service, begun, patience)
+	if err != nil {
+		return err
+	}
+	return compare(a, script, jobs, workers, begun)
+}
+
+// play does what the script says, each thing at its time, and heals everything at its end.
+func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.Node) error {
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	var errs []error
+	note := func(err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		errs = append(errs, err)
+	}
+	out := map[string]int{} // by node: outages that it is in
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, o := range script {
+		names := []string{o.What}
+		if o.What == study.AllWorkers {
+			names = slices.DeleteFunc(slices.Sorted(maps.Keys(nodes)), func(n string) bool { return n == study.ControlPlane })
+		}
+		for _, name := range names {
+			wg.Go(func() {
+				if !pause(ctx, o.At) {
+					return
+				}
+				mu.Lock()
+				out[name]++
+				mu.Unlock()
+				n := nodes[name]
+				do := map[string]func() error{study.Kill: n.Kill, study.Stop: n.Stop, study.Cut: n.Cut, study.Slow: n.Slow, study.Disk: n.Fill}[orKill(o.How)]
+				if err := do(); err != nil {
+					note(fmt.Errorf("%s: %w", name, err))
+					stop()
+				}
+				pause(ctx, o.For)
+				mu.Lock()
+				out[name]--
+				last := out[name] == 0
+				mu.Unlock()
+				if !last {
+					return
+				}
+				if err := n.Heal(); err != nil {
+					note(fmt.Errorf("%s is not healed: %w", name, err))
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// pause waits, and reports whether the time has passed.
+func pause(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// metJobs waits until no job is queued or running, and returns those that ended since a time.
+func metJobs(ctx context.Context, a *cli.App, service entropy.Service, since time.Time, patience time.Duration) ([]*entropy.Job, error) {
+	limit := a.Now().Add(patience)
+	for {
+		status, err := service.Status(ctx)
+		open := int64(0)
+		if err == nil {
+			for s, n := range status.Jobs {
+				if !s.Terminal() && s != entropy.Scheduled {
+					open += n
+				}
+			}
+		}
+		if err == nil && open == 0 {
+			break
+		}
+		if a.Now().After(limit) {
+			return nil, entropy.Errorf(entropy.CodeUnavailable, "%d jobs have not ended within %s", open, patience).WithHint("entropy jobs shows them; a longer --wait waits for them")
+		}
+		if !pause(ctx, time.Second) {
+			return nil, ctx.Err()
+		}
+	}
+	return eachJob(ctx, service, func(j *entropy.Job) bool { return j.FinishedAt != nil && j.FinishedAt.After(since) })
+}
+
+// comparison is what an outage cost a lab, and what a study says of the same.
+type comparison struct {
+	Lab       map[string]float64 `json:"lab"`
+	Simulated map[string]float64 `json:"simulated"`
+}
+
+func compare(a *cli.App, script []study.Outage, jobs []*entropy.Job, workers []entropy.WorkerInfo, begun time.Time) error {
+	if len(jobs) == 0 {
+		return a.Printf("no job was there to be struck\n")
+	}
+	from := begun
+	for _, j := range jobs {
+		if j.CreatedAt.Before(from) {
+			from = j.CreatedAt
+		}
+	}
+	work, _, lab := study.Past(jobs, from)
+	outages := slices.Clone(script)
+	for i := range outages {
+		outages[i].At += begun.Sub(from)
+	}
+	_, sum, err := study.Run(work, study.Config{Fleet: study.Fleet(workers), Outages: outages, Notice: lab.Notice})
+	if err != nil {
+		return err
+	}
+	out := comparison{figuresOf(&lab), figuresOf(&sum)}
+	return a.One(out, func() error {
+		t := new(cli.Table)
+		t.Row("", "THE LAB", "SIMULATED")
+		for _, name := range shownFigures {
+			t.Row(strings.ReplaceAll(name, "_", " "), rounded(out.Lab[name]), rounded(out.Simulated[name]))
+		}
+		return t.Write(a.Stdout)
+	})
+}
+
+var shownFigures = []string{"jobs", "succeeded", "attempts", "struck", "recovery_mean", "recovery_p95", "lost_seconds", "wait_mean", "slowdown_mean", "makespan"}
+
+func figuresOf(s *study.Summary) map[string]float64 {
+	all := map[string]float64{}
+	for _, e := range study.Estimates([]study.Summary{*s}) {
+		if slices.Contains(shownFigures, e.Name) {
+			all[e.Name] = e.Mean
+		}
+	}
+	return all
+}
+
+func rounded(x float64) string {
+	return strings.TrimSuffix(strings.TrimRight(cli.Decimal(x, 2), "0"), ".")
+}

@@ -1,0 +1,45 @@
+package servercmd
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// analyzerStatus is a control plane that only reports the status of its analyzer.
+type analyzerStatus struct {
+	entropy.Service
+	entropy.EntropyService
+	status entropy.EntropyStatus
+}
+
+func (f *analyzerStatus) Entropy(context.Context, bool) (entropy.EntropyStatus, error) {
+	return f.status, nil
+}
+
+// proves I-4: the doctor says how the analyzer is: reading, waiting, short of room, or
+// without a source.
+func TestDoctorOfTheAnalyzer(t *testing.T) {
+	for want, change := range map[string]func(*entropy.EntropyStatus){
+		"84 series":              func(*entropy.EntropyStatus) {},
+		"reads the past":         func(s *entropy.EntropyStatus) { s.State, s.LastRow = entropy.EntropyRebuilding, 9 },
+		"cannot be kept":         func(s *entropy.EntropyStatus) { s.Problem = "there is no room" },
+		"3 were forgotten":       func(s *entropy.EntropyStatus) { s.Health.Evicted = 3 },
+		"source depot is silent": func(s *entropy.EntropyStatus) { s.Sources = []entropy.EntropySource{{System: "depot", Silent: true}} },
+	} {
+		f := &analyzerStatus{status: entropy.EntropyStatus{State: entropy.EntropyLive, Health: entropy.EntropyHealth{Events: 62033, Series: 84}}}
+		change(&f.status)
+		var all []string
+		for _, x := range examineAnalyzer(t.Context(), f) {
+			all = append(all, x.Level+" "+x.Finding+" "+x.Advice)
+		}
+		if said := strings.Join(all, "; "); !strings.Contains(said, want) {
+			t.Errorf("there is no %q in %q", want, said)
+		}
+	}
+	if got := examineAnalyzer(t.Context(), struct{ entropy.Service }{}); got != nil {
+		t.Errorf("without one: %+v", got)
+	}
+}

@@ -1,0 +1,39 @@
+package servercmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// authorityEnds is how long before its end an authority should be replaced.
+const authorityEnds = 365 * 24 * time.Hour
+
+// examineAuthority says how long the authority lasts, and whether a rotation waits for
+// somebody. A control plane of an earlier release, and a person who may not ask, say nothing.
+func examineAuthority(ctx context.Context, service entropy.Service, now time.Time) []finding {
+	const subject = "authority"
+	authority, ok := service.(interface {
+		Authority(ctx context.Context) (entropy.AuthorityState, error)
+	})
+	if !ok {
+		return nil
+	}
+	s, err := authority.Authority(ctx)
+	if code := entropy.ErrorCode(err); code == entropy.CodeNotFound || code == entropy.CodeForbidden {
+		return nil
+	}
+	switch {
+	case err != nil:
+		return []finding{failure(subject, err)}
+	case s.Next != "":
+		return []finding{{subject, levelWarn, fmt.Sprintf("a rotation that %s began %s ago is not finished; %d live workers have not heard of it", s.StartedBy, cli.Age(s.StartedAt, now), len(s.Waiting)),
+			"replace copies of ca.pem, then: entropy ca rotate finish"}}
+	case s.NotAfter.Sub(now) < authorityEnds:
+		return []finding{{subject, levelWarn, "it ends at " + s.NotAfter.UTC().Format(time.DateOnly), "entropy ca rotate start"}}
+	}
+	return []finding{{subject, levelOK, fmt.Sprintf("%.12s…, until %s", s.Pin, s.NotAfter.UTC().Format(time.DateOnly)), ""}}
+}

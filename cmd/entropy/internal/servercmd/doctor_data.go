@@ -1,0 +1,94 @@
+//go:build linux && cgo
+
+package servercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/persistence"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// The room below which the doctor speaks up. A batch of the journal takes a
+// mebibyte at most; what fills a disk are artifacts and checkpoints.
+const (
+	roomWarn = 2 << 30
+	roomFail = 128 << 20
+)
+
+// examineData looks at the data directory of a control plane on this host.
+func examineData(ctx context.Context, dir string) []finding {
+	const subject = "data directory"
+	fi, err := os.Stat(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return []finding{{subject, levelOK, "none at " + dir + ": no control plane has run here", ""}}
+	case err != nil:
+		return []finding{{subject, levelFail, err.Error(), "run as the user of the control plane, or name another --data"}}
+	case !fi.IsDir():
+		return []finding{{subject, levelFail, dir + " is not a directory", "name another --data"}}
+	}
+	own := finding{subject, levelOK, dir, ""}
+	if fi.Mode().Perm()&0o077 != 0 {
+		own = finding{subject, levelWarn, dir + " is open to other users (" + fi.Mode().Perm().String() + "): tokens and keys are in it", "chmod 700 " + dir}
+	}
+	out := []finding{own, examineRoom(dir)}
+	if err := persistence.Check(dir); err != nil {
+		out = append(out, failure(subject, err))
+	}
+	return append(out, examineJournal(ctx, dir)...)
+}
+
+func examineRoom(dir string) finding {
+	free, total, err := system.Disk(dir)
+	if err != nil {
+		return failure("disk", err)
+	}
+	return roomFinding(dir, free, total)
+}
+
+func roomFinding(dir string, free, total int64) finding {
+	text := fmt.Sprintf("%s of %s are free", cli.Size(free), cli.Size(total))
+	advice := "free space on the file system of " + dir + "; du -xsh " + filepath.Join(dir, "*") + " says what takes it"
+	switch {
+	case free < roomFail:
+		return finding{"disk", levelFail, text + ": the journal is read-only, or about to be", advice}
+	case free < roomWarn:
+		return finding{"disk", levelWarn, text, advice}
+	}
+	return finding{"disk", levelOK, text, ""}
+}
+
+// examineJournal opens the journal for reading, beside a control plane that runs.
+func examineJournal(ctx context.Context, dir string) []finding {
+	path := filepath.Join(dir, fabric.JournalFile)
+	r, err := journal.OpenReader(ctx, path)
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeNotFound:
+		return []finding{{"journal", levelOK, "none yet in " + dir, ""}}
+	case err != nil:
+		return []finding{failure("journal", err)}
+	}
+	defer r.Close() //nolint:errcheck // it was only read
+	page, err := r.Events(ctx, entropy.EventFilter{Latest: true})
+	if err != nil {
+		return []finding{failure("journal", err)}
+	}
+	out := []finding{{"journal", levelOK, fmt.Sprintf("readable, at %s; entropy verify --journal-only reads all of it", page.Next), ""}}
+	if theirs, err := fabric.Superseding(dir, r); err != nil {
+		out = append(out, failure("history", err))
+	} else if theirs != (entropy.Position{}) {
+		out = append(out, finding{"history", levelFail, fmt.Sprintf("somebody has seen position %s, which this history does not have: its control plane does not start", theirs),
+			"use the newer control plane: set ENTROPY_SERVER to it; if that is gone for good: entropy promote --data " + dir})
+	}
+	return out
+}

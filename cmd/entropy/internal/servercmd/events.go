@@ -1,0 +1,206 @@
+package servercmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// followRound is how long one call waits for new events.
+const followRound = 20 * time.Second
+
+type eventsFlags struct {
+	follow              bool
+	after, entity, kind string
+	limit               int
+	archive             string
+}
+
+const eventsLong = `Print what happened, oldest first: every transition of every job and worker, as
+it stands in the journal. Each line begins with the event's position, EPOCH:SEQ,
+from which --after continues. With --follow and no --after, only what happens
+from now on; --after 0:0 is the beginning.`
+
+func eventsCommand(a *cli.App) *cobra.Command {
+	var f eventsFlags
+	c := &cobra.Command{
+		Use:   "events",
+		Short: "Print what happened, or follow what happens",
+		Long:  eventsLong,
+		Example: `  entropy events --follow
+  entropy events --entity job:nightly-42 -o jsonl`,
+		Args: cli.Argument(0, 0, ""),
+	}
+	s := c.Flags()
+	s.BoolVarP(&f.follow, "follow", "f", false, "go on as things happen")
+	s.StringVar(&f.after, "after", "", "begin after this `EPOCH:SEQ`")
+	s.StringVar(&f.entity, "entity", "", "only this `ENTITY`, as in job:ID or worker:NAME")
+	s.StringVar(&f.kind, "type", "", "only this `TYPE`, as in job.lost, or a prefix that ends in a dot, as in job.")
+	s.IntVar(&f.limit, "limit", 0, "stop after this many (default: none)")
+	s.StringVar(&f.archive, "archive", "", "read the events in this `DIR`, which the retention has taken out of the journal")
+	return a.Command(c, func(ctx context.Context, _ []string) error { return events(ctx, a, f) })
+}
+
+func (f eventsFlags) filter() (entropy.EventFilter, error) {
+	filter := entropy.EventFilter{Entity: f.entity, Type: f.kind, Latest: f.follow && f.after == ""}
+	if f.after != "" {
+		p, err := entropy.ParsePosition(f.after)
+		if err != nil {
+			return filter, err
+		}
+		filter.After = p
+	}
+	if kind, id := entropy.SplitEntity(f.entity); f.entity != "" && (kind == "" || id == "") {
+		return filter, cli.Usagef("--entity %q is not an entity", f.entity).WithHint("write KIND:ID, as in job:nightly-42")
+	}
+	if f.limit < 0 {
+		return filter, cli.Usagef("--limit is %d", f.limit).WithHint("it is not negative; 0 means none")
+	}
+	if f.follow {
+		filter.Wait = followRound
+	}
+	return filter, nil
+}
+
+func events(ctx context.Context, a *cli.App, f eventsFlags) error {
+	filter, err := f.filter()
+	if err != nil {
+		return err
+	}
+	if f.archive != "" {
+		return archivedEvents(a, f, &filter)
+	}
+	if f.follow && a.Global.Output == cli.OutputJSON {
+		return cli.Usagef("--follow has no end, a JSON array has one").WithHint("use -o jsonl")
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	sink := newEventSink(a)
+	p := a.NewPatience(cli.SendPatience)
+	for {
+		if f.limit > 0 {
+			filter.Limit = min(f.limit-sink.count, entropy.MaxBatch)
+		}
+		var page entropy.EventPage
+		err := p.Do(ctx, func() (err error) {
+			page, err = service.Events(ctx, filter)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		p.Limit = cli.WatchPatience
+		if err := sink.write(page); err != nil {
+			return err
+		}
+		advanced := page.Next != filter.After
+		filter.After, filter.Latest = page.Next, false
+		if f.limit > 0 && sink.count >= f.limit || !f.follow && len(page.Events) == 0 && !advanced {
+			return sink.close()
+		}
+	}
+}
+
+// archivedEvents prints events that are not in the journal any more.
+func archivedEvents(a *cli.App, f eventsFlags, filter *entropy.EventFilter) error {
+	if f.follow {
+		return cli.Usagef("an archive does not go on: --archive and --follow exclude each other")
+	}
+	sink := newEventSink(a)
+	err := readArchive(f.archive, func(e entropy.Event) error {
+		prefix, all := strings.CutSuffix(f.kind, ".")
+		switch {
+		case e.Seq <= filter.After.Seq, f.entity != "" && e.EntityID != f.entity,
+			f.kind != "" && e.Type != f.kind && !(all && strings.HasPrefix(e.Type, prefix+".")):
+			return nil
+		case f.limit > 0 && sink.count >= f.limit:
+			return io.EOF
+		}
+		return sink.write(entropy.EventPage{Events: []entropy.Event{e}})
+	})
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	return sink.close()
+}
+
+// eventSink writes events in the chosen format as they come.
+type eventSink struct {
+	a     *cli.App
+	count int
+}
+
+func newEventSink(a *cli.App) *eventSink { return &eventSink{a: a} }
+
+func (s *eventSink) write(page entropy.EventPage) error {
+	for i := range page.Events {
+		if err := s.event(page.Next.Epoch, &page.Events[i]); err != nil {
+			return err
+		}
+		s.count++
+	}
+	return nil
+}
+
+func (s *eventSink) event(epoch uint64, e *entropy.Event) error {
+	switch s.a.Global.Output {
+	case cli.OutputLines:
+		return s.a.WriteLine(e)
+	case cli.OutputJSON:
+		b, err := json.Marshal(e)
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(s.a.Stdout, "%s\n  %s", []string{"[", ","}[min(s.count, 1)], b)
+		return err
+	}
+	at := entropy.Position{Epoch: epoch, Seq: e.Seq}
+	_, err := fmt.Fprintf(s.a.Stdout, "%-10s %s  %-20s %s%s\n", at, cli.Stamp(&e.TS), cli.Printable(e.Type), cli.Printable(e.EntityID), eventDetail(e))
+	return err
+}
+
+// close ends a JSON array.
+func (s *eventSink) close() error {
+	if s.a.Global.Output != cli.OutputJSON {
+		return nil
+	}
+	end := "\n]\n"
+	if s.count == 0 {
+		end = "[]\n"
+	}
+	_, err := io.WriteString(s.a.Stdout, end)
+	return err
+}
+
+// detailKeys are the attributes worth a place on an event's one line, in order.
+var detailKeys = []string{"attempt", "worker_id", "cause", "reason", "counted", "exit_code", "signal", "answer", "retry_at", "slots", "mode", "command", "dry_run", "message"}
+
+// eventDetail writes an event's telling attributes as key=value.
+func eventDetail(e *entropy.Event) string {
+	var attrs map[string]any
+	decoder := json.NewDecoder(strings.NewReader(string(e.Attrs)))
+	decoder.UseNumber()
+	if len(e.Attrs) == 0 || decoder.Decode(&attrs) != nil {
+		return ""
+	}
+	var b strings.Builder
+	for _, k := range detailKeys {
+		switch v := attrs[k].(type) {
+		case map[string]any, []any, nil:
+		default:
+			fmt.Fprintf(&b, "  %s=%s", strings.TrimSuffix(k, "_id"), cli.Shorten(cli.Printable(fmt.Sprint(v)), 80))
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,35 @@
+//go:build linux && cgo
+
+package servercmd
+
+import (
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/yamlfile"
+)
+
+// readExecutors reads what the control plane executes itself; "" means nothing
+// beside commands about its jobs and workers. Unknown keys are errors.
+func readExecutors(file string) (all.Config, error) {
+	var c all.Config
+	if file == "" {
+		return c, nil
+	}
+	text, err := textfile.ReadFile(file, yamlfile.MaxSize)
+	if err != nil {
+		return c, cli.Usagef("--executors: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+	}
+	d := &yamlfile.Decoder{File: file, Keys: "docs/EXECUTORS.md"}
+	docs, err := d.Documents(text)
+	for _, doc := range docs { // what several documents say counts together
+		if err == nil {
+			err = d.Read(doc, &c, "executors")
+		}
+	}
+	if err != nil {
+		return c, cli.Usagef("--executors %s", entropy.AsError(err).Message).WithHint("docs/EXECUTORS.md has every setting")
+	}
+	return c, nil
+}

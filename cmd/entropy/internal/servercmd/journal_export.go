@@ -1,0 +1,145 @@
+package servercmd
+
+import (
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/sim/study"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+func journalCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "journal", Short: "Take the history of the fabric elsewhere"}, journalExportCommand(a))
+}
+
+const journalExportLong = `Write what the fabric did into a directory, so that entropysim study can do it again
+with other settings: jobs.csv has the jobs that have ended, outages.csv when workers had
+no power. The command that does it again is printed.`
+
+func journalExportCommand(a *cli.App) *cobra.Command {
+	var since time.Duration
+	c := &cobra.Command{Use: "export DIR", Short: "Write jobs and outages for a study", Long: journalExportLong, Args: cli.Argument(1, 1, "DIR"),
+		Example: "  entropy journal export last-month --since 30d"}
+	cli.DurationVar(c.Flags(), &since, "since", 30*24*time.Hour, "how far back")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		now := a.Now()
+		from := now.Add(-since)
+		jobs, err := eachJob(ctx, service, func(j *entropy.Job) bool { return j.CreatedAt.After(from) })
+		if err != nil {
+			return err
+		}
+		if len(jobs) == 0 {
+			return entropy.Errorf(entropy.CodeNotFound, "no job of the last %s has ended", since).WithHint("--since goes further back")
+		}
+		from = now
+		for _, j := range jobs {
+			if j.CreatedAt.Before(from) {
+				from = j.CreatedAt
+			}
+		}
+		work, _, sum := study.Past(jobs, from)
+		events, err := workerEvents(ctx, service)
+		if err != nil {
+			return err
+		}
+		workers, err := service.Workers(ctx)
+		if err != nil {
+			return err
+		}
+		notice := sum.Notice
+		if notice == 0 {
+			notice = 15 * time.Second
+		}
+		outages := study.Outages(events, from, now, notice)
+		return writeStudy(a, args[0], work, outages, study.Fleet(workers), notice)
+	})
+}
+
+// eachJob returns the jobs that have ended and are wanted.
+func eachJob(ctx context.Context, service entropy.Service, want func(j *entropy.Job) bool) (all []*entropy.Job, err error) {
+	f := entropy.JobFilter{States: []entropy.State{entropy.Succeeded, entropy.Failed, entropy.Canceled}, Limit: entropy.MaxBatch}
+	for {
+		page, err := service.Jobs(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		for _, j := range page.Jobs {
+			if !want(j) {
+				continue
+			}
+			if j.Attempt > 1 { // a list tells the last attempt only
+				if j, err = service.Job(ctx, j.ID); err != nil {
+					return nil, err
+				}
+			}
+			all = append(all, j)
+		}
+		if f.Cursor = page.Next; f.Cursor == "" {
+			return all, nil
+		}
+	}
+}
+
+// workerEvents returns the events about workers, all that there are.
+func workerEvents(ctx context.Context, service entropy.Service) (all []entropy.Event, err error) {
+	f := entropy.EventFilter{Type: "worker."}
+	for {
+		page, err := service.Events(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page.Events...)
+		if len(page.Events) == 0 {
+			return all, nil
+		}
+		f.After = page.Next
+	}
+}
+
+func writeStudy(a *cli.App, dir string, work study.Workload, outages []study.Outage, fleet []study.Kind, notice time.Duration) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return cli.Usagef("%v", err)
+	}
+	known := map[string]bool{}
+	for _, k := range fleet {
+		known[k.Name] = true
+	}
+	kept := outages[:0]
+	for _, o := range outages { // of workers that have left nothing more is known
+		if known[o.What] && o.At+o.For > 0 {
+			kept = append(kept, o)
+		}
+	}
+	for name, write := range map[string]func(io.Writer) error{
+		"jobs.csv":    func(w io.Writer) error { return study.WriteCSV(w, work) },
+		"outages.csv": func(w io.Writer) error { return study.WriteOutages(w, kept) },
+	} {
+		f, err := os.Create(filepath.Join(dir, name))
+		if err != nil {
+			return cli.Usagef("%v", err)
+		}
+		if err := firstError(write(f), f.Close()); err != nil {
+			return err
+		}
+	}
+	return a.Printf("entropysim study -trace %s -outages %s -notice %s -fleet %q\n", filepath.Join(dir, "jobs.csv"), filepath.Join(dir, "outages.csv"), notice.Round(time.Millisecond), study.FleetText(fleet))
+}
+
+func firstError(errs ...error) error {
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

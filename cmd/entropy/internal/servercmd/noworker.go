@@ -1,0 +1,30 @@
+//go:build !linux && !darwin
+
+package servercmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
+)
+
+// This file stands for the worker where it cannot be built: it needs Linux or macOS.
+
+func supervisorCommand(a *cli.App) *cobra.Command {
+	c := lackingCommand(a, "supervisor", "Hold the processes of a worker's jobs")
+	c.Hidden = true
+	return c
+}
+
+// workerCommand runs no worker here, but manages those of the fabric.
+func workerCommand(a *cli.App) *cobra.Command {
+	c := lackingCommand(a, "worker", "Manage the workers of the fabric, or run one")
+	c.AddCommand(append(fleetcmd.WorkerCommands(a),
+		lackingCommand(a, "doctor", "Say what holds the jobs of this machine's worker, and what does not"),
+		lackingCommand(a, "reset-identity", "Make a worker's data directory forget its cluster and its key"))...)
+	return c
+}
+
+// examineJobs finds nothing: no worker runs on this machine.
+func examineJobs(string) []finding { return nil }

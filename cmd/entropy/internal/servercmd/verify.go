@@ -1,0 +1,219 @@
+//go:build linux && cgo
+
+package servercmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
+	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/persistence"
+	"github.com/entropy-fabric/entropy/persistence/artifact"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+)
+
+// storeDir is the artifact store's directory below the data directory.
+const storeDir = "store"
+
+// verification is what verify found.
+type verification struct {
+	Journal journal.Report `json:"journal"`
+	Content *contentReport `json:"content"`          // nil: not looked at
+	Others  []string       `json:"others,omitempty"` // damage to the ledger and to jobs' output, in words
+}
+
+// contentReport is what verify found in the artifact store.
+type contentReport struct {
+	Checked int      `json:"checked"` // contents read and hashed
+	Damaged []string `json:"damaged"` // hashes whose content has changed or cannot be read
+	Missing []string `json:"missing"` // artifacts, as JOB/NAME, whose content is not stored
+	Removed int      `json:"removed"` // artifacts that are not stored since the retention keeps files for a shorter time
+
+	goneBefore time.Time // the retention has removed files of jobs that ended up to then
+}
+
+func (v *verification) problems() int {
+	n := int(v.Journal.ProblemCount) + len(v.Others)
+	if v.Content != nil {
+		n += len(v.Content.Damaged) + len(v.Content.Missing)
+	}
+	return n
+}
+
+const verifyLong = `Verify a control plane's data directory: that the journal is whole, gapless and
+sealed; that replaying it gives the tables beside it, byte for byte; that every
+stored content has the SHA-256 it is stored under; and that the content of every
+artifact is there, of jobs and of attempts that failed. It also checks the ledger, and
+output that is older than a day or two. It changes nothing.
+
+The control plane must be stopped, except with --journal-only. Exit code 1: at
+least one problem was found.`
+
+func verifyCommand(a *cli.App) *cobra.Command {
+	var data string
+	var journalOnly, jobs bool
+	c := &cobra.Command{
+		Use:   "verify",
+		Short: "Verify a control plane's data directory",
+		Long:  verifyLong,
+		Args:  cli.Argument(0, 0, ""),
+	}
+	cli.DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as for entropy control)")
+	cli.HideDefault(c.Flags(), "data")
+	c.Flags().BoolVar(&journalOnly, "journal-only", false, "do not read the artifact store; works beside a running control plane")
+	c.Flags().BoolVar(&jobs, "jobs", false, "show each job's life in numbers, counted from its events (of the first 10,000)")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		v, err := verify(ctx, data, journalOnly)
+		if err != nil {
+			return err
+		}
+		if err := a.One(v, func() error { return drawVerification(a, v, jobs) }); err != nil {
+			return err
+		}
+		if n := v.problems(); n > 0 {
+			return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("%d problems were found in %s", n, data)}
+		}
+		return nil
+	})
+}
+
+// readArchive calls f with the events of an archive.
+func readArchive(dir string, f func(entropy.Event) error) error { return journal.ReadArchive(dir, f) }
+
+func verify(ctx context.Context, data string, journalOnly bool) (*verification, error) {
+	file := filepath.Join(data, fabric.JournalFile)
+	reader, err := journal.OpenReader(ctx, file) // first: it makes no directory where there is none
+	if err != nil {
+		return nil, err
+	}
+	defer reader.Close()
+	v := new(verification)
+	if journalOnly {
+		v.Journal, err = reader.Verify(ctx, nil)
+		return v, err
+	}
+	dir, err := persistence.OpenDir(data)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	return v, v.withContent(ctx, reader, data)
+}
+
+// withContent verifies the journal and reads the whole artifact store. It looks for the
+// artifacts of every job and attempt as the journal replays them.
+func (v *verification) withContent(ctx context.Context, reader *journal.Reader, data string) error {
+	gone, err := fabric.FilesGoneBefore(data)
+	if err != nil {
+		return err
+	}
+	store, err := artifact.Open(artifact.Config{Dir: filepath.Join(data, storeDir)})
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	checked, damaged, err := store.Verify(ctx)
+	if err != nil {
+		return err
+	}
+	c := &contentReport{Checked: checked, Damaged: append([]string{}, damaged...), Missing: []string{}, goneBefore: gone}
+	v.Journal, err = reader.VerifyJobs(ctx, func(j *entropy.Job) {
+		c.look(store, j, j.Artifacts)
+		for i := range j.Attempts {
+			c.look(store, j, j.Attempts[i].Artifacts)
+		}
+	})
+	slices.Sort(c.Missing)
+	v.Content = c
+	v.lookAtOthers(ctx, store, data)
+	return cmp.Or(err, ctx.Err())
+}
+
+// lookAtOthers verifies what no job needs to run: output, and the ledger.
+func (v *verification) lookAtOthers(ctx context.Context, store *artifact.Store, data string) {
+	_, bad, err := store.VerifyLogs(ctx)
+	for _, name := range bad {
+		v.Others = append(v.Others, "output "+name+" is damaged; a backup may have it")
+	}
+	if err != nil {
+		v.Others = append(v.Others, artifact.PackedFile+": "+err.Error()+"; a backup may have it")
+	}
+	if err := ledgerdb.Verify(ctx, filepath.Join(data, fabric.LedgerFile)); err != nil {
+		v.Others = append(v.Others, fabric.LedgerFile+": "+err.Error()+"; restore a backup, or move the file away and import again what came from outside")
+	}
+}
+
+// look notes which artifacts of a job are not stored.
+func (c *contentReport) look(store *artifact.Store, j *entropy.Job, files []entropy.Artifact) {
+	for _, f := range files {
+		switch {
+		case store.Has(f.SHA256):
+		case j.FinishedAt != nil && !j.FinishedAt.After(c.goneBefore.Add(time.Millisecond)): // the journal's index has whole ones
+			c.Removed++
+		default:
+			c.Missing = append(c.Missing, string(j.ID)+"/"+f.Name)
+		}
+	}
+}
+
+// findingTable writes what the events say of each job.
+func findingTable(findings []journal.JobFinding) *cli.Table {
+	t := new(cli.Table)
+	t.Row("JOB", "STATE", "ASSIGNED", "STARTED", "LOST", "FAILED", "RELEASED", "REATTACHED", "LATE", "EVIDENCE", "SUCCEEDED", "ENDS")
+	for i := range findings {
+		f := &findings[i]
+		t.Row(string(f.ID), string(f.State), strconv.Itoa(f.Assigned), strconv.Itoa(f.Started), strconv.Itoa(f.Lost), strconv.Itoa(f.Failed), strconv.Itoa(f.Released),
+			strconv.Itoa(f.Reattached), strconv.Itoa(f.Late), strconv.Itoa(f.Evidence), strconv.Itoa(f.Succeeded), strconv.Itoa(f.Terminal))
+	}
+	return t
+}
+
+func drawVerification(a *cli.App, v *verification, jobs bool) error {
+	r := &v.Journal
+	if jobs {
+		if err := findingTable(r.Findings).Write(a.Stdout); err != nil {
+			return err
+		}
+	}
+	states := make(map[entropy.State]int64, len(r.States))
+	for s, n := range r.States {
+		states[s] = int64(n)
+	}
+	t := new(cli.Table)
+	t.Row("Journal", fmt.Sprintf("%d events in %d batches, %d jobs (%s), %d workers", r.Events, r.Batches, r.Jobs, fleetcmd.JobCounts(states), r.Workers))
+	if v.Content != nil {
+		t.Row("Content", fmt.Sprintf("%d files read", v.Content.Checked))
+		if n := v.Content.Removed; n > 0 {
+			t.Row("Retention", fmt.Sprintf("%d artifacts of old jobs are not kept", n))
+		}
+	}
+	for _, p := range r.Problems {
+		t.Row("PROBLEM", "journal: "+p.String())
+	}
+	if v.Content != nil {
+		for _, sum := range v.Content.Damaged {
+			t.Row("PROBLEM", "content "+sum+" is damaged")
+		}
+		for _, name := range v.Content.Missing {
+			t.Row("PROBLEM", "artifact "+name+" is not stored")
+		}
+	}
+	for _, damage := range v.Others {
+		t.Row("PROBLEM", damage)
+	}
+	if v.problems() == 0 {
+		t.Row("Verified", "no problem found")
+	}
+	return t.Write(a.Stdout)
+}
