@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/actors/worker/runas"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // reads is a job that tries to read what is not its own, and names what it could.
@@ -49,9 +49,7 @@ func TestJobsReadNothingOfOthers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts processes")
 	}
-	if !runas.CanChange() {
-		t.Skip("only root can run jobs by other accounts")
-	}
+	testenv.Root(t, "run jobs as other accounts")
 	for _, c := range []struct {
 		name  string
 		args  []string
@@ -117,9 +115,7 @@ func TestWorkerThatIsNotRoot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts processes")
 	}
-	if !runas.CanChange() {
-		t.Skip("it becomes an ordinary user")
-	}
+	testenv.Root(t, "switch to another account")
 	dir := openDir(t)
 	binary := filepath.Join(dir, "entropy")
 	copyProgram(t, program.Entropy(t), binary)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 // keyService is what rotate-key needs of a client.
@@ -51,7 +52,9 @@ func RotateKeyCommand(a *cli.App) *cobra.Command {
 		}
 		r, err := keys.RotateKey(ctx)
 		for err == nil && !noWait && r.Stage != entropy.KeysSettled {
-			if err = sleep(ctx, rotationLook); err == nil {
+			if sleep.For(ctx, rotationLook) != nil {
+				err = context.Cause(ctx)
+			} else {
 				r, err = keys.KeyRotation(ctx)
 			}
 		}
@@ -64,17 +67,6 @@ func RotateKeyCommand(a *cli.App) *cobra.Command {
 
 // rotationLook is how often rotate-key looks how far a rotation is.
 const rotationLook = 250 * time.Millisecond
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
 
 func printRotation(a *cli.App, r entropy.KeyRotation) error {
 	if r.Stage != entropy.KeysSettled {

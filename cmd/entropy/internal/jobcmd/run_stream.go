@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 	"github.com/entropy-fabric/entropy/internal/terminal"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
@@ -136,7 +137,8 @@ func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer 
 			return err
 		}
 		r.stream.cooked()
-		if err := r.pause(ctx); err != nil {
+		// A connection that breaks at once must not be made again in a tight loop.
+		if err := sleep.For(ctx, cli.FirstPause); err != nil {
 			return err
 		}
 	}
@@ -144,16 +146,6 @@ func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer 
 
 // errNoStreams says that the job has ended and its worker has nothing for this command.
 var errNoStreams = errors.New("the job's streams are no longer there")
-
-// pause keeps a connection that breaks at once from being made in a tight loop.
-func (r *runner) pause(ctx context.Context) error {
-	select {
-	case <-time.After(cli.FirstPause):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
 
 // ended reports whether the job has.
 func (r *runner) ended(ctx context.Context, p *cli.Patience) (ended bool, err error) {

@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/sim/study"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/faults"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
@@ -130,7 +131,7 @@ func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.N
 		}
 		for _, name := range names {
 			wg.Go(func() {
-				if !pause(ctx, o.At) {
+				if sleep.For(ctx, o.At) != nil {
 					return
 				}
 				mu.Lock()
@@ -142,7 +143,7 @@ func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.N
 					note(fmt.Errorf("%s: %w", name, err))
 					stop()
 				}
-				pause(ctx, o.For)
+				_ = sleep.For(ctx, o.For) // an interruption only shortens the outage
 				mu.Lock()
 				out[name]--
 				last := out[name] == 0
@@ -158,18 +159,6 @@ func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.N
 	}
 	wg.Wait()
 	return errors.Join(errs...)
-}
-
-// pause waits, and reports whether the time has passed.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // metJobs waits until no job is queued or running, and returns those that ended since a time.
@@ -191,7 +180,7 @@ func metJobs(ctx context.Context, a *cli.App, service entropy.Service, since tim
 		if a.Now().After(limit) {
 			return nil, entropy.Errorf(entropy.CodeUnavailable, "%d jobs have not ended within %s", open, patience).WithHint("entropy jobs shows them; a longer --wait waits for them")
 		}
-		if !pause(ctx, time.Second) {
+		if sleep.For(ctx, time.Second) != nil {
 			return nil, ctx.Err()
 		}
 	}
