@@ -148,7 +148,7 @@ func (r *Relay) relay(ctx context.Context) error {
 		}
 		last := &page.Events[len(page.Events)-1]
 		if r.cfg.GiveWay > 0 && len(page.Events) == r.cfg.Batch && r.cfg.Now().Sub(last.TS) < r.cfg.GiveWay {
-			sleep(ctx, 3*time.Since(began))
+			_ = sleep.For(ctx, 3*time.Since(began))
 		}
 		r.deliveredAt = time.Now()
 		pos = entropy.Position{Epoch: r.cfg.Source.Epoch(), Seq: last.Seq}
