@@ -516,11 +516,9 @@ func quote(s string) string {
 // sourceDocs reads the comments of the root package's types and fields.
 func sourceDocs(t *testing.T) map[string]string {
 	docs := map[string]string{}
-	files, err := filepath.Glob("../../api/*/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range files {
+	client, _ := filepath.Glob("../../*.go") // fails only for a malformed pattern
+	types, _ := filepath.Glob("../../api/*/*.go")
+	for _, name := range append(client, types...) {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
 		}
