@@ -14,13 +14,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // TestOtherSystems checks the types of the command line, and of what Go programs import, as
 // they are built for other systems without cgo. It compiles nothing, which would take
 // minutes where nothing is cached: make cross does.
 func TestOtherSystems(t *testing.T) {
-	for _, target := range []string{"darwin/arm64", "windows/amd64", "linux/arm"} {
+	targets := []string{"windows/amd64", "darwin/arm64", "linux/arm"}
+	for _, target := range targets[:testenv.Count(1, len(targets))] {
 		t.Run(target, func(t *testing.T) {
 			t.Parallel()
 			system, arch, _ := strings.Cut(target, "/")

@@ -108,6 +108,10 @@ func (y *tidy) report(pos token.Pos, format string, args ...any) {
 func (y *tidy) parse(t *testing.T) {
 	t.Helper()
 	testenv.SkipUnderRace(t)
+	if parsed.sources != nil {
+		y.fset, y.sources = parsed.fset, parsed.sources
+		return
+	}
 	y.fset = token.NewFileSet()
 	eachFile(t, func(name string, text string) {
 		if path.Ext(name) != ".go" {
@@ -124,7 +128,13 @@ func (y *tidy) parse(t *testing.T) {
 	if len(y.sources) < 30 {
 		t.Fatalf("only %d Go files were found: the rules are not being checked", len(y.sources))
 	}
+	if !t.Failed() {
+		parsed = *y
+	}
 }
+
+// parsed keeps the files for the next test. These tests do not run in parallel.
+var parsed tidy
 
 // eachFile calls f for every text file that people write.
 func eachFile(t *testing.T, f func(name, text string)) {
@@ -361,6 +371,9 @@ var (
 	local      = regexp.MustCompile("(^|[\\s\"'`(=:])/(" + "wo" + `rk|` + "ro" + `ot)/\S`)
 	registry   = regexp.MustCompile("proxy" + `\.golang\.org|` + "registry" + `\.npmjs\.org|` + "py" + `pi\.org`)
 	british    = regexp.MustCompile(`\b[Cc]anc` + `ell(ed|ing)\b`)
+
+	// A line that matches one of the patterns contains one of these, which are much quicker to search for.
+	fragments = []string{"TO", "FIX", "XX", "/wo", "/ro", ".org", "ancell"}
 )
 
 // proves that nothing is left unfinished, and that nothing depends on the
@@ -370,6 +383,7 @@ func TestWords(t *testing.T) {
 	eachFile(t, func(name, text string) {
 		for i, line := range strings.Split(text, "\n") {
 			switch {
+			case !slices.ContainsFunc(fragments, func(s string) bool { return strings.Contains(line, s) }):
 			case unfinished.MatchString(line):
 				t.Errorf("%s:%d: %s: finish it, or open an issue", name, i+1, unfinished.FindString(line))
 			case local.MatchString(line):

@@ -49,11 +49,11 @@ func runTier(ctx context.Context, integration bool, timeout time.Duration) error
 	defer leftovers.Sweep(dir)
 	slowness := await.Slowness()
 	fmt.Printf("test timeouts are scaled by %.1f for this machine's speed\n", slowness)
-	tier, plan := testenv.TierQuick, planQuick
+	tier := testenv.TierQuick
 	if integration {
-		tier, plan = testenv.TierIntegration, planIntegration
+		tier = testenv.TierIntegration
 	}
-	batches, err := plan(ctx)
+	batches, err := plan(ctx, integration)
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ var sequential = []string{
 	"./actors/scheduler/planner/...", "./cmd/entropysim/...", "./deploy/...", "./internal/compat/...", "./internal/repocheck/...",
 }
 
-// mixed are the sequential packages that also have concurrent tests, and so run both ways.
+// mixed are the sequential packages that also have concurrent tests, and so also run under the race detector.
 var mixed = []string{module + "/actors/harness", module + "/actors/sim", module + "/actors/analyzer/live"}
 
 // waiting are the packages that wait more than they compute. They start first, and the
@@ -29,18 +29,13 @@ var waiting = []string{module + "/fabric", module + "/cmd/entropy", module + "/c
 type batch struct {
 	packages []string // in the order in which they start
 	race     bool
-	at       int // how many packages are built or tested at a time
+	at       int      // how many packages are built or tested at a time
+	env      []string // added to the environment
 }
 
-// planQuick plans make test: every package, without the race detector.
-func planQuick(ctx context.Context) ([]batch, error) {
-	all, err := list(ctx, "./...")
-	return []batch{{packages: waitingFirst(all), at: 5}}, err
-}
-
-// planIntegration plans make test-integration: every package again, now with the tests that
-// need outside programs and with all seeds, and under the race detector unless it is sequential.
-func planIntegration(ctx context.Context) ([]batch, error) {
+// plan returns the batches of a tier. Both tiers run every package; testenv selects the tests
+// and their sizes. With race, the packages that are not sequential run under the race detector.
+func plan(ctx context.Context, race bool) ([]batch, error) {
 	all, err := list(ctx, "./...")
 	if err != nil {
 		return nil, err
@@ -49,12 +44,13 @@ func planIntegration(ctx context.Context) ([]batch, error) {
 	if err != nil {
 		return nil, err
 	}
-	raced := slices.DeleteFunc(all, func(p string) bool { return slices.Contains(plain, p) && !slices.Contains(mixed, p) })
-	return []batch{{packages: waitingFirst(raced), race: true, at: 3}, {packages: plain, at: 1}}, nil
-}
-
-func waitingFirst(packages []string) []string {
-	return slices.Concat(waiting, slices.DeleteFunc(packages, func(p string) bool { return slices.Contains(waiting, p) }))
+	rest := slices.DeleteFunc(all, func(p string) bool {
+		return slices.Contains(waiting, p) || slices.Contains(plain, p) && (!race || !slices.Contains(mixed, p))
+	})
+	return []batch{
+		{packages: slices.Concat(waiting, rest), race: race, at: 4},
+		{packages: plain, at: 1, env: []string{"GOGC=400"}}, // simulations make much garbage and keep little
+	}, nil
 }
 
 // list returns the packages that match patterns.

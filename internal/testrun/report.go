@@ -94,6 +94,8 @@ func (r *report) read(from io.Reader) (failed bool) {
 // record records how a test or a package ended.
 func (r *report) record(e event, output string) {
 	switch {
+	case e.Action == "fail" && e.Test == "":
+		r.fail("package "+e.Package, output)
 	case e.Action == "fail":
 		r.fail(e.name(), output)
 	case e.Test == "" && e.Action == "pass":

@@ -52,7 +52,7 @@ func (r runner) command(ctx context.Context, b batch) *exec.Cmd {
 	// make lint runs go vet. Symbols and debug information take half the time of a link.
 	args := []string{"test", "-json", "-count=1", "-vet=off", "-ldflags=-s -w", "-parallel=4",
 		"-p=" + strconv.Itoa(b.at), "-timeout=" + r.timeout.String()}
-	env := slices.Concat(os.Environ(), r.env)
+	env := slices.Concat(os.Environ(), r.env, b.env)
 	if b.race {
 		args = append(args, "-race")
 		// By default, each process with the race detector sleeps for a second before it exits.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // many writes jobs of every kind of life, one after the other and mixed.
@@ -57,7 +58,7 @@ func (m *many) step(t *testing.T) {
 // verified, jobs read as before, appends go on, and the archive has every event once.
 func TestCut(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(2) {
+	for seed := range testenv.Count[uint64](1, 2) {
 		dir := t.TempDir()
 		path, archive := filepath.Join(dir, "journal.db"), filepath.Join(dir, "archive")
 		m := &many{j: open(t, Config{Path: path}), r: rand.New(rand.NewPCG(seed, 1))}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // Power loss is played back from what a real process did to its disk. A cut falls
@@ -172,7 +173,7 @@ func cutPower(t *testing.T, ops []diskOp, images int, seed uint64, check func(pa
 
 // How many power cuts are played, and which: make soak asks for more, and for others.
 var (
-	images = flag.Int("images", 800, "power cuts of the journal, and as many of the ledger")
+	images = flag.Int("images", testenv.Count(150, 800), "power cuts of the journal, and as many of the ledger")
 	seed   = flag.Uint64("seed", 1, "of the first power cut")
 )
 
