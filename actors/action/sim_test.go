@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // proves A-4, H-6, H-7, INV-15: ten thousand actions, with messages that are repeated,
@@ -11,7 +13,7 @@ import (
 // thousand single outcomes, and no executor's answered result is lost
 func TestTenThousandActions(t *testing.T) {
 	runs := 10
-	if raceEnabled {
+	if testenv.Race {
 		runs = 1
 	}
 	var mu sync.Mutex

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 var monday = time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)
@@ -305,7 +306,7 @@ func TestManyEntities(t *testing.T) {
 // proves that the analyzer is pure: the same events give the same answers, in
 // the same order, whatever maps they went through.
 func TestSameEventsSameAnswers(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	run := func() (found []Deviation, health Health) {
 		a := New(Config{})
 		c := generate.Config{Seed: 3, Days: 6, Entities: 12, Overlays: []generate.Overlay{

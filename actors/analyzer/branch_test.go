@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // forked returns one case of a process whose second step waits a minute for
@@ -94,7 +95,7 @@ func TestSurvivalOfAMixture(t *testing.T) {
 
 // proves E-2: a step with any number of successors keeps gaps for a few.
 func TestBranchesAreBounded(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	a := New(Config{})
 	for i := range 2000 {
 		at := monday.Add(time.Duration(i) * time.Minute)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // claims returns cases whose steps are drawn, each by the one before it: they branch, repeat
@@ -42,7 +43,7 @@ func claims(seed uint64, from time.Time, days int) (all []Observation) {
 // proves E-4: a bit is a bit in every channel. Where nothing changes, b bits and more are said of at most
 // 2^-b of the things that are looked at, within what so many scatter by chance.
 func TestBitsAreCalibrated(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	const days, learned = 70, 28
 	tries, beyond := map[string]int{}, map[string]*[stat.MaxBits + 1]int{}
 	for seed := range uint64(1) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func berlin(t *testing.T) *time.Location {
@@ -166,7 +167,7 @@ func TestNoDueTime(t *testing.T) {
 // proves E-4: of what is always on time few are called late, also where it is sometimes
 // later than others, and none is an alarm.
 func TestDueFalseAlarms(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	var r *stat.Rand
 	for name, minute := range map[string]func() float64{
 		"normal":      func() float64 { return 540 + 12*r.Normal() },

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // tickets feeds n cases of a help desk, ten minutes apart: opened, then one to
@@ -42,7 +43,7 @@ func normal(int) []string { return nil }
 // steps are each usual and together not is reported when it ends, with the step
 // and what is usual; it teaches nothing, so the next one is reported too.
 func TestOddCases(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	a, r, at := New(Config{}), stat.NewRand(21), monday
 	for _, d := range alarms(tickets(a, r, &at, 8000, normal)) {
 		if d.Channel == Sequence || d.Channel == Unseen {
@@ -84,7 +85,7 @@ func TestOddCaseIsSaidOnce(t *testing.T) {
 // proves E-3: odd cases do not become normal unseen, and do when they are a third
 // of all, or have been there for as long as what is adopted.
 func TestOddCasesAreAdopted(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	long := slices.Concat([]string{"open"}, slices.Repeat([]string{"answer"}, 14), []string{"close"})
 	count := func(found []Deviation) (n int) {
 		for _, d := range found {

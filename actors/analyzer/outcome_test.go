@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // start is when the workers begin.
@@ -51,7 +52,7 @@ func TestBetaBinomial(t *testing.T) {
 
 // proves E-4, E-7: workers that fail as often as they always did are silent.
 func TestOutcomesAreSilentWhenNormal(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	const workers, days = 20, 14
 	found := 0
 	for seed := range uint64(2) {
@@ -106,7 +107,7 @@ func TestAWorkerThatBreaks(t *testing.T) {
 
 // proves E-4: rare failures that come in bursts now and then are how it is.
 func TestBurstsAreLearned(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	a, r := New(Config{}), stat.NewRand(9)
 	d, _ := runOutcomes(a, r, start, 14*24*30, 5, func(w, j int) float64 {
 		if j/60%8 == w { // an eighth of the time it fails a third of all

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // readings returns n numbers of a sensor, one every five minutes.
@@ -51,7 +52,7 @@ func TestValues(t *testing.T) {
 // rhythm, there are at most three false alarms in 1,000 series-days.
 func TestValuesOfNoise(t *testing.T) {
 	series := 20
-	if raceEnabled {
+	if testenv.Race {
 		series = 6
 	}
 	for name, f := range map[string]func(at time.Time, z, before float64) float64{

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // configs are the scenarios to their end, and one that has none for a while.
@@ -12,9 +14,7 @@ var configs = append(Scenarios(), Config{Name: "three assignments", Spec: Scenar
 
 // proves INV-1, INV-3, INV-5 to INV-7, INV-10, INV-11, INV-14, INV-17, LIV-1, J-4, J-7, J-10 and J-11 for every state there is
 func TestEveryState(t *testing.T) {
-	if raceEnabled {
-		t.Skip("nothing in it is concurrent")
-	}
+	testenv.SkipUnderRace(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the states are kept, so that collecting finds little
 	for _, cfg := range configs {
 		began := time.Now()
@@ -32,9 +32,7 @@ func TestEveryState(t *testing.T) {
 
 // Each protection that is taken away is missed, by the shortest way there is.
 func TestMutantsAreFound(t *testing.T) {
-	if raceEnabled {
-		t.Skip("nothing in it is concurrent")
-	}
+	testenv.SkipUnderRace(t)
 	for _, m := range []struct {
 		mutant    Mutant
 		config    int

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 var (
@@ -42,7 +43,7 @@ func count(n, underRace int) int {
 	switch {
 	case *histories > 0:
 		return *histories
-	case raceEnabled:
+	case testenv.Race:
 		return underRace
 	}
 	return n
@@ -164,9 +165,7 @@ func firstDifference(a, b []string) string {
 // proves that the checker sees what it should: each protection that is taken away,
 // in the journal, on the network or at a worker, is missed within 200 histories
 func TestHarnessMutants(t *testing.T) {
-	if raceEnabled {
-		t.Skip("many histories, and nothing in them is concurrent")
-	}
+	testenv.SkipUnderRace(t)
 	began := time.Now()
 	t.Run("each", func(t *testing.T) {
 		for _, m := range mutants {

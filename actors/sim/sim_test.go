@@ -10,12 +10,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // histories is how many are run by default, or how many of those under -race,
 // where they are many times slower and nothing in them is concurrent.
 func histories(n int) int {
-	if raceEnabled {
+	if testenv.Race {
 		return n / 100
 	}
 	return n
@@ -52,7 +54,7 @@ func TestHistories(t *testing.T) {
 	if s.Histories != n {
 		t.Fatalf("%d histories ran of %d", s.Histories, n)
 	}
-	if rare := s.Tally.Rare(n / 200); len(rare) > 0 && !raceEnabled {
+	if rare := s.Tally.Rare(n / 200); len(rare) > 0 && !testenv.Race {
 		t.Errorf("these hard states were reached in fewer than one history of 200, so little was shown of them: %q", rare)
 	}
 }
@@ -61,9 +63,7 @@ func TestHistories(t *testing.T) {
 // within a thousand histories, and each promise is the first to be broken by one.
 func TestMutantsAreCaught(t *testing.T) {
 	measured(t)
-	if raceEnabled {
-		t.Skip("many histories, and nothing in them is concurrent")
-	}
+	testenv.SkipUnderRace(t)
 	first, caught := make(map[string]bool), 0
 	for _, m := range Mutants {
 		began := time.Now()

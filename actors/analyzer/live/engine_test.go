@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // orders makes cases of three steps: every ten minutes one of each of n entities.
@@ -114,7 +115,7 @@ func TestLateThenMissing(t *testing.T) {
 // proves E-4: a connector that dies makes nothing late: its source is said to be
 // silent, once, and what others state is judged as before.
 func TestADeadConnector(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	const days = 2
 	dead := orders("dead", 40, day0, days*24*time.Hour, stat.NewRand(1))
@@ -257,7 +258,7 @@ func history(t *testing.T, seed uint64) *rig {
 // who reads the ledger from the beginning finds what is in it, nothing more and nothing
 // else, and has learned the same.
 func TestReplayFindsTheSame(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	for seed := range uint64(3) {
 		r := history(t, seed+1)
 		again := &rig{t: t, ledger: newMemory(), engine: newEngine(r.config.withDefaults()), config: r.config}

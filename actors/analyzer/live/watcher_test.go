@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // lines is a log that is read while it is written.
@@ -124,7 +125,7 @@ func TestTheLedgerIsFull(t *testing.T) {
 // proves E-1, "bounded memory everywhere": many entities of one event each are
 // survived in the room that was given; what was forgotten is counted and said once.
 func TestManyEntities(t *testing.T) {
-	withoutRace(t)
+	testenv.SkipUnderRace(t)
 	const n = 100_000 // there is room for a hundredth
 	var log lines
 	m := newMemory()

@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 var monday = time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)
@@ -187,9 +188,7 @@ func TestBuildsOnWorkdays(t *testing.T) {
 // proves E-4: in a firm in which nothing is wrong, with unequal suppliers, weekends, rare
 // jobs, busy ends of quarters and sensors, there is at most one alarm in 1,000 series-days.
 func TestQuietFirm(t *testing.T) {
-	if raceEnabled {
-		t.Skip("a quarter of a million events take too long under the race detector; make bench-entropy and the plain tests run them")
-	}
+	testenv.SkipUnderRace(t)
 	alarms, days := FalseAlarms(1)
 	if rate := 1000 * float64(alarms[Quiet]) / days; rate > 1 || days < 4000 {
 		t.Errorf("%d alarms in %.0f series-days", alarms[Quiet], days)

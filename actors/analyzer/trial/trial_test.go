@@ -9,14 +9,13 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/score"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // proves E-4, E-7: on a generated month the analyzer keeps to its bound on
 // false alarms, finds what was doubled in time, and misses what is missing.
 func TestTrial(t *testing.T) {
-	if raceEnabled {
-		t.Skip("half a million events take too long under the race detector; make bench-entropy and the plain tests run them")
-	}
+	testenv.SkipUnderRace(t)
 	r := Run(1, 0.3)
 	if r.PerThousand > 1 {
 		t.Errorf("%.2f false alarms per 1,000 key-days", r.PerThousand)

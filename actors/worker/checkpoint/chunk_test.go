@@ -8,6 +8,8 @@ import (
 	"testing/iotest"
 
 	"pgregory.net/rapid"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func split(t testing.TB, avg int, r io.Reader) (chunks [][]byte) {
@@ -149,7 +151,7 @@ func onePercent(t testing.TB, changes []change, large, small int) {
 
 // proves H-10: a second save with 1 % changed uploads less than 5 %
 func TestOnePercentChanged(t *testing.T) {
-	if raceEnabled { // it is slow, and there is nothing at once to race
+	if testenv.Race { // it is slow, and there is nothing at once to race
 		onePercent(t, changes[:3], 8<<20, 0)
 		return
 	}

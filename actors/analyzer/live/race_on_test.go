@@ -1,6 +1,0 @@
-//go:build race
-
-package live
-
-// raceEnabled says whether the race detector watches.
-const raceEnabled = true

@@ -1,7 +1,0 @@
-//go:build !race
-
-package trial
-
-// raceEnabled reports that the race detector is on, under which the search is
-// many times slower.
-const raceEnabled = false
