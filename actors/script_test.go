@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,6 +42,18 @@ type script struct {
 	out   strings.Builder
 }
 
+// lockedLog collects the warnings of all control planes of one script.
+type lockedLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *lockedLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
 // proves H-1, H-3, H-9, H-10, H-11, H-12, H-13, L-3, L-4 and J-5, one script each
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/scenarios/*.txt")
@@ -54,8 +67,14 @@ func TestScripts(t *testing.T) {
 				t.Fatal(err)
 			}
 			var got string
+			var log lockedLog // an hour with a full disk is 12,000 warnings
+			defer func() {
+				if t.Failed() {
+					t.Log(log.text.String())
+				}
+			}()
 			inSteppedLab(t, func(l *lab, step func(time.Duration)) {
-				l.parts = newParts()
+				l.parts, l.log = newParts(), &log
 				l.crash() // with a store for checkpoints
 				got = (&script{l: l, step: step, nodes: map[string]*node{}, runs: map[string]entropy.Held{}, names: map[entropy.AssignmentID]string{}}).run(string(text))
 			})

@@ -1,7 +1,9 @@
 package actors_test
 
 import (
+	"cmp"
 	"context"
+	"io"
 	"log/slog"
 	"maps"
 	"os"
@@ -21,6 +23,7 @@ type lab struct {
 	parts   *parts
 	sys     *actors.System
 	desk    *desk            // where the orders of actions go; nil: nowhere
+	log     io.Writer        // where warnings go; nil means standard error
 	now     func() time.Time // the wall clock; nil means the bubble's
 }
 
@@ -49,7 +52,7 @@ func inLabWith(t *testing.T, prepare, f func(l *lab)) {
 func (l *lab) start() {
 	l.t.Helper()
 	cfg := actors.Config{Journal: l.journal, Store: newShelf(), Checkpoints: l.parts, Version: "test", Now: l.now,
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		Logger: slog.New(slog.NewTextHandler(cmp.Or[io.Writer](l.log, os.Stderr), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	if l.desk != nil {
 		cfg.Orders, cfg.MaxActions = l.desk, 30
 	}
