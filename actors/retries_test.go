@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // retrying returns a job whose backoff is over; requeued and ended are what may
@@ -64,7 +65,7 @@ func TestRetryLimits(t *testing.T) {
 // proves J-7: over any history the count is that of the jobs that take a slot,
 // the limit holds, and nobody who waits is forgotten.
 func TestRetryLimitsOverHistories(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range testenv.Count[uint64](40, 200) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		jobs := map[entropy.JobID]*entropy.Job{}
 		var order []entropy.JobID

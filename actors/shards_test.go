@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	saves "github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // shardSaver is a member that saves with the worker's own code.
@@ -162,7 +163,7 @@ func TestShardsTooLarge(t *testing.T) {
 // proves J-16: members mark at their own pace while agents and the control plane start again.
 // Every checkpoint has one step of all members, the last step is saved, and nothing else stays.
 func TestShardsAtAnyPace(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range testenv.Count[uint64](2, 8) {
 		inLab(t, func(l *lab) {
 			id, members := l.shardSavers(0)
 			r := rand.New(rand.NewPCG(seed, 19))

@@ -12,7 +12,7 @@ import (
 // reordered and dropped, executors and control plane killed and orders lost: ten
 // thousand single outcomes, and no executor's answered result is lost
 func TestTenThousandActions(t *testing.T) {
-	runs := 10
+	runs := testenv.Count(1, 10)
 	if testenv.Race {
 		runs = 1
 	}

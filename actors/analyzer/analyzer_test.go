@@ -282,8 +282,9 @@ func TestBadInput(t *testing.T) {
 // proves E-2: ten times as many entities as there is room for take bounded memory; the
 // coldest are forgotten and counted.
 func TestManyEntities(t *testing.T) {
-	const n = 200_000
-	a := New(Config{Series: 20_000, Cases: 20_000, Remember: 10_000})
+	n := testenv.Count(50_000, 200_000)
+	room := n / 10
+	a := New(Config{Series: room, Cases: room, Remember: room / 2})
 
 	for i := range n {
 		at := monday.Add(time.Duration(i) * time.Second)
@@ -291,13 +292,13 @@ func TestManyEntities(t *testing.T) {
 		a.Observe(Observation{Entity: "job:" + id, Step: "done", Case: id, Key: id, At: at, Timed: true, Latency: time.Second}, at)
 	}
 	h := a.Health()
-	if h.Series != 20_000 || h.Evicted != uint64(n+1-20_000) || h.Cases > 20_000 || len(*a.waits[""]) > 20_000 {
+	if h.Series != room || h.Evicted != uint64(n+1-room) || h.Cases > room || len(*a.waits[""]) > room {
 		t.Errorf("%+v, %d waits", h, len(*a.waits[""]))
 	}
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&m)
-	if m.HeapAlloc > 100<<20 {
+	if m.HeapAlloc > testenv.Count[uint64](25, 100)<<20 {
 		t.Errorf("%d MiB are held", m.HeapAlloc>>20)
 	}
 	runtime.KeepAlive(a)

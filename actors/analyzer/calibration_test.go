@@ -44,7 +44,8 @@ func claims(seed uint64, from time.Time, days int) (all []Observation) {
 // 2^-b of the things that are looked at, within what so many scatter by chance.
 func TestBitsAreCalibrated(t *testing.T) {
 	testenv.SkipUnderRace(t)
-	const days, learned = 70, 28
+	const learned = 28
+	days := testenv.Count(42, 70)
 	tries, beyond := map[string]int{}, map[string]*[stat.MaxBits + 1]int{}
 	for seed := range uint64(1) {
 		firm := generate.Firm{Seed: seed + 1, Days: days}
@@ -72,7 +73,7 @@ func TestBitsAreCalibrated(t *testing.T) {
 		}
 	}
 	for _, channel := range []string{windowed, Run, Outcome, Missing, Value, Transition, Sequence} {
-		if tries[channel] < 200 {
+		if tries[channel] < 200*(days-learned)/(70-learned) {
 			t.Errorf("%s: only %d were looked at", channel, tries[channel])
 			continue
 		}

@@ -176,7 +176,7 @@ func TestDueFalseAlarms(t *testing.T) {
 	} {
 		r = stat.NewRand(45) // whatever the order of the map
 		a, late, alarms, runs := New(Config{}), 0, 0, 0
-		for job := range 30 {
+		for job := range testenv.Count(6, 30) {
 			for d := range 300 {
 				at := monday.AddDate(0, 0, d).Add(time.Duration(minute() * float64(time.Minute)))
 				for _, x := range a.Found() {
@@ -192,7 +192,8 @@ func TestDueFalseAlarms(t *testing.T) {
 				runs++
 			}
 		}
-		if share := float64(late) / float64(runs); share > 0.006 || alarms > runs/1000+9 { // nine, and three standard deviations
+		expected := float64(runs) / 1000
+		if share := float64(late) / float64(runs); share > 0.006 || float64(alarms) > expected+3*math.Sqrt(expected) { // three standard deviations
 			t.Errorf("%s: %d of %d runs are called late, %d alarms", name, late, runs, alarms)
 		}
 		t.Logf("%s: %d of %d runs are called late, %d alarms", name, late, runs, alarms)

@@ -51,7 +51,7 @@ func TestValues(t *testing.T) {
 // proves E-4: on noise, also such as depends on itself, scatters unevenly or has a
 // rhythm, there are at most three false alarms in 1,000 series-days.
 func TestValuesOfNoise(t *testing.T) {
-	series := 20
+	series := testenv.Count(4, 20)
 	if testenv.Race {
 		series = 6
 	}

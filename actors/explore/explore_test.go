@@ -17,6 +17,7 @@ func TestEveryState(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the states are kept, so that collecting finds little
 	for _, cfg := range configs {
+		cfg.MaxStates = testenv.Count(10_000, cfg.MaxStates)
 		began := time.Now()
 		r := Run(cfg)
 		t.Logf("%-26s %s in %s", cfg.Name, r, time.Since(began).Round(time.Millisecond))
@@ -24,7 +25,8 @@ func TestEveryState(t *testing.T) {
 			t.Errorf("%s: %v\n%s", cfg.Name, r.Violation, strings.Join(r.Violation.Path, "\n"))
 			continue
 		}
-		if wide := cfg.Assignments == 3; r.Exhausted == wide || r.States < 10_000 {
+		// Only the full size, which has no limit of states, can exhaust a scenario.
+		if finite := cfg.Assignments != 3 && cfg.MaxStates == 0; r.Exhausted != finite || r.States < 10_000 {
 			t.Errorf("%s: %s", cfg.Name, r)
 		}
 	}
@@ -33,6 +35,7 @@ func TestEveryState(t *testing.T) {
 // Each protection that is taken away is missed, by the shortest way there is.
 func TestMutantsAreFound(t *testing.T) {
 	testenv.SkipUnderRace(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // as in TestEveryState
 	for _, m := range []struct {
 		mutant    Mutant
 		config    int

@@ -16,7 +16,7 @@ import (
 
 var (
 	seed      = flag.Uint64("seed", 1, "the seed of the first history")
-	histories = flag.Int("histories", 0, "how many histories to run; 0 means 500, and 20 under the race detector")
+	histories = flag.Int("histories", 0, "how many histories to run; 0 means 500, 24 in make test, and 20 under the race detector")
 	show      = flag.Bool("show", false, "log the whole trace of every history")
 )
 
@@ -121,7 +121,7 @@ func watched(t *testing.T, o options) report {
 
 // proves INV-1 to INV-14, INV-17, LIV-1, LIV-2, J-3 to J-7, J-10, J-11, J-14, L-1 to L-3, L-5 to L-7, W-2 to W-5, W-7, W-8, H-1, H-3, H-9, H-13 for the real actors, in virtual time
 func TestHarness(t *testing.T) {
-	n := count(500, 20)
+	n := count(testenv.Count(24, 500), 20)
 	began := time.Now()
 	total := sum{tally: make(tally.Counts[hard])}
 	each(t, options{seed: *seed, verbose: *show}, n, func(t *testing.T, r *report) {
@@ -137,7 +137,9 @@ func TestHarness(t *testing.T) {
 	t.Logf("%d histories, %d events, %d turns, %s of virtual time in %s: %.0f histories/s, hash %x; the slowest is seed %d with %s\n%s",
 		total.n, total.events, total.turns, total.virtual.Round(time.Second), wall.Round(time.Millisecond), float64(total.n)/wall.Seconds(),
 		total.hash, total.slowest.seed, total.slowest.wall.Round(time.Millisecond), total.tally.Table(hardStates))
-	if missing := total.tally.Rare(hardStates, 1); n >= 500 && !t.Failed() && len(missing) > 0 {
+	// Eight states occur about once in 20 histories or less, so only the full size requires all.
+	missing := total.tally.Rare(hardStates, 1)
+	if !t.Failed() && (n >= 500 && len(missing) > 0 || n >= 24 && len(missing) > 8) {
 		t.Errorf("these hard states were never reached, so little was shown of them: %q", missing)
 	}
 }
@@ -145,7 +147,7 @@ func TestHarness(t *testing.T) {
 // proves that a seed decides everything: what happened once happens again, to the
 // last turn and the last message
 func TestHarnessReplays(t *testing.T) {
-	each(t, options{seed: *seed, verbose: true}, count(20, 5), func(t *testing.T, r *report) {
+	each(t, options{seed: *seed, verbose: true}, count(testenv.Count(2, 20), 5), func(t *testing.T, r *report) {
 		again := watched(t, options{seed: r.seed, verbose: true})
 		if r.hash != again.hash || r.turns != again.turns {
 			t.Errorf("seed %d: hash %x in %d turns, then %x in %d%s", r.seed, r.hash, r.turns, again.hash, again.turns, firstDifference(r.all, again.all))

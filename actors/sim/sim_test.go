@@ -16,11 +16,11 @@ import (
 
 // histories is how many are run by default, or how many of those under -race,
 // where they are many times slower and nothing in them is concurrent.
-func histories(n int) int {
+func histories(quick, n int) int {
 	if testenv.Race {
 		return n / 100
 	}
-	return n
+	return testenv.Count(quick, n)
 }
 
 // describeBroken is what one needs to see a broken promise again.
@@ -42,7 +42,7 @@ func faultLines(faults []Fault) string {
 func TestHistories(t *testing.T) {
 	measured(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // a history is garbage when it is over
-	n := histories(4000)                              // make soak runs fresh ones for as long as it is told to
+	n := histories(250, 4000)                         // make soak runs fresh ones for as long as it is told to
 	began := time.Now()
 	s := Many(t.Context(), Config{Seed: 1}, n, 1, nil)
 	took := time.Since(began)
@@ -54,7 +54,8 @@ func TestHistories(t *testing.T) {
 	if s.Histories != n {
 		t.Fatalf("%d histories ran of %d", s.Histories, n)
 	}
-	if rare := s.Tally.Rare(n / 200); len(rare) > 0 && !testenv.Race {
+	// Six states occur about once in 100 histories or less, so the quick tier can miss some by chance.
+	if rare := s.Tally.Rare(n / 200); len(rare) > testenv.Count(4, 0) && !testenv.Race {
 		t.Errorf("these hard states were reached in fewer than one history of 200, so little was shown of them: %q", rare)
 	}
 }
@@ -74,7 +75,7 @@ func TestMutantsAreCaught(t *testing.T) {
 		}
 		first[r.Violation.Invariant] = true
 		caught++
-		t.Logf("%-22s %-7s after %4d histories in %s: %s", m, r.Violation.Invariant, r.Seed, time.Since(began).Round(time.Millisecond), strings.SplitN(r.Violation.Message, "\n", 2)[0])
+		t.Logf("%-22s %-7s by seed %4d in %s: %s", m, r.Violation.Invariant, r.Seed, time.Since(began).Round(time.Millisecond), strings.SplitN(r.Violation.Message, "\n", 2)[0])
 	}
 	t.Logf("%d of %d mutants were caught", caught, len(Mutants))
 	for _, i := range Invariants {
@@ -84,8 +85,35 @@ func TestMutantsAreCaught(t *testing.T) {
 	}
 }
 
+// catchingSeeds holds a seed that catches each mutant that takes long to catch from seed 1.
+// The quick tier starts there. An outdated entry costs time, because the search goes on
+// with the other seeds; go test -v -run TestMutantsAreCaught prints the current ones.
+var catchingSeeds = map[Mutant]uint64{
+	"preemption-counted":    20,
+	"late-after-ack":        17,
+	"restart-forgets":       73,
+	"no-retry-ignored":      55,
+	"register-twice":        28,
+	"deduction-forgotten":   556,
+	"aging-inverted":        15,
+	"dependency-on-failure": 55,
+	"gossip-frees-key":      83,
+	"stop-outlives":         49,
+	"monotonic-trust":       49,
+	"identity-from-body":    53,
+	"unsettled-ignored":     16,
+	"retry-storm":           73,
+	"queue-dropped":         57,
+	"silence-unheard":       480,
+	"member-outlives":       207,
+	"late-join":             50,
+}
+
+// untilCaught tries the seeds from 1 to n until one catches m.
 func untilCaught(m Mutant, n uint64) (r Report) {
-	for seed := uint64(1); seed <= n; seed++ {
+	first := testenv.Count(max(catchingSeeds[m], 1), 1)
+	for i := range n {
+		seed := (first-1+i)%n + 1
 		if r = Run(Config{Seed: seed, Mutant: m}); r.Violation != nil {
 			return r
 		}
@@ -96,7 +124,7 @@ func untilCaught(m Mutant, n uint64) (r Report) {
 // A seed decides everything: what happened once happens again.
 func TestHistoriesReplay(t *testing.T) {
 	measured(t)
-	for seed := uint64(1); seed <= uint64(max(histories(100), 5)); seed++ {
+	for seed := uint64(1); seed <= uint64(max(histories(5, 100), 5)); seed++ {
 		a, b := Run(Config{Seed: seed}), Run(Config{Seed: seed, Trace: true})
 		if a.Hash != b.Hash || a.Steps != b.Steps || a.Events != b.Events || len(b.Tail) == 0 {
 			t.Fatalf("seed %d: hash %x in %d steps, then %x in %d", seed, a.Hash, a.Steps, b.Hash, b.Steps)
@@ -105,10 +133,11 @@ func TestHistoriesReplay(t *testing.T) {
 			t.Fatalf("seeds %d and %d have the same history", seed, seed+1000)
 		}
 	}
-	one := Many(t.Context(), Config{Seed: 7}, 40, 1, nil)
-	two := Many(t.Context(), Config{Seed: 7}, 40, 3, nil)
+	n := testenv.Count(9, 40)
+	one := Many(t.Context(), Config{Seed: 7}, n, 1, nil)
+	two := Many(t.Context(), Config{Seed: 7}, n, 3, nil)
 	if one.Hash != two.Hash || one.Events != two.Events {
-		t.Errorf("40 histories have hash %x one by one and %x three at a time", one.Hash, two.Hash)
+		t.Errorf("%d histories have hash %x one by one and %x three at a time", n, one.Hash, two.Hash)
 	}
 }
 

@@ -18,13 +18,14 @@ func TestAConnectorThatComesBack(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	from, to := day0.Add(48*time.Hour).Add(-30*time.Second), day0.Add(72*time.Hour).Add(30*time.Second)
-	all := orders("shop", 20, day0, 96*time.Hour, stat.NewRand(1))
+	n := testenv.Count(10, 20)
+	all := orders("shop", n, day0, 96*time.Hour, stat.NewRand(1))
 	all = slices.DeleteFunc(all, func(e entropy.Event) bool { return e.TS.After(from) && e.TS.Before(to) })
 	r.play(all, day0.Add(96*time.Hour))
 	found := r.deviations("")
 	// Of forty orders that were under way when it died and forty when it came back, what
 	// was due at that very moment may be late.
-	if len(found) > 4 {
+	if len(found) > n/5 {
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}
 	if silent := r.ledger.all(t, entropy.EntropySourceSilent); len(silent) != 1 {
@@ -62,13 +63,14 @@ func TestTheControlPlaneWasDown(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	from, to := day0.Add(48*time.Hour).Add(-30*time.Second), day0.Add(51*time.Hour)
-	all := orders("shop", 20, day0, 60*time.Hour, stat.NewRand(1))
+	n := testenv.Count(10, 20)
+	all := orders("shop", n, day0, 60*time.Hour, stat.NewRand(1))
 	before := slices.DeleteFunc(slices.Clone(all), func(e entropy.Event) bool { return e.TS.After(from) })
 	after := slices.DeleteFunc(slices.Clone(all), func(e entropy.Event) bool { return e.TS.Before(to) })
 	r.play(before, from)
 	r.restart(to)
 	r.play(after, day0.Add(60*time.Hour))
-	if found := r.deviations(""); len(found) > 2 {
+	if found := r.deviations(""); len(found) > n/10 {
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}
 	if silent := r.ledger.all(t, entropy.EntropySourceSilent); len(silent) != 0 {
@@ -81,7 +83,8 @@ func TestTheControlPlaneWasDown(t *testing.T) {
 func TestTwoSystemsOfOneCase(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
-	all := orders("shop", 20, day0, 60*time.Hour, stat.NewRand(1))
+	n := testenv.Count(10, 20)
+	all := orders("shop", n, day0, 60*time.Hour, stat.NewRand(1))
 	end := day0.Add(48 * time.Hour)
 	for i := range all {
 		if all[i].Tags["step"] == "sent" { // the carrier says so
@@ -92,7 +95,7 @@ func TestTwoSystemsOfOneCase(t *testing.T) {
 	r.play(all, day0.Add(60*time.Hour))
 	// Its pauses are normally as long as from one burst of orders to the next: one burst
 	// is late, missing and surely so, before it is known to be silent. The other 71 are not.
-	if found := r.deviations(""); len(found) > 3*20 {
+	if found := r.deviations(""); len(found) > 3*n {
 		t.Errorf("%d deviations, the first: %+v", len(found), found[0])
 	}
 	silent := r.ledger.all(t, entropy.EntropySourceSilent)

@@ -118,9 +118,10 @@ func TestADeadConnector(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	r := newRig(t, settings())
 	const days = 2
-	dead := orders("dead", 40, day0, days*24*time.Hour, stat.NewRand(1))
+	n := testenv.Count(20, 40)
+	dead := orders("dead", n, day0, days*24*time.Hour, stat.NewRand(1))
 	alive := orders("alive", 5, day0, days*24*time.Hour+6*time.Hour, stat.NewRand(2))
-	end := day0.Add(days * 24 * time.Hour).Add(-30 * time.Second) // in the middle of forty orders
+	end := day0.Add(days * 24 * time.Hour).Add(-30 * time.Second) // in the middle of n orders
 	dead = slices.DeleteFunc(dead, func(e entropy.Event) bool { return e.TS.After(end) })
 	gone := alive[len(alive)-1] // of the others one step does not come either
 	alive = slices.DeleteFunc(alive, func(e entropy.Event) bool { return e.ID == gone.ID })
@@ -134,7 +135,7 @@ func TestADeadConnector(t *testing.T) {
 		}
 	}
 	silent := r.ledger.all(t, entropy.EntropySourceSilent)
-	if late > 2 || len(silent) != 1 {
+	if late > n/20 || len(silent) != 1 {
 		t.Errorf("%d of the dead source's orders are late, %d sources silent", late, len(silent))
 	}
 	for _, e := range silent {
@@ -259,7 +260,7 @@ func history(t *testing.T, seed uint64) *rig {
 // else, and has learned the same.
 func TestReplayFindsTheSame(t *testing.T) {
 	testenv.SkipUnderRace(t)
-	for seed := range uint64(3) {
+	for seed := range testenv.Count[uint64](1, 3) {
 		r := history(t, seed+1)
 		again := &rig{t: t, ledger: newMemory(), engine: newEngine(r.config.withDefaults()), config: r.config}
 		found := map[string]string{}
@@ -325,10 +326,10 @@ func TestRubbish(t *testing.T) {
 		forged.Attrs = json.RawMessage(`{"step":"x","channel":"late","bits":64}`)
 		nobody := step("shop", "", "x", "x", events[i].TS)
 		dirty.ledger.put(t, events[i].TS.Add(-time.Minute), future, forged, nobody)
-		long := strings.Repeat("ü", 100_000)
-		if x := name(long); len(x) > maxName || name(long+"x") == x || !utf8.ValidString(x) {
-			t.Fatalf("a long name is %d bytes: %q", len(x), x)
-		}
+	}
+	long := strings.Repeat("ü", 100_000)
+	if x := name(long); len(x) > maxName || name(long+"x") == x || !utf8.ValidString(x) {
+		t.Fatalf("a long name is %d bytes: %q", len(x), x)
 	}
 	dirty.play(events, day0.Add(24*time.Hour))
 	if found := dirty.deviations(""); len(found) > 0 {

@@ -115,11 +115,14 @@ func (m *memory) all(t *testing.T, typ string) map[string]entropy.Event {
 	defer m.mu.Unlock()
 	found := map[string]entropy.Event{}
 	for i := range m.rows {
+		if m.rows[i].Origin != Origin {
+			continue
+		}
 		var e entropy.Event
 		if err := json.Unmarshal(m.rows[i].Event, &e); err != nil {
 			t.Fatal(err)
 		}
-		if m.rows[i].Origin == Origin && e.Type == typ {
+		if e.Type == typ {
 			found[e.ID] = e
 		}
 	}

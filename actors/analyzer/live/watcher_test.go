@@ -126,7 +126,7 @@ func TestTheLedgerIsFull(t *testing.T) {
 // survived in the room that was given; what was forgotten is counted and said once.
 func TestManyEntities(t *testing.T) {
 	testenv.SkipUnderRace(t)
-	const n = 100_000 // there is room for a hundredth
+	n := testenv.Count(20_000, 100_000) // there is room for about 1,000
 	var log lines
 	m := newMemory()
 	w, err := Open(t.Context(), Config{Ledger: m, Memory: LeastMemory, Logger: slog.New(slog.NewTextHandler(&log, nil))})
@@ -227,7 +227,7 @@ func TestPhi(t *testing.T) {
 	for _, e := range hours {
 		body := r.ledger.rows[0].Event
 		for i := range r.ledger.rows {
-			if strings.Contains(string(r.ledger.rows[i].Event), e.ID) {
+			if r.ledger.rows[i].Origin == Origin && strings.Contains(string(r.ledger.rows[i].Event), e.ID) {
 				body = r.ledger.rows[i].Event
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 	"github.com/entropy-fabric/entropy/internal/testenv"
 )
@@ -189,8 +190,45 @@ func TestBuildsOnWorkdays(t *testing.T) {
 // jobs, busy ends of quarters and sensors, there is at most one alarm in 1,000 series-days.
 func TestQuietFirm(t *testing.T) {
 	testenv.SkipUnderRace(t)
+	if testenv.Tier() == testenv.TierQuick {
+		// The 10 days that count are fewer than 1,000 series-days, so the bound allows no alarm.
+		if alarms := alarmsAtQuarterEnd(t); len(alarms) > 0 {
+			t.Errorf("%v", told(alarms))
+		}
+		return
+	}
 	alarms, days := FalseAlarms(1)
 	if rate := 1000 * float64(alarms[Quiet]) / days; rate > 1 || days < 4000 {
 		t.Errorf("%d alarms in %.0f series-days", alarms[Quiet], days)
 	}
+}
+
+// alarmsAtQuarterEnd returns the alarms of the firm of [FalseAlarms] in the 10 days after
+// its warm-up, which include a weekend and the end of a quarter.
+func alarmsAtQuarterEnd(t *testing.T) []entropy.Deviation {
+	t.Helper()
+	firm := generate.Firm{Seed: 1, Start: time.Date(2026, 2, 23, 0, 0, 0, 0, time.UTC), Days: firmWarm + 10}
+	warmed := firm.Start.Add(firmWarm * day)
+	counted := 0
+	found := Analyze(func(yield func(entropy.Event) bool) {
+		for e := range firm.Events() {
+			attrs := map[string]any{}
+			if e.Took > 0 {
+				attrs["duration_ms"] = e.Took.Milliseconds()
+			}
+			if e.Valued {
+				attrs["value"] = e.Value
+			}
+			if !e.At.Before(warmed) {
+				counted++
+			}
+			if !yield(Event(e.Entity, e.Step, e.Case, e.At, attrs)) {
+				return
+			}
+		}
+	})
+	if counted < 10_000 {
+		t.Errorf("only %d events after the warm-up", counted)
+	}
+	return slices.DeleteFunc(found[Quiet], func(d entropy.Deviation) bool { return d.At.Before(warmed) })
 }

@@ -7,26 +7,54 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
 	"github.com/entropy-fabric/entropy/actors/analyzer/score"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
+// trialOf runs the trial with n entities for each fault. With 10 it is [Run]; with fewer,
+// the entities without a fault shrink in proportion.
+func trialOf(n int) Result {
+	if n == 10 {
+		return Run(1, 0.3)
+	}
+	c := Stream(1, 0.3)
+	c.Entities = entities * n / 10
+	c.Overlays = slices.DeleteFunc(c.Overlays, func(o generate.Overlay) bool { return o.Entity%10 >= n })
+	for i, o := range c.Overlays {
+		c.Overlays[i].Entity = o.Entity/10*n + o.Entity%10
+	}
+	r := &run{analyzer: analyzer.New(analyzer.Config{}), truth: map[string]string{}, doubled: map[string]int{}, missing: map[string]float64{}, late: map[string]bool{}}
+	for e := range c.Events() {
+		if r.start.IsZero() {
+			r.start = e.At.Truncate(day)
+		}
+		r.event(e)
+	}
+	r.judge(r.analyzer.Advance(r.start.Add((days + 1) * day)))
+	result := r.finish()
+	result.PerThousand *= entities / float64(c.Entities) // finish assumes all entities
+	return result
+}
+
 // proves E-4, E-7: on a generated month the analyzer keeps to its bound on
 // false alarms, finds what was doubled in time, and misses what is missing.
 func TestTrial(t *testing.T) {
 	testenv.SkipUnderRace(t)
-	r := Run(1, 0.3)
+	faulty := testenv.Count(2, 10)
+	r := trialOf(faulty)
 	if r.PerThousand > 1 {
 		t.Errorf("%.2f false alarms per 1,000 key-days", r.PerThousand)
 	}
-	if r.InTime != r.Doubled || r.Doubled != 10 {
+	if r.InTime != r.Doubled || r.Doubled != faulty {
 		t.Errorf("%d of %d doubled series found in time", r.InTime, r.Doubled)
 	}
-	if r.LatePrecision < 0.95 || r.LateFlagged < 100 {
+	if r.LatePrecision < 0.95 || r.LateFlagged < 10*faulty {
 		t.Errorf("%d called late, %.3f of them rightly", r.LateFlagged, r.LatePrecision)
 	}
-	if r.MissingRecall != 1 || r.MissingMost > 1.501 || r.Missing < 10 {
+	if r.MissingRecall != 1 || r.MissingMost > 1.501 || r.Missing < faulty {
 		t.Errorf("%.3f of %d missing found, after %.2f times the 99 %% gap at most", r.MissingRecall, r.Missing, r.MissingMost)
 	}
 }

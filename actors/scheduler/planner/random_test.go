@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // reference chooses as the planner should, by sorting everything at every pick. It
@@ -143,7 +144,7 @@ func randomChange(l *lab, ids []entropy.JobID, n, kind int) {
 // proves J-8, J-9: whatever the mix, with reservations and preemptions, every job
 // that some worker can run runs in the end, and nothing is ever exceeded.
 func TestEverythingRunsInTheEnd(t *testing.T) {
-	for seed := range uint64(25) {
+	for seed := range testenv.Count[uint64](3, 25) {
 		r := rng(seed + 100)
 		at := 8
 		l := newLab(t, entropy.Policy{ReserveAfter: entropy.Duration(20 * time.Second), PreemptPriority: &at, Tenants: map[string]entropy.TenantPolicy{"a": {Weight: 5}},

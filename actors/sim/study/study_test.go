@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/actors/sim"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func s(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
@@ -81,14 +82,16 @@ func TestStrict(t *testing.T) {
 // proves J-9 in the study: whatever the policy, nobody holds more than a worker has (the run
 // itself refuses it), every job ends, and equal seeds give equal results.
 func TestEveryPolicy(t *testing.T) {
-	jobs := Synthetic{Jobs: 700, Seed: 3, Rate: 4, Spread: 1, CPUs: 4, Priorities: 5, Tenants: 3}.Draw()
+	// Jobs, rate and workers shrink together, so the load and the times of the outages still fit.
+	n, workers := testenv.Count(210, 700), testenv.Count(9, 30)
+	jobs := Synthetic{Jobs: n, Seed: 3, Rate: float64(n) / 175, Spread: 1, CPUs: 4, Priorities: 5, Tenants: 3}.Draw()
 	for i := range jobs {
 		jobs[i].GPUs = []entropy.Amount{0, 0, 500, entropy.Unit}[i%4]
 	}
 	urgent := 4
-	outages := append(Rates{MTBF: 10 * time.Minute, MTTR: time.Minute, Shape: .7, Seed: 4}.Draw(30, time.Hour), Outage{s(100), s(30), AllWorkers, ""}, Outage{s(200), s(60), ControlPlane, ""}, Outage{s(300), s(10), "w3", Stop}, Outage{s(300), s(10), "w4", Slow})
+	outages := append(Rates{MTBF: 10 * time.Minute, MTTR: time.Minute, Shape: .7, Seed: 4}.Draw(workers, time.Hour), Outage{s(100), s(30), AllWorkers, ""}, Outage{s(200), s(60), ControlPlane, ""}, Outage{s(300), s(10), "w3", Stop}, Outage{s(300), s(10), "w4", Slow})
 	for name := range policies {
-		cfg := Config{Workers: 30, Slots: 4, CPUs: 8 * entropy.Unit, GPUs: 2 * entropy.Unit, Fail: .1, Seed: 5, Grace: s(2), Policy: name,
+		cfg := Config{Workers: workers, Slots: 4, CPUs: 8 * entropy.Unit, GPUs: 2 * entropy.Unit, Fail: .1, Seed: 5, Grace: s(2), Policy: name,
 			Scheduling: entropy.Policy{PreemptPriority: &urgent}, Outages: outages, Checkpoint: s(20), CheckpointCost: s(.1)}
 		results, sum := mustRun(t, jobs, cfg)
 		again, _ := mustRun(t, jobs, cfg)
@@ -101,7 +104,7 @@ func TestEveryPolicy(t *testing.T) {
 				ended++
 			}
 		}
-		if ended != len(jobs) || sum.Succeeded < 650 || sum.Attempts <= len(jobs) || sum.Utilization <= 0 || sum.Utilization+sum.Wasted > 1 || (name == "fabric") != (sum.Preemptions > 0) ||
+		if ended != len(jobs) || sum.Succeeded < n*650/700 || sum.Attempts <= len(jobs) || sum.Utilization <= 0 || sum.Utilization+sum.Wasted > 1 || (name == "fabric") != (sum.Preemptions > 0) ||
 			sum.Struck == 0 || sum.MeanRecovery < s(1) || sum.Available >= 1 || sum.GPUUtilization <= 0 {
 			t.Errorf("%s: %d ended, %+v", name, ended, sum)
 		}
@@ -203,7 +206,7 @@ func reference(jobs Workload, hosts, size int, easy bool) []int {
 
 // proves that FCFS and EASY are those of the literature, on one pool and on many workers
 func TestAgainstAReference(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range testenv.Count[uint64](1, 6) {
 		jobs := Synthetic{Jobs: 120, Seed: seed, Rate: .05, Runtime: 40 * time.Second, Spread: 1, CPUs: 8}.Draw()
 		for i := range jobs {
 			j := &jobs[i]
@@ -294,7 +297,7 @@ func TestOutages(t *testing.T) {
 func TestRates(t *testing.T) {
 	for _, shape := range []float64{0, .7, 2} {
 		var up, down time.Duration
-		all := Rates{MTBF: 10 * time.Hour, MTTR: time.Hour, Shape: shape, Seed: 3}.Draw(200, 10_000*time.Hour)
+		all := Rates{MTBF: 10 * time.Hour, MTTR: time.Hour, Shape: shape, Seed: 3}.Draw(testenv.Count(40, 200), 10_000*time.Hour)
 		last := map[string]time.Duration{}
 		for _, o := range all {
 			up, down = up+o.At-last[o.What], down+o.For
@@ -350,7 +353,7 @@ func TestOutputs(t *testing.T) {
 // An order of one's own keeps every promise in histories full of faults.
 func TestOrdersInHistories(t *testing.T) {
 	for name, p := range map[string]Policy{"sjf": policies["sjf"], "fcfs": Ordered(true, byArrival)} {
-		if s := sim.Many(t.Context(), sim.Config{Seed: 11, Planner: p}, 60, 1, nil); s.Violations > 0 {
+		if s := sim.Many(t.Context(), sim.Config{Seed: 11, Planner: p}, testenv.Count(15, 60), 1, nil); s.Violations > 0 {
 			t.Errorf("%s: %v", name, s.First)
 		}
 	}

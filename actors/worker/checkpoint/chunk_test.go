@@ -155,7 +155,8 @@ func TestOnePercentChanged(t *testing.T) {
 		onePercent(t, changes[:3], 8<<20, 0)
 		return
 	}
-	onePercent(t, changes, 64<<20, 8<<20)
+	// Below 6.4 MiB, 1 % is less than the 64 KiB that one of the changes inserts.
+	onePercent(t, changes, testenv.Count(2<<20, 64<<20), testenv.Count(7<<20, 8<<20))
 }
 
 // BenchmarkSave measures whole saves into memory.
