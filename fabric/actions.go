@@ -104,9 +104,9 @@ func (c *Control) runActions(ctx context.Context) {
 		consume(bus.StreamResult, strayDurable, c.takeStray, bus.FromNow())
 		working.Go(func() { c.hearStrangers(ctx) })
 	}
-	for _, subject := range []string{bus.SubjectAsk, bus.SubjectAsk + ".*"} {
+	for _, asks := range c.asks {
 		working.Go(func() {
-			if err := c.bus.Answer(ctx, subject, reporters, c.takeAsk); err != nil {
+			if err := asks.Answer(ctx, reporters, c.takeAsk); err != nil {
 				c.cfg.Logger.Error("answer those who ask for actions", "error", err)
 			}
 		})

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
@@ -113,6 +114,35 @@ func TestAskAndHear(t *testing.T) {
 	}
 	if a := other.asks(wish); a.ActionID != entropy.ActionID(id) || a.Result != "" { // it would have heard the rest before
 		t.Errorf("bob is answered %+v", a)
+	}
+}
+
+// proves A-1: a request that arrives between OpenControl and Run is answered.
+func TestAskBeforeRun(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	first, stop := runBusControl(t, fabric.ControlConfig{DataDir: dir})
+	ann := token(t, first, entropy.TokenSpec{Role: entropy.RoleProducer, Name: "ann"})
+	stop()
+	c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", NoDiscovery: true, Gossip: fabric.GossipConfig{Off: true}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	p := dialPlain(t, c, "ann", ann.Token)
+	p.subscribe("_INBOX.answer")
+	const wish = `{"event_type":"action.requested","idempotency_key":"copy-1","attrs":{"command":"copy"}}`
+	p.send("PUB actions.ask _INBOX.answer %d\r\n%s\r\n", len(wish), wish)
+	p.ready(2) // without a subscriber, the server has sent "no responders" by now
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		if err := c.Run(t.Context()); err != nil {
+			t.Errorf("run: %v", err)
+		}
+	})
+	if _, answer, refused := p.next(); !strings.Contains(answer, `"action_id":"act-`) {
+		t.Errorf("the answer is %q %s", answer, refused)
 	}
 }
 

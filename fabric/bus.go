@@ -49,8 +49,8 @@ const (
 	cursorDir = "outbox"
 )
 
-// defaultBusPort is NATS's own.
-const defaultBusPort = "4222"
+// defaultBusPort is NATS's own. Tests change it.
+var defaultBusPort = "4222"
 
 // openBus starts the bus, and the relay of the journal to it. A large store is read after opened is closed.
 func (c *Control) openBus(ctx context.Context, opened <-chan struct{}) error {
@@ -77,6 +77,14 @@ func (c *Control) openBus(ctx context.Context, opened <-chan struct{}) error {
 	}
 	if c.bus, err = c.startBus(ctx, cfg); err != nil {
 		return err
+	}
+	// Subscribe now, so that a request that arrives before Run waits for its answer.
+	for _, subject := range []string{bus.SubjectAsk, bus.SubjectAsk + ".*"} {
+		asks, err := c.bus.Subscribe(subject)
+		if err != nil {
+			return err
+		}
+		c.asks = append(c.asks, asks)
 	}
 	c.tokens.ShutOut = func(t entropy.TokenInfo) {
 		c.bus.Revoke(bus.Credential{Name: t.Name})

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // runBusControl opens and runs a control plane until the function that it returns is
@@ -157,7 +159,7 @@ func TestKilledBetweenCommitAndPublish(t *testing.T) {
 	var submitted atomic.Int64
 	var clients sync.WaitGroup
 	clients.Go(func() { l.load(ctx, record, &submitted) })
-	for range 6 {
+	for range testenv.Count(3, 6) {
 		l.awaitProgress(&submitted)
 		for end := time.Now().Add(5 * time.Second); l.mark[0] == 0 && time.Now().Before(end); {
 		}
@@ -184,6 +186,17 @@ func TestKilledBetweenCommitAndPublish(t *testing.T) {
 		}
 	}
 	t.Logf("%d jobs, %d events", len(record.ids), len(messages))
+}
+
+// proves I-4: the embedded server listens on the default port, or on a free one if that is taken.
+func TestDefaultBusPort(t *testing.T) {
+	address := freeAddress(t)
+	fabric.SetDefaultBusPort(t, strings.TrimPrefix(address, "127.0.0.1:"))
+	first, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
+	second, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
+	if a, b := first.BusURL(), second.BusURL(); a != "nats://"+address || b == a || b == "" {
+		t.Errorf("the servers listen on %q and %q, want %s and another port", a, b, address)
+	}
 }
 
 // proves I-4: settings of the bus that contradict each other are refused.

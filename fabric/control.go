@@ -161,6 +161,7 @@ type Control struct {
 
 	bus    *bus.Bus        // nil: there is none
 	facts  *bus.Sink       // publishes the journal there
+	asks   []*bus.Requests // subscriptions to actions.ask
 	serves map[string]bool // the commands that the control plane executes itself; true: by a built-in handler
 
 	catalog catalog // what executors say of their commands

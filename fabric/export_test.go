@@ -6,12 +6,24 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
+
+// Tests run in parallel, so each embedded server gets a port of its own.
+func init() { defaultBusPort = "0" }
+
+// SetDefaultBusPort changes the embedded server's default port until the test ends.
+// The test must not be parallel.
+func SetDefaultBusPort(t *testing.T, port string) {
+	old := defaultBusPort
+	defaultBusPort = port
+	t.Cleanup(func() { defaultBusPort = old })
+}
 
 // SetKeyGrace makes a rotation of the cluster's keys wait no longer for a worker.
 func SetKeyGrace(c *Control, d time.Duration) { c.keys.SetGrace(d) }

@@ -11,14 +11,48 @@ import (
 // until ctx ends, and sends back what it returns. A request is not kept anywhere: one
 // that nobody answers has to be repeated by who asks.
 func (b *Bus) Answer(ctx context.Context, subject string, n int, h func(ctx context.Context, m Message) []byte) error {
+	r, err := b.Subscribe(subject)
+	if err != nil {
+		return err
+	}
+	return r.Answer(ctx, n, h)
+}
+
+// Requests is a subscription to the requests on a subject. It ends when
+// [Requests.Answer] returns or the bus is closed.
+type Requests struct {
+	bus *Bus
+	sub *nats.Subscription
+}
+
+// Subscribe subscribes to the requests on a subject, which may contain wildcards.
+// Requests that arrive after it returns wait in memory until [Requests.Answer] runs.
+// If the bus is disconnected, the subscription takes effect when it connects.
+func (b *Bus) Subscribe(subject string) (*Requests, error) {
+	sub, err := b.nc.SubscribeSync(subject)
+	if err != nil {
+		return nil, busError("hear requests on "+subject, err)
+	}
+	if b.nc.IsConnected() {
+		_ = b.nc.FlushTimeout(askTimeout) // the client subscribes again after a lost connection
+	}
+	return &Requests{bus: b, sub: sub}, nil
+}
+
+// Answer is like [Bus.Answer] for an existing subscription. Call it only once.
+func (r *Requests) Answer(ctx context.Context, n int, h func(ctx context.Context, m Message) []byte) error {
 	slots := make(chan struct{}, n)
 	var answering sync.WaitGroup
 	defer answering.Wait()
-	sub, err := b.nc.Subscribe(subject, func(m *nats.Msg) {
+	for ctx.Err() == nil && r.sub.IsValid() {
+		m, err := r.sub.NextMsgWithContext(ctx)
+		if err != nil {
+			continue // the loop's condition detects the errors that are permanent
+		}
 		select {
 		case slots <- struct{}{}:
 		case <-ctx.Done():
-			return
+			continue
 		}
 		answering.Go(func() {
 			defer func() { <-slots }()
@@ -27,16 +61,13 @@ func (b *Bus) Answer(ctx context.Context, subject string, n int, h func(ctx cont
 				return
 			}
 			if err := m.Respond(data); err != nil {
-				b.cfg.Logger.Debug("an answer was not sent", "subject", m.Subject, "error", err)
+				r.bus.cfg.Logger.Debug("an answer was not sent", "subject", m.Subject, "error", err)
 			}
 		})
-	})
-	if err != nil {
-		return busError("hear requests on "+subject, err)
 	}
 	<-ctx.Done()
-	if err := sub.Unsubscribe(); err != nil && b.nc.IsConnected() {
-		return busError("stop hearing requests on "+subject, err)
+	if err := r.sub.Unsubscribe(); err != nil && r.bus.nc.IsConnected() {
+		return busError("stop hearing requests on "+r.sub.Subject, err)
 	}
 	return nil
 }

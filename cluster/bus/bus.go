@@ -89,6 +89,10 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("bus: %w", err)
 	}
+	consumers, err := b.Subscribe(subjectConsumers + ".*.>")
+	if err != nil {
+		return nil, err
+	}
 	if b.starting() {
 		b.working.Go(func() { b.startLate(run) })
 	} else {
@@ -105,7 +109,7 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 		}
 	})
 	b.working.Go(func() {
-		if err := b.Answer(run, subjectConsumers+".*.>", makesAtOnce, b.makeConsumer); err != nil {
+		if err := consumers.Answer(run, makesAtOnce, b.makeConsumer); err != nil {
 			cfg.Logger.Error("make consumers for readers", "error", err)
 		}
 	})
