@@ -81,6 +81,7 @@ func rotateAuthority(t *testing.T, admin *entropy.Client) entropy.AuthorityState
 // run, with certificates of clients and without, and no job fails, is lost or runs twice;
 // whoever has an old token goes on
 func TestRotationsUnderLoad(t *testing.T) {
+	t.Parallel()
 	for name, mtls := range map[string]bool{"tls": false, "mtls": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -183,11 +184,13 @@ func TestConnectionOutlivesAuthority(t *testing.T) {
 // without a person and without a token; from then on who has the old authority's key cannot
 // deceive it
 func TestDarkWorkerComesBack(t *testing.T) {
+	t.Parallel()
 	for name, mtls := range map[string]bool{"tls": false, "mtls": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			control := t.TempDir()
-			conf := fabric.ControlConfig{DataDir: control, TLS: true, MTLS: mtls, Heartbeat: await.Scaled(200 * time.Millisecond), LeaseTTL: await.Scaled(15 * time.Second)}
+			// The first rotation waits until the stopped worker's lease has expired.
+			conf := fabric.ControlConfig{DataDir: control, TLS: true, MTLS: mtls, Heartbeat: await.Scaled(200 * time.Millisecond), LeaseTTL: byTier(shortTTL, await.Scaled(15*time.Second))}
 			c, stopControl := startControl(t, conf)
 			admin, dir := provenAdmin(t, c), t.TempDir()
 			back := func(incarnation uint64) func() bool {

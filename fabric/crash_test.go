@@ -14,11 +14,12 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // kills is how often TestKillControl strikes; make soak does it 50 times.
-var kills = flag.Int("kills", 9, "how often the control plane is killed under load")
+var kills = flag.Int("kills", testenv.Count(5, 9), "how often the control plane is killed under load")
 
 // acked is a client's own fsynced record of the jobs it was told are accepted.
 type acked struct {
@@ -62,8 +63,9 @@ func TestKillControl(t *testing.T) {
 	for range 2 {
 		clients.Go(func() { l.load(ctx, record, &submitted) })
 	}
-	inFlight := 0
-	for round := range *kills {
+	inFlight, round := 0, 0
+	// A commit may end before the signal arrives; extra rounds make up for such kills.
+	for ; round < *kills || inFlight < *kills*3/5 && round < 3**kills; round++ {
 		l.awaitProgress(&submitted)
 		if *kills*3/5-inFlight >= *kills-round || round%5 != 4 {
 			for end := time.Now().Add(5 * time.Second); l.mark[0] == 0 && time.Now().Before(end); {
@@ -78,7 +80,7 @@ func TestKillControl(t *testing.T) {
 	}
 	cancel()
 	clients.Wait()
-	t.Logf("%d kills, %d with a commit in flight, %d jobs acknowledged", *kills, inFlight, len(record.ids))
+	t.Logf("%d kills, %d with a commit in flight, %d jobs acknowledged", round, inFlight, len(record.ids))
 	if inFlight < *kills*3/5 {
 		t.Errorf("only %d kills hit a commit in flight, want %d", inFlight, *kills*3/5)
 	}
@@ -120,7 +122,7 @@ func (l *lab) load(ctx context.Context, record *acked, submitted *atomic.Int64) 
 func (l *lab) awaitProgress(submitted *atomic.Int64) {
 	l.t.Helper()
 	from := submitted.Load()
-	eventually(l.t, 30*time.Second, func() bool { return submitted.Load() >= from+100 }, func() string { return "no job was accepted for 30 s\n" + l.ctl.logs.String() })
+	await.UntilWithin(l.t, 30*time.Second, func() string { return "no job was accepted for 30 s\n" + l.ctl.logs.String() }, func() bool { return submitted.Load() >= from+100 })
 }
 
 func (l *lab) allSucceeded(ids []entropy.JobID) {

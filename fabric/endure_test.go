@@ -13,9 +13,12 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
+// loadedTTL is the lease in TestNoFalseLoss. The load lasts longer.
+var loadedTTL = byTier(min(shortTTL, 15*time.Second), 15*time.Second)
+
 // What takes minutes; `make soak` gives it more of them.
 var (
-	loaded = flag.Duration("loaded", 20*time.Second, "how long TestNoFalseLoss keeps every processor busy")
+	loaded = flag.Duration("loaded", byTier(loadedTTL+time.Second, 20*time.Second), "how long TestNoFalseLoss keeps every processor busy")
 	cutFor = flag.Duration("cut", 0, "how long the cuts of TestLongCuts last; 0 leaves them out, `make soak` has minutes of them")
 )
 
@@ -23,7 +26,7 @@ var (
 // for longer than a lease, and by the quickest profile no worker is ever LOST: each runs its
 // one job throughout.
 func TestNoFalseLoss(t *testing.T) {
-	l := newLab(t, 15*time.Second, "PROFILE="+*profile)
+	l := newLab(t, loadedTTL, "PROFILE="+*profile)
 	var workers []*labWorker
 	for i := range 3 {
 		workers = append(workers, l.worker(fmt.Sprintf("w%d", i), 1))

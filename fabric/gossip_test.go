@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // How often TestKillIsWitnessed kills, and by which profile. `make bench` kills 20
 // of each.
 var (
-	deaths  = flag.Int("deaths", 3, "workers that TestKillIsWitnessed kills")
+	deaths  = flag.Int("deaths", testenv.Count(1, 3), "workers that TestKillIsWitnessed kills")
 	labs    = flag.Int("labs", 1, "labs in which TestKillIsWitnessed kills, side by side")
 	profile = flag.String("profile", "fast", "gossip profile of TestKillIsWitnessed: fast, lan or wan")
 )
@@ -85,21 +86,20 @@ func (d *detections) times(of func(detection) time.Duration) string {
 }
 
 // proves L-4, C-2: by the profile fast, or another, a killed machine's worker is LOST, and its job
-// running elsewhere, long before its lease ends; three kills. The lease is of 15 s;
+// running elsewhere, long before its lease ends. The lease is of 15 s;
 // of wan, which takes its time, of two minutes.
 func TestKillIsWitnessed(t *testing.T) {
-	ttl := 15 * time.Second
+	t.Parallel()
+	ttl, env := 15*time.Second, []string{"PROFILE=" + *profile}
 	if *profile == "wan" {
-		ttl = 2 * time.Minute
-		t.Setenv("HEARTBEAT", "5s")
+		ttl, env = 2*time.Minute, append(env, "HEARTBEAT=5s")
 	}
-	t.Setenv("PROFILE", *profile)
 	var found detections
 	t.Run("labs", func(t *testing.T) {
 		for n := range *labs {
 			t.Run(strconv.Itoa(n), func(t *testing.T) {
 				t.Parallel()
-				l := newLab(t, ttl)
+				l := newLab(t, ttl, env...)
 				spare := l.worker("spare", 4)
 				for i := n; i < *deaths; i += *labs {
 					found.add(l.witness(spare, i))

@@ -2,6 +2,7 @@ package fabric_test
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -70,6 +71,8 @@ func TestFloodOfWrongLogins(t *testing.T) {
 	before := size()
 	var refused, slowed atomic.Int64
 	var flood sync.WaitGroup
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 8}}
+	defer client.CloseIdleConnections()
 	for range 8 {
 		flood.Go(func() {
 			for range 500 {
@@ -79,11 +82,12 @@ func TestFloodOfWrongLogins(t *testing.T) {
 					return
 				}
 				req.Header.Set("Authorization", "Bearer guess")
-				resp, err := http.DefaultClient.Do(req)
+				resp, err := client.Do(req)
 				if err != nil {
 					t.Error(err)
 					return
 				}
+				io.Copy(io.Discard, resp.Body) // so that the connection is reused
 				resp.Body.Close()
 				switch resp.StatusCode {
 				case http.StatusUnauthorized:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // proves E-1, P-1: what the inbox has acknowledged is in the ledger once, though
@@ -46,7 +47,7 @@ func TestIngestIsKilled(t *testing.T) {
 			}
 		})
 	}
-	for kill := range 5 {
+	for kill := range testenv.Count(3, 5) {
 		want := int64(kill+1) * 10
 		eventually(t, 30*time.Second, func() bool { return calls.Load() >= want }, func() string { return fmt.Sprintf("%d calls", calls.Load()) })
 		l.ctl.kill()

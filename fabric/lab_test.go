@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,12 +28,14 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // The test binary plays every process of a lab: see TestMain.
 const roleEnv = "ENTROPY_TEST_ROLE"
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the heaps are small, and frequent collections cost a tenth of the CPU time
 	bustest.Main()
 	if len(os.Args) > 1 && os.Args[1] == "supervisor" {
 		os.Exit(fabric.SupervisorMain(os.Args[2:]))
@@ -347,8 +350,23 @@ func (l *lab) untilState(c *entropy.Client, id entropy.JobID, s entropy.State) *
 	return l.until(c, id, string(s), func(j *entropy.Job) bool { return j.State == s })
 }
 
+// byTier is testenv.Count for durations.
+func byTier(quick, full time.Duration) time.Duration {
+	return time.Duration(testenv.Count(uint64(quick), uint64(full)))
+}
+
 // eventually polls ok until it holds.
 func eventually(t *testing.T, limit time.Duration, ok func() bool, what func() string) {
 	t.Helper()
-	await.UntilWithin(t, limit, what, ok)
+	// Most conditions cost a request, so the pause grows with the time already waited.
+	began := time.Now()
+	var next time.Time
+	await.UntilWithin(t, limit, what, func() bool {
+		if time.Now().Before(next) {
+			return false
+		}
+		holds := ok()
+		next = time.Now().Add(min(time.Since(began)/4, 100*time.Millisecond))
+		return holds
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // surprise has the ledger say that something deviates, as the analyzer would.
@@ -237,8 +238,9 @@ rules:
 		}
 	}
 	report(0, normal, 1)
-	for kill := range 5 {
-		report(normal+kill*slow/5, normal+(kill+1)*slow/5, 5)
+	kills := testenv.Count(3, 5)
+	for kill := range kills {
+		report(normal+kill*slow/kills, normal+(kill+1)*slow/kills, 5)
 		l.ctl.kill()
 		l.startControl()
 	}

@@ -10,13 +10,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // gated is a job that ends when a file appears: one per attempt.
 func (l *lab) gated(name string) entropy.JobSpec {
 	gate := l.path(name)
 	return entropy.JobSpec{Command: []string{"/bin/sh", "-c",
-		`echo attempt $ENTROPY_ATTEMPT; while [ ! -e ` + gate + `.$ENTROPY_ATTEMPT ]; do sleep 0.05; done`}}
+		`echo attempt $ENTROPY_ATTEMPT; while [ ! -e ` + gate + `.$ENTROPY_ATTEMPT ]; do sleep 0.2; done`}}
 }
 
 func (l *lab) open(name string, attempt int) {
@@ -153,7 +154,7 @@ func TestAgentKilled(t *testing.T) {
 	}
 }
 
-// proves W-4, L-7: the control plane is down for 20 s while workers finish jobs:
+// proves W-4, L-7: the control plane is down for longer than a lease while workers finish jobs:
 // spooled, replayed, accepted; nothing reruns.
 func TestControlDown(t *testing.T) {
 	t.Parallel()
@@ -173,7 +174,7 @@ func TestControlDown(t *testing.T) {
 	for i := range ids[:6] {
 		l.open(fmt.Sprint("gate", i), 1)
 	}
-	<-time.After(await.Scaled(20 * time.Second))
+	<-time.After(byTier(7*time.Second, await.Scaled(20*time.Second)))
 	l.startControl()
 	for _, id := range ids[:6] {
 		if j := l.untilState(c, id, entropy.Succeeded); j.Attempt != 1 || j.Losses != 0 {
@@ -197,7 +198,7 @@ func TestEverythingKilled(t *testing.T) {
 	c := l.client()
 	workers := []*labWorker{l.worker("w1", 2), l.worker("w2", 2)}
 	var ids []entropy.JobID
-	for range 60 {
+	for range testenv.Count(40, 60) {
 		ids = append(ids, l.submit(c, entropy.JobSpec{Command: []string{"/bin/sh", "-c", "sleep 0.1"}}))
 	}
 	done := make(map[entropy.JobID]uint64)

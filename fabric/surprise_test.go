@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // suppliers is thirteen days of a few suppliers, of which one becomes slow and another
@@ -100,9 +101,9 @@ func TestAnalyzerIsKilled(t *testing.T) {
 
 	l := newLab(t, 5*time.Second)
 	c := l.client()
-	kills := 0
+	kills, wantKills := 0, testenv.Count(2, 4)
 	importAll(t, c, items, func(sent int) {
-		if sent >= (kills+1)*len(items)/5 && kills < 4 {
+		if sent >= (kills+1)*len(items)/(wantKills+1) && kills < wantKills {
 			kills++
 			if kills%2 == 0 { // once in the midst of it, once when it has caught up
 				settled(t, c)
@@ -112,7 +113,7 @@ func TestAnalyzerIsKilled(t *testing.T) {
 		}
 	})
 	got := settled(t, c)
-	if kills != 4 {
+	if kills != wantKills {
 		t.Fatalf("it was killed %d times", kills)
 	}
 	if got.Digest != want.Digest {
