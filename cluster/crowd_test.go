@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // How many members TestCrowd has, and by which profile.
 var (
-	crowd        = flag.Int("members", 24, "members of TestCrowd")
+	crowd        = flag.Int("members", testenv.Count(12, 24), "members of TestCrowd")
 	crowdProfile = flag.String("crowd-profile", "lan", "their profile: lan, fast or wan")
 )
 
@@ -19,7 +20,9 @@ var (
 // is printed. Each knows one other to begin with, and joins it by itself: on a
 // busy machine a try may fail, and is repeated.
 func TestCrowd(t *testing.T) {
+	t.Parallel()
 	limit := time.Minute + time.Duration(*crowd)*time.Second
+	wave := testenv.Count(10, 20)
 	n := newNet()
 	begin := time.Now()
 	var all []*node
@@ -32,7 +35,7 @@ func TestCrowd(t *testing.T) {
 		all = append(all, start(t, n, "n"+strconv.Itoa(i), func(c *Config) {
 			c.Profile, c.Rejoin, c.Seeds = Profile(*crowdProfile), 5*time.Second, func() [][]string { return seeds }
 		}))
-		if i%20 == 19 { // as machines are switched on, not all in one moment
+		if i%wave == wave-1 { // as machines are switched on, not all in one moment
 			converged(t, all[:1], len(all), limit)
 			t.Logf("%d known to the first after %s", len(all), time.Since(begin).Round(time.Millisecond))
 		}
@@ -40,7 +43,7 @@ func TestCrowd(t *testing.T) {
 	converged(t, all, *crowd, limit)
 	t.Logf("%d members of profile %s converged in %s", *crowd, *crowdProfile, time.Since(begin).Round(time.Millisecond))
 	before, at := n.bytes.Load(), time.Now()
-	<-time.After(3 * time.Second) // the time that is measured
+	<-time.After(time.Duration(testenv.Count(1, 3)) * time.Second) // the time that is measured
 	t.Logf("at rest: %.0f bytes per second and node", float64(n.bytes.Load()-before)/time.Since(at).Seconds()/float64(*crowd))
 	converged(t, all, *crowd, limit)
 	for _, x := range all {

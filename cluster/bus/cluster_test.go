@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // serverOptions are those of a server that is not ours.
@@ -82,7 +83,7 @@ func TestExternalCluster(t *testing.T) {
 		t.Fatalf("replicas %d, level %d", b.replicas.Load(), b.level.Load())
 	}
 	must(t, b.EnsureCommand(t.Context(), "restart"))
-	const n = 1500
+	n := testenv.Count[uint64](800, 1500)
 	var mu sync.Mutex
 	got := map[string]bool{}
 	consumeAll(t, b, StreamRequested, controlName, func(_ context.Context, m Message) Disposition {

@@ -121,7 +121,7 @@ func TestDeadLetters(t *testing.T) {
 	for _, s := range []string{"fine", "\xff\x00not json", "fails", "panics", "waits", "fine too"} {
 		must(t, b.Publish(t.Context(), SubjectRequested, "id-"+s[:4], []byte(s)))
 	}
-	eventually(t, "three dead letters", func() bool { return len(stored(t, b, StreamDeadLetters)) == 3 })
+	eventuallySlow(t, "three dead letters", func() bool { return len(stored(t, b, StreamDeadLetters)) == 3 })
 	eventually(t, "the one that waited", func() bool { mu.Lock(); defer mu.Unlock(); return calls["waits"] == 3*MaxTries })
 	letters := map[string]DeadLetter{}
 	for _, m := range stored(t, b, StreamDeadLetters) {

@@ -123,6 +123,14 @@ func eventually(t testing.TB, what string, is func() bool) {
 	await.Until(t, what, is)
 }
 
+// eventuallySlow is eventually for a condition that is expensive and takes seconds to hold.
+func eventuallySlow(t testing.TB, what string, is func() bool) {
+	t.Helper()
+	tick := time.NewTicker(200 * time.Millisecond)
+	defer tick.Stop()
+	await.Until(t, what, func() bool { <-tick.C; return is() })
+}
+
 func receive[T any](t testing.TB, what string, c <-chan T) T {
 	t.Helper()
 	return await.Value(t, what, c)

@@ -156,7 +156,7 @@ func TestAnotherEpoch(t *testing.T) {
 		t.Fatalf("an emptied bus: %v", err)
 	}
 	// The server remembers the IDs for a while: until then it takes them for repeats.
-	eventually(t, "the new history is taken", func() bool { return s.Deliver(t.Context(), facts(1, 40)) == nil })
+	eventuallySlow(t, "the new history is taken", func() bool { return s.Deliver(t.Context(), facts(1, 40)) == nil })
 	wantInOrder(t, b, 40)
 }
 
