@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -12,8 +11,17 @@ import (
 	"github.com/entropy-fabric/entropy/internal/program"
 )
 
+// demoVariable makes the test binary run the demo, which saves linking a second program.
+const demoVariable = "ENTROPY_TEST_RUN_DEMO"
+
 // TestMain leaves nothing behind, however the tests end.
-func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
+func TestMain(m *testing.M) {
+	if os.Getenv(demoVariable) != "" {
+		main()
+		return
+	}
+	os.Exit(leftovers.Run(m))
+}
 
 // proves E-1, E-4, E-5, E-8, A-6: the whole of make demo-entropy, on generated
 // latencies and without the verdict, for which it waits a minute. And that it fails when
@@ -22,13 +30,11 @@ func TestTheDemonstration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a control plane and a worker")
 	}
-	bin := t.TempDir()
-	program.Compile(t, bin, ".")
 	play := func(args ...string) (string, error) {
 		var out bytes.Buffer
-		demo := exec.Command(filepath.Join(bin, "entropy-demo"), append([]string{"-entropy", program.Entropy(t), "-verdict=false", "-timeout", "3m"}, args...)...)
+		demo := exec.Command(os.Args[0], append([]string{"-entropy", program.Entropy(t), "-verdict=false", "-timeout", "3m"}, args...)...)
 		demo.Stdout, demo.Stderr = &out, &out
-		demo.Env = append(demo.Environ(), "TMPDIR="+t.TempDir())
+		demo.Env = append(demo.Environ(), "TMPDIR="+t.TempDir(), demoVariable+"=1")
 		err := demo.Run()
 		return out.String(), err
 	}

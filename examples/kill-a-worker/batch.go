@@ -24,7 +24,7 @@ cd "$1"
 find . -maxdepth 1 -type f | LC_ALL=C sort > "$out/files"
 xargs sha256sum < "$out/files" > "$out/manifest.sha256"
 xargs wc -l < "$out/files" > "$out/lines.txt"
-tar -cf - -T "$out/files" | gzip -9 > "$out/source.tar.gz"
+tar -cf - -T "$out/files" | gzip -1 > "$out/source.tar.gz"
 `
 
 // The artifacts of each job.

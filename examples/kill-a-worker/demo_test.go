@@ -16,8 +16,17 @@ import (
 	"github.com/entropy-fabric/entropy/internal/program"
 )
 
+// demoVariable makes the test binary run the demo, which saves linking a second program.
+const demoVariable = "ENTROPY_TEST_RUN_DEMO"
+
 // TestMain leaves nothing behind, however the tests end.
-func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
+func TestMain(m *testing.M) {
+	if os.Getenv(demoVariable) != "" {
+		main()
+		return
+	}
+	os.Exit(leftovers.Run(m))
+}
 
 // proves the whole of make demo on a smaller batch: W-4, W-5, P-1, J-4, L-7.
 // The program itself fails on any deviation.
@@ -26,11 +35,11 @@ func TestTheDemonstration(t *testing.T) {
 		t.Skip("it starts four processes and a batch")
 	}
 	bin := t.TempDir()
-	program.Compile(t, bin, ".", "./prove")
+	program.Compile(t, bin, "./prove")
 	var out bytes.Buffer
-	demo := exec.Command(filepath.Join(bin, "kill-a-worker"), "-entropy", program.Entropy(t), "-jobs", "100", "-timeout", await.Within(2*time.Minute).String())
+	demo := exec.Command(os.Args[0], "-prove", filepath.Join(bin, "prove"), "-entropy", program.Entropy(t), "-jobs", "100", "-timeout", await.Within(2*time.Minute).String())
 	demo.Stdout, demo.Stderr = &out, &out
-	demo.Env = append(demo.Environ(), "TMPDIR="+t.TempDir())
+	demo.Env = append(demo.Environ(), "TMPDIR="+t.TempDir(), demoVariable+"=1")
 	if err := demo.Run(); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
