@@ -42,7 +42,8 @@ func completion(a *cli.App, root *cobra.Command) {
 			}
 		}
 		for name, f := range flags {
-			if f != nil && c.LocalNonPersistentFlags().Lookup(name) != nil {
+			// LocalNonPersistentFlags builds a new set on every call, so check Flags first.
+			if f != nil && c.Flags().Lookup(name) != nil && c.LocalNonPersistentFlags().Lookup(name) != nil {
 				_ = c.RegisterFlagCompletionFunc(name, complete(a, f)) // it fails only when there is one
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // elsewhere names the tests that run a command, and notRun says why none does. A key is a
@@ -160,6 +161,11 @@ type reader struct {
 
 // read runs the commands of a page, in a fresh directory.
 func (l *manualLab) read(t *testing.T, page string, commands []statement) {
+	for _, c := range commands {
+		for _, name := range outsideProgram.FindAllString(c.text, -1) {
+			testenv.Program(t, strings.Replace(name, "pkill", "pgrep", 1)) // the stand-in for pkill calls pgrep
+		}
+	}
 	r := l.open(t, page)
 	for _, c := range commands {
 		began := time.Now()
@@ -173,6 +179,9 @@ func (l *manualLab) read(t *testing.T, page string, commands []statement) {
 		}
 	}
 }
+
+// outsideProgram matches the programs that make a page an integration test.
+var outsideProgram = regexp.MustCompile(`\b(python3|curl|jq|pgrep|pkill)\b`)
 
 // prints finds what a page says that a command prints last: "# prints 42, the answer".
 var prints = regexp.MustCompile(`# prints ([^,\n]+)(,.*)?$`)

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -98,9 +99,23 @@ func whole(text string) bool {
 	if strings.HasSuffix(text, `\`) {
 		return false
 	}
+	if simpleCall.MatchString(text) {
+		return true
+	}
+	if known, ok := wholeTexts.Load(text); ok {
+		return known.(bool)
+	}
 	said, err := exec.Command("bash", "-n", "-c", text).CombinedOutput()
-	return err == nil && len(said) == 0
+	ok := err == nil && len(said) == 0
+	wholeTexts.Store(text, ok)
+	return ok
 }
+
+// simpleCall matches a one-line call of entropy with no quotes or operators, which is always complete.
+var simpleCall = regexp.MustCompile(`^(bin/)?entropy[\w ./:=,@%+$-]*( #.*)?$`)
+
+// wholeTexts caches bash's answers for whole, since several tests parse the same pages.
+var wholeTexts sync.Map
 
 // shellWord matches one word of a shell, or a comment to the end of the line.
 var shellWord = regexp.MustCompile(`^(?:#.*|(?:[^ \pC'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+)`)
