@@ -189,7 +189,7 @@ func TestDarkWorkerComesBack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			control := t.TempDir()
-			// The first rotation waits until the stopped worker's lease has expired.
+			// The first rotation may wait until the stopped worker's lease has expired.
 			conf := fabric.ControlConfig{DataDir: control, TLS: true, MTLS: mtls, Heartbeat: await.Scaled(200 * time.Millisecond), LeaseTTL: byTier(shortTTL, await.Scaled(15*time.Second))}
 			c, stopControl := startControl(t, conf)
 			admin, dir := provenAdmin(t, c), t.TempDir()

@@ -183,9 +183,11 @@ func TestRubbishWithoutEnd(t *testing.T) {
 		return err == nil
 	}, func() string { return "a good request is kept up" })
 	found := map[string]bool{}
+	var read uint64 // the last sequence number that was read
 	eventually(t, 2*time.Minute, func() bool {
-		all, err := c.Bus().Read(t.Context(), bus.StreamDeadLetters, 0, 1<<20)
+		all, err := c.Bus().Read(t.Context(), bus.StreamDeadLetters, read, 1<<20)
 		for _, m := range all {
+			read = m.Seq
 			var e struct{ Attrs bus.DeadLetter }
 			if json.Unmarshal(m.Data, &e) == nil && strings.HasPrefix(string(e.Attrs.Data), "rubbish ") && strings.Contains(e.Attrs.Reason, "more are not taken on") {
 				found[string(e.Attrs.Data)] = true
