@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 )
 
 // Write replaces the file at path with data, or creates it. The file gets exactly
@@ -60,9 +61,17 @@ func SyncDir(dir string) error {
 	return d.Sync()
 }
 
+// IsTemp reports whether name is a temporary file of [Write] or [Create] for path,
+// such as a crash leaves behind.
+func IsTemp(name, path string) bool {
+	return filepath.Dir(name) == filepath.Dir(path) && strings.HasPrefix(filepath.Base(name), tempPrefix(path))
+}
+
+func tempPrefix(path string) string { return "." + filepath.Base(path) + "." }
+
 // writeTemp writes data to a new, synced file beside path and returns its name.
 func writeTemp(path string, data []byte, mode fs.FileMode) (string, error) {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600 until it is complete
+	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix(path)+"*") // mode 0600 until it is complete
 	if err != nil {
 		return "", err
 	}

@@ -62,6 +62,9 @@ func Stamps(dir string) (all []Stamp, err error) {
 		if err != nil || strings.HasPrefix(rel, "standby.") || rel == persistence.LockFile {
 			return err
 		}
+		if atomicfile.IsTemp(rel, StandbyFile) { // left by a crash, and no sign that the directory is in use
+			return nil
+		}
 		info, err := e.Info()
 		if err == nil {
 			all = append(all, Stamp{filepath.ToSlash(rel), info.Size(), info.ModTime().UnixNano()})

@@ -147,3 +147,12 @@ func TestStandbyKeepsNoHalfFile(t *testing.T) {
 		}
 	}
 }
+
+// A standby that was killed while it wrote its first state file still has an empty directory.
+func TestStampsIgnoreAnUnfinishedStateFile(t *testing.T) {
+	dir := t.TempDir()
+	write(t, dir, "."+StandbyFile+".123456", `{"standby":`)
+	if stamps, err := Stamps(dir); len(stamps) != 0 || err != nil {
+		t.Errorf("Stamps = %v, %v; want none", stamps, err)
+	}
+}
