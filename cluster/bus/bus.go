@@ -35,6 +35,7 @@ type Bus struct {
 
 	ensuring sync.Mutex // held by ensure
 	lonely   time.Time  // since when a cluster has too few servers; zero: it has not
+	fresh    bool       // a stream of facts was made, and Rebuild has not been called since
 
 	mu       sync.Mutex
 	commands map[string]bool // that EnsureCommand was called for
@@ -338,8 +339,8 @@ func (b *Bus) revive(why error) {
 
 // mend makes what is missing, and remembers why it could not.
 func (b *Bus) mend(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
+	// Without a deadline here, each request times out after askTimeout. A cluster that
+	// is electing a leader may drop a request, and only a new one gets an answer.
 	b.note(b.prepare(ctx))
 }
 

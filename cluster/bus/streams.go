@@ -128,18 +128,17 @@ func (b *Bus) streamConfig(s stream) jetstream.StreamConfig {
 func (b *Bus) ensure(ctx context.Context) error {
 	b.ensuring.Lock()
 	defer b.ensuring.Unlock()
-	fresh := false
 	for again := true; again; {
 		again = false
 		for _, s := range streamTable(b.cfg.Sources) {
 			made, err := b.ensureStream(ctx, s)
+			b.fresh = b.fresh || made && s.facts // a request that timed out may have succeeded
 			if again = err != nil && b.askLess(err); again {
 				break
 			}
 			if err != nil {
 				return fmt.Errorf("stream %s: %w", s.name, err)
 			}
-			fresh = fresh || made && s.facts
 		}
 	}
 	b.lonely = time.Time{}
@@ -151,7 +150,8 @@ func (b *Bus) ensure(ctx context.Context) error {
 			return err
 		}
 	}
-	if fresh {
+	if b.fresh {
+		b.fresh = false
 		go b.cfg.Rebuild()
 	}
 	return nil
