@@ -40,7 +40,7 @@ func TestJourneys(t *testing.T) {
 			env.Setenv("HOME", env.WorkDir)
 			env.Setenv("PATH", bin+":/usr/bin:/bin")
 			env.Setenv("PRIVATE", "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 --no-discovery")
-			env.Setenv("GORACE", "atexit_sleep_ms=0 halt_on_error=1")
+			env.Setenv("GORACE", os.Getenv("GORACE"))
 			for _, name := range []string{"CONTAINERS_CONF", "DOCKER_HOST", "CONTAINERD_ADDRESS"} {
 				env.Setenv(name, os.Getenv(name)) // leftovers.Run has pointed them away from the machine's engines
 			}

@@ -53,14 +53,25 @@ func runOnStage() error {
 	args := slices.DeleteFunc(os.Args[1:], func(arg string) bool { return strings.HasPrefix(arg, "-test.testlogfile=") })
 	tests := exec.Command(filepath.Join(dir, "journeys.test"), args...)
 	tests.Dir, tests.Stdout, tests.Stderr = dir, os.Stdout, os.Stderr
-	tests.Env = append(os.Environ(), stageVariable+"="+dir, "GORACE=atexit_sleep_ms=0")
+	tests.Env = append(os.Environ(), stageVariable+"="+dir, "GORACE=atexit_sleep_ms=0 log_path="+filepath.Join(dir, "race"))
 	if os.Geteuid() == 0 {
 		tests.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 		if err := errors.Join(os.Chown(dir, nobody, nobody), os.Chown(filepath.Join(dir, "bin"), nobody, nobody)); err != nil {
 			return err
 		}
 	}
-	return tests.Run()
+	return errors.Join(tests.Run(), races(dir))
+}
+
+// races returns the race detector's reports. A script would take a command that
+// had a race for one that failed as expected, and does not wait for supervisors.
+func races(dir string) error {
+	files, err := filepath.Glob(filepath.Join(dir, "race.*"))
+	for _, file := range files {
+		report, readErr := os.ReadFile(file)
+		err = errors.Join(err, readErr, fmt.Errorf("a process had a data race:\n%s", report))
+	}
+	return err
 }
 
 // fillStage copies the scripts, the README, the entropy binary and this test binary into dir.

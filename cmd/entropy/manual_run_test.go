@@ -144,7 +144,7 @@ func environment(home string) []string {
 		}
 	}
 	// A program with the race detector waits for a second before it ends, unless it is told not to.
-	return append(env, "GORACE=atexit_sleep_ms=0", "HOME="+home, "XDG_STATE_HOME="+home, "PATH="+filepath.Join(home, "bin")+":"+os.Getenv("PATH"))
+	return append(env, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"), "HOME="+home, "XDG_STATE_HOME="+home, "PATH="+filepath.Join(home, "bin")+":"+os.Getenv("PATH"))
 }
 
 const anyPort = "127.0.0.1:0"

@@ -15,11 +15,15 @@ const module = "github.com/entropy-fabric/entropy"
 // time. They run without the race detector, which would make them ten times slower.
 var sequential = []string{
 	"./api/...", "./actors/sim/...", "./actors/explore/...", "./actors/harness/...", "./actors/analyzer/...",
-	"./actors/scheduler/planner/...", "./cmd/entropysim/...", "./deploy/...", "./internal/compat/...", "./internal/repocheck/...",
+	"./actors/action", "./actors/worker/checkpoint", "./actors/scheduler/planner/...",
+	"./cmd/entropysim/...", "./deploy/...", "./internal/compat/...", "./internal/repocheck/...",
 }
 
 // mixed are the sequential packages that also have concurrent tests, and so also run under the race detector.
-var mixed = []string{module + "/actors/harness", module + "/actors/sim", module + "/actors/analyzer/live"}
+var mixed = []string{
+	module + "/api/core", module + "/actors/harness", module + "/actors/sim", module + "/actors/analyzer/live",
+	module + "/actors/action", module + "/actors/worker/checkpoint",
+}
 
 // waiting are the packages that wait more than they compute. They start first, and the
 // others use the processors meanwhile.

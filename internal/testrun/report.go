@@ -164,7 +164,7 @@ func (r *report) print(took time.Duration) bool {
 	r.section("Skipped", skipped)
 	r.section("Failed", r.failed)
 	if deferred > 0 {
-		r.printf("\n%d tests need root or outside programs; make test-integration runs them.\n", deferred)
+		r.printf("\n%d tests need root, outside programs or downloads; make test-integration runs them.\n", deferred)
 	}
 	r.printf("\nFinished in %s.\n%d passed, %d failed, %d skipped\n", took.Round(time.Second), len(tests), len(r.failed), len(skipped)+deferred)
 	return len(r.failed) == 0 && len(tests) > 0

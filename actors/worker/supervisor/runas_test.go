@@ -45,6 +45,9 @@ func guarded(t *testing.T, f func(t *testing.T, e *Engine)) {
 					e.root.Dir(s).Remove()
 				}
 			})
+			if cgroups && e.slots.cgroups == nil {
+				testenv.Missing(t, "this machine has no writable cgroup v2")
+			}
 			if !cgroups {
 				e.slots.cgroups = nil
 			}
@@ -79,6 +82,7 @@ func TestOwnAccount(t *testing.T) {
 		begin(t, e, own(sh("b", `echo mine > file; echo up; exec sleep 600`)))
 		awaitFile(t, e.root.Dir("b").Log("stdout"))
 		other := e.root.Dir("b")
+		testenv.Program(t, "pgrep")
 		x := run1(t, e, own(sh("a", fmt.Sprintf(`id -u; id -G; echo "$USER $HOME"
 			echo > here && echo > "$TMPDIR/x" && echo > "$ENTROPY_ARTIFACT_DIR/result" && echo writes
 			echo named > /dev/stdout
@@ -140,7 +144,7 @@ func TestArtifactsOfOthers(t *testing.T) {
 		scratch := e.root.Dir("a").Scratch()
 		awaitFile(t, scratch+"/ready")
 		if err := os.Link(shared+"/private", scratch+"/other-name"); err != nil { // as kernels without protected_hardlinks let it do
-			t.Skipf("a hard link cannot be made: %v", err)
+			testenv.Missing(t, "a hard link cannot be made: %v", err)
 		}
 		if err := os.WriteFile(scratch+"/go", nil, 0o644); err != nil {
 			t.Fatal(err)
