@@ -20,7 +20,7 @@ var (
 // is printed. Each knows one other to begin with, and joins it by itself: on a
 // busy machine a try may fail, and is repeated.
 func TestCrowd(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the crowd would starve the probes of the other tests.
 	limit := time.Minute + time.Duration(*crowd)*time.Second
 	wave := testenv.Count(10, 20)
 	n := newNet()

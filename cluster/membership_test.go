@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -23,9 +24,9 @@ func TestConverge(t *testing.T) {
 			t.Errorf("member %+v", m)
 		}
 	}
-	if all[0].Health() != 0 || all[0].Alone() {
-		t.Errorf("health %d, alone %v", all[0].Health(), all[0].Alone())
-	}
+	// A late probe raises the health score, and the next ones lower it again.
+	until(t, 20*time.Second, func() bool { return all[0].Health() == 0 && !all[0].Alone() },
+		func() string { return fmt.Sprintf("health %d, alone %v", all[0].Health(), all[0].Alone()) })
 }
 
 // proves C-2: a killed node is told as failed, by every survivor, within the

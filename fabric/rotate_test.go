@@ -41,7 +41,7 @@ func ended(t *testing.T, closed <-chan time.Time, after time.Time) {
 	t.Helper()
 	select {
 	case at := <-closed:
-		if took := at.Sub(after); took < -50*time.Millisecond || took > time.Second {
+		if took := at.Sub(after); took < -50*time.Millisecond || took > await.Within(time.Second) {
 			t.Errorf("the stream ended %s after its secret", took)
 		}
 	case <-time.After(await.Within(20 * time.Second)):

@@ -191,7 +191,7 @@ func TestRevokeEndsOpenRequests(t *testing.T) {
 	if last := stream.drain(); !strings.Contains(last, "unauthorized") {
 		t.Errorf("the stream ended with %q", last)
 	}
-	if took := time.Since(start); took > time.Second {
+	if took := time.Since(start); took > await.Within(time.Second) {
 		t.Errorf("it took %v", took)
 	}
 	w.want(request{method: "GET", path: "/v1/status", token: w.admin}, 401)

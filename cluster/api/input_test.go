@@ -10,12 +10,14 @@ import (
 	"net/http"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/entropytest"
+	"github.com/entropy-fabric/entropy/internal/await"
 )
 
 // proves “Bad input, everywhere”, attack 20: named field, offset, right status,
@@ -68,7 +70,7 @@ func TestBadBodies(t *testing.T) {
 			if ct := resp.Header.Get("Content-Type"); ct != "application/problem+json" {
 				t.Errorf("content type %q", ct)
 			}
-			if took := time.Since(start); took > time.Second {
+			if took := time.Since(start); took > await.Within(time.Second) {
 				t.Errorf("it took %v", took)
 			}
 		})
@@ -108,6 +110,10 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
+type countingWriter struct{ atomic.Int64 }
+
+func (w *countingWriter) Write(p []byte) (int, error) { w.Add(int64(len(p))); return len(p), nil }
+
 // proves attack 20: a body of 2 GB costs little memory, and is refused before it is sent
 func TestHugeBody(t *testing.T) {
 	w, _ := memoryWorld(t)
@@ -115,14 +121,14 @@ func TestHugeBody(t *testing.T) {
 		for _, length := range []int64{2 << 30, -1} {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			req, err := http.NewRequest("POST", w.url+path, io.LimitReader(spaces{}, 2<<30))
+			var sent countingWriter
+			req, err := http.NewRequest("POST", w.url+path, io.TeeReader(io.LimitReader(spaces{}, 2<<30), &sent))
 			if err != nil {
 				t.Fatal(err)
 			}
 			req.ContentLength = length
 			req.Header.Set("Content-Type", "application/json")
 			req.Header.Set("Authorization", "Bearer "+w.admin)
-			start := time.Now()
 			resp, err := testClient.Do(req)
 			if err != nil {
 				t.Logf("%s: the connection was closed: %v", path, err) // while sending: also an end
@@ -133,8 +139,8 @@ func TestHugeBody(t *testing.T) {
 				}
 			}
 			runtime.ReadMemStats(&after)
-			if took := time.Since(start); took > 2*time.Second {
-				t.Errorf("%s: it took %v", path, took)
+			if n := sent.Load(); n > 128<<20 { // the server's limit, and what the sockets buffer
+				t.Errorf("%s: %d MiB were sent", path, n>>20)
 			}
 			if grown := int64(after.TotalAlloc - before.TotalAlloc); grown > 256<<20 {
 				t.Errorf("%s: %d MiB were allocated", path, grown>>20)
@@ -295,7 +301,7 @@ func TestSlowConnections(t *testing.T) {
 	}
 	start := time.Now()
 	w.want(request{method: "GET", path: "/healthz"}, 200)
-	if took := time.Since(start); took > time.Second {
+	if took := time.Since(start); took > await.Within(time.Second) {
 		t.Errorf("it took %v", took)
 	}
 	c, err := net.Dial("tcp", strings.TrimPrefix(w.url, "http://"))

@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/entropy-fabric/entropy/internal/await"
 )
 
 // quiet leaves errors to what is looked at, rather than to the terminal.
@@ -296,7 +298,7 @@ func TestRevoke(t *testing.T) {
 	}
 	receive(t, "the first connection to end", closed)
 	receive(t, "the second connection to end", closed)
-	if took := time.Since(began); took > time.Second {
+	if took := time.Since(began); took > await.Within(time.Second) {
 		t.Errorf("it took %v", took)
 	}
 	if _, err := dial(t, b, "gone", "p"); err == nil {

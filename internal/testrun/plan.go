@@ -51,9 +51,13 @@ func plan(ctx context.Context, race bool) ([]batch, error) {
 	rest := slices.DeleteFunc(all, func(p string) bool {
 		return slices.Contains(waiting, p) || slices.Contains(plain, p) && (!race || !slices.Contains(mixed, p))
 	})
+	at, plainAt := 4, 2
+	if race { // the detector makes the waiting tests busy, and more of them would starve each other
+		at, plainAt = 3, 1
+	}
 	return []batch{
-		{packages: slices.Concat(waiting, rest), race: race, at: 4},
-		{packages: plain, at: 1, env: []string{"GOGC=400"}}, // simulations make much garbage and keep little
+		{packages: slices.Concat(waiting, rest), race: race, at: at},
+		{packages: plain, at: plainAt, env: []string{"GOGC=400"}}, // simulations make much garbage and keep little
 	}, nil
 }
 

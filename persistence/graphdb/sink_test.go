@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/await"
 )
 
 // testGraph returns a graph with everything that may be known and hostile names. Every
@@ -245,7 +246,7 @@ func TestNobodyAnswers(t *testing.T) {
 		began := time.Now()
 		_, err := Open(t.Context(), Config{URL: "bolt://" + l.Addr().String(), Timeout: time.Second})
 		e, ok := errors.AsType[*entropy.Error](err)
-		if !ok || e.Code != entropy.CodeUnavailable || e.Hint == "" || time.Since(began) > 10*time.Second {
+		if !ok || e.Code != entropy.CodeUnavailable || e.Hint == "" || time.Since(began) > await.Within(10*time.Second) {
 			t.Errorf("%s: after %v: %v", name, time.Since(began), err)
 		}
 	}

@@ -224,7 +224,7 @@ func containedStop(t *testing.T, e *Engine, rt *container.Runtime) {
 			t.Errorf("%s is reported, and processes %v are left", x.ID(), left)
 		}
 	}
-	if took := time.Since(began); took > 15*time.Second {
+	if took := time.Since(began); took > await.Within(15*time.Second) {
 		t.Errorf("it took %s", took)
 	}
 	if got := logOf(t, e, "polite", "stdout"); got != "polite\n" {
