@@ -151,7 +151,7 @@ linters:
       ignore-rules: [colour] # a field that no request has, in a test
 
     modernize:
-      disable: [mapsloop, stringsbuilder, stringsseq] # shorter by one line, and no clearer
+      disable: [mapsloop, slicesbackward, stringsbuilder, stringsseq] # shorter by one line, and no clearer
 
     nolintlint:
       require-explanation: true
