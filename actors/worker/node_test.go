@@ -237,7 +237,7 @@ func TestInputs(t *testing.T) {
 	content := []byte("#!/bin/sh\necho from-input\n")
 	f.blobs[digest(content)] = content
 	for id, want := range map[string]string{"a": "from-input\nfrom-input\n", "b": "from-input\nfrom-input\n", "c": "from-input\n"} {
-		spec := script(`dir/run.sh && echo spoiled > dir/run.sh && "$ENTROPY_INPUT_DIR/dir/run.sh" && rm -r dir && cp -r "$ENTROPY_INPUT_DIR/dir" . && chmod +w dir/run.sh &&
+		spec := script(`dir/run.sh && echo spoiled > dir/run.sh && "$ENTROPY_INPUT_DIR/dir/run.sh" && rm -r dir && cp -r "$ENTROPY_INPUT_DIR/dir" . && chmod +w dir/run.sh "$ENTROPY_INPUT_DIR/dir/run.sh" &&
 			echo spoiled > "$ENTROPY_INPUT_DIR/dir/run.sh"`)
 		if id == "c" {
 			spec.Command = []string{"./dir/run.sh"}

@@ -40,6 +40,7 @@ func TestSaveAndRestore(t *testing.T) {
 		t.Errorf("%d bytes were sent for two equal files of 300 KiB", r.sent)
 	}
 	next, note := restored(t, r)
+	t.Cleanup(func() { os.Chmod(filepath.Join(next.dir.restored(), "model"), 0o700) }) // so that it can be removed without root
 	for p, want := range files {
 		if next.read(p) != want {
 			t.Errorf("%s has another content", p)

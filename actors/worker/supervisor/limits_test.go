@@ -38,6 +38,9 @@ func TestHold(t *testing.T) {
 		}
 		var written []string
 		for _, f := range files {
+			if err := os.Chmod(f, 0o600); err != nil { // outside a cgroup, hold creates them with mode 0
+				t.Fatal(err)
+			}
 			b, err := os.ReadFile(f)
 			if err == nil {
 				err = os.Remove(f)
