@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -140,7 +141,15 @@ func Sweep(dir string) {
 	unmount(dir)
 	removeNamespaces()
 	_ = os.RemoveAll(filepath.Join(shm, filepath.Base(dir)))
-	_ = os.RemoveAll(dir)
+	if os.RemoveAll(dir) != nil { // without root, a read-only directory cannot be emptied
+		_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, _ error) error {
+			if d != nil && d.IsDir() {
+				_ = os.Chmod(path, 0o700)
+			}
+			return nil
+		})
+		_ = os.RemoveAll(dir)
+	}
 }
 
 // jobsOf returns the directories that workers below dir have made elsewhere for jobs that

@@ -95,7 +95,7 @@ func (r *report) read(from io.Reader) (failed bool) {
 func (r *report) record(e event, output string) {
 	switch {
 	case e.Action == "fail" && e.Test == "":
-		r.fail("package "+e.Package, output)
+		r.failPackage(e, output)
 	case e.Action == "fail":
 		r.fail(e.name(), output)
 	case e.Test == "" && e.Action == "pass":
@@ -115,6 +115,16 @@ func (r *report) fail(name, output string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failed = append(r.failed, name)
+	fmt.Fprint(r.out, output)
+}
+
+// failPackage counts a failed package, unless one of its tests is already counted.
+func (r *report) failPackage(e event, output string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.ContainsFunc(r.failed, func(name string) bool { return strings.HasPrefix(name, e.name()+" ") }) {
+		r.failed = append(r.failed, "package "+e.Package)
+	}
 	fmt.Fprint(r.out, output)
 }
 

@@ -36,7 +36,7 @@ func TestFailingOnceFailsTheRun(t *testing.T) {
 	t.Parallel()
 	runs := filepath.Join(t.TempDir(), "runs")
 	report, err := runSample(t, "once", false, "RUNS="+runs)
-	wantRed(t, report, err, "once TestFailsOnce\n")
+	wantRed(t, report, err, "once TestFailsOnce\n", "1 passed, 1 failed")
 	if b, err := os.ReadFile(runs); string(b) != "x" {
 		t.Errorf("the test ran %d times, want once (%v)", len(b), err)
 	}
