@@ -87,7 +87,7 @@ bench: build ## measure, beside a baseline in the same run
 	done
 	go test -count 1 -timeout 15m -run '^TestCrowd$$' -v ./cluster -args -members 200 -crowd-profile wan | grep -v '^=== '
 
-bench-peers: setup ## run River, asynq, Slurm and others beside it, and write the table of docs/BENCHMARKS.md
+bench-peers: setup ## run River, asynq, Slurm and others beside it, and write the table of docs/reference/benchmarks.md
 	./scripts/bench-peers
 
 bench-entropy: build ## score the entropy layer on published sets below DATA (default ../shared/data), and time both ledgers over EVENTS events
@@ -109,7 +109,7 @@ lint: setup ## lint Go, and new Python, TypeScript and shell files; the linters 
 console: setup ## build the pages of the console from their source
 	cd cluster/dashboard/web && npm ci --ignore-scripts --no-audit --no-fund && node build.mjs
 
-screenshots: console bin/entropy ## renew the pictures in docs/console: a small lab runs for some minutes
+screenshots: console bin/entropy ## renew the pictures in docs/images: a small lab runs for some minutes
 	./scripts/screenshots
 
 generate: setup ## regenerate aliases.go, openapi.yaml and the pages CLI, LIFECYCLE and REQUIREMENTS

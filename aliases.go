@@ -1499,6 +1499,11 @@ const ProbationJobs = jobs.ProbationJobs
 // See [jobs.LabelContainer].
 const LabelContainer = jobs.LabelContainer
 
+// LabelWorker is a label that every worker has without declaring it.
+//
+// See [jobs.LabelWorker].
+const LabelWorker = jobs.LabelWorker
+
 // DecodeWorker rebuilds a worker from its record.
 //
 // See [jobs.DecodeWorker].

@@ -17,7 +17,7 @@ import (
 
 // Profile is how eagerly failures are looked for. The times are from the kill of
 // a process to the event at its peers, as measured with 5 nodes; see
-// docs/BENCHMARKS.md.
+// docs/reference/benchmarks.md.
 type Profile string
 
 // The profiles.

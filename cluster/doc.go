@@ -5,7 +5,7 @@
 // A [Membership] tells who is there, who left and who failed, within seconds. It
 // is a fast witness and never a judge: nothing in it carries state that must not
 // be lost, and whoever holds the fabric's gossip key can make it say anything.
-// Leases decide; see docs/GUARANTEES.md.
+// Leases decide; see docs/reference/guarantees.md.
 //
 // What memberlist leaves to its user, and this package does: a name per process,
 // so that a restarted node never conflicts with what it was; an announced leave

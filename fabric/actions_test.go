@@ -22,7 +22,7 @@ import (
 )
 
 // plain is a NATS client that is nothing but a socket: what anybody may use who
-// follows docs/PROTOCOL.md.
+// follows docs/actions/writing-an-executor.md.
 type plain struct {
 	t    *testing.T
 	conn net.Conn

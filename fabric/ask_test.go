@@ -146,7 +146,7 @@ func TestAskBeforeRun(t *testing.T) {
 	}
 }
 
-// proves: the script of docs/BUS.md, with the official tool: a producer learns the
+// proves: the script of docs/actions/nats.md, with the official tool: a producer learns the
 // ID of its action, and a viewer who comes later reads what has happened.
 func TestShellAsksAndHears(t *testing.T) {
 	t.Parallel()
@@ -157,7 +157,7 @@ func TestShellAsksAndHears(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	doc, err := os.ReadFile("../docs/BUS.md")
+	doc, err := os.ReadFile("../docs/actions/nats.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ const (
 
 // badExecutors says on one line all that is wrong with the settings.
 func badExecutors(err error) error {
-	return entropy.Errorf(entropy.CodeInvalid, "executors: %s", strings.ReplaceAll(err.Error(), "\n", "; ")).WithHint("docs/EXECUTORS.md has every setting")
+	return entropy.Errorf(entropy.CodeInvalid, "executors: %s", strings.ReplaceAll(err.Error(), "\n", "; ")).WithHint("docs/actions/executors.md has every setting")
 }
 
 // checkExecutors finds out which commands the control plane carries out itself, and says

@@ -50,11 +50,11 @@ func shell(t *testing.T, dir, script string) string {
 }
 
 // proves: the envelope of the mission's document, from a plain nats pub, is
-// carried out by the shell of docs/PROTOCOL.md, which has it as it was printed, and whose
+// carried out by the shell of docs/actions/writing-an-executor.md, which has it as it was printed, and whose
 // result is heard by a viewer.
 func TestShellIsAnExecutor(t *testing.T) {
 	t.Parallel()
-	doc, err := os.ReadFile("../docs/PROTOCOL.md")
+	doc, err := os.ReadFile("../docs/actions/writing-an-executor.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 // RulesConfig says by which rules the fabric acts on what the analyzer finds.
 type RulesConfig struct {
 	// File is the file of rules, which is read again when it changes; "" means the
-	// rules that come along, which only suggest (docs/RULES.md).
+	// rules that come along, which only suggest (docs/analysis/rules.md).
 	File string
 	// Off applies none.
 	Off bool

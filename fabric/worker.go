@@ -56,15 +56,15 @@ type WorkerConfig struct {
 	// ShowGPUs says whether jobs that asked for no GPU see the worker's: "never",
 	// "always", or "auto", the default: if there is only one.
 	ShowGPUs string
-	// Allow is a file of what commands may do here; see docs/ALLOW.md. "" means all that
+	// Allow is a file of what commands may do here; see docs/security/allowlists.md. "" means all that
 	// the worker's account may.
 	Allow string
 	// RunAs is by whose account jobs run: "worker", the default, "job", "submitter",
-	// "auto", or the name of an account; see docs/ACCOUNTS.md.
+	// "auto", or the name of an account; see docs/security/job-isolation.md.
 	RunAs string
 
 	// Limits holds jobs to the memory and CPUs that they asked for, and to what no job may
-	// exceed; see docs/LIMITS.md. The zero value leaves them what the machine gives.
+	// exceed; see docs/security/resource-limits.md. The zero value leaves them what the machine gives.
 	Limits worker.Limits
 
 	// SupervisorCommand starts the process that holds the jobs; nil means this

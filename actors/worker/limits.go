@@ -13,7 +13,7 @@ import (
 const DefaultProcesses = 4096
 
 // Limits is what a node's owner holds jobs to. The zero value leaves them what the machine
-// gives. docs/LIMITS.md says what holds them on which machines.
+// gives. docs/security/resource-limits.md says what holds them on which machines.
 type Limits struct {
 	On        bool  `json:"on"`        // hold each job to the memory and CPUs that it asked for, and to the rest of this
 	Auto      bool  `json:"-"`         // On is decided by the node's directory: yes, unless jobs ran there before there were limits

@@ -84,7 +84,7 @@ func (r *ActionRequest) decode(now time.Time) (*Asked, error) {
 		q.StoredAt = at
 	}
 	if err := json.Unmarshal(r.Envelope, &q.Event); err != nil {
-		return nil, core.Errorf(core.CodeInvalid, "the request is not an envelope: %s", plain.JSONProblem(err)).WithHint("docs/ACTIONS.md has an example")
+		return nil, core.Errorf(core.CodeInvalid, "the request is not an envelope: %s", plain.JSONProblem(err)).WithHint("docs/actions/overview.md has an example")
 	}
 	if len(q.Event.Attrs) == 0 {
 		return nil, core.Errorf(core.CodeInvalid, "the request has no attrs").WithHint(`it says what is to be done there, as in {"command": "restart_job"}`)

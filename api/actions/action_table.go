@@ -23,7 +23,7 @@ type ActionTransition struct {
 }
 
 // ActionTransitions is the only source of which event may follow which state of an
-// action. Every pair that is not in it is refused. docs/LIFECYCLE.md is generated
+// action. Every pair that is not in it is refused. docs/reference/states.md is generated
 // from it.
 var ActionTransitions = []ActionTransition{
 	{"", ActionRequestedType, ActionRequested, ""},

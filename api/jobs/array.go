@@ -26,6 +26,9 @@ type ArraySpec struct {
 	Last    int      `json:"last,omitempty"`    // the last index, at least First
 	Lines   []string `json:"lines,omitempty"`   // in place of First and Last: a member for each, from index 0
 	Replace string   `json:"replace,omitempty"` // what stands for the index or line in the argv and the artifact globs; "" means "{}"
+
+	Indices    []int `json:"indices,omitempty"`     // in place of First and Last: one member for each index, in ascending order
+	MaxRunning int   `json:"max_running,omitempty"` // most members that run at the same time; 0 means no limit
 }
 
 // Limits of arrays.

@@ -3,6 +3,7 @@ package jobs
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
 )
@@ -147,6 +148,9 @@ type JobFilter struct {
 	Name   string            `json:"name,omitempty"`
 	Array  core.JobID        `json:"array,omitempty"` // the members of this array
 	Labels map[string]string `json:"labels,omitempty"`
+	Number uint64            `json:"number,omitempty"` // the job or array with this number
+	User   string            `json:"user,omitempty"`   // jobs submitted by this principal
+	Since  time.Time         `json:"since,omitzero"`   // jobs submitted at or after this time
 	// Search selects jobs in which each of its words is found, whatever the case of the
 	// letters: in the ID, name, command, handler, image, queue, tenant, or a label
 	// written KEY=VALUE; in the IDs of jobs that it waits for; or as the name of the

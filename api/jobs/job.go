@@ -124,7 +124,8 @@ const (
 // Its JSON form is the flat object of the API; see MarshalJSON.
 type Job struct {
 	ID        core.JobID `json:"id"`
-	Version   uint64     `json:"version"` // number of events applied
+	Number    uint64     `json:"number,omitempty"` // short alternative to the ID, never reused; 0 if the job is older than job numbers
+	Version   uint64     `json:"version"`          // number of events applied
 	State     State      `json:"state"`
 	Reason    Reason     `json:"reason,omitempty"`
 	Message   string     `json:"message,omitempty"` // one line for people about the last failure, refusal or loss

@@ -8,7 +8,7 @@ import (
 )
 
 // JobAttrs is what a job's events carry. Each event type uses some of the
-// fields; see docs/LIFECYCLE.md.
+// fields; see docs/reference/states.md.
 type JobAttrs struct {
 	Spec         *JobSpec          `json:"spec,omitempty"`
 	SpecHash     string            `json:"spec_hash,omitempty"`

@@ -64,7 +64,7 @@ Beside the envelope, in ` + "`attrs`" + `. What is in parentheses is there only 
 		fmt.Fprintf(&b, "| %s | `%s` | %s | %s |\n", orDash(string(x.From)), x.Event, x.To, x.Note)
 	}
 	b.WriteString("\n`cancel_requested` is a flag here, too. What executors say of their progress is no event: it is kept in memory.\n")
-	golden.Check(t, "../../docs/LIFECYCLE.md", []byte(b.String()))
+	golden.Check(t, "../../docs/reference/states.md", []byte(b.String()))
 }
 
 func orDash(s string) string {

@@ -11,7 +11,7 @@ type Transition struct {
 }
 
 // JobTransitions is the only source of which event may follow which state. Every
-// pair that is not in it is refused. docs/LIFECYCLE.md is generated from it.
+// pair that is not in it is refused. docs/reference/states.md is generated from it.
 var JobTransitions = []Transition{
 	{"", JobSubmitted, Scheduled, "its time is still ahead, or a job it waits for has not ended"},
 	{"", JobSubmitted, Pending, ""},

@@ -60,6 +60,10 @@ const ProbationJobs = 3
 // the name of their container runtime, as "podman".
 const LabelContainer = "container"
 
+// LabelWorker is a label that every worker has without declaring it. Its value is the
+// worker's name, so a job that requires it runs on that worker only.
+const LabelWorker = "entropy.worker"
+
 // Offers reports whether the worker can run the job at all: it has the handler,
 // or a container runtime for the image, and for one of the job's needs it carries
 // the labels and has the resources, be they free or not.

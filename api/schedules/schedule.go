@@ -310,7 +310,7 @@ func (s *Schedule) Request(id actions.ActionID, nominal *time.Time) (actions.Act
 		"source": core.Source{System: plain.System, NS: map[string]string{"schedule": s.Name}}}
 	var asked core.Event
 	if err := json.Unmarshal(s.Action, &asked); err != nil {
-		return actions.ActionRequest{}, core.Errorf(core.CodeInvalid, "action: %s", plain.JSONProblem(err)).WithHint("docs/ACTIONS.md has an example of an envelope")
+		return actions.ActionRequest{}, core.Errorf(core.CodeInvalid, "action: %s", plain.JSONProblem(err)).WithHint("docs/actions/overview.md has an example of an envelope")
 	}
 	if asked.CorrelationID == "" {
 		fields["correlation_id"] = core.Entity(KindSchedule, s.Name)

@@ -56,7 +56,7 @@ func TestInstalled(t *testing.T) {
 	run(t, tests)
 }
 
-// proves A-3: an executor of the package keeps the protocol of docs/PROTOCOL.md.
+// proves A-3: an executor of the package keeps the protocol of docs/actions/writing-an-executor.md.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	python := interpreter(t)

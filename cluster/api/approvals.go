@@ -27,7 +27,7 @@ func (s *Server) approvals() (Approvals, error) {
 		return nil, errSuperseded
 	case s.conf.Approvals == nil:
 		return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane asks nobody for approvals elsewhere").
-			WithHint("docs/EXECUTORS.md has the settings; entropy actions approve answers here")
+			WithHint("docs/actions/executors.md has the settings; entropy actions approve answers here")
 	}
 	return s.conf.Approvals, nil
 }

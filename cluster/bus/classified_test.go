@@ -87,13 +87,13 @@ func TestEverySubjectIsClassified(t *testing.T) {
 			t.Errorf("%s, from %s, is not in the matrix: add it to subjectsOf, and say in allowed who may use it", pattern, from)
 		}
 	}
-	doc, err := os.ReadFile("../../docs/BUS.md")
+	doc, err := os.ReadFile("../../docs/actions/nats.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, role := range roles {
 		if !strings.Contains(string(doc), "\n| "+string(role)+" |") {
-			t.Errorf("docs/BUS.md does not say what a %s may do", role)
+			t.Errorf("docs/actions/nats.md does not say what a %s may do", role)
 		}
 	}
 }

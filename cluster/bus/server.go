@@ -50,7 +50,7 @@ func startEmbedded(ctx context.Context, cfg *Config, controlKey string) (*embedd
 	return e, e.start()
 }
 
-// options are the safe settings: see docs/BUS.md.
+// options are the safe settings: see docs/actions/nats.md.
 func (e *embedded) options() (*server.Options, error) {
 	o := &server.Options{
 		ServerName: e.cfg.Name, DontListen: e.cfg.Listen == "", NoSigs: true, NoLog: true, DisableJetStreamBanner: true,

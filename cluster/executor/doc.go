@@ -1,5 +1,5 @@
 // Package executor is the Go SDK of executors: programs that carry out the
-// commands of actions. It speaks the protocol of docs/PROTOCOL.md.
+// commands of actions. It speaks the protocol of docs/actions/writing-an-executor.md.
 //
 //	e := executor.New(executor.Config{Name: "ops-1", URL: "nats://control:4222",
 //		User: "ops-1", Password: secret, Spool: "/var/lib/ops-1"})

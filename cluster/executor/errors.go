@@ -11,7 +11,7 @@ import (
 )
 
 // The kinds of failures that the SDK itself reports. A handler may use any word;
-// docs/PROTOCOL.md lists those of the built-in executors.
+// docs/actions/writing-an-executor.md lists those of the built-in executors.
 const (
 	KindError       = "error"         // an error that says nothing else
 	KindTimeout     = "timeout"       // the attempt's time was over

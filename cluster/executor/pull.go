@@ -17,7 +17,7 @@ import (
 const (
 	ordersStream = "ACTIONS_ORDERS"
 	pullFor      = 30 * time.Second // how long one pull waits at the server
-	ackWait      = 30 * time.Second // of the shared consumers, if they do not say; see docs/PROTOCOL.md
+	ackWait      = 30 * time.Second // of the shared consumers, if they do not say; see docs/actions/writing-an-executor.md
 	callTimeout  = 5 * time.Second
 	maxKind      = 64 // bytes
 )

@@ -130,7 +130,7 @@ func (c Config) validate() error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeInvalid, "normalizer: %s", strings.ReplaceAll(errors.Join(problems...).Error(), "\n", "; ")).
-		WithHint("docs/INGEST.md has every field with an example")
+		WithHint("docs/analysis/importing-events.md has every field with an example")
 }
 
 func (r *Rule) problems() (p []string) {

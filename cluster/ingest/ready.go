@@ -35,7 +35,7 @@ func Ready(name string) (Config, bool) {
 // Parse reads a file of rules, which may have several documents, and checks it.
 func Parse(name string, text []byte) (Config, error) {
 	var c Config
-	d := &yamlfile.Decoder{File: name, Keys: "docs/INGEST.md"}
+	d := &yamlfile.Decoder{File: name, Keys: "docs/analysis/importing-events.md"}
 	docs, err := d.Documents(text)
 	if err != nil {
 		return c, err

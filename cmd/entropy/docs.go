@@ -19,9 +19,9 @@ const docsHead = `# The command line
 
 `
 
-//go:generate sh -c "go run . docs > ../../docs/CLI.md"
+//go:generate sh -c "go run . docs > ../../docs/reference/cli/README.md"
 
-// docsCommand writes docs/CLI.md from the commands themselves.
+// docsCommand writes docs/reference/cli/README.md from the commands themselves.
 func docsCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "docs", Short: "Write the reference of the command line", Hidden: true, Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(context.Context, []string) error {

@@ -9,13 +9,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// proves that docs/CLI.md says what the commands say, whatever machine wrote it.
+// proves that docs/reference/cli/README.md says what the commands say, whatever machine wrote it.
 func TestTheReferenceIsFresh(t *testing.T) {
 	b := newBench(t)
 	if code := b.run("docs"); code != 0 {
 		t.Fatal(b.stderr.String())
 	}
-	file := filepath.Join("..", "..", "docs", "CLI.md")
+	file := filepath.Join("..", "..", "docs", "reference", "cli", "README.md")
 	if *rewrite {
 		if err := os.WriteFile(file, b.stdout.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
@@ -26,7 +26,7 @@ func TestTheReferenceIsFresh(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(written) != b.stdout.String() {
-		t.Error("docs/CLI.md differs from the commands; run make generate")
+		t.Error("docs/reference/cli/README.md differs from the commands; run make generate")
 	}
 }
 

@@ -28,7 +28,7 @@ type statement struct {
 func (s statement) String() string { return fmt.Sprintf("%s:%d: %s", s.page, s.line, s.text) }
 
 // pages returns the text of every page by its name, in the order of names.
-// docs/CLI.md is left out: it is written by the commands themselves.
+// docs/reference/cli/README.md is left out: it is written by the commands themselves.
 func pages(t *testing.T) (names []string, text map[string]string) {
 	t.Helper()
 	text = make(map[string]string)
@@ -39,7 +39,7 @@ func pages(t *testing.T) (names []string, text map[string]string) {
 			return err
 		case d.IsDir() && name != "." && (d.Name()[0] == '.' || slices.Contains([]string{"bin", "node_modules", "testdata", "shared"}, d.Name())):
 			return fs.SkipDir
-		case d.IsDir() || path.Ext(name) != ".md" || name == "docs/CLI.md":
+		case d.IsDir() || path.Ext(name) != ".md" || name == "docs/reference/cli/README.md":
 			return nil
 		}
 		b, err := fs.ReadFile(root, name)
@@ -254,18 +254,18 @@ func TestLinksOfTheManual(t *testing.T) {
 			there := slices.ContainsFunc(heading.FindAllStringSubmatch(text[to], -1), func(h []string) bool {
 				return strings.ReplaceAll(unnamed.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor
 			})
-			if anchor != "" && path.Ext(to) == ".md" && to != "docs/CLI.md" && !there {
+			if anchor != "" && path.Ext(to) == ".md" && to != "docs/reference/cli/README.md" && !there {
 				t.Errorf("%s: %s names no heading", name, m[1])
 			}
 		}
 	}
 }
 
-// proves that docs/ARCHITECTURE.md says of every package what it is, in one row.
+// proves that docs/development/architecture.md says of every package what it is, in one row.
 func TestTheMapOfTheManual(t *testing.T) {
 	rows := make(map[string]string)
 	_, text := pages(t)
-	for _, m := range regexp.MustCompile("(?m)^\\| (`[^|]+) \\|(.*)$").FindAllStringSubmatch(text["docs/ARCHITECTURE.md"], -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| (`[^|]+) \\|(.*)$").FindAllStringSubmatch(text["docs/development/architecture.md"], -1) {
 		for _, name := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(m[1], -1) {
 			if rows[name[1]] != "" {
 				t.Errorf("%s has two rows", name[1])

@@ -33,7 +33,7 @@ const usage = `entropysim runs the fabric's pure core in virtual time.
   entropysim study                 a workload of jobs through a scheduling policy
   entropysim scale                 an estimate for a fleet on several control planes
 
-Each takes -h. docs/SIMULATOR.md explains them.
+Each takes -h. docs/development/simulator.md explains them.
 `
 
 // run returns the exit code: 0 when every promise was kept.

@@ -12,7 +12,7 @@ import (
 // scaleCommand prints an estimate for a fleet on more and more control planes.
 func scaleCommand(args []string, stdout, stderr io.Writer) int {
 	var f scale.Fleet
-	flags := newFlags("entropysim scale", "Estimates a fleet whose queues are spread over 1 to 32 control planes. docs/SCALING.md has the model.\n", stderr)
+	flags := newFlags("entropysim scale", "Estimates a fleet whose queues are spread over 1 to 32 control planes. docs/development/scaling-proposal.md has the model.\n", stderr)
 	flags.IntVar(&f.Workers, "workers", 100_000, "workers of the fleet")
 	flags.IntVar(&f.Slots, "slots", 8, "slots of each worker")
 	flags.IntVar(&f.Queues, "queues", 200, "queues, of sizes by Zipf's law")

@@ -39,7 +39,7 @@ and -fleet a machine of the archive is one worker with its processors.
 
 Outages are a table (header: at,for,what; what is a worker w1, w2, …, a rack, all or
 control), drawn by -mtbf and -mttr, or both. entropy journal export writes both from a
-lab's own past. docs/SIMULATOR.md explains the figures.
+lab's own past. docs/development/simulator.md explains the figures.
 `
 
 // studyOptions are the flags of a study.

@@ -1,5 +1,5 @@
 // An executor of actions with the official NATS client for Node.js, by
-// docs/PROTOCOL.md. One attempt of each command at a time.
+// docs/actions/writing-an-executor.md. One attempt of each command at a time.
 //
 //   npm ci
 //   NATS_URL=nats://127.0.0.1:4222 EXECUTOR_NAME=node-1 EXECUTOR_PASSWORD=… \

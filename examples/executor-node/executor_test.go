@@ -15,7 +15,7 @@ import (
 )
 
 // proves A-3: an executor with the official client for Node.js keeps the protocol
-// of docs/PROTOCOL.md.
+// of docs/actions/writing-an-executor.md.
 func TestConformance(t *testing.T) {
 	testenv.Program(t, "node")
 	testenv.Program(t, "npm")

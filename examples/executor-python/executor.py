@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """An executor of actions with nothing but the standard library.
 
-It speaks the NATS protocol by hand, and the protocol of docs/PROTOCOL.md over
+It speaks the NATS protocol by hand, and the protocol of docs/actions/writing-an-executor.md over
 it: what is here is all that an executor needs, in any language. One attempt at
 a time; a second process with another name doubles that.
 

@@ -49,9 +49,9 @@ func namedTests(t *testing.T, page string) (rows map[string][]string) {
 	return rows
 }
 
-// proves that docs/HARD-CASES.md names only tests and scripts that exist
+// proves that docs/development/testing.md names only tests and scripts that exist
 func TestHardCasesAreTested(t *testing.T) {
-	rows := namedTests(t, "docs/HARD-CASES.md")
+	rows := namedTests(t, "docs/development/testing.md")
 	for _, h := range []string{"H-1", "H-2", "H-3", "H-4", "H-8", "H-9", "H-10", "H-11", "H-12", "H-13"} {
 		if len(rows[h]) == 0 {
 			t.Errorf("%s is not there, or names no test", h)
@@ -61,14 +61,14 @@ func TestHardCasesAreTested(t *testing.T) {
 
 // proves S-5: each kind of misuse has its outcome and a test, and so has each promise
 func TestMisuseIsTested(t *testing.T) {
-	rows := namedTests(t, "docs/MISUSE.md")
+	rows := namedTests(t, "docs/development/misuse.md")
 	for i := range 30 {
 		if len(rows[fmt.Sprint(i+1)]) == 0 {
 			t.Errorf("row %d is not there, or names no test", i+1)
 		}
 	}
-	namedTests(t, "docs/GUARANTEES.md")
-	page, err := os.ReadFile("docs/GUARANTEES.md")
+	namedTests(t, "docs/reference/guarantees.md")
+	page, err := os.ReadFile("docs/reference/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}

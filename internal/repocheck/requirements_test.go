@@ -39,13 +39,13 @@ func proofs(y *tidy) map[string]map[string][]string {
 	return found
 }
 
-// proves that docs/REQUIREMENTS.md has every requirement that a test names, each
+// proves that docs/development/requirements.md has every requirement that a test names, each
 // with the tests that name it.
 func TestRequirements(t *testing.T) {
 	y := new(tidy)
 	y.parse(t)
 	found := proofs(y)
-	const name = "docs/REQUIREMENTS.md"
+	const name = "docs/development/requirements.md"
 	old, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)

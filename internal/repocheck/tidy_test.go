@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
-// This file keeps the rules of docs/ARCHITECTURE.md and CONTRIBUTING.md that a
+// This file keeps the rules of docs/development/architecture.md and CONTRIBUTING.md that a
 // machine can keep. Each violation names file:line and the rule.
 
 const modulePath = "github.com/entropy-fabric/entropy"
@@ -43,9 +43,9 @@ var owners = map[string][]string{
 
 // banned are imports that no folder may have, and why.
 var banned = map[string]string{
-	"github.com/asynkron/protoactor-go/remote":      "it is unauthenticated, and workers are not dialable; see docs/adr",
-	"github.com/asynkron/protoactor-go/cluster":     "membership is memberlist's, placement the scheduler's; see docs/adr",
-	"github.com/asynkron/protoactor-go/persistence": "its provider returns no error; see docs/adr",
+	"github.com/asynkron/protoactor-go/remote":      "it is unauthenticated, and workers are not dialable; see docs/development/adr",
+	"github.com/asynkron/protoactor-go/cluster":     "membership is memberlist's, placement the scheduler's; see docs/development/adr",
+	"github.com/asynkron/protoactor-go/persistence": "its provider returns no error; see docs/development/adr",
 	"k8s.io": "the fabric runs without Kubernetes",
 }
 
@@ -170,7 +170,7 @@ func (y *tidy) done(t *testing.T) {
 	}
 }
 
-// proves the layers of docs/ARCHITECTURE.md.
+// proves the layers of docs/development/architecture.md.
 func TestLayers(t *testing.T) {
 	y := new(tidy)
 	y.parse(t)

@@ -1,5 +1,5 @@
 // Package scale estimates how a fleet would fare whose queues are spread over several control
-// planes (docs/SCALING.md). It simulates calls that wait for processors and for the journal, with
+// planes (docs/development/scaling-proposal.md). It simulates calls that wait for processors and for the journal, with
 // costs that were measured on one control plane. It runs none of the fabric's code.
 package scale
 

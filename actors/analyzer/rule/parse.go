@@ -44,7 +44,7 @@ func Parse(text []byte) (*Set, error) {
 		r.problems = append(r.problems[:maxReport], fmt.Sprintf("and %d more", n))
 	}
 	return nil, entropy.Errorf(entropy.CodeInvalid, "rules: %s", strings.Join(r.problems, "\n  ")).
-		WithHint("docs/RULES.md has every setting with an example; entropy rules check FILE tries a file without a control plane")
+		WithHint("docs/analysis/rules.md has every setting with an example; entropy rules check FILE tries a file without a control plane")
 }
 
 // document returns the one document of a text; nil when that is empty.

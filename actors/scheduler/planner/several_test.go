@@ -81,7 +81,7 @@ func crowded(t *testing.T, seed uint64, reserveAfter, longest time.Duration, tim
 }
 
 // proves J-8, J-16: under a full queue of small jobs each large one starts within the bound that
-// docs/SCHEDULING.md gives: reserve_after, and one run of the longest for itself and for each large
+// docs/operations/scheduling.md gives: reserve_after, and one run of the longest for itself and for each large
 // one that goes before it by the aging formula, with the runs of these.
 func TestSeveralStartInTime(t *testing.T) {
 	const reserveAfter, longest = 30 * time.Second, 40 * time.Second

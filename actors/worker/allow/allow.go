@@ -1,7 +1,7 @@
 // Package allow is what the owner of a worker lets jobs do there: whose they may be, which
 // programs they may run, in which directories, with which variables and images, and how much
 // they may ask for. It is a file on the worker's disk, which the control plane neither sees
-// nor changes. docs/ALLOW.md describes it.
+// nor changes. docs/security/allowlists.md describes it.
 package allow
 
 import (
@@ -55,14 +55,14 @@ func read(file string) (*Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &yamlfile.Decoder{File: file, Keys: "docs/ALLOW.md"}
+	d := &yamlfile.Decoder{File: file, Keys: "docs/security/allowlists.md"}
 	docs, err := d.Documents(text)
 	if err != nil {
 		return nil, err
 	}
 	p := new(Policy)
 	if len(docs) != 1 {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s holds %d documents, not one", file, len(docs)).WithHint("docs/ALLOW.md has an example")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s holds %d documents, not one", file, len(docs)).WithHint("docs/security/allowlists.md has an example")
 	}
 	if err := d.Read(docs[0], p, ""); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func read(file string) (*Policy, error) {
 
 func (p *Policy) validate(file string) error {
 	bad := func(format string, args ...any) error {
-		return entropy.Errorf(entropy.CodeInvalid, "%s: %s", file, fmt.Sprintf(format, args...)).WithHint("docs/ALLOW.md has an example")
+		return entropy.Errorf(entropy.CodeInvalid, "%s: %s", file, fmt.Sprintf(format, args...)).WithHint("docs/security/allowlists.md has an example")
 	}
 	for _, c := range p.Commands {
 		if !filepath.IsAbs(c.Path) {

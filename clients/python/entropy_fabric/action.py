@@ -1,4 +1,4 @@
-"""An action: something that is to be done once, by whoever can (docs/ACTIONS.md)."""
+"""An action: something that is to be done once, by whoever can (docs/actions/overview.md)."""
 
 from __future__ import annotations
 

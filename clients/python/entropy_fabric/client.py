@@ -42,7 +42,7 @@ class Client:
 
     def submit(self, command: Optional[Iterable[Word]] = None, **job: "Unpack[JobKeywords]") -> Job:
         """Submits a job: a list of words that a worker runs without a shell. The keywords are
-        those of a job file, docs/JOBFILE.md; ``inputs`` names files to ship, ``artifacts``
+        those of a job file, docs/jobs/job-files.md; ``inputs`` names files to ship, ``artifacts``
         those to keep."""
         keywords: Dict[str, Any] = dict(job)
         id = keywords.pop("id", None) or new_id()
@@ -97,7 +97,7 @@ class Client:
                 priority: Union[str, int, None] = None, tags: Optional[Mapping[str, str]] = None, ttl: Optional[Duration] = None,
                 timeout: Optional[Duration] = None, heartbeat: Optional[Duration] = None, retry: Optional[Mapping[str, Any]] = None,
                 dry_run: bool = False, approval: bool = False, not_before: Optional[Moment] = None, on_failure: Optional[Mapping[str, Any]] = None) -> Action:
-        """Asks for an action, docs/ACTIONS.md. With an idempotency key, asking again means the same action."""
+        """Asks for an action, docs/actions/overview.md. With an idempotency key, asking again means the same action."""
         asked = {k: v for k, v in locals().items() if k not in ("self", "command", "args")}
         return Action(self, self.call("POST", "/v1/actions", envelope(command, args, asked))["action"])
 

@@ -1,4 +1,4 @@
-"""An executor: it carries out the commands of actions, by the protocol of docs/PROTOCOL.md."""
+"""An executor: it carries out the commands of actions, by the protocol of docs/actions/writing-an-executor.md."""
 
 from __future__ import annotations
 

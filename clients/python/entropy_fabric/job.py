@@ -128,7 +128,7 @@ class Job:
 
     @property
     def reason(self) -> str:
-        """Why it failed, in a word: exit, timeout, artifact, … (docs/ENDS.md); "" else."""
+        """Why it failed, in a word: exit, timeout, artifact, … (docs/jobs/troubleshooting.md); "" else."""
         return self._says("reason") or ""
 
     @property

@@ -22,7 +22,7 @@ Dependency = Union[str, "Job", "JobArray", Mapping[str, str]]
 
 
 class JobKeywords(TypedDict, total=False):
-    """The keywords of ``submit`` and ``map``: the keys of a job file (docs/JOBFILE.md), and
+    """The keywords of ``submit`` and ``map``: the keys of a job file (docs/jobs/job-files.md), and
     ``cpus``, ``gpus`` and ``mem`` for the resources that nearly every job names."""
 
     id: str  # without it one is made; the same ID never makes a second job

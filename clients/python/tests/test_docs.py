@@ -1,4 +1,4 @@
-"""Every example of docs/PYTHON.md runs as it stands there, after `entropy up` and without any setting."""
+"""Every example of docs/reference/python.md runs as it stands there, after `entropy up` and without any setting."""
 
 import csv
 import os
@@ -11,7 +11,7 @@ import unittest
 import entropy_fabric
 from fabric import PATIENCE, PROGRAM, Fabric
 
-PAGE = pathlib.Path(__file__).parents[3] / "docs" / "PYTHON.md"
+PAGE = pathlib.Path(__file__).parents[3] / "docs" / "reference" / "python.md"
 
 
 class TestPage(unittest.TestCase):

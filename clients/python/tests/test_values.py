@@ -87,7 +87,7 @@ class TestSpec(unittest.TestCase):
         self.assertEqual(body["spec"], {"command": ["true"], "nodes": "2-4", "disconnect": {"worker": "stop"}})
 
     def test_every_key_of_a_job_file_is_a_keyword(self):
-        page = (pathlib.Path(__file__).parents[3] / "docs" / "JOBFILE.md").read_text(encoding="utf-8")
+        page = (pathlib.Path(__file__).parents[3] / "docs" / "jobs" / "job-files.md").read_text(encoding="utf-8")
         listed = re.search(r"`(command, handler, [^`]+)`", page).group(1).replace("\n", " ")
         missing = {key.strip() for key in listed.split(",")} - set(spec.JobKeywords.__annotations__) - {"command"}
         self.assertEqual(missing, set())

@@ -22,7 +22,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor"
 )
 
-// The kinds of failures of what the built-in executors call; see docs/PROTOCOL.md.
+// The kinds of failures of what the built-in executors call; see docs/actions/writing-an-executor.md.
 const (
 	KindNotAllowed     = "not_allowed"
 	KindUnavailable    = "unavailable"

@@ -17,7 +17,7 @@ import (
 )
 
 // Conformance tests an executor in a process of its own, written in any language,
-// against the checklist of docs/PROTOCOL.md. The program is told what it needs by
+// against the checklist of docs/actions/writing-an-executor.md. The program is told what it needs by
 // NATS_URL, EXECUTOR_NAME, EXECUTOR_PASSWORD, EXECUTOR_SPOOL (a directory) and
 // EXECUTOR_RESEND (seconds), and ends with 0 on SIGTERM. Its commands are
 //

@@ -1,6 +1,6 @@
 // Package executortest is a small control plane for tests of executors, in any
 // language: a real NATS server with the streams and the permissions of
-// docs/PROTOCOL.md, and an actor that issues orders and judges reports as the
+// docs/actions/writing-an-executor.md, and an actor that issues orders and judges reports as the
 // control plane does. It can lose, repeat and delay its verdicts.
 //
 // It keeps nothing on disk that outlives the test, and is not the control plane:
@@ -20,7 +20,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// The streams and consumers of docs/PROTOCOL.md.
+// The streams and consumers of docs/actions/writing-an-executor.md.
 const (
 	orders   = "ACTIONS_ORDERS"
 	progress = "ACTIONS_REPORTS_PROGRESS"

@@ -125,7 +125,7 @@ func Read(name string, r io.Reader) ([]Job, error) {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%s is larger than %d bytes", name, MaxSize).
 			WithHint("ship data with inputs, and make many like jobs an array")
 	}
-	d := reader{&yamlfile.Decoder{File: name, Keys: "docs/JOBFILE.md", Zone: time.Local}}
+	d := reader{&yamlfile.Decoder{File: name, Keys: "docs/jobs/job-files.md", Zone: time.Local}}
 	jobs, err := d.document(text)
 	if err != nil {
 		return nil, err

@@ -176,9 +176,9 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// proves that docs/JOBFILE.md names every key.
+// proves that docs/jobs/job-files.md names every key.
 func TestTheKeysAreDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/JOBFILE.md")
+	text, err := os.ReadFile("../../../docs/jobs/job-files.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestTheKeysAreDocumented(t *testing.T) {
 				continue
 			}
 			if !regexp.MustCompile("[`,\\s]" + key + "[`,\\s.]").Match(text) {
-				t.Errorf("docs/JOBFILE.md does not name %s", key)
+				t.Errorf("docs/jobs/job-files.md does not name %s", key)
 			}
 		}
 	}

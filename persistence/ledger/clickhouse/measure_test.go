@@ -29,7 +29,7 @@ var measured = flag.Int("events", 10_000, "events by which TestMeasure measures 
 
 // proves E-6: both ledgers give the same numbers of the same events, after they came in
 // and after everything was counted anew. With -events it is the measurement of
-// docs/BENCHMARKS.md: the engine in a process of its own, one query at a time.
+// docs/reference/benchmarks.md: the engine in a process of its own, one query at a time.
 func TestMeasure(t *testing.T) {
 	n := *measured
 	s := chdbtest.Start(t)

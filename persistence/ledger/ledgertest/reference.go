@@ -46,7 +46,7 @@ func inHours(t time.Time, f ledger.StepFilter) bool {
 	return (f.From.IsZero() || !t.Before(f.From)) && (f.To.IsZero() || t.Before(f.To))
 }
 
-// counted is how an event is counted, as docs/LEDGER.md says it.
+// counted is how an event is counted, as docs/analysis/ledger.md says it.
 func counted(e *entropy.Event) (entity, in string) {
 	switch {
 	case len(e.Type) > 8 && e.Type[:8] == "entropy.":

@@ -1,5 +1,5 @@
 // Package all gives every built-in executor that the settings name to an
-// executor, from one document: the one of docs/EXECUTORS.md.
+// executor, from one document: the one of docs/actions/executors.md.
 package all
 
 import (

@@ -9,9 +9,9 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
 )
 
-// proves that the settings of docs/EXECUTORS.md are accepted as they are printed.
+// proves that the settings of docs/actions/executors.md are accepted as they are printed.
 func TestSettingsOfTheDocument(t *testing.T) {
-	doc, err := os.ReadFile("../../../../docs/EXECUTORS.md")
+	doc, err := os.ReadFile("../../../../docs/actions/executors.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 const actionsLong = `Ask for actions and follow them. An action is a wish that is carried out once, by one
-executor of its command; each change of it is an event. docs/ACTIONS.md has the whole.`
+executor of its command; each change of it is an event. docs/actions/overview.md has the whole.`
 
 func actionsCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "actions", Short: "Ask for actions and follow them", Long: actionsLong},

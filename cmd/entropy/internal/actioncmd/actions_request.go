@@ -31,7 +31,7 @@ type requestFlags struct {
 const requestLong = `Ask for an action and print its ID. It is carried out by an executor of COMMAND.
 
 With -f the envelope is read from a file, or from standard input for "-", and sent
-as it is; see docs/ACTIONS.md. The same --id, or the same --idempotency-key of a
+as it is; see docs/actions/overview.md. The same --id, or the same --idempotency-key of a
 tenant, always means the same action.
 
 With --each it is asked for of each of these entities, and what becomes of all of them
@@ -190,7 +190,7 @@ func readEnvelope(a *cli.App, file string) (json.RawMessage, error) {
 	}
 	all := make(map[string]json.RawMessage)
 	if err := json.Unmarshal(b, &all); err != nil {
-		return nil, cli.Usagef("%s is not an envelope: %v", file, err).WithHint("docs/ACTIONS.md has an example")
+		return nil, cli.Usagef("%s is not an envelope: %v", file, err).WithHint("docs/actions/overview.md has an example")
 	}
 	if all["id"] != nil || all["idempotency_key"] != nil {
 		return b, nil

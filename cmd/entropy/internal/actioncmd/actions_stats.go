@@ -18,7 +18,7 @@ const actionsStatsLong = `Show how actions went, by command and tenant: how many
 the mean time until an executor took one (MTTA), the mean time from what
 one was asked for to its success (MTTR), and the errors by kind, the most frequent first. Dry
 runs are not counted. The numbers are ClickHouse's where one is configured and there,
-else the embedded ledger's; they are the same (docs/LEDGER.md).`
+else the embedded ledger's; they are the same (docs/analysis/ledger.md).`
 
 func actionsStatsCommand(a *cli.App) *cobra.Command {
 	var f entropy.ActionStatsFilter

@@ -39,7 +39,7 @@ would be taken, and the rule that says so, to keep and to change.
 An import may be repeated: what is there already is told apart, and equal lines of
 one file are events of their own. What is not understood is kept with its line, see
 entropy ledger dead; then the exit code is 1. When nothing at the beginning of a file
-is understood, the rest is not sent. docs/INGEST.md has the rules and the limits.`
+is understood, the rest is not sent. docs/analysis/importing-events.md has the rules and the limits.`
 
 func importCommand(a *cli.App) *cobra.Command {
 	var o importing

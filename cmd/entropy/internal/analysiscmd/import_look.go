@@ -262,7 +262,7 @@ func interpret(a *cli.App, l *looked, o *importing, name string, all []json.RawM
 	config := ingest.Config{Times: ingest.Times{First: o.times["first"], Zone: o.times["zone"], Unit: o.times["unit"], Format: o.times["format"]}, Rules: []ingest.Rule{c.rule(name)}}
 	if understood(config) == 0 {
 		err := o.try(name, all[0], a.Now())
-		return cli.Usagef("%s: %v", name, err).WithHint("--times says how its times are written; docs/INGEST.md has the ways")
+		return cli.Usagef("%s: %v", name, err).WithHint("--times says how its times are written; docs/analysis/importing-events.md has the ways")
 	}
 	text, err := yaml.Marshal(ruleText(&config))
 	if err != nil {

@@ -29,7 +29,7 @@ func learn(a *cli.App, file string, cfg analyzer.Config) (*analyzer.Analyzer, ti
 			err = errors.New(r.Wrong)
 		}
 		if err != nil {
-			return cli.Usagef("%s, line %d: %v", file, r.Line, err).WithHint("each line is one event in the envelope, as entropy generate writes them; docs/INGEST.md says how events of other shapes become it")
+			return cli.Usagef("%s, line %d: %v", file, r.Line, err).WithHint("each line is one event in the envelope, as entropy generate writes them; docs/analysis/importing-events.md says how events of other shapes become it")
 		}
 		o, ok := analyzer.FromEvent(&e)
 		if !ok || e.TS.IsZero() {

@@ -18,7 +18,7 @@ of them state how long they took, the entropy of that in bits with its standard 
 what is normal: the median of the hours' entropies and 1.4826 times their median absolute
 deviation. The fabric's own events are counted as job:*, action:* and so on. -o json has
 the histograms. The numbers are ClickHouse's where one is configured and there, else the
-embedded ledger's; they are the same (docs/LEDGER.md).`
+embedded ledger's; they are the same (docs/analysis/ledger.md).`
 
 // stepFlags are the flags of what selects steps.
 func stepFlags(c *cobra.Command, f *entropy.StepFilter) (read func() error) {

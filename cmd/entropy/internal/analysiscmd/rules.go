@@ -17,7 +17,7 @@ import (
 const rulesLong = `Rules say what is done about what is surprising: nothing but counting (observe), a
 suggestion that a person may accept (suggest), an action that a person approves (ask),
 or an action (act). They are in a file that is given to entropy control --rules FILE;
-without one, rules are in force that only suggest. See docs/RULES.md.`
+without one, rules are in force that only suggest. See docs/analysis/rules.md.`
 
 func rulesCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "rules", Short: "See, check and reset the rules by which surprise becomes action", Long: rulesLong, Args: cli.Argument(0, 0, "")}

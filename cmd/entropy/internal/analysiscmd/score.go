@@ -24,7 +24,7 @@ import (
 
 const scoreLong = `Measure the entropy layer on files, at the one setting that it ships with: what
 it detects, and the score by the benchmark's own rules. It needs no control plane
-and changes nothing. docs/ENTROPY.md has the scores on the published sets.`
+and changes nothing. docs/analysis/anomaly-detection.md has the scores on the published sets.`
 
 func scoreCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "score", Short: "Measure the detection of anomalies on files", Long: scoreLong},

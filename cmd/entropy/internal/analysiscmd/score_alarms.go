@@ -26,7 +26,7 @@ counts is the list that a person would see afterwards, at the quiet setting (the
 and with --sensitive.
 
 DIR holds one or more published sets: nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz.
-docs/ENTROPY.md says where they are from. Without DIR only generated months are scored,
+docs/analysis/anomaly-detection.md says where they are from. Without DIR only generated months are scored,
 in which nothing is wrong.`
 
 // alarmScore is one line of the answer: a measure at both settings.
@@ -84,7 +84,7 @@ func scorePublished(a *cli.App, dir string) (all []alarmScore, err error) {
 		all = append(all, s)
 	}
 	if len(all) == 0 {
-		return nil, cli.Usagef("%s holds none of the published sets", dir).WithHint("they are nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz; docs/ENTROPY.md says where they are from")
+		return nil, cli.Usagef("%s holds none of the published sets", dir).WithHint("they are nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz; docs/analysis/anomaly-detection.md says where they are from")
 	}
 	return all, nil
 }

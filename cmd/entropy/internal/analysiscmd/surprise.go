@@ -18,7 +18,7 @@ used to, something that is late or does not come. Everything has one unit, bits 
 surprise: 10 bits is one in a thousand, 20 one in a million.
 
 The analyzer learns what is normal by itself, from the events of the ledger: those from
-outside (entropy import) and the fabric's own. See docs/ENTROPY.md.`
+outside (entropy import) and the fabric's own. See docs/analysis/anomaly-detection.md.`
 
 func surpriseCommand(a *cli.App) *cobra.Command {
 	var f entropy.DeviationFilter

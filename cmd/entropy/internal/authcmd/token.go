@@ -51,7 +51,7 @@ their own: entropy user add.
 
 On the bus (NATS), a user's password is its token: an executor carries out the actions
 of its commands, in place of the control plane; a producer asks for actions, a source
-reports events, and a viewer hears the facts. docs/BUS.md has what each may say and hear.
+reports events, and a viewer hears the facts. docs/actions/nats.md has what each may say and hear.
 
 A producer asks for actions over HTTP as well, and follows its own. It may ask for the
 commands that --command names, '*' for all. Without any it may ask for those that run no

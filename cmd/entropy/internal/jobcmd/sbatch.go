@@ -26,7 +26,7 @@ type sbatch struct {
 
 // without are options that have no meaning here, with what takes their place.
 var without = map[string]string{
-	"output": "entropy logs JOB shows what it writes", "error": "entropy logs --stderr JOB shows its errors", "mail-type": "actions can notify: docs/ACTIONS.md", "mail-user": "actions can notify: docs/ACTIONS.md",
+	"output": "entropy logs JOB shows what it writes", "error": "entropy logs --stderr JOB shows its errors", "mail-type": "actions can notify: docs/actions/overview.md", "mail-user": "actions can notify: docs/actions/overview.md",
 	"chdir": "it begins in a fresh directory; entropy submit ships files: its flag --input", "export": "it begins with a clean environment", "qos": "priorities and gates take its place", "reservation": "", "open-mode": "", "nodelist": "use entropy submit --require host=NAME", "exclude": "", "ntasks-per-node": "",
 }
 

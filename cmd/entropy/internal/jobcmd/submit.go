@@ -48,7 +48,7 @@ Without "--" the first word may name a script on this machine that begins with
 "#!": lines "#ENTROPY --gpus 1 --run-timeout 2h" in its header are flags, which those
 of the command line override. Lines #SBATCH and #PBS are read, too: what they mean here,
 and what they have no counterpart for, is said. -f reads a job file in YAML:
-one job, or several that are accepted as a whole; see docs/JOBFILE.md.`
+one job, or several that are accepted as a whole; see docs/jobs/job-files.md.`
 
 const submitExample = `  entropy submit -- echo hello
   entropy submit --wait --artifact 'out/*.csv' --input crunch.py --input data.json -- python3 crunch.py

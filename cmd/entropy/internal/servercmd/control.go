@@ -56,10 +56,10 @@ func (f *controlFlags) register(s *pflag.FlagSet, dataDir string) {
 	s.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	registerGossip(s, &f.gossip)
 	s.StringVar(&f.gossip.Profile, "profile", "lan", "how soon a dead worker is missed: lan (5 to 9 s), fast (2 to 3.5 s, heartbeats every second) or wan; workers follow")
-	s.StringVar(&f.normalize, "normalize", "", "`FILE` of rules by which events from outside become the fabric's envelope (docs/INGEST.md)")
-	s.StringVar(&f.executors, "executors", "", "`FILE` that says what the control plane executes itself: http, notify, s3, controlm, local (docs/EXECUTORS.md)")
+	s.StringVar(&f.normalize, "normalize", "", "`FILE` of rules by which events from outside become the fabric's envelope (docs/analysis/importing-events.md)")
+	s.StringVar(&f.executors, "executors", "", "`FILE` that says what the control plane executes itself: http, notify, s3, controlm, local (docs/actions/executors.md)")
 	s.StringSliceVar(&f.builtin, "builtin", nil, "`COMMANDS` about its own jobs and workers that the control plane executes itself, comma separated, or none (default: all)")
-	s.StringVar(&f.rules.File, "rules", "", "`FILE` of rules: what is done about what is surprising (docs/RULES.md); read again when it changes (default: rules that only suggest)")
+	s.StringVar(&f.rules.File, "rules", "", "`FILE` of rules: what is done about what is surprising (docs/analysis/rules.md); read again when it changes (default: rules that only suggest)")
 	s.BoolVar(&f.rules.Off, "no-rules", false, "suggest and do nothing about what is surprising")
 	s.BoolVar(&f.noDiscovery, "no-discovery", false, "do not answer workers of this network that look for their control plane, nor show it to browsers of the network (mDNS)")
 	f.bus.register(s)
@@ -71,7 +71,7 @@ func (f *controlFlags) register(s *pflag.FlagSet, dataDir string) {
 // registerLedger registers the flags of the ledger.
 func (f *controlFlags) registerLedger(s *pflag.FlagSet) {
 	c := &f.ledger.ClickHouse
-	s.StringVar(&c.URL, "clickhouse", "", "`URL` of a ClickHouse server that keeps the ledger too: clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https:// (docs/LEDGER.md)")
+	s.StringVar(&c.URL, "clickhouse", "", "`URL` of a ClickHouse server that keeps the ledger too: clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https:// (docs/analysis/ledger.md)")
 	s.StringVar(&c.Database, "clickhouse-database", "", "its database, `NAME`; made if it is not there (default entropy)")
 	s.StringVar(&c.PasswordFile, "clickhouse-password-file", "", "`FILE` with the password of the user in ClickHouse")
 	s.StringVar(&c.CAFile, "clickhouse-ca", "", "`FILE` with the authority of the ClickHouse server (default: the host's)")
@@ -82,7 +82,7 @@ func (f *controlFlags) registerLedger(s *pflag.FlagSet) {
 
 // registerBackup registers the flags of backups.
 func (f *controlFlags) registerBackup(s *pflag.FlagSet) {
-	s.StringVar(&f.backup.To, "backup-to", "", "`PLACE` that the control plane backs itself up to: a directory on another disk, or s3://BUCKET/PREFIX (docs/OPERATING.md)")
+	s.StringVar(&f.backup.To, "backup-to", "", "`PLACE` that the control plane backs itself up to: a directory on another disk, or s3://BUCKET/PREFIX (docs/operations/troubleshooting.md)")
 	cli.DurationVar(s, &f.backup.Every, "backup-every", 0, "how often (default 24h)")
 	s.BoolVar(&f.allowStandby, "allow-standby", false, "let administrators keep a copy of the data directory up to date, with all keys: entropy standby")
 	s.IntVar(&f.backup.Keep, "backup-keep", 0, "how many backups to keep there; -1 for all (default 30)")

@@ -130,7 +130,7 @@ func examineStatus(s *entropy.Status) []finding {
 	all := []finding{disk, clock, examineBus(s)}
 	for _, alarm := range s.Alarms {
 		if strings.HasPrefix(alarm, "ClickHouse") {
-			all = append(all, finding{"ClickHouse", levelWarn, alarm, "start it, or correct --clickhouse; what waits is sent by itself, and docs/LEDGER.md says what it costs"})
+			all = append(all, finding{"ClickHouse", levelWarn, alarm, "start it, or correct --clickhouse; what waits is sent by itself, and docs/analysis/ledger.md says what it costs"})
 		}
 	}
 	return all

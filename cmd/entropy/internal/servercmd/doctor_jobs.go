@@ -45,7 +45,7 @@ func jobsFinding(subject, dir, now string, root bool) finding {
 	case now != "" && now != worker.RunAsWorker:
 		return finding{subject, levelOK, fmt.Sprintf("all jobs run by %s and can read each other's files", now), ""}
 	case root:
-		return finding{subject, levelWarn, "jobs run as root: they can read and change everything on this host, tokens and keys too", "start the worker with --run-as job; docs/ACCOUNTS.md says what changes for jobs"}
+		return finding{subject, levelWarn, "jobs run as root: they can read and change everything on this host, tokens and keys too", "start the worker with --run-as job; docs/security/job-isolation.md says what changes for jobs"}
 	case beside:
 		return finding{subject, levelWarn, "jobs run by the account of the control plane: they can read admin.token, and who reads it is an admin",
 			"if others than you submit jobs: run entropy up as root, or entropy control and entropy worker by two accounts"}

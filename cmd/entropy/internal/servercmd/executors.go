@@ -21,7 +21,7 @@ func readExecutors(file string) (all.Config, error) {
 	if err != nil {
 		return c, cli.Usagef("--executors: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
-	d := &yamlfile.Decoder{File: file, Keys: "docs/EXECUTORS.md"}
+	d := &yamlfile.Decoder{File: file, Keys: "docs/actions/executors.md"}
 	docs, err := d.Documents(text)
 	for _, doc := range docs { // what several documents say counts together
 		if err == nil {
@@ -29,7 +29,7 @@ func readExecutors(file string) (all.Config, error) {
 		}
 	}
 	if err != nil {
-		return c, cli.Usagef("--executors %s", entropy.AsError(err).Message).WithHint("docs/EXECUTORS.md has every setting")
+		return c, cli.Usagef("--executors %s", entropy.AsError(err).Message).WithHint("docs/actions/executors.md has every setting")
 	}
 	return c, nil
 }

@@ -23,7 +23,7 @@ It starts a process in the way in which jobs are started, has it break each limi
 says what came of it. Where no worker runs, it tries what would hold the jobs of one
 that you start from here: that may differ from one that systemd starts.
 
-Ask as the user of the worker, or as root. docs/LIMITS.md says more.`
+Ask as the user of the worker, or as root. docs/security/resource-limits.md says more.`
 
 func workerDoctorCommand(a *cli.App) *cobra.Command {
 	var data string
@@ -127,7 +127,7 @@ func rightsFinding(l worker.Limits, t *supervisor.Trial) finding {
 
 func commandsFinding(r *worker.Rules) finding {
 	if r.Allow == "" {
-		return finding{"commands", levelOK, "all that its account may run", "--allow FILE names those that jobs may (docs/ALLOW.md)"}
+		return finding{"commands", levelOK, "all that its account may run", "--allow FILE names those that jobs may (docs/security/allowlists.md)"}
 	}
 	if r.AllowProblem != "" {
 		return finding{"commands", levelFail, "none: " + r.AllowProblem, "correct " + r.Allow}
