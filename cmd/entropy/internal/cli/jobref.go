@@ -1,0 +1,194 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+var (
+	// generatedID matches a whole generated ID, or that of a member of such an array.
+	generatedID = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9]+)?$`)
+	// jobNumber matches 17, #17 and 17.3. Leading zeros belong to shortened IDs.
+	jobNumber = regexp.MustCompile(`^#?([1-9][0-9]{0,18})(\.(?:0|[1-9][0-9]*))?$`)
+)
+
+// maxCandidates is how many jobs the error for an ambiguous name lists.
+const maxCandidates = 5
+
+// JobRef returns the shortest way to name a job on the command line: its number, or
+// its ID if it has none.
+func JobRef(j *entropy.Job) string {
+	if j.Number == 0 {
+		return string(j.ID)
+	}
+	return strconv.FormatUint(j.Number, 10)
+}
+
+// ResolveJob returns the ID of the job or array that ref names. It tries, in this
+// order: an ID, a job number (17, or 17.3 for member 3 of array 17), a shortened ID and
+// a name. "#17" is only ever a number. A whole generated ID costs no request.
+//
+// If nothing matches and ref could be an ID, it is returned unchanged, so that the
+// caller's own request reports the missing job. An ambiguous ref is a CodeConflict.
+func (a *App) ResolveJob(ctx context.Context, s entropy.Service, ref string) (entropy.JobID, error) {
+	id, invalid := entropy.JobID(ref), entropy.ValidateID("job ID", ref)
+	if ref == "" || generatedID.MatchString(ref) {
+		return id, invalid
+	}
+	var byID *entropy.Job
+	var ambiguous error
+	if invalid == nil {
+		j, err := s.Job(ctx, id) // the control plane also expands a shortened ID
+		switch {
+		case err == nil:
+			byID = j
+		case entropy.ErrorCode(err) == entropy.CodeConflict:
+			ambiguous = err
+		case entropy.ErrorCode(err) != entropy.CodeNotFound:
+			return "", err
+		}
+	}
+	numbered, err := jobByNumber(ctx, s, ref)
+	switch {
+	case byID != nil && byID.ID == id:
+		if numbered != "" && numbered != id {
+			a.Notef("warning: %s is both a job ID and a job number; using the ID (for the number, write '#%s')", ref, ref)
+		}
+		return id, nil
+	case err != nil || numbered != "":
+		return numbered, err
+	case byID != nil:
+		return byID.ID, nil
+	case ambiguous != nil:
+		return "", ambiguous
+	case invalid != nil && jobNumber.MatchString(ref):
+		return "", entropy.Errorf(entropy.CodeNotFound, "job %s not found", ref).WithHint("list jobs and their numbers: entropy jobs")
+	}
+	if named, err := a.jobByName(ctx, s, ref); err != nil || named != "" {
+		return named, err
+	}
+	return id, invalid
+}
+
+// jobByNumber returns the job that ref names as a number, or "".
+func jobByNumber(ctx context.Context, s entropy.Service, ref string) (entropy.JobID, error) {
+	m := jobNumber.FindStringSubmatch(ref)
+	if m == nil {
+		return "", nil
+	}
+	n, err := strconv.ParseUint(m[1], 10, 63)
+	if err != nil {
+		return "", nil // too large to be a job number
+	}
+	page, err := s.Jobs(ctx, entropy.JobFilter{Number: n, Limit: 1})
+	if err != nil {
+		return "", err
+	}
+	for _, j := range page.Jobs { // an older control plane ignores the filter
+		if j.Number == n && (m[2] == "" || j.Array != nil) {
+			return j.ID + entropy.JobID(m[2]), nil
+		}
+	}
+	return "", nil
+}
+
+// jobByName returns the only job or array with a name, or "" if there is none.
+func (a *App) jobByName(ctx context.Context, s entropy.Service, name string) (entropy.JobID, error) {
+	var found []entropy.JobID
+	filter := entropy.JobFilter{Name: name, Limit: 50}
+	for {
+		page, err := s.Jobs(ctx, filter)
+		if err != nil {
+			return "", err
+		}
+		for _, j := range page.Jobs {
+			id := j.ID
+			if j.Spec.Array != nil { // members share the name of their array
+				id = j.Spec.Array.Of
+			}
+			if j.Spec.Name == name && !slices.Contains(found, id) {
+				found = append(found, id)
+			}
+		}
+		switch {
+		case len(found) > 1:
+			return "", a.ambiguousName(ctx, s, name, found)
+		case page.Next != "":
+			filter.Cursor, filter.Limit = page.Next, entropy.MaxBatch
+		case len(found) == 1:
+			return found[0], nil
+		default:
+			return "", nil
+		}
+	}
+}
+
+// ambiguousName returns the error that lists the newest jobs with a name.
+func (a *App) ambiguousName(ctx context.Context, s entropy.Service, name string, ids []entropy.JobID) error {
+	var list []string
+	for _, id := range ids[:min(len(ids), maxCandidates)] {
+		text := string(id)
+		if j, err := s.Job(ctx, id); err == nil {
+			text = fmt.Sprintf("%s (%s, submitted %s ago)", JobRef(j), j.State, Span(max(0, a.Now().Sub(j.CreatedAt))))
+		}
+		list = append(list, text)
+	}
+	if len(ids) > maxCandidates {
+		list = append(list, "…")
+	}
+	return entropy.Errorf(entropy.CodeConflict, "more than one job is named %q: %s", name, strings.Join(list, ", ")).
+		WithHint("use a job number or ID; to list them: entropy jobs --name %s", ShellWords([]string{name}))
+}
+
+// ResolveJobs is [App.ResolveJob] for many jobs, and retries during an outage. The
+// result has one ID for each ref. IDs that users chose are checked in batches.
+func (a *App) ResolveJobs(ctx context.Context, s entropy.Service, refs []string) ([]entropy.JobID, error) {
+	known := existingIDs(ctx, s, refs)
+	p := a.NewPatience(SendPatience)
+	ids := make([]entropy.JobID, len(refs))
+	for i, ref := range refs {
+		if known[ref] == "" {
+			err := p.Do(ctx, func() (err error) {
+				known[ref], err = a.ResolveJob(ctx, s, ref)
+				return err
+			})
+			if err != nil {
+				return nil, err
+			}
+		}
+		ids[i] = known[ref]
+	}
+	return ids, nil
+}
+
+// existingIDs returns refs that are certain to be IDs, using one request for each batch.
+// It leaves out a batch in which any ref is not an ID, and a batch too small to gain.
+func existingIDs(ctx context.Context, s entropy.Service, refs []string) map[string]entropy.JobID {
+	const smallestBatch = 8
+	var plain []entropy.JobID
+	for _, ref := range refs {
+		_, _, short := entropy.Shortened(ref)
+		if !short && !generatedID.MatchString(ref) && !jobNumber.MatchString(ref) && entropy.ValidateID("job ID", ref) == nil {
+			plain = append(plain, entropy.JobID(ref))
+		}
+	}
+	known := make(map[string]entropy.JobID, len(refs))
+	for batch := range slices.Chunk(plain, entropy.MaxBatch) {
+		if len(batch) < smallestBatch {
+			continue
+		}
+		if _, err := s.Wait(ctx, batch, 0); err != nil { // it fails if a job is missing
+			continue
+		}
+		for _, id := range batch {
+			known[string(id)] = id
+		}
+	}
+	return known
+}
