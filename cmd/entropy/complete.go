@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
@@ -25,7 +27,7 @@ func completion(a *cli.App, root *cobra.Command) {
 		is string
 		f  names
 	}{{"JOB", jobNames}, {"SCHEDULE", scheduleNames}, {"WORKER", fleetNames}}
-	flags := map[string]names{"array": jobNames, "after": jobNames, "queue": queueNames, "state": stateNames, "entity": nil}
+	flags := map[string]names{"queue": queueNames, "state": stateNames, "worker": fleetNames}
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		use := strings.ToUpper(c.Use)
@@ -39,20 +41,37 @@ func completion(a *cli.App, root *cobra.Command) {
 		for _, w := range words {
 			if c.ValidArgsFunction == nil && strings.Contains(arguments, w.is) {
 				c.ValidArgsFunction = complete(a, w.f)
+				if w.is == "JOB" && !strings.Contains(arguments, "JOB…") {
+					c.ValidArgsFunction = firstOnly(c.ValidArgsFunction)
+				}
 			}
 		}
-		for name, f := range flags {
-			// LocalNonPersistentFlags builds a new set on every call, so check Flags first.
-			if f != nil && c.Flags().Lookup(name) != nil && c.LocalNonPersistentFlags().Lookup(name) != nil {
-				_ = c.RegisterFlagCompletionFunc(name, complete(a, f)) // it fails only when there is one
+		c.Flags().VisitAll(func(flag *pflag.Flag) {
+			f := flags[flag.Name]
+			if strings.Contains(flag.Usage, "`JOB`") || strings.Contains(flag.Usage, "`JOBS`") {
+				f = jobNames
 			}
-		}
+			// LocalNonPersistentFlags builds a new set on every call, so check f first.
+			if f != nil && c.LocalNonPersistentFlags().Lookup(flag.Name) != nil {
+				_ = c.RegisterFlagCompletionFunc(flag.Name, complete(a, f)) // it fails only when there is one
+			}
+		})
 		for _, sub := range c.Commands() {
 			walk(sub)
 		}
 	}
 	walk(root)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(cli.Outputs, cobra.ShellCompDirectiveNoFileComp))
+}
+
+// firstOnly limits a completion to the first argument of a command.
+func firstOnly(f cobra.CompletionFunc) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		return f(c, args, word)
+	}
 }
 
 func complete(a *cli.App, f names) cobra.CompletionFunc {
@@ -71,14 +90,36 @@ func complete(a *cli.App, f names) cobra.CompletionFunc {
 	}
 }
 
+// jobNames returns the IDs of recent jobs and arrays that start with word and, unless
+// word is empty, the numbers and names that do.
 func jobNames(ctx context.Context, s entropy.Service, word string) (all []string, err error) {
-	page, err := s.Jobs(ctx, entropy.JobFilter{Search: word, Limit: 50})
-	for _, j := range page.Jobs {
-		if strings.HasPrefix(string(j.ID), word) || word == "" {
-			all = append(all, string(j.ID)+"\t"+strings.TrimSpace(cli.Printable(j.Spec.Name)+" "+string(j.State)))
+	filters := []entropy.JobFilter{{Search: word, Limit: 50}}
+	if n, err := strconv.ParseUint(word, 10, 63); err == nil && n > 0 { // a search does not cover numbers
+		filters = append(filters, entropy.JobFilter{Number: n, Limit: 1}, entropy.JobFilter{Limit: 200})
+	}
+	seen := map[string]bool{"": true}
+	offer := func(ref, about string) {
+		if !seen[ref] && strings.HasPrefix(ref, word) && ref == cli.Printable(ref) {
+			seen[ref], all = true, append(all, ref+"\t"+strings.TrimSpace(cli.Printable(about)))
 		}
 	}
-	return all, err
+	for _, f := range filters {
+		page, err := s.Jobs(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		for _, j := range page.Jobs {
+			if m := j.Spec.Array; m != nil {
+				offer(string(m.Of), j.Spec.Name+" array")
+			}
+			offer(string(j.ID), j.Spec.Name+" "+string(j.State))
+			if word != "" {
+				offer(cli.JobRef(j), j.Spec.Name+" "+string(j.State))
+				offer(j.Spec.Name, string(j.State))
+			}
+		}
+	}
+	return all, nil
 }
 
 func fleetNames(ctx context.Context, s entropy.Service, _ string) (all []string, err error) {

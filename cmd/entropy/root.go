@@ -10,6 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/servercmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/slurmcmd"
 )
 
 const rootLong = `Entropy runs jobs on machines that cannot be trusted: hosts that lose power,
@@ -53,6 +54,7 @@ func rootCommand(a *cli.App) *cobra.Command {
 			root.AddCommand(c)
 		}
 	}
+	root.AddCommand(slurmcmd.Commands(a)...)
 	root.AddCommand(versionCommand(a), docsCommand(a), manCommand(a))
 	completion(a, root)
 	return root

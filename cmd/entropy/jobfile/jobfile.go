@@ -2,11 +2,13 @@ package jobfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -34,12 +36,14 @@ const MaxDepth = yamlfile.MaxDepth
 type Job struct {
 	ID       entropy.JobID `json:"id"`
 	Hold     bool          `json:"hold"`
-	Array    Range         `json:"array"`     // "0-99", or one index
+	Array    Range         `json:"array"`     // "0-99", "3,7,9", "1-10%2", or one index
 	EachLine string        `json:"each_line"` // a file, relative to the job file: one member for each line
 	Replace  string        `json:"replace"`
 	Inputs   []string      `json:"inputs"` // files and directories, relative to the job file
 	After    []After       `json:"after"`
 	Nodes    Nodes         `json:"nodes"` // 4, "2-4", or a map
+
+	MaxRunning int `json:"max_running"` // most members of the array that run at a time, like %N in Array
 
 	entropy.JobSpec // its Inputs, After, Array and Nodes stay empty
 
@@ -49,11 +53,11 @@ type Job struct {
 // Range is the indexes of an array; nil Spec means no array.
 type Range struct{ Spec *entropy.ArraySpec }
 
-// UnmarshalJSON reads "0-99", or one index.
+// UnmarshalJSON reads the forms of [entropy.ParseArray], or a list of indexes.
 func (r *Range) UnmarshalJSON(b []byte) (err error) {
 	var s string
 	if json.Unmarshal(b, &s) != nil {
-		s = string(b)
+		s = strings.NewReplacer("[", "", "]", "", `"`, "", " ", "").Replace(string(b))
 	}
 	r.Spec, err = entropy.ParseArray(s)
 	return err
@@ -268,7 +272,7 @@ func Submissions(jobs []Job, newID func() string) []entropy.Submission {
 		}
 		if j.Array.Spec != nil {
 			array := *j.Array.Spec
-			array.Replace = j.Replace
+			array.Replace, array.MaxRunning = j.Replace, cmp.Or(j.MaxRunning, array.MaxRunning)
 			subs[i].Array = &array
 		}
 	}

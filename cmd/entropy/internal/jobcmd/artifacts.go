@@ -27,9 +27,10 @@ func artifactsCommand(a *cli.App) *cobra.Command {
 		return c
 	}
 	ls := a.Command(attemptFlag(&cobra.Command{
-		Use:   "ls JOB",
-		Short: "List the files a job left",
-		Args:  cli.Argument(1, 1, "a job ID"),
+		Use:     "ls JOB",
+		Aliases: []string{"list"},
+		Short:   "List the files a job left",
+		Args:    cli.Argument(1, 1, "a job ID"),
 	}), func(ctx context.Context, args []string) error { return listArtifacts(ctx, a, args[0], attempt) })
 
 	var dir string
@@ -48,6 +49,7 @@ func artifactsCommand(a *cli.App) *cobra.Command {
 // leaving is what one job left.
 type leaving struct {
 	job     entropy.JobID
+	ref     string // how a hint names the job
 	folder  string // below the directory to write to; "" for the only job
 	attempt int    // 0: they are the job's result
 	files   []entropy.Artifact
@@ -57,7 +59,7 @@ type leaving struct {
 // leavingOf returns what a job left: its result, or the files of an attempt. Of a
 // job that did not succeed it is the newest attempt that left any.
 func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
-	l := leaving{job: j.ID, attempt: attempt}
+	l := leaving{job: j.ID, ref: cli.JobRef(j), attempt: attempt}
 	if attempt == 0 && j.State != entropy.Succeeded {
 		for i := range j.Attempts {
 			if len(j.Attempts[i].Artifacts) > 0 {
@@ -130,15 +132,11 @@ func arrayMembers(ctx context.Context, service entropy.Service, array entropy.Jo
 }
 
 func listArtifacts(ctx context.Context, a *cli.App, arg string, attempt int) error {
-	id, err := jobID(arg)
-	if err != nil {
-		return err
-	}
 	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	j, err := service.Job(ctx, id)
+	j, err := findJob(ctx, a, service, arg)
 	if err != nil {
 		return err
 	}
@@ -170,7 +168,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, at
 	if err != nil {
 		return err
 	}
-	jobs, names, err := wantedJobs(ctx, service, args)
+	jobs, names, err := wantedJobs(ctx, a, service, args)
 	if err != nil {
 		return err
 	}
@@ -213,28 +211,39 @@ func drawLeft(a *cli.App, attempts []entropy.Attempt) error {
 
 // wantedJobs reads a command line of jobs and names of files: what is neither the
 // first nor another job is a name. A file of the first job goes before a job.
-func wantedJobs(ctx context.Context, service entropy.Service, args []string) (jobs []*entropy.Job, names []string, err error) {
+func wantedJobs(ctx context.Context, a *cli.App, service entropy.Service, args []string) (jobs []*entropy.Job, names []string, err error) {
 	for i, arg := range args {
 		isFile := func(f entropy.Artifact) bool { return f.Name == arg }
-		if i > 0 && (entropy.ValidateID("job ID", arg) != nil || slices.ContainsFunc(jobs[0].Artifacts, isFile)) {
+		if i > 0 && slices.ContainsFunc(jobs[0].Artifacts, isFile) {
 			names = append(names, arg)
 			continue
 		}
-		id, err := jobID(arg)
-		if err != nil {
-			return nil, nil, err
-		}
-		j, err := service.Job(ctx, id)
-		switch {
-		case err == nil:
+		j, err := findJob(ctx, a, service, arg)
+		switch code := entropy.ErrorCode(err); {
+		case err == nil && (i == 0 || string(j.ID) == arg || !leftFile(ctx, service, jobs, arg)):
 			jobs = append(jobs, j)
-		case i > 0 && entropy.ErrorCode(err) == entropy.CodeNotFound:
+		case err == nil, i > 0 && (code == entropy.CodeNotFound || code == entropy.CodeInvalid),
+			code == entropy.CodeConflict && leftFile(ctx, service, jobs, arg):
 			names = append(names, arg)
 		default:
 			return nil, nil, err
 		}
 	}
 	return jobs, names, nil
+}
+
+// leftFile reports whether any of the jobs, their attempts or their members has an
+// artifact with this name. Such a file takes precedence over a job's number or name.
+func leftFile(ctx context.Context, service entropy.Service, jobs []*entropy.Job, name string) bool {
+	isFile := func(f entropy.Artifact) bool { return f.Name == name }
+	return slices.ContainsFunc(jobs, func(j *entropy.Job) bool {
+		if j.Array != nil {
+			members, err := arrayMembers(ctx, service, j.ID)
+			return err == nil && leftFile(ctx, service, members, name)
+		}
+		return slices.ContainsFunc(j.Artifacts, isFile) ||
+			slices.ContainsFunc(j.Attempts, func(t entropy.Attempt) bool { return slices.ContainsFunc(t.Artifacts, isFile) })
+	})
 }
 
 // choose leaves of all files those of the names; all of them for no name. A name
@@ -258,7 +267,7 @@ func choose(all []leaving, names []string) error {
 	for _, n := range names {
 		if !found[n] {
 			return entropy.Errorf(entropy.CodeNotFound, "there is no job %s, and no job that was named left an artifact %q", n, n).
-				WithHint("entropy artifacts ls %s", all[0].job)
+				WithHint("entropy artifacts ls %s", all[0].ref)
 		}
 	}
 	return nil

@@ -36,11 +36,6 @@ func (f *selectFlags) given() (given bool, err error) {
 	if f.filter.Labels, err = cli.KeyValues("label", f.labels); err != nil {
 		return false, err
 	}
-	if f.array != "" {
-		if f.filter.Array, err = jobID(f.array); err != nil {
-			return false, err
-		}
-	}
 	given = len(f.states) > 0 || len(f.labels) > 0 || f.filter.Queue != "" || f.filter.Tenant != "" || f.filter.Name != "" || f.array != ""
 	return given, nil
 }
@@ -63,6 +58,11 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 		case f.yes && !selected:
 			return cli.Usagef("--yes is for jobs that are selected by flags")
 		case selected:
+			if f.array != "" {
+				if _, f.filter.Array, err = connectJob(ctx, a, f.array); err != nil {
+					return err
+				}
+			}
 			r.Filter = f.filter
 			return bulk(ctx, a, r, f.yes)
 		}

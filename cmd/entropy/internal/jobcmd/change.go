@@ -54,7 +54,7 @@ func retryCommand(a *cli.App) *cobra.Command {
 
 // retryDependents makes new jobs of some and of those that failed because of them.
 func retryDependents(ctx context.Context, a *cli.App, r *entropy.BulkRequest, args []string) (err error) {
-	if r.IDs, err = readIDs(a, args); err != nil || len(r.IDs) == 0 {
+	if _, r.IDs, err = connectJobs(ctx, a, args); err != nil || len(r.IDs) == 0 {
 		return err
 	}
 	return bulk(ctx, a, r, true)
@@ -66,11 +66,7 @@ type changer func(entropy.Service, context.Context, entropy.JobID, entropy.Opera
 // ID, made before the first send, so that repeating a send is harmless. All jobs
 // are tried; the first error decides the exit code.
 func changeJobs(ctx context.Context, a *cli.App, args []string, reason string, do changer, say func(*entropy.Job) string) error {
-	ids, err := readIDs(a, args)
-	if err != nil || len(ids) == 0 {
-		return err
-	}
-	service, err := a.Connect()
+	service, ids, err := connectJobs(ctx, a, args)
 	if err != nil {
 		return err
 	}

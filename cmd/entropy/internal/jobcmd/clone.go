@@ -27,14 +27,10 @@ func cloneCommand(a *cli.App) *cobra.Command {
 }
 
 func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags, args []string) error {
-	id, err := jobID(args[0])
-	if err != nil {
-		return err
-	}
 	if len(args) > 1 && given.ArgsLenAtDash() != 1 {
 		return cli.Usagef("%q is one argument too many", args[1]).WithHint("write -- before the new command line")
 	}
-	service, err := a.Connect()
+	service, id, err := connectJob(ctx, a, args[0])
 	if err != nil {
 		return err
 	}
@@ -57,6 +53,7 @@ func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags
 	if err != nil {
 		return err
 	}
+	defer announce(ctx, a, service, result.ID)
 	return a.One(result, func() error { return a.Printf("%s\n", result.ID) })
 }
 
@@ -73,7 +70,7 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	}
 	sub, err := f.submission(command, a.Now())
 	if err == nil {
-		err = f.graph.apply(a, &sub)
+		err = f.graph.apply(ctx, a, &sub)
 	}
 	if err != nil {
 		return sub, nil, err
@@ -99,6 +96,9 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 		spec.Command = nil
 	}
 	sub.Spec = spec
+	if err := f.checkWorker(ctx, a, &sub.Spec); err != nil {
+		return sub, nil, err
+	}
 	return sub, files, sub.Spec.Validate()
 }
 
@@ -124,6 +124,8 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"max-attempts":  func(to, from *entropy.JobSpec) { to.Retry.MaxAttempts = from.Retry.MaxAttempts },
 	"no-retry":      func(to, from *entropy.JobSpec) { to.Retry.NoRetry = from.Retry.NoRetry },
 	"run-timeout":   func(to, from *entropy.JobSpec) { to.RunTimeout = from.RunTimeout },
+	"time":          func(to, from *entropy.JobSpec) { to.RunTimeout = from.RunTimeout },
+	"worker":        takeWorker,
 	"queue-timeout": func(to, from *entropy.JobSpec) { to.QueueTimeout = from.QueueTimeout },
 	"not-before":    func(to, from *entropy.JobSpec) { to.NotBefore = from.NotBefore },
 	"require":       func(to, from *entropy.JobSpec) { to.Require = joined(to.Require, from.Require) },
@@ -161,6 +163,11 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"member":            takeNodes(func(to, from *entropy.Nodes) { to.Members = from.Members }),
 	"checkpoint-shards": func(to, from *entropy.JobSpec) { to.Checkpoint = from.Checkpoint },
 	"reassign-after":    func(to, from *entropy.JobSpec) { to.Disconnect.ReassignAfter = from.Disconnect.ReassignAfter },
+}
+
+// takeWorker moves a job to another worker; --worker "" lets it run on any.
+func takeWorker(to, from *entropy.JobSpec) {
+	to.Require = joined(lacking(to.Require, map[string]string{entropy.LabelWorker: ""}), from.Require)
 }
 
 func takeResources(to, from *entropy.JobSpec) { to.Resources = joined(to.Resources, from.Resources) }

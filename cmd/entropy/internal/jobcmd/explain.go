@@ -22,12 +22,8 @@ func explainCommand(a *cli.App) *cobra.Command {
 		Args:  cli.Argument(1, -1, "the ID of a job or an action"),
 	}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		ids, err := readIDs(a, args)
+		service, ids, err := connectJobs(ctx, a, args)
 		if err != nil || len(ids) == 0 {
-			return err
-		}
-		service, err := a.Connect()
-		if err != nil {
 			return err
 		}
 		for _, id := range ids {
@@ -43,6 +39,7 @@ func explainCommand(a *cli.App) *cobra.Command {
 func explain(ctx context.Context, a *cli.App, service entropy.Service, id entropy.JobID) error {
 	x, err := service.Explain(ctx, id)
 	if err == nil {
+		improveFixes(ctx, a, service, &x)
 		return a.One(x, func() error { return a.Printf("%s", explained(&x)) })
 	}
 	if entropy.ErrorCode(err) != entropy.CodeNotFound {

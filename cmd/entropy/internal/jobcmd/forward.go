@@ -57,18 +57,14 @@ func parsePorts(s string) (portPair, error) {
 	return portPair{local, remote}, nil
 }
 
-func forward(ctx context.Context, a *cli.App, job string, ports []string) error {
-	id, err := jobID(job)
-	if err != nil {
-		return err
-	}
+func forward(ctx context.Context, a *cli.App, job string, ports []string) (err error) {
 	pairs := make([]portPair, len(ports))
 	for i, p := range ports {
 		if pairs[i], err = parsePorts(p); err != nil {
 			return err
 		}
 	}
-	service, err := a.Connect()
+	service, id, err := connectJob(ctx, a, job)
 	if err != nil {
 		return err
 	}
@@ -76,7 +72,7 @@ func forward(ctx context.Context, a *cli.App, job string, ports []string) error 
 	if !ok {
 		return entropy.Errorf(entropy.CodeInvalid, "this control plane opens no tunnels")
 	}
-	f := &forwarder{a: a, service: service, tunnels: tunnels, id: id}
+	f := &forwarder{a: a, service: service, tunnels: tunnels, id: id, ref: string(id)}
 	if err := f.awaitStart(ctx); err != nil {
 		return err
 	}
@@ -96,6 +92,7 @@ type forwarder struct {
 	service entropy.Service
 	tunnels entropy.TunnelService
 	id      entropy.JobID
+	ref     string   // how messages name the job
 	said    sync.Map // what was told already: a browser tries again and again
 }
 
@@ -113,17 +110,18 @@ func (f *forwarder) awaitStart(ctx context.Context) error {
 			}
 			return err
 		})
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
+		}
+		switch f.ref = cli.JobRef(j); {
 		case j.Array != nil:
-			return cli.Usagef("%s is an array", f.id).WithHint("name one of its jobs, as in %s", entropy.MemberID(f.id, j.Array.First))
+			return cli.Usagef("%s is an array", f.ref).WithHint("specify one of its members, such as %s.%d", f.ref, j.Array.First)
 		case j.State.Terminal():
-			return entropy.Errorf(entropy.CodeConflict, "job %s has ended: %s", f.id, endOf(j))
+			return entropy.Errorf(entropy.CodeConflict, "job %s has ended: %s", f.ref, endOf(j))
 		case j.State == entropy.Running:
 			return nil
 		case !said:
-			f.a.Notef("job %s is %s; waiting for it to start (see why: entropy explain %s)", f.id, j.State, f.id)
+			f.a.Notef("job %s is %s; waiting for it to start (see why: entropy explain %s)", f.ref, j.State, f.ref)
 		}
 	}
 }
@@ -133,7 +131,7 @@ func (f *forwarder) awaitEnd(ctx context.Context) error {
 	r := &runner{a: f.a, service: f.service, id: f.id}
 	j, err := r.await(ctx)
 	if err == nil {
-		f.a.Notef("job %s has ended: %s", f.id, endOf(j))
+		f.a.Notef("job %s has ended: %s", f.ref, endOf(j))
 	}
 	return err
 }
@@ -143,7 +141,7 @@ func (f *forwarder) listen(ctx context.Context, p portPair) error {
 	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p.local)))
 	if err != nil {
 		return entropy.Errorf(entropy.CodeConflict, "port %d is taken here: %v", p.local, err).
-			WithHint("choose another, as in entropy forward %s %d:%d", f.id, (p.local+1)%65536, p.remote)
+			WithHint("choose another, as in entropy forward %s %d:%d", f.ref, (p.local+1)%65536, p.remote)
 	}
 	context.AfterFunc(ctx, func() { l.Close() })
 	if err := f.a.Printf("http://%s leads to port %d of job %s\n", l.Addr(), p.remote, f.id); err != nil {

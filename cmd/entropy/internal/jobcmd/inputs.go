@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
@@ -65,6 +66,10 @@ func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
 			name, err := filepath.Rel(parent, file)
 			if err != nil {
 				return err
+			}
+			if !utf8.ValidString(name) {
+				return cli.Usagef("cannot upload %s: its name is not valid UTF-8 (it may be Latin-1)", file).
+					WithHint("rename it (convmv -f latin1 -t utf8 -r --notest PATH converts all names below PATH), or pack it into a tar archive")
 			}
 			if len(files) == entropy.MaxInputs {
 				return cli.Usagef("there are more than %d input files", entropy.MaxInputs).WithHint("ship an archive instead")

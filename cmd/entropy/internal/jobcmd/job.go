@@ -16,25 +16,31 @@ import (
 
 func jobCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use:   "job ID",
-		Short: "Show one job: its attempts, its end, its artifacts",
+		Use:   "job JOB",
+		Short: "Show a job's details, attempts and artifacts",
+		Long:  "Show a job's details, attempts and artifacts." + refsHelp,
 		Args:  cli.Argument(1, 1, "a job ID"),
 	}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		id, err := jobID(args[0])
-		if err != nil {
-			return err
+		err := ShowJob(ctx, a, args[0])
+		if (args[0] == "ls" || args[0] == "list") && entropy.ErrorCode(err) == entropy.CodeNotFound {
+			return entropy.Errorf(entropy.CodeNotFound, "job %s not found", args[0]).WithHint("to list jobs, run: entropy jobs")
 		}
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
-		j, err := service.Job(ctx, id)
-		if err != nil {
-			return err
-		}
-		return a.One(j, func() error { return drawJob(a, j) })
+		return err
 	})
+}
+
+// ShowJob prints the job that ref names, as entropy job does.
+func ShowJob(ctx context.Context, a *cli.App, ref string) error {
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	j, err := findJob(ctx, a, service, ref)
+	if err != nil {
+		return err
+	}
+	return a.One(j, func() error { return drawJob(a, j) })
 }
 
 // drawJob writes a job for people: facts, the timeline of its attempts, artifacts.
@@ -90,6 +96,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		}
 	}
 	add("ID", string(j.ID))
+	add("Number", numberOf(j))
 	add("Name", j.Spec.Name)
 	add("State", stateOf(j))
 	if j.Progress != nil {
@@ -288,14 +295,6 @@ func value[T any](p *T) (v T) {
 		v = *p
 	}
 	return v
-}
-
-// jobID reads the one job ID of a command.
-func jobID(s string) (entropy.JobID, error) {
-	if err := entropy.ValidateID("job ID", s); err != nil {
-		return "", err
-	}
-	return entropy.JobID(s), nil
 }
 
 // gpuLike says which GPUs a job asks for.

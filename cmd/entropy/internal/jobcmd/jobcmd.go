@@ -1,5 +1,5 @@
 // Package jobcmd implements the commands that submit, inspect and change jobs: submit,
-// run, jobs, logs, wait, artifacts, schedule and the stand-ins for Slurm's commands.
+// run, jobs, logs, wait, artifacts and schedule.
 package jobcmd
 
 import (
@@ -12,9 +12,8 @@ import (
 func Commands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
 		submitCommand(a), runCommand(a), forwardCommand(a), waitCommand(a),
-		jobsCommand(a), jobCommand(a), logsCommand(a), explainCommand(a), artifactsCommand(a),
+		jobsCommand(a), psCommand(a), jobCommand(a), logsCommand(a), explainCommand(a), artifactsCommand(a),
 		cancelCommand(a), retryCommand(a), cloneCommand(a), holdCommand(a), releaseCommand(a), prioritizeCommand(a),
 		scheduleCommand(a),
-		squeueCommand(a), sbatchCommand(a), scancelCommand(a), sinfoCommand(a),
 	}
 }

@@ -9,15 +9,33 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 type jobsFlags struct {
-	states []string
-	labels []string
-	filter entropy.JobFilter
+	states, labels []string
+	array, since   string
+	json, quiet    bool
+	filter         entropy.JobFilter
+}
+
+func (f *jobsFlags) register(s *pflag.FlagSet) {
+	s.StringSliceVar(&f.states, "state", nil, "list only jobs in these `STATES`, separated by commas")
+	s.StringVar(&f.filter.Queue, "queue", "", "list only jobs in this `QUEUE`")
+	s.StringVar(&f.filter.Tenant, "tenant", "", "list only jobs of this `TENANT`")
+	s.StringVar(&f.filter.User, "user", "", "list only jobs submitted by this `USER`")
+	s.StringVar(&f.since, "since", "", "list only jobs submitted since `TIME`: a duration such as 2h, or a date and time")
+	s.StringVar(&f.filter.Name, "name", "", "list only jobs with this `NAME`")
+	s.StringVar(&f.filter.Search, "search", "", "list only jobs with all these `WORDS` in their ID, name, command, queue, tenant, labels (KEY=VALUE) or worker")
+	s.StringVar(&f.array, "array", "", "list only the members of the array `JOB`")
+	s.StringArrayVar(&f.labels, "label", nil, "list only jobs with the label `KEY=VALUE` (repeatable)")
+	s.IntVar(&f.filter.Limit, "limit", 100, "list at most `N` jobs, up to 1000")
+	s.StringVar(&f.filter.Cursor, "cursor", "", "continue from the `CURSOR` that the previous page printed")
+	s.BoolVar(&f.json, "json", false, "print JSON; same as --output json")
+	s.BoolVarP(&f.quiet, "quiet", "q", false, "print only job IDs, one per line")
 }
 
 func jobsCommand(a *cli.App) *cobra.Command {
@@ -26,33 +44,70 @@ func jobsCommand(a *cli.App) *cobra.Command {
 		Use:   "jobs",
 		Short: "List jobs, newest first",
 		Example: `  entropy jobs --state running,lost
-  entropy jobs --label team=vision -o jsonl`,
+  entropy jobs --user alice --since 2h
+  entropy jobs --label team=vision -o jsonl
+  entropy jobs --name train -q | entropy wait -`,
 		Args: cli.Argument(0, 0, ""),
 	}
-	s := c.Flags()
-	s.StringSliceVar(&f.states, "state", nil, "only these `STATES`, separated by commas")
-	s.StringVar(&f.filter.Queue, "queue", "", "only this `QUEUE`")
-	s.StringVar(&f.filter.Tenant, "tenant", "", "only this `TENANT`")
-	s.StringVar(&f.filter.Name, "name", "", "only jobs of this `NAME`")
-	s.StringVar(&f.filter.Search, "search", "", "only jobs in which these `WORDS` are found: in the ID, name, command, queue, tenant, a label KEY=VALUE or the worker")
-	s.StringVar((*string)(&f.filter.Array), "array", "", "only the members of this array, by its `ID`")
-	s.StringArrayVar(&f.labels, "label", nil, "only jobs with this label `KEY=VALUE` (repeatable)")
-	s.IntVar(&f.filter.Limit, "limit", 100, "at most this many, up to 1000")
-	s.StringVar(&f.filter.Cursor, "cursor", "", "continue after the page that named this `CURSOR`")
+	f.register(c.Flags())
 	return a.Command(c, func(ctx context.Context, _ []string) error { return jobs(ctx, a, f) })
 }
 
-func jobs(ctx context.Context, a *cli.App, f jobsFlags) (err error) {
-	if f.filter.Limit < 1 || f.filter.Limit > entropy.MaxBatch {
-		return cli.Usagef("--limit is %d", f.filter.Limit).WithHint("it is from 1 to %d", entropy.MaxBatch)
+func psCommand(a *cli.App) *cobra.Command {
+	var f jobsFlags
+	var all bool
+	c := &cobra.Command{
+		Use:   "ps",
+		Short: "List unfinished jobs",
+		Long:  "List the jobs that have not finished, newest first. It takes the flags of entropy jobs.",
+		Args:  cli.Argument(0, 0, ""),
+	}
+	f.register(c.Flags())
+	c.Flags().BoolVarP(&all, "all", "a", false, "list finished jobs too")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		if !all && len(f.states) == 0 {
+			for _, s := range entropy.States {
+				if !s.Terminal() {
+					f.states = append(f.states, string(s))
+				}
+			}
+		}
+		return jobs(ctx, a, f)
+	})
+}
+
+// parse checks the flags and completes the filter, except for the array.
+func (f *jobsFlags) parse(a *cli.App) (err error) {
+	switch {
+	case f.filter.Limit < 1 || f.filter.Limit > entropy.MaxBatch:
+		return cli.Usagef("--limit must be between 1 and %d, not %d", entropy.MaxBatch, f.filter.Limit)
+	case f.quiet && (f.json || a.Global.Output != cli.OutputText):
+		return cli.Usagef("--quiet cannot be combined with JSON output")
+	case f.json && a.Global.Output == cli.OutputText:
+		a.Global.Output = cli.OutputJSON
 	}
 	if f.filter.States, err = jobStates(f.states); err != nil {
 		return err
 	}
-	if f.filter.Labels, err = cli.KeyValues("label", f.labels); err != nil {
+	if f.filter.Labels, err = cli.KeyValues("label", f.labels); err != nil || f.since == "" {
+		return err
+	}
+	if d, err := entropy.ParseDuration(f.since); err == nil && d >= 0 {
+		f.filter.Since = a.Now().Add(-d)
+	} else if strings.Trim(f.since, "-.0123456789") == "" && len(f.since) < len("20261120") || cli.ReadTime(f.since, &f.filter.Since) != nil {
+		return cli.Usagef("--since %q is not a duration or a time", f.since).WithHint("write it as 2h, 3d, 2026-11-20 or '2026-11-20 16:42'")
+	}
+	return nil
+}
+
+func jobs(ctx context.Context, a *cli.App, f jobsFlags) error {
+	if err := f.parse(a); err != nil {
 		return err
 	}
 	service, err := a.Connect()
+	if err == nil && f.array != "" {
+		f.filter.Array, err = a.ResolveJob(ctx, service, f.array)
+	}
 	if err != nil {
 		return err
 	}
@@ -60,22 +115,45 @@ func jobs(ctx context.Context, a *cli.App, f jobsFlags) (err error) {
 	if err != nil {
 		return err
 	}
-	now := a.Now()
-	err = cli.List(a, page.Jobs, func(jobs []*entropy.Job) *cli.Table { return jobTable(jobs, now) })
+	recent := entropy.JobFilter{User: f.filter.User, Since: f.filter.Since} // an older control plane ignores these
+	page.Jobs = slices.DeleteFunc(page.Jobs, func(j *entropy.Job) bool { return !recent.Selects(j) })
+	err = cli.List(a, page.Jobs, func(jobs []*entropy.Job) *cli.Table {
+		if f.quiet {
+			return idTable(jobs)
+		}
+		return jobTable(jobs, a.Now())
+	})
 	if err == nil && page.Next != "" {
-		a.Notef("there are more: entropy jobs --cursor %s", cli.Printable(page.Next))
+		a.Notef("there are more jobs; repeat the command with --cursor %s", cli.Printable(page.Next))
 	}
 	return err
 }
 
+func idTable(jobs []*entropy.Job) *cli.Table {
+	t := new(cli.Table)
+	for _, j := range jobs {
+		t.Row(string(j.ID))
+	}
+	return t
+}
+
+// jobTable lists jobs. The ID is the first column because scripts cut it out.
 func jobTable(jobs []*entropy.Job, now time.Time) *cli.Table {
 	t := new(cli.Table)
-	t.Row("ID", "STATE", "NAME", "ATTEMPT", "WORKER", "AGE", "TOOK", "COMMAND")
+	t.Row("ID", "NUMBER", "STATE", "NAME", "ATTEMPT", "WORKER", "AGE", "TOOK", "COMMAND")
 	for _, j := range jobs {
-		t.Row(string(j.ID), stateOf(j), cli.Shorten(cli.Dash(cli.Printable(j.Spec.Name)), 24), attemptOf(j), cli.Dash(WorkerOf(j)),
+		t.Row(string(j.ID), numberOf(j), stateOf(j), cli.Shorten(cli.Dash(cli.Printable(j.Spec.Name)), 24), attemptOf(j), cli.Dash(WorkerOf(j)),
 			cli.Age(&j.CreatedAt, now), Took(j, now), cli.Shorten(cli.Printable(WorkOf(&j.Spec)), 48))
 	}
 	return t
+}
+
+// numberOf returns a job's number, or "-" if it has none.
+func numberOf(j *entropy.Job) string {
+	if j.Number == 0 {
+		return "-"
+	}
+	return cli.JobRef(j)
 }
 
 // stateOf writes the state of a job with what explains it.

@@ -2,7 +2,6 @@ package jobcmd
 
 import (
 	"context"
-	"errors"
 	"io"
 	"time"
 
@@ -16,65 +15,65 @@ type logsFlags struct {
 	follow, stderr, raw bool
 	attempt, member     int
 	tail                int64
+	lines               *int // nil: all
 }
 
-const logsLong = `Print what a job wrote: the output of its newest attempt that started.
+const logsLong = `Print the output of a job's latest attempt: its standard output to standard output,
+and its standard error to standard error. The two streams are stored separately, so
+their lines are not interleaved in the original order. -n and --tail apply to each.
 
-A job on several hosts has a log for each member. Without --member all of them are
-printed, each line behind the number of its member.
+For an array, the members' logs are printed in order, and each line starts with the
+member's index. For a multi-node job, each line starts with the member's rank, unless
+--member selects one.
 
-On a terminal, control sequences other than colors are shown as escapes; --raw,
-a file or a pipe gets the bytes as they were written.`
+On a terminal, control sequences other than colors are escaped. With --raw, or into a
+file or a pipe, the bytes are unchanged.` + refsHelp
 
 func logsCommand(a *cli.App) *cobra.Command {
 	var f logsFlags
 	c := &cobra.Command{
-		Use:   "logs [-f] ID",
-		Short: "Print what a job wrote",
-		Long:  logsLong,
-		Args:  cli.Argument(1, 1, "a job ID"),
+		Use:     "logs [-f] JOB",
+		Short:   "Print a job's output",
+		Long:    logsLong,
+		Example: "  entropy logs 17\n  entropy logs -f -n 20 17\n  entropy logs --stderr 17 | less",
+		Args:    cli.Argument(1, 1, "a job ID"),
 	}
 	s := c.Flags()
-	s.BoolVarP(&f.follow, "follow", "f", false, "go on until the job has ended")
-	s.BoolVar(&f.stderr, "stderr", false, "standard error instead of standard output")
-	s.IntVar(&f.attempt, "attempt", 0, "the attempt with this `NUMBER` (default: the newest that started)")
-	s.IntVar(&f.member, "member", -1, "only the member with this `NUMBER` of a job on several hosts, from 0")
+	s.BoolVarP(&f.follow, "follow", "f", false, "keep printing new output until the job ends")
+	s.BoolVar(&f.stderr, "stderr", false, "print only the job's standard error, to standard output")
+	s.IntVar(&f.attempt, "attempt", 0, "print the attempt with this `NUMBER` (default: the latest that started)")
+	s.IntVar(&f.member, "member", -1, "print only the member of a multi-node job with this `RANK`, counted from 0")
 	s.Lookup("member").DefValue = "0" // the help names no default
-	s.Int64Var(&f.tail, "tail", 0, "only the last `BYTES`")
-	s.BoolVar(&f.raw, "raw", false, "write the bytes as they are, on a terminal too")
-	return a.Command(c, func(ctx context.Context, args []string) error { return logs(ctx, a, f, args[0]) })
+	lines := s.IntP("lines", "n", 0, "print only the last `LINES` lines")
+	s.Int64Var(&f.tail, "tail", 0, "print only the last `BYTES` bytes")
+	s.BoolVar(&f.raw, "raw", false, "do not escape control sequences on a terminal")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if s.Changed("lines") {
+			f.lines = lines
+		}
+		return logs(ctx, a, f, args[0])
+	})
 }
 
-func logs(ctx context.Context, a *cli.App, f logsFlags, arg string) error {
-	id, err := jobID(arg)
+func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
+	switch {
+	case f.attempt < 0 || f.tail < 0:
+		return cli.Usagef("--attempt and --tail must not be negative")
+	case value(f.lines) < 0:
+		return cli.Usagef("--lines must not be negative")
+	case f.lines != nil && f.tail > 0:
+		return cli.Usagef("--lines and --tail cannot be combined").WithHint("-n counts lines, --tail counts bytes")
+	}
+	service, id, err := connectJob(ctx, a, ref)
 	if err != nil {
 		return err
 	}
-	if f.attempt < 0 || f.tail < 0 {
-		return cli.Usagef("--attempt and --tail are not negative")
-	}
-	service, err := a.Connect()
-	if err != nil {
-		return err
-	}
-	q := entropy.LogQuery{JobID: id, Stream: "stdout", Attempt: f.attempt, Member: max(f.member, 0), Offset: -f.tail}
-	if f.stderr {
-		q.Stream = "stderr"
-	}
-	out := a.Stdout
-	if !f.raw && cli.IsTerminal(a.Stdout) {
-		out = &tame{w: a.Stdout}
-	}
-	l := &logReader{a: a, service: service, out: out, patience: a.NewPatience(cli.SendPatience)}
-	l.all = f.member < 0
-	if f.follow {
-		q.Wait = waitRound
-		err = l.follow(ctx, q, f.attempt == 0)
-	} else {
-		err = l.read(ctx, q)
-	}
-	if of, several := errors.AsType[severalLogs](err); several {
-		return l.together(ctx, q, of, f.follow, f.attempt == 0)
+	p := newLogPrinter(a, service, f)
+	err = p.job(ctx, id)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an array has no log of its own
+		if j, missing := service.Job(ctx, id); missing == nil && j.Array != nil {
+			return p.array(ctx, j)
+		}
 	}
 	return err
 }
@@ -85,6 +84,7 @@ type logReader struct {
 	out      io.Writer
 	patience *cli.Patience
 	all      bool // of a job on several hosts all members are wanted: see severalLogs
+	lines    *int // print starts this many lines before the end; nil: at the query's offset
 }
 
 // next reads one piece and writes it. The query it returns asks for what follows.
@@ -112,10 +112,16 @@ func (l *logReader) next(ctx context.Context, q entropy.LogQuery) (entropy.LogQu
 
 // read prints what there is now.
 func (l *logReader) read(ctx context.Context, q entropy.LogQuery) error {
+	_, err := l.readToEnd(ctx, q)
+	return err
+}
+
+// readToEnd is read, and also returns the query for later output.
+func (l *logReader) readToEnd(ctx context.Context, q entropy.LogQuery) (entropy.LogQuery, error) {
 	for {
 		next, chunk, err := l.next(ctx, q)
 		if err != nil || chunk.EOF || len(chunk.Data) == 0 {
-			return err
+			return next, err
 		}
 		q = next
 	}

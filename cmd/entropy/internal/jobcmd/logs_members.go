@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"strconv"
 	"sync"
 
@@ -34,12 +33,7 @@ func (l *logReader) together(ctx context.Context, q entropy.LogQuery, of several
 			one.patience = l.a.NewPatience(cli.SendPatience)
 			one.all, query.Member = false, rank
 			work.Go(func() {
-				if follow {
-					query.Wait = waitRound
-					errs[rank] = one.follow(ctx, query, false)
-				} else {
-					errs[rank] = one.read(ctx, query)
-				}
+				errs[rank] = one.print(ctx, query, follow, false)
 				one.out.(*lineWriter).end()
 			})
 			if !follow { // one member after the other
@@ -64,7 +58,7 @@ func (l *logReader) together(ctx context.Context, q entropy.LogQuery, of several
 			if of, err = l.membersOf(ctx, q.JobID, newest); err != nil {
 				return err
 			}
-			q.Offset = 0
+			q.Offset, l.lines = 0, nil
 		}
 	}
 }
@@ -85,12 +79,6 @@ func (l *logReader) membersOf(ctx context.Context, id entropy.JobID, attempt int
 		return nil
 	})
 	return of, err
-}
-
-// mergedLines is where the lines of several logs meet.
-type mergedLines struct {
-	mu sync.Mutex
-	w  io.Writer
 }
 
 // maxMergedLine is the length at which a line is broken: a progress bar never ends its own.
@@ -128,8 +116,6 @@ func (w *lineWriter) flush(lines []byte) error {
 		b.WriteString(w.prefix)
 		b.Write(line)
 	}
-	w.to.mu.Lock()
-	defer w.to.mu.Unlock()
-	_, err := w.to.w.Write(b.Bytes())
+	_, err := w.to.Write(b.Bytes())
 	return err
 }

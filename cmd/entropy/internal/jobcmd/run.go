@@ -201,7 +201,8 @@ func (r *runner) sayWhy(ctx context.Context) {
 	if len(x.Causes) > 0 {
 		why = x.Causes[0].Text
 	}
-	r.a.Notef("job %s waits: %s", r.id, cli.Printable(why))
+	improveFixes(ctx, r.a, r.service, &x)
+	r.a.Notef("job %s is waiting: %s", refOf(ctx, r.service, r.id), cli.Printable(why))
 	if len(x.Causes) > 0 && x.Causes[0].Fix != "" {
 		fmt.Fprintf(r.a.Stderr, "  next: %s\n", cli.Printable(x.Causes[0].Fix))
 	}
@@ -265,7 +266,7 @@ func (r *runner) verdict(j *entropy.Job) error {
 	if n := slices.Index(signalNames, j.Signal); j.Signal != "" && n > 0 {
 		o := cli.Outcome{Code: 128 + n}
 		if j.Reason != entropy.ReasonExit && r.asked == 0 {
-			o.Message = fmt.Sprintf("job %s %s", j.ID, endOf(j))
+			o.Message = fmt.Sprintf("job %s %s", cli.JobRef(j), endOf(j))
 		}
 		return o
 	}
@@ -277,5 +278,5 @@ func (r *runner) verdict(j *entropy.Job) error {
 	case j.State == entropy.Canceled && r.asked > 0:
 		return cli.Outcome{Code: cli.Signaled{Signal: syscall.SIGINT}.ExitCode()}
 	}
-	return cli.Outcome{Code: exitFabric, Message: fmt.Sprintf("job %s %s (look with: entropy job %s)", j.ID, endOf(j), j.ID)}
+	return cli.Outcome{Code: exitFabric, Message: fmt.Sprintf("job %s %s (see: entropy job %s)", cli.JobRef(j), endOf(j), cli.JobRef(j))}
 }

@@ -2,13 +2,16 @@ package jobcmd
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
+	"context"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
@@ -19,6 +22,7 @@ import (
 // sbatch is what people tell Slurm's sbatch.
 type sbatch struct {
 	name, array, limit, mem, memCPU, gres, gpus, partition, dependency, wrap, begin, account, comment, constraint string
+	nodelist                                                                                                      string
 	cpus, tasks, nodes, nice                                                                                      int
 	hold, parsable, requeue, noRequeue                                                                            bool
 	ignored                                                                                                       map[string]*string
@@ -27,7 +31,7 @@ type sbatch struct {
 // without are options that have no meaning here, with what takes their place.
 var without = map[string]string{
 	"output": "entropy logs JOB shows what it writes", "error": "entropy logs --stderr JOB shows its errors", "mail-type": "actions can notify: docs/actions/overview.md", "mail-user": "actions can notify: docs/actions/overview.md",
-	"chdir": "it begins in a fresh directory; entropy submit ships files: its flag --input", "export": "it begins with a clean environment", "qos": "priorities and gates take its place", "reservation": "", "open-mode": "", "nodelist": "use entropy submit --require host=NAME", "exclude": "", "ntasks-per-node": "",
+	"chdir": "it begins in a fresh directory; entropy submit ships files: its flag --input", "export": "it begins with a clean environment", "qos": "priorities and gates take its place", "reservation": "", "open-mode": "", "exclude": "", "ntasks-per-node": "",
 }
 
 func (o *sbatch) register(s *pflag.FlagSet) {
@@ -46,6 +50,7 @@ func (o *sbatch) register(s *pflag.FlagSet) {
 	s.StringVarP(&o.account, "account", "A", "", "")
 	s.StringVar(&o.comment, "comment", "", "")
 	s.StringVarP(&o.constraint, "constraint", "C", "", "")
+	s.StringVarP(&o.nodelist, "nodelist", "w", "", "")
 	s.IntVarP(&o.cpus, "cpus-per-task", "c", 0, "")
 	s.IntVarP(&o.tasks, "ntasks", "n", 0, "")
 	s.IntVarP(&o.nodes, "nodes", "N", 0, "")
@@ -55,7 +60,7 @@ func (o *sbatch) register(s *pflag.FlagSet) {
 	s.BoolVar(&o.requeue, "requeue", false, "")
 	s.BoolVar(&o.noRequeue, "no-requeue", false, "")
 	o.ignored = map[string]*string{}
-	short := map[string]string{"output": "o", "error": "e", "chdir": "D", "qos": "q", "nodelist": "w", "exclude": "x"}
+	short := map[string]string{"output": "o", "error": "e", "chdir": "D", "qos": "q", "exclude": "x"}
 	for name := range without {
 		o.ignored[name] = s.StringP(name, short[name], "", "")
 	}
@@ -83,6 +88,9 @@ func (o *sbatch) submit(a *cli.App, args []string) ([]string, error) {
 		command = append(append(interpreter, "./"+base), args[1:]...)
 		o.name = cmp.Or(o.name, base)
 	}
+	if note := o.dropNodelist(); note != "" {
+		a.Notef("sbatch: %s", note)
+	}
 	more, err := o.flags()
 	if err != nil {
 		return nil, err
@@ -99,7 +107,7 @@ func (o *sbatch) submit(a *cli.App, args []string) ([]string, error) {
 // complete takes from another what is not set here.
 func (o *sbatch) complete(from *sbatch) {
 	for _, p := range [][2]*string{{&o.name, &from.name}, {&o.array, &from.array}, {&o.limit, &from.limit}, {&o.mem, &from.mem}, {&o.memCPU, &from.memCPU}, {&o.gres, &from.gres}, {&o.gpus, &from.gpus},
-		{&o.partition, &from.partition}, {&o.dependency, &from.dependency}, {&o.begin, &from.begin}, {&o.account, &from.account}, {&o.constraint, &from.constraint}} {
+		{&o.partition, &from.partition}, {&o.dependency, &from.dependency}, {&o.begin, &from.begin}, {&o.account, &from.account}, {&o.constraint, &from.constraint}, {&o.nodelist, &from.nodelist}} {
 		*p[0] = cmp.Or(*p[0], *p[1])
 	}
 	for _, p := range [][2]*int{{&o.cpus, &from.cpus}, {&o.tasks, &from.tasks}, {&o.nodes, &from.nodes}, {&o.nice, &from.nice}} {
@@ -111,6 +119,15 @@ func (o *sbatch) complete(from *sbatch) {
 	for name, v := range from.ignored {
 		*o.ignored[name] = cmp.Or(*o.ignored[name], *v)
 	}
+}
+
+// dropNodelist clears a --nodelist that --worker cannot express, and returns a note about it.
+func (o *sbatch) dropNodelist() string {
+	if o.nodelist == "" || o.nodes <= 1 && entropy.ValidateID("worker", o.nodelist) == nil {
+		return ""
+	}
+	o.nodelist = ""
+	return "--nodelist is ignored; it works only with one worker name and one node. Select several workers by label, with --require KEY=VALUE"
 }
 
 // flags returns the flags of entropy submit.
@@ -129,6 +146,7 @@ func (o *sbatch) flags() (out []string, err error) {
 	add("name", o.name)
 	add("queue", o.partition)
 	add("tenant", o.account)
+	add("worker", o.nodelist)
 	if cpus := max(o.cpus, 1) * max(o.tasks, 1); o.cpus+o.tasks > 0 {
 		add("cpus", strconv.Itoa(cpus))
 		add("env", "SLURM_CPUS_PER_TASK="+strconv.Itoa(max(o.cpus, 1)))
@@ -145,16 +163,10 @@ func (o *sbatch) flags() (out []string, err error) {
 			add("run-timeout", d.String())
 		}
 	}
-	if o.array != "" {
-		span, _, _ := strings.Cut(o.array, "%") // how many at once is the queue's business
-		if strings.ContainsAny(span, ",:") {
-			return nil, cli.Usagef("--array is %q", o.array).WithHint("one range without a step is understood, as in 0-99")
-		}
-		if !strings.Contains(span, "-") {
-			span += "-" + span
-		}
-		add("array", span)
+	if strings.Contains(o.array, ":") {
+		return nil, cli.Usagef("--array %q has a step, which is not supported", o.array).WithHint("list the indexes instead, as in 0,2,4 or 1-5,8")
 	}
+	add("array", o.array)
 	if err := o.after(add); err != nil {
 		return nil, err
 	}
@@ -267,4 +279,35 @@ func readBatch(path string) (header []foreignLine, interpreter []string, err err
 		return nil, nil, cli.Usagef("%s is no batch script: its first line does not begin with #!", path).WithHint("write #!/bin/bash there")
 	}
 	return slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark != slurmMark }), strings.Fields(run), nil
+}
+
+const sbatchLong = `Submit a batch script as sbatch does: with the options of its #SBATCH lines, which
+those of the command line override. $SLURM_ARRAY_TASK_ID and its like are set.
+
+What is left out is said. What the job writes is kept by the fabric: entropy logs JOB.`
+
+// SbatchCommand returns the stand-in for Slurm's sbatch, which wraps submit.
+func SbatchCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "sbatch [flags] SCRIPT [ARG…]", Hidden: true, Short: "Submit a batch script written for Slurm", Long: sbatchLong}
+	var o sbatch
+	o.register(c.Flags())
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		submit, err := o.submit(a, args)
+		if err != nil {
+			return err
+		}
+		var id bytes.Buffer
+		inner := *a
+		inner.Stdout = &id
+		root := inner.NewRoot()
+		root.AddCommand(submitCommand(&inner))
+		root.SetArgs(submit)
+		if err := root.ExecuteContext(ctx); err != nil {
+			return err
+		}
+		if o.parsable {
+			return a.Printf("%s", id.String())
+		}
+		return a.Printf("Submitted batch job %s", id.String())
+	})
 }

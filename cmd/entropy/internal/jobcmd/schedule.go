@@ -41,11 +41,13 @@ Each job has the label schedule=NAME and finds ENTROPY_SCHEDULE and ENTROPY_SCHE
 time, in its environment.`
 
 func scheduleCommand(a *cli.App) *cobra.Command {
+	remove := scheduleModeCommand(a, "delete NAME", "Delete a schedule, keeping its jobs", entropy.ScheduleDelete)
+	remove.Aliases = []string{"rm"}
 	return a.Group(&cobra.Command{Use: "schedule", Short: "Submit a job again and again, by the clock", Long: scheduleLong},
 		scheduleCreateCommand(a), scheduleListCommand(a), scheduleShowCommand(a), scheduleNextCommand(a), scheduleFireCommand(a),
 		scheduleModeCommand(a, "pause NAME", "Keep a schedule from firing; what it misses is not caught up", entropy.SchedulePause),
 		scheduleModeCommand(a, "resume NAME", "Let a paused schedule fire again, from now on", entropy.ScheduleResume),
-		scheduleModeCommand(a, "delete NAME", "Delete a schedule; its jobs stay", entropy.ScheduleDelete))
+		remove)
 }
 
 // ScheduleFlags are the flags of schedule create beside those of a job.
@@ -188,7 +190,7 @@ func scheduleState(s *entropy.Schedule) string {
 }
 
 func scheduleListCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Short: "List the schedules", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "ls", Aliases: []string{"list"}, Short: "List the schedules", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {

@@ -122,7 +122,7 @@ func (s *script) close() {
 // interpreted says that a script's interpreter is missing, where the workers are
 // likely to be like this machine: it runs Linux, and no other is asked for.
 func (f *submitFlags) interpreted(name string, p runnable.Program) error {
-	if f.image != "" || len(f.require) > 0 || runtime.GOOS != "linux" {
+	if f.image != "" || len(f.require) > 0 || f.worker != "" || runtime.GOOS != "linux" {
 		return nil
 	}
 	if missing := p.Missing(); missing != "" {

@@ -53,9 +53,6 @@ func readForeign(path string, lines []foreignLine) (o *sbatch, notes []string) {
 				*v = ""
 			}
 		}
-		if _, most, found := strings.Cut(one.array, "%"); found {
-			left("%"+most, "how many run at once is for the queue to say: entropy queue set --help")
-		}
 		one.complete(o)
 		o = one
 	}
@@ -131,6 +128,9 @@ func (s *script) adopt() (said []string, err error) {
 		return nil, nil
 	}
 	o, notes := readForeign(s.path, s.foreign)
+	if note := o.dropNodelist(); note != "" {
+		notes = append(notes, s.path+": "+slurmMark+" "+note)
+	}
 	words, err := o.flags()
 	if err != nil {
 		return nil, err

@@ -28,6 +28,7 @@ type submitFlags struct {
 	cwd, disconnect              string
 	reassignAfter                time.Duration
 	handler, payload, image      string
+	worker                       string
 	graph                        graphFlags
 	file, script                 string
 	wait, checkpoint             bool
@@ -121,13 +122,15 @@ func (f *submitFlags) register(s *pflag.FlagSet) {
 	s.IntVar(&f.maxAttempts, "max-attempts", 0, "the `NUMBER` of failures allowed before the job fails (default 3)")
 	s.BoolVar(&f.noRetry, "no-retry", false, "never run it a second time, for any reason")
 	cli.DurationVar(s, &f.runTimeout, "run-timeout", 0, "`LIMIT` on one attempt, as in 90s or 2h")
+	s.Var((*timeLimit)(&f.runTimeout), "time", "same as --run-timeout; the `LIMIT` needs a unit (90m) or the form H:MM:SS")
+	s.StringVar(&f.worker, "worker", "", "run only on the worker with this `NAME`")
 	cli.DurationVar(s, &f.queueTimeout, "queue-timeout", 0, "`LIMIT` on the time it may wait for its first start")
 	s.StringVar(&f.notBefore, "not-before", "", "`TIME` before which it does not start: RFC 3339, or a duration from now")
 	s.StringArrayVar(&f.require, "require", nil, "a label `KEY=VALUE` the worker must carry (repeatable)")
 	s.StringArrayVar(&f.input, "input", nil, "a file or directory `PATH` to ship into its working directory and ENTROPY_INPUT_DIR (repeatable)")
 	s.StringArrayVar(&f.artifact, "artifact", nil, "a `GLOB` of files to keep from its working directory, as a shell reads it; in an array {} is the index (repeatable)")
 	s.StringVar(&f.artifactsOn, "artifacts-on", "", "keep files `WHEN` an attempt ends: always, also when it fails, or only on success (default always)")
-	s.StringArrayVar(&f.env, "env", nil, "a variable `KEY=VALUE` for the process (repeatable)")
+	s.StringArrayVarP(&f.env, "env", "e", nil, "a variable `KEY=VALUE` for the process (repeatable)")
 	s.StringArrayVar(&f.secret, "secret", nil, "a variable `KEY=NAME` that holds a secret of entropy secret set, or KEY=file:/PATH, what is in a file at the worker (repeatable)")
 	s.StringVar(&f.cwd, "cwd", "", "absolute `DIR` at the worker to run in (default: a fresh scratch directory)")
 	s.StringArrayVar(&f.label, "label", nil, "a label `KEY=VALUE` of the job, for people and filters (repeatable)")
@@ -179,6 +182,9 @@ func (f *submitFlags) maps(spec *entropy.JobSpec, now time.Time) (err error) {
 	if spec.Require, err = cli.KeyValues("require", f.require); err != nil {
 		return err
 	}
+	if f.worker != "" {
+		spec.Require = joined(spec.Require, map[string]string{entropy.LabelWorker: f.worker})
+	}
 	if spec.Labels, err = cli.KeyValues("label", f.label); err != nil {
 		return err
 	}
@@ -225,9 +231,11 @@ func submit(ctx context.Context, a *cli.App, f *submitFlags, args []string) erro
 	}
 	err = a.One(result, func() error { return a.Printf("%s\n", result.ID) })
 	if err != nil || !f.wait {
+		announce(ctx, a, service, result.ID)
 		return err
 	}
-	a.Notef("waiting for it; its output so far: entropy logs -f %s", result.ID)
+	ref := refOf(ctx, service, result.ID)
+	a.Notef("waiting for job %s; follow its output with: entropy logs -f %s", ref, ref)
 	return waitFor(ctx, a, service, []entropy.JobID{result.ID}, waitOptions{timeout: f.waitTimeout, quiet: true})
 }
 
@@ -237,7 +245,10 @@ func prepare(ctx context.Context, a *cli.App, f *submitFlags, args []string) (su
 	if sub, err = f.submission(args, a.Now()); err != nil {
 		return sub, nil, err
 	}
-	if err = f.graph.apply(a, &sub); err != nil {
+	if err = f.graph.apply(ctx, a, &sub); err != nil {
+		return sub, nil, err
+	}
+	if err = f.checkWorker(ctx, a, &sub.Spec); err != nil {
 		return sub, nil, err
 	}
 	if files, err = gatherInputs(ctx, f.input); err != nil {
@@ -252,9 +263,6 @@ func prepare(ctx context.Context, a *cli.App, f *submitFlags, args []string) (su
 func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inputFiles) (entropy.Service, entropy.SubmitResult, error) {
 	service, err := a.Connect()
 	if err != nil {
-		return nil, entropy.SubmitResult{}, err
-	}
-	if err := wholeAfter(ctx, service, sub.Spec.After); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
 	p := a.NewPatience(cli.SendPatience)

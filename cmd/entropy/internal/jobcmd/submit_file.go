@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -79,6 +80,9 @@ func readJobFile(a *cli.App, name string) (jobs []jobfile.Job, dir string, err e
 // machine: inputs and lines.
 func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []jobfile.Job) ([]entropy.Submission, inputFiles, error) {
 	subs := jobfile.Submissions(jobs, entropy.NewID)
+	if err := resolveAfter(ctx, a, outsideDependencies(subs)); err != nil {
+		return nil, nil, err
+	}
 	var all inputFiles
 	for i := range jobs {
 		j, sub := &jobs[i], &subs[i]
@@ -95,10 +99,12 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 			if err != nil {
 				return nil, nil, bad(err)
 			}
-			array.Replace = j.Replace
+			array.Replace, array.MaxRunning = j.Replace, j.MaxRunning
 			sub.Array = array
 		case j.Replace != "" && sub.Array == nil:
 			return nil, nil, bad(cli.Usagef("replace needs array or each_line"))
+		case j.MaxRunning != 0 && sub.Array == nil:
+			return nil, nil, bad(cli.Usagef("max_running requires array or each_line"))
 		}
 		paths := make([]string, len(j.Inputs))
 		for k, p := range j.Inputs {
@@ -115,6 +121,24 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 	}
 	_, err := entropy.NewGroup(subs, "", a.Now()) // says here what the control plane would say
 	return subs, all, err
+}
+
+// outsideDependencies returns the dependencies on jobs that the file does not define.
+func outsideDependencies(subs []entropy.Submission) (outside []*entropy.Dependency) {
+	own := make(map[entropy.JobID]bool, len(subs))
+	for i := range subs {
+		own[subs[i].ID] = true
+	}
+	for i := range subs {
+		for k := range subs[i].Spec.After {
+			d := &subs[i].Spec.After[k]
+			array := d.Job[:max(0, strings.LastIndexByte(string(d.Job), '.'))] // if d.Job is a member
+			if !own[d.Job] && !own[array] {
+				outside = append(outside, d)
+			}
+		}
+	}
+	return outside
 }
 
 // below returns a path of a job file as seen from here. "-" is standard input.

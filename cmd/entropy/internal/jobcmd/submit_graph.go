@@ -2,7 +2,10 @@ package jobcmd
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"os"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -16,6 +19,7 @@ type graphFlags struct {
 	after              []string
 	array, eachLine    string
 	replace            string
+	maxRunning         int
 	cpus, memory, gpus string
 	gpu, gpuMemory     string
 	resource           []string
@@ -29,6 +33,7 @@ func (f *graphFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.array, "array", "", "make one job for each index of `FIRST-LAST`; {} in ARGV and ENTROPY_INDEX are the index")
 	s.StringVar(&f.eachLine, "each-line", "", "make one job for each line of `FILE` (- for standard input); {} in ARGV and ENTROPY_LINE are the line")
 	s.StringVar(&f.replace, "replace", "", "`TEXT` in ARGV to replace instead of {}")
+	s.IntVar(&f.maxRunning, "max-running", 0, "run at most `N` members of the array at a time, like %N in --array (default: no limit)")
 	f.registerNeeds(s)
 	s.BoolVar(&f.preemptible, "preemptible", false, "it may be ended and queued again to make room for an urgent job")
 	s.BoolVar(&f.hold, "hold", false, "submit it held: it waits for entropy release")
@@ -47,18 +52,11 @@ func (f *graphFlags) registerNeeds(s *pflag.FlagSet) {
 }
 
 // apply adds what the flags say to a submission.
-func (f *graphFlags) apply(a *cli.App, sub *entropy.Submission) (err error) {
+func (f *graphFlags) apply(ctx context.Context, a *cli.App, sub *entropy.Submission) (err error) {
 	spec := &sub.Spec
 	sub.Hold, spec.Preemptible, spec.ConcurrencyKey = f.hold, f.preemptible, f.key
 	if f.key != "" && spec.Disconnect.Worker == "" {
 		spec.Disconnect.Worker = entropy.DisconnectStop // else two of them might run while one is cut off
-	}
-	for _, s := range f.after {
-		d, err := entropy.ParseDependency(s)
-		if err != nil {
-			return err
-		}
-		spec.After = append(spec.After, d)
 	}
 	need, err := f.need()
 	if err != nil {
@@ -68,8 +66,30 @@ func (f *graphFlags) apply(a *cli.App, sub *entropy.Submission) (err error) {
 	if err = f.nodes.apply(spec); err != nil {
 		return err
 	}
-	sub.Array, err = f.arraySpec(a)
+	if sub.Array, err = f.arraySpec(a); err != nil {
+		return err
+	}
+	spec.After, err = f.dependencies(ctx, a)
 	return err
+}
+
+// dependencies parses --after and resolves its jobs.
+func (f *graphFlags) dependencies(ctx context.Context, a *cli.App) (after []entropy.Dependency, err error) {
+	for _, s := range f.after {
+		ref, on, _ := strings.Cut(s, ":")
+		if on == entropy.OnSuccess {
+			on = ""
+		}
+		if on != "" && on != entropy.OnEnd {
+			return nil, cli.Usagef("invalid --after %.80q", s).WithHint("write JOB, JOB:success or JOB:end")
+		}
+		after = append(after, entropy.Dependency{Job: entropy.JobID(ref), On: on})
+	}
+	refs := make([]*entropy.Dependency, len(after))
+	for i := range after {
+		refs[i] = &after[i]
+	}
+	return after, resolveAfter(ctx, a, refs)
 }
 
 // need returns what the flags of registerNeeds say.
@@ -107,6 +127,8 @@ func (f *graphFlags) resources() (entropy.Resources, error) {
 
 func (f *graphFlags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) {
 	switch {
+	case f.maxRunning < 0:
+		return nil, cli.Usagef("--max-running must not be negative")
 	case f.array != "" && f.eachLine != "":
 		return nil, cli.Usagef("--array and --each-line exclude each other")
 	case f.array != "":
@@ -115,9 +137,11 @@ func (f *graphFlags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) 
 		spec, err = readLines(a, f.eachLine)
 	case f.replace != "":
 		return nil, cli.Usagef("--replace needs --array or --each-line")
+	case f.maxRunning != 0:
+		return nil, cli.Usagef("--max-running requires --array or --each-line")
 	}
 	if spec != nil {
-		spec.Replace = f.replace
+		spec.Replace, spec.MaxRunning = f.replace, cmp.Or(f.maxRunning, spec.MaxRunning)
 	}
 	return spec, err
 }

@@ -66,7 +66,7 @@ func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
 func addMember(n *entropy.Nodes, text string) error {
 	head, flags, ok := strings.Cut(text, ":")
 	ranks, err := entropy.ParseArray(strings.TrimSpace(head))
-	if !ok || err != nil {
+	if !ok || err != nil || len(ranks.Indices) > 0 || ranks.MaxRunning > 0 {
 		return errors.New("it does not begin with a rank and a colon")
 	}
 	if ranks.Last >= n.Fewest() {

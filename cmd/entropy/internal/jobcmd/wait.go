@@ -1,11 +1,9 @@
 package jobcmd
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -38,55 +36,12 @@ func waitCommand(a *cli.App) *cobra.Command {
 		if err := cli.NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
 		}
-		ids, err := readIDs(a, args)
+		service, ids, err := connectJobs(ctx, a, args)
 		if err != nil || len(ids) == 0 {
-			return err
-		}
-		service, err := a.Connect()
-		if err != nil {
 			return err
 		}
 		return waitFor(ctx, a, service, ids, o)
 	})
-}
-
-// readIDs returns the distinct job IDs of the arguments, in order; "-" stands for
-// the lines of standard input.
-func readIDs(a *cli.App, args []string) ([]entropy.JobID, error) {
-	var ids []entropy.JobID
-	seen := make(map[entropy.JobID]bool)
-	add := func(s string) error {
-		id, err := jobID(s)
-		if err != nil || seen[id] {
-			return err
-		}
-		if len(ids) == maxWaited {
-			return cli.Usagef("more than %d jobs are named", maxWaited)
-		}
-		seen[id] = true
-		ids = append(ids, id)
-		return nil
-	}
-	for _, arg := range args {
-		if arg != "-" {
-			if err := add(arg); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		lines := bufio.NewScanner(a.Stdin)
-		for lines.Scan() {
-			if s := strings.TrimSpace(lines.Text()); s != "" {
-				if err := add(s); err != nil {
-					return nil, err
-				}
-			}
-		}
-		if err := lines.Err(); err != nil && !errors.Is(err, io.EOF) {
-			return nil, cli.Usagef("standard input cannot be read: %v", err)
-		}
-	}
-	return ids, nil
 }
 
 type waitOptions struct {
@@ -113,9 +68,6 @@ func waitFor(ctx context.Context, a *cli.App, service entropy.Service, ids []ent
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.timeout+answerSlack)
 		defer cancel()
-	}
-	if err := w.patience.Do(ctx, func() error { return wholeIDs(ctx, service, ids) }); err != nil {
-		return err
 	}
 	bar := newTally(a, len(ids))
 	defer bar.clear()
@@ -192,7 +144,8 @@ func (w *waiter) end(j *entropy.Job) error {
 	}
 	if w.quiet {
 		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded {
-			w.a.Notef("it left %d files: entropy artifacts get %s -O %s", n, j.ID, j.ID)
+			ref := cli.JobRef(j)
+			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, counted(n, "artifact"), ref, ref)
 		}
 		return nil
 	}
@@ -236,13 +189,32 @@ func causeOf(j *entropy.Job, usual string) string {
 
 // verdict is the last line of a wait that did not end well.
 func (w *waiter) verdict(total int) string {
+	j := w.bad[0]
+	text := fmt.Sprintf("job %s %s (see: %s)", cli.JobRef(j), endOf(j), diagnosis(j))
 	if total == 1 {
-		j := w.bad[0]
-		look := "entropy job"
-		if j.Reason == entropy.ReasonExit {
-			look = "entropy logs --stderr"
-		}
-		return fmt.Sprintf("job %s %s (look with: %s %s)", j.ID, endOf(j), look, j.ID)
+		return text
 	}
-	return fmt.Sprintf("%d of %d jobs did not succeed, the first is %s: %s", len(w.bad), total, w.bad[0].ID, endOf(w.bad[0]))
+	return fmt.Sprintf("%d of %d jobs did not succeed; the first: %s", len(w.bad), total, text)
+}
+
+// diagnosis returns the command that shows why a job did not succeed.
+func diagnosis(j *entropy.Job) string {
+	ref := cli.JobRef(j)
+	switch {
+	case j.Array != nil:
+		return "entropy jobs --array " + ref + " --state failed,canceled"
+	case j.Reason == entropy.ReasonExit || j.Reason == entropy.ReasonTimeout:
+		return "entropy logs " + ref
+	case j.Reason == entropy.ReasonDependency:
+		return "entropy explain " + ref
+	}
+	return "entropy job " + ref
+}
+
+// counted returns "1 job" or "2 jobs".
+func counted[N int | int64](n N, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
 }

@@ -1,7 +1,11 @@
-package jobcmd
+// Package slurmcmd implements squeue, sbatch, scancel and sinfo for users who come from
+// Slurm. They accept the most common options and print Slurm's columns. The program
+// acts as one of them when it is called by that name:
+//
+//	ln -s entropy /usr/local/bin/squeue
+package slurmcmd
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -13,13 +17,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 )
 
-// People who come from Slurm find its four commands when the program is called so:
-//
-//	ln -s entropy /usr/local/bin/squeue
-//
-// They read what those are told most, and answer in the same columns.
+// Commands returns the stand-ins for Slurm's commands. The help does not list them.
+func Commands(a *cli.App) []*cobra.Command {
+	return []*cobra.Command{squeueCommand(a), jobcmd.SbatchCommand(a), scancelCommand(a), sinfoCommand(a)}
+}
 
 // slurmStates are Slurm's letters and words for states.
 var slurmStates = map[entropy.State][2]string{
@@ -53,26 +57,53 @@ func squeueCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		wanted, err := selector(ctx, a, service, jobs)
+		if err != nil {
+			return err
+		}
 		page, err := service.Jobs(ctx, f)
 		if err != nil {
 			return err
 		}
 		a.Printf("%36s %9s %8s %8s %2s %10s %5s %s\n", "JOBID", "PARTITION", "NAME", "USER", "ST", "TIME", "NODES", "NODELIST(REASON)")
 		for _, j := range page.Jobs {
-			if jobs != "" && !slices.ContainsFunc(strings.Split(jobs, ","), func(id string) bool { return strings.HasPrefix(string(j.ID), id) }) {
+			if !wanted(j) {
 				continue
 			}
 			nodes, where := slurmNodes(j)
 			if j.State == entropy.Pending || j.State == entropy.Scheduled {
 				where = "(" + slurmReason(ctx, service, j) + ")"
 			}
-			if err := a.Printf("%36s %9s %8s %8s %2s %10s %5d %s\n", j.ID, cli.Shorten(j.QueueName(), 9), cli.Shorten(cli.Printable(cmp.Or(j.Spec.Name, WorkOf(&j.Spec))), 8), cli.Shorten(j.TenantName(), 8),
+			if err := a.Printf("%36s %9s %8s %8s %2s %10s %5d %s\n", j.ID, cli.Shorten(j.QueueName(), 9), cli.Shorten(cli.Printable(cmp.Or(j.Spec.Name, jobcmd.WorkOf(&j.Spec))), 8), cli.Shorten(j.TenantName(), 8),
 				slurmStates[j.State][0], slurmTime(j, a.Now()), nodes, where); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+// selector returns the test for squeue --jobs. A word that is no job's number, name or
+// shortened ID selects the jobs whose ID starts with it.
+func selector(ctx context.Context, a *cli.App, service entropy.Service, list string) (func(*entropy.Job) bool, error) {
+	var prefixes []string
+	ids := map[entropy.JobID]bool{}
+	for ref := range strings.SplitSeq(list, ",") {
+		id, err := a.ResolveJob(ctx, service, ref)
+		_, _, short := entropy.Shortened(ref)
+		switch code := entropy.ErrorCode(err); {
+		case ref == "", err == nil && string(id) == ref, short && code == entropy.CodeConflict, code == entropy.CodeInvalid:
+			prefixes = append(prefixes, ref)
+		case err != nil:
+			return nil, err
+		default:
+			ids[id] = true
+		}
+	}
+	return func(j *entropy.Job) bool {
+		return ids[j.ID] || j.Spec.Array != nil && ids[j.Spec.Array.Of] ||
+			slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(string(j.ID), p) })
+	}, nil
 }
 
 // slurmReason says in one of Slurm's words why a job waits, and where there is none in ours.
@@ -121,11 +152,11 @@ func scancelCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		for _, arg := range args {
-			id, err := jobID(arg)
-			if err != nil {
-				return err
-			}
+		ids, err := a.ResolveJobs(ctx, service, args)
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
 			if _, err := service.Cancel(ctx, id, entropy.Operation{ID: entropy.NewID()}); err != nil {
 				return err
 			}
@@ -175,40 +206,10 @@ func sinfoCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-const sbatchLong = `Submit a batch script as sbatch does: with the options of its #SBATCH lines, which
-those of the command line override. $SLURM_ARRAY_TASK_ID and its like are set.
-
-What is left out is said. What the job writes is kept by the fabric: entropy logs JOB.`
-
-func sbatchCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "sbatch [flags] SCRIPT [ARG…]", Hidden: true, Short: "Submit a batch script written for Slurm", Long: sbatchLong}
-	var o sbatch
-	o.register(c.Flags())
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		submit, err := o.submit(a, args)
-		if err != nil {
-			return err
-		}
-		var id bytes.Buffer
-		inner := *a
-		inner.Stdout = &id
-		root := inner.NewRoot()
-		root.AddCommand(submitCommand(&inner))
-		root.SetArgs(submit)
-		if err := root.ExecuteContext(ctx); err != nil {
-			return err
-		}
-		if o.parsable {
-			return a.Printf("%s", id.String())
-		}
-		return a.Printf("Submitted batch job %s", id.String())
-	})
-}
-
 // slurmNodes returns the columns NODES and NODELIST of a job.
 func slurmNodes(j *entropy.Job) (int, string) {
 	if j.Spec.Nodes == nil {
-		return 1, WorkerOf(j)
+		return 1, jobcmd.WorkerOf(j)
 	}
 	var hosts []string
 	if a := j.LastAttempt(); a != nil {

@@ -1,0 +1,103 @@
+package jobcmd
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// maxTraced bounds the dependencies that explain looks up for one job.
+const maxTraced = 200
+
+// improveFixes rewrites the commands that an explanation proposes. A retried job keeps
+// its dependencies, so it would fail at once if one of them did not succeed.
+func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *entropy.Explanation) {
+	if !slices.ContainsFunc(x.Causes, func(c entropy.Hurdle) bool { return c.Fix != "" }) {
+		return
+	}
+	j, err := service.Job(ctx, x.JobID)
+	if err != nil {
+		return
+	}
+	t := &tracer{service: service, ref: cli.JobRef, seen: map[entropy.JobID]bool{}}
+	if a.Global.Output != cli.OutputText { // programs get IDs, which the API accepts too
+		t.ref = func(j *entropy.Job) string { return string(j.ID) }
+	}
+	for i := range x.Causes {
+		c := &x.Causes[i]
+		if c.Code == entropy.HurdleFailed || c.Code == entropy.HurdleCanceled {
+			if fix := t.fix(ctx, j); fix != "" {
+				c.Fix = fix
+			}
+		}
+		if words := strings.Split(c.Fix, " "); len(words) == 3 && words[2] == string(j.ID) { // entropy VERB JOB
+			c.Fix = words[0] + " " + words[1] + " " + t.ref(j)
+		}
+	}
+}
+
+// tracer follows failed dependencies back to the jobs that caused the failure.
+type tracer struct {
+	service entropy.Service
+	ref     func(*entropy.Job) string
+	seen    map[entropy.JobID]bool
+	roots   []string // jobs to retry
+	running []string // those of them that are arrays and have not finished
+}
+
+// fix returns the command that makes j run again, or "" if a plain retry does.
+func (t *tracer) fix(ctx context.Context, j *entropy.Job) string {
+	switch stuck := t.trace(ctx, j); {
+	case stuck != nil:
+		return "entropy clone " + t.ref(stuck) + " --after ''"
+	case len(t.roots) == 0 || t.roots[0] == t.ref(j):
+		return ""
+	case len(t.running) > 0:
+		return "entropy wait " + strings.Join(t.running, " ") + "; entropy retry --dependents " + strings.Join(t.roots, " ")
+	}
+	return "entropy retry --dependents " + strings.Join(t.roots, " ")
+}
+
+// trace collects the root causes of j's failure. It returns a job that no retry can make
+// run: its dependency is gone, or it was canceled and so retry --dependents skips it.
+func (t *tracer) trace(ctx context.Context, j *entropy.Job) (stuck *entropy.Job) {
+	root := true
+	for _, d := range j.Spec.After {
+		if d.On == entropy.OnEnd || len(t.seen) >= maxTraced {
+			continue
+		}
+		up, err := t.service.Job(ctx, d.Job)
+		switch {
+		case entropy.ErrorCode(err) == entropy.CodeNotFound:
+			return j
+		case err != nil || !unsuccessful(up):
+			continue
+		case j.State == entropy.Canceled:
+			return j
+		}
+		if root = false; !t.seen[up.ID] {
+			t.seen[up.ID] = true
+			if stuck = t.trace(ctx, up); stuck != nil {
+				return stuck
+			}
+		}
+	}
+	if root {
+		t.roots = append(t.roots, t.ref(j))
+		if !j.State.Terminal() {
+			t.running = append(t.running, t.ref(j))
+		}
+	}
+	return nil
+}
+
+// unsuccessful reports whether a job, or any member of an array, failed or was canceled.
+func unsuccessful(j *entropy.Job) bool {
+	if j.Array != nil {
+		return j.Array.States[entropy.Failed]+j.Array.States[entropy.Canceled] > 0
+	}
+	return j.State == entropy.Failed || j.State == entropy.Canceled
+}

@@ -1,0 +1,178 @@
+package jobcmd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// logPrinter prints the streams of a job that the flags of logs select.
+type logPrinter struct {
+	a       *cli.App
+	service entropy.Service
+	flags   logsFlags
+	stdout  io.Writer
+	stderr  io.Writer
+}
+
+func newLogPrinter(a *cli.App, service entropy.Service, f logsFlags) *logPrinter {
+	shared := *a // the job's stderr and this command's own notes come from different goroutines
+	shared.Stderr = &mergedLines{w: a.Stderr}
+	p := &logPrinter{a: &shared, service: service, flags: f, stdout: a.Stdout, stderr: shared.Stderr}
+	if !f.raw && cli.IsTerminal(a.Stdout) {
+		p.stdout = &tame{w: p.stdout}
+	}
+	if !f.raw && cli.IsTerminal(a.Stderr) {
+		p.stderr = &tame{w: p.stderr}
+	}
+	return p
+}
+
+// job prints both streams of a job, or with --stderr only that stream, to standard output.
+func (p *logPrinter) job(ctx context.Context, id entropy.JobID) error {
+	if p.flags.stderr {
+		return p.stream(ctx, p.a, id, "stderr", p.stdout)
+	}
+	if !p.flags.follow {
+		if err := p.stream(ctx, p.a, id, "stdout", p.stdout); err != nil {
+			return err
+		}
+		return p.stream(ctx, p.a, id, "stderr", p.stderr)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	silent := *p.a
+	silent.Stderr = io.Discard // the other stream reports outages and new attempts
+	errs := make(chan error, 2)
+	go func() { errs <- p.stream(ctx, p.a, id, "stdout", p.stdout) }()
+	go func() { errs <- p.stream(ctx, &silent, id, "stderr", p.stderr) }()
+	if err := <-errs; err != nil {
+		stop()
+		<-errs
+		return err
+	}
+	return <-errs
+}
+
+// stream prints one stream of a job. Notes go to a.
+func (p *logPrinter) stream(ctx context.Context, a *cli.App, id entropy.JobID, name string, out io.Writer) error {
+	f := &p.flags
+	q := entropy.LogQuery{JobID: id, Stream: name, Attempt: f.attempt, Member: max(f.member, 0), Offset: -f.tail}
+	l := &logReader{a: a, service: p.service, out: out, patience: a.NewPatience(cli.SendPatience), all: f.member < 0, lines: f.lines}
+	err := l.print(ctx, q, f.follow, f.attempt == 0)
+	if of, several := errors.AsType[severalLogs](err); several {
+		return l.together(ctx, q, of, f.follow, f.attempt == 0)
+	}
+	return err
+}
+
+// array prints the logs of an array's members in order, each line prefixed by the index.
+func (p *logPrinter) array(ctx context.Context, array *entropy.Job) error {
+	width := len(strconv.Itoa(array.Array.Last))
+	patience := p.a.NewPatience(cli.WatchPatience)
+	for next, last := 0, !p.flags.follow; ; {
+		var members []*entropy.Job
+		err := patience.Do(ctx, func() (err error) {
+			if !last { // a large array creates its members in batches, so list them until it ends
+				var ended []*entropy.Job
+				if ended, err = p.service.Wait(ctx, []entropy.JobID{array.ID}, time.Second); err != nil {
+					return err
+				}
+				last = len(ended) > 0
+			}
+			members, err = arrayMembers(ctx, p.service, array.ID)
+			return err
+		})
+		for _, m := range members {
+			if index := m.Spec.Array.Index; err == nil && index >= next {
+				next, err = index+1, p.member(ctx, m, fmt.Sprintf("%*d| ", width, index))
+			}
+		}
+		if err != nil || last {
+			return err
+		}
+	}
+}
+
+// member prints the logs of one member of an array.
+func (p *logPrinter) member(ctx context.Context, m *entropy.Job, prefix string) error {
+	if m.Attempt < max(p.flags.attempt, 1) && (!p.flags.follow || p.flags.attempt > 0) {
+		return nil // it has no such attempt yet
+	}
+	stdout := &lineWriter{to: &mergedLines{w: p.stdout}, prefix: prefix}
+	stderr := &lineWriter{to: &mergedLines{w: p.stderr}, prefix: prefix}
+	defer stderr.end()
+	defer stdout.end()
+	one := *p
+	one.stdout, one.stderr = stdout, stderr
+	return one.job(ctx, m.ID)
+}
+
+// print writes one log, or only its last lines, and with follow what is added to it.
+func (l *logReader) print(ctx context.Context, q entropy.LogQuery, follow, later bool) (err error) {
+	if l.lines != nil {
+		if q, err = l.printLast(ctx, q, *l.lines); err != nil || !follow {
+			return err
+		}
+		l.lines = nil
+	}
+	if !follow {
+		return l.read(ctx, q)
+	}
+	q.Wait = waitRound
+	return l.follow(ctx, q, later)
+}
+
+// printLast writes the last n lines of a log and returns the query for what follows
+// them. Logs are addressed in bytes, so it reads a growing window from the end.
+func (l *logReader) printLast(ctx context.Context, q entropy.LogQuery, n int) (entropy.LogQuery, error) {
+	for window := int64(64 << 10); ; window *= 4 {
+		var text bytes.Buffer
+		buffered := *l
+		buffered.out, q.Offset = &text, -window
+		end, err := buffered.readToEnd(ctx, q)
+		if err != nil {
+			return q, err
+		}
+		if last, cut := lastLines(text.Bytes(), n); cut || end.Offset <= window {
+			end.Offset = max(end.Offset, 0) // still negative if no attempt has started
+			_, err := l.out.Write(last)
+			return end, err
+		}
+		q.Attempt = end.Attempt
+	}
+}
+
+// lastLines returns the last n lines of text, and whether any line precedes them.
+func lastLines(text []byte, n int) (last []byte, cut bool) {
+	start := len(text)
+	for range n {
+		i := bytes.LastIndexByte(text[:max(start-1, 0)], '\n')
+		if i < 0 {
+			return text, false
+		}
+		start = i + 1
+	}
+	return text[start:], true
+}
+
+// mergedLines is a writer that several goroutines share.
+type mergedLines struct {
+	mu sync.Mutex
+	w  io.Writer
+}
+
+// Write implements [io.Writer].
+func (m *mergedLines) Write(p []byte) (int, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.w.Write(p)
+}

@@ -1,0 +1,118 @@
+package jobcmd
+
+import (
+	"bufio"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// refsHelp ends the help of commands that take jobs.
+const refsHelp = `
+
+JOB is a job ID, a job number (17, or 17.3 for member 3 of array 17) or a unique job name.`
+
+// connectJob connects to the control plane and resolves one job reference.
+func connectJob(ctx context.Context, a *cli.App, ref string) (entropy.Service, entropy.JobID, error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, "", err
+	}
+	ids, err := a.ResolveJobs(ctx, service, []string{ref})
+	if err != nil {
+		return nil, "", err
+	}
+	return service, ids[0], nil
+}
+
+// findJob returns the job that ref names. Unlike connectJob it fails at once if the
+// control plane is unreachable.
+func findJob(ctx context.Context, a *cli.App, service entropy.Service, ref string) (*entropy.Job, error) {
+	id, err := a.ResolveJob(ctx, service, ref)
+	if err != nil {
+		return nil, err
+	}
+	return service.Job(ctx, id)
+}
+
+// connectJobs connects and returns the distinct jobs that args name, in order. All are
+// resolved before the caller acts on any. It does not connect if args name no job.
+func connectJobs(ctx context.Context, a *cli.App, args []string) (entropy.Service, []entropy.JobID, error) {
+	refs, err := readRefs(a, args)
+	if err != nil || len(refs) == 0 {
+		return nil, nil, err
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return nil, nil, err
+	}
+	ids, err := a.ResolveJobs(ctx, service, refs)
+	seen := make(map[entropy.JobID]bool, len(ids))
+	return service, slices.DeleteFunc(ids, func(id entropy.JobID) bool {
+		again := seen[id]
+		seen[id] = true
+		return again
+	}), err
+}
+
+// readRefs returns the distinct arguments, with "-" replaced by the lines of standard input.
+func readRefs(a *cli.App, args []string) ([]string, error) {
+	var refs []string
+	seen := make(map[string]bool)
+	add := func(ref string) {
+		if !seen[ref] {
+			seen[ref], refs = true, append(refs, ref)
+		}
+	}
+	for _, arg := range args {
+		if arg != "-" {
+			add(arg)
+			continue
+		}
+		lines := bufio.NewScanner(a.Stdin)
+		for len(refs) <= maxWaited && lines.Scan() {
+			if s := strings.TrimSpace(lines.Text()); s != "" {
+				add(s)
+			}
+		}
+		if err := lines.Err(); err != nil {
+			return nil, cli.Usagef("cannot read standard input: %v", err)
+		}
+	}
+	if len(refs) > maxWaited {
+		return nil, cli.Usagef("too many jobs: one command takes at most %d", maxWaited)
+	}
+	return refs, nil
+}
+
+// resolveAfter replaces the job references of dependencies by IDs.
+func resolveAfter(ctx context.Context, a *cli.App, after []*entropy.Dependency) error {
+	if len(after) == 0 {
+		return nil
+	}
+	refs := make([]string, len(after))
+	for i, d := range after {
+		refs[i] = string(d.Job)
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	ids, err := a.ResolveJobs(ctx, service, refs)
+	for i, id := range ids {
+		after[i].Job = id
+	}
+	return err
+}
+
+// refOf returns a job's number for use in a hint, or its ID if the lookup fails.
+func refOf(ctx context.Context, service entropy.Service, id entropy.JobID) string {
+	j, err := service.Job(ctx, id)
+	if err != nil {
+		return string(id)
+	}
+	return cli.JobRef(j)
+}
