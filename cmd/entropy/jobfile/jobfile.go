@@ -105,10 +105,10 @@ func (a *After) check() error {
 	case entropy.OnSuccess:
 		a.On = ""
 	default:
-		return fmt.Errorf("%q: it is success or end", a.On)
+		return fmt.Errorf("unknown condition %q: use success or end", a.On)
 	}
 	if a.Job == "" {
-		return errors.New("it names no job")
+		return errors.New("a job is required")
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func Read(name string, r io.Reader) ([]Job, error) {
 	}
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%s is larger than %d bytes", name, MaxSize).
-			WithHint("ship data with inputs, and make many like jobs an array")
+			WithHint("upload data with inputs, and use an array for many similar jobs")
 	}
 	d := reader{&yamlfile.Decoder{File: name, Keys: "docs/jobs/job-files.md", Zone: time.Local}}
 	jobs, err := d.document(text)
@@ -151,7 +151,7 @@ func (d reader) document(text []byte) ([]Job, error) {
 	case len(all) == 0:
 		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is empty", d.File)
 	case len(all) > 1:
-		return nil, d.Errorf(all[1], "a second document begins; write several jobs as a list under jobs")
+		return nil, d.Errorf(all[1], "only one YAML document is allowed; list several jobs under jobs")
 	}
 	return d.top(all[0])
 }
@@ -173,17 +173,17 @@ func (d reader) top(n *yaml.Node) ([]Job, error) {
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if k := n.Content[i]; k.Value != "jobs" && k.Value != "defaults" {
-			return nil, d.Errorf(k, "beside jobs and defaults there is nothing at the top; move %s into one of them", k.Value)
+			return nil, d.Errorf(k, "only jobs and defaults are allowed at the top level; move %s into one of them", k.Value)
 		}
 	}
 	if err := d.Once(n); err != nil {
 		return nil, err
 	}
 	if list == nil || list.Kind != yaml.SequenceNode || len(list.Content) == 0 {
-		return nil, d.Errorf(n, "jobs is missing, or is not a list of jobs")
+		return nil, d.Errorf(n, "jobs is required and must be a list of jobs")
 	}
 	if len(list.Content) > entropy.MaxBatch {
-		return nil, d.Errorf(list, "there are %d jobs, at most %d are allowed; make like ones an array", len(list.Content), entropy.MaxBatch)
+		return nil, d.Errorf(list, "the file has %d jobs, but the limit is %d; use an array for similar jobs", len(list.Content), entropy.MaxBatch)
 	}
 	jobs := make([]Job, len(list.Content))
 	for i, item := range list.Content {
@@ -203,17 +203,17 @@ func (d reader) job(defaults, n *yaml.Node) (Job, error) {
 			return j, err
 		}
 		if j.ID != "" || j.JobSpec.Name != "" {
-			return j, d.Errorf(defaults, "defaults cannot hold an id or a name")
+			return j, d.Errorf(defaults, "defaults cannot set id or name")
 		}
 	}
 	if err := d.Read(n, &j, "job"); err != nil {
 		return j, err
 	}
 	if key, n := smallMemory(&j, n); key != "" {
-		return j, d.Errorf(n, "%s is %s bytes, which is hardly meant; write a unit, as in 512M or 64Gi", key, n.Value)
+		return j, d.Errorf(n, "%s is only %s bytes; add a unit, as in 512M or 64Gi", key, n.Value)
 	}
 	if j.JobSpec.RetryOf != "" {
-		return j, d.Errorf(n, "retry_of is set by the fabric")
+		return j, d.Errorf(n, "retry_of cannot be set in a job file; entropy retry sets it")
 	}
 	return j, nil
 }
@@ -241,8 +241,8 @@ func checkNames(file string, jobs []Job) error {
 			continue
 		}
 		if first, twice := lines[name]; twice {
-			return entropy.Errorf(entropy.CodeInvalid, "%s:%d: the name %q is taken by the job at line %d", file, jobs[i].Line, name, first).
-				WithHint("names of one file differ, so that after can tell jobs apart")
+			return entropy.Errorf(entropy.CodeInvalid, "%s:%d: the name %q is already used by the job at line %d", file, jobs[i].Line, name, first).
+				WithHint("rename one of them: after refers to jobs by name")
 		}
 		lines[name] = jobs[i].Line
 	}

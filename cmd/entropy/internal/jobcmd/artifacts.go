@@ -12,38 +12,39 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const artifactsGetLong = `Download the files a job left: all of them, or those named. Each is checked
-against its SHA-256 while it is written, gets the permissions it had, and appears
-under its name only when it is whole and right. The paths written are printed.
+const artifactsGetLong = `Download a job's artifacts, or only the named ones, and print their paths. Each file
+is verified against its SHA-256, keeps its permissions, and appears under its final
+name only when it is complete and correct.
 
-Of a job that did not succeed these are the files of its newest attempt that left
-any; --attempt chooses another. Of an array each member has a folder, named by its
-index; of several jobs each has one, named by its ID. A NAME is looked for in all.`
+If the job did not succeed, the files come from its latest attempt that produced any;
+--attempt selects another. Each member of an array gets a directory named after its
+index. With several jobs, each gets a directory named after its ID, and each NAME is
+looked up in all of them.` + refsHelp
 
 func artifactsCommand(a *cli.App) *cobra.Command {
 	var attempt int
 	attemptFlag := func(c *cobra.Command) *cobra.Command {
-		c.Flags().IntVar(&attempt, "attempt", 0, "the `NUMBER` of an attempt that did not succeed, for what it left")
+		c.Flags().IntVar(&attempt, "attempt", 0, "use the files of the unsuccessful attempt with this `NUMBER`")
 		return c
 	}
 	ls := a.Command(attemptFlag(&cobra.Command{
 		Use:     "ls JOB",
 		Aliases: []string{"list"},
-		Short:   "List the files a job left",
+		Short:   "List a job's artifacts",
 		Args:    cli.Argument(1, 1, "a job ID"),
 	}), func(ctx context.Context, args []string) error { return listArtifacts(ctx, a, args[0], attempt) })
 
 	var dir string
 	get := attemptFlag(&cobra.Command{
 		Use:     "get JOB… [NAME…]",
-		Short:   "Download the files that jobs left, checked against their SHA-256",
+		Short:   "Download artifacts and verify their checksums",
 		Long:    artifactsGetLong,
 		Example: "  entropy artifacts get $JOB -O results",
 		Args:    cli.Argument(1, -1, "a job ID"),
 	})
-	get.Flags().StringVarP(&dir, "output-dir", "O", ".", "`DIR` to write to; made when it is not there")
+	get.Flags().StringVarP(&dir, "output-dir", "O", ".", "write the files to `DIR`, creating it if necessary")
 	a.Command(get, func(ctx context.Context, args []string) error { return getArtifacts(ctx, a, dir, args, attempt) })
-	return a.Group(&cobra.Command{Use: "artifacts", Short: "List and download the files jobs left"}, ls, get)
+	return a.Group(&cobra.Command{Use: "artifacts", Short: "List and download the files that jobs produced"}, ls, get)
 }
 
 // leaving is what one job left.
@@ -81,7 +82,7 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 	if j.Array == nil {
 		l, err := leavingOf(j, attempt)
 		if err == nil && l.attempt != 0 && attempt == 0 {
-			a.Notef("job %s is %s; these are the files of its attempt %d", j.ID, j.State, l.attempt)
+			a.Notef("job %s is %s; using the files of attempt %d", cli.JobRef(j), j.State, l.attempt)
 		}
 		return []leaving{l}, err
 	}
@@ -106,7 +107,7 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 		}
 	}
 	if failed > 0 && attempt == 0 {
-		a.Notef("of %d members %d did not succeed; of those these are the files of an attempt", len(members), failed)
+		a.Notef("%d of %d members did not succeed; using the files of their latest attempts", failed, len(members))
 	}
 	return list, nil
 }
@@ -190,7 +191,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, at
 	}
 	all = slices.DeleteFunc(all, func(l leaving) bool { return len(l.files) == 0 })
 	if len(all) == 0 {
-		a.Notef("job %s left no artifacts", jobs[0].ID)
+		a.Notef("job %s has no artifacts", cli.JobRef(jobs[0]))
 		return nil
 	}
 	return fetch(ctx, a, service, dir, all)
@@ -200,7 +201,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, at
 func drawLeft(a *cli.App, attempts []entropy.Attempt) error {
 	for i := range attempts {
 		if t := &attempts[i]; len(t.Artifacts) > 0 {
-			a.Printf("\nFiles of attempt %d, which did not succeed:\n", t.Number)
+			a.Printf("\nArtifacts of unsuccessful attempt %d:\n", t.Number)
 			if err := artifactTable(t.Artifacts).Write(a.Stdout); err != nil {
 				return err
 			}
@@ -266,7 +267,7 @@ func choose(all []leaving, names []string) error {
 	}
 	for _, n := range names {
 		if !found[n] {
-			return entropy.Errorf(entropy.CodeNotFound, "there is no job %s, and no job that was named left an artifact %q", n, n).
+			return entropy.Errorf(entropy.CodeNotFound, "%q is neither a job nor an artifact of the given jobs", n).
 				WithHint("entropy artifacts ls %s", all[0].ref)
 		}
 	}

@@ -19,13 +19,13 @@ type selectFlags struct {
 
 func (f *selectFlags) register(c *cobra.Command) {
 	s := c.Flags()
-	s.StringSliceVar(&f.states, "state", nil, "act on jobs in these `STATES` (default: all that this command is about)")
-	s.StringVar(&f.filter.Queue, "queue", "", "act on the jobs of this `QUEUE`")
-	s.StringVar(&f.filter.Tenant, "tenant", "", "act on the jobs of this `TENANT`")
-	s.StringVar(&f.filter.Name, "name", "", "act on the jobs of this `NAME`")
-	s.StringVar(&f.array, "array", "", "act on the members of this array, by its `ID`")
-	s.StringArrayVar(&f.labels, "label", nil, "act on the jobs with this label `KEY=VALUE` (repeatable)")
-	s.BoolVar(&f.yes, "yes", false, "do it; without this flag the selected jobs are only counted")
+	s.StringSliceVar(&f.states, "state", nil, "select jobs in these `STATES` (default: every state that the command applies to)")
+	s.StringVar(&f.filter.Queue, "queue", "", "select jobs in this `QUEUE`")
+	s.StringVar(&f.filter.Tenant, "tenant", "", "select jobs of this `TENANT`")
+	s.StringVar(&f.filter.Name, "name", "", "select jobs with this `NAME`")
+	s.StringVar(&f.array, "array", "", "select the members of the array `JOB`")
+	s.StringArrayVar(&f.labels, "label", nil, "select jobs with the label `KEY=VALUE` (repeatable)")
+	s.BoolVar(&f.yes, "yes", false, "apply the change to the selected jobs; without it they are only counted")
 }
 
 // given reads the flags and reports whether they select anything.
@@ -46,17 +46,18 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 	var f selectFlags
 	f.register(c)
 	c.Args = cobra.ArbitraryArgs
+	c.Long += refsHelp + "\nA \"-\" reads jobs from standard input, one per line. Or select jobs with flags and add --yes."
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		selected, err := f.given()
 		switch {
 		case err != nil:
 			return err
 		case selected && len(args) > 0:
-			return cli.Usagef("job IDs and flags that select jobs exclude each other")
+			return cli.Usagef("job arguments cannot be combined with flags that select jobs")
 		case !selected && len(args) == 0:
-			return cli.UsageError{Err: cli.Usagef("a job ID is missing").WithHint("name jobs, or select them as with --queue night --yes"), Command: c}
+			return cli.UsageError{Err: cli.Usagef("a job ID is required").WithHint("give job IDs, numbers or names, or select jobs with flags such as --queue night --yes"), Command: c}
 		case f.yes && !selected:
-			return cli.Usagef("--yes is for jobs that are selected by flags")
+			return cli.Usagef("--yes applies only to jobs selected by flags such as --queue")
 		case selected:
 			if f.array != "" {
 				if _, f.filter.Array, err = connectJob(ctx, a, f.array); err != nil {
@@ -95,7 +96,7 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 		}
 		if unmade := int(reply.Matched) - len(reply.Items); unmade > 0 && len(r.IDs) == 0 {
 			total += unmade
-			a.Notef("this includes %d members of large arrays that are not made yet; they are not listed", unmade)
+			a.Notef("this includes %d members of large arrays that have not been created yet; they are not listed", unmade)
 		}
 		for i := range reply.Items {
 			total++
@@ -112,10 +113,10 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 		r.Filter.Cursor = reply.Next
 	}
 	if failed > 1 {
-		a.Notef("%d of %d jobs refused; the first:", failed, total)
+		a.Notef("could not %s %d of %d jobs; the first error:", r.Verb, failed, total)
 	}
 	if total == 0 {
-		a.Notef("no job is selected")
+		a.Notef("no jobs match")
 	}
 	return first
 }
@@ -132,7 +133,7 @@ func countSelected(ctx context.Context, a *cli.App, service entropy.Service, p *
 	}
 	return a.One(reply, func() error {
 		if reply.Matched > 0 {
-			a.Notef("nothing is done yet: repeat it with --yes to %s them", r.Verb)
+			a.Notef("nothing was changed; repeat the command with --yes to %s them", r.Verb)
 		}
 		return a.Printf("%d jobs are selected\n", reply.Matched)
 	})

@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const cancelLong = `Cancel jobs. A queued job is canceled at once; a running one when its processes
-are confirmed gone or its lease has ended. Canceling a job twice is harmless.`
+const cancelLong = `Cancel jobs. A queued job is canceled immediately. A running job is canceled once its
+processes have exited or its lease has expired. Canceling a job twice is harmless.`
 
 func cancelCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbCancel}
@@ -20,7 +20,7 @@ func cancelCommand(a *cli.App) *cobra.Command {
 		Long:    cancelLong,
 		Example: "  entropy cancel --queue night --state pending --yes",
 	}
-	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "why, for people; recorded with the event")
+	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
 		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Cancel, func(j *entropy.Job) string {
 			if j.State.Terminal() {
@@ -31,19 +31,19 @@ func cancelCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-const retryLong = `Submit a new job with the specification of one that has ended, and print the
-new job's ID. Of an array that is a new array of the members that did not succeed.`
+const retryLong = `Submit a new job with the specification of a finished one, and print the new job's ID.
+Retrying an array creates a new array of the members that did not succeed.`
 
 func retryCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRetry}
 	c := &cobra.Command{
 		Use:     "retry JOB… | - | --queue Q --yes",
-		Short:   "Run ended jobs again, as new jobs",
+		Short:   "Run finished jobs again as new jobs",
 		Long:    retryLong,
 		Example: "  entropy retry --queue night --state failed --yes",
 	}
-	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "why, for people; recorded with the event")
-	c.Flags().BoolVar(&r.Dependents, "dependents", false, "also make new jobs of those that failed because these did; all or none")
+	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
+	c.Flags().BoolVar(&r.Dependents, "dependents", false, "also retry the jobs that failed because they depend on these, all in one transaction")
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
 		if r.Dependents {
 			return retryDependents(ctx, a, r, args)

@@ -13,22 +13,21 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const cloneLong = `Submit a new job with the specification of another, changed by the flags that
-are given, and print its ID. What follows "--" replaces the command line. A flag
-that may be repeated replaces all values of the old job, but for --env, --secret,
---label, --require and --resource, which change only the keys they name.`
+const cloneLong = `Submit a copy of a job, changed by the given flags, and print its ID. Arguments after
+"--" replace the command. A repeatable flag replaces all the original values, except that
+--env, --secret, --label, --require and --resource change only the keys that you give.` + refsHelp
 
 func cloneCommand(a *cli.App) *cobra.Command {
 	var f submitFlags
-	c := &cobra.Command{Use: "clone JOB [flags] [-- ARGV…]", Short: "Submit a job like another, with changes", Long: cloneLong,
-		Example: "  entropy clone 0198c0de --gpus 2 --name bigger", Args: cli.Argument(1, -1, "a job ID")}
+	c := &cobra.Command{Use: "clone JOB [flags] [-- ARGV…]", Short: "Submit a copy of a job, with changes", Long: cloneLong,
+		Example: "  entropy clone 17 --gpus 2 --name bigger", Args: cli.Argument(1, -1, "a job ID")}
 	f.register(c.Flags())
 	return a.Command(c, func(ctx context.Context, args []string) error { return clone(ctx, a, c.Flags(), &f, args) })
 }
 
 func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags, args []string) error {
 	if len(args) > 1 && given.ArgsLenAtDash() != 1 {
-		return cli.Usagef("%q is one argument too many", args[1]).WithHint("write -- before the new command line")
+		return cli.Usagef("unexpected argument %q", args[1]).WithHint("put -- before the new command")
 	}
 	service, id, err := connectJob(ctx, a, args[0])
 	if err != nil {
@@ -76,7 +75,7 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 		return sub, nil, err
 	}
 	if old.Array != nil && sub.Array == nil {
-		return sub, nil, cli.Usagef("%s is an array", old.ID).WithHint("say of what: with --array or --each-line")
+		return sub, nil, cli.Usagef("%s is an array", cli.JobRef(old)).WithHint("give the members of the copy with --array or --each-line")
 	}
 	files, err := gatherInputs(ctx, f.input)
 	if err != nil {

@@ -65,19 +65,19 @@ func (files *inputFiles) shipCommand(ctx context.Context, spec *entropy.JobSpec,
 		case spec.Image != "" && (err != nil || !info.Mode().IsRegular()):
 			return nil // an argument of the image's own program
 		case errors.Is(err, fs.ErrNotExist):
-			return cli.Usagef("the command %s is neither here nor an input, and a job begins in a fresh directory", name).
-				WithHint("correct it, or say where the workers have it: by its full path, or with --cwd DIR")
+			return cli.Usagef("command %s not found: it is not a local file or an input, and jobs start in an empty directory", name).
+				WithHint("check the path; if the workers have the program, use its absolute path or --cwd DIR")
 		case err != nil:
-			return cli.Usagef("the command %s cannot be shipped: %v", name, err)
+			return cli.Usagef("cannot upload command %s: %v", name, err)
 		case !info.Mode().IsRegular():
-			return cli.Usagef("the command %s is no file", name).WithHint("name the program in it")
+			return cli.Usagef("command %s is not a regular file", name).WithHint("give the path of the program itself")
 		}
 		shipped, err := gatherInputs(ctx, []string{local})
 		if err != nil {
 			return err
 		}
 		if other := files.find(shipped[0].Path); other != nil {
-			return cli.Usagef("the command %s and the input %s would be one file, %s, to the job", name, other.local, other.Path).WithHint("rename one of them")
+			return cli.Usagef("command %s and input %s would both be named %s in the job's directory", name, other.local, other.Path).WithHint("rename one of them")
 		}
 		*files = append(*files, shipped...)
 		in = &(*files)[len(*files)-1]
@@ -108,8 +108,8 @@ func (files *inputFiles) checkScript(_ context.Context, spec *entropy.JobSpec, d
 		return nil // whatever the worker makes of it
 	}
 	if base := path.Base(name); files.find(base) != nil {
-		return cli.Usagef("the input %s is to the job %s, in its working directory", name, base).WithHint("write: %s %s", spec.Command[0], base)
+		return cli.Usagef("input %s is named %s in the job's directory", name, base).WithHint("change the command to: %s %s", spec.Command[0], base)
 	}
-	return cli.Usagef("%s is not shipped, and a job begins in a fresh directory, so %s would not find it", name, spec.Command[0]).
-		WithHint("ship it with --input %s; in a job file, inputs: [%s]", name, name)
+	return cli.Usagef("%s is not an input, and jobs start in an empty directory, so %s would not find it", name, spec.Command[0]).
+		WithHint("upload it with --input %s (in a job file: inputs: [%s])", name, name)
 }

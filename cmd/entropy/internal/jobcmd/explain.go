@@ -10,14 +10,14 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const explainLong = `Say in words why a job is where it is: what it waits for, whether anything in
-the fabric could ever run it, and the command that would change that. Of an action it
-says the same: who or what has to come first, and whether anybody takes its order.`
+const explainLong = `Explain why a job is not running: what it is waiting for, whether any worker in the
+cluster can ever run it, and which command would help. For an action ID, show what must
+happen first and whether an executor is available.` + refsHelp
 
 func explainCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use:   "explain ID… | -",
-		Short: "Say why jobs are not running, or actions not carried out",
+		Use:   "explain JOB… | ACTION… | -",
+		Short: "Explain why a job or an action is not running",
 		Long:  explainLong,
 		Args:  cli.Argument(1, -1, "the ID of a job or an action"),
 	}
@@ -62,7 +62,7 @@ func explained(x *entropy.Explanation) string {
 	var b strings.Builder
 	b.WriteString(string(x.JobID) + "  " + string(x.State))
 	if x.Never {
-		b.WriteString("; nothing that the fabric has could ever run it")
+		b.WriteString("; no worker in the cluster can ever run it")
 	}
 	b.WriteString("\n" + hurdles(x.Causes, x.Summary))
 	for _, n := range x.Notes {

@@ -53,11 +53,11 @@ type arrival struct {
 // is damaged costs no other file; it ends the command with an error after all.
 func fetch(ctx context.Context, a *cli.App, service entropy.Service, dir string, all []leaving) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make the directory to write to: %w", err)
+		return fmt.Errorf("create output directory: %w", err)
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return fmt.Errorf("open the directory to write to: %w", err)
+		return fmt.Errorf("open output directory: %w", err)
 	}
 	defer root.Close()
 	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.NewPatience(cli.SendPatience), bar: a.NewProgress(total(all)), shared: cli.IsTerminal(a.Stdout),
@@ -120,7 +120,7 @@ func (f *fetcher) tell(stop context.CancelCauseFunc) error {
 	case fatal != nil:
 		return fatal
 	case bad > 1:
-		return fmt.Errorf("%d files were not written; the first: %w", bad, first)
+		return fmt.Errorf("%d files could not be written; the first error: %w", bad, first)
 	}
 	return first
 }
@@ -170,7 +170,7 @@ func (f *fetcher) many(ctx context.Context, l *leaving, at *int) error {
 		}
 		f.retry.OK()
 		if err == io.EOF || h.Name != l.files[*at].Name {
-			f.deliver(l, *at).done <- entropy.Errorf(entropy.CodeNotFound, "the control plane has lost the content of %s", l.files[*at].Name).
+			f.deliver(l, *at).done <- entropy.Errorf(entropy.CodeNotFound, "the content of %s is missing on the control plane", l.files[*at].Name).
 				WithHint("run entropy verify on the control plane's host")
 			*at++
 			if err == nil {
@@ -201,7 +201,7 @@ func (f *fetcher) single(ctx context.Context, l *leaving, at *int) error {
 }
 
 func broken(name string, err error) error {
-	return entropy.Errorf(entropy.CodeUnavailable, "the download of %s broke off: %v", name, err).WithHint("run the same command again")
+	return entropy.Errorf(entropy.CodeUnavailable, "the download of %s was interrupted: %v", name, err).WithHint("run the same command again")
 }
 
 // deliver queues a file to be told of once it is written.
@@ -262,7 +262,7 @@ func (s *source) Read(p []byte) (int, error) {
 func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader) error {
 	name := filepath.Join(folder, filepath.FromSlash(file.Name))
 	if !filepath.IsLocal(name) || !entropy.LocalPath(file.Name) {
-		return entropy.Errorf(entropy.CodeInvalid, "artifact %q leaves the directory to write to", file.Name)
+		return entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", file.Name)
 	}
 	if parent := filepath.Dir(name); parent != "." {
 		if _, made := f.made.Load(parent); !made {
@@ -298,7 +298,7 @@ func writeChecked(root *os.Root, part string, content io.Reader, want *entropy.A
 		return fmt.Errorf("write %s: %w", want.Name, err)
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); n != want.Size || got != want.SHA256 {
-		return entropy.Errorf(entropy.CodeInternal, "%s arrived with %d bytes and SHA-256 %s, published were %d and %s", want.Name, n, got, want.Size, want.SHA256).
+		return entropy.Errorf(entropy.CodeInternal, "%s is corrupt: received %d bytes with SHA-256 %s, expected %d bytes with %s", want.Name, n, got, want.Size, want.SHA256).
 			WithHint("run entropy verify on the control plane's host")
 	}
 	if want.Mode != 0 {

@@ -17,22 +17,22 @@ import (
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
-const forwardLong = `Make a TCP port of a job's worker reachable here, as that of a notebook that the job
-serves: this command listens on 127.0.0.1 and carries each connection to the same port
-of the worker's loopback address. The connection that the worker keeps to the control
-plane is enough; nobody has to reach the worker.
+const forwardLong = `Forward a local TCP port to a job, for example to open a notebook that the job serves.
+The command listens on 127.0.0.1 and forwards each connection to the same port on the
+worker's loopback address. Traffic uses the worker's connection to the control plane, so
+the worker does not have to be reachable from this machine.
 
-LOCAL:PORT listens on another port here; a LOCAL of 0 takes a free one. It waits for
-a job that has not started, and ends with the job or with Ctrl-C.`
+LOCAL:PORT listens on a different local port; LOCAL 0 picks a free one. The command waits
+for the job to start, and exits when the job ends or on Ctrl-C.` + refsHelp
 
 const forwardExample = `  JOB=$(entropy submit --gpus 1 -- jupyter lab --no-browser --port 8888)
-  entropy forward $JOB 8888        # then open the address that entropy logs --stderr $JOB shows
-  entropy forward $JOB 9000:6006   # port 6006 there is http://127.0.0.1:9000 here`
+  entropy forward $JOB 8888        # then open the address that entropy logs $JOB shows
+  entropy forward $JOB 9000:6006   # the job's port 6006 becomes http://127.0.0.1:9000`
 
 func forwardCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "forward JOB [LOCAL:]PORT…",
-		Short:   "Reach a port inside a job, as that of a notebook",
+		Short:   "Forward local ports to a running job",
 		Long:    forwardLong,
 		Example: forwardExample,
 		Args:    cli.Argument(2, -1, "a job ID or a port"),
@@ -52,7 +52,7 @@ func parsePorts(s string) (portPair, error) {
 	local, err1 := strconv.Atoi(here)
 	remote, err2 := strconv.Atoi(there)
 	if err1 != nil || err2 != nil || local < 0 || local > 65535 || remote < 1 || remote > 65535 {
-		return portPair{}, cli.Usagef("%q is not a port", s).WithHint("write 8888, or 9000:8888 to listen on port 9000 here")
+		return portPair{}, cli.Usagef("invalid port %q", s).WithHint("write 8888, or 9000:8888 to listen on local port 9000")
 	}
 	return portPair{local, remote}, nil
 }
@@ -70,7 +70,7 @@ func forward(ctx context.Context, a *cli.App, job string, ports []string) (err e
 	}
 	tunnels, ok := service.(entropy.TunnelService)
 	if !ok {
-		return entropy.Errorf(entropy.CodeInvalid, "this control plane opens no tunnels")
+		return entropy.Errorf(entropy.CodeInvalid, "this control plane does not support port forwarding")
 	}
 	f := &forwarder{a: a, service: service, tunnels: tunnels, id: id, ref: string(id)}
 	if err := f.awaitStart(ctx); err != nil {
@@ -140,11 +140,11 @@ func (f *forwarder) awaitEnd(ctx context.Context) error {
 func (f *forwarder) listen(ctx context.Context, p portPair) error {
 	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p.local)))
 	if err != nil {
-		return entropy.Errorf(entropy.CodeConflict, "port %d is taken here: %v", p.local, err).
-			WithHint("choose another, as in entropy forward %s %d:%d", f.ref, (p.local+1)%65536, p.remote)
+		return entropy.Errorf(entropy.CodeConflict, "cannot listen on local port %d: %v", p.local, err).
+			WithHint("choose another local port: entropy forward %s %d:%d", f.ref, (p.local+1)%65536, p.remote)
 	}
 	context.AfterFunc(ctx, func() { l.Close() })
-	if err := f.a.Printf("http://%s leads to port %d of job %s\n", l.Addr(), p.remote, f.id); err != nil {
+	if err := f.a.Printf("http://%s forwards to port %d of job %s\n", l.Addr(), p.remote, f.ref); err != nil {
 		return err
 	}
 	go func() {

@@ -10,14 +10,14 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const holdLong = `Keep jobs from being assigned until they are released. What runs goes on. An
-array is held with all its members. Jobs are named by ID, or selected by flags.`
+const holdLong = `Prevent jobs from starting until entropy release. Running attempts continue. Holding an
+array holds all its members.`
 
 func holdCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbHold}
-	c := &cobra.Command{Use: "hold JOB… | - | --queue Q --yes", Short: "Keep jobs from being assigned", Long: holdLong,
+	c := &cobra.Command{Use: "hold JOB… | - | --queue Q --yes", Short: "Prevent jobs from starting", Long: holdLong,
 		Example: "  entropy hold --queue night --reason 'cooling is down' --yes"}
-	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "why, for people; recorded with the event")
+	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
 		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Hold, func(j *entropy.Job) string { return string(j.ID) + "  " + stateOf(j) })
 	})
@@ -25,8 +25,8 @@ func holdCommand(a *cli.App) *cobra.Command {
 
 func releaseCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRelease}
-	c := &cobra.Command{Use: "release JOB… | - | --queue Q --yes", Short: "Let held jobs go on",
-		Long: "End a hold. A released job queues as if it had been submitted now."}
+	c := &cobra.Command{Use: "release JOB… | - | --queue Q --yes", Short: "Release held jobs",
+		Long: "Release held jobs. A released job is queued as if it had just been submitted."}
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
 		return changeJobs(ctx, a, args, "", entropy.Service.Release, func(j *entropy.Job) string { return string(j.ID) + "  " + stateOf(j) })
 	})
@@ -35,13 +35,13 @@ func releaseCommand(a *cli.App) *cobra.Command {
 func prioritizeCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbPrioritize}
 	var priority string
-	c := &cobra.Command{Use: "prioritize --priority N JOB… | - | --queue Q --yes", Short: "Give jobs another priority",
-		Long:    "Give jobs another priority, from -100 to 100. It counts from now on, in place of the one they were submitted with.",
-		Example: "  entropy prioritize --priority 50 JOB"}
-	c.Flags().StringVar(&priority, "priority", "", "`NUMBER` from -100 to 100; higher is sooner (required)")
+	c := &cobra.Command{Use: "prioritize --priority N JOB… | - | --queue Q --yes", Short: "Change the priority of jobs",
+		Long:    "Change the priority of jobs. The new priority, from -100 to 100, replaces the submitted one.",
+		Example: "  entropy prioritize --priority 50 17"}
+	c.Flags().StringVar(&priority, "priority", "", "new priority, a `NUMBER` from -100 to 100; higher runs first (required)")
 	read := func(_ *cobra.Command, _ []string) (err error) {
 		if r.Priority, err = strconv.Atoi(priority); err != nil || r.Priority < entropy.MinPriority || r.Priority > entropy.MaxPriority {
-			return cli.Usagef("--priority %q is not a whole number from %d to %d", priority, entropy.MinPriority, entropy.MaxPriority)
+			return cli.Usagef("--priority must be an integer from %d to %d, not %q", entropy.MinPriority, entropy.MaxPriority, priority)
 		}
 		return nil
 	}

@@ -72,7 +72,7 @@ func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
 					WithHint("rename it (convmv -f latin1 -t utf8 -r --notest PATH converts all names below PATH), or pack it into a tar archive")
 			}
 			if len(files) == entropy.MaxInputs {
-				return cli.Usagef("there are more than %d input files", entropy.MaxInputs).WithHint("ship an archive instead")
+				return cli.Usagef("too many input files: the limit is %d", entropy.MaxInputs).WithHint("pack them into an archive and upload that")
 			}
 			if entry.IsDir() {
 				files = append(files, inputFile{local: file, Input: entropy.Input{Path: filepath.ToSlash(name), Dir: true}})
@@ -86,7 +86,7 @@ func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
 			if _, own := errors.AsType[*entropy.Error](err); own || ctx.Err() != nil {
 				return nil, err
 			}
-			return nil, cli.Usagef("--input %s: %v", p, err).WithHint("name a readable file or directory on this machine")
+			return nil, cli.Usagef("--input %s: %v", p, err).WithHint("give a readable file or directory on this machine")
 		}
 	}
 	return files, nil
@@ -107,7 +107,7 @@ func hashInput(file, name string) (inputFile, error) {
 		return inputFile{}, err
 	}
 	if !info.Mode().IsRegular() {
-		return inputFile{}, cli.Usagef("--input: %s is neither a file nor a directory", file).WithHint("ship what it leads to by its own path")
+		return inputFile{}, cli.Usagef("--input: %s is not a regular file or a directory", file).WithHint("if it is a link to a directory, give --input the directory's own path")
 	}
 	f, err := os.Open(file)
 	if err != nil {
@@ -167,7 +167,7 @@ func putFile(ctx context.Context, service entropy.Service, in inputFile, bar *cl
 	defer f.Close()
 	err = service.PutBlob(ctx, in.SHA256, in.Size, bar.Watch(f))
 	if entropy.ErrorCode(err) == entropy.CodeInvalid {
-		return cli.Usagef("--input: %s changed while it was being shipped", in.local).WithHint("submit again when nothing writes to it")
+		return cli.Usagef("--input: %s changed during the upload", in.local).WithHint("submit again when nothing is writing to the file")
 	}
 	return err
 }

@@ -106,10 +106,10 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Command", WorkOf(&j.Spec))
 	add("Queue", fmt.Sprintf("%s (tenant %s, priority %d)", j.QueueName(), j.TenantName(), j.Priority()))
 	add("Array", arrayOf(j))
-	add("Waits for", afterOf(j))
-	add("Hosts", hostsOf(j.Spec.Nodes))
+	add("Depends on", afterOf(j))
+	add("Nodes", hostsOf(j.Spec.Nodes))
 	add("Resources", j.Spec.Resources.String())
-	add("GPU like", gpuLike(&j.Spec))
+	add("GPU type", gpuLike(&j.Spec))
 	add("GPUs", gpuShares(j))
 	add("Labels", cli.Pairs(j.Spec.Labels))
 	add("Requires", cli.Pairs(j.Spec.Require))
@@ -127,7 +127,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		add("Result", string(j.Result))
 	}
 	add("Checkpoint", checkpointOf(j, now))
-	add("Not saved", j.CheckpointRefused)
+	add("Checkpoint error", j.CheckpointRefused)
 	add("Retry of", string(j.Spec.RetryOf))
 	add("Submitted", atWords(&j.CreatedAt, now))
 	add("Not before", atWords(j.Spec.NotBefore, now))
@@ -135,7 +135,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	if j.State == entropy.Lost { // unless its silent worker is heard before
 		add("Reassigned", atWords(j.RetryAt, now))
 	} else {
-		add("Next try", atWords(j.RetryAt, now))
+		add("Next attempt", atWords(j.RetryAt, now))
 	}
 	add("Finished", atWords(j.FinishedAt, now))
 	add("Took", Took(j, now))
@@ -148,9 +148,9 @@ func memoryOf(j *entropy.Job) string {
 		switch u := at.Usage; {
 		case u == nil:
 		case u.MaxMemory > 0:
-			return "at most " + cli.Size(u.MaxMemory) + ", all its processes together with the files they cached"
+			return "peak " + cli.Size(u.MaxMemory) + " (all processes, including page cache)"
 		case u.MaxRSS > 0:
-			return "at most " + cli.Size(u.MaxRSS) + " in its largest process"
+			return "peak " + cli.Size(u.MaxRSS) + " (largest process)"
 		}
 	}
 	return ""
@@ -238,7 +238,7 @@ func hostsOf(n *entropy.Nodes) string {
 		text = fmt.Sprintf("%d to %d", n.Fewest(), n.Most)
 	}
 	if n.Share {
-		text += "; members may share one"
+		text += "; members may share a host"
 	}
 	if n.Launch == entropy.LaunchFirst {
 		text += "; member 0 starts the others"
@@ -249,7 +249,7 @@ func hostsOf(n *entropy.Nodes) string {
 // rankTable shows the members of an attempt on several hosts.
 func rankTable(at *entropy.Attempt) *cli.Table {
 	t := new(cli.Table)
-	t.Row("  #", "WORKER", "ADDRESS", "HOLDS", "ENDED", "END", "NOTE")
+	t.Row("  #", "WORKER", "ADDRESS", "RESOURCES", "ENDED", "END", "NOTE")
 	for rank, m := range at.PerHost() {
 		end, place := string(m.End), "-"
 		switch {
@@ -259,7 +259,7 @@ func rankTable(at *entropy.Attempt) *cli.Table {
 			end = "stopped"
 		}
 		if m.Reason == entropy.ReasonMember {
-			m.Reason, m.Message = "", "another member had ended"
+			m.Reason, m.Message = "", "another member ended first"
 		}
 		if m.Reason == entropy.ReasonPreempt {
 			m.Reason, m.Message = "", at.Message
@@ -286,7 +286,7 @@ func attemptNote(at *entropy.Attempt) string {
 	add(at.Message != "", "%s", at.Message)
 	add(at.Counted != "", "counted as a %s", at.Counted)
 	add(at.Reattached > 0, "reattached %d×", at.Reattached)
-	add(at.Late, "its result came late")
+	add(at.Late, "result arrived late")
 	return strings.Join(notes, "; ")
 }
 

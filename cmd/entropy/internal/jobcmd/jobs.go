@@ -225,7 +225,7 @@ func jobStates(names []string) ([]entropy.State, error) {
 	for _, n := range names {
 		s := entropy.State(n)
 		if !slices.Contains(entropy.States, s) {
-			return nil, cli.Usagef("--state %q is not a state", n).WithHint("it is one of %s", joinStates())
+			return nil, cli.Usagef("unknown state %q in --state", n).WithHint("use one of: %s", joinStates())
 		}
 		states = append(states, s)
 	}

@@ -16,26 +16,25 @@ import (
 	"github.com/entropy-fabric/entropy/internal/terminal"
 )
 
-const runLong = `Run a command on a worker as if it ran here: it reads this command's standard input,
-its output is this command's output, and its exit code this command's exit code.
+const runLong = `Run a command on a worker as if it were local: standard input, standard output, standard
+error and the exit code are passed through.
 
-It takes the flags of entropy submit. While the job waits, the reason is said once
-on standard error. Ctrl-C interrupts the job as a terminal would; a second Ctrl-C
-cancels it and waits until its processes are gone, a third waits no longer. A restart
-of the control plane or of the worker's agent is sat out, and nothing is lost by it.
+run takes the flags of entropy submit. If the job has to wait, run prints the reason once.
+Ctrl-C sends SIGINT to the job. A second Ctrl-C cancels the job and waits for its processes
+to exit, and a third exits without waiting. If the control plane or the worker's agent
+restarts, run reconnects and loses nothing.
 
-The job ends with this command: it is canceled when this command is told to end or
-its terminal is closed, and two minutes after it has vanished without a word. Use
-entropy submit for what is to go on alone, or run this command in tmux.
+The job is canceled when run is terminated or its terminal is closed, or two minutes
+after run disappears without notice. For a job that should continue on its own, use
+entropy submit, or start run in tmux.
 
---pty runs the command on a terminal of its own, for a shell or an editor. There, all
-keys are the command's; Enter, ~ and . one after the other end it.
+--pty allocates a pseudo-terminal, for a shell or an editor. All keys then go to the job;
+type Enter, ~ and . in sequence to end it.
 
-The command runs once: it is tried again only with --max-attempts, and a later attempt
-gets no standard input.
+The command is retried only with --max-attempts, and later attempts get no standard input.
 
-Exit codes: the command's own; 128 plus the signal's number when a signal ended it;
-125 when the fabric could not run it, or cannot say how it ended.`
+Exit codes: the command's own; 128 plus the signal number if a signal ended it;
+125 if Entropy could not run it or does not know how it ended.`
 
 const runExample = `  entropy run -- nvidia-smi
   entropy run --gpus 1 --pty -- bash
@@ -51,7 +50,7 @@ func runCommand(a *cli.App) *cobra.Command {
 	var tty bool
 	c := &cobra.Command{
 		Use:         "run [flags] -- ARGV… | SCRIPT [ARG…]",
-		Short:       "Run a command on a worker as if it ran here",
+		Short:       "Run a command on a worker and stream its output",
 		Long:        runLong,
 		Example:     runExample,
 		Annotations: map[string]string{cli.FailsWith: fmt.Sprint(exitFabric)},
@@ -59,7 +58,7 @@ func runCommand(a *cli.App) *cobra.Command {
 	s := c.Flags()
 	s.SetInterspersed(false) // flags after the command's name are the command's own
 	f.register(s)
-	s.BoolVar(&tty, "pty", false, "run it on a terminal of its own, as a shell or an editor needs it")
+	s.BoolVar(&tty, "pty", false, "allocate a pseudo-terminal, for an interactive shell or editor")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return runJob(ctx, a, f, tty, argv) })
 	})
@@ -68,7 +67,7 @@ func runCommand(a *cli.App) *cobra.Command {
 // runJob submits a job and stays with it to its end.
 func runJob(ctx context.Context, a *cli.App, f *submitFlags, tty bool, args []string) error {
 	if f.graph.array != "" || f.graph.eachLine != "" {
-		return cli.Usagef("run stays with one job, not with an array").WithHint("entropy submit --wait waits for an array")
+		return cli.Usagef("run does not support arrays").WithHint("use entropy submit --wait")
 	}
 	if f.maxAttempts == 0 {
 		f.maxAttempts = 1
@@ -98,7 +97,7 @@ func runJob(ctx context.Context, a *cli.App, f *submitFlags, tty bool, args []st
 func addConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
 	if spec.Handler != "" {
 		if tty {
-			return cli.Usagef("--pty and --handler exclude each other")
+			return cli.Usagef("--pty and --handler cannot be combined")
 		}
 		return nil
 	}
@@ -228,9 +227,9 @@ func (r *runner) signaled(ctx context.Context, s syscall.Signal) error {
 	}
 	r.asked = max(r.asked, 2)
 	if r.asked > 2 {
-		return cli.Outcome{Code: cli.Signaled{Signal: s}.ExitCode(), Message: fmt.Sprintf("job %s is being canceled; it was not waited for", r.id)}
+		return cli.Outcome{Code: cli.Signaled{Signal: s}.ExitCode(), Message: fmt.Sprintf("job %s is still being canceled", r.id)}
 	}
-	r.a.Notef("canceling job %s; press Ctrl-C again to leave without waiting", r.id)
+	r.a.Notef("canceling job %s; press Ctrl-C again to exit without waiting", r.id)
 	go r.cancel(ctx)
 	return nil
 }
@@ -244,7 +243,7 @@ func (r *runner) cancel(ctx context.Context) {
 		return err
 	})
 	if err != nil && entropy.ErrorCode(err) != entropy.CodeConflict && ctx.Err() == nil {
-		r.a.Notef("job %s could not be canceled: %s", r.id, cli.Printable(err.Error()))
+		r.a.Notef("cannot cancel job %s: %s", r.id, cli.Printable(err.Error()))
 	}
 }
 

@@ -145,7 +145,7 @@ func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer 
 }
 
 // errNoStreams says that the job has ended and its worker has nothing for this command.
-var errNoStreams = errors.New("the job's streams are no longer there")
+var errNoStreams = errors.New("the job's streams are closed")
 
 // ended reports whether the job has.
 func (r *runner) ended(ctx context.Context, p *cli.Patience) (ended bool, err error) {
@@ -168,7 +168,7 @@ func (r *runner) withoutTunnel(ctx context.Context, peer *tunnel.Peer, cause err
 	}
 	if cli.Transient(cause) {
 		r.abandon()
-		return nil, cli.Outcome{Code: exitFabric, Message: fmt.Sprintf("job %s was given up: it is canceled as soon as its worker can be told", r.id)}
+		return nil, cli.Outcome{Code: exitFabric, Message: fmt.Sprintf("gave up on job %s: it will be canceled when its worker is reachable", r.id)}
 	}
 	if n := peer.Attempt(); n > 0 {
 		for i, stream := range []string{"stdout", "stderr"} {

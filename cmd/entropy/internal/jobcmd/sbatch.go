@@ -30,8 +30,8 @@ type sbatch struct {
 
 // without are options that have no meaning here, with what takes their place.
 var without = map[string]string{
-	"output": "entropy logs JOB shows what it writes", "error": "entropy logs --stderr JOB shows its errors", "mail-type": "actions can notify: docs/actions/overview.md", "mail-user": "actions can notify: docs/actions/overview.md",
-	"chdir": "it begins in a fresh directory; entropy submit ships files: its flag --input", "export": "it begins with a clean environment", "qos": "priorities and gates take its place", "reservation": "", "open-mode": "", "exclude": "", "ntasks-per-node": "",
+	"output": "read the output with entropy logs JOB", "error": "read standard error with entropy logs --stderr JOB", "mail-type": "actions can send notifications: docs/actions/overview.md", "mail-user": "actions can send notifications: docs/actions/overview.md",
+	"chdir": "jobs start in an empty directory; upload files with the --input flag of entropy submit", "export": "jobs start with a clean environment", "qos": "use priorities and queue limits instead", "reservation": "", "open-mode": "", "exclude": "", "ntasks-per-node": "",
 }
 
 func (o *sbatch) register(s *pflag.FlagSet) {
@@ -69,7 +69,7 @@ func (o *sbatch) register(s *pflag.FlagSet) {
 // submit returns the command line of entropy submit that means the same.
 func (o *sbatch) submit(a *cli.App, args []string) ([]string, error) {
 	if len(args) == 0 && o.wrap == "" {
-		return nil, cli.Usagef("there is no script").WithHint("sbatch job.sh, or sbatch --wrap 'command'")
+		return nil, cli.Usagef("a script or --wrap is required").WithHint("run sbatch job.sh, or sbatch --wrap 'command'")
 	}
 	out := []string{"submit"}
 	command := []string{"sh", "-c", o.wrap}
@@ -97,7 +97,7 @@ func (o *sbatch) submit(a *cli.App, args []string) ([]string, error) {
 	}
 	for name, v := range o.ignored {
 		if *v != "" {
-			a.Notef("sbatch: --%s is left out; %s", name, cmp.Or(without[name], "it has no meaning here"))
+			a.Notef("sbatch: --%s is ignored; %s", name, cmp.Or(without[name], "Entropy has no equivalent"))
 		}
 	}
 	out = append(append(out, more...), "--", "sh", "-c", slurmVariables+`exec "$@"`, "sh")
@@ -192,7 +192,7 @@ func (o *sbatch) resources(add func(name, value string)) error {
 		n, unit := strings.TrimRight(o.memCPU, "KMGTkmgt"), strings.TrimLeft(o.memCPU, "0123456789")
 		each, err := strconv.Atoi(n)
 		if err != nil {
-			return cli.Usagef("--mem-per-cpu is %q", o.memCPU)
+			return cli.Usagef("invalid --mem-per-cpu %q", o.memCPU).WithHint("write a size such as 500M or 4G")
 		}
 		mem = strconv.Itoa(each*max(o.cpus, 1)*max(o.tasks, 1)) + unit
 	}
@@ -206,7 +206,7 @@ func (o *sbatch) resources(add func(name, value string)) error {
 	if rest, ok := strings.CutPrefix(o.gres, "gpu"); ok && gpus == "" {
 		gpus = cmp.Or(strings.TrimPrefix(rest, ":"), "1")
 	} else if o.gres != "" && !ok {
-		return cli.Usagef("--gres is %q", o.gres).WithHint("gpu[:MODEL]:NUMBER is understood")
+		return cli.Usagef("unsupported --gres %q", o.gres).WithHint("write gpu[:MODEL]:NUMBER")
 	}
 	if model, n, ok := strings.Cut(gpus, ":"); ok {
 		add("gpu", model)
@@ -226,7 +226,7 @@ func (o *sbatch) after(add func(name, value string)) error {
 		end := map[string]string{"afterok": "", "afterany": ":end"}
 		suffix, ok := end[kind]
 		if !ok || ids == "" {
-			return cli.Usagef("--dependency is %q", o.dependency).WithHint("afterok:JOB and afterany:JOB are understood")
+			return cli.Usagef("unsupported --dependency %q", o.dependency).WithHint("write afterok:JOB or afterany:JOB")
 		}
 		for id := range strings.SplitSeq(ids, ":") {
 			add("after", id+suffix)
@@ -238,7 +238,7 @@ func (o *sbatch) after(add func(name, value string)) error {
 // slurmLimit reads a time limit: minutes, minutes:seconds, hours:minutes:seconds, and
 // with days before them days-hours[:minutes[:seconds]]. 0 means none.
 func slurmLimit(s string) (time.Duration, error) {
-	bad := cli.Usagef("--time is %q", s).WithHint("write minutes, HOURS:MINUTES:SECONDS or DAYS-HOURS")
+	bad := cli.Usagef("invalid --time %q", s).WithHint("write minutes, HOURS:MINUTES:SECONDS or DAYS-HOURS")
 	if strings.EqualFold(s, "infinite") || strings.EqualFold(s, "unlimited") {
 		return 0, nil
 	}
@@ -276,15 +276,15 @@ func readBatch(path string) (header []foreignLine, interpreter []string, err err
 	first, _ := bufio.NewReader(text).ReadString('\n') // an empty script has no first line
 	run, is := strings.CutPrefix(first, "#!")
 	if !is {
-		return nil, nil, cli.Usagef("%s is no batch script: its first line does not begin with #!", path).WithHint("write #!/bin/bash there")
+		return nil, nil, cli.Usagef("%s is not a batch script: its first line does not start with #!", path).WithHint("add #!/bin/bash as the first line")
 	}
 	return slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark != slurmMark }), strings.Fields(run), nil
 }
 
-const sbatchLong = `Submit a batch script as sbatch does: with the options of its #SBATCH lines, which
-those of the command line override. $SLURM_ARRAY_TASK_ID and its like are set.
+const sbatchLong = `Submit a batch script as Slurm's sbatch does. Options on the command line override the
+script's #SBATCH lines. $SLURM_ARRAY_TASK_ID and related environment variables are set.
 
-What is left out is said. What the job writes is kept by the fabric: entropy logs JOB.`
+Unsupported options are ignored with a warning. Read the output with entropy logs JOB.`
 
 // SbatchCommand returns the stand-in for Slurm's sbatch, which wraps submit.
 func SbatchCommand(a *cli.App) *cobra.Command {

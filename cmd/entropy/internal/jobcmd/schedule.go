@@ -17,36 +17,35 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const scheduleLong = `Submit a job again and again, at the times of a cron expression.
+const scheduleLong = `Run a job on a cron schedule.
 
-A schedule keeps its time zone. A time that a clock change leaves out (in spring)
-fires once, at the first instant after it; one that comes twice (in autumn) fires
-once, the first time. An expression that names no hour, as in "*/10 * * * *",
-follows the clock through both. Each nominal time makes one job, whatever crashes.`
+Each schedule has a time zone. A time that daylight saving skips fires once, right after
+the clocks change. A time that occurs twice fires only the first time. An expression with
+no fixed hour, such as "*/10 * * * *", keeps its interval through both changes. Each
+scheduled time creates exactly one job, even across crashes.`
 
-const scheduleCreateLong = `Create a schedule. CRON has five fields: minute, hour, day of month, month and day
-of week, as in "0 3 * * 1-5" for 03:00 from Monday to Friday; months and weekdays
-may be named (jan, mon); or it is @hourly, @daily, @weekly, @monthly or @yearly.
+const scheduleCreateLong = `Create a schedule. CRON has five fields: minute, hour, day of month, month and day of
+week. For example, "0 3 * * 1-5" is 03:00 from Monday to Friday. Months and weekdays can
+be names (jan, mon). @hourly, @daily, @weekly, @monthly and @yearly are also accepted.
 
---catch-up says what becomes of times that passed while the control plane was down
-or its clock could not be trusted: none skips them, last fires the newest, all fires
-the newest --catch-up-max. --overlap skip leaves a firing out while the job of the
-one before has not ended.
+--catch-up handles runs that were missed while the control plane was down or its clock
+was unreliable: none skips them, last runs the latest, and all runs up to --catch-up-max
+of the latest. --overlap skip skips a run while the previous job has not finished.
 
-The other flags say what the job is, as those of entropy submit. A script or program
-that lies here, as in ./backup, is shipped, as are the files of --input: all jobs get
-them as they are now. To change them, delete the schedule and create it again.
+The other flags describe the job, as in entropy submit. A local script or program, such
+as ./backup, and the files of --input are uploaded once, when the schedule is created.
+To change them, delete the schedule and create it again.
 
-Each job has the label schedule=NAME and finds ENTROPY_SCHEDULE and ENTROPY_SCHEDULED_AT, its nominal
-time, in its environment.`
+Each job has the label schedule=NAME and the environment variables ENTROPY_SCHEDULE and
+ENTROPY_SCHEDULED_AT, its scheduled time.`
 
 func scheduleCommand(a *cli.App) *cobra.Command {
 	remove := scheduleModeCommand(a, "delete NAME", "Delete a schedule, keeping its jobs", entropy.ScheduleDelete)
 	remove.Aliases = []string{"rm"}
-	return a.Group(&cobra.Command{Use: "schedule", Short: "Submit a job again and again, by the clock", Long: scheduleLong},
+	return a.Group(&cobra.Command{Use: "schedule", Short: "Run a job on a cron schedule", Long: scheduleLong},
 		scheduleCreateCommand(a), scheduleListCommand(a), scheduleShowCommand(a), scheduleNextCommand(a), scheduleFireCommand(a),
-		scheduleModeCommand(a, "pause NAME", "Keep a schedule from firing; what it misses is not caught up", entropy.SchedulePause),
-		scheduleModeCommand(a, "resume NAME", "Let a paused schedule fire again, from now on", entropy.ScheduleResume),
+		scheduleModeCommand(a, "pause NAME", "Pause a schedule; missed runs are not caught up", entropy.SchedulePause),
+		scheduleModeCommand(a, "resume NAME", "Resume a paused schedule", entropy.ScheduleResume),
 		remove)
 }
 
@@ -58,11 +57,11 @@ type ScheduleFlags struct {
 
 // Register adds the flags to s.
 func (f *ScheduleFlags) Register(s *pflag.FlagSet) {
-	s.StringVar(&f.Cron, "cron", "", "when: a cron expression, `CRON`")
-	s.StringVar(&f.zone, "zone", "UTC", "the `ZONE` whose clock it follows, as in Europe/Berlin")
-	s.StringVar(&f.catchUp, "catch-up", string(entropy.CatchUpNone), "`WHICH` of the times that were missed fire late: none, last or all")
-	s.IntVar(&f.catchUpMax, "catch-up-max", 0, "of all: at most `N`, the newest (default 10)")
-	s.StringVar(&f.overlap, "overlap", string(entropy.OverlapAllow), "`WHAT` becomes of a firing while the one before has not ended: allow or skip")
+	s.StringVar(&f.Cron, "cron", "", "`CRON` expression that sets when it fires (required)")
+	s.StringVar(&f.zone, "zone", "UTC", "time `ZONE` of the cron expression, such as Europe/Berlin")
+	s.StringVar(&f.catchUp, "catch-up", string(entropy.CatchUpNone), "`POLICY` for missed runs: none, last or all")
+	s.IntVar(&f.catchUpMax, "catch-up-max", 0, "with --catch-up all, run only the latest `N` missed runs (default 10)")
+	s.StringVar(&f.overlap, "overlap", string(entropy.OverlapAllow), "`POLICY` if the previous run has not finished: allow or skip")
 }
 
 // Spec returns when a schedule fires.
@@ -86,13 +85,13 @@ func scheduleCreateCommand(a *cli.App) *cobra.Command {
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		switch dash := c.ArgsLenAtDash(); {
 		case len(args) == 0 || dash == 0:
-			return cli.Usagef("the schedule's name is missing")
+			return cli.Usagef("a schedule name is required")
 		case dash > 1 || dash < 0 && len(args) > 1:
-			return cli.Usagef("%q is one argument too many", args[1]).WithHint("write the command after --, as in entropy schedule create %s --cron @daily -- echo hi", args[0])
+			return cli.Usagef("unexpected argument %q", args[1]).WithHint("put the command after --: entropy schedule create %s --cron @daily -- echo hi", args[0])
 		case f.Cron == "":
-			return cli.Usagef("--cron is missing").WithHint(`say when, as in --cron "0 3 * * *"`)
+			return cli.Usagef("--cron is required").WithHint(`for 03:00 every day, add --cron "0 3 * * *"`)
 		case job.id != "" || job.key != "" || job.notBefore != "":
-			return cli.Usagef("--id, --idempotency-key and --not-before name one job, and a schedule makes many")
+			return cli.Usagef("--id, --idempotency-key and --not-before apply to a single job and cannot be used in a schedule")
 		}
 		merged, argv, err := job.scheduled(s, args[1:])
 		if err != nil {
@@ -127,7 +126,7 @@ func (f *submitFlags) scheduled(given *pflag.FlagSet, argv []string) (*submitFla
 	merged.done = script.close
 	if merged.notBefore != "" {
 		script.close()
-		return nil, nil, cli.Usagef("%s: --not-before names one moment, and a schedule has many", script.path)
+		return nil, nil, cli.Usagef("%s: --not-before applies to a single job and cannot be used in a schedule", script.path)
 	}
 	return merged, script.argv(argv[1:]), nil
 }
@@ -161,7 +160,7 @@ func createSchedule(ctx context.Context, a *cli.App, name string, f *ScheduleFla
 func warnUnfit(ctx context.Context, a *cli.App, service entropy.Service, spec *entropy.JobSpec) {
 	workers, err := service.Workers(ctx)
 	if err == nil && !slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return w.Offers(spec) }) {
-		a.Notef("no worker that the fabric knows could run its jobs; see what they have: entropy workers")
+		a.Notef("warning: no worker in the cluster can run this schedule's jobs; see their resources and labels: entropy workers")
 	}
 }
 
@@ -190,7 +189,7 @@ func scheduleState(s *entropy.Schedule) string {
 }
 
 func scheduleListCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Aliases: []string{"list"}, Short: "List the schedules", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "ls", Aliases: []string{"list"}, Short: "List schedules", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -202,7 +201,7 @@ func scheduleListCommand(a *cli.App) *cobra.Command {
 		}
 		return cli.List(a, all, func(all []entropy.ScheduleInfo) *cli.Table {
 			t := new(cli.Table)
-			t.Row("NAME", "CRON", "ZONE", "STATE", "NEXT", "FIRED", "SKIPPED", "LAST JOB", "ITS END")
+			t.Row("NAME", "CRON", "ZONE", "STATE", "NEXT", "FIRED", "SKIPPED", "LAST JOB", "LAST RESULT")
 			for i := range all {
 				s := &all[i]
 				next := "-"
@@ -239,7 +238,7 @@ func zoneOf(s *entropy.ScheduleInfo) string {
 }
 
 func scheduleShowCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "show NAME", Short: "Show one schedule", Args: cli.Argument(1, 1, "a schedule's name")}
+	c := &cobra.Command{Use: "show NAME", Short: "Show a schedule and its recent jobs", Args: cli.Argument(1, 1, "a schedule name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		info, err := schedule(ctx, a, args[0], 3)
 		if err != nil {
@@ -314,19 +313,19 @@ type nominal struct {
 
 func scheduleNextCommand(a *cli.App) *cobra.Command {
 	var n int
-	c := &cobra.Command{Use: "next NAME", Short: "Show when a schedule fires next", Args: cli.Argument(1, 1, "a schedule's name"),
+	c := &cobra.Command{Use: "next NAME", Short: "Show when a schedule fires next", Args: cli.Argument(1, 1, "a schedule name"),
 		Example: "  entropy schedule next nightly -n 10"}
-	c.Flags().IntVarP(&n, "number", "n", 5, "how many times ahead, up to 1000")
+	c.Flags().IntVarP(&n, "number", "n", 5, "show the next `N` times, up to 1000")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if n < 1 || n > entropy.MaxUpcoming {
-			return cli.Usagef("--number is %d", n).WithHint("it is from 1 to %d", entropy.MaxUpcoming)
+			return cli.Usagef("--number must be between 1 and %d, not %d", entropy.MaxUpcoming, n)
 		}
 		info, err := schedule(ctx, a, args[0], n)
 		if err != nil {
 			return err
 		}
 		if info.Paused {
-			a.Notef("%s is paused; entropy schedule resume %s lets it fire", info.Name, info.Name)
+			a.Notef("%s is paused; to resume it: entropy schedule resume %s", info.Name, info.Name)
 		}
 		zone := time.UTC
 		if t, err := info.Timetable(); err == nil {
@@ -348,8 +347,8 @@ func scheduleNextCommand(a *cli.App) *cobra.Command {
 
 func scheduleModeCommand(a *cli.App, use, short string, mode entropy.ScheduleMode) *cobra.Command {
 	var reason string
-	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a schedule's name")}
-	c.Flags().StringVar(&reason, "reason", "", "why, for people; recorded with the event")
+	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a schedule name")}
+	c.Flags().StringVar(&reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("schedule name", args[0]); err != nil {
 			return err
@@ -378,8 +377,8 @@ func scheduleModeCommand(a *cli.App, use, short string, mode entropy.ScheduleMod
 
 func scheduleFireCommand(a *cli.App) *cobra.Command {
 	var reason string
-	c := &cobra.Command{Use: "fire NAME", Short: "Submit a schedule's job now, beside its times, and print its ID", Args: cli.Argument(1, 1, "a schedule's name")}
-	c.Flags().StringVar(&reason, "reason", "", "why, for people; recorded with the event")
+	c := &cobra.Command{Use: "fire NAME", Short: "Run a schedule's job now and print its ID", Args: cli.Argument(1, 1, "a schedule name")}
+	c.Flags().StringVar(&reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("schedule name", args[0]); err != nil {
 			return err

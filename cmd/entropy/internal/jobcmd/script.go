@@ -126,8 +126,8 @@ func (f *submitFlags) interpreted(name string, p runnable.Program) error {
 		return nil
 	}
 	if missing := p.Missing(); missing != "" {
-		return cli.Usagef("%s is to be run by %s, which is not on this machine", name, missing).
-			WithHint("correct its first line; if the workers have it, say so with --require os=linux")
+		return cli.Usagef("%s needs the interpreter %s, which is not installed on this machine", name, missing).
+			WithHint("fix the script's #! line; if the workers have the interpreter, add --require os=linux to skip this check")
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (s *script) read(n int, line string, header, comments bool) error {
 			continue
 		}
 		if mark == directiveMark && !header || mark != directiveMark && !comments {
-			s.late = append(s.late, fmt.Sprintf("%s:%d: %s is not read there: it stands behind the first command", s.path, n, mark))
+			s.late = append(s.late, fmt.Sprintf("%s:%d: %s is ignored because it comes after the first command", s.path, n, mark))
 			return nil
 		}
 		words, err := splitWords(rest)
@@ -199,7 +199,7 @@ func splitWords(line string) (words []string, err error) {
 	for _, r := range line {
 		switch {
 		case unicode.IsControl(r) && r != '\t':
-			return nil, errors.New("the line holds a control character")
+			return nil, errors.New("the line contains a control character")
 		case escaped:
 			word.WriteRune(r)
 			escaped = false
@@ -227,7 +227,7 @@ func splitWords(line string) (words []string, err error) {
 		}
 	}
 	if quote != 0 || escaped {
-		return nil, errors.New("a quote is not closed")
+		return nil, errors.New("unclosed quote")
 	}
 	if in {
 		words = append(words, word.String())
@@ -245,13 +245,13 @@ func (s *script) flags(given *pflag.FlagSet, line *submitFlags) (*submitFlags, e
 	merged.register(header)
 	for _, d := range s.directives {
 		if err := header.Parse(d.words); err != nil {
-			return nil, cli.Usagef("%s:%d: %v", s.path, d.line, err).WithHint("a line %s holds flags of entropy submit; see entropy submit --help", directiveMark)
+			return nil, cli.Usagef("%s:%d: %v", s.path, d.line, err).WithHint("%s lines take the flags of entropy submit; see entropy submit --help", directiveMark)
 		}
 		if header.NArg() > 0 {
 			return nil, cli.Usagef("%s:%d: %q is not a flag", s.path, d.line, header.Arg(0)).WithHint("quote a value that has spaces, as in --name 'two words'")
 		}
 		if header.Changed("id") || header.Changed("idempotency-key") {
-			return nil, cli.Usagef("%s:%d: a script cannot choose its job's ID", s.path, d.line).WithHint("give --id on the command line")
+			return nil, cli.Usagef("%s:%d: a script cannot set the job ID", s.path, d.line).WithHint("give --id on the command line")
 		}
 	}
 	if err := override(header, given); err != nil {

@@ -33,7 +33,7 @@ func readForeign(path string, lines []foreignLine) (o *sbatch, notes []string) {
 			if instead != "" {
 				instead = "; " + instead
 			}
-			notes = append(notes, fmt.Sprintf("%s:%d: %s %s is left out%s", path, l.line, l.mark, what, instead))
+			notes = append(notes, fmt.Sprintf("%s:%d: %s %s is ignored%s", path, l.line, l.mark, what, instead))
 		}
 		if l.mark == pbsMark {
 			o.pbs(l.words, left)
@@ -44,7 +44,7 @@ func readForeign(path string, lines []foreignLine) (o *sbatch, notes []string) {
 		s.SetOutput(io.Discard)
 		one.register(s)
 		if s.Parse(l.words) != nil || s.NArg() > 0 {
-			left(strings.Join(l.words, " "), "it has no counterpart here")
+			left(strings.Join(l.words, " "), "Entropy has no equivalent")
 			continue
 		}
 		for name, v := range one.ignored {
@@ -79,7 +79,7 @@ func (o *sbatch) pbsResources(text string, left func(what, instead string)) {
 		case "nodes":
 			o.nodes = n
 		default:
-			left("-l "+part, "it has no counterpart here")
+			left("-l "+part, "Entropy has no equivalent")
 		}
 	}
 }
@@ -142,7 +142,7 @@ func (s *script) adopt() (said []string, err error) {
 	}
 	if len(words) > 0 {
 		s.directives = append([]directive{{s.foreign[0].line, words}}, s.directives...)
-		said = append(said, fmt.Sprintf("%s: its lines %s mean: %s", s.path, s.foreign[0].mark, strings.Join(words, " ")))
+		said = append(said, fmt.Sprintf("%s: using %s lines as: %s", s.path, s.foreign[0].mark, strings.Join(words, " ")))
 	}
 	return append(said, notes...), nil
 }

@@ -36,26 +36,29 @@ type submitFlags struct {
 	done                         func() // removes what was made of a script; nil: nothing
 }
 
-const submitLong = `Submit a job: a command line that a worker runs without a shell.
+const submitLong = `Submit a job: a command that a worker runs without a shell.
 
-It prints the job's ID and nothing else; of an array, its one ID. The ID is made here, before the first
-send, and a send without an answer is repeated with it: there is one job, however
-often it was sent. --wait stays until the job has ended.
+submit prints only the ID of the job or array on standard output. It generates the ID
+before sending the request, so a request that is repeated after a network error never
+creates a second job. --wait waits for the job to finish.
 
-The job begins in a fresh directory with its inputs and nothing else. A command that
-is a file here, as in ./train, is shipped, too.
+The job starts in a new directory that contains only its inputs. If the command is a
+local file, such as ./train, it is uploaded too.
 
-Without "--" the first word may name a script on this machine that begins with
-"#!": lines "#ENTROPY --gpus 1 --run-timeout 2h" in its header are flags, which those
-of the command line override. Lines #SBATCH and #PBS are read, too: what they mean here,
-and what they have no counterpart for, is said. -f reads a job file in YAML:
-one job, or several that are accepted as a whole; see docs/jobs/job-files.md.`
+Without "--", the first argument can be a local script that starts with "#!". Header lines
+such as "#ENTROPY --gpus 1 --run-timeout 2h" set flags, and the command line overrides
+them. #SBATCH and #PBS lines are translated; submit prints the resulting flags and the
+options that it ignores.
+
+-f reads a YAML job file with one or more jobs, and submits all of them or none.
+See docs/jobs/job-files.md.`
 
 const submitExample = `  entropy submit -- echo hello
   entropy submit --wait --artifact 'out/*.csv' --input crunch.py --input data.json -- python3 crunch.py
   entropy submit --name nightly --max-attempts 5 --run-timeout 2h -- sh -c 'make && ./bench'
   entropy submit --image docker.io/library/python:3.13 -- python3 -c 'print(1)'
   entropy submit --array 0-99 --after prepare -- ./train --fold {}
+  entropy submit --array 1-10%2 --time 2h -e SEED=1 -- ./train --fold {}
   entropy submit ./train.sh --fold 3
   entropy submit -f pipeline.yaml --wait`
 
@@ -70,9 +73,9 @@ func submitCommand(a *cli.App) *cobra.Command {
 	s := c.Flags()
 	s.SetInterspersed(false) // flags after the command's name are the command's own
 	f.register(s)
-	s.StringVarP(&f.file, "file", "f", "", "a job `FILE` in YAML, or - for standard input, instead of ARGV")
-	s.BoolVar(&f.wait, "wait", false, "wait until the job has ended; exit 7 when it did not succeed")
-	cli.DurationVar(s, &f.waitTimeout, "wait-timeout", 0, "`LIMIT` on --wait; exit 8 when it is reached")
+	s.StringVarP(&f.file, "file", "f", "", "read jobs from the YAML job `FILE` (- for standard input) instead of ARGV")
+	s.BoolVar(&f.wait, "wait", false, "wait for the job to finish; exit with 7 if it did not succeed")
+	cli.DurationVar(s, &f.waitTimeout, "wait-timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if f.file != "" {
 			return submitFile(ctx, a, c.Flags(), &f, args)
@@ -113,43 +116,43 @@ func errOr(err error, do func() error) error {
 // register adds the flags that say what a job is.
 func (f *submitFlags) register(s *pflag.FlagSet) {
 	f.graph.register(s)
-	s.StringVar(&f.id, "id", "", "the job's `ID`; repeating a submission with it is harmless")
-	s.StringVar(&f.key, "idempotency-key", "", "a `KEY` that makes repeating this submission harmless, instead of --id")
-	s.StringVar(&f.name, "name", "", "a `NAME` for people; need not be unique")
-	s.StringVar(&f.queue, "queue", "", "the `QUEUE` it waits in (default \"default\", or a user's own)")
-	s.StringVar(&f.tenant, "tenant", "", "the `TENANT` it belongs to (default \"default\")")
-	s.IntVar(&f.priority, "priority", 0, "`NUMBER` from -100 to 100; higher is sooner")
-	s.IntVar(&f.maxAttempts, "max-attempts", 0, "the `NUMBER` of failures allowed before the job fails (default 3)")
-	s.BoolVar(&f.noRetry, "no-retry", false, "never run it a second time, for any reason")
-	cli.DurationVar(s, &f.runTimeout, "run-timeout", 0, "`LIMIT` on one attempt, as in 90s or 2h")
-	s.Var((*timeLimit)(&f.runTimeout), "time", "same as --run-timeout; the `LIMIT` needs a unit (90m) or the form H:MM:SS")
+	s.StringVar(&f.id, "id", "", "use this job `ID`; repeating the submission does not create a second job")
+	s.StringVar(&f.key, "idempotency-key", "", "`KEY` that makes the submission safe to repeat, as an alternative to --id")
+	s.StringVar(&f.name, "name", "", "job `NAME`; if it is unique, commands accept it in place of the ID")
+	s.StringVar(&f.queue, "queue", "", "`QUEUE` to submit to (default \"default\", or the user's own queue)")
+	s.StringVar(&f.tenant, "tenant", "", "`TENANT` that owns the job (default \"default\")")
+	s.IntVar(&f.priority, "priority", 0, "priority, a `NUMBER` from -100 to 100; higher runs first")
+	s.IntVar(&f.maxAttempts, "max-attempts", 0, "fail the job after this `NUMBER` of failed attempts (default 3; for run, 1)")
+	s.BoolVar(&f.noRetry, "no-retry", false, "never run the job a second time, even if its worker is lost")
+	cli.DurationVar(s, &f.runTimeout, "run-timeout", 0, "stop an attempt after `DURATION`, such as 90s or 2h")
+	s.Var((*timeLimit)(&f.runTimeout), "time", "same as --run-timeout; the `DURATION` needs a unit (90m) or the form H:MM:SS")
 	s.StringVar(&f.worker, "worker", "", "run only on the worker with this `NAME`")
-	cli.DurationVar(s, &f.queueTimeout, "queue-timeout", 0, "`LIMIT` on the time it may wait for its first start")
-	s.StringVar(&f.notBefore, "not-before", "", "`TIME` before which it does not start: RFC 3339, or a duration from now")
-	s.StringArrayVar(&f.require, "require", nil, "a label `KEY=VALUE` the worker must carry (repeatable)")
-	s.StringArrayVar(&f.input, "input", nil, "a file or directory `PATH` to ship into its working directory and ENTROPY_INPUT_DIR (repeatable)")
-	s.StringArrayVar(&f.artifact, "artifact", nil, "a `GLOB` of files to keep from its working directory, as a shell reads it; in an array {} is the index (repeatable)")
-	s.StringVar(&f.artifactsOn, "artifacts-on", "", "keep files `WHEN` an attempt ends: always, also when it fails, or only on success (default always)")
-	s.StringArrayVarP(&f.env, "env", "e", nil, "a variable `KEY=VALUE` for the process (repeatable)")
-	s.StringArrayVar(&f.secret, "secret", nil, "a variable `KEY=NAME` that holds a secret of entropy secret set, or KEY=file:/PATH, what is in a file at the worker (repeatable)")
-	s.StringVar(&f.cwd, "cwd", "", "absolute `DIR` at the worker to run in (default: a fresh scratch directory)")
-	s.StringArrayVar(&f.label, "label", nil, "a label `KEY=VALUE` of the job, for people and filters (repeatable)")
-	s.StringVar(&f.disconnect, "disconnect", "", "`MODE` of its worker when cut off: continue or stop (default continue)")
-	cli.DurationVar(s, &f.reassignAfter, "reassign-after", 0, "how long (`TIME`) its worker may be silent before another gets the job; it goes on where it is when the worker is back in time (default: as the queue or the policy says, else the 15s of a lease)")
-	s.StringVar(&f.handler, "handler", "", "`NAME` of a Go handler at the worker, instead of ARGV")
-	s.StringVar(&f.image, "image", "", "the OCI image `REF` that ARGV runs in; without ARGV, its own command; its workers have podman, docker or nerdctl")
-	s.BoolVar(&f.checkpoint, "checkpoint", false, "it saves its state by renaming it into $ENTROPY_CHECKPOINT_DIR/ready/, and finds it again in restored/")
-	s.StringVar(&f.payload, "payload", "", "the handler's argument: `JSON`, or @FILE")
+	cli.DurationVar(s, &f.queueTimeout, "queue-timeout", 0, "fail the job if it has not started within `DURATION`")
+	s.StringVar(&f.notBefore, "not-before", "", "do not start before `TIME`: a date and time, or a duration from now")
+	s.StringArrayVar(&f.require, "require", nil, "run only on workers with the label `KEY=VALUE` (repeatable)")
+	s.StringArrayVar(&f.input, "input", nil, "upload the file or directory `PATH` to the job's working directory and ENTROPY_INPUT_DIR (repeatable)")
+	s.StringArrayVar(&f.artifact, "artifact", nil, "keep the files in the working directory that match the shell pattern `GLOB`; in an array, {} is the index (repeatable)")
+	s.StringVar(&f.artifactsOn, "artifacts-on", "", "`WHEN` to keep artifacts: always (also after a failed attempt) or success (default always)")
+	s.StringArrayVarP(&f.env, "env", "e", nil, "set the environment variable `KEY=VALUE` (repeatable)")
+	s.StringArrayVar(&f.secret, "secret", nil, "set an environment variable to a secret: `KEY=NAME` for a stored secret, or KEY=file:/PATH for a file on the worker (repeatable)")
+	s.StringVar(&f.cwd, "cwd", "", "run in `DIR`, an absolute path on the worker (default: a new scratch directory)")
+	s.StringArrayVar(&f.label, "label", nil, "add the label `KEY=VALUE` to the job, for filtering (repeatable)")
+	s.StringVar(&f.disconnect, "disconnect", "", "`MODE` of the job while its worker is disconnected: continue or stop (default continue)")
+	cli.DurationVar(s, &f.reassignAfter, "reassign-after", 0, "reassign the job after its worker has been unreachable for `DURATION`; if the worker returns sooner, the job continues there (default: set by the queue or the policy, otherwise the lease's 15s)")
+	s.StringVar(&f.handler, "handler", "", "run the worker's Go handler `NAME` instead of ARGV")
+	s.StringVar(&f.image, "image", "", "run ARGV, or the image's default command, in the container image `REF`; requires a worker with podman, docker or nerdctl")
+	s.BoolVar(&f.checkpoint, "checkpoint", false, "enable checkpoints: the job renames its state into $ENTROPY_CHECKPOINT_DIR/ready/, and later attempts find it in restored/")
+	s.StringVar(&f.payload, "payload", "", "argument for the handler: `JSON`, or @FILE")
 }
 
 // submission builds what the flags and the command line ask for, inputs aside.
 func (f *submitFlags) submission(args []string, now time.Time) (entropy.Submission, error) {
 	sub := entropy.Submission{ID: entropy.JobID(f.id), IdempotencyKey: f.key}
 	if f.id != "" && f.key != "" {
-		return sub, cli.Usagef("--id and --idempotency-key exclude each other")
+		return sub, cli.Usagef("--id and --idempotency-key cannot be combined")
 	}
 	if f.waitTimeout != 0 && !f.wait {
-		return sub, cli.Usagef("--wait-timeout needs --wait")
+		return sub, cli.Usagef("--wait-timeout requires --wait")
 	}
 	if err := cli.NotNegative(map[string]time.Duration{"run-timeout": f.runTimeout, "queue-timeout": f.queueTimeout, "reassign-after": f.reassignAfter, "wait-timeout": f.waitTimeout}); err != nil {
 		return sub, err
@@ -215,7 +218,7 @@ func payload(s string) (json.RawMessage, error) {
 	}
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, b); err != nil {
-		return nil, cli.Usagef("--payload is not JSON: %v", err).WithHint(`quote it for the shell, as in --payload '{"n": 3}'`)
+		return nil, cli.Usagef("--payload is not valid JSON: %v", err).WithHint(`quote it for the shell, as in --payload '{"n": 3}'`)
 	}
 	return compact.Bytes(), nil
 }
@@ -282,7 +285,7 @@ func send(ctx context.Context, service entropy.Service, p *cli.Patience, sub ent
 			return err
 		}
 		if len(results) != 1 {
-			return entropy.Errorf(entropy.CodeInternal, "one job was submitted and %d results came back", len(results))
+			return entropy.Errorf(entropy.CodeInternal, "the control plane returned %d results for one job", len(results))
 		}
 		if results[0].Error != nil {
 			return results[0].Error
@@ -296,7 +299,7 @@ func send(ctx context.Context, service entropy.Service, p *cli.Patience, sub ent
 			same = "the same --idempotency-key"
 		}
 		return result, entropy.Errorf(entropy.CodeUnknown, "the job may or may not have been accepted: %s", entropy.AsError(err).Message).
-			WithHint("repeat the command with %s: if it was accepted, that answers with the same job", same)
+			WithHint("repeat the command with %s; this cannot create a second job", same)
 	}
 	return result, err
 }

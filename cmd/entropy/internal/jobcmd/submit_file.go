@@ -26,11 +26,11 @@ func submitFile(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submit
 	})
 	switch {
 	case len(args) > 0:
-		return cli.Usagef("-f and a command line exclude each other").WithHint("write the command into the file, as command: [%s]", args[0])
+		return cli.Usagef("-f cannot be combined with a command").WithHint("put the command in the job file, as command: [%s]", args[0])
 	case other != "":
-		return cli.Usagef("--%s and -f exclude each other", other).WithHint("write it into the file")
+		return cli.Usagef("--%s cannot be combined with -f", other).WithHint("set it in the job file; see docs/jobs/job-files.md")
 	case f.waitTimeout != 0 && !f.wait:
-		return cli.Usagef("--wait-timeout needs --wait")
+		return cli.Usagef("--wait-timeout requires --wait")
 	}
 	if err := cli.NotNegative(map[string]time.Duration{"wait-timeout": f.waitTimeout}); err != nil {
 		return err
@@ -93,7 +93,7 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 		}
 		switch {
 		case j.EachLine != "" && sub.Array != nil:
-			return nil, nil, bad(cli.Usagef("array and each_line exclude each other"))
+			return nil, nil, bad(cli.Usagef("array and each_line cannot be combined"))
 		case j.EachLine != "":
 			array, err := readLines(a, below(dir, j.EachLine))
 			if err != nil {
@@ -102,7 +102,7 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 			array.Replace, array.MaxRunning = j.Replace, j.MaxRunning
 			sub.Array = array
 		case j.Replace != "" && sub.Array == nil:
-			return nil, nil, bad(cli.Usagef("replace needs array or each_line"))
+			return nil, nil, bad(cli.Usagef("replace requires array or each_line"))
 		case j.MaxRunning != 0 && sub.Array == nil:
 			return nil, nil, bad(cli.Usagef("max_running requires array or each_line"))
 		}

@@ -29,26 +29,26 @@ type graphFlags struct {
 }
 
 func (f *graphFlags) register(s *pflag.FlagSet) {
-	s.StringSliceVar(&f.after, "after", nil, "`JOB`, … that must succeed first; JOB:end for any end (an array counts as all its members)")
-	s.StringVar(&f.array, "array", "", "make one job for each index of `FIRST-LAST`; {} in ARGV and ENTROPY_INDEX are the index")
-	s.StringVar(&f.eachLine, "each-line", "", "make one job for each line of `FILE` (- for standard input); {} in ARGV and ENTROPY_LINE are the line")
-	s.StringVar(&f.replace, "replace", "", "`TEXT` in ARGV to replace instead of {}")
+	s.StringSliceVar(&f.after, "after", nil, "start after `JOB` succeeds, or with JOB:end after it finishes in any state; an array means all its members (comma-separated or repeatable)")
+	s.StringVar(&f.array, "array", "", "submit an array with one job for each of the `INDEXES`: 0-99, 3,7,9, or 1-10%2 to run two at a time; the index replaces {} in ARGV and is in ENTROPY_INDEX")
+	s.StringVar(&f.eachLine, "each-line", "", "submit an array with one job for each line of `FILE` (- for standard input); the line replaces {} in ARGV and is in ENTROPY_LINE")
+	s.StringVar(&f.replace, "replace", "", "use `TEXT` as the placeholder in ARGV instead of {}")
 	s.IntVar(&f.maxRunning, "max-running", 0, "run at most `N` members of the array at a time, like %N in --array (default: no limit)")
 	f.registerNeeds(s)
-	s.BoolVar(&f.preemptible, "preemptible", false, "it may be ended and queued again to make room for an urgent job")
-	s.BoolVar(&f.hold, "hold", false, "submit it held: it waits for entropy release")
+	s.BoolVar(&f.preemptible, "preemptible", false, "allow the job to be stopped and requeued to make room for an urgent job")
+	s.BoolVar(&f.hold, "hold", false, "hold the job until entropy release")
 	f.nodes.register(s)
-	s.StringVar(&f.key, "key", "", "of all jobs with this `KEY` at most one runs; implies --disconnect stop")
+	s.StringVar(&f.key, "key", "", "run at most one job with this concurrency `KEY` at a time; implies --disconnect stop")
 }
 
 // registerNeeds adds the flags that say what a job, or one of its members, holds.
 func (f *graphFlags) registerNeeds(s *pflag.FlagSet) {
-	s.StringVar(&f.cpus, "cpus", "", "the `NUMBER` of CPUs it holds while it runs, as in 2 or 0.5")
-	s.StringVar(&f.memory, "mem", "", "the `SIZE` of memory it holds, as in 500M or 64Gi")
-	s.StringVar(&f.gpus, "gpus", "", "the `NUMBER` of GPUs it holds, or a fraction of one")
-	s.StringVar(&f.gpu, "gpu", "", "the `MODEL` of its GPUs, as in h100, a100-80gb or \"rtx 3090\"; without --gpus it holds one")
-	s.StringVar(&f.gpuMemory, "gpu-mem", "", "the `SIZE` of memory that each of its GPUs has at least, as in 40G")
-	s.StringArrayVar(&f.resource, "resource", nil, "another resource it holds, `NAME=AMOUNT` (repeatable)")
+	s.StringVar(&f.cpus, "cpus", "", "`NUMBER` of CPUs to reserve, such as 2 or 0.5")
+	s.StringVar(&f.memory, "mem", "", "memory to reserve, a `SIZE` such as 500M or 64Gi")
+	s.StringVar(&f.gpus, "gpus", "", "`NUMBER` of GPUs to reserve, or a fraction of one")
+	s.StringVar(&f.gpu, "gpu", "", "required GPU `MODEL`, such as h100, a100-80gb or \"rtx 3090\"; reserves one GPU unless --gpus is set")
+	s.StringVar(&f.gpuMemory, "gpu-mem", "", "minimum memory of each GPU, a `SIZE` such as 40G")
+	s.StringArrayVar(&f.resource, "resource", nil, "reserve a custom resource, `NAME=AMOUNT` (repeatable)")
 }
 
 // apply adds what the flags say to a submission.
@@ -115,7 +115,7 @@ func (f *graphFlags) resources() (entropy.Resources, error) {
 			return nil, err
 		}
 		if p.name == entropy.ResourceMemory && n > 0 && n < 1<<20*entropy.Unit {
-			return nil, cli.Usagef("--mem %s is %s bytes, which is hardly meant", p.amount, n).WithHint("write a unit, as in --mem %sM or --mem 4Gi", p.amount)
+			return nil, cli.Usagef("--mem %s is only %s bytes", p.amount, n).WithHint("add a unit, as in --mem %sM or --mem 4Gi", p.amount)
 		}
 		if r == nil {
 			r = make(entropy.Resources, 1)
@@ -130,13 +130,13 @@ func (f *graphFlags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) 
 	case f.maxRunning < 0:
 		return nil, cli.Usagef("--max-running must not be negative")
 	case f.array != "" && f.eachLine != "":
-		return nil, cli.Usagef("--array and --each-line exclude each other")
+		return nil, cli.Usagef("--array and --each-line cannot be combined")
 	case f.array != "":
 		spec, err = entropy.ParseArray(f.array)
 	case f.eachLine != "":
 		spec, err = readLines(a, f.eachLine)
 	case f.replace != "":
-		return nil, cli.Usagef("--replace needs --array or --each-line")
+		return nil, cli.Usagef("--replace requires --array or --each-line")
 	case f.maxRunning != 0:
 		return nil, cli.Usagef("--max-running requires --array or --each-line")
 	}
@@ -168,10 +168,10 @@ func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 	spec, size := new(entropy.ArraySpec), 0
 	for lines.Scan() {
 		if size += len(lines.Bytes()); size > entropy.MaxRequest/2 {
-			return nil, cli.Usagef("--each-line: %s has over %d bytes", name, entropy.MaxRequest/2).WithHint("ship the data with --input and make an array of line numbers")
+			return nil, cli.Usagef("--each-line: %s is larger than %d bytes", name, entropy.MaxRequest/2).WithHint("upload the file with --input and use --array for its line numbers")
 		}
 		if len(spec.Lines) == entropy.MaxArray {
-			return nil, cli.Usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).WithHint("submit it in pieces, as with split -l %d", entropy.MaxArray)
+			return nil, cli.Usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).WithHint("split the file (split -l %d) and submit each part", entropy.MaxArray)
 		}
 		spec.Lines = append(spec.Lines, lines.Text())
 	}
@@ -179,9 +179,9 @@ func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 	case err != nil && entropy.ErrorCode(err) == entropy.CodeInvalid:
 		return nil, cli.Usagef("--each-line: %s: %s", name, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	case err != nil:
-		return nil, cli.Usagef("--each-line: %s: %v", name, err).WithHint("a line has at most %d bytes", entropy.MaxCommandSize)
+		return nil, cli.Usagef("--each-line: %s: %v", name, err).WithHint("a line can be at most %d bytes long", entropy.MaxCommandSize)
 	case len(spec.Lines) == 0:
-		return nil, cli.Usagef("--each-line: %s has no lines", name).WithHint("an array has at least one member")
+		return nil, cli.Usagef("--each-line: %s has no lines", name).WithHint("an array needs at least one member")
 	}
 	return spec, spec.Validate()
 }

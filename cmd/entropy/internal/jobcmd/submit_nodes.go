@@ -25,18 +25,18 @@ type nodesFlags struct {
 }
 
 func (f *nodesFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.nodes, "nodes", "", "run on `NUMBER` hosts at once, or on 2-4 if it can shrink and grow; resources are those of each; implies --disconnect stop")
-	cli.DurationVar(s, &f.wait, "wait-for-host", 0, "how long (`TIME`) it waits for all its hosts before it runs on fewer, with --nodes 2-4")
-	s.BoolVar(&f.share, "share-hosts", false, "several of its members may run on one host")
-	s.StringVar(&f.launch, "launch", "", "`WHO` runs ARGV with --nodes: all members, or only the first, which starts the others as mpirun does (default all)")
-	s.StringArrayVar(&f.members, "member", nil, "`RANKS:FLAGS`, the needs of members that differ from the others, as in '0: --gpus 0 --mem 64G' or '1-2: --require rack=a' (repeatable)")
-	s.BoolVar(&f.shards, "checkpoint-shards", false, "as --checkpoint, and every member saves its own shard as ready/step-N; a step counts once all have saved it")
+	s.StringVar(&f.nodes, "nodes", "", "run a multi-node job on `NUMBER` hosts, or on a range such as 2-4 if it is elastic; resources are per host; implies --disconnect stop")
+	cli.DurationVar(s, &f.wait, "wait-for-host", 0, "with a range in --nodes, wait `DURATION` for all hosts before running on fewer")
+	s.BoolVar(&f.share, "share-hosts", false, "allow several members of a multi-node job on one host")
+	s.StringVar(&f.launch, "launch", "", "`MEMBERS` of a multi-node job that run ARGV: all, or first if it starts the others as mpirun does (default all)")
+	s.StringArrayVar(&f.members, "member", nil, "override the requirements of some members: `RANKS:FLAGS`, such as '0: --gpus 0 --mem 64G' or '1-2: --require rack=a' (repeatable)")
+	s.BoolVar(&f.shards, "checkpoint-shards", false, "like --checkpoint, but each member saves its own shard as ready/step-N; a step is complete when all have saved it")
 }
 
 func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
 	if f.nodes == "" {
 		if f.wait != 0 || f.share || f.launch != "" || f.shards || len(f.members) > 0 {
-			return cli.Usagef("--wait-for-host, --share-hosts, --launch, --member and --checkpoint-shards need --nodes")
+			return cli.Usagef("--wait-for-host, --share-hosts, --launch, --member and --checkpoint-shards require --nodes")
 		}
 		return nil
 	}
@@ -45,7 +45,7 @@ func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
 		return err
 	}
 	if f.wait != 0 && n.Fewest() == n.Most {
-		return cli.Usagef("--wait-for-host needs a range of hosts, as --nodes 2-4").WithHint("with --nodes %d the job waits until all are there; --queue-timeout limits that", n.Most)
+		return cli.Usagef("--wait-for-host requires a range, such as --nodes 2-4").WithHint("with --nodes %d the job waits for all hosts; use --queue-timeout to limit the wait", n.Most)
 	}
 	n.Wait, n.Share, n.Launch = entropy.Duration(f.wait), f.share, f.launch
 	for _, text := range f.members {
@@ -67,10 +67,10 @@ func addMember(n *entropy.Nodes, text string) error {
 	head, flags, ok := strings.Cut(text, ":")
 	ranks, err := entropy.ParseArray(strings.TrimSpace(head))
 	if !ok || err != nil || len(ranks.Indices) > 0 || ranks.MaxRunning > 0 {
-		return errors.New("it does not begin with a rank and a colon")
+		return errors.New("it must start with a rank or a range of ranks, and a colon")
 	}
 	if ranks.Last >= n.Fewest() {
-		return fmt.Errorf("the job may run with members 0 to %d alone", n.Fewest()-1)
+		return fmt.Errorf("only ranks 0 to %d are certain to exist", n.Fewest()-1)
 	}
 	need, err := parseNeed(flags)
 	if err != nil {

@@ -26,7 +26,7 @@ func newTally(a *cli.App, all int) *tally {
 func (t *tally) note(done int) {
 	if t != nil {
 		t.drawn = true
-		fmt.Fprintf(t.to, "\r\x1b[K%-20s %d of %d have ended", cli.Bar(float64(done), float64(t.all), 20), done, t.all)
+		fmt.Fprintf(t.to, "\r\x1b[K%-20s %d of %d finished", cli.Bar(float64(done), float64(t.all), 20), done, t.all)
 	}
 }
 

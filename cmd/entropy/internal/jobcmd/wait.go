@@ -16,22 +16,22 @@ import (
 // maxWaited bounds the jobs of one wait.
 const maxWaited = 100_000
 
-const waitLong = `Wait until the jobs have ended, and print one line for each as it ends.
+const waitLong = `Wait for jobs to finish, and print one line for each as it finishes. "-" reads jobs from
+standard input, one per line. If the control plane restarts, wait reconnects.
 
-"-" reads job IDs from standard input, one a line. Exit code 0: all succeeded;
-7: at least one failed or was canceled; 8: the timeout was reached first. Ctrl-C
-(exit 130) leaves the jobs alone. A restart of the control plane is sat out.`
+Exit codes: 0 if all jobs succeeded, 7 if any failed or was canceled, 8 on timeout.
+Ctrl-C exits with 130 and does not affect the jobs.` + refsHelp
 
 func waitCommand(a *cli.App) *cobra.Command {
 	var o waitOptions
 	c := &cobra.Command{
 		Use:     "wait JOB… | -",
-		Short:   "Wait until jobs have ended",
+		Short:   "Wait for jobs to finish",
 		Long:    waitLong,
 		Example: "  entropy submit -- make test | entropy wait --timeout 10m -",
 		Args:    cli.Argument(1, -1, "a job ID"),
 	}
-	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "`LIMIT` after which to exit with 8 (default: none)")
+	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := cli.NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
@@ -77,7 +77,7 @@ func waitFor(ctx context.Context, a *cli.App, service entropy.Service, ids []ent
 		bar.note(len(ids) - len(open))
 		open, err = w.round(ctx, open)
 		if len(open) > 0 && (w.left(waitRound) <= 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) {
-			return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("%d of %d jobs had not ended after %s", len(open), len(ids), o.timeout)}
+			return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("timed out after %s: %d of %d jobs have not finished", o.timeout, len(open), len(ids))}
 		}
 		if err != nil {
 			return err

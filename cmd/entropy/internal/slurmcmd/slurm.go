@@ -35,12 +35,12 @@ func squeueCommand(a *cli.App) *cobra.Command {
 	var user, name, states, partition, jobs string
 	c := &cobra.Command{Use: "squeue", Hidden: true, Short: "List queued and running jobs in Slurm's columns", Args: cli.Argument(0, 0, "")}
 	s := c.Flags()
-	s.StringVarP(&user, "user", "u", "", "of this `USER`: a tenant here; your own name means everybody's, for a lab shares one token")
-	s.StringVarP(&name, "name", "n", "", "of this `NAME`")
-	s.StringVarP(&states, "states", "t", "", "in these `STATES`, as PD,R or all")
-	s.StringVarP(&partition, "partition", "p", "", "of this `PARTITION`: a queue here")
-	s.StringVarP(&jobs, "jobs", "j", "", "these `JOBS`, separated by commas")
-	s.Bool("me", false, "yours")
+	s.StringVarP(&user, "user", "u", "", "list only jobs of the tenant `USER`; your own login name lists all jobs, because users may share a token")
+	s.StringVarP(&name, "name", "n", "", "list only jobs with this `NAME`")
+	s.StringVarP(&states, "states", "t", "", "list only jobs in these `STATES`, such as PD,R or all")
+	s.StringVarP(&partition, "partition", "p", "", "list only jobs in the queue `PARTITION`")
+	s.StringVarP(&jobs, "jobs", "j", "", "list only these `JOBS`, separated by commas")
+	s.Bool("me", false, "accepted for compatibility; has no effect")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		f := entropy.JobFilter{Name: name, Queue: partition, Limit: entropy.MaxBatch}
 		if user != "" && user != a.Env("USER") {
@@ -166,7 +166,7 @@ func scancelCommand(a *cli.App) *cobra.Command {
 }
 
 func sinfoCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "sinfo", Hidden: true, Short: "Show the workers in Slurm's columns", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "sinfo", Hidden: true, Short: "List workers in Slurm's columns", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
