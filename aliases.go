@@ -349,11 +349,6 @@ type ArrayTally = jobs.ArrayTally
 // See [jobs.ArraySummary].
 type ArraySummary = jobs.ArraySummary
 
-// ParseArray reads the range of an array, "FIRST-LAST" or one index.
-//
-// See [jobs.ParseArray].
-func ParseArray(s string) (*ArraySpec, error) { return jobs.ParseArray(s) }
-
 // ParseDependency reads "JOB" or "JOB:end".
 //
 // See [jobs.ParseDependency].
@@ -363,6 +358,11 @@ func ParseDependency(s string) (Dependency, error) { return jobs.ParseDependency
 //
 // See [jobs.ArrayMember].
 type ArrayMember = jobs.ArrayMember
+
+// ParseArray reads the indexes of an array as Slurm writes them: a comma-separated list of indexes ("7"), ranges ("0-99") and ranges with a step ("0-99:10"), optionally followed by "%N" for at most N members running at a time.
+//
+// See [jobs.ParseArray].
+func ParseArray(s string) (*ArraySpec, error) { return jobs.ParseArray(s) }
 
 // ArrayRest stands for the last members of a large array, which are not jobs yet.
 //

@@ -64,6 +64,11 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	setText(q, "name", f.Name)
 	setText(q, "array", string(f.Array))
 	setText(q, "search", f.Search)
+	setInt(q, "number", int64(f.Number))
+	setText(q, "user", f.User)
+	if !f.Since.IsZero() {
+		q.Set("since", f.Since.UTC().Format(time.RFC3339Nano))
+	}
 	for k, v := range f.Labels {
 		q.Add("label", k+"="+v)
 	}

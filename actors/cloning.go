@@ -119,7 +119,7 @@ func (c *cloning) make(g *entropy.Group, u *unit) error {
 	}
 	old, id := u.array, c.to[u.array.ID]
 	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(derivedID("retry", old.SpecHash, string(old.ID))), Spec: old.Spec, Count: len(u.members),
-		First: old.FirstOfRest(), Principal: c.principal, CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
+		First: old.FirstOfRest(), MaxRunning: old.MaxRunning, Principal: c.principal, CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
 	if n := len(u.members); n > 0 {
 		next.First, next.Last = u.members[0].Spec.Array.Index, u.members[n-1].Spec.Array.Index
 	}
@@ -131,7 +131,7 @@ func (c *cloning) make(g *entropy.Group, u *unit) error {
 	jobs := make([]entropy.GroupJob, len(u.members))
 	for i, m := range u.members {
 		var err error
-		if jobs[i], err = c.groupJob(m, next.Spec.After, &entropy.ArrayMember{Of: id, Index: m.Spec.Array.Index}); err != nil {
+		if jobs[i], err = c.groupJob(m, next.Spec.After, &entropy.ArrayMember{Of: id, Index: m.Spec.Array.Index, MaxRunning: old.MaxRunning}); err != nil {
 			return err
 		}
 	}

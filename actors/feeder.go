@@ -174,7 +174,7 @@ func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
 	if a.at, err = f.s.standings(ctx, a.group.Upstream()); err != nil {
 		return err
 	}
-	if err := a.addJobs(); err != nil {
+	if err := a.addJobs(ctx); err != nil {
 		return err
 	}
 	shorter, err := array.ChangeRest(left, f.s.cfg.Now())

@@ -120,6 +120,10 @@ func (a *acceptance) plan(ctx context.Context) error {
 		if a.known[arr.ID] {
 			continue
 		}
+		var err error
+		if arr.Number, err = a.s.numbers.next(ctx, arr.ID); err != nil {
+			return err
+		}
 		ch, err := arr.Change()
 		if err != nil {
 			return err
@@ -127,7 +131,7 @@ func (a *acceptance) plan(ctx context.Context) error {
 		a.changes = append(a.changes, ch)
 		a.created[arr.ID] = true
 	}
-	return a.addJobs()
+	return a.addJobs(ctx)
 }
 
 // lookAtArrays finds out which arrays are repeats.
@@ -233,7 +237,7 @@ func (a *acceptance) lookUpstream(ctx context.Context) error {
 }
 
 // addJobs lays out the changes of the new jobs.
-func (a *acceptance) addJobs() error {
+func (a *acceptance) addJobs(ctx context.Context) error {
 	jobs := a.group.Jobs
 	for i := range jobs {
 		if id := jobs[i].ID; !a.known[id] {
@@ -258,7 +262,11 @@ func (a *acceptance) addJobs() error {
 			how := entropy.Settlement(after, a.at)
 			key, blocked = &after[0], how.Open > 0 || how.Broken != ""
 		}
-		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked, Hold: j.Hold}
+		number, err := a.s.numbers.next(ctx, j.ID)
+		if err != nil {
+			return err
+		}
+		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked, Hold: j.Hold, Number: number}
 		if j.From < len(a.keys) {
 			cmd.Operation = a.keys[j.From]
 		}

@@ -113,6 +113,8 @@ type Store interface {
 type Config struct {
 	Journal Journal
 	Store   Store
+	// Numbers lets the system give jobs and arrays numbers. Nil means that they get none.
+	Numbers JobNumbers
 	// Checkpoints keeps the checkpoints of jobs. Nil means that none are saved.
 	Checkpoints CheckpointStore
 	// Orders issues the orders of actions to executors. Nil means that there are no

@@ -26,6 +26,9 @@ func (s *System) Submit(ctx context.Context, subs []entropy.Submission) ([]entro
 	if err := s.writable(); err != nil {
 		return nil, err
 	}
+	for i := range subs {
+		s.numbers.reserve(subs[i].ID)
+	}
 	if entropy.Grouped(subs) {
 		return s.submitGroup(ctx, subs)
 	}
@@ -95,7 +98,11 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, princi
 	if err != nil {
 		return nil, "", err
 	}
-	return &job.Command{Fresh: fresh, Cmd: entropy.Submit{Spec: cloneSpec(&sub.Spec), SpecHash: hash, Principal: principal, Operation: sub.IdempotencyKey, Hold: sub.Hold}}, id, nil
+	number, err := s.numbers.next(ctx, id)
+	if err != nil {
+		return nil, "", err
+	}
+	return &job.Command{Fresh: fresh, Cmd: entropy.Submit{Spec: cloneSpec(&sub.Spec), SpecHash: hash, Principal: principal, Operation: sub.IdempotencyKey, Hold: sub.Hold, Number: number}}, id, nil
 }
 
 // submissionID returns the ID of what is submitted, and whether it was made just now.
@@ -229,6 +236,9 @@ func (s *System) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error
 
 // Jobs implements entropy.Service.
 func (s *System) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
+	if f.Number != 0 {
+		return s.numbered(ctx, &f)
+	}
 	page, err := s.cfg.Journal.Jobs(ctx, f)
 	for i, j := range page.Jobs {
 		page.Jobs[i] = s.progressing(j)

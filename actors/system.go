@@ -44,6 +44,7 @@ type System struct {
 	retries *retries
 	quotas  quotas
 	rests   rests
+	numbers numbering
 	awaited awaited
 	several memberLeases
 	words   words // of executors
@@ -143,6 +144,9 @@ func (s *System) load(ctx context.Context) error {
 	s.retries = newRetries(s.wakeJob)
 	if err := s.loadPolicy(ctx); err != nil {
 		return err
+	}
+	if err := s.numbers.load(ctx, s.cfg.Numbers); err != nil {
+		return fmt.Errorf("load the last job number: %w", err)
 	}
 	retried, err := s.cfg.Journal.Retried(ctx)
 	if err != nil {

@@ -25,6 +25,7 @@ type Memory struct {
 	started time.Time
 	jobs    map[entropy.JobID]*entropy.Job
 	order   []entropy.JobID // oldest first
+	number  uint64          // the last job number
 	arrays  map[entropy.JobID]*entropy.Array
 	keys    map[string]entropy.JobID
 	events  []entropy.Event
@@ -180,7 +181,7 @@ func (m *Memory) submit(ctx context.Context, s entropy.Submission) entropy.Submi
 	if j == nil {
 		j = &entropy.Job{ID: s.ID}
 	}
-	d, err := m.decide(j, entropy.Submit{Spec: s.Spec, SpecHash: sum, Principal: entropy.PrincipalFrom(ctx).String(), Hold: s.Hold})
+	d, err := m.decide(j, entropy.Submit{Spec: s.Spec, SpecHash: sum, Principal: entropy.PrincipalFrom(ctx).String(), Hold: s.Hold, Number: m.nextNumber(s.ID)})
 	if err != nil {
 		return fail(err)
 	}
@@ -189,6 +190,16 @@ func (m *Memory) submit(ctx context.Context, s entropy.Submission) entropy.Submi
 		m.keys[key] = s.ID
 	}
 	return entropy.SubmitResult{ID: s.ID, Created: !d.Repeat}
+}
+
+// nextNumber returns the number of a new job or array. It skips the IDs of others.
+func (m *Memory) nextNumber(of entropy.JobID) uint64 {
+	for {
+		m.number++
+		if id := entropy.JobID(strconv.FormatUint(m.number, 10)); id == of || m.jobs[id] == nil && m.arrays[id] == nil {
+			return m.number
+		}
+	}
 }
 
 // Job implements [entropy.Service].
@@ -209,6 +220,15 @@ func (m *Memory) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 		return entropy.JobPage{}, entropy.Errorf(entropy.CodeInvalid, "%q is not a cursor", f.Cursor)
 	}
 	var page entropy.JobPage
+	for id, a := range m.arrays {
+		if f.Number != 0 && a.Number == f.Number {
+			j, err := m.seen(id)
+			if err == nil && f.Selects(j) {
+				page.Jobs = append(page.Jobs, j)
+			}
+			return page, err
+		}
+	}
 	for i := len(m.order) - 1 - skip; i >= 0; i-- {
 		j := m.jobs[m.order[i]]
 		if !f.Selects(j) {

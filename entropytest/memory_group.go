@@ -139,6 +139,7 @@ func (m *Memory) make(g *entropy.Group, created map[entropy.JobID]bool, principa
 		if !created[a.ID] {
 			continue
 		}
+		a.Number = m.nextNumber(a.ID)
 		ch, err := a.Change()
 		if err != nil {
 			return err
@@ -158,7 +159,7 @@ func (m *Memory) make(g *entropy.Group, created map[entropy.JobID]bool, principa
 			}
 		}
 		how := entropy.Settlement(j.Spec.After, at)
-		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: principal, Blocked: how.Open > 0 || how.Broken != "", Hold: j.Hold}
+		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: principal, Blocked: how.Open > 0 || how.Broken != "", Hold: j.Hold, Number: m.nextNumber(j.ID)}
 		if _, err := m.decide(&entropy.Job{ID: j.ID}, cmd); err != nil {
 			return err
 		}
@@ -388,7 +389,7 @@ func (c *memoryClones) accept(principal string) error {
 			var members []entropy.GroupJob
 			for _, k := range c.m.order {
 				if m := c.m.jobs[k].Spec.Array; m != nil && m.Of == id && c.to[k] != "" {
-					members = append(members, c.job(c.m.jobs[k], &entropy.ArrayMember{Of: next.ID, Index: m.Index}))
+					members = append(members, c.job(c.m.jobs[k], &entropy.ArrayMember{Of: next.ID, Index: m.Index, MaxRunning: m.MaxRunning}))
 				}
 			}
 			next.Count = len(members)

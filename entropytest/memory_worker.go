@@ -135,6 +135,20 @@ func (m *Memory) Claim(ctx context.Context, c entropy.ClaimRequest) (entropy.Cla
 	return reply, cmp.Or(failed, err)
 }
 
+// arrayFull reports whether a member's array runs as many members as it may.
+func (m *Memory) arrayFull(member *entropy.ArrayMember) bool {
+	if member == nil || member.MaxRunning == 0 {
+		return false
+	}
+	running := 0
+	for _, j := range m.jobs {
+		if j.Lease != nil && j.Spec.Array != nil && j.Spec.Array.Of == member.Of {
+			running++
+		}
+	}
+	return running >= member.MaxRunning
+}
+
 func (m *Memory) assign(w *memoryWorker, c entropy.ClaimRequest) []claimed {
 	var got []claimed
 	if !w.worker.Schedulable() {
@@ -144,7 +158,7 @@ func (m *Memory) assign(w *memoryWorker, c entropy.ClaimRequest) []claimed {
 	slices.SortStableFunc(order, func(a, b entropy.JobID) int { return m.jobs[b].Priority() - m.jobs[a].Priority() })
 	for _, id := range order {
 		j := m.jobs[id]
-		if len(got) >= c.Want || j.State != entropy.Pending || !w.worker.Offers(&j.Spec) {
+		if len(got) >= c.Want || j.State != entropy.Pending || !w.worker.Offers(&j.Spec) || m.arrayFull(j.Spec.Array) {
 			continue
 		}
 		a := claimed{id, entropy.AssignmentID(entropy.NewID())}

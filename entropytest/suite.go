@@ -28,6 +28,7 @@ func Service(t *testing.T, open func(t *testing.T) Fabric) {
 		{"Failure", testFailure}, {"NonRetryable", testNonRetryable}, {"Result", testResult},
 		{"Dependencies", testDependencies}, {"DependencyFails", testDependencyFails}, {"DependencyAndDelay", testDependencyAndDelay},
 		{"GroupRefused", testGroupRefused}, {"GroupRepeat", testGroupRepeat}, {"Array", testArray}, {"ArrayWishes", testArrayWishes},
+		{"Numbers", testNumbers}, {"JobsByUserAndTime", testJobsByUserAndTime}, {"ArrayLimit", testArrayLimit}, {"NamedWorker", testNamedWorker},
 		{"Hold", testHold}, {"Bulk", testBulk}, {"RetryDependents", testRetryDependents},
 		{"CancelPending", testCancelPending}, {"CancelRunning", testCancelRunning}, {"Retry", testRetry},
 		{"Wait", testWait}, {"WaitCanceled", testWaitCanceled},

@@ -218,7 +218,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if err = c.openBus(ctx, opened); err != nil {
 		return nil, err
 	}
-	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Orders: c.orders(), Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, LeaseTTL: cfg.LeaseTTL,
+	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Numbers: c.journal, Orders: c.orders(), Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, LeaseTTL: cfg.LeaseTTL,
 		Heartbeat: cfg.Heartbeat, Version: cfg.Version, Logger: cfg.Logger, Alarms: c.alarms})
 	if err != nil {
 		return nil, err

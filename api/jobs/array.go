@@ -49,20 +49,50 @@ const (
 
 // Len returns how many members the array has.
 func (a *ArraySpec) Len() int {
-	if len(a.Lines) > 0 {
-		return len(a.Lines)
+	if n := len(a.Lines) + len(a.Indices); n > 0 {
+		return n
 	}
 	return a.Last - a.First + 1
 }
 
-// Validate reports what is wrong with a, as an [core.Error].
-func (a *ArraySpec) Validate() error {
-	const most = 999_999_999 // so that no sum overflows and an ID stays short
+// maxIndex bounds the index of a member, so that no sum overflows and an ID stays short.
+const maxIndex = 999_999_999
+
+// validateRange checks First and Last.
+func (a *ArraySpec) validateRange() error {
 	switch {
-	case a.First < 0 || a.Last < 0 || a.First > most || a.Last > most:
-		return core.Errorf(core.CodeInvalid, "array %d-%d: an index is not in 0 to %d", a.First, a.Last, most)
+	case a.First < 0 || a.Last < 0 || a.First > maxIndex || a.Last > maxIndex:
+		return core.Errorf(core.CodeInvalid, "array %d-%d: an index is not in 0 to %d", a.First, a.Last, maxIndex)
 	case a.Last < a.First:
 		return core.Errorf(core.CodeInvalid, "array %d-%d ends before it begins", a.First, a.Last).WithHint("write it as FIRST-LAST, as in 0-99")
+	}
+	return nil
+}
+
+// validateIndices checks a list of indexes.
+func (a *ArraySpec) validateIndices() error {
+	switch {
+	case len(a.Indices) > MaxArray:
+		return tooManyIndices()
+	case len(a.Indices) > 0 && (len(a.Lines) > 0 || a.First != 0 || a.Last != 0):
+		return core.Errorf(core.CodeInvalid, "an array with indices cannot also have lines, first or last")
+	}
+	for i, index := range a.Indices {
+		if index < 0 || index > maxIndex || i > 0 && index <= a.Indices[i-1] {
+			return core.Errorf(core.CodeInvalid, "invalid array index %d: indices must be ascending and between 0 and %d", index, maxIndex)
+		}
+	}
+	return nil
+}
+
+// Validate reports what is wrong with a, as an [core.Error].
+func (a *ArraySpec) Validate() error {
+	if err := firstError(a.validateRange(), a.validateIndices()); err != nil {
+		return err
+	}
+	switch {
+	case a.MaxRunning < 0:
+		return core.Errorf(core.CodeInvalid, "an array's max_running must not be negative")
 	case len(a.Lines) > 0 && (a.First != 0 || a.Last != 0):
 		return core.Errorf(core.CodeInvalid, "an array has lines, or a first and a last index, not both")
 	case a.Len() > MaxLargeArray:
@@ -87,6 +117,9 @@ func (a *ArraySpec) value(i int) (index int, text string) {
 	if len(a.Lines) > 0 {
 		return i, a.Lines[i]
 	}
+	if len(a.Indices) > 0 {
+		return a.Indices[i], strconv.Itoa(a.Indices[i])
+	}
 	return a.First + i, strconv.Itoa(a.First + i)
 }
 
@@ -95,7 +128,7 @@ func (a *ArraySpec) value(i int) (index int, text string) {
 func (a *ArraySpec) member(of core.JobID, template *JobSpec, i int) (core.JobID, JobSpec) {
 	index, text := a.value(i)
 	spec := *template
-	spec.Array = &ArrayMember{Of: of, Index: index}
+	spec.Array = &ArrayMember{Of: of, Index: index, MaxRunning: a.MaxRunning}
 	spec.Env = maps.Clone(template.Env)
 	if spec.Env == nil {
 		spec.Env = make(map[string]string, 2)
@@ -128,9 +161,12 @@ type Array struct {
 	SpecHash  string     `json:"spec_hash"` // of the whole submission: what makes a repeat the same or a conflict
 	Count     int        `json:"count"`
 	First     int        `json:"first"` // the lowest index
-	Last      int        `json:"last"`  // the highest; the array of a retry may lack some between
+	Last      int        `json:"last"`  // the highest; there may be gaps between
 	Principal string     `json:"principal,omitempty"`
 	CreatedAt time.Time  `json:"created_at"`
+
+	Number     uint64 `json:"number,omitempty"`      // see Job.Number
+	MaxRunning int    `json:"max_running,omitempty"` // see ArraySpec
 
 	Rest *ArrayRest `json:"rest,omitempty"` // nil: all members are made
 }
@@ -213,12 +249,14 @@ type ArraySummary struct {
 	First  int             `json:"first"`
 	Last   int             `json:"last"`
 	States map[State]int64 `json:"states"` // members by state; states without members are absent
+
+	MaxRunning int `json:"max_running,omitempty"` // see ArraySpec
 }
 
 // Job returns the job that stands for the whole array.
 func (a *Array) Job(t *ArrayTally) *Job {
-	j := &Job{ID: a.ID, Version: a.Version, State: t.State(), Spec: a.Spec, SpecHash: a.SpecHash, Principal: a.Principal, CreatedAt: a.CreatedAt,
-		Array: &ArraySummary{Count: a.Count, First: a.First, Last: a.Last, States: t.States}}
+	j := &Job{ID: a.ID, Number: a.Number, Version: a.Version, State: t.State(), Spec: a.Spec, SpecHash: a.SpecHash, Principal: a.Principal, CreatedAt: a.CreatedAt,
+		Array: &ArraySummary{Count: a.Count, First: a.First, Last: a.Last, States: t.States, MaxRunning: a.MaxRunning}}
 	if t.Bad != "" {
 		j.Message = fmt.Sprintf("of %d members %d failed and %d were canceled; the first is %s", a.Count, t.States[Failed], t.States[Canceled], t.Bad)
 	}
@@ -230,21 +268,6 @@ func (a *Array) Job(t *ArrayTally) *Job {
 		j.FinishedAt = &at
 	}
 	return j
-}
-
-// ParseArray reads the range of an array, "FIRST-LAST" or one index.
-func ParseArray(s string) (*ArraySpec, error) {
-	first, last, ok := strings.Cut(s, "-")
-	if !ok {
-		last = first
-	}
-	a, err1 := strconv.ParseUint(first, 10, 63)
-	b, err2 := strconv.ParseUint(last, 10, 63)
-	if err1 != nil || err2 != nil {
-		return nil, core.Errorf(core.CodeInvalid, "%.40q is not the range of an array", s).WithHint("write FIRST-LAST, as in 0-99; an index is at least 0")
-	}
-	spec := &ArraySpec{First: int(a), Last: int(b)}
-	return spec, spec.Validate()
 }
 
 // ParseDependency reads "JOB" or "JOB:end".
@@ -264,4 +287,6 @@ func ParseDependency(s string) (Dependency, error) {
 type ArrayMember struct {
 	Of    core.JobID `json:"of"`    // the array's ID; the member's is Of.Index
 	Index int        `json:"index"` // also ENTROPY_INDEX
+
+	MaxRunning int `json:"max_running,omitempty"` // the array's limit; see ArraySpec
 }

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -65,7 +66,8 @@ func (i BulkItem) Err() error { return orNil(i.Error) }
 // Validate reports what is wrong with r, as an [core.Error].
 func (r *BulkRequest) Validate() error {
 	f := &r.Filter
-	filtered := len(f.States) > 0 || f.Queue != "" || f.Tenant != "" || f.Name != "" || f.Array != "" || len(f.Labels) > 0 || f.Search != ""
+	filtered := len(f.States) > 0 || f.Queue != "" || f.Tenant != "" || f.Name != "" || f.Array != "" || len(f.Labels) > 0 || f.Search != "" ||
+		f.Number != 0 || f.User != "" || !f.Since.IsZero()
 	switch {
 	case !slices.Contains(Verbs, r.Verb):
 		return core.Errorf(core.CodeInvalid, "there is no verb %.40q", string(r.Verb)).WithHint("it is one of %v", Verbs)
@@ -115,8 +117,16 @@ func (f *JobFilter) Selects(j *Job) bool {
 		return false
 	case f.Queue != "" && f.Queue != j.QueueName(), f.Tenant != "" && f.Tenant != j.TenantName(), f.Name != "" && f.Name != j.Spec.Name:
 		return false
+	case f.Number != 0 && f.Number != j.Number, j.CreatedAt.Before(f.Since), f.User != "" && !j.submittedBy(f.User):
+		return false
 	}
 	return (len(f.States) == 0 || slices.Contains(f.States, j.State)) && (f.Search == "" || j.matches(strings.Fields(strings.ToLower(f.Search))))
+}
+
+// submittedBy reports whether the job's principal, "ROLE:NAME", is user or has that name.
+func (j *Job) submittedBy(user string) bool {
+	_, name, _ := strings.Cut(j.Principal, ":")
+	return user == name || user == j.Principal
 }
 
 // matches reports whether each of the words, in lower case, is found in the job.
@@ -137,7 +147,8 @@ func (j *Job) matches(words []string) bool {
 		text = append(text, k+"="+v)
 	}
 	all := strings.ToLower(strings.Join(text, "\x00"))
-	return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(all, w) })
+	number := strconv.FormatUint(j.Number, 10)
+	return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(all, w) && (j.Number == 0 || w != number) })
 }
 
 // JobFilter selects jobs. Zero fields select all.
@@ -149,11 +160,11 @@ type JobFilter struct {
 	Array  core.JobID        `json:"array,omitempty"` // the members of this array
 	Labels map[string]string `json:"labels,omitempty"`
 	Number uint64            `json:"number,omitempty"` // the job or array with this number
-	User   string            `json:"user,omitempty"`   // jobs submitted by this principal
+	User   string            `json:"user,omitempty"`   // jobs submitted by this user or token; pages may be short, as with Search
 	Since  time.Time         `json:"since,omitzero"`   // jobs submitted at or after this time
 	// Search selects jobs in which each of its words is found, whatever the case of the
 	// letters: in the ID, name, command, handler, image, queue, tenant, or a label
-	// written KEY=VALUE; in the IDs of jobs that it waits for; or as the name of the
+	// written KEY=VALUE; in the IDs of jobs that it waits for; as its whole number; or as the name of the
 	// worker that has it. A page may then hold fewer jobs than Limit, or none, though
 	// Next says that there are more.
 	Search string `json:"search,omitempty"`

@@ -331,6 +331,7 @@ func (j *Job) attempt(id core.AssignmentID) *Attempt {
 // present, null when it has no value.
 type jobJSON struct {
 	ID              core.JobID         `json:"id"`
+	Number          *uint64            `json:"number"`
 	Name            *string            `json:"name"`
 	State           State              `json:"state"`
 	Reason          *Reason            `json:"reason"`
@@ -375,7 +376,7 @@ type jobJSON struct {
 // one, of the newest attempt that was not merely given back.
 func (j *Job) MarshalJSON() ([]byte, error) {
 	v := jobJSON{
-		ID: j.ID, Name: plain.Nullable(j.Spec.Name), State: j.State, Reason: plain.Nullable(j.Reason), Message: plain.Nullable(j.Message),
+		ID: j.ID, Number: plain.Nullable(j.Number), Name: plain.Nullable(j.Spec.Name), State: j.State, Reason: plain.Nullable(j.Reason), Message: plain.Nullable(j.Message),
 		Queue: j.QueueName(), Tenant: j.TenantName(), Priority: j.Priority(), Labels: j.Spec.Labels,
 		Command: j.Spec.Command, Handler: plain.Nullable(j.Spec.Handler),
 		Attempt: j.Attempt, Failures: j.Failures, Losses: j.Losses, Held: j.Held, Blocked: j.Blocked, CancelRequested: j.CancelRequested,
@@ -399,7 +400,7 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	*j = Job{
-		ID: v.ID, Version: v.Version, State: v.State, Reason: plain.Value(v.Reason), Message: plain.Value(v.Message), Principal: plain.Value(v.Principal),
+		ID: v.ID, Number: plain.Value(v.Number), Version: v.Version, State: v.State, Reason: plain.Value(v.Reason), Message: plain.Value(v.Message), Principal: plain.Value(v.Principal),
 		Array: v.Array, Progress: v.Progress, Held: v.Held, Blocked: v.Blocked, CancelRequested: v.CancelRequested, Attempt: v.Attempt, Failures: v.Failures, Losses: v.Losses,
 		Excluded: v.Excluded, Attempts: v.Attempts, ExitCode: v.ExitCode, Signal: plain.Value(v.Signal), Artifacts: v.Artifacts, Result: v.Result,
 		CreatedAt: v.CreatedAt, EligibleAt: v.EligibleAt, StartedAt: v.StartedAt, FinishedAt: v.FinishedAt, RetryAt: v.RetryAt,

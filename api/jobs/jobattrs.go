@@ -12,7 +12,8 @@ import (
 type JobAttrs struct {
 	Spec         *JobSpec          `json:"spec,omitempty"`
 	SpecHash     string            `json:"spec_hash,omitempty"`
-	State        State             `json:"state,omitempty"` // submitted: scheduled or pending
+	Number       uint64            `json:"number,omitempty"` // submitted: see Job.Number
+	State        State             `json:"state,omitempty"`  // submitted: scheduled or pending
 	Principal    string            `json:"principal,omitempty"`
 	Operation    string            `json:"operation_id,omitempty"`
 	Attempt      int               `json:"attempt,omitempty"`

@@ -102,7 +102,7 @@ func (j *Job) apply(e *JobEvent) {
 	switch e.Type {
 	case JobSubmitted:
 		j.Spec, j.SpecHash, j.Principal = *a.Spec, a.SpecHash, a.Principal
-		j.CreatedAt, j.Blocked = e.TS, a.Blocked
+		j.Number, j.CreatedAt, j.Blocked = a.Number, e.TS, a.Blocked
 		if a.State == Pending {
 			j.EligibleAt = e.at()
 		}

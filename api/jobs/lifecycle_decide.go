@@ -53,8 +53,9 @@ type Submit struct {
 	SpecHash  string
 	Principal string
 	Operation string
-	Blocked   bool // a job of Spec.After has not ended as it should: Settle follows
-	Hold      bool // it begins held
+	Blocked   bool   // a job of Spec.After has not ended as it should: Settle follows
+	Hold      bool   // it begins held
+	Number    uint64 // see Job.Number; 0: none
 }
 
 func (c Submit) decide(j *Job, now time.Time) (Decision, error) {
@@ -69,7 +70,7 @@ func (c Submit) decide(j *Job, now time.Time) (Decision, error) {
 	if t := c.Spec.NotBefore; c.Blocked || t != nil && t.After(now) {
 		state = Scheduled
 	}
-	d := one(JobSubmitted, now, JobAttrs{Spec: &c.Spec, SpecHash: c.SpecHash, State: state, Principal: c.Principal, Operation: c.Operation, Blocked: c.Blocked})
+	d := one(JobSubmitted, now, JobAttrs{Spec: &c.Spec, SpecHash: c.SpecHash, Number: c.Number, State: state, Principal: c.Principal, Operation: c.Operation, Blocked: c.Blocked})
 	if c.Hold {
 		d.Events = append(d.Events, JobEvent{Type: JobHeld, TS: now})
 	}
@@ -176,7 +177,7 @@ func (c GiveBack) decide(j *Job, now time.Time) (Decision, error) {
 	d := one(JobReleased, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: c.WorkerID, Cause: c.Cause,
 		Message: plain.Cut(c.Message), Exclude: c.Cause == CauseRefused})
 	if c.NobodyLeft {
-		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonPolicy, Message: plain.Cut("refused by every worker that could run it; last: " + c.Message)}})
+		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonPolicy, Message: plain.Cut(c.Message + " (no other worker can run the job)")}})
 	}
 	return d, nil
 }

@@ -57,7 +57,7 @@ func (w *Worker) Places(s *JobSpec) (most int) {
 		return 1
 	}
 	for _, n := range s.Needs() {
-		if !n.Matches(w.Labels) {
+		if !w.Carries(n.Require) {
 			continue
 		}
 		fit := min(w.Slots, s.Nodes.Most)

@@ -284,16 +284,21 @@ type Demand struct {
 	ConcurrencyKey string            `json:"concurrency_key,omitempty"`
 	RunTimeout     core.Duration     `json:"run_timeout,omitzero"`
 	Nodes          *Nodes            `json:"nodes,omitempty"`
+	Array          *ArrayMember      `json:"array,omitempty"` // only of an array with MaxRunning; without the index
 }
 
 // Demand returns what s demands. It shares its maps with s.
 func (s *JobSpec) Demand() Demand {
+	var limited *ArrayMember
+	if a := s.Array; a != nil && a.MaxRunning > 0 {
+		limited = &ArrayMember{Of: a.Of, MaxRunning: a.MaxRunning}
+	}
 	return Demand{Require: s.required(), Resources: s.Resources, GPU: s.GPU, GPUMemory: s.GPUMemory, AnyOf: s.AnyOf, Image: s.Image, Handler: s.Handler, Priority: s.Priority,
-		Preemptible: s.Preemptible, ConcurrencyKey: s.ConcurrencyKey, RunTimeout: s.RunTimeout, Nodes: s.Nodes}
+		Preemptible: s.Preemptible, ConcurrencyKey: s.ConcurrencyKey, RunTimeout: s.RunTimeout, Nodes: s.Nodes, Array: limited}
 }
 
 // Spec returns a spec that demands d and says nothing else. It shares its maps with d.
 func (d *Demand) Spec() JobSpec {
 	return JobSpec{Require: d.Require, Resources: d.Resources, GPU: d.GPU, GPUMemory: d.GPUMemory, AnyOf: d.AnyOf, Image: d.Image, Handler: d.Handler, Priority: d.Priority,
-		Preemptible: d.Preemptible, ConcurrencyKey: d.ConcurrencyKey, RunTimeout: d.RunTimeout, Nodes: d.Nodes}
+		Preemptible: d.Preemptible, ConcurrencyKey: d.ConcurrencyKey, RunTimeout: d.RunTimeout, Nodes: d.Nodes, Array: d.Array}
 }

@@ -64,6 +64,20 @@ const LabelContainer = "container"
 // worker's name, so a job that requires it runs on that worker only.
 const LabelWorker = "entropy.worker"
 
+// Carries reports whether the worker has all the required labels, [LabelWorker] included.
+func (w *Worker) Carries(require map[string]string) bool {
+	for k, want := range require {
+		got, ok := w.Labels[k]
+		if k == LabelWorker {
+			got, ok = string(w.ID), true
+		}
+		if !ok || got != want {
+			return false
+		}
+	}
+	return true
+}
+
 // Offers reports whether the worker can run the job at all: it has the handler,
 // or a container runtime for the image, and for one of the job's needs it carries
 // the labels and has the resources, be they free or not.
@@ -74,7 +88,7 @@ func (w *Worker) Offers(s *JobSpec) bool {
 	if s.Image != "" && w.Labels[LabelContainer] == "" {
 		return false
 	}
-	return slices.ContainsFunc(s.Needs(), func(n Need) bool { return n.Matches(w.Labels) && w.Resources.Fits(n.Resources) && n.devices(w) })
+	return slices.ContainsFunc(s.Needs(), func(n Need) bool { return w.Carries(n.Require) && w.Resources.Fits(n.Resources) && n.devices(w) })
 }
 
 // Clone returns a copy of w that shares nothing Apply may change.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -75,6 +76,7 @@ func (s *Server) submitOne(w *response, r *http.Request, body submitBody) error 
 func (s *Server) listJobs(w *response, r *http.Request) error {
 	q := newQuery(r)
 	f := entropy.JobFilter{Queue: q.text("queue"), Tenant: q.text("tenant"), Name: q.text("name"), Array: entropy.JobID(q.text("array")), Search: q.text("search"), Limit: int(q.number("limit", 0, entropy.MaxBatch)), Cursor: q.text("cursor")}
+	f.Number, f.User, f.Since = uint64(q.number("number", 1, math.MaxInt64)), q.text("user"), q.moment("since")
 	for _, v := range q.all("state") {
 		for name := range strings.SplitSeq(v, ",") {
 			if state := entropy.State(name); slices.Contains(entropy.States, state) {

@@ -57,6 +57,7 @@ var operations = map[string]operation{
 		status: 200, reply: oneOf{entropy.SubmitResult{}, entropy.SubmitResults{}}},
 	"GET /v1/jobs": {summary: "List jobs, newest first, without their attempts", query: []string{"state*: string: states, also separated by commas", "queue: string: only this queue", "name: string: only this name",
 		"tenant: string: only this tenant", "array: string: only the members of this array", "search: string: only those in which each of these words is found: in the ID, name, command, queue, tenant, a label or the worker",
+		"number: integer: only the job or array with this number", "user: string: only those that this user submitted", "since: string: only those submitted at or after this time (RFC 3339)",
 		"label*: string: key=value", "limit: integer: 0 to 1000; 0 means 100", "cursor: string: next of the page before"}, status: 200, reply: entropy.JobPage{}},
 	"GET /v1/jobs/{id}":             {summary: "One job", status: 200, reply: entropy.Job{}},
 	"POST /v1/jobs/{id}/cancel":     {summary: "Ask that a job end", body: entropy.Operation{}, status: 200, reply: entropy.Job{}},

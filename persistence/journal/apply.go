@@ -3,6 +3,8 @@ package journal
 import (
 	"cmp"
 	"slices"
+
+	"github.com/entropy-fabric/entropy"
 )
 
 // net is what a batch does to one entity in the end: several changes of it are
@@ -65,7 +67,7 @@ func inherit(e, before *entry) {
 	j.same = j.same && b.same
 	if b.spec != "" {
 		j.spec, j.labels, j.links, j.created, j.demand = b.spec, b.labels, b.links, b.created, b.demand
-		j.name, j.queue, j.tenant, j.handler = b.name, b.queue, b.tenant, b.handler
+		j.name, j.queue, j.tenant, j.handler, j.number = b.name, b.queue, b.tenant, b.handler, b.number
 	}
 }
 
@@ -131,6 +133,9 @@ func (t *tx) storeDoc(n *net) error {
 		if err = refuse(err, "%s exists already", n.last.change.Entity); err != nil {
 			return err
 		}
+		if a, ok := n.last.change.State.(*entropy.Array); ok {
+			t.w.addNumber(a.Number, n.last.no)
+		}
 		return t.storeAction(n)
 	}
 	changed, err := t.w.updateDoc.exec(v, d.record, d.kind, d.id, int64(n.expected))
@@ -152,6 +157,7 @@ func (t *tx) addJob(no int64, r *jobRow) {
 	t.w.jobs.add(no, r.id, int64(r.version), r.state, r.held, r.excluded, r.retried, r.blocked, int64(r.priority), r.name, r.queue, r.tenant, r.handler,
 		r.demand, r.created, r.eligible, r.wake, r.finished)
 	t.w.specs.add(no, r.spec)
+	t.w.addNumber(r.number, no)
 	for k, v := range r.labels {
 		t.w.labels.add(k, v, no)
 	}
@@ -172,5 +178,5 @@ func (t *tx) flushJobs() error {
 			return err
 		}
 	}
-	return nil
+	return refuse(t.w.jobNumbers.flush(), "a job number is already in use")
 }

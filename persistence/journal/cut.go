@@ -413,6 +413,9 @@ func (w *writer) remove(p *piece) error {
 			}
 		}
 	}
+	if err := w.raiseFloor(context.Background(), 0); err != nil { // the job with the highest number may go
+		return err
+	}
 	for _, no := range p.order {
 		l := p.lives[no]
 		if l.keep == nil {
@@ -447,6 +450,9 @@ func (w *writer) remove(p *piece) error {
 // forgetEntity removes all rows of an entity that has ended.
 func (w *writer) forgetEntity(l *cutLife) error {
 	delete(w.numbers, l.name)
+	if err := w.forgetNumber(l); err != nil {
+		return err
+	}
 	kind, id := entropy.SplitEntity(l.name)
 	tables := []string{"DELETE FROM base WHERE no=?", "DELETE FROM entity WHERE no=?"}
 	if l.job == nil {

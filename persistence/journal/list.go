@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -26,7 +27,7 @@ func (r *Reader) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 		return entropy.JobPage{}, entropy.Errorf(entropy.CodeInvalid, "the cursor or the limit of the listing is invalid").
 			WithHint("use next of the page before as the cursor, and a limit of 1 to %d", entropy.MaxBatch)
 	}
-	if strings.TrimSpace(f.Search) != "" {
+	if searched(&f) {
 		return r.search(ctx, f, before, limit)
 	}
 	var page entropy.JobPage
@@ -73,7 +74,7 @@ func parseCursor(s string) (int64, error) {
 
 // CountJobs returns how many jobs the filter selects; its Limit and Cursor say nothing.
 func (r *Reader) CountJobs(ctx context.Context, f entropy.JobFilter) (n int64, err error) {
-	if strings.TrimSpace(f.Search) != "" {
+	if searched(&f) {
 		return r.countFound(ctx, f)
 	}
 	err = r.snapshot(ctx, func(c *conn) error {
@@ -121,6 +122,13 @@ func listQueries(f *entropy.JobFilter, before int64) []query {
 			and("EXISTS (SELECT 1 FROM job_link a WHERE a.kind = 'array' AND a.target = ? AND a.ordinal = j.ordinal)", string(f.Array))
 		}
 		indexed = true
+	}
+	if f.Number != 0 {
+		and("j.ordinal = (SELECT entity FROM job_number WHERE number = ?)", int64(f.Number))
+		indexed = true
+	}
+	if !f.Since.IsZero() {
+		and("j.created_ms >= ?", f.Since.Add(time.Millisecond-1).UnixMilli())
 	}
 	if f.Tenant != "" {
 		and("+j.tenant = ?", f.Tenant)

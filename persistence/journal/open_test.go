@@ -248,7 +248,7 @@ func TestJournalIsPrivate(t *testing.T) {
 func TestAFailedMigrationIsUndone(t *testing.T) {
 	t.Parallel()
 	path := example(t)
-	raw(t, path, "DROP INDEX job_waiting", "PRAGMA user_version=5") // the second index of format 6 is in the way
+	raw(t, path, "DROP INDEX job_waiting", "DROP TABLE job_number", "PRAGMA user_version=5") // the second index of format 6 is in the way
 	if _, err := Open(bg, Config{Path: path}); err == nil || !strings.Contains(err.Error(), "migrate to format 6") {
 		t.Fatalf("got %v", err)
 	}

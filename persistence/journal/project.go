@@ -23,6 +23,7 @@ type jobRow struct {
 	name, queue, tenant, handler string
 	demand                       string
 	created                      int64
+	number                       uint64
 	spec                         string
 	labels                       map[string]string
 	links                        []link
@@ -88,7 +89,7 @@ func (r *jobRow) addSpec(j *entropy.Job) error {
 	}
 	r.name, r.queue, r.tenant, r.handler = j.Spec.Name, j.QueueName(), j.TenantName(), j.Spec.Handler
 	r.created, r.spec, r.labels = j.CreatedAt.UnixMilli(), string(spec), j.Spec.Labels
-	r.links = linksOf(&j.Spec)
+	r.links, r.number = linksOf(&j.Spec), j.Number
 	return nil
 }
 

@@ -152,6 +152,11 @@ func (v *verifier) compare() error {
 				return err
 			}
 		}
+		if a, ok := p.document.(*entropy.Array); ok {
+			if err := v.compareNumber(p, a.Number); err != nil {
+				return err
+			}
+		}
 		kind, _ := entropy.SplitEntity(p.name)
 		return v.compareDoc(p, kind, asJSON(p.document))
 	}
@@ -213,6 +218,9 @@ func (v *verifier) compareJob(p *replay) error {
 		return err
 	}
 	if err := v.compareLinks(p, want.links); err != nil {
+		return err
+	}
+	if err := v.compareNumber(p, want.number); err != nil {
 		return err
 	}
 	return v.compareLease(p)

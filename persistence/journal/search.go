@@ -21,6 +21,9 @@ const (
 	searchRows = 10_000
 )
 
+// searched reports whether a filter needs more than the columns of the table job.
+func searched(f *entropy.JobFilter) bool { return strings.TrimSpace(f.Search) != "" || f.User != "" }
+
 // search returns the newest jobs in which the words of a filter are found. There is no
 // index of words: the specs are read, the newest first, a piece at a time.
 func (r *Reader) search(ctx context.Context, f entropy.JobFilter, before int64, limit int) (entropy.JobPage, error) {
@@ -83,8 +86,9 @@ func searchPiece(ctx context.Context, c *conn, f *entropy.JobFilter, low, before
 		q.args = append(q.args, low)
 		for word := range strings.FieldsSeq(strings.ToLower(f.Search)) {
 			q.where += ` AND (instr(lower(s.spec), ?) OR instr(lower(j.id), ?) OR instr(lower(j.queue), ?) OR instr(lower(j.tenant), ?)
+				OR j.ordinal IN (SELECT entity FROM job_number WHERE number = ?)
 				OR EXISTS (SELECT 1 FROM lease w WHERE w.ordinal = j.ordinal AND instr(lower(w.worker_id), ?)))`
-			q.args = append(q.args, inJSON(word), word, word, word, word)
+			q.args = append(q.args, inJSON(word), word, word, word, word, word)
 		}
 		if err := c.each(ctx, q.page(), append(q.args, int64(limit)), func(row []driver.Value) error {
 			rows = append(rows, scanJob(row))

@@ -33,7 +33,7 @@ func (w *writer) newEpoch(ctx context.Context, made bool) error {
 
 // Promote makes the journal at path, which nobody has open, the one that counts: its next
 // epochs are above all that any copy of it can have drawn, so that whoever has seen
-// another history gives way to this one. It returns the position from which it goes on.
+// another history gives way to this one. Job numbers jump for the same reason. It returns the position from which it goes on.
 func Promote(ctx context.Context, path string) (pos entropy.Position, err error) {
 	cfg := Config{Path: path}.withDefaults()
 	w, err := openWriter(ctx, &cfg)
@@ -44,6 +44,9 @@ func Promote(ctx context.Context, path string) (pos entropy.Position, err error)
 	seq, err1 := w.number(ctx, "SELECT max(seq) FROM event")
 	newest, err2 := w.number(ctx, "SELECT max(epoch) FROM start")
 	if err = errors.Join(err1, err2); err != nil {
+		return pos, err
+	}
+	if err := w.jumpNumbers(ctx); err != nil {
 		return pos, err
 	}
 	pos = entropy.Position{Epoch: entropy.NextGeneration(uint64(newest)), Seq: uint64(seq)}

@@ -134,7 +134,7 @@ func (v *verifier) part(c *conn) *verifier {
 func (v *verifier) add(o *verifier) {
 	for _, n := range []struct{ to, from *uint64 }{
 		{&v.Removed, &o.Removed}, {&v.Events, &o.Events}, {&v.Batches, &o.Batches}, {&v.Jobs, &o.Jobs}, {&v.Workers, &o.Workers}, {&v.Tokens, &o.Tokens}, {&v.Documents, &o.Documents},
-		{&v.ProblemCount, &o.ProblemCount}, {&v.leases, &o.leases}, {&v.labels, &o.labels}, {&v.links, &o.links}, {&v.record, &o.record}, {&v.actions, &o.actions},
+		{&v.ProblemCount, &o.ProblemCount}, {&v.leases, &o.leases}, {&v.labels, &o.labels}, {&v.links, &o.links}, {&v.numbers, &o.numbers}, {&v.record, &o.record}, {&v.actions, &o.actions},
 	} {
 		*n.to += *n.from
 	}
@@ -162,6 +162,7 @@ type verifier struct {
 	leases  uint64                      // by replay
 	labels  uint64
 	links   uint64
+	numbers uint64
 	record  uint64
 	actions uint64
 	replay  *replay // of the entity that is being read, nil before the first
@@ -379,6 +380,9 @@ func (v *verifier) leftovers() error {
 		if uint64(got) != t.want {
 			v.problem(0, "", "the table %s has %d rows, a replay gives %d", t.table, got, t.want)
 		}
+	}
+	if err := v.extraNumbers(); err != nil {
+		return err
 	}
 	if has, err := v.hasActions(); err != nil || !has {
 		return err

@@ -24,6 +24,7 @@ type writer struct {
 	save, undo, release              *stmt
 	entityRows, events, jobs, leases *inserter
 	specs, labels, links, records    *inserter
+	jobNumbers                       *inserter
 	updateJob, turnJob, recordJob    *stmt
 	endLeases                        *stmt
 	insertDoc, updateDoc             *stmt
@@ -64,6 +65,7 @@ func (w *writer) prepareStatements() (err error) {
 	many(&w.specs, "job_spec", "ordinal", "spec")
 	many(&w.labels, "job_label", "key", "value", "ordinal")
 	many(&w.links, "job_link", "kind", "target", "ordinal")
+	many(&w.jobNumbers, "job_number", "number", "entity")
 	many(&w.records, "job_record", "ordinal", "version", "record")
 	one(&w.updateJob, "UPDATE OR FAIL job SET version=?, state=? WHERE ordinal BETWEEN ? AND ? AND version=?")
 	one(&w.turnJob, `UPDATE OR FAIL job SET version=?, state=?, held=?, excluded=?, retried=?, blocked=?, priority=?, eligible_ms=?, wake_ms=?, finished_ms=?
@@ -170,7 +172,7 @@ func (w *writer) again() (*tx, error) {
 }
 
 func (w *writer) inserters() []*inserter {
-	return []*inserter{w.entityRows, w.events, w.jobs, w.leases, w.specs, w.labels, w.links, w.records}
+	return []*inserter{w.entityRows, w.events, w.jobs, w.leases, w.specs, w.labels, w.links, w.records, w.jobNumbers}
 }
 
 // forget drops rows that were gathered and not inserted.

@@ -10,7 +10,7 @@
 //  2. Tenants that have jobs waiting, by weighted virtual time (see tenant.go).
 //  3. Within a tenant the static key: enqueued_at − priority × aging_step.
 //  4. Fit: labels, free slots and resources, GPUs by index, concurrency keys,
-//     queue limits.
+//     array and queue limits.
 //
 // A job at the head of the order that waits too long for room reserves a worker;
 // then only jobs that do not delay it pass it there (backfill; reserve.go). Urgent

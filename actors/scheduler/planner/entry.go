@@ -65,6 +65,8 @@ func (e entry) before(o entry) bool {
 	switch {
 	case e.key != o.key:
 		return e.key < o.key
+	case e.lane != nil && e.lane == o.lane && e.lane.key.array && len(e.name) != len(o.name):
+		return len(e.name) < len(o.name) // members start in the order of their indexes: 9 before 10
 	case e.name == "" && o.name == "":
 		return bytes.Compare(e.uuid[:], o.uuid[:]) < 0 // the order of their texts
 	}

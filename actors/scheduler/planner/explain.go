@@ -27,11 +27,12 @@ const (
 	TenantLimit     = "tenant_limit"
 	GateClosed      = "gate"
 	KeyHeld         = "concurrency_key"
-	Reserved        = "reserved"   // what is free is kept for another job
-	GPUAside        = "gpu_aside"  // a GPU that would do gets no jobs
-	Busy            = "busy"       // those that could run it have no room
-	Turn            = "turn"       // other tenants or older and more urgent jobs go first
-	Unclaimed       = "next_claim" // nothing: the next worker that asks gets it
+	ArrayLimit      = "array_limit" // its array runs as many members as it may
+	Reserved        = "reserved"    // what is free is kept for another job
+	GPUAside        = "gpu_aside"   // a GPU that would do gets no jobs
+	Busy            = "busy"        // those that could run it have no room
+	Turn            = "turn"        // other tenants or older and more urgent jobs go first
+	Unclaimed       = "next_claim"  // nothing: the next worker that asks gets it
 )
 
 // maxCounted bounds how many jobs are counted that go before another.
@@ -126,8 +127,12 @@ func (x *explainer) missing(n *need, all []*node) {
 	lacking := false
 	for _, k := range slices.Sorted(maps.Keys(n.Require)) {
 		label := k + "=" + n.Require[k]
-		if !slices.ContainsFunc(all, func(o *node) bool { return o.worker.Labels[k] == n.Require[k] }) {
+		if !slices.ContainsFunc(all, func(o *node) bool { return o.worker.Carries(map[string]string{k: n.Require[k]}) }) {
 			lacking = true
+			if k == entropy.LabelWorker {
+				x.add(NoLabel, "entropy workers", "%sit must run on worker %s, but no worker has that name", which, n.Require[k])
+				continue
+			}
 			if k == entropy.LabelConsole {
 				x.add(NoLabel, "", "%sno worker is of a release that can connect the job with its client; update one, or use entropy submit", which)
 				continue
@@ -145,7 +150,7 @@ func (x *explainer) missing(n *need, all []*node) {
 	}
 	var matching []*node
 	for _, o := range all {
-		if n.Matches(o.worker.Labels) {
+		if o.worker.Carries(n.Require) {
 			matching = append(matching, o)
 		}
 	}
@@ -255,10 +260,20 @@ func (x *explainer) policies() {
 }
 
 func (x *explainer) key() {
-	if l := x.e.lane; l != nil && l.key.holder != "" {
-		x.add(KeyHeld, "entropy explain "+string(l.key.holder), "only one job of the key %s runs at a time, and %s does", l.key.name, l.key.holder)
-	} else if l != nil && l.head.record != x.e.record {
-		x.add(KeyHeld, "entropy explain "+string(l.head.id()), "only one job of the key %s runs at a time, and %s goes first", l.key.name, l.head.id())
+	l := x.e.lane
+	if l == nil || !l.key.full() && l.head.record == x.e.record {
+		return
+	}
+	switch k := l.key; {
+	case k.array && k.full():
+		x.add(ArrayLimit, "", "its array runs at most %s at a time and has reached that limit", count(k.most, "member"))
+	case k.array:
+		x.add(ArrayLimit, "entropy explain "+string(l.head.id()), "its array runs at most %s at a time, and %s goes first", count(k.most, "member"), l.head.id())
+	case k.full():
+		holder := slices.Min(slices.Collect(maps.Keys(k.holders)))
+		x.add(KeyHeld, "entropy explain "+string(holder), "only one job of the key %s runs at a time, and %s does", k.name, holder)
+	default:
+		x.add(KeyHeld, "entropy explain "+string(l.head.id()), "only one job of the key %s runs at a time, and %s goes first", k.name, l.head.id())
 	}
 }
 

@@ -76,7 +76,7 @@ func (x *explainer) aside() (h *entropy.Hurdle, only bool) {
 	for _, o := range x.here {
 		for i := range x.g.needs {
 			n := &x.g.needs[i]
-			if n.gpu == 0 || !n.Matches(o.worker.Labels) {
+			if n.gpu == 0 || !o.worker.Carries(n.Require) {
 				only = only && n.gpu > 0
 				continue
 			}

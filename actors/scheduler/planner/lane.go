@@ -2,13 +2,34 @@ package planner
 
 import "github.com/entropy-fabric/entropy"
 
-// concurrency is the state of one concurrency key: of its jobs, in whatever
-// groups they are, at most one runs.
-type concurrency struct {
-	name   string
-	holder entropy.JobID // the job that has a lease, "" if none
-	lanes  map[*group]*lane
+// limit names jobs of which only some may run at a time: those of a concurrency key, or
+// the members of an array with MaxRunning. The zero limit is that of a job with neither.
+type limit struct {
+	name  string // the key, or the array's ID
+	most  int
+	array bool
 }
+
+// limitOf returns a job's limit. All members of an array share their concurrency key, so
+// a key is never weaker than the array's limit.
+func limitOf(s *entropy.JobSpec) limit {
+	switch {
+	case s.ConcurrencyKey != "":
+		return limit{name: s.ConcurrencyKey, most: 1}
+	case s.Array != nil && s.Array.MaxRunning > 0:
+		return limit{name: string(s.Array.Of), most: s.Array.MaxRunning, array: true}
+	}
+	return limit{}
+}
+
+// concurrency is the state of one limit, whatever groups its jobs are in.
+type concurrency struct {
+	limit
+	holders map[entropy.JobID]bool // the jobs that have a lease
+	lanes   map[*group]*lane
+}
+
+func (k *concurrency) full() bool { return len(k.holders) >= k.most }
 
 // lane holds the jobs of one key in one group. While the key is free the first of
 // them stands in the group's queue, for all of them.
@@ -18,25 +39,25 @@ type lane struct {
 	waiting jobHeap
 }
 
-func (p *Planner) key(name string) *concurrency {
-	k := p.keys[name]
+func (p *Planner) key(of limit) *concurrency {
+	k := p.keys[of]
 	if k == nil {
-		k = &concurrency{name: name, lanes: make(map[*group]*lane)}
-		p.keys[name] = k
+		k = &concurrency{limit: of, holders: make(map[entropy.JobID]bool), lanes: make(map[*group]*lane)}
+		p.keys[of] = k
 	}
 	return k
 }
 
 // forget drops a key that nobody holds or waits for.
 func (p *Planner) forget(k *concurrency) {
-	if k.holder == "" && len(k.lanes) == 0 {
-		delete(p.keys, k.name)
+	if len(k.holders) == 0 && len(k.lanes) == 0 {
+		delete(p.keys, k.limit)
 	}
 }
 
 // put adds an entry to its group, or to the lane of its concurrency key.
-func (p *Planner) put(e entry, key string) {
-	if key == "" {
+func (p *Planner) put(e entry, key limit) {
+	if key.most == 0 {
 		e.group.jobs.add(e)
 		return
 	}
@@ -54,12 +75,12 @@ func (p *Planner) put(e entry, key string) {
 // settle makes the first of a lane stand in the group's queue if the key is free,
 // and nobody if it is not.
 func (l *lane) settle(g *group) {
-	if l.head.exists() && (l.key.holder != "" || l.waiting.Len() > 0 && l.waiting.first().before(l.head)) {
+	if l.head.exists() && (l.key.full() || l.waiting.Len() > 0 && l.waiting.first().before(l.head)) {
 		g.jobs.remove(l.head)
 		l.waiting.add(l.head)
 		l.head = entry{}
 	}
-	if !l.head.exists() && l.key.holder == "" && l.waiting.Len() > 0 {
+	if !l.head.exists() && !l.key.full() && l.waiting.Len() > 0 {
 		l.head = l.waiting.first()
 		l.waiting.remove(l.head)
 		g.jobs.add(l.head)
@@ -89,18 +110,18 @@ func (p *Planner) take(e entry) {
 func (e entry) stands() bool { return e.lane == nil || e.lane.head.record == e.record }
 
 // occupy notes that a job holds a key.
-func (p *Planner) occupy(name string, by entropy.JobID) {
-	k := p.key(name)
-	k.holder = by
+func (p *Planner) occupy(key limit, by entropy.JobID) {
+	k := p.key(key)
+	k.holders[by] = true
 	for g, l := range k.lanes {
 		l.settle(g)
 	}
 }
 
-// vacate frees a key.
-func (p *Planner) vacate(name string) {
-	k := p.key(name)
-	k.holder = ""
+// vacate notes that a job no longer holds a key.
+func (p *Planner) vacate(key limit, by entropy.JobID) {
+	k := p.key(key)
+	delete(k.holders, by)
 	for g, l := range k.lanes {
 		l.settle(g)
 	}

@@ -34,7 +34,7 @@ type Planner struct {
 	order   []*tenant // in order of arrival
 	waiting []*tenant // scratch
 	queues  map[string]*queueState
-	keys    map[string]*concurrency
+	keys    map[limit]*concurrency
 	below   []int // leases below each gate of the policy
 
 	reservations map[entropy.JobID]*node
@@ -84,7 +84,7 @@ func (p *Planner) helped(n *node) {
 func New(policy *entropy.Policy, now time.Time) *Planner {
 	p := &Planner{origin: now, workers: make(map[entropy.WorkerID]*node), total: make(map[string]entropy.Amount),
 		leases: make(map[entropy.JobID]*lease), groups: make(map[groupName]*group), tenants: make(map[string]*tenant), queues: make(map[string]*queueState),
-		keys: make(map[string]*concurrency), reservations: make(map[entropy.JobID]*node), resources: make(map[string]int)}
+		keys: make(map[limit]*concurrency), reservations: make(map[entropy.JobID]*node), resources: make(map[string]int)}
 	p.SetPolicy(policy, now)
 	return p
 }
@@ -214,7 +214,7 @@ func (p *Planner) push(j *entropy.Job) {
 	if g.tenant.queued++; g.tenant.queued == 1 {
 		g.tenant.wake(p)
 	}
-	p.put(e, j.Spec.ConcurrencyKey)
+	p.put(e, limitOf(&j.Spec))
 	if !slices.Contains(p.fresh, g) {
 		p.fresh = append(p.fresh, g)
 	}
@@ -313,7 +313,7 @@ func (p *Planner) leaseOf(j *entropy.Job, rank int, m *entropy.JobMember) *lease
 	spec := &j.Spec
 	nd := p.need(entropy.Need{Resources: m.Resources})
 	return &lease{job: j.ID, rank: rank, assignment: j.Lease.AssignmentID, version: j.Version, node: n, tenant: p.tenant(j.TenantName()), queue: p.queue(j.QueueName()),
-		key: spec.ConcurrencyKey, priority: spec.Priority, preemptible: spec.Preemptible && !spec.Retry.NoRetry, asked: j.PreemptRequested,
+		key: limitOf(spec), priority: spec.Priority, preemptible: spec.Preemptible && !spec.Retry.NoRetry, asked: j.PreemptRequested,
 		units: p.units(&nd), since: j.Lease.GrantedAt, runTimeout: spec.RunTimeout.D(), amounts: nd.amounts, gpus: m.GPUs,
 		gpuAmount: m.Resources[entropy.ResourceGPU]}
 }
@@ -327,7 +327,7 @@ func (p *Planner) begin(l *lease) {
 	for _, o := range l.others {
 		p.hold(o)
 	}
-	if l.key != "" {
+	if l.key.most > 0 {
 		p.occupy(l.key, l.job)
 	}
 }
@@ -358,11 +358,11 @@ func (p *Planner) end(l *lease, used bool) {
 	for _, o := range l.others {
 		p.free(o, used)
 	}
-	p.all = p.all || l.key != "" || l.queue.policy.MaxRunning > 0 || l.tenant.limited() || len(p.policy.Gates) > 0
+	p.all = p.all || l.key.most > 0 || l.queue.policy.MaxRunning > 0 || l.tenant.limited() || len(p.policy.Gates) > 0
 	l.queue.running--
 	l.tenant.running--
-	if l.key != "" {
-		p.vacate(l.key)
+	if l.key.most > 0 {
+		p.vacate(l.key, l.job)
 	}
 }
 
@@ -464,7 +464,7 @@ func (p *Planner) place(n *node, e entry, nd *need, now time.Time) *lease {
 		preemptible: g.spec.Preemptible, units: p.units(nd), since: now, runTimeout: e.runTimeout, amounts: nd.amounts, gpus: n.pickGPUs(nd),
 		gpuAmount: nd.Resources[entropy.ResourceGPU]}
 	if e.lane != nil {
-		l.key = e.lane.key.name
+		l.key = e.lane.key.limit
 	}
 	if g.nodes != nil {
 		l.group = g

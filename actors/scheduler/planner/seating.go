@@ -76,7 +76,7 @@ func (h *host) take(s *seat) bool {
 		return false
 	}
 	for i := range s.role.needs {
-		if nd := &s.role.needs[i]; nd.Matches(h.room.worker.Labels) && h.room.has(nd) && (h.passes == nil || h.passes(nd)) {
+		if nd := &s.role.needs[i]; h.room.worker.Carries(nd.Require) && h.room.has(nd) && (h.passes == nil || h.passes(nd)) {
 			*s = seat{s.role, h, nd, &lease{amounts: nd.amounts, gpus: h.room.pickGPUs(nd)}}
 			h.add(s)
 			return true

@@ -62,7 +62,7 @@ type lease struct {
 	node        *node
 	tenant      *tenant
 	queue       *queueState
-	key         string
+	key         limit
 	priority    int // as submitted
 	preemptible bool
 	asked       bool // to make room
@@ -220,7 +220,7 @@ func (n *node) fits(needs []need) int {
 		return -1
 	}
 	for i := range needs {
-		if len(needs) > 1 && !needs[i].Matches(n.worker.Labels) {
+		if len(needs) > 1 && !n.worker.Carries(needs[i].Require) {
 			continue
 		}
 		if n.has(&needs[i]) {

@@ -81,9 +81,10 @@ class Client:
         return JobArray(self, whole, members)
 
     def jobs(self, *, state: Union[str, Sequence[str], None] = None, name: Optional[str] = None, search: Optional[str] = None,
-             queue: Optional[str] = None, tenant: Optional[str] = None, array: Optional[str] = None, labels: Optional[Mapping[str, Word]] = None) -> Iterator[Job]:
+             queue: Optional[str] = None, tenant: Optional[str] = None, array: Optional[str] = None, labels: Optional[Mapping[str, Word]] = None,
+             number: Optional[int] = None, user: Optional[str] = None) -> Iterator[Job]:
         """Yields jobs, the newest first: all, or those that have what is given."""
-        query: Dict[str, Any] = {"state": state, "name": name, "search": search, "queue": queue, "tenant": tenant, "array": array,
+        query: Dict[str, Any] = {"state": state, "name": name, "search": search, "queue": queue, "tenant": tenant, "array": array, "number": number, "user": user,
                                  "label": ["%s=%s" % (word(k), word(v)) for k, v in (labels or {}).items()], "limit": 1000}
         while True:
             page = self.call("GET", "/v1/jobs", query=query)

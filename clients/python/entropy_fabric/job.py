@@ -117,6 +117,11 @@ class Job:
         return self.ended
 
     @property
+    def number(self) -> Optional[int]:
+        """The short number that the command line shows; None if the job is older than job numbers."""
+        return self._says("number")
+
+    @property
     def name(self) -> str:
         """The name that people gave it, or ""."""
         return self._says("name") or ""

@@ -1,0 +1,120 @@
+package actors
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// JobNumbers reads what the journal knows about job numbers. Its methods are safe for
+// concurrent use.
+type JobNumbers interface {
+	// LastNumber returns the highest number that may have been given out, or 0.
+	LastNumber(ctx context.Context) (uint64, error)
+	// Numbered returns the ID of the job or array with a number, or "" if there is none.
+	Numbered(ctx context.Context, number uint64) (entropy.JobID, error)
+	// NumericIDs returns the numbers from first to last that are the ID of a job or an array.
+	NumericIDs(ctx context.Context, first, last uint64) ([]uint64, error)
+}
+
+const (
+	// numberWindow is how many numbers one query checks against the stored IDs.
+	numberWindow = 1000
+	// numberHorizon is how far ahead a submitted numeric ID is remembered. An ID beyond it is
+	// committed, and so found by the query, long before the counter reaches it.
+	numberHorizon = 100_000
+)
+
+// numbering gives out job numbers. A number is stored in the event that creates its job, so
+// a submission that is refused or repeated leaves a gap. It is safe for concurrent use.
+type numbering struct {
+	store JobNumbers // nil: jobs get no numbers
+
+	mu      sync.Mutex
+	last    uint64          // the highest number given out or skipped
+	checked uint64          // the stored IDs up to here are in taken
+	taken   map[uint64]bool // numeric IDs above last
+}
+
+func (n *numbering) load(ctx context.Context, store JobNumbers) (err error) {
+	if store == nil {
+		return nil
+	}
+	n.store, n.taken = store, make(map[uint64]bool)
+	n.last, err = store.LastNumber(ctx)
+	n.checked = n.last
+	return err
+}
+
+// reserve keeps an ID that is about to be submitted from becoming another job's number.
+func (n *numbering) reserve(id entropy.JobID) {
+	number := numericID(id)
+	if n.store == nil || number == 0 {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.last < number && number <= n.last+numberHorizon {
+		n.taken[number] = true
+	}
+}
+
+// next returns the number of a new job or array. It skips numbers that are the ID of another.
+func (n *numbering) next(ctx context.Context, id entropy.JobID) (uint64, error) {
+	if n.store == nil {
+		return 0, nil
+	}
+	own := numericID(id)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for {
+		if n.last == n.checked {
+			ids, err := n.store.NumericIDs(ctx, n.last+1, n.last+numberWindow)
+			if err != nil {
+				return 0, fmt.Errorf("choose a job number: %w", err)
+			}
+			for _, id := range ids {
+				n.taken[id] = true
+			}
+			n.checked += numberWindow
+		}
+		n.last++
+		taken := n.taken[n.last]
+		delete(n.taken, n.last)
+		if !taken || n.last == own {
+			return n.last, nil
+		}
+	}
+}
+
+// numericID returns the number that is spelled exactly like an ID, or 0.
+func numericID(id entropy.JobID) uint64 {
+	if id == "" || id[0] == '0' || len(id) > 18 {
+		return 0
+	}
+	n, _ := strconv.ParseUint(string(id), 10, 64) // 0 for other text
+	return n
+}
+
+// numbered answers a filter that names a number. Unlike other listings, it also finds arrays.
+func (s *System) numbered(ctx context.Context, f *entropy.JobFilter) (entropy.JobPage, error) {
+	page := entropy.JobPage{Jobs: []*entropy.Job{}}
+	if s.cfg.Numbers == nil {
+		return page, nil
+	}
+	id, err := s.cfg.Numbers.Numbered(ctx, f.Number)
+	if err != nil || id == "" {
+		return page, err
+	}
+	j, err := s.Job(ctx, id)
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeNotFound: // retention has just removed it
+		return page, nil
+	case err == nil && f.Selects(j):
+		page.Jobs = append(page.Jobs, j.Summary())
+	}
+	return page, err
+}
