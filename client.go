@@ -78,14 +78,14 @@ func (c ClientConfig) validate() error {
 	var errs []error
 	for _, t := range []struct{ name, value string }{{"token", c.Token}, {"worker key", c.WorkerKey}} {
 		if strings.ContainsFunc(t.value, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			errs = append(errs, fmt.Errorf("the %s holds a character that no credential has", t.name))
+			errs = append(errs, fmt.Errorf("the %s contains an invalid character", t.name))
 		}
 	}
 	if n := len(c.SigningKey); n != 0 && n != ed25519.PrivateKeySize {
-		errs = append(errs, errors.New("the signing key is not one of Ed25519"))
+		errs = append(errs, errors.New("the signing key is not an Ed25519 key"))
 	}
 	if c.RequestTimeout < 0 || c.StallTimeout < 0 {
-		errs = append(errs, errors.New("a timeout is negative"))
+		errs = append(errs, errors.New("timeouts must not be negative"))
 	}
 	if len(errs) == 0 {
 		return nil
@@ -186,8 +186,8 @@ func (c *ClientConfig) baseURL(server string) (*url.URL, error) {
 		return nil, err
 	}
 	if base.Scheme == "http" && c.CAPin != "" && !loopback(base.Hostname()) {
-		return nil, Errorf(CodeInvalid, "refusing to send a secret to %s over plain HTTP: the control plane proves itself by TLS", base).
-			WithHint("write https:// in ENTROPY_SERVER or --server; a control plane started with --insecure makes tokens for plain HTTP")
+		return nil, Errorf(CodeInvalid, "refusing to send a secret to %s over plain HTTP: the control plane must be verified with TLS", base).
+			WithHint("use https:// in ENTROPY_SERVER or --server; only tokens from a control plane started with --insecure work over plain HTTP")
 	}
 	return base, nil
 }

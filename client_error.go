@@ -62,7 +62,7 @@ func (c *Client) transportError(req *http.Request, err error, arrived bool) erro
 	e := Errorf(code, "%s", what).WithHint("%s", hint)
 	if arrived {
 		e.Message = fmt.Sprintf("%s: the outcome is unknown, it may or may not have happened", what)
-		e.Hint = "repeat it with the same identifiers, which is harmless, or look at the state first; " + hint
+		e.Hint = "retry with the same IDs, which is safe, or check the current state first; " + hint
 	}
 	return &callError{e: e, cause: err}
 }
@@ -75,33 +75,33 @@ func (c *Client) diagnose(err error) (what, hint string) {
 	text := err.Error()
 	switch {
 	case errors.Is(err, errOwnDeadline):
-		return "your own deadline passed before " + server + " had answered", "allow more time, or look with `entropy status` whether it is well"
+		return "your deadline passed before " + server + " answered", "allow more time, or check the control plane with `entropy status`"
 	case errors.Is(err, errStalled):
-		return "the transfer with " + server + " made no progress", "check the network and repeat it"
+		return "the transfer with " + server + " made no progress", "check the network and try again"
 	case errors.Is(err, errMoved):
-		return "the control plane has moved to " + server + " while this call waited", "repeat it"
+		return "the control plane moved to " + server + " during this request", "try again"
 	case errors.Is(err, context.Canceled):
-		return "the call to " + server + " was canceled", "repeat it if it is still wanted"
+		return "the request to " + server + " was canceled", "try again if you still need it"
 	case isRecord || strings.Contains(text, "gave HTTP response to HTTPS client"):
-		return server + " does not speak TLS", "use http:// in ENTROPY_SERVER or --server, or check the port"
+		return server + " does not use TLS", "use http:// in ENTROPY_SERVER or --server, or check the port"
 	case isStranger(err):
-		return server + " is not the control plane that the token or this worker knows; no secret was sent: " + rootCause(err),
-			"check the address; if the control plane was made anew, use a new token of it (a worker: after `entropy worker reset-identity`)"
+		return server + " is not the control plane that the token or this worker belongs to; no secret was sent: " + rootCause(err),
+			"check the address; if the control plane was reinstalled, use a new token from it (on a worker, first run `entropy worker reset-identity`)"
 	case outOfTime(err) != "":
-		return "by the clock of this host the certificate of " + server + " is not in force: " + outOfTime(err),
-			"set the clock of the host that is wrong, this one or the control plane's (timedatectl); the rest goes on by itself"
+		return "according to this host's clock, the certificate of " + server + " is expired or not yet valid: " + outOfTime(err),
+			"check the clocks of this host and the control plane (timedatectl) and correct the wrong one; nothing else needs to change"
 	case isCertificateError(err) && c.conf.CAPin != "":
-		return "the certificate of " + server + " is not trusted: " + rootCause(err), "check this host's clock, and use a name in the certificate"
+		return "the certificate of " + server + " is not trusted: " + rootCause(err), "check this host's clock, and use a host name that is in the certificate"
 	case isCertificateError(err):
-		return "the certificate of " + server + " is not trusted: " + rootCause(err), "set ENTROPY_CA_FILE to the control plane's ca.pem, or use the name in its certificate"
+		return "the certificate of " + server + " is not trusted: " + rootCause(err), "set ENTROPY_CA_FILE to the control plane's ca.pem, or use a host name that is in its certificate"
 	case strings.Contains(text, "malformed HTTP") || strings.Contains(text, "readLoopPeekFail"): // the second: it spoke first, as NATS does
 		return server + " does not speak HTTP", "check the port: the control plane listens on 7600 by default"
 	case isOp && op.Op == "dial":
 		return "cannot reach the control plane at " + server + ": " + rootCause(err), "start it with `entropy up` or `entropy control`, or set ENTROPY_SERVER"
 	case errors.Is(err, context.DeadlineExceeded):
-		return "the control plane at " + server + " did not answer in time", "check `entropy status` and the network, then repeat"
+		return "the control plane at " + server + " did not answer in time", "check `entropy status` and the network, then try again"
 	}
-	return "the connection to " + server + " broke: " + rootCause(err), "check the network and the control plane's log, then repeat"
+	return "the connection to " + server + " broke: " + rootCause(err), "check the network and the control plane's log, then try again"
 }
 
 // outOfTime says why a certificate is not in force at this time; "" of another error.
@@ -153,8 +153,8 @@ func (c *Client) readError(req *http.Request, err error, mutates bool) error {
 	_, syntax := errors.AsType[*json.SyntaxError](err)
 	_, kind := errors.AsType[*json.UnmarshalTypeError](err)
 	if syntax || kind {
-		return &callError{cause: err, e: Errorf(CodeUnknown, "the answer of %s to %s %s is not understood: %v", c.base(), req.Method, req.URL.Path, err).
-			WithHint("check that client and control plane are of compatible releases")}
+		return &callError{cause: err, e: Errorf(CodeUnknown, "cannot parse the response from %s to %s %s: %v", c.base(), req.Method, req.URL.Path, err).
+			WithHint("check that the client and the control plane run compatible releases")}
 	}
 	return c.transportError(req, err, mutates)
 }
@@ -196,13 +196,13 @@ func (c *Client) notEntropy(req *http.Request, resp *http.Response, media string
 	head, _ := io.ReadAll(io.LimitReader(resp.Body, 512))
 	switch {
 	case resp.StatusCode == http.StatusBadRequest && strings.Contains(string(head), "HTTP request to an HTTPS server"):
-		return Errorf(CodeUnavailable, "%s speaks TLS", c.base()).WithHint("use https:// in ENTROPY_SERVER or --server")
+		return Errorf(CodeUnavailable, "%s requires TLS", c.base()).WithHint("use https:// in ENTROPY_SERVER or --server")
 	case resp.StatusCode >= 502 && resp.StatusCode <= 504:
 		code := CodeUnavailable
 		if req.Method != http.MethodGet {
 			code = CodeUnknown
 		}
-		return Errorf(code, "a proxy before %s answered %s", c.base(), resp.Status).WithHint("check the proxy and that the control plane runs, then repeat")
+		return Errorf(code, "a proxy in front of %s answered %s", c.base(), resp.Status).WithHint("check the proxy and that the control plane is running, then try again")
 	}
 	if media == "" {
 		media = "no content type"
@@ -214,5 +214,5 @@ func (c *Client) notEntropy(req *http.Request, resp *http.Response, media string
 // miscount reports an answer with the wrong number of results.
 func (c *Client) miscount(want, got int) error {
 	return Errorf(CodeUnknown, "%s answered %d items with %d results", c.base(), want, got).
-		WithHint("check that client and control plane are of compatible releases")
+		WithHint("check that the client and the control plane run compatible releases")
 }

@@ -47,7 +47,7 @@ func (c *Client) call(ctx context.Context, q call) error {
 	if q.body != nil {
 		b, err := json.Marshal(q.body)
 		if err != nil {
-			return Errorf(CodeInvalid, "the request cannot be written as JSON: %v", err)
+			return Errorf(CodeInvalid, "cannot encode the request as JSON: %v", err)
 		}
 		body = bytes.NewReader(b)
 		limit += time.Duration(len(b)/slowest) * time.Second
@@ -82,7 +82,7 @@ func (c *Client) call(ctx context.Context, q call) error {
 
 func (c *Client) newRequest(ctx context.Context, q call, body io.Reader) (*http.Request, error) {
 	if path.Clean(q.path) != q.path { // an ID or a name of nothing or of dots would name another route
-		return nil, Errorf(CodeInvalid, "%q holds an empty name, or one of dots only", q.path).WithHint("check the ID or the name")
+		return nil, Errorf(CodeInvalid, "the path %q contains a name that is empty or only dots", q.path).WithHint("check the ID or the name")
 	}
 	c.locate(ctx)
 	target := strings.TrimSuffix(c.base().String(), "/") + q.path
@@ -91,7 +91,7 @@ func (c *Client) newRequest(ctx context.Context, q call, body io.Reader) (*http.
 	}
 	req, err := http.NewRequestWithContext(ctx, q.method, target, body)
 	if err != nil {
-		return nil, Errorf(CodeInvalid, "the request to %s cannot be made: %v", c.base(), err)
+		return nil, Errorf(CodeInvalid, "cannot build the request to %s: %v", c.base(), err)
 	}
 	for k, v := range q.header {
 		req.Header[k] = v
@@ -152,7 +152,7 @@ func (c *Client) send(req *http.Request) (resp *http.Response, sent bool, err er
 // readReply reads a whole answer, of known size at once.
 func readReply(resp *http.Response) ([]byte, error) {
 	if resp.ContentLength > maxReply {
-		return nil, Errorf(CodeTooLarge, "the answer has %d bytes, at most %d are read", resp.ContentLength, maxReply)
+		return nil, Errorf(CodeTooLarge, "the response has %d bytes, at most %d are allowed", resp.ContentLength, maxReply)
 	}
 	if n := resp.ContentLength; n >= 0 && n <= MaxRequest {
 		b := make([]byte, n)
@@ -161,7 +161,7 @@ func readReply(resp *http.Response) ([]byte, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxReply+1))
 	if err == nil && len(b) > maxReply {
-		err = Errorf(CodeTooLarge, "the answer has more than %d bytes", maxReply)
+		err = Errorf(CodeTooLarge, "the response has more than %d bytes", maxReply)
 	}
 	return b, err
 }
@@ -187,10 +187,10 @@ func newHTTPClient(conf ClientConfig, pin *caPin) *http.Client {
 // parseServer reads the URL of a control plane.
 func parseServer(s string) (*url.URL, error) {
 	bad := func(why string) error {
-		return Errorf(CodeInvalid, "the server %q %s", s, why).WithHint("write it as http://127.0.0.1:7600 or https://HOST:7600")
+		return Errorf(CodeInvalid, "the server %q %s", s, why).WithHint("use a URL such as http://127.0.0.1:7600 or https://HOST:7600")
 	}
 	if s == "" {
-		return nil, Errorf(CodeInvalid, "no server is given").WithHint("set ENTROPY_SERVER or pass --server")
+		return nil, Errorf(CodeInvalid, "no server address is set").WithHint("set ENTROPY_SERVER or pass --server")
 	}
 	if !strings.Contains(s, "://") {
 		scheme := "https://"
@@ -204,11 +204,11 @@ func parseServer(s string) (*url.URL, error) {
 	case err != nil:
 		return nil, bad("is not a URL")
 	case u.Scheme != "http" && u.Scheme != "https":
-		return nil, bad("has a scheme other than http and https")
+		return nil, bad("must start with http:// or https://")
 	case u.Hostname() == "":
-		return nil, bad("names no host")
+		return nil, bad("has no host")
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "":
-		return nil, bad("carries more than scheme, host, port and path")
+		return nil, bad("may contain only a scheme, host, port and path")
 	}
 	return u, nil
 }
@@ -263,8 +263,8 @@ func (c *Client) meetEpoch(resp *http.Response) error {
 	c.seeing.Unlock()
 	switch {
 	case theirs.Epoch < seen.Epoch:
-		return Errorf(CodeUnavailable, "the control plane at %s is of epoch %d, and epoch %d has been seen: another has taken over", c.base(), theirs.Epoch, seen.Epoch).
-			WithHint("point to the newer control plane with --server; the older one has to be stopped")
+		return Errorf(CodeUnavailable, "the control plane at %s is at epoch %d, but this client has seen epoch %d: another control plane has taken over", c.base(), theirs.Epoch, seen.Epoch).
+			WithHint("use --server to connect to the newer control plane, and stop the older one")
 	case theirs.Epoch > seen.Epoch && c.conf.OnEpoch != nil:
 		c.conf.OnEpoch(theirs.Epoch)
 	}

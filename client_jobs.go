@@ -27,8 +27,8 @@ func (c *Client) Submit(ctx context.Context, subs []Submission) ([]SubmitResult,
 	out := make([]SubmitResult, 0, len(subs))
 	parts := splitBodies(bodies)
 	if len(parts) > 1 && Grouped(subs) {
-		return nil, Errorf(CodeTooLarge, "%d submissions that belong together do not fit into one request", len(subs)).
-			WithHint("one request has at most %d submissions and about %d MiB; ship large data with --input", MaxBatch, MaxRequest>>21)
+		return nil, Errorf(CodeTooLarge, "%d submissions must be sent together but do not fit in one request", len(subs)).
+			WithHint("a request holds at most %d submissions and about %d MiB; send large data with --input", MaxBatch, MaxRequest>>21)
 	}
 	for _, part := range parts {
 		var reply SubmitResults

@@ -150,8 +150,8 @@ func TestClientTLS(t *testing.T) {
 		}
 	}
 	_, err = newClient(t, entropy.ClientConfig{Server: strings.Replace(srv.URL, "https", "http", 1)}).Status(t.Context())
-	wantError(t, err, entropy.CodeUnavailable, "speaks TLS", "https://")
+	wantError(t, err, entropy.CodeUnavailable, "requires TLS", "https://")
 	plain := fakeServer(t, func(w http.ResponseWriter, _ *http.Request) {})
 	_, err = newClient(t, entropy.ClientConfig{Server: strings.Replace(plain.URL, "http", "https", 1)}).Status(t.Context())
-	wantError(t, err, entropy.CodeUnavailable, "does not speak TLS", "http://")
+	wantError(t, err, entropy.CodeUnavailable, "does not use TLS", "http://")
 }

@@ -109,7 +109,7 @@ func TestClientLostAnswer(t *testing.T) {
 	_, err := c.Status(t.Context())
 	wantError(t, err, entropy.CodeUnavailable)
 	_, err = c.Cancel(t.Context(), "j1", entropy.Operation{ID: "op"})
-	wantError(t, err, entropy.CodeUnknown, "may or may not have happened", "same identifiers")
+	wantError(t, err, entropy.CodeUnknown, "may or may not have happened", "same IDs")
 	_, err = c.Claim(t.Context(), entropy.ClaimRequest{})
 	wantError(t, err, entropy.CodeUnknown)
 	_, err = c.StageArtifact(t.Context(), entropy.ArtifactUpload{AssignmentID: "a", SHA256: "x"}, strings.NewReader("x"))
@@ -132,7 +132,7 @@ func TestClientBrokenAnswer(t *testing.T) {
 	other := fakeServer(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"id":17}`) })
 	c = newClient(t, entropy.ClientConfig{Server: other.URL})
 	_, err = c.Job(t.Context(), "j1")
-	wantError(t, err, entropy.CodeUnknown, "not understood", "compatible")
+	wantError(t, err, entropy.CodeUnknown, "cannot parse the response", "compatible")
 	_, err = c.Submit(t.Context(), make([]entropy.Submission, 2))
 	wantError(t, err, entropy.CodeUnknown, "2 items with 0 results")
 }

@@ -26,8 +26,8 @@ func (c ClientConfig) unpacked() (ClientConfig, error) {
 			return c, err
 		}
 		if c.ClusterID != "" && c.ClusterID != t.ClusterID {
-			return c, Errorf(CodeConflict, "the token is for cluster %s, and this is a member of %s", t.ClusterID, c.ClusterID).
-				WithHint("use a token of cluster %s; or, to leave it for good, run entropy worker reset-identity", c.ClusterID)
+			return c, Errorf(CodeConflict, "the token is for cluster %s, but this worker belongs to cluster %s", t.ClusterID, c.ClusterID).
+				WithHint("use a token from cluster %s, or leave that cluster permanently with entropy worker reset-identity", c.ClusterID)
 		}
 		c.Token = t.Secret
 		if c.CAPin == "" && c.RootCAs == nil {
@@ -91,7 +91,7 @@ func (p *caPin) verify(cs tls.ConnectionState) error {
 	if p.cluster != "" {
 		options.DNSName = ""
 		if !slices.ContainsFunc(leaf.URIs, func(u *url.URL) bool { return u.String() == ControlPlaneURI(p.cluster) }) {
-			return strangerError("its certificate is not that of the control plane of cluster " + p.cluster)
+			return strangerError("its certificate does not belong to the control plane of cluster " + p.cluster)
 		}
 	}
 	_, err := leaf.Verify(options)
@@ -174,7 +174,7 @@ func (s *signer) sign(req *http.Request) error {
 				return err
 			}
 			if !rewind(req) {
-				return Errorf(CodeInvalid, "the body of a signed call has to be readable twice")
+				return Errorf(CodeInvalid, "the body of a signed request must be readable twice")
 			}
 		}
 		h.Sum(g.Body[:0])

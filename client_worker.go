@@ -167,7 +167,7 @@ func (c *Client) Leave(ctx context.Context, r LeaveRequest) error {
 
 var (
 	errStalled  = errors.New("the transfer made no progress")
-	errDetached = errors.New("the upload was answered before its end")
+	errDetached = errors.New("the server responded before the upload finished")
 )
 
 // open starts a download, which the caller ends by closing the body.
@@ -418,7 +418,7 @@ func (c *Client) upgrade(ctx context.Context, q call) (io.ReadWriteCloser, error
 		resp.Body.Close()
 		cancel(nil)
 		return nil, Errorf(CodeUnavailable, "%s answered %s to the request for a tunnel", c.base(), strconv.Itoa(resp.StatusCode)).
-			WithHint("a proxy on the way may not pass on an Upgrade; name the control plane itself with --server")
+			WithHint("a proxy may be dropping the Upgrade header; connect directly to the control plane with --server")
 	}
 	return &tunnelConn{conn, cancel}, nil
 }

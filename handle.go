@@ -44,7 +44,7 @@ func Spawn(ctx context.Context, s Service, spec JobSpec) (*Handle, error) {
 		return nil
 	})
 	if ErrorCode(err) == CodeUnknown {
-		e := AsError(err).WithHint("look with `entropy job %s`, or submit again with this ID", h.id)
+		e := AsError(err).WithHint("check with `entropy job %s`, or submit again with the same ID", h.id)
 		return nil, &callError{e: e, cause: err}
 	}
 	if err != nil {

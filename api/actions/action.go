@@ -88,7 +88,7 @@ func NewActionID(e *core.Event) (ActionID, error) {
 	}
 	if e.IdempotencyKey == "" {
 		return "", core.Errorf(core.CodeInvalid, "the request has neither an id nor an idempotency_key").
-			WithHint("give it an idempotency_key that names what is to be done once, as in act:restart:job:abc123:1691685720")
+			WithHint("set idempotency_key to a value that identifies this request, such as act:restart:job:abc123:1691685720")
 	}
 	h := sha256.Sum256([]byte(e.Tags["tenant"] + "\x00" + e.IdempotencyKey))
 	return ActionID("act-" + hex.EncodeToString(h[:16])), nil
@@ -98,14 +98,14 @@ func NewActionID(e *core.Event) (ActionID, error) {
 // '_' and '-'. It becomes a token of a subject, so nothing else is accepted.
 func ValidateCommand(s string) error {
 	if s == "" {
-		return core.Errorf(core.CodeInvalid, "the command is missing").WithHint("name it in attrs.command, as in restart_job")
+		return core.Errorf(core.CodeInvalid, "the command is missing").WithHint("set attrs.command, for example to restart_job")
 	}
 	if len(s) > MaxCommandName {
 		return core.Errorf(core.CodeInvalid, "the command is %d bytes long, at most %d are allowed", len(s), MaxCommandName)
 	}
 	for i := 0; i < len(s); i++ {
 		if c := s[i]; c != '_' && (c == '.' || !plain.IDByte(c, false)) {
-			return core.Errorf(core.CodeInvalid, "the command %q may hold letters, digits, '_' and '-'", plain.Cut(s))
+			return core.Errorf(core.CodeInvalid, "the command name %q may contain only letters, digits, '_' and '-'", plain.Cut(s))
 		}
 	}
 	return nil

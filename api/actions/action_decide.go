@@ -24,8 +24,8 @@ func (q *Asked) Create(old *Action, rule CommandPolicy, principal string, now ti
 		if old.Digest == q.Digest {
 			return nil, nil
 		}
-		return nil, core.Errorf(core.CodeConflict, "the action %s was asked for before with another content", old.ID).
-			WithHint("give another wish another id, or another idempotency_key")
+		return nil, core.Errorf(core.CodeConflict, "action %s was already requested with different content", old.ID).
+			WithHint("use a different id or idempotency_key for a different request")
 	}
 	ask, err := rule.admit(&q.Spec)
 	if err != nil {
@@ -86,22 +86,22 @@ func (a *Action) Set(verb ActionVerb, principal string, op core.Operation, now t
 		return a.cancel(at, now)
 	case ActionApprove, ActionReject:
 	default:
-		return nil, core.Errorf(core.CodeInvalid, "%q is nothing that can be done to an action", plain.Cut(string(verb))).WithHint("it is approve, reject or cancel")
+		return nil, core.Errorf(core.CodeInvalid, "unknown operation %q for an action", plain.Cut(string(verb))).WithHint("use approve, reject or cancel")
 	}
 	switch {
 	case verb == ActionApprove && a.Approver != "" && a.Reason != FailedRejected,
 		verb == ActionReject && a.Reason == FailedRejected:
 		return nil, nil
 	case a.State != ActionAwaiting:
-		return nil, core.Errorf(core.CodeConflict, "action %s is %s and waits for no approval", a.ID, a.State)
+		return nil, core.Errorf(core.CodeConflict, "action %s is %s and is not awaiting approval", a.ID, a.State)
 	case verb == ActionReject:
 		at.Reason = FailedRejected
 		return a.one(ActionFailedType, at, now)
 	case principal == a.Principal:
-		return nil, core.Errorf(core.CodeForbidden, "%s asked for this action and cannot approve it", cmp.Or(principal, "nobody")).
-			WithHint("it takes another credential: entropy token create makes one")
+		return nil, core.Errorf(core.CodeForbidden, "%s requested this action and cannot approve it", cmp.Or(principal, "nobody")).
+			WithHint("ask another operator or admin to approve it, or use a different token (see entropy token create)")
 	case !now.Before(a.Deadline):
-		return nil, core.Errorf(core.CodeConflict, "action %s has expired", a.ID).WithHint("ask for it again")
+		return nil, core.Errorf(core.CodeConflict, "action %s has expired", a.ID).WithHint("request it again")
 	}
 	return a.one(ActionApprovedType, at, now)
 }
@@ -111,7 +111,7 @@ func (a *Action) cancel(at actionAttrs, now time.Time) ([]core.Event, error) {
 	case a.State == ActionCanceled, a.CancelRequested && !a.State.Terminal():
 		return nil, nil
 	case a.State.Terminal():
-		return nil, core.Errorf(core.CodeConflict, "action %s has ended: it is %s", a.ID, a.State)
+		return nil, core.Errorf(core.CodeConflict, "action %s has already ended (state %s)", a.ID, a.State)
 	case l != nil && l.Executor != "":
 		return a.one(ActionCancelRequestedType, at, now)
 	case l != nil:

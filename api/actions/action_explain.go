@@ -39,17 +39,17 @@ func (a *ActionInfo) Explain(now time.Time) ActionExplanation {
 	}
 	live := a.Live()
 	if a.CancelRequested && live != nil {
-		add(jobs.HurdleCancel, "", "%s was asked to end it; it counts as canceled when that says so, or its times are over", cmp.Or(live.Executor, "whoever takes it"))
+		add(jobs.HurdleCancel, "", "%s was asked to cancel it; it becomes canceled when the executor confirms or the attempt times out", cmp.Or(live.Executor, "its executor"))
 	}
 	switch {
 	case a.State == ActionAwaiting:
-		add(HurdleApproval, "entropy actions approve "+string(a.ID), "somebody else than who asked for it is to approve it, by %s", plain.Stamp(a.Deadline))
+		add(HurdleApproval, "entropy actions approve "+string(a.ID), "someone other than the requester must approve it before %s", plain.Stamp(a.Deadline))
 	case a.State == ActionFailed:
-		add(jobs.HurdleFailed, "", "it failed, reason %s%s", a.Reason, plain.Detail(a.Message))
+		add(jobs.HurdleFailed, "", "it failed with reason %s%s", a.Reason, plain.Detail(a.Message))
 	case a.State == ActionCanceled:
 		add(jobs.HurdleCanceled, "", "it was canceled%s", plain.Because(a.Message))
 	case a.Delayed(now):
-		add(jobs.HurdleNotBefore, "", "it is carried out at %s, in %s", plain.Stamp(*a.RetryAt), a.RetryAt.Sub(now).Round(time.Second))
+		add(jobs.HurdleNotBefore, "", "it is scheduled for %s, in %s", plain.Stamp(*a.RetryAt), a.RetryAt.Sub(now).Round(time.Second))
 	case live == nil && a.RetryAt != nil && a.RetryAt.After(now):
 		last := &a.Attempts[len(a.Attempts)-1]
 		add(jobs.HurdleBackoff, "", "attempt %d %s%s; the next may begin in %s", last.Number, last.Outcome, plain.Detail(last.Error), a.RetryAt.Sub(now).Round(100*time.Millisecond))
@@ -60,11 +60,11 @@ func (a *ActionInfo) Explain(now time.Time) ActionExplanation {
 	case a.State == ActionSucceeded:
 		x.Summary = "it succeeded"
 	case live == nil:
-		x.Summary = "nothing stands in its way: its order goes out"
+		x.Summary = "nothing blocks it: its order is about to be sent"
 	case live.Executor == "":
-		x.Summary = fmt.Sprintf("its order went out %s ago, and no executor has taken it; it fails at %s if none does", plain.Ago(live.IssuedAt, now), plain.Stamp(a.Deadline))
+		x.Summary = fmt.Sprintf("its order was sent %s ago and no executor has accepted it; it fails at %s if none does", plain.Ago(live.IssuedAt, now), plain.Stamp(a.Deadline))
 	default:
-		x.Summary = fmt.Sprintf("%s has had it for %s, attempt %d%s", live.Executor, plain.Ago(cmp.Or(plain.Value(live.StartedAt), plain.Value(live.AcceptedAt)), now), live.Number, a.word())
+		x.Summary = fmt.Sprintf("%s has been running it for %s, attempt %d%s", live.Executor, plain.Ago(cmp.Or(plain.Value(live.StartedAt), plain.Value(live.AcceptedAt)), now), live.Number, a.word())
 	}
 	return x
 }

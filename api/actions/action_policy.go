@@ -65,11 +65,11 @@ func (c *CommandPolicy) BurstOrDefault() int { return max(c.Burst, 1) }
 func (c *CommandPolicy) admit(s *ActionSpec) (ask bool, err error) {
 	switch {
 	case c.Mode == CommandDeny:
-		return false, core.Errorf(core.CodeForbidden, "the policy does not let the command %s be carried out", s.Command).
-			WithHint("entropy policy show has its commands")
+		return false, core.Errorf(core.CodeForbidden, "the policy does not allow the command %s", s.Command).
+			WithHint("list the command policies with: entropy policy show")
 	case c.Mode == CommandDryRun && !s.DryRun:
-		return false, core.Errorf(core.CodeForbidden, "the policy lets only dry runs of the command %s be carried out", s.Command).
-			WithHint("ask for a dry run, or change the policy")
+		return false, core.Errorf(core.CodeForbidden, "the policy allows only dry runs of the command %s", s.Command).
+			WithHint("request a dry run, or change the policy")
 	}
 	return s.Approval || c.Mode == CommandAsk && !s.DryRun, nil
 }

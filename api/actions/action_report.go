@@ -20,14 +20,14 @@ func ReadActionReport(executor string, e *core.Event) (typ string, r ActionRepor
 	switch typ {
 	case ActionAcceptedType, ActionStartedType, ActionProgressType, ActionSucceededType, ActionFailedType, ActionCanceledType:
 	default:
-		return typ, r, core.Errorf(core.CodeInvalid, "%q is nothing that an executor reports", plain.Cut(e.Type))
+		return typ, r, core.Errorf(core.CodeInvalid, "unknown report type %q", plain.Cut(e.Type))
 	}
 	if err := core.ValidateID("the report's id", e.ID); err != nil {
 		return typ, r, err
 	}
 	if len(e.Attrs) > MaxActionSize {
 		return typ, r, core.Errorf(core.CodeTooLarge, "the report has %d bytes, at most %d are allowed", len(e.Attrs), MaxActionSize).
-			WithHint("put a large result where others can fetch it, and report the place")
+			WithHint("store a large result elsewhere and report its location")
 	}
 	if err := json.Unmarshal(e.Attrs, &r); err != nil {
 		return typ, r, core.Errorf(core.CodeInvalid, "attrs: %s", plain.JSONProblem(err))
@@ -35,13 +35,13 @@ func ReadActionReport(executor string, e *core.Event) (typ string, r ActionRepor
 	r.Executor = cmp.Or(r.Executor, executor)
 	switch {
 	case r.ActionID == "":
-		return typ, r, core.Errorf(core.CodeInvalid, "the report names no action_id").WithHint("the order has it in its attrs")
+		return typ, r, core.Errorf(core.CodeInvalid, "the report has no action_id").WithHint("copy action_id from the attrs of the order")
 	case r.Executor != executor:
-		return typ, r, core.Errorf(core.CodeForbidden, "%s reports as %q", executor, plain.Cut(r.Executor))
+		return typ, r, core.Errorf(core.CodeForbidden, "executor %s sent a report under the name %q", executor, plain.Cut(r.Executor))
 	case len(r.Kind) > maxErrorKind:
 		return typ, r, core.Errorf(core.CodeInvalid, "kind has %d bytes, at most %d are allowed", len(r.Kind), maxErrorKind)
 	case r.DurationMS < 0 || r.RetryAfter < 0 || r.RetryAfter > MaxTTL.Milliseconds():
-		return typ, r, core.Errorf(core.CodeInvalid, "duration_ms and retry_after_ms must not be negative, and retry_after_ms at most %d", MaxTTL.Milliseconds())
+		return typ, r, core.Errorf(core.CodeInvalid, "duration_ms and retry_after_ms must not be negative, and retry_after_ms must be at most %d", MaxTTL.Milliseconds())
 	}
 	r.Error, r.Message, r.Output = plain.Cut(r.Error), plain.Cut(r.Message), tail(r.Output, MaxActionOutput)
 	if r.Percent != nil {
@@ -63,7 +63,7 @@ func ParseActionState(s string) (ActionState, error) {
 			return known, nil
 		}
 	}
-	return "", core.Errorf(core.CodeInvalid, "%q is not a state of an action", plain.Cut(s)).WithHint("the states are requested, awaiting_approval, accepted, started, retrying, succeeded, failed and canceled")
+	return "", core.Errorf(core.CodeInvalid, "unknown action state %q", plain.Cut(s)).WithHint("the states are requested, awaiting_approval, accepted, started, retrying, succeeded, failed and canceled")
 }
 
 // Report judges what an executor says of an attempt (H-6): typ is the type of its

@@ -55,7 +55,7 @@ const (
 func (r *ActionRequest) Read(now time.Time) (*Asked, error) {
 	if len(r.Envelope) > MaxActionSize {
 		return nil, core.Errorf(core.CodeTooLarge, "the request has %d bytes, at most %d are allowed", len(r.Envelope), MaxActionSize).
-			WithHint("put large data where the executor can fetch it, and name the place in args")
+			WithHint("store large data where the executor can fetch it, and pass its location in args")
 	}
 	if !utf8.Valid(r.Envelope) {
 		return nil, core.Errorf(core.CodeInvalid, "the request is not UTF-8")
@@ -65,7 +65,7 @@ func (r *ActionRequest) Read(now time.Time) (*Asked, error) {
 		return nil, err
 	}
 	if t := strings.ToLower(q.Event.Type); t != ActionRequestedType {
-		return nil, core.Errorf(core.CodeInvalid, "the event_type is %q and not %s", plain.Cut(q.Event.Type), ActionRequestedType)
+		return nil, core.Errorf(core.CodeInvalid, "event_type is %q; it must be %s", plain.Cut(q.Event.Type), ActionRequestedType)
 	}
 	if err := q.check(); err != nil {
 		return nil, err
@@ -84,10 +84,10 @@ func (r *ActionRequest) decode(now time.Time) (*Asked, error) {
 		q.StoredAt = at
 	}
 	if err := json.Unmarshal(r.Envelope, &q.Event); err != nil {
-		return nil, core.Errorf(core.CodeInvalid, "the request is not an envelope: %s", plain.JSONProblem(err)).WithHint("docs/actions/overview.md has an example")
+		return nil, core.Errorf(core.CodeInvalid, "the request is not a valid event envelope: %s", plain.JSONProblem(err)).WithHint("docs/actions/overview.md has an example")
 	}
 	if len(q.Event.Attrs) == 0 {
-		return nil, core.Errorf(core.CodeInvalid, "the request has no attrs").WithHint(`it says what is to be done there, as in {"command": "restart_job"}`)
+		return nil, core.Errorf(core.CodeInvalid, "the request has no attrs").WithHint(`put the command in attrs, for example {"command": "restart_job"}`)
 	}
 	if err := json.Unmarshal(q.Event.Attrs, &q.Spec); err != nil {
 		return nil, core.Errorf(core.CodeInvalid, "attrs: %s", plain.JSONProblem(err))
@@ -133,10 +133,10 @@ func (q *Asked) check() error {
 		}
 	}
 	if at := q.Spec.NotBefore; at != nil && at.Sub(q.StoredAt) > MaxActionDelay {
-		bad("attrs.not_before is %s; it may lie at most a year ahead", plain.Stamp(*at))
+		bad("attrs.not_before is %s; it must be at most a year ahead", plain.Stamp(*at))
 	}
 	if _, ok := actionPriority(e.Tags["priority"]); !ok {
-		bad("tags.priority is %q; it is low, normal, high or a number in %d to %d", plain.Cut(e.Tags["priority"]), jobs.MinPriority, jobs.MaxPriority)
+		bad("tags.priority is %q; it must be low, normal, high or a number from %d to %d", plain.Cut(e.Tags["priority"]), jobs.MinPriority, jobs.MaxPriority)
 	}
 	if len(problems) == 0 {
 		return nil
@@ -154,21 +154,21 @@ func (s *ActionSpec) validate(at string, bad plain.Report) {
 	}
 	for name, sec := range map[string]int64{"ttl_sec": s.TTL, "timeout_sec": s.Timeout, "heartbeat_sec": s.Heartbeat} {
 		if sec < 0 || sec > int64(MaxTTL/time.Second) {
-			bad("%s.%s is %d; it must lie between 0 and %d", at, name, sec, int64(MaxTTL/time.Second))
+			bad("%s.%s is %d; it must be between 0 and %d", at, name, sec, int64(MaxTTL/time.Second))
 		}
 	}
 	if r := &s.Retry; r.Max < 0 || r.Max > MaxActionTries || r.Initial < 0 || r.Cap < 0 || r.Initial.D() > MaxTTL || r.Cap.D() > MaxTTL || len(r.NonRetryable) > maxNonRetryable {
-		bad("%s.retry: max is from 0 to %d, initial and cap from 0 to %s, and non_retryable has at most %d kinds", at, MaxActionTries, MaxTTL, maxNonRetryable)
+		bad("%s.retry: max must be from 0 to %d, initial and cap from 0 to %s, and non_retryable may list at most %d kinds", at, MaxActionTries, MaxTTL, maxNonRetryable)
 	}
 	if s.OnFailure == nil {
 		return
 	}
 	if at != "attrs" {
-		bad("%s.on_failure: a compensation has none of its own", at)
+		bad("%s.on_failure: a compensating action cannot have its own on_failure", at)
 		return
 	}
 	if s.OnFailure.NotBefore != nil {
-		bad("%s.on_failure.not_before: a compensation follows the failure at once", at)
+		bad("%s.on_failure.not_before is not allowed: a compensating action runs immediately after the failure", at)
 	}
 	s.OnFailure.validate(at+".on_failure", bad)
 }

@@ -67,7 +67,7 @@ func ReadAnnouncement(executor string, e *core.Event) (*Announcement, error) {
 		return nil, core.Errorf(core.CodeInvalid, "attrs: %s", plain.JSONProblem(err))
 	}
 	if len(a.Commands) > MaxAnnounced || len(e.Attrs) > MaxActionSize {
-		return nil, core.Errorf(core.CodeInvalid, "%d commands in %d bytes are announced; at most %d in %d are allowed", len(a.Commands), len(e.Attrs), MaxAnnounced, MaxActionSize)
+		return nil, core.Errorf(core.CodeInvalid, "the announcement has %d commands in %d bytes; the limit is %d commands in %d bytes", len(a.Commands), len(e.Attrs), MaxAnnounced, MaxActionSize)
 	}
 	a.Executor, a.Version = executor, 0
 	for i := range a.Commands {

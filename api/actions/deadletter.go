@@ -145,11 +145,11 @@ func (d *DeadLetter) one(typ string, at deadLetterAttrs, now time.Time) ([]core.
 func (d *DeadLetter) ReplayRequest(a *Action) (ActionRequest, error) {
 	if a == nil {
 		if d.Subject != requestedSubject {
-			return ActionRequest{}, core.Errorf(core.CodeInvalid, "the message came in on %s: it asks for no action", d.Subject).
-				WithHint("whoever sent it may send it again; entropy dlq drop %s forgets it", d.ID)
+			return ActionRequest{}, core.Errorf(core.CodeInvalid, "the message arrived on %s and is not an action request", d.Subject).
+				WithHint("its sender can send it again; remove it with: entropy dlq drop %s", d.ID)
 		}
 		if d.Size > len(d.Raw) {
-			return ActionRequest{}, core.Errorf(core.CodeInvalid, "only the first %d of the message's %d bytes were kept", len(d.Raw), d.Size).WithHint("send it again yourself")
+			return ActionRequest{}, core.Errorf(core.CodeInvalid, "only the first %d of the message's %d bytes were kept", len(d.Raw), d.Size).WithHint("send the original message again")
 		}
 		return ActionRequest{Envelope: d.Raw}, nil
 	}

@@ -67,8 +67,8 @@ type StepFilter struct {
 func (f StepFilter) Check() (StepFilter, error) {
 	for _, t := range []time.Time{f.From, f.To} {
 		if !t.IsZero() && !t.Truncate(time.Hour).Equal(t) {
-			return f, core.Errorf(core.CodeInvalid, "%s is not a whole hour: steps are counted by hours", t.Format(time.RFC3339)).
-				WithHint("ask from and to whole hours, in UTC")
+			return f, core.Errorf(core.CodeInvalid, "%s is not a whole hour: steps are counted per hour", t.Format(time.RFC3339)).
+				WithHint("set from and to to whole hours in UTC")
 		}
 	}
 	if f.Least <= 0 {

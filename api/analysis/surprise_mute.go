@@ -36,13 +36,13 @@ func (m *EntropyMute) Validate() error {
 	longest := map[string]time.Duration{"": 10 * 365 * 24 * time.Hour, MuteWeekly: 7 * 24 * time.Hour, MuteYearly: 365 * 24 * time.Hour}[m.Repeat]
 	switch d := m.Until.Sub(m.From); {
 	case longest == 0:
-		return core.Errorf(core.CodeInvalid, "%.40q is no way to repeat", m.Repeat).WithHint("it is weekly or yearly")
+		return core.Errorf(core.CodeInvalid, "unknown repeat interval %.40q", m.Repeat).WithHint("use weekly or yearly")
 	case m.From.IsZero() || d <= 0:
-		return core.Errorf(core.CodeInvalid, "a mute lasts from a time until a later one")
+		return core.Errorf(core.CodeInvalid, "a mute needs a start time and a later end time")
 	case d > longest:
-		return core.Errorf(core.CodeInvalid, "it lasts %.0f days, longer than until it begins again, or ten years", d.Hours()/24)
+		return core.Errorf(core.CodeInvalid, "the mute lasts %.0f days; it must not exceed its repeat interval, or ten years", d.Hours()/24)
 	case len(m.Entity)+len(m.Step)+len(m.Reason) > 1024:
-		return core.Errorf(core.CodeInvalid, "its names and reason have more than 1,024 bytes")
+		return core.Errorf(core.CodeInvalid, "the mute's entity, step and reason together exceed 1,024 bytes")
 	}
 	return nil
 }

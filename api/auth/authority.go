@@ -27,7 +27,7 @@ type AuthorityRotationRequest struct {
 // Validate reports what of the request cannot be, as CodeInvalid.
 func (r AuthorityRotationRequest) Validate() error {
 	if r.Phase != AuthorityStart && r.Phase != AuthorityFinish {
-		return core.Errorf(core.CodeInvalid, "there is no phase %.40q", string(r.Phase)).WithHint("use start, and later finish")
+		return core.Errorf(core.CodeInvalid, "unknown rotation phase %.40q", string(r.Phase)).WithHint("use start, and later finish")
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ type CertificateRequest struct {
 // Validate reports what of the request cannot be, as CodeInvalid.
 func (r CertificateRequest) Validate() error {
 	if d := r.TTL.D(); d != 0 && (d < time.Minute || d > MaxCertificateLife) {
-		return core.Errorf(core.CodeInvalid, "the certificate is to be good for %s", d).WithHint("from 1m to 90d are possible")
+		return core.Errorf(core.CodeInvalid, "the certificate lifetime %s is out of range", d).WithHint("use a lifetime from 1m to 90d")
 	}
 	return nil
 }

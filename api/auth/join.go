@@ -79,13 +79,13 @@ type TokenChange struct {
 // Validate reports what of the change cannot be, as CodeInvalid.
 func (c TokenChange) Validate() error {
 	if c.Level != "" && !slices.Contains(core.Levels, c.Level) {
-		return core.Errorf(core.CodeInvalid, "nobody has the role %.40q", string(c.Level)).WithHint("a person is admin, operator, user or viewer")
+		return core.Errorf(core.CodeInvalid, "unknown role %.40q", string(c.Level)).WithHint("use admin, operator, user or viewer")
 	}
 	if c.Tenant != "" {
 		return core.ValidateID("tenant", c.Tenant)
 	}
 	if c.Level == "" {
-		return core.Errorf(core.CodeInvalid, "the change is empty").WithHint("name a role or a tenant")
+		return core.Errorf(core.CodeInvalid, "no change was given").WithHint("specify a role or a tenant")
 	}
 	return nil
 }
@@ -101,14 +101,14 @@ const (
 func (s *TokenSpec) Validate() error {
 	switch {
 	case s.Role != core.RoleAdmin && s.Role != core.RoleJoin && s.Role != core.RolePerson && !s.Role.OnBus():
-		return core.Errorf(core.CodeInvalid, "there are no tokens of role %.40q", string(s.Role)).
-			WithHint("use admin, for programs, person, for people, join, for workers, or executor, producer, source or viewer, for the bus")
+		return core.Errorf(core.CodeInvalid, "unknown token role %.40q", string(s.Role)).
+			WithHint("use admin for programs, person for users, join for workers, or executor, producer, source or viewer for the bus")
 	case s.Uses < 0 || s.Uses > MaxTokenUses:
-		return core.Errorf(core.CodeInvalid, "uses is %d", s.Uses).WithHint("it is from 1 to %d; 0 means any number", MaxTokenUses)
+		return core.Errorf(core.CodeInvalid, "uses is %d, which is out of range", s.Uses).WithHint("use 1 to %d, or 0 for no limit", MaxTokenUses)
 	case s.Uses > 0 && s.Role != core.RoleJoin:
-		return core.Errorf(core.CodeInvalid, "only a join token has a number of uses").WithHint("leave uses out, or use the role join")
+		return core.Errorf(core.CodeInvalid, "only join tokens can limit the number of uses").WithHint("omit uses, or use the role join")
 	case s.TTL < 0:
-		return core.Errorf(core.CodeInvalid, "ttl is negative").WithHint("write it as in 1h30m; 0 means for ever")
+		return core.Errorf(core.CodeInvalid, "ttl must not be negative").WithHint("use a duration such as 1h30m, or 0 for no expiry")
 	case len(s.Note) > MaxTokenNote:
 		return core.Errorf(core.CodeInvalid, "the note has %d bytes, at most %d are allowed", len(s.Note), MaxTokenNote)
 	}
@@ -116,20 +116,20 @@ func (s *TokenSpec) Validate() error {
 		return s.validatePerson()
 	}
 	if s.Level != "" || s.Tenant != "" {
-		return core.Errorf(core.CodeInvalid, "only a person has a level and a tenant").WithHint("leave them out, or use the role person")
+		return core.Errorf(core.CodeInvalid, "only tokens of role person can have a level and a tenant").WithHint("omit them, or use the role person")
 	}
 	return s.validateBus()
 }
 
 func (s *TokenSpec) validatePerson() error {
 	if len(s.Commands) > 0 || s.PublicKey != "" {
-		return core.Errorf(core.CodeInvalid, "a person has no commands and no key").WithHint("leave them out")
+		return core.Errorf(core.CodeInvalid, "a token of role person cannot have commands or a public key").WithHint("omit them")
 	}
 	if err := core.ValidateID("name", s.Name); err != nil {
 		return err
 	}
 	if s.Level == "" {
-		return core.Errorf(core.CodeInvalid, "the level of %s is missing", s.Name).WithHint("a person is admin, operator, user or viewer")
+		return core.Errorf(core.CodeInvalid, "the level of user %s is missing", s.Name).WithHint("use admin, operator, user or viewer")
 	}
 	return TokenChange{s.Level, s.Tenant}.Validate()
 }
@@ -138,17 +138,17 @@ func (s *TokenSpec) validatePerson() error {
 func (s *TokenSpec) validateBus() error {
 	if !s.Role.OnBus() {
 		if s.Name != "" || len(s.Commands) > 0 || s.PublicKey != "" {
-			return core.Errorf(core.CodeInvalid, "only a token for the bus has a name, commands or a key").WithHint("leave them out, or use the role executor, producer, source or viewer")
+			return core.Errorf(core.CodeInvalid, "only bus tokens can have a name, commands or a public key").WithHint("omit them, or use the role executor, producer, source or viewer")
 		}
 		return nil
 	}
 	if s.Name != "" || s.Role == core.RoleExecutor {
 		if actions.ValidateCommand(s.Name) != nil {
-			return core.Errorf(core.CodeInvalid, "the name %.40q is not 1 to %d letters, digits, '_' and '-'", s.Name, actions.MaxCommandName).WithHint("it becomes a part of a subject, as in actions.result.NAME")
+			return core.Errorf(core.CodeInvalid, "the name %.40q must be 1 to %d letters, digits, '_' or '-'", s.Name, actions.MaxCommandName).WithHint("the name becomes part of a NATS subject, such as actions.result.NAME")
 		}
 	}
 	if n := len(s.Commands); n > MaxCommands || n > 0 && s.Role != core.RoleExecutor && s.Role != core.RoleProducer || n == 0 && s.Role == core.RoleExecutor {
-		return core.Errorf(core.CodeInvalid, "an executor has 1 to %d commands, a producer up to %[1]d, and nobody else has any", MaxCommands).WithHint("name them, as in --command restart_job")
+		return core.Errorf(core.CodeInvalid, "an executor token needs 1 to %d commands, a producer token may have up to %[1]d, and other tokens cannot have any", MaxCommands).WithHint("list an executor's commands with --command, for example --command restart_job")
 	}
 	for _, c := range s.Commands {
 		if c == actions.AnyCommand && s.Role == core.RoleProducer {
@@ -159,7 +159,7 @@ func (s *TokenSpec) validateBus() error {
 		}
 	}
 	if s.PublicKey != "" && (len(s.PublicKey) != 56 || s.PublicKey[0] != 'U') {
-		return core.Errorf(core.CodeInvalid, "the public key is not that of an nkey for users").WithHint("it begins with U and has 56 characters; nk -gen user -pubout makes one")
+		return core.Errorf(core.CodeInvalid, "the public key is not a user nkey").WithHint("a user nkey starts with U and has 56 characters; create one with: nk -gen user -pubout")
 	}
 	return nil
 }
@@ -181,8 +181,8 @@ const (
 // Validate reports what of the rotation cannot be, as CodeInvalid.
 func (r TokenRotation) Validate() error {
 	if d := r.Overlap.D(); d != 0 && (d < MinOverlap || d > MaxOverlap) {
-		return core.Errorf(core.CodeInvalid, "the overlap is %s", d).
-			WithHint("it is from %s to 2160h, so that whoever has the old secret can change to the new one; to end it at once, make another token and revoke this one", MinOverlap)
+		return core.Errorf(core.CodeInvalid, "the overlap %s is out of range", d).
+			WithHint("use %s to 2160h, so that clients have time to switch to the new secret; to end the old secret now, create another token and revoke this one", MinOverlap)
 	}
 	return nil
 }
@@ -278,10 +278,10 @@ func (t Ticket) String() string {
 func ParseTicket(text string) (Ticket, error) {
 	bad := func(why string) (Ticket, error) {
 		return Ticket{}, core.Errorf(core.CodeInvalid, "the token %s", why).
-			WithHint("copy it again, whole, from the file or the terminal it was written to; `entropy token create` makes another")
+			WithHint("copy the whole token again from its file or terminal, or create another with `entropy token create`")
 	}
 	if len(text) > maxTicket {
-		return bad("is longer than any that the fabric makes")
+		return bad("is too long")
 	}
 	rest, ok := strings.CutPrefix(text, ticketPrefix)
 	if !ok {
@@ -291,13 +291,13 @@ func ParseTicket(text string) (Ticket, error) {
 	pin, secret, ok2 := strings.Cut(rest, ".")
 	switch {
 	case !ok1 || !ok2 || secret == "":
-		return bad("is cut short: it has four parts, separated by dots")
+		return bad("is truncated: it must have four parts separated by dots")
 	case core.ValidateID("cluster", cluster) != nil:
-		return bad("names no cluster")
+		return bad("has no cluster ID")
 	case pin != noPin && !validPin(pin):
-		return bad("holds no SHA-256 of a CA's key in its third part")
+		return bad("has no valid CA fingerprint (SHA-256) in its third part")
 	case strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return bad("holds a character that no token has")
+		return bad("contains an invalid character")
 	}
 	if pin == noPin {
 		pin = ""

@@ -19,10 +19,10 @@ func SecretText(b []byte) ([]byte, error) {
 	case len(b) == 0:
 		return nil, core.Errorf(core.CodeInvalid, "the secret is empty")
 	case len(b) > jobs.MaxSecret:
-		return nil, core.Errorf(core.CodeTooLarge, "the secret is larger than the %d bytes that a variable can hold", jobs.MaxSecret).
-			WithHint("keep it in a file at the worker, and give the job the file's name with --env")
+		return nil, core.Errorf(core.CodeTooLarge, "the secret is larger than the %d bytes that an environment variable can hold", jobs.MaxSecret).
+			WithHint("store it in a file on the worker, and pass the file's path to the job with --env")
 	case bytes.IndexByte(b, 0) >= 0:
-		return nil, core.Errorf(core.CodeInvalid, "the secret holds a NUL byte, which no variable can").WithHint("encode it, as base64 does")
+		return nil, core.Errorf(core.CodeInvalid, "the secret contains a NUL byte, which an environment variable cannot hold").WithHint("encode it first, for example with base64")
 	}
 	return b, nil
 }

@@ -78,7 +78,7 @@ func SignedTarget(u *url.URL) string {
 // workerRoutes begins the paths of the worker protocol.
 const workerRoutes = "/v1/worker/"
 
-var errSignature = core.Errorf(core.CodeUnauthorized, "the signature of the call is damaged").WithHint("use this release's entropy worker")
+var errSignature = core.Errorf(core.CodeUnauthorized, "the request signature is malformed").WithHint("run entropy worker from the same release as the control plane")
 
 // The lengths of a signature's parts in base64url.
 var signatureParts = []int{22, 43, 43, 86}

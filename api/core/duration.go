@@ -28,7 +28,7 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	if len(b) == 0 || b[0] != '"' {
 		var seconds float64
 		if err := json.Unmarshal(b, &seconds); err != nil || math.Abs(seconds) > math.MaxInt64/float64(time.Second) {
-			return Errorf(CodeInvalid, "%s is not a duration", b).WithHint(`write it as text, as in "90s" or "1h30m"`)
+			return Errorf(CodeInvalid, "%s is not a duration", b).WithHint(`use a string such as "90s" or "1h30m"`)
 		}
 		*d = Duration(seconds * float64(time.Second))
 		return nil
@@ -79,5 +79,5 @@ func ParseDuration(s string) (time.Duration, error) {
 }
 
 func notDuration(s string) error {
-	return Errorf(CodeInvalid, "%q is not a duration", s).WithHint(`write it as in "90s", "1h30m" or "2d"`)
+	return Errorf(CodeInvalid, "%q is not a duration", s).WithHint(`use a value such as "90s", "1h30m" or "2d"`)
 }

@@ -82,7 +82,7 @@ func ParsePosition(s string) (Position, error) {
 	epoch, err1 := strconv.ParseUint(e, 10, 64)
 	seq, err2 := strconv.ParseUint(q, 10, 64)
 	if !ok || err1 != nil || err2 != nil {
-		return Position{}, Errorf(CodeInvalid, "%q is not a position", s).WithHint("write EPOCH:SEQ, as in 1:42")
+		return Position{}, Errorf(CodeInvalid, "%q is not a position", s).WithHint("use EPOCH:SEQ, for example 1:42")
 	}
 	return Position{Epoch: epoch, Seq: seq}, nil
 }

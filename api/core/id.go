@@ -37,7 +37,7 @@ func ValidateID(kind, s string) error {
 	}
 	for i := 0; i < len(s); i++ {
 		if !plain.IDByte(s[i], i == 0) {
-			return Errorf(CodeInvalid, "%s %q may hold letters, digits, '.', '_' and '-' and starts with a letter or digit", kind, s)
+			return Errorf(CodeInvalid, "%s %q may contain only letters, digits, '.', '_' and '-', and must start with a letter or digit", kind, s)
 		}
 	}
 	return nil

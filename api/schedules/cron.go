@@ -60,13 +60,13 @@ func ParseCron(expr string) (*Cron, error) {
 	if strings.HasPrefix(text, "@") {
 		plain, ok := cronNames[strings.ToLower(text)]
 		if !ok {
-			return nil, badCron(expr, "there is no %s", text)
+			return nil, badCron(expr, "unknown shortcut %s", text)
 		}
 		text = plain
 	}
 	words := strings.Fields(text)
 	if len(words) != len(cronFields) {
-		return nil, badCron(expr, "it has %d fields", len(words))
+		return nil, badCron(expr, "it has %d fields instead of 5", len(words))
 	}
 	var set [5]uint64
 	for i, w := range words {
@@ -86,7 +86,7 @@ func ParseCron(expr string) (*Cron, error) {
 
 func badCron(expr, format string, args ...any) error {
 	return core.Errorf(core.CodeInvalid, "cron %q: "+format, append([]any{plain.Cut(expr)}, args...)...).
-		WithHint(`write MINUTE HOUR DAY MONTH WEEKDAY, as in "0 3 * * 1-5" for 03:00 from Monday to Friday, or @hourly, @daily, @weekly, @monthly, @yearly`)
+		WithHint(`use MINUTE HOUR DAY MONTH WEEKDAY, such as "0 3 * * 1-5" for 03:00 from Monday to Friday, or @hourly, @daily, @weekly, @monthly, @yearly`)
 }
 
 // parse reads one field. Why says what is wrong with it; "" means nothing.
@@ -96,7 +96,7 @@ func (f *cronField) parse(text string) (set uint64, why string) {
 		step := 1
 		if stepped {
 			if step = number(stepText); step < 1 || step > f.top {
-				return 0, "the step is not a whole number from 1 to " + strconv.Itoa(f.top)
+				return 0, "the step must be a whole number from 1 to " + strconv.Itoa(f.top)
 			}
 		}
 		low, high := f.low, f.top
@@ -110,10 +110,10 @@ func (f *cronField) parse(text string) (set uint64, why string) {
 				high = low
 			}
 			if low < 0 || high < 0 {
-				return 0, "it is not from " + strconv.Itoa(f.low) + " to " + strconv.Itoa(f.top)
+				return 0, "it must be from " + strconv.Itoa(f.low) + " to " + strconv.Itoa(f.top)
 			}
 			if high < low {
-				return 0, "the range ends before it begins; write it as two, separated by a comma"
+				return 0, "the range ends before it begins; use two ranges separated by a comma"
 			}
 		}
 		if f.top == 7 && !strings.Contains(span, "-") {

@@ -206,7 +206,7 @@ func TestCronRefused(t *testing.T) {
 		"* * * 13 *": "from 1 to 12", "* * * * 8": "from 0 to 7", "-5 * * * *": "from 0 to 59", "5-1 * * * *": "ends before it begins", "*/0 * * * *": "the step", "*/-2 * * * *": "the step",
 		"*/60 * * * *": "the step", "1,,2 * * * *": "from 0 to 59", "a * * * *": "from 0 to 59", "* * * * mo": "from 0 to 7", "* * * * nmo": "from 0 to 7", "1.5 * * * *": "from 0 to 59",
 		"0 0 L * *": "from 1 to 31", "0 0 ? * *": "from 1 to 31", "0 0 * * fri#2": "from 0 to 7", "0 0 30 2 *": "never fires", "0 0 31 4,6,9,11 *": "never fires", "0 0 30-31 feb *": "never fires",
-		"@reboot": "there is no @reboot", "@every 1h": "there is no", strings.Repeat("1,", 200) + "1 * * * *": "at most 256", "1-2-3 * * * *": "from 0 to 59", "+1 * * * *": "from 0 to 59", "* * * * 1-": "from 0 to 7",
+		"@reboot": "unknown shortcut @reboot", "@every 1h": "unknown shortcut @every", strings.Repeat("1,", 200) + "1 * * * *": "at most 256", "1-2-3 * * * *": "from 0 to 59", "+1 * * * *": "from 0 to 59", "* * * * 1-": "from 0 to 7",
 	} {
 		_, err := schedules.NewTimetable(expr, "UTC")
 		e := core.AsError(err)
@@ -215,7 +215,7 @@ func TestCronRefused(t *testing.T) {
 		}
 	}
 	for _, zone := range []string{"Mars/Olympus", "Local", "../../etc/passwd", "/etc/localtime", strings.Repeat("x", 100)} {
-		if _, err := schedules.NewTimetable("@daily", zone); core.ErrorCode(err) != core.CodeInvalid || !strings.Contains(err.Error(), "no time zone") {
+		if _, err := schedules.NewTimetable("@daily", zone); core.ErrorCode(err) != core.CodeInvalid || !strings.Contains(err.Error(), "unknown time zone") {
 			t.Errorf("zone %q: %v", zone, err)
 		}
 	}

@@ -175,15 +175,15 @@ func (s *ScheduleSpec) Validate() error {
 	switch s.CatchUp {
 	case "", CatchUpNone, CatchUpLast, CatchUpAll:
 	default:
-		bad("catch_up is %q; it is none, last or all", plain.Cut(string(s.CatchUp)))
+		bad("catch_up is %q; it must be none, last or all", plain.Cut(string(s.CatchUp)))
 	}
 	if s.CatchUpMax < 0 || s.CatchUpMax > MaxCatchUp {
-		bad("catch_up_max is %d; it must lie between 0 and %d", s.CatchUpMax, MaxCatchUp)
+		bad("catch_up_max is %d; it must be between 0 and %d", s.CatchUpMax, MaxCatchUp)
 	} else if s.CatchUpMax > 0 && s.CatchUp != CatchUpAll {
-		bad("catch_up_max needs catch_up all")
+		bad("catch_up_max requires catch_up all")
 	}
 	if s.Overlap != "" && s.Overlap != OverlapAllow && s.Overlap != OverlapSkip {
-		bad("overlap is %q; it is allow or skip", plain.Cut(string(s.Overlap)))
+		bad("overlap is %q; it must be allow or skip", plain.Cut(string(s.Overlap)))
 	}
 	if len(s.Action) > 0 {
 		s.validateAction(bad)
@@ -198,26 +198,26 @@ func (s *ScheduleSpec) Validate() error {
 
 func (s *ScheduleSpec) validateJob(bad plain.Report) {
 	if s.Job.NotBefore != nil || s.Job.NotAfter != nil {
-		bad("job.not_before and job.not_after name one moment, and a schedule has many")
+		bad("job.not_before and job.not_after cannot be used in a schedule")
 	}
 	if s.Job.RetryOf != "" || s.Job.Array != nil {
-		bad("job.retry_of and job.array are set by the fabric")
+		bad("job.retry_of and job.array are set by the control plane")
 	}
 	if name := missingCommand(&s.Job); name != "" && s.Array == nil {
-		bad("job.command %q is relative to a fresh directory that does not have it; ship it as an input, give its full path at the worker, or cwd", plain.Cut(name))
+		bad("job.command %q is a relative path, but the job starts in a new directory without that file; send it as an input, use its full path on the worker, or set cwd", plain.Cut(name))
 	}
 	if _, taken := s.Job.Labels[LabelSchedule]; taken {
 		bad("the label %s is set by the schedule", LabelSchedule)
 	}
 	for _, k := range []string{EnvSchedule, EnvScheduledAt} {
 		if _, taken := s.Job.Env[k]; taken {
-			bad("the variable %s is set by the schedule", k)
+			bad("the environment variable %s is set by the schedule", k)
 		}
 	}
 	if b, err := json.Marshal(s); err != nil {
 		bad("it is not valid JSON: %v", err)
 	} else if len(b) > MaxScheduleSize {
-		bad("it has %d bytes, at most %d are allowed; ship large data with --input", len(b), MaxScheduleSize)
+		bad("it has %d bytes, at most %d are allowed; send large data with --input", len(b), MaxScheduleSize)
 	}
 }
 
@@ -325,7 +325,7 @@ func (s *Schedule) Request(id actions.ActionID, nominal *time.Time) (actions.Act
 // validateAction lays out one firing, as the request of one would.
 func (s *ScheduleSpec) validateAction(bad plain.Report) {
 	if len(s.Job.Command) > 0 || s.Job.Handler != "" || s.Job.Image != "" || s.Array != nil || s.Hold {
-		bad("job and action exclude each other")
+		bad("job and action cannot be used together")
 	}
 	when := time.Unix(0, 0).UTC()
 	r, err := (&Schedule{ScheduleSpec: *s}).Request(actions.ActionID(core.NewID()), &when)
@@ -338,7 +338,7 @@ func (s *ScheduleSpec) validateAction(bad plain.Report) {
 	case err != nil:
 		bad("%w", err)
 	case q.Spec.NotBefore != nil:
-		bad("action.attrs.not_before names one moment, and a schedule has many")
+		bad("action.attrs.not_before cannot be used in a schedule")
 	}
 }
 

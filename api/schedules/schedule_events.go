@@ -47,7 +47,7 @@ func (s *ScheduleSpec) Create(old *Schedule, principal string, op core.Operation
 		if same(s, &old.ScheduleSpec) {
 			return nil, nil
 		}
-		return nil, core.Errorf(core.CodeConflict, "there is another schedule %s", s.Name).
+		return nil, core.Errorf(core.CodeConflict, "schedule %s already exists", s.Name).
 			WithHint("choose another name, or delete it first with: entropy schedule delete %s", s.Name)
 	}
 	mark := plain.Stored(now)
@@ -77,7 +77,7 @@ func (s *Schedule) Set(mode ScheduleMode, principal string, op core.Operation, n
 		}
 		return scheduleEvent(ScheduleResumed, now, a)
 	}
-	return nil, core.Errorf(core.CodeInvalid, "%q is not a mode of a schedule", plain.Cut(string(mode))).WithHint("it is pause, resume or delete")
+	return nil, core.Errorf(core.CodeInvalid, "unknown schedule mode %q", plain.Cut(string(mode))).WithHint("use pause, resume or delete")
 }
 
 // Fire returns what records that the job of a nominal time was submitted.

@@ -99,21 +99,21 @@ func TestDueTooLate(t *testing.T) {
 func TestScheduleSpecRefused(t *testing.T) {
 	later := scheduleNoon
 	for why, change := range map[string]func(*schedules.ScheduleSpec){
-		"schedule name":       func(s *schedules.ScheduleSpec) { s.Name = "no/slash" },
-		"never fires":         func(s *schedules.ScheduleSpec) { s.Cron = "0 0 30 2 *" },
-		"no time zone":        func(s *schedules.ScheduleSpec) { s.Zone = "Nowhere" },
-		"catch_up is":         func(s *schedules.ScheduleSpec) { s.CatchUp = "some" },
-		"between 0 and":       func(s *schedules.ScheduleSpec) { s.CatchUp, s.CatchUpMax = "all", -1 },
-		"and 1000":            func(s *schedules.ScheduleSpec) { s.CatchUp, s.CatchUpMax = "all", 1001 },
-		"needs catch_up all":  func(s *schedules.ScheduleSpec) { s.CatchUp, s.CatchUpMax = "last", 3 },
-		"overlap is":          func(s *schedules.ScheduleSpec) { s.Overlap = "queue" },
-		"name one moment":     func(s *schedules.ScheduleSpec) { s.Job.NotBefore = &later },
-		"a schedule has many": func(s *schedules.ScheduleSpec) { s.Job.NotAfter = &later },
-		"set by the fabric":   func(s *schedules.ScheduleSpec) { s.Job.RetryOf = "j" },
-		"set by the schedule": func(s *schedules.ScheduleSpec) { s.Job.Labels = map[string]string{schedules.LabelSchedule: "s"} },
-		"the variable":        func(s *schedules.ScheduleSpec) { s.Job.Env = map[string]string{schedules.EnvScheduledAt: "now"} },
-		"there is no command": func(s *schedules.ScheduleSpec) { s.Job.Command = nil },
-		"labels has 65":       func(s *schedules.ScheduleSpec) { s.Job.Labels = manyLabels(jobs.MaxLabels) },
+		"schedule name":         func(s *schedules.ScheduleSpec) { s.Name = "no/slash" },
+		"never fires":           func(s *schedules.ScheduleSpec) { s.Cron = "0 0 30 2 *" },
+		"unknown time zone":     func(s *schedules.ScheduleSpec) { s.Zone = "Nowhere" },
+		"catch_up is":           func(s *schedules.ScheduleSpec) { s.CatchUp = "some" },
+		"between 0 and":         func(s *schedules.ScheduleSpec) { s.CatchUp, s.CatchUpMax = "all", -1 },
+		"and 1000":              func(s *schedules.ScheduleSpec) { s.CatchUp, s.CatchUpMax = "all", 1001 },
+		"requires catch_up all": func(s *schedules.ScheduleSpec) { s.CatchUp, s.CatchUpMax = "last", 3 },
+		"overlap is":            func(s *schedules.ScheduleSpec) { s.Overlap = "queue" },
+		"job.not_before":        func(s *schedules.ScheduleSpec) { s.Job.NotBefore = &later },
+		"job.not_after":         func(s *schedules.ScheduleSpec) { s.Job.NotAfter = &later },
+		"by the control plane":  func(s *schedules.ScheduleSpec) { s.Job.RetryOf = "j" },
+		"set by the schedule":   func(s *schedules.ScheduleSpec) { s.Job.Labels = map[string]string{schedules.LabelSchedule: "s"} },
+		"environment variable":  func(s *schedules.ScheduleSpec) { s.Job.Env = map[string]string{schedules.EnvScheduledAt: "now"} },
+		"there is no command":   func(s *schedules.ScheduleSpec) { s.Job.Command = nil },
+		"labels has 65":         func(s *schedules.ScheduleSpec) { s.Job.Labels = manyLabels(jobs.MaxLabels) },
 		"bytes, at most": func(s *schedules.ScheduleSpec) {
 			s.Job.Payload, s.Job.Handler, s.Job.Command = largePayload(), "h", nil
 		},
@@ -291,7 +291,7 @@ func TestScheduledAction(t *testing.T) {
 		}
 	}
 	spec.Action, spec.Job.Command = json.RawMessage(`{"attrs":{"command":"c"}}`), []string{"true"}
-	if err := spec.Validate(); err == nil || !strings.Contains(err.Error(), "exclude") {
+	if err := spec.Validate(); err == nil || !strings.Contains(err.Error(), "cannot be used together") {
 		t.Errorf("a job and an action: %v", err)
 	}
 }

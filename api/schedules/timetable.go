@@ -40,7 +40,7 @@ func NewTimetable(cron, zone string) (*Timetable, error) {
 }
 
 func badZone(zone string) error {
-	return core.Errorf(core.CodeInvalid, "there is no time zone %q", plain.Cut(zone)).WithHint("name one of the IANA database, as in Europe/Berlin or UTC")
+	return core.Errorf(core.CodeInvalid, "unknown time zone %q", plain.Cut(zone)).WithHint("use an IANA name such as Europe/Berlin or UTC")
 }
 
 // Zone returns the time zone.

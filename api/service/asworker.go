@@ -91,11 +91,11 @@ func (l asWorker) JobSecrets(ctx context.Context, assignment jobs.Held) (auth.Se
 	if s, ok := l.inner.(SecretWorkerService); ok {
 		return s.JobSecrets(l.as(ctx), assignment)
 	}
-	return auth.SecretValues{}, core.Errorf(core.CodeNotFound, "this control plane keeps no secrets")
+	return auth.SecretValues{}, core.Errorf(core.CodeNotFound, "this control plane does not support secrets")
 }
 
 func errNoTunnels() error {
-	return core.Errorf(core.CodeNotFound, "this control plane opens no tunnels")
+	return core.Errorf(core.CodeNotFound, "this control plane does not support tunnels")
 }
 
 func (l asWorker) OfferCheckpoint(ctx context.Context, o jobs.CheckpointOffer) error {

@@ -131,18 +131,18 @@ func (p *Policy) Validate() error {
 	}
 	for _, g := range p.Gates {
 		if g.Slots < 1 || g.Priority < jobs.MinPriority || g.Priority > jobs.MaxPriority {
-			bad("gate of %d slots at priority %d: it needs at least one slot and a priority in %d to %d", g.Slots, g.Priority, jobs.MinPriority, jobs.MaxPriority)
+			bad("gate of %d slots at priority %d: it needs at least one slot and a priority from %d to %d", g.Slots, g.Priority, jobs.MinPriority, jobs.MaxPriority)
 		}
 	}
 	if q := p.PreemptPriority; q != nil && (*q < jobs.MinPriority || *q > jobs.MaxPriority) {
-		bad("preempt_priority %d is not in %d to %d", *q, jobs.MinPriority, jobs.MaxPriority)
+		bad("preempt_priority is %d; it must be from %d to %d", *q, jobs.MinPriority, jobs.MaxPriority)
 	}
 	for name, t := range p.Tenants {
 		if err := core.ValidateID("tenant", name); err != nil {
 			bad("%w", err)
 		}
 		if !(t.Weight >= 0 && t.Weight <= MaxWeight) || t == (TenantPolicy{}) {
-			bad("tenant %s: weight %v is not more than 0 and at most %v", name, t.Weight, float64(MaxWeight))
+			bad("tenant %s: weight is %v; it must be greater than 0 and at most %v", name, t.Weight, float64(MaxWeight))
 		}
 		if min(t.MaxRunning, t.MaxQueued) < 0 || min(t.MaxGPUs, t.GPUHours, t.MaxStorage) < 0 {
 			bad("tenant %s: its limits must not be negative", name)
@@ -250,14 +250,14 @@ func validateCommandPolicy(name string, c *actions.CommandPolicy, bad plain.Repo
 	switch cmp.Or(c.Mode, actions.CommandAllow) {
 	case actions.CommandAllow, actions.CommandAsk, actions.CommandDryRun, actions.CommandDeny:
 	default:
-		bad("command %s: mode is %q; it is allow, ask, dry_run or deny", name, plain.Cut(string(c.Mode)))
+		bad("command %s: mode is %q; it must be allow, ask, dry_run or deny", name, plain.Cut(string(c.Mode)))
 	}
 	switch c.Executor {
 	case "", actions.ByFabric, actions.BySubscriber:
 	default:
-		bad("command %s: executor is %q; it is fabric or subscriber", name, plain.Cut(string(c.Executor)))
+		bad("command %s: executor is %q; it must be fabric or subscriber", name, plain.Cut(string(c.Executor)))
 	}
 	if !(c.Rate >= 0 && c.Rate <= maxCommandRate) || c.Burst < 0 || c.Burst > maxCommandRate || c.BreakAfter < 0 || c.BreakFor < 0 || c.BreakFor.D() > actions.MaxTTL {
-		bad("command %s: rate, burst, break_after and break_for must not be negative, rate and burst are at most %v", name, float64(maxCommandRate))
+		bad("command %s: rate, burst, break_after and break_for must not be negative, and rate and burst must be at most %v", name, float64(maxCommandRate))
 	}
 }

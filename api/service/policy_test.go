@@ -15,16 +15,16 @@ import (
 func TestPolicyIsChecked(t *testing.T) {
 	high := 101
 	for want, p := range map[string]service.Policy{
-		"gate of 0 slots":       {Gates: []service.Gate{{Priority: 5}}},
-		"priority in -100":      {Gates: []service.Gate{{Slots: 1, Priority: -101}}},
-		"preempt_priority 101":  {PreemptPriority: &high},
-		"tenant a: weight 0":    {Tenants: map[string]service.TenantPolicy{"a": {}}},
-		"queue q: its limits":   {Queues: map[string]service.QueuePolicy{"q": {MaxRunning: -1}}},
-		"must not be negative":  {MaxRetrying: -1},
-		"at most 1000 gates":    {Gates: make([]service.Gate, 1001)},
-		"limits must not be":    {Tenants: map[string]service.TenantPolicy{"a": {MaxRunning: -1}}},
-		"tenant \"no spaces\"":  {Tenants: map[string]service.TenantPolicy{"no spaces": {Weight: 1}}},
-		"aging_step, reserve_a": {AgingStep: -1},
+		"gate of 0 slots":         {Gates: []service.Gate{{Priority: 5}}},
+		"priority from -100":      {Gates: []service.Gate{{Slots: 1, Priority: -101}}},
+		"preempt_priority is 101": {PreemptPriority: &high},
+		"tenant a: weight is 0":   {Tenants: map[string]service.TenantPolicy{"a": {}}},
+		"queue q: its limits":     {Queues: map[string]service.QueuePolicy{"q": {MaxRunning: -1}}},
+		"must not be negative":    {MaxRetrying: -1},
+		"at most 1000 gates":      {Gates: make([]service.Gate, 1001)},
+		"limits must not be":      {Tenants: map[string]service.TenantPolicy{"a": {MaxRunning: -1}}},
+		"tenant \"no spaces\"":    {Tenants: map[string]service.TenantPolicy{"no spaces": {Weight: 1}}},
+		"aging_step, reserve_a":   {AgingStep: -1},
 	} {
 		if err := p.Validate(); core.ErrorCode(err) != core.CodeInvalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", want, err)

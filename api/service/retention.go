@@ -77,10 +77,10 @@ func (r *Retention) Set(rule RetentionRule) {
 
 func (r *Retention) validate(bad func(format string, args ...any)) {
 	if r.Actions != 0 && r.Actions.D() < MinRetention {
-		bad("actions are kept for 7 days at least, not %s", r.Actions)
+		bad("actions must be kept for at least 7 days, not %s", r.Actions)
 	}
 	if len(r.Rules) > MaxPolicyEntries || len(r.Pinned) > 10*MaxPolicyEntries {
-		bad("at most %d rules of retention and %d pinned jobs are allowed", MaxPolicyEntries, 10*MaxPolicyEntries)
+		bad("at most %d retention rules and %d pinned jobs are allowed", MaxPolicyEntries, 10*MaxPolicyEntries)
 	}
 	for _, id := range r.Pinned {
 		if err := core.ValidateID("job id", string(id)); err != nil {
@@ -90,13 +90,13 @@ func (r *Retention) validate(bad func(format string, args ...any)) {
 	for i := range r.Rules {
 		rule := &r.Rules[i]
 		if rule.Jobs != 0 && rule.Jobs.D() < MinRetention {
-			bad("jobs are kept for 7 days at least, not %s", rule.Jobs)
+			bad("jobs must be kept for at least 7 days, not %s", rule.Jobs)
 		}
 		if rule.MaxJobs < 0 || rule.MaxBytes < 0 || rule.Output < 0 || rule.Files < 0 {
-			bad("a rule of retention must not be negative")
+			bad("the durations of a retention rule must not be negative")
 		}
 		if rule.Jobs > 0 && max(rule.Output, rule.Files) > rule.Jobs {
-			bad("output and files go with their job at the latest: output and files must not be more than jobs, %s", rule.Jobs)
+			bad("output and files cannot be kept longer than their jobs (%s)", rule.Jobs)
 		}
 	}
 }
