@@ -255,7 +255,7 @@ func TestHostAndOrigin(t *testing.T) {
 		}
 	}
 	post := request{method: "POST", path: "/v1/jobs", token: w.admin, body: `{"spec":{"command":["true"]}}`, header: map[string]string{"Sec-Fetch-Site": "cross-site"}}
-	w.want(post, 403, "another site")
+	w.want(post, 403, "cross-site")
 	post.header = nil
 	resp, _ := w.want(post, 201)
 	for key, want := range map[string]string{"X-Content-Type-Options": "nosniff", "Referrer-Policy": "no-referrer", "Cache-Control": "no-store",

@@ -39,7 +39,7 @@ func (s *Server) requestAction(w *response, r *http.Request) error {
 		return err
 	}
 	if who := entropy.PrincipalFrom(r.Context()); who.Within() != "" && result.Action.Principal != who.String() {
-		return entropy.Errorf(entropy.CodeConflict, "somebody else has asked for an action by this ID or key").WithHint("choose another, or leave it out")
+		return entropy.Errorf(entropy.CodeConflict, "another user has already requested an action with this ID or idempotency key").WithHint("choose a different one, or omit it")
 	}
 	w.Header().Set("Location", "/v1/actions/"+url.PathEscape(string(result.Action.ID)))
 	if wait > 0 && !result.Action.State.Terminal() {
@@ -59,7 +59,7 @@ func (s *Server) listActions(w *response, r *http.Request) error {
 		for name := range strings.SplitSeq(v, ",") {
 			state, err := entropy.ParseActionState(name)
 			if err != nil {
-				q.bad("there is no state %.40q", name)
+				q.bad("unknown state %.40q", name)
 			}
 			f.States = append(f.States, state)
 		}
@@ -92,7 +92,7 @@ func (s *Server) mayFollow(ctx context.Context, id entropy.ActionID) error {
 	}
 	a, err := s.conf.Service.Action(ctx, id)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && a.Principal != who.String() {
-		return entropy.Errorf(entropy.CodeNotFound, "you have asked for no action %.64s", id).WithHint("an operator sees all")
+		return entropy.Errorf(entropy.CodeNotFound, "action %.64s not found among your requests", id).WithHint("an operator can see all actions")
 	}
 	return err
 }
@@ -153,10 +153,10 @@ func (s *Server) setAction(w *response, r *http.Request) error {
 	}
 	verb := entropy.ActionVerb(r.PathValue("verb"))
 	if verb != entropy.ActionApprove && verb != entropy.ActionReject && verb != entropy.ActionCancel {
-		return entropy.Errorf(entropy.CodeNotFound, "%.40q is nothing that can be done to an action", string(verb)).WithHint("use approve, reject or cancel")
+		return entropy.Errorf(entropy.CodeNotFound, "unknown operation %.40q for an action", string(verb)).WithHint("use approve, reject or cancel")
 	}
 	if who := entropy.PrincipalFrom(r.Context()); verb != entropy.ActionCancel && (who.Role == entropy.RoleProducer || who.Within() != "") {
-		return refused(who)
+		return refused(who, string(verb)+" actions")
 	}
 	op, err := operation(w, r)
 	if err := firstOf(s.mayFollow(r.Context(), id), err); err != nil {

@@ -9,7 +9,7 @@ import (
 // analytics returns who answers questions about the ledger, if anybody does.
 func (s *Server) analytics() (entropy.AnalyticsService, error) {
 	if s.conf.Analytics == nil {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "this server keeps no ledger").WithHint("ask the control plane itself")
+		return nil, entropy.Errorf(entropy.CodeNotFound, "this server has no ledger").WithHint("send the request to the control plane")
 	}
 	return s.conf.Analytics, nil
 }

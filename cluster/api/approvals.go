@@ -26,8 +26,8 @@ func (s *Server) approvals() (Approvals, error) {
 	case s.superseded.Load():
 		return nil, errSuperseded
 	case s.conf.Approvals == nil:
-		return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane asks nobody for approvals elsewhere").
-			WithHint("docs/actions/executors.md has the settings; entropy actions approve answers here")
+		return nil, entropy.Errorf(entropy.CodeNotFound, "external approvals are not configured on this control plane").
+			WithHint("use entropy actions approve, or see docs/actions/executors.md for the settings")
 	}
 	return s.conf.Approvals, nil
 }
@@ -67,7 +67,7 @@ func (s *Server) webhookApproval(w *response, r *http.Request) error {
 	key := q.text("key")
 	verb := entropy.ActionVerb(r.PathValue("verb"))
 	if verb != entropy.ActionApprove && verb != entropy.ActionReject {
-		return entropy.Errorf(entropy.CodeNotFound, "%.40q is no answer to a question of approval", string(verb)).WithHint("use approve or reject")
+		return entropy.Errorf(entropy.CodeNotFound, "unknown approval response %.40q", string(verb)).WithHint("use approve or reject")
 	}
 	var op entropy.Operation
 	if err := firstOf(err, q.err(), readOptionalJSON(w, r, strangerBody, &op), checkOperation(op)); err != nil {

@@ -16,7 +16,7 @@ type Authority interface {
 	State(ctx context.Context) (entropy.AuthorityState, error)
 }
 
-var errNoAuthority = entropy.Errorf(entropy.CodeNotFound, "this server has no authority").WithHint("ask the control plane itself")
+var errNoAuthority = entropy.Errorf(entropy.CodeNotFound, "this server has no certificate authority").WithHint("send the request to the control plane")
 
 func (s *Server) getAuthority(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {

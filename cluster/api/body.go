@@ -56,8 +56,8 @@ func readOptionalJSON(w *response, r *http.Request, limit int64, v any) error {
 // body that unfolds into a large one is not worth its risk here.
 func checkContent(r *http.Request, want string) error {
 	if enc := r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return &statusError{status: http.StatusUnsupportedMediaType, Err: entropy.Errorf(entropy.CodeInvalid, "the content encoding %.40q is not accepted", enc).
-			WithHint("send the body as it is")}
+		return &statusError{status: http.StatusUnsupportedMediaType, Err: entropy.Errorf(entropy.CodeInvalid, "unsupported content encoding %.40q", enc).
+			WithHint("send the body uncompressed")}
 	}
 	got := r.Header.Get("Content-Type")
 	if got == want {
@@ -65,14 +65,14 @@ func checkContent(r *http.Request, want string) error {
 	}
 	media, _, err := mime.ParseMediaType(got)
 	if err != nil || media != want {
-		return &statusError{status: http.StatusUnsupportedMediaType, Err: entropy.Errorf(entropy.CodeInvalid, "the content type is %.80q and not %s", got, want).
+		return &statusError{status: http.StatusUnsupportedMediaType, Err: entropy.Errorf(entropy.CodeInvalid, "the content type is %.80q; it must be %s", got, want).
 			WithHint("send Content-Type: %s", want)}
 	}
 	return nil
 }
 
 func tooLarge(limit int64) error {
-	return entropy.Errorf(entropy.CodeTooLarge, "the body is larger than %d bytes", limit).WithHint("send fewer items at once, or ship large data with --input")
+	return entropy.Errorf(entropy.CodeTooLarge, "the body is larger than %d bytes", limit).WithHint("send fewer items at once, or send large data with --input")
 }
 
 // readBody reads the whole body into buf. A body that says it is too large is
@@ -122,10 +122,10 @@ func bodyError(err error, limit int64) error {
 		return tooLarge(limit)
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return &statusError{status: http.StatusRequestTimeout, Err: entropy.Errorf(entropy.CodeInvalid, "the body did not arrive in time").
+		return &statusError{status: http.StatusRequestTimeout, Err: entropy.Errorf(entropy.CodeInvalid, "timed out reading the request body").
 			WithHint("send it faster, or in smaller pieces")}
 	}
-	return entropy.Errorf(entropy.CodeInvalid, "the body is cut short").WithHint("check the network and repeat it")
+	return entropy.Errorf(entropy.CodeInvalid, "the request body is truncated").WithHint("check the network and try again")
 }
 
 // decodeJSON decodes b into v, strictly.

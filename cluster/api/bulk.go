@@ -53,7 +53,7 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 	}
 	for _, state := range body.Filter.States {
 		if !slices.Contains(entropy.States, state) {
-			return entropy.Errorf(entropy.CodeInvalid, "there is no state %.40q", string(state))
+			return entropy.Errorf(entropy.CodeInvalid, "unknown state %.40q", string(state))
 		}
 	}
 	if err := firstOf(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs)); err != nil {

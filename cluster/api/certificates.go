@@ -18,8 +18,8 @@ type Certificates interface {
 	Judge(cert *x509.Certificate, who entropy.Principal) identity.Judgment
 }
 
-var errNoCertificate = entropy.Errorf(entropy.CodeForbidden, "this control plane wants a certificate beside the credential, and the connection shows none that is yours and in force").
-	WithHint("entropy gets one by itself; for other programs: entropy ca issue")
+var errNoCertificate = entropy.Errorf(entropy.CodeForbidden, "this control plane requires a client certificate, and the connection has no valid certificate for this credential").
+	WithHint("the entropy command gets one automatically; for other programs, use entropy ca issue")
 
 // uncertified are the routes on which a client gets its certificate.
 var uncertified = map[string]bool{"/v1/worker/join": true, "/v1/certificates": true}
@@ -50,7 +50,7 @@ func (s *Server) certify(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Certificates == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this control plane wants no certificates of its clients").WithHint("the token is enough; entropy control --mtls makes it want them")
+		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not use client certificates").WithHint("the token is enough; to require certificates, start entropy control with --mtls")
 	}
 	cert, err := s.conf.Certificates.Certify(r.Context(), body)
 	if err != nil {

@@ -40,7 +40,7 @@ func TestWaitingLeavesRoom(t *testing.T) {
 	}
 	hold(w.admin)
 	wait.token = w.admin
-	w.want(wait, 429, "of this credential")
+	w.want(wait, 429, "with this credential")
 	openStream(t, w, "/v1/events", "").Close()
 	for _, path := range []string{"/v1/status", "/v1/jobs/a", "/v1/jobs/a/logs", "/v1/jobs/a/wait"} {
 		w.want(request{method: "GET", path: path, token: w.admin}, 200)

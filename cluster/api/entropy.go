@@ -7,7 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-var errNoAnalyzer = entropy.Errorf(entropy.CodeNotFound, "this control plane runs no analyzer").WithHint("start it without --no-analyzer")
+var errNoAnalyzer = entropy.Errorf(entropy.CodeNotFound, "anomaly detection is disabled on this control plane").WithHint("start it without --no-analyzer")
 
 // analyzer returns who knows what surprises, if anybody does.
 func (s *Server) analyzer() (entropy.EntropyService, error) {
@@ -183,7 +183,7 @@ func (q *query) span(key string) time.Duration {
 	}
 	d, err := entropy.ParseDuration(s)
 	if err != nil {
-		q.bad("%s is %.40q and not a duration as in 1h30m", key, s)
+		q.bad("%s is %.40q; it must be a duration such as 1h30m", key, s)
 	}
 	return d
 }

@@ -24,8 +24,8 @@ func (e epochOnly) Position() entropy.Position { return entropy.Position{Epoch: 
 
 func (e epochOnly) Contains(pos entropy.Position) bool { return pos.Epoch <= uint64(e) }
 
-var errSuperseded = entropy.Errorf(entropy.CodeUnavailable, "another control plane has taken over from this one, which acknowledges nothing any more").
-	WithHint("use the newer control plane; the data directory of this one is kept as it is, for inspection")
+var errSuperseded = entropy.Errorf(entropy.CodeUnavailable, "another control plane has taken over, and this one no longer accepts requests").
+	WithHint("use the newer control plane; this one's data directory is left unchanged for inspection")
 
 // meetEpoch learns from a request of a credential that holds here whether another control
 // plane has taken over: somebody has seen what this history does not have. Only workers
@@ -37,13 +37,13 @@ func (s *Server) meetEpoch(r *http.Request, p entropy.Principal) error {
 	}
 	theirs, err := parseSeen(text)
 	if err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "the header %s is %.40q", entropy.HeaderEpoch, text).WithHint("it is an epoch or a position; leave it out if you have seen none")
+		return entropy.Errorf(entropy.CodeInvalid, "invalid %s header %.40q", entropy.HeaderEpoch, text).WithHint("send an epoch or a position (EPOCH:SEQ), or omit the header")
 	}
 	if s.covers(theirs) {
 		return nil
 	}
 	if p.Role != entropy.RoleWorker && p.Role != entropy.RoleAdmin && p.Level != entropy.RoleAdmin {
-		s.conf.Logger.Warn("a caller has seen a position that this history does not have", "caller", p.Name, "position", text)
+		s.conf.Logger.Warn("a client has seen a journal position that this control plane does not have", "caller", p.Name, "position", text)
 		return errSuperseded
 	}
 	return s.yieldTo(theirs)
@@ -56,7 +56,7 @@ func (s *Server) fence(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Fence == nil || subtle.ConstantTimeCompare([]byte(f.Proof), []byte(s.conf.Fence(f.Epoch).Proof)) != 1 {
-		return entropy.Errorf(entropy.CodeForbidden, "no copy of this control plane has made this proof").WithHint("only a promoted standby makes this call; see entropy promote")
+		return entropy.Errorf(entropy.CodeForbidden, "the takeover proof was not made by a copy of this control plane").WithHint("only a promoted standby sends this request; see entropy promote --help")
 	}
 	if theirs := (entropy.Position{Epoch: f.Epoch}); !s.covers(theirs) {
 		return s.yieldTo(theirs)

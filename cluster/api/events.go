@@ -63,7 +63,7 @@ func eventFilter(r *http.Request) (entropy.EventFilter, error) {
 		after, f.Latest = last, false // a stream that goes on, whatever it was first asked
 	}
 	if after != "" && f.Latest {
-		q.bad("after and latest exclude each other")
+		q.bad("after and latest cannot be used together")
 	}
 	if err := q.err(); err != nil {
 		return f, err

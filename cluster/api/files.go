@@ -168,7 +168,7 @@ func (c *seekable) Close() error { return c.body.Close() }
 // checkHash refuses what is not a SHA-256 in lower-case hex.
 func checkHash(sum string) error {
 	if b, err := hex.DecodeString(sum); err != nil || len(b) != 32 || strings.ToLower(sum) != sum {
-		return entropy.Errorf(entropy.CodeInvalid, "%.80q is not a SHA-256 in lower-case hex", sum).WithHint("sha256sum FILE prints it")
+		return entropy.Errorf(entropy.CodeInvalid, "%.80q is not a SHA-256 in lower-case hex", sum).WithHint("compute it with: sha256sum FILE")
 	}
 	return nil
 }
@@ -196,7 +196,7 @@ func (s *Server) putBlob(w *response, r *http.Request) error {
 		return err
 	}
 	if r.ContentLength < 0 {
-		return &statusError{status: http.StatusLengthRequired, Err: entropy.Errorf(entropy.CodeInvalid, "the size of the blob is not given").WithHint("send Content-Length")}
+		return &statusError{status: http.StatusLengthRequired, Err: entropy.Errorf(entropy.CodeInvalid, "the size of the blob is missing").WithHint("send Content-Length")}
 	}
 	body, err := s.upload(w, r, s.conf.MaxFile)
 	if err != nil {

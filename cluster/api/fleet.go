@@ -26,7 +26,7 @@ func (s *Server) setWorker(w *response, r *http.Request) error {
 		return err
 	}
 	if mode != entropy.WorkerDrain && mode != entropy.WorkerResume && mode != entropy.WorkerQuarantine {
-		return entropy.Errorf(entropy.CodeNotFound, "there is no worker mode %.40q", string(mode)).WithHint("use drain, resume or quarantine")
+		return entropy.Errorf(entropy.CodeNotFound, "unknown worker mode %.40q", string(mode)).WithHint("use drain, resume or quarantine")
 	}
 	var req entropy.WorkerRequest
 	if err := firstOf(noQuery(r), readOptionalJSON(w, r, smallBody, &req)); err != nil {

@@ -13,7 +13,7 @@ func (s *Server) getHistory(w *response, r *http.Request) error {
 	if text := q.text("since"); text != "" {
 		d, err := entropy.ParseDuration(text)
 		if err != nil || d <= 0 || d > entropy.MaxHistory {
-			q.bad(`since is %.40q and not a duration up to 24h, as in "12h"`, text)
+			q.bad(`since is %.40q; it must be a duration of at most 24h, such as "12h"`, text)
 		}
 		since = d
 	}
@@ -21,7 +21,7 @@ func (s *Server) getHistory(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.History == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this server keeps no history").WithHint("ask the control plane itself")
+		return entropy.Errorf(entropy.CodeNotFound, "this server does not record history").WithHint("send the request to the control plane")
 	}
 	return answer(w, http.StatusOK, s.ownHistory(r.Context(), s.conf.History(s.conf.Now().Add(-since))))
 }
@@ -31,7 +31,7 @@ func (s *Server) getWaiting(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Waiting == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this server does not know why jobs wait").WithHint("ask the control plane itself")
+		return entropy.Errorf(entropy.CodeNotFound, "this server cannot explain why jobs are waiting").WithHint("send the request to the control plane")
 	}
 	list, err := s.conf.Waiting(r.Context())
 	if err != nil {

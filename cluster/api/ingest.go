@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/strictjson"
 )
 
-var errNoIngest = entropy.Errorf(entropy.CodeNotFound, "this server takes no events from outside").WithHint("ask the control plane itself")
+var errNoIngest = entropy.Errorf(entropy.CodeNotFound, "this server does not accept external events").WithHint("send the request to the control plane")
 
 // ingest returns who takes events from outside, if anybody does.
 func (s *Server) ingest() (entropy.IngestService, error) {
@@ -88,7 +88,7 @@ func (q *query) moment(key string) time.Time {
 	}
 	t, err := time.Parse(time.RFC3339, s)
 	if err != nil {
-		q.bad("%s is %.40q and not a time as in 2026-01-31T16:42:00Z", key, s)
+		q.bad("%s is %.40q; it must be a time such as 2026-01-31T16:42:00Z", key, s)
 	}
 	return t
 }
@@ -111,7 +111,7 @@ func (s *Server) listDeadItems(w *response, r *http.Request) error {
 func deadItem(r *http.Request) (int64, error) {
 	id, err := strconv.ParseInt(r.PathValue("id"), 10, 64)
 	if err != nil || id < 1 {
-		return 0, entropy.Errorf(entropy.CodeInvalid, "%.40q is not the number of a dead letter", r.PathValue("id")).WithHint("GET /v1/ingest/dead lists them")
+		return 0, entropy.Errorf(entropy.CodeInvalid, "%.40q is not a dead letter number", r.PathValue("id")).WithHint("GET /v1/ingest/dead lists them")
 	}
 	return id, nil
 }

@@ -33,7 +33,7 @@ func TestBadBodies(t *testing.T) {
 		"empty object":      {`{}`, 400, "jobs is missing or empty"},
 		"empty batch":       {`{"jobs":[]}`, 400, "jobs is missing or empty"},
 		"null":              {`null`, 400, "jobs is missing"},
-		"both forms":        {`{"jobs":[],"spec":{}}`, 400, "also the fields of one job"},
+		"both forms":        {`{"jobs":[],"spec":{}}`, 400, "both jobs and the fields of a single job"},
 		"no spec":           {`{"id":"x"}`, 400, "spec is missing"},
 		"no command":        {`{"spec":{}}`, 400, "there is no command"},
 		"not JSON":          {`hello`, 400, "this is not JSON (offset 0)"},

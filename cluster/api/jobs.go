@@ -31,7 +31,7 @@ func (s *Server) submit(w *response, r *http.Request) error {
 	single := body.Spec != nil || body.ID != "" || body.IdempotencyKey != "" || body.Array != nil || body.Hold || body.Atomic
 	switch {
 	case single && body.Jobs != nil:
-		return entropy.Errorf(entropy.CodeInvalid, "the body has jobs and also the fields of one job").
+		return entropy.Errorf(entropy.CodeInvalid, "the body has both jobs and the fields of a single job").
 			WithHint(`send {"spec": …} for one job, or {"jobs": […]} for several`)
 	case single:
 		return s.submitOne(w, r, body)
@@ -80,7 +80,7 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 			if state := entropy.State(name); slices.Contains(entropy.States, state) {
 				f.States = append(f.States, state)
 			} else {
-				q.bad("there is no state %.40q", name)
+				q.bad("unknown state %.40q", name)
 			}
 		}
 	}
@@ -202,7 +202,7 @@ func (s *Server) waitJobs(w *response, r *http.Request) error {
 		return err
 	}
 	if body.Timeout < 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "timeout is negative")
+		return entropy.Errorf(entropy.CodeInvalid, "timeout must not be negative")
 	}
 	if err := firstOf(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs)); err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 func CheckListen(addr string, tls, insecure bool) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port == "" {
-		return entropy.Errorf(entropy.CodeInvalid, "the listen address %q is not HOST:PORT", addr).WithHint("write it as in 127.0.0.1:7600")
+		return entropy.Errorf(entropy.CodeInvalid, "the listen address %q is not HOST:PORT", addr).WithHint("use an address such as 127.0.0.1:7600")
 	}
 	if tls || insecure || isLoopback(host) {
 		return nil
@@ -67,6 +67,6 @@ func (s *Server) checkHost(r *http.Request) error {
 	if isLoopback(host) || s.hosts[strings.ToLower(host)] {
 		return nil
 	}
-	return &statusError{status: http.StatusMisdirectedRequest, Err: entropy.Errorf(entropy.CodeForbidden, "this control plane does not answer to the name %.80q", host).
-		WithHint("ask for 127.0.0.1 or localhost, or add the name to the allowed hosts")}
+	return &statusError{status: http.StatusMisdirectedRequest, Err: entropy.Errorf(entropy.CodeForbidden, "the host name %.80q is not allowed by this control plane", host).
+		WithHint("connect to 127.0.0.1 or localhost, or add the name to the allowed hosts")}
 }

@@ -20,7 +20,7 @@ func (s *Server) jobLogs(w *response, r *http.Request) error {
 	follow := q.flag("follow")
 	setDefault(&l.Stream, "stdout")
 	if l.Stream != "stdout" && l.Stream != "stderr" {
-		q.bad("stream is %.40q and not stdout or stderr", l.Stream)
+		q.bad("stream is %.40q; it must be stdout or stderr", l.Stream)
 	}
 	if err := firstOf(err, q.err()); err != nil {
 		return err

@@ -36,7 +36,7 @@ func (s *Server) rotation(w *response, r *http.Request, do func(Keys, context.Co
 		return err
 	}
 	if s.conf.Keys == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this server has no cluster's keys").WithHint("ask the control plane itself")
+		return entropy.Errorf(entropy.CodeNotFound, "this server has no cluster keys").WithHint("send the request to the control plane")
 	}
 	state, err := do(s.conf.Keys, r.Context())
 	if err != nil {

@@ -16,21 +16,22 @@ import (
 )
 
 var (
-	errStopping = entropy.Errorf(entropy.CodeUnavailable, "the control plane is stopping").WithHint("repeat the call; it goes on after the restart")
-	errBusy     = entropy.Errorf(entropy.CodeOverloaded, "too many requests of this credential are open at once").WithHint("wait for some to end, then repeat")
-	errCrowd    = entropy.Errorf(entropy.CodeOverloaded, "too many clients wait or follow at once").WithHint("repeat it later, or ask without waiting")
-	errRole     = entropy.Errorf(entropy.CodeForbidden, "this credential is of the wrong role for this route").
-			WithHint("people use a token of their own, programs an admin token, worker nodes their own key; a producer's token is for asking for actions and following its own; see `entropy token create`")
-	errTooMany = entropy.Errorf(entropy.CodeOverloaded, "too many calls without a valid credential").WithHint("wait a minute and check the credential")
+	errStopping = entropy.Errorf(entropy.CodeUnavailable, "the control plane is stopping").WithHint("try again after it has restarted")
+	errBusy     = entropy.Errorf(entropy.CodeOverloaded, "too many concurrent requests with this credential").WithHint("wait for some to finish, then try again")
+	errCrowd    = entropy.Errorf(entropy.CodeOverloaded, "too many clients are waiting or following at once").WithHint("try again later, or send the request without waiting")
+	errRole     = entropy.Errorf(entropy.CodeForbidden, "permission denied: this credential has the wrong role for this route").
+			WithHint("users need their own token, programs an admin token, and workers their own key; a producer token can only request actions and follow its own; see `entropy token create --help`")
+	errTooMany = entropy.Errorf(entropy.CodeOverloaded, "too many requests without a valid credential").WithHint("wait a minute and check the credential")
 )
 
-// refused says why somebody may not use a route.
-func refused(p entropy.Principal) error {
+// refused returns the error for a caller whose role does not allow an activity, such as
+// "submit jobs".
+func refused(p entropy.Principal, activity string) error {
 	if p.Role != entropy.RolePerson {
 		return errRole
 	}
-	return entropy.Errorf(entropy.CodeForbidden, "%s has the role %s, which may not do this", p.Name, p.Level).
-		WithHint("ask an admin; entropy whoami says who you are")
+	return entropy.Errorf(entropy.CodeForbidden, "permission denied: user %q has role %s and cannot %s", p.Name, p.Level, activity).
+		WithHint("ask an admin for a different role; entropy whoami shows your current one")
 }
 
 // statusGone stands in the metrics for a request whose client went away unanswered.
@@ -124,7 +125,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 		return err
 	}
 	if err := s.origin.Check(r); err != nil {
-		return entropy.Errorf(entropy.CodeForbidden, "a web page of another site may not do this").WithHint("use the CLI, or the dashboard's own address")
+		return entropy.Errorf(entropy.CodeForbidden, "cross-site requests are not allowed").WithHint("use the CLI, or open the web console at its own address")
 	}
 	ctx := r.Context()
 	if s.superseded.Load() && rt.access != public {
@@ -140,7 +141,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 			return s.unauthorized(r, err)
 		}
 		if !rt.access.admits(p) {
-			return refused(p)
+			return refused(p, rt.activity())
 		}
 		if err := s.certified(w, r, p, rt); err != nil {
 			return err
@@ -260,7 +261,7 @@ func (s *Server) noRoute(w *response, r *http.Request) error {
 		}
 	}
 	if len(allowed) == 0 {
-		return entropy.Errorf(entropy.CodeNotFound, "there is no route %.200q", r.URL.Path).WithHint("see GET /v1/openapi.yaml")
+		return entropy.Errorf(entropy.CodeNotFound, "unknown route %.200q", r.URL.Path).WithHint("see GET /v1/openapi.yaml")
 	}
 	w.Header().Set("Allow", strings.Join(allowed, ", "))
 	return &statusError{status: http.StatusMethodNotAllowed, Err: entropy.Errorf(entropy.CodeInvalid, "%.20q is not allowed on this route", r.Method).

@@ -25,7 +25,7 @@ type Pairings interface {
 // strangerBody bounds what is read of who has shown no credential, in bytes.
 const strangerBody = 4 << 10
 
-var errNoPairing = entropy.Errorf(entropy.CodeNotFound, "this control plane lets no worker in without a token").
+var errNoPairing = entropy.Errorf(entropy.CodeNotFound, "this control plane does not accept workers without a token").
 	WithHint("give the worker a join token (entropy token create --role join), or start the control plane with --trust-lan")
 
 // pairings returns who pairs, unless nobody does, or what is asked is not whole.
@@ -46,7 +46,7 @@ func (s *Server) pairings(r *http.Request) (Pairings, error) {
 // says its length and comes within the server's timeout.
 func readStranger(w *response, r *http.Request, v any) error {
 	if r.ContentLength < 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "the length of the body is not said").WithHint("send Content-Length")
+		return entropy.Errorf(entropy.CodeInvalid, "the length of the request body is missing").WithHint("send Content-Length")
 	}
 	return readJSON(w, r, strangerBody, v)
 }

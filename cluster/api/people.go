@@ -32,8 +32,8 @@ func (s *Server) keepWithin(r *http.Request, pattern string) error {
 }
 
 func notOf(tenant, kind, id string) error {
-	return entropy.Errorf(entropy.CodeNotFound, "the tenant %s has no %s %.64s", tenant, kind, id).
-		WithHint("a user reaches what their own tenant has; an operator reaches everything")
+	return entropy.Errorf(entropy.CodeNotFound, "tenant %s has no %s %.64s", tenant, kind, id).
+		WithHint("users can access only their own tenant; operators can access all tenants")
 }
 
 // ownJob reports an error when a job, or an array, is not of the tenant that the caller is
@@ -85,8 +85,8 @@ func ownTenant(ctx context.Context, tenant *string) error {
 		return nil
 	}
 	if *tenant != "" && *tenant != within {
-		return entropy.Errorf(entropy.CodeForbidden, "you belong to the tenant %s, and not to %.64s", within, *tenant).
-			WithHint("leave the tenant out; an admin puts you into another: entropy user set NAME --tenant %.64s", *tenant)
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: you belong to tenant %s, not %.64s", within, *tenant).
+			WithHint("omit the tenant, or ask an admin to move you: entropy user set NAME --tenant %.64s", *tenant)
 	}
 	*tenant = within
 	return nil
@@ -138,7 +138,7 @@ func (s *Server) ownTimetable(ctx context.Context, x *entropy.ScheduleSpec) erro
 		return firstOf(noneHidden(&x.Job), s.checkSecrets(ctx, &x.Job))
 	}
 	if len(x.Action) > 0 {
-		return entropy.Errorf(entropy.CodeForbidden, "a user's schedule starts jobs, and asks for no actions").WithHint("an operator makes such a schedule")
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user can schedule jobs but not actions").WithHint("ask an operator to create this schedule")
 	}
 	subs := []entropy.Submission{{Spec: x.Job}}
 	err := s.ownWork(ctx, subs)
@@ -206,7 +206,7 @@ func (s *Server) ownEntity(ctx context.Context, entity string) error {
 			return nil
 		}
 	}
-	return refused(entropy.PrincipalFrom(ctx))
+	return refused(entropy.PrincipalFrom(ctx), "read the events of this entity")
 }
 
 // ownHistory leaves what the jobs of the caller's tenant did.

@@ -103,7 +103,7 @@ func TestLevels(t *testing.T) {
 	w.want(request{method: "GET", path: "/v1/events", token: ann}, 200, "job:j1")
 	w.want(request{method: "POST", path: "/v1/jobs/j1/hold", token: eve}, 200)
 	w.want(request{method: "GET", path: "/v1/jobs/j1", token: vic}, 200, `"blue"`)
-	w.want(request{method: "POST", path: "/v1/jobs/j1/cancel", token: vic}, 403, "vic has the role viewer")
+	w.want(request{method: "POST", path: "/v1/jobs/j1/cancel", token: vic}, 403, "has role viewer and cannot cancel jobs")
 	w.want(request{method: "POST", path: "/v1/jobs/j1/cancel", token: oda}, 200)
 	w.want(request{method: "GET", path: "/v1/events?entity=job:j1", token: vic}, 200, `"principal":"person:eve"`, `"principal":"person:oda"`)
 	w.want(request{method: "POST", path: "/v1/tokens", token: oda, body: `{"role":"admin"}`}, 403)

@@ -13,7 +13,7 @@ type Pruner interface {
 	Pruned() entropy.PruneReport
 }
 
-var errNoPruner = entropy.Errorf(entropy.CodeNotFound, "this server removes nothing").WithHint("ask the control plane itself")
+var errNoPruner = entropy.Errorf(entropy.CodeNotFound, "this server does not support pruning").WithHint("send the request to the control plane")
 
 func (s *Server) prune(w *response, r *http.Request) error {
 	var req entropy.PruneRequest

@@ -63,7 +63,7 @@ func (q *query) number(key string, low, high int64) int64 {
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < low || n > high {
-		q.bad("%s is %.40q and not a whole number from %d to %d", key, s, low, high)
+		q.bad("%s is %.40q; it must be a whole number from %d to %d", key, s, low, high)
 		return 0
 	}
 	return n
@@ -81,7 +81,7 @@ func (q *query) wait(key string) time.Duration {
 		d, err = time.Duration(seconds)*time.Second, nil
 	}
 	if err != nil || d < 0 {
-		q.bad(`%s is %.40q and not a duration as in "30s"`, key, s)
+		q.bad(`%s is %.40q; it must be a duration such as "30s"`, key, s)
 		return 0
 	}
 	return min(d, entropy.MaxWait)
@@ -95,7 +95,7 @@ func (q *query) flag(key string) bool {
 	case "", "0", "false":
 		return false
 	default:
-		q.bad("%s is %.40q and not true or false", key, s)
+		q.bad("%s is %.40q; it must be true or false", key, s)
 		return false
 	}
 }
@@ -104,7 +104,7 @@ func (q *query) flag(key string) bool {
 func (q *query) err() error {
 	for key := range q.values {
 		if !slices.Contains(q.used, key) {
-			q.bad("there is no parameter %.40q", key)
+			q.bad("unknown parameter %.40q", key)
 		}
 	}
 	if len(q.wrong) == 0 {

@@ -107,9 +107,9 @@ func (s *Server) public(r *http.Request, err error) *entropy.Error {
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		if r.Method == http.MethodGet {
-			return entropy.Errorf(entropy.CodeUnavailable, "the call was cut short").WithHint("repeat it")
+			return entropy.Errorf(entropy.CodeUnavailable, "the request was interrupted").WithHint("try again")
 		}
-		return entropy.Errorf(entropy.CodeUnknown, "the call was cut short: it may or may not have happened").WithHint("repeat it with the same identifiers")
+		return entropy.Errorf(entropy.CodeUnknown, "the request was interrupted: it may or may not have happened").WithHint("retry with the same IDs")
 	}
 	return entropy.Errorf(entropy.CodeInternal, "internal error").WithHint("see the control plane's log")
 }

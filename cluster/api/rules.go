@@ -10,7 +10,7 @@ import (
 // rules returns who turns surprise into action, if anybody does.
 func (s *Server) rules() (entropy.RuleService, error) {
 	if s.conf.Rules == nil {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "this server applies no rules").WithHint("start the control plane without --no-rules")
+		return nil, entropy.Errorf(entropy.CodeNotFound, "rules are disabled on this server").WithHint("start the control plane without --no-rules")
 	}
 	return s.conf.Rules, nil
 }

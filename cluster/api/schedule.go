@@ -72,7 +72,7 @@ func (s *Server) setSchedule(w *response, r *http.Request) error {
 	}
 	mode := entropy.ScheduleMode(r.PathValue("mode"))
 	if mode != entropy.SchedulePause && mode != entropy.ScheduleResume && mode != entropy.ScheduleDelete {
-		return entropy.Errorf(entropy.CodeNotFound, "there is no schedule mode %.40q", string(mode)).WithHint("use pause, resume or delete")
+		return entropy.Errorf(entropy.CodeNotFound, "unknown schedule mode %.40q", string(mode)).WithHint("use pause, resume or delete")
 	}
 	op, err := operation(w, r)
 	if err != nil {

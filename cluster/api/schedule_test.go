@@ -65,7 +65,7 @@ func TestBadScheduleRequests(t *testing.T) {
 		{"POST", "/v1/schedules", `{"schedule": {"name": "s", "cron": "0 0 30 2 *", "job": {"command": ["true"]}}}`, 400, "never fires"},
 		{"POST", "/v1/schedules", `{"schedule": {"name": "s", "cronn": "@daily"}}`, 400, "schedule.cronn"},
 		{"POST", "/v1/schedules", `{"schedule": {"name": "s", "cron": "@daily", "job": {"command": ["true"]}}, "operation": {"operation_id": "no/slash"}}`, 400, "operation_id"},
-		{"GET", "/v1/schedules?x=1", "", 400, "no parameter"},
+		{"GET", "/v1/schedules?x=1", "", 400, "unknown parameter"},
 		{"GET", "/v1/schedules/s?next=-1", "", 400, "next"},
 		{"GET", "/v1/schedules/s?next=1001", "", 400, "next"},
 		{"GET", "/v1/schedules/s", "", 404, "s"},

@@ -22,7 +22,7 @@ type Secrets interface {
 // secrets returns who keeps them, if anybody does.
 func (s *Server) secrets() (Secrets, error) {
 	if s.conf.Secrets == nil {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "this server keeps no secrets").WithHint("ask the control plane itself")
+		return nil, entropy.Errorf(entropy.CodeNotFound, "this server does not support secrets").WithHint("send the request to the control plane")
 	}
 	return s.conf.Secrets, nil
 }

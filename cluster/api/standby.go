@@ -21,11 +21,11 @@ func (s *Server) followStandby(w *response, r *http.Request) error {
 		return err
 	}
 	if s.conf.Standby == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "this control plane lets nobody keep a copy of its data directory, which has all its keys").WithHint("start it with --allow-standby")
+		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow standbys, which copy its data directory and all its keys").WithHint("start it with --allow-standby")
 	}
 	have, err := io.ReadAll(io.LimitReader(r.Body, maxStamps)) // before the answer begins
 	if err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "read what the standby has: %v", err)
+		return entropy.Errorf(entropy.CodeInvalid, "read the standby's file list: %v", err)
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	return s.conf.Standby(r.Context(), bytes.NewReader(have), w, w.rc.Flush)

@@ -173,7 +173,7 @@ func TestEventPage(t *testing.T) {
 	submitOne(t, m, "a")
 	w.want(request{method: "GET", path: "/events?after=0:0&limit=5", token: w.admin}, 200, `"next":"1:1"`, `"event_type":"job.submitted"`)
 	w.want(request{method: "GET", path: "/v1/events?after=1:1", token: w.admin}, 200, `"events":[]`, `"next":"1:1"`)
-	w.want(request{method: "GET", path: "/v1/events?after=1:1&latest=1", token: w.admin}, 400, "exclude")
+	w.want(request{method: "GET", path: "/v1/events?after=1:1&latest=1", token: w.admin}, 400, "cannot be used together")
 	w.want(request{method: "GET", path: "/v1/events?after=1:77", token: w.admin}, 409)
 }
 

@@ -47,7 +47,7 @@ type Joining struct {
 // MaxHostname bounds what a worker may say of its host's name, in bytes.
 const MaxHostname = 255
 
-var errNoTokens = entropy.Errorf(entropy.CodeNotFound, "this server manages no tokens").WithHint("ask the control plane itself")
+var errNoTokens = entropy.Errorf(entropy.CodeNotFound, "this server does not manage tokens").WithHint("send the request to the control plane")
 
 // tokens returns who manages tokens, if anybody does.
 func (s *Server) tokens() (Tokens, error) {
@@ -159,7 +159,7 @@ func (s *Server) join(w *response, r *http.Request) error {
 func (s *Server) joining(r *http.Request, hostname string) (Joining, error) {
 	p := entropy.PrincipalFrom(r.Context())
 	if p.KeyHash == "" {
-		return Joining{}, entropy.Errorf(entropy.CodeInvalid, "a join token alone does not say which worker joins").
+		return Joining{}, entropy.Errorf(entropy.CodeInvalid, "a join token alone does not identify the worker").
 			WithHint("send the worker's own key in the header %s", entropy.HeaderWorkerKey)
 	}
 	if len(hostname) > MaxHostname {

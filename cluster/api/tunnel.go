@@ -22,14 +22,14 @@ type Tunnels interface {
 // send something far more often.
 const tunnelIdle = 2 * time.Minute
 
-var errNoTunnels = entropy.Errorf(entropy.CodeNotFound, "this control plane opens no tunnels")
+var errNoTunnels = entropy.Errorf(entropy.CodeNotFound, "this control plane does not support tunnels")
 
 func wantsTunnel(r *http.Request) error {
 	if strings.EqualFold(r.Header.Get("Upgrade"), entropy.UpgradeTunnel) {
 		return nil
 	}
-	return &statusError{status: http.StatusUpgradeRequired, Err: entropy.Errorf(entropy.CodeInvalid, "this route makes a tunnel of its connection").
-		WithHint("use entropy run and entropy forward, or send Connection: Upgrade and Upgrade: %s", entropy.UpgradeTunnel)}
+	return &statusError{status: http.StatusUpgradeRequired, Err: entropy.Errorf(entropy.CodeInvalid, "this route requires a connection upgrade").
+		WithHint("use entropy run or entropy forward, or send Connection: Upgrade and Upgrade: %s", entropy.UpgradeTunnel)}
 }
 
 // openTunnel joins a client with what it wants to reach at a worker.
@@ -86,7 +86,7 @@ func (s *Server) connect(w *response, r *http.Request, other io.ReadWriteCloser)
 	defer other.Close()
 	conn, buffered, err := w.rc.Hijack()
 	if err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "this connection cannot become a tunnel: %v", err).WithHint("use HTTP/1.1")
+		return entropy.Errorf(entropy.CodeInvalid, "cannot upgrade this connection to a tunnel: %v", err).WithHint("use HTTP/1.1")
 	}
 	defer conn.Close()
 	w.status = http.StatusSwitchingProtocols

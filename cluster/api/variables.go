@@ -108,8 +108,8 @@ func (s *Server) shownEvent(ctx context.Context, e entropy.Event) entropy.Event 
 func noneHidden(spec *entropy.JobSpec) error {
 	for k, v := range spec.Env {
 		if v == redact.Hidden {
-			return entropy.Errorf(entropy.CodeInvalid, "the value of the variable %.64s is hidden: somebody else has set it", k).
-				WithHint("give it anew, as in --env %.64s=VALUE; entropy retry runs the job again as it is", k)
+			return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.64s is hidden because another user set it", k).
+				WithHint("set it again with --env %.64s=VALUE, or use entropy retry to rerun the job unchanged", k)
 		}
 	}
 	return nil

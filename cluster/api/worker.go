@@ -23,7 +23,7 @@ func (s *Server) registerWorker(w *response, r *http.Request) error {
 	}
 	p := entropy.PrincipalFrom(r.Context())
 	if p.KeyHash == "" {
-		return entropy.Errorf(entropy.CodeInvalid, "a join token alone does not say which worker joins").
+		return entropy.Errorf(entropy.CodeInvalid, "a join token alone does not identify the worker").
 			WithHint("send the worker's own key in the header %s", entropy.HeaderWorkerKey)
 	}
 	if reg.KeyHash != p.KeyHash {
@@ -66,7 +66,7 @@ func (s *Server) claim(w *response, r *http.Request) error {
 		return err
 	}
 	if body.Want < 0 || body.Want > entropy.MaxBatch {
-		return entropy.Errorf(entropy.CodeInvalid, "want is %d", body.Want).WithHint("ask for 0 to %d assignments", entropy.MaxBatch)
+		return entropy.Errorf(entropy.CodeInvalid, "want is %d, which is out of range", body.Want).WithHint("request 0 to %d assignments", entropy.MaxBatch)
 	}
 	body.Wait = clampWait(body.Wait)
 	reply, err := s.conf.Worker.Claim(r.Context(), body)
@@ -142,7 +142,7 @@ func (s *Server) complete(w *response, r *http.Request) error {
 	for i := range body.Items {
 		if n := len(body.Items[i].Result); n > entropy.MaxResult {
 			return entropy.Errorf(entropy.CodeTooLarge, "items[%d].result has %d bytes, at most %d are allowed", i, n, entropy.MaxResult).
-				WithHint("leave large results as an artifact")
+				WithHint("save large results as artifacts")
 		}
 	}
 	replies, err := s.conf.Worker.Complete(r.Context(), body)
@@ -201,7 +201,7 @@ func (s *Server) appendLog(w *response, r *http.Request) error {
 	u.JobID, u.Offset = placement(q)
 	u.Skip = q.flag("skip")
 	if u.Stream != "stdout" && u.Stream != "stderr" {
-		q.bad("there is no stream %.40q", u.Stream)
+		q.bad("unknown stream %.40q", u.Stream)
 	}
 	if err := firstOf(q.err(), entropy.ValidateID("assignment", string(u.AssignmentID))); err != nil {
 		return err

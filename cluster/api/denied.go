@@ -1,0 +1,41 @@
+package api
+
+import "strings"
+
+// routeActivities names what the routes do, for "permission denied" errors. The first entry
+// that is a prefix of a route's method and pattern applies.
+var routeActivities = []struct{ prefix, name string }{
+	{"POST /v1/jobs/{id}/cancel", "cancel jobs"},
+	{"POST /v1/jobs/{id}/retry", "retry jobs"},
+	{"POST /v1/jobs/", "change jobs"},
+	{"POST /v1/jobs", "submit jobs"},
+	{"POST /v1/bulk", "change jobs"},
+	{"GET /v1/jobs/{id}/tunnel", "connect to jobs"},
+	{"HEAD /v1/blobs/", "upload job inputs"},
+	{"PUT /v1/blobs/", "upload job inputs"},
+	{"POST /v1/blobs/", "upload job inputs"},
+	{"POST /v1/workers/{name}/revoke", "revoke workers"},
+	{"POST /v1/workers/", "manage workers"},
+	{"PUT /v1/policy", "change the policy"},
+	{"POST /v1/schedules", "manage schedules"},
+	{"POST /v1/actions/", "approve, reject or cancel actions"},
+	{"POST /v1/actions", "request actions"},
+	{"GET /v1/tokens", "list users or tokens"},
+	{"POST /v1/tokens", "manage users or tokens"},
+	{"GET /v1/secrets", "list secrets"},
+	{"PUT /v1/secrets/", "set secrets"},
+	{"DELETE /v1/secrets/", "remove secrets"},
+	{"GET /v1/entropy", "view anomaly detection"},
+}
+
+// activity names what the route does, as in "submit jobs". A route that is not in
+// routeActivities is named by its method and pattern.
+func (rt route) activity() string {
+	call := rt.method + " " + rt.pattern
+	for _, a := range routeActivities {
+		if strings.HasPrefix(call, a.prefix) {
+			return a.name
+		}
+	}
+	return "call " + call
+}
