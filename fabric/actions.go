@@ -60,7 +60,7 @@ func (c *Control) reissue() {
 func (c *Control) reissueOrders() {
 	if s := c.running.Load(); s != nil {
 		if err := s.ReissueActions(); err != nil {
-			c.cfg.Logger.Warn("issue orders again", "error", err)
+			c.cfg.Logger.Warn("cannot reissue action orders", "error", err)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func (c *Control) runActions(ctx context.Context) {
 	consume := func(stream, durable string, h bus.Handler, options ...bus.ConsumeOption) {
 		working.Go(func() {
 			if err := c.bus.Consume(ctx, stream, durable, "", h, options...); err != nil {
-				c.cfg.Logger.Error("consume from the bus", "stream", stream, "error", err)
+				c.cfg.Logger.Error("cannot consume from the bus", "stream", stream, "error", err)
 			}
 		})
 	}
@@ -107,7 +107,7 @@ func (c *Control) runActions(ctx context.Context) {
 	for _, asks := range c.asks {
 		working.Go(func() {
 			if err := asks.Answer(ctx, reporters, c.takeAsk); err != nil {
-				c.cfg.Logger.Error("answer those who ask for actions", "error", err)
+				c.cfg.Logger.Error("cannot answer action requests on the bus", "error", err)
 			}
 		})
 	}

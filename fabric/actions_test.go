@@ -312,7 +312,7 @@ func TestEventsFromTheBus(t *testing.T) {
 	eventually(t, time.Minute, func() bool {
 		page, err := c.Ingest().Ledger(t.Context(), entropy.LedgerFilter{Entity: "k:1"})
 		dead, err2 := c.Ingest().DeadItems(t.Context(), 0, 10)
-		return err == nil && err2 == nil && len(page.Entries) == 2 && len(dead) == 1 && strings.Contains(dead[0].Reason, "not taken in again")
+		return err == nil && err2 == nil && len(page.Entries) == 2 && len(dead) == 1 && strings.Contains(dead[0].Reason, "own events cannot be imported")
 	}, func() string { return "they do not arrive" })
 }
 

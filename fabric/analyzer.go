@@ -34,7 +34,7 @@ func (a *AnalyzerConfig) settings() (live.Config, error) {
 	if a.Zone != "" {
 		zone, err := time.LoadLocation(a.Zone)
 		if err != nil {
-			return c, entropy.Errorf(entropy.CodeInvalid, "%q is not a time zone: %v", a.Zone, err).WithHint("write it as in Europe/Berlin")
+			return c, entropy.Errorf(entropy.CodeInvalid, "unknown time zone %q: %v", a.Zone, err).WithHint("use an IANA name such as Europe/Berlin")
 		}
 		c.Analyzer.Zone = zone
 	}
@@ -62,7 +62,7 @@ func (a *AnalyzerConfig) Validate() error {
 func (c *ControlConfig) validate() error {
 	c.TLS = c.TLS || c.MTLS
 	if c.TLS && c.Insecure {
-		return entropy.Errorf(entropy.CodeInvalid, "TLS and plain HTTP exclude each other").WithHint("leave out --insecure, or --tls and --mtls")
+		return entropy.Errorf(entropy.CodeInvalid, "TLS and plain HTTP cannot be used together").WithHint("remove either --insecure, or --tls and --mtls")
 	}
 	return errors.Join(c.Bus.Validate(), c.Ledger.Validate(), c.Analyzer.Validate(), c.Rules.validate())
 }
@@ -117,7 +117,7 @@ func (c *Control) publishFindings(ctx context.Context) {
 			return c.bus.PublishFindings(ctx, ownFindings(rows))
 		}}
 	if err := f.Run(ctx); err != nil {
-		c.cfg.Logger.Error("what the analyzer finds is not published", "error", err)
+		c.cfg.Logger.Error("cannot publish detected anomalies", "error", err)
 	}
 }
 

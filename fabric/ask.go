@@ -30,7 +30,7 @@ type askAnswer struct {
 func (c *Control) takeAsk(ctx context.Context, m bus.Message) []byte {
 	var a askAnswer
 	if !openRequest(&m) {
-		a.Error = entropy.Errorf(entropy.CodeInvalid, "the request cannot be read: %v", m.Note)
+		a.Error = entropy.Errorf(entropy.CodeInvalid, "cannot read the request: %v", m.Note)
 		return answered(a)
 	}
 	who := c.producer(m.Subject)
@@ -42,8 +42,8 @@ func (c *Control) takeAsk(ctx context.Context, m bus.Message) []byte {
 			a.Message, a.Result = r.Action.Message, r.Action.Result
 		}
 	case entropy.ErrorCode(err) == entropy.CodeInternal: // what went wrong inside is not for strangers
-		c.cfg.Logger.Error("take a request for an action", "subject", m.Subject, "error", err)
-		a.Error = entropy.Errorf(entropy.CodeInternal, "the control plane failed").WithHint("its log says how; ask again")
+		c.cfg.Logger.Error("cannot process an action request", "subject", m.Subject, "error", err)
+		a.Error = entropy.Errorf(entropy.CodeInternal, "internal error in the control plane").WithHint("see the control plane's log, then try again")
 	default:
 		a.Error = entropy.AsError(err)
 	}

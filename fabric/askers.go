@@ -28,13 +28,13 @@ func (c *Control) mayAsk(who entropy.Principal, command string) error {
 		if c.tokens.MayAsk(who.Name, command, guarded) {
 			return nil
 		}
-		return entropy.Errorf(entropy.CodeForbidden, "%s may not ask for the command %s: it runs programs, or touches all jobs and workers", who.Name, command).
-			WithHint("an operator may; entropy cancel, retry and submit do it for jobs of your own")
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: user %s cannot request the command %s, which runs programs or affects all jobs and workers", who.Name, command).
+			WithHint("ask an operator; for your own jobs, use entropy cancel, retry or submit")
 	}
 	t := c.tokens.ProducerToken(who.Name)
 	if t.MayAsk(command, guarded) {
 		return nil
 	}
-	return entropy.Errorf(entropy.CodeForbidden, "the token of %s is not for the command %s", t.Name, command).
-		WithHint("an admin makes one that is: entropy token create --role producer --command %s", command)
+	return entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of %s does not allow the command %s", t.Name, command).
+		WithHint("ask an admin for a token that does: entropy token create --role producer --command %s", command)
 }

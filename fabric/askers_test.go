@@ -56,7 +56,7 @@ func TestProducersCommands(t *testing.T) {
 	}
 	p.publish("actions.requested", `{"id":"n2","event_type":"action.requested","attrs":{"command":"restart_job"}}`)
 	refused := func(d *entropy.DeadLetter) bool {
-		return strings.Contains(d.Message, "not for the command restart_job")
+		return strings.Contains(d.Message, "does not allow the command restart_job")
 	}
 	eventually(t, time.Minute, func() bool { return slices.ContainsFunc(openLetters(t, c), refused) }, // others are of what was asked for above
 		func() string { return fmt.Sprintf("the dead letters are %+v", openLetters(t, c)) })

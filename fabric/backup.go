@@ -31,9 +31,9 @@ const (
 func (b *BackupConfig) Validate() error {
 	switch {
 	case b.To == "" && (b.Every != 0 || b.Keep != 0):
-		return entropy.Errorf(entropy.CodeInvalid, "it is not said where backups go").WithHint("name the place with --backup-to")
+		return entropy.Errorf(entropy.CodeInvalid, "no backup destination is set").WithHint("set one with --backup-to")
 	case b.Every != 0 && b.Every < time.Minute:
-		return entropy.Errorf(entropy.CodeInvalid, "a backup every %s is too often", b.Every).WithHint("a minute is the least")
+		return entropy.Errorf(entropy.CodeInvalid, "the backup interval %s is too short", b.Every).WithHint("use at least 1m")
 	}
 	return nil
 }
@@ -80,8 +80,8 @@ func Restore(ctx context.Context, place, name, dir string) (info backup.Info, po
 	}
 	report, err := journal.VerifyFile(ctx, filepath.Join(dir, JournalFile))
 	if err == nil && report.ProblemCount > 0 {
-		err = entropy.Errorf(entropy.CodeConflict, "the journal of the backup has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
-			WithHint("it was damaged when the backup was made; choose an older one with --at, or see how far it is sound with: entropy verify --data %s", dir)
+		err = entropy.Errorf(entropy.CodeConflict, "the backup's journal has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
+			WithHint("the journal was already damaged when the backup was made; choose an older backup with --at, or inspect the damage with: entropy verify --data %s", dir)
 	}
 	if err != nil {
 		return info, pos, err
@@ -132,12 +132,12 @@ func (c *Control) backupStatus() (last *entropy.BackupStatus, alarm string) {
 	late := 2*cmp.Or(c.cfg.Backup.Every, backupEvery) + time.Hour
 	switch {
 	case err != nil:
-		return nil, "it is not known when the last backup was made: " + err.Error()
+		return nil, "cannot determine when the last backup was made: " + err.Error()
 	case last == nil:
 	case last.Problem != "":
 		alarm = "the last backup failed: " + last.Problem
 	case c.cfg.Backup.To != "" && last.At != nil && time.Since(*last.At) > late:
-		alarm = "the last backup is of " + last.At.Format(time.DateTime) + " UTC"
+		alarm = "backups are overdue: the last one was made at " + last.At.Format(time.DateTime) + " UTC"
 	}
 	return last, alarm
 }

@@ -103,7 +103,7 @@ func (c *Control) openBus(ctx context.Context, opened <-chan struct{}) error {
 func (c *Control) ensureCommands(ctx context.Context, commands []string) {
 	for _, command := range commands {
 		if err := c.bus.EnsureCommand(ctx, command); err != nil {
-			c.cfg.Logger.Warn("make the queue of a command; it is made with its first order", "command", command, "error", err)
+			c.cfg.Logger.Warn("cannot create the queue of a command; it will be created with the first order", "command", command, "error", err)
 		}
 	}
 }
@@ -168,7 +168,7 @@ func readRoots(path string) (*x509.CertPool, error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(pem) {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s holds no certificate", path).WithHint("it should be the PEM file of the authority of the NATS servers")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains no certificate", path).WithHint("use the PEM file of the CA that signed the NATS servers' certificates")
 	}
 	return roots, nil
 }
@@ -176,26 +176,26 @@ func readRoots(path string) (*x509.CertPool, error) {
 // Validate reports what is wrong with the settings as they are written.
 func (b *BusConfig) Validate() error {
 	if b.Off && len(b.Sources) > 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "there is no bus for the sources %v", b.Sources).WithHint("leave out --no-bus or --nats-source")
+		return entropy.Errorf(entropy.CodeInvalid, "the event sources %v need the bus, which is disabled", b.Sources).WithHint("remove --no-bus or --nats-source")
 	}
 	embedded := b.Listen != ""
 	external := b.URL != "" || b.Replicas != 0 || b.CredsFile != "" || b.NKeySeedFile != "" || b.CAFile != ""
 	switch {
 	case b.Off && (embedded || external || b.MaxStore != 0):
-		return entropy.Errorf(entropy.CodeInvalid, "there is no bus to be set up").WithHint("leave out --no-bus, or the other flags of the bus")
+		return entropy.Errorf(entropy.CodeInvalid, "bus settings were given, but the bus is disabled").WithHint("remove either --no-bus or the other bus flags")
 	case b.URL != "" && embedded:
-		return entropy.Errorf(entropy.CodeInvalid, "an external NATS server and an embedded one exclude each other").WithHint("leave out --nats or --nats-listen")
+		return entropy.Errorf(entropy.CodeInvalid, "an external and an embedded NATS server cannot be used together").WithHint("remove --nats or --nats-listen")
 	case b.URL == "" && external:
-		return entropy.Errorf(entropy.CodeInvalid, "a credential, a CA or replicas of an external NATS server are given, and no server").WithHint("name it with --nats nats://HOST:4222")
+		return entropy.Errorf(entropy.CodeInvalid, "a credential, CA or replica count for an external NATS server is set, but no server is").WithHint("set the server with --nats nats://HOST:4222")
 	}
 	if b.Listen != "" {
 		if _, _, err := net.SplitHostPort(b.Listen); err != nil {
-			return entropy.Errorf(entropy.CodeInvalid, "--nats-listen %q is not an address: %v", b.Listen, err).WithHint("write HOST:PORT, as in 127.0.0.1:4222")
+			return entropy.Errorf(entropy.CodeInvalid, "--nats-listen %q is not an address: %v", b.Listen, err).WithHint("use HOST:PORT, for example 127.0.0.1:4222")
 		}
 	}
 	for u := range strings.SplitSeq(b.URL, ",") {
 		if b.URL != "" && !strings.HasPrefix(u, "nats://") && !strings.HasPrefix(u, "tls://") {
-			return entropy.Errorf(entropy.CodeInvalid, "%q is not the URL of a NATS server", u).WithHint("write tls://HOST:4222 or nats://HOST:4222")
+			return entropy.Errorf(entropy.CodeInvalid, "%q is not the URL of a NATS server", u).WithHint("use tls://HOST:4222 or nats://HOST:4222")
 		}
 	}
 	return nil

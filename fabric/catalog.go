@@ -42,7 +42,7 @@ func describe(a *entropy.Announcement) (*described, error) {
 			d.args[c.Name], err = schema.Resolve(nil)
 		}
 		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "args of %s is no JSON Schema: %v", c.Name, err)
+			return nil, entropy.Errorf(entropy.CodeInvalid, "args of %s is not a valid JSON Schema: %v", c.Name, err)
 		}
 	}
 	return d, nil
@@ -74,7 +74,7 @@ func (c *Control) announced(ctx context.Context, executor string, e *entropy.Eve
 	}
 	for _, x := range a.Commands {
 		if !c.tokens.MayExecute(executor, x.Name) {
-			return refused(entropy.Errorf(entropy.CodeForbidden, "the credential of %s is not for the command %s", executor, x.Name))
+			return refused(entropy.Errorf(entropy.CodeForbidden, "the credential of %s does not allow the command %s", executor, x.Name))
 		}
 	}
 	next, err := describe(a)
@@ -135,7 +135,7 @@ func (c *Control) takes(ctx context.Context, s *entropy.ActionSpec, target strin
 	args := any(map[string]any{})
 	if len(s.Args) > 0 && string(s.Args) != "null" {
 		if err := json.Unmarshal(s.Args, &args); err != nil {
-			return entropy.Errorf(entropy.CodeInvalid, "the arguments of %s: %v", s.Command, err)
+			return entropy.Errorf(entropy.CodeInvalid, "invalid arguments for %s: %v", s.Command, err)
 		}
 	}
 	var wrong error
@@ -148,8 +148,8 @@ func (c *Control) takes(ctx context.Context, s *entropy.ActionSpec, target strin
 		if err == nil {
 			return nil
 		}
-		wrong = cmp.Or(wrong, error(entropy.Errorf(entropy.CodeInvalid, "the arguments of %s: %s", s.Command, plainly(err)).
-			WithHint("entropy actions commands %s shows them", s.Command)))
+		wrong = cmp.Or(wrong, error(entropy.Errorf(entropy.CodeInvalid, "invalid arguments for %s: %s", s.Command, plainly(err)).
+			WithHint("list its arguments with: entropy actions commands %s", s.Command)))
 	}
 	return wrong
 }
@@ -159,7 +159,7 @@ var validating = regexp.MustCompile(`validating /properties/([^ :]+): `)
 // plainly says without the words of JSON Schema what is wrong with arguments.
 func plainly(err error) string {
 	s := validating.ReplaceAllString(strings.ReplaceAll(err.Error(), "validating root: ", ""), "$1: ")
-	return strings.NewReplacer("unexpected additional properties ", "there is no argument ", "required: missing properties: ", "missing: ").Replace(s)
+	return strings.NewReplacer("unexpected additional properties ", "unknown argument ", "required: missing properties: ", "missing: ").Replace(s)
 }
 
 // commands returns what somebody may ask for, by name: what it does, and who may carry

@@ -103,7 +103,7 @@ func TestCheckpointLargerThanTheDisk(t *testing.T) {
 		t.Fatalf("%v, %+v", err, j)
 	}
 	out, err := io.ReadAll(h.Logs(ctx))
-	if err != nil || !strings.HasPrefix(string(out), "refused state: there is no room for 50000000 bytes") {
+	if err != nil || !strings.HasPrefix(string(out), "refused state: not enough disk space for a checkpoint of 50000000 bytes") {
 		t.Errorf("its status was %q, %v", out, err)
 	}
 	refusals := 0
@@ -111,7 +111,7 @@ func TestCheckpointLargerThanTheDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if e.Type == entropy.JobCheckpointRefused && strings.Contains(string(e.Attrs), "there is no room") {
+		if e.Type == entropy.JobCheckpointRefused && strings.Contains(string(e.Attrs), "not enough disk space") {
 			refusals++
 		}
 	}

@@ -23,7 +23,7 @@ func (c *Control) ownOrder(ctx context.Context, command string, args json.RawMes
 	}
 	switch c.carriedOutBy(ctx, command) {
 	case entropy.BySubscriber:
-		return false, "for a subscriber of " + command + ", as the policy says"
+		return false, "for a subscriber of " + command + ", as set in the policy"
 	case "":
 		if name := c.tokens.Claims(command); name != "" {
 			return false, "for " + name + ", whose token names " + command

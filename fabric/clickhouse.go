@@ -28,8 +28,8 @@ type LedgerConfig struct {
 // Validate reports what is wrong with the settings as they are written.
 func (l *LedgerConfig) Validate() error {
 	if l.Keep > 0 && l.Keep < time.Hour || l.KeepCounts > 0 && l.KeepCounts < time.Hour {
-		return entropy.Errorf(entropy.CodeInvalid, "the ledger would forget what came in before everybody has seen it").
-			WithHint("give --ledger-keep and --ledger-keep-counts an hour at least, as in 2160h")
+		return entropy.Errorf(entropy.CodeInvalid, "the ledger retention is too short: events could be removed before they are processed").
+			WithHint("set --ledger-keep and --ledger-keep-counts to at least 1h, for example 2160h")
 	}
 	return l.ClickHouse.Validate()
 }
@@ -63,7 +63,7 @@ func (c *Control) runLedger(ctx context.Context) {
 	if m := c.mirror.Load(); m != nil {
 		running.Go(func() {
 			if err := m.Run(ctx); err != nil {
-				c.cfg.Logger.Error("the ledger is not copied to ClickHouse any more; start the control plane again", "error", err)
+				c.cfg.Logger.Error("copying the ledger to ClickHouse has stopped; restart the control plane", "error", err)
 			}
 		})
 	}
@@ -106,9 +106,9 @@ func (c *Control) pruneOnce(ctx context.Context, now time.Time) {
 	n, holder, err := c.ledger.Prune(ctx, r)
 	switch {
 	case err != nil && ctx.Err() == nil:
-		c.cfg.Logger.Warn("remove old events from the ledger; it is tried again in an hour", "error", err)
+		c.cfg.Logger.Warn("cannot remove old events from the ledger; retrying in an hour", "error", err)
 	case holder != "":
-		c.cfg.Logger.Warn("events older than is asked for stay in the ledger: not everybody has got them", "waits_for", holder, "removed", n)
+		c.cfg.Logger.Warn("expired events stay in the ledger until every consumer has read them", "waits_for", holder, "removed", n)
 	case n > 0:
 		c.cfg.Logger.Info("removed old events from the ledger", "events", n)
 	}
@@ -131,7 +131,7 @@ func (c *Control) ClickHouse() (s clickhouse.Stats, ok bool) {
 // alarms says what is wrong with the parts around the actors.
 func (c *Control) alarms(context.Context) (all []string) {
 	if s, ok := c.ClickHouse(); ok && !s.Down.IsZero() {
-		all = append(all, fmt.Sprintf("ClickHouse takes no events since %s; %d wait in the embedded ledger, the oldest for %s, and nothing is lost: %s",
+		all = append(all, fmt.Sprintf("ClickHouse has accepted no events since %s; %d are waiting in the embedded ledger, the oldest for %s, and nothing is lost: %s",
 			s.Down.UTC().Format(time.RFC3339), s.Behind, s.For.Round(time.Second), s.Error))
 	}
 	return all
@@ -163,7 +163,7 @@ func ask[T any](ctx context.Context, a analytics, question func(l ledger.Analyti
 		if err == nil || entropy.ErrorCode(err) == entropy.CodeInvalid || errors.Is(err, context.Canceled) {
 			return all, err
 		}
-		a.cfg.Logger.Warn("ClickHouse does not answer: the embedded ledger does", "error", err)
+		a.cfg.Logger.Warn("ClickHouse is not responding; using the embedded ledger", "error", err)
 	}
 	return question(a.ledger)
 }

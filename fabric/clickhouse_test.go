@@ -91,7 +91,7 @@ func TestClickHouseComesLate(t *testing.T) {
 		status, err = client.Status(t.Context())
 		return err == nil && len(status.Alarms) == 1
 	}, func() string { return fmt.Sprintf("alarms %q", status.Alarms) })
-	if !strings.Contains(status.Alarms[0], "ClickHouse takes no events") || !strings.Contains(status.Alarms[0], "nothing is lost") {
+	if !strings.Contains(status.Alarms[0], "ClickHouse has accepted no events") || !strings.Contains(status.Alarms[0], "nothing is lost") {
 		t.Errorf("%q", status.Alarms)
 	}
 	if lag := scrape(t, c, `entropy_outbox_lag_events{sink="clickhouse"}`); lag == "" || strings.HasSuffix(lag, " 0") {

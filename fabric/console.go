@@ -23,7 +23,7 @@ func (c *Control) loadHistory(ctx context.Context) {
 	}
 	workers, werr := c.journal.Workers(ctx)
 	if (err != nil || werr != nil) && ctx.Err() == nil {
-		c.cfg.Logger.Warn("the history of hosts begins now: what they ran before cannot be read", "error", err, "workers", werr)
+		c.cfg.Logger.Warn("cannot read earlier jobs; the history of hosts starts now", "error", err, "workers", werr)
 	}
 	c.history.Load(jobs, workers, c.system.Absences())
 }

@@ -249,11 +249,11 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 		return false, err
 	}
 	if c.TrustLAN && !secure {
-		return false, entropy.Errorf(entropy.CodeInvalid, "over plain HTTP a worker cannot be paired: nothing would keep strangers out afterwards").
-			WithHint("leave out --trust-lan or --insecure; on loopback, add --tls")
+		return false, entropy.Errorf(entropy.CodeInvalid, "workers cannot be paired over plain HTTP, which cannot protect the connection afterwards").
+			WithHint("remove --trust-lan or --insecure; on loopback, add --tls")
 	}
 	if c.AllowStandby && c.Insecure {
-		return false, entropy.Errorf(entropy.CodeInvalid, "a standby gets all keys, which plain HTTP would show to everybody on the way").WithHint("leave out --allow-standby or --insecure")
+		return false, entropy.Errorf(entropy.CodeInvalid, "a standby cannot be used over plain HTTP, which would expose all keys on the network").WithHint("remove --allow-standby or --insecure")
 	}
 	return secure, nil
 }
@@ -263,8 +263,8 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		return err
 	}
 	if s, err := backup.ReadState(c.cfg.DataDir); err != nil || s != nil {
-		return cmp.Or[error](err, entropy.Errorf(entropy.CodeConflict, "the data directory %s is that of a standby", c.cfg.DataDir).
-			WithHint("to have it take over: entropy promote --old-is-dead --data %s", c.cfg.DataDir))
+		return cmp.Or[error](err, entropy.Errorf(entropy.CodeConflict, "the data directory %s belongs to a standby", c.cfg.DataDir).
+			WithHint("to fail over to it, run: entropy promote --old-is-dead --data %s", c.cfg.DataDir))
 	}
 	c.journal, err = journal.Open(ctx, journal.Config{Path: filepath.Join(c.cfg.DataDir, JournalFile), Logger: c.cfg.Logger, CommitMark: c.cfg.CommitMark})
 	if err != nil {
@@ -361,11 +361,11 @@ func (c *Control) Run(ctx context.Context) error {
 	go func() {
 		select {
 		case theirs := <-c.overtaken:
-			cancel(entropy.Errorf(entropy.CodeConflict, "somebody has seen position %s, which this history does not have: another control plane has taken over, or this is an older copy", theirs).
-				WithHint("use the newer control plane; the data directory of this one is kept as it is. If the newer one is gone for good: entropy promote --data %s", c.cfg.DataDir))
+			cancel(entropy.Errorf(entropy.CodeConflict, "a client or worker has seen position %s, which this journal does not have: another control plane has taken over, or this is an older copy", theirs).
+				WithHint("use the newer control plane; this one's data directory is left unchanged. If the newer one is permanently gone, run: entropy promote --data %s", c.cfg.DataDir))
 		case <-c.journal.Fatal():
 			cancel(cmp.Or[error](persistence.Check(c.cfg.DataDir), entropy.Errorf(entropy.CodeUnavailable, "the journal failed: %v", c.journal.Err()).
-				WithHint("start the control plane again: it recovers what was acknowledged")))
+				WithHint("restart the control plane; it recovers everything that was acknowledged")))
 		case <-ctx.Done():
 		}
 	}()
@@ -433,7 +433,7 @@ func (c *Control) Close() {
 	}
 	if c.ledger != nil {
 		if err := c.ledger.Close(); err != nil {
-			c.cfg.Logger.Error("close the ledger", "error", err)
+			c.cfg.Logger.Error("cannot close the ledger", "error", err)
 		}
 	}
 	if c.store != nil {
@@ -441,7 +441,7 @@ func (c *Control) Close() {
 	}
 	if c.journal != nil {
 		if err := c.journal.Close(); err != nil {
-			c.cfg.Logger.Error("close journal", "error", err)
+			c.cfg.Logger.Error("cannot close the journal", "error", err)
 		}
 	}
 	if c.dir != nil {

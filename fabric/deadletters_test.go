@@ -66,7 +66,7 @@ func TestRubbishOnTheBus(t *testing.T) {
 		case known && strings.Contains(d.Message, says) && d.Subject == "actions.requested":
 		case full.Size > len(full.Raw) && strings.HasPrefix(string(full.Raw), `{"id":"b5"`) && strings.Contains(d.Message, "bytes"):
 		case d.Subject == "actions.result.e1":
-			if _, err := c.Service().ReplayDeadLetter(ctx, d.ID, entropy.Operation{ID: "r"}); entropy.ErrorCode(err) != entropy.CodeInvalid || !strings.Contains(err.Error(), "asks for no action") {
+			if _, err := c.Service().ReplayDeadLetter(ctx, d.ID, entropy.Operation{ID: "r"}); entropy.ErrorCode(err) != entropy.CodeInvalid || !strings.Contains(err.Error(), "is not an action request") {
 				t.Errorf("a report was replayed: %v", err)
 			}
 		default:
@@ -259,9 +259,9 @@ func TestForgedReports(t *testing.T) {
 	forged := func(when string) {
 		t.Helper()
 		for _, try := range []struct{ subject, as, typ, says string }{
-			{"actions.result.evil", "evil", "succeeded", "not for the command"},
-			{"actions.progress.evil", "evil", "accepted", "not for the command"},
-			{"actions.result.evil", "honest", "succeeded", "evil reports as"},
+			{"actions.result.evil", "evil", "succeeded", "does not allow the command"},
+			{"actions.progress.evil", "evil", "accepted", "does not allow the command"},
+			{"actions.result.evil", "honest", "succeeded", "evil sent a report under the name"},
 			{"actions.result.honest", "honest", "succeeded", "Permissions Violation"},
 		} {
 			if verdict, message := evil.says(o, try.subject, try.as, try.typ); verdict != entropy.ReportRefused && verdict != "" || !strings.Contains(message, try.says) {

@@ -36,7 +36,7 @@ func (c *Control) openDiscovery() {
 	}
 	var err error
 	if c.answerer, err = discovery.Listen(cfg); err != nil {
-		c.cfg.Logger.Warn("workers must be told this control plane's address", "error", err)
+		c.cfg.Logger.Warn("discovery is unavailable; workers need this control plane's address", "error", err)
 	}
 	if at.IP.IsLoopback() {
 		return
@@ -94,7 +94,7 @@ func (f *finder) start(ctx context.Context) (string, error) {
 	}
 	f.cfg.Logger.Info("looking for the control plane on the local networks")
 	hint := time.AfterFunc(searchFor, func() {
-		f.cfg.Logger.Warn("no control plane answers yet, and the search goes on: is one up (entropy up)? name it with --join HOST if it is on another network")
+		f.cfg.Logger.Warn("no control plane found yet, still searching; start one with entropy up, or use --join HOST if it is on another network")
 	})
 	defer hint.Stop()
 	found, err := f.find(ctx, "")
@@ -111,7 +111,7 @@ func (f *finder) remember(server string) {
 		return
 	}
 	if err := os.WriteFile(path, []byte(server+"\n"), 0o644); err != nil {
-		f.cfg.Logger.Warn("the control plane's address is not remembered", "error", err)
+		f.cfg.Logger.Warn("cannot save the control plane's address", "error", err)
 	}
 }
 
@@ -182,8 +182,8 @@ func (f *finder) credential() (discovery.AskConfig, error) {
 		return discovery.AskConfig{}, err
 	}
 	if f.cfg.TokenFile == "" {
-		return discovery.AskConfig{}, entropy.Errorf(entropy.CodeInvalid, "this worker belongs to no cluster and has no token: it cannot know which control plane to look for").
-			WithHint("copy the control plane's worker.token here and name it with --token-file")
+		return discovery.AskConfig{}, entropy.Errorf(entropy.CodeInvalid, "this worker has not joined a cluster and has no token, so it cannot identify its control plane").
+			WithHint("copy the control plane's worker.token to this machine and pass it with --token-file")
 	}
 	token, err := identity.ReadSecretFile(f.cfg.TokenFile)
 	if err != nil {

@@ -43,7 +43,7 @@ func (w *diskWatch) run(ctx context.Context, dir string, log *slog.Logger) {
 	defer minute.Stop()
 	for {
 		if err := w.check(dir); err != nil {
-			log.Error("the data directory cannot be written as it should", "error", err)
+			log.Error("cannot write to the data directory", "error", err)
 		}
 		if free, _, ok := room(dir); ok && w.note(diskHour{time.Now().UTC(), free}) {
 			_ = writeNote(dir, diskFile, w.hours) // nobody else changes them, and a full disk has its own alarm
@@ -81,7 +81,7 @@ func (w *diskWatch) alarm(dir string) (why string, stuck bool) {
 		return e.Message + ": " + e.Hint, true
 	}
 	if free, all, err := system.Inodes(dir); err == nil && float64(free) < fewInodes*float64(all) {
-		return fmt.Sprintf("the file system of %s has %d of %d inodes left, and each file takes one: remove small files there, or keep less with entropy retention", dir, free, all), false
+		return fmt.Sprintf("the file system of %s has %d of %d inodes left, and each file needs one: remove small files there, or keep less data (see entropy retention --help)", dir, free, all), false
 	}
 	return "", false
 }

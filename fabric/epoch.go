@@ -26,8 +26,8 @@ func (c *Control) checkSuperseded() error {
 	if err != nil || theirs == (entropy.Position{}) {
 		return err
 	}
-	return entropy.Errorf(entropy.CodeConflict, "this control plane does not serve: its history, at %s, lacks what has been seen at %s, so that another control plane has taken over, or an older copy was put back", c.position(), theirs).
-		WithHint("use the newer control plane; if that is gone for good, this one takes over with: entropy promote --data %s", c.cfg.DataDir)
+	return entropy.Errorf(entropy.CodeConflict, "this control plane refuses to start: its journal ends at %s, but position %s has been seen, so another control plane has taken over or an older copy was restored", c.position(), theirs).
+		WithHint("use the newer control plane; if it is permanently gone, make this one take over with: entropy promote --data %s", c.cfg.DataDir)
 }
 
 func (c *Control) position() entropy.Position { return journalPort{c.journal}.Position() }
@@ -55,7 +55,7 @@ func SupersededBy(dir string) (uint64, error) {
 // recorded here from now on would be lost, so nothing is. The journal is kept as it is.
 func (c *Control) superseded(theirs entropy.Position) {
 	err := identity.WriteSecretFile(filepath.Join(c.cfg.DataDir, SupersededFile), theirs.String())
-	c.cfg.Logger.Error("somebody has seen a position that this history does not have: another control plane has taken over, or this is an older copy; this one stops",
+	c.cfg.Logger.Error("stopping: a client or worker has seen a position that this journal does not have; another control plane has taken over, or this is an older copy",
 		"at", c.position(), "seen", theirs, "error", err)
 	c.overtaken <- theirs
 }
@@ -76,7 +76,7 @@ func readSuperseded(dir string) (pos entropy.Position, err error) {
 		pos.Epoch, err = strconv.ParseUint(text, 10, 64)
 	}
 	if err != nil {
-		return pos, entropy.Errorf(entropy.CodeInvalid, "%s holds no position", path).WithHint("it is written by the fabric; remove it if it was damaged")
+		return pos, entropy.Errorf(entropy.CodeInvalid, "%s does not contain a journal position", path).WithHint("the control plane writes this file; remove it if it is damaged")
 	}
 	return pos, nil
 }

@@ -22,7 +22,7 @@ const (
 
 // badExecutors says on one line all that is wrong with the settings.
 func badExecutors(err error) error {
-	return entropy.Errorf(entropy.CodeInvalid, "executors: %s", strings.ReplaceAll(err.Error(), "\n", "; ")).WithHint("docs/actions/executors.md has every setting")
+	return entropy.Errorf(entropy.CodeInvalid, "executors: %s", strings.ReplaceAll(err.Error(), "\n", "; ")).WithHint("docs/actions/executors.md lists the settings")
 }
 
 // checkExecutors finds out which commands the control plane carries out itself, and says
@@ -41,7 +41,7 @@ func (c *Control) checkExecutors() error {
 	}
 	for _, command := range c.cfg.Builtin {
 		if !slices.Contains(jobs.Commands, command) {
-			return entropy.Errorf(entropy.CodeInvalid, "%q is no built-in command", command).WithHint("they are %s", strings.Join(jobs.Commands, ", "))
+			return entropy.Errorf(entropy.CodeInvalid, "unknown built-in command %q", command).WithHint("the built-in commands are %s", strings.Join(jobs.Commands, ", "))
 		}
 		if _, configured := c.serves[command]; !configured {
 			c.serves[command] = true
@@ -92,7 +92,7 @@ func (c *Control) execute(ctx context.Context) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		c.cfg.Logger.Error("the control plane executes nothing for now", "error", err)
+		c.cfg.Logger.Error("the built-in executor is not running", "error", err)
 		select {
 		case <-time.After(5 * time.Second):
 		case <-ctx.Done():

@@ -163,7 +163,7 @@ func (w *workerGossip) join(g *entropy.Gossip) {
 		w.profile = profile
 	}
 	if err != nil {
-		w.cfg.Logger.Warn("no gossip: leases alone will tell when this worker is lost", "error", err)
+		w.cfg.Logger.Warn("gossip is unavailable; only lease expiry will detect the loss of this worker", "error", err)
 		return
 	}
 	w.members.Nudge()

@@ -63,7 +63,7 @@ func (c *Control) connectLedger(ctx context.Context) error {
 // the journal fills a new one.
 func openOrReplace(ctx context.Context, path string, log *slog.Logger) (*ledgerdb.Ledger, error) {
 	slow := time.AfterFunc(2*time.Second, func() {
-		log.Warn("the ledger is still opening; after an upgrade it is converted once, in about ten seconds for a million events", "file", path)
+		log.Warn("the ledger is still opening; after an upgrade it is converted once, which takes about ten seconds per million events", "file", path)
 	})
 	defer slow.Stop()
 	l, err := ledgerdb.Open(ctx, path)
@@ -74,7 +74,7 @@ func openOrReplace(ctx context.Context, path string, log *slog.Logger) (*ledgerd
 	if merr != nil {
 		return nil, errors.Join(err, merr)
 	}
-	log.Error("the ledger is damaged; it is set aside, and the journal fills a new one", "as", aside, "error", err)
+	log.Error("the ledger is damaged; moving it aside and rebuilding it from the journal", "as", aside, "error", err)
 	return ledgerdb.Open(ctx, path)
 }
 

@@ -174,5 +174,5 @@ func TestStrangersOnTheBus(t *testing.T) {
 	untilDone(t, c, "claimed", "guest")
 	leave()
 	wish(t, c, "absent", "restart_job", "known")
-	untilWaits(t, c, "absent", "for a subscriber of restart_job, as the policy says")
+	untilWaits(t, c, "absent", "for a subscriber of restart_job, as set in the policy")
 }

@@ -151,14 +151,14 @@ func TestPairingWithSomebodyInTheMiddle(t *testing.T) {
 		t.Fatalf("%+v %v: both sides show %s", waiting, err, code.Code)
 	}
 	_, err = admin.ConfirmPairing(t.Context(), code.Code)
-	if hinted(t, err, entropy.CodeNotFound); !strings.Contains(err.Error(), "stands between") {
+	if hinted(t, err, entropy.CodeNotFound); !strings.Contains(err.Error(), "being intercepted") {
 		t.Error(err)
 	}
 	m.mu.Lock()
 	m.lie = true
 	m.mu.Unlock()
 	err = await.Value(t, "a end of the pairing", opened)
-	if hinted(t, err, entropy.CodeForbidden); err == nil || !strings.Contains(err.Error(), "was not told the code") {
+	if hinted(t, err, entropy.CodeForbidden); err == nil || !strings.Contains(err.Error(), "was not given the code") {
 		t.Error(err)
 	}
 	if _, err := identity.LoadMembership(dir); !errors.Is(err, fs.ErrNotExist) {

@@ -47,7 +47,7 @@ func Promote(ctx context.Context, dir string) (pos entropy.Position, err error) 
 		return pos, err
 	}
 	if _, err := os.Stat(filepath.Join(dir, JournalFile)); err != nil { // else it would be made
-		return pos, entropy.Errorf(entropy.CodeNotFound, "there is no journal in %s", dir).WithHint("name the data directory of a control plane with --data")
+		return pos, entropy.Errorf(entropy.CodeNotFound, "no journal found in %s", dir).WithHint("set --data to a control plane's data directory")
 	}
 	d, err := persistence.OpenDir(dir)
 	if standby != nil && entropy.ErrorCode(err) == entropy.CodeConflict {
@@ -81,8 +81,8 @@ func promoteRunning(ctx context.Context, dir string) (entropy.Position, error) {
 	err := awaitNote(ctx, dir, promotedFile)
 	pos, rerr := readNote[entropy.Position](dir, promotedFile)
 	if err != nil || rerr != nil || pos == nil {
-		return entropy.Position{}, errors.Join(entropy.Errorf(entropy.CodeUnknown, "the standby in %s has not said that it took over", dir).
-			WithHint("see what entropy standby prints; end it, and repeat this command"), removeNote(dir, promoteFile))
+		return entropy.Position{}, errors.Join(entropy.Errorf(entropy.CodeUnknown, "the standby in %s did not confirm the promotion", dir).
+			WithHint("check the output of entropy standby, stop it, and run this command again"), removeNote(dir, promoteFile))
 	}
 	return *pos, removeNote(dir, promotedFile)
 }
@@ -100,7 +100,7 @@ func (c *Control) fence(ctx context.Context) {
 		client, err = c.clientOf(old.Server)
 	}
 	if err != nil {
-		c.cfg.Logger.Warn("the old control plane cannot be told to stop: see that it stays off", "error", err)
+		c.cfg.Logger.Warn("cannot tell the old control plane to stop; make sure that it stays off", "error", err)
 		return
 	}
 	defer client.CloseIdle()
@@ -109,7 +109,7 @@ func (c *Control) fence(ctx context.Context) {
 	for {
 		err := client.Fence(ctx, c.sealer.Fence(c.journal.Epoch()))
 		if code := entropy.ErrorCode(err); code != entropy.CodeUnavailable && code != entropy.CodeUnknown && ctx.Err() == nil {
-			c.cfg.Logger.Warn("the server at the old address does not stop, and is not called again: if it is the old control plane, stop it", "server", old.Server, "answer", err, "error", removeNote(c.cfg.DataDir, followedFile))
+			c.cfg.Logger.Warn("the server at the old address refused to stop and will not be contacted again; if it is the old control plane, stop it", "server", old.Server, "answer", err, "error", removeNote(c.cfg.DataDir, followedFile))
 			return
 		}
 		select {

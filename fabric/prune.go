@@ -70,7 +70,7 @@ func (c *Control) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.Pr
 		return entropy.PruneReport{Running: true}, nil
 	}
 	if why != "" {
-		return entropy.PruneReport{}, entropy.Errorf(entropy.CodeConflict, "%s", why).WithHint("set the clock right, by NTP; or, if it is right: entropy prune --clock-is-right")
+		return entropy.PruneReport{}, entropy.Errorf(entropy.CodeConflict, "%s", why).WithHint("correct the clock with NTP, or if it is already correct, run: entropy prune --clock-is-right")
 	}
 	c.pruning.running = true
 	select {
@@ -117,7 +117,7 @@ func (c *Control) runPrune(ctx context.Context) {
 		c.pruning.Unlock()
 		r, err := c.prune(ctx, time.Now(), false)
 		if err != nil && ctx.Err() == nil {
-			c.cfg.Logger.Error("the retention was not applied to the end", "error", err)
+			c.cfg.Logger.Error("pruning did not finish", "error", err)
 			r.Note = err.Error()
 		}
 		c.pruning.Lock()
@@ -296,7 +296,7 @@ func (c *Control) prunable(ctx context.Context, s *selection) (upto uint64, note
 	}
 	c.eachRelay(func(r *outbox.Relay) {
 		if st := r.Stats(); st.Position.Seq < upto {
-			upto, note = st.Position.Seq, "some events stay until the "+st.Name+" has got them"
+			upto, note = st.Position.Seq, "some events stay until the "+st.Name+" has received them"
 		}
 	})
 	mirror := ""
@@ -305,7 +305,7 @@ func (c *Control) prunable(ctx context.Context, s *selection) (upto uint64, note
 	}
 	owed, err := c.ledger.Owes(ctx, live.CursorName, mirror) // the ledger refers to the journal
 	if err == nil && owed < upto {
-		upto, note = owed, "some events stay until all who read the ledger have got them"
+		upto, note = owed, "some events stay until every ledger consumer has read them"
 	}
 	return max(upto, c.journal.Removed()), note, err
 }

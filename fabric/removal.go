@@ -97,7 +97,7 @@ func (g *ageGuard) held(now time.Time, workers func() []clock.Other) string {
 		return ""
 	}
 	g.note(leapNote{leap, now.Add(-ago).UTC()})
-	return fmt.Sprintf("the clock has leaped by %s, or this control plane was off for as long; until it is known to be right, nothing is removed for its age", entropy.Duration(leap.Round(time.Hour)))
+	return fmt.Sprintf("the clock jumped by %s, or this control plane was off for that long; nothing is removed by age until the clock is confirmed", entropy.Duration(leap.Round(time.Hour)))
 }
 
 // clockHeld returns why nothing may be removed for its age; "" when it may.
@@ -137,7 +137,7 @@ func (c *Control) heldAlarm() string {
 	c.pruning.Lock()
 	defer c.pruning.Unlock()
 	if why != "" && time.Since(c.age.began) > heldSoLong {
-		return why + ". Set the clock right, by NTP; or, if it is right: entropy prune --clock-is-right"
+		return why + ". Correct the clock with NTP, or if it is already correct, run: entropy prune --clock-is-right"
 	}
 	return ""
 }
@@ -148,6 +148,6 @@ func (c *Control) mayRemove(what string) bool {
 	if why == "" {
 		return true
 	}
-	c.cfg.Logger.Warn("what is old stays", "what", what, "why", why, "next", "set the clock right, by NTP; or, if it is right: entropy prune --clock-is-right")
+	c.cfg.Logger.Warn("expired data is not being removed", "what", what, "why", why, "next", "correct the clock with NTP, or if it is already correct, run: entropy prune --clock-is-right")
 	return false
 }

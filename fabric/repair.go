@@ -21,7 +21,7 @@ import (
 func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, err error) {
 	path := filepath.Join(dir, JournalFile)
 	if _, err := os.Stat(path); err != nil {
-		return r, "", entropy.Errorf(entropy.CodeNotFound, "there is no journal in %s", dir).WithHint("name the data directory of a control plane with --data")
+		return r, "", entropy.Errorf(entropy.CodeNotFound, "no journal found in %s", dir).WithHint("set --data to a control plane's data directory")
 	}
 	d, err := persistence.OpenDir(dir)
 	if err != nil {
@@ -40,7 +40,7 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 		return r, "", err
 	}
 	if !report.OK() {
-		return r, "", entropy.Errorf(entropy.CodeConflict, "what was saved has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
+		return r, "", entropy.Errorf(entropy.CodeConflict, "the repaired journal has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
 			WithHint("nothing was replaced; restore a backup: entropy restore PLACE --data DIR")
 	}
 	if r.Damage != "" { // before it takes the other's place: a crash must not come in between

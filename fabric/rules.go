@@ -22,7 +22,7 @@ type RulesConfig struct {
 // validate reads the file, so that a wrong one is said before anything runs.
 func (c RulesConfig) validate() error {
 	if c.Off && c.File != "" {
-		return entropy.Errorf(entropy.CodeInvalid, "a file of rules and no rules exclude each other").WithHint("leave out --rules or --no-rules")
+		return entropy.Errorf(entropy.CodeInvalid, "a rules file was given, but rules are disabled").WithHint("remove --rules or --no-rules")
 	}
 	_, _, err := reflex.Load(c.File)
 	return err
@@ -48,7 +48,7 @@ func (c *Control) runRules(ctx context.Context) {
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			c.cfg.Logger.Error("no rules are applied: the ledger cannot be read", slog.Any("error", err))
+			c.cfg.Logger.Error("rules are not applied: cannot read the ledger", slog.Any("error", err))
 		}
 		return
 	}
@@ -59,7 +59,7 @@ func (c *Control) runRules(ctx context.Context) {
 		c.reflex.Run(ctx)
 	}()
 	if err := f.Run(ctx); err != nil {
-		c.cfg.Logger.Error("no rules are applied any more", slog.Any("error", err))
+		c.cfg.Logger.Error("rules are no longer applied", slog.Any("error", err))
 	}
 	<-done
 }

@@ -32,8 +32,8 @@ type plainJobs struct{ entropy.Service }
 func (p plainJobs) Submit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
 	for i := range subs {
 		if len(subs[i].Spec.Secrets) > 0 {
-			return nil, entropy.Errorf(entropy.CodeForbidden, "an action submits no job with secrets").
-				WithHint("submit it yourself, or make a schedule and have the action run its last job again")
+			return nil, entropy.Errorf(entropy.CodeForbidden, "an action cannot submit a job that uses secrets").
+				WithHint("submit the job yourself, or create a schedule and let the action rerun its last job")
 		}
 	}
 	return p.Service.Submit(ctx, subs)

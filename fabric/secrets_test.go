@@ -170,7 +170,7 @@ func TestSecretsAreNowhere(t *testing.T) {
 	if again, err = ann.Retry(ctx, id, entropy.Operation{}); err != nil {
 		t.Fatal(err)
 	}
-	if j := ended(again.ID); j.State != entropy.Failed || !strings.Contains(j.Message, "the tenant ann has no secret hf") {
+	if j := ended(again.ID); j.State != entropy.Failed || !strings.Contains(j.Message, "tenant ann has no secret hf") {
 		t.Errorf("without its secret the job is %s: %s", j.State, j.Message)
 	}
 }

@@ -21,7 +21,7 @@ import (
 // the file that ENTROPY_WORKER_TOKEN_FILE names.
 func Serve(ctx context.Context, cfg WorkerConfig, handlers ...job.Handler) error {
 	if len(handlers) == 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "there is no handler to serve").WithHint("make one of a job.Kind with its Handle")
+		return entropy.Errorf(entropy.CodeInvalid, "no handlers were given").WithHint("create one with the Handle method of a job.Kind")
 	}
 	cfg, err := cfg.serving()
 	if err != nil {
@@ -60,7 +60,7 @@ func (c WorkerConfig) serving() (WorkerConfig, error) {
 	if c.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return c, entropy.Errorf(entropy.CodeInvalid, "the host has no name: %v", err).WithHint("set the worker's Name")
+			return c, entropy.Errorf(entropy.CodeInvalid, "cannot determine the host name: %v", err).WithHint("set the worker's Name")
 		}
 		c.Name = entropy.WorkerID(host + "-" + program)
 	}

@@ -28,7 +28,7 @@ func (c *Control) ship(ctx context.Context, have io.Reader, w io.Writer, flush f
 	s := &backup.Ship{Dir: c.cfg.DataDir, Journal: JournalFile, Without: notBackedUp, Flush: flush,
 		Position: func() string { return c.position().String() }}
 	if err := json.NewDecoder(have).Decode(&s.Have); err != nil {
-		return entropy.Errorf(entropy.CodeInvalid, "what the standby has is no list: %v", err)
+		return entropy.Errorf(entropy.CodeInvalid, "the standby's file list is not valid: %v", err)
 	}
 	c.cfg.Logger.Info("a standby follows", "files", len(s.Have))
 	err := s.To(ctx, w)
@@ -53,7 +53,7 @@ func RunStandby(ctx context.Context, client *entropy.Client, dir string, told fu
 		return err
 	} else if state == nil {
 		if left, err := backup.Stamps(dir); err != nil || len(left) > 0 {
-			return errors.Join(err, entropy.Errorf(entropy.CodeConflict, "%s is not empty, and no standby", dir).WithHint("name a new directory with --data; if this one was promoted, start it with: entropy control --data %s", dir))
+			return errors.Join(err, entropy.Errorf(entropy.CodeConflict, "%s is not empty and is not a standby's data directory", dir).WithHint("set --data to a new directory; if this one was promoted, start it with: entropy control --data %s", dir))
 		}
 	}
 	if err := removeNote(dir, promoteFile); err != nil { // whoever left it waits no more
@@ -107,7 +107,7 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(standbySilence, func() { cancel(fmt.Errorf("nothing has come for %s", standbySilence)) })
+	silence := time.AfterFunc(standbySilence, func() { cancel(fmt.Errorf("no data received for %s", standbySilence)) })
 	defer silence.Stop()
 	stream, err := client.Standby(ctx, bytes.NewReader(list))
 	if err != nil {

@@ -34,7 +34,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	defer cancel()
 	c := s.control
 	if st.DeadItems, err = c.ledger.CountDead(ctx); err != nil {
-		st.Alarms = append(st.Alarms, "the ledger cannot be read: "+err.Error())
+		st.Alarms = append(st.Alarms, "cannot read the ledger: "+err.Error())
 	}
 	why, stuck := c.disk.alarm(c.cfg.DataDir)
 	if why != "" && !st.ReadOnly {
@@ -44,19 +44,19 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	for _, r := range c.Outbox() {
 		st.Relays = append(st.Relays, entropy.RelayStatus{Sink: r.Name, Lag: r.Lag, LagSeconds: r.LagFor.Seconds(), Problem: r.Problem})
 		if r.LagFor > lateAfter && !stuck {
-			st.Alarms = append(st.Alarms, "the "+r.Name+" is "+r.LagFor.Round(time.Second).String()+" behind the journal: "+cmp.Or(r.Problem, "there is more than it can take"))
+			st.Alarms = append(st.Alarms, "the "+r.Name+" is "+r.LagFor.Round(time.Second).String()+" behind the journal: "+cmp.Or(r.Problem, "events arrive faster than it can accept them"))
 		}
 	}
 	st.Disk = c.disk.status(c.cfg.DataDir, time.Now())
 	if d := st.Disk; d != nil && d.FullAt != nil && !stuck && time.Until(*d.FullAt) < soonFull {
-		st.Alarms = append(st.Alarms, "the disk of the control plane will be full on "+d.FullAt.Format(time.DateTime)+" UTC, if it goes on filling as it does: free space, or keep less with entropy retention")
+		st.Alarms = append(st.Alarms, "the disk of the control plane will be full on "+d.FullAt.Format(time.DateTime)+" UTC at the current rate: free disk space, or keep less data (see entropy retention --help)")
 	}
 	if err := c.journal.Damage(); err != nil {
 		e := entropy.AsError(err)
 		st.Alarms = append(st.Alarms, e.Message+"; "+e.Hint)
 	}
 	for _, file := range c.damagedLedgers() {
-		st.Alarms = append(st.Alarms, "the ledger was damaged, and is filled again from the journal; what had come from outside is in "+file+" alone: import it again, then remove the file")
+		st.Alarms = append(st.Alarms, "the ledger was damaged and is being rebuilt from the journal; external events exist only in "+file+": import them again, then remove the file")
 	}
 	if held := c.heldAlarm(); held != "" {
 		st.Alarms = append(st.Alarms, held)

@@ -90,7 +90,7 @@ func (c *Control) takeStray(ctx context.Context, m bus.Message) bus.Disposition 
 	v, err := c.system.TakeActionReport(ctx, m.Subject, unnamed, m.Data, e)
 	late := v != nil && v.Verdict == entropy.ReportSuperseded && m.Subject == bus.SubjectProgress // its result was quicker
 	if err == nil && v != nil && v.Verdict != entropy.ReportAccepted && !late {
-		c.cfg.Logger.Warn("a report does not count", "subject", m.Subject, "action", v.ActionID, "why", v.Message)
+		c.cfg.Logger.Warn("ignored an executor's report", "subject", m.Subject, "action", v.ActionID, "why", v.Message)
 		err = c.system.TakeDeadLetter(ctx, m.Subject, m.Data, v.Message)
 	}
 	if err != nil && !errors.Is(err, actors.ErrDeadLettersFull) {

@@ -31,16 +31,16 @@ func (c *Control) sweep(ctx context.Context) {
 		}
 		n, err := c.store.Sweep(time.Now().Add(-evidenceKept))
 		if err != nil {
-			c.cfg.Logger.Warn("sweep evidence", "error", err)
+			c.cfg.Logger.Warn("cannot remove old evidence", "error", err)
 		}
 		if n > 0 {
 			c.cfg.Logger.Info("swept evidence", "assignments", n)
 		}
 		if _, err := c.store.PackLogs(ctx, time.Now().Add(-packAfter)); err != nil && ctx.Err() == nil {
-			c.cfg.Logger.Warn("pack small output", "error", err)
+			c.cfg.Logger.Warn("cannot pack small output files", "error", err)
 		}
 		if n, err = c.system.SweepCheckpoints(ctx, time.Now().Add(-checkpointsKept)); err != nil {
-			c.cfg.Logger.Warn("sweep checkpoints", "error", err)
+			c.cfg.Logger.Warn("cannot remove old checkpoints", "error", err)
 		}
 		if n > 0 {
 			c.cfg.Logger.Info("swept checkpoints", "jobs", n)
@@ -56,6 +56,6 @@ func (c *Control) sweep(ctx context.Context) {
 // scrub looks for damage in the whole journal, once after the start.
 func (c *Control) scrub(ctx context.Context) {
 	if err := c.journal.Scrub(ctx); err != nil && ctx.Err() == nil {
-		c.cfg.Logger.Error("the journal is not as it was written", "error", err)
+		c.cfg.Logger.Error("the journal failed verification", "error", err)
 	}
 }

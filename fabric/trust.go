@@ -31,7 +31,7 @@ func (c *Control) openIdentity(ctx context.Context) error {
 	}
 	signing := identity.Signing(c.cfg.SignedWorkers)
 	if !slices.Contains([]identity.Signing{identity.SignOnceSeen, identity.SignRequired, identity.SignIgnored}, signing) {
-		return entropy.Errorf(entropy.CodeInvalid, "SignedWorkers is %q", signing).WithHint("it is %s, %s, or empty", identity.SignRequired, identity.SignIgnored)
+		return entropy.Errorf(entropy.CodeInvalid, "invalid SignedWorkers value %q", signing).WithHint("use %s, %s, or an empty string", identity.SignRequired, identity.SignIgnored)
 	}
 	c.auth = identity.NewAuthenticator(identity.Config{Signing: signing, ClusterID: clusterID, KnownPin: c.authority.Knows, SessionKey: c.sealer.Derive("sessions")})
 	c.tokens = enroll.NewTokens(enroll.Config{Journal: c.journal, Auth: c.auth, Keyring: c.keys, Sealer: c.sealer, ClusterID: clusterID, Authority: c.authority,
@@ -83,7 +83,7 @@ func (c *Control) openKeys(ctx context.Context, path string) (err error) {
 				return
 			}
 			if err := c.members.SetKeys(r.Derive(identity.Gossip)); err != nil {
-				c.cfg.Logger.Error("gossip goes on with the keys it had", "error", err)
+				c.cfg.Logger.Error("cannot update the gossip keys; keeping the old ones", "error", err)
 			}
 		}})
 	return err
@@ -101,6 +101,6 @@ func (c *Control) Secure() bool { return c.secure }
 // warnInsecure says once what was chosen.
 func (c *Control) warnInsecure(logger *slog.Logger) {
 	if !c.secure && !api.Loopback(c.listener.Addr()) {
-		logger.Warn("serving plain HTTP to other hosts: tokens, keys and output travel readable", "listen", c.listener.Addr().String())
+		logger.Warn("serving plain HTTP to other hosts: tokens, keys and output are not encrypted", "listen", c.listener.Addr().String())
 	}
 }

@@ -97,7 +97,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	if cfg.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "the host has no name: %v", err).WithHint("give the worker one with --name")
+			return nil, entropy.Errorf(entropy.CodeInvalid, "cannot determine the host name: %v", err).WithHint("set the worker's name with --name")
 		}
 		cfg.Name = entropy.WorkerID(host)
 	}
@@ -108,7 +108,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 		cfg.Slots = runtime.NumCPU()
 	}
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "make the worker's data directory: %v", err).WithHint("choose another with --data")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot create the worker's data directory: %v", err).WithHint("choose another with --data")
 	}
 	key, err := identity.LoadOrCreateWorkerKey(filepath.Join(cfg.DataDir, identity.WorkerKeyFile), cfg.Name)
 	if err != nil {

@@ -34,7 +34,7 @@ func (k Kind[In, Out]) Handle(do func(ctx context.Context, in In) (Out, error), 
 		var in In
 		if len(run.Payload) > 0 {
 			if err := json.Unmarshal(run.Payload, &in); err != nil {
-				return nil, Permanent(fmt.Errorf("the input of %s is no %T: %w", k.name, in, err))
+				return nil, Permanent(fmt.Errorf("the input of %s is not a %T: %w", k.name, in, err))
 			}
 		}
 		return do(ctx, in)

@@ -46,7 +46,7 @@ func (c *Call[Out]) Result(ctx context.Context) (out Out, err error) {
 func resultOf[Out any](j *Job) (out Out, err error) {
 	if len(j.Result) > 0 {
 		if err = json.Unmarshal(j.Result, &out); err != nil {
-			err = fmt.Errorf("the result of job %s is no %T: %w", j.ID, out, err)
+			err = fmt.Errorf("the result of job %s is not a %T: %w", j.ID, out, err)
 		}
 	}
 	return out, err
@@ -77,7 +77,7 @@ func (k Kind[In, Out]) StartAll(ctx context.Context, lab Lab, ins []In, options 
 	for i, in := range ins {
 		payload, err := json.Marshal(in)
 		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "the input of %s cannot be written as JSON: %v", k.name, err)
+			return nil, entropy.Errorf(entropy.CodeInvalid, "cannot encode the input of %s as JSON: %v", k.name, err)
 		}
 		specs[i] = Spec{Handler: k.name, Payload: payload}
 	}

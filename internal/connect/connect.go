@@ -112,13 +112,13 @@ func (f *Finder) Token(server string) (string, error) {
 	file := filepath.Join(f.DataDir(), AdminTokenFile)
 	token, err := fileOr(file, "")
 	if err == nil && token == "" {
-		err = noToken(server).WithHint("%s is not there: start a control plane with entropy up, or set --token-file or ENTROPY_TOKEN_FILE", file)
+		err = noToken(server).WithHint("%s does not exist: start a control plane with entropy up, or set --token-file or ENTROPY_TOKEN_FILE", file)
 	}
 	return token, err
 }
 
 func noToken(server string) *entropy.Error {
-	return entropy.Errorf(entropy.CodeUnauthorized, "there is no token to show to %s", server)
+	return entropy.Errorf(entropy.CodeUnauthorized, "no token found for %s", server)
 }
 
 // Roots returns the authorities that may vouch for the server: those of the file
@@ -142,11 +142,11 @@ func ReadRoots(file string) (*x509.CertPool, error) {
 	}
 	pem, err := os.ReadFile(file)
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the CA file cannot be read: %v", err).WithHint("name a readable PEM file with --ca-file or ENTROPY_CA_FILE")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the CA file: %v", err).WithHint("set --ca-file or ENTROPY_CA_FILE to a readable PEM file")
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s holds no certificate", file).WithHint("it should be PEM, beginning with -----BEGIN CERTIFICATE-----")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains no certificate", file).WithHint("use a PEM file that begins with -----BEGIN CERTIFICATE-----")
 	}
 	return pool, nil
 }
@@ -192,7 +192,7 @@ func (f *Finder) Login() (l Login, err error) {
 // read reads a token, and says when everybody can.
 func (f *Finder) read(file string) (string, error) {
 	if fi, err := os.Stat(file); err == nil && fi.Mode().Perm()&0o004 != 0 && f.Note != nil {
-		f.Note("everybody on this machine can read the token in %s: chmod 600 it", file)
+		f.Note("every user on this machine can read the token in %s; restrict it with chmod 600", file)
 	}
 	return ReadToken(file)
 }
@@ -201,7 +201,7 @@ func (f *Finder) read(file string) (string, error) {
 func ReadToken(file string) (string, error) {
 	b, err := textfile.ReadFile(file, 1<<16)
 	if err != nil {
-		return "", entropy.Errorf(entropy.CodeInvalid, "the token file cannot be read: %v", entropy.AsError(err).Message).WithHint("name a readable file with --token-file or ENTROPY_TOKEN_FILE")
+		return "", entropy.Errorf(entropy.CodeInvalid, "cannot read the token file: %v", entropy.AsError(err).Message).WithHint("set --token-file or ENTROPY_TOKEN_FILE to a readable file")
 	}
 	return CheckToken(file, string(b))
 }
@@ -210,7 +210,7 @@ func ReadToken(file string) (string, error) {
 func CheckToken(where, text string) (string, error) {
 	token := strings.TrimSpace(text)
 	if token == "" || strings.ContainsAny(token, "\r\n") || len(token) > 4096 {
-		return "", entropy.Errorf(entropy.CodeInvalid, "%s does not hold a token", where).WithHint("it should hold one line, as the control plane's admin.token does")
+		return "", entropy.Errorf(entropy.CodeInvalid, "%s does not contain a token", where).WithHint("a token is a single line, like the control plane's admin.token")
 	}
 	if _, err := identity.Parse(token); err != nil { // whoever made it, no server would take it
 		return "", entropy.Errorf(entropy.CodeInvalid, "%s: %s", where, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
@@ -226,7 +226,7 @@ func fileOr(file, other string) (string, error) {
 		return other, nil
 	case errors.Is(err, fs.ErrPermission):
 		return "", entropy.Errorf(entropy.CodeForbidden, "%s is not readable by this user", file).WithHint(
-			"run as the user of the control plane, or set ENTROPY_SERVER and ENTROPY_TOKEN_FILE")
+			"run as the control plane's user, or set ENTROPY_SERVER and ENTROPY_TOKEN_FILE")
 	case err != nil:
 		return "", err
 	}

@@ -118,7 +118,7 @@ func (o *objects) value(c byte) error {
 	case long || len(b) >= MaxValue:
 		o.ready = append(o.ready, tooLong(n, b, "the object"))
 	case !whole:
-		o.ready = append(o.ready, broken(n, b, "the object has no end"))
+		o.ready = append(o.ready, broken(n, b, "the object is not closed"))
 	default:
 		o.add(n, b)
 	}
@@ -139,7 +139,7 @@ func (o *objects) add(n int, b []byte) {
 		if f, ok := errors.AsType[*strictjson.Fault](err); ok && f.Path == "" {
 			err = errors.New(f.What)
 		}
-		o.ready = append(o.ready, broken(n, b, "it is not JSON as it should be: %v", err))
+		o.ready = append(o.ready, broken(n, b, "invalid JSON: %v", err))
 		return
 	}
 	if b[0] != '{' {

@@ -62,7 +62,7 @@ func otel(n int, b []byte) []Record {
 		} `json:"scopeLogs"`
 	}
 	if err := json.Unmarshal(b, &of); err != nil {
-		return []Record{broken(n, b, "it is no log of OpenTelemetry: %v", err)}
+		return []Record{broken(n, b, "not a valid OpenTelemetry log: %v", err)}
 	}
 	var all []Record
 	for _, s := range of.ScopeLogs {
@@ -77,7 +77,7 @@ func otel(n int, b []byte) []Record {
 			data, err := json.Marshal(map[string]any{"timeUnixNano": at, "severityText": l.Severity, "eventName": l.Event, "body": plain(l.Body), "attributes": flat(l.Attributes),
 				"resource": flat(of.Resource.Attributes), "scope": s.Scope.Name, "traceId": l.TraceID, "spanId": l.SpanID})
 			if err != nil {
-				return []Record{broken(n, b, "it is no log of OpenTelemetry: %v", err)}
+				return []Record{broken(n, b, "not a valid OpenTelemetry log: %v", err)}
 			}
 			all = append(all, Record{Line: n, Data: data})
 		}

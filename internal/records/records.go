@@ -73,7 +73,7 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	r := &Reader{}
 	format, known := Formats[strings.ToLower(o.Format)]
 	if o.Format != "" && !known {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the format %q is not known", o.Format).WithHint("it is csv, json, jsonl, xes or syslog")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown format %q", o.Format).WithHint("use csv, json, jsonl, xes or syslog")
 	}
 	if text.Encoding != "UTF-8" {
 		r.about = append(r.about, text.Encoding)
@@ -125,7 +125,7 @@ func guess(l *lines, name string) (string, error) {
 	case len(sample) > 0 && findDialect(sample).width > 1:
 		return CSV, nil
 	}
-	return "", entropy.Errorf(entropy.CodeInvalid, "what it holds is not known: it begins with %.60q", first).WithHint("say --format csv, json, xes or syslog")
+	return "", entropy.Errorf(entropy.CodeInvalid, "cannot detect the format: the file begins with %.60q", first).WithHint("use --format csv, json, xes or syslog")
 }
 
 // broken is a record that is none. Bytes that are no UTF-8 are written as in \xFC.
@@ -154,7 +154,7 @@ func notUTF8(line int, text []byte) Record {
 	for r, n := utf8.DecodeRune(text); r != utf8.RuneError || n != 1; r, n = utf8.DecodeRune(text[i:]) {
 		i += n
 	}
-	return broken(line, text, "the byte 0x%02X is not UTF-8: name the encoding of the file, as in --encoding windows-1252", text[i])
+	return broken(line, text, "the byte 0x%02X is not UTF-8: specify the file's encoding, for example --encoding windows-1252", text[i])
 }
 
 func tooLong(line int, text []byte, what string) Record {

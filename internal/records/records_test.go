@@ -62,9 +62,9 @@ func TestTables(t *testing.T) {
 		"a bare quote":      {"a,b\n5\" pipe,1\n\"5\" pipe\",2\n", []string{`{"a":"5\" pipe","b":1}`, `{"a":"5\" pipe","b":2}`}},
 		"a quote left open": {"a,b\n\"x,1\ny,2\nz,3\n", []string{`{"a":"\"x","b":1}`, `{"a":"y","b":2}`, `{"a":"z","b":3}`}},
 		"doubled, unnamed":  {"n,n,,\n1,2,,\n3,4,5,\n", []string{`{"n":1,"n_2":2}`, `{"n":3,"n_2":4,"column_3":5}`}},
-		"short and long":    {"a,b,c\n1,2,3\n4,5\n6,7,8,9\n1,2,3,,\n", []string{`{"a":1,"b":2,"c":3}`, "! 3: the row has 2 cells, and 3 columns have a name", "! 4: the row has 4 cells, and 3 columns have a name", `{"a":1,"b":2,"c":3}`}},
+		"short and long":    {"a,b,c\n1,2,3\n4,5\n6,7,8,9\n1,2,3,,\n", []string{`{"a":1,"b":2,"c":3}`, "! 3: the row has 2 cells, but the header has 3 columns", "! 4: the row has 4 cells, but the header has 3 columns", `{"a":1,"b":2,"c":3}`}},
 		"what is no number": {"a,b\n007,1e5\nNaN,+1\ninf,0x10\n", []string{`{"a":"007","b":"1e5"}`, `{"a":"NaN","b":"+1"}`, `{"a":"inf","b":"0x10"}`}},
-		"another encoding":  {"a,b\nM\xfcller,1\nx,2\n", []string{"! 2: the byte 0xFC is not UTF-8: name the encoding of the file, as in --encoding windows-1252", `{"a":"x","b":2}`}},
+		"another encoding":  {"a,b\nM\xfcller,1\nx,2\n", []string{"! 2: the byte 0xFC is not UTF-8: specify the file's encoding, for example --encoding windows-1252", `{"a":"x","b":2}`}},
 		"one column":        {"a\n1\n2\n", []string{`{"a":1}`, `{"a":2}`}},
 		"spaces":            {"a, b\n1, 2\nx, \"y, z\"\n", []string{`{"a":1,"b":2}`, `{"a":"x","b":"y, z"}`}},
 		"from a chat":       {"```csv\na,b\n1,2\n```\n", []string{`{"a":1,"b":2}`}},
@@ -120,9 +120,9 @@ func TestObjects(t *testing.T) {
 		want []string
 	}{
 		"lines":         {"{\"a\":1}\n\n{\"a\":2}", []string{`{"a":1}`, `{"a":2}`}},
-		"a broken line": {"{\"a\":1}\n{\"a\":\n{\"a\":3}\n{\"b\":4}", []string{`{"a":1}`, "! 2: the object has no end", `{"a":3}`, `{"b":4}`}},
-		"a cut text":    {"{\"a\":\"x\"}\n{\"a\":\"y\n{\"a\":\"z\"}\n{\"a\":\"z\"}\n", []string{`{"a":"x"}`, "! 2: the object has no end", `{"a":"z"}`, `{"a":"z"}`}},
-		"a key twice":   {"{\"a\":1}\n{\"a\":1,\"a\":2}\n{\"a\":3}", []string{`{"a":1}`, "! 2: it is not JSON as it should be: a: it is given twice (offset 7)", `{"a":3}`}},
+		"a broken line": {"{\"a\":1}\n{\"a\":\n{\"a\":3}\n{\"b\":4}", []string{`{"a":1}`, "! 2: the object is not closed", `{"a":3}`, `{"b":4}`}},
+		"a cut text":    {"{\"a\":\"x\"}\n{\"a\":\"y\n{\"a\":\"z\"}\n{\"a\":\"z\"}\n", []string{`{"a":"x"}`, "! 2: the object is not closed", `{"a":"z"}`, `{"a":"z"}`}},
+		"a key twice":   {"{\"a\":1}\n{\"a\":1,\"a\":2}\n{\"a\":3}", []string{`{"a":1}`, "! 2: invalid JSON: a: it is given twice (offset 7)", `{"a":3}`}},
 		"a list":        {"[\n {\"a\":1},\n {\"a\":[2]}\n]\n", []string{`{"a":1}`, `{"a":[2]}`}},
 		"indented":      {"{\n  \"a\": \"}\",\n  \"b\": {\"c\": 1}\n}\n{\n\"a\": 2}", []string{"{\n  \"a\": \"}\",\n  \"b\": {\"c\": 1}\n}", "{\n\"a\": 2}"}},
 		"a tombstone":   {"{\"a\":1}\nnull\n", []string{`{"a":1}`, `null`}},
@@ -131,7 +131,7 @@ func TestObjects(t *testing.T) {
 		"no wrapper":    {`{"order":1,"events":[{"a":1}]}`, []string{`{"order":1,"events":[{"a":1}]}`}},
 		"numbers":       {"{\"a\":1}\n{\"a\":1}\n5\n", []string{`{"a":1}`, `{"a":1}`, "! 3: it is not a JSON object"}},
 		"separators":    {"\x1e{\"a\":1}\n\x1e{\"a\":2}\n", []string{`{"a":1}`, `{"a":2}`}},
-		"deep":          {strings.Repeat(`{"a":`, 10_000) + "1" + strings.Repeat("}", 10_000), []string{"! 1: it is not JSON as it should be: " + strings.Repeat("a.", 64) + "a: it is nested too deeply (offset 325)"}},
+		"deep":          {strings.Repeat(`{"a":`, 10_000) + "1" + strings.Repeat("}", 10_000), []string{"! 1: invalid JSON: " + strings.Repeat("a.", 64) + "a: it is nested too deeply (offset 325)"}},
 	} {
 		if got, _ := all(t, "f.json", c.text); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q\nwant %q", name, got, c.want)
@@ -156,7 +156,7 @@ func TestLogs(t *testing.T) {
 			t.Errorf("%s: %q\nwant %q", name, got, c.want)
 		}
 	}
-	if got, _ := all(t, "x.xes", "<html></html>"); !strings.Contains(got[0], "no event log") {
+	if got, _ := all(t, "x.xes", "<html></html>"); !strings.Contains(got[0], "not an XES event log") {
 		t.Error(got)
 	}
 }
@@ -169,7 +169,7 @@ func TestLimits(t *testing.T) {
 	for name, c := range map[string]struct{ file, text, says string }{
 		"a cell":     {"f.csv", "a,b\n1," + cell + "\n2,3\n", "! 2: the line has more than 8388608 bytes"},
 		"an object":  {"f.json", "{\"a\":1}\n{\"a\":\"" + cell + "\"}\n{\"a\":2}\n", "! 2: the object has more than 8388608 bytes"},
-		"columns":    {"f.csv", strings.Repeat("a,", 100_000) + "\n1\n", "! it has 100001 columns, at most 10000 are read"},
+		"columns":    {"f.csv", strings.Repeat("a,", 100_000) + "\n1\n", "! the table has 100001 columns, at most 10000 are allowed"},
 		"no line":    {"f.csv", cell, "! line 1 has more"},
 		"deep lists": {"f.json", "{\"a\":1}\n" + strings.Repeat("[", 20_000) + "\n{\"a\":2}\n", ""},
 	} {

@@ -51,7 +51,7 @@ func (s *syslog) next() (Record, error) {
 		}
 		doc := s.read(l.text)
 		if doc == nil {
-			return broken(l.n, []byte(l.text), "it is no line of a system log"), nil
+			return broken(l.n, []byte(l.text), "not a syslog line"), nil
 		}
 		b, err := json.Marshal(doc)
 		return Record{Line: l.n, Data: b}, err

@@ -184,7 +184,7 @@ func (r *Reader) csv(l *lines) error {
 		t.score(sample)
 	}
 	if t.width > MaxColumns {
-		return entropy.Errorf(entropy.CodeTooLarge, "it has %d columns, at most %d are read", t.width, MaxColumns).WithHint("is it the right separator? else keep the columns that matter")
+		return entropy.Errorf(entropy.CodeTooLarge, "the table has %d columns, at most %d are allowed", t.width, MaxColumns).WithHint("check the separator, or remove the columns that you do not need")
 	}
 	titles, err := t.header()
 	if err != nil || t.names == nil {
@@ -195,8 +195,8 @@ func (r *Reader) csv(l *lines) error {
 		is   bool
 		says string
 	}{
-		{t.comma != ',', "cells apart by " + map[byte]string{';': "semicolons", '\t': "tabs", '|': "bars"}[t.comma]}, {t.quote != '"', "quoted by '"}, {t.escape != 0, `quotes written as \"`},
-		{t.decimals == ',', "numbers with a decimal comma"}, {titles > 0, fmt.Sprintf("%d lines before the names of the columns left out", titles)},
+		{t.comma != ',', "cells separated by " + map[byte]string{';': "semicolons", '\t': "tabs", '|': "bars"}[t.comma]}, {t.quote != '"', "quoted by '"}, {t.escape != 0, `quotes written as \"`},
+		{t.decimals == ',', "numbers with a decimal comma"}, {titles > 0, fmt.Sprintf("%d lines before the header skipped", titles)},
 	} {
 		if s.is {
 			r.about = append(r.about, s.says)
@@ -214,7 +214,7 @@ func (t *table) header() (titles int, err error) {
 			return 0, nil // there is nothing in it
 		}
 		if at.long {
-			return 0, entropy.Errorf(entropy.CodeTooLarge, "line %d has more than %d bytes", at.n, MaxValue).WithHint("is it a table?")
+			return 0, entropy.Errorf(entropy.CodeTooLarge, "line %d has more than %d bytes", at.n, MaxValue).WithHint("check that the file is a table")
 		}
 		if err != nil {
 			return 0, err
@@ -310,7 +310,7 @@ func (t *table) next() (Record, error) {
 			cells = append(cells, "")
 		}
 		if len(cells) != len(t.names) {
-			return broken(at.n, []byte(at.text), "the row has %d cells, and %d columns have a name", len(cells), len(t.names)), nil
+			return broken(at.n, []byte(at.text), "the row has %d cells, but the header has %d columns", len(cells), len(t.names)), nil
 		}
 		for _, c := range cells {
 			if !utf8.ValidString(c) {

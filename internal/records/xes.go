@@ -39,7 +39,7 @@ func newXES(l *lines, name string) (func() (Record, error), error) {
 			err = errors.New("it begins with <" + start.Name.Local + ">")
 		}
 		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "it is no event log in XES: %v", err).WithHint("XES begins with <log>; tables and JSON are read, too")
+			return nil, entropy.Errorf(entropy.CodeInvalid, "not an XES event log: %v", err).WithHint("an XES file begins with <log>; CSV and JSON are also supported")
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (x *xes) next() (Record, error) {
 			if errors.Is(err, io.EOF) && x.depth <= 0 {
 				return Record{}, io.EOF
 			}
-			return Record{}, entropy.Errorf(entropy.CodeInvalid, "it is no event log in XES from there on: %v", err)
+			return Record{}, entropy.Errorf(entropy.CodeInvalid, "the rest of the file is not valid XES: %v", err)
 		}
 		switch t := token.(type) {
 		case xml.StartElement:

@@ -63,25 +63,25 @@ func parse(name string, head []byte) (Program, error) {
 	}
 	switch {
 	case len(head) == 0:
-		return bad("write the job into it", "is empty")
+		return bad("add the job's commands to it", "is empty")
 	case bytes.HasPrefix(head, []byte("\xff\xfe")), bytes.HasPrefix(head, []byte("\xfe\xff")):
-		return bad("save it as UTF-8", "is UTF-16 text, which no shell reads")
+		return bad("save it as UTF-8", "is UTF-16 text, which shells cannot read")
 	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
-		return bad("save it as UTF-8 without one, or: sed -i '1s/^...//' "+name, "begins with a byte order mark, so Linux does not see its first line")
+		return bad("save it as UTF-8 without one, or: sed -i '1s/^...//' "+name, "begins with a byte order mark, so Linux does not recognize its #! line")
 	case bytes.IndexByte(head, 0) >= 0 && !bytes.HasPrefix(head, []byte("#!")):
-		return bad("give a script or a program built for Linux", "is neither a script nor a program")
+		return bad("use a script or a program built for Linux", "is neither a script nor a program")
 	case dos(head):
-		return bad("change them: sed -i 's/\\r$//' "+name, "has DOS line ends, which Linux takes for a part of each word")
+		return bad("convert them: sed -i 's/\\r$//' "+name, "has DOS line endings, which Linux treats as part of the command")
 	}
 	line, _, _ := bytes.Cut(head, []byte("\n"))
 	rest, script := strings.CutPrefix(string(line), "#!")
 	if !script {
-		return bad("write as its first line what runs it, as in "+example(name), "does not say what runs it: its first line does not begin with #!")
+		return bad("add a first line that names the interpreter, such as "+example(name), "has no interpreter: its first line does not begin with #!")
 	}
 	words := strings.Fields(rest)
 	switch {
 	case len(words) == 0:
-		return bad("name it, as in "+example(name), "names no interpreter after #!")
+		return bad("add the interpreter, such as "+example(name), "names no interpreter after #!")
 	case !path.IsAbs(words[0]):
 		return bad("write #!/usr/bin/env "+path.Base(words[0]), "names its interpreter %s without its full path", words[0])
 	}
@@ -90,7 +90,7 @@ func parse(name string, head []byte) (Program, error) {
 		return p, nil
 	}
 	if len(words) > 2 && !strings.HasPrefix(words[1], "-S") && words[1] != "--split-string" {
-		return bad("write #!"+words[0]+" -S "+strings.Join(words[1:], " "), "gives env the one word %q, which is no program", strings.Join(words[1:], " "))
+		return bad("write #!"+words[0]+" -S "+strings.Join(words[1:], " "), "passes %q to env as a single word, which is not a program name", strings.Join(words[1:], " "))
 	}
 	for _, w := range words[1:] { // options and variables come first
 		if w = strings.TrimPrefix(w, "-S"); w != "" && w[0] != '-' && !strings.Contains(w, "=") {

@@ -68,7 +68,7 @@ func (t *Reader) fill() {
 	if bad := t.bad(whole); bad >= 0 {
 		t.line += bytes.Count(whole[:bad], []byte{'\n'})
 		if t.named != "" {
-			t.err = t.unreadable("a byte there is no character of " + t.named)
+			t.err = t.unreadable("a byte is not valid in " + t.named)
 		} else {
 			t.err = t.unreadable(quoteByte(whole[bad]))
 		}

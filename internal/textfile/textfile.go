@@ -35,7 +35,7 @@ type Options struct {
 func Open(name string, o Options) (io.ReadCloser, error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%v", err).WithHint("name a readable file")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%v", err).WithHint("check the file's path and permissions")
 	}
 	r, err := NewReader(f, o)
 	if err != nil {
@@ -99,11 +99,11 @@ func NewReader(r io.Reader, o Options) (*Reader, error) {
 // packings are the files that are unpacked, or refused by name, by how they begin.
 var packings = []struct{ begin, name, instead string }{
 	{"\x1f\x8b", "gzip", ""}, {"\x28\xb5\x2f\xfd", "zstd", ""}, {"BZh", "bzip2", ""},
-	{"\xfd7zXZ\x00", "xz", "unpack it first, as with: xz -dk FILE"},
+	{"\xfd7zXZ\x00", "xz", "unpack it first, for example with: xz -dk FILE"},
 	{"PK\x03\x04", "a ZIP archive or a spreadsheet", "save the sheet as CSV, or unpack the archive first"},
 	{"\xd0\xcf\x11\xe0", "an old spreadsheet", "save the sheet as CSV"},
-	{"SQLite format 3\x00", "an SQLite database", "write a table as CSV, as with: sqlite3 -header -csv FILE 'select * from t'"},
-	{"PAR1", "Parquet", "write it as CSV or JSON lines first"},
+	{"SQLite format 3\x00", "an SQLite database", "export a table as CSV, for example with: sqlite3 -header -csv FILE 'select * from t'"},
+	{"PAR1", "Parquet", "convert it to CSV or JSON lines first"},
 }
 
 func unpack(in *bufio.Reader) (_ *bufio.Reader, packed string, err error) {
@@ -113,7 +113,7 @@ func unpack(in *bufio.Reader) (_ *bufio.Reader, packed string, err error) {
 			continue
 		}
 		if p.instead != "" {
-			return nil, "", entropy.Errorf(entropy.CodeInvalid, "it is %s and no text", p.name).WithHint("%s", p.instead)
+			return nil, "", entropy.Errorf(entropy.CodeInvalid, "it is %s, not a text file", p.name).WithHint("%s", p.instead)
 		}
 		var out io.Reader
 		switch p.name {
@@ -128,7 +128,7 @@ func unpack(in *bufio.Reader) (_ *bufio.Reader, packed string, err error) {
 			out = bzip2.NewReader(in)
 		}
 		if err != nil {
-			return nil, "", entropy.Errorf(entropy.CodeInvalid, "it begins as %s does, and is none: %v", p.name, err)
+			return nil, "", entropy.Errorf(entropy.CodeInvalid, "it looks like %s but cannot be unpacked: %v", p.name, err)
 		}
 		return bufio.NewReaderSize(out, 64<<10), p.name, nil
 	}
@@ -153,7 +153,7 @@ func (t *Reader) decode(in *bufio.Reader, head []byte, named string) (string, er
 	case named != "":
 		e, err := find(named)
 		if err != nil || e == nil {
-			return "", entropy.Errorf(entropy.CodeInvalid, "the encoding %q is not known", named).WithHint("common ones are utf-8, utf-16, windows-1252, iso-8859-15, windows-1251, shift_jis, gb18030, cp437 and cp850")
+			return "", entropy.Errorf(entropy.CodeInvalid, "unknown encoding %q", named).WithHint("common ones are utf-8, utf-16, windows-1252, iso-8859-15, windows-1251, shift_jis, gb18030, cp437 and cp850")
 		}
 		if name := strings.ToLower(named); name != "utf-8" && name != "utf8" {
 			t.in, t.named = transform.NewReader(in, e.NewDecoder()), named
@@ -199,9 +199,9 @@ func find(name string) (encoding.Encoding, error) {
 func (t *Reader) unreadable(what string) error {
 	e := entropy.Errorf(entropy.CodeInvalid, "line %d: %s", t.line, what)
 	if t.named != "" {
-		return e.WithHint("is %s its encoding?", t.named)
+		return e.WithHint("check that the file's encoding is %s", t.named)
 	}
-	return e.WithHint("save it as UTF-8, as with: iconv -f WINDOWS-1252 -t UTF-8 FILE")
+	return e.WithHint("save it as UTF-8, for example with: iconv -f WINDOWS-1252 -t UTF-8 FILE")
 }
 
 // broken words what a packed file that is cut off or damaged gives.
@@ -210,9 +210,9 @@ func (t *Reader) broken(err error) error {
 		return err
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("it ends early")
+		err = errors.New("it is truncated")
 	}
-	return entropy.Errorf(entropy.CodeInvalid, "line %d: the %s file is damaged: %v", t.line, t.Packed, err).WithHint("copy it again; what stands before that line is whole")
+	return entropy.Errorf(entropy.CodeInvalid, "line %d: the %s file is damaged: %v", t.line, t.Packed, err).WithHint("copy the file again; the lines before that one are intact")
 }
 
 func quoteByte(b byte) string { return fmt.Sprintf("the byte 0x%02X is not UTF-8", b) }

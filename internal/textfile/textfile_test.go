@@ -87,10 +87,10 @@ func TestWhatIsNoText(t *testing.T) {
 	}{
 		"Windows-1252":   {in: "a\nb\nM\xfcller\n", says: "line 3: the byte 0xFC is not UTF-8"},
 		"far behind":     {in: long + "\xff", says: "line 5001:"},
-		"wrong encoding": {in: "a\n\xff\xff\n", encoding: "shift_jis", says: "line 2: a byte there is no character of shift_jis"},
-		"no encoding":    {in: "a", encoding: "klingon", says: `"klingon" is not known`},
+		"wrong encoding": {in: "a\n\xff\xff\n", encoding: "shift_jis", says: "line 2: a byte is not valid in shift_jis"},
+		"no encoding":    {in: "a", encoding: "klingon", says: `unknown encoding "klingon"`},
 		"a spreadsheet":  {in: "PK\x03\x04....", says: "spreadsheet"},
-		"cut off":        {in: string(gzipped([]byte(long + sample))[:100]), says: "the gzip file is damaged: it ends early"},
+		"cut off":        {in: string(gzipped([]byte(long + sample))[:100]), says: "the gzip file is damaged: it is truncated"},
 		"half a letter":  {in: "a\n\xc3", says: "line 2: the byte 0xC3"},
 	} {
 		got, err := read(t, []byte(c.in), textfile.Options{Encoding: c.encoding})

@@ -262,7 +262,7 @@ func (p *Peer) begin(l *link) (greeting []byte, err error) {
 		p.mu.Lock()
 	}
 	if p.closed {
-		return nil, errors.New("the tunnel was given up")
+		return nil, errors.New("the tunnel was abandoned")
 	}
 	p.link = l
 	h := hello{Attempt: p.conf.Attempt, Received: make([]uint64, len(p.in))}
@@ -377,7 +377,7 @@ func (p *Peer) accept(l *link, f frame) error {
 		return p.meet(l, f.payload)
 	case kindData, kindEnd:
 		if int(f.stream) >= len(p.in) {
-			return fmt.Errorf("there is no stream %d", f.stream)
+			return fmt.Errorf("unknown stream %d", f.stream)
 		}
 		in := p.in[f.stream]
 		err := in.receive(f.payload)
@@ -404,7 +404,7 @@ func (p *Peer) meet(l *link, payload []byte) error {
 		return fmt.Errorf("malformed greeting: %w", err)
 	}
 	if len(h.Received) != len(p.out) || l.met {
-		return errors.New("the other side is no end of this tunnel")
+		return errors.New("the peer is not an endpoint of this tunnel")
 	}
 	for i, o := range p.out {
 		if err := o.resume(h.Received[i]); err != nil {

@@ -67,7 +67,7 @@ func (o *Outgoing) Close() error {
 // resume goes on from what the other side has. The peer's lock is held.
 func (o *Outgoing) resume(at uint64) error {
 	if at < o.base || at > o.size() {
-		return errors.New("the other side is not the one that has the beginning of the stream")
+		return errors.New("the peer resumed at an offset that the stream does not have")
 	}
 	o.sent = at
 	return nil
@@ -101,7 +101,7 @@ func (o *Outgoing) next(stream uint8) *frame {
 // take drops what the other side has taken. The peer's lock is held.
 func (o *Outgoing) take(to uint64) error {
 	if to > o.sent {
-		return errors.New("more was taken than was sent")
+		return errors.New("the peer acknowledged more data than was sent")
 	}
 	if to <= o.base {
 		return nil // of before the connection, or nothing yet
@@ -130,7 +130,7 @@ type incoming struct {
 // receive keeps what has come until the writer takes it. The peer's lock is held.
 func (in *incoming) receive(payload []byte) error {
 	if in.ended || len(in.buf)+len(payload) > Window {
-		return errors.New("more was sent than was allowed")
+		return errors.New("the peer sent more data than was allowed")
 	}
 	in.buf = append(in.buf, payload...)
 	in.received += uint64(len(payload))

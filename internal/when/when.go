@@ -39,10 +39,10 @@ type Style struct {
 // Problems returns what is wrong with a style.
 func (s *Style) Problems() error {
 	if s.First != "" && s.First != DayFirst && s.First != MonthFirst {
-		return fmt.Errorf("first is %.20q; it is %s or %s", s.First, DayFirst, MonthFirst)
+		return fmt.Errorf("first is %.20q; it must be %s or %s", s.First, DayFirst, MonthFirst)
 	}
 	if _, ok := units[s.Unit]; s.Unit != "" && !ok {
-		return fmt.Errorf("unit is %.20q; it is s, ms, us, ns, days or excel", s.Unit)
+		return fmt.Errorf("unit is %.20q; it must be s, ms, us, ns, days or excel", s.Unit)
 	}
 	_, err := layout(s.Format)
 	return err
@@ -68,7 +68,7 @@ func (s *Style) Parse(text string) (time.Time, error) {
 		}
 		t, err := time.ParseInLocation(l, text, s.zone())
 		if err != nil {
-			return t, fmt.Errorf("is %.40q, which is not as in %s", text, s.Format)
+			return t, fmt.Errorf("is %.40q, which does not match the format %s", text, s.Format)
 		}
 		return t.UTC(), nil
 	}
@@ -78,7 +78,7 @@ func (s *Style) Parse(text string) (time.Time, error) {
 		}
 	}
 	if len(text) > 80 {
-		return time.Time{}, fmt.Errorf("is %.40q, which is no time", text)
+		return time.Time{}, fmt.Errorf("is %.40q, which is not a time", text)
 	}
 	if x, err := strconv.ParseFloat(text, 64); err == nil && !strings.ContainsAny(text, "xXpP_nN") {
 		return s.number(text, x)
@@ -108,7 +108,7 @@ func (s *Style) number(text string, x float64) (time.Time, error) {
 	}
 	switch size := math.Abs(x); {
 	case size >= 1e19 || x < 0 || size < 1e8:
-		return time.Time{}, fmt.Errorf("is the number %.30s, which could be a year, a day of a spreadsheet or a count; if it is a time, set times.unit", text)
+		return time.Time{}, fmt.Errorf("is the number %.30s, which could be a year, a spreadsheet date or a count; if it is a time, set times.unit", text)
 	case size < 1e11:
 		return exact(text, x, 1e9)
 	case size < 1e14:
@@ -127,7 +127,7 @@ func exact(text string, x, unit float64) (time.Time, error) {
 		return time.Unix(i/(1e9/each), i%(1e9/each)*each).UTC(), nil
 	}
 	if math.Abs(x*unit/1e9) > 3e11 {
-		return time.Time{}, fmt.Errorf("is the number %.30s, which is no time", text)
+		return time.Time{}, fmt.Errorf("is the number %.30s, which is not a time", text)
 	}
 	return fromFloat(x, unit), nil
 }
@@ -174,14 +174,14 @@ func layout(format string) (string, error) {
 	for i := 0; i < len(format); i++ {
 		if format[i] != '%' {
 			if format[i] >= '0' && format[i] <= '9' {
-				return "", fmt.Errorf("the format %q has a digit; it is written as in %%d.%%m.%%Y %%H:%%M:%%S", format)
+				return "", fmt.Errorf("the format %q contains a digit; use directives such as %%d.%%m.%%Y %%H:%%M:%%S", format)
 			}
 			b.WriteByte(format[i])
 			continue
 		}
 		i++
 		if i == len(format) || codes[format[i]] == "" {
-			return "", fmt.Errorf("the format %q has a %% that is not known; it is written as in %%d.%%m.%%Y %%H:%%M:%%S", format)
+			return "", fmt.Errorf("the format %q has an unknown %% directive; use directives such as %%d.%%m.%%Y %%H:%%M:%%S", format)
 		}
 		b.WriteString(codes[format[i]])
 	}

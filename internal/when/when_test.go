@@ -53,8 +53,8 @@ func TestSpellings(t *testing.T) {
 func TestNoTimes(t *testing.T) {
 	for text, says := range map[string]string{
 		"": "empty", "03/04/2025 10:00": "ambiguous", "2025": "a year", "46022.5869": "spreadsheet", "20453": "a count", "081109": "times.unit", "14": "times.unit", "0": "times.unit", "-1767189906": "times.unit", "20251399": "times.unit",
-		"31/12/25": "year is not clear", "2025-02-30": "no such day", "2025-12-31 25:00": "time of day", "2025-12-31 14:05 CET": "several places", "13 PM": "no time", "yesterday": "no time", "NaN": "no time", "0x7f": "no time",
-		"2025-12-31 14:05:06 x": "several places", "12/31/2025 14:05 PM": "hour is none", "31.13.2025": "no such day", "2025-12": "no time", "14:05": "no time", strings.Repeat("9", 400): "no time",
+		"31/12/25": "year is not clear", "2025-02-30": "not a valid date", "2025-12-31 25:00": "time of day", "2025-12-31 14:05 CET": "several regions", "13 PM": "not a time", "yesterday": "not a time", "NaN": "not a time", "0x7f": "not a time",
+		"2025-12-31 14:05:06 x": "several regions", "12/31/2025 14:05 PM": "hour is invalid", "31.13.2025": "not a valid date", "2025-12": "not a time", "14:05": "not a time", strings.Repeat("9", 400): "not a time",
 	} {
 		if got, err := new(when.Style).Parse(text); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v, %v; want %q", text, got, err, says)

@@ -78,7 +78,7 @@ type reading struct {
 	zone                    *time.Location
 }
 
-var errWords = errors.New("which is no time that is understood")
+var errWords = errors.New("which is not a time in a known format")
 
 // words reads a time that is written with separators or names.
 func (s *Style) words(text string) (t time.Time, err error) {
@@ -115,7 +115,7 @@ func (s *Style) words(text string) (t time.Time, err error) {
 	}
 	t = time.Date(r.year, time.Month(r.month), r.day, r.hour, r.minute, r.sec, r.nano, r.zone)
 	if d := time.Date(r.year, time.Month(r.month), r.day, 0, 0, 0, 0, time.UTC); d.Day() != r.day || int(d.Month()) != r.month {
-		return t, errors.New("and there is no such day")
+		return t, errors.New("which is not a valid date")
 	}
 	return t, nil
 }
@@ -276,7 +276,7 @@ func (r *reading) half() error {
 	}
 	if word == "AM" || word == "PM" {
 		if r.hour < 1 || r.hour > 12 {
-			return errors.New("whose hour is none")
+			return errors.New("whose hour is invalid")
 		}
 		r.hour %= 12
 		if word == "PM" {
@@ -285,7 +285,7 @@ func (r *reading) half() error {
 		r.rest = r.rest[at+1:]
 	}
 	if r.hour > 23 || r.minute > 59 || r.sec > 60 {
-		return errors.New("whose time of day is none")
+		return errors.New("whose time of day is invalid")
 	}
 	return nil
 }
@@ -317,7 +317,7 @@ func (r *reading) offset() error {
 		}
 		seconds := n/100*3600 + n%100*60
 		if n/100 > 18 || n%100 > 59 {
-			return errors.New("whose offset is none")
+			return errors.New("whose offset is invalid")
 		}
 		if k == '-' {
 			seconds = -seconds
@@ -342,5 +342,5 @@ func (r *reading) place() error {
 		r.zone, r.rest = zone, r.rest[i:]
 		return nil
 	}
-	return fmt.Errorf("whose zone %.20q is that of several places, or of none: set times.zone, or write an offset as in +01:00", name.String())
+	return fmt.Errorf("whose zone %.20q is unknown or used by several regions: set times.zone, or use an offset such as +01:00", name.String())
 }

@@ -66,7 +66,7 @@ func (d *Decoder) Documents(text []byte) ([]*yaml.Node, error) {
 			continue // only comments
 		}
 		if len(root.Content) != 1 || root.Content[0].Kind != yaml.MappingNode {
-			return nil, d.Errorf(root, "the file is a map of keys and values, and this is none")
+			return nil, d.Errorf(root, "the file must be a map of keys and values")
 		}
 		all = append(all, root.Content[0])
 	}
@@ -110,7 +110,7 @@ func (d *Decoder) enter(n *yaml.Node) (*yaml.Node, error) {
 		d.nodes++
 	}
 	if d.nodes > MaxNodes || d.depth > MaxDepth {
-		return n, d.Errorf(n, "it holds more than %d values, or more than %d levels: too many", MaxNodes, MaxDepth)
+		return n, d.Errorf(n, "the file has more than %d values or more than %d levels of nesting", MaxNodes, MaxDepth)
 	}
 	return n, nil
 }
@@ -159,7 +159,7 @@ func (d *Decoder) Once(n *yaml.Node) error {
 		k := n.Content[i]
 		switch {
 		case k.Kind != yaml.ScalarNode || k.Tag == "!!merge":
-			return d.Errorf(k, "a key must be a plain word; write what jobs share under defaults")
+			return d.Errorf(k, "a key must be a plain word; put settings that jobs share under defaults")
 		case seen[k.Value]:
 			return d.Errorf(k, "%s is given twice", k.Value)
 		}
@@ -358,7 +358,7 @@ func (d *Decoder) plain(n *yaml.Node) ([]byte, error) {
 			return strconv.AppendInt(nil, whole, 10), nil
 		}
 		if err := n.Decode(&broken); err != nil || math.IsInf(broken, 0) || math.IsNaN(broken) {
-			return nil, d.Errorf(n, "%.40s is no number that JSON has; put it into quotes if it is text", n.Value)
+			return nil, d.Errorf(n, "%.40s is not a valid JSON number; quote it if it is text", n.Value)
 		}
 		return strconv.AppendFloat(nil, broken, 'g', -1, 64), nil
 	}

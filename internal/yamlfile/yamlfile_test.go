@@ -39,7 +39,7 @@ func TestAsItIsTyped(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v %s\nwant %+v", got, got.Any, want)
 	}
-	for text, says := range map[string]string{"n: .inf": "f.yaml:1: settings.n", "any: [.nan]": "f.yaml:1: .nan is no number that JSON has", "\nat: soon": `f.yaml:2: settings.at is "soon"`, "- a": "is a map", "a: [": "line 1", "\n\nqeue: x": "did you mean queue?"} {
+	for text, says := range map[string]string{"n: .inf": "f.yaml:1: settings.n", "any: [.nan]": "f.yaml:1: .nan is not a valid JSON number", "\nat: soon": `f.yaml:2: settings.at is "soon"`, "- a": "must be a map", "a: [": "line 1", "\n\nqeue: x": "did you mean queue?"} {
 		docs, err := d.Documents([]byte(text))
 		if err == nil {
 			err = d.Read(docs[0], &got, "settings")

@@ -424,7 +424,7 @@ func TestCannotExecute(t *testing.T) {
 		msg        string
 	}{
 		{text, "", 126, "neither a script nor a program"},
-		{dos, "", 127, "DOS line ends"},
+		{dos, "", 127, "DOS line endings"},
 		{alone, "", 127, "needs /no/such, which is not on this worker"},
 		{"/does/not/exist", "", 127, "does not exist on this worker"},
 		{"no-such-command", "", 127, "was not found on this worker in PATH="},
