@@ -83,7 +83,7 @@ func notOurs(dir, path string) error {
 func ownerOf(path string) string {
 	fi, err := os.Stat(existing(path))
 	if err != nil {
-		return "somebody else"
+		return "another user"
 	}
 	return account(system.OwnerOf(fi))
 }

@@ -38,7 +38,7 @@ type Dir struct {
 // room to make it.
 func OpenDir(path string) (*Dir, error) {
 	if path == "" {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "no data directory is given").WithHint("name one with --data DIR")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "no data directory is set").WithHint("set one with --data DIR")
 	}
 	abs, err := filepath.Abs(path)
 	if err != nil {
@@ -153,7 +153,7 @@ func readHolder(f *os.File) string {
 func dirError(path string, err error) error {
 	if held, ok := errors.AsType[*heldError](err); ok {
 		return entropy.Errorf(entropy.CodeConflict, "the data directory %s is in use by %s", path, held.holder).
-			WithHint("one control plane uses one data directory: stop that process, or choose another --data")
+			WithHint("only one control plane can use a data directory: stop that process, or choose another --data")
 	}
 	switch {
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, os.ErrExist):
@@ -161,7 +161,7 @@ func dirError(path string, err error) error {
 			WithHint("remove the file, or choose another --data")
 	case errors.Is(err, syscall.EROFS):
 		return entropy.Errorf(entropy.CodeInvalid, "the file system of %s is read-only", path).
-			WithHint("Linux makes it so after an error of the disk: see dmesg, check it with fsck and mount it again; if the disk is broken, restore a backup on another")
+			WithHint("Linux remounts a file system read-only after a disk error: check dmesg, run fsck and mount it again; if the disk is broken, restore a backup on another disk")
 	case errors.Is(err, os.ErrPermission):
 		at := path
 		if e, ok := errors.AsType[*fs.PathError](err); ok {
@@ -170,10 +170,10 @@ func dirError(path string, err error) error {
 		return notOurs(path, at)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		if free, all, ierr := system.Inodes(existing(path)); ierr == nil && free == 0 && all > 0 {
-			return entropy.Errorf(entropy.CodeDiskFull, "the file system of %s has no inodes left: no file can be made there, however many bytes are free", path).
+			return entropy.Errorf(entropy.CodeDiskFull, "the file system of %s has no inodes left, so no file can be created even if space is free", path).
 				WithHint("remove small files there; df -i shows how many inodes are free")
 		}
-		return entropy.Errorf(entropy.CodeDiskFull, "there is no room for the data directory %s", path).
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space for the data directory %s", path).
 			WithHint("free space on its file system, or choose another --data")
 	}
 	return fmt.Errorf("data directory %s: %w", path, err)

@@ -74,8 +74,8 @@ func (s *Store) receive(ctx context.Context, f *os.File, sum string, size int64,
 	case n > limit && size < 0:
 		return tooLarge("blob", n, limit)
 	case n > limit || n < size:
-		return entropy.Errorf(entropy.CodeInvalid, "the content of blob %s does not have the %d bytes announced", sum, size).
-			WithHint("send all of it, with its size")
+		return entropy.Errorf(entropy.CodeInvalid, "the content of blob %s is not the declared %d bytes long", sum, size).
+			WithHint("send the whole content with its correct size")
 	}
 	return matches(h, sum)
 }
@@ -237,7 +237,7 @@ func (s *Store) blobPath(sum string) string { return s.path(blobDir, sum[:1], su
 
 func (s *Store) checkContent(sum string, size int64) error {
 	if !entropy.ValidSHA256(sum) {
-		return entropy.Errorf(entropy.CodeInvalid, "%.80q is not a SHA-256", sum).WithHint("write 64 lower-case hexadecimal digits")
+		return entropy.Errorf(entropy.CodeInvalid, "%.80q is not a SHA-256", sum).WithHint("use 64 lower-case hexadecimal digits")
 	}
 	if size > s.conf.MaxBlob {
 		return tooLarge("blob", size, s.conf.MaxBlob)
@@ -252,7 +252,7 @@ func tooLarge(what string, size, limit int64) error {
 
 func matches(h hash.Hash, sum string) error {
 	if got := hex.EncodeToString(h.Sum(nil)); got != sum {
-		return entropy.Errorf(entropy.CodeInvalid, "the content has the SHA-256 %s and not %s", got, sum).WithHint("upload it again")
+		return entropy.Errorf(entropy.CodeInvalid, "the content's SHA-256 is %s, expected %s", got, sum).WithHint("upload it again")
 	}
 	return nil
 }

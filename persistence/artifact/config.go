@@ -57,7 +57,7 @@ func (c Config) validate() error {
 		value int64
 	}{{"MaxBlob", c.MaxBlob}, {"MaxLog", c.MaxLog}, {"MaxStaged", c.MaxStaged}} {
 		if d.value < 0 {
-			errs = append(errs, fmt.Errorf("%s is negative", d.name))
+			errs = append(errs, fmt.Errorf("%s must not be negative", d.name))
 		}
 	}
 	if len(errs) == 0 {

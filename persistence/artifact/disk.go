@@ -114,7 +114,7 @@ func diskFull(err error) bool {
 func (s *Store) fault(what string, err error) error {
 	if diskFull(err) {
 		return entropy.Errorf(entropy.CodeDiskFull, "%s: the disk is full", what).
-			WithHint("free space below %s and repeat the call", s.conf.Dir)
+			WithHint("free disk space in %s and try again", s.conf.Dir)
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }

@@ -38,7 +38,7 @@ func (s *Store) Discard(a entropy.AssignmentID) {
 		s.release(a, st)
 	}
 	if err != nil {
-		s.conf.Logger.Warn("staged files stay where they are", "assignment_id", string(a), "error", err)
+		s.conf.Logger.Warn("cannot remove staged files", "assignment_id", string(a), "error", err)
 	}
 }
 

@@ -154,7 +154,7 @@ func (s *Store) ShrinkLogs(ctx context.Context) error {
 		return step(db)
 	})
 	if err != nil && ctx.Err() == nil {
-		return s.fault("give room back", err)
+		return s.fault("release disk space", err)
 	}
 	return err
 }

@@ -82,7 +82,7 @@ func (s *Store) Old(before time.Time, f func(sum string, size int64)) error {
 	for i := range digits {
 		files, err := os.ReadDir(s.path(blobDir, digits[i:i+1]))
 		if err != nil {
-			return s.fault("list what is stored", err)
+			return s.fault("list stored files", err)
 		}
 		for _, e := range files {
 			info, err := e.Info()
@@ -90,7 +90,7 @@ func (s *Store) Old(before time.Time, f func(sum string, size int64)) error {
 				continue
 			}
 			if err != nil {
-				return s.fault("list what is stored", err)
+				return s.fault("list stored files", err)
 			}
 			if entropy.ValidSHA256(e.Name()) && info.ModTime().Before(before) {
 				f(e.Name(), info.Size())
@@ -112,7 +112,7 @@ func (s *Store) RemoveOld(sum string, unlessSince time.Time) (bool, error) {
 		return false, nil //nolint:nilerr // it has gone already
 	}
 	if err := removeIfThere(path); err != nil {
-		return false, s.fault("remove what nothing names", err)
+		return false, s.fault("remove unreferenced files", err)
 	}
 	return true, nil
 }

@@ -49,7 +49,7 @@ func (s *Store) checkStage(a entropy.AssignmentID, sum string, size, offset int6
 		return err
 	}
 	if size < 0 || offset < 0 || offset > size {
-		return entropy.Errorf(entropy.CodeInvalid, "offset %d does not lie in an artifact of %d bytes", offset, size)
+		return entropy.Errorf(entropy.CodeInvalid, "offset %d is outside an artifact of %d bytes", offset, size)
 	}
 	if size > s.conf.MaxStaged {
 		return tooLarge("artifact", size, s.conf.MaxStaged)
@@ -122,8 +122,8 @@ func (s *Store) step(up *upload, p []byte, at int64) (int64, error) {
 // whose word is true, so it is dropped.
 func (s *Store) disagree(up *upload) (int64, error) {
 	f := up.file
-	err := entropy.Errorf(entropy.CodeInvalid, "artifact %s has %d bytes staged, and not %d in all", f.sum, f.size, up.size).
-		WithHint("announce the size of the whole artifact and upload it again")
+	err := entropy.Errorf(entropy.CodeInvalid, "artifact %s has %d bytes staged, which does not match the declared size %d", f.sum, f.size, up.size).
+		WithHint("declare the size of the whole artifact and upload it again")
 	if f.whole {
 		return f.size, err
 	}
@@ -134,7 +134,7 @@ func (s *Store) disagree(up *upload) (int64, error) {
 func (s *Store) extend(st *staging, f *staged, p []byte) error {
 	if !st.reserve(int64(len(p)), s.conf.MaxStaged) {
 		return entropy.Errorf(entropy.CodeTooLarge, "the assignment has more than %d bytes staged", s.conf.MaxStaged).
-			WithHint("leave fewer or smaller artifacts")
+			WithHint("produce fewer or smaller artifacts")
 	}
 	if _, err := s.disk.write(f.file, p, f.size); err != nil {
 		st.free(int64(len(p)))
@@ -222,5 +222,5 @@ func (s *Store) endUpload(up *upload) {
 }
 
 func discarded(a entropy.AssignmentID) error {
-	return entropy.Errorf(entropy.CodeSuperseded, "assignment %s has been decided", a).WithHint("stop sending its artifacts")
+	return entropy.Errorf(entropy.CodeSuperseded, "assignment %s has already ended", a).WithHint("stop sending its artifacts")
 }

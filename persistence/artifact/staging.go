@@ -86,7 +86,7 @@ func (st *staging) join(a entropy.AssignmentID, sum, path string) (*staged, erro
 		if !f.exists() {
 			if st.count >= entropy.MaxJobArtifacts {
 				return nil, entropy.Errorf(entropy.CodeTooLarge, "the assignment has %d files staged already", st.count).
-					WithHint("leave fewer artifacts, or an archive of them")
+					WithHint("produce fewer artifacts, or pack them into an archive")
 			}
 			st.count++
 		}

@@ -156,7 +156,7 @@ func (s *Store) enter() error {
 	s.life.RLock()
 	if s.closed {
 		s.life.RUnlock()
-		return entropy.Errorf(entropy.CodeUnavailable, "the artifact store is closed").WithHint("repeat it when the control plane is up again")
+		return entropy.Errorf(entropy.CodeUnavailable, "the artifact store is closed").WithHint("try again when the control plane is running")
 	}
 	return nil
 }

@@ -85,17 +85,17 @@ func claim(ctx context.Context, t target, cluster string) error {
 	}
 	f, err := readFormat(b)
 	if err == nil && f.ClusterID != cluster {
-		return entropy.Errorf(entropy.CodeConflict, "the backups there are of cluster %s, and this is %s", f.ClusterID, cluster).WithHint("give each control plane a place of its own")
+		return entropy.Errorf(entropy.CodeConflict, "the destination holds backups of cluster %s, but this is cluster %s", f.ClusterID, cluster).WithHint("use a separate destination for each control plane")
 	}
 	return err
 }
 
 func readFormat(b []byte) (f format, err error) {
 	if err = json.Unmarshal(b, &f); err != nil || f.Format < 1 {
-		return f, entropy.Errorf(entropy.CodeInvalid, "there are no backups of this program there").WithHint("name the place that entropy backup was given with --to")
+		return f, entropy.Errorf(entropy.CodeInvalid, "the location contains no Entropy backups").WithHint("use the location that was passed to entropy backup --to")
 	}
 	if f.Format > 1 {
-		return f, entropy.Errorf(entropy.CodeInvalid, "the backups there have format %d, this program knows 1", f.Format).WithHint("use the release that made them, or a newer one")
+		return f, entropy.Errorf(entropy.CodeInvalid, "the backups have format %d, but this release supports only format 1", f.Format).WithHint("use the release that made them, or a newer one")
 	}
 	return f, nil
 }
@@ -115,7 +115,7 @@ func readList(ctx context.Context, t target, name string, f func(*entry) error) 
 		return info, fmt.Errorf("read backup %s: %w", name, err)
 	}
 	damaged := func(why any) error {
-		return entropy.Errorf(entropy.CodeConflict, "the backup %s is damaged: %v", name, why).WithHint("choose another; list them with: entropy backup ls")
+		return entropy.Errorf(entropy.CodeConflict, "the backup %s is damaged: %v", name, why).WithHint("choose another backup; list them with: entropy backup ls PLACE")
 	}
 	z, err := zstd.NewReader(bytes.NewReader(b))
 	if err != nil {
@@ -127,7 +127,7 @@ func readList(ctx context.Context, t target, name string, f func(*entry) error) 
 		var l line
 		switch err := r.Decode(&l); {
 		case errors.Is(err, io.EOF):
-			return info, damaged("it has no end")
+			return info, damaged("it is truncated")
 		case err != nil:
 			return info, damaged(err)
 		case l.Info != nil:
@@ -140,7 +140,7 @@ func readList(ctx context.Context, t target, name string, f func(*entry) error) 
 				return info, err
 			}
 		case l.End != nil && *l.End != n:
-			return info, damaged(fmt.Sprintf("it names %d files of %d", n, *l.End))
+			return info, damaged(fmt.Sprintf("it lists %d of %d files", n, *l.End))
 		case l.End != nil:
 			return info, nil
 		}
@@ -172,7 +172,7 @@ func List(ctx context.Context, place string) ([]Info, error) {
 func isPlace(ctx context.Context, t target, place string) error {
 	b, err := t.get(ctx, formatFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return entropy.Errorf(entropy.CodeNotFound, "there are no backups in %s", place).WithHint("name the place that entropy backup was given with --to")
+		return entropy.Errorf(entropy.CodeNotFound, "no backups found in %s", place).WithHint("use the location that was passed to entropy backup --to")
 	}
 	if err != nil {
 		return err

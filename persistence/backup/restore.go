@@ -32,7 +32,7 @@ func Restore(ctx context.Context, place, name, dir string) (info Info, err error
 		return info, err
 	}
 	if len(names) == 0 {
-		return info, entropy.Errorf(entropy.CodeNotFound, "there is no whole backup in %s", place)
+		return info, entropy.Errorf(entropy.CodeNotFound, "no complete backup found in %s", place)
 	}
 	file := names[len(names)-1]
 	if name != "" {
@@ -57,7 +57,7 @@ func Restore(ctx context.Context, place, name, dir string) (info Info, err error
 	r := &restoring{ctx: ctx, from: t, dir: dir, unpack: d}
 	info, err = readList(ctx, t, file, r.file)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = entropy.Errorf(entropy.CodeNotFound, "there is no backup %s in %s", name, place).WithHint("list them with: entropy backup ls %s", place)
+		err = entropy.Errorf(entropy.CodeNotFound, "backup %s not found in %s", name, place).WithHint("list them with: entropy backup ls %s", place)
 	}
 	if err == nil {
 		err = directory(dir).settle(ctx)
@@ -77,7 +77,7 @@ func makeEmpty(dir string) error {
 	case err != nil:
 		return err
 	case len(left) > 0:
-		return entropy.Errorf(entropy.CodeConflict, "%s is not empty", dir).WithHint("restore into a new directory; move the old one away, do not remove it yet")
+		return entropy.Errorf(entropy.CodeConflict, "%s is not empty", dir).WithHint("restore into a new directory, or move the old one aside; do not delete it yet")
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ type restoring struct {
 
 func (r *restoring) file(e *entry) (err error) {
 	if !filepath.IsLocal(filepath.FromSlash(e.Path)) {
-		return entropy.Errorf(entropy.CodeInvalid, "the backup names a file outside of its directory: %.200q", e.Path)
+		return entropy.Errorf(entropy.CodeInvalid, "the backup lists a file outside its directory: %.200q", e.Path)
 	}
 	name := filepath.Join(r.dir, filepath.FromSlash(e.Path))
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
@@ -112,7 +112,7 @@ func (r *restoring) file(e *entry) (err error) {
 			return fmt.Errorf("restore %s: %w", e.Path, err)
 		}
 		if p.Off < 0 || p.Len < 0 || p.Off+p.Len > int64(len(r.blob)) {
-			return entropy.Errorf(entropy.CodeConflict, "the backup is damaged: %s has bytes beyond those of its content", e.Path)
+			return entropy.Errorf(entropy.CodeConflict, "the backup is damaged: %s refers to bytes beyond the end of its content", e.Path)
 		}
 		if _, err := f.Write(r.blob[p.Off : p.Off+p.Len]); err != nil {
 			return directory(r.dir).fault(err)
@@ -127,19 +127,19 @@ func (r *restoring) read(sum string) error {
 		return nil
 	}
 	if !entropy.ValidSHA256(sum) {
-		return entropy.Errorf(entropy.CodeConflict, "the backup is damaged: %.80q names no content", sum)
+		return entropy.Errorf(entropy.CodeConflict, "the backup is damaged: %.80q is not a valid content hash", sum)
 	}
 	small, err := r.from.get(r.ctx, blobName(sum))
 	if err == nil {
 		r.blob, err = r.unpack.DecodeAll(small, r.blob[:0])
 	}
 	if digest := sha256.Sum256(r.blob); err == nil && hex.EncodeToString(digest[:]) != sum {
-		err = errors.New("it has changed")
+		err = errors.New("its checksum does not match")
 	}
 	if err != nil {
 		r.sum = ""
 		return entropy.Errorf(entropy.CodeConflict, "the content %s of the backup is damaged: %v", sum, err).
-			WithHint("choose another backup with --at; list them with: entropy backup ls")
+			WithHint("choose another backup with --at; list them with: entropy backup ls PLACE")
 	}
 	r.sum = sum
 	return nil

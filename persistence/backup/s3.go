@@ -32,17 +32,17 @@ func openS3(place string) (target, error) {
 	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "AWS_ENDPOINT_URL is %q", endpoint).WithHint("write it as https://HOST")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "invalid AWS_ENDPOINT_URL %q", endpoint).WithHint("use https://HOST")
 	}
 	if name == "" {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "s3://%s names no bucket", place).WithHint("write s3://BUCKET/PREFIX")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "s3://%s has no bucket name", place).WithHint("use s3://BUCKET/PREFIX")
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" {
 		pem, err := os.ReadFile(file)
 		roots := x509.NewCertPool()
 		if err != nil || !roots.AppendCertsFromPEM(pem) {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "AWS_CA_BUNDLE names %s, which holds no certificate", file)
+			return nil, entropy.Errorf(entropy.CodeInvalid, "AWS_CA_BUNDLE points to %s, which contains no certificate", file)
 		}
 		transport.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	}
@@ -101,9 +101,9 @@ func (b *bucket) fault(err error) error {
 	case minio.NoSuchKey:
 		return fs.ErrNotExist
 	case minio.NoSuchBucket:
-		return entropy.Errorf(entropy.CodeNotFound, "there is no bucket %s at %s", b.name, b.EndpointURL()).WithHint("make it first; AWS_ENDPOINT_URL says where the server is")
+		return entropy.Errorf(entropy.CodeNotFound, "bucket %s not found at %s", b.name, b.EndpointURL()).WithHint("create the bucket first, or set AWS_ENDPOINT_URL to the right server")
 	case minio.AccessDenied, "InvalidAccessKeyId", "SignatureDoesNotMatch":
-		return entropy.Errorf(entropy.CodeForbidden, "%s refuses the credential for the bucket %s: %s", b.EndpointURL(), b.name, r.Message).
+		return entropy.Errorf(entropy.CodeForbidden, "%s rejected the credentials for bucket %s: %s", b.EndpointURL(), b.name, r.Message).
 			WithHint("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	return entropy.Errorf(entropy.CodeUnavailable, "the bucket %s at %s: %v", b.name, b.EndpointURL(), err)

@@ -343,7 +343,7 @@ func (s *Ship) changes(ctx context.Context, t *tail, path, name string) error {
 	if err == nil {
 		var anew bool
 		if anew, err = d.begunAnew(); anew {
-			err = errors.New("the write-ahead log began anew while it was read")
+			err = errors.New("the write-ahead log was reset while it was being read")
 		}
 	}
 	return errors.Join(err, before.close())

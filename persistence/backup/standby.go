@@ -36,7 +36,7 @@ func (s *State) Check(dir string) error {
 	if s.Whole {
 		return nil
 	}
-	return entropy.Errorf(entropy.CodeConflict, "the standby in %s has never had everything", dir).WithHint("let entropy standby run until it says how far it is, or restore a backup")
+	return entropy.Errorf(entropy.CodeConflict, "the standby in %s has never completed a full copy", dir).WithHint("let entropy standby run until it reports its position, or restore a backup")
 }
 
 // ReadState returns what the standby in a directory has; nil when there is none.
@@ -122,10 +122,10 @@ func readRecord(in *bufio.Reader) (r record, err error) {
 		return r, err
 	}
 	if err = json.Unmarshal(line, &r); err == nil && (r.File != "" && !filepath.IsLocal(filepath.FromSlash(r.File)) || r.Len < 0 || r.Len > filePiece || r.Off < 0) {
-		err = errors.New("it does not stay in its directory")
+		err = errors.New("a file path or byte range is out of bounds")
 	}
 	if err != nil {
-		return r, entropy.Errorf(entropy.CodeInvalid, "what the control plane sends makes no sense: %v", err)
+		return r, entropy.Errorf(entropy.CodeInvalid, "invalid data from the control plane: %v", err)
 	}
 	return r, nil
 }

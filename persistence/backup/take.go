@@ -71,7 +71,7 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 		return r, err
 	}
 	if d, ok := t.(directory); ok && strings.HasPrefix(string(d)+"/", conf.Dir+"/") {
-		return r, entropy.Errorf(entropy.CodeInvalid, "%s is within the data directory: what takes the one takes the other", conf.Place).WithHint("choose a place on another disk or machine")
+		return r, entropy.Errorf(entropy.CodeInvalid, "%s is inside the data directory, so the backup would be lost with the data", conf.Place).WithHint("choose a destination on another disk or machine")
 	}
 	start := time.Now()
 	if r.Info, err = about(ctx, &conf); err != nil {
@@ -262,7 +262,7 @@ func (w *taking) file(rel string) error {
 }
 
 func unreadable(err error) error {
-	return entropy.Errorf(entropy.CodeInvalid, "a file of the data directory cannot be read: %v", err).WithHint("run entropy backup as the account that runs the control plane")
+	return entropy.Errorf(entropy.CodeInvalid, "cannot read a file in the data directory: %v", err).WithHint("run entropy backup as the account that runs the control plane")
 }
 
 func (w *taking) database(name, rel string) (err error) {

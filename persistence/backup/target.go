@@ -28,7 +28,7 @@ func openTarget(place string) (target, error) {
 		return openS3(rest)
 	}
 	if place == "" || strings.Contains(place, "://") {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is no place for backups", place).WithHint("name a directory, or s3://BUCKET/PREFIX")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a valid backup location", place).WithHint("use a directory or s3://BUCKET/PREFIX")
 	}
 	abs, err := filepath.Abs(place)
 	return directory(abs), err
@@ -96,9 +96,9 @@ func (d directory) fault(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return entropy.Errorf(entropy.CodeDiskFull, "there is no room for the backup in %s", string(d)).WithHint("free space there, or keep fewer backups with --keep")
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space for the backup in %s", string(d)).WithHint("free space there, or keep fewer backups with --keep")
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		return entropy.Errorf(entropy.CodeInvalid, "the backup cannot be written: %v", err).WithHint("let this account write to %s, or choose another place", string(d))
+		return entropy.Errorf(entropy.CodeInvalid, "cannot write the backup: %v", err).WithHint("give this account write access to %s, or choose another destination", string(d))
 	}
 	return err
 }

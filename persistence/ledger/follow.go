@@ -82,7 +82,7 @@ func (f *Follower) Run(ctx context.Context) error {
 		switch {
 		case err != nil && ctx.Err() == nil:
 			pause = min(max(2*pause, firstPause), longestStay)
-			log.Warn("the ledger cannot be followed now; it is tried again", slog.String("follower", f.Name), slog.Duration("in", pause), slog.Any("error", err))
+			log.Warn("cannot follow the ledger; retrying", slog.String("follower", f.Name), slog.Duration("in", pause), slog.Any("error", err))
 			_ = sleep.For(ctx, pause) // the loop checks ctx
 		case err == nil && next == at: // all was there
 			if f.Reached != nil {

@@ -53,7 +53,7 @@ func New(cfg Config) (*Relay, error) {
 	r.stats.Name = cfg.Name
 	cursor, err := readCursor(cfg.Cursor)
 	if err != nil {
-		cfg.Logger.Warn("the outbox asks its sink where to go on", "sink", cfg.Name, "error", err)
+		cfg.Logger.Warn("cannot read the outbox cursor; asking the sink where to resume", "sink", cfg.Name, "error", err)
 	}
 	if r.saved = cursor; r.follows(cursor) {
 		r.assumed = cursor.Seq
@@ -176,11 +176,11 @@ func (r *Relay) begin(ctx context.Context) (entropy.Position, error) {
 		return last, err
 	case last == (entropy.Position{}):
 		if r.saved.Seq > 0 {
-			r.cfg.Logger.Warn("the sink lost what it had, it gets everything again", "sink", r.cfg.Name, "events", newest)
+			r.cfg.Logger.Warn("the sink lost its data; sending all events again", "sink", r.cfg.Name, "events", newest)
 		}
 	case r.follows(last):
 	case r.cfg.Source.Contains(last), entropy.Generation(last.Epoch) < entropy.Generation(epoch):
-		r.cfg.Logger.Warn("the sink has another history or lacks removed events, it gets the journal from the beginning", "sink", r.cfg.Name, "at", last, "epoch", epoch)
+		r.cfg.Logger.Warn("the sink has a different history or lacks removed events; sending the journal from the beginning", "sink", r.cfg.Name, "at", last, "epoch", epoch)
 		if s, ok := r.cfg.Sink.(Resetter); ok {
 			if err := s.Reset(ctx); err != nil {
 				return last, err
@@ -189,7 +189,7 @@ func (r *Relay) begin(ctx context.Context) (entropy.Position, error) {
 		last = entropy.Position{}
 	default:
 		return last, entropy.Errorf(entropy.CodeConflict, "the sink %s is at %s, which the journal, at %d:%d, does not have", r.cfg.Name, last, epoch, newest).
-			WithHint("was an older data directory put back, or does another control plane publish there? nothing is published until this is settled")
+			WithHint("check whether an older data directory was restored or another control plane publishes there; nothing is published until this is resolved")
 	}
 	r.mu.Lock()
 	r.stats.Position = entropy.Position{Epoch: epoch, Seq: last.Seq}
@@ -257,7 +257,7 @@ func (r *Relay) failed(err error, pause time.Duration) {
 	r.idle = false
 	if text := err.Error(); text != r.stats.Problem {
 		r.stats.Problem = text
-		r.cfg.Logger.Warn("the outbox waits for its sink", "sink", r.cfg.Name, "error", err, "again_in", pause)
+		r.cfg.Logger.Warn("the outbox is waiting for its sink", "sink", r.cfg.Name, "error", err, "again_in", pause)
 	}
 }
 
@@ -271,7 +271,7 @@ func (r *Relay) save() {
 	}
 	r.savedAt = time.Now()
 	if err := writeCursor(r.cfg.Cursor, pos); err != nil {
-		r.cfg.Logger.Warn("the cursor of the outbox was not saved", "sink", r.cfg.Name, "error", err)
+		r.cfg.Logger.Warn("cannot save the outbox cursor", "sink", r.cfg.Name, "error", err)
 		return
 	}
 	r.saved = pos

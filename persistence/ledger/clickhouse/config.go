@@ -71,7 +71,7 @@ var databaseName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
 func (c Config) Validate() error {
 	if c.URL == "" {
 		if c.PasswordFile != "" || c.CAFile != "" || c.Database != "" {
-			return entropy.Errorf(entropy.CodeInvalid, "a password, a CA or a database of ClickHouse is given, and no server").WithHint("name it with --clickhouse clickhouse://HOST:9000")
+			return entropy.Errorf(entropy.CodeInvalid, "a ClickHouse password, CA or database is set, but no server is").WithHint("set the server with --clickhouse clickhouse://HOST:9000")
 		}
 		return nil
 	}
@@ -83,20 +83,20 @@ func (c Config) Validate() error {
 func (c Config) parse() (*url.URL, error) {
 	u, err := parseHosts(c.URL)
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "--clickhouse is no URL: %v", withoutURL(err)).WithHint("write clickhouse://USER@HOST:9000, or http://HOST:8123")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "--clickhouse is not a valid URL: %v", withoutURL(err)).WithHint("use clickhouse://USER@HOST:9000 or http://HOST:8123")
 	}
 	_, secret := u.User.Password()
 	switch {
 	case ports[u.Scheme] == "" || u.Host == "":
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%q does not name a ClickHouse server", u.Redacted()).WithHint("write clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https://")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a ClickHouse server URL", u.Redacted()).WithHint("use clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https://")
 	case secret:
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the URL of ClickHouse holds a password, which others can see").WithHint("put it into a file, and name that with --clickhouse-password-file")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the ClickHouse URL contains a password, which other users can see").WithHint("put the password in a file and pass it with --clickhouse-password-file")
 	case u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.Fragment != "":
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the URL %s has more than a server", u.Redacted()).WithHint("the database is named by --clickhouse-database; other settings belong to the user's profile in ClickHouse")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the URL %s must not have a path or parameters", u.Redacted()).WithHint("set the database with --clickhouse-database, and other settings in the user's ClickHouse profile")
 	case c.Database != "" && !databaseName.MatchString(c.Database):
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%q cannot be the database: letters, digits and '_' are allowed", c.Database)
+		return nil, entropy.Errorf(entropy.CodeInvalid, "invalid database name %q: only letters, digits and '_' are allowed", c.Database)
 	case c.CAFile != "" && !strings.HasSuffix(u.Scheme, "s"):
-		return nil, entropy.Errorf(entropy.CodeInvalid, "a CA is given, and %s:// does not use TLS", u.Scheme).WithHint("write clickhouses:// or https://")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "a CA is set, but %s:// does not use TLS", u.Scheme).WithHint("use clickhouses:// or https://")
 	}
 	return u, nil
 }
@@ -127,7 +127,7 @@ func parseHosts(text string) (*url.URL, error) {
 			return u, nil
 		}
 	}
-	return nil, errors.New("there is no host") // not reached: there is always one part
+	return nil, errors.New("the host is missing") // not reached: there is always one part
 }
 
 // withoutURL returns what url.Parse found, without what it was given: that may hold a
@@ -165,7 +165,7 @@ func (c Config) options() (*ch.Options, error) {
 	if c.PasswordFile != "" {
 		b, err := os.ReadFile(c.PasswordFile)
 		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "read the password of ClickHouse: %v", err)
+			return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the ClickHouse password: %v", err)
 		}
 		o.Auth.Password = strings.TrimRight(string(b), "\r\n")
 	}
@@ -183,11 +183,11 @@ func (c Config) options() (*ch.Options, error) {
 func roots(path string) (*x509.CertPool, error) {
 	pem, err := os.ReadFile(path)
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "read the CA of ClickHouse: %v", err)
+		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the ClickHouse CA: %v", err)
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s holds no certificate", path).WithHint("it should be the PEM file of the authority of the ClickHouse server")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains no certificate", path).WithHint("use the PEM file of the CA that signed the ClickHouse server's certificate")
 	}
 	return pool, nil
 }

@@ -25,8 +25,8 @@ import (
 // do, and never with a password.
 func TestConfig(t *testing.T) {
 	for url, want := range map[string]string{
-		"clickhouse://h": "", "clickhouse://me@h:9000": "", "clickhouses://h,h2:9441": "", "clickhouse://me@h:9000,h2:9001,[::1]:9002/": "", "http://h:1,h2:x": "port", "http://h,,h2": "does not name", "http://h": "", "https://[::1]:8443/": "",
-		"h:9000": "USER@HOST", "nats://h": "does not name", "clickhouse://": "does not name", "http://h/db": "--clickhouse-database",
+		"clickhouse://h": "", "clickhouse://me@h:9000": "", "clickhouses://h,h2:9441": "", "clickhouse://me@h:9000,h2:9001,[::1]:9002/": "", "http://h:1,h2:x": "port", "http://h,,h2": "not a ClickHouse server URL", "http://h": "", "https://[::1]:8443/": "",
+		"h:9000": "USER@HOST", "nats://h": "not a ClickHouse server URL", "clickhouse://": "not a ClickHouse server URL", "http://h/db": "--clickhouse-database",
 		"http://h?x=1": "--clickhouse-database", "clickhouse://me:hunter2@h": "--clickhouse-password-file", "http://me:hunter2@h:x": "port", "\x00": "invalid control",
 	} {
 		cfg := clickhouse.Config{URL: url}

@@ -94,7 +94,7 @@ func (m *Mirror) note(ctx context.Context, err error) {
 		m.stats.Failures++
 		if m.stats.Error == "" {
 			m.stats.Down = time.Now()
-			m.log.Warn("ClickHouse takes no events; they wait in the embedded ledger, and nothing is lost", "clickhouse", m.ledger.cfg.Name(), "error", err)
+			m.log.Warn("ClickHouse is not accepting events; they wait in the embedded ledger, and nothing is lost", "clickhouse", m.ledger.cfg.Name(), "error", err)
 		}
 		m.stats.Error = entropy.AsError(err).Message
 	case m.stats.Error != "":
@@ -217,7 +217,7 @@ func (m *Mirror) agree(ctx context.Context, conn driver.Conn) error {
 		if known > 0 && newest <= uint64(m.state.Base)+max(m.state.Pending, m.state.Sent) {
 			return nil
 		}
-		m.log.Warn("ClickHouse and the embedded ledger are not what they were to each other: one was replaced or restored; what is missing is sent",
+		m.log.Warn("ClickHouse and the embedded ledger are out of sync because one was replaced or restored; sending the missing events",
 			"clickhouse", m.ledger.cfg.Name(), "known", known > 0, "its_newest", newest, "sent", m.state.Sent)
 	}
 	if err := conn.QueryRow(ctx, m.ledger.sql("SELECT max(row) FROM {db}.event")).Scan(&newest); err != nil {

@@ -99,7 +99,7 @@ func (l *Ledger) migrate(ctx context.Context, conn driver.Conn, at *replica) err
 		return err
 	}
 	if v.Version.Major < 25 || v.Version.Major == 25 && v.Version.Minor < 8 {
-		return entropy.Errorf(entropy.CodeConflict, "ClickHouse is of version %d.%d, and 25.8 is the oldest that is known to do", v.Version.Major, v.Version.Minor).WithHint("upgrade the server")
+		return entropy.Errorf(entropy.CodeConflict, "ClickHouse %d.%d is too old: 25.8 or later is required", v.Version.Major, v.Version.Minor).WithHint("upgrade the server")
 	}
 	for _, stmt := range []string{
 		"CREATE DATABASE IF NOT EXISTS {db}",
@@ -118,7 +118,7 @@ func (l *Ledger) migrate(ctx context.Context, conn driver.Conn, at *replica) err
 		return err
 	}
 	if int(have) > len(names) {
-		return entropy.Errorf(entropy.CodeConflict, "the database %s in ClickHouse is of format %d, this release knows %d", l.cfg.Database, have, len(names)).WithHint("use the newer release, or another database")
+		return entropy.Errorf(entropy.CodeConflict, "the ClickHouse database %s has format %d, but this release supports up to %d", l.cfg.Database, have, len(names)).WithHint("use the newer release, or another database")
 	}
 	for i := int(have); i < len(names); i++ {
 		text, err := schemas.ReadFile(names[i])
@@ -155,7 +155,7 @@ func (l *Ledger) ours(ctx context.Context, conn driver.Conn) error {
 	}
 	if other != "" {
 		return entropy.Errorf(entropy.CodeConflict, "the database %s in ClickHouse holds the ledger of another cluster, %s", l.cfg.Database, other).
-			WithHint("choose another one with --clickhouse-database")
+			WithHint("choose another database with --clickhouse-database")
 	}
 	return nil
 }
@@ -212,13 +212,13 @@ func classify(err error) error {
 		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err // without the whole query
 		}
-		return entropy.Errorf(entropy.CodeUnavailable, "ClickHouse cannot be reached: %v", err).WithHint("is it running, and is its address right? entropy status says what waits for it")
+		return entropy.Errorf(entropy.CodeUnavailable, "cannot reach ClickHouse: %v", err).WithHint("check that it is running and that its address is correct; entropy status shows the backlog")
 	}
 	switch x.Code {
 	case codeUnknownUser, codeWrongPassword, codeAuthentication:
-		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse does not let the user in: %s", x.Message).WithHint("check the user in --clickhouse and the file of --clickhouse-password-file")
+		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse authentication failed: %s", x.Message).WithHint("check the user in --clickhouse and the password in --clickhouse-password-file")
 	case codeAccessDenied, codeReadonly:
-		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse refuses: %s", x.Message).WithHint("the user needs to create, alter, insert into and select from the database")
+		return entropy.Errorf(entropy.CodeForbidden, "ClickHouse denied access: %s", x.Message).WithHint("the user needs the CREATE, ALTER, INSERT and SELECT privileges on the database")
 	}
-	return entropy.Errorf(entropy.CodeUnavailable, "ClickHouse says, by its number %d: %s", x.Code, x.Message)
+	return entropy.Errorf(entropy.CodeUnavailable, "ClickHouse error %d: %s", x.Code, x.Message)
 }

@@ -69,7 +69,7 @@ func (l *Ledger) openReplica(ctx context.Context, o ch.Options, name string) (*r
 		return nil, errors.Join(err, conn.Close())
 	}
 	if r.has != "" && !r.replicates() {
-		l.log.Warn("this host of ClickHouse keeps what it gets to itself: its tables were made when it was alone. Another --clickhouse-database is replicated, and filled from the embedded ledger",
+		l.log.Warn("this ClickHouse host does not replicate its tables, which were created while it was the only host; a new --clickhouse-database will be replicated and filled from the embedded ledger",
 			"host", name, "database", l.cfg.Database)
 	}
 	return r, nil
@@ -126,7 +126,7 @@ func (l *Ledger) caughtUp(ctx context.Context, conn driver.Conn) error {
 	}
 	for _, table := range []string{"mirror", "event"} {
 		if err := conn.Exec(ctx, l.sql("SYSTEM SYNC REPLICA {db}."+table)); err != nil {
-			return entropy.Errorf(entropy.CodeUnavailable, "a replica of ClickHouse has not got yet what the others have: %v", err).WithHint("the user needs the right SYSTEM SYNC REPLICA")
+			return entropy.Errorf(entropy.CodeUnavailable, "a ClickHouse replica has not caught up with the others: %v", err).WithHint("the user needs the SYSTEM SYNC REPLICA privilege")
 		}
 	}
 	return nil

@@ -33,7 +33,7 @@ func TestConversionOnAFullDisk(t *testing.T) {
 	succeed(t, err)
 
 	_, err = sqlite.Open(ctx, path)
-	if entropy.ErrorCode(err) != entropy.CodeDiskFull || !strings.Contains(entropy.AsError(err).Hint, "start again") {
+	if entropy.ErrorCode(err) != entropy.CodeDiskFull || !strings.Contains(entropy.AsError(err).Hint, "and restart") {
 		t.Errorf("the conversion ended with %v", err)
 	}
 	if log, err := os.Stat(path + "-wal"); err == nil && log.Size() > 0 {

@@ -97,8 +97,8 @@ func bury(ctx context.Context, tx *sql.Tx, at time.Time, dead []entropy.DeadItem
 		return nil, err
 	}
 	if n > MaxDeadItems {
-		return nil, entropy.Errorf(entropy.CodeOverloaded, "there are %d dead letters: no more of what is not understood is taken", MaxDeadItems).
-			WithHint("write a rule for it and replay them, or drop them: entropy ledger dead")
+		return nil, entropy.Errorf(entropy.CodeOverloaded, "the limit of %d dead letters is reached, so unrecognized events are rejected", MaxDeadItems).
+			WithHint("add a rule for them and replay them, or drop them; see entropy ledger dead --help")
 	}
 	return ids, nil
 }
@@ -292,7 +292,7 @@ func (l *Ledger) DeadItem(ctx context.Context, id int64) (entropy.DeadItem, erro
 }
 
 func noLetter(id int64) error {
-	return entropy.Errorf(entropy.CodeNotFound, "there is no dead letter %d", id).WithHint("entropy ledger dead ls lists them")
+	return entropy.Errorf(entropy.CodeNotFound, "dead letter %d not found", id).WithHint("list them with: entropy ledger dead ls")
 }
 
 func (l *Ledger) dead(ctx context.Context, where string, args ...any) ([]entropy.DeadItem, error) {

@@ -242,7 +242,7 @@ func TestWrongFile(t *testing.T) {
 		}
 		db.Close()
 	}
-	for name, want := range map[string]string{"text": "sets the file aside", "other": "is no ledger", "newer": "newer release"} {
+	for name, want := range map[string]string{"text": "moves the file aside", "other": "is not a ledger", "newer": "newer release"} {
 		if _, err := sqlite.Open(ctx, filepath.Join(dir, name)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}

@@ -144,9 +144,9 @@ func (l *Ledger) migrate(ctx context.Context) error {
 	case sync != 2:
 		return fmt.Errorf("synchronous is %d and not FULL", sync)
 	case app != 0 && app != applicationID:
-		return entropy.Errorf(entropy.CodeInvalid, "the file is no ledger").WithHint("move it away; a new one is made")
+		return entropy.Errorf(entropy.CodeInvalid, "the file is not a ledger").WithHint("move it aside; a new ledger will be created")
 	case have > len(migrations):
-		return entropy.Errorf(entropy.CodeInvalid, "its format is %d, this release knows %d", have, len(migrations)).WithHint("use the newer release")
+		return entropy.Errorf(entropy.CodeInvalid, "it has format %d, but this release supports up to %d", have, len(migrations)).WithHint("use the newer release")
 	case have == len(migrations):
 		return nil
 	}
@@ -156,8 +156,8 @@ func (l *Ledger) migrate(ctx context.Context) error {
 	}
 	_, emptying := l.w.ExecContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)") // the log may be as large as the file, also after a failure
 	if err = cmp.Or(err, emptying); entropy.ErrorCode(l.classify(err)) == entropy.CodeDiskFull {
-		return entropy.Errorf(entropy.CodeDiskFull, "the disk has no room to convert it to format %d; nothing is lost", len(migrations)).
-			WithHint("free four times the size of that file, keep its -wal file, and start again")
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space to convert it to format %d; nothing is lost", len(migrations)).
+			WithHint("free four times the size of that file, keep its -wal file, and restart")
 	}
 	return err
 }
@@ -209,7 +209,7 @@ const checked = 32 << 20
 // who used it has noticed.
 func (l *Ledger) check(ctx context.Context) error {
 	if _, err := os.Stat(l.path + BadMark); err == nil {
-		return l.damaged(errors.New("damage was met when it was last used"))
+		return l.damaged(errors.New("damage was detected when it was last used"))
 	}
 	if info, err := os.Stat(l.path); err != nil || info.Size() > checked {
 		return err
@@ -232,7 +232,7 @@ func (l *Ledger) check(ctx context.Context) error {
 
 func (l *Ledger) damaged(why error) error {
 	return entropy.Errorf(entropy.CodeConflict, "the ledger %s is damaged: %v", l.path, why).
-		WithHint("start the control plane again: it sets the file aside, and the journal fills a new one")
+		WithHint("restart the control plane: it moves the file aside and rebuilds the ledger from the journal")
 }
 
 // classify gives errors of the disk their code, and has the next start know of damage.
@@ -245,7 +245,7 @@ func (l *Ledger) classify(err error) error {
 	}
 	switch e, _ := errors.AsType[sqlite3.Error](err); {
 	case e.Code == sqlite3.ErrFull:
-		return entropy.Errorf(entropy.CodeDiskFull, "there is no room in the ledger").WithHint("free some room on its disk; it goes on by itself")
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space for the ledger").WithHint("free space on its disk; the ledger resumes automatically")
 	case e.Code == sqlite3.ErrNotADB, e.Code == sqlite3.ErrCorrupt:
 		return l.markDamaged(e)
 	case errors.Is(err, errBlob):
