@@ -60,7 +60,7 @@ func splitAdvertise(s, listenPort string) (string, int, error) {
 	}
 	if ip := net.ParseIP(host); ip != nil {
 		if ip.IsUnspecified() {
-			return "", 0, fmt.Errorf("nobody can reach %s; advertise one address of this machine", host)
+			return "", 0, fmt.Errorf("%s is not a reachable address; advertise a specific address of this machine", host)
 		}
 		return ip.String(), n, nil
 	}

@@ -41,7 +41,7 @@ func ParseProfile(name string) (Profile, error) {
 		p = LAN
 	}
 	if !slices.Contains(profiles, p) {
-		return "", fmt.Errorf("%q is not a profile; it is lan, fast or wan", name)
+		return "", fmt.Errorf("unknown profile %q; use lan, fast or wan", name)
 	}
 	return p, nil
 }
@@ -120,13 +120,13 @@ func (c *Config) validate() error {
 		bad("the node needs an ID and a role")
 	}
 	if c.ClusterID == "" || len(c.ClusterID) > memberlist.LabelMaxSize {
-		bad("the cluster ID has 1 to %d bytes", memberlist.LabelMaxSize)
+		bad("the cluster ID must have 1 to %d bytes", memberlist.LabelMaxSize)
 	}
 	if err := checkKeys(c.Keys); err != nil {
 		wrong = append(wrong, err)
 	}
 	if !slices.Contains(profiles, c.Profile) {
-		bad("%q is not a profile", c.Profile)
+		bad("unknown profile %q", c.Profile)
 	}
 	if host, port, err := net.SplitHostPort(c.Listen); err != nil || net.ParseIP(host) == nil {
 		bad("the gossip address %q is not IP:PORT", c.Listen)
@@ -134,7 +134,7 @@ func (c *Config) validate() error {
 		bad("the gossip port %q is not a port", port)
 	}
 	if c.Rejoin < 0 {
-		bad("the time between two joins is negative")
+		bad("the interval between joins must not be negative")
 	}
 	return errors.Join(wrong...)
 }
@@ -145,7 +145,7 @@ func checkKeys(keys [][]byte) error {
 	}
 	for _, k := range keys {
 		if len(k) != 32 {
-			return fmt.Errorf("a gossip key has 32 bytes, not %d", len(k))
+			return fmt.Errorf("a gossip key must have 32 bytes, not %d", len(k))
 		}
 	}
 	return nil

@@ -179,7 +179,7 @@ func TestConfigRefused(t *testing.T) {
 		t.Errorf("metadata over 512 bytes: %v", err)
 	}
 	long.Node.Name, long.Advertise = "n", "0.0.0.0"
-	if _, err := Open(long); err == nil || !strings.Contains(err.Error(), "nobody can reach") {
+	if _, err := Open(long); err == nil || !strings.Contains(err.Error(), "not a reachable address") {
 		t.Errorf("an address that nobody can reach: %v", err)
 	}
 }

@@ -36,7 +36,7 @@ func (a announcement) encode() ([]byte, error) {
 		return nil, fmt.Errorf("encode node metadata: %w", err)
 	}
 	if len(b) > memberlist.MetaMaxSize {
-		return nil, fmt.Errorf("node metadata is %d bytes, at most %d travel with gossip", len(b), memberlist.MetaMaxSize)
+		return nil, fmt.Errorf("node metadata is %d bytes, but gossip carries at most %d", len(b), memberlist.MetaMaxSize)
 	}
 	return b, nil
 }

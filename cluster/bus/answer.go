@@ -31,7 +31,7 @@ type Requests struct {
 func (b *Bus) Subscribe(subject string) (*Requests, error) {
 	sub, err := b.nc.SubscribeSync(subject)
 	if err != nil {
-		return nil, busError("hear requests on "+subject, err)
+		return nil, busError("subscribe to requests on "+subject, err)
 	}
 	if b.nc.IsConnected() {
 		_ = b.nc.FlushTimeout(askTimeout) // the client subscribes again after a lost connection
@@ -67,7 +67,7 @@ func (r *Requests) Answer(ctx context.Context, n int, h func(ctx context.Context
 	}
 	<-ctx.Done()
 	if err := r.sub.Unsubscribe(); err != nil && r.bus.nc.IsConnected() {
-		return busError("stop hearing requests on "+r.sub.Subject, err)
+		return busError("unsubscribe from requests on "+r.sub.Subject, err)
 	}
 	return nil
 }

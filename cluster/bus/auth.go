@@ -51,7 +51,7 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 	cred, ok := a.identify(c)
 	if !ok {
 		if host, _, err := net.SplitHostPort(c.RemoteAddress().String()); err != nil || a.failed.Take(host) { // nobody can fill the log with guesses
-			a.logger.Warn("refused on the bus", "from", c.RemoteAddress(), "user", printable(c.GetOpts().Username))
+			a.logger.Warn("refused a connection to the bus", "from", c.RemoteAddress(), "user", printable(c.GetOpts().Username))
 		}
 		return false
 	}
@@ -61,7 +61,7 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 	}
 	account, err := a.account(cred)
 	if err != nil {
-		a.logger.Error("make an account on the bus", "user", cred.Name, "error", err)
+		a.logger.Error("cannot create an account on the bus", "user", cred.Name, "error", err)
 		return false
 	}
 	c.RegisterUser(&server.User{

@@ -83,7 +83,7 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 	b.changed()
 	if b.nc, err = nats.Connect(cfg.URL, options...); err != nil {
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "connect to the bus at %s: %v", b.where(), err).
-			WithHint("is the server running, and are the credential and the CA its own?")
+			WithHint("check that the NATS server is running and that the credential and CA are correct")
 	}
 	b.js, err = jetstream.New(b.nc, jetstream.WithDefaultTimeout(askTimeout), jetstream.WithPublishAsyncMaxPending(maxAsync),
 		jetstream.WithPublishAsyncTimeout(publishTimeout))
@@ -111,7 +111,7 @@ func Start(ctx context.Context, cfg Config) (_ *Bus, err error) {
 	})
 	b.working.Go(func() {
 		if err := consumers.Answer(run, makesAtOnce, b.makeConsumer); err != nil {
-			cfg.Logger.Error("make consumers for readers", "error", err)
+			cfg.Logger.Error("cannot create consumers for readers", "error", err)
 		}
 	})
 	return b, nil
@@ -127,7 +127,7 @@ func (b *Bus) options(ctx context.Context) (options []nats.Option, err error) {
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.Logger.Warn("bus", "error", err) }),
 		nats.DisconnectErrHandler(func(nc *nats.Conn, err error) {
 			if b.changed(); err != nil || !nc.IsClosed() {
-				c.Logger.Warn("the bus is gone", "error", err)
+				c.Logger.Warn("lost the connection to the bus", "error", err)
 			}
 		}),
 		nats.ReconnectHandler(func(*nats.Conn) { b.changed(); c.Logger.Info("the bus is back"); b.turnOver() }),
@@ -178,8 +178,8 @@ func (b *Bus) changed() { b.since.Store(time.Now().UnixNano()) }
 // missing there.
 func (b *Bus) prepare(ctx context.Context) error {
 	if !b.nc.IsConnected() {
-		return entropy.Errorf(entropy.CodeUnavailable, "there is no connection to the bus at %s", b.where()).
-			WithHint("is the server running, and are the credential and the CA its own? it is tried again by itself; nothing is lost meanwhile")
+		return entropy.Errorf(entropy.CodeUnavailable, "not connected to the bus at %s", b.where()).
+			WithHint("check that the NATS server is running and that the credential and CA are correct; the connection is retried automatically and nothing is lost")
 	}
 	b.singly.Store(false) // it may be another server
 	if b.level.Load() < 0 {
@@ -188,7 +188,7 @@ func (b *Bus) prepare(ctx context.Context) error {
 		}
 	}
 	if err := b.ensure(ctx); err != nil {
-		return busError("make the streams", b.shortageError(err))
+		return busError("create the streams", b.shortageError(err))
 	}
 	return nil
 }
@@ -199,7 +199,7 @@ func (b *Bus) detect(ctx context.Context) error {
 	defer cancel()
 	info, err := b.js.AccountInfo(ctx)
 	if err != nil {
-		return busError("ask the server for its abilities", err)
+		return busError("query the server's capabilities", err)
 	}
 	replicas := 1
 	if b.embedded == nil {
@@ -329,7 +329,7 @@ func (b *Bus) revive(why error) {
 	if err := b.embedded.writable(); err != nil {
 		return // it would not be better off than now
 	}
-	b.cfg.Logger.Error("the embedded bus is started again", "error", why)
+	b.cfg.Logger.Error("restarting the embedded bus", "error", why)
 	if err := b.embedded.restart(); err != nil {
 		b.note(err)
 		return
@@ -356,13 +356,13 @@ func (b *Bus) note(err error) {
 // embeddedError says what the embedded server says of itself.
 func embeddedError(err error, dir string) *entropy.Error {
 	if errors.Is(err, errStarting) {
-		return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus is starting: %v", err).WithHint("jobs go on; actions and facts wait for it")
+		return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus is starting: %v", err).WithHint("jobs keep running; actions and published events wait for the bus")
 	}
 	if strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
-		return entropy.Errorf(entropy.CodeDiskFull, "the embedded bus has no room: %v", err).
-			WithHint("make room on the file system of %s; it is started again by itself, and nothing that was acknowledged is lost", dir)
+		return entropy.Errorf(entropy.CodeDiskFull, "the embedded bus is out of disk space: %v", err).
+			WithHint("free space on the file system of %s; the bus restarts automatically, and nothing that was acknowledged is lost", dir)
 	}
-	return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus: %v", err).WithHint("may %s be written? it is started again by itself", dir)
+	return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus: %v", err).WithHint("check that %s is writable; the bus restarts automatically", dir)
 }
 
 // Problem returns why the streams could not be made when they were looked at last;
@@ -402,7 +402,7 @@ func invalidToken(what, s string) error {
 	if len(s) > 80 {
 		s = s[:80]
 	}
-	return entropy.Errorf(entropy.CodeInvalid, "the %s %q is not 1 to 64 letters, digits, '_' and '-'", what, s)
+	return entropy.Errorf(entropy.CodeInvalid, "the %s %q must be 1 to 64 letters, digits, '_' or '-'", what, s)
 }
 
 // busError says in the fabric's words what went wrong on the bus.
@@ -413,13 +413,13 @@ func busError(what string, err error) error {
 	if e, ok := errors.AsType[*entropy.Error](err); ok {
 		return e
 	}
-	code, hint := entropy.CodeUnavailable, "is the server well? it is looked at again by itself"
+	code, hint := entropy.CodeUnavailable, "check the NATS server; the operation is retried automatically"
 	var api *jetstream.APIError
 	switch {
 	case errors.Is(err, context.Canceled):
 		hint = ""
 	case errors.As(err, &api) && fullCodes[api.ErrorCode]:
-		code, hint = entropy.CodeDiskFull, "is the disk full, or the bus given too little room?"
+		code, hint = entropy.CodeDiskFull, "check the free disk space and the bus's storage limit"
 	case errors.As(err, &api) && api.ErrorCode == jetstream.JSErrCodeStreamMessageExceedsMaximum, errors.Is(err, nats.ErrMaxPayload):
 		code, hint = entropy.CodeTooLarge, ""
 	}

@@ -109,14 +109,14 @@ func (c Config) validate() error {
 	if c.URL == "" {
 		problems = c.validateEmbedded()
 	} else if c.Replicas < 0 || c.Replicas > 5 {
-		problems = append(problems, fmt.Errorf("each stream is to be on %d servers, it may be 1 to 5", c.Replicas))
+		problems = append(problems, fmt.Errorf("the number of stream replicas is %d; it must be from 1 to 5", c.Replicas))
 	}
 	if c.MaxStore < minMaxStore || c.MaxStore > maxMaxStore {
-		problems = append(problems, fmt.Errorf("the streams are to have %d bytes, it may be %d (16 MiB) to %d", c.MaxStore, minMaxStore, int64(maxMaxStore)))
+		problems = append(problems, fmt.Errorf("the storage limit of the streams is %d bytes; it must be from %d (16 MiB) to %d", c.MaxStore, minMaxStore, int64(maxMaxStore)))
 	}
 	for _, s := range c.Sources {
 		if !tokenPattern.MatchString(s) || s == ownToken {
-			problems = append(problems, fmt.Errorf("%q cannot be a source of events: 1 to 64 letters, digits, '_' and '-', and not %q", s, ownToken))
+			problems = append(problems, fmt.Errorf("invalid event source name %q: it must be 1 to 64 letters, digits, '_' or '-', and not %q", s, ownToken))
 		}
 	}
 	if err := errors.Join(problems...); err != nil {
@@ -127,10 +127,10 @@ func (c Config) validate() error {
 
 func (c Config) validateEmbedded() (problems []error) {
 	if !tokenPattern.MatchString(c.Name) {
-		problems = append(problems, fmt.Errorf("the server's name %q is not 1 to 64 letters, digits, '_' and '-'", c.Name))
+		problems = append(problems, fmt.Errorf("the server name %q must be 1 to 64 letters, digits, '_' or '-'", c.Name))
 	}
 	if c.Dir == "" {
-		problems = append(problems, errors.New("the directory is empty"))
+		problems = append(problems, errors.New("the directory is not set"))
 	}
 	if c.Listen == "" {
 		return problems
@@ -140,7 +140,7 @@ func (c Config) validateEmbedded() (problems []error) {
 		return append(problems, fmt.Errorf("the address %q: %w", c.Listen, err))
 	}
 	if ip := net.ParseIP(host); c.TLS == nil && !c.Insecure && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		problems = append(problems, fmt.Errorf("the address %s is not on loopback, and no certificate is given", c.Listen))
+		problems = append(problems, fmt.Errorf("the address %s is not on loopback, so it requires a certificate", c.Listen))
 	}
 	return problems
 }

@@ -95,7 +95,7 @@ const maxPending = 256
 // are delivered again: after a Retry, or when a connection broke that they were on. It makes the consumer, and makes it again when it is gone.
 func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Handler, options ...ConsumeOption) error {
 	if !tokenPattern.MatchString(durable) {
-		return invalidToken("name of the consumer", durable)
+		return invalidToken("consumer name", durable)
 	}
 	c := &consumer{bus: b, stream: stream, durable: durable, filter: filter, handler: h, parallel: 1, seed: maphash.MakeSeed(), tries: make(map[uint64]int)}
 	for _, o := range options {
@@ -116,7 +116,7 @@ func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Han
 			continue
 		}
 		if text := err.Error(); text != said { // once for a row of failures that look the same
-			b.cfg.Logger.Warn("consuming from the bus is tried again", "stream", stream, "consumer", durable, "error", err)
+			b.cfg.Logger.Warn("cannot consume from the bus; retrying", "stream", stream, "consumer", durable, "error", err)
 			said = text
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrConsumerNotFound) {
@@ -241,7 +241,7 @@ func (c *consumer) handle(ctx context.Context, msg jetstream.Msg, m Message) {
 	}
 	if d.verb == dead {
 		if err := c.bus.bury(ctx, c.durable, m, d.reason); err != nil {
-			c.bus.cfg.Logger.Warn("a dead letter cannot be kept now", "stream", m.Stream, "seq", m.Seq, "error", err)
+			c.bus.cfg.Logger.Warn("cannot store a dead letter", "stream", m.Stream, "seq", m.Seq, "error", err)
 			d = Later(0)
 		}
 	}

@@ -52,12 +52,12 @@ func (b *Bus) makeConsumer(ctx context.Context, m Message) []byte {
 	// of several, so that nothing else may be passed on.
 	var request server.CreateConsumerRequest
 	if err := json.Unmarshal(m.Data, &request); err != nil {
-		return refusedConsumer(400, "the request is not a consumer's configuration: "+err.Error())
+		return refusedConsumer(400, "the request is not a valid consumer configuration: "+err.Error())
 	}
 	if _, state, err := b.streamConfigured(ctx, stream); err != nil {
 		return refusedConsumer(503, err.Error())
 	} else if state.Consumers >= maxConsumers {
-		return refusedConsumer(429, fmt.Sprintf("the stream %s has %d consumers, more are not made", stream, state.Consumers))
+		return refusedConsumer(429, fmt.Sprintf("the stream %s has reached its limit of %d consumers", stream, state.Consumers))
 	}
 	c := &request.Config
 	c.Direct, c.Sourcing = false, false // those are the server's own
@@ -65,7 +65,7 @@ func (b *Bus) makeConsumer(ctx context.Context, m Message) []byte {
 	if here != "" {
 		var ok bool
 		if there, ok = delivered(name, here); !ok {
-			return refusedConsumer(403, fmt.Sprintf("a consumer delivers to an inbox, as in _INBOX.x, and not to %.80q", here))
+			return refusedConsumer(403, fmt.Sprintf("a consumer must deliver to an inbox such as _INBOX.x, not to %.80q", here))
 		}
 		c.DeliverSubject = there
 	}
@@ -84,7 +84,7 @@ func (b *Bus) makeConsumer(ctx context.Context, m Message) []byte {
 	defer cancel()
 	answer, err := b.nc.RequestWithContext(ctx, apiCreate+place, data)
 	if err != nil {
-		return refusedConsumer(503, "the server does not answer: "+err.Error())
+		return refusedConsumer(503, "the server is not responding: "+err.Error())
 	}
 	if here == "" {
 		return answer.Data

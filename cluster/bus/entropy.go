@@ -36,7 +36,7 @@ func (b *Bus) finding(e entropy.Event) (Message, error) {
 	}
 	what := strings.ReplaceAll(strings.TrimPrefix(e.Type, SubjectEntropy+"."), ".", "_") // one token of the subject
 	if !tokenPattern.MatchString(what) {
-		return Message{}, entropy.Errorf(entropy.CodeInvalid, "%.80q is no finding of the analyzer's", e.Type)
+		return Message{}, entropy.Errorf(entropy.CodeInvalid, "%.80q is not an analyzer event type", e.Type)
 	}
 	data, err := json.Marshal(&e)
 	if err != nil {

@@ -84,14 +84,14 @@ func (b *Bus) askLess(err error) bool {
 func (b *Bus) shortageError(err error) error {
 	switch lacks(err) {
 	case lacksRoom:
-		return entropy.Errorf(entropy.CodeDiskFull, "the NATS server has no room for the streams, of %s on %d of its servers: %v", gib(b.room.Load()), b.replicas.Load(), err).
-			WithHint("let them have less with entropy control --nats-max-bytes 1Gi, or raise the limit of the server's JetStream, or of the account")
+		return entropy.Errorf(entropy.CodeDiskFull, "the NATS server has too little storage for the streams, which need %s on %d of its servers: %v", gib(b.room.Load()), b.replicas.Load(), err).
+			WithHint("lower the size with entropy control --nats-max-bytes 1Gi, or raise the JetStream limit of the server or account")
 	case lacksServers:
-		return entropy.Errorf(entropy.CodeUnavailable, "the NATS cluster has too few servers to keep each stream on %d: %v", b.replicas.Load(), err).
-			WithHint("start them all, or run entropy control with a smaller --nats-replicas; it is tried again by itself")
+		return entropy.Errorf(entropy.CodeUnavailable, "the NATS cluster has too few servers for %d replicas of each stream: %v", b.replicas.Load(), err).
+			WithHint("start all servers, or run entropy control with a smaller --nats-replicas; the setup is retried automatically")
 	case lacksStreams:
-		return entropy.Errorf(entropy.CodeUnavailable, "the NATS account may not have as many streams as the fabric needs, %d: %v", len(streamTable(nil)), err).
-			WithHint("raise the account's limit of streams")
+		return entropy.Errorf(entropy.CodeUnavailable, "the NATS account does not allow the %d streams that Entropy needs: %v", len(streamTable(nil)), err).
+			WithHint("raise the account's stream limit")
 	}
 	return err
 }

@@ -43,7 +43,7 @@ func TestClusterOfTwo(t *testing.T) {
 	cfg := Config{URL: urls, User: "control", Password: "secret", MaxStore: 256 << 20, Replicas: 3}
 	_, err := Start(t.Context(), cfg)
 	wantCode(t, err, entropy.CodeUnavailable)
-	if !strings.Contains(err.Error(), "too few servers to keep each stream on 3") {
+	if !strings.Contains(err.Error(), "too few servers for 3 replicas") {
 		t.Errorf("it says %v", err)
 	}
 	cfg.Replicas, cfg.Patient, cfg.formWait = 0, true, time.Millisecond

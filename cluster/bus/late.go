@@ -44,7 +44,7 @@ func (e *embedded) postpone(ctx context.Context) error {
 	if e.cfg.Listen != "" {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", e.cfg.Listen)
 		if err != nil {
-			return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus does not start: %v", err).WithHint("is the address %s free?", e.cfg.Listen)
+			return entropy.Errorf(entropy.CodeUnavailable, "cannot start the embedded bus: %v", err).WithHint("check that the address %s is free", e.cfg.Listen)
 		}
 		e.reserved, e.port = l, l.Addr().(*net.TCPAddr).Port
 	}

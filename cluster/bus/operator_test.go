@@ -72,7 +72,7 @@ func TestOperatorMode(t *testing.T) {
 	wantCode(t, err, entropy.CodeUnavailable)
 	url, creds = startOperated(t, 300<<20, 3)
 	_, err = Start(t.Context(), Config{URL: url, CredsFile: creds})
-	if err == nil || !strings.Contains(err.Error(), "may not have as many streams as the fabric needs, 10") {
+	if err == nil || !strings.Contains(err.Error(), "does not allow the 10 streams") {
 		t.Errorf("with room for three streams it says %v", err)
 	}
 }

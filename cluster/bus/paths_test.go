@@ -95,7 +95,7 @@ func TestConsumersDeliverToTheirMaker(t *testing.T) {
 	js, err := jetstream.New(nc)
 	must(t, err)
 	for _, to := range []string{"actions.result.good", "actions.requested", "_INBOX_control.x", "_INBOX_other.x", "consumers.make.x.EVENTS", "$JS.API.STREAM.DELETE.EVENTS"} {
-		if _, err := js.CreatePushConsumer(t.Context(), StreamEvents, jetstream.ConsumerConfig{DeliverSubject: to}); err == nil || !strings.Contains(err.Error(), "delivers to an inbox") {
+		if _, err := js.CreatePushConsumer(t.Context(), StreamEvents, jetstream.ConsumerConfig{DeliverSubject: to}); err == nil || !strings.Contains(err.Error(), "must deliver to an inbox") {
 			t.Errorf("a consumer that delivers to %s: %v", to, err)
 		}
 	}

@@ -158,7 +158,7 @@ func (b *Bus) publishEach(ctx context.Context, messages []Message, after *uint64
 		select {
 		case ack := <-f.Ok():
 			if ack.Duplicate && after != nil {
-				return errors.New("a message is in the stream already, and its place was not known")
+				return errors.New("a message is already in the stream at an unknown position")
 			}
 			last = ack.Sequence
 		case err := <-f.Err():

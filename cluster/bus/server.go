@@ -91,7 +91,7 @@ func (e *embedded) start() error {
 		return entropy.Errorf(entropy.CodeInvalid, "bus: %v", err)
 	}
 	if err := os.MkdirAll(e.cfg.Dir, 0o700); err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "make the bus's directory: %v", err)
+		return entropy.Errorf(entropy.CodeUnavailable, "cannot create the bus's directory: %v", err)
 	}
 	s, err := server.NewServer(o)
 	if err != nil {
@@ -108,8 +108,8 @@ func (e *embedded) start() error {
 	if !ready || !s.JetStreamEnabled() {
 		s.Shutdown()
 		s.WaitForShutdown()
-		return entropy.Errorf(entropy.CodeUnavailable, "the embedded bus does not start: %s", log.reason()).
-			WithHint("is the address %s free, and can %s be written?", e.cfg.Listen, e.cfg.Dir)
+		return entropy.Errorf(entropy.CodeUnavailable, "cannot start the embedded bus: %s", log.reason()).
+			WithHint("check that the address %s is free and that %s is writable", e.cfg.Listen, e.cfg.Dir)
 	}
 	e.server = s
 	if a, ok := s.Addr().(*net.TCPAddr); ok && !o.DontListen {
@@ -149,7 +149,7 @@ func (e *embedded) health() error {
 	}
 	for _, t := range streamTable(nil) { // the server goes on for long without noticing
 		if !exists(filepath.Join(e.cfg.Dir, "jetstream", server.DEFAULT_GLOBAL_ACCOUNT, "streams", t.name, "msgs")) {
-			return fmt.Errorf("the directory of the stream %s is gone", t.name)
+			return fmt.Errorf("the directory of the stream %s is missing", t.name)
 		}
 	}
 	if h := s.Healthz(&server.HealthzOptions{}); h.Status != "ok" {
@@ -265,7 +265,7 @@ func (l *serverLog) failed() bool {
 func (l *serverLog) reason() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return cmp.Or(l.fatal, "it is not ready in time")
+	return cmp.Or(l.fatal, "it did not become ready in time")
 }
 
 // tlsConfig trusts the authorities given, and speaks nothing older than TLS 1.3.

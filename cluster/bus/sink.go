@@ -69,7 +69,7 @@ func (s *Sink) Last(ctx context.Context) (entropy.Position, error) {
 	defer s.mu.Unlock()
 	if err := s.load(ctx); err != nil {
 		s.heads = nil
-		return entropy.Position{}, busError("ask how far the facts are published", err)
+		return entropy.Position{}, busError("find the last published event", err)
 	}
 	for _, h := range s.heads {
 		if h.rebuilding {
@@ -78,7 +78,7 @@ func (s *Sink) Last(ctx context.Context) (entropy.Position, error) {
 	}
 	events := s.heads[StreamEvents]
 	if events.unknown {
-		return entropy.Position{}, entropy.Errorf(entropy.CodeUnknown, "the stream %s is empty, and was not always", StreamEvents)
+		return entropy.Position{}, entropy.Errorf(entropy.CodeUnknown, "the stream %s is empty but held events before", StreamEvents)
 	}
 	return events.pos, nil
 }
@@ -129,7 +129,7 @@ func (s *Sink) Deliver(ctx context.Context, events []entropy.Event) error {
 	if s.heads == nil {
 		if err := s.load(ctx); err != nil {
 			s.heads = nil
-			return busError("ask how far the facts are published", err)
+			return busError("find the last published event", err)
 		}
 	}
 	batches := map[string][]Message{StreamEvents: make([]Message, 0, len(events))}
@@ -222,9 +222,9 @@ func (s *Sink) mend(ctx context.Context, name string, last uint64) {
 	if err != nil || stream.CachedInfo().State.LastSeq != last {
 		return // another has published there: it is looked at again
 	}
-	s.bus.cfg.Logger.Error("a stream of the bus is damaged; it is made anew and filled again", "stream", name, "last_seq", last)
+	s.bus.cfg.Logger.Error("a stream of the bus is damaged; recreating and refilling it", "stream", name, "last_seq", last)
 	if err := s.bus.js.DeleteStream(ctx, name); err != nil {
-		s.bus.cfg.Logger.Warn("the damaged stream stays for now", "stream", name, "error", err)
+		s.bus.cfg.Logger.Warn("cannot recreate the damaged stream yet", "stream", name, "error", err)
 		return
 	}
 	s.bus.miss()
@@ -242,7 +242,7 @@ func (s *Sink) settle(ctx context.Context, seq uint64) error {
 		}
 		conf, _, err := s.bus.streamConfigured(ctx, name)
 		if err != nil {
-			return busError("ask for the stream "+name, err)
+			return busError("look up the stream "+name, err)
 		}
 		delete(conf.Metadata, rebuilding)
 		if _, err := s.bus.js.UpdateStream(ctx, conf); err != nil {

@@ -55,7 +55,7 @@ func (b *Bus) Status(ctx context.Context) Status {
 		conf, state, err := b.streamConfigured(ctx, t.name)
 		if err != nil {
 			if s.Problem == "" {
-				s.Problem = busError("ask for the stream "+t.name, err).Error()
+				s.Problem = busError("look up the stream "+t.name, err).Error()
 			}
 			continue
 		}
@@ -80,8 +80,8 @@ func (b *Bus) Health(context.Context) error {
 		if err := b.nc.LastError(); err != nil {
 			why = ": " + err.Error()
 		}
-		return entropy.Errorf(entropy.CodeUnavailable, "there is no connection to the bus at %s%s", b.where(), why).
-			WithHint("it is tried again by itself; nothing is lost meanwhile")
+		return entropy.Errorf(entropy.CodeUnavailable, "not connected to the bus at %s%s", b.where(), why).
+			WithHint("the connection is retried automatically and nothing is lost")
 	}
 	return b.Problem()
 }

@@ -181,7 +181,7 @@ func (b *Bus) ensureStream(ctx context.Context, s stream) (made bool, err error)
 	want.PersistMode = old.PersistMode // cannot be changed
 	want.AllowAtomicPublish = old.AllowAtomicPublish || want.AllowAtomicPublish && old.PersistMode == want.PersistMode
 	if _, err = b.js.UpdateStream(ctx, want); err != nil && ctx.Err() == nil && b.nc.IsConnected() {
-		b.cfg.Logger.Warn("a stream is left as it is, it cannot be changed to what it should be", "stream", s.name, "error", err)
+		b.cfg.Logger.Warn("cannot update a stream's configuration; leaving it unchanged", "stream", s.name, "error", err)
 		return false, nil
 	}
 	return false, err
@@ -224,7 +224,7 @@ func (b *Bus) ensureCommand(ctx context.Context, command string) error {
 		AckPolicy: jetstream.AckExplicitPolicy, AckWait: ackWait, MaxDeliver: -1, MaxAckPending: 1024,
 	})
 	if err != nil {
-		return busError("make the consumer of the command "+command, err)
+		return busError("create the consumer for the command "+command, err)
 	}
 	return nil
 }

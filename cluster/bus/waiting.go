@@ -14,7 +14,7 @@ func (b *Bus) Waiting(ctx context.Context, command string) (int, error) {
 		return 0, nil
 	}
 	if err != nil {
-		return 0, busError("ask who waits for orders of "+command, err)
+		return 0, busError("look up the executors waiting for orders of "+command, err)
 	}
 	return c.CachedInfo().NumWaiting, nil
 }

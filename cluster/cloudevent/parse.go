@@ -149,11 +149,11 @@ func fromAttributes(a map[string]string) (e entropy.Event, err error) {
 	}
 	if t := take("time"); t != "" {
 		if e.TS, err = time.Parse(time.RFC3339Nano, t); err != nil {
-			return e, fmt.Errorf("its time %.40q is not as in 2006-01-02T15:04:05Z", t)
+			return e, fmt.Errorf("its time %.40q is not in the form 2006-01-02T15:04:05Z", t)
 		}
 	}
 	if t := take("tags"); t != "" && json.Unmarshal([]byte(t), &e.Tags) != nil {
-		return e, errors.New("its tags are not a JSON object of texts")
+		return e, errors.New("its tags are not a JSON object of strings")
 	}
 	for name, to := range map[string]*uint64{"entityversion": &e.Version, "sequence": &e.Seq} {
 		*to, _ = strconv.ParseUint(take(name), 10, 64) // another's sequence need not be a number

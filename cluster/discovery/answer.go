@@ -79,7 +79,7 @@ func Listen(cfg AnswerConfig) (*Answerer, error) {
 	a := &Answerer{cfg: cfg, stop: stop}
 	if err := a.open(ctx); err != nil {
 		a.Close()
-		return nil, fmt.Errorf("listen for workers that look for a control plane: %w", err)
+		return nil, fmt.Errorf("listen for discovery requests: %w", err)
 	}
 	a.running.Go(a.serve4)
 	if a.local() {
@@ -217,7 +217,7 @@ func (a *Answerer) reply(b []byte, src net.Addr) []byte {
 		out.Kind, out.Port = Skewed, 0
 		if now.Sub(a.warned) > time.Minute {
 			a.warned = now
-			a.cfg.Logger.Warn("a worker's clock is off: it is not answered", "from", src, "node", p.Node, "ahead_by", skew.Round(time.Second))
+			a.cfg.Logger.Warn("ignoring a discovery request from a worker whose clock is wrong", "from", src, "node", p.Node, "ahead_by", skew.Round(time.Second))
 		}
 	}
 	return Encode(out, a.cfg.Keys(p.Key))

@@ -68,7 +68,7 @@ func Find(ctx context.Context, cfg AskConfig) (Found, error) {
 	}
 	a, err := openAsker(cfg)
 	if err != nil {
-		return Found{}, entropy.Errorf(entropy.CodeUnavailable, "look for a control plane: %v", err).WithHint("name it with --join or --server")
+		return Found{}, entropy.Errorf(entropy.CodeUnavailable, "look for a control plane: %v", err).WithHint("specify its address with --join or --server")
 	}
 	defer a.close()
 	pause, begun := firstPause, time.Now()
@@ -82,14 +82,14 @@ func Find(ctx context.Context, cfg AskConfig) (Found, error) {
 		}
 		switch h, ok := a.wait(ctx, pause, seen); {
 		case ok && h.kind == Skewed:
-			return Found{}, entropy.Errorf(entropy.CodeConflict, "this machine's clock is off by %s, as the control plane at %s sees it", h.skew.Round(time.Second), h.Found.URL).
+			return Found{}, entropy.Errorf(entropy.CodeConflict, "this machine's clock differs by %s from that of the control plane at %s", h.skew.Round(time.Second), h.Found.URL).
 				WithHint("set the clock (timedatectl set-ntp true), then start the worker again")
 		case ok:
 			return h.Found, nil
 		}
 	}
-	return Found{}, entropy.Errorf(entropy.CodeUnavailable, "no control plane of this cluster answers on the networks of this machine").
-		WithHint("is it up, and does it listen on other than loopback? name it with --join HOST if multicast does not reach it; entropy net check tells more")
+	return Found{}, entropy.Errorf(entropy.CodeUnavailable, "no control plane of this cluster found on this machine's networks").
+		WithHint("check that it is running and listens on more than loopback; use --join HOST if multicast does not reach it; run entropy net check for details")
 }
 
 // wait returns the first answer that arrives within a time, and asks whoever is

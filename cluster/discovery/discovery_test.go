@@ -96,7 +96,7 @@ func TestStrangersFindNobody(t *testing.T) {
 func TestClockSkew(t *testing.T) {
 	at := answerer(t, func() time.Time { return time.Now().Add(-time.Hour) })
 	_, err := find(t, asking(at), 5*time.Second)
-	if entropy.ErrorCode(err) != entropy.CodeConflict || !strings.Contains(err.Error(), "off by 1h0m0s") {
+	if entropy.ErrorCode(err) != entropy.CodeConflict || !strings.Contains(err.Error(), "differs by 1h0m0s") {
 		t.Errorf("error %v", err)
 	}
 }

@@ -57,7 +57,7 @@ const (
 // The reasons for which a packet is dropped.
 var (
 	errForm = errors.New("not a packet of this protocol")
-	errKey  = errors.New("its key is not known here")
+	errKey  = errors.New("its key is unknown")
 	errMAC  = errors.New("its MAC is wrong")
 )
 

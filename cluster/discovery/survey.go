@@ -32,7 +32,7 @@ func Survey(ctx context.Context, cfg AskConfig, longer time.Duration) ([]Found, 
 	cfg.Secret = OpenKey[:]
 	a, err := openAsker(cfg)
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeUnavailable, "look for a control plane: %v", err).WithHint("name it with --join")
+		return nil, entropy.Errorf(entropy.CodeUnavailable, "look for a control plane: %v", err).WithHint("specify its address with --join")
 	}
 	defer a.close()
 	var found []Found
@@ -59,8 +59,8 @@ func Survey(ctx context.Context, cfg AskConfig, longer time.Duration) ([]Found, 
 				return found, nil
 			case <-ctx.Done():
 				again.Stop()
-				return nil, entropy.Errorf(entropy.CodeUnavailable, "no control plane that takes workers without a token answers on the networks of this machine").
-					WithHint("start it with --trust-lan on other than loopback; name it with --join HOST if multicast does not reach it; or give this worker a join token")
+				return nil, entropy.Errorf(entropy.CodeUnavailable, "no control plane that accepts workers without a token found on this machine's networks").
+					WithHint("start the control plane with --trust-lan on a non-loopback address, use --join HOST if multicast does not reach it, or give this worker a join token")
 			}
 		}
 	}

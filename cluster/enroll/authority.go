@@ -117,7 +117,7 @@ func (a *Authority) heard(worker entropy.WorkerID, version uint64) uint64 {
 // Rotate implements [api.Authority]. A phase that is over already changes nothing.
 func (a *Authority) Rotate(ctx context.Context, r entropy.AuthorityRotationRequest) (entropy.AuthorityState, error) {
 	if a.conf.Silent {
-		return entropy.AuthorityState{}, entropy.Errorf(entropy.CodeConflict, "this control plane serves plain HTTP to other hosts, and proves itself by no authority").
+		return entropy.AuthorityState{}, entropy.Errorf(entropy.CodeConflict, "this control plane serves plain HTTP to other hosts and does not use a certificate authority").
 			WithHint("start it without --insecure")
 	}
 	before, err := a.Pin(), error(nil)
@@ -158,7 +158,7 @@ func (a *Authority) finish(ctx context.Context) error {
 	defer a.mu.Unlock()
 	switch {
 	case a.record.Version == 0:
-		return entropy.Errorf(entropy.CodeConflict, "no rotation of the authority is under way").WithHint("begin one: entropy ca rotate start")
+		return entropy.Errorf(entropy.CodeConflict, "no CA rotation is in progress").WithHint("start one with: entropy ca rotate start")
 	case a.record.Next != "":
 		change, err := a.record.Finish(entropy.PrincipalFrom(ctx).String(), a.conf.Now())
 		if err == nil {
@@ -182,7 +182,7 @@ func (a *Authority) append(ctx context.Context, change entropy.Change) error {
 	a.hearing.Lock()
 	a.newest = a.record.Version
 	a.hearing.Unlock()
-	a.conf.Logger.Warn("a rotation of the cluster's authority", "event", change.Events[0].Type, "in_force", a.record.Pin, "next", a.record.Next, "by", entropy.PrincipalFrom(ctx))
+	a.conf.Logger.Warn("the cluster's CA rotation advanced", "event", change.Events[0].Type, "in_force", a.record.Pin, "next", a.record.Next, "by", entropy.PrincipalFrom(ctx))
 	return nil
 }
 

@@ -23,7 +23,7 @@ func (ts *Tokens) unseal(token, hash, sealed string) {
 	}
 	key, err := ts.conf.Sealer.Open(token, sealed)
 	if err != nil { // the token is as good as ever, with an address
-		ts.conf.Logger.Warn("workers with a token will not find this control plane without its address", "token", token, "error", err)
+		ts.conf.Logger.Warn("workers with a token cannot discover this control plane and need its address", "token", token, "error", err)
 		return
 	}
 	ts.beacons[discovery.IDOf(key)] = beacon{token: token, hash: hash, key: key}

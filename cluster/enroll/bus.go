@@ -36,12 +36,12 @@ func (ts *Tokens) enlist(t *entropy.Token, spec entropy.TokenSpec, now time.Time
 		t.Name = t.ID
 	}
 	if slices.Contains(ts.conf.Reserved, t.Name) {
-		return entropy.Errorf(entropy.CodeConflict, "%s is the control plane's own name on the bus", t.Name).WithHint("choose another name")
+		return entropy.Errorf(entropy.CodeConflict, "the name %s is reserved for the control plane on the bus", t.Name).WithHint("choose another name")
 	}
 	for _, other := range ts.tokens {
 		if other.Role.OnBus() && other.State(now) == entropy.TokenActive && (other.Name == t.Name || t.PublicKey != "" && other.PublicKey == t.PublicKey) {
-			return entropy.Errorf(entropy.CodeConflict, "the token %s is for that name or key already", other.ID).
-				WithHint("entropy token rotate gives it a new secret, entropy token revoke ends it")
+			return entropy.Errorf(entropy.CodeConflict, "token %s already uses that name or key", other.ID).
+				WithHint("give it a new secret with entropy token rotate, or revoke it with entropy token revoke")
 		}
 	}
 	return nil

@@ -46,12 +46,12 @@ func (ts *Tokens) Certify(ctx context.Context, r entropy.CertificateRequest) (en
 	defer ts.mu.Unlock()
 	t, now := ts.tokens[tokenOf(entropy.PrincipalFrom(ctx))], ts.conf.Now()
 	if t == nil {
-		return entropy.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "only the holder of a token is given a certificate here").WithHint("a worker gets its own when it joins")
+		return entropy.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "a token is required to request a certificate").WithHint("a worker gets its certificate when it joins")
 	}
 	if !slices.Contains(t.Devices, request.Key) {
 		if len(t.Devices) >= entropy.MaxTokenKeys {
-			return entropy.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "the token %s was used on %d machines, as many as it may", t.ID, len(t.Devices)).
-				WithHint("make another; entropy events --entity token:%s says when each machine came", t.ID)
+			return entropy.Certificate{}, entropy.Errorf(entropy.CodeForbidden, "token %s has reached its limit of %d machines", t.ID, len(t.Devices)).
+				WithHint("create another token; to see when each machine first used this one, run: entropy events --entity token:%s", t.ID)
 		}
 		change, err := t.Change(entropy.TokenCertified, entropy.TokenUse{KeyHash: request.Key, Principal: entropy.PrincipalFrom(ctx).String()}, now)
 		if err == nil {
@@ -107,11 +107,11 @@ func refusal(e *entropy.Enrollment, key string, now time.Time) *entropy.Error {
 	case e.CertKey == "":
 		return nil
 	case e.CertKey != key:
-		return entropy.Errorf(entropy.CodeForbidden, "the certificates of worker %s are for another key than this one", e.ID).
-			WithHint("copy %s from the old data directory; or start the worker with --token-file and a join token that is good", identity.ClientKeyFile)
+		return entropy.Errorf(entropy.CodeForbidden, "the certificates of worker %s were issued for a different key", e.ID).
+			WithHint("copy %s from the old data directory, or start the worker with --token-file and a valid join token", identity.ClientKeyFile)
 	case now.After(e.CertUntil.Add(entropy.CertificateGrace)):
-		return entropy.Errorf(entropy.CodeForbidden, "the last certificate of worker %s ended at %s, too long ago for another one by itself", e.ID, e.CertUntil.UTC().Format(time.RFC3339)).
-			WithHint("start the worker with --token-file and a join token that is good: entropy token create --role join --uses 1")
+		return entropy.Errorf(entropy.CodeForbidden, "the last certificate of worker %s expired at %s, too long ago to renew automatically", e.ID, e.CertUntil.UTC().Format(time.RFC3339)).
+			WithHint("start the worker with --token-file and a valid join token; create one with: entropy token create --role join --uses 1")
 	}
 	return nil
 }

@@ -49,12 +49,12 @@ func (ts *Tokens) renewFile(path string) error {
 		return nil
 	}
 	if err != nil { // the token itself is as good as ever
-		ts.conf.Logger.Warn("the token file is not as it should be", "file", path, "error", err)
+		ts.conf.Logger.Warn("the token file is unreadable or invalid", "file", path, "error", err)
 		return nil
 	}
 	c, err := identity.Parse(text)
 	if err != nil || ts.tokens[c.ID] == nil || ts.tokens[c.ID].Hash != c.Hash {
-		ts.conf.Logger.Warn("the file holds no token of this control plane, or one whose secret was replaced", "file", path)
+		ts.conf.Logger.Warn("the token in the file is not from this control plane, or its secret was replaced", "file", path)
 		return nil
 	}
 	ts.learn(text, c) // one of an earlier release has it nowhere else
@@ -79,7 +79,7 @@ func (ts *Tokens) RenewFiles() {
 	defer ts.mu.Unlock()
 	for _, path := range ts.files {
 		if err := ts.renewFile(path); err != nil {
-			ts.conf.Logger.Warn("the file holds a token that names an authority that has ended; it is still good", "file", path, "error", err)
+			ts.conf.Logger.Warn("the token in the file refers to a retired CA; it is still valid", "file", path, "error", err)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func (ts *Tokens) rewrite(old *entropy.Token, text string) {
 			continue
 		}
 		if err := identity.WriteSecretFile(path, text); err != nil {
-			ts.conf.Logger.Warn("the file still holds the old secret of a token that was rotated", "file", path, "error", err)
+			ts.conf.Logger.Warn("the file still contains the old secret of a rotated token", "file", path, "error", err)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, er
 		}
 		return answer, nil // again: the first answer was lost, or it asks what it has forgotten
 	case known != "":
-		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeConflict, "a worker named %s has joined already, with another key (host %s)", who.Worker, host).
+		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeConflict, "a worker named %s has already joined with a different key (host %s)", who.Worker, host).
 			WithHint("give this worker another --name, or copy worker.key from the old data directory if it is the same machine"))
 	}
 	t, now := ts.tokens[who.Token], ts.conf.Now()
@@ -51,8 +51,8 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, er
 			WithHint("get another from an admin: entropy token create --role join"))
 	}
 	if len(ts.enrolled) >= maxEnrolled {
-		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeForbidden, "%d workers have joined this cluster, as many as it takes", maxEnrolled).
-			WithHint("revoke the join tokens that are no longer needed (entropy token ls), and find out who uses them"))
+		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeForbidden, "the cluster has reached its limit of %d joined workers", maxEnrolled).
+			WithHint("revoke the join tokens that are no longer needed (entropy token ls), and find out who is using them"))
 	}
 	used, err := t.Change(entropy.TokenUsed, entropy.TokenUse{Worker: who.Worker, KeyHash: who.KeyHash}, now)
 	if err != nil {
@@ -100,7 +100,7 @@ func (ts *Tokens) refuse(ctx context.Context, who api.Joining, why *entropy.Erro
 		err = ts.record(ctx, change)
 	}
 	if err != nil {
-		ts.conf.Logger.Warn("the refusal is not journaled", "error", err)
+		ts.conf.Logger.Warn("cannot record the refused join in the journal", "error", err)
 		return why
 	}
 	ts.refused[who.Token] = now
@@ -121,7 +121,7 @@ func (ts *Tokens) free(ctx context.Context, id entropy.WorkerID, keyHash string)
 func (ts *Tokens) mine(ctx context.Context, id entropy.WorkerID, keyHash string) (bool, error) {
 	known, _, err := ts.keyOf(ctx, id)
 	if err == nil && known != "" && known != keyHash {
-		err = entropy.Errorf(entropy.CodeConflict, "a worker named %s has joined already, with another key", id).
+		err = entropy.Errorf(entropy.CodeConflict, "a worker named %s has already joined with a different key", id).
 			WithHint("give this worker another --name")
 	}
 	if err == nil && ts.revoked(id) {
@@ -138,7 +138,7 @@ func (ts *Tokens) enroll(ctx context.Context, id entropy.WorkerID, keyHash, host
 		return err
 	}
 	if len(ts.enrolled) >= maxEnrolled {
-		return entropy.Errorf(entropy.CodeForbidden, "%d workers have joined this cluster, as many as it takes", maxEnrolled)
+		return entropy.Errorf(entropy.CodeForbidden, "the cluster has reached its limit of %d joined workers", maxEnrolled)
 	}
 	change, err := entropy.NewEnrollment(entropy.Enrollment{ID: id, KeyHash: keyHash, PairedBy: entropy.PrincipalFrom(ctx).String(), Hostname: hostname,
 		JoinedAt: ts.conf.Now().UTC().Truncate(time.Millisecond)})

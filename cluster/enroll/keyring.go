@@ -96,8 +96,8 @@ func (k *Keyring) replace(ctx context.Context, made identity.Keyring) (identity.
 		return made, err
 	}
 	made.Version = max(k.record.From, 1) + 6 // settled, and behind the newest rotation, which ends at 3 more
-	k.conf.Logger.Warn("the members' key is gone: the workers that have joined fetch a new one, and are missed by gossip until they have", "file", k.conf.Path,
-		"next", "nothing, if the file is lost; else restore it from the same backup as the journal, and start again")
+	k.conf.Logger.Warn("the cluster key is missing; joined workers will fetch a new one and are not visible to gossip until then", "file", k.conf.Path,
+		"next", "if the file is lost, do nothing; otherwise restore it from the same backup as the journal and restart")
 	return made, identity.SaveKeyring(k.conf.Path, made)
 }
 
@@ -255,7 +255,7 @@ func (k *Keyring) advance(ctx context.Context) {
 		}
 		for _, id := range waiting {
 			k.behind[id] = true
-			k.conf.Logger.Warn("a rotation of the cluster's keys goes on without a worker", "worker", id, "stage", k.ring.Stage())
+			k.conf.Logger.Warn("the cluster key rotation is continuing without a worker", "worker", id, "stage", k.ring.Stage())
 		}
 	}
 	k.step(ctx)
@@ -272,7 +272,7 @@ func (k *Keyring) rotating() bool {
 func (k *Keyring) step(ctx context.Context) {
 	next := k.ring.Next()
 	if err := identity.SaveKeyring(k.conf.Path, next); err != nil {
-		k.conf.Logger.Error("the rotation of the cluster's keys waits", "error", err)
+		k.conf.Logger.Error("cannot save the cluster keys; the key rotation is waiting", "error", err)
 		return
 	}
 	k.take(next)
@@ -290,7 +290,7 @@ func (k *Keyring) finish(ctx context.Context) {
 		err = k.append(ctx, change)
 	}
 	if err != nil {
-		k.conf.Logger.Error("the end of the rotation of the cluster's keys is not recorded yet", "error", err)
+		k.conf.Logger.Error("cannot record the end of the cluster key rotation yet", "error", err)
 	}
 }
 

@@ -92,7 +92,7 @@ func NewMember(conf MemberConfig) (*Member, error) {
 			return nil, err
 		}
 		if err != nil { // it needs none, and this one would only be refused
-			m.conf.Logger.Warn("the token is of no use to this worker, which goes on without", "error", err)
+			m.conf.Logger.Warn("this worker cannot use the token and continues without it", "error", err)
 			token = ""
 		}
 	}
@@ -107,7 +107,7 @@ func NewMember(conf MemberConfig) (*Member, error) {
 	proving := m.dial
 	proving.OnEpoch = func(epoch uint64) {
 		if err := identity.SaveEpoch(conf.Dir, epoch); err != nil {
-			m.conf.Logger.Warn("the epoch of the control plane was not kept", "epoch", epoch, "error", err)
+			m.conf.Logger.Warn("cannot save the control plane's epoch", "epoch", epoch, "error", err)
 		}
 	}
 	proving.Certificate = (&identity.ClientCertificate{KeyFile: filepath.Join(conf.Dir, identity.ClientKeyFile), CertFile: filepath.Join(conf.Dir, identity.ClientCertFile),
@@ -118,8 +118,8 @@ func NewMember(conf MemberConfig) (*Member, error) {
 	}
 	m.known, m.secure = known, strings.HasPrefix(m.Server(), "https:")
 	if m.secure && known.ClusterID == "" && token == "" && conf.RootCAs == nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "this worker belongs to no cluster and has no token: it cannot know whether the control plane at %s is the right one", m.Server()).
-			WithHint("copy the control plane's worker.token here and name it with --token-file; or start both with --trust-lan")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "this worker has not joined a cluster and has no token, so it cannot verify the control plane at %s", m.Server()).
+			WithHint("copy the control plane's worker.token to this machine and pass it with --token-file, or start both with --trust-lan")
 	}
 	m.ring, err = identity.LoadKeyring(filepath.Join(conf.Dir, identity.ClusterKeyFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -136,8 +136,8 @@ func checkJoinToken(file, text string) error {
 		return entropy.Errorf(entropy.CodeInvalid, "%s: %s", file, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
 	if c.Role != entropy.RoleJoin {
-		return entropy.Errorf(entropy.CodeInvalid, "%s holds a token of role %s; a worker joins with one of role join", file, c.Role).
-			WithHint("copy the control plane's worker.token, or make one: entropy token create --role join")
+		return entropy.Errorf(entropy.CodeInvalid, "%s contains a token of role %s, but a worker needs a join token", file, c.Role).
+			WithHint("copy the control plane's worker.token, or create a join token: entropy token create --role join")
 	}
 	return nil
 }
@@ -211,7 +211,7 @@ func (m *Member) Follow(ctx context.Context) {
 		case <-m.stale:
 		}
 		if err := m.renew(ctx); err != nil && ctx.Err() == nil {
-			m.conf.Logger.Warn("the cluster's new keys are not here yet", "error", err)
+			m.conf.Logger.Warn("cannot fetch the new cluster keys yet", "error", err)
 		}
 	}
 }
@@ -325,7 +325,7 @@ func (m *Member) accept(j entropy.Joined) (identity.Membership, identity.Keyring
 	}
 	next := identity.Membership{ClusterID: j.ClusterID, Authority: j.Authority}
 	if j.CA != "" {
-		cert, err := identity.ParseCertificate("the authority of the control plane", j.CA)
+		cert, err := identity.ParseCertificate("the control plane's CA certificate", j.CA)
 		if err != nil {
 			return fail(err)
 		}
@@ -334,8 +334,8 @@ func (m *Member) accept(j entropy.Joined) (identity.Membership, identity.Keyring
 	// The answer came over a connection for which the known authority vouches, by itself or
 	// through its successors: who rotates the authority may name another.
 	if old := m.known.CAPin; old != "" && next.CAPin != old && (j.Authority == 0 || next.CAPin == "") {
-		return fail(entropy.Errorf(entropy.CodeForbidden, "the control plane at %s names another authority than the one this worker knows", m.Server()).
-			WithHint("check the address; if the control plane was made anew, run entropy worker reset-identity and join with a new token"))
+		return fail(entropy.Errorf(entropy.CodeForbidden, "the control plane at %s uses a different CA from the one this worker trusts", m.Server()).
+			WithHint("check the address; if the control plane was reinstalled, run entropy worker reset-identity and join with a new token"))
 	}
 	ring, err := identity.ParseKeyring(j.ClusterKey)
 	if err != nil {
@@ -352,8 +352,8 @@ func (m *Member) check(clusterID string) error {
 
 func (m *Member) sameCluster(clusterID string) error {
 	if old := m.known.ClusterID; old != "" && clusterID != old {
-		return entropy.Errorf(entropy.CodeForbidden, "the control plane at %s is of cluster %s; this worker belongs to %s", m.Server(), clusterID, old).
-			WithHint("check --server; to move the worker for good, run entropy worker reset-identity and join with a token of the other cluster")
+		return entropy.Errorf(entropy.CodeForbidden, "the control plane at %s belongs to cluster %s; this worker belongs to %s", m.Server(), clusterID, old).
+			WithHint("check --server; to move the worker permanently, run entropy worker reset-identity and join with a token from the other cluster")
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func (p *pairer) pair(ctx context.Context) (err error) {
 		return err
 	}
 	if want != [32]byte{} && identity.PinBytes(p.pin) != want {
-		return p.stranger("names another authority than it announces")
+		return p.stranger("uses a different CA from the one it announces")
 	}
 	p.client, err = entropy.NewClient(entropy.ClientConfig{Server: cfg.Server, CAPin: p.pin, ClusterID: p.cluster})
 	if err != nil {
@@ -126,8 +126,8 @@ func only(all []discovery.Found) (discovery.Found, error) {
 	for i, f := range all {
 		heard[i] = fmt.Sprintf("%s (host %q, authority %s)", f.URL, f.Node, hex.EncodeToString(f.Pin[:6]))
 	}
-	return discovery.Found{}, entropy.Errorf(entropy.CodeConflict, "%d clusters answer on the networks of this machine: %s", len(all), strings.Join(heard, ", ")).
-		WithHint("say which one is meant with --join HOST; entropy ca show, on its host, prints its authority")
+	return discovery.Found{}, entropy.Errorf(entropy.CodeConflict, "found %d clusters on this machine's networks: %s", len(all), strings.Join(heard, ", ")).
+		WithHint("choose one with --join HOST; entropy ca show on a control plane's host prints its authority")
 }
 
 // meet learns by which authority the control plane proves itself. Whether that is
@@ -139,8 +139,8 @@ func (p *pairer) meet(ctx context.Context) error {
 	}
 	u, err := url.Parse(server)
 	if err != nil || u.Scheme != "https" || u.Host == "" {
-		return entropy.Errorf(entropy.CodeInvalid, "a worker cannot be paired with %q: only TLS would keep strangers out afterwards", p.cfg.Server).
-			WithHint("start the control plane without --insecure, on loopback with --tls, and name it as https://HOST:PORT")
+		return entropy.Errorf(entropy.CodeInvalid, "cannot pair with %q: pairing requires TLS", p.cfg.Server).
+			WithHint("start the control plane without --insecure (on loopback, with --tls), and give its address as https://HOST:PORT")
 	}
 	p.cfg.Server = server
 	port := u.Port()
@@ -152,21 +152,21 @@ func (p *pairer) meet(ctx context.Context) error {
 	d := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}} // nothing is sent; what it shows goes into the code
 	conn, err := d.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), port))
 	if err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "no control plane answers by TLS at %s: %v", server, err).WithHint("check the address, and that it is up")
+		return entropy.Errorf(entropy.CodeUnavailable, "cannot reach a control plane over TLS at %s: %v", server, err).WithHint("check the address and that the control plane is running")
 	}
 	defer conn.Close()
 	chain := conn.(*tls.Conn).ConnectionState().PeerCertificates
 	ca := chain[len(chain)-1]
 	p.cluster, p.pin = ca.Subject.SerialNumber, identity.PinOf(ca)
 	if !ca.IsCA || entropy.ValidateID("cluster", p.cluster) != nil {
-		return p.stranger("is no control plane of this fabric")
+		return p.stranger("is not an Entropy control plane")
 	}
 	return nil
 }
 
 func (p *pairer) stranger(why string) error {
-	return entropy.Errorf(entropy.CodeForbidden, "what answers at %s %s; nothing secret was sent", p.cfg.Server, why).
-		WithHint("check the address; if it is right, somebody stands in between: use a join token")
+	return entropy.Errorf(entropy.CodeForbidden, "the server at %s %s; no secret was sent", p.cfg.Server, why).
+		WithHint("check the address; if it is correct, the connection may be intercepted: use a join token")
 }
 
 // attempt shows one code and waits until it is confirmed. Done is false when the
@@ -176,7 +176,7 @@ func (p *pairer) attempt(ctx context.Context) (done bool, err error) {
 	facts := identity.Pairing{ClusterID: p.cluster, CAPin: p.pin, Worker: p.cfg.Name, KeyHash: identity.Hash(p.cfg.Key), WorkerNonce: identity.NewNonce()}
 	offer, err := p.client.StartPairing(ctx, entropy.PairRequest{Worker: p.cfg.Name, Hostname: host, KeyHash: facts.KeyHash, Commitment: identity.Commit(facts.WorkerNonce)})
 	if err == nil && !identity.IsDigest(offer.Nonce) {
-		return false, p.stranger("answers what no control plane would")
+		return false, p.stranger("sent an invalid pairing response")
 	}
 	facts.ControlNonce = offer.Nonce
 	if err == nil {
@@ -197,7 +197,7 @@ func (p *pairer) attempt(ctx context.Context) (done bool, err error) {
 		case err == nil && state.Confirmed && facts.Proves(secret, state.Proof):
 			return true, nil
 		case err == nil && state.Confirmed:
-			return false, p.stranger("was not told the code that this worker shows")
+			return false, p.stranger("was not given the code that this worker shows")
 		}
 		if sleep.For(ctx, pairingLooks) != nil {
 			return false, context.Cause(ctx)

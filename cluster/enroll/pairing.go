@@ -121,8 +121,8 @@ func (p *Pairings) admit(address string, now time.Time) error {
 	}
 	full = full.Add(pairingEvery)
 	if ofOne >= maxPairingsOfOne || len(p.open) >= maxPairings || full.Sub(now) > pairingBurst*pairingEvery {
-		return entropy.Errorf(entropy.CodeOverloaded, "too many workers ask to be let in without a token").
-			WithHint("confirm those that wait (entropy worker pair), or give this one a join token: tokens are not held up")
+		return entropy.Errorf(entropy.CodeOverloaded, "too many workers are waiting to be paired").
+			WithHint("confirm the waiting workers with entropy worker pair, or give this one a join token, which this limit does not affect")
 	}
 	p.full = full
 	return nil
@@ -134,15 +134,15 @@ func checkPairRequest(r entropy.PairRequest) error {
 		return err
 	}
 	if len(r.Hostname) > api.MaxHostname || strings.ContainsFunc(r.Hostname, func(c rune) bool { return !unicode.IsPrint(c) }) {
-		return entropy.Errorf(entropy.CodeInvalid, "that is no host's name").WithHint("it has up to %d bytes, all printable", api.MaxHostname)
+		return entropy.Errorf(entropy.CodeInvalid, "invalid host name").WithHint("a host name must be printable and at most %d bytes long", api.MaxHostname)
 	}
 	if !identity.IsDigest(r.KeyHash) || !identity.IsDigest(r.Commitment) {
-		return entropy.Errorf(entropy.CodeInvalid, "key_hash or commitment is no SHA-256 in hex").WithHint("use this release's entropy worker --trust-lan")
+		return entropy.Errorf(entropy.CodeInvalid, "key_hash or commitment is not a SHA-256 in hex").WithHint("run entropy worker --trust-lan from the same release as the control plane")
 	}
 	return nil
 }
 
-var errPairingGone = entropy.Errorf(entropy.CodeNotFound, "there is no such pairing: it took too long, or the control plane was started anew").WithHint("begin again")
+var errPairingGone = entropy.Errorf(entropy.CodeNotFound, "pairing not found: it timed out, or the control plane was restarted").WithHint("start pairing again")
 
 // Reveal implements [api.Pairings].
 func (p *Pairings) Reveal(_ context.Context, id, nonce string) error {
@@ -157,7 +157,7 @@ func (p *Pairings) Reveal(_ context.Context, id, nonce string) error {
 		return nil // again
 	case x.facts.WorkerNonce != "" || !identity.Opens(x.commitment, nonce):
 		delete(p.open, id)
-		return entropy.Errorf(entropy.CodeInvalid, "the nonce is not what was committed to").WithHint("begin again")
+		return entropy.Errorf(entropy.CodeInvalid, "the nonce does not match the commitment").WithHint("start pairing again")
 	}
 	x.facts.WorkerNonce = nonce
 	return nil
@@ -225,12 +225,12 @@ func (p *Pairings) find(check string) (*pairing, error) {
 	case 1:
 		return found[0], nil
 	case 0:
-		return nil, entropy.Errorf(entropy.CodeNotFound, "no worker waits with a code that begins with %s", check).
-			WithHint("entropy worker pair lists those that wait. If a worker shows this code at this moment, somebody stands between it and this control plane: do not pair, use a join token")
+		return nil, entropy.Errorf(entropy.CodeNotFound, "no worker is waiting with a code that begins with %s", check).
+			WithHint("list the waiting workers with entropy worker pair. If a worker shows this code right now, its connection is being intercepted: do not pair it, use a join token")
 	}
 	for _, x := range found {
 		delete(p.open, x.id)
 	}
-	return nil, entropy.Errorf(entropy.CodeConflict, "%d workers wait with a code that begins with %s: somebody has copied it, and none is let in", len(found), check).
+	return nil, entropy.Errorf(entropy.CodeConflict, "%d workers are waiting with a code that begins with %s: the code was copied, so none is accepted", len(found), check).
 		WithHint("use a join token: entropy token create --role join")
 }

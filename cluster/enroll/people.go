@@ -15,8 +15,8 @@ import (
 // CodeConflict when there is somebody of that name.
 func (ts *Tokens) introduce(t *entropy.Token, spec entropy.TokenSpec, now time.Time) error {
 	if other := ts.person(spec.Name); other != nil && other.State(now) == entropy.TokenActive {
-		return entropy.Errorf(entropy.CodeConflict, "there is somebody named %s already", spec.Name).
-			WithHint("a new secret for the same person: entropy token rotate %s", other.ID)
+		return entropy.Errorf(entropy.CodeConflict, "user %s already exists", spec.Name).
+			WithHint("to give this user a new secret, run: entropy token rotate %s", other.ID)
 	}
 	t.Name, t.Level, t.Tenant = spec.Name, spec.Level, cmp.Or(spec.Tenant, spec.Name)
 	return nil
@@ -41,10 +41,10 @@ func (ts *Tokens) Change(ctx context.Context, id string, c entropy.TokenChange) 
 	t, now := ts.tokens[id], ts.conf.Now()
 	switch {
 	case t == nil:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is no token %s", id).WithHint("entropy token ls shows them")
+		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
 	case t.Role != entropy.RolePerson || t.State(now) != entropy.TokenActive:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeConflict, "the token %s is %s and of role %s: only a person has a level and a tenant", id, t.State(now), t.Role).
-			WithHint("entropy user ls shows the people")
+		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeConflict, "token %s is %s and has role %s: only an active token of role person can change its level or tenant", id, t.State(now), t.Role).
+			WithHint("list users with: entropy user ls")
 	case cmp.Or(c.Level, t.Level) == t.Level && cmp.Or(c.Tenant, t.Tenant) == t.Tenant:
 		return t.Info(now), nil
 	}

@@ -41,15 +41,15 @@ func (ts *Tokens) Rotate(ctx context.Context, id string, r entropy.TokenRotation
 // rotatable says why a token cannot be given a new secret.
 func rotatable(t *entropy.Token, id string, now time.Time) error {
 	if t == nil {
-		return entropy.Errorf(entropy.CodeNotFound, "there is no token %s", id).WithHint("entropy token ls shows them")
+		return entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
 	}
 	if state := t.State(now); state != entropy.TokenActive {
-		return entropy.Errorf(entropy.CodeConflict, "the token %s is %s: a new secret would be good for nothing", id, state).
-			WithHint("make another: entropy token create --role %s", t.Role)
+		return entropy.Errorf(entropy.CodeConflict, "token %s is %s and cannot be rotated", id, state).
+			WithHint("create another: entropy token create --role %s", t.Role)
 	}
 	if t.Former != nil && now.Before(t.Former.Until) {
-		return entropy.Errorf(entropy.CodeConflict, "the token %s was rotated already; its old secret is good until %s", id, t.Former.Until.UTC().Format(time.RFC3339)).
-			WithHint("wait until then; if nobody has the new secret, make another token with the old one (entropy token create --role %s) and revoke this one", t.Role)
+		return entropy.Errorf(entropy.CodeConflict, "token %s was already rotated; its old secret is valid until %s", id, t.Former.Until.UTC().Format(time.RFC3339)).
+			WithHint("wait until then; if the new secret is lost, use the old one to create another token (entropy token create --role %s) and revoke this one", t.Role)
 	}
 	return nil
 }

@@ -194,8 +194,8 @@ func (ts *Tokens) create(ctx context.Context, spec entropy.TokenSpec) (entropy.C
 	defer ts.mu.Unlock()
 	now := ts.conf.Now().UTC().Truncate(time.Millisecond)
 	if ts.active("", now) >= maxTokens {
-		return entropy.CreatedToken{}, entropy.Errorf(entropy.CodeOverloaded, "there are %d tokens already", maxTokens).
-			WithHint("entropy token ls shows them; revoke those that nobody needs")
+		return entropy.CreatedToken{}, entropy.Errorf(entropy.CodeOverloaded, "the limit of %d tokens is reached", maxTokens).
+			WithHint("list them with entropy token ls, and revoke those that are not needed")
 	}
 	if err := ts.enlist(&t, spec, now); err != nil {
 		return entropy.CreatedToken{}, err
@@ -257,12 +257,12 @@ func (ts *Tokens) revoke(ctx context.Context, id string) (entropy.TokenInfo, err
 	t, now := ts.tokens[id], ts.conf.Now()
 	switch {
 	case t == nil:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is no token %s", id).WithHint("entropy token ls shows them")
+		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "token %s not found", id).WithHint("list tokens with: entropy token ls")
 	case t.Revoked:
 		return t.Info(now), nil
 	case t.Role == entropy.RoleAdmin && t.State(now) == entropy.TokenActive && ts.active(entropy.RoleAdmin, now) == 1:
-		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeConflict, "%s is the only admin token that is good", id).
-			WithHint("make another first: entropy token create --role admin")
+		return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeConflict, "%s is the only valid admin token", id).
+			WithHint("create another first: entropy token create --role admin")
 	}
 	change, err := t.Change(entropy.TokenRevoked, entropy.TokenUse{Principal: entropy.PrincipalFrom(ctx).String()}, now)
 	if err != nil {

@@ -17,7 +17,7 @@ func (ts *Tokens) revoked(id entropy.WorkerID) bool {
 
 func errKeyRevoked(id entropy.WorkerID) *entropy.Error {
 	return entropy.Errorf(entropy.CodeForbidden, "the key of worker %s was revoked", id).
-		WithHint("to let the machine in again, run entropy worker reset-identity there, and join with a new token and another --name")
+		WithHint("to add the machine again, run entropy worker reset-identity on it, then join with a new token and a different --name")
 }
 
 // RevokeWorker implements [api.Tokens]. One that was let in by an earlier release is
@@ -30,10 +30,10 @@ func (ts *Tokens) RevokeWorker(ctx context.Context, id entropy.WorkerID) (entrop
 	case err != nil:
 		return entropy.RevokedWorker{}, err
 	case hash == "":
-		return entropy.RevokedWorker{}, entropy.Errorf(entropy.CodeNotFound, "no worker named %s has joined", id).WithHint("entropy workers lists them")
+		return entropy.RevokedWorker{}, entropy.Errorf(entropy.CodeNotFound, "no worker named %s has joined", id).WithHint("list workers with: entropy workers")
 	case ts.conf.Keyring.Local(id):
 		return entropy.RevokedWorker{}, entropy.Errorf(entropy.CodeConflict, "worker %s runs in the control plane's own process", id).
-			WithHint("stop it with the control plane; start that with entropy control, which has no worker")
+			WithHint("stop the control plane and start it with entropy control, which runs no worker")
 	}
 	e, err := ts.enrollment(ctx, id)
 	if err != nil {

@@ -45,7 +45,7 @@ func (r *run) take(h *handler, msg jetstream.Msg, wait time.Duration) {
 	arrived := time.Now()
 	rec, err := decode(msg.Data(), h.command)
 	if err != nil {
-		r.log.Error("an order cannot be understood", slog.String("command", h.command), slog.Any("error", err))
+		r.log.Error("cannot parse an order", slog.String("command", h.command), slog.Any("error", err))
 		msg.TermWithReason("not understood: " + err.Error())
 		return
 	}
@@ -157,7 +157,7 @@ func (r *run) ack(a *attempt, msg jetstream.Msg) {
 func (r *run) carryOut(a *attempt) *record {
 	rec := &record{Order: a.rec.Order, Event: a.rec.Event}
 	if rec.Order.DryRun && !a.h.dryRun {
-		f := Failure{Err: fmt.Errorf("%s has no dry run", a.h.command), Kind: KindUnsupported, Final: true}
+		f := Failure{Err: fmt.Errorf("%s does not support dry runs", a.h.command), Kind: KindUnsupported, Final: true}
 		rec.Result = r.failed(rec, f, 0)
 		r.keep(a, rec)
 		return rec
@@ -335,7 +335,7 @@ func encode(result any) (json.RawMessage, error) {
 	}
 	b, err := json.Marshal(result)
 	if err != nil {
-		return nil, Final(fmt.Errorf("the result has no JSON: %w", err), KindBadResult)
+		return nil, Final(fmt.Errorf("cannot encode the result as JSON: %w", err), KindBadResult)
 	}
 	if len(b) > maxResult {
 		return nil, Final(fmt.Errorf("the result has %d bytes, at most %d are allowed", len(b), maxResult), KindBadResult)

@@ -74,16 +74,16 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	var errs []error
 	if err := entropy.ValidateCommand(c.Name); err != nil {
-		errs = append(errs, fmt.Errorf("executor name %q: 1 to 64 letters, digits, '_' and '-'", c.Name))
+		errs = append(errs, fmt.Errorf("executor name %q must be 1 to 64 letters, digits, '_' or '-'", c.Name))
 	}
 	if (c.URL == "") == (c.Conn == nil) {
-		errs = append(errs, errors.New("give one of URL and Conn"))
+		errs = append(errs, errors.New("set exactly one of URL and Conn"))
 	}
 	if c.Seed != "" && c.User != "" {
-		errs = append(errs, errors.New("give one of User and Seed"))
+		errs = append(errs, errors.New("set only one of User and Seed"))
 	}
 	if c.Slots < 0 || c.Grace < 0 || c.Resend < 0 || c.ResendMax < 0 {
-		errs = append(errs, errors.New("slots and durations are not negative"))
+		errs = append(errs, errors.New("slots and durations must not be negative"))
 	}
 	return errors.Join(errs...)
 }

@@ -86,6 +86,6 @@ func FailureOf(err error) Failure {
 var (
 	errCanceled   = errors.New("the action was canceled")
 	errSuperseded = errors.New("another attempt has taken over")
-	errTimeout    = errors.New("the attempt's time is over")
+	errTimeout    = errors.New("the attempt timed out")
 	errStopped    = errors.New("the executor is stopping")
 )

@@ -200,7 +200,7 @@ func (r *run) finish(broken bool) {
 		}
 	}
 	if !broken && !waitFor(&r.post, r.conf.Grace) {
-		r.log.Warn("results were not answered in time; they stay in the spool", slog.Int("attempts", len(r.spool.all())))
+		r.log.Warn("results were not acknowledged in time; they stay in the spool", slog.Int("attempts", len(r.spool.all())))
 	}
 }
 
@@ -274,7 +274,7 @@ func (r *run) deliver(rec *record) {
 				slog.String("type", rec.Result.Type), slog.String("verdict", v.Verdict), slog.String("why", v.Message))
 		}
 		if err := r.spool.forget(rec.Order.AttemptID); err != nil {
-			r.log.Error("could not remove an answered result", slog.Any("error", err))
+			r.log.Error("could not remove an acknowledged result", slog.Any("error", err))
 		}
 	})
 }

@@ -73,7 +73,7 @@ func (l *link) options() ([]nats.Option, error) {
 		nats.ReconnectBufSize(-1), nats.PingInterval(10 * time.Second),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { l.asyncError(err) }),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
-			log.Warn("the connection to NATS is lost; it is tried again for ever", slog.Any("error", err))
+			log.Warn("lost the connection to NATS; reconnecting", slog.Any("error", err))
 		}),
 		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) {
 			log.Warn("could not connect to NATS", slog.Any("error", err))
@@ -86,7 +86,7 @@ func (l *link) options() ([]nats.Option, error) {
 	case l.conf.Seed != "":
 		kp, err := nkeys.FromSeed([]byte(l.conf.Seed))
 		if err != nil {
-			return nil, errors.New("the nkey seed is not one") // the library's error might quote it
+			return nil, errors.New("the nkey seed is not valid") // the library's error might quote it
 		}
 		pub, err := kp.PublicKey()
 		if err != nil {
@@ -155,7 +155,7 @@ func (l *link) asyncError(err error) {
 
 func (l *link) forbidden(verb, subject string) error {
 	return entropy.Errorf(entropy.CodeForbidden, "the credential of executor %s does not allow %s to %s", l.conf.Name, strings.ToLower(verb), subject).
-		WithHint("its name must be %s, and each command that it handles must be among those of the credential", l.conf.Name)
+		WithHint("the credential must be named %s and must allow every command that the executor handles", l.conf.Name)
 }
 
 // checkForbidden looks whether a publish to subject failed for lack of

@@ -48,7 +48,7 @@ func (r *run) pull(ctx context.Context, h *handler) {
 		case err != nil && ctx.Err() == nil:
 			consumer = nil // it may have been made anew
 			pause = min(max(2*pause, 100*time.Millisecond), 5*time.Second)
-			r.log.Warn("no orders can be had now", slog.String("command", h.command), slog.Any("error", err))
+			r.log.Warn("cannot fetch orders", slog.String("command", h.command), slog.Any("error", err))
 			for _, call := range []string{"INFO", "MSG.NEXT"} {
 				r.checkForbidden(fmt.Sprintf("$JS.API.CONSUMER.%s.%s.%s", call, ordersStream, r.conf.Consumer(h.command)))
 			}
@@ -119,9 +119,9 @@ func decode(data []byte, command string) (*record, error) {
 	r.Event.Attrs = nil
 	switch o := &r.Order; {
 	case o.ActionID == "" || o.AttemptID == "":
-		return nil, errors.New("it names no action or no attempt")
+		return nil, errors.New("it has no action ID or attempt ID")
 	case o.Command != command:
-		return nil, fmt.Errorf("it is of the command %q", o.Command)
+		return nil, fmt.Errorf("it is for the command %q", o.Command)
 	case o.RemainingMS < 0 || o.TimeoutMS < 0 || o.HeartbeatMS < 0:
 		return nil, errors.New("it has negative times")
 	}

@@ -76,12 +76,12 @@ func (r *run) announce(ctx context.Context, handlers map[string]*handler) {
 	}
 	e, err := said.Envelope(r.conf.Name, time.Now())
 	if err != nil {
-		r.log.Error("the commands cannot be described", slog.Any("error", err))
+		r.log.Error("cannot encode the command descriptions", slog.Any("error", err))
 		return
 	}
 	switch v, err := r.report(ctx, e); {
 	case err != nil: // it stops
 	case v.Verdict != entropy.ReportAccepted:
-		r.log.Warn("what the commands do is not known to those who ask for them", slog.String("why", v.Message))
+		r.log.Warn("cannot announce the command descriptions", slog.String("why", v.Message))
 	}
 }

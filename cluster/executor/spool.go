@@ -89,7 +89,7 @@ func openSpoolWith(dir string, ahead int, sync func(*os.File) error) (*spool, er
 	}
 	if err := unix.Flock(int(s.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		s.lock.Close()
-		return nil, entropy.Errorf(entropy.CodeConflict, "the spool %s is another process's: %v", dir, err).
+		return nil, entropy.Errorf(entropy.CodeConflict, "the spool %s is in use by another process: %v", dir, err).
 			WithHint("give each executor a spool directory of its own")
 	}
 	if err := s.load(); err != nil {
@@ -247,7 +247,7 @@ func (s *spool) flush(g *group) error {
 
 func diskError(err error, dir string) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
-		return entropy.Errorf(entropy.CodeDiskFull, "the executor's disk is full: %v", err).WithHint("make room on the file system of %s", dir)
+		return entropy.Errorf(entropy.CodeDiskFull, "the executor's disk is full: %v", err).WithHint("free space on the file system of %s", dir)
 	}
 	return err
 }

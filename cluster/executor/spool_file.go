@@ -55,7 +55,7 @@ func (l *line) encode() ([]byte, error) {
 
 func (l *line) decode(b []byte) error {
 	if len(b) < crcDigits+1 || b[crcDigits] != ' ' {
-		return errors.New("it is no line of a spool")
+		return errors.New("it is not a spool record")
 	}
 	sum, err := strconv.ParseUint(string(b[:crcDigits]), 16, 32)
 	if err != nil || uint32(sum) != crc32.Checksum(b[crcDigits+1:], castagnoli) {
@@ -116,7 +116,7 @@ func (s *spool) replay(b []byte) (damaged []byte, whole bool, err error) {
 			continue
 		}
 		if l.Format > spoolFormat {
-			return nil, false, entropy.Errorf(entropy.CodeConflict, "it has format %d, this program knows %d", l.Format, spoolFormat).
+			return nil, false, entropy.Errorf(entropy.CodeConflict, "it has format %d, but this release supports %d", l.Format, spoolFormat).
 				WithHint("run the version that wrote it, or a newer one")
 		}
 		s.replayLine(&l, int64(len(text)+1))

@@ -125,10 +125,10 @@ func (a *Authenticator) RevokeWorkerKey(id entropy.WorkerID, keyHash string) {
 // errUnauthorized is one constant for every reason, so that an answer tells
 // nothing about which credentials exist.
 var errUnauthorized = entropy.Errorf(entropy.CodeUnauthorized, "a valid credential is required").
-	WithHint("set ENTROPY_TOKEN_FILE or pass --token-file; the first admin token is in DIR/admin.token of the control plane")
+	WithHint("set ENTROPY_TOKEN_FILE or pass --token-file; the first admin token is admin.token in the control plane's data directory")
 
 // errChanged ends what a person holds open whose level or tenant is another now.
-var errChanged = entropy.Errorf(entropy.CodeUnauthorized, "what you may do was changed").WithHint("repeat the call")
+var errChanged = entropy.Errorf(entropy.CodeUnauthorized, "your permissions have changed").WithHint("try again")
 
 // Authenticate returns who makes the request, from its Authorization header and,
 // beside a join token, its [entropy.HeaderWorkerKey]; without that header, from the
@@ -237,7 +237,7 @@ func (a *Authenticator) validKey(c Credential) error {
 	switch {
 	case ended && gone:
 		return entropy.Errorf(entropy.CodeUnauthorized, "the key of worker %s was revoked", c.ID).
-			WithHint("to let the machine in again, run entropy worker reset-identity there, and join with a new token and another --name")
+			WithHint("to add the machine again, run entropy worker reset-identity on it, then join with a new token and a different --name")
 	case !same || !known:
 		return errUnauthorized
 	}
@@ -272,8 +272,8 @@ func (a *Authenticator) validToken(c Credential) (t entropy.Token, expires time.
 		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token has been revoked", t.Role).
 			WithHint("get another from an admin: %s", anew(t))
 	case old && !a.now().Before(former.Until):
-		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token was rotated: this secret of it ended at %s", t.Role, former.Until.UTC().Format(time.RFC3339)).
-			WithHint("use the secret that replaced it; if nobody has that, get another token from an admin: %s", anew(t))
+		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token was rotated, and this secret expired at %s", t.Role, former.Until.UTC().Format(time.RFC3339)).
+			WithHint("use the new secret; if it is lost, get another token from an admin: %s", anew(t))
 	case !expires.IsZero() && !a.now().Before(expires):
 		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token expired at %s", t.Role, expires.UTC().Format(time.RFC3339)).
 			WithHint("get another from an admin: %s", anew(t))

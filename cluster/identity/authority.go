@@ -51,8 +51,8 @@ func OpenAuthority(dir, clusterID string, now time.Time) (*Authority, error) {
 	key, err := readKey(keyPath)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, statErr := os.Stat(certPath); statErr == nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "%s is there without %s: nobody can vouch for this control plane", certPath, CAKeyFile).
-				WithHint("restore %s from a backup; or remove %s for a new authority, after which every worker needs reset-identity and a new token", CAKeyFile, CACertFile)
+			return nil, entropy.Errorf(entropy.CodeInvalid, "%s exists but %s is missing, so this control plane cannot issue certificates", certPath, CAKeyFile).
+				WithHint("restore %s from a backup, or remove %s to create a new CA, after which every worker needs entropy worker reset-identity and a new token", CAKeyFile, CACertFile)
 		}
 		key, err = makeKey(keyPath)
 	}
@@ -70,7 +70,7 @@ func OpenAuthority(dir, clusterID string, now time.Time) (*Authority, error) {
 		return nil, entropy.Errorf(entropy.CodeConflict, "%s is not the certificate of %s", certPath, CAKeyFile).WithHint("restore both from the same backup")
 	}
 	if cert.Subject.SerialNumber != clusterID {
-		return nil, entropy.Errorf(entropy.CodeConflict, "%s is the authority of cluster %s, not of %s", certPath, cert.Subject.SerialNumber, clusterID).
+		return nil, entropy.Errorf(entropy.CodeConflict, "%s is the CA of cluster %s, not of %s", certPath, cert.Subject.SerialNumber, clusterID).
 			WithHint("restore the whole data directory from one backup")
 	}
 	return &Authority{clusterID: clusterID, cert: cert, key: key}, nil

@@ -64,7 +64,7 @@ func (c *ClientCertificate) Get(ask *tls.CertificateRequestInfo) (*tls.Certifica
 		return nil, err
 	}
 	if c.Logger != nil {
-		c.Logger.Warn("there is no new certificate for this client yet", "error", err, "ends", c.cert.Leaf.NotAfter)
+		c.Logger.Warn("cannot renew this client's certificate yet", "error", err, "ends", c.cert.Leaf.NotAfter)
 	}
 	return c.cert, nil
 }
@@ -93,14 +93,14 @@ func (c *ClientCertificate) load() {
 func pair(text string, key *ecdsa.PrivateKey) (*tls.Certificate, error) {
 	block, _ := pem.Decode([]byte(text))
 	if block == nil || block.Type != "CERTIFICATE" {
-		return nil, errors.New("the answer holds no certificate")
+		return nil, errors.New("the response contains no certificate")
 	}
 	leaf, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
 		return nil, err
 	}
 	if public, ok := leaf.PublicKey.(*ecdsa.PublicKey); !ok || !public.Equal(&key.PublicKey) {
-		return nil, errors.New("the certificate is of another key")
+		return nil, errors.New("the certificate is for a different key")
 	}
 	return &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}, nil
 }
@@ -159,7 +159,7 @@ func (c *ClientCertificate) Renew(ctx context.Context) error {
 	}
 	c.cert, c.issued = cert, time.Now()
 	if err := writeFile(c.CertFile, text, 0o644); err != nil && c.Logger != nil {
-		c.Logger.Warn("the certificate of this client is not kept for the next start", "error", err)
+		c.Logger.Warn("cannot save this client's certificate for the next start", "error", err)
 	}
 	return nil
 }

@@ -32,14 +32,14 @@ type Request struct {
 func ParseRequest(text string) (Request, error) {
 	bad := func(why string) (Request, error) {
 		return Request{}, entropy.Errorf(entropy.CodeInvalid, "the certificate request %s", why).
-			WithHint("entropy ca issue makes one; or openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj / -keyout client.key")
+			WithHint("use entropy ca issue, or create a request with: openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj / -keyout client.key")
 	}
 	if len(text) > maxRequest {
 		return bad("is too long")
 	}
 	block, _ := pem.Decode([]byte(text))
 	if block == nil || block.Type != "CERTIFICATE REQUEST" {
-		return bad("is no PEM of type CERTIFICATE REQUEST")
+		return bad("is not a PEM block of type CERTIFICATE REQUEST")
 	}
 	r, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {

@@ -28,7 +28,7 @@ func LoadEpoch(dir string) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
 	if err != nil {
-		return 0, entropy.Errorf(entropy.CodeInvalid, "%s holds no epoch", path).WithHint("the worker writes it; remove it if it was damaged")
+		return 0, entropy.Errorf(entropy.CodeInvalid, "%s does not contain an epoch", path).WithHint("the worker writes this file; remove it if it is damaged")
 	}
 	return n, nil
 }

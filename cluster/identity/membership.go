@@ -46,7 +46,7 @@ func LoadMembership(dir string) (Membership, error) {
 	}
 	var m Membership
 	if err := json.Unmarshal(b, &m); err != nil || m.ClusterID == "" {
-		return Membership{}, entropy.Errorf(entropy.CodeInvalid, "%s is damaged: this worker no longer knows its cluster", path).
+		return Membership{}, entropy.Errorf(entropy.CodeInvalid, "%s is damaged, so this worker cannot identify its cluster", path).
 			WithHint("restore it, or run entropy worker reset-identity and join again with a token")
 	}
 	return m, nil

@@ -138,7 +138,7 @@ func sumOf(s string) string {
 func ParseCode(text string) (check, secret string, err error) {
 	clean := strings.NewReplacer("-", "", " ", "", "O", "0", "I", "1", "L", "1").Replace(strings.ToUpper(text))
 	if len(clean) != codeLen || strings.Trim(clean, letters) != "" {
-		return "", "", entropy.Errorf(entropy.CodeInvalid, "that is no pairing code: it has %d letters and digits, as in K7QX2-9MFTB3", codeLen).
+		return "", "", entropy.Errorf(entropy.CodeInvalid, "invalid pairing code: it must have %d letters and digits, such as K7QX2-9MFTB3", codeLen).
 			WithHint("copy the code that the worker shows")
 	}
 	check, secret = clean[:checkLen], clean[checkLen:checkLen+secretLen]

@@ -58,7 +58,7 @@ func (s *Sealer) Open(name, sealed string) ([]byte, error) {
 		b, err = s.aead.Open(nil, nil, b, []byte(name))
 	}
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "what was sealed for %s cannot be opened: it is damaged, or %s is another than it was", name, SealKeyFile).
+		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot decrypt the data for %s: it is damaged, or %s has changed", name, SealKeyFile).
 			WithHint("restore %s from the same backup as the journal", SealKeyFile)
 	}
 	return b, nil

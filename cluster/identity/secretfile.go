@@ -57,7 +57,7 @@ func ReadSecretFile(path string) (string, error) {
 }
 
 func notOneLine(path string) error {
-	return entropy.Errorf(entropy.CodeInvalid, "%s does not hold one secret on one line", path).WithHint("write the secret to it again, alone")
+	return entropy.Errorf(entropy.CodeInvalid, "%s must contain one secret on one line", path).WithHint("write only the secret to the file")
 }
 
 // readSecret reads a file that only its owner may read.
@@ -94,10 +94,10 @@ func readSecret(path string) ([]byte, error) {
 
 func checkSecretFile(path string, info fs.FileInfo) error {
 	if !info.Mode().IsRegular() {
-		return entropy.Errorf(entropy.CodeInvalid, "%s is not a regular file", path).WithHint("name the file that holds the secret")
+		return entropy.Errorf(entropy.CodeInvalid, "%s is not a regular file", path).WithHint("give the path of the file that contains the secret")
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return entropy.Errorf(entropy.CodeForbidden, "%s has mode %04o: others than its owner may use the secret", path, mode).
+		return entropy.Errorf(entropy.CodeForbidden, "%s has mode %04o, which lets other users access the secret", path, mode).
 			WithHint("chmod 600 %s, and replace the secret if others could read it", path)
 	}
 	return nil
@@ -132,7 +132,7 @@ func LoadOrCreateWorkerKey(path string, name entropy.WorkerID) (secret string, e
 func checkWorkerKey(path, secret string, name entropy.WorkerID) error {
 	c, err := Parse(secret)
 	if err != nil || c.Role != entropy.RoleWorker {
-		return entropy.Errorf(entropy.CodeInvalid, "%s does not hold a worker's key", path).
+		return entropy.Errorf(entropy.CodeInvalid, "%s does not contain a worker key", path).
 			WithHint("restore it from a backup; without it the worker must join under a new name")
 	}
 	if c.ID != string(name) {

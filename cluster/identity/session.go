@@ -38,7 +38,7 @@ type loginCode struct {
 // within [CodeFor]. CodeNotFound when the token is not good.
 func (a *Authenticator) LoginCode(token string) (code string, until time.Time, err error) {
 	if a.liveHash(token) == "" {
-		return "", time.Time{}, entropy.Errorf(entropy.CodeNotFound, "there is no token %.40q to sign in with", token).WithHint("use an admin token")
+		return "", time.Time{}, entropy.Errorf(entropy.CodeNotFound, "cannot sign in: token %.40q not found", token).WithHint("use an admin token")
 	}
 	code, until = rand.Text(), a.now().Add(CodeFor)
 	a.codes.mu.Lock()
@@ -73,10 +73,10 @@ func (a *Authenticator) Enter(text string) (token string, err error) {
 	}
 	c, err := Parse(strings.TrimSpace(text))
 	if err == nil && c.Role != entropy.RoleAdmin && c.Role != entropy.RolePerson {
-		return "", entropy.Errorf(entropy.CodeForbidden, "a token of role %s does not open the console", c.Role).WithHint("use an admin's token, or a person's")
+		return "", entropy.Errorf(entropy.CodeForbidden, "a token of role %s cannot sign in to the web console", c.Role).WithHint("use an admin token or a user's token")
 	}
 	if err != nil || !a.ours(c) {
-		return "", entropy.Errorf(entropy.CodeUnauthorized, "this login link was used already, or is too old, or is no token").
+		return "", entropy.Errorf(entropy.CodeUnauthorized, "this login link has already been used, has expired, or is not valid").
 			WithHint("get a new link: entropy ui")
 	}
 	_, _, err = a.validToken(c)

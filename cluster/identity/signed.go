@@ -36,8 +36,8 @@ const (
 // ErrStale refuses a call whose signature is of another run of the control plane, or
 // of another time, or was heard before. It is no guess at a credential: the answer
 // says what to sign for, and the worker repeats the call.
-var ErrStale = entropy.Errorf(entropy.CodeUnauthorized, "the call was signed for another run of the control plane or another time, or it came twice").
-	WithHint("sign it again, for what the header %s says; entropy worker does so by itself", entropy.HeaderSignFor)
+var ErrStale = entropy.Errorf(entropy.CodeUnauthorized, "the request was signed for a different run of the control plane or a different time, or it was replayed").
+	WithHint("sign it again with the value of the %s header; entropy worker does this automatically", entropy.HeaderSignFor)
 
 // ErrRepeated is the [ErrStale] of a valid signature that was heard before, or may have been.
 var ErrRepeated = fmt.Errorf("repeated signature: %w", ErrStale)
@@ -89,11 +89,11 @@ func (a *Authenticator) prove(r *http.Request, key Credential, known bool) error
 	bound := owner.keyHash == key.Hash
 	switch values := r.Header[entropy.HeaderSignature]; {
 	case len(values) == 0 && bound:
-		return entropy.Errorf(entropy.CodeUnauthorized, "worker %s signs its calls, and this one is not signed", key.ID).
-			WithHint("start the release of entropy that ran there last, or a newer one; entropy control --signed-workers off lets it in without")
+		return entropy.Errorf(entropy.CodeUnauthorized, "worker %s normally signs its requests, but this one is not signed", key.ID).
+			WithHint("run the release of entropy that last ran on the worker, or a newer one; to accept unsigned requests, start entropy control with --signed-workers off")
 	case len(values) == 0 && a.conf.Signing == SignRequired:
-		return entropy.Errorf(entropy.CodeUnauthorized, "this control plane admits only workers that sign their calls").
-			WithHint("start a newer release of entropy on %s", key.ID)
+		return entropy.Errorf(entropy.CodeUnauthorized, "this control plane accepts only workers that sign their requests").
+			WithHint("upgrade entropy on %s", key.ID)
 	case len(values) == 0:
 		return nil
 	case len(values) > 1:
@@ -104,8 +104,8 @@ func (a *Authenticator) prove(r *http.Request, key Credential, known bool) error
 	case err != nil:
 		return err
 	case bound && s.Key != owner.public:
-		return entropy.Errorf(entropy.CodeUnauthorized, "the call is signed by another key than that of worker %s", key.ID).
-			WithHint("copy %s from the worker's old data directory; without it, run entropy worker reset-identity there and join by another --name", SigningKeyFile)
+		return entropy.Errorf(entropy.CodeUnauthorized, "the request is not signed with the key of worker %s", key.ID).
+			WithHint("copy %s from the worker's old data directory; if it is lost, run entropy worker reset-identity on the worker and join with a different --name", SigningKeyFile)
 	case known:
 		return nil
 	}
@@ -171,7 +171,7 @@ func (b *signedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.sum.Write(p[:n])
 	if err == io.EOF && [sha256.Size]byte(b.sum.Sum(nil)) != b.want {
-		err = entropy.Errorf(entropy.CodeUnauthorized, "the body is not the one that was signed").WithHint("repeat the call; if that does not help, something on the way changes it")
+		err = entropy.Errorf(entropy.CodeUnauthorized, "the request body does not match its signature").WithHint("try again; if it still fails, check for a proxy that modifies requests")
 	}
 	return n, err
 }

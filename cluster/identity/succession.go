@@ -85,7 +85,7 @@ func OpenSuccession(dir, clusterID, pin, next string, now time.Time) (*Successio
 		return nil, err
 	}
 	if pin != "" && s.own.Pin() != pin {
-		return nil, entropy.Errorf(entropy.CodeConflict, "the journal says that the authority %.12s… is in force, and %s holds %.12s…", pin, CAKeyFile, s.own.Pin()).
+		return nil, entropy.Errorf(entropy.CodeConflict, "the journal records %.12s… as the current CA, but %s contains %.12s…", pin, CAKeyFile, s.own.Pin()).
 			WithHint("restore the whole data directory from one backup")
 	}
 	return s, nil

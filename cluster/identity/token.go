@@ -73,7 +73,7 @@ func NewSecret(role entropy.Role, id string) (secret string, err error) { return
 
 func compose(role entropy.Role, id string) (string, error) {
 	if !knownRole(role) {
-		return "", entropy.Errorf(entropy.CodeInvalid, "there is no role %q", role).WithHint("use admin, worker or join")
+		return "", entropy.Errorf(entropy.CodeInvalid, "unknown role %q", role).WithHint("use admin, worker or join")
 	}
 	if err := entropy.ValidateID("name", id); err != nil {
 		return "", err
@@ -107,7 +107,7 @@ func Hash(secret string) string {
 func Parse(text string) (Credential, error) {
 	fail := func(why string) (Credential, error) {
 		return Credential{}, entropy.Errorf(entropy.CodeUnauthorized, "the token %s", why).
-			WithHint("copy it again, whole, from the file or the terminal it was written to; `entropy token create` makes another")
+			WithHint("copy the whole token again from its file or terminal, or create another with `entropy token create`")
 	}
 	if len(text) > MaxLength {
 		return fail("is too long")
@@ -125,24 +125,24 @@ func Parse(text string) (Credential, error) {
 		return c, err
 	}
 	if len(text) > len("ent1.") && strings.HasPrefix(text, "ent") && '0' <= text[3] && text[3] <= '9' && text[4] == '.' {
-		return fail("is of another release of Entropy than this program")
+		return fail("is from a different release of Entropy")
 	}
 	body, ok := strings.CutPrefix(text, prefix)
 	tail := secretLength + 2 + sumLength // _secret_sum
 	if !ok {
-		return fail("is not one of Entropy's, which begin with ent")
+		return fail("is not an Entropy token: it must begin with ent")
 	}
 	if len(body) <= tail {
-		return fail("is cut short")
+		return fail("is truncated")
 	}
 	sum := text[len(text)-sumLength:]
 	secret := body[len(body)-tail:]
 	if secret[0] != '_' || secret[1+secretLength] != '_' || sum != checkSum(text[:len(text)-sumLength-1]) {
-		return fail("is damaged or cut short: its check sum differs")
+		return fail("is damaged or truncated: its checksum does not match")
 	}
 	role, id, _ := strings.Cut(body[:len(body)-tail], "_")
 	if !knownRole(entropy.Role(role)) || entropy.ValidateID("id", id) != nil {
-		return fail("names no role and id")
+		return fail("has no role and ID")
 	}
 	if _, err := base64.RawURLEncoding.Strict().DecodeString(secret[1 : 1+secretLength]); err != nil {
 		return fail("is damaged: its secret is not base64url")

@@ -57,7 +57,7 @@ func (t Times) style() (when.Style, error) {
 	if t.Zone != "" {
 		zone, err := time.LoadLocation(t.Zone)
 		if err != nil {
-			return s, fmt.Errorf("times.zone is %.40q; it is written as in Europe/Berlin", t.Zone)
+			return s, fmt.Errorf("times.zone is %.40q; it must be an IANA name such as Europe/Berlin", t.Zone)
 		}
 		s.Zone = zone
 	}
@@ -119,7 +119,7 @@ func (c Config) validate() error {
 	for i := range c.Rules {
 		r := &c.Rules[i]
 		if names[r.Name] {
-			problems = append(problems, fmt.Errorf("there are two rules %q", r.Name))
+			problems = append(problems, fmt.Errorf("two rules are named %q", r.Name))
 		}
 		names[r.Name] = true
 		for _, p := range r.problems() {
@@ -130,7 +130,7 @@ func (c Config) validate() error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeInvalid, "normalizer: %s", strings.ReplaceAll(errors.Join(problems...).Error(), "\n", "; ")).
-		WithHint("docs/analysis/importing-events.md has every field with an example")
+		WithHint("docs/analysis/importing-events.md describes every field with an example")
 }
 
 func (r *Rule) problems() (p []string) {
@@ -139,7 +139,7 @@ func (r *Rule) problems() (p []string) {
 		bad("%v", err)
 	}
 	if len(r.Match) == 0 {
-		bad("match is empty: it would take everything; name at least one field")
+		bad("match is empty and would match everything; list at least one field")
 	}
 	if len(r.Match)+len(r.Tags)+len(r.Attrs)+len(r.Durations)+len(r.Drop)+len(r.Hash)+len(r.Rename) > MaxFields {
 		bad("it has more than %d fields", MaxFields)
@@ -199,7 +199,7 @@ func parseTemplate(s string) (template, error) {
 	}
 	t.text = append(t.text, s[last:])
 	if strings.ContainsAny(strings.Join(t.text, ""), "{}") {
-		return t, fmt.Errorf("%q has a brace without its other half", s)
+		return t, fmt.Errorf("%q has an unmatched brace", s)
 	}
 	return t, nil
 }
@@ -214,7 +214,7 @@ func (t template) fill(doc map[string]any) (string, error) {
 	for i, p := range t.paths {
 		v, ok := either(doc, p)
 		if !ok {
-			return "", fmt.Errorf("the field %s is absent, or no plain value", p)
+			return "", fmt.Errorf("the field %s is missing or is not a single value", p)
 		}
 		b.WriteString(t.text[i])
 		b.WriteString(v)

@@ -39,7 +39,7 @@ func read(e *entropy.Event, doc map[string]any, style *when.Style) (err error) {
 			return err
 		}
 	} else if doc["source"] != nil {
-		return errors.New("source is neither an object nor a text")
+		return errors.New("source must be an object or a string")
 	}
 	if e.Tags, err = texts(doc, "tags"); err != nil {
 		return err
@@ -93,7 +93,7 @@ func text(doc map[string]any, name string) (string, error) {
 	}
 	s, ok := scalar(v)
 	if !ok {
-		return "", fmt.Errorf("%s is no text", name)
+		return "", fmt.Errorf("%s is not a string", name)
 	}
 	doc[name] = s
 	return s, nil

@@ -51,12 +51,12 @@ func (in *Inbox) Ingest(ctx context.Context, items []json.RawMessage) ([]entropy
 func (in *Inbox) IngestFile(ctx context.Context, r entropy.IngestRequest) ([]entropy.IngestResult, error) {
 	n := len(r.Items)
 	if n == 0 || n > entropy.MaxIngest {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "there are %d items in the call; it takes 1 to %d", n, entropy.MaxIngest).
-			WithHint("split it; entropy import does that by itself")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the request has %d items; it must have 1 to %d", n, entropy.MaxIngest).
+			WithHint("split the request; entropy import does this automatically")
 	}
 	for name, have := range map[string]int{"lines": len(r.Lines), "equal": len(r.Equal), "wrong": len(r.Wrong)} {
 		if have != 0 && have != n {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "%s has %d entries for %d items", name, have, n).WithHint("give one for each, or leave it out")
+			return nil, entropy.Errorf(entropy.CodeInvalid, "%s has %d entries for %d items", name, have, n).WithHint("give one entry per item, or omit the field")
 		}
 	}
 	if len(r.File) > maxFile {

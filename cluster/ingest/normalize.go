@@ -130,7 +130,7 @@ func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o ent
 		}
 	}
 	if doc["event_type"] == nil || doc["entity_id"] == nil {
-		return o, false, errors.New("no rule matches it, and it is not in the envelope: event_type or entity_id is missing")
+		return o, false, errors.New("no rule matches it, and it is not an event envelope: event_type or entity_id is missing")
 	}
 	return n.finish(doc, &n.style, item, equal)
 }
@@ -320,7 +320,7 @@ func scalar(v any) (string, bool) {
 func moment(style *when.Style, v any) (time.Time, error) {
 	s, ok := scalar(v)
 	if _, truth := v.(bool); !ok || truth {
-		return time.Time{}, errors.New("is absent, or no time")
+		return time.Time{}, errors.New("is missing or is not a time")
 	}
 	return style.Parse(s)
 }
@@ -419,19 +419,19 @@ func check(e *entropy.Event) error {
 	kind, id := entropy.SplitEntity(e.EntityID)
 	switch {
 	case kind == "" || id == "" || len(e.EntityID) > maxEntity:
-		return fmt.Errorf("entity_id is %.80q; it is KIND:ID, at most %d bytes", e.EntityID, maxEntity)
+		return fmt.Errorf("entity_id is %.80q; it must be KIND:ID and at most %d bytes", e.EntityID, maxEntity)
 	case e.Type == "" || len(e.Type) > maxType:
-		return fmt.Errorf("event_type is %.80q; it has 1 to %d bytes", e.Type, maxType)
+		return fmt.Errorf("event_type is %.80q; it must have 1 to %d bytes", e.Type, maxType)
 	case e.TS.Year() < 1970 || e.TS.Year() > 9999:
 		return fmt.Errorf("ts is in the year %d", e.TS.Year())
 	case len(e.Tags) > maxTags:
 		return fmt.Errorf("it has %d tags, at most %d are allowed", len(e.Tags), maxTags)
 	case strings.EqualFold(e.Source.System, "entropy"):
-		return errors.New("source.system is entropy: the fabric's own events are not taken in again")
+		return errors.New("source.system is entropy: Entropy's own events cannot be imported")
 	}
 	for k, v := range e.Tags {
 		if k == "" || len(k) > maxTag || len(v) > maxTag {
-			return fmt.Errorf("the tag %.40q has a name or value of no or more than %d bytes", k, maxTag)
+			return fmt.Errorf("the tag %.40q has an empty name, or a name or value of more than %d bytes", k, maxTag)
 		}
 	}
 	return nil

@@ -124,8 +124,8 @@ func TestNotUnderstood(t *testing.T) {
 	}
 	for in, want := range map[string]string{
 		``: "not a JSON object", `[1]`: "not a JSON object", `null`: "null", `{"a":1} {"b":2}`: "data after the end",
-		`{"a":1}`: "no rule matches", env(`"k:1"=>"k"`): "KIND:ID", env(`"2025-08-10T16:42:00Z"=>"soon"`): "no time that is understood",
-		env(`"ts":"2025-08-10T16:42:00Z",=>`): "ts is missing", env(`"x"=>"entropy"`): "not taken in again", env(`"attrs":{}=>"attrs":[]`): "attrs is not an object",
+		`{"a":1}`: "no rule matches", env(`"k:1"=>"k"`): "KIND:ID", env(`"2025-08-10T16:42:00Z"=>"soon"`): "not a time in a known format",
+		env(`"ts":"2025-08-10T16:42:00Z",=>`): "ts is missing", env(`"x"=>"entropy"`): "own events cannot be imported", env(`"attrs":{}=>"attrs":[]`): "attrs is not an object",
 		env(`"tags":{}=>"tags":{"a":"` + strings.Repeat("x", 300) + `"}`): "the tag", env(`"tags":{}=>"id":"../x"`): "id",
 		env(`"a"=>"` + strings.Repeat("x", 300) + `"`): "event_type", env(`2025=>0001`): "year",
 		`{"x":"` + strings.Repeat("y", entropy.MaxObservation) + `"}`: "bytes", strings.Repeat("[", 20_000): "not a JSON object",
@@ -182,7 +182,7 @@ func TestBadRules(t *testing.T) {
 	if entropy.ErrorCode(err) != entropy.CodeInvalid {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"max_tag_values", "match is empty", "entity_id is missing", "ts is missing", "empty {}", "without its other half", "durations.d", "two rules", "rule 3"} {
+	for _, want := range []string{"max_tag_values", "match is empty", "entity_id is missing", "ts is missing", "empty {}", "unmatched brace", "durations.d", "two rules", "rule 3"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not named in: %v", want, err)
 		}

@@ -23,7 +23,7 @@ func NewLogger(w io.Writer, format, level string) (*slog.Logger, error) {
 	var lv slog.Level
 	if level != "" {
 		if err := lv.UnmarshalText([]byte(level)); err != nil || strings.ContainsAny(level, "+-") {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "there is no log level %q", level).WithHint("use debug, info, warn or error")
+			return nil, entropy.Errorf(entropy.CodeInvalid, "unknown log level %q", level).WithHint("use debug, info, warn or error")
 		}
 	}
 	opts := &slog.HandlerOptions{Level: lv, ReplaceAttr: utc}
@@ -33,7 +33,7 @@ func NewLogger(w io.Writer, format, level string) (*slog.Logger, error) {
 	case FormatJSON:
 		return slog.New(slog.NewJSONHandler(w, opts)), nil
 	}
-	return nil, entropy.Errorf(entropy.CodeInvalid, "there is no log format %q", format).WithHint("use text or json")
+	return nil, entropy.Errorf(entropy.CodeInvalid, "unknown log format %q", format).WithHint("use text or json")
 }
 
 func utc(groups []string, a slog.Attr) slog.Attr {

@@ -93,7 +93,7 @@ type Registry struct {
 func New(conf Config) (*Registry, error) {
 	conf = conf.withDefaults()
 	if conf.Timeout < 0 {
-		return nil, errors.New("telemetry: the timeout is negative")
+		return nil, errors.New("telemetry: the timeout must not be negative")
 	}
 	r := &Registry{
 		reg: prometheus.NewRegistry(),

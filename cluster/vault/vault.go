@@ -85,7 +85,7 @@ func (v *Vault) discard(file string) {
 		return
 	}
 	if err := os.Remove(filepath.Join(v.Dir, file)); err != nil {
-		v.Logger.Warn("a value that no secret has is left on the disk, sealed", "error", err)
+		v.Logger.Warn("cannot remove an unused encrypted secret value from disk", "error", err)
 	}
 }
 
@@ -102,8 +102,8 @@ func tenantOf(ctx context.Context, tenant string) (string, error) {
 	who := entropy.PrincipalFrom(ctx)
 	tenant = cmp.Or(tenant, who.Within(), entropy.DefaultTenant)
 	if !reaches(who, tenant) {
-		return "", entropy.Errorf(entropy.CodeForbidden, "the secrets of the tenant %.64s are not for %s of the tenant %s", tenant, who.Name, who.Tenant).
-			WithHint("name your own: --tenant %s", who.Tenant)
+		return "", entropy.Errorf(entropy.CodeForbidden, "permission denied: the secrets of tenant %.64s are not available to user %s of tenant %s", tenant, who.Name, who.Tenant).
+			WithHint("use your own tenant: --tenant %s", who.Tenant)
 	}
 	return tenant, entropy.ValidateID("tenant", tenant)
 }
@@ -123,8 +123,8 @@ func (v *Vault) Set(ctx context.Context, name string, to entropy.SecretValue) (e
 	old := v.kept[tenant+"/"+name]
 	if old == nil || old.File == "" {
 		if v.count(tenant) >= entropy.MaxTenantSecrets {
-			return entropy.SecretInfo{}, entropy.Errorf(entropy.CodeOverloaded, "the tenant %s has %d secrets already", tenant, entropy.MaxTenantSecrets).
-				WithHint("entropy secret ls shows them; remove those that nobody needs")
+			return entropy.SecretInfo{}, entropy.Errorf(entropy.CodeOverloaded, "tenant %s has reached its limit of %d secrets", tenant, entropy.MaxTenantSecrets).
+				WithHint("list them with entropy secret ls, and remove those that are not needed")
 		}
 	}
 	file := entropy.NewID()
@@ -194,8 +194,8 @@ func (v *Vault) missing(tenant, name string) error {
 	if s := v.kept[tenant+"/"+name]; s != nil && s.File != "" {
 		return nil
 	}
-	return entropy.Errorf(entropy.CodeNotFound, "the tenant %s has no secret %.64s", tenant, name).
-		WithHint("make it: entropy secret set %.64s --tenant %s", name, tenant)
+	return entropy.Errorf(entropy.CodeNotFound, "tenant %s has no secret %.64s", tenant, name).
+		WithHint("create it with: entropy secret set %.64s --tenant %s", name, tenant)
 }
 
 // List returns the secrets that the caller reaches, by tenant and name.
@@ -277,8 +277,8 @@ func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (entropy.Secr
 func (v *Vault) open(s *entropy.Secret) ([]byte, error) {
 	sealed, err := os.ReadFile(filepath.Join(v.Dir, s.File))
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "the value of the secret %s of the tenant %s is not on the control plane's disk", s.Name, s.Tenant).
-			WithHint("restore the directory secrets from the same backup as the journal, or set it again: entropy secret set %s --tenant %s", s.Name, s.Tenant)
+		return nil, entropy.Errorf(entropy.CodeNotFound, "the value of secret %s of tenant %s is missing from the control plane's disk", s.Name, s.Tenant).
+			WithHint("restore the secrets directory from the same backup as the journal, or set the secret again: entropy secret set %s --tenant %s", s.Name, s.Tenant)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the secret %s: %w", s.Name, err)

@@ -27,7 +27,7 @@ func (s Secret) Validate() error {
 		return nil
 	}
 	// The text is not quoted: it may be the secret itself, put here by mistake.
-	return errors.New("a secret is given by reference, as env:NAME or file:/path")
+	return errors.New("a secret must be a reference: env:NAME or file:/path")
 }
 
 // Read returns the secret.
@@ -73,12 +73,12 @@ type Value struct {
 func (v Value) Validate() error {
 	if v.Secret == "" {
 		if v.Prefix != "" {
-			return errors.New("a prefix goes before a secret")
+			return errors.New("prefix requires a secret")
 		}
 		return nil
 	}
 	if v.Text != "" {
-		return errors.New("give one of text and secret")
+		return errors.New("text and secret cannot be used together")
 	}
 	return v.Secret.Validate()
 }

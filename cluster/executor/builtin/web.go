@@ -90,7 +90,7 @@ func authorities(file string) (*x509.CertPool, error) {
 		pool = x509.NewCertPool()
 	}
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("ca: %s has no certificate in PEM", file)
+		return nil, fmt.Errorf("ca: %s contains no PEM certificate", file)
 	}
 	return pool, nil
 }
@@ -176,7 +176,7 @@ func reads(method string) bool { return method == http.MethodGet || method == ht
 // be done about it.
 func HintCA(err error) error {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("%w (is the server the right one? then name the file of its authority as ca in the settings)", err)
+		return fmt.Errorf("%w (if this is the right server, set ca in the settings to its CA file)", err)
 	}
 	return err
 }
@@ -193,9 +193,9 @@ func StatusError(r *Response, detail string) error {
 	}
 	switch r.Status {
 	case http.StatusMovedPermanently, http.StatusFound:
-		return executor.Final(fmt.Errorf("%w; a %s is not repeated elsewhere: name the address that it redirects to", err, r.Method), executor.KindInvalid)
+		return executor.Final(fmt.Errorf("%w; a %s request does not follow redirects: use the address that it redirects to", err, r.Method), executor.KindInvalid)
 	case http.StatusSeeOther:
-		return executor.Final(fmt.Errorf("%w; it does not say whether it did what was asked", err), KindOutcomeUnknown)
+		return executor.Final(fmt.Errorf("%w; it is unknown whether the request was carried out", err), KindOutcomeUnknown)
 	case http.StatusTooManyRequests:
 		return executor.Retryable(executor.OfKind(err, KindOverloaded), RetryAfter(r.Header, time.Now()))
 	case http.StatusServiceUnavailable:

@@ -32,7 +32,7 @@ const checks = {
     assert.equal(new URL(page.url()).hash, "", "the code stays in the address");
     const other = await (await browser.newContext()).newPage();
     await other.goto(LINK);
-    await other.getByText("This login link was used already").or(other.getByText("this login link was used already")).waitFor();
+    await other.getByText("This login link has already been used").or(other.getByText("this login link has already been used")).waitFor();
   },
   async "submits a job and follows its output"() {
     await page.keyboard.press("g");

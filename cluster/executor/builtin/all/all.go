@@ -45,7 +45,7 @@ func Read(r io.Reader) (Config, error) {
 		return c, fmt.Errorf("settings of executors: %w", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return c, errors.New("settings of executors: there is more than one document, or more than 1 MiB")
+		return c, errors.New("the executor settings must be a single document of at most 1 MiB")
 	}
 	return c, nil
 }

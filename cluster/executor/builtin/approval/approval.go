@@ -98,18 +98,18 @@ func (c Config) Validate(targets notify.Config) error {
 			continue
 		}
 		if u, err := url.Parse(c.URL); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || u.RawQuery != "" {
-			errs = append(errs, errors.New("approvals: url is where webhooks reach this control plane, as in https://control.example.com:7600"))
+			errs = append(errs, errors.New("approvals: url must be the address at which webhooks reach this control plane, such as https://control.example.com:7600"))
 		}
 	}
 	if len(c.Ask) == 0 {
-		errs = append(errs, errors.New("approvals: ask names nobody"))
+		errs = append(errs, errors.New("approvals: ask must list at least one target"))
 	}
 	if slack {
 		if err := c.SigningSecret.Validate(); err != nil {
 			errs = append(errs, fmt.Errorf("approvals: slack_signing_secret: %w", err))
 		}
 		if len(c.Users) == 0 {
-			errs = append(errs, errors.New("approvals: slack_users names nobody who may answer"))
+			errs = append(errs, errors.New("approvals: slack_users must list at least one approver"))
 		}
 	}
 	return errors.Join(errs...)
@@ -117,7 +117,7 @@ func (c Config) Validate(targets notify.Config) error {
 
 // Last implements the relay's sink: its own cursor says how far it came.
 func (a *Asker) Last(context.Context) (entropy.Position, error) {
-	return entropy.Position{}, entropy.Errorf(entropy.CodeUnknown, "who was asked is not kept")
+	return entropy.Position{}, entropy.Errorf(entropy.CodeUnknown, "sent approval requests are not recorded")
 }
 
 // Deliver asks for the approval of each action that still waits for one. An error means
@@ -157,7 +157,7 @@ func (a *Asker) ask(ctx context.Context, id entropy.ActionID) error {
 			errs = append(errs, err)
 			continue
 		} else if err != nil {
-			a.logger.Error("nobody is asked there for an approval", "action", id, "target", name, "error", err)
+			a.logger.Error("cannot send an approval request", "action", id, "target", name, "error", err)
 		}
 		a.asked[string(id)+"\n"+name] = true
 	}
@@ -211,5 +211,5 @@ func (a *Asker) Answer(ctx context.Context, target string, id entropy.ActionID, 
 	return a.service.SetAction(entropy.WithPrincipal(ctx, entropy.Principal{Role: "webhook", Name: target}), id, verb, op)
 }
 
-var errUnauthorized = entropy.Errorf(entropy.CodeUnauthorized, "the answer to a question of approval is not signed as it should be").
-	WithHint("call the whole address that came with the question; of Slack, check slack_signing_secret")
+var errUnauthorized = entropy.Errorf(entropy.CodeUnauthorized, "the approval response has an invalid signature").
+	WithHint("use the complete URL from the approval request; for Slack, check slack_signing_secret")

@@ -134,7 +134,7 @@ func TestButtons(t *testing.T) {
 	w := start(t)
 	w.request("a1", `,"approval":true`)
 	for _, c := range []struct{ user, verb, says string }{
-		{"U3", "approve", "You are not among those"}, {"U2", "approve", "cannot approve it"}, {"U1", "approve", "deploy: approved by <@U1>."}, {"U1", "reject", "is requested"},
+		{"U3", "approve", "You are not allowed to approve"}, {"U2", "approve", "cannot approve it"}, {"U1", "approve", "deploy: approved by <@U1>."}, {"U1", "reject", "is requested"},
 	} {
 		if err := w.press(c.user, c.verb, "a1"); err != nil {
 			t.Fatal(err)
@@ -171,7 +171,7 @@ func TestSignature(t *testing.T) {
 // proves that what would ask nobody, or let anybody answer, is refused at the start.
 func TestSettings(t *testing.T) {
 	targets := notify.Config{Targets: map[string]notify.Target{"ops": {Kind: notify.SlackWebhook, URL: "env:X"}, "pager": {Kind: notify.Webhook, URL: "env:X"}}}
-	for want, c := range map[string]Config{"names nobody": {}, `no target "x"`: {Ask: []string{"x"}}, "url is where": {Ask: []string{"pager"}},
+	for want, c := range map[string]Config{"ask must list": {}, `no target "x"`: {Ask: []string{"x"}}, "url must be the address": {Ask: []string{"pager"}},
 		"slack_signing_secret": {Ask: []string{"ops"}, Users: map[string]string{"U": "u"}}, "slack_users": {Ask: []string{"ops"}, SigningSecret: "env:X"}} {
 		if err := c.Validate(targets); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", c, err, want)

@@ -42,7 +42,7 @@ func blocks(x *entropy.Action, what, until, who string) []any {
 func (a *Asker) signed(h http.Header, body []byte) error {
 	secret, err := a.conf.SigningSecret.Read()
 	if err != nil {
-		a.logger.Error("an answer of Slack cannot be checked", "error", err)
+		a.logger.Error("cannot verify a response from Slack", "error", err)
 		return errUnauthorized
 	}
 	at := h.Get("X-Slack-Request-Timestamp")
@@ -84,7 +84,7 @@ func (a *Asker) Slack(ctx context.Context, h http.Header, body []byte) error {
 		err = json.Unmarshal([]byte(form.Get("payload")), &press)
 	}
 	if err != nil || len(press.Actions) != 1 || press.Actions[0].Verb != entropy.ActionApprove && press.Actions[0].Verb != entropy.ActionReject {
-		return entropy.Errorf(entropy.CodeInvalid, "this is no press of a button that asks for an approval")
+		return entropy.Errorf(entropy.CodeInvalid, "the request is not a click on an approval button")
 	}
 	said, ended := a.pressed(ctx, press.User.ID, press.Actions[0].Verb, press.Actions[0].ID)
 	a.reply(ctx, press.Answer, said, ended)
@@ -96,7 +96,7 @@ func (a *Asker) Slack(ctx context.Context, h http.Header, body []byte) error {
 func (a *Asker) pressed(ctx context.Context, user string, verb entropy.ActionVerb, id entropy.ActionID) (said string, settled bool) {
 	name, known := a.conf.Users[user]
 	if !known {
-		return "You are not among those who may answer: an admin names your member ID, " + user + ", in slack_users.", false
+		return "You are not allowed to approve or reject actions. Ask an admin to add your member ID, " + user + ", to slack_users.", false
 	}
 	who := entropy.Principal{Role: "slack", Name: name}
 	if role, of, ok := strings.Cut(name, ":"); ok {
@@ -131,6 +131,6 @@ func (a *Asker) reply(ctx context.Context, to, said string, settled bool) {
 		}
 	}
 	if err != nil {
-		a.logger.Warn("the outcome is not shown in Slack", "error", err)
+		a.logger.Warn("cannot show the outcome in Slack", "error", err)
 	}
 }

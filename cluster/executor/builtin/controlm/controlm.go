@@ -56,7 +56,7 @@ func Register(to executor.Registry, conf Config) error {
 	}
 	var errs []error
 	if u, err := url.Parse(conf.Endpoint); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || u.User != nil || u.RawQuery != "" {
-		errs = append(errs, errors.New("controlm: the endpoint is a URL, as in https://controlm:8443/automation-api"))
+		errs = append(errs, errors.New("controlm: the endpoint must be a URL such as https://controlm:8443/automation-api"))
 	}
 	if err := conf.Token.Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("controlm: token: %w", err))
@@ -119,7 +119,7 @@ func (a *api) allowed(server, folder string) error {
 			return nil
 		}
 	}
-	return builtin.NotAllowedf("the folder %s/%s is not among those that may be touched", server, folder)
+	return builtin.NotAllowedf("the folder %s/%s is not in the allowed folders", server, folder)
 }
 
 // job makes the handler of a verb that acts on one job, unless that is done.
@@ -133,7 +133,7 @@ func (a *api) job(verb string, done func(*status, int) bool) executor.Handler {
 			return nil, err
 		}
 		if args.JobID == "" || strings.ContainsAny(args.JobID, "/?#%\\") || args.Runs < 0 || args.Runs > 0 && verb != "rerun" {
-			return nil, executor.Invalidf("job_id is server:order, and runs goes with controlm_rerun")
+			return nil, executor.Invalidf("job_id must be server:order, and runs is valid only for controlm_rerun")
 		}
 		place := "/run/job/" + url.PathEscape(args.JobID)
 		var now status

@@ -46,7 +46,7 @@ func (a *api) run(ctx context.Context, t *executor.Task) (any, error) {
 		return nil, err
 	}
 	if o.Server == "" || o.Folder == "" || strings.ContainsAny(o.Server+o.Folder, "*?/,") {
-		return nil, executor.Invalidf("ctm and folder name one server and one folder")
+		return nil, executor.Invalidf("ctm and folder must name exactly one server and one folder")
 	}
 	if err := a.allowed(o.Server, o.Folder); err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (a *api) run(ctx context.Context, t *executor.Task) (any, error) {
 				break
 			}
 		}
-		return nil, fmt.Errorf("%w; look for jobs with %s=%s before you order them again, as another attempt of this action does", err, variable, t.ActionID())
+		return nil, fmt.Errorf("%w; look for jobs with %s=%s before ordering them again, as a retry of this action does", err, variable, t.ActionID())
 	}
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func (a *api) find(ctx context.Context, o *order, action string) (ids []string, 
 		}
 	}
 	if len(ids) == 0 && (len(all) >= maxJobs || read == 0 && len(all) > 0) {
-		return nil, executor.Final(fmt.Errorf("whether an earlier attempt has ordered %s/%s cannot be looked up among its %d jobs; look for one with %s=%s, and ask anew if there is none",
+		return nil, executor.Final(fmt.Errorf("cannot tell whether an earlier attempt ordered %s/%s among its %d jobs; look for a job with %s=%s, and request the action again if there is none",
 			o.Server, o.Folder, len(all), variable, action), builtin.KindOutcomeUnknown)
 	}
 	return ids, nil
@@ -196,9 +196,9 @@ func (a *api) wait(ctx context.Context, t *executor.Task, result map[string]any,
 		case err != nil && f.Final:
 			return nil, err
 		case err != nil:
-			t.Log.Warn("Control-M cannot be asked how the run is", "error", err)
+			t.Log.Warn("cannot get the run's status from Control-M", "error", err)
 		case len(jobs) == 0 && seen:
-			return nil, executor.Final(errors.New("the ordered jobs have left Control-M before their end was seen"), builtin.KindOutcomeUnknown)
+			return nil, executor.Final(errors.New("the ordered jobs disappeared from Control-M before they were seen to end"), builtin.KindOutcomeUnknown)
 		case len(jobs) > 0 && ended == len(jobs) && len(failed) > 0:
 			return nil, executor.Final(fmt.Errorf("%d of %d jobs ended not OK: %.500s; controlm_rerun runs one again", len(failed), len(jobs), strings.Join(failed, ", ")), "ended_not_ok")
 		case len(jobs) > 0 && ended == len(jobs):
@@ -209,7 +209,7 @@ func (a *api) wait(ctx context.Context, t *executor.Task, result map[string]any,
 			t.Progress(100*float64(ended)/float64(len(jobs)), fmt.Sprintf("%d of %d jobs have ended", ended, len(jobs)))
 		}
 		if sleep.For(ctx, time.Duration(a.Poll)) != nil {
-			return nil, fmt.Errorf("the jobs run on at Control-M: %w", context.Cause(ctx))
+			return nil, fmt.Errorf("the jobs are still running in Control-M: %w", context.Cause(ctx))
 		}
 	}
 }

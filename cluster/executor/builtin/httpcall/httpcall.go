@@ -99,7 +99,7 @@ func Register(to executor.Registry, conf Config) error {
 func (c Config) validate() error {
 	var errs []error
 	if c.Timeout < 0 || c.MaxWait < 0 || c.MaxRequest < 0 || c.MaxResponse < 0 || c.MaxResponse > 128<<10 {
-		errs = append(errs, errors.New("limits are not negative, and max_response is at most 128 KiB"))
+		errs = append(errs, errors.New("limits must not be negative, and max_response must be at most 128 KiB"))
 	}
 	for i, h := range c.Hosts {
 		if u, err := url.Parse("https://" + h.Host); err != nil || h.Host == "" || u.Host != h.Host || u.Path != "" {
@@ -123,7 +123,7 @@ func (c Config) validate() error {
 func (c *caller) allowed(method string, u *url.URL) (*Host, error) {
 	i := slices.IndexFunc(c.Hosts, func(h Host) bool { return strings.EqualFold(h.Host, u.Host) })
 	if i < 0 {
-		return nil, builtin.NotAllowedf("the host %q is not among those that may be called", u.Host)
+		return nil, builtin.NotAllowedf("the host %q is not in the allowed hosts", u.Host)
 	}
 	h := &c.Hosts[i]
 	methods := h.Methods
@@ -132,7 +132,7 @@ func (c *caller) allowed(method string, u *url.URL) (*Host, error) {
 	}
 	switch {
 	case u.User != nil:
-		return nil, builtin.NotAllowedf("the URL has credentials; put them into the settings, by reference")
+		return nil, builtin.NotAllowedf("the URL contains credentials; put them in the settings as a secret reference")
 	case u.Scheme != "https" && (u.Scheme != "http" || !h.Plain):
 		return nil, builtin.NotAllowedf("the scheme %q is not allowed for %s", u.Scheme, h.Host)
 	case !slices.Contains(methods, method):
@@ -178,7 +178,7 @@ func (c *caller) call(ctx context.Context, t *executor.Task) (any, error) {
 	body := []byte(a.Text)
 	if len(a.JSON) > 0 {
 		if a.Text != "" {
-			return nil, executor.Invalidf("give one of json and text")
+			return nil, executor.Invalidf("json and text cannot be used together")
 		}
 		body = a.JSON
 	}
@@ -187,7 +187,7 @@ func (c *caller) call(ctx context.Context, t *executor.Task) (any, error) {
 	}
 	for name := range a.Headers {
 		if name = http.CanonicalHeaderKey(name); slices.Contains(own, name) || h.has(name) {
-			return nil, builtin.NotAllowedf("the header %s is not an argument; the settings have it", name)
+			return nil, builtin.NotAllowedf("the header %s cannot be set in the arguments: it is reserved or already in the settings", name)
 		}
 	}
 	if t.DryRun() {
@@ -254,7 +254,7 @@ func (c *caller) send(ctx context.Context, t *executor.Task, h *Host, a *args, u
 		return nil, err
 	}
 	if len(a.Expect) > 0 {
-		return nil, executor.Final(fmt.Errorf("the server answered %d, expected was one of %v", res.Status, a.Expect), "unexpected_status")
+		return nil, executor.Final(fmt.Errorf("the server answered %d, expected one of %v", res.Status, a.Expect), "unexpected_status")
 	}
 	return result(res, shown), nil
 }

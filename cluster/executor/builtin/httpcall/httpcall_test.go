@@ -184,7 +184,7 @@ func TestAuthority(t *testing.T) {
 		return err
 	}
 	err := post(handlers(t, srv, nil))
-	if kind, _ := executortest.KindOf(err); kind != builtin.KindUnavailable || !strings.Contains(err.Error(), "nothing was sent") || !strings.Contains(err.Error(), "as ca") {
+	if kind, _ := executortest.KindOf(err); kind != builtin.KindUnavailable || !strings.Contains(err.Error(), "nothing was sent") || !strings.Contains(err.Error(), "set ca in the settings") {
 		t.Errorf("an unknown authority: %v (%s)", err, kind)
 	}
 	file := filepath.Join(t.TempDir(), "ca.pem")

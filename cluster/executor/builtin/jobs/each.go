@@ -36,11 +36,11 @@ func (h *handlers) each(ctx context.Context, t *executor.Task) (any, error) {
 	slices.Sort(seen)
 	switch {
 	case len(seen) == 0 || seen[0] == "" || len(slices.Compact(seen)) < len(args.Entities):
-		return nil, executor.Invalidf("entities are named once each, and there is at least one")
+		return nil, executor.Invalidf("entities must list at least one entity, without duplicates")
 	case len(args.Entities) > entropy.MaxForEach || args.AtOnce < 0 || args.StopAt < 0:
-		return nil, executor.Invalidf("at most %d entities are allowed, and no number is negative", entropy.MaxForEach)
+		return nil, executor.Invalidf("at most %d entities are allowed, and numbers must not be negative", entropy.MaxForEach)
 	case args.Action.Command == entropy.CommandForEach:
-		return nil, executor.Invalidf("%s cannot be for each of them", entropy.CommandForEach)
+		return nil, executor.Invalidf("%s cannot be nested", entropy.CommandForEach)
 	}
 	all, err := h.Service.Action(ctx, entropy.ActionID(t.ActionID()))
 	if err != nil {
@@ -143,7 +143,7 @@ func (g *gathering) ask(ctx context.Context, entity string) (entropy.ForEachRepl
 			reply.Message = err.Error()
 			return reply, nil
 		}
-		return reply, fmt.Errorf("ask for the action of %s: %w", entity, err)
+		return reply, fmt.Errorf("request the action for %s: %w", entity, err)
 	}
 	info := asked.Action
 	for !info.State.Terminal() {
@@ -160,7 +160,7 @@ func (g *gathering) ask(ctx context.Context, entity string) (entropy.ForEachRepl
 			if ctx.Err() != nil {
 				continue
 			}
-			return reply, fmt.Errorf("wait for the action of %s: %w", entity, err)
+			return reply, fmt.Errorf("wait for the action for %s: %w", entity, err)
 		}
 		info = next
 	}

@@ -108,7 +108,7 @@ func (h *handlers) job(ctx context.Context, t *executor.Task) (jobArgs, *entropy
 		args.JobID = entropy.JobID(id)
 	}
 	if args.JobID == "" {
-		return args, nil, executor.Invalidf("job_id is missing, and the request is not about a job")
+		return args, nil, executor.Invalidf("job_id is missing, and the request's entity is not a job")
 	}
 	job, err := h.Service.Job(ctx, args.JobID)
 	if err != nil {
@@ -136,7 +136,7 @@ func (h *handlers) restart(ctx context.Context, t *executor.Task) (any, error) {
 	}
 	asked, err := h.Service.Action(ctx, entropy.ActionID(t.ActionID()))
 	if err != nil {
-		return nil, fmt.Errorf("when it was asked for: %w", err)
+		return nil, fmt.Errorf("read the time of the request: %w", err)
 	}
 	first, was := job.ID, job.State
 	for {
@@ -188,7 +188,7 @@ func (h *handlers) end(ctx context.Context, t *executor.Task, id entropy.JobID) 
 	}
 	for !job.State.Terminal() {
 		if err := ctx.Err(); err != nil {
-			return nil, fmt.Errorf("job %s is %s, its end is not confirmed: %w", id, job.State, err)
+			return nil, fmt.Errorf("job %s is %s and has not been confirmed to have ended: %w", id, job.State, err)
 		}
 		t.Progress(40, "waiting until job "+string(id)+" has ended")
 		ended, err := h.Service.Wait(ctx, []entropy.JobID{id}, h.Poll)
@@ -211,12 +211,12 @@ func (h *handlers) retry(ctx context.Context, t *executor.Task) (any, error) {
 	}
 	asked, err := h.Service.Action(ctx, entropy.ActionID(t.ActionID()))
 	if err != nil {
-		return nil, fmt.Errorf("when it was asked for: %w", err)
+		return nil, fmt.Errorf("read the time of the request: %w", err)
 	}
 	for first := job.ID; ; {
 		switch {
 		case !job.State.Terminal():
-			return nil, executor.Final(fmt.Errorf("job %s is %s; restart_job ends it first", job.ID, job.State), string(entropy.CodeConflict))
+			return nil, executor.Final(fmt.Errorf("job %s is %s; use restart_job to cancel it first", job.ID, job.State), string(entropy.CodeConflict))
 		case job.State == entropy.Succeeded && !args.Force:
 			return nil, succeeded(job, "retried")
 		case t.DryRun():
@@ -291,7 +291,7 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 			args.WorkerID = entropy.WorkerID(id)
 		}
 		if args.WorkerID == "" {
-			return nil, executor.Invalidf("worker_id is missing, and the request is not about a worker")
+			return nil, executor.Invalidf("worker_id is missing, and the request's entity is not a worker")
 		}
 		if t.DryRun() {
 			return map[string]any{"would": mode, "worker_id": args.WorkerID}, nil

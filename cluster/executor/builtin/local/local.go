@@ -108,13 +108,13 @@ func (c *Command) prepare() error {
 		c.Output = 16 << 10
 	}
 	if len(c.Argv) == 0 || !filepath.IsAbs(c.Argv[0]) || placeholder.MatchString(c.Argv[0]) {
-		wrong("argv begins with the absolute path of a program")
+		wrong("argv must begin with the absolute path of a program")
 	}
 	if len(c.DryRun) > 0 && (!filepath.IsAbs(c.DryRun[0]) || placeholder.MatchString(c.DryRun[0])) {
-		wrong("dry_run begins with the absolute path of a program")
+		wrong("dry_run must begin with the absolute path of a program")
 	}
 	if !filepath.IsAbs(c.Dir) || c.Timeout < 0 || c.Grace < 0 || c.Output < 0 || c.Output > maxOutput {
-		wrong("dir is absolute, times are not negative, output is at most %d", maxOutput)
+		wrong("dir must be absolute, times must not be negative, and output must be at most %d", maxOutput)
 	}
 	c.patterns = map[string]*regexp.Regexp{}
 	for name, pattern := range c.Args {
@@ -155,7 +155,7 @@ func (c *Command) fill(argv []string, raw json.RawMessage) ([]string, error) {
 	for name, v := range given {
 		re := c.patterns[name]
 		if re == nil {
-			return nil, executor.Invalidf("there is no argument %q", name)
+			return nil, executor.Invalidf("unknown argument %q", name)
 		}
 		var s string
 		switch v := v.(type) {
@@ -166,7 +166,7 @@ func (c *Command) fill(argv []string, raw json.RawMessage) ([]string, error) {
 		case bool:
 			s = strconv.FormatBool(v)
 		default:
-			return nil, executor.Invalidf("the argument %q is no text, number or boolean", name)
+			return nil, executor.Invalidf("the argument %q must be a string, number or boolean", name)
 		}
 		if len(s) > maxArg || strings.ContainsRune(s, 0) || !re.MatchString(s) {
 			return nil, builtin.NotAllowedf("the value of %q is not allowed", name)

@@ -114,7 +114,7 @@ func (t Target) validate() error {
 		}
 		return errors.Join(errs...)
 	}
-	return fmt.Errorf("the kind %q is none of %s, %s and %s", t.Kind, SlackWebhook, Slack, Webhook)
+	return fmt.Errorf("the kind %q must be %s, %s or %s", t.Kind, SlackWebhook, Slack, Webhook)
 }
 
 func (n *notifier) target(a *args) (string, *Target, error) {
@@ -128,7 +128,7 @@ func (n *notifier) target(a *args) (string, *Target, error) {
 	}
 	t, ok := n.Targets[name]
 	if !ok {
-		return name, nil, builtin.NotAllowedf("there is no target %q", name)
+		return name, nil, builtin.NotAllowedf("unknown target %q", name)
 	}
 	return name, &t, nil
 }
@@ -148,7 +148,7 @@ func (n *notifier) notify(ctx context.Context, t *executor.Task) (any, error) {
 		return nil, executor.Invalidf("the text has more than %d characters", maxText)
 	case target.Kind == Webhook && (len(a.Blocks) > 0 || a.Thread != ""), target.Kind != Webhook && a.Fields != nil,
 		target.Kind == SlackWebhook && a.Thread != "":
-		return nil, executor.Invalidf("blocks, thread or fields do not go with a %s", target.Kind)
+		return nil, executor.Invalidf("blocks, thread or fields cannot be used with a %s target", target.Kind)
 	}
 	if t.DryRun() {
 		return map[string]any{"would": "notify", "to": name, "kind": target.Kind, "characters": len([]rune(a.Text))}, nil
@@ -185,11 +185,11 @@ func (n *notifier) post(ctx context.Context, place string, body any, header http
 	}
 	u, err := url.Parse(place)
 	if err != nil || u.Host == "" || u.Scheme != "https" && (u.Scheme != "http" || !n.Private) {
-		return nil, executor.Final(errors.New("the target's URL is not one of https://"), executor.KindInvalid)
+		return nil, executor.Final(errors.New("the target's URL must start with https://"), executor.KindInvalid)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(b))
 	if err != nil {
-		return nil, executor.Final(errors.New("the target's URL cannot be called"), executor.KindInvalid)
+		return nil, executor.Final(errors.New("the target's URL is not valid"), executor.KindInvalid)
 	}
 	if header != nil {
 		req.Header = header
@@ -278,13 +278,13 @@ func (n *notifier) slack(ctx context.Context, t *executor.Task, target *Target, 
 	}
 	switch kind := passing[answer.Error]; {
 	case decoded != nil:
-		return nil, executor.OfKind(errors.New("the answer of Slack is not JSON"), builtin.KindOutcomeUnknown)
+		return nil, executor.OfKind(errors.New("the response from Slack is not JSON"), builtin.KindOutcomeUnknown)
 	case answer.OK:
 		return map[string]any{"sent": true, "channel": answer.Channel, "ts": answer.TS}, nil
 	case kind != "":
-		return nil, executor.Retryable(executor.OfKind(fmt.Errorf("by Slack: %s", answer.Error), kind), builtin.RetryAfter(res.Header, time.Now()))
+		return nil, executor.Retryable(executor.OfKind(fmt.Errorf("error from Slack: %s", answer.Error), kind), builtin.RetryAfter(res.Header, time.Now()))
 	}
-	return nil, executor.Final(fmt.Errorf("by Slack: %s", builtin.Redact(answer.Error, token)), slackKind(answer.Error))
+	return nil, executor.Final(fmt.Errorf("error from Slack: %s", builtin.Redact(answer.Error, token)), slackKind(answer.Error))
 }
 
 func slackKind(word string) string {

@@ -65,7 +65,7 @@ func Register(to executor.Registry, conf Config) error {
 	}
 	u, err := url.Parse(conf.Endpoint)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.Trim(u.Path, "/") != "" || u.User != nil {
-		err = errors.New("s3: the endpoint is a URL of a scheme and a host, as in https://s3.example.com")
+		err = errors.New("s3: the endpoint must be a URL with only a scheme and a host, such as https://s3.example.com")
 	}
 	errs := []error{err}
 	for name, s := range map[string]builtin.Secret{"access_key": conf.AccessKey, "secret_key": conf.SecretKey} {
@@ -146,11 +146,11 @@ func (s *store) allowed(o object, write bool) error {
 	case len(o.Key) > maxKey:
 		return executor.Invalidf("the key has %d bytes, at most %d are allowed", len(o.Key), maxKey)
 	case !ok:
-		return builtin.NotAllowedf("the bucket %q is not among those that may be used", o.Bucket)
+		return builtin.NotAllowedf("the bucket %q is not in the allowed buckets", o.Bucket)
 	case write && !b.Write:
-		return builtin.NotAllowedf("the bucket %s may only be read", o.Bucket)
+		return builtin.NotAllowedf("the bucket %s is read-only", o.Bucket)
 	case strings.Contains("/"+o.Key+"/", "/../"):
-		return builtin.NotAllowedf("the key has a .. in it")
+		return builtin.NotAllowedf("the key must not contain ..")
 	}
 	if len(b.Prefixes) == 0 {
 		return nil
@@ -160,7 +160,7 @@ func (s *store) allowed(o object, write bool) error {
 			return nil
 		}
 	}
-	return builtin.NotAllowedf("the key is below none of the prefixes of %s that may be used", o.Bucket)
+	return builtin.NotAllowedf("the key is outside the allowed prefixes of %s", o.Bucket)
 }
 
 // ours looks whether this action has written an object already. Who may write and not
@@ -195,7 +195,7 @@ func (s *store) put(ctx context.Context, t *executor.Task, c *minio.Client) (any
 	if args.Base64 != "" {
 		var err error
 		if content, err = base64.StdEncoding.DecodeString(args.Base64); err != nil || args.Text != "" {
-			return nil, executor.Invalidf("give the content as text, or in base64")
+			return nil, executor.Invalidf("give the content as either text or base64")
 		}
 	}
 	if t.DryRun() {
@@ -280,7 +280,7 @@ func (s *store) presence(ctx context.Context, t *executor.Task, c *minio.Client)
 	missing := err != nil && minio.ToErrorResponse(err).StatusCode == http.StatusNotFound
 	switch {
 	case missing && args.Require:
-		return nil, executor.OfKind(fmt.Errorf("%s is not there", args.object), builtin.KindNotFound)
+		return nil, executor.OfKind(fmt.Errorf("%s does not exist", args.object), builtin.KindNotFound)
 	case missing:
 		return map[string]any{"bucket": args.Bucket, "key": args.Key, "present": false}, nil
 	case err != nil:
@@ -296,7 +296,7 @@ func (s *store) presence(ctx context.Context, t *executor.Task, c *minio.Client)
 func unseen(o object, err error) error {
 	f := failure("look at "+o.String(), err)
 	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden {
-		return executor.Final(fmt.Errorf("%w (or it is not there: who may not list the bucket is told the same then)", f), builtin.KindForbidden)
+		return executor.Final(fmt.Errorf("%w (or it does not exist: S3 gives the same error to callers that cannot list the bucket)", f), builtin.KindForbidden)
 	}
 	return f
 }

@@ -191,7 +191,7 @@ func TestWriteOnly(t *testing.T) {
 		t.Errorf("%v, %v after %v", res, err, got)
 	}
 	_, err := h.Call(t.Context(), "s3_presence", `{"bucket":"inbox","key":"x"}`)
-	if kind, final := executortest.KindOf(err); kind != "forbidden" || !final || !strings.Contains(err.Error(), "or it is not there") {
+	if kind, final := executortest.KindOf(err); kind != "forbidden" || !final || !strings.Contains(err.Error(), "or it does not exist") {
 		t.Errorf("presence: %v (%s)", err, kind)
 	}
 }
