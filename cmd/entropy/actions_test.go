@@ -27,7 +27,7 @@ func TestActionCommands(t *testing.T) {
 		want string // in what it says
 	}{
 		{"actions request restart_job --id a1 --arg job_id=abc --args {\"force\":true} --entity job:abc --tenant foo --priority high --ttl 90s --max-attempts 3", exitOK, "a1\n"},
-		{"actions request restart_job --id a1 --arg job_id=other", exitConflict, "another content"},
+		{"actions request restart_job --id a1 --arg job_id=other", exitConflict, "different content"},
 		{"actions request -f " + envelope, exitOK, "act-"},
 		{"actions request -f " + envelope, exitOK, "asked for before"},
 		{"actions request", exitUsage, "command is missing"},
@@ -37,17 +37,17 @@ func TestActionCommands(t *testing.T) {
 		{"actions request deploy --id a2 --approval", exitOK, "a2"},
 		{"actions ls", exitOK, "awaiting_approval"},
 		{"actions ls --command restart_job -o json", exitOK, `"ttl_sec": 90`},
-		{"actions ls --state odd", exitUsage, "not a state"},
+		{"actions ls --state odd", exitUsage, "unknown action state"},
 		{"actions show a1", exitOK, `{"force":true,"job_id":"abc"}`},
 		{"actions show nobody", exitNotFound, "no action"},
-		{"actions approve a2", exitNotAllowed, "another credential"},
+		{"actions approve a2", exitNotAllowed, "a different token"},
 		{"actions reject a2 --reason no", exitOK, "failed (rejected)"},
 		{"actions cancel --command restart_job", exitOK, "1 are selected; nothing is done yet"},
 		{"actions cancel --command restart_job --yes", exitOK, "canceled"},
 		{"actions cancel --command restart_job --yes", exitOK, "no action is selected"},
 		{"actions cancel --command restart_job a1", exitUsage, "exclude each other"},
 		{"actions cancel a1 a1 --yes", exitUsage, "selected by flags"},
-		{"actions cancel a2", exitConflict, "has ended"},
+		{"actions cancel a2", exitConflict, "has already ended"},
 		{"actions watch a1", exitJobFailed, "canceled  attempt 2  by admin:x  final  enough"},
 		{"actions request notify --id a3 --ttl 1s --wait", exitJobFailed, "expired"},
 		{"actions request notify --id a4 --wait --wait-timeout 10ms", exitTimedOut, "is still requested"},
@@ -66,7 +66,7 @@ func TestActionCommands(t *testing.T) {
 		{"policy command deploy --mode maybe", exitUsage, "allow, ask, dry_run or deny"},
 		{"policy command deploy --reset", exitOK, "aging step"},
 		{"policy command deploy --executor subscriber", exitOK, "allow, carried out by a subscriber"},
-		{"policy command deploy --executor me", exitUsage, "it is fabric or subscriber"},
+		{"policy command deploy --executor me", exitUsage, "it must be fabric or subscriber"},
 		{"policy command deploy --executor=", exitOK, "aging step"},
 	} {
 		code := b.run(strings.Fields(c.args)...)
@@ -83,7 +83,7 @@ func TestActionCommands(t *testing.T) {
 		t.Errorf("%+v %v", page, err)
 	}
 	b.service.errs = []error{entropy.Errorf(entropy.CodeNotFound, "there is no job a2")}
-	if out := b.ok(t, "explain", "a2"); !strings.Contains(out, "it failed, reason rejected") {
+	if out := b.ok(t, "explain", "a2"); !strings.Contains(out, "it failed with reason rejected") {
 		t.Errorf("an action is explained as %q", out)
 	}
 }

@@ -97,7 +97,7 @@ func TestScheduleShipsItsCommand(t *testing.T) {
 		}
 	}
 	spec := entropy.ScheduleSpec{Name: "t", Cron: "@daily", Job: entropy.JobSpec{Command: []string{"./backup"}}}
-	if err := spec.Validate(); err == nil || !strings.Contains(err.Error(), "ship it as an input") {
+	if err := spec.Validate(); err == nil || !strings.Contains(err.Error(), "send it as an input") {
 		t.Errorf("%v", err)
 	}
 }

@@ -64,7 +64,7 @@ func TestTokensThatWereNotCopiedWhole(t *testing.T) {
 	b := newBench(t)
 	whole := entropy.Ticket{ClusterID: "c", CAPin: strings.Repeat("ab", 32), Secret: madeToken(t)}.String()
 	for says, text := range map[string]string{
-		"cut short": whole[:100], "check sum": whole[:len(whole)-1], "begin with ent": "x" + whole, "another release": "ent2" + whole[4:], "CA's key": whole[:20] + whole[30:],
+		"truncated": whole[:100], "checksum": whole[:len(whole)-1], "begin with ent": "x" + whole, "different release": "ent2" + whole[4:], "CA fingerprint": whole[:20] + whole[30:],
 	} {
 		file := write(t, filepath.Join(t.TempDir(), "t"), text)
 		if code := b.run("status", "--token-file", file); code != 2 || !strings.Contains(b.stderr.String(), says) || !strings.Contains(b.stderr.String(), file) || b.dialed.Server != "" {

@@ -69,7 +69,7 @@ func TestUsageErrors(t *testing.T) {
 		"submit --wait-timeout 3s -- true":          "--wait-timeout needs --wait",
 		"submit --priority 101 -- true":             "priority 101",
 		"submit --run-timeout -1s -- true":          "--run-timeout is -1s",
-		"submit --not-before tomorrow -- true":      `--not-before is "tomorrow", which is no time`,
+		"submit --not-before tomorrow -- true":      `--not-before is "tomorrow", which is not a time`,
 		"submit --cwd here -- true":                 "not an absolute path",
 		"submit --disconnect maybe -- true":         "continue or stop",
 		"submit --handler h --payload {":            "--payload is not JSON",

@@ -62,7 +62,7 @@ func TestGraphCommandBadInput(t *testing.T) {
 	}{
 		{[]string{"graph", "a", "--nodes", "1"}, exitUsage, "--nodes is from 2"},
 		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\n"), "-o", "yaml"}, exitUsage, "yaml"},
-		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\nrubbish\n")}, exitUsage, "line 2: it is not JSON"},
+		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\nrubbish\n")}, exitUsage, "line 2: invalid JSON"},
 		{[]string{"graph", "a", "--events", writeFile(t, "e", "{}\n")}, exitUsage, "entity_id"},
 		{[]string{"graph", "a", "--events", "/nowhere"}, exitUsage, "/nowhere"},
 		{[]string{"graph", "b", "--events", writeFile(t, "e", good+"\n")}, exitNotFound, "kinds with cases are: a"},

@@ -88,7 +88,7 @@ func TestImportBadInput(t *testing.T) {
 		file, content, out, err string
 		code                    int
 	}{
-		"ragged":   {"f.csv", "a,b\n1\n2,3\n", "1 accepted", "f.csv, line 2: the row has 1 cells, and 2 columns have a name", exitError},
+		"ragged":   {"f.csv", "a,b\n1\n2,3\n", "1 accepted", "f.csv, line 2: the row has 1 cells, but the header has 2 columns", exitError},
 		"no quote": {"f.csv", "a,b\n\"x,1\n2,3\n", "2 accepted", "", exitOK},
 		"unknown":  {"f.txt", "a", "", "--format", exitUsage},
 		"nothing":  {"f.jsonl", strings.Repeat("[1]\n", 500), "", "nothing of its first 100 records is understood: it is not a JSON object", exitUsage},

@@ -46,14 +46,14 @@ func TestSecretCommands(t *testing.T) {
 		t.Errorf("an admin sees %s", got)
 	}
 	for want, args := range map[string][]string{
-		"has no secret one":   {"submit", "--tenant", "other", "--secret", "A=one", "--", "true"},
-		"--secret":            {"submit", "--secret", "A", "--", "true"},
-		"in env and in":       {"submit", "--secret", "A=one", "--env", "A=1", "--", "true"},
-		"names no file":       {"submit", "--secret", "A=file:x", "--", "true"},
-		"is empty":            {"secret", "set", "empty"},
-		"no secret three":     {"secret", "rm", "three"},
-		"may hold letters":    {"secret", "set", "a/b"},
-		"no such file or dir": {"secret", "set", "x", "--from", file + "no"},
+		"has no secret one":        {"submit", "--tenant", "other", "--secret", "A=one", "--", "true"},
+		"--secret":                 {"submit", "--secret", "A", "--", "true"},
+		"in env and in":            {"submit", "--secret", "A=one", "--env", "A=1", "--", "true"},
+		"names no file":            {"submit", "--secret", "A=file:x", "--", "true"},
+		"is empty":                 {"secret", "set", "empty"},
+		"no secret three":          {"secret", "rm", "three"},
+		"may contain only letters": {"secret", "set", "a/b"},
+		"no such file or dir":      {"secret", "set", "x", "--from", file + "no"},
 	} {
 		admin.app.Stdin = strings.NewReader("\n")
 		if code := admin.run(args...); code == exitOK || !strings.Contains(admin.stderr.String(), want) {
