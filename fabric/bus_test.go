@@ -135,7 +135,8 @@ func TestWipedBusIsRebuilt(t *testing.T) {
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: dir})
 	submitTo(t, c, 200)
 	untilPublished(t, c)
-	if err := os.RemoveAll(filepath.Join(dir, "nats")); err != nil {
+	// RemoveAll would race with the server, which creates the directory again.
+	if err := os.Rename(filepath.Join(dir, "nats"), filepath.Join(t.TempDir(), "gone")); err != nil {
 		t.Fatal(err)
 	}
 	submitTo(t, c, 200)

@@ -94,7 +94,7 @@ func TestWipedStoreIsRebuilt(t *testing.T) {
 	must(t, b.EnsureCommand(t.Context(), "restart"))
 	s := NewSink(b, epoch(1))
 	must(t, relay(t.Context(), s, 400, 100))
-	must(t, os.RemoveAll(dir))
+	must(t, os.Rename(dir, dir+".gone")) // RemoveAll would race with the server, which creates the directory again
 	receive(t, "streams made anew", rebuild)
 	must(t, relay(t.Context(), s, 700, 100))
 	wantInOrder(t, b, 700)
