@@ -69,7 +69,9 @@ type Service interface {
 	WaitAny(ctx context.Context, ids []core.JobID, max time.Duration) ([]*jobs.Job, error)
 	// Events returns journaled events after a position, oldest first. With
 	// Wait > 0 it blocks up to that long for the first.
-	// CodeConflict when After names another epoch or a position not yet reached.
+	// CodeConflict when After is not in this journal's history (it is from a diverged
+	// copy, or not yet reached) or the events after it were removed. Every start draws
+	// a new epoch; positions from earlier starts stay valid.
 	Events(ctx context.Context, f EventFilter) (EventPage, error)
 	// Log returns a piece of a job's output. CodeNotFound.
 	Log(ctx context.Context, q LogQuery) (LogChunk, error)
