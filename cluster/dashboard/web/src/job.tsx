@@ -36,7 +36,8 @@ export function OneJob({ id }: { id: string }) {
         <div class="facts">
           {j.tenant !== "default" && <a href={jobsPage({ tenant: j.tenant })}>{j.tenant}</a>}<span>queue <b>{j.queue}</b></span><span>priority <b>{j.priority}</b></span>
           {Object.entries(j.labels ?? {}).map(([k, v]) => (k === "schedule" ? <a href={`/ui/schedules?name=${encodeURIComponent(v)}`}>schedule {v}</a> : <a href={jobsPage({ label: `${k}=${v}` })}>{k}={v}</a>))}
-          {j.retry_of && <a href={jobPage(j.retry_of)}>run again from another</a>}{j.spec.array && <a href={jobPage(j.spec.array.of)}>number {j.spec.array.index} of an array</a>}
+          {j.retry_of && <a href={jobPage(j.retry_of)}>run again from another</a>}{j.spec.array && <a href={jobPage(j.spec.array.of)}>member {j.spec.array.index} of an array</a>}
+          {j.number && <span>job <b>{j.number}</b></span>}
           <span class="mono">{j.id} <CopyButton text={j.id} /></span>
         </div>}>
         <Mark of={x?.never ? "never" : j.state} /> {sentence(j, x, u)}
@@ -248,7 +249,8 @@ function ArrayOf({ j, m }: { j: Job; m: Members }) {
   const by = new Map(page.map((k) => [k.spec.array?.index, k]));
   const order = ["succeeded", "running", "assigned", "retrying", "lost", "pending", "scheduled", "canceled", "failed"];
   const color: Record<string, string> = { succeeded: "thread", running: "live", assigned: "live", retrying: "heal", lost: "heal", failed: "need" };
-  const shown = [...Array(Math.min(m.count, 1000)).keys()].map((i) => m.first + i);
+  const gaps = m.last - m.first + 1 > m.count; // a list of indexes, or the retry of some members
+  const shown = gaps ? page.map((k) => k.spec.array!.index).sort((a, b) => a - b) : [...Array(Math.min(m.count, 1000)).keys()].map((i) => m.first + i);
   return (
     <Section title="Its jobs" aside={<a href={jobsPage({ array: j.id })}>As a list</a>}>
       <div class="parts-bar" role="img" aria-label={order.filter((s) => m.states[s]).map((s) => `${m.states[s]} ${s}`).join(", ")}>{order.map((s) => m.states[s] && <i style={{ flex: m.states[s], background: `var(--${color[s] ?? "line"})` }} title={`${m.states[s]} ${s}`} />)}</div>
