@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -31,7 +32,7 @@ func (s *Server) submit(w *response, r *http.Request) error {
 	single := body.Spec != nil || body.ID != "" || body.IdempotencyKey != "" || body.Array != nil || body.Hold || body.Atomic
 	switch {
 	case single && body.Jobs != nil:
-		return entropy.Errorf(entropy.CodeInvalid, "the body has jobs and also the fields of one job").
+		return entropy.Errorf(entropy.CodeInvalid, "the body has both jobs and the fields of a single job").
 			WithHint(`send {"spec": …} for one job, or {"jobs": […]} for several`)
 	case single:
 		return s.submitOne(w, r, body)
@@ -75,12 +76,13 @@ func (s *Server) submitOne(w *response, r *http.Request, body submitBody) error 
 func (s *Server) listJobs(w *response, r *http.Request) error {
 	q := newQuery(r)
 	f := entropy.JobFilter{Queue: q.text("queue"), Tenant: q.text("tenant"), Name: q.text("name"), Array: entropy.JobID(q.text("array")), Search: q.text("search"), Limit: int(q.number("limit", 0, entropy.MaxBatch)), Cursor: q.text("cursor")}
+	f.Number, f.User, f.Since = uint64(q.number("number", 1, math.MaxInt64)), q.text("user"), q.moment("since")
 	for _, v := range q.all("state") {
 		for name := range strings.SplitSeq(v, ",") {
 			if state := entropy.State(name); slices.Contains(entropy.States, state) {
 				f.States = append(f.States, state)
 			} else {
-				q.bad("there is no state %.40q", name)
+				q.bad("unknown state %.40q", name)
 			}
 		}
 	}
@@ -202,7 +204,7 @@ func (s *Server) waitJobs(w *response, r *http.Request) error {
 		return err
 	}
 	if body.Timeout < 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "timeout is negative")
+		return entropy.Errorf(entropy.CodeInvalid, "timeout must not be negative")
 	}
 	if err := firstOf(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs)); err != nil {
 		return err
