@@ -25,7 +25,7 @@ func TestArtifactsOfFailedJobsAndArrays(t *testing.T) {
 	if out := n.ok(t, "artifacts", "ls", failed); !strings.Contains(out, "out/result") {
 		t.Errorf("ls printed %q", out)
 	}
-	if out := n.ok(t, "job", failed); !strings.Contains(out, "Files of attempt 1") {
+	if out := n.ok(t, "job", failed); !strings.Contains(out, "Artifacts of unsuccessful attempt 1") {
 		t.Errorf("job printed %s", out)
 	}
 	array := submit("--array", "3-4")

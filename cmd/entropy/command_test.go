@@ -36,16 +36,16 @@ func TestCommandsThatAreFiles(t *testing.T) {
 		"submit --input train.py -- python3 train.py":         "python3 train.py|train.py",
 		"submit --require os=linux ./exotic":                  shipped + "exotic|exotic",
 		"submit -- sh -c true":                                "sh -c true|",
-		"submit -- ./none":                                    "!neither here nor an input",
-		"submit -- ./sub":                                     "!is no file",
-		"submit ./none":                                       "!neither here nor an input",
+		"submit -- ./none":                                    "!not a local file or an input",
+		"submit -- ./sub":                                     "!is not a regular file",
+		"submit ./none":                                       "!not a local file or an input",
 		"submit ./dos.sh":                                     "!DOS line ends",
 		"submit -- ./dos.sh":                                  "!DOS line ends",
 		"submit ./train.py":                                   "!#!/usr/bin/env python3",
 		"submit train.py":                                     "!#!/usr/bin/env python3",
-		"submit ./exotic":                                     "!/no/such/interpreter, which is not on this machine",
+		"submit ./exotic":                                     "!/no/such/interpreter, which is not installed on this machine",
 		"submit -- python3 train.py":                          "!--input train.py",
-		"submit --input sub/in.sh -- sh sub/in.sh":            "!write: sh in.sh",
+		"submit --input sub/in.sh -- sh sub/in.sh":            "!change the command to: sh in.sh",
 		"submit -f c.yaml":                                    "!inputs: [train.py]",
 		"submit --input sub/in.sh --input job.sh -- ./job.sh": "./job.sh|in.sh job.sh",
 	} {
@@ -91,7 +91,7 @@ func TestScheduleShipsItsCommand(t *testing.T) {
 	if err != nil || info.Job.Resources["cpu"] != 2*entropy.Unit || !strings.HasSuffix(described(&info.Job), " backup all|backup") || info.Job.Inputs[0].Mode&0o500 != 0o500 {
 		t.Errorf("%+v, %v", info.Job, err)
 	}
-	for command, says := range map[string]string{"./none": "neither here nor an input", "./once": "a schedule has many"} {
+	for command, says := range map[string]string{"./none": "not a local file or an input", "./once": "cannot be used in a schedule"} {
 		if code := b.run("schedule", "create", "t", "--cron", "@daily", "--", command); code != exitUsage || !strings.Contains(b.stderr.String(), says) {
 			t.Errorf("%s: exit %d, %s", command, code, b.stderr.String())
 		}

@@ -89,30 +89,30 @@ func TestGraphUsage(t *testing.T) {
 		{"submit --array -5-1 -- x", "range of an array"},
 		{"submit --array 0-999999999 -- x", "1000000000 members"},
 		{"submit --array 0-99999999999999999999 -- x", "range of an array"},
-		{"submit --array 0-1 --each-line f -- x", "exclude"},
-		{"submit --replace @ -- x", "--replace needs"},
+		{"submit --array 0-1 --each-line f -- x", "cannot be combined"},
+		{"submit --replace @ -- x", "--replace requires"},
 		{"submit --each-line " + empty + " -- x", "has no lines"},
 		{"submit --each-line " + many + " -- x", "more than 10000 lines"},
 		{"submit --each-line " + wide + " -- x", "too long"},
 		{"submit --each-line /nowhere/at/all -- x", "no such file"},
-		{"submit --after a:later -- x", "success or end"},
+		{"submit --after a:later -- x", "JOB:success or JOB:end"},
 		{"submit --after ,a -- x", "empty"},
 		{"submit --cpus many -- x", "not an amount"},
 		{"submit --gpus 1.5 -- x", "whole number"},
 		{"submit --key k --disconnect continue -- x", "concurrency_key"},
 		{"submit --preemptible --no-retry -- x", "exclude each other"},
-		{"cancel", "missing"},
-		{"cancel --yes", "missing"},
-		{"cancel --queue q JOB", "exclude each other"},
-		{"cancel --state done --yes", "not a state"},
-		{"hold --yes JOB", "--yes is for jobs that are selected"},
+		{"cancel", "a job ID is required"},
+		{"cancel --yes", "a job ID is required"},
+		{"cancel --queue q JOB", "cannot be combined"},
+		{"cancel --state done --yes", "unknown state"},
+		{"hold --yes JOB", "--yes applies only to jobs selected"},
 		{"prioritize JOB", "--priority"},
 		{"prioritize --priority 101 JOB", "-100 to 100"},
 		{"submit -f " + empty, "is empty"},
-		{"submit -f " + empty + " -- x", "exclude each other"},
-		{"submit -f " + empty + " --name x", "--name and -f exclude"},
+		{"submit -f " + empty + " -- x", "cannot be combined"},
+		{"submit -f " + empty + " --name x", "--name cannot be combined with -f"},
 		{"submit -f /nowhere", "no such file"},
-		{"clone JOB other", "one argument too many"},
+		{"clone JOB other", "unexpected argument"},
 	} {
 		b := newBench(t)
 		if code := b.run(strings.Fields(c.line)...); code != 2 || !strings.Contains(b.stderr.String(), c.says) || len(b.service.calls) > 0 {
@@ -159,14 +159,14 @@ func TestScriptInjection(t *testing.T) {
 		"-o json":                 "unknown shorthand",
 		"--wait":                  "unknown flag: --wait",
 		"-f other.yaml":           "unknown shorthand",
-		"--id mine":               "cannot choose its job's ID",
-		"--idempotency-key k":     "cannot choose its job's ID",
+		"--id mine":               "cannot set the job ID",
+		"--idempotency-key k":     "cannot set the job ID",
 		"--name a b":              `"b" is not a flag`,
 		"-- rm -rf /":             "is not a flag",
 		"--gpus":                  "needs an argument",
 		"--priority high":         "invalid argument",
-		"--name 'open":            "quote is not closed",
-		"--name a\\":              "quote is not closed",
+		"--name 'open":            "unclosed quote",
+		"--name a\\":              "unclosed quote",
 		"--name \x1b[2Jx":         "control character",
 		"--help":                  "help requested",
 		"--run-timeout $(reboot)": "invalid argument",
@@ -210,7 +210,7 @@ jobs:
 		t.Fatal(b.stderr.String())
 	}
 	s := b.service.subs
-	if len(s) != 3 || strings.Join(b.service.calls, " ") != "has put submit" {
+	if len(s) != 3 || strings.Join(b.service.calls, " ") != "job jobs has put submit" {
 		t.Fatalf("%d submissions in calls %v", len(s), b.service.calls)
 	}
 	if got, want := b.stdout.String(), string(s[0].ID)+"\n"+string(s[1].ID)+"\n"+string(s[2].ID)+"\n"; got != want {

@@ -68,7 +68,7 @@ func TestExplainCommand(t *testing.T) {
 		{Code: "label", Text: "no worker has gpu=h100", Fix: "entropy worker --label gpu=h100"}, {Code: "x", Text: "\x1b[31mred"}}}
 	code := b.run("explain", "j1")
 	out := b.stdout.String()
-	want := "j1  pending; nothing that the fabric has could ever run it\n  no worker has gpu=h100\n    try: entropy worker --label gpu=h100\n"
+	want := "j1  pending; no worker in the cluster can ever run it\n  no worker has gpu=h100\n    try: entropy worker --label gpu=h100\n"
 	if code != exitOK || !strings.HasPrefix(out, want) || strings.Contains(out, "\x1b") {
 		t.Errorf("exit %d, %q", code, out)
 	}

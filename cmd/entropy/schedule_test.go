@@ -77,14 +77,14 @@ func TestScheduleShipsInputs(t *testing.T) {
 // with the way to write it
 func TestScheduleCommandsRefuse(t *testing.T) {
 	for args, why := range map[string]string{
-		"create": "name is missing", "create --cron @daily -- echo": "name is missing", "create s -- echo": "--cron is missing", "create s --cron @daily": "no command",
-		"create s x --cron @daily -- echo": "one argument too many", "create s echo --cron @daily": "after --", "create s --cron @often -- echo": "unknown shortcut @often",
-		"create s --cron @daily --id j -- echo": "a schedule makes many", "create s --cron @daily --not-before 1h -- echo": "a schedule makes many",
+		"create": "name is required", "create --cron @daily -- echo": "name is required", "create s -- echo": "--cron is required", "create s --cron @daily": "no command",
+		"create s x --cron @daily -- echo": "unexpected argument", "create s echo --cron @daily": "after --", "create s --cron @often -- echo": "unknown shortcut @often",
+		"create s --cron @daily --id j -- echo": "cannot be used in a schedule", "create s --cron @daily --not-before 1h -- echo": "cannot be used in a schedule",
 		"create s --cron @daily --zone Nowhere -- echo": "unknown time zone", "create s --cron @daily --catch-up some -- echo": "none, last or all",
 		"create s --cron @daily --catch-up-max 3 -- echo": "requires catch_up all", "create s --cron @daily --catch-up all --catch-up-max -3 -- echo": "between 0 and 1000",
 		"create s --cron @daily --overlap queue -- echo": "allow or skip", "create no/slash --cron @daily -- echo": "schedule name", "create s --cron @daily --array 3-1 -- echo": "ends before it begins",
 		"create s --cron @daily --run-timeout -1s -- echo": "--run-timeout is -1s", "create s --cron @daily --label schedule=x -- echo": "set by the schedule",
-		"show": "name is missing", "next s -n 0": "from 1 to 1000", "next s -n 1001": "from 1 to 1000", "pause": "name is missing", "fire no/slash": "schedule name", "explode s": "unknown command",
+		"show": "name is missing", "next s -n 0": "between 1 and 1000", "next s -n 1001": "between 1 and 1000", "pause": "name is missing", "fire no/slash": "schedule name", "explode s": "unknown command",
 	} {
 		b, _ := scheduleBench(t)
 		code := b.run(append([]string{"schedule"}, strings.Fields(args)...)...)

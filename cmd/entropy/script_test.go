@@ -20,8 +20,8 @@ func TestScriptsFromElsewhere(t *testing.T) {
 	}{
 		"Slurm": {"#!/bin/sh\n#SBATCH --gres=gpu:1 --mem=32G\n#SBATCH --time=12:00:00\n#SBATCH --array=0-19%4\n#SBATCH --mail-type=END\n#SBATCH --frobnicate\n#ENTROPY --run-timeout 2d\necho hi\n",
 			func(s *entropy.Submission) bool {
-				return s.Spec.Resources["gpu"] == entropy.Unit && s.Spec.RunTimeout.D() == 48*time.Hour && s.Array.Last == 19 && strings.Contains(s.Spec.Command[2], "SLURM_ARRAY_TASK_ID")
-			}, []string{"mean: --mem 32Gi --gpus 1", "job.sh:4: #SBATCH %4 is left out", "job.sh:5: #SBATCH --mail-type", "job.sh:6: #SBATCH --frobnicate is left out"}},
+				return s.Spec.Resources["gpu"] == entropy.Unit && s.Spec.RunTimeout.D() == 48*time.Hour && s.Array.Last == 19 && s.Array.MaxRunning == 4 && strings.Contains(s.Spec.Command[2], "SLURM_ARRAY_TASK_ID")
+			}, []string{"lines as: --mem 32Gi --gpus 1", "--array 0-19%4", "job.sh:5: #SBATCH --mail-type", "job.sh:6: #SBATCH --frobnicate is ignored"}},
 		"Slurm on several hosts": {"#!/bin/sh\n#SBATCH --nodes=4 --ntasks=8 --cpus-per-task=2\nmpirun ./sum\n",
 			func(s *entropy.Submission) bool {
 				n := s.Spec.Nodes
@@ -31,11 +31,11 @@ func TestScriptsFromElsewhere(t *testing.T) {
 			func(s *entropy.Submission) bool {
 				return s.Spec.Name == "train" && s.Spec.Queue == "gpu" && s.Spec.Resources["cpu"] == 8*entropy.Unit && s.Spec.Resources["gpu"] == entropy.Unit &&
 					s.Spec.Resources["mem"] == 32<<30*entropy.Unit && s.Spec.RunTimeout.D() == 12*time.Hour && strings.Contains(s.Spec.Command[2], "PBS_JOBID")
-			}, []string{"job.sh:5: #PBS -j oe is left out"}},
+			}, []string{"job.sh:5: #PBS -j oe is ignored"}},
 		"behind set": {"#!/bin/sh\nset -eu\nexport A=1\n#ENTROPY --gpus 1\nmodule load cuda\nB=2\n#ENTROPY --name x\necho hi\n#ENTROPY --name y\n",
 			func(s *entropy.Submission) bool {
 				return s.Spec.Resources["gpu"] == entropy.Unit && s.Spec.Name == "x"
-			}, []string{"job.sh:9: #ENTROPY is not read there"}},
+			}, []string{"job.sh:9: #ENTROPY is ignored because"}},
 		"a byte-order mark": {"\ufeff#!/bin/sh\n#ENTROPY --gpus 1\necho hi\n",
 			func(s *entropy.Submission) bool {
 				return s.Spec.Resources["gpu"] == entropy.Unit && s.Spec.Inputs[0].Path == "job.sh" && s.Spec.Inputs[0].Size == 36

@@ -131,7 +131,8 @@ func TestCancelAndRetryMany(t *testing.T) {
 	b := newBench(t)
 	b.service.jobs["a"] = &entropy.Job{ID: "a", State: entropy.Running}
 	b.service.jobs["c"] = &entropy.Job{ID: "c", State: entropy.Canceled}
-	b.service.errs = []error{nil, entropy.Errorf(entropy.CodeConflict, "job b has succeeded"), nil}
+	b.service.jobs["b"] = &entropy.Job{ID: "b", State: entropy.Succeeded}
+	b.service.errs = []error{nil, nil, nil, nil, entropy.Errorf(entropy.CodeConflict, "job b has succeeded"), nil}
 	code := b.run("cancel", "a", "b", "c", "--reason", "why not")
 	if want := "a  cancel requested, running until its processes are gone\nc  canceled\n"; code != 5 || b.stdout.String() != want {
 		t.Errorf("cancel: exit %d, stdout %q", code, b.stdout.String())

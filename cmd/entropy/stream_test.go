@@ -87,7 +87,7 @@ func TestLogs(t *testing.T) {
 		started := noon
 		j := &entropy.Job{ID: "j", State: entropy.Retrying, Attempts: []entropy.Attempt{{Number: 1, StartedAt: &started, End: entropy.EndFailed}}}
 		b.service.jobs["j"] = j
-		b.service.pieces["stdout"] = []entropy.LogChunk{
+		b.service.pieces["stderr"] = []entropy.LogChunk{
 			{Data: []byte("one "), Next: 4, Attempt: 1}, {Next: 4, Attempt: 1, EOF: true},
 			{Data: []byte("two"), Next: 3, Attempt: 2, EOF: true},   // lost
 			{Data: []byte(" more"), Next: 8, Attempt: 2, EOF: true}, // reattached, and ended
@@ -106,7 +106,7 @@ func TestLogs(t *testing.T) {
 				j.State, j.Attempts[1].End = entropy.Succeeded, entropy.EndSucceeded
 			}
 		}
-		if code := b.run("logs", "-f", "j"); code != 0 || b.stdout.String() != "one two more last" {
+		if code := b.run("logs", "-f", "--stderr", "j"); code != 0 || b.stdout.String() != "one two more last" {
 			t.Errorf("follow: exit %d, stdout %q, stderr %q", code, b.stdout.String(), b.stderr.String())
 		}
 	})

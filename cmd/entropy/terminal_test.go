@@ -143,10 +143,11 @@ func TestOnATerminal(t *testing.T) {
 func TestCompletion(t *testing.T) {
 	t.Parallel()
 	b := newBench(t)
-	j := &entropy.Job{ID: "job-1", State: entropy.Running, Spec: entropy.JobSpec{Name: "train"}}
+	j := &entropy.Job{ID: "job-1", Number: 17, State: entropy.Running, Spec: entropy.JobSpec{Name: "train"}}
 	b.service.jobs[j.ID], b.service.order = j, []*entropy.Job{j}
 	b.service.workers = []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "lab-3", State: entropy.WorkerAlive}}}
 	for want, args := range map[string][]string{
+		"17\ttrain running": {"logs", "1"}, "train\trunning": {"submit", "--after", "tr"},
 		"job-1\ttrain running": {"cancel", ""}, "lab-3\talive": {"worker", "drain", ""}, "running": {"jobs", "--state", "run"}, "jsonl": {"jobs", "-o", "js"},
 	} {
 		b.run(append([]string{"__complete"}, args...)...)
@@ -210,7 +211,7 @@ func TestSlurmNames(t *testing.T) {
 		}
 	}
 	started := noon.Add(-90 * time.Minute)
-	j := &entropy.Job{ID: "job-1", State: entropy.Running, StartedAt: &started, Spec: entropy.JobSpec{Name: "train"}, Attempts: []entropy.Attempt{{WorkerID: "lab-3"}}}
+	j := &entropy.Job{ID: "job-1", Number: 17, State: entropy.Running, StartedAt: &started, Spec: entropy.JobSpec{Name: "train"}, Attempts: []entropy.Attempt{{WorkerID: "lab-3"}}}
 	b.service.jobs[j.ID], b.service.order = j, []*entropy.Job{j}
 	b.run("squeue")
 	if fields := strings.Fields(strings.Split(b.stdout.String(), "\n")[1]); !slices.Equal(fields, []string{"job-1", "default", "train", "default", "R", "1:30:00", "1", "lab-3"}) {

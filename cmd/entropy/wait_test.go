@@ -37,7 +37,7 @@ func TestWaitExitCodes(t *testing.T) {
 		if took := time.Since(start); took != 5*time.Second {
 			t.Errorf("timed out after %s, want 5s", took)
 		}
-		b.service.errs = []error{entropy.Errorf(entropy.CodeNotFound, "there is no job x")}
+		b.service.errs = []error{nil, nil, entropy.Errorf(entropy.CodeNotFound, "there is no job x")} // after the lookups by ID and name
 		if code := b.run("wait", "x"); code != 3 {
 			t.Errorf("an unknown job: exit %d, want 3", code)
 		}
@@ -55,8 +55,8 @@ func TestWaitCtrlCLeavesTheJobsAlone(t *testing.T) {
 		if code := b.app.Run(ctx, rootCommand(b.app), []string{"wait", "open"}); code != 130 {
 			t.Errorf("exit %d, want 130 (%s)", code, b.stderr.String())
 		}
-		if got := strings.Join(b.service.calls, " "); got != "wait" {
-			t.Errorf("calls %q, want one wait only", got)
+		if got := strings.Join(b.service.calls, " "); got != "job wait" {
+			t.Errorf("calls %q, want one lookup and one wait", got)
 		}
 	})
 }

@@ -77,6 +77,9 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	if old.Array != nil && sub.Array == nil {
 		return sub, nil, cli.Usagef("%s is an array", cli.JobRef(old)).WithHint("give the members of the copy with --array or --each-line")
 	}
+	if old.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
+		sub.Array.MaxRunning = old.Array.MaxRunning
+	}
 	files, err := gatherInputs(ctx, f.input)
 	if err != nil {
 		return sub, nil, err

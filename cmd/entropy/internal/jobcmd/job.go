@@ -180,6 +180,9 @@ func arrayOf(j *entropy.Job) string {
 			text += fmt.Sprintf(" %d %s", n, s)
 		}
 	}
+	if n := j.Array.MaxRunning; n > 0 {
+		text += fmt.Sprintf(" (at most %d at a time)", n)
+	}
 	return text
 }
 

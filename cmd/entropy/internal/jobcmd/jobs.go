@@ -111,12 +111,10 @@ func jobs(ctx context.Context, a *cli.App, f jobsFlags) error {
 	if err != nil {
 		return err
 	}
-	page, err := service.Jobs(ctx, f.filter)
+	page, err := fullPage(ctx, service, f.filter)
 	if err != nil {
 		return err
 	}
-	recent := entropy.JobFilter{User: f.filter.User, Since: f.filter.Since} // an older control plane ignores these
-	page.Jobs = slices.DeleteFunc(page.Jobs, func(j *entropy.Job) bool { return !recent.Selects(j) })
 	err = cli.List(a, page.Jobs, func(jobs []*entropy.Job) *cli.Table {
 		if f.quiet {
 			return idTable(jobs)
@@ -127,6 +125,30 @@ func jobs(ctx context.Context, a *cli.App, f jobsFlags) error {
 		a.Notef("there are more jobs; repeat the command with --cursor %s", cli.Printable(page.Next))
 	}
 	return err
+}
+
+// fullPage lists jobs up to the filter's limit. The control plane may return short pages
+// for a user, and an older one ignores User and Since, so both are checked here.
+func fullPage(ctx context.Context, service entropy.Service, filter entropy.JobFilter) (all entropy.JobPage, err error) {
+	check := entropy.JobFilter{User: filter.User, Since: filter.Since}
+	for limit := filter.Limit; ; {
+		page, err := service.Jobs(ctx, filter)
+		if err != nil {
+			return all, err
+		}
+		all.Next = page.Next
+		for _, j := range page.Jobs {
+			if check.Selects(j) {
+				all.Jobs = append(all.Jobs, j)
+			} else if j.CreatedAt.Before(filter.Since) {
+				all.Next = "" // the following pages are older still
+			}
+		}
+		if filter.User == "" || all.Next == "" || len(all.Jobs) >= limit {
+			return all, nil
+		}
+		filter.Cursor, filter.Limit = all.Next, limit-len(all.Jobs)
+	}
 }
 
 func idTable(jobs []*entropy.Job) *cli.Table {

@@ -1,0 +1,97 @@
+package cli_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const generated = "20000001-0000-7000-8000-00000000abcd"
+
+// jobList is a control plane that knows a fixed list of jobs.
+type jobList struct {
+	entropy.Service
+	jobs     []*entropy.Job
+	old      bool // it ignores filters
+	requests int
+}
+
+func (s *jobList) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
+	s.requests++
+	if _, _, short := entropy.Shortened(string(id)); short && strings.HasPrefix(generated, string(id)) {
+		id = generated
+	}
+	if i := slices.IndexFunc(s.jobs, func(j *entropy.Job) bool { return j.ID == id }); i >= 0 {
+		return s.jobs[i], nil
+	}
+	return nil, entropy.Errorf(entropy.CodeNotFound, "job %s not found", id)
+}
+
+func (s *jobList) Jobs(_ context.Context, f entropy.JobFilter) (page entropy.JobPage, err error) {
+	s.requests++
+	for _, j := range s.jobs {
+		if s.old || f.Selects(j) && (j.Array == nil || f.Number != 0) {
+			page.Jobs = append(page.Jobs, j)
+		}
+	}
+	return page, nil
+}
+
+func (s *jobList) Wait(context.Context, []entropy.JobID, time.Duration) ([]*entropy.Job, error) {
+	s.requests++
+	return nil, nil
+}
+
+func TestResolveJob(t *testing.T) {
+	named := func(id entropy.JobID, number uint64, name string) *entropy.Job {
+		return &entropy.Job{ID: id, Number: number, Spec: entropy.JobSpec{Name: name}}
+	}
+	s := &jobList{jobs: []*entropy.Job{
+		named(generated, 1, "two words"), named("a", 2, "twice"), named("b", 3, "twice"), named("2", 4, "a"),
+		named("arr", 5, "sweep"), named("arr.0", 6, "sweep"), named("arr.3", 7, "sweep"), named("late", 20000001, "1"),
+	}}
+	s.jobs[4].Array = new(entropy.ArraySummary)
+	s.jobs[5].Spec.Array, s.jobs[6].Spec.Array = &entropy.ArrayMember{Of: "arr"}, &entropy.ArrayMember{Of: "arr", Index: 3}
+	for ref, want := range map[string]string{
+		"a": "a", "1": generated, "#2": "a", "5": "arr", "5.3": "arr.3", "#5.3": "arr.3", "7": "arr.3",
+		"2":        "2 entropy: warning: 2 is both a job ID and a job number; using the ID (for the number, write '#2')\n",
+		"20000001": "late", "20000001-0": generated, "two words": generated, "sweep": "arr",
+		"99": "99", "3.1": "3.1", "03": "03", "nothing": "nothing",
+		"twice": "conflict", "#99": "not_found", "../etc": "invalid", "": "invalid",
+	} {
+		var stderr strings.Builder
+		id, err := (&cli.App{Stderr: &stderr, Now: time.Now}).ResolveJob(t.Context(), s, ref)
+		got := strings.TrimSuffix(string(id)+" "+stderr.String(), " ")
+		if err != nil {
+			got = string(entropy.ErrorCode(err))
+		}
+		if got != want {
+			t.Errorf("%q: got %q, want %q", ref, got, want)
+		}
+	}
+}
+
+func TestResolveJobWithAnOlderControlPlane(t *testing.T) {
+	s := &jobList{old: true, jobs: []*entropy.Job{{ID: "bystander"}}}
+	if id, err := new(cli.App).ResolveJob(t.Context(), s, "17"); id != "17" || err != nil {
+		t.Errorf("got %q, %v; want the reference unchanged", id, err)
+	}
+}
+
+func TestResolveJobsSavesRequests(t *testing.T) {
+	s := new(jobList)
+	refs := []string{generated, generated + ".3"}
+	for i := range entropy.MaxBatch {
+		refs = append(refs, fmt.Sprint("job-", i))
+	}
+	ids, err := new(cli.App).ResolveJobs(t.Context(), s, refs)
+	if err != nil || len(ids) != len(refs) || s.requests != 1 {
+		t.Errorf("%d IDs in %d requests, %v; want %d in 1", len(ids), s.requests, err, len(refs))
+	}
+}
