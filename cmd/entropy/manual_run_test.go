@@ -2,13 +2,16 @@ package main
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -31,14 +34,13 @@ var elsewhere = map[string]string{
 	"entropy standby":                       "TestStandbyTakesOver of fabric",
 	"entropy promote":                       "TestStandbyTakesOver of fabric",
 	"entropy restore":                       "TestRestoreDrill of fabric",
-	"docs/operations/troubleshooting.md: entropy control --data": "TestRestoreDrill of fabric",
-	"entropy verify --data":       "TestVerifyAsAPersonDoes, and those of persistence/journal",
-	"entropy repair":              "TestRepair of persistence/journal",
-	"run --gpus 1 --pty":          "TestRunAsIfItRanHere, which has a terminal",
-	"entropy forward $JOB":        "TestRunAsIfItRanHere, which has a free port",
-	"--listen 0.0.0.0":            "examples/two-hosts",
-	"entropy worker --token-file": "examples/two-hosts",
-	"docs/jobs/multi-node.md: ":   "examples/several-hosts, and TestRingShrinksAndGrows and TestMPILosesHost of fabric",
+	"entropy verify --data":                 "TestVerifyAsAPersonDoes, and those of persistence/journal",
+	"entropy repair":                        "TestRepair of persistence/journal",
+	"run --gpus 1 --pty":                    "TestRunAsIfItRanHere, which has a terminal",
+	"entropy forward $JOB":                  "TestRunAsIfItRanHere, which has a free port",
+	"--listen 0.0.0.0":                      "examples/two-hosts",
+	"entropy worker --token-file":           "examples/two-hosts",
+	"docs/jobs/multi-node.md: ":             "examples/several-hosts, and TestRingShrinksAndGrows and TestMPILosesHost of fabric",
 }
 
 var notRun = map[string]string{
@@ -97,19 +99,44 @@ exit 0
 	"orders.yaml":    "rules: [{name: orders, match: {order_id: '*'}, event_type: 'order.{status}', entity_id: 'order:{order_id}', ts: date}]\n",
 }
 
-// manualLab is a lab for the pages that start none.
+// manualLab is a lab for the pages that start none. The lab and the reader's shell run as an
+// ordinary account, also when root runs the tests.
 type manualLab struct {
-	dir string // everybody may enter it, for jobs run by accounts of their own
+	dir     string
+	program string // a copy of the binary: the account may not be able to read root's
 	*role
+}
+
+// nobody is the reader's account when the tests are started by root.
+const nobody = 65534
+
+// asReader makes a command run in a home directory as an ordinary account that owns it.
+func asReader(t *testing.T, cmd *exec.Cmd, home string) {
+	t.Helper()
+	cmd.Dir, cmd.Env = home, environment(home)
+	if os.Geteuid() != 0 {
+		return
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+	err := filepath.WalkDir(home, func(name string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Lchown(name, nobody, nobody))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func startManualLab(t *testing.T) *manualLab {
 	t.Helper()
 	l := &manualLab{dir: openDir(t)}
 	t.Cleanup(func() { leftovers.Sweep(l.dir) })
-	furnish(t, l.dir)
-	up := exec.Command(program.Entropy(t), "up", "--data", filepath.Join(l.dir, "data"), "--listen", anyPort, "--no-discovery", "--name", "lab-1", "--slots", "8", "--resource", "gpu=8")
-	up.Env = environment(l.dir)
+	l.program = filepath.Join(l.dir, "entropy")
+	if out, err := exec.Command("cp", program.Entropy(t), l.program).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	l.furnish(t, l.dir)
+	up := exec.Command(l.program, "up", "--data", filepath.Join(l.dir, "data"), "--listen", anyPort, "--no-discovery", "--name", "lab-1", "--slots", "8", "--resource", "gpu=8")
+	asReader(t, up, l.dir)
 	l.role = startCommand(t, up)
 	if l.url == "" {
 		<-l.ended
@@ -119,16 +146,30 @@ func startManualLab(t *testing.T) *manualLab {
 }
 
 // furnish puts the stand-ins and the program into a directory.
-func furnish(t *testing.T, dir string) {
+func (l *manualLab) furnish(t *testing.T, dir string) {
 	t.Helper()
 	err := os.MkdirAll(filepath.Join(dir, "bin"), 0o755)
 	if err == nil {
-		err = os.Symlink(program.Entropy(t), filepath.Join(dir, "bin", "entropy"))
+		err = os.Symlink(l.program, filepath.Join(dir, "bin", "entropy"))
 	}
 	for name, text := range standIns {
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755)
 		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// copyCheckout copies the files of the repository that the manual's commands name.
+func copyCheckout(t *testing.T, dir string) {
+	t.Helper()
+	root := filepath.Join("..", "..")
+	rules, err := os.ReadFile(filepath.Join(root, "actors/analyzer/rule/standard.yaml"))
+	err = errors.Join(err, os.WriteFile(filepath.Join(dir, "rules.yaml"), rules, 0o644))
+	for _, name := range []string{"examples", "actors/analyzer/rule"} {
+		err = errors.Join(err, os.CopyFS(filepath.Join(dir, name), os.DirFS(filepath.Join(root, name))))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -144,7 +185,7 @@ func environment(home string) []string {
 		}
 	}
 	// A program with the race detector waits for a second before it ends, unless it is told not to.
-	return append(env, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"), "HOME="+home, "XDG_STATE_HOME="+home, "PATH="+filepath.Join(home, "bin")+":"+os.Getenv("PATH"))
+	return append(env, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"), "HOME="+home, "TMPDIR="+home, "XDG_STATE_HOME="+home, "PATH="+filepath.Join(home, "bin")+":"+os.Getenv("PATH"))
 }
 
 const anyPort = "127.0.0.1:0"
@@ -195,23 +236,16 @@ func lastLine(output string) string {
 func (l *manualLab) open(t *testing.T, page string) *reader {
 	t.Helper()
 	r := &reader{dir: filepath.Join(l.dir, strings.NewReplacer("/", "-", ".md", "").Replace(page)), address: anyPort, bus: "nats://127.0.0.1:4222"}
-	furnish(t, r.dir)
-	for name, file := range map[string]string{"actors": "actors", "examples": "examples", "rules.yaml": "actors/analyzer/rule/standard.yaml"} { // it is read in a checkout
-		root, err := filepath.Abs(filepath.Join("..", ".."))
-		if err == nil {
-			err = os.Symlink(filepath.Join(root, file), filepath.Join(r.dir, name))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+	l.furnish(t, r.dir)
+	copyCheckout(t, r.dir)
 	codes, theirs, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	shell := exec.Command("bash", "-s")
-	shell.Dir, shell.ExtraFiles = r.dir, []*os.File{theirs}
-	shell.Env = append(environment(r.dir), "ENTROPY_SERVER="+l.url, "ENTROPY_TOKEN_FILE="+filepath.Join(l.dir, "data", "admin.token"))
+	asReader(t, shell, r.dir)
+	shell.ExtraFiles = []*os.File{theirs}
+	shell.Env = append(shell.Env, "ENTROPY_SERVER="+l.url, "ENTROPY_TOKEN_FILE="+filepath.Join(l.dir, "data", "admin.token"))
 	in, err := shell.StdinPipe()
 	if err == nil {
 		err = shell.Start()
@@ -260,13 +294,13 @@ func (r *reader) run(t *testing.T, c statement) (code int, output string) {
 	r.commands++
 	file := filepath.Join(r.dir, fmt.Sprintf(".output-%d", r.commands))
 	text := strings.NewReplacer("/tmp/", r.dir+"/", "/usr/local/bin/", r.dir+"/bin/", "127.0.0.1:7600", r.address, "nats://127.0.0.1:4222", r.bus, "bin/entropy", "entropy").Replace(c.text)
-	if err := os.WriteFile(file, nil, 0o644); err != nil {
+	if err := errors.Join(os.WriteFile(file, nil, 0o666), os.Chmod(file, 0o666)); err != nil {
 		t.Fatal(err)
 	}
 	staying, way := stays.MatchString(c.text), "2>&1"
 	if staying {
 		way = "2>" + file + ".log &"
-		text = strings.Replace(text, "entropy up", "entropy up --no-discovery --resource gpu=1 --listen "+r.address, 1)
+		text = strings.Replace(text, "entropy up", "entropy up --no-discovery --listen "+r.address, 1)
 	}
 	fmt.Fprintf(r.shell, "{\n%s\n} 3>&- </dev/null >%s %s\necho $? >&3\n", text, file, way)
 	type answer struct {

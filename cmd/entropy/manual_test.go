@@ -224,7 +224,7 @@ func TestTheManual(t *testing.T) {
 		}
 	}
 	t.Run("counts", func(t *testing.T) { // as a skip, so that the report of all tests ends with it
-		t.Skipf("%d of the manual's commands; %d are run here and %d by other tests, and of %d in its prose the words are looked up", none, run, others, inProse)
+		t.Skipf("%d of the manual's commands are not run; %d run here, %d in other tests, and %d in the prose are checked for spelling", none, run, others, inProse)
 	})
 }
 
