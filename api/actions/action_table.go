@@ -27,20 +27,20 @@ type ActionTransition struct {
 // from it.
 var ActionTransitions = []ActionTransition{
 	{"", ActionRequestedType, ActionRequested, ""},
-	{"", ActionRequestedType, ActionAwaiting, "the request, or the policy of its command, asks for approval"},
-	{ActionAwaiting, ActionApprovedType, ActionRequested, "by another than who asked for it"},
+	{"", ActionRequestedType, ActionAwaiting, "the request or its command's policy requires approval"},
+	{ActionAwaiting, ActionApprovedType, ActionRequested, "the approver must not be the requester"},
 	{ActionRequested, ActionAcceptedType, ActionAccepted, "the first executor to accept the order is bound"},
 	{ActionRetrying, ActionAcceptedType, ActionAccepted, "of the next attempt"},
 	{ActionAccepted, ActionStartedType, ActionStarted, ""},
 	{ActionAccepted, ActionRetryingType, ActionRetrying, "it failed, or was not started in time"},
-	{ActionStarted, ActionRetryingType, ActionRetrying, "it failed or went silent, and attempts remain"},
+	{ActionStarted, ActionRetryingType, ActionRetrying, "it failed or its heartbeats stopped, and attempts remain"},
 
-	{ActionAccepted, ActionSucceededType, ActionSucceeded, "the word that it was started is still on its way"},
+	{ActionAccepted, ActionSucceededType, ActionSucceeded, "the start report has not arrived yet"},
 	{ActionStarted, ActionSucceededType, ActionSucceeded, ""},
-	{ActionRetrying, ActionSucceededType, ActionSucceeded, "a late success of an attempt that was given up"},
+	{ActionRetrying, ActionSucceededType, ActionSucceeded, "an abandoned attempt succeeded late"},
 
 	{ActionAwaiting, ActionFailedType, ActionFailed, "rejected, or expired"},
-	{ActionRequested, ActionFailedType, ActionFailed, "expired: nobody took it within its TTL"},
+	{ActionRequested, ActionFailedType, ActionFailed, "expired: no executor accepted it within its TTL"},
 	{ActionRetrying, ActionFailedType, ActionFailed, "expired"},
 	{ActionAccepted, ActionFailedType, ActionFailed, ""},
 	{ActionStarted, ActionFailedType, ActionFailed, ""},
@@ -48,19 +48,19 @@ var ActionTransitions = []ActionTransition{
 	{ActionAwaiting, ActionCanceledType, ActionCanceled, ""},
 	{ActionRequested, ActionCanceledType, ActionCanceled, "no executor has it"},
 	{ActionRetrying, ActionCanceledType, ActionCanceled, "no executor has it"},
-	{ActionAccepted, ActionCanceledType, ActionCanceled, "its executor confirms, or its time is over"},
-	{ActionStarted, ActionCanceledType, ActionCanceled, "its executor confirms, or its time is over"},
+	{ActionAccepted, ActionCanceledType, ActionCanceled, "its executor confirmed, or it timed out"},
+	{ActionStarted, ActionCanceledType, ActionCanceled, "its executor confirmed, or it timed out"},
 
 	// Facts that leave the state as it is.
 	{ActionRequested, ActionIssuedType, ActionRequested, "attempt += 1, fresh attempt id"},
 	{ActionRetrying, ActionIssuedType, ActionRetrying, "the backoff is over; attempt += 1"},
 	{ActionAccepted, ActionCancelRequestedType, ActionAccepted, ""},
 	{ActionStarted, ActionCancelRequestedType, ActionStarted, ""},
-	{ActionAccepted, ActionEvidenceType, ActionAccepted, "an attempt that was given up has failed after all"},
+	{ActionAccepted, ActionEvidenceType, ActionAccepted, "an abandoned attempt reported a failure"},
 	{ActionStarted, ActionEvidenceType, ActionStarted, ""},
 	{ActionRetrying, ActionEvidenceType, ActionRetrying, ""},
 	{ActionSucceeded, ActionEvidenceType, ActionSucceeded, ""},
-	{ActionFailed, ActionEvidenceType, ActionFailed, "a result that came after the end"},
+	{ActionFailed, ActionEvidenceType, ActionFailed, "a result arrived after the end"},
 	{ActionCanceled, ActionEvidenceType, ActionCanceled, ""},
 }
 

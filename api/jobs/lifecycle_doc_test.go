@@ -20,11 +20,11 @@ import (
 func TestLifecycleDoc(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	var b strings.Builder
-	b.WriteString(`# Lifecycles
+	b.WriteString(`# States of jobs, workers and actions
 
-<!-- Generated from the tables in the code. Do not edit: go test -run '^TestLifecycleDoc$' -update . -->
+<!-- Generated from the tables in the code. Do not edit: run "make generate". -->
 
-Which event may follow which state, of a job, of a worker and of an action. Every pair that is not here is refused.
+These tables list every state transition and the event that causes it. Entropy rejects any other transition.
 
 ## Job
 
@@ -39,9 +39,9 @@ Which event may follow which state, of a job, of a worker and of an action. Ever
 running until its worker confirms the end of its processes or its lease ends, and is canceled then, whatever
 its worker reports.
 
-### What the events carry
+### Event attributes
 
-Beside the envelope, in ` + "`attrs`" + `. What is in parentheses is there only when it has something to say.
+Each event has these fields in ` + "`attrs`" + `. Fields in parentheses are optional.
 
 | event | attrs |
 |---|---|
@@ -63,7 +63,7 @@ Beside the envelope, in ` + "`attrs`" + `. What is in parentheses is there only 
 	for _, x := range actions.ActionTransitions {
 		fmt.Fprintf(&b, "| %s | `%s` | %s | %s |\n", orDash(string(x.From)), x.Event, x.To, x.Note)
 	}
-	b.WriteString("\n`cancel_requested` is a flag here, too. What executors say of their progress is no event: it is kept in memory.\n")
+	b.WriteString("\n`cancel_requested` is a flag here, too. Progress reports from executors are kept in memory and are not events.\n")
 	golden.Check(t, "../../docs/reference/states.md", []byte(b.String()))
 }
 

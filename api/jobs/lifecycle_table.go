@@ -13,9 +13,9 @@ type Transition struct {
 // JobTransitions is the only source of which event may follow which state. Every
 // pair that is not in it is refused. docs/reference/states.md is generated from it.
 var JobTransitions = []Transition{
-	{"", JobSubmitted, Scheduled, "its time is still ahead, or a job it waits for has not ended"},
+	{"", JobSubmitted, Scheduled, "its start time is in the future, or a dependency has not finished"},
 	{"", JobSubmitted, Pending, ""},
-	{Scheduled, JobEligible, Pending, "its time has come and its dependencies are met"},
+	{Scheduled, JobEligible, Pending, "its start time has passed and its dependencies are met"},
 	{Pending, JobAssigned, Assigned, "attempt += 1, fresh assignment, lease granted"},
 	{Assigned, JobStarted, Running, "the worker's ACK"},
 	{Assigned, JobReleased, Pending, "no ACK in time, or the worker refused"},
@@ -26,7 +26,7 @@ var JobTransitions = []Transition{
 	{Retrying, JobReattached, Running, ""},
 	{Pending, JobReattached, Running, ""},
 	{Assigned, JobReattached, Running, "revokes the successor that was not ACKed"},
-	{Running, JobAttemptFailed, Retrying, "failures remain"},
+	{Running, JobAttemptFailed, Retrying, "attempts remain"},
 	{Running, JobPreempted, Pending, "the process tree is confirmed gone, or the lease has ended"},
 	{Retrying, JobRequeued, Pending, "the backoff is over"},
 
@@ -51,11 +51,11 @@ var JobTransitions = []Transition{
 
 	// Facts that leave the state as it is.
 	{Running, JobCancelRequested, Running, ""},
-	{Running, JobPreemptRequested, Running, "its worker is asked to end it, to make room"},
-	{Running, JobMemberEnded, Running, "of a job on several hosts: one of its members ended, others have not yet"},
-	{Running, JobCheckpointed, Running, "the live attempt saved its state"},
-	{Running, JobCheckpointRefused, Running, "a checkpoint was not saved: the first since the last that was"},
-	{Scheduled, JobUnblocked, Scheduled, "its dependencies are met, its time is still ahead"},
+	{Running, JobPreemptRequested, Running, "its worker is asked to stop it for a more urgent job"},
+	{Running, JobMemberEnded, Running, "one member of a multi-node job ended while others run"},
+	{Running, JobCheckpointed, Running, "the current attempt saved a checkpoint"},
+	{Running, JobCheckpointRefused, Running, "a checkpoint was refused; only the first refusal after a saved one is recorded"},
+	{Scheduled, JobUnblocked, Scheduled, "its dependencies are met, but its start time is in the future"},
 	{Scheduled, JobHeld, Scheduled, "it will not be assigned"},
 	{Pending, JobHeld, Pending, ""},
 	{Assigned, JobHeld, Assigned, "this attempt goes on; no other follows"},
@@ -63,7 +63,7 @@ var JobTransitions = []Transition{
 	{Lost, JobHeld, Lost, ""},
 	{Retrying, JobHeld, Retrying, ""},
 	{Scheduled, JobUnheld, Scheduled, ""},
-	{Pending, JobUnheld, Pending, "its wait counts from now"},
+	{Pending, JobUnheld, Pending, "its queue time restarts"},
 	{Assigned, JobUnheld, Assigned, ""},
 	{Running, JobUnheld, Running, ""},
 	{Lost, JobUnheld, Lost, ""},
@@ -78,7 +78,7 @@ var JobTransitions = []Transition{
 	{Retrying, JobLateFailure, Retrying, ""},
 	{Pending, JobLateFailure, Pending, ""},
 	{Assigned, JobLateFailure, Assigned, ""},
-	{Scheduled, JobEvidence, Scheduled, "a completion that was judged and not applied"},
+	{Scheduled, JobEvidence, Scheduled, "a completion was recorded but not applied"},
 	{Pending, JobEvidence, Pending, ""},
 	{Assigned, JobEvidence, Assigned, ""},
 	{Running, JobEvidence, Running, ""},

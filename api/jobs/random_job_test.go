@@ -135,7 +135,7 @@ func (r *randomJob) command() jobs.JobCommand {
 	}
 	switch r.pick(21) {
 	case 0:
-		return jobs.Submit{Spec: r.spec, SpecHash: oneOf(r, r.hash, r.hash, "other"), Principal: "admin:t", Operation: oneOf(r, "", "op"), Blocked: len(r.spec.After) > 0}
+		return jobs.Submit{Spec: r.spec, SpecHash: oneOf(r, r.hash, r.hash, "other"), Number: 7, Principal: "admin:t", Operation: oneOf(r, "", "op"), Blocked: len(r.spec.After) > 0}
 	case 14, 15, 16:
 		return r.wish(id, message)
 	case 20:
@@ -212,7 +212,7 @@ func (r *randomJob) patientCommand() jobs.JobCommand {
 	}
 	switch r.job.State {
 	case "":
-		return jobs.Submit{Spec: r.spec, SpecHash: r.hash, Blocked: len(r.spec.After) > 0}
+		return jobs.Submit{Spec: r.spec, SpecHash: r.hash, Number: 7, Blocked: len(r.spec.After) > 0}
 	case jobs.Scheduled:
 		return jobs.Settle{}
 	case jobs.Pending:
