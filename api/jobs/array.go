@@ -62,9 +62,9 @@ const maxIndex = 999_999_999
 func (a *ArraySpec) validateRange() error {
 	switch {
 	case a.First < 0 || a.Last < 0 || a.First > maxIndex || a.Last > maxIndex:
-		return core.Errorf(core.CodeInvalid, "array %d-%d: an index is not in 0 to %d", a.First, a.Last, maxIndex)
+		return core.Errorf(core.CodeInvalid, "invalid array %d-%d: each index must be between 0 and %d", a.First, a.Last, maxIndex)
 	case a.Last < a.First:
-		return core.Errorf(core.CodeInvalid, "array %d-%d ends before it begins", a.First, a.Last).WithHint("write it as FIRST-LAST, as in 0-99")
+		return core.Errorf(core.CodeInvalid, "array %d-%d ends before it begins", a.First, a.Last).WithHint("use FIRST-LAST, such as 0-99")
 	}
 	return nil
 }
@@ -94,19 +94,19 @@ func (a *ArraySpec) Validate() error {
 	case a.MaxRunning < 0:
 		return core.Errorf(core.CodeInvalid, "an array's max_running must not be negative")
 	case len(a.Lines) > 0 && (a.First != 0 || a.Last != 0):
-		return core.Errorf(core.CodeInvalid, "an array has lines, or a first and a last index, not both")
+		return core.Errorf(core.CodeInvalid, "an array can have lines or a first and last index, but not both")
 	case a.Len() > MaxLargeArray:
 		return core.Errorf(core.CodeTooLarge, "the array has %d members, at most %d are allowed", a.Len(), MaxLargeArray).
-			WithHint("submit several arrays, or give each member more to do")
+			WithHint("submit several arrays, or give each member more work")
 	case len(a.Lines) > MaxArray:
 		return core.Errorf(core.CodeTooLarge, "the array has %d lines, at most %d are allowed", len(a.Lines), MaxArray).
-			WithHint("ship the lines as an input, and make an array of their numbers")
+			WithHint("upload the lines as an input file, and submit an array of line numbers")
 	case len(a.Replace) > 256 || !utf8.ValidString(a.Replace):
 		return core.Errorf(core.CodeInvalid, "the text to replace must be UTF-8 of at most 256 bytes")
 	}
 	for i, line := range a.Lines {
 		if strings.IndexByte(line, 0) >= 0 || !utf8.ValidString(line) {
-			return core.Errorf(core.CodeInvalid, "line %d holds a NUL byte or is not UTF-8", i+1)
+			return core.Errorf(core.CodeInvalid, "line %d contains a NUL byte or is not valid UTF-8", i+1)
 		}
 	}
 	return nil
@@ -258,7 +258,7 @@ func (a *Array) Job(t *ArrayTally) *Job {
 	j := &Job{ID: a.ID, Number: a.Number, Version: a.Version, State: t.State(), Spec: a.Spec, SpecHash: a.SpecHash, Principal: a.Principal, CreatedAt: a.CreatedAt,
 		Array: &ArraySummary{Count: a.Count, First: a.First, Last: a.Last, States: t.States, MaxRunning: a.MaxRunning}}
 	if t.Bad != "" {
-		j.Message = fmt.Sprintf("of %d members %d failed and %d were canceled; the first is %s", a.Count, t.States[Failed], t.States[Canceled], t.Bad)
+		j.Message = fmt.Sprintf("of %d members, %d failed and %d were canceled; the first is %s", a.Count, t.States[Failed], t.States[Canceled], t.Bad)
 	}
 	if r := a.Rest; r != nil && r.Message != "" {
 		j.Message += "; " + r.Message
@@ -278,9 +278,9 @@ func ParseDependency(s string) (Dependency, error) {
 		d.On = ""
 	}
 	if on != "" && on != OnSuccess && on != OnEnd {
-		return d, core.Errorf(core.CodeInvalid, "%.80q: what follows the colon is success or end", s)
+		return d, core.Errorf(core.CodeInvalid, "invalid dependency %.80q: the condition after the colon must be success or end", s)
 	}
-	return d, core.ValidateID("a job that is waited for", id)
+	return d, core.ValidateID("dependency", id)
 }
 
 // ArrayMember says which part of an array a job is.

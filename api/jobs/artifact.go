@@ -41,7 +41,7 @@ func (q *ArtifactQuery) Select(j *Job) ([]Artifact, error) {
 	if q.Attempt != 0 {
 		i := slices.IndexFunc(j.Attempts, func(a Attempt) bool { return a.Number == q.Attempt })
 		if i < 0 {
-			return nil, core.Errorf(core.CodeNotFound, "job %s has no attempt %d on record", j.ID, q.Attempt).WithHint("entropy job %s shows its attempts", j.ID)
+			return nil, core.Errorf(core.CodeNotFound, "job %s has no attempt %d on record", j.ID, q.Attempt).WithHint("list its attempts with entropy job %s", j.ID)
 		}
 		list = j.Attempts[i].Artifacts
 	}
@@ -54,7 +54,7 @@ func (q *ArtifactQuery) Select(j *Job) ([]Artifact, error) {
 		for i, name := range q.Names {
 			k, ok := byName[name]
 			if !ok {
-				return nil, core.Errorf(core.CodeNotFound, "job %s left no artifact %q", j.ID, name).WithHint("entropy artifacts ls %s", j.ID)
+				return nil, core.Errorf(core.CodeNotFound, "job %s has no artifact %q", j.ID, name).WithHint("entropy artifacts ls %s", j.ID)
 			}
 			chosen[i] = list[k]
 		}
@@ -123,7 +123,7 @@ func (e *PatternElement) Deep() bool { return e.Wild && e.Text == "**" }
 // directory that it is relative to.
 func ArtifactPatterns(glob string) ([]ArtifactPattern, error) {
 	if len(glob) > 4096 || !utf8.ValidString(glob) || strings.ContainsAny(glob, "\x00\n\r") {
-		return nil, patternError(glob, "is not one line of UTF-8 of at most 4096 bytes", "match such names with *")
+		return nil, patternError(glob, "must be one line of UTF-8 of at most 4096 bytes", "use * to match such names")
 	}
 	texts, err := expandBraces(glob, nil)
 	if err != nil {
@@ -146,25 +146,25 @@ func parsePattern(glob, text string) (ArtifactPattern, error) {
 	p := ArtifactPattern{Dir: strings.HasSuffix(text, "/")}
 	switch {
 	case text == "":
-		return p, patternError(glob, "is empty", "write . to keep all of the working directory")
+		return p, patternError(glob, "is empty", "use . to keep the whole working directory")
 	case text[0] == '/':
-		return p, patternError(glob, "is not relative to the working directory", "write it without that directory's path, or copy the file into $ENTROPY_ARTIFACT_DIR")
+		return p, patternError(glob, "is not relative to the working directory", "use a relative path, or copy the file into $ENTROPY_ARTIFACT_DIR")
 	case text == "~" || strings.HasPrefix(text, "~/"):
-		return p, patternError(glob, "begins with ~, which stands for nothing here", "copy the file into $ENTROPY_ARTIFACT_DIR")
+		return p, patternError(glob, "begins with ~, which is not expanded", "copy the file into $ENTROPY_ARTIFACT_DIR")
 	}
 	for e := range strings.SplitSeq(text, "/") {
 		switch e {
 		case "", ".":
 			continue
 		case "..":
-			return p, patternError(glob, "leaves the working directory", "copy the file into $ENTROPY_ARTIFACT_DIR")
+			return p, patternError(glob, "points outside the working directory", "copy the file into $ENTROPY_ARTIFACT_DIR")
 		}
 		if strings.Contains(e, "[[:") || strings.Contains(e, "[^[:") || strings.Contains(e, "[![:") {
-			return p, patternError(glob, "has a class of characters by name", "write it as a range, as in [0-9]")
+			return p, patternError(glob, "uses a named character class, which is not supported", "use a range, such as [0-9]")
 		}
 		e = strings.ReplaceAll(e, "[!", "[^") // as a shell writes it, as path.Match reads it
 		if _, err := path.Match(e, ""); err != nil {
-			return p, patternError(glob, "is malformed", `close its brackets, or write \ before a character that stands for itself`)
+			return p, patternError(glob, "is malformed", `close its brackets, or escape special characters with \`)
 		}
 		wild := hasWildcard(e)
 		if !wild {
@@ -224,12 +224,12 @@ func expandBraces(glob string, list []string) ([]string, error) {
 	open, end, commas := findBraces(glob)
 	if open < 0 {
 		if len(list) == MaxGlobs {
-			return nil, patternError(glob, "has too many alternatives", "write a wildcard, or keep a directory")
+			return nil, patternError(glob, "has too many alternatives", "use a wildcard, or keep a whole directory")
 		}
 		return append(list, glob), nil
 	}
 	if len(commas) == 0 { // a sequence
-		return nil, patternError(glob, "has a sequence in braces", "write the alternatives with commas, as in {1,2,3}, or a range, as in [1-3]")
+		return nil, patternError(glob, "uses a brace sequence, which is not supported", "use a list, such as {1,2,3}, or a range, such as [1-3]")
 	}
 	from := open + 1
 	var err error

@@ -70,19 +70,19 @@ func (r *BulkRequest) Validate() error {
 		f.Number != 0 || f.User != "" || !f.Since.IsZero()
 	switch {
 	case !slices.Contains(Verbs, r.Verb):
-		return core.Errorf(core.CodeInvalid, "there is no verb %.40q", string(r.Verb)).WithHint("it is one of %v", Verbs)
+		return core.Errorf(core.CodeInvalid, "unknown verb %.40q", string(r.Verb)).WithHint("use one of %v", Verbs)
 	case filtered && len(r.IDs) > 0:
-		return core.Errorf(core.CodeInvalid, "the jobs are selected by ids or by a filter, not both")
+		return core.Errorf(core.CodeInvalid, "select jobs by ids or by a filter, not both")
 	case !filtered && len(r.IDs) == 0:
-		return core.Errorf(core.CodeInvalid, "the request selects every job").WithHint("name a queue, state, label, name, tenant or array; every state, if all are meant")
+		return core.Errorf(core.CodeInvalid, "the request selects every job").WithHint("filter by queue, state, label, name, tenant or array; to select all jobs, list every state")
 	case len(r.IDs) > core.MaxBatch || f.Limit > core.MaxBatch:
 		return core.Errorf(core.CodeTooLarge, "one call acts on at most %d jobs", core.MaxBatch)
 	case f.Limit < 0:
-		return core.Errorf(core.CodeInvalid, "limit is negative")
+		return core.Errorf(core.CodeInvalid, "limit must not be negative")
 	case r.Dependents && (r.Verb != VerbRetry || len(r.IDs) == 0):
-		return core.Errorf(core.CodeInvalid, "dependents is for retry of ids")
+		return core.Errorf(core.CodeInvalid, "dependents is valid only when retrying jobs by id")
 	case r.Verb == VerbPrioritize && (r.Priority < MinPriority || r.Priority > MaxPriority):
-		return core.Errorf(core.CodeInvalid, "priority %d is not in %d to %d", r.Priority, MinPriority, MaxPriority)
+		return core.Errorf(core.CodeInvalid, "priority %d must be between %d and %d", r.Priority, MinPriority, MaxPriority)
 	case r.Operation.ID != "":
 		return core.ValidateID("operation_id", r.Operation.ID)
 	}

@@ -68,16 +68,16 @@ func (s *JobSpec) validateCheckpoint(bad plain.Report) {
 		return
 	}
 	if s.Handler != "" {
-		bad("checkpoint is for commands; a handler keeps its state by itself")
+		bad("checkpoint applies only to commands; a handler must save its own state")
 	}
 	if p.Shards && s.Nodes == nil {
-		bad("checkpoint.shards needs nodes: only a job on several hosts has members")
+		bad("checkpoint.shards requires nodes: only a multi-node job has members")
 	}
 	if p.Keep < 0 || p.Keep > MaxCheckpointsKept {
-		bad("checkpoint.keep is %d; it must lie between 0 and %d", p.Keep, MaxCheckpointsKept)
+		bad("checkpoint.keep is %d; it must be between 0 and %d", p.Keep, MaxCheckpointsKept)
 	}
 	if p.MaxSize < 0 || p.MaxSize > MaxCheckpointSize {
-		bad("checkpoint.max_size is %d; it must lie between 0 and %d bytes", p.MaxSize, int64(MaxCheckpointSize))
+		bad("checkpoint.max_size is %d; it must be between 0 and %d bytes", p.MaxSize, int64(MaxCheckpointSize))
 	}
 }
 

@@ -114,8 +114,8 @@ func (m *CheckpointManifest) Encode() ([]byte, CheckpointPart, error) {
 		return nil, CheckpointPart{}, fmt.Errorf("encode checkpoint manifest: %w", err)
 	}
 	if len(b) > MaxCheckpointManifest {
-		return nil, CheckpointPart{}, core.Errorf(core.CodeTooLarge, "the checkpoint's list of files and chunks has %d bytes, at most %d are allowed", len(b), MaxCheckpointManifest).
-			WithHint("save fewer files, or an archive of them")
+		return nil, CheckpointPart{}, core.Errorf(core.CodeTooLarge, "the checkpoint's manifest has %d bytes, at most %d are allowed", len(b), MaxCheckpointManifest).
+			WithHint("save fewer files, or pack them into an archive")
 	}
 	sum := sha256.Sum256(b)
 	return b, CheckpointPart{SHA256: hex.EncodeToString(sum[:]), Size: int64(len(b))}, nil
@@ -138,14 +138,14 @@ func DecodeCheckpointManifest(b []byte) (*CheckpointManifest, error) {
 func (m *CheckpointManifest) check() error {
 	switch {
 	case m.Format != CheckpointFormat:
-		return fmt.Errorf("its format is %d, this program knows %d", m.Format, CheckpointFormat)
+		return fmt.Errorf("it has format %d, but this release supports format %d", m.Format, CheckpointFormat)
 	case len(m.Files)+len(m.Dirs) > MaxCheckpointFiles:
-		return fmt.Errorf("it names more than %d files and directories", MaxCheckpointFiles)
+		return fmt.Errorf("it lists more than %d files and directories", MaxCheckpointFiles)
 	}
 	packs := make(map[string]bool, len(m.Packs))
 	for _, p := range m.Packs {
 		if !core.ValidSHA256(p.SHA256) || p.Size < 1 || p.Size > MaxCheckpointPack || packs[p.SHA256] {
-			return fmt.Errorf("pack %.80q of %d bytes", p.SHA256, p.Size)
+			return fmt.Errorf("invalid pack %.80q of %d bytes", p.SHA256, p.Size)
 		}
 		packs[p.SHA256] = true
 	}
@@ -172,7 +172,7 @@ func (m *CheckpointManifest) checkNames() error {
 	kind := make(map[string]int, len(m.Files)+len(m.Dirs))
 	for _, d := range m.Dirs {
 		if !LocalPath(d.Path) || d.Mode&^0o777 != 0 {
-			return fmt.Errorf("directory %.200q is not a plain relative path with permission bits", d.Path)
+			return fmt.Errorf("directory %.200q has an invalid path or mode", d.Path)
 		}
 		kind[d.Path] = dir
 	}
@@ -189,7 +189,7 @@ func (m *CheckpointManifest) checkNames() error {
 	for i := range m.Files {
 		f := &m.Files[i]
 		if !LocalPath(f.Path) || f.Mode&^0o777 != 0 || kind[f.Path] != 0 {
-			return fmt.Errorf("file %.200q is not a unique plain relative path with permission bits", f.Path)
+			return fmt.Errorf("file %.200q is listed twice or has an invalid path or mode", f.Path)
 		}
 		kind[f.Path] = file
 	}
@@ -198,13 +198,13 @@ func (m *CheckpointManifest) checkNames() error {
 
 func (m *CheckpointManifest) checkChunks(f *CheckpointFile) error {
 	if len(f.Chunks)%chunkSize != 0 {
-		return fmt.Errorf("its list of chunks is cut off")
+		return fmt.Errorf("its list of chunks is truncated")
 	}
 	left := f.Size
 	for i := range f.Chunks.Len() {
 		c := f.Chunks.At(i)
 		if int(c.Pack) >= len(m.Packs) || c.Size == 0 || int64(c.Offset)+int64(c.Size) > m.Packs[c.Pack].Size {
-			return fmt.Errorf("chunk %d lies outside of its pack", i)
+			return fmt.Errorf("chunk %d is outside its pack", i)
 		}
 		left -= int64(c.Size)
 	}

@@ -27,7 +27,7 @@ func TestCheckpointPolicy(t *testing.T) {
 		`{"command":["x"],"checkpoint":{"keep":-1}}`:               "checkpoint.keep",
 		`{"command":["x"],"checkpoint":{"max_size":-1}}`:           "checkpoint.max_size",
 		`{"command":["x"],"checkpoint":{"max_size":549755813889}}`: "checkpoint.max_size",
-		`{"handler":"x","checkpoint":{}}`:                          "for commands",
+		`{"handler":"x","checkpoint":{}}`:                          "only to commands",
 	} {
 		var s jobs.JobSpec
 		if err := json.Unmarshal([]byte(text), &s); err != nil {

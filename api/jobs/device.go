@@ -148,7 +148,7 @@ func (w *Worker) Device(name string) (*Device, error) {
 		}
 	}
 	if len(found) != 1 {
-		return nil, core.Errorf(core.CodeNotFound, "worker %s has no GPU %s", w.ID, name).WithHint("entropy workers --gpus lists them; name one by its number or its UUID")
+		return nil, core.Errorf(core.CodeNotFound, "worker %s has no GPU %s", w.ID, name).WithHint("list GPUs with entropy workers --gpus, and specify one by index or UUID")
 	}
 	return found[0], nil
 }
@@ -165,7 +165,7 @@ func (w *Worker) MarkDevice(mode WorkerMode, op core.Operation, now time.Time) (
 	event := WorkerDeviceSetAside
 	switch {
 	case mode == WorkerResume && d.Lost:
-		return nil, core.Errorf(core.CodeConflict, "%s of worker %s cannot be reached: %s", d, w.ID, d.Fault).WithHint("reset it or boot the host; it is used again as soon as its driver finds it")
+		return nil, core.Errorf(core.CodeConflict, "%s of worker %s is unreachable: %s", d, w.ID, d.Fault).WithHint("reset the GPU or reboot the host; it is used again as soon as the driver detects it")
 	case mode == WorkerResume && d.Why() == "", mode != WorkerResume && d.Aside != "":
 		return nil, nil
 	case mode == WorkerResume:

@@ -58,11 +58,11 @@ func (j *Job) Explain(now time.Time) Explanation {
 		j.explainScheduled(add, now)
 	case Assigned:
 		if n := len(j.Members()); n > 0 {
-			add(HurdleNotAcked, "", "its %d members got their hosts %s ago, and start when all have their inputs; it is assigned again after %s",
+			add(HurdleNotAcked, "", "its %d members were assigned %s ago and start when all have their inputs; it is reassigned after %s",
 				n, plain.Ago(j.Lease.GrantedAt, now), j.Spec.AckTimeoutOrDefault())
 			break
 		}
-		add(HurdleNotAcked, "", "worker %s was given it %s ago and has not said yet that it starts it; it is given to another after %s",
+		add(HurdleNotAcked, "", "it was assigned to worker %s %s ago, which has not acknowledged it yet; it is reassigned after %s",
 			j.Lease.WorkerID, plain.Ago(j.Lease.GrantedAt, now), j.Spec.AckTimeoutOrDefault())
 	case Running:
 		j.explainRunning(add)
@@ -70,12 +70,12 @@ func (j *Job) Explain(now time.Time) Explanation {
 		j.explainLost(add, now)
 	case Retrying:
 		if !plain.Value(j.RetryAt).After(now) {
-			add(HurdleRetrySlot, "entropy policy show", "its backoff is over and it waits for a retry slot: as many jobs are being retried as the policy allows")
+			add(HurdleRetrySlot, "entropy policy show", "its backoff is over, but it is waiting for a retry slot: the policy's limit on concurrent retries has been reached")
 			break
 		}
 		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s", j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
 	case Failed:
-		add(HurdleFailed, "entropy retry "+string(j.ID), "it failed, reason %s%s", j.Reason, plain.Detail(j.Message))
+		add(HurdleFailed, "entropy retry "+string(j.ID), "it failed (reason: %s)%s", j.Reason, plain.Detail(j.Message))
 	case Canceled:
 		add(HurdleCanceled, "entropy retry "+string(j.ID), "it was canceled%s", plain.Because(j.Message))
 	}
@@ -88,42 +88,42 @@ func (j *Job) Explain(now time.Time) Explanation {
 
 func (j *Job) explainScheduled(add func(code, fix, format string, args ...any), now time.Time) {
 	if j.Blocked {
-		add(HurdleDependency, "entropy explain "+string(j.Spec.After[0].Job), "it waits for %s", dependencies(j.Spec.After))
+		add(HurdleDependency, "entropy explain "+string(j.Spec.After[0].Job), "it is waiting for %s", dependencies(j.Spec.After))
 	}
 	if at := j.Spec.NotBefore; at != nil && at.After(now) {
-		add(HurdleNotBefore, "", "it is not to start before %s, in %s", plain.Stamp(*at), at.Sub(now).Round(time.Second))
+		add(HurdleNotBefore, "", "it cannot start before %s (in %s)", plain.Stamp(*at), at.Sub(now).Round(time.Second))
 	}
 }
 
 func (j *Job) explainRunning(add func(code, fix, format string, args ...any)) {
 	if j.CancelRequested {
-		add(HurdleCancel, "", "worker %s was asked to end it; it counts as canceled when its processes are gone or its lease has ended", j.Lease.WorkerID)
+		add(HurdleCancel, "", "worker %s was asked to stop it; it becomes canceled when its processes exit or its lease expires", j.Lease.WorkerID)
 	}
 	if j.PreemptRequested && len(j.Members()) > 0 {
-		add(HurdlePreempt, "", "its members are being %s; it is queued again when all have ended", cmp.Or(j.attempt(j.Lease.AssignmentID).Message, "stopped"))
+		add(HurdlePreempt, "", "its members are being %s; it is requeued when all have exited", cmp.Or(j.attempt(j.Lease.AssignmentID).Message, "stopped"))
 	} else if j.PreemptRequested {
-		add(HurdlePreempt, "", "worker %s was asked to end it, to make room for a more urgent job; it is queued again when its processes are gone", j.Lease.WorkerID)
+		add(HurdlePreempt, "", "worker %s was asked to stop it to make room for a higher-priority job; it is requeued when its processes exit", j.Lease.WorkerID)
 	}
 }
 
 // explainLost says for how long the job waits for its silent worker.
 func (j *Job) explainLost(add func(code, fix, format string, args ...any), now time.Time) {
 	t := j.Awaited()
-	silent := "its worker " + string(t.WorkerID) + " is not heard"
+	silent := "its worker " + string(t.WorkerID) + " is not responding"
 	if t.SilentSince != nil {
 		silent = fmt.Sprintf("its worker %s has been silent since %s", t.WorkerID, plain.Stamp(*t.SilentSince))
 	}
 	if j.RetryAt == nil {
-		add(HurdleLost, "entropy cancel "+string(j.ID), "%s and it may not run again (--no-retry): it waits for the worker's word, until %s", silent, plain.Stamp(j.WakeAt()))
+		add(HurdleLost, "entropy cancel "+string(j.ID), "%s and the job cannot be rerun (--no-retry): it waits for the worker to report until %s", silent, plain.Stamp(j.WakeAt()))
 		return
 	}
 	at := *j.RetryAt
 	if at.Before(now) {
 		at = now
 	}
-	text := silent + "; it is given to another at " + plain.Stamp(at)
+	text := silent + "; the job will be reassigned at " + plain.Stamp(at)
 	if j.Spec.Disconnect.Worker != DisconnectStop {
-		text += ", unless " + string(t.WorkerID) + " comes back with it before"
+		text += ", unless " + string(t.WorkerID) + " reconnects with it first"
 	}
 	add(HurdleLost, "entropy retry "+string(j.ID), "%s", text)
 }
@@ -138,7 +138,7 @@ func (x *Explanation) summarize(j *Job, now time.Time) {
 	case j.State == Succeeded:
 		x.Summary = "it succeeded"
 	default:
-		x.Summary = "nothing stands in its way"
+		x.Summary = "nothing is blocking it"
 	}
 }
 
@@ -146,11 +146,11 @@ func (x *Explanation) summarize(j *Job, now time.Time) {
 func (x *Explanation) During(p Phase, w core.WorkerID) {
 	switch p {
 	case PhaseInputs:
-		x.Summary = fmt.Sprintf("worker %s fetches its inputs", w)
+		x.Summary = fmt.Sprintf("worker %s is downloading its inputs", w)
 	case PhaseFiles:
-		x.Summary = fmt.Sprintf("its program has ended on %s, which reads the files that it left", w)
+		x.Summary = fmt.Sprintf("its program has exited, and worker %s is collecting its artifacts", w)
 	case PhaseSent:
-		x.Summary = fmt.Sprintf("its program has ended on %s, which sends what it left", w)
+		x.Summary = fmt.Sprintf("its program has exited, and worker %s is uploading its results", w)
 	}
 }
 
@@ -174,7 +174,7 @@ func dependencies(after []Dependency) string {
 		}
 		text += string(d.Job)
 		if d.On == OnEnd {
-			text += " to end"
+			text += " to finish"
 		} else {
 			text += " to succeed"
 		}

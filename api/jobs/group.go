@@ -56,8 +56,8 @@ func NewGroup(subs []Submission, principal string, now time.Time) (*Group, error
 			return nil, inGroup(err, &subs[i], i, len(subs))
 		}
 		if size += n; size > MaxGroupSize {
-			return nil, core.Errorf(core.CodeTooLarge, "the jobs of the call have specs of over %d MiB together", MaxGroupSize>>20).
-				WithHint("ship large data with --input, or submit in several calls")
+			return nil, core.Errorf(core.CodeTooLarge, "the job specs in this call exceed %d MiB in total", MaxGroupSize>>20).
+				WithHint("pass large data with --input, or split the submission into several calls")
 		}
 	}
 	return g, g.checkCycles(subs)
@@ -76,7 +76,7 @@ func inGroup(err error, s *Submission, i, n int) error {
 // add lays out one submission and returns the size of its specs.
 func (g *Group) add(s *Submission, from int, principal string, now time.Time) (size int, err error) {
 	if s.Spec.Array != nil {
-		return 0, core.Errorf(core.CodeInvalid, "spec.array is set by the fabric").WithHint(`submit an array as {"array": {"first": 0, "last": 9}, "spec": …}`)
+		return 0, core.Errorf(core.CodeInvalid, "spec.array is set by the control plane").WithHint(`submit an array as {"array": {"first": 0, "last": 9}, "spec": …}`)
 	}
 	if err := s.Spec.Validate(); err != nil {
 		return 0, err
@@ -123,8 +123,8 @@ func (g *Group) addMembers(s *Submission, a *Array, from int) (size int, err err
 		}
 	}
 	if each*made > MaxGroupSize {
-		return 0, core.Errorf(core.CodeTooLarge, "%d members with specs of %d bytes are more than %d MiB together", a.Count, each, MaxGroupSize>>20).
-			WithHint("ship large data with --input")
+		return 0, core.Errorf(core.CodeTooLarge, "%d members with specs of %d bytes each exceed %d MiB in total", a.Count, each, MaxGroupSize>>20).
+			WithHint("pass large data with --input")
 	}
 	for i := range made {
 		id, spec := s.Array.member(s.ID, &s.Spec, i)
@@ -160,7 +160,7 @@ func (g *Group) AddArray(a *Array, members []GroupJob) error {
 // AddJob adds a job that the caller made itself, its spec validated before.
 func (g *Group) AddJob(j GroupJob) error {
 	if len(g.Jobs) == MaxGroup {
-		return core.Errorf(core.CodeTooLarge, "the call makes more than %d jobs", MaxGroup).WithHint("submit in several calls")
+		return core.Errorf(core.CodeTooLarge, "the call would create more than %d jobs", MaxGroup).WithHint("split the submission into several calls")
 	}
 	g.Jobs = append(g.Jobs, j)
 	return g.addID(j.ID)
@@ -171,7 +171,7 @@ func (g *Group) addID(id core.JobID) error {
 		return err
 	}
 	if g.ids[id] {
-		return core.Errorf(core.CodeInvalid, "the ID %s is given twice", id)
+		return core.Errorf(core.CodeInvalid, "the ID %s is used twice", id)
 	}
 	g.ids[id] = true
 	return nil
@@ -226,7 +226,7 @@ func (g *Group) checkCycles(subs []Submission) error {
 	w := cycleWalk{after: g.after, done: make(map[core.JobID]bool), on: make(map[core.JobID]int)}
 	for i := range subs {
 		if cycle := w.from(subs[i].ID); cycle != nil {
-			return core.Errorf(core.CodeInvalid, "these jobs wait for each other: %s", cycleText(cycle, subs)).WithHint("remove one of these dependencies")
+			return core.Errorf(core.CodeInvalid, "dependency cycle: %s", cycleText(cycle, subs)).WithHint("remove one of these dependencies")
 		}
 	}
 	return nil
@@ -316,13 +316,13 @@ func Settlement(after []Dependency, at map[core.JobID]Standing) Settle {
 				s.Open++
 			}
 		case st.State == "":
-			s.broken("job %s, which it waits for, is not known any more", d.Job)
+			s.broken("its dependency %s no longer exists", d.Job)
 		case st.Bad != "":
-			s.broken("%s of array %s, which it waits for, %s", st.Bad, d.Job, ended(st.As))
+			s.broken("member %s of its dependency, array %s, %s", st.Bad, d.Job, ended(st.As))
 		case !st.State.Terminal():
 			s.Open++
 		case st.State != Succeeded:
-			s.broken("job %s, which it waits for, %s", d.Job, ended(st.State))
+			s.broken("its dependency %s %s", d.Job, ended(st.State))
 		}
 	}
 	return s

@@ -109,7 +109,7 @@ func TestSettlement(t *testing.T) {
 	}
 	at := map[core.JobID]jobs.Standing{"a": {State: jobs.Failed}, "b": {State: jobs.Canceled}, "c": {State: jobs.Running}}
 	got := jobs.Settlement([]jobs.Dependency{{Job: "c"}, {Job: "b"}, {Job: "a"}, {Job: "a", On: "end"}, {Job: "c", On: "end"}}, at)
-	if got.Open != 2 || got.Broken != "job b, which it waits for, was canceled" {
+	if got.Open != 2 || got.Broken != "its dependency b was canceled" {
 		t.Errorf("%+v", got)
 	}
 }

@@ -45,9 +45,9 @@ func (s *JobSpec) Validate() error {
 func (s *JobSpec) validateWork(bad plain.Report) {
 	switch {
 	case len(s.Command) == 0 && s.Handler == "" && s.Image == "": // an image has a command of its own
-		bad("there is no command; give one, as in: entropy submit -- echo hello")
+		bad("a command is required, as in: entropy submit -- echo hello")
 	case len(s.Command) > 0 && s.Handler != "":
-		bad("command and handler exclude each other")
+		bad("command and handler are mutually exclusive")
 	case len(s.Command) > 0 && s.Command[0] == "":
 		bad("command[0] is empty")
 	}
@@ -58,17 +58,17 @@ func (s *JobSpec) validateWork(bad plain.Report) {
 	for i, a := range s.Command {
 		size += len(a) + 1
 		if strings.IndexByte(a, 0) >= 0 || !utf8.ValidString(a) {
-			bad("command[%d] holds a NUL byte or is not UTF-8", i)
+			bad("command[%d] contains a NUL byte or is not valid UTF-8", i)
 		}
 	}
 	for k, v := range s.Env {
 		size += len(k) + len(v) + 2
 		if k == "" || strings.ContainsAny(k, "=\x00") || strings.IndexByte(v, 0) >= 0 || !utf8.ValidString(k) || !utf8.ValidString(v) {
-			bad("env %q is not a valid variable of UTF-8 text", k)
+			bad("env %q is not a valid environment variable: check its name, and that its value is UTF-8 text", k)
 		}
 	}
 	if size > MaxCommandSize {
-		bad("command and env have %d bytes, at most %d are allowed; ship large data with --input", size, MaxCommandSize)
+		bad("command and env have %d bytes, at most %d are allowed; pass large data with --input", size, MaxCommandSize)
 	}
 	if s.Handler != "" {
 		s.id(bad, "handler", s.Handler)
@@ -77,7 +77,7 @@ func (s *JobSpec) validateWork(bad plain.Report) {
 	s.validateImage(bad)
 	s.validateConsole(bad)
 	if len(s.Payload) > MaxPayload {
-		bad("payload has %d bytes, at most %d are allowed; ship large data with --input", len(s.Payload), MaxPayload)
+		bad("payload has %d bytes, at most %d are allowed; pass large data with --input", len(s.Payload), MaxPayload)
 	}
 	if len(s.Name) > 256 || !utf8.ValidString(s.Name) {
 		bad("name must be UTF-8 of at most 256 bytes")
@@ -94,11 +94,11 @@ func (s *JobSpec) validateImage(bad plain.Report) {
 	switch {
 	case s.Image == "":
 	case s.Handler != "":
-		bad("image and handler exclude each other: a Go handler runs in the worker's own process")
+		bad("image and handler are mutually exclusive: a Go handler runs in the worker's own process")
 	case len(s.Image) > MaxImage || !imageReference.MatchString(s.Image):
-		bad("image %q is not an image reference of at most %d bytes, as in docker.io/library/python:3.13", plain.Cut(s.Image), MaxImage)
+		bad("image %q must be an image reference of at most %d bytes, such as docker.io/library/python:3.13", plain.Cut(s.Image), MaxImage)
 	case s.Cwd == "/":
-		bad("an image has its own root directory, so cwd cannot be /; name the directory that the job needs")
+		bad("cwd cannot be / with an image, which has its own root directory; specify the directory that the job needs")
 	}
 }
 
@@ -106,11 +106,11 @@ func (s *JobSpec) validateConsole(bad plain.Report) {
 	switch a := s.Console; {
 	case a == nil:
 	case s.Handler != "":
-		bad("console and handler exclude each other: a Go handler has no input and output of its own")
+		bad("console and handler are mutually exclusive: a Go handler has no standard input or output")
 	case s.Require[LabelConsole] == "":
-		bad("console needs require %s=yes, which keeps it from workers that cannot do it", LabelConsole)
+		bad("console needs require %s=yes, so that the job runs only on workers that support it", LabelConsole)
 	case a.Rows < 0 || a.Rows > 65535 || a.Cols < 0 || a.Cols > 65535:
-		bad("console: a terminal of %d rows and %d columns; at most 65535 are allowed", a.Rows, a.Cols)
+		bad("console: invalid terminal size of %d rows and %d columns; at most 65535 are allowed", a.Rows, a.Cols)
 	}
 }
 
@@ -128,7 +128,7 @@ func (s *JobSpec) validatePlace(bad plain.Report) {
 		s.id(bad, "tenant", s.Tenant)
 	}
 	if s.Priority < MinPriority || s.Priority > MaxPriority {
-		bad("priority %d is not in %d to %d", s.Priority, MinPriority, MaxPriority)
+		bad("priority %d must be between %d and %d", s.Priority, MinPriority, MaxPriority)
 	}
 	validateLabels(bad, "labels", s.Labels)
 	validateLabels(bad, "require", s.Require)
@@ -136,12 +136,12 @@ func (s *JobSpec) validatePlace(bad plain.Report) {
 	switch s.Disconnect.Worker {
 	case "", DisconnectContinue, DisconnectStop:
 	default:
-		bad("disconnect.worker is %q; it is continue or stop", s.Disconnect.Worker)
+		bad("disconnect.worker is %q; it must be continue or stop", s.Disconnect.Worker)
 	}
 	switch s.Disconnect.LateResult {
 	case "", LateAccept, LateDiscard:
 	default:
-		bad("disconnect.late_result is %q; it is accept or discard", s.Disconnect.LateResult)
+		bad("disconnect.late_result is %q; it must be accept or discard", s.Disconnect.LateResult)
 	}
 }
 
@@ -160,19 +160,19 @@ func (s *JobSpec) validateNeeds(bad plain.Report) {
 	if s.ConcurrencyKey != "" {
 		s.id(bad, "concurrency_key", s.ConcurrencyKey)
 		if s.Disconnect.Worker != DisconnectStop {
-			bad("concurrency_key needs disconnect.worker stop: a job that runs on while it is cut off cannot keep others of its key from running")
+			bad("concurrency_key requires disconnect.worker stop: a job that keeps running while disconnected could overlap with another job with the same key")
 		}
 	}
 	if s.Preemptible && s.Retry.NoRetry {
-		bad("preemptible and retry.no_retry exclude each other")
+		bad("preemptible and retry.no_retry are mutually exclusive")
 	}
 	if len(s.After) > MaxAfter {
-		bad("after names %d jobs, at most %d are allowed; group them in an array", len(s.After), MaxAfter)
+		bad("after lists %d jobs, at most %d are allowed; group them in an array", len(s.After), MaxAfter)
 	}
 	for i, d := range s.After {
 		s.id(bad, fmt.Sprintf("after[%d].job", i), string(d.Job))
 		if d.On != "" && d.On != OnSuccess && d.On != OnEnd {
-			bad("after[%d].on is %q; it is success or end", i, d.On)
+			bad("after[%d].on is %q; it must be success or end", i, d.On)
 		}
 	}
 	if s.Array != nil && (core.ValidateID("array", string(s.Array.Of)) != nil || s.Array.Index < 0) {
@@ -193,26 +193,28 @@ func validateLabels(bad plain.Report, what string, m map[string]string) {
 
 func (s *JobSpec) validateFiles(bad plain.Report) {
 	if s.Cwd != "" && (!path.IsAbs(s.Cwd) || strings.IndexByte(s.Cwd, 0) >= 0 || !utf8.ValidString(s.Cwd)) {
-		bad("cwd %q is not an absolute path at the worker", s.Cwd)
+		bad("cwd %q must be an absolute path on the worker", s.Cwd)
 	}
 	if len(s.Inputs) > MaxInputs {
-		bad("there are %d inputs, at most %d are allowed; ship an archive instead", len(s.Inputs), MaxInputs)
+		bad("the job has %d inputs, at most %d are allowed; pack them into an archive", len(s.Inputs), MaxInputs)
 	}
 	seen := make(map[string]bool, len(s.Inputs))
 	for _, in := range s.Inputs {
-		if !LocalPath(in.Path) || seen[in.Path] {
-			bad("input path %q is not a unique relative path", in.Path)
+		if fault := pathFault(in.Path); fault != "" {
+			bad("input path %q %s", in.Path, fault)
+		} else if seen[in.Path] {
+			bad("input path %q is listed twice", in.Path)
 		}
 		if in.Dir && (in.SHA256 != "" || in.Size != 0 || in.Mode != 0) {
-			bad("input %q is an empty directory, and has no sha256, size or mode", in.Path)
+			bad("input %q is an empty directory and must not have a sha256, size or mode", in.Path)
 		}
 		if !in.Dir && !core.ValidSHA256(in.SHA256) || in.Size < 0 || in.Mode&^0o777 != 0 {
-			bad("input %q has no valid sha256, size or mode", in.Path)
+			bad("input %q has an invalid sha256, size or mode", in.Path)
 		}
 		seen[in.Path] = true
 	}
 	if len(s.Artifacts) > MaxGlobs {
-		bad("there are %d artifact globs, at most %d are allowed", len(s.Artifacts), MaxGlobs)
+		bad("the job has %d artifact globs, at most %d are allowed", len(s.Artifacts), MaxGlobs)
 	}
 	for _, g := range s.Artifacts {
 		if _, err := ArtifactPatterns(g); err != nil {
@@ -222,7 +224,7 @@ func (s *JobSpec) validateFiles(bad plain.Report) {
 	switch s.ArtifactsOn {
 	case "", ArtifactsAlways, ArtifactsOnSuccess:
 	default:
-		bad("artifacts_on is %q; it is always or success", s.ArtifactsOn)
+		bad("artifacts_on is %q; it must be always or success", s.ArtifactsOn)
 	}
 }
 
@@ -236,25 +238,43 @@ func (s *JobSpec) validateTime(bad plain.Report) {
 		{"disconnect.reassign_after", s.Disconnect.ReassignAfter},
 	} {
 		if d.value < 0 || d.value.D() > 10*365*24*time.Hour {
-			bad("%s is %s; it must lie between 0 and ten years", d.name, d.value)
+			bad("%s is %s; it must be between 0 and ten years", d.name, d.value)
 		}
 	}
 	if s.Retry.MaxAttempts < 0 || s.Retry.MaxAttempts > 10_000 || s.Retry.MaxLosses < 0 || s.Retry.MaxLosses > 10_000 {
-		bad("retry.max_attempts and retry.max_losses must lie between 0 and 10,000")
+		bad("retry.max_attempts and retry.max_losses must be between 0 and 10,000")
 	}
 	if s.Retry.NoRetry && s.Retry.MaxAttempts > 1 {
-		bad("retry.no_retry excludes retry.max_attempts %d", s.Retry.MaxAttempts)
+		bad("retry.no_retry conflicts with retry.max_attempts %d", s.Retry.MaxAttempts)
 	}
 	if s.NotBefore != nil && s.NotAfter != nil && !s.NotAfter.After(*s.NotBefore) {
-		bad("not_after is not later than not_before")
+		bad("not_after must be later than not_before")
 	}
 }
 
 // LocalPath reports whether p is a clean relative slash-separated path that
 // stays below where it starts.
-func LocalPath(p string) bool {
-	return p != "" && len(p) <= 4096 && !path.IsAbs(p) && path.Clean(p) == p && p != "." && p != ".." &&
-		!strings.HasPrefix(p, "../") && !strings.ContainsAny(p, "\x00\n\r") && utf8.ValidString(p)
+func LocalPath(p string) bool { return pathFault(p) == "" }
+
+// pathFault returns why p is not a [LocalPath], as the end of a sentence, or "" if it is one.
+func pathFault(p string) string {
+	switch {
+	case p == "":
+		return "is empty"
+	case len(p) > 4096:
+		return "is longer than 4096 bytes"
+	case !utf8.ValidString(p):
+		return "is not valid UTF-8; rename the file, or pack it into an archive"
+	case strings.ContainsAny(p, "\x00\n\r"):
+		return "contains a line break or a NUL byte; rename the file, or pack it into an archive"
+	case path.IsAbs(p):
+		return "is absolute; it must be relative to the job's working directory"
+	case p == ".." || strings.HasPrefix(p, "../") || strings.HasSuffix(p, "/..") || strings.Contains(p, "/../"):
+		return `contains ".."; it must stay inside the job's working directory`
+	case p == "." || path.Clean(p) != p:
+		return `must not contain "." as an element, repeated slashes or a trailing slash`
+	}
+	return ""
 }
 
 // Disconnect is the contract for a worker that is cut off while it runs the job.
@@ -305,7 +325,7 @@ type Reassign struct{ Operation string }
 
 func (c Reassign) decide(j *Job, now time.Time) (Decision, error) {
 	if j.Awaited() == nil || j.RetryAt == nil {
-		return Decision{}, core.Errorf(core.CodeConflict, "job %s is %s; only an ended job can be retried, or a lost one that waits for its worker", j.ID, j.State).
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s is %s; only a finished job, or a lost job that is waiting for its worker, can be retried", j.ID, j.State).
 			WithHint("cancel it first, or wait")
 	}
 	return one(JobRetrying, now, JobAttrs{RetryAt: &now, Operation: c.Operation}), nil

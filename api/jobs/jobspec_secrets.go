@@ -51,15 +51,15 @@ func (s *JobSpec) validateSecrets(bad plain.Report) {
 	}
 	for name, ref := range s.Secrets {
 		if name == "" || len(name) > 256 || strings.ContainsAny(name, "=\x00") || !utf8.ValidString(name) || strings.HasPrefix(name, "ENTROPY_") {
-			bad("secrets: %q is not a variable that a job may have", plain.Cut(name))
+			bad("secrets: %q is not allowed as an environment variable name", plain.Cut(name))
 		}
 		if _, twice := s.Env[name]; twice {
-			bad("%s is in env and in secrets", name)
+			bad("%s is set in both env and secrets", name)
 		}
 		if file, ok := strings.CutPrefix(ref, SecretFile); !ok {
 			s.id(bad, "secret", ref)
 		} else if !path.IsAbs(file) || !LocalPath(file[1:]) {
-			bad("secrets: %q names no file at the worker; write its whole path, as in %s/etc/lab/hf.token", plain.Cut(ref), SecretFile)
+			bad("secrets: %q must name a file on the worker by its absolute path, such as %s/etc/lab/hf.token", plain.Cut(ref), SecretFile)
 		}
 	}
 }

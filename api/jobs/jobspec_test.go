@@ -43,11 +43,14 @@ func specCases() []specCase {
 		{"an input", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "a/b", SHA256: sum, Size: 1, Mode: 0o755}} }, ""},
 		{"an empty directory", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "a/b", Dir: true}} }, ""},
 		{"a directory with content", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "a/b", SHA256: sum, Dir: true}} }, "empty directory"},
-		{"an input outside", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "../b", SHA256: sum}} }, "../b"},
-		{"an absolute input", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "/b", SHA256: sum}} }, "/b"},
+		{"an input outside", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "../b", SHA256: sum}} }, `"../b" contains ".."`},
+		{"an absolute input", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "/b", SHA256: sum}} }, `"/b" is absolute`},
+		{"an input in Latin-1", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "caf\xe9", SHA256: sum}} }, "is not valid UTF-8"},
+		{"an input with a line break", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "a\nb", SHA256: sum}} }, "line break"},
+		{"an unclean input", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "a//b", SHA256: sum}} }, "repeated slashes"},
 		{"an input twice", func(s *jobs.JobSpec) {
 			s.Inputs = []jobs.Input{{Path: "b", SHA256: sum}, {Path: "b", SHA256: sum}}
-		}, "unique"},
+		}, "is listed twice"},
 		{"a short hash", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "b", SHA256: "ab"}} }, "sha256"},
 		{"an upper-case hash", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "b", SHA256: strings.ToUpper(sum)}} }, "sha256"},
 		{"a setuid input", func(s *jobs.JobSpec) { s.Inputs = []jobs.Input{{Path: "b", SHA256: sum, Mode: 0o4755}} }, "mode"},
@@ -72,8 +75,8 @@ func workCases() []specCase {
 	return []specCase{
 		{"the least", func(s *jobs.JobSpec) {}, ""},
 		{"a handler", func(s *jobs.JobSpec) { s.Command, s.Handler = nil, "sum" }, ""},
-		{"neither", func(s *jobs.JobSpec) { s.Command = nil }, "there is no command"},
-		{"both", func(s *jobs.JobSpec) { s.Handler = "sum" }, "exclude each other"},
+		{"neither", func(s *jobs.JobSpec) { s.Command = nil }, "a command is required"},
+		{"both", func(s *jobs.JobSpec) { s.Handler = "sum" }, "mutually exclusive"},
 		{"an empty argv[0]", func(s *jobs.JobSpec) { s.Command = []string{""} }, "command[0] is empty"},
 		{"empty arguments", func(s *jobs.JobSpec) { s.Command = []string{"x", ""} }, ""},
 		{"a NUL", func(s *jobs.JobSpec) { s.Command = []string{"x", "a\x00b"} }, "command[1]"},
@@ -113,7 +116,7 @@ func TestValidate(t *testing.T) {
 func TestValidateNamesEveryProblem(t *testing.T) {
 	s := jobs.JobSpec{Priority: 1000, Cwd: "here", RunTimeout: -1, Queue: "?"}
 	err := s.Validate()
-	for _, want := range []string{"there is no command", "priority", "cwd", "run_timeout", "queue"} {
+	for _, want := range []string{"a command is required", "priority", "cwd", "run_timeout", "queue"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not mention %q", err, want)
 		}

@@ -25,7 +25,7 @@ func (e *JobEvent) Envelope() (core.Event, error) {
 // DecodeJobEvent reads a job's event from its envelope.
 func DecodeJobEvent(e core.Event) (JobEvent, error) {
 	if e.Schema > JobSchema {
-		return JobEvent{}, core.Errorf(core.CodeInvalid, "event %s has schema %d, this program knows up to %d", e.ID, e.Schema, JobSchema).
+		return JobEvent{}, core.Errorf(core.CodeInvalid, "event %s has schema %d, but this release supports only up to %d", e.ID, e.Schema, JobSchema).
 			WithHint("use the release that wrote it, or a newer one")
 	}
 	d := JobEvent{Type: e.Type, TS: e.TS}

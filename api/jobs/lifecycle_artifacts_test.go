@@ -63,8 +63,8 @@ func TestArtifactGlobs(t *testing.T) {
 			t.Errorf("member %d: %s, want %s", i, spec.Artifacts[0], want)
 		}
 	}
-	for glob, want := range map[string]string{"/abs/x": "without that directory's path", "../x": "$ENTROPY_ARTIFACT_DIR", "a/../../x": "$ENTROPY_ARTIFACT_DIR", "~/x": "$ENTROPY_ARTIFACT_DIR",
-		"x{1..3}": "{1,2,3}", "x[[:digit:]]": "[0-9]", "x[": "brackets", "": "write .", "a\nb": "*", strings.Repeat("{a,b}", 12): "wildcard",
+	for glob, want := range map[string]string{"/abs/x": "use a relative path", "../x": "$ENTROPY_ARTIFACT_DIR", "a/../../x": "$ENTROPY_ARTIFACT_DIR", "~/x": "$ENTROPY_ARTIFACT_DIR",
+		"x{1..3}": "{1,2,3}", "x[[:digit:]]": "[0-9]", "x[": "brackets", "": "use .", "a\nb": "*", strings.Repeat("{a,b}", 12): "wildcard",
 		".": "", "./x": "", "dir/": "", "**/*.txt": "", "out-{}.txt": "", "a{b": "", `\{1..3}`: ""} {
 		spec := JobSpec{Command: []string{"x"}, Artifacts: []string{glob}}
 		if err := spec.Validate(); (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -28,7 +28,7 @@ func (c SaveCheckpoint) decide(j *Job, now time.Time) (Decision, error) {
 	}
 	if last := j.lastCheckpointOf(t.AssignmentID); last != nil && c.Seq <= last.Seq {
 		if c.Seq == last.Seq && c.Manifest != last.Manifest {
-			return Decision{}, core.Errorf(core.CodeConflict, "checkpoint %d of assignment %s is another one", c.Seq, c.AssignmentID).WithHint("commit it with a higher seq")
+			return Decision{}, core.Errorf(core.CodeConflict, "checkpoint %d of assignment %s already exists with different content", c.Seq, c.AssignmentID).WithHint("commit it with a higher seq")
 		}
 		return Decision{Repeat: true}, nil
 	}
@@ -59,7 +59,7 @@ func (c RefuseCheckpoint) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true}, nil
 	}
 	return one(JobCheckpointRefused, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID,
-		Message: plain.Cut(cmp.Or(c.Message, "its worker did not say why"))}), nil
+		Message: plain.Cut(cmp.Or(c.Message, "the worker gave no reason"))}), nil
 }
 
 // MayCheckpoint returns nil while the assignment may save a checkpoint of so many
@@ -72,18 +72,18 @@ func (j *Job) MayCheckpoint(id core.AssignmentID, w core.WorkerID, size int64) e
 	case err != nil:
 		return err
 	case j.Spec.Checkpoint == nil:
-		return core.Errorf(core.CodeInvalid, "job %s does not keep checkpoints", j.ID).WithHint("submit it with --checkpoint")
+		return core.Errorf(core.CodeInvalid, "job %s does not have checkpoints enabled", j.ID).WithHint("submit it with --checkpoint")
 	case size > j.Spec.Checkpoint.MaxSizeOrDefault():
-		return core.Errorf(core.CodeTooLarge, "a checkpoint of %d bytes is larger than the %d that job %s allows", size, j.Spec.Checkpoint.MaxSizeOrDefault(), j.ID).
+		return core.Errorf(core.CodeTooLarge, "the checkpoint has %d bytes, more than the limit of %d for job %s", size, j.Spec.Checkpoint.MaxSizeOrDefault(), j.ID).
 			WithHint("save less, or submit the job with a larger checkpoint.max_size")
 	case t.AssignmentID != id && !j.Spec.Checkpoint.Shards:
-		return core.Errorf(core.CodeInvalid, "member 0 saves the checkpoints of job %s, for all its members; with --checkpoint-shards each saves its own", j.ID)
+		return core.Errorf(core.CodeInvalid, "only member 0 saves checkpoints for job %s; use --checkpoint-shards to let each member save its own", j.ID)
 	case j.Holds(id) && j.Lease.Acked:
 		return nil
 	case j.Holds(id) || j.canReturn(t):
-		return core.Errorf(core.CodeUnavailable, "assignment %s of job %s holds no lease just now", id, j.ID).WithHint("repeat it when the lease is renewed")
+		return core.Errorf(core.CodeUnavailable, "assignment %s of job %s does not currently hold a lease", id, j.ID).WithHint("try again when the lease is renewed")
 	}
-	return core.Errorf(core.CodeSuperseded, "assignment %s of job %s may no longer save checkpoints", id, j.ID)
+	return core.Errorf(core.CodeSuperseded, "assignment %s of job %s can no longer save checkpoints", id, j.ID)
 }
 
 // lastCheckpointOf returns the newest kept checkpoint of an assignment, or nil.

@@ -69,7 +69,7 @@ func (c *Complete) normalize() error {
 		return nil
 	case OutcomeFailed:
 	default:
-		return core.Errorf(core.CodeInvalid, "outcome %q is not succeeded, failed or stopped", c.Outcome)
+		return core.Errorf(core.CodeInvalid, "invalid outcome %q: must be succeeded, failed or stopped", c.Outcome)
 	}
 	switch c.Reason {
 	case ReasonExit, ReasonTimeout, ReasonArtifact, ReasonWorkerError, ReasonPolicy:
@@ -204,7 +204,7 @@ func (c *Complete) evidence(answer Verdict, now time.Time) Decision {
 	a.Answer = answer
 	d := one(JobEvidence, now, a)
 	d.Verdict = answer
-	d.Message = "a later decision about the job has taken over; the result is kept as evidence"
+	d.Message = "the result was superseded by a later decision about the job; it is kept for reference"
 	return d
 }
 

@@ -63,7 +63,7 @@ func (c Submit) decide(j *Job, now time.Time) (Decision, error) {
 		if j.SpecHash == c.SpecHash {
 			return Decision{Repeat: true}, nil
 		}
-		return Decision{}, core.Errorf(core.CodeConflict, "job %s exists already with another spec", j.ID).
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s already exists with a different spec", j.ID).
 			WithHint("choose another ID, or submit exactly the same job again")
 	}
 	state := Pending
@@ -100,7 +100,7 @@ func (c Assign) decide(j *Job, now time.Time) (Decision, error) {
 	case j.Held:
 		return Decision{}, core.Errorf(core.CodeConflict, "job %s is held", j.ID)
 	case j.Excludes(c.WorkerID) || slices.ContainsFunc(c.Members, func(m JobMember) bool { return j.Excludes(m.WorkerID) }):
-		return Decision{}, core.Errorf(core.CodeConflict, "job %s may not run on %s", j.ID, c.WorkerID)
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s cannot run on %s", j.ID, c.WorkerID)
 	case (j.Spec.Nodes != nil) != (len(c.Members) > 0):
 		return Decision{}, core.Errorf(core.CodeInternal, "job %s was assigned with %d members", j.ID, len(c.Members))
 	case c.AssignmentID == "" || j.attempt(c.AssignmentID) != nil:
@@ -136,7 +136,7 @@ func (c Ack) decide(j *Job, now time.Time) (Decision, error) {
 	case j.Lease.Acked:
 		return Decision{Repeat: true}, nil
 	case len(c.Places) != len(t.Members):
-		return Decision{}, core.Errorf(core.CodeUnavailable, "other members of job %s have not accepted yet", j.ID).WithHint("repeat it")
+		return Decision{}, core.Errorf(core.CodeUnavailable, "other members of job %s have not accepted yet", j.ID).WithHint("try again")
 	}
 	return one(JobStarted, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID, Places: c.Places}), nil
 }
@@ -172,7 +172,7 @@ func (c GiveBack) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true}, nil
 	}
 	if j.Lease.Acked {
-		return Decision{}, core.Errorf(core.CodeConflict, "assignment %s of job %s was acknowledged and cannot be given back", c.AssignmentID, j.ID)
+		return Decision{}, core.Errorf(core.CodeConflict, "assignment %s of job %s was already acknowledged and cannot be refused", c.AssignmentID, j.ID)
 	}
 	d := one(JobReleased, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: c.WorkerID, Cause: c.Cause,
 		Message: plain.Cut(c.Message), Exclude: c.Cause == CauseRefused})
@@ -199,7 +199,7 @@ func (c Cancel) decide(j *Job, now time.Time) (Decision, error) {
 	a := JobAttrs{Reason: ReasonCancel, Message: plain.Cut(c.Message), Operation: c.Operation, Principal: c.Principal}
 	switch {
 	case j.State == "":
-		return Decision{}, core.Errorf(core.CodeNotFound, "there is no job %s", j.ID)
+		return Decision{}, core.Errorf(core.CodeNotFound, "job %s not found", j.ID)
 	case j.State == Canceled:
 		return Decision{Repeat: true}, nil
 	case j.State.Terminal():
@@ -250,7 +250,7 @@ func (c Wake) decide(j *Job, now time.Time) (Decision, error) {
 		}
 		return one(JobRequeued, now, JobAttrs{}), nil
 	case Pending:
-		return one(JobFailed, now, JobAttrs{Reason: ReasonQueueTimeout, Message: "no worker took it within " + j.Spec.QueueTimeout.String()}), nil
+		return one(JobFailed, now, JobAttrs{Reason: ReasonQueueTimeout, Message: "no worker accepted it within " + j.Spec.QueueTimeout.String()}), nil
 	case Lost:
 		return c.lost(j, now), nil
 	}
@@ -260,7 +260,7 @@ func (c Wake) decide(j *Job, now time.Time) (Decision, error) {
 // lost ends the wait of a lost job for its worker's word.
 func (c Wake) lost(j *Job, now time.Time) Decision {
 	if j.RetryAt == nil {
-		return one(JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker did not come back within the lost timeout"})
+		return one(JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker did not reconnect within the lost timeout"})
 	}
 	if j.ReassignAt(c.Silence, now).After(now) {
 		return Decision{}
@@ -282,7 +282,7 @@ func cutNotes(notes []string) []string {
 		kept = append(kept, plain.Cut(n))
 	}
 	if over := len(notes) - MaxNotes; over > 0 {
-		kept[MaxNotes-1] = fmt.Sprintf("%d more notes were left out", over+1)
+		kept[MaxNotes-1] = fmt.Sprintf("%d more notes were omitted", over+1)
 	}
 	return kept
 }

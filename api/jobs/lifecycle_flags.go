@@ -40,7 +40,7 @@ type Reprioritize struct {
 
 func (c Reprioritize) decide(j *Job, now time.Time) (Decision, error) {
 	if c.Priority < MinPriority || c.Priority > MaxPriority {
-		return Decision{}, core.Errorf(core.CodeInvalid, "priority %d is not in %d to %d", c.Priority, MinPriority, MaxPriority)
+		return Decision{}, core.Errorf(core.CodeInvalid, "priority %d must be between %d and %d", c.Priority, MinPriority, MaxPriority)
 	}
 	if err := j.open(); err != nil || j.Priority() == c.Priority {
 		return Decision{Repeat: true}, err
@@ -52,9 +52,9 @@ func (c Reprioritize) decide(j *Job, now time.Time) (Decision, error) {
 func (j *Job) open() error {
 	switch {
 	case j.State == "":
-		return core.Errorf(core.CodeNotFound, "there is no job %s", j.ID)
+		return core.Errorf(core.CodeNotFound, "job %s not found", j.ID)
 	case j.State.Terminal():
-		return core.Errorf(core.CodeConflict, "job %s has already %s", j.ID, j.State).WithHint("entropy retry %s runs it again as a new job", j.ID)
+		return core.Errorf(core.CodeConflict, "job %s has already %s", j.ID, j.State).WithHint("run it again as a new job with entropy retry %s", j.ID)
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ type Settle struct {
 func (c Settle) decide(j *Job, now time.Time) (Decision, error) {
 	switch {
 	case j.State == "":
-		return Decision{}, core.Errorf(core.CodeNotFound, "there is no job %s", j.ID)
+		return Decision{}, core.Errorf(core.CodeNotFound, "job %s not found", j.ID)
 	case j.State != Scheduled || !j.Blocked:
 		return Decision{Repeat: true}, nil
 	case c.Broken != "":
@@ -95,9 +95,9 @@ type Preempt struct {
 func (c Preempt) decide(j *Job, now time.Time) (Decision, error) {
 	switch {
 	case j.State != Running || j.Lease.AssignmentID != c.AssignmentID:
-		return Decision{}, core.Errorf(core.CodeConflict, "assignment %s of job %s does not run", c.AssignmentID, j.ID)
+		return Decision{}, core.Errorf(core.CodeConflict, "assignment %s of job %s is not running", c.AssignmentID, j.ID)
 	case !j.Spec.Preemptible && !c.Grow || c.Grow && j.Held || j.Spec.Retry.NoRetry:
-		return Decision{}, core.Errorf(core.CodeConflict, "job %s may not be preempted", j.ID)
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s is not preemptible", j.ID)
 	case j.CancelRequested:
 		return Decision{Repeat: true, Stop: ReasonCancel}, nil
 	case j.PreemptRequested:

@@ -56,10 +56,10 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 		return Decision{Repeat: true}, nil // who must never run twice at once waits for the lease
 	}
 	if j.CancelRequested {
-		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, Message: "its lease ended after the cancel request"}), nil
+		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, Message: "its lease expired after the cancel request"}), nil
 	}
 	if j.PreemptRequested {
-		return one(JobPreempted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID, Reason: ReasonPreempt, Cause: c.Cause, Message: "its lease ended after it was asked to make room"}), nil
+		return one(JobPreempted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID, Reason: ReasonPreempt, Cause: c.Cause, Message: "its lease expired after the preemption request"}), nil
 	}
 	a := JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID, Reason: ReasonLost, Cause: c.Cause, Message: plain.Cut(c.Message)}
 	if c.Silence > 0 && !final(c.Cause) {
@@ -123,7 +123,7 @@ func (j *Job) lose(a JobAttrs, counted bool, fleet fleetView, now time.Time) Dec
 	case due(j.Spec.NotAfter, now):
 		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonDeadline, Message: "its deadline passed before it finished"}})
 	case j.Spec.Retry.NoRetry && (final(a.Cause) || j.Spec.Nodes != nil):
-		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker lost it and it may not run again"}})
+		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker lost it, and it is not allowed to run again"}})
 	case j.Spec.Retry.NoRetry:
 		// It waits in state lost for its worker's word; see WakeAt.
 	case a.RetryAt != nil: // likewise
@@ -143,7 +143,7 @@ func (j *Job) afterLoss(message string, now time.Time) JobEvent {
 	poisoned := t.Counted == CountLoss && j.Losses >= j.Spec.Retry.maxLosses() && !j.Excludes(t.WorkerID) // see lose
 	switch {
 	case j.Spec.Retry.NoRetry:
-		return JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker lost it and it may not run again"}}
+		return JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker lost it, and it is not allowed to run again"}}
 	case poisoned:
 		return JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost,
 			Message: plain.Cut(fmt.Sprintf("lost %d times on %d workers; last: %s", j.Losses, len(j.LossOn), cmp.Or(message, t.Message)))}}

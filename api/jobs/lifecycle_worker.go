@@ -81,7 +81,7 @@ func (e *WorkerEvent) Envelope() (core.Event, error) {
 // DecodeWorkerEvent reads a worker's event from its envelope.
 func DecodeWorkerEvent(e core.Event) (WorkerEvent, error) {
 	if e.Schema > WorkerSchema {
-		return WorkerEvent{}, core.Errorf(core.CodeInvalid, "event %s has schema %d, this program knows up to %d", e.ID, e.Schema, WorkerSchema)
+		return WorkerEvent{}, core.Errorf(core.CodeInvalid, "event %s has schema %d, but this release supports only up to %d", e.ID, e.Schema, WorkerSchema)
 	}
 	d := WorkerEvent{Type: e.Type, TS: e.TS}
 	if err := json.Unmarshal(e.Attrs, &d.Attrs); err != nil {
@@ -166,7 +166,7 @@ func (w *Worker) Register(r Registration, now time.Time) (events []WorkerEvent, 
 		return nil, false, err
 	}
 	if w.State != "" && w.KeyHash != r.KeyHash {
-		return nil, false, core.Errorf(core.CodeConflict, "a worker named %s is already known, with another key (host %s)", w.ID, w.Hostname).
+		return nil, false, core.Errorf(core.CodeConflict, "a worker named %s is already registered with a different key (host %s)", w.ID, w.Hostname).
 			WithHint("give this worker another --name, or copy worker.key from the old data directory if it is the same machine")
 	}
 	if w.State != "" && w.Nonce == r.Nonce {
@@ -174,7 +174,7 @@ func (w *Worker) Register(r Registration, now time.Time) (events []WorkerEvent, 
 	}
 	if slices.Contains(w.PastNonces, r.Nonce) {
 		// Delayed on its way: its inventory is out of date and would end what runs.
-		return nil, false, core.Errorf(core.CodeStale, "worker %s has registered again since this registration was sent", w.ID).WithHint("register anew")
+		return nil, false, core.Errorf(core.CodeStale, "worker %s has registered again since this registration was sent", w.ID).WithHint("register again")
 	}
 	rebooted = w.State != "" && w.BootID != r.BootID
 	r.Inventory = nil
@@ -187,7 +187,7 @@ func (r *Registration) validate() error {
 	case r.Nonce == "" || len(r.Nonce) > core.MaxIDLength:
 		return core.Errorf(core.CodeInvalid, "registration: nonce must have 1 to %d bytes", core.MaxIDLength)
 	case r.Slots < 1 || r.Slots > 100_000:
-		return core.Errorf(core.CodeInvalid, "registration: %d slots; a worker has 1 to 100,000", r.Slots)
+		return core.Errorf(core.CodeInvalid, "registration: %d slots; must be between 1 and 100,000", r.Slots)
 	case len(r.Labels) > MaxLabels || len(r.Handlers) > 1000 || len(r.Resources) > MaxLabels || len(r.Devices) > MaxDevices:
 		return core.Errorf(core.CodeInvalid, "registration: too many labels, resources, devices or handlers")
 	case r.BootID == "" || r.SpoolID == "":

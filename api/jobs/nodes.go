@@ -62,7 +62,7 @@ func ParseNodes(s string) (*Nodes, error) {
 		n.Least = 0
 	}
 	if err1 != nil || err2 != nil || a < 1 || n.problem() != "" {
-		return nil, core.Errorf(core.CodeInvalid, "%.40q is not a number of hosts", s).WithHint("write it as 4, or as 2-4 for a job that can run on fewer; at most %d", MaxMembers)
+		return nil, core.Errorf(core.CodeInvalid, "invalid number of nodes %.40q", s).WithHint("use a number such as 4, or a range such as 2-4 if the job can run on fewer nodes; the maximum is %d", MaxMembers)
 	}
 	return n, nil
 }
@@ -85,13 +85,13 @@ func (n *Nodes) UnmarshalJSON(b []byte) error {
 func (n *Nodes) problem() string {
 	switch {
 	case n.Most < 1 || n.Most > MaxMembers:
-		return "nodes.most must lie between 1 and " + strconv.Itoa(MaxMembers)
+		return "nodes.most must be between 1 and " + strconv.Itoa(MaxMembers)
 	case n.Least < 0 || n.Least > n.Most:
-		return "nodes.least must lie between 0 and nodes.most"
+		return "nodes.least must be between 0 and nodes.most"
 	case n.Wait < 0 || n.Wait.D() > 365*24*time.Hour:
-		return "nodes.wait must lie between 0 and a year"
+		return "nodes.wait must be between 0 and a year"
 	case n.Launch != "" && n.Launch != LaunchAll && n.Launch != LaunchFirst:
-		return "nodes.launch is all or first"
+		return "nodes.launch must be all or first"
 	case len(n.Members) > n.Fewest():
 		return "nodes.members names member " + strconv.Itoa(len(n.Members)-1) + ", but the job may run with members 0 to " + strconv.Itoa(n.Fewest()-1) + " alone"
 	}
@@ -110,14 +110,14 @@ func (s *JobSpec) validateNodes(bad plain.Report) {
 	n.validateMembers(bad)
 	switch {
 	case s.Handler != "":
-		bad("nodes and handler exclude each other: a Go handler runs in one worker")
+		bad("nodes and handler are mutually exclusive: a Go handler runs in one worker")
 	case s.Console != nil:
-		bad("nodes and console exclude each other: a terminal belongs to one process")
+		bad("nodes and console are mutually exclusive: a terminal belongs to one process")
 	case s.Image != "" && n.Launch == LaunchFirst:
-		bad("nodes.launch first and image exclude each other: what member 0 starts would run outside of the container")
+		bad("nodes.launch first and image are mutually exclusive: programs started by member 0 would run outside the container")
 	}
 	if s.Disconnect.Worker != DisconnectStop {
-		bad("nodes needs disconnect.worker stop: a member that is cut off must not run beside its successor")
+		bad("nodes requires disconnect.worker stop: a disconnected member must not run at the same time as its replacement")
 	}
 }
 

@@ -53,11 +53,11 @@ func ParseAmount(s string) (Amount, error) {
 	scale, ok := amountUnits[s[len(digits):]]
 	whole, frac, _ := strings.Cut(digits, ".")
 	if !ok || len(frac) > 3 || strings.HasSuffix(digits, ".") || whole == "" || strings.ContainsAny(digits, "+-_eExX") {
-		return 0, core.Errorf(core.CodeInvalid, "%q is not an amount", s).WithHint("write a number such as 2, 0.5 or 64G (units k, M, G, T, Ki, Mi, Gi, Ti)")
+		return 0, core.Errorf(core.CodeInvalid, "invalid amount %q", s).WithHint("use a number such as 2, 0.5 or 64G (units k, M, G, T, Ki, Mi, Gi, Ti)")
 	}
 	n, err := strconv.ParseInt(whole+(frac + "000")[:3], 10, 64)
 	if err != nil || n > int64(MaxAmount)/scale {
-		return 0, core.Errorf(core.CodeInvalid, "%q is not an amount, or too large", s).WithHint("write a number such as 2, 0.5 or 64G")
+		return 0, core.Errorf(core.CodeInvalid, "amount %q is invalid or too large", s).WithHint("use a number such as 2, 0.5 or 64G")
 	}
 	return Amount(n * scale), nil
 }
@@ -246,7 +246,7 @@ func validateResources(bad plain.Report, what string, r Resources) {
 			bad("%s: %w", what, err)
 		}
 		if n <= 0 || n > MaxAmount {
-			bad("%s: %s is %s; it must be more than 0", what, name, n)
+			bad("%s: %s is %s; it must be greater than 0", what, name, n)
 		}
 		switch {
 		case name == ResourceCPU && n > 0 && n < Unit/10 && n%10 != 0:
@@ -262,10 +262,10 @@ func validateResources(bad plain.Report, what string, r Resources) {
 
 func validateGPU(bad plain.Report, what, model string, memory Amount) {
 	if len(model) > 128 || model != "" && len(modelWords(model)) == 0 || !utf8.ValidString(model) {
-		bad("%sgpu %q is not the name of a model, as h100 or \"rtx 3090\"", what, plain.Cut(model))
+		bad("%sgpu %q must be a GPU model name, such as h100 or \"rtx 3090\"", what, plain.Cut(model))
 	}
 	if memory < 0 || memory > MaxAmount {
-		bad("%sgpu_mem is %s; it is a size in bytes, as 40G", what, memory)
+		bad("%sgpu_mem is %s; it must be a size in bytes, such as 40G", what, memory)
 	}
 }
 

@@ -58,15 +58,15 @@ func TestNeeds(t *testing.T) {
 // proves J-9, H-9 (bad input): what cannot be meant is refused, by name
 func TestNeedsAreChecked(t *testing.T) {
 	for want, change := range map[string]func(*jobs.JobSpec){
-		"gpu is 1.5":              func(s *jobs.JobSpec) { s.Resources = jobs.Resources{"gpu": 1500} },
-		"cpu is -1":               func(s *jobs.JobSpec) { s.Resources = jobs.Resources{"cpu": -1000} },
-		"cpu is 0;":               func(s *jobs.JobSpec) { s.Resources = jobs.Resources{"cpu": 0, "bad name": 1} },
-		"any_of[0].resources":     func(s *jobs.JobSpec) { s.AnyOf = []jobs.Need{{Resources: jobs.Resources{"gpu": -1}}} },
-		"needs disconnect.worker": func(s *jobs.JobSpec) { s.ConcurrencyKey = "k" },
-		"exclude each other":      func(s *jobs.JobSpec) { s.Preemptible, s.Retry.NoRetry = true, true },
-		"after[0].on":             func(s *jobs.JobSpec) { s.After = []jobs.Dependency{{Job: "a", On: "failure"}} },
-		"after[0].job":            func(s *jobs.JobSpec) { s.After = []jobs.Dependency{{Job: "../a"}} },
-		"at most 1000":            func(s *jobs.JobSpec) { s.After = make([]jobs.Dependency, 1001) },
+		"gpu is 1.5":                 func(s *jobs.JobSpec) { s.Resources = jobs.Resources{"gpu": 1500} },
+		"cpu is -1":                  func(s *jobs.JobSpec) { s.Resources = jobs.Resources{"cpu": -1000} },
+		"cpu is 0;":                  func(s *jobs.JobSpec) { s.Resources = jobs.Resources{"cpu": 0, "bad name": 1} },
+		"any_of[0].resources":        func(s *jobs.JobSpec) { s.AnyOf = []jobs.Need{{Resources: jobs.Resources{"gpu": -1}}} },
+		"requires disconnect.worker": func(s *jobs.JobSpec) { s.ConcurrencyKey = "k" },
+		"mutually exclusive":         func(s *jobs.JobSpec) { s.Preemptible, s.Retry.NoRetry = true, true },
+		"after[0].on":                func(s *jobs.JobSpec) { s.After = []jobs.Dependency{{Job: "a", On: "failure"}} },
+		"after[0].job":               func(s *jobs.JobSpec) { s.After = []jobs.Dependency{{Job: "../a"}} },
+		"at most 1000":               func(s *jobs.JobSpec) { s.After = make([]jobs.Dependency, 1001) },
 	} {
 		s := jobs.JobSpec{Command: []string{"x"}}
 		change(&s)

@@ -112,13 +112,13 @@ func TestScheduleSpecRefused(t *testing.T) {
 		"by the control plane":  func(s *schedules.ScheduleSpec) { s.Job.RetryOf = "j" },
 		"set by the schedule":   func(s *schedules.ScheduleSpec) { s.Job.Labels = map[string]string{schedules.LabelSchedule: "s"} },
 		"environment variable":  func(s *schedules.ScheduleSpec) { s.Job.Env = map[string]string{schedules.EnvScheduledAt: "now"} },
-		"there is no command":   func(s *schedules.ScheduleSpec) { s.Job.Command = nil },
+		"a command is required": func(s *schedules.ScheduleSpec) { s.Job.Command = nil },
 		"labels has 65":         func(s *schedules.ScheduleSpec) { s.Job.Labels = manyLabels(jobs.MaxLabels) },
 		"bytes, at most": func(s *schedules.ScheduleSpec) {
 			s.Job.Payload, s.Job.Handler, s.Job.Command = largePayload(), "h", nil
 		},
 		"ends before it begins":      func(s *schedules.ScheduleSpec) { s.Array = &jobs.ArraySpec{First: 3, Last: 1} },
-		"write it as FIRST-LAST":     func(s *schedules.ScheduleSpec) { s.Array = &jobs.ArraySpec{First: 3, Last: 1} },
+		"use FIRST-LAST":             func(s *schedules.ScheduleSpec) { s.Array = &jobs.ArraySpec{First: 3, Last: 1} },
 		"at most 1000000 are allowe": func(s *schedules.ScheduleSpec) { s.Array = &jobs.ArraySpec{Last: 1e9 - 1} },
 	} {
 		spec := scheduleSpec("s", "@daily")
