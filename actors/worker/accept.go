@@ -92,7 +92,7 @@ func (s *session) take(as []entropy.Assignment) {
 		}
 		if s.n.gpusGone(s.ctx, a) {
 			gone = true
-			refused = append(refused, refusal(a, entropy.Errorf(entropy.CodeUnavailable, "a GPU that was meant for it can no longer be reached"), true))
+			refused = append(refused, refusal(a, entropy.Errorf(entropy.CodeUnavailable, "a GPU assigned to it is no longer reachable"), true))
 			continue
 		}
 		if a.Members > 0 {
@@ -128,7 +128,7 @@ func (s *session) takeWhenFree(a entropy.Assignment) {
 		s.take([]entropy.Assignment{a})
 		return
 	}
-	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "a GPU of its is still in use by an attempt that is ending"), true)})
+	s.refuse([]entropy.Refusal{refusal(&a, entropy.Errorf(entropy.CodeUnavailable, "a GPU assigned to it is still in use by an attempt that is stopping"), true)})
 }
 
 // acceptBudget is how long an assignment may wait here before it is ACKed.
@@ -194,7 +194,7 @@ func (s *session) refuse(items []entropy.Refusal) {
 		}
 		s.failed(err)
 		if !unreachable(err) {
-			s.n.log.Warn("a refusal was not taken", slog.Any("error", err))
+			s.n.log.Warn("cannot report a refused assignment", slog.Any("error", err))
 			break
 		}
 		wait.pause(s.ctx)

@@ -45,9 +45,9 @@ const personAge = time.Minute
 // errNotRoot is why a worker cannot do what its owner wants.
 func errNotRoot(who string) error {
 	if runtime.GOOS != "linux" {
-		return entropy.Errorf(entropy.CodeInvalid, "on this operating system jobs run by the worker's account, not by another one (%s)", who).WithHint("leave --run-as out, and start the worker by an account of its own")
+		return entropy.Errorf(entropy.CodeInvalid, "this operating system cannot run jobs under another account (%s)", who).WithHint("omit --run-as, and run the worker under a dedicated account")
 	}
-	return entropy.Errorf(entropy.CodeInvalid, "only a worker that runs as root can run jobs by another account (%s)", who).
+	return entropy.Errorf(entropy.CodeInvalid, "the worker must run as root to run jobs under another account (%s)", who).
 		WithHint("start it as root, or without --run-as")
 }
 
@@ -62,7 +62,7 @@ func newAccounts(value string) (*accounts, error) {
 		}
 		id, err := runas.LookupGroup(name)
 		if err != nil || id == 0 {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "jobs cannot have the group %q", name).WithHint("name a group of this machine, not root's, as in --run-as job:video")
+			return nil, entropy.Errorf(entropy.CodeInvalid, "jobs cannot use the group %q", name).WithHint("specify an existing group other than root's, such as --run-as job:video")
 		}
 		a.groups = append(a.groups, id)
 	}
@@ -82,7 +82,7 @@ func newAccounts(value string) (*accounts, error) {
 	var err error
 	switch a.named, err = runas.Lookup(who); {
 	case err != nil:
-		return nil, entropy.Errorf(entropy.CodeInvalid, "jobs cannot run by the account %q: %v", who, err).WithHint("it is worker, job, submitter, or the name of an account")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot run jobs under the account %q: %v", who, err).WithHint("use worker, job, submitter or an account name")
 	case a.named.UID == os.Geteuid():
 		a.who = RunAsWorker
 	case a.named.UID == 0:
@@ -163,7 +163,7 @@ func (n *Node) awaitSupervisor(ctx context.Context) bool {
 	if n.accounts.who == RunAsWorker || n.exec == nil || n.exec.knowsAccounts(ctx) {
 		return true
 	}
-	n.log.Warn("the worker takes no more work until the jobs that it runs have ended: they run by its own account, and those to come do not")
+	n.log.Warn("the worker accepts no new jobs until its running jobs finish: they run under the worker's account, and new jobs will not")
 	tick := time.NewTicker(time.Second) // nothing tells of the last one's end
 	defer tick.Stop()
 	for !n.exec.knowsAccounts(ctx) {
@@ -231,7 +231,7 @@ func (n *Node) openGuards() error {
 	case n.accounts.who != RunAsWorker:
 		n.log.Info("jobs do not run by the worker's account", slog.String("run_as", n.accounts.who), slog.String("directory", g.Jobs))
 	case os.Geteuid() == 0:
-		n.log.Warn("jobs run as root and can read everything on this host; --run-as job gives each an account of its own")
+		n.log.Warn("jobs run as root and can read everything on this host; use --run-as job to give each job its own account")
 	}
 	return nil
 }

@@ -145,32 +145,32 @@ func (c Config) validate() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if c.DataDir == "" {
-		bad("there is no data directory")
+		bad("a data directory is required")
 	}
 	if err := entropy.ValidateID("worker name", string(c.Name)); err != nil {
 		bad("%w", err)
 	}
 	if c.Service == nil {
-		bad("there is no service to ask for work")
+		bad("a service to request work from is required")
 	}
 	if c.Slots < 1 || c.Slots > 100_000 {
-		bad("%d slots; a worker has 1 to 100,000", c.Slots)
+		bad("%d slots; must be between 1 and 100,000", c.Slots)
 	}
 	if !c.Exec && len(c.Handlers) == 0 {
-		bad("it runs neither commands nor handlers")
+		bad("the worker must run commands, handlers or both")
 	}
 	if !container.Valid(c.ContainerRuntime) {
-		bad("container runtime %q; it is auto, podman, docker, nerdctl or none", c.ContainerRuntime)
+		bad("invalid container runtime %q: must be auto, podman, docker, nerdctl or none", c.ContainerRuntime)
 	}
 	if !slices.Contains([]string{ShowGPUsAuto, ShowGPUsAlways, ShowGPUsNever}, c.ShowGPUs) {
-		bad("GPUs are shown %q; it is auto, always or never", c.ShowGPUs)
+		bad("invalid setting %q for showing GPUs: must be auto, always or never", c.ShowGPUs)
 	}
 	for name, amount := range c.Resources {
 		if err := entropy.ValidateID("resource", name); err != nil {
 			bad("%w", err)
 		}
 		if amount < 0 || amount > entropy.MaxAmount || name == entropy.ResourceGPU && amount%entropy.Unit != 0 {
-			bad("resource %s of %s; it must not be negative, and GPUs are whole", name, amount)
+			bad("invalid amount of resource %s: %s; it must not be negative, and GPUs must be a whole number", name, amount)
 		}
 	}
 	for name, h := range c.Handlers {
@@ -185,7 +185,7 @@ func (c Config) validate() error {
 		bad("%w", err)
 	}
 	if c.MaxLog < 0 || c.CacheSize < 0 || c.Grace < 0 || c.SupervisorIdleExit < 0 {
-		bad("a size or a duration is negative")
+		bad("sizes and durations must not be negative")
 	}
 	if len(errs) == 0 {
 		return nil

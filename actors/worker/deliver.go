@@ -193,7 +193,7 @@ func (n *Node) pump(ctx context.Context, ex executor) {
 		exits, err := ex.exits(ctx, after, 500)
 		if err != nil {
 			if ctx.Err() == nil {
-				n.log.Warn("results cannot be read from the executor", slog.Any("error", err))
+				n.log.Warn("cannot read results from the executor", slog.Any("error", err))
 			}
 			wait.pause(ctx)
 			continue
@@ -305,7 +305,7 @@ func (s *session) incomplete(rest []*result, err error) []*result {
 		return rest
 	}
 	if len(rest) == 1 {
-		s.n.log.Error("the fabric cannot take a result; it is parked", slog.String("assignment_id", string(rest[0].exit.ID())))
+		s.n.log.Error("the control plane rejected a result; it is parked in the spool", slog.String("assignment_id", string(rest[0].exit.ID())))
 		s.n.out.park(rest[0])
 		return nil
 	}
@@ -332,7 +332,7 @@ func (s *session) decide(rs []*result, verdicts []entropy.Verdict) (again []*res
 		err := ex.decide(ctx, ds)
 		cancel()
 		if err != nil {
-			s.n.log.Error("decisions did not reach the spool", slog.Any("error", err))
+			s.n.log.Error("cannot write decisions to the spool", slog.Any("error", err))
 			again = append(again, mine...)
 			continue
 		}
@@ -361,7 +361,7 @@ func (s *session) undecided(r *result, reply entropy.CompletionReply) {
 	log := s.n.log.With(slog.String("assignment_id", string(r.exit.ID())), slog.String("job_id", string(r.exit.Completion.JobID)))
 	switch reply.Verdict {
 	case entropy.VerdictNotFound:
-		log.Warn("the fabric does not know this assignment; its result is parked", slog.String("message", reply.Message))
+		log.Warn("the control plane does not know this assignment; its result is parked in the spool", slog.String("message", reply.Message))
 		s.n.out.park(r)
 	case entropy.VerdictReupload:
 		s.reupload(r, reply.Missing, reply.Message)
@@ -383,7 +383,7 @@ func (s *session) reupload(r *result, missing []string, why string) {
 		s.giveUp(r, "its artifacts could not be stored: "+why)
 		return
 	}
-	s.n.log.Warn("artifacts are uploaded again", slog.String("assignment_id", string(r.exit.ID())), slog.String("why", why))
+	s.n.log.Warn("uploading artifacts again", slog.String("assignment_id", string(r.exit.ID())), slog.String("why", why))
 	r.missing = missing
 	s.n.out.route(r)
 }
@@ -397,12 +397,12 @@ func (s *session) giveUp(r *result, why string) {
 	if c.Artifacts = nil; c.Outcome == entropy.OutcomeSucceeded {
 		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, cut(why), nil
 	} else {
-		c.Notes = append(slices.Clip(c.Notes), "the files that it left were not kept: "+why)
+		c.Notes = append(slices.Clip(c.Notes), "its artifacts were not kept: "+why)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), callTimeout)
 	defer cancel()
 	if err := r.ex.amend(ctx, x); err != nil {
-		s.n.log.Error("the spool did not take a changed result", slog.Any("error", err))
+		s.n.log.Error("cannot write a changed result to the spool", slog.Any("error", err))
 		go func() {
 			newBackoff().pause(s.ctx)
 			s.n.out.uploads.put(r)

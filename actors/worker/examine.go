@@ -65,7 +65,7 @@ func Examine(ctx context.Context, dataDir string, command []string) (x Examinati
 	c, err := supervisor.Dial(ctx, dataDir)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return x, entropy.Errorf(entropy.CodeForbidden, "the worker of %s belongs to another user", dataDir).WithHint("ask as that user, or as root")
+		return x, entropy.Errorf(entropy.CodeForbidden, "the worker in %s belongs to another user", dataDir).WithHint("run the command as that user, or as root")
 	case err == nil:
 		defer c.Close()
 		x.Running = true

@@ -184,7 +184,7 @@ func TestGPUsComeAndGo(t *testing.T) {
 		if got := string(f.logs["other/stderr"]); !strings.Contains(got, "--gpus 1") {
 			t.Errorf("the job that named a GPU and asked for none was told %q", got)
 		}
-		if notes := strings.Join(broken.completion.Notes, "\n"); !strings.Contains(notes, "GPU 1 (NVIDIA H100 PCIe) of the worker is not well: nvidia-smi says: GPU is lost") {
+		if notes := strings.Join(broken.completion.Notes, "\n"); !strings.Contains(notes, "GPU 1 (NVIDIA H100 PCIe) of the worker is faulty: nvidia-smi reports: GPU is lost") {
 			t.Errorf("the job that lost its GPU was told %q", notes)
 		}
 		if running.completion.Outcome != entropy.OutcomeSucceeded {

@@ -66,11 +66,11 @@ func (g *gpus) find(done chan struct{}) {
 	g.looking = nil
 	close(done)
 	if err != nil {
-		g.log.Warn("the GPUs cannot be looked at; they are taken to be as they were", slog.Any("error", err))
+		g.log.Warn("cannot query the GPUs; assuming that they are unchanged", slog.Any("error", err))
 		return
 	}
 	if doubt := found.Doubt(); doubt != "" && g.found == nil {
-		g.log.Warn("not all is known of this node's GPUs", slog.String("cause", doubt))
+		g.log.Warn("information about this node's GPUs is incomplete", slog.String("cause", doubt))
 	}
 	g.found, g.at = found, began
 }
@@ -99,7 +99,7 @@ func (n *Node) blameGPUs(ctx context.Context, exits []spool.Exit) {
 		cancel()
 		for _, d := range found {
 			if d.Fault != "" && slices.ContainsFunc(shares, d.Owns) && len(c.Notes) < entropy.MaxNotes {
-				c.Notes = append(slices.Clip(c.Notes), d.String()+" of the worker is not well: "+d.Fault)
+				c.Notes = append(slices.Clip(c.Notes), d.String()+" of the worker is faulty: "+d.Fault)
 			}
 		}
 	}
@@ -160,7 +160,7 @@ func (g *gpus) unknown(err error) bool {
 		return false
 	}
 	g.old = true
-	g.log.Warn("the control plane is of an older release: jobs cannot ask it for a model of GPU")
+	g.log.Warn("the control plane runs an older release: jobs cannot request a GPU model")
 	return true
 }
 
@@ -198,7 +198,7 @@ func (n *Node) hiddenGPUs(a *entropy.Assignment) string {
 	if g := n.grant(a); len(a.GPUs) > 0 || a.Spec.Env[name] == "" || !g.Sets(name) {
 		return ""
 	}
-	return "it sees no GPU, for it asked for none: " + name + "=" + a.Spec.Env[name] + " chooses none here; submit it with --gpus 1"
+	return "the job sees no GPU because it requested none: " + name + "=" + a.Spec.Env[name] + " has no effect; submit it with --gpus 1"
 }
 
 // watchGPUs looks at the devices again and again. When one has vanished, returned or

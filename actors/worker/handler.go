@@ -65,7 +65,7 @@ func (r *Run) Stderr() io.Writer { return r.stream(&r.stderr, workspace.Stderr) 
 func (r *Run) stream(l **workspace.Log, name string) io.Writer {
 	if *l == nil {
 		if _, err := r.h.workspace(r.AssignmentID); err != nil {
-			r.logger.Warn("the output of a handler cannot be kept", slog.Any("error", err))
+			r.logger.Warn("cannot store a handler's output", slog.Any("error", err))
 		}
 		*l = workspace.NewLog(r.dir.Log(name), r.maxLog)
 	}
@@ -120,7 +120,7 @@ func call(ctx context.Context, h Handler, run *Run, c *entropy.Completion) {
 	defer func() {
 		if p := recover(); p != nil {
 			stack := debug.Stack()
-			fail(c, fmt.Errorf("the handler panicked: %v (its standard error has the stack)", p))
+			fail(c, fmt.Errorf("the handler panicked: %v (the stack trace is in its standard error)", p))
 			_, _ = fmt.Fprintf(run.Stderr(), "panic: %v\n\n%s", p, stack) // never fails
 		}
 	}()
@@ -131,14 +131,14 @@ func call(ctx context.Context, h Handler, run *Run, c *entropy.Completion) {
 	}
 	if result != nil {
 		if c.Result, err = json.Marshal(result); err != nil {
-			fail(c, fmt.Errorf("the handler's result cannot be written as JSON: %w", err))
+			fail(c, fmt.Errorf("cannot encode the handler's result as JSON: %w", err))
 			return
 		}
 	}
 	if len(c.Result) > entropy.MaxResult {
 		n := len(c.Result)
 		c.Result = nil
-		fail(c, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; leave an artifact instead", n, entropy.MaxResult))
+		fail(c, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", n, entropy.MaxResult))
 		return
 	}
 	c.Outcome = entropy.OutcomeSucceeded

@@ -59,12 +59,12 @@ func (r *handlerRun) Term(reason entropy.Reason) {
 		return
 	}
 	r.reason = reason
-	r.cancel(fmt.Errorf("the job is to end: %s", reason))
+	r.cancel(fmt.Errorf("the job was asked to stop: %s", reason))
 }
 
 // Kill implements deadline.Target. A goroutine cannot be killed.
 func (r *handlerRun) Kill() {
-	r.h.conf.Logger.Warn("a handler goes on after its context has ended; it keeps its slot until it returns",
+	r.h.conf.Logger.Warn("a handler is still running after its context was canceled; it keeps its slot until it returns",
 		slog.String("handler", r.item.Assignment.Spec.Handler), slog.String("job_id", string(r.item.Assignment.JobID)))
 }
 
@@ -103,7 +103,7 @@ func (h *handlers) recover() error {
 			err = h.spool.Decide([]spool.Decision{{AssignmentID: s.AssignmentID, Verdict: entropy.VerdictStop}})
 		} else {
 			err = h.spool.Exit(spool.Exit{Completion: entropy.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID,
-				Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonWorkerError, Message: "the worker's process ended while its handler ran",
+				Outcome: entropy.OutcomeFailed, Reason: entropy.ReasonWorkerError, Message: "the worker process exited while the handler was running",
 				StartedAt: s.At, FinishedAt: time.Now().UTC()}})
 		}
 		if err != nil {
@@ -244,9 +244,9 @@ func (r *handlerRun) describe(run *Run, x *spool.Exit, reason entropy.Reason) {
 	switch {
 	case reason == entropy.ReasonTimeout:
 		c.Outcome, c.Reason, c.Result = entropy.OutcomeFailed, reason, nil
-		c.Message = "it ran longer than its run timeout of " + spec.RunTimeout.String()
+		c.Message = "it exceeded its run timeout of " + spec.RunTimeout.String()
 	case reason != "":
-		c.Outcome, c.Reason, c.Result, c.Message = entropy.OutcomeStopped, reason, nil, "ended by the worker: "+string(reason)
+		c.Outcome, c.Reason, c.Result, c.Message = entropy.OutcomeStopped, reason, nil, "stopped by the worker: "+string(reason)
 	}
 	if len(spec.Artifacts) == 0 && !r.h.hasWorkspace(run.AssignmentID) {
 		return // it never asked for a directory
@@ -287,7 +287,7 @@ func (h *handlers) spoolExits(xs []spool.Exit) {
 		if err == nil {
 			return
 		}
-		h.conf.Logger.Error("the ends of assignments cannot be written to the spool", slog.Any("error", err), slog.Int("count", len(xs)))
+		h.conf.Logger.Error("cannot write the results of assignments to the spool", slog.Any("error", err), slog.Int("count", len(xs)))
 		if entropy.ErrorCode(err) != entropy.CodeDiskFull {
 			return
 		}
@@ -363,7 +363,7 @@ func (h *handlers) shut(ctx context.Context) {
 	select {
 	case <-h.idle:
 	case <-ctx.Done():
-		h.conf.Logger.Warn("handlers did not return; the next process reports them as broken off")
+		h.conf.Logger.Warn("handlers did not return; the next worker process will report them as interrupted")
 	}
 }
 

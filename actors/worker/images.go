@@ -33,7 +33,7 @@ func (n *Node) firstRuntime(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if !n.findRuntime(ctx) && n.wantsRuntime() && n.conf.ContainerRuntime != container.Auto {
-		n.log.Warn("the container runtime does not answer; jobs with an image are not taken until it does", slog.String("runtime", n.conf.ContainerRuntime))
+		n.log.Warn("the container runtime is not responding; refusing jobs with an image until it recovers", slog.String("runtime", n.conf.ContainerRuntime))
 	}
 }
 

@@ -24,7 +24,7 @@ type Limits struct {
 
 func (l Limits) validate() error {
 	if l.FileSize < 0 {
-		return errors.New("the size of a job's files is negative")
+		return errors.New("the size limit for a job's files must not be negative")
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func (l Limits) processes() int {
 // ProcessesWords says how many processes a job may have.
 func (l Limits) ProcessesWords() string {
 	if n := l.processes(); n > 0 {
-		return fmt.Sprintf("a job can have %d of them at once, threads included", n)
+		return fmt.Sprintf("a job can have %d at once, including threads", n)
 	}
-	return "a job can have any number of them"
+	return "a job can have any number"
 }

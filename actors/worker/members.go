@@ -77,7 +77,7 @@ func (s *session) join(ctx context.Context, a *entropy.Assignment, place entropy
 			s.n.slots.acked(a.AssignmentID, deadline.Trust(sent, s.ttl(a)))
 			return results[0].Places
 		case err == nil:
-			err = errors.New("the control plane does not say where the other members are")
+			err = errors.New("the control plane did not send the addresses of the other members")
 		case entropy.ErrorCode(err) == entropy.CodeUnavailable && time.Since(began) > time.Second: // it has waited for the others
 			continue
 		case unreachable(err):

@@ -76,8 +76,8 @@ func New(conf Config) (*Node, error) {
 		return nil, err
 	}
 	if conf.Exec && supervisor.Wanted() {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "this process was started to hold a worker's jobs, and opened a worker instead").
-			WithHint("let SupervisorCommand lead to SupervisorMain, or leave it empty")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "this process was started as a worker's supervisor, but opened a worker instead").
+			WithHint("make SupervisorCommand call SupervisorMain, or leave it empty")
 	}
 	var allowed *allow.File
 	if conf.Allow != "" {
@@ -274,7 +274,7 @@ func (n *Node) trouble(what string, err error) {
 	case !unreachable(err):
 		n.log.Warn("call failed", slog.String("call", what), slog.Any("error", err))
 	case n.away.CompareAndSwap(false, true):
-		n.log.Warn("the control plane cannot be reached; jobs go on, results wait in the spool", slog.String("first", what), slog.Any("error", err))
+		n.log.Warn("cannot reach the control plane; jobs keep running and results are kept in the spool", slog.String("first", what), slog.Any("error", err))
 	default:
 		n.log.Debug("call failed", slog.String("call", what), slog.Any("error", err))
 	}

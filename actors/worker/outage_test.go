@@ -230,7 +230,7 @@ func TestFullDiskTakesNoWork(t *testing.T) {
 		}
 	})
 	a := entropy.Assignment{JobID: j.job, AssignmentID: j.id, Spec: j.spec}
-	if err := n.preflight(&a, n.hasSpace()); entropy.ErrorCode(err) != entropy.CodeDiskFull || !strings.Contains(err.Error(), "free space there") {
+	if err := n.preflight(&a, n.hasSpace()); entropy.ErrorCode(err) != entropy.CodeDiskFull || !strings.Contains(err.Error(), "free some space") {
 		t.Errorf("preflight: %v", err)
 	}
 }

@@ -94,7 +94,7 @@ func (r *remote) connected(ctx context.Context) (*supervisor.Client, error) {
 	if r.client != nil {
 		select {
 		case <-r.client.Gone():
-			r.conf.Logger.Warn("the supervisor is gone; starting another")
+			r.conf.Logger.Warn("the supervisor has exited; starting a new one")
 			r.client = nil
 		default:
 			return r.client, nil
@@ -146,7 +146,7 @@ func (r *remote) spoolID() string {
 
 func (r *remote) check(a *entropy.Assignment) error {
 	if a.Spec.Image != "" && r.runtime() == nil {
-		return entropy.Errorf(entropy.CodeInvalid, "this worker has no container runtime that works")
+		return entropy.Errorf(entropy.CodeInvalid, "this worker has no working container runtime")
 	}
 	if err := r.checkConsole(&a.Spec); err != nil {
 		return err
@@ -180,7 +180,7 @@ func (r *remote) start(ctx context.Context, items []supervisor.StartItem) ([]*en
 		return nil, err
 	}
 	if r.accounts.who != RunAsWorker && c.Hello().Jobs != r.jobs { // it would run them by the worker's account
-		return nil, errors.New("the supervisor is of an earlier release, which knows no accounts")
+		return nil, errors.New("the supervisor runs an older release that does not support job accounts")
 	}
 	return c.Start(ctx, items)
 }

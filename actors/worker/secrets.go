@@ -36,11 +36,11 @@ func (r *remote) secretive() bool {
 // checkSecrets says why a job's secrets cannot reach it here.
 func (r *remote) checkSecrets(spec *entropy.JobSpec) error {
 	if len(spec.Secrets) > 0 && !r.secretive() {
-		return entropy.Errorf(entropy.CodeUnavailable, "this worker gives jobs no secrets until what runs there has ended and it is started again")
+		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot provide secrets until its running jobs finish and it is restarted")
 	}
 	for name := range spec.Secrets {
 		if spec.Image != "" && container.ForClient(name) {
-			return entropy.Errorf(entropy.CodeInvalid, "the container runtime would take the variable %s for its own; give the secret another name", name)
+			return entropy.Errorf(entropy.CodeInvalid, "the container runtime would use the environment variable %s itself; give the secret another name", name)
 		}
 	}
 	return nil
@@ -68,7 +68,7 @@ func (n *Node) equip(ctx context.Context, a *entropy.Assignment) error {
 		}
 	}
 	if size > maxSecrets {
-		return entropy.Errorf(entropy.CodeInvalid, "its secrets have %d bytes together; an environment has room for %d", size, maxSecrets)
+		return entropy.Errorf(entropy.CodeInvalid, "its secrets have %d bytes in total, at most %d fit in the environment", size, maxSecrets)
 	}
 	if ctx.Err() != nil { // nobody waits for them any more
 		return ctx.Err()
@@ -96,7 +96,7 @@ func (n *Node) keptSecrets(ctx context.Context, a *entropy.Assignment) (map[stri
 		return nil, nil
 	}
 	if !ok {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "this worker's control plane keeps no secrets")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "this worker's control plane does not store secrets")
 	}
 	for wait := newBackoff(); ; {
 		cctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -110,7 +110,7 @@ func (n *Node) keptSecrets(ctx context.Context, a *entropy.Assignment) (map[stri
 		case !unreachable(err):
 			return nil, err
 		}
-		n.trouble("secrets cannot be had", err)
+		n.trouble("cannot fetch secrets", err)
 		if !wait.pause(ctx) {
 			return nil, err
 		}
@@ -136,14 +136,14 @@ func (n *Node) readSecret(a *entropy.Assignment, file string) ([]byte, error) {
 		}
 		whom := "here"
 		if as.UID != 0 && errors.Is(err, syscall.EACCES) {
-			whom = "by the job's account, and the worker's owner has not named it in an allow file"
+			whom = "by the job's account, and the worker's allowlist does not list it"
 		}
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the secret in %s cannot be read %s: %v", file, whom, err)
 	}
 	defer f.Close()
 	real, err := system.PathOf(f)
 	if err != nil {
-		return nil, fmt.Errorf("find out where %s leads: %w", file, err)
+		return nil, fmt.Errorf("resolve %s: %w", file, err)
 	}
 	if n.allow != nil {
 		if err := n.allow.CheckSecret(file, real); err != nil {
@@ -151,7 +151,7 @@ func (n *Node) readSecret(a *entropy.Assignment, file string) ([]byte, error) {
 		}
 	}
 	if fi, err := f.Stat(); err != nil || !fi.Mode().IsRegular() {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is no regular file, and so no secret", file)
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the secret %s is not a regular file", file)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, entropy.MaxSecret+3)) // with a line end, and one byte too many
 	if err != nil {

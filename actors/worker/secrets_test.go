@@ -143,7 +143,7 @@ func TestSecretsThatCannotBeHad(t *testing.T) {
 	f := &keeper{fabric: newFabric(t), err: entropy.Errorf(entropy.CodeNotFound, "the tenant blue has no secret hf")}
 	startNode(t, Config{Service: f, Exec: true, Slots: 16})
 	jobs := map[string]*fakeJob{}
-	for ref, why := range map[string]string{"hf": "has no secret hf", "file:" + path("none"): "no such file", "file:" + dir: "no regular file", "file:" + path("pipe"): "no regular file",
+	for ref, why := range map[string]string{"hf": "has no secret hf", "file:" + path("none"): "no such file", "file:" + dir: "not a regular file", "file:" + path("pipe"): "not a regular file",
 		"file:" + path("empty"): "is empty", "file:" + path("nul"): "NUL", "file:" + path("large"): "larger"} {
 		spec := script("true")
 		spec.Secrets = map[string]string{"T": ref}
@@ -197,7 +197,7 @@ func TestSecretsThatTheOwnerNames(t *testing.T) {
 			t.Errorf("%+v", good.completion)
 		}
 		for _, j := range []*fakeJob{named, other, sly} {
-			if j.refusal.Transient || !strings.Contains(j.refusal.Message, "owner does not allow") {
+			if j.refusal.Transient || !strings.Contains(j.refusal.Message, "allowlist does not allow") {
 				t.Errorf("%s: %+v", j.id, j.refusal)
 			}
 		}

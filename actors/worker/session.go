@@ -158,7 +158,7 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 		if r == nil {
 			held, err := n.inventory(life)
 			if err != nil {
-				n.log.Error("the executor does not answer; the worker cannot register", slog.Any("error", err))
+				n.log.Error("the executor is not responding; the worker cannot register", slog.Any("error", err))
 				wait.pause(life)
 				continue
 			}
@@ -294,7 +294,7 @@ func (s *session) leave(life context.Context) {
 	defer cancel()
 	held := s.n.Stats()
 	if err := s.n.conf.Service.Leave(ctx, entropy.LeaveRequest{Incarnation: s.reg.Incarnation, Final: held.Running == 0 && held.Spooled == 0}); err != nil {
-		s.n.log.Warn("the goodbye did not arrive; the leases run to their end", slog.Any("error", err))
+		s.n.log.Warn("cannot notify the control plane of the shutdown; the leases will expire", slog.Any("error", err))
 	}
 }
 
@@ -310,7 +310,7 @@ func (s *session) heartbeats() {
 	for seq := uint64(1); ; seq++ {
 		tick.Reset(untilBeat(time.Now(), interval))
 		if err := s.beat(seq, max(interval, time.Second)); err != nil && s.ctx.Err() == nil {
-			s.n.trouble("no heartbeat", err)
+			s.n.trouble("heartbeat failed", err)
 			s.failed(err)
 		}
 		select {
@@ -339,7 +339,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	if err != nil {
 		if s.ctx.Err() == nil {
 			s.n.counters.withheld.Add(1)
-			s.n.log.Error("the executor does not answer, so there is no heartbeat", slog.Any("error", err))
+			s.n.log.Error("the executor is not responding; skipping the heartbeat", slog.Any("error", err))
 		}
 		return nil
 	}
@@ -386,7 +386,7 @@ func (s *session) renew(ctx context.Context, held []entropy.Held, d entropy.Dire
 	s.n.slots.renew(ids, trust)
 	for _, ex := range s.n.executors() {
 		if err := ex.renew(ctx, ids, trust); err != nil {
-			s.n.log.Error("a renewal did not reach the executor", slog.Any("error", err))
+			s.n.log.Error("cannot pass a lease renewal to the executor", slog.Any("error", err))
 		}
 	}
 }
@@ -403,7 +403,7 @@ func (s *session) directives() {
 		}
 		if err != nil {
 			s.failed(err)
-			s.n.trouble("directives cannot be read", err)
+			s.n.trouble("cannot read directives", err)
 			wait.pause(s.ctx)
 			continue
 		}

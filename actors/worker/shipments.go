@@ -93,7 +93,7 @@ func (s *session) shipLog(job entropy.JobID, id entropy.AssignmentID, stream str
 		}
 		if stored <= p.stored {
 			if stuck++; stuck > logPatience {
-				return entropy.Errorf(entropy.CodeInternal, "the control plane has %d bytes of %s and takes no more", stored, stream)
+				return entropy.Errorf(entropy.CodeInternal, "the control plane has stored %d bytes of %s and accepts no more", stored, stream)
 			}
 		}
 		p.stored = stored // less after the fabric was restored

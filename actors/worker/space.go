@@ -22,7 +22,7 @@ func (n *Node) hasRoom(dir string) bool {
 
 func (n *Node) diskFull() *entropy.Error {
 	return entropy.Errorf(entropy.CodeDiskFull, "the disk of worker %s is full: less than %d bytes are free in %s", n.conf.Name, n.conf.MinFree, n.conf.DataDir).
-		WithHint("free space there; the worker then takes work again by itself")
+		WithHint("free some space; the worker then accepts jobs again automatically")
 }
 
 // awaitSpace blocks while the disk is full, and reports false when ctx ends.
@@ -30,7 +30,7 @@ func (n *Node) awaitSpace(ctx context.Context) bool {
 	if n.hasSpace() {
 		return true
 	}
-	n.log.Error("the worker takes no more work", slog.Any("error", n.diskFull()))
+	n.log.Error("the worker has stopped accepting jobs", slog.Any("error", n.diskFull()))
 	tick := time.NewTicker(time.Second) // the disk tells nobody when it has room
 	defer tick.Stop()
 	for !n.hasSpace() {

@@ -114,7 +114,7 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), callTimeout)
 	defer cancel()
 	if err := r.ex.amend(ctx, x); err != nil {
-		s.n.log.Error("the spool did not take a changed result", slog.Any("error", err))
+		s.n.log.Error("cannot write a changed result to the spool", slog.Any("error", err))
 		return err
 	}
 	return nil

@@ -46,7 +46,7 @@ func (s *session) tunnels() {
 				s.n.log.Info("this control plane opens no tunnels: entropy run and entropy forward do not reach this worker")
 				wait.next, wait.limit = noTunnels, noTunnels
 			} else {
-				s.n.trouble("no tunnels can be opened", err)
+				s.n.trouble("cannot open tunnels", err)
 			}
 			wait.pause(s.ctx)
 			since = time.Now()
@@ -62,7 +62,7 @@ func (s *session) tunnels() {
 					s.tunnel(service, o)
 				})
 			default:
-				s.n.log.Warn("a tunnel was not opened: there are too many", slog.Int("limit", maxTunnels))
+				s.n.log.Warn("too many tunnels; refusing a new one", slog.Int("limit", maxTunnels))
 			}
 		}
 	}
@@ -117,8 +117,8 @@ func forward(ctx context.Context, conn io.ReadWriteCloser, port int) error {
 		}
 	}
 	if err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "nothing listens on port %d of its worker", port).
-			WithHint("is the program up? It must listen on 127.0.0.1 or on all addresses")
+		return entropy.Errorf(entropy.CodeUnavailable, "nothing is listening on port %d of its worker", port).
+			WithHint("check that the program is running and listens on 127.0.0.1 or on all addresses")
 	}
 	_ = tunnel.Carry(conn, local) // its ends find out by themselves
 	return nil
@@ -150,8 +150,8 @@ func (r *remote) attach(ctx context.Context, conn io.ReadWriteCloser, id entropy
 }
 
 func olderSupervisor(c *supervisor.Client) error {
-	return entropy.Errorf(entropy.CodeInvalid, "the jobs of this worker are held by a process of release %s, which connects none with a client", c.Hello().Version).
-		WithHint("start the worker again when its jobs have ended")
+	return entropy.Errorf(entropy.CodeInvalid, "this worker's supervisor runs release %s, which cannot attach a client to a job", c.Hello().Version).
+		WithHint("restart the worker when its jobs have finished")
 }
 
 // lonely returns the jobs whose clients are not there.
@@ -179,5 +179,5 @@ func (r *remote) checkConsole(spec *entropy.JobSpec) error {
 	if spec.Console == nil || r.consoles() {
 		return nil
 	}
-	return fmt.Errorf("this worker connects no job with a client until it is started again")
+	return fmt.Errorf("this worker cannot attach a client to a job until it is restarted")
 }

@@ -90,7 +90,7 @@ func (s *session) finishLogs(r *result) {
 				failures++
 			}
 			if failures == logPatience {
-				s.n.log.Warn("a log could not be stored; its result is reported without it", slog.String("assignment_id", string(c.AssignmentID)), slog.Any("error", err))
+				s.n.log.Warn("cannot store a log; reporting the result without it", slog.String("assignment_id", string(c.AssignmentID)), slog.Any("error", err))
 			}
 			wait.pause(s.ctx)
 		}

@@ -59,7 +59,7 @@ func (f *fetches) stop(stops []entropy.StopDirective) {
 	defer f.mu.Unlock()
 	for _, s := range stops {
 		if cancel := f.ends[s.AssignmentID]; cancel != nil {
-			cancel(halt{"it was stopped while its inputs were fetched", s.Reason})
+			cancel(halt{"it was stopped while its inputs were being downloaded", s.Reason})
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (s *session) fetched(ctx context.Context, done <-chan error) halt {
 	case ok:
 		return stopped
 	case s.ctx.Err() != nil:
-		return halt{"its worker stopped or registered anew while its inputs were fetched", entropy.ReasonContract}
+		return halt{"its worker stopped or registered again while its inputs were being downloaded", entropy.ReasonContract}
 	}
 	return halt{why: "it could not be prepared: " + err.Error()}
 }
@@ -138,7 +138,7 @@ func (n *Node) withdrawn(r *result) {
 	x := r.exit
 	x.Files, x.Checkpoint = nil, false
 	c := &x.Completion
-	c.Outcome, c.Reason, c.Message, c.Artifacts, c.Result = entropy.OutcomeStopped, r.withdrawn, "stopped while its results were sent", nil, nil
+	c.Outcome, c.Reason, c.Message, c.Artifacts, c.Result = entropy.OutcomeStopped, r.withdrawn, "stopped while its results were being uploaded", nil, nil
 	for wait := newBackoff(); n.out.current(r); {
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		err := r.ex.amend(ctx, x)
@@ -146,7 +146,7 @@ func (n *Node) withdrawn(r *result) {
 		if err == nil {
 			return
 		}
-		n.log.Error("the spool did not take the end of a canceled job", slog.Any("error", err), slog.String("assignment_id", string(x.ID())))
+		n.log.Error("cannot write the result of a canceled job to the spool", slog.Any("error", err), slog.String("assignment_id", string(x.ID())))
 		if !wait.pause(n.life) {
 			return
 		}
@@ -197,7 +197,7 @@ func (s *session) finishStopped() {
 		case len(r.exit.Files) > 0 && err != nil:
 			s.giveUp(r, err.Error())
 		case len(r.exit.Files) > 0 && late:
-			s.giveUp(r, "nobody waits longer than "+lastWords.String()+" for those of a canceled job")
+			s.giveUp(r, "the upload exceeded the limit of "+lastWords.String()+" for a canceled job")
 		default:
 			s.n.out.ready.put(r)
 		}

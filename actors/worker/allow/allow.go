@@ -46,10 +46,10 @@ type Command struct {
 func read(file string) (*Policy, error) {
 	fi, err := os.Stat(file)
 	if err != nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "what is allowed here cannot be read: %v", err).WithHint("name a readable file with --allow")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "cannot read the allowlist: %v", err).WithHint("pass a readable file with --allow")
 	}
 	if st, ok := fi.Sys().(*syscall.Stat_t); ok && (fi.Mode().Perm()&0o022 != 0 || st.Uid != 0 && int(st.Uid) != os.Geteuid()) {
-		return nil, entropy.Errorf(entropy.CodeForbidden, "%s can be changed by others than root and the worker's account", file).WithHint("chown it, and chmod 644")
+		return nil, entropy.Errorf(entropy.CodeForbidden, "%s is writable by users other than root and the worker's account", file).WithHint("make root or the worker's account its owner, and chmod 644 it")
 	}
 	text, err := textfile.ReadFile(file, yamlfile.MaxSize)
 	if err != nil {
@@ -62,7 +62,7 @@ func read(file string) (*Policy, error) {
 	}
 	p := new(Policy)
 	if len(docs) != 1 {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%s holds %d documents, not one", file, len(docs)).WithHint("docs/security/allowlists.md has an example")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s contains %d YAML documents; it must contain exactly one", file, len(docs)).WithHint("see docs/security/allowlists.md for an example")
 	}
 	if err := d.Read(docs[0], p, ""); err != nil {
 		return nil, err
@@ -72,11 +72,11 @@ func read(file string) (*Policy, error) {
 
 func (p *Policy) validate(file string) error {
 	bad := func(format string, args ...any) error {
-		return entropy.Errorf(entropy.CodeInvalid, "%s: %s", file, fmt.Sprintf(format, args...)).WithHint("docs/security/allowlists.md has an example")
+		return entropy.Errorf(entropy.CodeInvalid, "%s: %s", file, fmt.Sprintf(format, args...)).WithHint("see docs/security/allowlists.md for an example")
 	}
 	for _, c := range p.Commands {
 		if !filepath.IsAbs(c.Path) {
-			return bad("the path %q of a command is not absolute", c.Path)
+			return bad("the command path %q is not absolute", c.Path)
 		}
 		if c.SHA256 != "" && !entropy.ValidSHA256(c.SHA256) {
 			return bad("%s: %q is not a SHA-256 in lower-case hex", c.Path, c.SHA256)
@@ -89,7 +89,7 @@ func (p *Policy) validate(file string) error {
 	}
 	for _, name := range p.Env {
 		if strings.HasPrefix(name, "*") {
-			return bad("the variable %q would be LD_PRELOAD as well; write how the names begin, as in LAB_*", name)
+			return bad("the environment variable pattern %q would also match LD_PRELOAD; use a prefix, such as LAB_*", name)
 		}
 	}
 	return nil
@@ -132,7 +132,7 @@ func (f *File) Policy() (*Policy, error) {
 func (f *File) Check(a *entropy.Assignment, program string) (exact.Run, error) {
 	p, err := f.Policy()
 	if err != nil {
-		return exact.Run{}, entropy.Errorf(entropy.CodeUnavailable, "this worker runs nothing until its owner has mended what it allows: %s", entropy.AsError(err).Message)
+		return exact.Run{}, entropy.Errorf(entropy.CodeUnavailable, "this worker runs no jobs until its allowlist is fixed: %s", entropy.AsError(err).Message)
 	}
 	return p.Check(a, program)
 }

@@ -118,7 +118,7 @@ func TestPrograms(t *testing.T) {
 	if run := b.wants(t, "by its other name", b.job("bin/python3.11", "DIR/data/train.py"), ""); run.Program.Path != b.path("bin/python3.11") || run.Program.Inode == 0 {
 		t.Errorf("a link is run: %+v", run)
 	}
-	b.wants(t, "what comes with it", b.job("./x"), "come with a job")
+	b.wants(t, "what comes with it", b.job("./x"), "uploaded with a job")
 	for _, program := range []string{"/bin/sh", "/usr/bin/../bin/sh", "/bin/sh\n", "tools/innocent", "tools/../tools/innocent", "/proc/self/root/bin/sh"} {
 		b.wants(t, program, b.job(program, "-c", "true"), "does not allow")
 	}
@@ -166,7 +166,7 @@ func TestSurroundings(t *testing.T) {
 		"through the root":      {func(a *entropy.Assignment) { a.Spec.Cwd = "/proc/self/root/etc" }, "the working directory"},
 		"an image":              {func(a *entropy.Assignment) { a.Spec.Image = "registry.lab/torch:1" }, ""},
 		"another image":         {func(a *entropy.Assignment) { a.Spec.Image = "docker.io/torch:1" }, "the image"},
-		"another tenant":        {func(a *entropy.Assignment) { a.Spec.Tenant = "sound" }, "the tenant sound"},
+		"another tenant":        {func(a *entropy.Assignment) { a.Spec.Tenant = "sound" }, "tenant sound"},
 		"no end":                {func(a *entropy.Assignment) { a.Spec.RunTimeout = 0 }, "run timeout"},
 		"too long":              {func(a *entropy.Assignment) { a.Spec.RunTimeout = entropy.Duration(3 * time.Hour) }, "run timeout"},
 		"too much memory":       {func(a *entropy.Assignment) { a.Resources["mem"] *= 64 }, "--mem"},
@@ -182,7 +182,7 @@ func TestSurroundings(t *testing.T) {
 	for _, name := range []string{"LD_PRELOAD", "PATH", "GIT_SSH_COMMAND", "BASH_ENV"} {
 		a := b.job("tools/solve")
 		a.Spec.Env = map[string]string{name: "x"}
-		b.wants(t, name, a, "the variable "+name)
+		b.wants(t, name, a, "the environment variable "+name)
 	}
 }
 

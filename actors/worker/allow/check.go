@@ -16,7 +16,7 @@ import (
 )
 
 func refused(format string, args ...any) error {
-	return entropy.Errorf(entropy.CodeInvalid, "this worker's owner does not allow %s", fmt.Sprintf(format, args...))
+	return entropy.Errorf(entropy.CodeInvalid, "this worker's allowlist does not allow %s", fmt.Sprintf(format, args...))
 }
 
 // Check returns how an assignment may be run, or why not. Program is the file that its
@@ -32,7 +32,7 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 	}
 	for name := range spec.Variables() {
 		if name != "TERM" && !strings.HasPrefix(name, "ENTROPY_") && !anyMatch(p.Env, name) {
-			return r, refused("jobs to set the variable %.64s", name)
+			return r, refused("jobs to set the environment variable %.64s", name)
 		}
 	}
 	if spec.Cwd != "" {
@@ -42,7 +42,7 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 	}
 	switch {
 	case a.Guest() && !p.Guests:
-		return r, refused("another host to start programs here, as jobs with --launch first do; guests: true would")
+		return r, refused("other hosts to start programs here, as --launch first requires; set guests: true to allow it")
 	case a.Guest():
 	case spec.Image != "" && !anyMatch(p.Images, spec.Image):
 		return r, refused("the image %s", spec.Image)
@@ -50,7 +50,7 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 	case filepath.IsAbs(program):
 		r.Program, err = p.checkProgram(program, spec.Command[1:])
 	case !p.Shipped:
-		return r, refused("commands that come with a job, as %s", program)
+		return r, refused("commands uploaded with a job, such as %s", program)
 	}
 	return r, err
 }
@@ -62,9 +62,9 @@ func (p *Policy) checkUser(a *entropy.Assignment) error {
 		return nil
 	}
 	if !person {
-		return refused("jobs of the tenant %s", tenant)
+		return refused("jobs of tenant %s", tenant)
 	}
-	return refused("jobs of %s, who is of the tenant %s", name, tenant)
+	return refused("jobs of user %s in tenant %s", name, tenant)
 }
 
 // checkLimits looks whether the job asks for no more than it may. One that does not say may
@@ -122,11 +122,11 @@ func (c *Command) differs(program string, content io.ReaderAt, args []string) st
 	case !match(follow(c.Path), program):
 		return other
 	case !c.Interpreter && interprets(filepath.Base(program)):
-		return "without interpreter: true, for it runs what its arguments say"
+		return "without interpreter: true, because it can run arbitrary code from its arguments"
 	case c.Args != nil && !argsMatch(c.Args, args):
 		return "with these arguments"
 	case c.SHA256 != "" && hash(content) != c.SHA256:
-		return "with this content: its SHA-256 is another"
+		return "with this content: its SHA-256 does not match"
 	}
 	return ""
 }

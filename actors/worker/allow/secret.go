@@ -11,10 +11,10 @@ import (
 func (f *File) CheckSecret(file, real string) error {
 	p, err := f.Policy()
 	if err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "this worker gives away no secrets until its owner has mended what it allows: %s", entropy.AsError(err).Message)
+		return entropy.Errorf(entropy.CodeUnavailable, "this worker provides no secrets until its allowlist is fixed: %s", entropy.AsError(err).Message)
 	}
 	if !slices.ContainsFunc(p.Secrets, func(pattern string) bool { return match(follow(pattern), real) }) {
-		return entropy.Errorf(entropy.CodeInvalid, "this worker's owner does not allow jobs the secret in %s", file)
+		return entropy.Errorf(entropy.CodeInvalid, "this worker's allowlist does not allow jobs to read the secret in %s", file)
 	}
 	return nil
 }

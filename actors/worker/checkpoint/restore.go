@@ -65,7 +65,7 @@ func Restore(ctx context.Context, conf Config, remote entropy.CheckpointService,
 // localFault explains an error of this machine's file system.
 func localFault(err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
-		return entropy.Errorf(entropy.CodeDiskFull, "the worker's disk has no room for the checkpoint").WithHint("free space on the worker, or wait for another one")
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space on the worker for the checkpoint").WithHint("free space on the worker, or wait for another worker")
 	}
 	return fmt.Errorf("restore checkpoint: %w", err)
 }
@@ -82,7 +82,7 @@ func restore(ctx context.Context, conf Config, remote entropy.CheckpointService,
 		return nil, err
 	}
 	if partOf(b) != c.Manifest {
-		return nil, damaged("its manifest has another hash")
+		return nil, damaged("its manifest does not match its hash")
 	}
 	m, err := entropy.DecodeCheckpointManifest(b)
 	if err != nil {
@@ -125,7 +125,7 @@ type restoring struct {
 // to find out.
 func (r *restoring) fetch(ctx context.Context, sum string, size, limit int64) ([]byte, error) {
 	if size < 0 || size > limit {
-		return nil, damaged("a part of %d bytes", size)
+		return nil, damaged("a part has the invalid size of %d bytes", size)
 	}
 	in, err := r.remote.OpenCheckpointPart(ctx, r.conf.JobID, r.conf.AssignmentID, sum)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
@@ -140,7 +140,7 @@ func (r *restoring) fetch(ctx context.Context, sum string, size, limit int64) ([
 		return nil, fmt.Errorf("fetch checkpoint: %w", err)
 	}
 	if int64(b.Len()) != size {
-		return nil, damaged("part %s has not its %d bytes", sum, size)
+		return nil, damaged("part %s does not have the expected %d bytes", sum, size)
 	}
 	return b.Bytes(), nil
 }
@@ -221,7 +221,7 @@ func (r *restoring) fill(pack []byte, places []place) (err error) {
 	for _, p := range places {
 		chunk := pack[p.Offset : p.Offset+p.Size]
 		if sha256.Sum256(chunk) != p.SHA256 {
-			return damaged("a chunk of %s has another hash", r.m.Files[p.file].Path)
+			return damaged("a chunk of %s does not match its hash", r.m.Files[p.file].Path)
 		}
 		if open != p.file {
 			if shut(); err != nil {

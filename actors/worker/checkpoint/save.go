@@ -150,7 +150,7 @@ func (s *Saver) next(ctx context.Context, remote entropy.CheckpointService, fina
 
 // refuse tells the job, the log and the fabric that a checkpoint is not saved.
 func (s *Saver) refuse(ctx context.Context, remote entropy.CheckpointService, name, why string) error {
-	s.conf.Logger.Warn("a checkpoint is not saved", slog.String("checkpoint", name), slog.String("why", why))
+	s.conf.Logger.Warn("cannot save a checkpoint", slog.String("checkpoint", name), slog.String("why", why))
 	s.say("refused %s: %s", name, why)
 	return remote.OfferCheckpoint(ctx, entropy.CheckpointOffer{JobID: s.conf.JobID, AssignmentID: s.conf.AssignmentID, Refused: why})
 }
@@ -162,7 +162,7 @@ func (s *Saver) say(format string, args ...any) {
 	}
 	s.said = line
 	if err := s.conf.Dir.say(line); err != nil {
-		s.conf.Logger.Warn("the job cannot be told of its checkpoint", slog.Any("error", err))
+		s.conf.Logger.Warn("cannot report a checkpoint's status to the job", slog.Any("error", err))
 	}
 }
 
@@ -194,11 +194,11 @@ func (s *Saver) save(ctx context.Context, remote entropy.CheckpointService, name
 			return nil
 		}
 		if slices.ContainsFunc(p.kept, func(k entropy.CheckpointPart) bool { return slices.Contains(missing, k.SHA256) }) {
-			s.conf.Logger.Warn("parts of the checkpoint before are gone; everything is sent again")
+			s.conf.Logger.Warn("parts of the previous checkpoint are missing; uploading everything again")
 			before = nil
 		}
 	}
-	return refuse("its parts are missing again and again")
+	return refuse("its parts are still missing after repeated uploads")
 }
 
 // explain turns what the fabric will not take into a refusal.
@@ -278,6 +278,6 @@ func (s *Saver) commit(ctx context.Context, remote entropy.CheckpointService, m 
 func (s *Saver) buildOn(seq uint64, m *entropy.CheckpointManifest) {
 	s.base = &base{Seq: seq, Manifest: m}
 	if err := writeJSON(s.conf.Dir.base(), s.base); err != nil {
-		s.conf.Logger.Warn("the base of the next checkpoint is not on disk: a new agent sends everything again", slog.Any("error", err))
+		s.conf.Logger.Warn("cannot store the base for the next checkpoint; a restarted worker will upload everything again", slog.Any("error", err))
 	}
 }

@@ -111,17 +111,17 @@ func (s *scanned) list(name string, limit int64) error {
 		case err != nil:
 			return refuse("%s in the checkpoint cannot be read: %v", p, err)
 		case !entropy.LocalPath(p):
-			return refuse("the checkpoint holds the name %.200q, which is not plain UTF-8 text", p)
+			return refuse("the checkpoint contains the name %.200q, which is not plain UTF-8 text", p)
 		case len(s.Files)+len(s.Dirs) >= entropy.MaxCheckpointFiles:
-			return refuse("the checkpoint holds more than %d files and directories; save an archive of them", entropy.MaxCheckpointFiles)
+			return refuse("the checkpoint contains more than %d files and directories; pack them into an archive", entropy.MaxCheckpointFiles)
 		case fi.IsDir():
 			s.Dirs = append(s.Dirs, entropy.CheckpointDir{Path: p, Mode: uint32(fi.Mode().Perm())})
 			return nil
 		case !fi.Mode().IsRegular():
-			return refuse("the checkpoint holds %s, %s; it may hold files and directories only", p, kindOf(fi.Mode()))
+			return refuse("the checkpoint contains %s, %s; only files and directories are allowed", p, kindOf(fi.Mode()))
 		}
 		if total += fi.Size(); total > limit {
-			return refuse("the checkpoint %s is larger than the %d bytes that the job allows; save less, or submit the job with a larger checkpoint.max_size", name, limit)
+			return refuse("the checkpoint %s exceeds the job's limit of %d bytes; save less, or submit the job with a larger checkpoint.max_size", name, limit)
 		}
 		s.Files = append(s.Files, entropy.CheckpointFile{Path: p, Mode: uint32(fi.Mode().Perm()), Size: fi.Size()})
 		return nil
@@ -140,7 +140,7 @@ func (s *scanned) openFile(i int) (*os.File, os.FileInfo, error) {
 		err = s.changed(i)
 	}
 	if err == nil && s.owner >= 0 && int(fi.Sys().(*syscall.Stat_t).Uid) != s.owner { // another name of a file that it may not read
-		err = refuse("%s in the checkpoint is another user's file; save a copy", s.Files[i].Path)
+		err = refuse("%s in the checkpoint belongs to another user; save a copy", s.Files[i].Path)
 	}
 	if err != nil {
 		f.Close()

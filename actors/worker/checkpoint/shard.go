@@ -39,7 +39,7 @@ func (s *Saver) saveShard(ctx context.Context, remote entropy.CheckpointService,
 	}
 	step, ok := stepOf(name)
 	if !ok {
-		return s.conclude(ctx, remote, name, refuse("the name ready/%s has no number; name each shard after its step, as step-41", name))
+		return s.conclude(ctx, remote, name, refuse("the name ready/%s has no number; name each shard after its step, such as step-41", name))
 	}
 	s.step = step
 	_, err = s.commitShard(ctx, remote, entropy.CheckpointCommit{})
@@ -50,7 +50,7 @@ func (s *Saver) saveShard(ctx context.Context, remote entropy.CheckpointService,
 	switch a := s.advice; {
 	case err != nil:
 	case a.State == entropy.ShardWhole && a.Step > step:
-		err = refuse("step %d comes after step %d; the numbers of an attempt's steps must rise", step, a.Step)
+		err = refuse("step %d was saved after step %d; step numbers must increase within an attempt", step, a.Step)
 	case a.State == entropy.ShardWhole:
 		s.say("saved %s as %d", name, step)
 	case a.State == entropy.ShardVoid:

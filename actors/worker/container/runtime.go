@@ -119,7 +119,7 @@ func Find(ctx context.Context, choice string, args []string, run Exec) (*Runtime
 	case Auto:
 		kinds = []string{Podman, Docker, Nerdctl}
 	case None, "":
-		return nil, errors.New("container images are switched off")
+		return nil, errors.New("container images are disabled")
 	}
 	var errs []error
 	for _, kind := range kinds {
@@ -183,7 +183,7 @@ func (r *Runtime) podman(host string) (rootless bool, err error) {
 		CgroupControllers []string
 	}
 	if err := json.Unmarshal([]byte(host), &h); err != nil {
-		return false, fmt.Errorf("podman does not describe its host: %w", err)
+		return false, fmt.Errorf("cannot parse podman's host information: %w", err)
 	}
 	r.Lacks = ""
 	for _, c := range []string{"memory", "cpu", "pids"} {

@@ -39,14 +39,14 @@ func (e *End) Describe(c *entropy.Completion) {
 		ended(c, e.Code)
 		e.State.explain(c)
 	case e.Unknown != nil:
-		broken(c, "the container runtime did not say how the container ended: "+e.Unknown.Error())
+		broken(c, "the container runtime did not report how the container exited: "+e.Unknown.Error())
 	case e.State.Started() && e.State.Running:
-		broken(c, "the client of the container runtime ended before the container: "+e.Said)
+		broken(c, "the container runtime's client exited before the container: "+e.Said)
 	case e.State.Started():
 		ended(c, e.State.ExitCode)
 		e.State.explain(c)
 	case e.NotThere != nil:
-		broken(c, "no container began: "+e.NotThere.Error())
+		broken(c, "the container did not start: "+e.NotThere.Error())
 	default:
 		e.neverRan(c)
 	}
@@ -55,7 +55,7 @@ func (e *End) Describe(c *entropy.Completion) {
 // explain adds what the runtime knows beyond an exit code.
 func (s *State) explain(c *entropy.Completion) {
 	if s != nil && s.OOMKilled && c.Outcome == entropy.OutcomeFailed {
-		c.Message += "; it had used up the container's memory"
+		c.Message += "; it ran out of the container's memory"
 	}
 }
 
@@ -71,7 +71,7 @@ func ended(c *entropy.Completion, code int) {
 	c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, fmt.Sprintf("exited with code %d", code)
 	if name := unix.SignalName(unix.Signal(code - 128)); code > 128 && name != "" {
 		c.Signal = name
-		c.Message += ", as after " + name
+		c.Message += ", which usually means " + name
 	}
 }
 
@@ -90,15 +90,15 @@ func (e *End) neverRan(c *entropy.Completion) {
 		broken(c, "the image could not be pulled: "+e.Said)
 	case e.NoImage:
 		c.Outcome, c.Reason, c.Permanent = entropy.OutcomeFailed, entropy.ReasonExit, true
-		c.Message = "the image does not exist, or may not be pulled: " + e.Said
+		c.Message = "the image does not exist, or access to it was denied: " + e.Said
 	case contains(said, "no command specified", "no command or entrypoint", "no command"):
 		c.Outcome, c.Reason, c.Permanent = entropy.OutcomeFailed, entropy.ReasonExit, true
-		c.Message = "the job names no command, and its image has none: " + e.Said
+		c.Message = "neither the job nor its image specifies a command: " + e.Said
 	case e.Code != codeRuntime && contains(said, "exec"): // exec: "x": not found; executable file `x` not found; open executable: …
 		code := e.Code
 		c.Outcome, c.Reason, c.ExitCode, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, &code, e.Said
 	default:
-		broken(c, "the container runtime could not begin the container: "+e.Said)
+		broken(c, "the container runtime could not start the container: "+e.Said)
 	}
 }
 

@@ -36,7 +36,7 @@ func (f *Finder) nvidia(ctx context.Context) ([]Device, error) {
 		gpus = merge(gpus, rows, complaints)
 	case failed: // its programs get no further: a driver that was updated and not loaded anew, say
 		for i := range gpus {
-			gpus[i].Lost, gpus[i].Fault = true, cmp.Or(complaints[gpus[i].bus], complaints[""], "nvidia-smi fails")
+			gpus[i].Lost, gpus[i].Fault = true, cmp.Or(complaints[gpus[i].bus], complaints[""], "nvidia-smi failed")
 		}
 	default:
 		gpus = nil // the machine has some, and this worker may not use them
@@ -122,7 +122,7 @@ func (f *Finder) rows(out string) (gpus []Device, complaints map[string]string) 
 func (d *Device) learn(field, value string) {
 	switch value {
 	case "[GPU is lost]", "[GPU requires reset]", "[Unknown Error]":
-		d.Lost, d.Fault = true, "nvidia-smi says: "+strings.Trim(value, "[]")
+		d.Lost, d.Fault = true, "nvidia-smi reports: "+strings.Trim(value, "[]")
 		return
 	}
 	if strings.HasPrefix(value, "[") || value == "N/A" {
@@ -147,7 +147,7 @@ func (d *Device) learn(field, value string) {
 		}
 	case "gpu_recovery_action":
 		if value != "None" && d.Fault == "" {
-			d.Fault = "its driver asks for this to recover it: " + value
+			d.Fault = "its driver requires this recovery action: " + value
 		}
 	}
 }

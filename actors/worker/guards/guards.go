@@ -60,7 +60,7 @@ func Read(dir string) (g Guards, err error) {
 	}
 	if err := json.Unmarshal(b, &g); err != nil {
 		return Guards{}, entropy.Errorf(entropy.CodeInvalid, "%s cannot be read: %v", file, err).
-			WithHint("it holds what protects this host from jobs; write {} into it to do without, or start the worker with another --data")
+			WithHint("this file stores the settings that protect this host from jobs; write {} into it to discard them, or start the worker with another --data")
 	}
 	return g, nil
 }

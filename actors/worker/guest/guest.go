@@ -74,7 +74,7 @@ func readPass(file string) (*Pass, error) {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	if p.Rank < 0 || p.Rank >= len(p.Places) || len(p.Key) != ed25519.SeedSize {
-		return nil, fmt.Errorf("%s is no pass of a member", file)
+		return nil, fmt.Errorf("%s is not a valid member pass", file)
 	}
 	return p, nil
 }
@@ -94,7 +94,7 @@ func (p *Pass) find(host string) (int, error) {
 			return rank, nil
 		}
 	}
-	return 0, fmt.Errorf("%s is no other member of this job; they are %s to %s", host, Name(1), Name(len(p.Places)-1))
+	return 0, fmt.Errorf("%s is not another member of this job; the other members are %s to %s", host, Name(1), Name(len(p.Places)-1))
 }
 
 // config returns how this member speaks with another one, which has to have its key. TLS
@@ -102,7 +102,7 @@ func (p *Pass) find(host string) (int, error) {
 func (p *Pass) config(other int) (*tls.Config, error) {
 	want, err := base64.StdEncoding.DecodeString(p.Places[other].Key)
 	if err != nil || len(want) != ed25519.PublicKeySize {
-		return nil, fmt.Errorf("member %d has said no key", other)
+		return nil, fmt.Errorf("member %d has not published a key", other)
 	}
 	key := ed25519.NewKeyFromSeed(p.Key)
 	now := time.Now()

@@ -82,7 +82,7 @@ func TestStart(t *testing.T) {
 		t.Errorf("%v, output %q, errors %q", err, &out, &bad)
 	}
 	said, err := a.start("member-0", "true").CombinedOutput()
-	if err == nil || !strings.Contains(string(said), "no other member") {
+	if err == nil || !strings.Contains(string(said), "not another member") {
 		t.Errorf("%v: %s", err, said)
 	}
 }

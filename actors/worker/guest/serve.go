@@ -60,7 +60,7 @@ func (p *Pass) serve() error {
 			err := known.Handshake()
 			<-strangers
 			if err != nil {
-				fmt.Fprintf(os.Stderr, "entropy: %s is refused: %v\n", conn.RemoteAddr(), err)
+				fmt.Fprintf(os.Stderr, "entropy: refused connection from %s: %v\n", conn.RemoteAddr(), err)
 				return
 			}
 			_ = conn.SetDeadline(time.Time{})

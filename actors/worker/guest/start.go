@@ -68,7 +68,7 @@ func (p *Pass) start(args []string) (int, error) {
 	for from := gob.NewDecoder(conn); ; {
 		var m output
 		if err := from.Decode(&m); err != nil {
-			return 0, fmt.Errorf("member %d at %s is gone: %w", rank, p.Places[rank].Endpoint(), err)
+			return 0, fmt.Errorf("lost the connection to member %d at %s: %w", rank, p.Places[rank].Endpoint(), err)
 		}
 		switch m.Stream {
 		case 0:

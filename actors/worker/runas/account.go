@@ -53,7 +53,7 @@ func (a *Account) Do(f func() error) error {
 	runtime.LockOSThread() // what follows is about this thread; one that cannot go back ends with the goroutine
 	own, err := unix.Getgroups()
 	if err != nil {
-		return fmt.Errorf("take the rights of user %s: %w", a, err)
+		return fmt.Errorf("switch to user %s: %w", a, err)
 	}
 	if err = a.take(); err == nil {
 		err = f()
@@ -65,11 +65,11 @@ func (a *Account) Do(f func() error) error {
 }
 
 // errRights says that the kernel did not do what it was asked to. It returns no error then.
-var errRights = errors.New("the kernel keeps the thread's rights as they are")
+var errRights = errors.New("the kernel did not change the thread's credentials")
 
 func (a *Account) take() error {
 	if err := unix.Setgroups(a.Groups); err != nil { // of this thread alone, unlike package syscall's
-		return fmt.Errorf("take the rights of user %s: %w", a, err)
+		return fmt.Errorf("switch to user %s: %w", a, err)
 	}
 	return setRights(a.UID, a.GID)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // ErrUnknown says that this machine has no account of a name.
-var ErrUnknown = errors.New("there is no such account on this machine")
+var ErrUnknown = errors.New("no such account on this machine")
 
 // patience bounds the question to a user database on the network.
 const patience = 10 * time.Second

@@ -25,7 +25,7 @@ var lockFile = "/run/entropy-users"
 const systemdUsers = "/run/systemd/dynamic-uid/"
 
 // ErrNone means that no user can be lent.
-var ErrNone = errors.New("there is no user left for a job of its own")
+var ErrNone = errors.New("no free user ID is left for a per-job account")
 
 // batch is how many users are looked up at once.
 const batch = 128
@@ -60,7 +60,7 @@ func Range() (first, last int, err error) {
 		first = max(last-(lastUID-firstUID), 1000)
 	}
 	if first > last {
-		return 0, 0, fmt.Errorf("this container has no users beside its own (see /proc/self/uid_map): %w", ErrNone)
+		return 0, 0, fmt.Errorf("this container has no other user IDs (see /proc/self/uid_map): %w", ErrNone)
 	}
 	return first, last, nil
 }
@@ -119,7 +119,7 @@ func (p *Pool) open() (err error) {
 	p.lock, err = os.OpenFile(lockFile, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		p.last = 0
-		return fmt.Errorf("note which users are lent: %w", err)
+		return fmt.Errorf("record the user IDs in use: %w", err)
 	}
 	p.taken, p.lent = map[int]bool{}, map[int]bool{}
 	p.next = p.first + os.Getpid()%(p.last-p.first+1)

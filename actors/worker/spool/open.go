@@ -75,7 +75,7 @@ func (s *Spool) writeFirst() error {
 func (s *Spool) load(b []byte) error {
 	good, err := s.replay(b)
 	if good == 0 {
-		return fmt.Errorf("it does not begin as a spool: %w", err)
+		return fmt.Errorf("it has no valid spool header: %w", err)
 	}
 	if s.f, err = s.disk.open(s.conf.Path); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (s *Spool) load(b []byte) error {
 // b has no header.
 func (s *Spool) replay(b []byte) (good int, err error) {
 	if !bytes.HasPrefix(b, []byte(headerLine)) {
-		return 0, errors.New("the first line is not that of a spool")
+		return 0, errors.New("the first line is not a spool header")
 	}
 	at := len(headerLine)
 	for first := true; at < len(b); first = false {
@@ -106,7 +106,7 @@ func (s *Spool) replay(b []byte) (good int, err error) {
 		case first && (r.Header == nil || r.Header.ID == ""):
 			return 0, errors.New("the first record is not a header")
 		case first && r.Header.Format != format:
-			return 0, fmt.Errorf("it has format %d, this program knows %d", r.Header.Format, format)
+			return 0, fmt.Errorf("it has format %d, but this release supports format %d", r.Header.Format, format)
 		case first:
 			s.id, s.nextSeq = r.Header.ID, max(1, r.Header.NextSeq)
 		default:
@@ -132,7 +132,7 @@ func (s *Spool) cut(b []byte, good int) error {
 		}
 		f.Close()
 	}
-	s.conf.Logger.Warn("the spool ended in an incomplete record, which was cut off",
+	s.conf.Logger.Warn("removed an incomplete record from the end of the spool",
 		slog.Int("bytes", len(tail)), slog.Int("kept_records", int(s.written)), slog.String("kept_in", keep))
 	return s.f.Truncate(int64(good))
 }

@@ -93,7 +93,7 @@ func (s *Spool) Process(p Process) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.entries[p.AssignmentID]; e == nil || e.exit != nil {
-		return fmt.Errorf("assignment %s does not run", p.AssignmentID)
+		return fmt.Errorf("assignment %s is not running", p.AssignmentID)
 	}
 	return s.append([]record{{Process: &p}})
 }
@@ -112,7 +112,7 @@ func (s *Spool) ExitAll(xs []Exit) error {
 	for i := range xs {
 		x := &xs[i]
 		if e := s.entries[x.ID()]; e == nil || e.exit != nil {
-			return fmt.Errorf("assignment %s is not in the spool as one that could end so", x.ID())
+			return fmt.Errorf("assignment %s is not in the spool in a state that allows this outcome", x.ID())
 		}
 		x.Completion.SpoolID, x.Completion.CompletionSeq = s.id, s.nextSeq+uint64(i)
 		rs[i] = record{Exit: x}
@@ -128,7 +128,7 @@ func (s *Spool) exit(x Exit, amend bool) error {
 	defer s.mu.Unlock()
 	e := s.entries[x.ID()]
 	if e == nil || amend != (e.exit != nil) {
-		return fmt.Errorf("assignment %s is not in the spool as one that could end so", x.ID())
+		return fmt.Errorf("assignment %s is not in the spool in a state that allows this outcome", x.ID())
 	}
 	x.Completion.SpoolID, x.Completion.CompletionSeq = s.id, s.nextSeq
 	return s.append([]record{{Exit: &x}})

@@ -76,7 +76,7 @@ func (s *Spool) syncer() {
 			// After a failed fsync the kernel may call lost pages clean: no later
 			// success would mean anything.
 			s.fail(fmt.Errorf("fsync spool: %w", err))
-			s.conf.Logger.Error("the spool cannot be made durable; the worker stops taking part", slog.Any("error", err))
+			s.conf.Logger.Error("cannot sync the spool to disk; the worker cannot continue", slog.Any("error", err))
 		} else {
 			s.durable = max(s.durable, target)
 			s.compactIfWasteful()
@@ -94,7 +94,7 @@ func (s *Spool) compactIfWasteful() {
 		return
 	}
 	if err := s.compact(); err != nil {
-		s.conf.Logger.Warn("the spool could not be compacted; it goes on growing", slog.Any("error", err))
+		s.conf.Logger.Warn("cannot compact the spool; it will keep growing", slog.Any("error", err))
 		s.conf.CompactAt = 2 * s.size // do not try at every group
 	}
 }

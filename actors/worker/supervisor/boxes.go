@@ -141,7 +141,7 @@ func (b *boxes) discard(r *container.Runtime, id entropy.AssignmentID, closing <
 		if err == nil {
 			return true
 		}
-		b.log.Error("a container may still run, so its assignment is not over", slog.Any("error", err), slog.String("assignment_id", string(id)))
+		b.log.Error("a container may still be running, so its assignment stays open", slog.Any("error", err), slog.String("assignment_id", string(id)))
 		select {
 		case <-time.After(pause):
 		case <-closing:

@@ -25,16 +25,16 @@ import (
 
 // signalWords says what the signals mean that a process gets for what it did itself.
 var signalWords = map[unix.Signal]string{
-	unix.SIGSEGV: "it crashed: it used memory that is not its own",
-	unix.SIGBUS:  "it crashed: memory that it had mapped could not be read or written, as on a full disk or of a file that became shorter",
-	unix.SIGABRT: "it gave up by itself, as after a failed assertion",
-	unix.SIGFPE:  "it crashed: a calculation has no result, as a division by zero",
-	unix.SIGILL:  "it crashed: this processor does not know an instruction of it",
-	unix.SIGSYS:  "it made a system call that is forbidden here",
+	unix.SIGSEGV: "it crashed with a segmentation fault (invalid memory access)",
+	unix.SIGBUS:  "it crashed with a bus error: mapped memory could not be accessed, for example because the disk is full or a file was truncated",
+	unix.SIGABRT: "it aborted, for example after a failed assertion",
+	unix.SIGFPE:  "it crashed with an arithmetic error, such as a division by zero",
+	unix.SIGILL:  "it crashed with an illegal instruction: this CPU does not support it",
+	unix.SIGSYS:  "it made a forbidden system call",
 	unix.SIGTRAP: "it stopped at a breakpoint without a debugger",
-	unix.SIGPIPE: "what it wrote to was closed",
-	unix.SIGXCPU: "it used more processor time than its limit",
-	unix.SIGXFSZ: "it wrote a file larger than its limit",
+	unix.SIGPIPE: "it wrote to a closed pipe or socket",
+	unix.SIGXCPU: "it exceeded its CPU time limit",
+	unix.SIGXFSZ: "it exceeded its file size limit",
 }
 
 // memoryBefore is what the kernel had counted when a run began.
@@ -154,8 +154,8 @@ func sayLeft(list []leftover) string {
 	if n := len(list) - 4; n > 0 {
 		names = append(names, fmt.Sprintf("%d more", n))
 	}
-	return "it left processes running, which were ended: " + strings.Join(names, ", ") +
-		"; a job ends with its first process, so let that wait for the others"
+	return "it left processes running, which were killed: " + strings.Join(names, ", ") +
+		"; a job ends when its first process exits, so make that process wait for the others"
 }
 
 // explainEnd adds to a run's end what is known beyond its exit code. The run's
@@ -210,18 +210,18 @@ func (r *run) explainMemory(c *entropy.Completion) {
 	case over != "":
 		said = over
 	case after.kills > r.memory.kills:
-		said = "out of memory: the kernel killed a process of it; " + peakWords(c.Usage)
+		said = "out of memory: the kernel killed one of its processes; " + peakWords(c.Usage)
 	case ours:
 	case kill && after.host > r.memory.host:
-		said = "most likely out of memory: the kernel killed processes on this host for that while it ran; " + peakWords(c.Usage)
+		said = "most likely out of memory: the kernel's OOM killer killed processes on this host while it ran; " + peakWords(c.Usage)
 	case c.Outcome == entropy.OutcomeFailed && after.host > r.memory.host:
-		said = "perhaps out of memory: the kernel killed processes on this host for that while it ran, and one of them may have been its own; " + peakWords(c.Usage)
+		said = "possibly out of memory: the kernel's OOM killer killed processes on this host while it ran, perhaps one of the job's; " + peakWords(c.Usage)
 	case signalWords[signal] != "":
 		said = signalWords[signal]
 	case c.ExitCode != nil && unix.SignalName(unix.Signal(*c.ExitCode-128)) != "":
-		said = "that is how a shell says that what it ran was ended by " + unix.SignalName(unix.Signal(*c.ExitCode-128))
+		said = "a shell uses this exit code when its command was killed by " + unix.SignalName(unix.Signal(*c.ExitCode-128))
 	case c.Signal != "":
-		said = "the worker did not send that signal: the job itself did, or another process of this host"
+		said = "the worker did not send that signal; it came from the job itself or from another process on this host"
 	}
 	if said == "" {
 		return
@@ -236,9 +236,9 @@ func (r *run) explainMemory(c *entropy.Completion) {
 // peakWords says how much memory a job had at most, as far as it was counted.
 func peakWords(u *entropy.Usage) string {
 	if u.MaxMemory > 0 {
-		return "all of them together had at most " + bytesWords(u.MaxMemory)
+		return "its processes together peaked at " + bytesWords(u.MaxMemory)
 	}
-	return "its largest process had at most " + bytesWords(u.MaxRSS)
+	return "its largest process peaked at " + bytesWords(u.MaxRSS)
 }
 
 func bytesWords(n int64) string {
@@ -258,7 +258,7 @@ var spaceWords = []string{"no space left on device", "enospc", "disk quota excee
 // job's directories has no room, or it failed and said so.
 func (r *run) diskTrouble(failed bool, lost error) string {
 	if errors.Is(lost, unix.ENOSPC) || errors.Is(lost, unix.EDQUOT) {
-		return "the worker's disk was full (no space left on device), so output of the job was lost"
+		return "the worker's disk was full (no space left on device), so some of the job's output was lost"
 	}
 	if lost != nil {
 		return "output was lost because the worker could not write the log: " + lost.Error()
@@ -271,7 +271,7 @@ func (r *run) diskTrouble(failed bool, lost error) string {
 		case failed:
 			return fmt.Sprintf("the disk for %s is full: %s %s", d.what, d.path, why)
 		default:
-			return fmt.Sprintf("the disk for %s is full, so what it wrote may be incomplete: %s %s", d.what, d.path, why)
+			return fmt.Sprintf("the disk for %s is full, so the job's output may be incomplete: %s %s", d.what, d.path, why)
 		}
 	}
 	if !failed {
@@ -279,7 +279,7 @@ func (r *run) diskTrouble(failed bool, lost error) string {
 	}
 	for _, stream := range []string{workspace.Stderr, workspace.Stdout} {
 		if line := lineWith(r.dir.Log(stream), spaceWords); line != "" {
-			return "it ran out of disk space, as it said: " + line
+			return "it reported running out of disk space: " + line
 		}
 	}
 	return ""
@@ -295,7 +295,7 @@ func fullDisk(dir string) string {
 		return fmt.Sprintf("has %d bytes left", free)
 	}
 	if fs.Files > 0 && fs.Ffree == 0 {
-		return "can take no more files (no inodes are left)"
+		return "has no free inodes"
 	}
 	return ""
 }

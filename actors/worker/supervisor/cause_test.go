@@ -17,11 +17,11 @@ func TestEndsAreExplained(t *testing.T) {
 		var seq uint64
 		for id, c := range map[string]struct{ script, message, note string }{
 			"killed": {"kill -9 $$", "the worker did not send that signal", ""},
-			"inner":  {`sh -c 'kill -9 $$'; exit $?`, "was ended by SIGKILL", ""},
+			"inner":  {`sh -c 'kill -9 $$'; exit $?`, "was killed by SIGKILL", ""},
 			"crash":  {"kill -SEGV $$", "it crashed", ""},
-			"enospc": {"echo 'cp: x: No space left on device' >&2; exit 1", "it ran out of disk space, as it said: cp: x", ""},
-			"left":   {"sleep 600 & exit 0", "", "it left processes running, which were ended: "},
-			"stuck":  {"trap '' TERM; echo >ready; while :; do sleep 0.01; done", "was killed after its grace", ""},
+			"enospc": {"echo 'cp: x: No space left on device' >&2; exit 1", "it reported running out of disk space: cp: x", ""},
+			"left":   {"sleep 600 & exit 0", "", "it left processes running, which were killed: "},
+			"stuck":  {"trap '' TERM; echo >ready; while :; do sleep 0.01; done", "was killed after the grace period", ""},
 		} {
 			it := sh(id, c.script)
 			if id == "stuck" {
@@ -84,7 +84,7 @@ func TestMemoryOfControlGroups(t *testing.T) {
 	code := 1
 	c := entropy.Completion{Outcome: entropy.OutcomeFailed, ExitCode: &code, Message: "exited with code 1", Usage: &entropy.Usage{MaxRSS: 1 << 20}}
 	r.explainMemory(&c)
-	if want := "exited with code 1; out of memory: the kernel killed a process of it; all of them together had at most 3.0 GiB"; c.Message != want || c.Usage.MaxMemory != 3<<30 {
+	if want := "exited with code 1; out of memory: the kernel killed one of its processes; its processes together peaked at 3.0 GiB"; c.Message != want || c.Usage.MaxMemory != 3<<30 {
 		t.Errorf("%q, %+v", c.Message, c.Usage)
 	}
 }

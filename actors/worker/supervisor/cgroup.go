@@ -67,7 +67,7 @@ func openCgroups(name string) (*cgroups, error) {
 type noGroups struct{}
 
 func (noGroups) Error() string {
-	return "this operating system holds no process to a share of the machine"
+	return "this operating system does not support resource limits"
 }
 
 func (noGroups) Is(err error) bool { return err == errors.ErrUnsupported } //nolint:errorlint // the sentinel itself
@@ -88,7 +88,7 @@ func cgroupBase() (string, error) {
 			return delegated(filepath.Join(mount, path)), err
 		}
 	}
-	return "", errors.New("this process is in no cgroup v2")
+	return "", errors.New("this process is not in a cgroup v2")
 }
 
 // delegated returns the group that the service manager has handed over: the process's
@@ -134,7 +134,7 @@ func (c *cgroups) open() (*cgroup, error) {
 		}
 		_ = killCgroup(path)
 	}
-	return nil, fmt.Errorf("%d control groups in %s still have processes", maxLeft, c.dir)
+	return nil, fmt.Errorf("%d cgroups in %s still have processes", maxLeft, c.dir)
 }
 
 func openCgroup(path string) (*cgroup, error) {

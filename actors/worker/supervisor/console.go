@@ -54,7 +54,7 @@ func (c *console) await(halted, closing <-chan struct{}) error {
 	case <-c.peer.Met():
 		return nil
 	case <-halted:
-		return errors.New("stopped before its client was there")
+		return errors.New("stopped before its client attached")
 	case <-closing:
 		return errClosing
 	}
@@ -272,7 +272,7 @@ func (cs *consoles) find(ctx context.Context, id entropy.AssignmentID) (*console
 		select {
 		case <-added:
 		case <-ctx.Done():
-			return nil, entropy.Errorf(entropy.CodeNotFound, "its worker holds no input and output of this attempt for a client")
+			return nil, entropy.Errorf(entropy.CodeNotFound, "the worker has no console for this attempt")
 		}
 	}
 }

@@ -138,14 +138,14 @@ func openEngine(state string, log *slog.Logger, by ways) (*Engine, error) {
 		return nil, err
 	}
 	if err := e.recover(); err != nil {
-		return nil, fmt.Errorf("end what the supervisor before left: %w", err)
+		return nil, fmt.Errorf("clean up after the previous supervisor: %w", err)
 	}
 	if e.watch, err = deadline.NewWatch(); err != nil {
 		return nil, err
 	}
 	e.slots = &slots{log: log}
 	if e.groups, err = openCgroups(e.spool.ID()[:12]); err != nil {
-		log.Warn("jobs run without control groups; their process trees are followed by process group, parent and environment", slog.Any("cause", err))
+		log.Warn("cgroups are unavailable; tracking job processes by process group, parent and environment", slog.Any("cause", err))
 	}
 	e.slots.cgroups, e.slots.why = e.groups, err
 	e.removed.Go(e.remover)
@@ -235,7 +235,7 @@ func (e *Engine) finish(r *run, x spool.Exit) {
 		if err == nil {
 			return
 		}
-		e.log.Error("the end of an assignment cannot be written to the spool", slog.Any("error", err), slog.String("assignment_id", string(x.ID())))
+		e.log.Error("cannot write the result of an assignment to the spool", slog.Any("error", err), slog.String("assignment_id", string(x.ID())))
 		if entropy.ErrorCode(err) != entropy.CodeDiskFull {
 			return
 		}
@@ -253,7 +253,7 @@ func (e *Engine) charge(c *entropy.Completion) {
 	defer e.mu.Unlock()
 	if c.JobID == e.guilty && c.Reason == entropy.ReasonContract {
 		c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonWorkerError
-		c.Message = "the supervisor of the worker was told to end (SIGTERM), most likely by this job"
+		c.Message = "the worker's supervisor received SIGTERM, most likely from this job"
 	}
 }
 

@@ -313,7 +313,7 @@ func TestLogIsCapped(t *testing.T) {
 	if n, _, err := log.ReadAt(b, x.Stdout-8); err != nil || string(b[:n]) != "the end\n" {
 		t.Fatalf("log ends %q: %v", b[:n], err)
 	}
-	want := fmt.Sprintf("standard output has 5000013 bytes: its log has the beginning and the end, and leaves out %d bytes between them", log.Kept(x.Stdout)-log.Kept(0))
+	want := fmt.Sprintf("standard output has 5000013 bytes: the log keeps the beginning and the end, and omits %d bytes in between", log.Kept(x.Stdout)-log.Kept(0))
 	if notes := x.Completion.Notes; len(notes) != 1 || notes[0] != want {
 		t.Fatalf("notes %q, want %q", notes, want)
 	}
@@ -349,8 +349,8 @@ func TestArtifacts(t *testing.T) {
 		{`echo x > "$ENTROPY_ARTIFACT_DIR/a"; mkdir out; echo y > out/b.txt`, []string{"out/*.txt"}, "a out/b.txt", ""},
 		{`true`, []string{"out/*.csv"}, "", `"out/*.csv" matched nothing`},
 		{`ln -s /etc/passwd "$ENTROPY_ARTIFACT_DIR/p"`, nil, "", ""},
-		{`ln -s ../../../.. up`, []string{"up/spool.log"}, "", "leads out of the working directory"},
-		{`ln -s /etc up`, []string{"up/passw*"}, "", "leads out of the working directory"},
+		{`ln -s ../../../.. up`, []string{"up/spool.log"}, "", "points outside the working directory"},
+		{`ln -s /etc up`, []string{"up/passw*"}, "", "points outside the working directory"},
 		{`mkfifo "$ENTROPY_ARTIFACT_DIR/f"; ln -s "$PWD/x" "$ENTROPY_ARTIFACT_DIR/y"; echo x >x`, nil, "y", ""},
 		{`ln -s real link; echo z > real`, []string{"link"}, "link", ""},
 	} {
@@ -425,12 +425,12 @@ func TestCannotExecute(t *testing.T) {
 	}{
 		{text, "", 126, "neither a script nor a program"},
 		{dos, "", 127, "DOS line endings"},
-		{alone, "", 127, "needs /no/such, which is not on this worker"},
+		{alone, "", 127, "requires /no/such, which is not installed on this worker"},
 		{"/does/not/exist", "", 127, "does not exist on this worker"},
 		{"no-such-command", "", 127, "was not found on this worker in PATH="},
 		{"/etc/passwd", "", 127, "no execute permission"},
 		{"/bin/true", "/does/not/exist", 127, "working directory /does/not/exist does not exist"},
-		{"./x", "", 127, "has only the job's inputs"},
+		{"./x", "", 127, "contains only the job's inputs"},
 	} {
 		it := StartItem{Assignment: entropy.Assignment{JobID: "j", AssignmentID: entropy.AssignmentID(fmt.Sprint("a", i)), Spec: entropy.JobSpec{Command: []string{c.argv0}, Cwd: c.cwd}}}
 		begin(t, e, it)

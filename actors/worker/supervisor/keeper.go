@@ -37,7 +37,7 @@ func (k *keeper) ensure(b *boxes) error {
 		return nil
 	}
 	if k.pid != 0 {
-		b.log.Warn("the keeper of containers has ended; starting another")
+		b.log.Warn("the container keeper has exited; starting a new one")
 		k.end(b, "")
 	}
 	r, w, err := os.Pipe()
@@ -56,7 +56,7 @@ func (k *keeper) ensure(b *boxes) error {
 	pid, err := b.children.fork(func() (int, error) { return syscall.ForkExec(ownProgram(), argv, attr) })
 	if err != nil {
 		w.Close()
-		return fmt.Errorf("start the keeper of containers: %w", err)
+		return fmt.Errorf("start the container keeper: %w", err)
 	}
 	k.pid, k.pipe = pid, w
 	return nil
@@ -95,7 +95,7 @@ func keep(state, supervisor string, in io.Reader, log *slog.Logger) error {
 	if err != nil || string(said) == farewell {
 		return err
 	}
-	log.Warn("the supervisor has died; ending its containers")
+	log.Warn("the supervisor has died; stopping its containers")
 	ctx, cancel := context.WithTimeout(context.Background(), keeperPatience)
 	defer cancel()
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 30*time.Second) {
@@ -106,7 +106,7 @@ func keep(state, supervisor string, in io.Reader, log *slog.Logger) error {
 		if err == nil {
 			return nil
 		}
-		log.Error("containers of a dead supervisor may still run", slog.Any("error", err))
+		log.Error("containers of a dead supervisor may still be running", slog.Any("error", err))
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

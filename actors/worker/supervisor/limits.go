@@ -99,7 +99,7 @@ func (s *slots) lacks() (Lack, string) {
 	case groups == nil && why != nil:
 		return LackGroups, why.Error()
 	case groups == nil:
-		return LackGroups, "there are no control groups"
+		return LackGroups, "cgroups are not available"
 	}
 	switch by := groups.divide(); {
 	case by == controllers{Memory: true, CPU: true, Processes: true}:
@@ -112,7 +112,7 @@ func (s *slots) lacks() (Lack, string) {
 		return LackMixed, "cgroup v1 has the controllers that " + base + " would need"
 	}
 	given, _ := os.ReadFile(filepath.Join(base, "cgroup.controllers"))
-	return LackRights, fmt.Sprintf("of the controllers memory, cpu and pids, %s was given: %q", base, strings.TrimSpace(string(given)))
+	return LackRights, fmt.Sprintf("%s needs the memory, cpu and pids controllers, but was delegated %q", base, strings.TrimSpace(string(given)))
 }
 
 // vacate makes sure that a group has no processes of its own, or is the first of all,
@@ -127,7 +127,7 @@ func vacate(dir string) error {
 		return nil
 	}
 	if !strings.HasSuffix(dir, ".scope") || !marked(dir) {
-		return fmt.Errorf("%d processes are in the group %s itself", len(pids), dir)
+		return fmt.Errorf("%d processes are directly in the cgroup %s", len(pids), dir)
 	}
 	part := filepath.Join(dir, "worker")
 	if err := os.MkdirAll(part, 0o755); err != nil {
@@ -141,7 +141,7 @@ func vacate(dir string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%d processes stay in the group %s", len(pids), dir)
+	return fmt.Errorf("%d processes remain in the cgroup %s", len(pids), dir)
 }
 
 // hold gives the group the limits of its next run. Nothing is written of what it has.
@@ -224,7 +224,7 @@ func (r *run) limit(b *slot) (bounds, error) {
 			}
 		}
 		if err := b.cgroup.hold(want); err != nil {
-			return bounds{}, fmt.Errorf("hold the job to its limits: %w", err)
+			return bounds{}, fmt.Errorf("apply the job's resource limits: %w", err)
 		}
 	}
 	return l.bounds(by), nil
@@ -263,9 +263,9 @@ func marked(dir string) bool {
 func (r *run) overLimit(after memoryBefore) string {
 	switch l := &r.item.Limits; {
 	case l.Memory > 0 && after.kills > r.memory.kills && after.full > r.memory.full:
-		return fmt.Sprintf("out of memory: it used more than its %s of --mem", sizeWords(l.Memory))
+		return fmt.Sprintf("out of memory: it exceeded its --mem limit of %s", sizeWords(l.Memory))
 	case l.Processes > 0 && after.refused > r.memory.refused:
-		return fmt.Sprintf("it had %d processes and threads, which is all that a job may have at this worker, and could start no more", l.Processes)
+		return fmt.Sprintf("it reached this worker's limit of %d processes and threads per job and could not start more", l.Processes)
 	}
 	return ""
 }

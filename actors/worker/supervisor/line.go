@@ -70,9 +70,9 @@ func memoryOf[T header | wishReply](v *T) []byte {
 
 var (
 	// errBereft means that the parent died while it may have been carrying out the request.
-	errBereft = errors.New("the process that starts the worker's jobs was killed while it was to start this one")
+	errBereft = errors.New("the worker's launcher process was killed while starting this job")
 	// errUnheard means that the parent died before it read the request.
-	errUnheard = errors.New("the process that starts the worker's jobs is gone")
+	errUnheard = errors.New("the worker's launcher process has exited")
 )
 
 const (

@@ -123,21 +123,21 @@ func lookupInput(name string, spec *entropy.JobSpec) (string, error) {
 		switch in := &spec.Inputs[i]; {
 		case in.Path != clean || in.Dir:
 		case in.Mode&0o111 == 0:
-			return "", entropy.Errorf(entropy.CodeInvalid, "the input %s has no execute permission, so it cannot be the job's command", clean).
-				WithHint("chmod +x it where you submit, and submit again")
+			return "", entropy.Errorf(entropy.CodeInvalid, "the input %s has no execute permission, so it cannot be run as the job's command", clean).
+				WithHint("run chmod +x on your local copy, and submit again")
 		default:
 			return name, nil // from the working directory, which the process begins in
 		}
 	}
-	return "", entropy.Errorf(entropy.CodeInvalid, "command %q is relative to the working directory, which is fresh and has only the job's inputs", name).
-		WithHint("ship it with --input, give its full path at the worker, or its directory with --cwd")
+	return "", entropy.Errorf(entropy.CodeInvalid, "command %q is relative to the working directory, which is new and contains only the job's inputs", name).
+		WithHint("upload it with --input, use its absolute path on the worker, or set its directory with --cwd")
 }
 
 // notRun says why a program that is there could not be begun: the kernel says "no
 // such file" of a script whose interpreter is missing.
 func notRun(path, dir string, err error) error {
 	if errors.Is(err, exact.ErrChanged) {
-		return fmt.Errorf("%s, or the working directory %s, was replaced after the worker had looked whether its owner allows it", path, dir)
+		return fmt.Errorf("%s or the working directory %s was replaced after the allowlist check", path, dir)
 	}
 	if !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENOEXEC) {
 		return fmt.Errorf("execute %s: %w", path, err)
@@ -148,7 +148,7 @@ func notRun(path, dir string, err error) error {
 	}
 	p, why := runnable.Read(file)
 	if missing := p.Missing(); missing != "" {
-		why = entropy.Errorf(entropy.CodeInvalid, "%s needs %s, which is not on this worker", path, missing).
+		why = entropy.Errorf(entropy.CodeInvalid, "%s requires %s, which is not installed on this worker", path, missing).
 			WithHint("install it there, or choose workers that have it with --require")
 	}
 	if entropy.ErrorCode(why) == entropy.CodeInvalid {
@@ -164,7 +164,7 @@ func (e *explained) Error() string { return e.why.Error() }
 func (e *explained) Unwrap() error { return e.cause }
 
 func notExecutable(path string, err error) error {
-	return entropy.Errorf(entropy.CodeInvalid, "command %s cannot be executed on this worker: %v", path, err).WithHint("chmod +x it there")
+	return entropy.Errorf(entropy.CodeInvalid, "command %s cannot be executed on this worker: %v", path, err).WithHint("run chmod +x on it on the worker")
 }
 
 func searchPath(spec *entropy.JobSpec) string {

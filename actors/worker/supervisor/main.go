@@ -60,11 +60,11 @@ func mainErr(args []string) error {
 	flags := flag.NewFlagSet("supervisor", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	state := flags.String("state", "", "state directory of the worker")
-	version := flags.String("release", "", "release of the worker that starts it")
-	keeps := flags.String("keep", "", "end the containers of this supervisor when standard input ends")
-	fosters := flags.Bool("foster", false, "start the jobs of the supervisor at the other end of standard input")
-	tries := flags.Int("try", -1, "say what holds this process, and take so many bytes of memory")
-	idleExit := flags.Duration("idle-exit", DefaultIdleExit, "end after this long without an agent and without work")
+	version := flags.String("release", "", "release of the worker that starts the supervisor")
+	keeps := flags.String("keep", "", "stop this supervisor's containers when standard input closes")
+	fosters := flags.Bool("foster", false, "start jobs for the supervisor connected to standard input")
+	tries := flags.Int("try", -1, "report this process's limits, and allocate this many bytes of memory")
+	idleExit := flags.Duration("idle-exit", DefaultIdleExit, "exit after this long without an agent or jobs")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func serve(state, version string, idleExit time.Duration, self []string, term <-
 	case err = <-served:
 	case <-s.stop:
 	case <-term:
-		log.Warn("SIGTERM: ending every job of this worker")
+		log.Warn("received SIGTERM; stopping all jobs on this worker")
 		err = e.StopAll(context.Background())
 	}
 	s.close()
@@ -146,8 +146,8 @@ func Lock(path string) (io.Closer, error) {
 		holder, _ := io.ReadAll(io.LimitReader(f, 20))
 		f.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, entropy.Errorf(entropy.CodeConflict, "%s is held by process %s", path, strings.TrimSpace(string(holder))).
-				WithHint("one worker may use a data directory; stop the other one or choose another --data")
+			return nil, entropy.Errorf(entropy.CodeConflict, "%s is locked by process %s", path, strings.TrimSpace(string(holder))).
+				WithHint("only one worker can use a data directory; stop the other one or choose another --data")
 		}
 		return nil, fmt.Errorf("lock %s: %w", path, err)
 	}

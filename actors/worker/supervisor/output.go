@@ -69,7 +69,7 @@ func twoFiles() (a, b *os.File, err error) {
 	for _, f := range []**os.File{&a, &b} {
 		made, ferr := hiddenFile()
 		if ferr != nil {
-			err = errors.Join(err, fmt.Errorf("make a file for what it says: %w", ferr))
+			err = errors.Join(err, fmt.Errorf("create the job's output file: %w", ferr))
 			continue
 		}
 		*f = made

@@ -78,7 +78,7 @@ func (p *parent) start(w *wish, a *entropy.Assignment) (int, *household, error) 
 	case errors.Is(err, errUnheard):
 		return p.start(w, a)
 	case err != nil:
-		p.log.Warn("the jobs' parent process does not answer")
+		p.log.Warn("the jobs' parent process is not responding")
 		if pid := p.born(a.AssignmentID); pid != 0 { // most likely it killed its parent, before that could say that it had started it
 			return pid, h, nil
 		}
@@ -140,7 +140,7 @@ func (p *parent) household() *household {
 	}
 	h, err := p.found()
 	if err != nil {
-		p.log.Error("the jobs' parent process cannot be started; the supervisor takes its place", slog.Any("error", err))
+		p.log.Error("cannot start the jobs' parent process; the supervisor starts jobs directly", slog.Any("error", err))
 		p.none = true
 		return nil
 	}
@@ -193,7 +193,7 @@ func (h *household) watch(p *parent) {
 	_, _, _ = p.children.reap(h.pid)
 	close(h.gone)
 	if n > 0 {
-		p.log.Warn("the jobs' parent process was killed; its jobs go on, and the next one gets another", slog.Int("jobs", n))
+		p.log.Warn("the jobs' parent process was killed; its jobs keep running, and the next job gets a new parent", slog.Int("jobs", n))
 	}
 }
 
@@ -228,11 +228,11 @@ func (h *household) leave(a *entropy.Assignment) string {
 	}
 	switch n := len(others); {
 	case n == 0:
-		return "the process that had started it was killed while only this job ran here: most likely it killed its own parent"
+		return "its parent process was killed while no other job was running here: most likely it killed its own parent"
 	case n > 3:
 		others = append(others[:3], fmt.Sprintf("%d more", n-3))
 	}
-	return "the process that had started it was killed by one of the jobs that ran here, or from outside; beside it ran " + strings.Join(others, ", ")
+	return "its parent process was killed by a job on this worker or by another process; the other jobs were " + strings.Join(others, ", ")
 }
 
 // ask makes a request. After an error the process is dead, and the supervisor has its children.
@@ -259,7 +259,7 @@ func (h *household) end() {
 // its children.
 const orphanage = time.Second
 
-const killedParent = "it ended with the process that had started it, which it had most likely killed"
+const killedParent = "it ended together with its parent process, which it most likely killed"
 
 // diedWithParent looks whether the kernel killed a run because its parent had died, as
 // it does under the contract "stop". Unless the job did that itself, it is not charged.
@@ -282,7 +282,7 @@ func (r *run) diedWithParent(c *entropy.Completion) {
 		c.Message = killedParent
 	default:
 		c.Outcome, c.Reason = entropy.OutcomeStopped, entropy.ReasonContract
-		c.Message = "the process that had started it was killed, and a job that must not run twice at once ends with that"
+		c.Message = "its parent process was killed, so it was stopped to make sure that it does not run twice at once"
 	}
 	r.explained = true
 }

@@ -49,7 +49,7 @@ func TestParentKilled(t *testing.T) {
 	if err := os.WriteFile(dir+"/known", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if c := next().Completion; c.ExitCode == nil || *c.ExitCode != 3 || !strings.Contains(strings.Join(c.Notes, "\n"), "beside it ran job-neighbor") {
+	if c := next().Completion; c.ExitCode == nil || *c.ExitCode != 3 || !strings.Contains(strings.Join(c.Notes, "\n"), "the other jobs were job-neighbor") {
 		t.Errorf("the killer: %+v", c)
 	}
 	if c := next(sh("after", "exit 5")).Completion; c.ExitCode == nil || *c.ExitCode != 5 {
@@ -193,7 +193,7 @@ func TestStoppedWithParent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := list[0].Completion; c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "which it had most likely killed") {
+	if c := list[0].Completion; c.Outcome != entropy.OutcomeFailed || !strings.Contains(c.Message, "which it most likely killed") {
 		t.Errorf("alone: %+v", c)
 	}
 }

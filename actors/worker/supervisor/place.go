@@ -50,7 +50,7 @@ func (r *run) removeTemp() {
 		r.e.root.ForgetScratch(r.item.Assignment.AssignmentID, r.shared)
 	}
 	if err := r.e.root.RemoveTemp(r.item.Assignment.AssignmentID); err != nil {
-		r.e.log.Warn("a temporary directory cannot be removed yet", slog.Any("error", err), slog.String("assignment_id", string(r.item.Assignment.AssignmentID)))
+		r.e.log.Warn("cannot remove a temporary directory yet", slog.Any("error", err), slog.String("assignment_id", string(r.item.Assignment.AssignmentID)))
 	}
 }
 
@@ -88,15 +88,15 @@ func strangeInputs(spec *entropy.JobSpec) (notes []string) {
 		case err != nil && !knows && slices.ContainsFunc(spec.Command, func(arg string) bool { return filepath.Clean(arg) == in.Path }):
 			what = "%s is not in %s"
 		case err == nil && fi.Mode().IsRegular() && !isInput(filepath.Join(spec.Cwd, in.Path), fi.Size(), in):
-			what = "%s in %s is another file than the input"
+			what = "%s in %s differs from the input"
 		}
 		if what == "" {
 			continue
 		}
 		if len(notes) == maxStrange {
-			return append(notes, "and more inputs, in the same way")
+			return append(notes, "the same applies to more inputs")
 		}
-		notes = append(notes, fmt.Sprintf(what+": with --cwd, inputs are in ENTROPY_INPUT_DIR alone", in.Path, spec.Cwd))
+		notes = append(notes, fmt.Sprintf(what+": with --cwd, inputs are only in ENTROPY_INPUT_DIR", in.Path, spec.Cwd))
 	}
 	return notes
 }

@@ -118,7 +118,7 @@ func writeMessage(w io.Writer, m *message) error {
 		b = append(append(append(b[:len(b)-1], name...), m.Body...), '}')
 	}
 	if len(b)-4 > maxFrame {
-		return fmt.Errorf("a message of %d bytes, at most %d are allowed", len(b)-4, maxFrame)
+		return fmt.Errorf("the message has %d bytes, at most %d are allowed", len(b)-4, maxFrame)
 	}
 	binary.LittleEndian.PutUint32(b, uint32(len(b)-4))
 	_, err = w.Write(b)
@@ -133,7 +133,7 @@ func readMessage(r io.Reader) (message, error) {
 	}
 	n := binary.LittleEndian.Uint32(size[:])
 	if n > maxFrame {
-		return message{}, fmt.Errorf("a message of %d bytes, at most %d are allowed", n, maxFrame)
+		return message{}, fmt.Errorf("the message has %d bytes, at most %d are allowed", n, maxFrame)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {

@@ -59,13 +59,13 @@ func (e *Engine) endContainers(left []spool.Start) error {
 	if err == nil {
 		return e.reportLeft(left)
 	}
-	e.log.Error("containers of an earlier supervisor may still run, so its assignments are not over", slog.Any("error", err))
+	e.log.Error("containers of an earlier supervisor may still be running, so its assignments stay open", slog.Any("error", err))
 	e.removed.Go(func() {
 		if !e.boxes.sweepAssignments(left, e.closing) {
 			return
 		}
 		if err := e.reportLeft(left); err != nil {
-			e.log.Error("the ends of lost assignments cannot be written to the spool", slog.Any("error", err))
+			e.log.Error("cannot write the results of lost assignments to the spool", slog.Any("error", err))
 		}
 	})
 	return nil
@@ -79,21 +79,21 @@ func (e *Engine) reportLeft(left []spool.Start) error {
 	}
 	guilty := e.suspects.blame(left, time.Now(), true)
 	for _, s := range left {
-		e.log.Warn("an assignment had lost its supervisor; its processes were ended", slog.String("assignment_id", string(s.AssignmentID)), slog.Bool("blamed", s.JobID == guilty))
+		e.log.Warn("an assignment lost its supervisor; its processes were killed", slog.String("assignment_id", string(s.AssignmentID)), slog.Bool("blamed", s.JobID == guilty))
 		x := spool.Exit{Completion: entropy.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID,
 			Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract, StartedAt: s.At, FinishedAt: time.Now().UTC()}}
 		c := &x.Completion
 		switch n := len(left) - 1; {
 		case s.JobID == guilty:
 			c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonWorkerError
-			c.Message = "the supervisor of the worker was killed, most likely by this job: no other was in its first moments"
+			c.Message = "the worker's supervisor was killed, most likely by this job: no other job had just started"
 			if n == 0 {
-				c.Message = "the supervisor of the worker was killed while only this job ran"
+				c.Message = "the worker's supervisor was killed while only this job was running"
 			}
 		case guilty != "":
-			c.Message = fmt.Sprintf("the supervisor of the worker was killed while it ran, most likely by job %s", guilty)
+			c.Message = fmt.Sprintf("the worker's supervisor was killed while this job was running, most likely by job %s", guilty)
 		default:
-			c.Message = fmt.Sprintf("the supervisor of the worker was killed while %d jobs ran: one of them did that, or somebody outside", n+1)
+			c.Message = fmt.Sprintf("the worker's supervisor was killed while %d jobs were running, by one of them or by another process", n+1)
 		}
 		x.Stdout, x.Stderr = e.logSizes(s.AssignmentID)
 		x.Checkpoint = checkpoint.At(e.root.Dir(s.AssignmentID).Path()).Enabled()
@@ -133,7 +133,7 @@ func killLeft(spoolID string, starts []spool.Start, processes []*spool.Process) 
 			return nil
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("%d processes of an earlier supervisor do not end", left)
+			return fmt.Errorf("cannot kill %d processes of an earlier supervisor", left)
 		}
 		time.Sleep(5 * time.Millisecond) // the kernel tells nobody when a foreign process has gone
 	}

@@ -153,12 +153,12 @@ func (r *run) broken(c *entropy.Completion, err error) {
 
 // stopWords says why a worker ended a run.
 var stopWords = map[entropy.Reason]string{
-	entropy.ReasonCancel:     "ended because it was canceled",
-	entropy.ReasonPreempt:    "ended to make room for a more urgent job",
-	entropy.ReasonDeadline:   "ended because its deadline had passed",
-	entropy.ReasonSuperseded: "ended because another attempt had taken over",
-	entropy.ReasonMember:     "ended with the other members of its job",
-	entropy.ReasonContract:   "ended by its worker, which was told to end or could no longer be sure of its lease",
+	entropy.ReasonCancel:     "stopped because it was canceled",
+	entropy.ReasonPreempt:    "stopped to make room for a higher-priority job",
+	entropy.ReasonDeadline:   "stopped because its deadline passed",
+	entropy.ReasonSuperseded: "stopped because another attempt took over",
+	entropy.ReasonMember:     "stopped with the other members of its job",
+	entropy.ReasonContract:   "stopped by its worker, which was shutting down or could not confirm its lease",
 }
 
 // stopped returns the outcome of a run that was ended for a reason.
@@ -224,13 +224,13 @@ func (r *run) spawn(b *slot) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.reason != "" {
-		return errors.New("stopped before it began")
+		return errors.New("stopped before it started")
 	}
 	attr := &syscall.ProcAttr{Dir: r.workdir(), Env: p.env,
 		Files: []uintptr{r.e.null.Fd(), b.out.w.Fd(), b.err.w.Fd()},
 		Sys:   &syscall.SysProcAttr{Setpgid: true}}
 	if err := r.console.connect(attr, b.out.w); err != nil {
-		return fmt.Errorf("connect it with its client: %w", err)
+		return fmt.Errorf("attach the client: %w", err)
 	}
 	if err := r.dress(attr); err != nil {
 		return ours(err)
@@ -323,7 +323,7 @@ func (r *run) rememberProcess(pid int) {
 		p.StartTicks = s.Started
 	}
 	if err := r.e.spool.Process(p); err != nil {
-		r.e.log.Warn("a process could not be noted in the spool", slog.Any("error", err), slog.String("assignment_id", string(p.AssignmentID)))
+		r.e.log.Warn("cannot record a process in the spool", slog.Any("error", err), slog.String("assignment_id", string(p.AssignmentID)))
 	}
 }
 
@@ -361,11 +361,11 @@ func (r *run) wait(c *entropy.Completion) error {
 		c.Outcome, c.Reason = stopped(reason), reason
 		c.Message = stopWords[reason]
 		if reason == entropy.ReasonTimeout {
-			c.Message = "it ran longer than its run timeout of " + r.item.Assignment.Spec.RunTimeout.String()
+			c.Message = "it exceeded its run timeout of " + r.item.Assignment.Spec.RunTimeout.String()
 		}
 		r.mu.Lock()
 		if r.killed {
-			c.Message += "; it did not end when it was asked to, so it was killed after its grace"
+			c.Message += "; it did not exit when asked, so it was killed after the grace period"
 		}
 		r.mu.Unlock()
 	}
@@ -375,7 +375,7 @@ func (r *run) wait(c *entropy.Completion) error {
 // describe fills in what the kernel said about the leader's end.
 func describe(c *entropy.Completion, status unix.WaitStatus, usage unix.Rusage, err error) {
 	if err != nil {
-		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, cut("the end of the process was not seen: "+err.Error())
+		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, cut("the exit status of the process is unknown: "+err.Error())
 		return
 	}
 	c.Usage = &entropy.Usage{UserCPU: entropy.Duration(usage.Utime.Nano()), SystemCPU: entropy.Duration(usage.Stime.Nano()), MaxRSS: maxMemory(&usage)}
@@ -421,7 +421,7 @@ func (r *run) collect(x *spool.Exit) {
 	} else if err != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeStopped, r.unwanted, "it was stopped while its files were read"
+		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeStopped, r.unwanted, "it was stopped while its artifacts were being collected"
 	}
 }
 

@@ -63,7 +63,7 @@ func (r *run) enter() (err error) {
 	}
 	if as.Own {
 		if as.UID, err = r.e.users.Lend(); err != nil {
-			return fmt.Errorf("run the job by an account of its own: %w", err)
+			return fmt.Errorf("run the job under its own account: %w", err)
 		}
 		as.GID, as.Name, as.Shell = as.UID, "job"+strconv.Itoa(as.UID), "/bin/sh"
 	}
@@ -81,7 +81,7 @@ func (r *run) exit() {
 		return
 	}
 	if err := r.dir.TakeBack(); err != nil && !errors.Is(err, unix.ENOENT) {
-		r.e.log.Error("a job's directory stays open to its account, which is lent to no other", "error", err, "assignment_id", r.item.Assignment.AssignmentID)
+		r.e.log.Error("cannot revoke an account's access to a job's directory; the account will not be reused", "error", err, "assignment_id", r.item.Assignment.AssignmentID)
 		return
 	}
 	if as.Own {
@@ -172,7 +172,7 @@ func (r *run) home() (found string) {
 // account that was refused something.
 func (r *run) denied(err error) error {
 	if as := &r.item.As; as.UID != 0 && errors.Is(err, unix.EACCES) {
-		return fmt.Errorf("%w; jobs do not run by the worker's account here: ship the file with --input, or have it opened to %s", err, who(as))
+		return fmt.Errorf("%w; jobs on this worker do not run under the worker's account: upload the file with --input, or make it accessible to %s", err, who(as))
 	}
 	return err
 }

@@ -90,7 +90,7 @@ func samePeer(conn net.Conn) error {
 		return cerr
 	}
 	if uid != 0 && uid != os.Geteuid() {
-		return fmt.Errorf("user %d is not this worker's", uid)
+		return fmt.Errorf("user %d does not own this worker", uid)
 	}
 	return nil
 }
@@ -199,7 +199,7 @@ func (s *server) exits(ctx context.Context, b exitsBody) (any, error) {
 // shutdown agrees to end when nothing runs. From then on nothing is begun.
 func (s *server) shutdown() error {
 	if n := s.engine.Running(); n > 0 {
-		return entropy.Errorf(entropy.CodeConflict, "the supervisor still runs %d jobs", n)
+		return entropy.Errorf(entropy.CodeConflict, "the supervisor is still running %d jobs", n)
 	}
 	s.once.Do(func() { close(s.stop) })
 	return nil

@@ -74,7 +74,7 @@ func (s *slots) degrade(cause error) {
 	defer s.mu.Unlock()
 	if s.cgroups != nil {
 		s.cgroups, s.why = nil, cause
-		s.log.Warn("jobs run without control groups; their process trees are followed by process group, parent and environment", slog.Any("cause", cause))
+		s.log.Warn("cgroups are unavailable; tracking job processes by process group, parent and environment", slog.Any("cause", cause))
 	}
 }
 

@@ -62,7 +62,7 @@ func openSuspects(state, boot string, log *slog.Logger) *suspects {
 		err = json.Unmarshal(b, &s.state)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("who may have killed the supervisor is forgotten", slog.Any("error", err))
+		log.Warn("cannot read which jobs may have killed the supervisor", slog.Any("error", err))
 	}
 	if s.state.Jobs == nil || s.state.Boot != boot {
 		s.state = suspicion{Boot: boot, Jobs: map[entropy.JobID]suspect{}}
@@ -164,6 +164,6 @@ func (s *suspects) save() {
 		err = os.WriteFile(s.path, b, 0o600)
 	}
 	if err != nil {
-		s.log.Warn("who may have killed the supervisor cannot be noted", slog.Any("error", err))
+		s.log.Warn("cannot record which jobs may have killed the supervisor", slog.Any("error", err))
 	}
 }

@@ -82,7 +82,7 @@ func (e *Engine) Try(ctx context.Context) (t Trial, err error) {
 		return t, err
 	}
 	if err := json.Unmarshal(said, &t.Found); err != nil {
-		return t, fmt.Errorf("read what the trial said: %w", err)
+		return t, fmt.Errorf("read the trial's output: %w", err)
 	}
 	t.Tame, t.Loose = tame(), e.children.adopt == nil && b.cgroup == nil
 	t.Lack, t.Why = e.slots.lacks()

@@ -80,7 +80,7 @@ func Collect(ctx context.Context, w Wanted) (Found, error) {
 		return found, nil
 	}
 	if c.over > 0 {
-		missing = append(missing, fmt.Sprintf("there are more than %d artifacts; leave an archive instead", entropy.MaxJobArtifacts))
+		missing = append(missing, fmt.Sprintf("the job has more than %d artifacts; pack them into an archive", entropy.MaxJobArtifacts))
 	}
 	if len(missing) > 0 {
 		return found, &missingError{strings.Join(missing, "; ")}
@@ -190,13 +190,13 @@ func (c *collector) add(at *place, rel, name string) {
 	a.Name = name
 	if twice {
 		if c.list[i].SHA256 != a.SHA256 {
-			c.leaveOut(name, "ENTROPY_ARTIFACT_DIR has another file of this name, which was kept")
+			c.leaveOut(name, "ENTROPY_ARTIFACT_DIR has a file with the same name, which was kept instead")
 		}
 		return
 	}
 	if c.bytes += a.Size; c.want.MaxBytes > 0 && c.bytes > c.want.MaxBytes {
 		c.bytes -= a.Size
-		c.leaveOut(name, fmt.Sprintf("at most %d MiB are kept of a job that is canceled", c.want.MaxBytes>>20))
+		c.leaveOut(name, fmt.Sprintf("at most %d MiB are kept for a canceled job", c.want.MaxBytes>>20))
 		return
 	}
 	if at == c.workdir && changed.Before(c.want.Since) {

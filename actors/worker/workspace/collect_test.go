@@ -184,7 +184,7 @@ func TestWhatIsRecorded(t *testing.T) {
 		}
 	}
 	text := strings.Join(found.Notes, "\n")
-	if !strings.Contains(text, `"x": ENTROPY_ARTIFACT_DIR has another file`) || !strings.Contains(text, `did not change: "run.sh"`) {
+	if !strings.Contains(text, `"x": ENTROPY_ARTIFACT_DIR has a file with the same name`) || !strings.Contains(text, `not changed by this attempt: "run.sh"`) {
 		t.Errorf("notes: %s", text)
 	}
 }

@@ -171,7 +171,7 @@ func (r *Root) Dir(id entropy.AssignmentID) Dir {
 func (r *Root) Sweep(keep func(entropy.AssignmentID) bool, log *slog.Logger) {
 	list, err := os.ReadDir(r.path)
 	if err != nil {
-		log.Warn("cannot look for left workspaces", slog.Any("error", err))
+		log.Warn("cannot list leftover workspaces", slog.Any("error", err))
 		return
 	}
 	if r.before != "" {
@@ -186,11 +186,11 @@ func (r *Root) Sweep(keep func(entropy.AssignmentID) bool, log *slog.Logger) {
 			continue
 		}
 		if err := r.Dir(id).Remove(); err != nil {
-			log.Warn("cannot remove a left workspace", slog.Any("error", err))
+			log.Warn("cannot remove a leftover workspace", slog.Any("error", err))
 		}
 	}
 	if err := r.temps.sweep(kept); err != nil {
-		log.Warn("cannot remove a left temporary directory", slog.Any("error", err))
+		log.Warn("cannot remove a leftover temporary directory", slog.Any("error", err))
 	}
 }
 

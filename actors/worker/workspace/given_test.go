@@ -24,7 +24,7 @@ func TestInputsAreNoResults(t *testing.T) {
 	given[2].SHA256 = given[0].SHA256 // the job has changed data/y
 	for glob, want := range map[string]string{
 		"*": "__pycache__/own.cpython-313.pyc data/y data/z out.csv same", "*.csv": "out.csv", "**": "__pycache__/own.cpython-313.pyc data/y data/z out.csv same", "data": "data/x data/y data/z", "in.csv": "in.csv", "{in,out}.csv": "in.csv out.csv",
-		"*.sh": "!inputs that the job did not change", "data/[x]": "!ask for them by their names", "*.none": "!matched nothing",
+		"*.sh": "!inputs that the job did not change", "data/[x]": "!list them by name", "*.none": "!matched nothing",
 	} {
 		names, _, err := s.collect(Wanted{Given: given}, glob)
 		if says, bad := strings.CutPrefix(want, "!"); bad {

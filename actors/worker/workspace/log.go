@@ -118,5 +118,5 @@ func (l *Log) LeftOut(name string) (notes []string) {
 	if n == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s has %d bytes: its log has the beginning and the end, and leaves out %d bytes between them", name, l.size, n)}
+	return []string{fmt.Sprintf("%s has %d bytes: the log keeps the beginning and the end, and omits %d bytes in between", name, l.size, n)}
 }

@@ -69,10 +69,10 @@ func (c *collector) glob(g string) (missing []string) {
 // nothing says that a glob left nothing, and why if something was left out.
 func (c *collector) nothing(g string, odd, given int) string {
 	if c.given > given {
-		return fmt.Sprintf("artifact glob %q matched only inputs that the job did not change; ask for them by their names", g)
+		return fmt.Sprintf("artifact glob %q matched only inputs that the job did not change; list them by name to keep them", g)
 	}
 	if len(c.odd) > odd {
-		return fmt.Sprintf("artifact glob %q matched only what cannot be kept: %s", g, c.odd[odd])
+		return fmt.Sprintf("artifact glob %q matched only files that cannot be kept: %s", g, c.odd[odd])
 	}
 	return fmt.Sprintf("artifact glob %q matched nothing in the working directory or in ENTROPY_ARTIFACT_DIR", g)
 }
@@ -280,9 +280,9 @@ func (c *collector) read(at *place, rel, name string) []fs.DirEntry {
 }
 
 var (
-	errRound = errors.New("a link to a directory that it is in")
-	errOut   = errors.New("a link that leads out of the working directory")
-	errLinks = errors.New("one link to a directory too many")
+	errRound = errors.New("a link to one of its own parent directories")
+	errOut   = errors.New("a link that points outside the working directory")
+	errLinks = errors.New("too many links to directories")
 )
 
 // follow returns what a link leads to in the end. It must lie in one of the run's
@@ -353,11 +353,11 @@ func reasonOf(err error) string {
 	case errors.Is(err, errOut), errors.Is(err, errLinks), errors.Is(err, errRound):
 		return err.Error()
 	case errors.Is(err, fs.ErrNotExist):
-		return "a link that leads nowhere, or a file that vanished"
+		return "a broken link, or a file that was removed"
 	case errors.Is(err, fs.ErrPermission):
-		return "the worker may not read it"
+		return "the worker has no permission to read it"
 	case errors.Is(err, unix.ELOOP) || strings.Contains(err.Error(), "too many links"):
-		return "a link that leads to itself"
+		return "a link that points to itself"
 	}
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		err = e.Err
@@ -390,14 +390,14 @@ func (c *collector) notes() []string {
 		notes = append(notes, LeftOut(names[why], why))
 	}
 	if len(c.old) > 0 {
-		notes = append(notes, fmt.Sprintf("artifacts that were in the working directory before, and that this attempt did not change: %s", enumerate(c.old)))
+		notes = append(notes, fmt.Sprintf("artifacts that already existed in the working directory and were not changed by this attempt: %s", enumerate(c.old)))
 	}
 	return notes
 }
 
 // LeftOut says for the owner of a job which files are not among its artifacts, and why.
 func LeftOut(names []string, why string) string {
-	return fmt.Sprintf("not among its artifacts: %s: %s", enumerate(names), why)
+	return fmt.Sprintf("not kept as artifacts: %s: %s", enumerate(names), why)
 }
 
 // enumerate writes names in quotes, as many as fit into a note.

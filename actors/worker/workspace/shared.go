@@ -47,7 +47,7 @@ func MakeShared(state string) (string, error) {
 		}
 		errs = append(errs, err)
 	}
-	return "", fmt.Errorf("make a directory for jobs that run by accounts of their own: %w", errors.Join(errs...))
+	return "", fmt.Errorf("create a directory for jobs that run under their own accounts: %w", errors.Join(errs...))
 }
 
 // passable returns the last directory on the way to dir that everybody may pass, if it is on
@@ -101,8 +101,8 @@ func makePassable(dir string) error {
 		return fmt.Errorf("make the jobs' directory: %w", err)
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFDIR || int(st.Uid) != os.Geteuid() {
-		return entropy.Errorf(entropy.CodeConflict, "%s is not the worker's own directory", dir).
-			WithHint("remove it, or the line about it in guards.json of the worker's directory")
+		return entropy.Errorf(entropy.CodeConflict, "%s is not a directory owned by the worker", dir).
+			WithHint("remove it, or remove its entry from guards.json in the worker's data directory")
 	}
 	return os.Chmod(dir, 0o711) // whatever the umask was
 }
