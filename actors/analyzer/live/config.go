@@ -97,10 +97,10 @@ func (c Config) Validate() error {
 	switch c.Predict {
 	case "", PredictNone, PredictSome, PredictAll:
 	default:
-		return entropy.Errorf(entropy.CodeInvalid, "%q says not which predictions are written down", string(c.Predict)).WithHint("it is none, some or all")
+		return entropy.Errorf(entropy.CodeInvalid, "invalid prediction mode %q", string(c.Predict)).WithHint("use none, some or all")
 	}
 	if c.Memory != 0 && c.Memory < LeastMemory {
-		return entropy.Errorf(entropy.CodeInvalid, "the analyzer cannot work with %d bytes", c.Memory).WithHint("give it 16 MiB or more, or run without it: --no-analyzer")
+		return entropy.Errorf(entropy.CodeInvalid, "%d bytes of memory are not enough for the analyzer", c.Memory).WithHint("give it at least 16 MiB, or disable it with --no-analyzer")
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func (e *engine) take(entry *entropy.LedgerEntry) {
 	if v == nil {
 		v = &e.event
 		if err := e.reader.Event(entry.Event, v); err != nil {
-			e.warn("an event of the ledger is not understood; nothing is learned from it", "row", entry.Row, "error", err)
+			e.warn("cannot parse a ledger event; skipping it", "row", entry.Row, "error", err)
 			return
 		}
 	}
@@ -235,7 +235,7 @@ func (e *engine) restarted(before time.Time) {
 func (e *engine) silence(s *source, allowed time.Duration) {
 	v, err := silentEvent(s.system, s.spoke, e.mark, allowed)
 	e.say(v, err)
-	e.warn("a source is silent for longer than it ever is; nothing of it is called late meanwhile", "source", s.system, "since", s.spoke, "allowed", allowed)
+	e.warn("a source has been silent for unusually long; its events are not reported as late until it resumes", "source", s.system, "since", s.spoke, "allowed", allowed)
 }
 
 // collect turns what was found into events.
@@ -264,7 +264,7 @@ func (e *engine) collect(cause string) {
 // say keeps an event to be recorded.
 func (e *engine) say(v entropy.Event, err error) {
 	if err != nil {
-		e.warn("a finding cannot be written down", "error", err)
+		e.warn("cannot record a finding", "error", err)
 		return
 	}
 	e.out = append(e.out, v)

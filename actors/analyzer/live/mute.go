@@ -73,7 +73,7 @@ func (w *Watcher) Mute(ctx context.Context, m entropy.EntropyMute) (entropy.Entr
 		return m, err
 	}
 	if full {
-		return m, entropy.Errorf(entropy.CodeInvalid, "there are %d mutes already", maxMutes).WithHint("one that repeats weekly or yearly takes the place of many")
+		return m, entropy.Errorf(entropy.CodeInvalid, "the limit of %d mutes has been reached", maxMutes).WithHint("replace several mutes with one that repeats weekly or yearly")
 	}
 	m.ID, m.By, m.Ended = entropy.NewID(), entropy.PrincipalFrom(ctx).String(), false
 	return m, w.recordMute(ctx, &m)
@@ -92,7 +92,7 @@ func (w *Watcher) Unmute(ctx context.Context, id string) error {
 		return err
 	}
 	if found.ID == "" {
-		return entropy.Errorf(entropy.CodeNotFound, "there is no mute %.80q", id).WithHint("entropy surprise mutes lists them")
+		return entropy.Errorf(entropy.CodeNotFound, "mute %.80q not found", id).WithHint("list mutes with entropy surprise mutes")
 	}
 	found.Ended = true
 	return w.recordMute(ctx, &found)

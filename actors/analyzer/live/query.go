@@ -52,8 +52,8 @@ func (w *Watcher) snapshot(ctx context.Context) {
 	w.mu.Unlock()
 	if !w.engine.evicted && st.Health.Evicted > 0 {
 		w.engine.evicted = true
-		w.log.Warn("there are more series than there is room for: those that were quiet longest are forgotten, and learned anew when they come again",
-			"remembered", st.Health.Series, "hint", "give it more room with --analyzer-memory, or leave out what makes entities without bound")
+		w.log.Warn("too many series for the analyzer's memory: the least recently active are dropped, and relearned if they return",
+			"remembered", st.Health.Series, "hint", "raise --analyzer-memory, or exclude sources that create an unbounded number of entities")
 	}
 }
 
@@ -105,11 +105,11 @@ func (w *Watcher) EntropyEffect(ctx context.Context, q entropy.EffectQuery) (x e
 			*d = time.Hour
 		}
 		if *d < 0 || *d > longestSpan {
-			return x, entropy.Errorf(entropy.CodeInvalid, "%v is no span to compare", *d).WithHint("it is up to 30 days, as in 1h")
+			return x, entropy.Errorf(entropy.CodeInvalid, "invalid comparison window %v", *d).WithHint("use a duration of up to 30 days, such as 1h")
 		}
 	}
 	if q.At.IsZero() {
-		return x, entropy.Errorf(entropy.CodeInvalid, "there is no moment to compare around").WithHint("give it as in at=2026-01-31T16:42:00Z")
+		return x, entropy.Errorf(entropy.CodeInvalid, "a time to compare around is required").WithHint("pass a time such as at=2026-01-31T16:42:00Z")
 	}
 	err = w.ask(ctx, func(e *engine) { x = e.phi.around(q.Kinds, q.At, q.Before, q.After) })
 	return x, err
@@ -127,7 +127,7 @@ func (w *Watcher) Predict(ctx context.Context, id string) (p entropy.EntropyPred
 			p = entropy.EntropyPrediction{Case: id, PredictedAttrs: prediction(x.Step, &x)}
 		}
 	}); err == nil && !found {
-		err = entropy.Errorf(entropy.CodeNotFound, "no case %.80q is under way", id).WithHint("a case is what events share a correlation_id for; one that has ended is not expected to go on")
+		err = entropy.Errorf(entropy.CodeNotFound, "no case %.80q is in progress", id).WithHint("a case is a set of events with the same correlation_id; a finished case has no next step")
 	}
 	return p, err
 }
@@ -152,9 +152,9 @@ func (w *Watcher) EntropyGraph(ctx context.Context, kind string, nodes, edges in
 
 // noCases says that no case of a kind is known, and of which there are some.
 func noCases(kind string, kinds []string) error {
-	err := entropy.Errorf(entropy.CodeNotFound, "no case of the kind %.80q was seen", kind)
+	err := entropy.Errorf(entropy.CodeNotFound, "no case of kind %.80q has been seen", kind)
 	if len(kinds) == 0 {
-		return err.WithHint("a case is what events share a correlation_id for")
+		return err.WithHint("a case is a set of events with the same correlation_id")
 	}
 	return err.WithHint("kinds with cases are: %s", strings.Join(kinds[:min(20, len(kinds))], ", "))
 }
@@ -192,9 +192,9 @@ func (w *Watcher) EntropySeries(ctx context.Context, entity, step string) (s ent
 	}); err != nil || found {
 		return s, err
 	}
-	notFound := entropy.Errorf(entropy.CodeNotFound, "nothing is known of step %.80q of %.80q", step, entity)
+	notFound := entropy.Errorf(entropy.CodeNotFound, "no data for step %.80q of %.80q", step, entity)
 	if len(steps) == 0 {
-		return s, notFound.WithHint("entropy surprise lists what deviates; of a whole kind, write KIND:*")
+		return s, notFound.WithHint("list anomalies with entropy surprise; use KIND:* for all entities of a kind")
 	}
 	return s, notFound.WithHint("its steps are %s", strings.Join(steps, ", "))
 }

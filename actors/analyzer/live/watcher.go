@@ -112,7 +112,7 @@ func (w *Watcher) retry(ctx context.Context, what string, f func(context.Context
 			return
 		}
 		w.problem = fmt.Sprintf("%s: %v", what, err)
-		w.log.Warn("the analyzer waits", "problem", w.problem, "for", pause)
+		w.log.Warn("the analyzer hit an error; retrying", "problem", w.problem, "for", pause)
 		w.snapshot(ctx)
 		timer := time.NewTimer(pause)
 		for waiting := true; waiting; {
@@ -297,9 +297,9 @@ func (w *Watcher) ask(ctx context.Context, f func(e *engine)) error {
 	select {
 	case w.asks <- func() { f(w.engine); close(done) }:
 	case <-w.ended:
-		return entropy.Errorf(entropy.CodeUnavailable, "the analyzer has stopped").WithHint("ask again when the control plane is up")
+		return entropy.Errorf(entropy.CodeUnavailable, "the analyzer has stopped").WithHint("try again when the control plane is running")
 	case <-ctx.Done():
-		return entropy.Errorf(entropy.CodeUnavailable, "the analyzer did not answer in time: %v", context.Cause(ctx)).WithHint("it may be reading the past; ask again in a minute")
+		return entropy.Errorf(entropy.CodeUnavailable, "the analyzer did not respond in time: %v", context.Cause(ctx)).WithHint("it may still be reading past events; try again in a minute")
 	}
 	<-done
 	return nil

@@ -161,7 +161,7 @@ func TestManyEntities(t *testing.T) {
 	} else {
 		t.Logf("%d entities, %d series, %d bytes a series", n, s.Health.Series, grown/int64(s.Health.Series))
 	}
-	if said := log.count("there are more series than there is room for"); said != 1 {
+	if said := log.count("too many series for the analyzer's memory"); said != 1 {
 		t.Errorf("it was said %d times", said)
 	}
 	runtime.KeepAlive(w)

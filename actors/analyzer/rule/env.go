@@ -102,7 +102,7 @@ func explain(err error) error {
 	text, _, _ := strings.Cut(err.Error(), "\n")
 	if name, ok := strings.CutPrefix(text, "unknown name "); ok {
 		name, place, _ := strings.Cut(name, " ")
-		return fmt.Errorf("there is no %s %s%s; there are %s and the functions %s", name, place, closest(name, append(Fields(), functions...)),
+		return fmt.Errorf("unknown name %s %s%s; the fields are %s and the functions are %s", name, place, closest(name, append(Fields(), functions...)),
 			strings.Join(Fields(), ", "), strings.Join(functions, ", "))
 	}
 	return fmt.Errorf("%s", text)
@@ -125,7 +125,7 @@ func (v *visitor) Visit(n *ast.Node) {
 			if s, ok := x.Arguments[0].(*ast.StringNode); !ok {
 				v.bad(`count takes a duration in quotes, as in count("10m")`)
 			} else if d, err := entropy.ParseDuration(s.Value); err != nil || d <= 0 {
-				v.bad(fmt.Sprintf(`count takes a duration as in count("10m"), and not %q`, s.Value))
+				v.bad(fmt.Sprintf(`count takes a duration such as count("10m"), not %q`, s.Value))
 			}
 		}
 	}

@@ -284,7 +284,7 @@ func (e *Engine) Reset(rule, by string, t time.Time) (orders []Order, err error)
 		orders = append(orders, o)
 	}
 	if orders == nil {
-		err = entropy.Errorf(entropy.CodeNotFound, "no action of a rule %.100q was judged", rule).WithHint("entropy rules lists what was")
+		err = entropy.Errorf(entropy.CodeNotFound, "no action of rule %.100q has been evaluated", rule).WithHint("list the evaluated rules with entropy rules")
 	}
 	return orders, err
 }

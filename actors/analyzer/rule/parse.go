@@ -22,10 +22,10 @@ import (
 // and says what was expected there. CodeInvalid; CodeTooLarge.
 func Parse(text []byte) (*Set, error) {
 	if len(text) > MaxFile {
-		return nil, entropy.Errorf(entropy.CodeTooLarge, "the file of rules has %d bytes, at most %d are allowed", len(text), MaxFile)
+		return nil, entropy.Errorf(entropy.CodeTooLarge, "the rule file has %d bytes, at most %d are allowed", len(text), MaxFile)
 	}
 	if !utf8.Valid(text) {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the file of rules is not UTF-8")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the rule file is not valid UTF-8")
 	}
 	digest := sha256.Sum256(text)
 	s := &Set{Zone: time.UTC, Storm: Storm{Limit{DefaultStorm, DefaultStormPer}, DefaultQuiet}, Effect: DefaultEffect,
@@ -44,7 +44,7 @@ func Parse(text []byte) (*Set, error) {
 		r.problems = append(r.problems[:maxReport], fmt.Sprintf("and %d more", n))
 	}
 	return nil, entropy.Errorf(entropy.CodeInvalid, "rules: %s", strings.Join(r.problems, "\n  ")).
-		WithHint("docs/analysis/rules.md has every setting with an example; entropy rules check FILE tries a file without a control plane")
+		WithHint("see docs/analysis/rules.md for all settings; check a file without a control plane with entropy rules check FILE")
 }
 
 // document returns the one document of a text; nil when that is empty.
@@ -57,7 +57,7 @@ func document(text []byte) (*yaml.Node, error) {
 		return nil, errors.New(strings.TrimPrefix(strings.ReplaceAll(err.Error(), "\n", " "), "yaml: "))
 	}
 	if err := d.Decode(&more); !errors.Is(err, io.EOF) {
-		return nil, errors.New("there is a second document: put all rules into one list")
+		return nil, errors.New("the file has a second YAML document: put all rules into one list")
 	}
 	if len(doc.Content) == 0 || doc.Content[0].Tag == "!!null" {
 		return nil, nil
@@ -80,7 +80,7 @@ func (r *reader) bad(n *yaml.Node, format string, args ...any) {
 func (r *reader) fields(n *yaml.Node, what string, known map[string]func(*yaml.Node)) map[string]bool {
 	seen := make(map[string]bool)
 	if n.Kind != yaml.MappingNode {
-		r.bad(n, "%s is %s; it takes keys with values, as in name: value", what, kindOf(n))
+		r.bad(n, "%s is %s; it must be a mapping, such as name: value", what, kindOf(n))
 		return seen
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -88,7 +88,7 @@ func (r *reader) fields(n *yaml.Node, what string, known map[string]func(*yaml.N
 		f := known[k.Value]
 		switch {
 		case f == nil:
-			r.bad(k, "%s has no setting %.60q%s; it has %s", what, k.Value, closest(k.Value, keys(known)), strings.Join(keys(known), ", "))
+			r.bad(k, "%s has no setting %.60q%s; valid settings are %s", what, k.Value, closest(k.Value, keys(known)), strings.Join(keys(known), ", "))
 		case seen[k.Value]:
 			r.bad(k, "%s has %s twice", what, k.Value)
 		default:
@@ -128,7 +128,7 @@ func (r *reader) text(what string, to *string) func(*yaml.Node) {
 	return func(n *yaml.Node) {
 		switch {
 		case n.Kind != yaml.ScalarNode || n.Tag == "!!null":
-			r.bad(n, "%s is %s; it takes text", what, kindOf(n))
+			r.bad(n, "%s is %s; it must be a string", what, kindOf(n))
 		case len(n.Value) > MaxText:
 			r.bad(n, "%s has %d bytes, at most %d are allowed", what, len(n.Value), MaxText)
 		default:
@@ -140,7 +140,7 @@ func (r *reader) text(what string, to *string) func(*yaml.Node) {
 func (r *reader) flag(what string, to *bool) func(*yaml.Node) {
 	return func(n *yaml.Node) {
 		if n.Kind != yaml.ScalarNode || n.Tag != "!!bool" || n.Decode(to) != nil {
-			r.bad(n, "%s is %s; it is true or false", what, kindOf(n))
+			r.bad(n, "%s is %s; it must be true or false", what, kindOf(n))
 		}
 	}
 }
@@ -149,7 +149,7 @@ func (r *reader) duration(what string, to *time.Duration) func(*yaml.Node) {
 	return func(n *yaml.Node) {
 		d, err := entropy.ParseDuration(n.Value)
 		if n.Kind != yaml.ScalarNode || err != nil || d < 0 || d > entropy.MaxTTL {
-			r.bad(n, "%s is %s; it takes a duration as in 90s, 10m or 1h, up to %d hours", what, kindOf(n), int(entropy.MaxTTL.Hours()))
+			r.bad(n, "%s is %s; it must be a duration such as 90s, 10m or 1h, up to %d hours", what, kindOf(n), int(entropy.MaxTTL.Hours()))
 			return
 		}
 		*to = d
@@ -163,7 +163,7 @@ func (r *reader) limit(what string, to *Limit) func(*yaml.Node) {
 		x, err1 := strconv.Atoi(strings.TrimSpace(count))
 		d, err2 := entropy.ParseDuration(strings.TrimSpace(per))
 		if n.Kind != yaml.ScalarNode || !ok || err1 != nil || err2 != nil || x < 1 || x > maxFired || d <= 0 || d > entropy.MaxTTL {
-			r.bad(n, "%s is %s; it takes a number up to %d and a duration, as in 5 per 1h", what, kindOf(n), maxFired)
+			r.bad(n, "%s is %s; it must be a number up to %d and a duration, such as 5 per 1h", what, kindOf(n), maxFired)
 			return
 		}
 		*to = Limit{x, d}
@@ -175,7 +175,7 @@ func (r *reader) set(n *yaml.Node, s *Set) {
 		"zone": func(n *yaml.Node) {
 			zone, err := time.LoadLocation(n.Value)
 			if n.Kind != yaml.ScalarNode || err != nil || n.Value == "Local" {
-				r.bad(n, "zone is %s; it takes a name as in Europe/Berlin", kindOf(n))
+				r.bad(n, "zone is %s; it must be a time zone name, such as Europe/Berlin", kindOf(n))
 				return
 			}
 			s.Zone = zone
@@ -191,23 +191,23 @@ func (r *reader) set(n *yaml.Node, s *Set) {
 		"rules":           func(n *yaml.Node) { r.rules(n, s) },
 	})
 	if s.Judge < time.Minute {
-		r.bad(n, "judge is %v; it takes a minute at least", s.Judge)
+		r.bad(n, "judge is %v; it must be at least one minute", s.Judge)
 	}
 }
 
 func (r *reader) rules(n *yaml.Node, s *Set) {
 	if n.Kind != yaml.SequenceNode {
-		r.bad(n, "rules is %s; it takes a list, each with - name:", kindOf(n))
+		r.bad(n, "rules is %s; it must be a list of entries that start with - name:", kindOf(n))
 		return
 	}
 	if len(n.Content) > MaxRules {
-		r.bad(n, "there are %d rules, at most %d are allowed", len(n.Content), MaxRules)
+		r.bad(n, "the file has %d rules, at most %d are allowed", len(n.Content), MaxRules)
 		return
 	}
 	for _, c := range n.Content {
 		x := r.rule(c)
 		if x.Name != "" && s.rule(x.Name) != nil {
-			r.bad(c, "there are two rules %s: give one of them another name", x.Name)
+			r.bad(c, "two rules are named %s: rename one of them", x.Name)
 		}
 		s.Rules = append(s.Rules, x)
 	}
@@ -238,7 +238,7 @@ func (r *reader) rule(n *yaml.Node) *Rule {
 		},
 		"mode": func(n *yaml.Node) {
 			if n.Kind != yaml.ScalarNode || !slices.Contains(modes, n.Value) {
-				r.bad(n, "mode is %s; it is %s", kindOf(n), strings.Join(modes, ", "))
+				r.bad(n, "mode is %s; it must be one of %s", kindOf(n), strings.Join(modes, ", "))
 			}
 			x.Mode = entropy.RuleMode(n.Value)
 		},
@@ -249,16 +249,16 @@ func (r *reader) rule(n *yaml.Node) *Rule {
 		"do":         func(n *yaml.Node) { r.do(n, x) },
 	})
 	if err := entropy.ValidateID("name", x.Name); err != nil {
-		r.bad(n, "%s: a name has letters, digits, '_', '-' and '.': %v", at, err)
+		r.bad(n, "%s: a name may contain only letters, digits, '_', '-' and '.': %v", at, err)
 	}
 	if x.When == "" && !seen["when"] {
-		r.bad(n, `%s has no when; it takes an expression, as in kind == "supplier" && channel == "missing"`, at)
+		r.bad(n, `%s has no when; add an expression, such as kind == "supplier" && channel == "missing"`, at)
 	}
 	if !seen["do"] && x.Mode != entropy.RuleObserve {
-		r.bad(n, "%s has no do, and the mode %s; say which command, or let it observe", at, x.Mode)
+		r.bad(n, "%s has no do, but its mode is %s; add a command, or set the mode to observe", at, x.Mode)
 	}
 	if x.Mode == entropy.RuleAct && !seen["reversible"] {
-		r.bad(n, "%s acts by itself, and does not say reversible: true or false", at)
+		r.bad(n, "%s acts automatically, so it must set reversible: true or false", at)
 	}
 	return x
 }
@@ -273,7 +273,7 @@ func (r *reader) through(n *yaml.Node, x *Rule) {
 		x.Hold = d
 		return
 	}
-	r.bad(n, "for is %s; it takes how many deviations, from 1 to 1000, or how long one must last, as in 10m, up to 24h", kindOf(n))
+	r.bad(n, "for is %s; it must be a number of anomalies from 1 to 1000, or a duration of up to 24h, such as 10m", kindOf(n))
 }
 
 func (r *reader) do(n *yaml.Node, x *Rule) {
@@ -288,7 +288,7 @@ func (r *reader) do(n *yaml.Node, x *Rule) {
 		"priority": func(n *yaml.Node) {
 			r.text("priority", &d.Priority)(n)
 			if p, err := strconv.Atoi(d.Priority); !slices.Contains([]string{"low", "normal", "high"}, d.Priority) && (err != nil || p < entropy.MinPriority || p > entropy.MaxPriority) {
-				r.bad(n, "priority is %s; it is low, normal, high or a number from %d to %d", kindOf(n), entropy.MinPriority, entropy.MaxPriority)
+				r.bad(n, "priority is %s; it must be low, normal, high or a number from %d to %d", kindOf(n), entropy.MinPriority, entropy.MaxPriority)
 			}
 		},
 		"ttl":     r.seconds("ttl", &d.TTL),
@@ -299,7 +299,7 @@ func (r *reader) do(n *yaml.Node, x *Rule) {
 		"benefit": r.template("benefit", &d.benefit),
 		"args": func(n *yaml.Node) {
 			if n.Kind != yaml.MappingNode {
-				r.bad(n, "args is %s; it takes names with values", kindOf(n))
+				r.bad(n, "args is %s; it must be a mapping of names to values", kindOf(n))
 				return
 			}
 			r.values = 0
@@ -307,7 +307,7 @@ func (r *reader) do(n *yaml.Node, x *Rule) {
 		},
 	})
 	if !seen["command"] {
-		r.bad(n, "do has no command, as in command: restart_job")
+		r.bad(n, "do has no command; add one, such as command: restart_job")
 	}
 }
 
@@ -317,7 +317,7 @@ func (r *reader) seconds(what string, to *time.Duration) func(*yaml.Node) {
 		before := len(r.problems)
 		r.duration(what, to)(n)
 		if len(r.problems) == before && (*to < time.Second || *to%time.Second != 0) {
-			r.bad(n, "%s is %v; it takes whole seconds", what, *to)
+			r.bad(n, "%s is %v; it must be a whole number of seconds", what, *to)
 		}
 	}
 }
@@ -347,7 +347,7 @@ func (r *reader) argument(n *yaml.Node, depth int) *argument {
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			k := n.Content[i]
 			if k.Kind != yaml.ScalarNode || a.object[k.Value] != nil {
-				r.bad(k, "args: the name %s is no text, or there twice", kindOf(k))
+				r.bad(k, "args: the name %s is not a string, or is used twice", kindOf(k))
 			}
 			a.object[k.Value] = r.argument(n.Content[i+1], depth+1)
 		}
@@ -359,7 +359,7 @@ func (r *reader) argument(n *yaml.Node, depth int) *argument {
 		}
 		return a
 	case n.Kind != yaml.ScalarNode:
-		r.bad(n, "args: %s is not taken: write the value itself", kindOf(n))
+		r.bad(n, "args: %s is not supported: write the value itself", kindOf(n))
 	case n.Tag == "!!str":
 		a := new(argument)
 		r.template("args", &a.template)(n)

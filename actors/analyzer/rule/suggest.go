@@ -42,7 +42,7 @@ func (r *Rule) suggestion(d *deviation, v *env, t time.Time) (s *entropy.Suggest
 		}
 	}
 	if len(s.Target) > maxKey {
-		return nil, fmt.Errorf("entity: it has %d bytes, an action takes %d", len(s.Target), maxKey)
+		return nil, fmt.Errorf("entity: it has %d bytes, an action allows at most %d", len(s.Target), maxKey)
 	}
 	if s.Args, err = r.Do.args.render(v); err != nil {
 		return nil, fmt.Errorf("args: %w", err)
@@ -157,11 +157,11 @@ func (e *Engine) answer(typ string, s *entropy.Suggestion, by, message string, t
 func (e *Engine) answerable(id string, t time.Time) (*entropy.Suggestion, error) {
 	s, ok := e.suggestions.Peek(id)
 	if !ok {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "there is no suggestion %.100q", id).WithHint("entropy suggestions lists them")
+		return nil, entropy.Errorf(entropy.CodeNotFound, "suggestion %.100q not found", id).WithHint("list suggestions with entropy suggestions")
 	}
 	if s.State == entropy.SuggestionOpen && t.Sub(s.At) > entropy.SuggestionTTL {
 		return nil, entropy.Errorf(entropy.CodeConflict, "the suggestion %s is older than %v", id, entropy.SuggestionTTL).
-			WithHint("look whether it is still wanted, and ask for the action itself: entropy actions request")
+			WithHint("if the action is still needed, request it directly with entropy actions request")
 	}
 	return s, nil
 }
@@ -177,7 +177,7 @@ func (e *Engine) Accept(id, by string, t time.Time) (entropy.Suggestion, []Order
 		return e.shown(s, t), nil, nil
 	case s.State != entropy.SuggestionOpen:
 		return entropy.Suggestion{}, nil, entropy.Errorf(entropy.CodeConflict, "the suggestion %s is %s", id, s.State).
-			WithHint("entropy actions request asks for an action without one")
+			WithHint("request the action directly with entropy actions request")
 	}
 	o := e.answer(entropy.SuggestionAcceptedType, s, by, "", t)
 	o.Ask = s
@@ -194,8 +194,8 @@ func (e *Engine) Dismiss(id, by string, t time.Time) (entropy.Suggestion, []Orde
 	case s.State == entropy.SuggestionDismissed:
 		return e.shown(s, t), nil, nil
 	case s.State != entropy.SuggestionOpen:
-		return entropy.Suggestion{}, nil, entropy.Errorf(entropy.CodeConflict, "the suggestion %s is %s: its action was asked for", id, s.State).
-			WithHint("entropy actions cancel %s stops it", s.ActionID)
+		return entropy.Suggestion{}, nil, entropy.Errorf(entropy.CodeConflict, "the suggestion %s is %s: its action was already requested", id, s.State).
+			WithHint("cancel the action with entropy actions cancel %s", s.ActionID)
 	}
 	o := e.answer(entropy.SuggestionDismissedType, s, by, "", t)
 	return e.shown(s, t), []Order{o}, nil

@@ -25,11 +25,11 @@ func parseTemplate(s string) (*template, error) {
 			b.WriteByte(s[i])
 			i++
 		case s[i] == '}':
-			return nil, fmt.Errorf("%q has a } without its {; write }} for the brace itself", s)
+			return nil, fmt.Errorf("%q has an unmatched }; write }} for a literal brace", s)
 		case s[i] == '{':
 			end := closing(s[i+1:])
 			if end < 0 {
-				return nil, fmt.Errorf("%q has a { without its }; write {{ for the brace itself", s)
+				return nil, fmt.Errorf("%q has an unmatched {; write {{ for a literal brace", s)
 			}
 			p, err := compile(s[i+1 : i+1+end])
 			if err != nil {
@@ -127,7 +127,7 @@ func (a *argument) value(e *env) (any, error) {
 	case a.template != nil:
 		v, err := a.template.value(e)
 		if f, ok := v.(float64); ok && (math.IsNaN(f) || math.IsInf(f, 0)) {
-			return nil, fmt.Errorf("%v is no number that JSON knows", f)
+			return nil, fmt.Errorf("%v cannot be represented as a JSON number", f)
 		}
 		return v, err
 	case a.object != nil:
