@@ -157,8 +157,8 @@ func (s *System) mayAsk(ctx context.Context, spec *entropy.ActionSpec) error {
 func (s *System) mayBegin(ctx context.Context, q *entropy.Asked) (err error) {
 	switch {
 	case int(s.backlog.actions.Load()) >= s.cfg.MaxActions:
-		err = entropy.Errorf(entropy.CodeOverloaded, "%d actions have not ended; more are not taken on", s.cfg.MaxActions).
-			WithHint("try again later; entropy actions ls --state requested lists those that wait")
+		err = entropy.Errorf(entropy.CodeOverloaded, "too many unfinished actions (%d)", s.cfg.MaxActions).
+			WithHint("try again later; list the waiting actions with entropy actions ls --state requested")
 	case s.cfg.CheckArgs != nil:
 		err = s.cfg.CheckArgs(ctx, &q.Spec, q.Event.EntityID)
 	}
@@ -185,8 +185,8 @@ func (s *System) knownAction(ctx context.Context, q *entropy.Asked) (*entropy.Op
 	}
 	_, id := entropy.SplitEntity(old.Entity)
 	if old.Digest != q.Digest {
-		return nil, nil, entropy.Errorf(entropy.CodeConflict, "the idempotency_key was used before, with another content, by action %s", id).
-			WithHint("give another wish another key")
+		return nil, nil, entropy.Errorf(entropy.CodeConflict, "the idempotency_key was already used by action %s, with different content", id).
+			WithHint("use a different idempotency_key for a different request")
 	}
 	a, err := s.action(ctx, entropy.ActionID(id))
 	return nil, a, err
@@ -258,7 +258,7 @@ func (s *System) WaitAction(ctx context.Context, id entropy.ActionID, limit time
 			case err != nil:
 				return entropy.ActionInfo{}, err
 			case ctx.Err() != nil && !a.State.Terminal():
-				return entropy.ActionInfo{}, entropy.Errorf(entropy.CodeUnavailable, "the wait was given up: %v", context.Cause(ctx))
+				return entropy.ActionInfo{}, entropy.Errorf(entropy.CodeUnavailable, "the wait was canceled: %v", context.Cause(ctx))
 			}
 			return s.actionInfo(a), nil
 		}
@@ -326,7 +326,7 @@ func (s *System) TakeActionReport(ctx context.Context, subject, executor string,
 	if e == nil {
 		e = new(entropy.Event)
 		if err := json.Unmarshal(raw, e); err != nil {
-			return nil, s.deadLetter(ctx, subject, raw, entropy.Errorf(entropy.CodeInvalid, "the report is not an envelope: %v", err))
+			return nil, s.deadLetter(ctx, subject, raw, entropy.Errorf(entropy.CodeInvalid, "the report is not a valid envelope: %v", err))
 		}
 	}
 	v, err := s.ReportAction(ctx, executor, *e)

@@ -55,7 +55,7 @@ func (s *System) archiveOne(w *tar.Writer, a *entropy.Artifact, at time.Time) er
 		if err == nil {
 			content.Close()
 		}
-		s.cfg.Logger.Error("the content of an artifact is not stored", "name", a.Name, "sha256", a.SHA256)
+		s.cfg.Logger.Error("cannot store the content of an artifact", "name", a.Name, "sha256", a.SHA256)
 		return nil
 	}
 	if err != nil {
@@ -92,7 +92,7 @@ func (s *System) StageArtifacts(ctx context.Context, id entropy.JobID, a entropy
 			return missing, nil
 		}
 		if err != nil || !entropy.ValidSHA256(h.Name) || h.Size > maxStaged || n == entropy.MaxBatch {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "the archive is cut short, or is not one of at most %d files of %d bytes, named by their SHA-256", entropy.MaxBatch, maxStaged)
+			return nil, entropy.Errorf(entropy.CodeInvalid, "the archive is truncated or invalid: it must hold at most %d files of up to %d bytes, each named by its SHA-256", entropy.MaxBatch, maxStaged)
 		}
 		content := make([]byte, h.Size)
 		if _, err := io.ReadFull(r, content); err != nil {

@@ -48,8 +48,8 @@ func (s *System) memberOfRest(ctx context.Context, id entropy.JobID) (*entropy.J
 
 // notMade refuses to treat one member of an array's rest by itself.
 func notMade(j *entropy.Job) error {
-	return entropy.Errorf(entropy.CodeConflict, "%s is a member of array %s that is not made: a large array makes its members as earlier ones start", j.ID, j.Spec.Array.Of).
-		WithHint("name the whole array, or wait until the member is made")
+	return entropy.Errorf(entropy.CodeConflict, "member %s of array %s has not been created yet: a large array creates its members as earlier ones start", j.ID, j.Spec.Array.Of).
+		WithHint("use the ID of the whole array, or wait until the member is created")
 }
 
 // notAnArray refuses for a job the ID of an array, or of a member that is not made yet.
@@ -59,11 +59,11 @@ func (s *System) notAnArray(ctx context.Context, id entropy.JobID) error {
 		return err
 	}
 	if a != nil {
-		return entropy.Errorf(entropy.CodeConflict, "%s is an array and cannot be a job", id).WithHint("choose another ID")
+		return entropy.Errorf(entropy.CodeConflict, "the ID %s is already used by an array", id).WithHint("choose another ID")
 	}
 	m, err := s.memberOfRest(ctx, id)
 	if m != nil {
-		return entropy.Errorf(entropy.CodeConflict, "%s is the ID of a member of an array", id).WithHint("choose another ID")
+		return entropy.Errorf(entropy.CodeConflict, "the ID %s is already used by an array member", id).WithHint("choose another ID")
 	}
 	return err
 }
@@ -116,8 +116,8 @@ func (s *System) wishAll(ctx context.Context, w *wish, whole *entropy.Job) (*ent
 		if w.verb == "cancel" && whole.State == entropy.Canceled {
 			return whole, nil
 		}
-		return nil, entropy.Errorf(entropy.CodeConflict, "every member of array %s has already ended", whole.ID).
-			WithHint("entropy retry %s runs those again that did not succeed", whole.ID)
+		return nil, entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", whole.ID).
+			WithHint("rerun the members that did not succeed with entropy retry %s", whole.ID)
 	}
 	if whole.Array.Last >= entropy.MaxArray { // its rest comes first: members that are made meanwhile then have the wish
 		if _, err := s.feeder.Ask(ctx, w).Await(ctx); err != nil {
@@ -174,5 +174,5 @@ func retried(old *entropy.Job) entropy.JobSpec {
 }
 
 func notEnded(j *entropy.Job) error {
-	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; only an ended job can be retried", j.ID, j.State).WithHint("cancel it first, or wait")
+	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; only a finished job can be retried", j.ID, j.State).WithHint("cancel it first, or wait")
 }

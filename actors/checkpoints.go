@@ -44,7 +44,7 @@ func (l *checkpointLocks) of(id entropy.JobID) *sync.Mutex {
 // checkpointStore returns the store, if the control plane has one for checkpoints.
 func (s *System) checkpointStore() (CheckpointStore, error) {
 	if s.cfg.Checkpoints == nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane stores no checkpoints")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane does not store checkpoints")
 	}
 	return s.cfg.Checkpoints, s.writable()
 }
@@ -82,7 +82,7 @@ func (s *System) OfferCheckpoint(ctx context.Context, o entropy.CheckpointOffer)
 		return err
 	}
 	if o.Size < 0 || o.Upload < 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "a checkpoint of %d bytes, %d of them to be sent", o.Size, o.Upload)
+		return entropy.Errorf(entropy.CodeInvalid, "invalid checkpoint size: %d bytes in total, %d to upload", o.Size, o.Upload)
 	}
 	if o.Refused != "" {
 		return s.refuseCheckpoint(ctx, store, &o, o.Refused)
@@ -93,7 +93,7 @@ func (s *System) OfferCheckpoint(ctx context.Context, o entropy.CheckpointOffer)
 	switch entropy.ErrorCode(err) {
 	case entropy.CodeTooLarge, entropy.CodeDiskFull:
 		if err := s.refuseCheckpoint(ctx, store, &o, err.Error()); err != nil {
-			s.cfg.Logger.Warn("a refused checkpoint could not be recorded", "job_id", string(o.JobID), "error", err)
+			s.cfg.Logger.Warn("cannot record a rejected checkpoint", "job_id", string(o.JobID), "error", err)
 		}
 	}
 	return err
@@ -162,7 +162,7 @@ func (s *System) recordCheckpoint(ctx context.Context, c *entropy.CheckpointComm
 	}
 	s.several.shardsOf(out.Job).forget(c.Seq)
 	if err := s.cfg.Checkpoints.PruneCheckpoints(c.JobID, s.manifests(out.Job)); err != nil {
-		s.cfg.Logger.Warn("parts of old checkpoints stay until the next one", "job_id", string(c.JobID), "error", err)
+		s.cfg.Logger.Warn("cannot remove parts of old checkpoints; retrying at the next checkpoint", "job_id", string(c.JobID), "error", err)
 	}
 	return entropy.CheckpointReply{Repeat: out.Decision.Repeat}, nil
 }
@@ -211,7 +211,7 @@ func (s *System) manifests(j *entropy.Job) []entropy.CheckpointPart {
 // OpenCheckpointPart implements entropy.CheckpointService.
 func (s *System) OpenCheckpointPart(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, hash string) (io.ReadCloser, error) {
 	if s.cfg.Checkpoints == nil {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane stores no checkpoints")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane does not store checkpoints")
 	}
 	if err := s.mayAccept(ctx, id, a); err != nil {
 		return nil, err
@@ -230,7 +230,7 @@ func (s *System) dropCheckpoints(j *entropy.Job) {
 	lock.Lock()
 	defer lock.Unlock()
 	if err := s.cfg.Checkpoints.PruneCheckpoints(j.ID, nil); err != nil {
-		s.cfg.Logger.Warn("the checkpoints of a job stay until the next sweep", "job_id", string(j.ID), "error", err)
+		s.cfg.Logger.Warn("cannot remove a job's checkpoints; retrying at the next sweep", "job_id", string(j.ID), "error", err)
 	}
 }
 

@@ -59,7 +59,7 @@ func (c *cloning) addJob(old *entropy.Job) error {
 func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 	a, t, err := c.s.tallied(ctx, id)
 	if err == nil && a == nil {
-		err = entropy.Errorf(entropy.CodeNotFound, "there is no array %s", id)
+		err = entropy.Errorf(entropy.CodeNotFound, "array %s not found", id)
 	}
 	if err != nil {
 		return err
@@ -77,10 +77,10 @@ func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 	case err != nil:
 		return err
 	case n > entropy.MaxGroup:
-		return entropy.Errorf(entropy.CodeTooLarge, "%d members of array %s would run again, and one retry makes at most %d jobs", n, id, entropy.MaxGroup).
-			WithHint("retry the failed members one by one, with entropy retry --array %s, or submit the array again", id)
+		return entropy.Errorf(entropy.CodeTooLarge, "cannot retry %d members of array %s: one retry creates at most %d jobs", n, id, entropy.MaxGroup).
+			WithHint("retry the failed members individually with entropy retry --array %s, or submit the array again", id)
 	case n == 0 && a.Rest == nil:
-		return entropy.Errorf(entropy.CodeNotFound, "the retention has removed the members of array %s", id).WithHint("submit the array again")
+		return entropy.Errorf(entropy.CodeNotFound, "the members of array %s were removed by the retention policy", id).WithHint("submit the array again")
 	}
 	members, err := c.s.members(ctx, id, states)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 // again.
 
 // ErrDeadLettersFull says that no more messages are kept that could not be understood.
-var ErrDeadLettersFull = entropy.Errorf(entropy.CodeOverloaded, "there are %d messages that could not be understood; more are not taken on", maxUnprocessable).
-	WithHint("entropy dlq ls lists them; drop what nobody needs")
+var ErrDeadLettersFull = entropy.Errorf(entropy.CodeOverloaded, "too many unprocessable messages (%d) in the dead-letter queue", maxUnprocessable).
+	WithHint("list them with entropy dlq ls, and drop those that you do not need")
 
 // deadLetter records a message that could not be processed. The same message is
 // recorded once.
@@ -57,7 +57,7 @@ var errEnough = errors.New("enough")
 // DeadLetters implements entropy.Service.
 func (s *System) DeadLetters(ctx context.Context, f entropy.DeadLetterFilter) (entropy.DeadLetterPage, error) {
 	if f.Limit < 0 {
-		return entropy.DeadLetterPage{}, entropy.Errorf(entropy.CodeInvalid, "the limit of the listing is negative")
+		return entropy.DeadLetterPage{}, entropy.Errorf(entropy.CodeInvalid, "limit must not be negative")
 	}
 	letters := []*entropy.DeadLetter{}
 	err := s.cfg.Journal.Documents(ctx, entropy.KindDeadLetter, func(doc entropy.Document) error {
@@ -84,7 +84,7 @@ func (s *System) DeadLetter(ctx context.Context, id string) (*entropy.DeadLetter
 	}
 	d, err := s.cfg.Journal.Document(ctx, entropy.Entity(entropy.KindDeadLetter, id))
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "there is no dead letter %s", id).WithHint("entropy dlq ls lists them")
+		return nil, entropy.Errorf(entropy.CodeNotFound, "dead letter %s not found", id).WithHint("list dead letters with entropy dlq ls")
 	}
 	if err != nil {
 		return nil, err

@@ -67,7 +67,7 @@ func (c *cloning) standFor(ctx context.Context, old *entropy.Job) error {
 		total += n
 	}
 	if t.States[entropy.Succeeded] != total-1 {
-		return entropy.Errorf(entropy.CodeConflict, "jobs wait for all of array %s, and %s is not the only member that did not succeed", of, old.ID).
+		return entropy.Errorf(entropy.CodeConflict, "other jobs depend on the whole array %s, and %s is not the only member that did not succeed", of, old.ID).
 			WithHint("retry the array: entropy retry --dependents %s", of)
 	}
 	c.to[of] = c.to[old.ID]

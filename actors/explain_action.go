@@ -22,7 +22,7 @@ func (s *System) ExplainAction(ctx context.Context, id entropy.ActionID) (entrop
 	switch live := a.Live(); {
 	case a.State.Terminal() || a.State == entropy.ActionAwaiting:
 	case s.cfg.Orders == nil:
-		more = []entropy.Hurdle{{Code: entropy.HurdleNoBus, Text: "this control plane has no bus (--no-bus), so no order goes out to any executor"}}
+		more = []entropy.Hurdle{{Code: entropy.HurdleNoBus, Text: "this control plane runs without a bus (--no-bus), so it cannot send orders to executors"}}
 	case live == nil:
 		v, err := s.turns.Ask(ctx, action.Why{ID: id}).Await(ctx)
 		if err != nil {
@@ -51,14 +51,14 @@ func (s *System) untaken(ctx context.Context, a *entropy.Action) ([]entropy.Hurd
 	if err != nil || free > 0 {
 		return nil, err
 	}
-	h := entropy.Hurdle{Code: entropy.HurdleNoExecutor, Text: fmt.Sprintf("no executor asks for orders of %s now: none runs, or all are busy", command)}
+	h := entropy.Hurdle{Code: entropy.HurdleNoExecutor, Text: fmt.Sprintf("no executor is available for %s: none is running, or all are busy", command)}
 	if whom := a.Waits(); whom != "" {
-		h.Text = "its order waits " + whom + "; " + h.Text
+		h.Text = "its order is waiting " + whom + "; " + h.Text
 	}
 	if !slices.Contains(known, command) {
 		h.Text, h.Fix = "no executor is known for the command "+command, "entropy token create --role executor --command "+command
 		if meant := spelling.Closest(command, known); meant != "" {
-			h.Text, h.Fix = h.Text+"; "+meant+" may be meant", "entropy actions cancel "+string(a.ID)
+			h.Text, h.Fix = h.Text+"; did you mean "+meant+"?", "entropy actions cancel "+string(a.ID)
 		}
 	}
 	return []entropy.Hurdle{h}, nil

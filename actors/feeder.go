@@ -151,7 +151,7 @@ func (f *feeder) feedAll(c *es.Context) {
 			continue
 		}
 		if err := f.makePiece(context.Background(), r.array); err != nil && !f.paused {
-			f.s.cfg.Logger.Warn("the next members of an array are made later", "array", r.array.ID, "error", err)
+			f.s.cfg.Logger.Warn("cannot create the next members of an array; retrying later", "array", r.array.ID, "error", err)
 			f.paused = true
 			c.After(rewake, feedAgain{})
 		}

@@ -114,7 +114,7 @@ func TestLargeArrayMeetsAnOlderJob(t *testing.T) {
 		l.all(entropy.Submission{ID: "big.1500", Spec: once()})
 		l.large(20_000)
 		l.cancelMembers(0, 1000)
-		if j := l.want("big", entropy.Canceled); !strings.Contains(j.Message, "big.1500, which exists already") {
+		if j := l.want("big", entropy.Canceled); !strings.Contains(j.Message, "big.1500, which is already in use") {
 			t.Errorf("the array says %q", j.Message)
 		}
 	})

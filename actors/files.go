@@ -23,7 +23,7 @@ func logKey(a entropy.AssignmentID) string { return "log:" + string(a) }
 // Log implements entropy.Service.
 func (s *System) Log(ctx context.Context, q entropy.LogQuery) (entropy.LogChunk, error) {
 	if q.Stream != stdout && q.Stream != stderr {
-		return entropy.LogChunk{}, entropy.Errorf(entropy.CodeInvalid, "stream %q: it is stdout or stderr", q.Stream)
+		return entropy.LogChunk{}, entropy.Errorf(entropy.CodeInvalid, "invalid stream %q: must be stdout or stderr", q.Stream)
 	}
 	if q.Limit <= 0 || q.Limit > maxLogChunk {
 		q.Limit = maxLogChunk
@@ -75,7 +75,7 @@ func (s *System) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.LogC
 	t := startedAttempt(j, q.Attempt)
 	if t == nil {
 		if q.Attempt > 0 {
-			return entropy.LogChunk{}, "", entropy.Errorf(entropy.CodeNotFound, "job %s has no attempt %d that started", j.ID, q.Attempt)
+			return entropy.LogChunk{}, "", entropy.Errorf(entropy.CodeNotFound, "job %s has not started attempt %d", j.ID, q.Attempt)
 		}
 		return entropy.LogChunk{EOF: j.State.Terminal()}, "", nil
 	}
@@ -120,7 +120,7 @@ func (s *System) OpenArtifact(ctx context.Context, id entropy.JobID, name string
 		}
 	}
 	return nil, entropy.Artifact{}, entropy.Errorf(entropy.CodeNotFound, "job %s has no artifact %q", id, name).
-		WithHint("entropy artifacts ls %s lists what it has", id)
+		WithHint("list its artifacts with entropy artifacts ls %s", id)
 }
 
 // StageArtifact implements entropy.WorkerService.
@@ -134,7 +134,7 @@ func (s *System) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r 
 // AppendLog implements entropy.WorkerService.
 func (s *System) AppendLog(ctx context.Context, u entropy.LogUpload, p []byte) (int64, error) {
 	if u.Stream != stdout && u.Stream != stderr {
-		return 0, entropy.Errorf(entropy.CodeInvalid, "stream %q: it is stdout or stderr", u.Stream)
+		return 0, entropy.Errorf(entropy.CodeInvalid, "invalid stream %q: must be stdout or stderr", u.Stream)
 	}
 	if err := s.mayAccept(ctx, u.JobID, u.AssignmentID); err != nil {
 		return 0, err
@@ -196,7 +196,7 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 		st.Workers[string(w.State)]++
 	}
 	if st.ReadOnly {
-		st.Alarms = append(st.Alarms, "the disk of the control plane is full: it answers and renews leases, and records nothing. Free space there, and it goes on by itself")
+		st.Alarms = append(st.Alarms, "the control plane's disk is full: it still serves reads and renews leases, but records nothing. Free some space and it resumes automatically")
 	}
 	if why := s.clock.Alarm(); why != "" {
 		st.Alarms = append(st.Alarms, why)

@@ -143,7 +143,7 @@ func (a *acceptance) lookAtArrays(ctx context.Context) error {
 			return err
 		case old == nil:
 		case old.SpecHash != arr.SpecHash:
-			return entropy.Errorf(entropy.CodeConflict, "array %s exists already with another content", arr.ID).
+			return entropy.Errorf(entropy.CodeConflict, "array %s already exists with different content", arr.ID).
 				WithHint("choose another ID, or submit exactly the same array again")
 		default:
 			a.known[arr.ID] = true
@@ -169,7 +169,7 @@ func (a *acceptance) lookAtJobs(ctx context.Context) error {
 	}
 	for _, arr := range g.Arrays {
 		if _, taken := states[arr.ID]; taken {
-			return entropy.Errorf(entropy.CodeConflict, "%s is a job and cannot be an array", arr.ID).WithHint("choose another ID")
+			return entropy.Errorf(entropy.CodeConflict, "the ID %s is already used by a job", arr.ID).WithHint("choose another ID")
 		}
 	}
 	for i := range g.Jobs {
@@ -186,7 +186,7 @@ func (a *acceptance) lookAtJob(ctx context.Context, j *entropy.GroupJob, states 
 		a.known[j.ID] = true
 		return nil
 	} else if m != nil && exists {
-		return entropy.Errorf(entropy.CodeConflict, "a member of array %s would be %s, which exists already", m.Of, j.ID).WithHint("choose another ID for the array")
+		return entropy.Errorf(entropy.CodeConflict, "array %s needs the member ID %s, which is already in use", m.Of, j.ID).WithHint("choose another ID for the array")
 	}
 	if !exists {
 		if j.Spec.Array != nil || madeJustNow(string(j.ID), a.s.cfg.Now()) {
@@ -199,7 +199,7 @@ func (a *acceptance) lookAtJob(ctx context.Context, j *entropy.GroupJob, states 
 		return err
 	}
 	if old.SpecHash != j.Hash {
-		return entropy.Errorf(entropy.CodeConflict, "job %s exists already with another spec", j.ID).
+		return entropy.Errorf(entropy.CodeConflict, "job %s already exists with a different spec", j.ID).
 			WithHint("choose another ID, or submit exactly the same job again")
 	}
 	a.known[j.ID] = true
@@ -228,8 +228,8 @@ func (a *acceptance) lookUpstream(ctx context.Context) error {
 			if m, err := a.s.memberOfRest(ctx, id); err == nil && m != nil {
 				return notMade(m)
 			}
-			return entropy.Errorf(entropy.CodeNotFound, "there is no job %s to wait for; nothing was submitted", id).
-				WithHint("name a job that exists, or one that is submitted in the same call")
+			return entropy.Errorf(entropy.CodeNotFound, "dependency %s not found; nothing was submitted", id).
+				WithHint("depend on an existing job, or on one submitted in the same call")
 		}
 	}
 	a.at = at

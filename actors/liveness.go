@@ -79,14 +79,14 @@ func (s *System) renewed(ctx context.Context, w entropy.WorkerID, reply *entropy
 // whole fleet waits here.
 func (s *System) saveLiveness(ctx context.Context, sake entropy.WorkerID) error {
 	if err := ctx.Err(); err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "the call was given up: %v", err)
+		return entropy.Errorf(entropy.CodeUnavailable, "the call was canceled: %v", err)
 	}
 	wait := s.host.Enter()
 	select {
 	case s.saved.writing <- struct{}{}:
 	case <-ctx.Done():
 		wait()
-		return entropy.Errorf(entropy.CodeUnavailable, "the call was given up: %v", ctx.Err())
+		return entropy.Errorf(entropy.CodeUnavailable, "the call was canceled: %v", ctx.Err())
 	}
 	wait()
 	defer func() { <-s.saved.writing }()

@@ -37,7 +37,7 @@ func TestSilentWorkerKeepsItsJob(t *testing.T) {
 		l.stay(4*time.Minute, w2)
 		l.want(id, entropy.Lost)
 		x, err := l.sys.Explain(context.Background(), id)
-		_, text, _ := strings.Cut(x.Summary, "another at ")
+		_, text, _ := strings.Cut(x.Summary, "reassigned at ")
 		text, _, _ = strings.Cut(text, ",")
 		at, bad := time.Parse(time.RFC3339, text)
 		if left := time.Until(at); err != nil || bad != nil || left < 50*time.Second || left > 70*time.Second {

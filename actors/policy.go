@@ -38,8 +38,8 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 		return *s.policy.Load(), err
 	}
 	if p.Version != version {
-		return entropy.Policy{}, entropy.Errorf(entropy.CodeConflict, "the policy was changed meanwhile: it has version %d, yours is made from %d", version, p.Version).
-			WithHint("read it again with entropy policy show, and change that")
+		return entropy.Policy{}, entropy.Errorf(entropy.CodeConflict, "the policy was changed concurrently: it is at version %d, but your change is based on version %d", version, p.Version).
+			WithHint("get the current policy with entropy policy show, and apply your change to it")
 	}
 	event, next, err := now.Change(p, entropy.PrincipalFrom(ctx).String(), op, s.cfg.Now())
 	if err != nil {
@@ -51,7 +51,7 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	}
 	if s.cfg.Orders != nil && !maps.EqualFunc(now.Commands, next.Commands, sameExecutor) { // what waits may be another's now
 		if err := s.ReissueActions(); err != nil {
-			s.cfg.Logger.Warn("issue orders again after a change of the policy", "error", err)
+			s.cfg.Logger.Warn("cannot reissue orders after a policy change", "error", err)
 		}
 	}
 	return *next, nil

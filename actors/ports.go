@@ -190,10 +190,10 @@ func (c Config) validate() error {
 	case c.Journal == nil || c.Store == nil:
 		return entropy.Errorf(entropy.CodeInvalid, "actors: Journal and Store are required")
 	case c.LeaseTTL < 500*time.Millisecond || c.LeaseTTL > 24*time.Hour:
-		return entropy.Errorf(entropy.CodeInvalid, "lease TTL %s is not in 500ms to 24h", c.LeaseTTL)
+		return entropy.Errorf(entropy.CodeInvalid, "lease TTL %s must be between 500ms and 24h", c.LeaseTTL)
 	case c.Heartbeat <= 0 || 2*c.Heartbeat > c.LeaseTTL:
 		return entropy.Errorf(entropy.CodeInvalid, "heartbeat interval %s must be at most half of the lease TTL %s", c.Heartbeat, c.LeaseTTL).
-			WithHint("one lost heartbeat must not cost a lease")
+			WithHint("shorten the heartbeat interval or lengthen the lease TTL, so that a lease survives one lost heartbeat")
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func TestMaxQueued(t *testing.T) {
 				t.Errorf("%v, want %q", err, want)
 			}
 		}
-		full(l.offer(array), "2 jobs waiting and may have 3; 2 more")
+		full(l.offer(array), "2 queued jobs and a limit of 3; cannot add 2 more")
 		full(l.offer(ofAnn("c"), ofAnn("d")), "tenant set ann --max-queued 4")
 		if err := l.offer(ofAnn("c"), ofAnn("a")); err != nil {
 			t.Errorf("a repeat: %v", err)
@@ -78,7 +78,7 @@ func TestMaxQueued(t *testing.T) {
 			t.Errorf("it has %+v", u)
 		}
 		l.crash()
-		full(l.offer(ofAnn("e")), "3 jobs waiting")
+		full(l.offer(ofAnn("e")), "3 queued jobs")
 		w := l.worker("w1")
 		h := w.run()
 		if err := l.offer(ofAnn("e")); err != nil {
@@ -86,7 +86,7 @@ func TestMaxQueued(t *testing.T) {
 		}
 		w.complete(h, entropy.OutcomeSucceeded)
 		_, err := l.sys.Retry(context.Background(), h.JobID, entropy.Operation{})
-		full(err, "3 jobs waiting")
+		full(err, "3 queued jobs")
 		if _, err := l.sys.Cancel(context.Background(), "e", entropy.Operation{}); err != nil {
 			t.Fatal(err)
 		}
@@ -185,7 +185,7 @@ func TestMaxStorage(t *testing.T) {
 			t.Fatalf("it has %+v", u)
 		}
 		run("last", 100)
-		if err := l.offer(ofAnn("full")); entropy.ErrorCode(err) != entropy.CodeForbidden || !strings.Contains(err.Error(), "have 1000 bytes, and may have 1000") {
+		if err := l.offer(ofAnn("full")); entropy.ErrorCode(err) != entropy.CodeForbidden || !strings.Contains(err.Error(), "use 1000 bytes, and the limit is 1000") {
 			t.Errorf("%v", err)
 		}
 	})

@@ -28,7 +28,7 @@ func newClock(ctx context.Context, cfg *Config) (*clock.Clock, error) {
 	}
 	c := clock.New(cfg.Now(), newest)
 	if why := c.Alarm(); why != "" {
-		cfg.Logger.Warn("the time of day is not believed yet", "why", why)
+		cfg.Logger.Warn("the system clock is not trusted yet", "why", why)
 	}
 	return c, nil
 }
@@ -44,7 +44,7 @@ func (s *System) watchClock() {
 	}
 	switch now := s.clock.Settled(); {
 	case settled && !now:
-		s.cfg.Logger.Warn("the time of day is not believed any more", "why", s.clock.Alarm())
+		s.cfg.Logger.Warn("the system clock is no longer trusted", "why", s.clock.Alarm())
 	case now && !settled:
 		s.cfg.Logger.Info("the wall clock has settled", "now", s.clock.Now())
 	}
@@ -119,7 +119,7 @@ func (s *System) schedule(ctx context.Context, name string) (*entropy.Schedule, 
 }
 
 func noSchedule(name string) error {
-	return entropy.Errorf(entropy.CodeNotFound, "there is no schedule %s", name).WithHint("entropy schedule ls lists them")
+	return entropy.Errorf(entropy.CodeNotFound, "schedule %s not found", name).WithHint("list schedules with entropy schedule ls")
 }
 
 // changeSchedule has the cron actor change a schedule, once per operation.
@@ -180,7 +180,7 @@ func (s *System) canFollow(ctx context.Context, spec *entropy.JobSpec) error {
 			return err
 		}
 		if d.On != entropy.OnEnd && up.State.Terminal() && up.State != entropy.Succeeded {
-			return entropy.Errorf(entropy.CodeInvalid, "job %s, whose success each job is to wait for, has %s", d.Job, up.State)
+			return entropy.Errorf(entropy.CodeInvalid, "the scheduled jobs depend on the success of job %s, which has %s", d.Job, up.State)
 		}
 	}
 	return nil
@@ -245,7 +245,7 @@ func (s *System) Schedule(ctx context.Context, name string, next int) (entropy.S
 	case now.Deleted:
 		return entropy.ScheduleInfo{}, noSchedule(name)
 	case next < 0 || next > entropy.MaxUpcoming:
-		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeInvalid, "%d next times were asked for; it must lie between 0 and %d", next, entropy.MaxUpcoming)
+		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeInvalid, "next is %d; it must be between 0 and %d", next, entropy.MaxUpcoming)
 	}
 	info := now.Info(s.clock.Now(), next)
 	return info, s.recent(ctx, &info, entropy.RecentJobs)

@@ -84,7 +84,7 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, princi
 		return nil, "", err
 	}
 	if sub.Spec.Array != nil {
-		return nil, "", entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the fabric").WithHint("submit an array with the field array beside spec")
+		return nil, "", entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the control plane").WithHint("to submit an array, set the array field next to spec")
 	}
 	if sub.ID != "" && !fresh {
 		if err := s.notAnArray(ctx, id); err != nil {
@@ -109,7 +109,7 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, princi
 func (s *System) submissionID(sub *entropy.Submission, principal string) (id entropy.JobID, fresh bool, err error) {
 	switch {
 	case sub.ID != "" && sub.IdempotencyKey != "":
-		return "", false, entropy.Errorf(entropy.CodeInvalid, "a submission has an id or an idempotency_key, not both")
+		return "", false, entropy.Errorf(entropy.CodeInvalid, "a submission cannot have both an id and an idempotency_key")
 	case sub.ID != "":
 		return sub.ID, madeJustNow(string(sub.ID), s.cfg.Now()), entropy.ValidateID("job id", string(sub.ID))
 	case len(sub.IdempotencyKey) > 256:
@@ -121,7 +121,7 @@ func (s *System) submissionID(sub *entropy.Submission, principal string) (id ent
 }
 
 func inputNotStored(path string) error {
-	return entropy.Errorf(entropy.CodeInvalid, "input %q is not stored", path).WithHint("upload its content with PUT /v1/blobs/{sha256} first")
+	return entropy.Errorf(entropy.CodeInvalid, "input %q has not been uploaded", path).WithHint("upload its content with PUT /v1/blobs/{sha256} first")
 }
 
 // graceFits refuses a job that its worker must end before its lease can end, and
@@ -129,8 +129,8 @@ func inputNotStored(path string) error {
 // it would be ended for nothing.
 func (s *System) graceFits(spec *entropy.JobSpec) error {
 	if most := s.cfg.LeaseTTL / 3; spec.Disconnect.Worker == entropy.DisconnectStop && spec.Grace.D() > most {
-		return entropy.Errorf(entropy.CodeInvalid, "grace is %s; with disconnect.worker stop it may be at most a third of the lease, %s", spec.Grace, most).
-			WithHint("shorten the grace, or let the control plane grant longer leases with --lease-ttl")
+		return entropy.Errorf(entropy.CodeInvalid, "grace is %s, but with disconnect.worker stop it must be at most a third of the lease TTL (%s)", spec.Grace, most).
+			WithHint("shorten the grace period, or raise the control plane's --lease-ttl")
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func (s *System) writable() error {
 		return errStopping()
 	case s.cfg.Journal.ReadOnly():
 		return entropy.Errorf(entropy.CodeDiskFull, "the control plane's disk is full; nothing was recorded").
-			WithHint("free space on its data directory's file system; it resumes by itself")
+			WithHint("free space on the file system of its data directory; it resumes automatically")
 	}
 	return nil
 }
@@ -250,7 +250,7 @@ func (s *System) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 func (s *System) existing(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
 	j, err := s.seen(ctx, id)
 	if err == nil && j.Array != nil {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "%s is an array of %d jobs", id, j.Array.Count).WithHint("name one of them, as in %s", entropy.MemberID(id, j.Array.First))
+		return nil, entropy.Errorf(entropy.CodeNotFound, "%s is an array of %d jobs", id, j.Array.Count).WithHint("specify one member, such as %s", entropy.MemberID(id, j.Array.First))
 	}
 	return j, err
 }
@@ -340,7 +340,7 @@ func (s *System) Wait(ctx context.Context, ids []entropy.JobID, limit time.Durat
 			return nil, err
 		}
 		if ctx.Err() != nil {
-			return nil, entropy.Errorf(entropy.CodeUnavailable, "the wait was given up: %v", context.Cause(ctx))
+			return nil, entropy.Errorf(entropy.CodeUnavailable, "the wait was canceled: %v", context.Cause(ctx))
 		}
 		if j.State.Terminal() {
 			ended = append(ended, j)
@@ -366,7 +366,7 @@ func (s *System) WaitAny(ctx context.Context, ids []entropy.JobID, limit time.Du
 		if err != nil || len(ended) > 0 || limited.Err() != nil || len(ids) == 0 {
 			quit()
 			if err == nil && ctx.Err() != nil {
-				err = entropy.Errorf(entropy.CodeUnavailable, "the wait was given up: %v", context.Cause(ctx))
+				err = entropy.Errorf(entropy.CodeUnavailable, "the wait was canceled: %v", context.Cause(ctx))
 			}
 			return ended, err
 		}
@@ -477,7 +477,7 @@ func (s *System) Clocks() []clock.Other { return s.registry.Clocks(s.listening.N
 func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entropy.WorkerMode, op entropy.Operation) (entropy.WorkerInfo, error) {
 	ref, ok := s.known(id)
 	if !ok {
-		return entropy.WorkerInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is no worker %s", id).WithHint("entropy workers lists them")
+		return entropy.WorkerInfo{}, entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list workers with entropy workers")
 	}
 	record, done, err := s.operation(ctx, op, strings.TrimSpace(string(mode)+" "+op.Device), entropy.Entity(entropy.KindWorker, string(id)))
 	if err == nil && !done {

@@ -97,7 +97,7 @@ func (s *settler) pump() {
 		n := min(len(s.queue), settlePiece)
 		again, err := s.look(s.queue[:n])
 		if err != nil {
-			s.log.Error("look at what jobs wait for", "jobs", n, "error", err)
+			s.log.Error("cannot check job dependencies", "jobs", n, "error", err)
 			return // arm: it is tried again
 		}
 		for _, id := range s.queue[:n] {

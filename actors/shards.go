@@ -112,7 +112,7 @@ func (s *System) commitShard(ctx context.Context, j *entropy.Job, c *entropy.Che
 // joinShards stores one manifest for all shards of c's step, durably, and returns its commit.
 func (s *System) joinShards(ctx context.Context, set shardSet, c entropy.CheckpointCommit) (entropy.CheckpointCommit, *entropy.CheckpointManifest, error) {
 	store, whole := s.cfg.Checkpoints, &entropy.CheckpointManifest{Format: entropy.CheckpointFormat}
-	gone := entropy.Errorf(entropy.CodeUnavailable, "parts of step %d of job %s are gone", c.Seq, c.JobID).WithHint("repeat it")
+	gone := entropy.Errorf(entropy.CodeUnavailable, "parts of step %d of job %s are missing", c.Seq, c.JobID).WithHint("try again")
 	c.Uploaded = 0
 	for rank := range set {
 		shard := set[rank].stored[c.Seq]

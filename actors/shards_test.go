@@ -143,7 +143,7 @@ func TestShardOfMemberThatEnded(t *testing.T) {
 		m[1].wantWhole(7)
 		m[1].mark(6)
 		m[1].look(true)
-		m[1].wantStatus("refused step-006: step 6 comes after step 7")
+		m[1].wantStatus("refused step-006: step 6 was saved after step 7")
 	})
 }
 

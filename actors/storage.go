@@ -61,7 +61,7 @@ func (s *System) countStorage(tenants map[string]bool) {
 		return nil
 	})
 	if err != nil && !s.closing.Load() {
-		s.cfg.Logger.Warn("what the jobs of tenants have left is not counted", "error", err)
+		s.cfg.Logger.Warn("cannot measure the storage used by tenants", "error", err)
 	}
 	s.quotas.mu.Lock()
 	defer s.quotas.mu.Unlock()

@@ -160,7 +160,7 @@ func (s *System) load(ctx context.Context) error {
 	s.quotas = quotas{waiting: waiting, coming: make(map[entropy.JobID]string), expects: make(map[string]int), stored: make(map[string]int64)}
 	s.graph = newGraph()
 	if err := s.loadGraph(ctx); err != nil {
-		return fmt.Errorf("load who waits for whom: %w", err)
+		return fmt.Errorf("load job dependencies: %w", err)
 	}
 	if err := s.loadRests(ctx); err != nil {
 		return fmt.Errorf("load the large arrays: %w", err)
@@ -351,7 +351,7 @@ func (s *System) listen(ctx context.Context) {
 			s.stopped.Go(func() {
 				begin()
 				if err := s.saveLiveness(context.Background(), ""); err != nil && !s.closing.Load() {
-					s.cfg.Logger.Warn("save liveness", "error", err)
+					s.cfg.Logger.Warn("cannot save worker liveness", "error", err)
 				}
 				<-saving
 			})

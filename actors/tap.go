@@ -169,7 +169,7 @@ func (s *System) judgeHost(j *entropy.Job, lease *entropy.Lease, a *entropy.Atte
 	w := lease.WorkerID
 	if failed := a != nil && a.End == entropy.EndFailed && a.Reason == entropy.ReasonExit; len(lease.GPUs) > 0 && (failed || j.State == entropy.Succeeded) {
 		if d, why := s.suspects.Ended(j, lease, failed); why != "" {
-			s.cfg.Logger.Warn("a GPU is set aside", "worker", d.Worker, "gpu", d.UUID, "why", why)
+			s.cfg.Logger.Warn("a GPU was taken out of service", "worker", d.Worker, "gpu", d.UUID, "why", why)
 			s.registry.SetAside(d, why)
 		}
 	}
@@ -177,6 +177,6 @@ func (s *System) judgeHost(j *entropy.Job, lease *entropy.Lease, a *entropy.Atte
 	case j.State == entropy.Succeeded:
 		s.registry.Judge(w, true, "")
 	case a != nil && a.AssignmentID == lease.AssignmentID && a.Counted == entropy.CountLoss:
-		s.registry.Judge(w, false, "job "+string(j.ID)+" was lost with it")
+		s.registry.Judge(w, false, "job "+string(j.ID)+" was lost on it")
 	}
 }

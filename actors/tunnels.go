@@ -17,15 +17,15 @@ var (
 // OpenTunnel implements entropy.TunnelService.
 func (s *System) OpenTunnel(ctx context.Context, r entropy.TunnelRequest) (io.ReadWriteCloser, error) {
 	if r.Port < 0 || r.Port > 65535 {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "port %d is not in 1 to 65535", r.Port)
+		return nil, entropy.Errorf(entropy.CodeInvalid, "port %d must be between 1 and 65535", r.Port)
 	}
 	t, err := s.awaitAttempt(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	if w, ok := s.registry.Info(t.WorkerID); ok && w.Labels[entropy.LabelConsole] == "" && !s.tunnels.Polled(t.WorkerID) {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "worker %s runs release %s, which opens no tunnels", t.WorkerID, w.AgentVersion).
-			WithHint("update it; jobs that run there go on meanwhile")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "worker %s runs release %s, which does not support tunnels", t.WorkerID, w.AgentVersion).
+			WithHint("upgrade the worker; its jobs keep running during the upgrade")
 	}
 	if t.End != "" { // its worker may rest; the end of its claim wakes it
 		s.scheduler.Tell(scheduler.Withdraw{Worker: t.WorkerID})
@@ -53,17 +53,17 @@ func (s *System) awaitAttempt(ctx context.Context, r entropy.TunnelRequest) (*en
 		}
 		if j.State.Terminal() {
 			quit()
-			return nil, entropy.Errorf(entropy.CodeConflict, "job %s has ended: it %s", j.ID, j.State).WithHint("see entropy job %s", j.ID)
+			return nil, entropy.Errorf(entropy.CodeConflict, "job %s has already finished (%s)", j.ID, j.State).WithHint("see entropy job %s", j.ID)
 		}
 		select {
 		case <-rung:
 			continue
 		case <-over.C:
-			err = entropy.Errorf(entropy.CodeConflict, "job %s is %s and does not run", j.ID, j.State).WithHint("see why: entropy explain %s", j.ID)
+			err = entropy.Errorf(entropy.CodeConflict, "job %s is %s, not running", j.ID, j.State).WithHint("see why: entropy explain %s", j.ID)
 		case <-s.done:
 			err = errStopping()
 		case <-ctx.Done():
-			err = entropy.Errorf(entropy.CodeUnavailable, "the tunnel was given up: %v", context.Cause(ctx))
+			err = entropy.Errorf(entropy.CodeUnavailable, "the tunnel was canceled: %v", context.Cause(ctx))
 		}
 		quit()
 		return nil, err
@@ -79,7 +79,7 @@ func (s *System) TunnelOrders(ctx context.Context, q entropy.TunnelPoll) (entrop
 		if err := s.mayAccept(ctx, h.JobID, h.AssignmentID); err != nil {
 			continue // another attempt runs elsewhere, or none
 		}
-		if _, err := s.Cancel(ctx, h.JobID, entropy.Operation{Reason: "its client has gone away"}); err != nil && entropy.ErrorCode(err) != entropy.CodeConflict {
+		if _, err := s.Cancel(ctx, h.JobID, entropy.Operation{Reason: "its client disconnected"}); err != nil && entropy.ErrorCode(err) != entropy.CodeConflict {
 			return entropy.TunnelOrders{}, err
 		}
 	}

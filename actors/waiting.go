@@ -32,10 +32,10 @@ func (s *System) Waiting(ctx context.Context) ([]entropy.Waiting, error) {
 			list = append(list, entropy.Waiting{Jobs: n, State: state, Hurdle: entropy.Hurdle{Code: code, Text: text}})
 		}
 	}
-	add(pending-queued, entropy.Pending, entropy.HurdleHeld, "held until somebody releases them")
-	add(blocked, entropy.Scheduled, entropy.HurdleDependency, "waiting for other jobs to end")
-	add(scheduled-blocked, entropy.Scheduled, entropy.HurdleNotBefore, "waiting for their time")
-	add(retrying, entropy.Retrying, entropy.HurdleBackoff, "an attempt failed or was lost, and the next follows")
+	add(pending-queued, entropy.Pending, entropy.HurdleHeld, "held until released")
+	add(blocked, entropy.Scheduled, entropy.HurdleDependency, "waiting for other jobs to finish")
+	add(scheduled-blocked, entropy.Scheduled, entropy.HurdleNotBefore, "waiting for their start time")
+	add(retrying, entropy.Retrying, entropy.HurdleBackoff, "waiting to be retried after a failed or lost attempt")
 	for _, r := range s.rests.all() {
 		add(int64(r.array.Unmade()), r.state(), entropy.HurdleDependency, behindMembers)
 	}

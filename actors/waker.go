@@ -72,7 +72,7 @@ func (w *waker) start(c *es.Context) {
 		return nil
 	})
 	if err != nil {
-		w.log.Error("load the times at which jobs want attention", "error", err)
+		w.log.Error("cannot load the jobs' timers", "error", err)
 		c.After(rewake, reloadWakes{})
 	}
 	w.arm(c)

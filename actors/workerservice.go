@@ -40,9 +40,9 @@ func (s *System) Register(ctx context.Context, r entropy.Registration) (entropy.
 	p := entropy.PrincipalFrom(ctx)
 	switch {
 	case p.Role != entropy.RoleWorker && p.Role != entropy.RoleJoin:
-		return entropy.Registered{}, entropy.Errorf(entropy.CodeForbidden, "a %s credential may not register a worker", p.Role)
+		return entropy.Registered{}, entropy.Errorf(entropy.CodeForbidden, "a %s credential cannot register a worker", p.Role)
 	case p.KeyHash != "" && p.KeyHash != r.KeyHash:
-		return entropy.Registered{}, entropy.Errorf(entropy.CodeForbidden, "key_hash is not that of the key presented")
+		return entropy.Registered{}, entropy.Errorf(entropy.CodeForbidden, "key_hash does not match the presented key")
 	}
 	if err := entropy.ValidateID("worker name", p.Name); err != nil {
 		return entropy.Registered{}, err
@@ -232,14 +232,14 @@ func checkCompletion(c *entropy.Completion) error {
 	switch c.Outcome {
 	case entropy.OutcomeSucceeded, entropy.OutcomeFailed, entropy.OutcomeStopped:
 	default:
-		return entropy.Errorf(entropy.CodeInvalid, "outcome %q is not succeeded, failed or stopped", c.Outcome)
+		return entropy.Errorf(entropy.CodeInvalid, "invalid outcome %q: must be succeeded, failed or stopped", c.Outcome)
 	}
 	if len(c.Artifacts) > entropy.MaxJobArtifacts || len(c.Result) > entropy.MaxResult {
-		return entropy.Errorf(entropy.CodeTooLarge, "a completion has at most %d artifacts and a result of %d bytes", entropy.MaxJobArtifacts, entropy.MaxResult)
+		return entropy.Errorf(entropy.CodeTooLarge, "a completion may have at most %d artifacts and a result of at most %d bytes", entropy.MaxJobArtifacts, entropy.MaxResult)
 	}
 	for _, a := range c.Artifacts {
 		if !entropy.LocalPath(a.Name) || !entropy.ValidSHA256(a.SHA256) || a.Size < 0 {
-			return entropy.Errorf(entropy.CodeInvalid, "artifact %q has no valid name, sha256 or size", a.Name)
+			return entropy.Errorf(entropy.CodeInvalid, "artifact %q has an invalid name, sha256 or size", a.Name)
 		}
 	}
 	return nil
@@ -265,7 +265,7 @@ func (s *System) publish(ctx context.Context, c *entropy.Completion, reply *entr
 		return false
 	case len(missing) > 0:
 		reply.Verdict, reply.Missing = entropy.VerdictReupload, missing
-		reply.Message = "artifacts are missing or differ"
+		reply.Message = "artifacts are missing or do not match"
 		return false
 	}
 	return true

@@ -202,14 +202,14 @@ func (a *Actor) consequences(changes []entropy.Change, failed *entropy.Action, n
 	if d := failed.DeadLetter(); d != nil {
 		entity := entropy.Entity(entropy.KindDeadLetter, d.ID)
 		if events, err := d.Add(now); err != nil {
-			a.cfg.Logger.Error("no dead letter of an action", "action", a.id, "error", err)
+			a.cfg.Logger.Error("cannot create the dead letter of an action", "action", a.id, "error", err)
 		} else if state, err := (*entropy.DeadLetter)(nil).Next(events); err == nil && !taken(entity) {
 			changes = append(changes, entropy.Change{Entity: entity, Events: events, State: state})
 		}
 	}
 	id, events, err := failed.Compensation(a.cfg.Rule, now)
 	if err != nil {
-		a.cfg.Logger.Warn("the compensation of an action is refused", "action", a.id, "error", err)
+		a.cfg.Logger.Warn("the compensating action was rejected", "action", a.id, "error", err)
 		return changes
 	}
 	entity := entropy.Entity(entropy.KindAction, string(id))
@@ -277,7 +277,7 @@ func (a *Actor) onTick(c *es.Context) {
 	})
 	switch {
 	case err != nil:
-		a.cfg.Logger.Warn("the end of an action's time is postponed", "action", a.id, "error", err)
+		a.cfg.Logger.Warn("cannot record an action's timeout; retrying later", "action", a.id, "error", err)
 		a.stopTimer()
 		a.timer = c.After(postponed, tick{})
 	case !changed:

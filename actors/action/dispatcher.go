@@ -75,7 +75,7 @@ func (d *Dispatcher) load() {
 		open[a.Spec.Command] = append(open[a.Spec.Command], a)
 	})
 	if err != nil {
-		d.cfg.Logger.Error("load the actions that wait", "error", err)
+		d.cfg.Logger.Error("cannot load the waiting actions", "error", err)
 		return
 	}
 	for command, actions := range open {
@@ -92,7 +92,7 @@ func (d *Dispatcher) recall(line *Line, command string, open []*entropy.Action) 
 	}
 	recent, err := d.cfg.Recent(command)
 	if err != nil {
-		d.cfg.Logger.Warn("a command begins with a closed circuit", "command", command, "error", err)
+		d.cfg.Logger.Warn("cannot load a command's circuit breaker; starting it closed", "command", command, "error", err)
 	}
 	line.Recall(command, append(open, recent...), d.cfg.Now())
 }

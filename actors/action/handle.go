@@ -34,17 +34,17 @@ func (a *Actor) onSet(c *es.Context, m *Set) (*Outcome, error) {
 
 // NotFound is the error that there is no action of an ID.
 func NotFound(id entropy.ActionID) error {
-	return entropy.Errorf(entropy.CodeNotFound, "there is no action %s", id).WithHint("entropy actions ls lists them")
+	return entropy.Errorf(entropy.CodeNotFound, "action %s not found", id).WithHint("list actions with entropy actions ls")
 }
 
 func (a *Actor) onReport(c *es.Context, m *Report) (entropy.ActionVerdict, error) {
-	v := entropy.ActionVerdict{Report: m.ID, ActionID: m.Report.ActionID, AttemptID: m.Report.AttemptID, Verdict: entropy.ReportRefused, Message: "there is no such action"}
+	v := entropy.ActionVerdict{Report: m.ID, ActionID: m.Report.ActionID, AttemptID: m.Report.AttemptID, Verdict: entropy.ReportRefused, Message: "action not found"}
 	_, err := a.execute(c, nil, func(x *entropy.Action, now time.Time) (events []entropy.Event, err error) {
 		if x == nil {
 			return nil, nil
 		}
 		if !a.cfg.MayExecute(m.Report.Executor, x.Spec.Command) {
-			return nil, entropy.Errorf(entropy.CodeForbidden, "the credential of %s is not for the command %s", m.Report.Executor, x.Spec.Command)
+			return nil, entropy.Errorf(entropy.CodeForbidden, "the credential of %s does not allow the command %s", m.Report.Executor, x.Spec.Command)
 		}
 		events, v, err = x.Report(m.Type, m.ID, m.Report, now)
 		return events, err
@@ -75,7 +75,7 @@ func (a *Actor) onTurn(c *es.Context) {
 		return x.IssueTo(entropy.AttemptID(entropy.NewID()), note, now)
 	})
 	if err != nil {
-		a.cfg.Logger.Warn("an action's turn is postponed", "action", a.id, "error", err)
+		a.cfg.Logger.Warn("cannot dispatch an action; retrying later", "action", a.id, "error", err)
 	}
 }
 
@@ -115,7 +115,7 @@ func (a *Actor) onSent(c *es.Context, m *sent) {
 		if a.tries > 1 { // it was said
 			level = slog.LevelDebug
 		}
-		a.cfg.Logger.Log(context.Background(), level, "an order could not be handed over", "action", a.id, "attempt", m.attempt, "error", m.err)
+		a.cfg.Logger.Log(context.Background(), level, "cannot publish an order", "action", a.id, "attempt", m.attempt, "error", m.err)
 	}
 	if l := a.live(); l != nil && l.ID == m.attempt && l.Executor == "" {
 		c.After(wait, resend{m.attempt})

@@ -116,14 +116,14 @@ func (a *Actor) load() {
 		return nil
 	})
 	if err != nil {
-		a.cfg.Logger.Error("load the schedules", "error", err)
+		a.cfg.Logger.Error("cannot load the schedules", "error", err)
 		a.paused = true
 		return
 	}
 	a.all, a.living = all, living
 	for name, e := range all {
 		if e.table == nil && !e.Deleted {
-			a.cfg.Logger.Error("a schedule cannot fire: its time zone is not known here", "schedule", name, "zone", e.Zone)
+			a.cfg.Logger.Error("a schedule cannot fire: its time zone is unknown on this host", "schedule", name, "zone", e.Zone)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (e *entry) plan() {
 
 func (a *Actor) onChange(m *Change) (any, error) {
 	if a.load(); a.all == nil {
-		return nil, entropy.Errorf(entropy.CodeUnavailable, "the schedules could not be read; nothing was changed").WithHint("try again in a few seconds")
+		return nil, entropy.Errorf(entropy.CodeUnavailable, "cannot read the schedules; nothing was changed").WithHint("try again in a few seconds")
 	}
 	var now *entropy.Schedule
 	if e := a.all[m.Name]; e != nil {
@@ -169,7 +169,7 @@ func (a *Actor) onChange(m *Change) (any, error) {
 	}
 	born := next.Version == next.Born
 	if born && a.living >= entropy.MaxSchedules {
-		return nil, entropy.Errorf(entropy.CodeTooLarge, "there are %d schedules, more are not allowed", a.living).WithHint("delete some; entropy schedule ls lists them")
+		return nil, entropy.Errorf(entropy.CodeTooLarge, "the limit of %d schedules has been reached", a.living).WithHint("delete unused schedules; list them with entropy schedule ls")
 	}
 	ch := a.change(m.Name, now, next, events)
 	ch.Operation = m.Operation

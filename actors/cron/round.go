@@ -111,9 +111,9 @@ func (s *step) run(ctx context.Context, jobs Jobs) {
 	case there: // submitted before a crash, and not recorded
 		s.fired, s.job = nominal, id
 	case s.missed.Count > 0:
-		s.skip, s.why = s.missed, "missed: nothing could be submitted in time"
+		s.skip, s.why = s.missed, "missed: the job could not be submitted in time"
 	case s.schedule.Overlap == entropy.OverlapSkip && s.overlaps(ctx, jobs):
-		s.skip, s.why = one(nominal), "overlap: "+string(s.schedule.LastJob)+" of the firing before has not ended"
+		s.skip, s.why = one(nominal), "overlap: "+string(s.schedule.LastJob)+" from the previous run has not finished"
 	case s.err == nil:
 		s.submit(ctx, jobs, id)
 	}
@@ -192,7 +192,7 @@ func (a *Actor) finish(r *round) {
 		}
 	}
 	if failed != nil {
-		a.cfg.Logger.Warn("schedules fire later", "error", failed)
+		a.cfg.Logger.Warn("cannot fire schedules; retrying later", "error", failed)
 		a.paused = true
 	}
 }

@@ -150,7 +150,7 @@ func (q Question) Await(ctx context.Context) (any, error) {
 		return nil, entropy.Errorf(entropy.CodeUnknown, "the control plane is stopping; the outcome is unknown").
 			WithHint("repeat the call with the same identifiers")
 	case <-ctx.Done():
-		return nil, entropy.Errorf(entropy.CodeUnknown, "no answer in time (%v); the outcome is unknown", ctx.Err()).
+		return nil, entropy.Errorf(entropy.CodeUnknown, "no response in time (%v); the outcome is unknown", ctx.Err()).
 			WithHint("repeat the call with the same identifiers")
 	}
 }

@@ -82,8 +82,8 @@ func (s *shell) crash(c *Context) {
 	}
 	s.sys.log.Error("actor crashed", "actor", s.name, "message", fmt.Sprintf("%T", c.msg), "panic", r, "stack", string(debug.Stack()))
 	if c.req != nil {
-		c.req.answer(nil, entropy.Errorf(entropy.CodeUnknown, "the fabric's actor %s crashed; the outcome is unknown", s.name).
-			WithHint("repeat the call with the same identifiers; the log of the control plane has the stack"))
+		c.req.answer(nil, entropy.Errorf(entropy.CodeUnknown, "the control plane's actor %s crashed; the outcome is unknown", s.name).
+			WithHint("repeat the call with the same identifiers; the stack trace is in the control plane's log"))
 	}
 	panic(r)
 }

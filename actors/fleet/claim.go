@@ -34,10 +34,10 @@ func (s *Session) onClaim(c *es.Context, m *Claim) {
 	case err != nil:
 		reply.Send(nil, err)
 	case m.Want < 1 || m.Want > entropy.MaxBatch || m.ClaimSeq == 0:
-		reply.Send(nil, entropy.Errorf(entropy.CodeInvalid, "claim: want is %d (1 to %d) and claim_seq %d (1 or more)", m.Want, entropy.MaxBatch, m.ClaimSeq))
+		reply.Send(nil, entropy.Errorf(entropy.CodeInvalid, "invalid claim: want is %d (must be 1 to %d) and claim_seq is %d (must be at least 1)", m.Want, entropy.MaxBatch, m.ClaimSeq))
 	case !s.met:
 		// Its inventory gates its own claims.
-		reply.Send(nil, entropy.Errorf(entropy.CodeStale, "the control plane has started anew and does not know what %s holds", s.id).WithHint("register again"))
+		reply.Send(nil, entropy.Errorf(entropy.CodeStale, "the control plane has restarted and does not know which assignments %s holds", s.id).WithHint("register again"))
 	case s.claim != nil && m.ClaimSeq < s.claim.seq:
 		reply.Send(nil, olderClaim(m.ClaimSeq, s.claim.seq))
 	case s.claim != nil && m.ClaimSeq == s.claim.seq && !s.claim.done:
@@ -113,7 +113,7 @@ func (s *Session) dropClaim() {
 	if s.claim != nil && !s.claim.done {
 		s.cfg.Claims.Withdraw(s.id)
 		for _, w := range s.claim.waiters {
-			w.Send(nil, entropy.Errorf(entropy.CodeStale, "the agent of %s has registered anew", s.id).WithHint("register again"))
+			w.Send(nil, entropy.Errorf(entropy.CodeStale, "worker %s has registered again", s.id).WithHint("register again"))
 		}
 	}
 	s.claim = nil

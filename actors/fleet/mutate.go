@@ -58,7 +58,7 @@ func (s *Session) mutate(c *es.Context, w waiting) {
 func (s *Session) onAppended(c *es.Context, m *appended) {
 	s.busy = false
 	if m.err != nil && !m.reply.Waiting() {
-		s.cfg.Logger.Warn("worker state not recorded", "worker", s.id, "error", m.err)
+		s.cfg.Logger.Warn("cannot record a worker's state", "worker", s.id, "error", m.err)
 	}
 	if m.worker != nil {
 		was, capacity := s.worker.Schedulable(), s.worker.Capacity()
@@ -133,8 +133,8 @@ type circumstances struct {
 func (s *Session) register(w *entropy.Worker, r *entropy.Registration, at circumstances, reply es.Reply) *appended {
 	fail := func(err error) *appended { return &appended{reply: reply, err: err} }
 	if at.twin && w.KeyHash == r.KeyHash {
-		return fail(entropy.Errorf(entropy.CodeConflict, "two live hosts use the key of worker %s: %s and %s", w.ID, w.Hostname, r.Hostname).
-			WithHint("a copied data directory? stop one of them, or run entropy worker reset-identity on the copy and give it another --name; after a quick reboot just wait"))
+		return fail(entropy.Errorf(entropy.CodeConflict, "two running hosts use the key of worker %s: %s and %s", w.ID, w.Hostname, r.Hostname).
+			WithHint("if the data directory was copied, stop one worker, or run entropy worker reset-identity on the copy and give it another --name; after a quick reboot, just wait"))
 	}
 	events, rebooted, err := w.Register(*r, at.now)
 	if err != nil {
@@ -179,10 +179,10 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 	if err != nil {
 		return nil, err
 	}
-	end := entropy.EndLease{Cause: entropy.CauseForgotten, Message: "the agent of " + string(w.ID) + " started anew and no longer has it", Uncounted: at.outage,
+	end := entropy.EndLease{Cause: entropy.CauseForgotten, Message: "worker " + string(w.ID) + " restarted and no longer has the job", Uncounted: at.outage,
 		Before: w.Incarnation}
 	if rebooted {
-		end.Cause, end.Message = entropy.CauseRebooted, "the host of "+string(w.ID)+" has booted again"
+		end.Cause, end.Message = entropy.CauseRebooted, "the host of "+string(w.ID)+" rebooted"
 		end.Uncounted = s.cfg.Registry.Outage(w.ID, s.cfg.Listening(), at.now) || at.outage
 	}
 	for _, h := range leased {
@@ -199,11 +199,11 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 
 func (s *Session) leave(w *entropy.Worker, m *Leave, now time.Time, reply es.Reply) *appended {
 	if w.State == "" || m.Incarnation != w.Incarnation {
-		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeStale, "incarnation %d of worker %s is not the newest", m.Incarnation, w.ID)}
+		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeStale, "incarnation %d of worker %s is out of date", m.Incarnation, w.ID)}
 	}
 	var events []entropy.WorkerEvent
 	if m.Final {
-		events = w.Mark(entropy.WorkerDeparted, "it said goodbye", entropy.Operation{}, now)
+		events = w.Mark(entropy.WorkerDeparted, "it shut down cleanly", entropy.Operation{}, now)
 	}
 	next, err := s.append(w, events, nil)
 	return &appended{worker: next, reply: reply, err: err}
@@ -219,9 +219,9 @@ func (s *Session) setMode(w *entropy.Worker, m *SetMode, now time.Time, reply es
 	event, ok := modeEvents[m.Mode]
 	switch {
 	case !ok:
-		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeInvalid, "%q is not a mode; use drain, resume or quarantine", m.Mode)}
+		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeInvalid, "invalid mode %q: must be drain, resume or quarantine", m.Mode)}
 	case w.State == "":
-		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeNotFound, "there is no worker %s", w.ID).WithHint("entropy workers lists them")}
+		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeNotFound, "worker %s not found", w.ID).WithHint("list workers with entropy workers")}
 	}
 	events := w.Mark(event, m.Op.Reason, m.Op, now)
 	if m.Op.Device != "" {

@@ -172,7 +172,7 @@ func (s *Session) Receive(c *es.Context) {
 
 func (s *Session) check(incarnation uint64) error {
 	if s.worker.State == "" || incarnation != s.worker.Incarnation {
-		return entropy.Errorf(entropy.CodeStale, "incarnation %d of worker %s is not the newest (%d)", incarnation, s.id, s.worker.Incarnation).
+		return entropy.Errorf(entropy.CodeStale, "incarnation %d of worker %s is out of date (the latest is %d)", incarnation, s.id, s.worker.Incarnation).
 			WithHint("register again")
 	}
 	return nil
@@ -183,7 +183,7 @@ func (s *Session) onBeat(c *es.Context, h *entropy.Heartbeat) (*entropy.Heartbea
 		return nil, err
 	}
 	if !s.follows(h.Seq) {
-		return nil, entropy.Errorf(entropy.CodeStale, "heartbeat %d of worker %s cannot follow on %d", h.Seq, s.id, s.beatSeq).WithHint("register again")
+		return nil, entropy.Errorf(entropy.CodeStale, "heartbeat %d of worker %s is out of sequence after %d", h.Seq, s.id, s.beatSeq).WithHint("register again")
 	}
 	if h.Seq > s.beatSeq { // else a repeat, or overtaken by a newer one
 		s.beatSeq, s.heard, s.met = h.Seq, s.cfg.Listening(), true

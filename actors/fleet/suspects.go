@@ -57,7 +57,7 @@ func (s *Suspects) Ended(j *entropy.Job, lease *entropy.Lease, failed bool) (fou
 		}
 		if jobs := s.blames(r.device); jobs != nil {
 			s.runs = slices.DeleteFunc(s.runs, func(o deviceRun) bool { return o.device == r.device }) // brought back, it starts anew
-			return r.device, fmt.Sprintf("jobs %s failed on it in a row, and jobs like them succeed elsewhere", strings.Join(jobs, ", "))
+			return r.device, fmt.Sprintf("jobs %s failed on it in a row, while similar jobs succeed on other workers", strings.Join(jobs, ", "))
 		}
 	}
 	return Suspect{}, ""

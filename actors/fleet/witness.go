@@ -57,7 +57,7 @@ func (s *Session) weigh(c *es.Context) {
 }
 
 // lostEarly is the reason of a loss that gossip was a witness of.
-const lostEarly = "gossip says it is dead, and no heartbeat came"
+const lostEarly = "gossip reports it dead, and no heartbeat arrived"
 
 // asking reports whether a claim or a poll of the worker is open: whoever waits
 // for an answer is there.
@@ -87,11 +87,11 @@ func (s *Session) lose(w *entropy.Worker, m mark, now time.Time) *appended {
 	}
 	leased, err := s.cfg.Jobs.Leased(context.Background(), w.ID)
 	if err != nil {
-		s.cfg.Logger.Warn("leases not ended early", "worker", w.ID, "error", err)
+		s.cfg.Logger.Warn("cannot expire leases early", "worker", w.ID, "error", err)
 	}
 	for _, h := range leased {
 		if err := s.endEarly(w, h); err != nil {
-			s.cfg.Logger.Warn("lease not ended early", "worker", w.ID, "job", h.JobID, "error", err)
+			s.cfg.Logger.Warn("cannot expire a lease early", "worker", w.ID, "job", h.JobID, "error", err)
 		}
 	}
 	return &appended{worker: next}

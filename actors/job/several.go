@@ -25,7 +25,7 @@ type several struct {
 type joinOver struct{ reply es.Reply }
 
 func errJoining(id entropy.JobID) error {
-	return entropy.Errorf(entropy.CodeUnavailable, "other members of job %s have not accepted yet", id).WithHint("repeat it")
+	return entropy.Errorf(entropy.CodeUnavailable, "other members of job %s have not accepted yet", id).WithHint("try again")
 }
 
 // onJoin takes the ACK of a member. It is answered when all have accepted. It reports false
@@ -50,7 +50,7 @@ func (a *Actor) onJoin(c *es.Context, ack entropy.Ack) bool {
 		return true
 	}
 	if slices.ContainsFunc(ack.Places, func(p entropy.MemberPlace) bool { return p.Restored != ack.Place.Restored }) {
-		back := entropy.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID, Cause: entropy.CauseTransient, Message: "its members have restored different checkpoints"}
+		back := entropy.GiveBack{AssignmentID: ack.AssignmentID, WorkerID: ack.WorkerID, Cause: entropy.CauseTransient, Message: "its members restored different checkpoints"}
 		a.execute(c, step{cmd: back, then: func(_ *es.Context, _ *Outcome, err error) { a.answerJoining(nil, cmp.Or(err, errJoining(a.id))) }})
 		return true
 	}

@@ -89,14 +89,14 @@ func Load(file string) (*rule.Set, os.FileInfo, error) {
 	}
 	info, err := os.Stat(file)
 	if err == nil && info.Size() > rule.MaxFile {
-		return nil, info, entropy.Errorf(entropy.CodeTooLarge, "%s: it has %d bytes, a file of rules has at most %d", file, info.Size(), rule.MaxFile)
+		return nil, info, entropy.Errorf(entropy.CodeTooLarge, "%s: the rule file has %d bytes, at most %d are allowed", file, info.Size(), rule.MaxFile)
 	}
 	var text []byte
 	if err == nil {
 		text, err = textfile.ReadFile(file, rule.MaxFile)
 	}
 	if err != nil {
-		return nil, info, entropy.Errorf(entropy.CodeInvalid, "rules: %v", err).WithHint("name a file of rules with --rules; without it the rules that come along are in force")
+		return nil, info, entropy.Errorf(entropy.CodeInvalid, "rules: %v", err).WithHint("pass a rule file with --rules, or omit the flag to use the built-in rules")
 	}
 	s, err := rule.Parse(text)
 	return s, info, err
@@ -168,7 +168,7 @@ func (r *Reflex) Handle(ctx context.Context, rows []entropy.LedgerEntry) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.ready {
-		return entropy.Errorf(entropy.CodeUnavailable, "the rules have not begun")
+		return entropy.Errorf(entropy.CodeUnavailable, "the rule engine has not started")
 	}
 	for i := range rows {
 		if err := r.perform(ctx); err != nil {
@@ -223,12 +223,12 @@ func (r *Reflex) pass(ctx context.Context, now time.Time) {
 	}
 	r.waiting = append(r.waiting, r.engine.Advance(now, true)...)
 	if err := r.perform(ctx); err != nil && ctx.Err() == nil {
-		r.cfg.Logger.Warn("what the rules decided cannot be done now; it is tried again", slog.Any("error", err))
+		r.cfg.Logger.Warn("cannot carry out a rule's decision; retrying", slog.Any("error", err))
 	}
 	if on := r.engine.Storming(now); on != r.storming {
 		r.storming = on
 		if on {
-			r.cfg.Logger.Warn("too many actions at once: all rules only suggest until it is quiet", slog.Int("at_most", r.set.Storm.AtMost), slog.Duration("within", r.set.Storm.Per))
+			r.cfg.Logger.Warn("too many actions at once: all rules only suggest actions until the storm ends", slog.Int("at_most", r.set.Storm.AtMost), slog.Duration("within", r.set.Storm.Per))
 		} else {
 			r.cfg.Logger.Info("the storm of actions is over: each rule goes as far again as it says")
 		}
@@ -278,7 +278,7 @@ func (r *Reflex) ask(ctx context.Context, s *entropy.Suggestion) ([]rule.Order, 
 	case entropy.CodeConflict: // it was asked for before; the rules have changed since
 		return nil, nil
 	case entropy.CodeInvalid, entropy.CodeTooLarge, entropy.CodeForbidden, entropy.CodeOverloaded:
-		r.cfg.Logger.Warn("the action of a rule was refused", slog.String("rule", s.Rule), slog.String("entity", s.Entity), slog.Any("error", err))
+		r.cfg.Logger.Warn("a rule's action was rejected", slog.String("rule", s.Rule), slog.String("entity", s.Entity), slog.Any("error", err))
 		return r.engine.Refused(s.ID, err.Error(), r.cfg.Now()), err
 	}
 	return nil, err
@@ -301,7 +301,7 @@ func (r *Reflex) reload(ctx context.Context) {
 	if err != nil {
 		if text := err.Error(); text != r.problem {
 			r.problem = text
-			r.cfg.Logger.Error("the file of rules has changed and is wrong: the rules of before stay in force", slog.String("file", r.cfg.File), slog.Any("error", err))
+			r.cfg.Logger.Error("the changed rule file is invalid; keeping the previous rules", slog.String("file", r.cfg.File), slog.Any("error", err))
 		}
 		return
 	}

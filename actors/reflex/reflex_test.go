@@ -273,7 +273,7 @@ func TestReload(t *testing.T) {
 	}
 	was := report()
 	o.write(t, "rules: [{name: x, when: 'nothing > 3', do: {command: c}}]")
-	if rep := report(); rep.Digest != was.Digest || !strings.Contains(rep.Problem, "there is no nothing") {
+	if rep := report(); rep.Digest != was.Digest || !strings.Contains(rep.Problem, "unknown name nothing") {
 		t.Errorf("%+v", rep)
 	}
 	o.write(t, "rules: [{name: other, when: 'true', mode: observe}]")

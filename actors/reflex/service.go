@@ -15,7 +15,7 @@ func (r *Reflex) begun() error {
 	if r.ready {
 		return nil
 	}
-	return entropy.Errorf(entropy.CodeUnavailable, "the rules are reading the ledger").WithHint("try again in a moment")
+	return entropy.Errorf(entropy.CodeUnavailable, "the rule engine is still reading the ledger").WithHint("try again in a moment")
 }
 
 // Rules implements [entropy.RuleService].
@@ -40,10 +40,10 @@ func (r *Reflex) Suggestions(_ context.Context, f entropy.SuggestionFilter) ([]e
 	switch f.State {
 	case "", entropy.SuggestionOpen, entropy.SuggestionRequested, entropy.SuggestionDismissed, entropy.SuggestionExpired, entropy.SuggestionRefused:
 	default:
-		return nil, entropy.Errorf(entropy.CodeInvalid, "%.60q is not a state of a suggestion", f.State).WithHint("the states are open, requested, dismissed, expired and refused")
+		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown suggestion state %.60q", f.State).WithHint("the states are open, requested, dismissed, expired and refused")
 	}
 	if f.Limit < 0 || f.Limit > entropy.MaxBatch {
-		return nil, entropy.Errorf(entropy.CodeInvalid, "limit is %d; it must lie between 1 and %d", f.Limit, entropy.MaxBatch)
+		return nil, entropy.Errorf(entropy.CodeInvalid, "limit is %d; it must be between 1 and %d", f.Limit, entropy.MaxBatch)
 	}
 	return r.engine.Suggestions(f, r.cfg.Now()), nil
 }

@@ -100,7 +100,7 @@ func (a *Actor) load(c *es.Context) {
 		err = s.Each(func(j *entropy.Job) { a.plan.Sync(j, now) })
 	}
 	if a.broken = err; err != nil {
-		a.cfg.Logger.Error("load queued jobs", "error", err)
+		a.cfg.Logger.Error("cannot load the queued jobs", "error", err)
 		c.After(reloadDelay, reload{})
 		return
 	}
@@ -133,7 +133,7 @@ func (a *Actor) onRound(c *es.Context) {
 	}
 	for _, p := range a.plan.Growths(now) {
 		a.cfg.Logger.Info("a job goes on with more hosts", "job", p.Job)
-		a.cfg.Jobs.Preempt(p.Job, entropy.Preempt{AssignmentID: p.Assignment, Message: "to go on with more hosts", Grow: true})
+		a.cfg.Jobs.Preempt(p.Job, entropy.Preempt{AssignmentID: p.Assignment, Message: "to continue on more hosts", Grow: true})
 	}
 	a.match(c)
 }
@@ -251,7 +251,7 @@ func (a *Actor) abandon(c *es.Context, cl *claim) {
 	for _, id := range slices.Sorted(maps.Keys(cl.offered)) {
 		c.After(0, look{id})
 	}
-	cl.reply.Send(nil, entropy.Errorf(entropy.CodeUnknown, "%d jobs did not answer in time whether they were assigned", len(cl.offered)).
+	cl.reply.Send(nil, entropy.Errorf(entropy.CodeUnknown, "timed out waiting for %d jobs to confirm their assignment", len(cl.offered)).
 		WithHint("repeat the claim with the same claim_seq"))
 }
 

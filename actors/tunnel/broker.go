@@ -80,7 +80,7 @@ func (b *Broker) Open(ctx context.Context, w entropy.WorkerID, o entropy.TunnelO
 	s := b.station(w)
 	if len(s.orders) >= maxWaiting {
 		b.mu.Unlock()
-		return nil, entropy.Errorf(entropy.CodeOverloaded, "%d tunnels to worker %s are being opened already", maxWaiting, w).WithHint("try again in a moment")
+		return nil, entropy.Errorf(entropy.CodeOverloaded, "%d tunnels to worker %s are already being opened", maxWaiting, w).WithHint("try again in a moment")
 	}
 	s.orders = append(s.orders, mine)
 	s.ring()
@@ -97,9 +97,9 @@ func (b *Broker) Open(ctx context.Context, w entropy.WorkerID, o entropy.TunnelO
 		return <-mine.conn, nil
 	}
 	if ctx.Err() != nil {
-		return nil, entropy.Errorf(entropy.CodeUnavailable, "the tunnel was given up: %v", context.Cause(ctx))
+		return nil, entropy.Errorf(entropy.CodeUnavailable, "the tunnel was canceled: %v", context.Cause(ctx))
 	}
-	return nil, entropy.Errorf(entropy.CodeUnavailable, "worker %s does not answer", w).WithHint("see whether it is there: entropy workers")
+	return nil, entropy.Errorf(entropy.CodeUnavailable, "worker %s is not responding", w).WithHint("check its state with entropy workers")
 }
 
 // ring wakes who waits for orders. The lock is held.
@@ -169,7 +169,7 @@ func (s *station) due(now time.Time) (list []entropy.TunnelOrder, next time.Dura
 func (b *Broker) Answer(w entropy.WorkerID, id string) (io.ReadWriteCloser, error) {
 	o := b.remove(w, id)
 	if o == nil {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "nobody waits for tunnel %.64q any more", id)
+		return nil, entropy.Errorf(entropy.CodeNotFound, "no client is waiting for tunnel %.64q", id)
 	}
 	client, worker := net.Pipe()
 	o.conn <- client

@@ -102,12 +102,12 @@ func (x *explainer) impossible() bool {
 	}
 	spec := x.g.spec
 	if spec.Handler != "" && !slices.ContainsFunc(all, func(n *node) bool { return slices.Contains(n.worker.Handlers, spec.Handler) }) {
-		x.add(NoHandler, "", "no worker offers the Go handler %q; start one whose program has it", spec.Handler)
+		x.add(NoHandler, "", "no worker provides the Go handler %q; start a worker whose program registers it", spec.Handler)
 	}
 	withoutImage := spec
 	withoutImage.Image = ""
 	if spec.Image != "" && slices.ContainsFunc(all, func(n *node) bool { return n.worker.Offers(&withoutImage) }) {
-		x.add(NoRuntime, "", "no worker that could take it runs container images; install podman or docker on one of them and start it again")
+		x.add(NoRuntime, "", "no matching worker can run container images; install podman or docker on one and restart the worker")
 	}
 	for i := range x.g.needs {
 		x.missing(&x.g.needs[i], all)
@@ -134,18 +134,18 @@ func (x *explainer) missing(n *need, all []*node) {
 				continue
 			}
 			if k == entropy.LabelConsole {
-				x.add(NoLabel, "", "%sno worker is of a release that can connect the job with its client; update one, or use entropy submit", which)
+				x.add(NoLabel, "", "%sno worker's release supports attaching a client to a job; upgrade a worker, or use entropy submit", which)
 				continue
 			}
 			if k == entropy.LabelNodes {
-				x.add(NoLabel, "", "%sno worker is of a release that runs jobs on several hosts; update them", which)
+				x.add(NoLabel, "", "%sno worker's release supports multi-node jobs; upgrade the workers", which)
 				continue
 			}
 			if k == entropy.LabelSecrets {
-				x.add(NoLabel, "", "%sno worker is of a release that gives jobs their secrets; update one", which)
+				x.add(NoLabel, "", "%sno worker's release supports secrets; upgrade a worker", which)
 				continue
 			}
-			x.add(NoLabel, "entropy worker --label "+label, "%sno worker carries the label %s%s%s", which, label, others(all, k), sameModel(all, k, n.Require[k]))
+			x.add(NoLabel, "entropy worker --label "+label, "%sno worker has the label %s%s%s", which, label, others(all, k), sameModel(all, k, n.Require[k]))
 		}
 	}
 	var matching []*node
@@ -155,7 +155,7 @@ func (x *explainer) missing(n *need, all []*node) {
 		}
 	}
 	if len(matching) == 0 && !lacking && len(n.Require) > 0 {
-		x.add(NoMatch, "entropy workers", "%sno worker carries all of its labels, %s, though each is there", which, labels(n.Require))
+		x.add(NoMatch, "entropy workers", "%sno single worker has all of the required labels (%s)", which, labels(n.Require))
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.Resources)) {
 		if name != entropy.ResourceGPU || !x.noGPU(which, n, matching) {
@@ -176,9 +176,9 @@ func (x *explainer) tooLarge(which, name string, want entropy.Amount, matching [
 	switch {
 	case len(matching) == 0 || most >= want:
 	case most == 0:
-		x.add(TooLarge, "entropy worker --resource "+name+"="+want.String(), "%sit asks for %s %s, and no worker that matches has any", which, name, want)
+		x.add(TooLarge, "entropy worker --resource "+name+"="+want.String(), "%sit requests %s %s, but no matching worker has any", which, name, want)
 	default:
-		x.add(TooLarge, "entropy worker --resource "+name+"="+want.String(), "%sit asks for %s %s; the most that any worker has is %s (%s)", which, name, want, most, who)
+		x.add(TooLarge, "entropy worker --resource "+name+"="+want.String(), "%sit requests %s %s, but the largest worker has only %s (%s)", which, name, want, most, who)
 	}
 }
 
@@ -190,10 +190,10 @@ func (x *explainer) excluded(all []*node) {
 		}
 	}
 	if len(names) == 0 {
-		x.add(NoMatch, "entropy workers", "no worker has at once all that it asks for")
+		x.add(NoMatch, "entropy workers", "no single worker meets all of its requirements")
 		return
 	}
-	x.add(ExcludedByAll, "entropy cancel "+string(x.e.id()), "every worker that could run it refused it or broke under it (%s); canceled and retried, it starts with a clean slate", few(names))
+	x.add(ExcludedByAll, "entropy cancel "+string(x.e.id()), "every matching worker refused it or failed while running it (%s); cancel and retry the job to try those workers again", few(names))
 }
 
 // nobodyHere looks whether those that could run it take work at all.
@@ -203,7 +203,7 @@ func (x *explainer) nobodyHere() bool {
 		return false
 	}
 	why, fix := x.absent()
-	x.add(NoneSchedulable, fix, "no worker that could run it takes work: %s", few(why))
+	x.add(NoneSchedulable, fix, "no matching worker is accepting jobs: %s", few(why))
 	return true
 }
 
@@ -237,23 +237,23 @@ func (x *explainer) policies() {
 		x.add(QueuePaused, "entropy queue resume "+name, "its queue %s is paused%s", name, bracket(q.policy.Reason))
 	}
 	if q.policy.MaxRunning > 0 && q.running >= q.policy.MaxRunning {
-		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.policy.MaxRunning+1), "its queue %s runs %s, as many as it may", name, count(q.running, "job"))
+		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.policy.MaxRunning+1), "its queue %s has reached its limit of %s running at once", name, count(q.running, "job"))
 	}
 	t := x.g.tenant
 	if most := t.policy.MaxRunning; most > 0 && t.running >= most {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, most+1), "its tenant %s runs %s, as many as it may", t.name, count(t.running, "job"))
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, most+1), "its tenant %s has reached its limit of %s running at once", t.name, count(t.running, "job"))
 	}
 	if most := t.policy.MaxGPUs; most > 0 && x.g.gpus > 0 && t.gpus+x.g.gpus > most {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-gpus %s", t.name, t.gpus+x.g.gpus), "its tenant %s has %s of the %s GPUs that it may have at once, and this job asks for %s",
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-gpus %s", t.name, t.gpus+x.g.gpus), "its tenant %s is using %s of its limit of %s GPUs, and this job requests %s",
 			t.name, t.gpus, most, x.g.gpus)
 	}
 	if most := t.policy.GPUHours; x.g.gpus > 0 && t.hours.spent(most, x.p.now) {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --gpu-hours %s", t.name, 2*most), "its tenant %s has had the %s GPU hours that it may have in a week, and has new ones on %s",
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --gpu-hours %s", t.name, 2*most), "its tenant %s has used its weekly quota of %s GPU hours, which resets on %s",
 			t.name, most, x.p.origin.Add(time.Duration(x.p.nextWeek*float64(time.Second))).UTC().Round(time.Second).Format("Monday 2006-01-02 15:04 MST"))
 	}
 	for i, g := range x.p.policy.Gates {
 		if x.g.priority < g.Priority && x.p.below[i]+x.g.fewest() > x.p.slots-g.Slots {
-			x.add(GateClosed, "entropy policy set --gate none", "%d of the %d slots are kept for jobs submitted with priority %d or more, and the others are taken; it has %d",
+			x.add(GateClosed, "entropy policy set --gate none", "%d of the %d slots are reserved for jobs submitted with priority %d or higher, and the others are in use; its priority is %d",
 				g.Slots, x.p.slots, g.Priority, x.g.priority)
 		}
 	}
@@ -268,12 +268,12 @@ func (x *explainer) key() {
 	case k.array && k.full():
 		x.add(ArrayLimit, "", "its array runs at most %s at a time and has reached that limit", count(k.most, "member"))
 	case k.array:
-		x.add(ArrayLimit, "entropy explain "+string(l.head.id()), "its array runs at most %s at a time, and %s goes first", count(k.most, "member"), l.head.id())
+		x.add(ArrayLimit, "entropy explain "+string(l.head.id()), "its array runs at most %s at a time, and %s is ahead of it", count(k.most, "member"), l.head.id())
 	case k.full():
 		holder := slices.Min(slices.Collect(maps.Keys(k.holders)))
-		x.add(KeyHeld, "entropy explain "+string(holder), "only one job of the key %s runs at a time, and %s does", k.name, holder)
+		x.add(KeyHeld, "entropy explain "+string(holder), "only one job with the concurrency key %s runs at a time, and %s is running", k.name, holder)
 	default:
-		x.add(KeyHeld, "entropy explain "+string(l.head.id()), "only one job of the key %s runs at a time, and %s goes first", k.name, l.head.id())
+		x.add(KeyHeld, "entropy explain "+string(l.head.id()), "only one job with the concurrency key %s runs at a time, and %s is ahead of it", k.name, l.head.id())
 	}
 }
 
@@ -301,23 +301,23 @@ func (x *explainer) room() {
 	}
 	when := ""
 	if !soonest.IsZero() {
-		when = "; by their run timeouts there is room at " + soonest.UTC().Format(time.RFC3339) + " at the latest"
+		when = "; based on run timeouts, capacity will be free at " + soonest.UTC().Format(time.RFC3339) + " at the latest"
 	}
 	aside, only := x.aside()
 	switch {
 	case only:
 	case kept != "":
-		x.add(Reserved, "entropy explain "+kept, "the room that is free is kept for %s, which has waited longer", kept)
+		x.add(Reserved, "entropy explain "+kept, "the free capacity is reserved for %s, which has waited longer", kept)
 	case free == 0:
-		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "all slots of the %s that could run it are taken%s", count(len(x.here), "worker"), when)
+		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "all slots are in use on the %s that could run it%s", count(len(x.here), "worker"), when)
 	default:
-		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "no worker that could run it has %s free%s", x.g.needs[0].String(), when)
+		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "no matching worker has %s free%s", x.g.needs[0].String(), when)
 	}
 	if aside != nil {
 		x.hurdles = append(x.hurdles, *aside)
 	}
 	if n := x.p.reservations[x.e.id()]; n != nil {
-		x.add(Reserved, "", "worker %s is reserved for it: room that becomes free there is kept for it", n.worker.ID)
+		x.add(Reserved, "", "worker %s is reserved for it: capacity that becomes free there is held for this job", n.worker.ID)
 	}
 }
 
@@ -346,17 +346,17 @@ func (x *explainer) turn() {
 	}
 	tenants := ""
 	if len(before) > 0 {
-		tenants = fmt.Sprintf("; tenants that have had less for their weight go first: %s", few(before))
+		tenants = fmt.Sprintf("; tenants that have used less of their fair share go first: %s", few(before))
 	}
 	switch {
 	case ahead > maxCounted:
-		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "more than %d older or more urgent jobs of its tenant go first%s", maxCounted, tenants)
+		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "more than %d older or higher-priority jobs of its tenant are ahead of it%s", maxCounted, tenants)
 	case ahead > 0:
-		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "%s of its tenant, older or more urgent, before it%s", count(ahead, "job"), tenants)
+		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "it is queued behind %s of its tenant (older or of higher priority)%s", count(ahead, "job"), tenants)
 	case tenants != "":
-		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)), "it is the first of its tenant%s", tenants)
+		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)), "it is first in line for its tenant%s", tenants)
 	default:
-		x.add(Unclaimed, "", "nothing: there is room on %s, and it goes first when that worker asks for work", few(names(x.here)))
+		x.add(Unclaimed, "", "nothing is blocking it: there is capacity on %s, and it starts when that worker next requests work", few(names(x.here)))
 	}
 }
 

@@ -48,11 +48,11 @@ func (x *explainer) noGPU(which string, n *need, matching []*node) bool {
 	case n.which() == "" && !slices.ContainsFunc(matching, func(o *node) bool { return o.worker.Resources[entropy.ResourceGPU] >= n.gpu }):
 		return false
 	case n.which() == "":
-		x.add(TooLarge, "entropy workers --gpus", "%sit asks for %s GPUs; the most that any worker has for one job is %s (%s)", which, n.gpu, most, who)
+		x.add(TooLarge, "entropy workers --gpus", "%sit requests %s GPUs, but the most that any worker offers to one job is %s (%s)", which, n.gpu, most, who)
 	case most == 0:
-		x.add(NoGPU, "entropy workers --gpus", "%sit asks for a GPU like %s, and no worker that matches has one; there are: %s", which, n.which(), few(slices.Sorted(maps.Keys(there))))
+		x.add(NoGPU, "entropy workers --gpus", "%sit requests a GPU like %s, but no matching worker has one; available: %s", which, n.which(), few(slices.Sorted(maps.Keys(there))))
 	default:
-		x.add(TooLarge, "entropy workers --gpus", "%sit asks for %s GPUs like %s; the most that any worker has is %s (%s)", which, n.gpu, n.which(), most, who)
+		x.add(TooLarge, "entropy workers --gpus", "%sit requests %s GPUs like %s, but the most that any worker has is %s (%s)", which, n.gpu, n.which(), most, who)
 	}
 	return true
 }
@@ -88,7 +88,7 @@ func (x *explainer) aside() (h *entropy.Hurdle, only bool) {
 				case d.Why() == "":
 					only = false
 				case h == nil:
-					h = &entropy.Hurdle{Code: GPUAside, Text: fmt.Sprintf("%s of worker %s would do, and gets no jobs: %s", d, o.worker.ID, d.Why()),
+					h = &entropy.Hurdle{Code: GPUAside, Text: fmt.Sprintf("%s of worker %s matches but is out of service: %s", d, o.worker.ID, d.Why()),
 						Fix: fmt.Sprintf("entropy worker resume %s --gpu %d", o.worker.ID, d.Index)}
 					if d.Lost {
 						h.Fix = "entropy workers --gpus"
@@ -105,7 +105,7 @@ func sameModel(all []*node, key, value string) string {
 	if key == entropy.ResourceGPU && slices.ContainsFunc(all, func(n *node) bool {
 		return slices.ContainsFunc(n.devices, func(d entropy.Device) bool { return d.Suits(value, 0) })
 	}) {
-		return fmt.Sprintf("; a GPU of that model is asked for with --gpu %q", value)
+		return fmt.Sprintf("; to request that GPU model, use --gpu %q", value)
 	}
 	return ""
 }

@@ -49,15 +49,15 @@ func (x *explainer) tooFew() bool {
 	case fit >= n.Fewest():
 		return false
 	case n.Share || len(n.Members) > 0:
-		x.add(TooFewHosts, fix, "it needs room for %s at once, and even idle workers would have none left for member %d", count(n.Fewest(), "member"), fit)
+		x.add(TooFewHosts, fix, "it needs capacity for %s at once, but even if all workers were idle, member %d would not fit", count(n.Fewest(), "member"), fit)
 	default:
-		x.add(TooFewHosts, fix, "it needs %s at once, and %s could run one of its members", count(n.Fewest(), "host"), count(len(x.able), "worker"))
+		x.add(TooFewHosts, fix, "it needs %s at once, but only %s could run one of its members", count(n.Fewest(), "host"), count(len(x.able), "worker"))
 	}
 	if len(old) > 0 {
-		x.add(NoLabel, "", "a worker of an earlier release, or with Go handlers alone, runs no members: %s", few(old))
+		x.add(NoLabel, "", "workers of an older release, or with only Go handlers, cannot run multi-node jobs: %s", few(old))
 	}
 	if len(x.g.excluded) > 0 {
-		x.add(ExcludedByAll, "entropy job "+string(x.e.id()), "%s refused it or broke under it", count(len(x.g.excluded), "worker"))
+		x.add(ExcludedByAll, "entropy job "+string(x.e.id()), "%s refused it or failed while running it", count(len(x.g.excluded), "worker"))
 	}
 	return true
 }
@@ -75,7 +75,7 @@ func (x *explainer) hosts() {
 	seats := x.g.seat(hosts, n.Most)
 	if got := len(seated(seats)); got >= n.Fewest() {
 		if left := x.p.patience(x.e, got); got < n.Most && left > 0 {
-			x.add(Busy, "", "%d of %d %s are free; it waits for the rest until %s, and then runs on fewer", got, n.Most, noun, x.now.Add(left).UTC().Format(time.RFC3339))
+			x.add(Busy, "", "%d of %d %s are free; it waits for the rest until %s, then runs on fewer", got, n.Most, noun, x.now.Add(left).UTC().Format(time.RFC3339))
 		}
 		return
 	}
@@ -87,7 +87,7 @@ func (x *explainer) hosts() {
 	code, fix, rest := x.rest()
 	x.add(code, fix, "%d of %d %s are free; %s", free, n.Fewest(), noun, rest)
 	if x.p.block != nil && x.p.block.entry.record == x.e.record {
-		x.add(Reserved, "", "room that becomes free on %s is kept for it", few(names(x.p.block.nodes)))
+		x.add(Reserved, "", "capacity that becomes free on %s is reserved for it", few(names(x.p.block.nodes)))
 	}
 }
 
@@ -101,12 +101,12 @@ func (x *explainer) rest() (code, fix, text string) {
 	}
 	for _, s := range seats {
 		if r := s.host.node.reserved; r != nil && r.entry.record != x.e.record {
-			return Reserved, "entropy explain " + string(r.entry.id()), fmt.Sprintf("%s is kept for %s, which goes first", s.host.node.worker.ID, r.entry.id())
+			return Reserved, "entropy explain " + string(r.entry.id()), fmt.Sprintf("%s is reserved for %s, which is ahead of it", s.host.node.worker.ID, r.entry.id())
 		}
 	}
 	fix = "entropy prioritize 50 " + string(x.e.id())
 	if at.IsZero() {
-		return Busy, fix, "the rest run jobs without --run-timeout, so nobody can tell how long it takes"
+		return Busy, fix, "the rest are running jobs without --run-timeout, so the wait cannot be estimated"
 	}
-	return Busy, fix, "the rest at about " + at.UTC().Format(time.RFC3339) + ", by the run timeouts of the jobs there"
+	return Busy, fix, "the rest should be free at about " + at.UTC().Format(time.RFC3339) + ", based on the run timeouts of their jobs"
 }

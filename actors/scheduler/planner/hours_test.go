@@ -54,7 +54,7 @@ func TestGPUHours(t *testing.T) {
 		t.Fatalf("with its hours spent: %v", got)
 	}
 	hurdles, never := l.p.Explain("g3", l.now)
-	if never || len(hurdles) == 0 || hurdles[0].Code != TenantLimit || !strings.Contains(hurdles[0].Text, "has had the 10 GPU hours") || !strings.Contains(hurdles[0].Text, "Monday 2026-01-05 00:00 UTC") {
+	if never || len(hurdles) == 0 || hurdles[0].Code != TenantLimit || !strings.Contains(hurdles[0].Text, "weekly quota of 10 GPU hours") || !strings.Contains(hurdles[0].Text, "Monday 2026-01-05 00:00 UTC") {
 		t.Errorf("%+v %v", hurdles, never)
 	}
 	at(4*24*time.Hour - time.Second)

@@ -142,9 +142,9 @@ func TestExplainMembers(t *testing.T) {
 	for want, spec := range map[string]entropy.JobSpec{
 		"2 of 3 hosts are free; w3 is lost":              onHosts(3, 0),
 		"4 of 5 places for members are free; w3 is lost": shared,
-		"member 1: no worker carries the label rack=a":   picky,
-		"runs no members: old":                           onHosts(4, 0),
-		"until 2026-01-01T00:00:05Z, and then runs":      onHosts(3, 2),
+		"member 1: no worker has the label rack=a":       picky,
+		"cannot run multi-node jobs: old":                onHosts(4, 0),
+		"until 2026-01-01T00:00:05Z, then runs":          onHosts(3, 2),
 	} {
 		if why, _ := l.p.Explain(l.submit(want, time.Hour, spec).ID, l.now); !strings.Contains(fmt.Sprint(why), want) {
 			t.Errorf("%+v, want %q", why, want)

@@ -211,8 +211,8 @@ func TestExplainSeveral(t *testing.T) {
 	l.submit("five", time.Hour, onHosts(5, 0))
 	l.run(l.now.Add(time.Second))
 	for id, want := range map[entropy.JobID]string{
-		"four": "3 of 4 hosts are free; the rest at about 2026-01-01T00:01:00Z, by the run timeouts of the jobs there",
-		"five": "it needs 5 hosts at once, and 4 workers could run one of its members",
+		"four": "3 of 4 hosts are free; the rest should be free at about 2026-01-01T00:01:00Z, based on the run timeouts of their jobs",
+		"five": "it needs 5 hosts at once, but only 4 workers could run one of its members",
 	} {
 		why, never := l.p.Explain(id, l.now)
 		if len(why) == 0 || why[0].Text != want || never != (id == "five") {

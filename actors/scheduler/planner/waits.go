@@ -87,7 +87,7 @@ func (p *Planner) Waits(now time.Time) []entropy.Waiting {
 		}
 	}
 	if rest > 0 {
-		out = append(out, entropy.Waiting{State: entropy.Pending, Jobs: int64(rest), Hurdle: entropy.Hurdle{Code: Turn, Text: "others go first"}})
+		out = append(out, entropy.Waiting{State: entropy.Pending, Jobs: int64(rest), Hurdle: entropy.Hurdle{Code: Turn, Text: "queued behind other jobs"}})
 	}
 	slices.SortStableFunc(out, func(a, b entropy.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })
 	return out
