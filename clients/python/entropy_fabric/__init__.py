@@ -1,4 +1,4 @@
-"""Jobs and actions of an Entropy fabric, from Python, with the standard library alone.
+"""Submit Entropy jobs and actions from Python, using only the standard library.
 
     from entropy_fabric import Client
 

@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 
 
 class Action:
-    """An action that was asked for. What it says of itself is never older than a second."""
+    """A requested action. Its properties are at most one second old."""
 
     def __init__(self, client: "Client", info: Mapping[str, Any]) -> None:
-        """Is called by the client: see ``Client.request`` and ``Client.action``."""
+        """Used by the client; call ``Client.request`` or ``Client.action`` instead."""
         self.id: str = info["id"]
         self._client = client
         self._hear(info)
@@ -34,7 +34,7 @@ class Action:
 
     @property
     def info(self) -> Dict[str, Any]:
-        """All that the fabric says of the action, as ``entropy actions show -o json`` does."""
+        """The action's full record, as shown by ``entropy actions show -o json``."""
         if not self._over() and time.monotonic() - self._heard > FRESH:
             self._hear(self._client.call("GET", route("/v1/actions/{}", self.id)))
         return self._info
@@ -46,15 +46,15 @@ class Action:
 
     @property
     def message(self) -> str:
-        """A sentence on how it stands, or ""."""
+        """A sentence that describes the current status, or ""."""
         return self.info.get("message") or ""
 
     def explain(self) -> Explanation:
-        """Says who or what has to come first."""
+        """Returns what the action is waiting for."""
         return explanation(self._client.call("GET", route("/v1/actions/{}/explain", self.id)))
 
     def wait(self, timeout: Optional[Duration] = None) -> "Action":
-        """Returns the action once it has ended, be it in success or not. Raises TimeoutError."""
+        """Waits until the action finishes, successfully or not, and returns it. Raises TimeoutError."""
         limit = float("inf") if timeout is None else seconds(timeout)
         end = time.monotonic() + limit
         while not self._over():
@@ -65,13 +65,13 @@ class Action:
             except Unavailable as e:
                 if left > PAUSES[1] + FIRST_CONTACT:
                     raise
-                raise TimeoutError("action %s is not known to have ended after %g s: %s" % (self.id, limit, e.message)) from e
+                raise TimeoutError("cannot tell whether action %s finished within %g s: %s" % (self.id, limit, e.message)) from e
             if not self._over() and time.monotonic() >= end:
                 raise TimeoutError("action %s is %s after %g s" % (self.id, self._info["state"], limit))
         return self
 
     def result(self, timeout: Optional[Duration] = None) -> Any:
-        """Waits for the end, and returns what the executor did. Raises ActionFailed if it did not succeed."""
+        """Waits until the action finishes and returns the executor's result. Raises ActionFailed if it did not succeed."""
         self.wait(timeout)
         if self._info["state"] == "succeeded":
             return self._info.get("result")
@@ -81,15 +81,15 @@ class Action:
                            code=attempt.get("kind") or self._info.get("reason") or self._info["state"], action=self)
 
     def cancel(self, reason: str = "") -> "Action":
-        """Asks that the action end."""
+        """Requests cancellation of the action."""
         return self._change("cancel", reason)
 
     def approve(self, reason: str = "") -> "Action":
-        """Approves an action that waits for that. Who has asked for it cannot."""
+        """Approves an action that is awaiting approval. The requester cannot approve it."""
         return self._change("approve", reason)
 
     def reject(self, reason: str = "") -> "Action":
-        """Rejects an action that waits for approval."""
+        """Rejects an action that is awaiting approval."""
         return self._change("reject", reason)
 
     def _change(self, verb: str, reason: str) -> "Action":
@@ -100,7 +100,7 @@ class Action:
 
 
 def envelope(command: str, args: Optional[Mapping[str, Any]], asked: Mapping[str, Any]) -> Dict[str, Any]:
-    """Returns the event that asks for an action."""
+    """Returns the event that requests an action."""
     attrs: Dict[str, Any] = {"command": command, "args": dict(args or {})}
     for key in ("ttl", "timeout", "heartbeat"):
         if asked.get(key) is not None:

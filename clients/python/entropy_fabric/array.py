@@ -20,11 +20,11 @@ BATCH = 1000  # jobs of one call
 
 
 class JobArray(Sequence[Job]):
-    """Jobs that were submitted as one, in the order of their items. It has an ID of its own,
-    by which ``after`` and the command line name all of them."""
+    """Jobs submitted together, in the order of their items. The array has its own ID,
+    which ``after`` and the command line accept to refer to all of them."""
 
     def __init__(self, client: "Client", id: str, jobs: Sequence[Job]) -> None:
-        """Is called by the client: see ``Client.map`` and ``Client.array``."""
+        """Used by the client; call ``Client.map`` or ``Client.array`` instead."""
         self.id, self._client, self._jobs = id, client, list(jobs)
 
     @overload
@@ -49,7 +49,7 @@ class JobArray(Sequence[Job]):
         return dict(Job(self._client, {"id": self.id}).refresh().info["array"]["states"])
 
     def wait(self, timeout: Optional[Duration] = None) -> "JobArray":
-        """Returns when all have ended, be it in success or not. Raises TimeoutError."""
+        """Waits until all jobs finish, successfully or not. Raises TimeoutError."""
         if self._jobs:
             Job(self._client, {"id": self.id}).wait(timeout)
         return self
@@ -61,18 +61,18 @@ class JobArray(Sequence[Job]):
         return [job.result() for job in self._jobs]
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None) -> List[Path]:
-        """Writes the files of each job below the directory of its number."""
+        """Downloads each job's artifacts into a subdirectory named after its index."""
         names = None if names is None else [names] if isinstance(names, str) else list(names)
         return [path for job in self._jobs for path in job.download(Path(directory, job.id.rpartition(".")[2]), names)]
 
     def cancel(self, reason: str = "") -> "JobArray":
-        """Asks that all end that have not."""
+        """Requests cancellation of all unfinished jobs."""
         if self._jobs:
             self._client.change(self.id, "cancel", reason)
         return self
 
     def retry(self, reason: str = "") -> "JobArray":
-        """Submits those anew that did not succeed, and returns them."""
+        """Resubmits the jobs that did not succeed, and returns them."""
         items = {job.id.rpartition(".")[2]: job.item for job in self._jobs}
         again = self._client.array(self._client.change(self.id, "retry", reason)["id"])
         for job in again:
@@ -81,9 +81,9 @@ class JobArray(Sequence[Job]):
 
 
 def as_completed(jobs: Iterable[Job], timeout: Optional[Duration] = None) -> Iterator[Job]:
-    """Yields each job when it has ended, be it in success or not; those that have ended already
-    come first. Raises TimeoutError when the timeout ends before they do. However many there
-    are, one call at a time waits for them all."""
+    """Yields each job as it finishes, successfully or not, starting with those that have already
+    finished. Raises TimeoutError if the timeout expires first. It waits for any number of jobs
+    with one request at a time."""
     waiting = {job.id: job for job in jobs}
     if not waiting:
         return
@@ -99,7 +99,7 @@ def as_completed(jobs: Iterable[Job], timeout: Optional[Duration] = None) -> Ite
         if not waiting:
             return
         if left <= 0:
-            raise TimeoutError("%d of %d jobs have not ended" % (len(waiting), total))
+            raise TimeoutError("%d of %d jobs have not finished" % (len(waiting), total))
         wait = min(left, WAIT)
         try:
             page = client.call("GET", "/v1/events", query={"after": position, "type": "job.", "limit": BATCH, "wait": "%.3fs" % wait}, wait=wait, patience=float("inf"))

@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 
 class Client:
-    """A connection to a control plane; it may be used by several threads.
+    """A connection to a control plane. It is thread-safe.
 
-    Without arguments it finds the control plane and the token as the command line does: in
-    ENTROPY_SERVER and ENTROPY_TOKEN_FILE, by ``entropy login``, or on this host after
-    ``entropy up``. While the control plane is away, calls are repeated for ``patience``, and
-    waits for as long as they may wait; what was asked for happens once all the same.
+    Without arguments it finds the control plane and the token as the command line does: from
+    ENTROPY_SERVER and ENTROPY_TOKEN_FILE, from ``entropy login``, or on this host after
+    ``entropy up``. While the control plane is unreachable, calls are retried for ``patience``
+    and waits are retried until their timeout. A retried request takes effect only once.
     """
 
     def __init__(self, server: Optional[str] = None, *, token: Optional[str] = None, token_file: "str | os.PathLike[str] | None" = None,
@@ -41,17 +41,16 @@ class Client:
         return self.transport.server
 
     def submit(self, command: Optional[Iterable[Word]] = None, **job: "Unpack[JobKeywords]") -> Job:
-        """Submits a job: a list of words that a worker runs without a shell. The keywords are
-        those of a job file, docs/jobs/job-files.md; ``inputs`` names files to ship, ``artifacts``
-        those to keep."""
+        """Submits a job. The command is a list of arguments that a worker runs without a shell. The
+        keywords are those of a job file (docs/jobs/job-files.md); ``inputs`` lists files to upload,
+        and ``artifacts`` lists files to keep."""
         keywords: Dict[str, Any] = dict(job)
         id = keywords.pop("id", None) or new_id()
         return Job(self, {"id": self._submit(id, *submission(command, keywords))})
 
     def map(self, command: Iterable[Word], items: Iterable[Any], *, replace: str = "{}", **job: "Unpack[JobKeywords]") -> JobArray:
-        """Submits a job for each item, all at once. In the command and in ``artifacts`` the
-        item stands in the place of ``{}``: text, numbers and paths as they are, all else as
-        JSON."""
+        """Submits one job for each item, in a single call. The item replaces ``{}`` in the command
+        and in ``artifacts``: strings, numbers and paths as they are, and anything else as JSON."""
         keywords: Dict[str, Any] = dict(job)
         id = keywords.pop("id", None) or new_id()
         of = list(items)
@@ -70,12 +69,12 @@ class Client:
         return result["id"]
 
     def job(self, id: str) -> Job:
-        """Returns a job that was submitted elsewhere. Eight characters of a generated ID are enough."""
+        """Returns an existing job. The first eight characters of a generated ID are enough."""
         info = self.call("GET", route("/v1/jobs/{}", id))
         return Job(self, info).hear(info)
 
     def array(self, id: str) -> JobArray:
-        """Returns an array of jobs that was submitted elsewhere."""
+        """Returns an existing job array."""
         whole = self.job(id).id
         members = sorted(self.jobs(array=whole), key=lambda job: int(job.id.rpartition(".")[2]))
         return JobArray(self, whole, members)
@@ -83,7 +82,7 @@ class Client:
     def jobs(self, *, state: Union[str, Sequence[str], None] = None, name: Optional[str] = None, search: Optional[str] = None,
              queue: Optional[str] = None, tenant: Optional[str] = None, array: Optional[str] = None, labels: Optional[Mapping[str, Word]] = None,
              number: Optional[int] = None, user: Optional[str] = None) -> Iterator[Job]:
-        """Yields jobs, the newest first: all, or those that have what is given."""
+        """Yields the jobs that match the filters, newest first."""
         query: Dict[str, Any] = {"state": state, "name": name, "search": search, "queue": queue, "tenant": tenant, "array": array, "number": number, "user": user,
                                  "label": ["%s=%s" % (word(k), word(v)) for k, v in (labels or {}).items()], "limit": 1000}
         while True:
@@ -98,22 +97,22 @@ class Client:
                 priority: Union[str, int, None] = None, tags: Optional[Mapping[str, str]] = None, ttl: Optional[Duration] = None,
                 timeout: Optional[Duration] = None, heartbeat: Optional[Duration] = None, retry: Optional[Mapping[str, Any]] = None,
                 dry_run: bool = False, approval: bool = False, not_before: Optional[Moment] = None, on_failure: Optional[Mapping[str, Any]] = None) -> Action:
-        """Asks for an action, docs/actions/overview.md. With an idempotency key, asking again means the same action."""
+        """Requests an action (docs/actions/overview.md). Requests with the same idempotency key return the same action."""
         asked = {k: v for k, v in locals().items() if k not in ("self", "command", "args")}
         return Action(self, self.call("POST", "/v1/actions", envelope(command, args, asked))["action"])
 
     def action(self, id: str) -> Action:
-        """Returns an action that was asked for elsewhere."""
+        """Returns an existing action."""
         return Action(self, self.call("GET", route("/v1/actions/{}", id)))
 
     def change(self, id: str, verb: str, reason: str = "") -> Dict[str, Any]:
-        """Carries out a verb on a job or an array, once however often it is sent."""
+        """Applies a verb to a job or an array. It takes effect once, even if the request is retried."""
         return self.call("POST", route("/v1/jobs/{}/{}", id, verb), {"operation_id": new_id(), "reason": reason})
 
     def call(self, method: str, path: str, body: Any = None, *, query: Optional[Mapping[str, Any]] = None, wait: float = 0, patience: Optional[float] = None) -> Any:
-        """Makes any call of the HTTP API, as in ``client.call("GET", "/v1/workers")``. It is
-        repeated while the control plane is away, so a body should hold the ID that makes
-        repetition harmless. Wait is how many seconds the server was asked to wait."""
+        """Calls the HTTP API directly, as in ``client.call("GET", "/v1/workers")``. The call is
+        retried while the control plane is unreachable, so the body should contain an ID that
+        makes it idempotent. ``wait`` is the number of seconds that the server was asked to wait."""
         return self.transport.call(method, path, body, query, wait, patience)
 
     def close(self) -> None:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class EntropyError(Exception):
-    """Everything that the fabric refuses or that keeps it from answering."""
+    """Base class for errors: the control plane rejected a request or could not be reached."""
 
     def __init__(self, message: str, hint: str = "", code: str = "internal") -> None:
         super().__init__(message, hint, code)
@@ -25,31 +25,31 @@ class EntropyError(Exception):
 
 
 class InvalidRequest(EntropyError, ValueError):
-    """The request can never succeed as it is."""
+    """The request is invalid; retrying it will not help."""
 
 
 class NotAllowed(EntropyError):
-    """There is no token, it is not valid, or its role may not do this."""
+    """The token is missing or invalid, or its role does not permit the request."""
 
 
 class NotFound(EntropyError, LookupError):
-    """There is no job, action or file of that name."""
+    """The job, action or file was not found."""
 
 
 class Conflict(EntropyError):
-    """It contradicts what is on record: another job has this ID, say."""
+    """The request conflicts with the current state, for example because the job ID is in use."""
 
 
 class Unavailable(EntropyError):
-    """The control plane did not answer, or cannot do it now. Nothing was done."""
+    """The control plane did not respond or is temporarily unavailable. Nothing was changed."""
 
 
 class OutcomeUnknown(Unavailable):
-    """The answer was lost: it may or may not have happened."""
+    """The response was lost: the request may or may not have taken effect."""
 
 
 class JobFailed(EntropyError):
-    """The job ended, and not in success. ``job`` says how, ``stderr`` is the end of what it wrote there."""
+    """The job did not succeed. ``job`` has the details, and ``stderr`` is the end of its standard error."""
 
     def __init__(self, message: str, hint: str = "", code: str = "failed", job: "Job | None" = None, stderr: str = "") -> None:
         super().__init__(message, hint, code)
@@ -57,11 +57,11 @@ class JobFailed(EntropyError):
 
 
 class JobCanceled(JobFailed):
-    """Somebody canceled the job."""
+    """The job was canceled."""
 
 
 class ActionFailed(EntropyError):
-    """The action ended, and not in success. ``action`` says how."""
+    """The action did not succeed. ``action`` has the details."""
 
     def __init__(self, message: str, hint: str = "", code: str = "failed", action: "Action | None" = None) -> None:
         super().__init__(message, hint, code)
@@ -79,5 +79,5 @@ _classes: Dict[str, Type[EntropyError]] = {
 
 
 def error_of(code: str, message: str, hint: str = "") -> EntropyError:
-    """Returns the exception that stands for a code of the API."""
+    """Returns the exception for an API error code."""
     return _classes.get(code, EntropyError)(message, hint, code)

@@ -1,4 +1,4 @@
-"""An executor: it carries out the commands of actions, by the protocol of docs/actions/writing-an-executor.md."""
+"""An executor, which runs the commands of actions using the protocol in docs/actions/writing-an-executor.md."""
 
 from __future__ import annotations
 
@@ -47,10 +47,10 @@ class Executor:
 
     def __init__(self, name: str, *, url: Optional[str] = None, token: Optional[str] = None, token_file: Optional[settings.File] = None,
                  ca_file: Optional[settings.File] = None, spool: Optional[settings.File] = None, slots: int = 1) -> None:
-        """Name is that of the token. Url is where NATS is, as ``entropy up`` prints it; without
-        one it is NATS_URL, or this host. On another host the server proves itself by the control
-        plane's ca.pem: ca_file, or ENTROPY_CA_FILE. The spool is a directory of this executor's own;
-        slots is how many handlers run at a time, each on a thread."""
+        """``name`` is the token's name. ``url`` is the NATS address that ``entropy up`` prints; it
+        defaults to NATS_URL, then to this host. A remote server is verified with the control plane's
+        ca.pem, from ``ca_file`` or ENTROPY_CA_FILE. ``spool`` is a directory for this executor alone.
+        ``slots`` is the number of handlers that run at once, each in its own thread."""
         self.name, self._slots = name, slots
         ticket = settings.token_of(token, token_file)
         self._spool = Spool(os.fspath(spool) if spool else os.path.join(settings.data_dir(os.environ), "executors", name))
@@ -71,10 +71,10 @@ class Executor:
     def command(self, handler: Optional[str] = None, *, dry_run: bool = False) -> Callable[[Handler], Handler]: ...
 
     def command(self, handler: Union[Callable[..., Any], str, None] = None, *, dry_run: bool = False) -> Any:
-        """Makes a function the handler of the command of its name, or of the name that is
-        given. It is called with a Task and the action's arguments by name, and returns what
-        can be JSON. With dry_run it looks at ``task.dry_run``. Its documentation is shown to
-        who asks for actions, with its parameters."""
+        """Registers a function as the handler of a command, by default the command with the
+        function's name. It receives a Task and the action's arguments as keywords, and returns a
+        JSON-serializable value. With ``dry_run`` it must check ``task.dry_run``. Its docstring and
+        parameters are shown to users who request actions."""
         if callable(handler):
             return self._handle(handler.__name__, handler, dry_run)
         return lambda function: self._handle(handler or function.__name__, function, dry_run)
@@ -86,8 +86,8 @@ class Executor:
         return function
 
     def run(self) -> None:
-        """Serves until ``stop``, Ctrl-C or SIGTERM, and returns when what runs has ended.
-        Raises NotAllowed when the token does not fit."""
+        """Serves until ``stop``, Ctrl-C or SIGTERM, and returns when the running handlers have finished.
+        Raises NotAllowed if the token is rejected."""
         self._nats.subscribe("actions.verdict." + self.name, self._judge)
         for command in self._commands:
             # An order comes under its own subject: only the subscription tells what it answers.
@@ -114,7 +114,7 @@ class Executor:
                 signal.signal(signal.SIGTERM, before)
 
     def stop(self) -> None:
-        """Takes no more orders, and asks the handlers that run to end."""
+        """Stops accepting orders, and asks the running handlers to stop."""
         if not self._closing.is_set():
             self._closed_at = time.monotonic()
             self._closing.set()
@@ -187,7 +187,7 @@ class Executor:
         for record in self._spool.records():
             if "result" not in record:
                 record["result"] = self._event("action.failed", record["order"], record["request"], {
-                    "error": "the executor ended while the attempt ran", "kind": "executor_lost"})
+                    "error": "the executor exited while the attempt was running", "kind": "executor_lost"})
             self._deliver(record)
 
     def _deliver(self, record: Record) -> None:
@@ -234,7 +234,7 @@ class Executor:
             request = json.loads(message.data)
             order = request.pop("attrs")
             if order["command"] != command.name or not order["attempt_id"] or not order["action_id"]:
-                raise ValueError("it is another's")
+                raise ValueError("another executor owns the attempt")
         except (ValueError, KeyError, TypeError, AttributeError) as e:
             self._nats.publish(message.reply, b"+TERM not understood: " + str(e).encode())
             return

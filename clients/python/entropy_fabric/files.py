@@ -14,7 +14,7 @@ from .transport import Transport, route
 
 
 class File(NamedTuple):
-    """One file that a job left."""
+    """One artifact of a job."""
 
     name: str
     size: int
@@ -23,12 +23,12 @@ class File(NamedTuple):
 
 
 def listed(artifacts: "Iterable[Dict[str, Any]] | None") -> List[File]:
-    """Reads a list of artifacts of the API."""
+    """Parses an artifact list from the API."""
     return [File(a["name"], a.get("size", 0), a["sha256"], a.get("mode") or 0o644) for a in artifacts or ()]
 
 
 def read(transport: Transport, job: str, name: str) -> bytes:
-    """Returns what is in one file."""
+    """Returns the content of one file."""
     path = route("/v1/jobs/{}/artifacts/", job) + "/".join(route("{}", part) for part in name.split("/"))
 
     def once() -> bytes:
@@ -42,7 +42,7 @@ def read(transport: Transport, job: str, name: str) -> bytes:
 
 
 def download(transport: Transport, job: str, files: List[File], directory: Path, attempt: int) -> List[Path]:
-    """Writes files below a directory. Each appears there whole, once its content was checked."""
+    """Downloads files into a directory. Each file appears atomically, after its checksum is verified."""
     places = {f.name: _below(directory, f.name) for f in files}
     open_files = {f.name: f for f in files}
 
@@ -59,19 +59,19 @@ def download(transport: Transport, job: str, files: List[File], directory: Path,
                             _save(content, open_files[member.name], places[member.name])
                             del open_files[member.name]
             except tarfile.TarError as e:
-                raise Unavailable("the files of job %s broke off: %s" % (job, e), "repeat it", "unavailable") from None
+                raise Unavailable("the download of the artifacts of job %s was interrupted: %s" % (job, e), "repeat it", "unavailable") from None
 
     if files:
         transport.repeat(once)
     if open_files:
-        raise EntropyError("the control plane no more has the content of %s" % ", ".join(open_files), "see its log")
+        raise EntropyError("the control plane no longer has the content of %s" % ", ".join(open_files), "see its log")
     return list(places.values())
 
 
 def _below(directory: Path, name: str) -> Path:
     parts = name.split("/")
     if any(part in ("", ".", "..") or os.sep in part or ":" in part and os.name == "nt" for part in parts):
-        raise EntropyError("the job left a file by the name %r, which cannot be written here" % name, "read it with job.read(…)")
+        raise EntropyError("the job has an artifact named %r, which cannot be written here" % name, "read it with job.read(…)")
     return directory.joinpath(*parts)
 
 

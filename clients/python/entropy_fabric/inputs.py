@@ -40,18 +40,18 @@ def gather(paths: Iterable["str | os.PathLike[str]"]) -> List[InputFile]:
         try:
             _walk(local, os.path.basename(local), files)
         except OSError as e:
-            raise InvalidRequest("the input %s cannot be read: %s" % (path, e.strerror or e), "name a readable file or directory of this machine", "invalid") from None
+            raise InvalidRequest("the input %s cannot be read: %s" % (path, e.strerror or e), "specify a readable local file or directory", "invalid") from None
     return files
 
 
 def _walk(local: str, name: str, files: List[InputFile]) -> None:
     if len(files) >= MAX_INPUTS:
-        raise InvalidRequest("there are more than %d input files" % MAX_INPUTS, "ship an archive instead", "invalid")
+        raise InvalidRequest("there are more than %d input files" % MAX_INPUTS, "pack them into an archive", "invalid")
     if os.path.isfile(local):
         files.append(_hash(local, name))
     elif not os.path.isdir(local):
         os.stat(local)  # says what is wrong with it, if it is not there
-        raise InvalidRequest("the input %s is neither a file nor a directory" % local, "ship what it leads to by its own path", "invalid")
+        raise InvalidRequest("the input %s is neither a file nor a directory" % local, "pass the path of the link's target instead", "invalid")
     else:
         entries = sorted(os.listdir(local))
         if not entries:
@@ -59,7 +59,7 @@ def _walk(local: str, name: str, files: List[InputFile]) -> None:
         for entry in entries:
             below = os.path.join(local, entry)
             if os.path.islink(below) and os.path.isdir(below):  # it may lead back here
-                raise InvalidRequest("the input %s is a link to a directory" % below, "ship what it leads to by its own path", "invalid")
+                raise InvalidRequest("the input %s is a link to a directory" % below, "pass the path of the link's target instead", "invalid")
             _walk(below, name + "/" + entry, files)
 
 
@@ -104,12 +104,12 @@ def _put(transport: Transport, file: InputFile) -> None:
     try:
         with open(file.local, "rb") as f:
             if os.fstat(f.fileno()).st_size != file.size:
-                raise InvalidRequest("its size is another")
+                raise InvalidRequest("its size changed")
             with transport.open("PUT", route("/v1/blobs/{}", file.sha256), f, headers=head) as answer:
                 answer.read()
     except InvalidRequest as e:
         if e.code == "too_large":
             raise
-        raise InvalidRequest("the input %s changed while it was being shipped" % file.local, "submit again when nothing writes to it", "invalid") from None
+        raise InvalidRequest("the input %s changed during the upload" % file.local, "submit again when nothing is writing to it", "invalid") from None
     except OSError as e:
-        raise InvalidRequest("the input %s cannot be read: %s" % (file.local, e), "submit again when it is there", "invalid") from None
+        raise InvalidRequest("the input %s cannot be read: %s" % (file.local, e), "submit again when the file is readable", "invalid") from None

@@ -23,7 +23,7 @@ FRESH = 1.0  # seconds for which an answer counts as the present state
 
 
 class Cause(NamedTuple):
-    """One thing that keeps a job or an action from going on."""
+    """One reason why a job or an action cannot proceed."""
 
     code: str
     text: str
@@ -31,7 +31,7 @@ class Cause(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """How far a running job is, as it says itself in the file that ENTROPY_PROGRESS names."""
+    """The progress that a running job reports in the file named by ENTROPY_PROGRESS."""
 
     done: int = 0
     total: int = 0  # 0: nobody knows
@@ -39,7 +39,7 @@ class Progress(NamedTuple):
 
 
 class Explanation(NamedTuple):
-    """Why a job is where it is, and what would change that. As text it is a few lines for people."""
+    """Why a job is in its current state, and how to change that. ``str`` formats it for display."""
 
     state: str
     summary: str
@@ -48,26 +48,26 @@ class Explanation(NamedTuple):
     never: bool = False  # as the fabric is, nothing could ever run it
 
     def __str__(self) -> str:
-        lines = [self.state + ("; nothing that the fabric has could ever run it" if self.never else "")]
+        lines = [self.state + ("; no worker in the cluster can ever run it" if self.never else "")]
         for cause in self.causes:
             lines += ["  " + cause.text] + (["    try: " + cause.fix] if cause.fix else [])
         return "\n".join(lines + ([] if self.causes else ["  " + self.summary]) + ["  note: " + note for note in self.notes])
 
 
 def explanation(x: Mapping[str, Any]) -> Explanation:
-    """Reads an explanation of the API."""
+    """Parses an explanation from the API."""
     causes = [Cause(c["code"], c["text"], c.get("fix", "")) for c in x.get("causes") or ()]
     return Explanation(x.get("state", ""), x.get("summary", ""), causes, list(x.get("notes") or ()), bool(x.get("never")))
 
 
 class Job:
-    """A job of the fabric. What it says of itself is never older than a second.
+    """A submitted job. Its properties are at most one second old.
 
-    Jobs with the same ID are equal, so a job can be a key of a dict, as a future can.
+    Jobs with the same ID are equal, so a job can be used as a dict key, like a future.
     """
 
     def __init__(self, client: "Client", info: Mapping[str, Any], item: Any = None) -> None:
-        """Is called by the client: see ``Client.submit``, ``Client.map`` and ``Client.job``."""
+        """Used by the client; call ``Client.submit``, ``Client.map`` or ``Client.job`` instead."""
         self.id: str = info["id"]
         self.item = item  # of ``Client.map``: what this job is about
         self._client, self._info = client, dict(info)
@@ -87,18 +87,18 @@ class Job:
 
     @property
     def info(self) -> Dict[str, Any]:
-        """All that the fabric says of the job, as ``entropy job -o json`` shows it."""
+        """The job's full record, as shown by ``entropy job -o json``."""
         self._says("state")
         if not self._whole:
             self.refresh()
         return self._info
 
     def refresh(self) -> "Job":
-        """Asks how the job stands, and returns it."""
+        """Fetches the job's current state, and returns the job."""
         return self.hear(self._client.call("GET", route("/v1/jobs/{}", self.id)))
 
     def hear(self, info: Mapping[str, Any]) -> "Job":
-        """Takes an answer of the API about this job."""
+        """Updates the job from an API response."""
         self._info, self._heard, self._whole = dict(info), time.monotonic(), True
         return self
 
@@ -113,7 +113,7 @@ class Job:
         return self.state in ENDS
 
     def done(self) -> bool:
-        """Is ``ended``, as futures have it."""
+        """Returns ``ended``, for compatibility with futures."""
         return self.ended
 
     @property
@@ -123,39 +123,39 @@ class Job:
 
     @property
     def name(self) -> str:
-        """The name that people gave it, or ""."""
+        """The job's name, or ""."""
         return self._says("name") or ""
 
     @property
     def exit_code(self) -> Optional[int]:
-        """What its process returned; None while it has not, and when a signal ended it."""
+        """The exit code of its process; None if it has not exited or was killed by a signal."""
         return self._says("exit_code")
 
     @property
     def reason(self) -> str:
-        """Why it failed, in a word: exit, timeout, artifact, … (docs/jobs/troubleshooting.md); "" else."""
+        """The failure reason: exit, timeout, artifact, … (docs/jobs/troubleshooting.md), or ""."""
         return self._says("reason") or ""
 
     @property
     def message(self) -> str:
-        """A sentence on the last failure or loss, or ""."""
+        """A sentence that describes the last failure or loss, or ""."""
         return self._says("message") or ""
 
     @property
     def progress(self) -> Optional[Progress]:
-        """What it last said of how far it is; None while it says nothing, and after its end."""
+        """The last reported progress; None if there is none or the job has finished."""
         says = self._says("progress")
         return None if says is None else Progress(says.get("done", 0), says.get("total", 0), says.get("note", ""))
 
     @property
     def worker(self) -> str:
-        """The worker that runs it, or ran it last; "" before."""
+        """The current or last worker; "" if the job has not been assigned yet."""
         attempts = self.info.get("attempts") or [{}]
         return self.info.get("worker_id") or attempts[-1].get("worker_id") or ""
 
     @property
     def attempt(self) -> int:
-        """How often it was given to a worker."""
+        """The number of times it was assigned to a worker."""
         return self._says("attempt") or 0
 
     @property
@@ -174,20 +174,20 @@ class Job:
         return read_time(self._says("finished_at"))
 
     def explain(self) -> Explanation:
-        """Says why the job is where it is, and what would change that."""
+        """Explains why the job is in its current state, and how to change that."""
         return explanation(self._client.call("GET", route("/v1/jobs/{}/explain", self.id)))
 
     # Its end.
 
     def poll(self, limit: float, patience: float = float("inf")) -> bool:
-        """Waits for the end for at most a number of seconds, and reports whether it has come."""
+        """Waits up to the given number of seconds, and reports whether the job has finished."""
         limit = max(0.0, min(limit, logs.WAIT))
         self.hear(self._client.call("GET", route("/v1/jobs/{}/wait", self.id), query={"timeout": "%.3fs" % limit}, wait=limit, patience=patience))
         return self._over()
 
     def wait(self, timeout: Optional[Duration] = None) -> "Job":
-        """Returns the job once it has ended, be it in success or not. Raises TimeoutError when
-        that takes longer than the timeout. A control plane that is away is waited for."""
+        """Waits until the job finishes, successfully or not, and returns it. Raises TimeoutError
+        if the timeout expires first. It keeps waiting while the control plane is unreachable."""
         limit = float("inf") if timeout is None else seconds(timeout)
         end = time.monotonic() + limit
         while not self._over():
@@ -197,21 +197,21 @@ class Job:
             except Unavailable as e:
                 if left > PAUSES[1] + FIRST_CONTACT:
                     raise
-                raise TimeoutError("job %s is not known to have ended after %g s: %s" % (self.id, limit, e.message)) from e
+                raise TimeoutError("cannot tell whether job %s finished within %g s: %s" % (self.id, limit, e.message)) from e
             if not over and time.monotonic() >= end:
                 raise TimeoutError("job %s is %s after %g s" % (self.id, self._info["state"], limit))
         return self
 
     def result(self, timeout: Optional[Duration] = None) -> Any:
-        """Waits for the end, and returns what the job wrote to its standard output, or, of a
-        Go handler, what it returned. Raises JobFailed if it did not succeed."""
+        """Waits until the job finishes, and returns its standard output, or the return value of
+        a Go handler. Raises JobFailed if it did not succeed."""
         self.wait(timeout)
         if self._info["state"] != "succeeded":
             raise self._failure()
         return self.info.get("result") if self.info.get("handler") else self.logs()
 
     def exception(self, timeout: Optional[Duration] = None) -> Optional[JobFailed]:
-        """Waits for the end, and returns what ``result`` would raise, or None."""
+        """Waits until the job finishes, and returns the exception that ``result`` would raise, or None."""
         self.wait(timeout)
         return None if self._info["state"] == "succeeded" else self._failure()
 
@@ -240,36 +240,36 @@ class Job:
     def logs(self, stream: str = "stdout", *, follow: Literal[True], attempt: int = 0) -> Iterator[str]: ...
 
     def logs(self, stream: str = "stdout", *, follow: bool = False, attempt: int = 0, tail: int = 0) -> Union[str, Iterator[str]]:
-        """Returns what the job has written so far, or its last ``tail`` bytes. With follow it
-        yields lines while they are written, until the job has ended. Stream is stdout or
-        stderr; without an attempt it is the newest."""
+        """Returns the job's output so far, or its last ``tail`` bytes. With ``follow`` it yields
+        lines as they are written, until the job finishes. ``stream`` is stdout or stderr;
+        ``attempt`` defaults to the latest."""
         if follow:
             return logs.follow(self, self._client.transport, stream, attempt)
         return logs.read(self._client.transport, self.id, stream, attempt, tail)
 
     def files(self, attempt: int = 0) -> List[File]:
-        """Returns the files that are the job's result, or those that a failed attempt left."""
+        """Returns the job's artifacts, or those of a failed attempt."""
         answer = self._client.call("GET", route("/v1/jobs/{}/artifacts", self.id), query={"attempt": attempt or None})
         return files.listed(answer["artifacts"])
 
     def read(self, name: str) -> bytes:
-        """Returns what is in one file of the job's result."""
+        """Returns the content of one artifact."""
         return files.read(self._client.transport, self.id, name)
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None, attempt: int = 0) -> List[Path]:
-        """Writes the files of the job's result below a directory, all or those of these
-        names, and returns where they are. Each is checked by its SHA-256."""
+        """Downloads the named artifacts, or all of them, into a directory and returns their
+        paths. Each file is verified against its SHA-256."""
         found = {f.name: f for f in self.files(attempt)}
         wanted = list(found) if names is None else [names] if isinstance(names, str) else list(names)
         for name in wanted:
             if name not in found:
-                raise NotFound("job %s left no file %r" % (self.id, name), "it left: %s" % (", ".join(sorted(found)[:10]) or "nothing"), "not_found")
+                raise NotFound("job %s has no artifact %r" % (self.id, name), "its artifacts: %s" % (", ".join(sorted(found)[:10]) or "none"), "not_found")
         return files.download(self._client.transport, self.id, [found[name] for name in wanted], Path(directory), attempt)
 
     # What can be done to it.
 
     def cancel(self, reason: str = "") -> "Job":
-        """Asks that the job end. ``wait`` waits for that."""
+        """Requests cancellation of the job. Use ``wait`` to wait until it has stopped."""
         return self._change("cancel", reason)
 
     def hold(self, reason: str = "") -> "Job":
@@ -277,14 +277,14 @@ class Job:
         return self._change("hold", reason)
 
     def release(self, reason: str = "") -> "Job":
-        """Ends a hold."""
+        """Releases a held job."""
         return self._change("release", reason)
 
     def _change(self, verb: str, reason: str) -> "Job":
         return self.hear(self._client.change(self.id, verb, reason))
 
     def retry(self, reason: str = "") -> "Job":
-        """Submits a new job like this one, which has ended, and returns it."""
+        """Submits a copy of this finished job, and returns the new job."""
         return Job(self._client, self._client.change(self.id, "retry", reason), self.item)
 
     def __eq__(self, other: object) -> bool:

@@ -30,8 +30,8 @@ def read(transport: Transport, job: str, stream: str, attempt: int, tail: int) -
 
 
 def follow(job: "Job", transport: Transport, stream: str, attempt: int) -> Iterator[str]:
-    """Yields lines while they are written, until the job has ended; of one attempt, if it is
-    named, else of each that comes."""
+    """Yields lines as they are written, until the job finishes. It follows the given attempt,
+    or else each attempt in turn."""
     query: Dict[str, Any] = {"stream": stream, "attempt": attempt or None}
     while True:
         yield from _lines(_pieces(transport, job.id, query))

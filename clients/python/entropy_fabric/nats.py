@@ -38,7 +38,7 @@ class Nats:
     def __init__(self, url: str, user: str, ticket: Ticket, trust: Trust) -> None:
         parts = urlsplit(url)
         if parts.scheme not in ("nats", "tls") or not parts.hostname:
-            raise InvalidRequest("%r is not the address of a NATS server" % url, "write it as nats://127.0.0.1:4222 or tls://HOST:4222", "invalid")
+            raise InvalidRequest("%r is not the address of a NATS server" % url, "use an address such as nats://127.0.0.1:4222 or tls://HOST:4222", "invalid")
         self._url, self._host, self._port, self._tls = url, parts.hostname, parts.port or 4222, parts.scheme == "tls"
         self._user, self._ticket, self._trust = user, ticket, trust
         self.inbox = "_INBOX_%s.%s" % (user, uuid.uuid4().hex)
@@ -95,7 +95,7 @@ class Nats:
     def _send(self, data: bytes) -> None:
         with self._lock:
             if self._sock is None:
-                raise OSError("there is no connection to NATS")
+                raise OSError("not connected to NATS")
             self._sock.sendall(data)
 
     def _drop(self) -> None:
@@ -141,7 +141,7 @@ class Nats:
             line += byte
         if not line.startswith(b"INFO "):
             sock.close()
-            raise OSError("it is no NATS server")
+            raise OSError("it is not a NATS server")
         self._greeting = json.loads(line[5:])
         return sock
 
@@ -186,7 +186,7 @@ class Nats:
         while True:
             line = file.readline()
             if not line:
-                raise OSError("the server has closed it")
+                raise OSError("the server closed the connection")
             words = line.decode("utf-8", "replace").split()
             verb = words[0].upper() if words else ""
             if verb in ("MSG", "HMSG"):
@@ -196,8 +196,8 @@ class Nats:
             elif verb == "-ERR":
                 text = " ".join(words[1:])
                 if "permissions violation" in text.lower():
-                    self.failed = NotAllowed("NATS says %s: the credential of %s does not allow it" % (text, self._user),
-                                             "its name must be %s, and each command that it handles must be among those of the token" % self._user, "forbidden")
+                    self.failed = NotAllowed("NATS reported %s: the credential of %s does not allow it" % (text, self._user),
+                                             "the executor's name must be %s, and the token must allow every command that it handles" % self._user, "forbidden")
                 else:
                     log.warning("NATS says %s", text)
 

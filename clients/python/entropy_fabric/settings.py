@@ -52,15 +52,15 @@ def _token(server: str, token: Optional[str], token_file: Optional[File], enviro
     if given:
         return given
     if kept.get("token") and kept.get("server") == server:
-        return read_token(kept["token"], "what entropy login has kept")
+        return read_token(kept["token"], "the credentials saved by entropy login")
     # The admin token of a control plane on this host is shown to a server on this host only.
     if server != local and not on_loopback(server):
-        raise NotAllowed("there is no token to show to %s" % server, "sign in with `entropy login`, or set ENTROPY_TOKEN_FILE", "unauthorized")
+        raise NotAllowed("no token found for %s" % server, "sign in with `entropy login`, or set ENTROPY_TOKEN_FILE", "unauthorized")
     file = os.path.join(data, "admin.token")
     text = _read(file)
     if not text:
-        raise NotAllowed("there is no token to show to %s" % server,
-                         "%s is not there: start a control plane with `entropy up`, or set ENTROPY_TOKEN_FILE" % file, "unauthorized")
+        raise NotAllowed("no token found for %s" % server,
+                         "%s does not exist: start a control plane with `entropy up`, or set ENTROPY_TOKEN_FILE" % file, "unauthorized")
     return read_token(text, file)
 
 
@@ -68,7 +68,7 @@ def token_of(token: Optional[str], token_file: Optional[File], environ: Mapping[
     """Returns the token that is given, or named in the environment."""
     given = _given(token, token_file, environ)
     if not given:
-        raise NotAllowed("there is no token", "name its file: token_file or ENTROPY_TOKEN_FILE", "unauthorized")
+        raise NotAllowed("no token found", "pass token_file, or set ENTROPY_TOKEN_FILE", "unauthorized")
     return given
 
 
@@ -84,7 +84,7 @@ def _given(token: Optional[str], token_file: Optional[File], environ: Mapping[st
         with open(token_file, encoding="utf-8-sig") as f:
             return read_token(f.read(8192), str(token_file))
     except (OSError, UnicodeDecodeError) as e:
-        raise InvalidRequest("the token file cannot be read: %s" % e, "name a readable file in ENTROPY_TOKEN_FILE or token_file", "invalid") from None
+        raise InvalidRequest("the token file cannot be read: %s" % e, "set ENTROPY_TOKEN_FILE or token_file to a readable file", "invalid") from None
 
 
 def data_dir(environ: Mapping[str, str]) -> str:
@@ -144,8 +144,8 @@ def _url(server: str, pinned: bool) -> str:
     except ValueError:
         good = False
     if not good:
-        raise InvalidRequest("%r is not the address of a control plane" % server, "write it as http://127.0.0.1:7600 or https://HOST:7600", "invalid")
+        raise InvalidRequest("%r is not the address of a control plane" % server, "use an address such as http://127.0.0.1:7600 or https://HOST:7600", "invalid")
     if url.scheme == "http" and pinned and not on_loopback(server):
-        raise InvalidRequest("refusing to send a secret to %s over plain HTTP: the control plane proves itself by TLS" % server,
+        raise InvalidRequest("refusing to send a secret to %s over plain HTTP: TLS is required to verify the control plane" % server,
                              "write https:// in ENTROPY_SERVER", "invalid")
     return server.rstrip("/")

@@ -76,7 +76,7 @@ def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeh
     for key in job:
         if key not in JobKeywords.__annotations__:
             near = difflib.get_close_matches(key, JobKeywords.__annotations__, 1)
-            raise TypeError("a job has no keyword %r%s" % (key, "; did you mean %s?" % near[0] if near else ""))
+            raise TypeError("unknown job keyword %r%s" % (key, "; did you mean %s?" % near[0] if near else ""))
     job = {k: v for k, v in job.items() if v is not None}
     spec: Dict[str, Any] = {k: job[k] for k in _plain if k in job}
     spec.update({k: seconds(job[k]) for k in _durations if k in job})
@@ -127,7 +127,7 @@ def _resources(spec: Dict[str, Any], job: Mapping[str, Any]) -> None:
     for key, name in _shorthands.items():
         if key in job:
             if name in resources:
-                raise InvalidRequest("%s and resources[%r] are both given" % (key, name), "leave one out", "invalid")
+                raise InvalidRequest("%s and resources[%r] are both given" % (key, name), "remove one of them", "invalid")
             resources[name] = job[key]
     resources = {name: memory(n, name) if name == "mem" else amount(n) for name, n in resources.items() if n != 0}
     if resources:
@@ -156,7 +156,7 @@ def _words(command: Iterable[Word]) -> List[str]:
             words = shlex.split(text)
         except ValueError:
             words = [text]
-        raise InvalidRequest("the command is one text; it is a list of words, and no shell reads it",
+        raise InvalidRequest("the command must be a list of arguments, not a string: it is run without a shell",
                              "write %r, or [\"sh\", \"-c\", …] for a shell" % words, "invalid")
     return [word(w) for w in command]
 
@@ -177,11 +177,11 @@ def _ship_command(spec: Dict[str, Any], files: List[InputFile], placeholder: Opt
             if not os.path.isfile(command[0]):
                 if spec.get("image"):
                     return  # a program of the image
-                raise InvalidRequest("the command %s is neither here nor an input, and a job begins in a fresh directory" % command[0],
-                                     "correct it, or say where the workers have it: by its full path, or with cwd", "invalid")
+                raise InvalidRequest("the command %s is neither a local file nor an input, and a job starts in an empty directory" % command[0],
+                                     "correct the path, use its absolute path on the workers, or set cwd", "invalid")
             program = gather([command[0]])[0]
             if program.path in shipped:
-                raise InvalidRequest("the command %s and the input %s would be one file to the job" % (command[0], files[shipped[program.path]].local), "rename one of them", "invalid")
+                raise InvalidRequest("the command %s and the input %s would have the same path in the job" % (command[0], files[shipped[program.path]].local), "rename one of them", "invalid")
             at = len(files)
             files.append(program)
             command[0] = "./" + program.path
@@ -194,6 +194,6 @@ def _ship_command(spec: Dict[str, Any], files: List[InputFile], placeholder: Opt
         return
     name = posixpath.basename(script)
     if name in shipped:
-        raise InvalidRequest("the input %s is to the job %s, in its working directory" % (script, name), "write [%r, %r, …]" % (command[0], name), "invalid")
-    raise InvalidRequest("%s is not shipped, and a job begins in a fresh directory, so %s would not find it" % (script, command[0]),
+        raise InvalidRequest("the job sees the input %s as %s, in its working directory" % (script, name), "write [%r, %r, …]" % (command[0], name), "invalid")
+    raise InvalidRequest("%s is not an input, and a job starts in an empty directory, so %s would not find it" % (script, command[0]),
                          "ship it: inputs=[%r]" % script, "invalid")

@@ -14,8 +14,8 @@ KEPT = 16 << 10  # bytes of output that one report carries
 
 
 class Failure(EntropyError):
-    """Raised by a handler: the attempt has failed. Kind is a word by which failures are counted;
-    final says that no other attempt would help; retry_after, that the next should wait."""
+    """Raised by a handler to fail the attempt. ``kind`` is a word that failures are counted by;
+    ``final`` prevents further attempts; ``retry_after`` delays the next attempt."""
 
     def __init__(self, message: str, kind: str = "error", final: bool = False, retry_after: Optional[Duration] = None) -> None:
         super().__init__(message, code=kind)
@@ -24,14 +24,14 @@ class Failure(EntropyError):
 
 
 class Stopped(Exception):
-    """Raised in a handler, by ``Task``, when the attempt is to end."""
+    """Raised in a handler by ``Task`` when the attempt must stop."""
 
 
 class Task:
-    """What is to be done, and how to tell of it."""
+    """The work that a handler must do, with methods to report progress and output."""
 
     def __init__(self, order: Mapping[str, Any], envelope: Mapping[str, Any]) -> None:
-        """Is called by the executor."""
+        """Used by the executor."""
         self.order, self.envelope = order, envelope
         self.action_id: str = order["action_id"]  # pass it on as an idempotency key
         self.attempt: int = order.get("attempt", 1)
@@ -44,30 +44,30 @@ class Task:
         self.news = threading.Event()
 
     def stop(self, why: str) -> None:
-        """Asks the handler to end."""
+        """Asks the handler to stop."""
         if not self._end.is_set():
             self.why = why
             self._end.set()
 
     @property
     def stopped(self) -> bool:
-        """Whether the attempt is to end. A handler that computes for long looks now and then."""
+        """Whether the attempt must stop. A long-running handler should check it regularly."""
         return self._end.is_set()
 
     def sleep(self, duration: Duration) -> None:
-        """Waits, and raises Stopped when the attempt is to end."""
+        """Sleeps, and raises Stopped if the attempt must stop."""
         if self._end.wait(seconds(duration)):
-            raise Stopped("it was asked to end")
+            raise Stopped("it was asked to stop")
 
     def progress(self, percent: float, message: str = "") -> None:
-        """Says how far it has come, from 0 to 100. Raises Stopped when the attempt is to end."""
+        """Reports progress from 0 to 100. Raises Stopped if the attempt must stop."""
         with self._lock:
             self._said = {"percent": min(max(float(percent), 0.0), 100.0), "message": message}
         self.news.set()
         self.sleep(0)
 
     def write(self, text: str) -> None:
-        """Shows text to whoever watches the action, as in ``print(…, file=task)``."""
+        """Sends text to users who watch the action, as in ``print(…, file=task)``."""
         with self._lock:
             data = text.encode("utf-8", "replace")
             self._written += len(data)
@@ -75,10 +75,10 @@ class Task:
         self.news.set()
 
     def flush(self) -> None:
-        """Is there for ``print``."""
+        """Exists so that ``print`` can flush a task."""
 
     def report(self) -> Dict[str, Any]:
-        """Returns what was said since the last report."""
+        """Returns the progress and output since the last report."""
         with self._lock:
             self.news.clear()
             said = dict(self._said)
@@ -89,16 +89,16 @@ class Task:
 
 
 class Command(NamedTuple):
-    """A handler, and what is known of it."""
+    """A handler and its metadata."""
 
     name: str
     handler: Callable[..., Any]
     dry_run: bool
 
     def run(self, task: Task) -> Any:
-        """Calls the handler. Arguments that it does not have are an error for good."""
+        """Calls the handler. Unknown arguments cause a permanent failure."""
         if task.dry_run and not self.dry_run:
-            raise Failure("%s has no dry run" % self.name, "unsupported", final=True)
+            raise Failure("%s does not support dry runs" % self.name, "unsupported", final=True)
         try:
             inspect.signature(self.handler).bind(task, **task.args)
         except TypeError as e:
@@ -106,8 +106,8 @@ class Command(NamedTuple):
         return self.handler(task, **task.args)
 
     def described(self) -> Dict[str, Any]:
-        """Returns what the command does, for those who ask for it: the first line of the
-        handler's documentation, and its parameters as a JSON schema."""
+        """Returns the command's description for requesters: the first line of the handler's
+        docstring, and its parameters as a JSON schema."""
         properties, required, more = {}, [], False
         for p in list(inspect.signature(self.handler).parameters.values())[1:]:
             if p.kind is p.VAR_KEYWORD:

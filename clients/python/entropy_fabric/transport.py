@@ -79,8 +79,8 @@ class Transport:
             try:
                 return json.loads(text) if text else None
             except ValueError:
-                raise OutcomeUnknown("the answer of %s to %s %s is not understood" % (self.server, method, path),
-                                     "check that client and control plane are of compatible releases", "unknown") from None
+                raise OutcomeUnknown("cannot parse the response from %s to %s %s" % (self.server, method, path),
+                                     "check that the client and the control plane run compatible releases", "unknown") from None
 
         return self.repeat(once, patience)
 
@@ -100,14 +100,14 @@ class Transport:
                 if not since:
                     since = now
                     if limit > FIRST_CONTACT:
-                        log.warning("no answer, trying again: %s", e.message)
+                        log.warning("no response, retrying: %s", e.message)
                 if now - since + pause > limit:
                     raise unknown or e  # what came after it does not make it known
                 time.sleep(pause * random.uniform(0.5, 1))
                 pause = min(2 * pause, PAUSES[1])
             else:
                 if since:
-                    log.warning("%s answers again", self.server)
+                    log.warning("%s is responding again", self.server)
                 return answer
 
     def open(self, method: str, path: str, body: Union[bytes, IO[bytes], None] = None, query: Optional[Mapping[str, Any]] = None,
@@ -216,8 +216,8 @@ class Transport:
         response = answer.response
         if not response.getheader("Entropy-Api"):
             if 502 <= response.status <= 504:
-                raise error_of("unavailable" if method == "GET" else "unknown", "a proxy before %s answered %d" % (self.server, response.status),
-                               "check the proxy and that the control plane runs")
+                raise error_of("unavailable" if method == "GET" else "unknown", "a proxy in front of %s answered %d" % (self.server, response.status),
+                               "check the proxy, and that the control plane is running")
             hint = "use https:// in ENTROPY_SERVER" if response.status == 400 and b"HTTPS server" in response.read(512) else \
                 "check ENTROPY_SERVER: the control plane listens on port 7600 by default"
             raise Unavailable("%s is not an Entropy control plane: it answered %d" % (self.server, response.status), hint, "unavailable")
@@ -242,13 +242,13 @@ class Transport:
                             "set ENTROPY_CA_FILE to the control plane's ca.pem, or check this host's clock")
         what, hint = "cannot reach the control plane at %s: %s" % (self.server, why), "start it with `entropy up`, or set ENTROPY_SERVER"
         if isinstance(e, ssl.SSLError):
-            what, hint = "%s does not speak TLS as a control plane does: %s" % (self.server, why), "use http:// in ENTROPY_SERVER, or check the port"
+            what, hint = "the TLS handshake with %s failed: %s" % (self.server, why), "use http:// in ENTROPY_SERVER, or check the port"
         elif isinstance(e, http.client.HTTPException) and not isinstance(e, http.client.RemoteDisconnected):
             what, hint = "%s does not speak HTTP" % self.server, "check the port: the control plane listens on 7600 by default"
         elif sent:
-            what, hint = "the connection to %s broke: %s" % (self.server, why), "check the network and the control plane's log"
+            what, hint = "lost the connection to %s: %s" % (self.server, why), "check the network and the control plane's log"
         if sent and changes:
-            return OutcomeUnknown(what + "; it may or may not have happened", "look at the state, or repeat it", "unknown")
+            return OutcomeUnknown(what + "; the request may or may not have taken effect", "check the current state, or repeat the request", "unknown")
         return Unavailable(what, hint, "unavailable")
 
 
@@ -263,7 +263,7 @@ class Answer:
         try:
             return self.response.read(size)
         except (OSError, http.client.HTTPException) as e:
-            raise OutcomeUnknown("the connection to %s broke in the middle of an answer: %s" % (self._transport.server, e or type(e).__name__), "repeat it", "unknown") from e
+            raise OutcomeUnknown("lost the connection to %s in the middle of a response: %s" % (self._transport.server, e or type(e).__name__), "repeat it", "unknown") from e
 
     def close(self) -> None:
         """Ends the answer, read or not."""
@@ -284,7 +284,7 @@ def route(pattern: str, *names: str) -> str:
     """Puts names into a path, each in the place of ``{}``."""
     for name in names:
         if not isinstance(name, str) or name in ("", ".", ".."):
-            raise InvalidRequest("%r is no ID" % (name,), "check the ID", "invalid")
+            raise InvalidRequest("%r is not a valid ID" % (name,), "check the ID", "invalid")
     return pattern.format(*(quote(name, safe="") for name in names))
 
 
@@ -293,4 +293,4 @@ def encode(body: Any) -> bytes:
     try:
         return json.dumps(body, ensure_ascii=False, allow_nan=False, default=plain).encode("utf-8")
     except (TypeError, ValueError) as e:  # UnicodeEncodeError is one
-        raise InvalidRequest("the request cannot be written as JSON: %s" % e, "use text in UTF-8, finite numbers, lists and dicts", "invalid") from None
+        raise InvalidRequest("cannot encode the request as JSON: %s" % e, "use text in UTF-8, finite numbers, lists and dicts", "invalid") from None

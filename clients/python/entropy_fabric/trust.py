@@ -33,12 +33,12 @@ def read_token(text: str, where: str = "the token") -> Ticket:
     """Reads the text of a token. An error repeats nothing of it."""
     text = text.strip()
     if not text or not text.isascii() or not text.isprintable() or " " in text or len(text) > 4096:
-        raise InvalidRequest("%s does not hold a token" % where, "it is one line, as `entropy user add` or `entropy token create` has printed it", "invalid")
+        raise InvalidRequest("%s does not contain a token" % where, "a token is the single line printed by `entropy user add` or `entropy token create`", "invalid")
     if not text.startswith("ent1."):
         return Ticket(text)
     parts = text.split(".", 3)
     if len(parts) < 4 or not parts[3] or not re.fullmatch("-|[0-9a-f]{64}", parts[2]):
-        raise InvalidRequest("%s is cut short or damaged" % where, "copy the token again, whole", "invalid")
+        raise InvalidRequest("%s is truncated or damaged" % where, "copy the whole token again", "invalid")
     return Ticket(parts[3], parts[1], parts[2].strip("-"))
 
 
@@ -82,9 +82,9 @@ class Trust:
                     self._roots = f.read()
                 roots = [ssl.PEM_cert_to_DER_cert(c) for c in re.findall("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", self._roots, re.S)]
             except (OSError, ValueError) as e:
-                raise InvalidRequest("the CA file cannot be used: %s" % e, "name a PEM file, as the control plane's ca.pem", "invalid") from None
+                raise InvalidRequest("the CA file cannot be used: %s" % e, "specify a PEM file, such as the control plane's ca.pem", "invalid") from None
             if not roots:
-                raise InvalidRequest("%s holds no certificate" % ca_file, "name a PEM file, as the control plane's ca.pem", "invalid")
+                raise InvalidRequest("%s contains no certificate" % ca_file, "specify a PEM file, such as the control plane's ca.pem", "invalid")
             self._authority = next((c for c in roots if key_of(c) == ticket.pin), None)
 
     @property
@@ -110,7 +110,7 @@ class Trust:
         names = (sock.getpeercert() or {}).get("subjectAltName", ())
         if ("URI", "entropy://%s/control-plane" % self._ticket.cluster) not in names:
             sock.close()
-            raise _stranger(host, "its certificate is not that of the control plane of cluster " + self._ticket.cluster)
+            raise _stranger(host, "its certificate does not belong to the control plane of cluster " + self._ticket.cluster)
         return sock
 
     def _find(self, dial: Callable[[], socket.socket], host: str) -> bytes:
@@ -120,7 +120,7 @@ class Trust:
         with _handshake(context, dial(), host) as sock:
             chain = _chain(sock)
         if not chain:
-            raise NotAllowed("this version of Python cannot check the certificate of %s by the token" % host,
+            raise NotAllowed("this version of Python cannot verify the certificate of %s with the token" % host,
                              "set ENTROPY_CA_FILE to a copy of the control plane's ca.pem, or use Python 3.10 or newer", "forbidden")
         for certificate in chain:
             if key_of(certificate) == self._ticket.pin:
@@ -138,4 +138,4 @@ def _handshake(context: ssl.SSLContext, sock: socket.socket, host: str) -> ssl.S
 
 def _stranger(host: str, why: str) -> NotAllowed:
     return NotAllowed("%s is not the control plane that the token is for; no secret was sent: %s" % (host, why),
-                      "check the address; if the control plane was made anew, use a new token of it", "forbidden")
+                      "check the address; if the control plane was recreated, get a new token from it", "forbidden")

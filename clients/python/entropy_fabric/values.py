@@ -42,7 +42,7 @@ def seconds(value: Duration) -> float:
                 return number
         except ValueError:
             pass
-    raise InvalidRequest("%r is not a duration" % (value,), 'write it as in "90s", "1h30m" or "2d", or as a number of seconds', "invalid")
+    raise InvalidRequest("%r is not a duration" % (value,), 'use a string such as "90s", "1h30m" or "2d", or a number of seconds', "invalid")
 
 
 def amount(value: Amount) -> Union[str, float]:
@@ -51,7 +51,7 @@ def amount(value: Amount) -> Union[str, float]:
         return value if isinstance(value, int) else math.floor(value * 1000 + 1e-6) / 1000
     match = _amount.fullmatch(value) if isinstance(value, str) else None
     if not match:
-        raise InvalidRequest("%r is not an amount" % (value,), 'write a number such as 2 or 0.5, or a size such as "8GiB"', "invalid")
+        raise InvalidRequest("%r is not an amount" % (value,), 'use a number such as 2 or 0.5, or a size such as "8GiB"', "invalid")
     return match.group(1) + (match.group(2) or "")
 
 
@@ -59,7 +59,7 @@ def memory(value: Amount, name: str) -> Union[str, float]:
     """Reads a size in bytes. Less than a mebibyte is refused: a unit was forgotten."""
     size = amount(value)
     if (isinstance(size, str) and size.replace(".", "").isdigit() and float(size) < 1 << 20) or (not isinstance(size, str) and size < 1 << 20):
-        raise InvalidRequest("%s is %s bytes, which is hardly meant" % (name, size), 'write a unit, as in "512M" or "64GiB"', "invalid")
+        raise InvalidRequest("%s is only %s bytes, which is probably a mistake" % (name, size), 'add a unit, as in "512M" or "64GiB"', "invalid")
     return size
 
 
@@ -74,7 +74,7 @@ def moment(value: Moment) -> str:
         value = datetime.now(timezone.utc) + value
     if isinstance(value, datetime):
         return value.astimezone(timezone.utc).isoformat()
-    raise InvalidRequest("%r is not a time" % (value,), 'write a datetime, or text as in "2030-01-31 17:00"', "invalid")
+    raise InvalidRequest("%r is not a time" % (value,), 'use a datetime, or a string such as "2030-01-31 17:00"', "invalid")
 
 
 def read_time(text: Any) -> "datetime | None":
@@ -110,4 +110,4 @@ def word(value: Any) -> str:
             return text
     elif isinstance(value, (int, float)) or hasattr(value, "tolist") and getattr(value, "ndim", 1) == 0:
         return str(value)
-    raise InvalidRequest("%r is no word of a command line" % (value,), "write text, a number or a path", "invalid")
+    raise InvalidRequest("%r is not a valid command argument" % (value,), "use a string, a number or a path", "invalid")

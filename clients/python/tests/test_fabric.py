@@ -49,7 +49,7 @@ class TestJobs(Case):
         self.assertEqual(job.download("out"), [pathlib.Path("out", "výsledek 1.txt")])
         self.assertEqual(pathlib.Path("out", "výsledek 1.txt").read_text(), "abab")
         self.assertEqual(os.listdir("out"), ["výsledek 1.txt"])
-        with self.assertRaisesRegex(NotFound, "left no file 'model'.*\n.*výsledek"):
+        with self.assertRaisesRegex(NotFound, "has no artifact 'model'.*\n.*výsledek"):
             job.download("out", "model")
         again = client.job(job.id[:13])
         self.assertEqual((again, again.info["spec"]["env"]), (job, {"N": "1"}))
@@ -212,7 +212,7 @@ class TestTrust(Case):
         self.assertEqual(caught.exception.code, "unauthorized")
         with self.assertRaisesRegex(NotAllowed, "no secret was sent"):
             Client(lab.url, token=".".join((prefix, cluster, "0" * 64, secret))).submit(["true"])
-        with self.assertRaisesRegex(NotAllowed, "not that of the control plane of cluster other"):
+        with self.assertRaisesRegex(NotAllowed, "does not belong to the control plane of cluster other"):
             Client(lab.url, token=".".join((prefix, "other", pin, secret))).submit(["true"])
         with self.assertRaisesRegex(NotAllowed, "not trusted"):
             Client(lab.url, token=secret).submit(["true"])

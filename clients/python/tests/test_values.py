@@ -32,7 +32,7 @@ class TestValues(unittest.TestCase):
         for bad in ("lots", "-1", "", None, float("inf"), "8Gb8"):
             with self.assertRaises(InvalidRequest, msg=bad):
                 values.amount(bad)
-        with self.assertRaisesRegex(InvalidRequest, "mem is 32 bytes"):
+        with self.assertRaisesRegex(InvalidRequest, "mem is only 32 bytes"):
             values.memory(32, "mem")
 
     def test_times(self):
@@ -97,11 +97,11 @@ class TestSpec(unittest.TestCase):
         for command, job, kind, says in [
                 ("python3 train.py", {}, InvalidRequest, r"write \['python3', 'train.py'\]"),
                 (["python3", "train.py"], {}, InvalidRequest, r"inputs=\['train.py'\]"),
-                (["./missing"], {}, InvalidRequest, "neither here nor an input"),
+                (["./missing"], {}, InvalidRequest, "neither a local file nor an input"),
                 (["x"], {"artifact": "y"}, TypeError, "did you mean artifacts"),
                 (["x"], {"inputs": "nowhere"}, InvalidRequest, "nowhere cannot be read"),
-                (["x", None], {}, InvalidRequest, "no word"),
-                (["x"], {"mem": 8}, InvalidRequest, "write a unit"),
+                (["x", None], {}, InvalidRequest, "not a valid command argument"),
+                (["x"], {"mem": 8}, InvalidRequest, "add a unit"),
                 (["x"], {"mem": "8G", "resources": {"mem": "8G"}}, InvalidRequest, "both given")]:
             with self.assertRaisesRegex(kind, says, msg=command):
                 spec.submission(command, job)
@@ -141,7 +141,7 @@ class TestSettings(unittest.TestCase):
         self.write("state/entropy/control.url", "http://127.0.0.1:7700\n")
         self.write("state/entropy/admin.token", "local\n")
         self.assertEqual(self.find(), ("http://127.0.0.1:7700", "local"))
-        with self.assertRaisesRegex(NotAllowed, "no token to show to https://elsewhere"):
+        with self.assertRaisesRegex(NotAllowed, "no token found for https://elsewhere"):
             self.find("https://elsewhere:7600")
         self.write("config/entropy/login.json", json.dumps({"server": "https://lab1:7600", "token": "mine"}))
         self.assertEqual(self.find(), ("https://lab1:7600", "mine"))
