@@ -60,7 +60,7 @@ func (m *Memory) Fabric() Fabric {
 }
 
 func notFound(kind, id string) error {
-	return entropy.Errorf(entropy.CodeNotFound, "there is no %s %s", kind, id)
+	return entropy.Errorf(entropy.CodeNotFound, "%s %s not found", kind, id)
 }
 
 // bell wakes everybody who waits for a change. The caller holds the lock.
@@ -172,10 +172,10 @@ func (m *Memory) submit(ctx context.Context, s entropy.Submission) entropy.Submi
 		return fail(err)
 	}
 	if s.Spec.Array != nil {
-		return fail(entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the fabric"))
+		return fail(entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the control plane"))
 	}
 	if m.arrays[s.ID] != nil {
-		return fail(entropy.Errorf(entropy.CodeConflict, "%s is an array", s.ID))
+		return fail(entropy.Errorf(entropy.CodeConflict, "the ID %s is already used by an array", s.ID))
 	}
 	j := m.jobs[s.ID]
 	if j == nil {
@@ -217,7 +217,7 @@ func (m *Memory) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	m.wake()
 	skip, err := strconv.Atoi(cmp.Or(f.Cursor, "0"))
 	if err != nil || skip < 0 || skip > len(m.order) {
-		return entropy.JobPage{}, entropy.Errorf(entropy.CodeInvalid, "%q is not a cursor", f.Cursor)
+		return entropy.JobPage{}, entropy.Errorf(entropy.CodeInvalid, "invalid cursor %q", f.Cursor)
 	}
 	var page entropy.JobPage
 	for id, a := range m.arrays {
@@ -286,7 +286,7 @@ func (m *Memory) Events(ctx context.Context, f entropy.EventFilter) (entropy.Eve
 		f.After = entropy.Position{Epoch: memoryEpoch, Seq: last}
 	}
 	if f.After != (entropy.Position{}) && (f.After.Epoch != memoryEpoch || f.After.Seq > last) {
-		return page, entropy.Errorf(entropy.CodeConflict, "position %s is not of this journal", f.After).WithHint("start again from the beginning")
+		return page, entropy.Errorf(entropy.CodeConflict, "position %s does not belong to this journal", f.After).WithHint("start again from the beginning")
 	}
 	page.Next = entropy.Position{Epoch: memoryEpoch, Seq: f.After.Seq}
 	err := m.until(ctx, f.Wait, func() bool {
@@ -371,7 +371,7 @@ func (m *Memory) PutBlob(ctx context.Context, sha256 string, size int64, r io.Re
 		return err
 	}
 	if int64(len(b)) != size || hash(b) != sha256 {
-		return entropy.Errorf(entropy.CodeInvalid, "the content is not that of %s", sha256).WithHint("hash the file again and repeat")
+		return entropy.Errorf(entropy.CodeInvalid, "the content does not match the SHA-256 %s", sha256).WithHint("hash the file again and repeat the upload")
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

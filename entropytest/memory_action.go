@@ -138,7 +138,7 @@ func SelectActions(all []*entropy.Action, f entropy.ActionFilter) (entropy.Actio
 	if f.Cursor != "" {
 		n, err := strconv.Atoi(f.Cursor)
 		if err != nil || n < 0 || n > len(all) {
-			return entropy.ActionPage{}, entropy.Errorf(entropy.CodeInvalid, "the cursor of the listing is invalid")
+			return entropy.ActionPage{}, entropy.Errorf(entropy.CodeInvalid, "invalid cursor or limit")
 		}
 		before = n
 	}
@@ -168,7 +168,7 @@ func (m *Memory) WaitAction(ctx context.Context, id entropy.ActionID, limit time
 		return a.State.Terminal()
 	})
 	if err == nil && waited != nil {
-		err = entropy.Errorf(entropy.CodeUnavailable, "the wait was given up: %v", waited)
+		err = entropy.Errorf(entropy.CodeUnavailable, "the wait was canceled: %v", waited)
 	}
 	return info, err
 }

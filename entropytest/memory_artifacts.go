@@ -42,7 +42,7 @@ func (m *Memory) StageArtifacts(ctx context.Context, job entropy.JobID, a entrop
 			return missing, nil
 		}
 		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "the archive is cut short: %v", err)
+			return nil, entropy.Errorf(entropy.CodeInvalid, "the archive is truncated: %v", err)
 		}
 		_, err = m.StageArtifact(ctx, entropy.ArtifactUpload{JobID: job, AssignmentID: a, SHA256: h.Name, Size: h.Size}, r)
 		switch entropy.ErrorCode(err) {

@@ -52,7 +52,7 @@ func (m *Memory) PutCheckpointPart(ctx context.Context, u entropy.CheckpointUplo
 			return err
 		}
 		if hash(content) != u.SHA256 || int64(len(content)) != u.Size {
-			return entropy.Errorf(entropy.CodeInvalid, "the content is not that of %s", u.SHA256).WithHint("upload it again")
+			return entropy.Errorf(entropy.CodeInvalid, "the content does not match the SHA-256 %s", u.SHA256).WithHint("upload it again")
 		}
 		m.blobs[partKey(u.JobID, u.SHA256)] = content
 		return nil

@@ -108,7 +108,7 @@ func (m *Memory) submitGroup(ctx context.Context, subs []entropy.Submission) ([]
 func (m *Memory) accept(g *entropy.Group, principal string) (created map[entropy.JobID]bool, err error) {
 	created = make(map[entropy.JobID]bool)
 	conflict := func(id entropy.JobID) error {
-		return entropy.Errorf(entropy.CodeConflict, "%s exists already with another content", id)
+		return entropy.Errorf(entropy.CodeConflict, "%s already exists with different content", id)
 	}
 	for _, a := range g.Arrays {
 		old := m.arrays[a.ID]
@@ -128,7 +128,7 @@ func (m *Memory) accept(g *entropy.Group, principal string) (created map[entropy
 	}
 	for _, id := range g.Upstream() {
 		if m.standing(id).State == "" {
-			return nil, entropy.Errorf(entropy.CodeNotFound, "there is no job %s to wait for", id)
+			return nil, entropy.Errorf(entropy.CodeNotFound, "dependency %s not found; nothing was submitted", id)
 		}
 	}
 	return created, m.make(g, created, principal)
@@ -184,7 +184,7 @@ func (m *Memory) wish(id entropy.JobID, cmd entropy.JobCommand) (*entropy.Job, e
 		return m.seen(id)
 	}
 	if _, cancel := cmd.(entropy.Cancel); j.State.Terminal() && !(cancel && j.State == entropy.Canceled) {
-		return nil, entropy.Errorf(entropy.CodeConflict, "every member of array %s has ended", id)
+		return nil, entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", id)
 	}
 	for _, k := range m.order {
 		if member := m.jobs[k]; member.Spec.Array != nil && member.Spec.Array.Of == id && !member.State.Terminal() {
@@ -340,7 +340,7 @@ func (c *memoryClones) add(id entropy.JobID) error {
 		return err
 	}
 	if !j.State.Terminal() {
-		return entropy.Errorf(entropy.CodeConflict, "job %s is %s: only a job that has ended can be retried", id, j.State)
+		return entropy.Errorf(entropy.CodeConflict, "job %s is %s; only a finished job can be retried", id, j.State)
 	}
 	c.old = append(c.old, id)
 	c.to[id] = entropy.JobID(entropy.NewID())

@@ -22,7 +22,7 @@ func (m *Memory) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if p.Version != m.policy.Version {
-		return entropy.Policy{}, entropy.Errorf(entropy.CodeConflict, "the policy has version %d", m.policy.Version)
+		return entropy.Policy{}, entropy.Errorf(entropy.CodeConflict, "the policy was changed concurrently: it is at version %d", m.policy.Version)
 	}
 	_, next, err := m.policy.Change(p, entropy.PrincipalFrom(ctx).String(), op, time.Now())
 	if err != nil {

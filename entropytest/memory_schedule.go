@@ -66,7 +66,7 @@ func (m *Memory) Schedule(_ context.Context, name string, next int) (entropy.Sch
 		return entropy.ScheduleInfo{}, notFound("schedule", name)
 	}
 	if next < 0 || next > entropy.MaxUpcoming {
-		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeInvalid, "%d next times were asked for", next)
+		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeInvalid, "next is %d; it must be between 0 and %d", next, entropy.MaxUpcoming)
 	}
 	return s.Info(time.Now(), next), nil
 }

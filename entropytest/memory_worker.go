@@ -64,7 +64,7 @@ func (m *Memory) mark(w *memoryWorker, events []entropy.WorkerEvent) error {
 func (m *Memory) caller(ctx context.Context, incarnation uint64) (*memoryWorker, error) {
 	w := m.workers[entropy.WorkerID(entropy.PrincipalFrom(ctx).Name)]
 	if w == nil || w.worker.Incarnation != incarnation {
-		return nil, entropy.Errorf(entropy.CodeStale, "incarnation %d is not the newest of this worker", incarnation).WithHint("register again")
+		return nil, entropy.Errorf(entropy.CodeStale, "incarnation %d of this worker is out of date", incarnation).WithHint("register again")
 	}
 	return w, nil
 }
@@ -378,7 +378,7 @@ func (m *Memory) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r 
 	b := splice(m.staged[key], u.Offset, piece)
 	if int64(len(b)) >= u.Size && hash(b) != u.SHA256 {
 		delete(m.staged, key)
-		return 0, entropy.Errorf(entropy.CodeInvalid, "the staged content is not that of %s", u.SHA256).WithHint("upload it again")
+		return 0, entropy.Errorf(entropy.CodeInvalid, "the staged content does not match the SHA-256 %s", u.SHA256).WithHint("upload it again")
 	}
 	m.staged[key] = b
 	return int64(len(b)), nil

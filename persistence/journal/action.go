@@ -30,7 +30,7 @@ func (t *tx) storeAction(n *net) error {
 	}
 	if n.expected == 0 {
 		_, err := t.w.insertAction.exec(n.last.no, r.id, r.state, r.command, r.tenant, r.target)
-		return refuse(err, "%s exists already", n.last.change.Entity)
+		return refuse(err, "%s already exists", n.last.change.Entity)
 	}
 	_, err := t.w.updateAction.exec(r.state, n.last.no)
 	return err
@@ -46,8 +46,8 @@ func (r *Reader) Actions(ctx context.Context, f entropy.ActionFilter) (entropy.A
 	limit := min(cmp.Or(f.Limit, defaultList), entropy.MaxBatch)
 	before, err := parseCursor(f.Cursor)
 	if err != nil || limit < 0 {
-		return entropy.ActionPage{}, entropy.Errorf(entropy.CodeInvalid, "the cursor or the limit of the listing is invalid").
-			WithHint("use next of the page before as the cursor, and a limit of 1 to %d", entropy.MaxBatch)
+		return entropy.ActionPage{}, entropy.Errorf(entropy.CodeInvalid, "invalid cursor or limit").
+			WithHint("use the previous page's next value as the cursor, and a limit of 1 to %d", entropy.MaxBatch)
 	}
 	where, args := []string{"a.ordinal < ?"}, []driver.Value{before}
 	and := func(column, want string) {

@@ -130,7 +130,7 @@ func (t *tx) storeDoc(n *net) error {
 	d, v := n.last.doc, int64(version(n.last))
 	if n.expected == 0 {
 		_, err := t.w.insertDoc.exec(d.kind, d.id, v, d.record)
-		if err = refuse(err, "%s exists already", n.last.change.Entity); err != nil {
+		if err = refuse(err, "%s already exists", n.last.change.Entity); err != nil {
 			return err
 		}
 		if a, ok := n.last.change.State.(*entropy.Array); ok {
@@ -171,7 +171,7 @@ func (t *tx) addJob(no int64, r *jobRow) {
 
 func (t *tx) flushJobs() error {
 	if err := foreign(t.w.jobs.flush()); err != nil {
-		return refuse(err, "a job exists already")
+		return refuse(err, "a job already exists")
 	}
 	for _, in := range []*inserter{t.w.specs, t.w.labels, t.w.links, t.w.records} {
 		if err := in.flush(); err != nil {

@@ -110,7 +110,7 @@ func noteSum(dir, name string, sum hash.Hash) error {
 func ReadArchive(dir string, f func(entropy.Event) error) error {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return entropy.Errorf(entropy.CodeNotFound, "there is no archive in %s", dir).WithHint("entropy prune makes it, below the control plane's data directory, when events go")
+		return entropy.Errorf(entropy.CodeNotFound, "no archive found in %s", dir).WithHint("entropy prune creates the archive in the control plane's data directory when it removes events")
 	}
 	if err != nil {
 		return err
@@ -156,7 +156,7 @@ func readArchived(path, want string, last *uint64, f func(entropy.Event) error) 
 		return err
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != want {
-		return entropy.Errorf(entropy.CodeConflict, "%s is damaged: its SHA-256 is not the one in %s", path, SumsFile).WithHint("take it from a backup")
+		return entropy.Errorf(entropy.CodeConflict, "%s is damaged: its SHA-256 does not match the one in %s", path, SumsFile).WithHint("restore it from a backup")
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err

@@ -192,7 +192,7 @@ func (j *Journal) readPiece(ctx context.Context, c *conn, upto uint64) (*piece, 
 			err = k.seal(s)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("the oldest events cannot be removed: %w", err)
+			return nil, fmt.Errorf("cannot remove the oldest events: %w", err)
 		}
 		p.end = s
 	}

@@ -35,8 +35,8 @@ func (r *Reader) Events(ctx context.Context, f entropy.EventFilter) (entropy.Eve
 	}
 	cut := r.cut.Load()
 	if f.After.Seq > 0 && f.After.Seq < cut {
-		return page, entropy.Errorf(entropy.CodeConflict, "the events after %s are not kept any more, only those after %d", f.After, cut).
-			WithHint("begin with the oldest that are kept: leave the position out; the others may be in the archive: entropy events --archive DIR")
+		return page, entropy.Errorf(entropy.CodeConflict, "the events after %s have been pruned; only those after %d are kept", f.After, cut).
+			WithHint("omit the position to start at the oldest kept event; older events may be in the archive: entropy events --archive DIR")
 	}
 	f.After.Seq = max(f.After.Seq, cut)
 	limit := max(1, min(cmp.Or(f.Limit, defaultEvents), maxEvents))
@@ -51,11 +51,11 @@ func (r *Reader) Events(ctx context.Context, f entropy.EventFilter) (entropy.Eve
 // elsewhere says why a follower cannot go on from a position.
 func (r *Reader) elsewhere(pos, newest entropy.Position) error {
 	if pos.Epoch == newest.Epoch {
-		return entropy.Errorf(entropy.CodeConflict, "position %s is not reached yet, the newest is %s", pos, newest).
-			WithHint("is this the control plane the position came from?")
+		return entropy.Errorf(entropy.CodeConflict, "position %s is ahead of the newest event, %s", pos, newest).
+			WithHint("check that the position came from this control plane")
 	}
-	return entropy.Errorf(entropy.CodeConflict, "this history, now at %s, has no position %s", newest, pos).
-		WithHint("an older copy was restored, or another control plane took over: read the events again from the beginning")
+	return entropy.Errorf(entropy.CodeConflict, "the journal is at %s and its history does not include position %s", newest, pos).
+		WithHint("a backup was restored, or another control plane took over: read the events again from the beginning")
 }
 
 func (r *Reader) newestSeq(ctx context.Context) (seq uint64, err error) {

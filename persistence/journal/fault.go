@@ -17,15 +17,15 @@ func (j *Journal) trouble(batch []*request, err error) {
 		j.setReadOnly(true)
 		j.stats.refusedFull()
 		release(batch, entropy.Errorf(entropy.CodeDiskFull, "the journal's disk is full; nothing was recorded").
-			WithHint("free space on its file system; the journal resumes by itself"))
+			WithHint("free space on its file system; the journal resumes automatically"))
 	case we != nil && !we.begun && we.rolledBack && isBusy(we.err):
 		j.cfg.Logger.Warn("journal is locked by another program", "path", j.cfg.Path, "error", we.err)
 		release(batch, entropy.Errorf(entropy.CodeUnavailable, "another program has locked the journal; nothing was recorded").
 			WithHint("find it with: fuser %s", j.cfg.Path))
 	default:
 		j.fail(err)
-		release(batch, entropy.Errorf(entropy.CodeUnknown, "the journal failed in mid-commit: %v", err).
-			WithHint("start the control plane again, then repeat the call with the same identifiers"))
+		release(batch, entropy.Errorf(entropy.CodeUnknown, "the journal failed during a commit: %v", err).
+			WithHint("restart the control plane, then repeat the call with the same identifiers"))
 	}
 }
 
@@ -41,14 +41,14 @@ func (j *Journal) fail(err error) {
 	if !first {
 		return
 	}
-	j.cfg.Logger.Error("journal failed; nothing is acknowledged any more", "path", j.cfg.Path, "seq", j.Seq(), "error", err)
+	j.cfg.Logger.Error("journal failed; no more writes are acknowledged", "path", j.cfg.Path, "seq", j.Seq(), "error", err)
 	j.queue.close(unavailable(err))
 	close(j.fatal)
 }
 
 func unavailable(err error) error {
 	return entropy.Errorf(entropy.CodeUnavailable, "the journal has failed; nothing was recorded: %v", err).
-		WithHint("start the control plane again: it recovers what was acknowledged")
+		WithHint("restart the control plane; it recovers everything that was acknowledged")
 }
 
 // isFull reports an error that says there is no room and of which a rollback

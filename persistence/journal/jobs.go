@@ -17,7 +17,7 @@ func (r *Reader) Job(ctx context.Context, id entropy.JobID) (job *entropy.Job, e
 			return err
 		}
 		if row == nil {
-			return entropy.Errorf(entropy.CodeNotFound, "there is no job %s", id).WithHint("list the jobs with: entropy jobs")
+			return entropy.Errorf(entropy.CodeNotFound, "job %s not found", id).WithHint("list the jobs with: entropy jobs")
 		}
 		s := scanJob(row)
 		job, err = s.load(ctx, c)

@@ -128,7 +128,7 @@ func (j *Journal) AppendThen(change entropy.Change, then func(error)) {
 // submit queues a request and waits for its outcome.
 func (j *Journal) submit(ctx context.Context, r *request) error {
 	if err := ctx.Err(); err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "the call ended before it was recorded: %v", err)
+		return entropy.Errorf(entropy.CodeUnavailable, "the call was canceled before it was recorded: %v", err)
 	}
 	done := make(chan struct{})
 	r.then = func(error) { close(done) }
@@ -141,14 +141,14 @@ func (j *Journal) submit(ctx context.Context, r *request) error {
 	case <-ctx.Done():
 	}
 	if r.state.withdraw() {
-		return entropy.Errorf(entropy.CodeUnavailable, "the call ended before it was recorded: %v", ctx.Err())
+		return entropy.Errorf(entropy.CodeUnavailable, "the call was canceled before it was recorded: %v", ctx.Err())
 	}
 	select {
 	case <-done: // it was just finished: that is the better answer
 		return r.err
 	default:
-		return entropy.Errorf(entropy.CodeUnknown, "the call ended while it was being recorded: %v", ctx.Err()).
-			WithHint("repeat it with the same identifiers to learn whether it was")
+		return entropy.Errorf(entropy.CodeUnknown, "the call was canceled while it was being recorded: %v", ctx.Err()).
+			WithHint("repeat it with the same identifiers to find out whether it was recorded")
 	}
 }
 

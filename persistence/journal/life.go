@@ -51,7 +51,7 @@ func (l *life) apply(e entropy.Event) error {
 	case l.document != nil:
 		return l.document.Apply(e)
 	}
-	return fmt.Errorf("an entity of a kind that this program does not know")
+	return fmt.Errorf("an entity of a kind that this release does not support")
 }
 
 // record returns the state, of a job without its spec.

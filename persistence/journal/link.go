@@ -43,7 +43,7 @@ func (v *verifier) compareLinks(p *replay, links []link) error {
 			return err
 		}
 		if n != 1 {
-			v.problem(p.lastSeq, p.name, "that it is %s %s is not in the table job_link", l.kind, l.target)
+			v.problem(p.lastSeq, p.name, "its link %s %s is missing from the table job_link", l.kind, l.target)
 		}
 	}
 	return nil

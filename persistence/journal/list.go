@@ -24,8 +24,8 @@ func (r *Reader) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	limit := min(cmp.Or(f.Limit, defaultList), entropy.MaxBatch)
 	before, err := parseCursor(f.Cursor)
 	if err != nil || limit < 0 {
-		return entropy.JobPage{}, entropy.Errorf(entropy.CodeInvalid, "the cursor or the limit of the listing is invalid").
-			WithHint("use next of the page before as the cursor, and a limit of 1 to %d", entropy.MaxBatch)
+		return entropy.JobPage{}, entropy.Errorf(entropy.CodeInvalid, "invalid cursor or limit").
+			WithHint("use the previous page's next value as the cursor, and a limit of 1 to %d", entropy.MaxBatch)
 	}
 	if searched(&f) {
 		return r.search(ctx, f, before, limit)

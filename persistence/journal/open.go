@@ -57,7 +57,7 @@ func Open(ctx context.Context, cfg Config) (_ *Journal, err error) {
 	r.newest, r.recent = j.Seq, new(recent)
 	cfg.Logger.Info("journal open", "path", cfg.Path, "cluster_id", r.clusterID, "epoch", r.epoch, "seq", w.seq, "took", time.Since(start))
 	go k.run(func(err error) {
-		cfg.Logger.Error("checkpoint failed; nothing is lost, but look at the disk", "path", cfg.Path, "error", err)
+		cfg.Logger.Error("checkpoint failed; no data was lost, but check the disk", "path", cfg.Path, "error", err)
 	})
 	go j.commitLoop()
 	return j, nil
@@ -86,7 +86,7 @@ func openRest(ctx context.Context, w *writer, cfg *Config) (r *Reader, k *checkp
 // openWriter opens the connection that writes and brings the schema up to date.
 func openWriter(ctx context.Context, cfg *Config) (_ *writer, err error) {
 	if _, v, _ := sqlite3.Version(); v < minSQLite {
-		return nil, entropy.Errorf(entropy.CodeInternal, "SQLite %d is linked, which can corrupt a journal; 3.51.3 or newer is needed", v).
+		return nil, entropy.Errorf(entropy.CodeInternal, "this build uses SQLite %d, which can corrupt a journal; 3.51.3 or newer is required", v).
 			WithHint("build without the tag libsqlite3")
 	}
 	if err := inspect(ctx, cfg.Path); err != nil {
@@ -134,7 +134,7 @@ func inspect(ctx context.Context, path string) error {
 	case err != nil:
 		return err
 	case fi.IsDir():
-		return entropy.Errorf(entropy.CodeInvalid, "the journal %s cannot be opened: it is a directory", path).WithHint("name a file")
+		return entropy.Errorf(entropy.CodeInvalid, "the journal %s cannot be opened: it is a directory", path).WithHint("specify a file")
 	case fi.Size() == 0:
 		return nil
 	}
@@ -159,10 +159,10 @@ func formatOf(ctx context.Context, c *conn, path string) (int, error) {
 	case app == 0 && tables == 0:
 		return 0, nil
 	case app != applicationID:
-		return 0, entropy.Errorf(entropy.CodeInvalid, "%s is a database of another program", path).
+		return 0, entropy.Errorf(entropy.CodeInvalid, "%s is another program's database", path).
 			WithHint("move it away, or choose another data directory")
 	case version > int64(known):
-		return 0, entropy.Errorf(entropy.CodeInvalid, "%s has format %d, this program knows up to %d", path, version, known).
+		return 0, entropy.Errorf(entropy.CodeInvalid, "%s has format %d, but this release supports only up to %d", path, version, known).
 			WithHint("use the release that wrote it, or a newer one")
 	}
 	return int(version), nil
@@ -181,8 +181,8 @@ func (w *writer) tune(ctx context.Context, cfg *Config) error {
 		return err
 	}
 	if journal != "wal" || sync != 2 && !cfg.unsafe {
-		return entropy.Errorf(entropy.CodeInternal, "SQLite did not take its settings: journal_mode=%s, synchronous=%d; acknowledged events could be lost", journal, sync).
-			WithHint("is the data directory on a network file system? Move it to a local disk")
+		return entropy.Errorf(entropy.CodeInternal, "SQLite did not apply the required settings: journal_mode=%s, synchronous=%d; acknowledged events could be lost", journal, sync).
+			WithHint("if the data directory is on a network file system, move it to a local disk")
 	}
 	return nil
 }
@@ -240,12 +240,12 @@ func openError(path string, err error) error {
 	case e.Code == sqlite3.ErrNotADB:
 		return entropy.Errorf(entropy.CodeInvalid, "%s is not a journal", path).WithHint("move it away, or choose another data directory")
 	case isFull(e) || e.SystemErrno == syscall.ENOSPC:
-		return entropy.Errorf(entropy.CodeDiskFull, "there is no room to open the journal %s", path).WithHint("free space on its file system")
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space to open the journal %s", path).WithHint("free space on its file system")
 	case e.Code == sqlite3.ErrCorrupt:
 		return damaged(path, err)
 	case e.Code == sqlite3.ErrCantOpen, e.Code == sqlite3.ErrReadonly, e.Code == sqlite3.ErrPerm:
 		return entropy.Errorf(entropy.CodeInvalid, "the journal %s cannot be opened: %v", path, err).
-			WithHint("does its directory exist, and may this user write it?")
+			WithHint("check that its directory exists and is writable by this user")
 	case e.Code == sqlite3.ErrBusy:
 		return entropy.Errorf(entropy.CodeConflict, "another program has locked the journal %s", path).WithHint("find it with: fuser %s", path)
 	}
@@ -254,5 +254,5 @@ func openError(path string, err error) error {
 
 func damaged(path string, why error) error {
 	return entropy.Errorf(entropy.CodeConflict, "the journal %s is damaged: %v", path, why).
-		WithHint("stop the control plane and keep a copy of the file; see the extent with: entropy verify --data %[1]s; then restore a backup, or save what is whole with: entropy repair --data %[1]s", filepath.Dir(path))
+		WithHint("stop the control plane and keep a copy of the file; check the damage with: entropy verify --data %[1]s; then restore a backup, or salvage the intact data with: entropy repair --data %[1]s", filepath.Dir(path))
 }

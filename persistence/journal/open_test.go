@@ -101,7 +101,7 @@ func TestWhatIsNotAJournalIsRefusedUntouched(t *testing.T) {
 		}, "is not a journal"},
 		"another program's database": {func(t *testing.T, path string) {
 			raw(t, path, "CREATE TABLE photos(x)", "PRAGMA user_version=3", "PRAGMA journal_mode=DELETE")
-		}, "of another program"},
+		}, "another program's database"},
 		"a newer journal": {func(t *testing.T, path string) {
 			raw(t, path, "CREATE TABLE event(x)", "PRAGMA application_id=1164866674", "PRAGMA user_version=9", "PRAGMA journal_mode=DELETE")
 		}, "has format 9"},

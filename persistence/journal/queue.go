@@ -41,8 +41,8 @@ func (q *queue) push(r *request) error {
 		return q.closed
 	}
 	if len(q.items) >= q.limit || len(q.items) > 0 && q.bytes+r.bytes > maxQueueBytes {
-		return entropy.Errorf(entropy.CodeOverloaded, "%d appends wait for the journal already; nothing was recorded", len(q.items)).
-			WithHint("try again in a moment; a slow disk shows in the journal's commit latency")
+		return entropy.Errorf(entropy.CodeOverloaded, "%d appends are already waiting for the journal; nothing was recorded", len(q.items)).
+			WithHint("try again in a moment; check the journal's commit latency for a slow disk")
 	}
 	q.items = append(q.items, r)
 	q.bytes += r.bytes

@@ -190,7 +190,7 @@ func (r *Reader) Worker(ctx context.Context, id entropy.WorkerID) (w *entropy.Wo
 			return err
 		}
 		if record == "" {
-			return entropy.Errorf(entropy.CodeNotFound, "there is no worker %s", id).WithHint("list the workers with: entropy workers")
+			return entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list the workers with: entropy workers")
 		}
 		w, err = entropy.DecodeWorker([]byte(record))
 		return err
@@ -215,7 +215,7 @@ func (r *Reader) Documents(ctx context.Context, kind string, f func(entropy.Docu
 		return c.each(ctx, "SELECT id, record FROM doc WHERE kind=? ORDER BY id", []driver.Value{kind}, func(row []driver.Value) error {
 			d := entropy.NewDocument(entropy.Entity(kind, str(row[0])))
 			if d == nil {
-				return fmt.Errorf("there are no documents of kind %s", kind)
+				return fmt.Errorf("unknown document kind %s", kind)
 			}
 			if err := json.Unmarshal([]byte(str(row[1])), d); err != nil {
 				return fmt.Errorf("%s %s: %w", kind, str(row[0]), err)
@@ -234,10 +234,10 @@ func (r *Reader) Document(ctx context.Context, entity string) (d entropy.Documen
 			return err
 		}
 		if record == "" {
-			return entropy.Errorf(entropy.CodeNotFound, "there is no %s %s", kind, id)
+			return entropy.Errorf(entropy.CodeNotFound, "%s %s not found", kind, id)
 		}
 		if d = entropy.NewDocument(entity); d == nil {
-			return fmt.Errorf("there are no documents of kind %s", kind)
+			return fmt.Errorf("unknown document kind %s", kind)
 		}
 		return json.Unmarshal([]byte(record), d)
 	})
@@ -303,9 +303,9 @@ func exists(path string) error {
 	fi, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return entropy.Errorf(entropy.CodeNotFound, "there is no journal at %s", path).WithHint("a control plane keeps it as journal.db in its data directory")
+		return entropy.Errorf(entropy.CodeNotFound, "no journal found at %s", path).WithHint("the journal is the file journal.db in the control plane's data directory")
 	case err == nil && fi.IsDir():
-		return entropy.Errorf(entropy.CodeInvalid, "%s is a directory", path).WithHint("name the file journal.db in it")
+		return entropy.Errorf(entropy.CodeInvalid, "%s is a directory", path).WithHint("specify the file journal.db in that directory")
 	}
 	return err
 }

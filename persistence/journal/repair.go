@@ -334,7 +334,7 @@ func (p *repair) store(e *rebuilt) error {
 	case e.job != nil:
 		return p.storeJob(e)
 	case e.worker == nil && e.token == nil && e.document == nil:
-		return fmt.Errorf("%s is of a kind that this program does not know", e.name)
+		return fmt.Errorf("%s is of a kind that this release does not support", e.name)
 	}
 	record, err := e.record()
 	if err != nil {

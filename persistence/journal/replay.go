@@ -160,7 +160,7 @@ func (v *verifier) compare() error {
 		kind, _ := entropy.SplitEntity(p.name)
 		return v.compareDoc(p, kind, asJSON(p.document))
 	}
-	v.problem(p.lastSeq, p.name, "an entity of a kind that this program does not know")
+	v.problem(p.lastSeq, p.name, "an entity of a kind that this release does not support")
 	return nil
 }
 

@@ -27,7 +27,7 @@ type conflictError struct{ answer *entropy.Error }
 func (e *conflictError) Error() string { return e.answer.Error() }
 
 func conflict(format string, args ...any) error {
-	return &conflictError{entropy.Errorf(entropy.CodeConflict, format, args...).WithHint("read the entity again and decide anew")}
+	return &conflictError{entropy.Errorf(entropy.CodeConflict, format, args...).WithHint("reload the entity and try again")}
 }
 
 func isConflict(err error) bool {
@@ -44,7 +44,7 @@ func refuse(err error, format string, args ...any) error {
 }
 
 // errForeign means that another program writes to the file.
-var errForeign = errors.New("rows are there that this journal did not write: another program writes to its file")
+var errForeign = errors.New("found rows that this journal did not write: another program is writing to its file")
 
 // foreign tells a taken primary key, which only this writer hands out, from other
 // violated constraints.
@@ -67,10 +67,10 @@ func (t *tx) apply(batch []*request) error {
 		}
 	}
 	if err := foreign(t.w.entityRows.flush()); err != nil {
-		return refuse(err, "an entity exists already")
+		return refuse(err, "an entity already exists")
 	}
 	if err := foreign(t.w.events.flush()); err != nil {
-		return refuse(err, "an entity has moved on")
+		return refuse(err, "an entity was changed concurrently")
 	}
 	if err := t.project(batch); err != nil {
 		return err
@@ -133,7 +133,7 @@ func (t *tx) number(e *entry) (int64, error) {
 	}
 	if e.change.Expected == 0 {
 		if known {
-			return 0, conflict("%s exists already", name)
+			return 0, conflict("%s already exists", name)
 		}
 		t.entities++
 		t.added[name] = t.entities
@@ -162,7 +162,7 @@ func (t *tx) record(r *request) error {
 		}
 		t.wrote = true
 		if _, err := t.w.operation.exec(op.Principal, op.ID, op.Digest, op.Entity, t.w.now()); err != nil {
-			return refuse(err, "operation %s of %s was carried out before", op.ID, op.Principal)
+			return refuse(err, "operation %s of %s was already carried out", op.ID, op.Principal)
 		}
 	}
 	if r.liveness == "" {

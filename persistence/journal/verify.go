@@ -202,7 +202,7 @@ func (v *verifier) damage(err error) bool {
 		return true
 	}
 	if isCorrupt(err) {
-		v.problem(0, "", "the file cannot be read on: %v", err)
+		v.problem(0, "", "cannot read the rest of the file: %v", err)
 		return true
 	}
 	return false
@@ -216,7 +216,7 @@ func (v *verifier) structure() error {
 	}
 	// SQLite reads a missing end as zeros. A full disk or a power cut leaves whole sectors.
 	if fi, err := os.Stat(path); err == nil && fi.Size()%512 != 0 {
-		v.problem(0, "", "the file is cut off: it ends within a page, after %d bytes", fi.Size())
+		v.problem(0, "", "the file is truncated: it ends within a page, after %d bytes", fi.Size())
 	}
 	return v.c.each(v.ctx, "PRAGMA integrity_check(100)", nil, func(row []driver.Value) error {
 		if s := str(row[0]); s != "ok" {
