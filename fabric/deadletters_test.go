@@ -189,7 +189,7 @@ func TestRubbishWithoutEnd(t *testing.T) {
 		for _, m := range all {
 			read = m.Seq
 			var e struct{ Attrs bus.DeadLetter }
-			if json.Unmarshal(m.Data, &e) == nil && strings.HasPrefix(string(e.Attrs.Data), "rubbish ") && strings.Contains(e.Attrs.Reason, "more are not taken on") {
+			if json.Unmarshal(m.Data, &e) == nil && strings.HasPrefix(string(e.Attrs.Data), "rubbish ") && strings.Contains(e.Attrs.Reason, "too many unprocessable messages") {
 				found[string(e.Attrs.Data)] = true
 			}
 		}

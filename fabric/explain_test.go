@@ -24,7 +24,7 @@ func TestMisspelledCommandIsExplained(t *testing.T) {
 		x, err = c.Service().ExplainAction(ctx, r.Action.ID)
 		return err != nil || len(x.Causes) > 0
 	})
-	if err != nil || x.Causes[0].Code != entropy.HurdleNoExecutor || !strings.Contains(x.Summary, "restart_job may be meant") {
+	if err != nil || x.Causes[0].Code != entropy.HurdleNoExecutor || !strings.Contains(x.Summary, "did you mean restart_job?") {
 		t.Errorf("%+v %v", x, err)
 	}
 }

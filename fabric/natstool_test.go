@@ -152,7 +152,7 @@ func TestStrangersOnTheBus(t *testing.T) {
 	untilDone(t, c, "counted", "unnamed")
 	await.Until(t, "a dead letter says why the other did not count", func() bool {
 		page, err := c.Service().DeadLetters(t.Context(), entropy.DeadLetterFilter{})
-		return err == nil && len(page.Letters) == 1 && strings.Contains(page.Letters[0].Message, "there is no such action")
+		return err == nil && len(page.Letters) == 1 && strings.Contains(page.Letters[0].Message, "action not found")
 	})
 	await.Until(t, "only facts are left", func() bool {
 		all, err := outside.Read(t.Context(), bus.StreamResult, 0, 1<<20)

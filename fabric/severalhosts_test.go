@@ -127,7 +127,7 @@ func TestRingShrinksAndGrows(t *testing.T) {
 	}
 	h.plug("w2", "up")
 	j = h.until(c, id, "three members", inThird(3))
-	if lost, grown := j.Attempts[0], j.Attempts[1]; lost.SilentSince == nil || grown.Message != "stopped to go on with more hosts" {
+	if lost, grown := j.Attempts[0], j.Attempts[1]; lost.SilentSince == nil || grown.Message != "stopped to continue on more hosts" {
 		t.Errorf("the first attempt fell silent at %v, and the second ended with %q", lost.SilentSince, grown.Message)
 	}
 	open()

@@ -35,7 +35,7 @@ func TestBadBodies(t *testing.T) {
 		"null":              {`null`, 400, "jobs is missing"},
 		"both forms":        {`{"jobs":[],"spec":{}}`, 400, "both jobs and the fields of a single job"},
 		"no spec":           {`{"id":"x"}`, 400, "spec is missing"},
-		"no command":        {`{"spec":{}}`, 400, "there is no command"},
+		"no command":        {`{"spec":{}}`, 400, "a command is required"},
 		"not JSON":          {`hello`, 400, "this is not JSON (offset 0)"},
 		"NaN":               {`{"spec":{"priority":NaN}}`, 400, "spec.priority"},
 		"cut short":         {`{"spec":{"command":["a"`, 400, "offset"},

@@ -134,7 +134,7 @@ func TestWorkerThatIsNotRoot(t *testing.T) {
 		return cmd
 	}
 	up := []string{"up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--no-bus", "--no-gossip"}
-	if out, err := as(append(up, "--run-as", "job")...).CombinedOutput(); err == nil || !strings.Contains(string(out), "only a worker that runs as root") {
+	if out, err := as(append(up, "--run-as", "job")...).CombinedOutput(); err == nil || !strings.Contains(string(out), "the worker must run as root") {
 		t.Errorf("--run-as job by user %d: %v, %s", uid, err, out)
 	}
 	r := startCommand(t, as(up...))

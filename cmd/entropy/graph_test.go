@@ -100,7 +100,7 @@ func TestGraphUsage(t *testing.T) {
 		{"submit --cpus many -- x", "not an amount"},
 		{"submit --gpus 1.5 -- x", "whole number"},
 		{"submit --key k --disconnect continue -- x", "concurrency_key"},
-		{"submit --preemptible --no-retry -- x", "exclude each other"},
+		{"submit --preemptible --no-retry -- x", "mutually exclusive"},
 		{"cancel", "missing"},
 		{"cancel --yes", "missing"},
 		{"cancel --queue q JOB", "exclude each other"},

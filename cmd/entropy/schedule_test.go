@@ -77,7 +77,7 @@ func TestScheduleShipsInputs(t *testing.T) {
 // with the way to write it
 func TestScheduleCommandsRefuse(t *testing.T) {
 	for args, why := range map[string]string{
-		"create": "name is missing", "create --cron @daily -- echo": "name is missing", "create s -- echo": "--cron is missing", "create s --cron @daily": "no command",
+		"create": "name is missing", "create --cron @daily -- echo": "name is missing", "create s -- echo": "--cron is missing", "create s --cron @daily": "a command is required",
 		"create s x --cron @daily -- echo": "one argument too many", "create s echo --cron @daily": "after --", "create s --cron @often -- echo": "unknown shortcut @often",
 		"create s --cron @daily --id j -- echo": "a schedule makes many", "create s --cron @daily --not-before 1h -- echo": "a schedule makes many",
 		"create s --cron @daily --zone Nowhere -- echo": "unknown time zone", "create s --cron @daily --catch-up some -- echo": "none, last or all",

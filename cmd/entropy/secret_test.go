@@ -48,8 +48,8 @@ func TestSecretCommands(t *testing.T) {
 	for want, args := range map[string][]string{
 		"has no secret one":        {"submit", "--tenant", "other", "--secret", "A=one", "--", "true"},
 		"--secret":                 {"submit", "--secret", "A", "--", "true"},
-		"in env and in":            {"submit", "--secret", "A=one", "--env", "A=1", "--", "true"},
-		"names no file":            {"submit", "--secret", "A=file:x", "--", "true"},
+		"in both env and secrets":  {"submit", "--secret", "A=one", "--env", "A=1", "--", "true"},
+		"must name a file":         {"submit", "--secret", "A=file:x", "--", "true"},
 		"is empty":                 {"secret", "set", "empty"},
 		"no secret three":          {"secret", "rm", "three"},
 		"may contain only letters": {"secret", "set", "a/b"},

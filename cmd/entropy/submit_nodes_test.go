@@ -33,7 +33,7 @@ func TestMemberFlags(t *testing.T) {
 		}
 	}
 	for flags, says := range map[string]string{
-		"--nodes 0-3":                     "not a number of hosts",
+		"--nodes 0-3":                     "invalid number of nodes",
 		"--checkpoint-shards":             "need --nodes",
 		"--nodes 2 --wait-for-host 5m":    "needs a range",
 		"--nodes 2-4 --member 2:--cpus=1": "members 0 to 1 alone",
