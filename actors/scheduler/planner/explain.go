@@ -294,9 +294,9 @@ func (x *explainer) room() {
 	case kept != "":
 		x.add(Reserved, "entropy explain "+kept, "the room that is free is kept for %s, which has waited longer", kept)
 	case free == 0:
-		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "all slots of the %s that could run it are taken%s", count(len(x.here), "worker"), when)
+		x.add(Busy, "entropy prioritize --priority 50 "+string(x.e.id()), "all slots of the %s that could run it are taken%s", count(len(x.here), "worker"), when)
 	default:
-		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "no worker that could run it has %s free%s", x.g.needs[0].String(), when)
+		x.add(Busy, "entropy prioritize --priority 50 "+string(x.e.id()), "no worker that could run it has %s free%s", x.g.needs[0].String(), when)
 	}
 	if aside != nil {
 		x.hurdles = append(x.hurdles, *aside)
@@ -335,9 +335,9 @@ func (x *explainer) turn() {
 	}
 	switch {
 	case ahead > maxCounted:
-		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "more than %d older or more urgent jobs of its tenant go first%s", maxCounted, tenants)
+		x.add(Turn, "entropy prioritize --priority 50 "+string(x.e.id()), "more than %d older or more urgent jobs of its tenant go first%s", maxCounted, tenants)
 	case ahead > 0:
-		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "%s of its tenant, older or more urgent, before it%s", count(ahead, "job"), tenants)
+		x.add(Turn, "entropy prioritize --priority 50 "+string(x.e.id()), "%s of its tenant, older or more urgent, before it%s", count(ahead, "job"), tenants)
 	case tenants != "":
 		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)), "it is the first of its tenant%s", tenants)
 	default:

@@ -104,7 +104,7 @@ func (x *explainer) rest() (code, fix, text string) {
 			return Reserved, "entropy explain " + string(r.entry.id()), fmt.Sprintf("%s is kept for %s, which goes first", s.host.node.worker.ID, r.entry.id())
 		}
 	}
-	fix = "entropy prioritize 50 " + string(x.e.id())
+	fix = "entropy prioritize --priority 50 " + string(x.e.id())
 	if at.IsZero() {
 		return Busy, fix, "the rest run jobs without --run-timeout, so nobody can tell how long it takes"
 	}
