@@ -16,3 +16,8 @@ func Commands(a *cli.App) []*cobra.Command {
 		retentionCommand(a), pruneCommand(a),
 	}
 }
+
+// lsCommand returns the "ls" subcommand of a noun, without its action.
+func lsCommand(short string) *cobra.Command {
+	return &cobra.Command{Use: "ls", Aliases: []string{"list"}, Short: short, Args: cli.Argument(0, 0, "")}
+}

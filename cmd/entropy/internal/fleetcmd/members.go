@@ -17,12 +17,14 @@ type fabricView interface {
 }
 
 func membersCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "members",
-		Short: "List the nodes that the control plane knows by gossip",
-		Args:  cli.Argument(0, 0, ""),
-	}
-	c.AddCommand(authcmd.RotateKeyCommand(a))
+	c := listMembers(a, &cobra.Command{Use: "members"})
+	c.AddCommand(listMembers(a, lsCommand("")), authcmd.RotateKeyCommand(a))
+	return c
+}
+
+// listMembers makes c the command that lists members, which has several spellings.
+func listMembers(a *cli.App, c *cobra.Command) *cobra.Command {
+	c.Short, c.Args = "List the cluster's nodes as seen by gossip", cli.Argument(0, 0, "")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {

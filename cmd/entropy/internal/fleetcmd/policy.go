@@ -21,7 +21,7 @@ a large one, and who may end whom. Queues and tenants have commands of their own
 
 func policyCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "policy", Short: "See and change how jobs are chosen", Long: policyLong})
-	show := &cobra.Command{Use: "show", Short: "Show the policy", Args: cli.Argument(0, 0, "")}
+	show := &cobra.Command{Use: "show", Aliases: []string{"ls", "list"}, Short: "Show the scheduling policy", Args: cli.Argument(0, 0, "")}
 	group.AddCommand(a.Command(show, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {

@@ -109,7 +109,7 @@ func drawPruned(a *cli.App, r *entropy.PruneReport) error {
 
 func retentionCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "retention", Short: "See and change how long what has ended is kept", Long: retentionLong})
-	show := &cobra.Command{Use: "show", Short: "Show the retention", Args: cli.Argument(0, 0, "")}
+	show := &cobra.Command{Use: "show", Aliases: []string{"ls", "list"}, Short: "Show the retention rules", Args: cli.Argument(0, 0, "")}
 	group.AddCommand(a.Command(show, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -121,7 +121,8 @@ func retentionCommand(a *cli.App) *cobra.Command {
 		}
 		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	}))
-	group.AddCommand(retentionSetCommand(a), pinCommand(a, "pin", "Keep jobs whatever the retention says", true), pinCommand(a, "unpin", "Let jobs go as the retention says", false))
+	group.AddCommand(retentionSetCommand(a), retentionRemoveCommand(a),
+		pinCommand(a, "pin", "Keep jobs whatever the retention says", true), pinCommand(a, "unpin", "Let jobs go as the retention says", false))
 	return group
 }
 
@@ -179,6 +180,40 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 			}
 			p.Retention.Set(now)
 			return p.Validate()
+		})
+		if err != nil {
+			return err
+		}
+		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
+	})
+}
+
+const retentionRemoveLong = `Remove the retention rule that has exactly this --queue and these --label values.
+Without either flag, remove the rule for all jobs.
+
+The rule's jobs then fall under the next most specific rule, which may keep them for a
+shorter time. Check the effect with entropy prune --dry-run.`
+
+func retentionRemoveCommand(a *cli.App) *cobra.Command {
+	var rule entropy.RetentionRule
+	var labels []string
+	var reason string
+	c := &cobra.Command{Use: "rm", Aliases: []string{"delete"}, Short: "Remove a retention rule", Long: retentionRemoveLong, Args: cli.Argument(0, 0, ""),
+		Example: "  entropy retention rm --queue ci\n  entropy retention rm --label keep=long"}
+	c.Flags().StringVar(&rule.Queue, "queue", "", "remove the rule for this `QUEUE`")
+	c.Flags().StringArrayVar(&labels, "label", nil, "remove the rule for the label `KEY=VALUE` (repeatable)")
+	c.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		var err error
+		if rule.Labels, err = cli.KeyValues("label", labels); err != nil {
+			return err
+		}
+		p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
+			if !slices.ContainsFunc(p.Retention.Rules, func(r entropy.RetentionRule) bool { return r.SameJobs(&rule) }) {
+				return entropy.Errorf(entropy.CodeNotFound, "retention rule not found").WithHint("list the rules with entropy retention ls, and select one with --queue and --label")
+			}
+			p.Retention.Set(rule) // a rule without limits is removed
+			return nil
 		})
 		if err != nil {
 			return err

@@ -19,7 +19,7 @@ those that run alone.`
 
 func queueCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
-	ls := &cobra.Command{Use: "ls", Short: "List the queues that are paused or limited", Args: cli.Argument(0, 0, "")}
+	ls := lsCommand("List paused or limited queues")
 	group.AddCommand(a.Command(ls, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -34,8 +34,49 @@ func queueCommand(a *cli.App) *cobra.Command {
 	group.AddCommand(
 		queueChange(a, "pause NAME", "Keep a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
 		queueChange(a, "resume NAME", "Let a paused queue's jobs start again", func(q *entropy.QueuePolicy, _ string) { q.Paused, q.Reason = false, "" }),
-		queueSetCommand(a))
+		queueSetCommand(a), queueShowCommand(a), queueRemoveCommand(a))
 	return group
+}
+
+func queueShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show a queue's state and limits", Args: cli.Argument(1, 1, "a queue's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := entropy.ValidateID("queue", args[0]); err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		p, err := service.Policy(ctx)
+		if err != nil {
+			return err
+		}
+		q := namedQueue{args[0], p.Queues[args[0]]} // any name is a queue, by default without limits
+		return a.One(q, func() error { return queueTable([]namedQueue{q}).Write(a.Stdout) })
+	})
+}
+
+const queueRemoveLong = `Remove a queue's limits, and resume it if it is paused. Its jobs are not canceled,
+and new jobs can still name the queue.`
+
+func queueRemoveCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Remove a queue's limits and resume it", Long: queueRemoveLong, Args: cli.Argument(1, 1, "a queue's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		name := args[0]
+		_, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
+			if _, ok := p.Queues[name]; !ok {
+				return entropy.Errorf(entropy.CodeNotFound, "queue %q has no settings to remove", name).WithHint("list the paused or limited queues with: entropy queue ls")
+			}
+			p.Queues = maps.Clone(p.Queues)
+			delete(p.Queues, name)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		return a.One(namedQueue{Name: name}, func() error { return a.Printf("%s  open, no limit\n", name) })
+	})
 }
 
 // namedQueue is a queue as a listing shows it.

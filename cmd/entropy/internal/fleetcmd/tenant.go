@@ -21,12 +21,11 @@ into one, so that these are the limits of people, too.`
 
 func tenantCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "tenant", Short: "Set what part of the fleet a tenant gets", Long: tenantLong},
-		tenantListCommand(a), tenantSetCommand(a))
+		tenantListCommand(a), tenantShowCommand(a), tenantSetCommand(a), tenantRemoveCommand(a))
 }
 
 func tenantListCommand(a *cli.App) *cobra.Command {
-	ls := &cobra.Command{Use: "ls", Short: "List the tenants: what they have, of what they may have", Args: cli.Argument(0, 0, "")}
-	return a.Command(ls, func(ctx context.Context, _ []string) error {
+	return a.Command(lsCommand("List tenants with their usage and quotas"), func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
 			return err
@@ -35,20 +34,66 @@ func tenantListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return cli.List(a, all, func(all []entropy.TenantInfo) *cli.Table {
-			t := new(cli.Table)
-			t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE")
-			for i := range all {
-				x := &all[i]
-				stored := "-"
-				if x.Use.Storage != nil {
-					stored = of(cli.Size(int64(*x.Use.Storage/entropy.Unit)), cli.Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
-				}
-				t.Row(cli.Printable(x.Name), cli.Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
-					of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored)
+		return cli.List(a, all, tenantTable)
+	})
+}
+
+func tenantTable(all []entropy.TenantInfo) *cli.Table {
+	t := new(cli.Table)
+	t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE")
+	for i := range all {
+		x := &all[i]
+		stored := "-"
+		if x.Use.Storage != nil {
+			stored = of(cli.Size(int64(*x.Use.Storage/entropy.Unit)), cli.Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
+		}
+		t.Row(cli.Printable(x.Name), cli.Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
+			of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored)
+	}
+	return t
+}
+
+func tenantShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show a tenant's usage and quotas", Args: cli.Argument(1, 1, "a tenant's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		all, err := tenants(ctx, service)
+		if err != nil {
+			return err
+		}
+		names := make([]string, len(all))
+		for i := range all {
+			names[i] = all[i].Name
+		}
+		i := slices.Index(names, args[0])
+		if i < 0 {
+			return notFound("tenant", args[0], names)
+		}
+		return a.One(all[i], func() error { return tenantTable(all[i : i+1]).Write(a.Stdout) })
+	})
+}
+
+const tenantRemoveLong = `Remove a tenant's quotas and reset its weight to 1. Its users and jobs are not removed.`
+
+func tenantRemoveCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Remove a tenant's weight and quotas", Long: tenantRemoveLong, Args: cli.Argument(1, 1, "a tenant's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		name := args[0]
+		_, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
+			if _, ok := p.Tenants[name]; !ok {
+				return entropy.Errorf(entropy.CodeNotFound, "tenant %q has no weight or quotas to remove", name).WithHint("list the tenants with: entropy tenant ls")
 			}
-			return t
+			p.Tenants = maps.Clone(p.Tenants)
+			delete(p.Tenants, name)
+			return nil
 		})
+		if err != nil {
+			return err
+		}
+		return a.One(entropy.TenantPolicy{Weight: 1}, func() error { return a.Printf("%s  weight 1, no quotas\n", name) })
 	})
 }
 

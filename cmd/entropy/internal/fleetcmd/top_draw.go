@@ -85,11 +85,16 @@ func (t *top) body(columns int) (head string, lines []topLine) {
 		return "output of " + string(t.chosen) + "; escape goes back", lines
 	}
 	wide := max(12, min(28, columns/5))
-	head = fmt.Sprintf("%-11s %-*s %-14s %8s  %s", "STATE", wide, "NAME", "WORKER", "TOOK", "WHY, OR WHAT CAME OF IT")
+	digits := len("JOB")
+	for _, j := range t.jobs {
+		digits = max(digits, len(numberOr(j, "")))
+	}
+	const format = "%-*s  %-11s %-*s %-14s %8s  %s"
+	head = fmt.Sprintf(format, digits, "JOB", "STATE", wide, "NAME", "WORKER", "TIME", "DETAILS")
 	for _, j := range t.jobs {
 		why := cmp.Or(t.why[j.ID], j.Message, jobcmd.WorkOf(&j.Spec))
 		color := map[entropy.State]int{entropy.Running: blue, entropy.Failed: red, entropy.Lost: yellow, entropy.Retrying: yellow}[j.State]
-		lines = append(lines, topLine{fmt.Sprintf("%-11s %-*s %-14s %8s  %s", j.State, wide, cli.Shorten(orName(j), wide), cli.Shorten(cli.Dash(jobcmd.WorkerOf(j)), 14), jobcmd.Took(j, t.a.Now()), cli.Printable(why)), color})
+		lines = append(lines, topLine{fmt.Sprintf(format, digits, numberOr(j, "-"), j.State, wide, cli.Shorten(orName(j), wide), cli.Shorten(cli.Dash(jobcmd.WorkerOf(j)), 14), jobcmd.Took(j, t.a.Now()), cli.Printable(why)), color})
 	}
 	return head, lines
 }

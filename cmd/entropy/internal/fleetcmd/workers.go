@@ -15,13 +15,16 @@ import (
 )
 
 func workersCommand(a *cli.App) *cobra.Command {
+	c := listWorkers(a, &cobra.Command{Use: "workers"})
+	c.AddCommand(listWorkers(a, lsCommand("")), workerShowCommand(a))
+	return c
+}
+
+// listWorkers makes c the command that lists workers, which has several spellings.
+func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 	var gpus bool
-	c := &cobra.Command{
-		Use:   "workers",
-		Short: "List the workers and what they hold",
-		Args:  cli.Argument(0, 0, ""),
-	}
-	c.Flags().BoolVar(&gpus, "gpus", false, "list their GPUs, each with its model, memory and health")
+	c.Short, c.Args = "List workers", cli.Argument(0, 0, "")
+	c.Flags().BoolVar(&gpus, "gpus", false, "list the workers' GPUs with their model, memory and health")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -85,7 +88,10 @@ func WorkerState(w *entropy.Worker) string {
 // WorkerCommands makes the commands below entropy worker that ask the control plane:
 // they work from any machine.
 func WorkerCommands(a *cli.App) []*cobra.Command {
+	rm := authcmd.RevokeWorkerCommand(a)
+	rm.Use, rm.Aliases, rm.Short = "rm NAME", []string{"delete"}, "Remove a worker permanently (same as revoke)"
 	return []*cobra.Command{
+		listWorkers(a, lsCommand("")), workerShowCommand(a), rm,
 		modeCommand(a, entropy.WorkerDrain, "Let a worker finish what it runs and take no more"),
 		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take work again"),
 		modeCommand(a, entropy.WorkerQuarantine, "Give a worker no more work because it is not trusted"),

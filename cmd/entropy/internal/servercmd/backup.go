@@ -81,6 +81,7 @@ func backupCommand(a *cli.App) *cobra.Command {
 func backupListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "ls PLACE",
+		Aliases: []string{"list"},
 		Short:   "List the backups of a place",
 		Example: "  entropy backup ls /mnt/nas/entropy",
 		Args:    cli.Argument(1, 1, "PLACE"),

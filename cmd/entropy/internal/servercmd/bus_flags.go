@@ -3,6 +3,11 @@
 package servercmd
 
 import (
+	"context"
+	"errors"
+	"net"
+	"syscall"
+
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
@@ -37,4 +42,30 @@ func (f *busFlags) read() error {
 		return entropy.Errorf(entropy.CodeInvalid, "--nats-max-bytes %q is not a size", f.maxBytes).WithHint("write a number of bytes such as 512Mi or 8Gi")
 	}
 	return nil
+}
+
+// defaultBusPort is the port that the embedded NATS server tries first.
+const defaultBusPort = "4222"
+
+// avoidTakenBusPort moves the embedded NATS server to a free port if its default port is taken.
+// The control plane would do so too, but only after the server has failed and logged an error.
+func avoidTakenBusPort(ctx context.Context, conf *fabric.ControlConfig, port string) {
+	if b := &conf.Bus; b.Off || b.Listen != "" || b.URL != "" {
+		return
+	}
+	api, err := net.ResolveTCPAddr("tcp", conf.Listen)
+	if err != nil {
+		return // the control plane reports it
+	}
+	host := "0.0.0.0"
+	if api.IP != nil {
+		host = api.IP.String()
+	}
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, port))
+	if err == nil {
+		l.Close()
+	} else if errors.Is(err, syscall.EADDRINUSE) {
+		conf.Bus.Listen = net.JoinHostPort(host, "0")
+		conf.Logger.Info("the default NATS port is in use; using a free port", "port", port)
+	}
 }

@@ -140,30 +140,39 @@ than the loopback's it serves TLS. It may be killed at any moment; what it ackno
 func controlCommand(a *cli.App) *cobra.Command {
 	var f controlFlags
 	c := &cobra.Command{
-		Use:   "control",
-		Short: "Run a control plane",
-		Long:  controlLong,
-		Args:  cli.Argument(0, 0, ""),
+		Use:     "control",
+		Short:   "Run a control plane",
+		Long:    controlLong + configLong,
+		Example: "  entropy control --listen 0.0.0.0:7600\n  entropy control --config /etc/entropy/control.yaml",
+		Args:    cli.Argument(0, 0, ""),
 	}
 	f.register(c.Flags(), a.DataDir())
-	return a.Command(c, func(ctx context.Context, _ []string) error {
+	a.Command(c, func(ctx context.Context, _ []string) error {
 		conf, err := f.config(a)
 		if err != nil {
 			return err
 		}
 		return runControl(ctx, a, conf)
 	})
+	return withConfig(a, c, c, nil)
 }
 
 // runControl runs a control plane until ctx ends.
 func runControl(ctx context.Context, a *cli.App, conf fabric.ControlConfig) error {
-	system.PaceCollector(os.Getenv)
-	control, err := fabric.OpenControl(ctx, conf)
+	control, err := openControl(ctx, conf)
 	if err != nil {
 		return err
 	}
-	a.Printf("control plane at %s\n%sdata in %s\njoin workers with a copy of %s\n", control.URL(), busLine(control), control.DataDir(), workerTokenOf(control))
+	a.Printf("Control plane is up at %s\n  Data:    %s\n%sWorkers join with a copy of %s; see docs/operations/adding-workers.md.\n",
+		control.URL(), control.DataDir(), busLine(control), workerTokenOf(control))
 	return control.Run(ctx)
+}
+
+// openControl opens the control plane of this process.
+func openControl(ctx context.Context, conf fabric.ControlConfig) (*fabric.Control, error) {
+	system.PaceCollector(os.Getenv)
+	avoidTakenBusPort(ctx, &conf, defaultBusPort)
+	return fabric.OpenControl(ctx, conf)
 }
 
 // tracesWanted reports whether the environment names a collector, as OpenTelemetry says.

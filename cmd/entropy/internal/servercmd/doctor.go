@@ -203,3 +203,11 @@ func warnings(checks []fleetcmd.Check) (out []finding) {
 	}
 	return out
 }
+
+// plural formats a count with its noun, as in "1 slot" or "4 slots".
+func plural(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
+}

@@ -30,13 +30,13 @@ addresses, with a comma between. The old control plane is stopped if it comes ba
 
 func standbyCommand(a *cli.App) *cobra.Command {
 	var f controlFlags
-	c := &cobra.Command{Use: "standby", Short: "Keep a copy of a control plane that can take over", Long: standbyLong, Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "standby", Short: "Keep a copy of a control plane that can take over", Long: standbyLong + configLong, Args: cli.Argument(0, 0, ""),
 		Example: "  entropy standby --server https://lab-1:7600 --data /var/lib/entropy-standby --listen :7600"}
 	f.register(c.Flags(), "")
 	c.Flags().VisitAll(func(flag *pflag.Flag) { flag.Hidden = flag.Name != "data" && flag.Name != "listen" })
 	c.Flags().Lookup("data").Usage = "`DIR` of the copy, new or that of this standby"
 	c.Flags().Lookup("listen").Usage = "`HOST:PORT` to serve the API on once it is promoted"
-	return a.Command(c, func(ctx context.Context, _ []string) error {
+	a.Command(c, func(ctx context.Context, _ []string) error {
 		if f.data == "" {
 			return cli.Usagef("it is not said where the copy is kept").WithHint("name a directory of its own with --data")
 		}
@@ -70,6 +70,7 @@ func standbyCommand(a *cli.App) *cobra.Command {
 		client.CloseIdle()
 		return runControl(ctx, a, conf)
 	})
+	return withConfig(a, c, c, clientOverrides)
 }
 
 // lagOf says how far a copy is. It compares the clocks of two hosts.

@@ -4,14 +4,14 @@ package servercmd
 
 import (
 	"context"
-	"os"
+	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 const upLong = `Run a control plane and one worker in this process, and print what to type next.
@@ -23,14 +23,20 @@ func upCommand(a *cli.App) *cobra.Command {
 	var cf controlFlags
 	var wf workerFlags
 	c := &cobra.Command{
-		Use:   "up",
-		Short: "Run a control plane and a worker on this machine",
-		Long:  upLong,
-		Args:  cli.Argument(0, 0, ""),
+		Use:     "up",
+		Short:   "Run a control plane and a worker on this machine",
+		Long:    upLong + configLong,
+		Example: "  entropy up\n  entropy up --slots 4 --label room=b12\n  entropy up --config entropy.yaml",
+		Args:    cli.Argument(0, 0, ""),
 	}
 	cf.register(c.Flags(), a.DataDir())
 	wf.register(c.Flags())
-	return a.Command(c, func(ctx context.Context, _ []string) error {
+	c.Flags().Lookup("log-level").Usage = "minimum `LEVEL` to log: debug, info, warn or error (default: warn on a terminal, otherwise info)"
+	cli.HideDefault(c.Flags(), "log-level")
+	a.Command(c, func(ctx context.Context, _ []string) error {
+		if !c.Flags().Changed("log-level") && cli.IsTerminal(a.Stderr) {
+			cf.logLevel = "warn" // routine messages would push the greeting off the screen
+		}
 		cc, err := cf.config(a)
 		if err != nil {
 			return err
@@ -41,12 +47,12 @@ func upCommand(a *cli.App) *cobra.Command {
 		}
 		return up(ctx, a, cc, wc)
 	})
+	return withConfig(a, c, c, nil)
 }
 
 // up runs both roles. The worker stops first, so that it can still say goodbye.
 func up(ctx context.Context, a *cli.App, cc fabric.ControlConfig, wc fabric.WorkerConfig) error {
-	system.PaceCollector(os.Getenv)
-	control, err := fabric.OpenControl(ctx, cc)
+	control, err := openControl(ctx, cc)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx) // not what was interrupted by it
 	}
@@ -78,17 +84,24 @@ func workerTokenOf(c *fabric.Control) string {
 	return filepath.Join(c.DataDir(), fabric.WorkerTokenFile)
 }
 
-// greet says what runs and what to type next.
+// greet prints what is running and what to type next, in one write so that no log line
+// can interrupt it. Scripts read the URL from the first line.
 func greet(a *cli.App, c *fabric.Control, wc fabric.WorkerConfig) {
-	a.Printf("Entropy is up at %s: a control plane, and worker %s with %d slots.\n%sData is in %s.\n\nNext, in another terminal:\n",
-		c.URL(), wc.Name, wc.Slots, busLine(c), c.DataDir())
+	var b strings.Builder
+	fmt.Fprintf(&b, "Entropy is up at %s: a control plane and one worker.\n\n", c.URL())
+	fmt.Fprintf(&b, "  Worker:  %s (%s)\n  Data:    %s\n%s", wc.Name, plural(wc.Slots, "slot"), c.DataDir(), busLine(c))
+	b.WriteString("\nNext, in another terminal:\n")
 	if c.DataDir() != a.DataDir() {
-		a.Printf("  export ENTROPY_SERVER=%s ENTROPY_TOKEN_FILE=%s\n", c.URL(), cli.ShellWords([]string{filepath.Join(c.DataDir(), fabric.AdminTokenFile)}))
+		fmt.Fprintf(&b, "  export ENTROPY_SERVER=%s ENTROPY_TOKEN_FILE=%s\n", c.URL(), cli.ShellWords([]string{filepath.Join(c.DataDir(), fabric.AdminTokenFile)}))
 	}
-	a.Printf("  entropy submit --wait -- echo hello\n  entropy jobs\n  entropy events --follow\n\n")
+	b.WriteString("  entropy run -- echo hello\n  entropy jobs\n\n")
 	if link, err := c.LoginURL(); err == nil {
-		a.Printf("Or in a browser; this link works once, entropy ui makes another:\n  %s\n\n", link)
+		fmt.Fprintf(&b, "Or open the web console (this link works once; entropy ui prints a new one):\n  %s\n\n", link)
 	}
+	if cli.IsTerminal(a.Stdout) {
+		b.WriteString("Press Ctrl-C to stop.\n")
+	}
+	a.Printf("%s", b.String())
 }
 
 // busLine says where actions and facts are carried.
@@ -96,5 +109,5 @@ func busLine(c *fabric.Control) string {
 	if c.BusURL() == "" {
 		return ""
 	}
-	return "Actions and facts are carried by NATS at " + c.BusURL() + ".\n"
+	return "  NATS:    " + c.BusURL() + "\n"
 }

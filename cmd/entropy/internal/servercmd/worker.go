@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"net"
 	"os"
@@ -129,11 +130,13 @@ func workerCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "worker",
 		Short: "Run a worker, or manage the workers of the fabric",
-		Long:  workerLong,
+		Long:  workerLong + configLong,
 		Example: `  entropy worker --token-file worker.token
   entropy worker --join lab1 --token-file worker.token
   entropy worker --trust-lan
   entropy worker --server https://lab1:7600 --token-file worker.token --label gpu=h100
+  entropy worker --config /etc/entropy/worker.yaml
+  entropy worker ls
   entropy worker drain lab-3`,
 		Args: cobra.NoArgs,
 	}
@@ -146,8 +149,9 @@ func workerCommand(a *cli.App) *cobra.Command {
 	registerGossip(c.Flags(), &gossip)
 	c.Flags().BoolVar(&noDiscovery, "no-discovery", false, "do not look for the control plane on the networks of this machine")
 	c.Flags().BoolVar(&trustLAN, "trust-lan", false, "without a token, ask to be let in by a code that you carry to the control plane")
-	c.AddCommand(append(fleetcmd.WorkerCommands(a), workerDoctorCommand(a), resetIdentityCommand(a))...)
-	return a.Command(c, func(ctx context.Context, _ []string) error {
+	c.AddCommand(fleetcmd.WorkerCommands(a)...)
+	c.AddCommand(withConfig(a, workerDoctorCommand(a), c, workerOverrides), withConfig(a, resetIdentityCommand(a), c, workerOverrides))
+	a.Command(c, func(ctx context.Context, _ []string) error {
 		logger, err := logger(a, logLevel)
 		if err != nil {
 			return err
@@ -163,7 +167,7 @@ func workerCommand(a *cli.App) *cobra.Command {
 		if conf.Server, err = workerServer(a, join, data, noDiscovery, trustLAN); err != nil {
 			return err
 		}
-		if conf.TokenFile, err = joinTokenFile(a, conf.Server); err != nil {
+		if conf.TokenFile, err = joinTokenFile(a, conf.Server, data); err != nil {
 			return err
 		}
 		if conf.RootCAs, err = connect.ReadRoots(cmp.Or(a.Global.CAFile, a.Env("ENTROPY_CA_FILE"))); err != nil {
@@ -172,6 +176,7 @@ func workerCommand(a *cli.App) *cobra.Command {
 		conf.TrustLAN, conf.ShowCode = trustLAN, func(c fabric.PairingCode) { showCode(a, c) }
 		return runWorker(ctx, conf)
 	})
+	return withConfig(a, c, c, workerOverrides)
 }
 
 // workerServer returns the control plane's address that a worker is told: by --join,
@@ -231,16 +236,35 @@ func unlessStopped(ctx context.Context, err error) error {
 // joinTokenFile returns the file with the token to join with: the flag's, the
 // environment's, or that of a control plane on this host. It is "" when there
 // is none: a worker that has joined before needs none.
-func joinTokenFile(a *cli.App, server string) (string, error) {
+func joinTokenFile(a *cli.App, server, data string) (string, error) {
 	if file := cmp.Or(a.Global.TokenFile, a.Env("ENTROPY_TOKEN_FILE")); file != "" {
-		_, err := connect.ReadToken(file)
-		return file, err
+		return checkTokenFile(file, data)
 	}
 	file := filepath.Join(a.DataDir(), fabric.WorkerTokenFile)
 	if _, err := os.Stat(file); err != nil || !connect.OnLoopback(server) {
 		return "", nil
 	}
 	return file, nil
+}
+
+// checkTokenFile returns the token file to use, given the one that the user named. A worker
+// that has joined authenticates with its own key, so its token may have been deleted.
+func checkTokenFile(file, data string) (string, error) {
+	_, err := os.Stat(file)
+	missing := errors.Is(err, fs.ErrNotExist)
+	_, err = os.Stat(filepath.Join(data, identity.MembershipFile))
+	joined := err == nil
+	switch {
+	case joined && missing:
+		return "", nil
+	case joined:
+		return file, nil // the worker logs a warning if the token is unusable
+	case missing:
+		return "", cli.Usagef("the token file %s does not exist, and the worker in %s has not joined a cluster yet", file, data).
+			WithHint("copy the control plane's worker.token to that path, or create a token with: entropy token create --role join")
+	}
+	_, err = connect.ReadToken(file)
+	return file, err
 }
 
 // registerGossip registers the flags that every node has.
@@ -259,17 +283,4 @@ func supervisorCommand(a *cli.App) *cobra.Command {
 		}
 		return nil
 	})
-}
-
-// logger returns the log of a role: text for people at a terminal, else JSON.
-func logger(a *cli.App, level string) (*slog.Logger, error) {
-	var l slog.Level
-	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return nil, cli.Usagef("--log-level is %q", level).WithHint("it is debug, info, warn or error")
-	}
-	options := &slog.HandlerOptions{Level: l}
-	if cli.IsTerminal(a.Stderr) {
-		return slog.New(slog.NewTextHandler(a.Stderr, options)), nil
-	}
-	return slog.New(slog.NewJSONHandler(a.Stderr, options)), nil
 }

@@ -1,0 +1,146 @@
+package fleetcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/internal/spelling"
+)
+
+// workerDetail is the output of worker show.
+type workerDetail struct {
+	entropy.WorkerInfo
+	Jobs []*entropy.Job `json:"jobs"` // assigned or running, as far as the user may see them
+}
+
+func workerShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show a worker and its running jobs", Args: cli.Argument(1, 1, "a worker's name"),
+		Example: "  entropy worker show lab-3\n  entropy worker show lab-3 -o json"}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		workers, err := service.Workers(ctx)
+		if err != nil {
+			return err
+		}
+		names := make([]string, len(workers))
+		for i := range workers {
+			names[i] = string(workers[i].ID)
+		}
+		i := slices.Index(names, args[0])
+		if i < 0 {
+			return notFound("worker", args[0], names)
+		}
+		w := workerDetail{WorkerInfo: workers[i]}
+		if w.Jobs, err = jobsOn(ctx, service, w.ID); err != nil {
+			return err
+		}
+		return a.One(w, func() error { return drawWorker(a, &w) })
+	})
+}
+
+// notFound reports an unknown worker or tenant, and suggests the closest known name.
+func notFound(noun, name string, known []string) error {
+	err := entropy.Errorf(entropy.CodeNotFound, "%s %q not found", noun, name)
+	if best := spelling.Closest(name, known); best != "" {
+		return err.WithHint("did you mean %s?", best)
+	}
+	return err.WithHint("list the %ss with: entropy %s ls", noun, noun)
+}
+
+// jobsOn returns the jobs that are assigned to a worker or running on it.
+func jobsOn(ctx context.Context, service entropy.Service, id entropy.WorkerID) ([]*entropy.Job, error) {
+	jobs := []*entropy.Job{}
+	// Search narrows the list, but it also matches job names, commands and longer worker names.
+	f := entropy.JobFilter{States: []entropy.State{entropy.Assigned, entropy.Running}, Search: string(id), Limit: entropy.MaxBatch}
+	for {
+		page, err := service.Jobs(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		for _, j := range page.Jobs {
+			if j.Lease != nil && j.Lease.WorkerID == id || slices.ContainsFunc(j.Members(), func(m entropy.JobMember) bool { return m.WorkerID == id }) {
+				jobs = append(jobs, j)
+			}
+		}
+		if f.Cursor = page.Next; f.Cursor == "" {
+			return jobs, nil
+		}
+	}
+}
+
+func drawWorker(a *cli.App, w *workerDetail) error {
+	now := a.Now()
+	if err := workerFacts(&w.WorkerInfo, now).Write(a.Stdout); err != nil {
+		return err
+	}
+	if len(w.Jobs) > 0 {
+		t := new(cli.Table)
+		t.Row("JOB", "NAME", "STATE", "TIME", "COMMAND")
+		for _, j := range w.Jobs {
+			t.Row(numberOr(j, string(j.ID)), cli.Dash(j.Spec.Name), string(j.State), jobcmd.Took(j, now), cli.Shorten(cli.Printable(jobcmd.WorkOf(&j.Spec)), 60))
+		}
+		a.Printf("\n")
+		return t.Write(a.Stdout)
+	}
+	if w.Running > 0 { // they belong to other tenants, or have just finished
+		return a.Printf("\nNo running jobs that you can see.\n")
+	}
+	return a.Printf("\nNo running jobs.\n")
+}
+
+func workerFacts(w *entropy.WorkerInfo, now time.Time) *cli.Table {
+	t := new(cli.Table)
+	add := func(name, value string) {
+		if value != "" {
+			t.Row(name, value)
+		}
+	}
+	state := w.Worker
+	state.Reason = "" // it has a row of its own, where it is not shortened
+	add("Name", string(w.ID))
+	add("State", WorkerState(&state))
+	add("Reason", w.Reason)
+	add("Host", w.Hostname)
+	add("Version", w.AgentVersion)
+	add("Registered", cli.Stamp(&w.RegisteredAt))
+	if w.LostAt != nil {
+		add("Lost", cli.Stamp(w.LostAt))
+	}
+	if w.LastHeartbeat != nil {
+		add("Heartbeat", cli.Age(w.LastHeartbeat, now)+" ago")
+	}
+	add("Slots", fmt.Sprintf("%d of %d in use", w.Running, w.Slots))
+	if w.Spooled > 0 {
+		add("Spooled", fmt.Sprintf("%d (results not yet delivered)", w.Spooled))
+	}
+	add("Resources", w.Resources.String())
+	add("Labels", cli.Pairs(w.Labels))
+	add("Handlers", strings.Join(w.Handlers, ", "))
+	if l := w.Load; l != nil {
+		add("Load", fmt.Sprintf("%.0f%% CPU, %s memory used, %s disk free", 100*l.CPU, cli.Size(l.MemoryUsed), cli.Size(l.DiskFree)))
+	}
+	for _, d := range w.GPUs() {
+		add("GPU "+strconv.Itoa(d.Index), strings.TrimSpace(d.Model+" "+d.Profile+cli.InBrackets(gpuState(&d))))
+	}
+	return t
+}
+
+// numberOr returns the number of a job, or fallback if it has none.
+func numberOr(j *entropy.Job, fallback string) string {
+	if j.Number == 0 {
+		return fallback
+	}
+	return strconv.FormatUint(j.Number, 10)
+}
