@@ -1,7 +1,7 @@
 #!/bin/sh
-# Installs Entropy from a release: the .deb or .rpm where root asks on a Linux that takes
-# one, else the program alone. What was fetched is compared with the release's SHA256SUMS
-# before anything is installed. Run again, it upgrades; jobs go on.
+# Installs Entropy from a release: the .deb or .rpm when run as root on a Linux that supports
+# one, otherwise only the binary. Downloads are verified against the release's SHA256SUMS
+# before anything is installed. Run it again to upgrade; jobs keep running.
 #
 #   sh install.sh [--program] [--to DIR] [RELEASE]
 #
@@ -22,10 +22,10 @@ main() {
 	while [ $# -gt 0 ]; do
 		case $1 in
 		--program) package='' ;;
-		--to) [ $# -gt 1 ] || fail "--to wants a directory"; to=$2 package=''; shift ;;
+		--to) [ $# -gt 1 ] || fail "--to requires a directory"; to=$2 package=''; shift ;;
 		-h | --help) echo "usage: sh install.sh [--program] [--to DIR] [RELEASE]"; exit 0 ;;
-		-*) fail "there is no flag $1; --help lists them" ;;
-		*) [ -z "$from" ] || fail "$from and $1 cannot both be the release"; from=$1 ;;
+		-*) fail "unknown flag $1; see --help" ;;
+		*) [ -z "$from" ] || fail "expected one release, got $from and $1"; from=$1 ;;
 		esac
 		shift
 	done
@@ -54,10 +54,10 @@ fetch() {
 		elif command -v wget >/dev/null; then
 			wget -q -O "$dir/$1" "$from/$1"
 		else
-			fail "neither curl nor wget is there to fetch $from/$1"
-		fi || fail "$from/$1 cannot be fetched"
+			fail "curl or wget is required to download $from/$1"
+		fi || fail "cannot download $from/$1"
 		;;
-	*) cp "$from/$1" "$dir/$1" || fail "$from is no folder of a release: it has no $1" ;;
+	*) cp "$from/$1" "$dir/$1" || fail "$from is not a release directory: $1 is missing" ;;
 	esac
 }
 
@@ -68,7 +68,7 @@ choose() {
 	x86_64 | amd64) arch=amd64 rpm=x86_64 ;;
 	aarch64 | arm64) arch=arm64 rpm=aarch64 ;;
 	armv6* | armv7* | armv8l) arch=arm rpm=none ;;
-	*) fail "there is no program for $(uname -m)" ;;
+	*) fail "unsupported architecture $(uname -m)" ;;
 	esac
 	file=''
 	if [ -n "$package" ] && [ "$system" = linux ] && [ "$(id -u)" = 0 ]; then
@@ -81,7 +81,7 @@ choose() {
 	if [ -z "$file" ]; then
 		package='' file=$(listed "entropy-$system-$arch")
 	fi
-	[ -n "$file" ] || fail "the release has nothing for $system on $arch"
+	[ -n "$file" ] || fail "the release has no build for $system on $arch"
 }
 
 listed() { sed -n "s/^[0-9a-f]\{64\} [ *]\($1\)\$/\1/p" "$dir/SHA256SUMS" | head -n 1; }
@@ -93,9 +93,9 @@ verify() {
 	elif command -v shasum >/dev/null; then
 		got=$(shasum -a 256 "$dir/$file")
 	else
-		fail "neither sha256sum nor shasum is there to check $file with"
+		fail "sha256sum or shasum is required to verify $file"
 	fi
-	[ "${got%% *}" = "$want" ] || fail "$file is damaged: its SHA-256 is not that of SHA256SUMS; nothing was installed"
+	[ "${got%% *}" = "$want" ] || fail "$file is damaged: its checksum does not match SHA256SUMS; nothing was installed"
 }
 
 install_package() {
@@ -112,10 +112,10 @@ install_package() {
 		if command -v dnf >/dev/null; then dnf install -y "$dir/$file"; else rpm -U "$dir/$file"; fi
 		;;
 	esac
-	echo "Installed $(entropy version). Next, for all machines to share:"
+	echo "Installed $(entropy version). Next, to set up a cluster:"
 	echo "  systemctl enable --now entropy-control    # on one machine"
-	echo "  systemctl enable --now entropy-worker     # on those that run jobs, with /etc/entropy/worker.token"
-	echo "Or, to try it on this machine alone: entropy up"
+	echo "  systemctl enable --now entropy-worker     # on each worker, after copying worker.token to /etc/entropy"
+	echo "Or, to try it on this machine only: entropy up"
 }
 
 install_program() {
@@ -129,7 +129,7 @@ install_program() {
 	echo "Installed $("$to/entropy" version) as $to/entropy."
 	case :$PATH: in
 	*":$to:"*) ;;
-	*) echo "$to is not in your PATH: add it, or call the program by its whole name." ;;
+	*) echo "$to is not in your PATH: add it, or run $to/entropy." ;;
 	esac
 }
 

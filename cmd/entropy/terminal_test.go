@@ -221,3 +221,25 @@ func TestSlurmNames(t *testing.T) {
 		t.Errorf("%q", b.stdout.String())
 	}
 }
+
+// On a terminal, up prints its greeting and no routine log lines.
+func TestUpOnATerminal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts processes")
+	}
+	data := t.TempDir()
+	tty, screen, cmd := onTerminal(t, new(role), data, "up", "--data", data, "--listen", "127.0.0.1:0", "--nats-listen", "127.0.0.1:0",
+		"--gossip-listen", "127.0.0.1:0", "--no-discovery", "--container-runtime", "none")
+	await.Until(t, "there is no greeting", func() bool { return strings.Contains(screen.text(), "Press Ctrl-C") })
+	b := (&role{url: urlPattern.FindString(screen.text())}).client(t, data)
+	b.ok(t, "submit", "--wait", "--", "true")
+	if text := screen.text(); !strings.Contains(text, "  entropy run -- echo hello") || strings.Contains(text, "INFO") || strings.Contains(text, `"level"`) {
+		t.Errorf("the screen shows:\n%s", text)
+	}
+	if _, err := tty.WriteString("\x03"); err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Wait(); err != nil {
+		t.Errorf("after Ctrl-C: %v\n%s", err, screen.text())
+	}
+}

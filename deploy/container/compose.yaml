@@ -1,6 +1,6 @@
 # A control plane and a worker, with NATS, ClickHouse, Prometheus and Grafana beside them:
 #   podman compose -f deploy/container/compose.yaml up --build       or docker compose
-#   podman compose -f deploy/container/compose.yaml exec control entropy submit --wait -- echo hello
+#   podman compose -f deploy/container/compose.yaml exec control entropy run -- echo hello
 # More workers: --scale worker=3. The console is at https://127.0.0.1:7600, whose authority no
 # browser knows; exec control cat /var/lib/entropy/admin.token prints the token that it asks for.
 # Grafana is at http://127.0.0.1:3000 (admin, admin).

@@ -15,7 +15,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: 2 workers are lost
-              description: Their jobs have begun again elsewhere where they may. Look at the power and the network of the hosts that entropy workers lists.
+              description: Their jobs were retried on other workers where allowed. Find the lost workers with entropy worker ls, and check their power and network.
   - name: jobs wait and no worker is there
     interval: 1m
     input_series:
@@ -27,7 +27,7 @@ tests:
         alertname: EntropyNobodyWorks
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: {summary: "7 jobs wait, and no worker is there", description: "entropy workers says who was, and since when they are lost."}
+            exp_annotations: {summary: "7 jobs are waiting and no worker is alive", description: "Run entropy worker ls to see the lost workers and their last heartbeats."}
   - name: a busy fabric raises nothing
     interval: 1m
     input_series:

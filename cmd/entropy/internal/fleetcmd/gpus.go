@@ -47,7 +47,7 @@ func gpuState(d *entropy.Device) string {
 	case why != "":
 		return "set aside: " + why
 	case d.Fault != "":
-		return "used in spite of " + d.Fault
+		return "in use despite " + d.Fault
 	}
 	return "ok"
 }

@@ -43,7 +43,7 @@ func listMembers(a *cli.App, c *cobra.Command) *cobra.Command {
 func MembersOf(ctx context.Context, service entropy.Service) (entropy.MemberList, error) {
 	view, ok := service.(fabricView)
 	if !ok {
-		return entropy.MemberList{}, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot be asked for its members").WithHint("upgrade it")
+		return entropy.MemberList{}, entropy.Errorf(entropy.CodeUnavailable, "this control plane does not support listing members").WithHint("upgrade the control plane")
 	}
 	return view.Members(ctx)
 }

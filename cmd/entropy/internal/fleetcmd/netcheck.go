@@ -25,19 +25,21 @@ type Check struct {
 	Advice  string `json:"advice,omitempty"` // what to do; "" when all is well
 }
 
-const netCheckLong = `Compare what the control plane knows by heartbeats with what it knows by gossip,
-and say in words what is wrong between the nodes, and what to do about it.
+const netCheckLong = `Diagnose network problems between nodes by comparing worker heartbeats with gossip. It finds:
 
-It finds nodes whose gossip is blocked, for UDP or altogether, or that advertise an
-address at which they cannot be reached; names that two nodes have; workers that were
-refused of late; nodes of another version; and a clock of this machine that is off.
-Without gossip work goes on: leases alone tell then when a worker is lost. It exits 1
-when something should be done.`
+  - nodes whose gossip traffic is blocked, entirely or only for UDP
+  - nodes that advertise an unreachable address
+  - duplicate worker names
+  - workers that were recently refused when joining
+  - version mismatches, and clock skew on this machine
+
+Jobs still run without gossip, but lost workers are then detected only when their leases
+expire. The exit code is 1 if a problem is found.`
 
 func netCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "check", Short: "Say what is wrong between the nodes, and what to do", Long: netCheckLong, Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "check", Short: "Diagnose network problems between nodes", Long: netCheckLong, Args: cli.Argument(0, 0, "")}
 	a.Command(c, func(ctx context.Context, _ []string) error { return netCheck(ctx, a) })
-	return a.Group(&cobra.Command{Use: "net", Short: "Look at the network between the nodes"}, c)
+	return a.Group(&cobra.Command{Use: "net", Short: "Check the network between nodes"}, c)
 }
 
 func netCheck(ctx context.Context, a *cli.App) error {
@@ -97,16 +99,16 @@ const clockSlack = 2 * time.Second
 func CheckClock(theirs, asked time.Time, took time.Duration) []Check {
 	off := asked.Add(took / 2).Sub(theirs)
 	if off.Abs() <= clockSlack+took/2 {
-		return []Check{{"clock", true, fmt.Sprintf("this machine agrees with the control plane; a call takes %s", took.Round(100*time.Microsecond)), ""}}
+		return []Check{{"clock", true, fmt.Sprintf("in sync with the control plane; round trip %s", took.Round(100*time.Microsecond)), ""}}
 	}
-	return []Check{{"clock", false, fmt.Sprintf("this machine's clock is %s off the control plane's", off.Round(time.Second)),
-		"set both clocks: timedatectl set-ntp true; a worker more than two minutes off is not answered when it looks for its control plane"}}
+	return []Check{{"clock", false, fmt.Sprintf("this machine's clock differs from the control plane's by %s", off.Round(time.Second)),
+		"run timedatectl set-ntp true on both machines; discovery fails for a worker whose clock is more than two minutes off"}}
 }
 
 // checkMembers compares heartbeats with gossip, worker by worker.
 func checkMembers(workers []entropy.WorkerInfo, members []entropy.Member, now time.Time) []Check {
 	if len(members) == 0 {
-		return []Check{{"gossip", true, "the control plane takes no part in gossip: leases alone tell when a worker is lost", ""}}
+		return []Check{{"gossip", true, "disabled on the control plane: lost workers are detected only when their leases expire", ""}}
 	}
 	var out []Check
 	for _, w := range workers {
@@ -124,23 +126,23 @@ func checkMember(w entropy.WorkerInfo, members []entropy.Member, now time.Time) 
 	subject := "worker " + string(w.ID)
 	switch {
 	case m == nil && w.BootID != "" && w.BootID == control.BootID:
-		return Check{subject, true, "on the control plane's own machine, and no member of gossip: it needs none", ""}
+		return Check{subject, true, "runs on the control plane's machine and does not need gossip", ""}
 	case m == nil:
-		return Check{subject, false, "its heartbeats arrive, and gossip has never heard of it",
-			"a firewall is in the way: open port " + port + " of " + control.Address + " for TCP and UDP from " + cli.Dash(cli.Printable(w.Hostname)) + ", unless it was started with --no-gossip"}
+		return Check{subject, false, "heartbeats arrive, but it has never joined gossip",
+			"check the firewall: open port " + port + " of " + control.Address + " for TCP and UDP from " + cli.Dash(cli.Printable(w.Hostname)) + ", unless the worker was started with --no-gossip"}
 	case m.State == entropy.MemberAlive && m.RTT == 0 && now.Sub(m.Since) > probedWithin(len(members)):
-		return Check{subject, false, "a member at " + m.Address + ", but by TCP only: UDP is blocked",
-			"open that port for UDP, both ways, on " + cli.Dash(cli.Printable(w.Hostname)) + " and on the way; until then gossip is slow to tell who is dead"}
+		return Check{subject, false, "gossip member at " + m.Address + ", but over TCP only: UDP is blocked",
+			"open that port for UDP in both directions on " + cli.Dash(cli.Printable(w.Hostname)) + " and on any firewall in between; until then, failure detection is slower"}
 	case m.State == entropy.MemberAlive && m.RTT == 0:
-		return Check{subject, true, "a member at " + m.Address + "; no direct probe was answered yet", ""}
+		return Check{subject, true, "gossip member at " + m.Address + "; it has not answered a direct probe yet", ""}
 	case m.State == entropy.MemberAlive:
-		return Check{subject, true, "a member at " + m.Address + ", " + m.RTT.D().Round(10*time.Microsecond).String() + " away", ""}
+		return Check{subject, true, "gossip member at " + m.Address + ", round trip " + m.RTT.D().Round(10*time.Microsecond).String(), ""}
 	}
-	out := Check{subject, false, "its heartbeats arrive, but gossip calls it " + string(m.State) + " at " + m.Address, ""}
+	out := Check{subject, false, "heartbeats arrive, but gossip reports it as " + string(m.State) + " at " + m.Address, ""}
 	if alone(m, members) {
-		out.Advice = "nobody else is on that network: it is behind NAT, or the address is wrong; start it with --advertise and the address that others reach, or behind NAT with --no-gossip"
+		out.Advice = "no other node is on that network, so the worker is behind NAT or its address is wrong; set --advertise to an address that other nodes can reach, or use --no-gossip behind NAT"
 	} else {
-		out.Advice = "others are on that network, so a firewall is in the way: open that port for UDP and TCP on " + cli.Dash(cli.Printable(w.Hostname)) + "; or the address is wrong: --advertise"
+		out.Advice = "other nodes on that network are reachable, so check the firewall: open that port for UDP and TCP on " + cli.Dash(cli.Printable(w.Hostname)) + "; if the address is wrong, set --advertise"
 	}
 	return out
 }
@@ -198,13 +200,13 @@ func checkNames(members []entropy.Member) []Check {
 	var out []Check
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		if at := ids[id]; len(at) > 1 {
-			out = append(out, Check{"identity", false, "one worker's identity is used at " + strings.Join(at, " and "),
-				"one disk is a copy of the other: run entropy worker reset-identity on the copy, and join it under a name of its own"})
+			out = append(out, Check{"identity", false, "the same worker identity is in use at " + strings.Join(at, " and "),
+				"one disk is a clone of the other: stop the clone's worker, run entropy worker reset-identity there, and join it with a unique --name"})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		if at := names[name]; len(at) > 1 && len(out) == 0 {
-			out = append(out, Check{"name " + name, false, "it is used by the workers at " + strings.Join(at, " and "), "start one of them with another --name"})
+			out = append(out, Check{"name " + name, false, "used by the workers at " + strings.Join(at, " and "), "start one of them with a different --name"})
 		}
 	}
 	return out
@@ -252,8 +254,8 @@ func checkRefused(events []entropy.Event, now time.Time) []Check {
 			continue
 		}
 		name := cli.Printable(string(use.Worker))
-		last[name] = Check{"join " + name, false, "a worker of that name was refused " + cli.Age(&e.TS, now) + " ago: " + cli.Printable(use.Reason),
-			"the log of that worker says what to do: another --name where two have one, a new token where it is used up"}
+		last[name] = Check{"join " + name, false, "a worker with this name was refused " + cli.Age(&e.TS, now) + " ago: " + cli.Printable(use.Reason),
+			"see that worker's log; use a different --name if the name is taken, or a new token if the token is used up"}
 	}
 	var out []Check
 	for _, name := range slices.Sorted(maps.Keys(last)) {
@@ -267,8 +269,8 @@ func CheckVersions(version string, workers []entropy.WorkerInfo) []Check {
 	var out []Check
 	for _, w := range workers {
 		if w.State == entropy.WorkerAlive && w.AgentVersion != version {
-			out = append(out, Check{"worker " + string(w.ID), false, "it runs version " + cli.Dash(cli.Printable(w.AgentVersion)) + ", the control plane " + cli.Dash(version),
-				"upgrade the older of the two; a worker's agent may be replaced while its jobs run"})
+			out = append(out, Check{"worker " + string(w.ID), false, "runs version " + cli.Dash(cli.Printable(w.AgentVersion)) + ", but the control plane runs " + cli.Dash(version),
+				"upgrade the older of the two; a worker can be upgraded while its jobs keep running"})
 		}
 	}
 	return out

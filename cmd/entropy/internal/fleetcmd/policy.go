@@ -15,12 +15,12 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const policyLong = `How the fabric chooses among its jobs: gates that keep slots for urgent jobs,
-how fast a waiting job gains on more urgent ones, when a worker is reserved for
-a large one, and who may end whom. Queues and tenants have commands of their own.`
+const policyLong = `Show and change how the scheduler chooses jobs: gates that reserve slots for high-priority
+jobs, how fast waiting jobs gain priority, when a worker is reserved for a large job, and
+which jobs may preempt others. See also entropy queue and entropy tenant.`
 
 func policyCommand(a *cli.App) *cobra.Command {
-	group := a.Group(&cobra.Command{Use: "policy", Short: "See and change how jobs are chosen", Long: policyLong})
+	group := a.Group(&cobra.Command{Use: "policy", Short: "Show and change the scheduling policy", Long: policyLong})
 	show := &cobra.Command{Use: "show", Aliases: []string{"ls", "list"}, Short: "Show the scheduling policy", Args: cli.Argument(0, 0, "")}
 	group.AddCommand(a.Command(show, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
@@ -45,13 +45,13 @@ func policyTable(p *entropy.Policy) *cli.Table {
 	t.Row("reserve after", p.ReserveAfterOrDefault().String())
 	preempt := "off"
 	if p.PreemptPriority != nil {
-		preempt = "for priority " + strconv.Itoa(*p.PreemptPriority) + " and more"
+		preempt = "for priority " + strconv.Itoa(*p.PreemptPriority) + " and higher"
 	}
 	t.Row("preempt", preempt)
 	t.Row("retries at once", limit(p.MaxRetrying))
-	t.Row("reassign after", cmp.Or(shownDuration(p.ReassignAfter), "the lease"))
+	t.Row("reassign after", cmp.Or(shownDuration(p.ReassignAfter), "lease expiry"))
 	for _, g := range p.Gates {
-		t.Row("gate", strconv.Itoa(g.Slots)+" slots for priority "+strconv.Itoa(g.Priority)+" and more")
+		t.Row("gate", strconv.Itoa(g.Slots)+" slots for priority "+strconv.Itoa(g.Priority)+" and higher")
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Tenants)) {
 		t.Row("tenant "+name, tenantWords(p.Tenants[name]))
@@ -92,7 +92,7 @@ func queueWords(q entropy.QueuePolicy) string {
 		words = append(words, "retries at most "+strconv.Itoa(q.MaxRetrying))
 	}
 	if q.ReassignAfter > 0 {
-		words = append(words, "silent workers keep its jobs for "+q.ReassignAfter.String())
+		words = append(words, "reassigns jobs of unresponsive workers after "+q.ReassignAfter.String())
 	}
 	if len(words) == 0 {
 		return "no limit"
@@ -144,20 +144,20 @@ type policyFlags struct {
 
 func policySetCommand(a *cli.App) *cobra.Command {
 	var f policyFlags
-	c := &cobra.Command{Use: "set", Short: "Change settings of the policy; the others stay", Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "set", Short: "Change the scheduling policy", Long: "Change the scheduling policy. Settings that you omit are unchanged.", Args: cli.Argument(0, 0, ""),
 		Example: `  entropy policy set --gate 4@50 --preempt-priority 80
   entropy policy set --gate none --max-retrying 20`}
 	s := c.Flags()
-	cli.DurationVar(s, &f.aging, "aging-step", 0, "the `WAIT` that makes up for one step of priority")
-	cli.DurationVar(s, &f.reserve, "reserve-after", 0, "how long the first job waits before a worker is reserved for it (`WAIT`)")
-	s.StringVar(&f.preempt, "preempt-priority", "", "jobs of `PRIORITY` and more may end preemptible ones; off: nobody may")
-	s.IntVar(&f.retrying, "max-retrying", 0, "how many retried jobs are queued or running at once (`N`; 0: no limit)")
-	cli.DurationVar(s, &f.reassign, "reassign-after", 0, "how long a silent worker keeps its jobs, where neither they nor their queue say it (`TIME`; 0: as long as its leases last)")
-	s.StringArrayVar(&f.gates, "gate", nil, "keep `SLOTS@PRIORITY` for urgent jobs; replaces all gates; none: no gates (repeatable)")
-	s.StringVar(&f.reason, "reason", "", "why, for people; recorded with the event")
+	cli.DurationVar(s, &f.aging, "aging-step", 0, "a waiting job gains one priority level per `DURATION`; 0 means 1m")
+	cli.DurationVar(s, &f.reserve, "reserve-after", 0, "reserve a worker for the first job in line after it has waited this `DURATION`; 0 means 5m")
+	s.StringVar(&f.preempt, "preempt-priority", "", "let jobs of this `PRIORITY` or higher preempt preemptible jobs; off disables preemption")
+	s.IntVar(&f.retrying, "max-retrying", 0, "allow at most `N` retried jobs to be queued or running at once; 0 means no limit")
+	cli.DurationVar(s, &f.reassign, "reassign-after", 0, "reassign an unresponsive worker's jobs after this `DURATION`, unless the job or its queue sets one; 0 means when the leases expire")
+	s.StringArrayVar(&f.gates, "gate", nil, "reserve slots for jobs of at least a priority, as `SLOTS@PRIORITY`; replaces all existing gates, and none removes them (repeatable)")
+	s.StringVar(&f.reason, "reason", "", "reason to record in the event log")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if s.NFlag() == 0 {
-			return cli.Usagef("there is nothing to change").WithHint("name a setting, as in entropy policy set --max-retrying 20")
+			return cli.Usagef("no setting was given").WithHint("add a flag, as in entropy policy set --max-retrying 20")
 		}
 		p, err := changePolicy(ctx, a, f.reason, func(p *entropy.Policy) error { return f.edit(p, s.Changed) })
 		if err != nil {
@@ -185,7 +185,7 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 		if f.preempt != "off" {
 			n, err := strconv.Atoi(f.preempt)
 			if err != nil {
-				return cli.Usagef("--preempt-priority is %q", f.preempt).WithHint("it is a priority such as 80, or off")
+				return cli.Usagef("invalid --preempt-priority %q", f.preempt).WithHint("use a priority such as 80, or off")
 			}
 			p.PreemptPriority = &n
 		}
@@ -202,7 +202,7 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 		n, err := strconv.Atoi(slots)
 		at, err2 := strconv.Atoi(priority)
 		if err != nil || err2 != nil {
-			return cli.Usagef("--gate is %q", text).WithHint("write SLOTS@PRIORITY, as in 4@50")
+			return cli.Usagef("invalid --gate %q", text).WithHint("write SLOTS@PRIORITY, as in 4@50")
 		}
 		p.Gates = append(p.Gates, entropy.Gate{Slots: n, Priority: at})
 	}

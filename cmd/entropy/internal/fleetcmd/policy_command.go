@@ -12,18 +12,18 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const policyCommandLong = `Say how the actions of one command may be carried out; "*" stands for those that are
-not named. What is not given stays as it is.
+const policyCommandLong = `Set the policy for the actions of one command. "*" sets the default for all commands that
+have no policy of their own. Settings that you omit are unchanged.
 
-The mode is allow, ask (a human approves first, another than who asked), dry_run
-(only dry runs) or deny. --rate is how many orders are issued in a second, --burst
-how many at once. After --break-after failed attempts in a row, nothing is issued
-for --break-for; then one order is, whose outcome decides.
+--mode is allow, ask (a user other than the requester must approve), dry_run (only dry runs)
+or deny. --rate and --burst limit how fast orders are sent to executors. After --break-after
+consecutive failures, a circuit breaker stops orders for --break-for; one trial order then
+decides whether they resume.
 
-A command that the control plane can carry out itself is a subscriber's from when an
-executor has a token for it, whether that is there or not. --executor fabric gives it
-back to the control plane, --executor subscriber keeps it for who has no token, and
---executor '' leaves it to the tokens.`
+The control plane stops executing a built-in command as soon as an executor has a token for
+it, even if that executor is not running. --executor fabric makes the control plane execute
+it anyway, --executor subscriber leaves it to external executors even without a token, and
+--executor '' restores the default.`
 
 func policyCommandCommand(a *cli.App) *cobra.Command {
 	var mode, reason, executor string
@@ -31,20 +31,20 @@ func policyCommandCommand(a *cli.App) *cobra.Command {
 	var burst, breakAfter int
 	var breakFor time.Duration
 	var reset bool
-	c := &cobra.Command{Use: "command NAME", Short: "Say how the actions of a command may be carried out", Long: policyCommandLong, Args: cli.Argument(1, 1, "a command, or *"),
+	c := &cobra.Command{Use: "command NAME", Short: "Set the approval mode and rate limit of an action command", Long: policyCommandLong, Args: cli.Argument(1, 1, "a command name or *"),
 		Example: `  entropy policy command deploy --mode ask
   entropy policy command restart_job --rate 0.5 --burst 3 --break-after 5
   entropy policy command restart_job --executor fabric
   entropy policy command deploy --reset`}
 	s := c.Flags()
-	s.StringVar(&mode, "mode", "", "allow, ask, dry_run or deny")
-	s.Float64Var(&rate, "rate", 0, "orders in a second, 0 for no limit")
-	s.IntVar(&burst, "burst", 0, "orders at once after a pause")
-	s.IntVar(&breakAfter, "break-after", 0, "failed attempts in a row that break the circuit, 0 for none")
-	cli.DurationVar(s, &breakFor, "break-for", 0, "how long it stays broken (default 30s)")
-	s.StringVar(&executor, "executor", "", "who carries it out: fabric, subscriber, or '' for who has a token for it")
-	s.BoolVar(&reset, "reset", false, "forget what was said of this command")
-	s.StringVar(&reason, "reason", "", "why, for people; recorded with the event")
+	s.StringVar(&mode, "mode", "", "approval `MODE`: allow, ask, dry_run or deny")
+	s.Float64Var(&rate, "rate", 0, "maximum orders per second; 0 means no limit")
+	s.IntVar(&burst, "burst", 0, "maximum orders sent at once after an idle period")
+	s.IntVar(&breakAfter, "break-after", 0, "consecutive failed attempts that open the circuit breaker; 0 disables it")
+	cli.DurationVar(s, &breakFor, "break-for", 0, "how long the circuit breaker stays open (default 30s)")
+	s.StringVar(&executor, "executor", "", "`EXECUTOR` of the command: fabric (the control plane), subscriber, or '' to decide by executor tokens")
+	s.BoolVar(&reset, "reset", false, "remove this command's policy")
+	s.StringVar(&reason, "reason", "", "reason to record in the event log")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		given := c.Flags().Changed
 		p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
@@ -84,7 +84,7 @@ func policyCommandCommand(a *cli.App) *cobra.Command {
 }
 
 var executorWords = map[entropy.CommandExecutor]string{
-	entropy.ByFabric: "carried out by the control plane", entropy.BySubscriber: "carried out by a subscriber",
+	entropy.ByFabric: "executed by the control plane", entropy.BySubscriber: "executed by a subscriber",
 }
 
 // commandWords is the policy of a command on one line.
@@ -94,10 +94,10 @@ func commandWords(c entropy.CommandPolicy) string {
 		words[0] = string(c.Mode)
 	}
 	if c.Rate > 0 {
-		words = append(words, cli.Float(c.Rate)+" a second, "+strconv.Itoa(c.BurstOrDefault())+" at once")
+		words = append(words, cli.Float(c.Rate)+" per second, "+strconv.Itoa(c.BurstOrDefault())+" at once")
 	}
 	if c.BreakAfter > 0 {
-		words = append(words, "rests "+c.BreakForOrDefault().String()+" after "+strconv.Itoa(c.BreakAfter)+" failures")
+		words = append(words, "pauses "+c.BreakForOrDefault().String()+" after "+strconv.Itoa(c.BreakAfter)+" failures")
 	}
 	if c.Executor != "" {
 		words = append(words, executorWords[c.Executor])

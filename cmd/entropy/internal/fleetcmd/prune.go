@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,17 +13,17 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const pruneLong = `Remove now what is older or more than the retention says. The control plane does so once
-a day by itself. Without a retention everything is kept; see entropy retention.
+const pruneLong = `Apply the retention rules now. The control plane also does this once a day. Without rules,
+everything is kept; see entropy retention.
 
-Jobs go with all that they have: their events, output, artifacts. Before events go, they
-are written into the archive below the control plane's data directory, from which entropy
-events --archive reads them. Content that several jobs have goes with the last of them.`
+A job is deleted together with its events, output and artifacts. Its events are first
+written to the archive in the control plane's data directory, which entropy events --archive
+reads. A file that several jobs share is deleted with the last of them.`
 
-const retentionLong = `Say how long what has ended is kept. Without a rule everything is.
+const retentionLong = `Set how long finished jobs and actions are kept. Without rules, they are kept forever.
 
-A rule is for the jobs of a queue, with a label, or for all. Of several that fit, the one
-that asks most of a job counts. Jobs and actions are kept for 7 days at least.`
+A rule applies to the jobs in a queue, to jobs with certain labels, or to all jobs. If several
+rules match a job, the most specific one applies. Jobs and actions are kept for at least 7 days.`
 
 // pruner applies the retention.
 type pruner interface {
@@ -36,13 +35,13 @@ func pruneCommand(a *cli.App) *cobra.Command {
 	var req entropy.PruneRequest
 	c := &cobra.Command{
 		Use:     "prune",
-		Short:   "Remove what is older or more than the retention says",
+		Short:   "Delete old data according to the retention rules",
 		Long:    pruneLong,
 		Example: "  entropy prune --dry-run",
 		Args:    cli.Argument(0, 0, ""),
 	}
-	c.Flags().BoolVar(&req.DryRun, "dry-run", false, "remove nothing, say what would go")
-	c.Flags().BoolVar(&req.ClockIsRight, "clock-is-right", false, "confirm the clock of the control plane, after it has leaped by more than a day")
+	c.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what would be deleted, without deleting it")
+	c.Flags().BoolVar(&req.ClockIsRight, "clock-is-right", false, "confirm that the control plane's clock is correct after it has jumped by more than a day")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -50,7 +49,7 @@ func pruneCommand(a *cli.App) *cobra.Command {
 		}
 		client, ok := service.(pruner)
 		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "nothing can be removed here")
+			return entropy.Errorf(entropy.CodeUnavailable, "this control plane does not support pruning")
 		}
 		r, err := client.Prune(ctx, req)
 		for err == nil && r.Running {
@@ -69,12 +68,12 @@ func pruneCommand(a *cli.App) *cobra.Command {
 }
 
 func drawPruned(a *cli.App, r *entropy.PruneReport) error {
-	verb := "WENT"
+	verb, none := "DELETED", "nothing was deleted"
 	if r.DryRun {
-		verb = "WOULD GO"
+		verb, none = "WOULD DELETE", "nothing would be deleted"
 	}
 	t := new(cli.Table)
-	t.Row(verb, "NUMBER", "SIZE")
+	t.Row(verb, "COUNT", "SIZE")
 	for _, l := range []struct {
 		what  string
 		n     int
@@ -83,9 +82,9 @@ func drawPruned(a *cli.App, r *entropy.PruneReport) error {
 		{"jobs", r.Jobs, 0},
 		{"actions", r.Actions, 0},
 		{"events", int(r.Events), 0},
-		{"output of attempts", r.Outputs, r.OutputBytes},
+		{"job logs", r.Outputs, r.OutputBytes},
 		{"artifacts and inputs", r.Files, r.FileBytes},
-		{"checkpoints of jobs", r.Checkpoints, r.CheckpointBytes},
+		{"checkpoints", r.Checkpoints, r.CheckpointBytes},
 	} {
 		if l.n == 0 {
 			continue
@@ -97,7 +96,7 @@ func drawPruned(a *cli.App, r *entropy.PruneReport) error {
 		t.Row(l.what, fmt.Sprint(l.n), bytes)
 	}
 	if len(t.Rows) == 1 {
-		a.Printf("nothing %s\n", strings.ToLower(verb))
+		a.Printf("%s\n", none)
 	} else if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
@@ -108,7 +107,7 @@ func drawPruned(a *cli.App, r *entropy.PruneReport) error {
 }
 
 func retentionCommand(a *cli.App) *cobra.Command {
-	group := a.Group(&cobra.Command{Use: "retention", Short: "See and change how long what has ended is kept", Long: retentionLong})
+	group := a.Group(&cobra.Command{Use: "retention", Short: "Manage how long finished jobs are kept", Long: retentionLong})
 	show := &cobra.Command{Use: "show", Aliases: []string{"ls", "list"}, Short: "Show the retention rules", Args: cli.Argument(0, 0, "")}
 	group.AddCommand(a.Command(show, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
@@ -122,7 +121,7 @@ func retentionCommand(a *cli.App) *cobra.Command {
 		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	}))
 	group.AddCommand(retentionSetCommand(a), retentionRemoveCommand(a),
-		pinCommand(a, "pin", "Keep jobs whatever the retention says", true), pinCommand(a, "unpin", "Let jobs go as the retention says", false))
+		pinCommand(a, "pin", "Keep jobs regardless of the retention rules", true), pinCommand(a, "unpin", "Apply the retention rules to pinned jobs again", false))
 	return group
 }
 
@@ -132,24 +131,24 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 	var bytes, reason string
 	var jobs, output, files, actions time.Duration
 	var archive, reset bool
-	c := &cobra.Command{Use: "set", Short: "Say how long the jobs of a queue, with a label, or all are kept",
-		Long: retentionLong + "\n\nWhat is not given of a rule stays as it is.", Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "set", Short: "Create or change a retention rule",
+		Long: retentionLong + "\n\nSettings that you omit are unchanged.", Args: cli.Argument(0, 0, ""),
 		Example: `  entropy retention set --jobs 90d --output 30d
   entropy retention set --queue ci --jobs 14d --max-jobs 5000
   entropy retention set --label keep=long --jobs 1000d
   entropy retention set --actions 90d`}
 	s := c.Flags()
-	s.StringVar(&rule.Queue, "queue", "", "a rule for the jobs of this `QUEUE`")
-	s.StringArrayVar(&labels, "label", nil, "a rule for the jobs with this label, `KEY=VALUE`; all of several")
-	cli.DurationVar(s, &jobs, "jobs", 0, "a job goes so long after its end, with all that it has; 0 for never")
-	s.IntVar(&rule.MaxJobs, "max-jobs", 0, "of more than so many, the oldest go; 0 for no limit")
-	s.StringVar(&bytes, "max-bytes", "", "of more than so much output and files, as in 100GiB, the oldest jobs go; 0 for no limit")
-	cli.DurationVar(s, &output, "output", 0, "what a job has printed goes so long after its end; 0 for with the job")
-	cli.DurationVar(s, &files, "files", 0, "its artifacts likewise")
-	cli.DurationVar(s, &actions, "actions", 0, "how long ended actions are kept; 0 for good")
-	s.BoolVar(&archive, "archive", true, "write events into the archive before they go")
-	s.BoolVar(&reset, "reset", false, "forget the rule")
-	s.StringVar(&reason, "reason", "", "why, for people; recorded with the event")
+	s.StringVar(&rule.Queue, "queue", "", "apply the rule to jobs in this `QUEUE`")
+	s.StringArrayVar(&labels, "label", nil, "apply the rule to jobs with the label `KEY=VALUE` (repeatable; all must match)")
+	cli.DurationVar(s, &jobs, "jobs", 0, "delete a job and all its data this long after it finishes; 0 means never")
+	s.IntVar(&rule.MaxJobs, "max-jobs", 0, "keep at most `N` jobs, deleting the oldest; 0 means no limit")
+	s.StringVar(&bytes, "max-bytes", "", "delete the oldest jobs when output and artifacts exceed this `SIZE`, as in 100GiB; 0 means no limit")
+	cli.DurationVar(s, &output, "output", 0, "delete a job's output this long after it finishes; 0 keeps it as long as the job")
+	cli.DurationVar(s, &files, "files", 0, "delete a job's artifacts this long after it finishes; 0 keeps them as long as the job")
+	cli.DurationVar(s, &actions, "actions", 0, "how long to keep finished actions; 0 means forever")
+	s.BoolVar(&archive, "archive", true, "archive events before deleting them")
+	s.BoolVar(&reset, "reset", false, "remove the rule (same as entropy retention rm)")
+	s.StringVar(&reason, "reason", "", "reason to record in the event log")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		var err error
 		if rule.Labels, err = cli.KeyValues("label", labels); err != nil {
@@ -223,7 +222,7 @@ func retentionRemoveCommand(a *cli.App) *cobra.Command {
 }
 
 func pinCommand(a *cli.App, name, short string, pin bool) *cobra.Command {
-	c := &cobra.Command{Use: name + " JOB…", Short: short, Args: cli.Argument(1, -1, "jobs")}
+	c := &cobra.Command{Use: name + " JOB…", Short: short, Args: cli.Argument(1, -1, "JOB")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -277,12 +276,12 @@ func retentionTable(r *entropy.Retention) *cli.Table {
 		if rule.MaxBytes > 0 {
 			most += ", " + cli.Size(int64(rule.MaxBytes/entropy.Unit))
 		}
-		t.Row(which, forever(rule.Jobs, "for good"), most, forever(rule.Output, "with the job"), forever(rule.Files, "with the job"))
+		t.Row(which, forever(rule.Jobs, "forever"), most, forever(rule.Output, "with the job"), forever(rule.Files, "with the job"))
 	}
 	if len(r.Rules) == 0 {
-		t.Row("all", "for good", "no limit", "with the job", "with the job")
+		t.Row("all", "forever", "no limit", "with the job", "with the job")
 	}
-	t.Row("actions", forever(r.Actions, "for good"), "", "", "")
+	t.Row("actions", forever(r.Actions, "forever"), "", "", "")
 	if len(r.Pinned) > 0 {
 		t.Row("pinned", fmt.Sprintf("%d jobs", len(r.Pinned)), "", "", "")
 	}

@@ -13,9 +13,10 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const queueLong = `Pause and limit queues. A queue exists as soon as a job names it; one that is
-not listed here has no limits. Pausing keeps queued jobs from starting and leaves
-those that run alone.`
+const queueLong = `Pause queues and limit how many of their jobs run at once.
+
+A queue exists as soon as a job names it, and has no limits by default. Pausing a queue
+stops its waiting jobs from starting; running jobs are not affected.`
 
 func queueCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
@@ -32,7 +33,7 @@ func queueCommand(a *cli.App) *cobra.Command {
 		return cli.List(a, queuesOf(&p), queueTable)
 	}))
 	group.AddCommand(
-		queueChange(a, "pause NAME", "Keep a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
+		queueChange(a, "pause NAME", "Stop a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
 		queueChange(a, "resume NAME", "Let a paused queue's jobs start again", func(q *entropy.QueuePolicy, _ string) { q.Paused, q.Reason = false, "" }),
 		queueSetCommand(a), queueShowCommand(a), queueRemoveCommand(a))
 	return group
@@ -101,7 +102,7 @@ func queueTable(queues []namedQueue) *cli.Table {
 		if q.Paused {
 			state = "paused" + cli.InBrackets(q.Reason)
 		}
-		t.Row(q.Name, state, limit(q.MaxRunning), limit(q.MaxRetrying), cmp.Or(shownDuration(q.ReassignAfter), "as the policy says"))
+		t.Row(q.Name, state, limit(q.MaxRunning), limit(q.MaxRetrying), cmp.Or(shownDuration(q.ReassignAfter), "policy default"))
 	}
 	return t
 }
@@ -109,7 +110,7 @@ func queueTable(queues []namedQueue) *cli.Table {
 func queueChange(a *cli.App, use, short string, change func(q *entropy.QueuePolicy, reason string)) *cobra.Command {
 	var reason string
 	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a queue's name")}
-	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the queue")
+	c.Flags().StringVar(&reason, "reason", "", "reason to show in the queue's state")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		return changeQueue(ctx, a, args[0], reason, func(q *entropy.QueuePolicy) { change(q, reason) })
 	})
@@ -118,15 +119,15 @@ func queueChange(a *cli.App, use, short string, change func(q *entropy.QueuePoli
 func queueSetCommand(a *cli.App) *cobra.Command {
 	var running, retrying int
 	var reassign time.Duration
-	c := &cobra.Command{Use: "set NAME", Short: "Limit a queue; what is not given stays", Args: cli.Argument(1, 1, "a queue's name"),
+	c := &cobra.Command{Use: "set NAME", Short: "Set a queue's limits", Long: "Set a queue's limits. Limits that you omit are unchanged.", Args: cli.Argument(1, 1, "a queue's name"),
 		Example: "  entropy queue set gpu --max-running 8"}
 	s := c.Flags()
-	s.IntVar(&running, "max-running", 0, "how many of its jobs run at once (`N`; 0: no limit)")
-	s.IntVar(&retrying, "max-retrying", 0, "how many of its retried jobs are queued or running at once (`N`; 0: no limit)")
-	cli.DurationVar(s, &reassign, "reassign-after", 0, "how long a silent worker keeps its jobs that do not say it themselves (`TIME`; 0: as the policy says)")
+	s.IntVar(&running, "max-running", 0, "run at most `N` of its jobs at once; 0 means no limit")
+	s.IntVar(&retrying, "max-retrying", 0, "allow at most `N` of its retried jobs to be queued or running at once; 0 means no limit")
+	cli.DurationVar(s, &reassign, "reassign-after", 0, "reassign an unresponsive worker's jobs after this `DURATION`, unless a job sets its own; 0 uses the policy's value")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
-			return cli.Usagef("there is nothing to change").WithHint("name a limit, as in entropy queue set %s --max-running 8", args[0])
+			return cli.Usagef("no setting was given").WithHint("set a limit, as in entropy queue set %s --max-running 8", args[0])
 		}
 		return changeQueue(ctx, a, args[0], "", func(q *entropy.QueuePolicy) {
 			if s.Changed("max-running") {

@@ -15,7 +15,7 @@ import (
 func statusCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show the control plane at a glance",
+		Short: "Show the status of the cluster",
 		Args:  cli.Argument(0, 0, ""),
 	}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
@@ -45,10 +45,10 @@ func drawStatus(a *cli.App, s *entropy.Status) error {
 	for _, r := range s.Relays {
 		t.Row("Outbox", relayRow(&r))
 	}
-	t.Row("Dead letters", fmt.Sprintf("%d (entropy dlq ls), %d from outside (entropy ledger dead ls)", s.DeadLetters, s.DeadItems))
+	t.Row("Dead letters", fmt.Sprintf("%d (entropy dlq ls), %d from external sources (entropy ledger dead ls)", s.DeadLetters, s.DeadItems))
 	t.Row("Since start", cli.Counts(s.Counters))
 	if s.ReadOnly {
-		t.Row("Read-only", "yes: nothing is accepted until the disk has room again")
+		t.Row("Read-only", "yes: the disk is full, so changes are rejected until space is freed")
 	}
 	if err := t.Write(a.Stdout); err != nil {
 		return err
@@ -66,7 +66,7 @@ func diskRow(d *entropy.DiskStatus) string {
 	}
 	line := cli.Size(d.Free) + " of " + cli.Size(d.Total) + " free"
 	if d.PerDay > 0 {
-		line += ", " + cli.Size(d.PerDay) + " less each day"
+		line += ", " + "shrinking by " + cli.Size(d.PerDay) + " per day"
 	}
 	if d.FullAt != nil {
 		line += ", full on " + d.FullAt.Format(time.DateOnly)
@@ -78,9 +78,9 @@ func diskRow(d *entropy.DiskStatus) string {
 func backupRow(b *entropy.BackupStatus, now time.Time) string {
 	switch {
 	case b == nil:
-		return "none was made: entropy backup --to PLACE"
+		return "none yet (entropy backup --to LOCATION)"
 	case b.At == nil:
-		return "none succeeded, to " + cli.Printable(b.Place)
+		return "no successful backup to " + cli.Printable(b.Place)
 	}
 	return fmt.Sprintf("%s ago, %s, to %s", cli.Age(b.At, now), cli.Size(b.Bytes), cli.Printable(b.Place))
 }
@@ -100,7 +100,7 @@ func busRow(b *entropy.BusStatus, now time.Time) string {
 	line := fmt.Sprintf("%s, %s for %s at %s, %s of %s stored", kind, state, cli.Age(&b.Since, now), cli.Dash(cli.Printable(b.Address)), cli.Size(int64(b.Bytes)), cli.Size(b.MaxBytes))
 	for _, s := range b.Streams {
 		if s.Rebuilding {
-			line += ", " + s.Name + " is being filled again"
+			line += ", " + s.Name + " is being rebuilt"
 		}
 	}
 	return line

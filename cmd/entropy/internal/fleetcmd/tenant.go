@@ -14,13 +14,14 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const tenantLong = `Set what part of the fleet a tenant gets. Tenants that have jobs waiting share it by
-weight, one that is not named with weight 1. Limits say how much a tenant may have, also
-while the rest of the fleet is idle. A user's tenant is theirs alone unless you put several
-into one, so that these are the limits of people, too.`
+const tenantLong = `Manage each tenant's share of the cluster and its quotas.
+
+A tenant is a group of users who share jobs and quotas. By default each user is a separate
+tenant, so these are also the per-user limits. Tenants with waiting jobs share the cluster
+in proportion to their weights (default 1). Quotas apply even when the cluster is idle.`
 
 func tenantCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "tenant", Short: "Set what part of the fleet a tenant gets", Long: tenantLong},
+	return a.Group(&cobra.Command{Use: "tenant", Short: "Manage tenants' fair shares and quotas", Long: tenantLong},
 		tenantListCommand(a), tenantShowCommand(a), tenantSetCommand(a), tenantRemoveCommand(a))
 }
 
@@ -125,21 +126,21 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 	var w float64
 	var running, queued int
 	var gpus, hours, storage string
-	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and limits; what is not given stays", Args: cli.Argument(1, 1, "a tenant's name"),
+	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and quotas", Long: "Set a tenant's weight and quotas. Settings that you omit are unchanged.", Args: cli.Argument(1, 1, "a tenant's name"),
 		Example: "  entropy tenant set physics --weight 3\n  entropy tenant set alice --max-running 20 --max-gpus 4 --gpu-hours 200"}
 	s := c.Flags()
-	s.Float64Var(&w, "weight", 1, "its part relative to the others' (`W`, more than 0)")
-	s.IntVar(&running, "max-running", 0, "how many of its jobs run at once (`N`; 0: no limit)")
-	s.IntVar(&queued, "max-queued", 0, "how many of its jobs wait; more are refused (`N`; 0: no limit)")
-	s.StringVar(&gpus, "max-gpus", "0", "how many GPUs its jobs hold at once (`N`; 0: no limit)")
-	s.StringVar(&hours, "gpu-hours", "0", "for how many hours its jobs hold GPUs in a week, from Monday to Sunday in UTC; then they wait (`N`; 0: no limit)")
-	s.StringVar(&storage, "max-storage", "0", "how much its jobs may have left, results and output; then new ones are refused (`SIZE`, as in 500G; 0: no limit)")
+	s.Float64Var(&w, "weight", 1, "fair-share `WEIGHT` relative to other tenants; must be greater than 0")
+	s.IntVar(&running, "max-running", 0, "run at most `N` of its jobs at once; 0 means no limit")
+	s.IntVar(&queued, "max-queued", 0, "reject new jobs while `N` of its jobs are waiting; 0 means no limit")
+	s.StringVar(&gpus, "max-gpus", "0", "let its jobs use at most `N` GPUs at once; 0 means no limit")
+	s.StringVar(&hours, "gpu-hours", "0", "allow `N` GPU hours per week (Monday to Sunday, UTC), after which its GPU jobs wait; 0 means no limit")
+	s.StringVar(&storage, "max-storage", "0", "reject new jobs once its artifacts and output exceed this `SIZE`, as in 500G; 0 means no limit")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
-			return cli.Usagef("there is nothing to change").WithHint("name a weight or a limit, as in entropy tenant set %s --max-gpus 4", args[0])
+			return cli.Usagef("no setting was given").WithHint("set a weight or a quota, as in entropy tenant set %s --max-gpus 4", args[0])
 		}
 		if s.Changed("weight") && w <= 0 {
-			return cli.Usagef("--weight is %v and not more than 0", w).WithHint("write a number, as in --weight 0.5")
+			return cli.Usagef("--weight must be greater than 0, not %v", w).WithHint("write a number, as in --weight 0.5")
 		}
 		amounts := map[string]entropy.Amount{}
 		for name, text := range map[string]string{"max-gpus": gpus, "gpu-hours": hours, "max-storage": storage} {
@@ -188,8 +189,8 @@ func tenantWords(t entropy.TenantPolicy) string {
 	}
 	add(t.MaxRunning > 0, "runs at most "+strconv.Itoa(t.MaxRunning))
 	add(t.MaxQueued > 0, "queues at most "+strconv.Itoa(t.MaxQueued))
-	add(t.MaxGPUs > 0, "holds at most "+t.MaxGPUs.String()+" GPUs")
-	add(t.GPUHours > 0, "has at most "+t.GPUHours.String()+" GPU hours a week")
+	add(t.MaxGPUs > 0, "uses at most "+t.MaxGPUs.String()+" GPUs")
+	add(t.GPUHours > 0, "uses at most "+t.GPUHours.String()+" GPU hours per week")
 	add(t.MaxStorage > 0, "stores at most "+cli.Size(int64(t.MaxStorage/entropy.Unit)))
 	return strings.Join(words, ", ")
 }

@@ -18,15 +18,15 @@ import (
 	"github.com/entropy-fabric/entropy/internal/terminal"
 )
 
-const topLong = `Watch the fabric on a terminal: jobs, workers, GPUs, queues, and what a job writes.
+const topLong = `Show a live view of jobs, workers, GPUs, queues and job output in the terminal.
 
-One key does each thing; they are at the foot of the screen. It looks again every two
-seconds, and at once after a key.`
+The keys are listed at the bottom of the screen. The view refreshes every two seconds and
+after each key press.`
 
 func topCommand(a *cli.App) *cobra.Command {
 	var find string
 	c := &cobra.Command{Use: "top", Short: "Watch jobs, workers, GPUs and queues", Long: topLong, Args: cli.Argument(0, 0, ""), Example: "  entropy top\n  entropy top --find vision"}
-	c.Flags().StringVar(&find, "find", "", "only jobs in which these `WORDS` are found")
+	c.Flags().StringVar(&find, "find", "", "show only jobs that match all of these `WORDS`")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		screen, ok := terminal.Is(a.Stdout)
 		keyboard, typed := terminal.Is(a.Stdin)
@@ -280,7 +280,7 @@ func (t *top) change(k string, j *entropy.Job) {
 	case "c":
 		ask("cancel", func(ctx context.Context) error { _, err := t.service.Cancel(ctx, j.ID, op); return err })
 	case "r":
-		ask("run again", func(ctx context.Context) error { _, err := t.service.Retry(ctx, j.ID, op); return err })
+		ask("retry", func(ctx context.Context) error { _, err := t.service.Retry(ctx, j.ID, op); return err })
 	case "h":
 		if j.Held {
 			ask("release", func(ctx context.Context) error { _, err := t.service.Release(ctx, j.ID, op); return err })

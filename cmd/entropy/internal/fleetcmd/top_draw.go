@@ -31,7 +31,7 @@ func (t *top) draw(rows, columns int) []string {
 	n := t.status.Jobs
 	waits := n[entropy.Pending] + n[entropy.Scheduled] + n[entropy.Retrying] + n[entropy.Lost]
 	hour := t.status.Rates["1h"]
-	lines := []string{t.paint(bold, cli.Shorten(fmt.Sprintf("Entropy  %d run, %d wait on %d workers; in the last hour %d succeeded, %d failed", n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
+	lines := []string{t.paint(bold, cli.Shorten(fmt.Sprintf("Entropy  %d running, %d waiting, %d workers; last hour: %d succeeded, %d failed", n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
 	for _, alarm := range t.status.Alarms {
 		lines = append(lines, t.paint(red, cli.Shorten(cli.Printable(alarm), columns)))
 	}
@@ -54,7 +54,7 @@ func (t *top) draw(rows, columns int) []string {
 	for len(lines) < rows-2 {
 		lines = append(lines, "")
 	}
-	foot := "j jobs  w workers  g GPUs  u queues  / find  ↑↓ choose  enter log  c cancel  r run again  h hold  q leave"
+	foot := "j jobs  w workers  g GPUs  u queues  / find  ↑↓ select  enter log  c cancel  r retry  h hold  q quit"
 	switch {
 	case t.typing:
 		foot = "find: " + t.find + "▏"
@@ -82,7 +82,7 @@ func (t *top) body(columns int) (head string, lines []topLine) {
 		for line := range strings.Lines(t.log) {
 			lines = append(lines, topLine{text: cli.Printable(strings.TrimRight(line, "\r\n"))})
 		}
-		return "output of " + string(t.chosen) + "; escape goes back", lines
+		return "output of " + string(t.chosen) + "; press Esc to go back", lines
 	}
 	wide := max(12, min(28, columns/5))
 	digits := len("JOB")
@@ -112,7 +112,7 @@ func (t *top) workerLines() (string, []topLine) {
 		}
 		lines = append(lines, topLine{fmt.Sprintf("%-20s %-12s %3d of %-3d  %s", cli.Shorten(string(w.ID), 20), cli.Shorten(WorkerState(&w.Worker), 12), w.Running, w.Slots, load), color})
 	}
-	return fmt.Sprintf("%-20s %-12s %-10s  %s", "WORKER", "STATE", "RUNNING", "PROCESSORS, MEMORY, DISK"), lines
+	return fmt.Sprintf("%-20s %-12s %-10s  %s", "WORKER", "STATE", "RUNNING", "CPU, MEMORY, DISK"), lines
 }
 
 func (t *top) gpuLines() (string, []topLine) {
@@ -151,7 +151,7 @@ func (t *top) queueLines() (string, []topLine) {
 	}
 	var lines []topLine
 	for _, name := range slices.Sorted(maps.Keys(queues)) {
-		q, state, most, color := queues[name], "open", "any number", 0
+		q, state, most, color := queues[name], "open", "no limit", 0
 		if q.Paused {
 			state, color = "paused", yellow
 		}
@@ -160,5 +160,5 @@ func (t *top) queueLines() (string, []topLine) {
 		}
 		lines = append(lines, topLine{fmt.Sprintf("%-24s %-8s %s", cli.Shorten(name, 24), state, most), color})
 	}
-	return fmt.Sprintf("%-24s %-8s %s", "QUEUE", "STATE", "AT MOST AT ONCE"), lines
+	return fmt.Sprintf("%-24s %-8s %s", "QUEUE", "STATE", "MAX RUNNING"), lines
 }

@@ -92,9 +92,9 @@ func WorkerCommands(a *cli.App) []*cobra.Command {
 	rm.Use, rm.Aliases, rm.Short = "rm NAME", []string{"delete"}, "Remove a worker permanently (same as revoke)"
 	return []*cobra.Command{
 		listWorkers(a, lsCommand("")), workerShowCommand(a), rm,
-		modeCommand(a, entropy.WorkerDrain, "Let a worker finish what it runs and take no more"),
-		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take work again"),
-		modeCommand(a, entropy.WorkerQuarantine, "Give a worker no more work because it is not trusted"),
+		modeCommand(a, entropy.WorkerDrain, "Stop assigning jobs to a worker and let its running jobs finish"),
+		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take jobs again"),
+		modeCommand(a, entropy.WorkerQuarantine, "Mark a worker as unreliable and stop assigning jobs to it"),
 		authcmd.PairCommand(a),
 		authcmd.RevokeWorkerCommand(a),
 	}
@@ -108,8 +108,8 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 		Short: short,
 		Args:  cli.Argument(1, 1, "a worker's name"),
 	}
-	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the worker")
-	c.Flags().StringVar(&gpu, "gpu", "", "only this GPU of the worker, by its `NUMBER` or UUID: a drained one is set aside, and jobs go on elsewhere")
+	c.Flags().StringVar(&reason, "reason", "", "reason to show in the worker's state")
+	c.Flags().StringVar(&gpu, "gpu", "", "apply to one GPU only, given by `NUMBER` or UUID; the worker's other GPUs are not affected")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("worker name", args[0]); err != nil {
 			return err

@@ -21,15 +21,15 @@ type busFlags struct {
 }
 
 func (f *busFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.Listen, "nats-listen", "", "`HOST:PORT` of the embedded NATS server (default: port 4222, or a free one)")
-	s.StringVar(&f.URL, "nats", "", "`URL` of an external NATS server with JetStream, or several, comma separated, instead of the embedded one")
-	s.StringVar(&f.CredsFile, "nats-creds", "", "`FILE` with the credentials for the external NATS server")
-	s.StringVar(&f.NKeySeedFile, "nats-nkey", "", "`FILE` with the nkey seed for the external NATS server")
-	s.StringVar(&f.CAFile, "nats-ca", "", "`FILE` with the authority of the external NATS server (default: the host's)")
-	s.IntVar(&f.Replicas, "nats-replicas", 0, "`N` servers of an external NATS cluster keep each stream (default: 3 if the cluster has as many, else 1)")
-	s.StringVar(&f.maxBytes, "nats-max-bytes", "", "`SIZE` that all streams together may have, as in 1Gi (default: 8Gi, or what an external server has room for)")
-	s.StringSliceVar(&f.Sources, "nats-source", nil, "let sources publish events on events.normalized.`TOKEN`.>, not only one token deep; repeatable")
-	s.BoolVar(&f.Off, "no-bus", false, "publish nothing: no NATS server, embedded or other")
+	s.StringVar(&f.Listen, "nats-listen", "", "`HOST:PORT` of the embedded NATS server (default: port 4222, or a free port if that is in use)")
+	s.StringVar(&f.URL, "nats", "", "`URL` of an external NATS server with JetStream to use instead of the embedded one; separate several with commas")
+	s.StringVar(&f.CredsFile, "nats-creds", "", "credentials `FILE` for the external NATS server")
+	s.StringVar(&f.NKeySeedFile, "nats-nkey", "", "nkey seed `FILE` for the external NATS server")
+	s.StringVar(&f.CAFile, "nats-ca", "", "CA certificate `FILE` for the external NATS server (default: the system's CAs)")
+	s.IntVar(&f.Replicas, "nats-replicas", 0, "keep `N` replicas of each stream in an external NATS cluster (default: 3 if it has at least 3 servers, otherwise 1)")
+	s.StringVar(&f.maxBytes, "nats-max-bytes", "", "maximum total `SIZE` of all streams, as in 1Gi (default: 8Gi, or the space available on an external server)")
+	s.StringSliceVar(&f.Sources, "nats-source", nil, "let sources publish on every subject under events.normalized.`TOKEN`.>, instead of only one level deep (repeatable)")
+	s.BoolVar(&f.Off, "no-bus", false, "disable the message bus: use no NATS server and publish no events")
 }
 
 // read reads what the flags say in words.
@@ -39,7 +39,7 @@ func (f *busFlags) read() error {
 	}
 	n, err := entropy.ParseAmount(f.maxBytes)
 	if f.MaxStore = int64(n / 1000); err != nil || f.MaxStore <= 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "--nats-max-bytes %q is not a size", f.maxBytes).WithHint("write a number of bytes such as 512Mi or 8Gi")
+		return entropy.Errorf(entropy.CodeInvalid, "invalid --nats-max-bytes size %q", f.maxBytes).WithHint("write a number of bytes such as 512Mi or 8Gi")
 	}
 	return nil
 }

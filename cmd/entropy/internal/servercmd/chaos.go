@@ -23,32 +23,32 @@ import (
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
-const chaosLong = `Break a lab by a script, to see that it heals: nodes on this machine lose their power,
-stand still, are cut off, slow, or without disk space, each at its time and for as long as
-the script says. Everything is undone at the end, or at Ctrl-C.
+const chaosLong = `Inject faults into nodes on this machine to test that the cluster recovers. Nodes can be
+killed, frozen, disconnected, slowed down or left without disk space, each at the time and
+for the duration given in a script. All faults are undone at the end, or on Ctrl-C.
 
-The script is a table, the same that entropysim study reads:
+The script is a CSV file, in the format that entropysim study reads:
 
   at,for,what,how
   30,60,lab-1,kill
   2m,10s,control,stop
 
-what is a worker, control, or all workers that --node names; how is kill (default), stop,
-cut, slow or disk. --node says where the data of each lies. Without --break the script is
-only read.
+"what" is a worker's name, control, or all (every worker given with --node). "how" is kill
+(default), stop, cut, slow or disk. --node gives each node's data directory. Without
+--break, the script is only checked.
 
-When the script is over and the jobs that it met have ended, what it cost is printed,
-beside what a study says of the same jobs, workers and outages.`
+After the script has run and the affected jobs have finished, the command prints the
+measured impact next to a simulation of the same jobs, workers and outages.`
 
 func chaosCommand(a *cli.App) *cobra.Command {
 	var nodes map[string]string
 	var really bool
 	var patience time.Duration
-	c := &cobra.Command{Use: "chaos FILE", Short: "Break nodes of this machine by a script, and heal them", Long: chaosLong, Args: cli.Argument(1, 1, "FILE"),
+	c := &cobra.Command{Use: "chaos FILE", Short: "Inject faults into local nodes from a script", Long: chaosLong, Args: cli.Argument(1, 1, "FILE"),
 		Example: "  entropy chaos outages.csv --node lab-1=/var/lib/entropy/worker --break"}
-	c.Flags().StringToStringVar(&nodes, "node", nil, "the data directory of a node, as `NAME=DIR`; control is the control plane (repeatable)")
-	c.Flags().BoolVar(&really, "break", false, "do it")
-	cli.DurationVar(c.Flags(), &patience, "wait", 10*time.Minute, "how long to wait for the jobs afterwards")
+	c.Flags().StringToStringVar(&nodes, "node", nil, "a node's data directory, as `NAME=DIR`; the control plane's name is control (repeatable)")
+	c.Flags().BoolVar(&really, "break", false, "inject the faults instead of only checking the script")
+	cli.DurationVar(c.Flags(), &patience, "wait", 10*time.Minute, "how long to wait for jobs to finish after the script ends")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		script, err := readScriptOf(args[0])
 		if err != nil {
@@ -62,12 +62,12 @@ func chaosCommand(a *cli.App) *cobra.Command {
 		}
 		for _, o := range script {
 			if found[o.What] == nil && o.What != study.AllWorkers {
-				return cli.Usagef("the script names %s, whose data is not known", o.What).WithHint("say where it lies: --node %s=DIR", o.What)
+				return cli.Usagef("the script names the node %s, but its data directory is unknown", o.What).WithHint("add --node %s=DIR", o.What)
 			}
 			a.Notef("at %s for %s: %s %s", o.At, o.For, orKill(o.How), o.What)
 		}
 		if !really {
-			return cli.Usagef("nothing was done").WithHint("with --break the nodes are broken as listed, and healed afterwards")
+			return cli.Usagef("no faults were injected").WithHint("add --break to inject the faults listed above; they are undone afterwards")
 		}
 		return chaos(ctx, a, script, found, patience)
 	})
@@ -83,7 +83,7 @@ func readScriptOf(name string) ([]study.Outage, error) {
 	defer f.Close()
 	script, err := study.ReadOutages(f)
 	if err == nil && len(script) == 0 {
-		err = entropy.Errorf(entropy.CodeInvalid, "there is nothing in it")
+		err = entropy.Errorf(entropy.CodeInvalid, "the script contains no faults")
 	}
 	return script, textfile.Name(name, err)
 }
@@ -103,7 +103,7 @@ func chaos(ctx context.Context, a *cli.App, script []study.Outage, nodes map[str
 	if err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
-	a.Notef("all is healed; waiting for the jobs")
+	a.Notef("all faults are undone; waiting for jobs to finish")
 	jobs, err := metJobs(ctx, a, service, begun, patience)
 	if err != nil {
 		return err
@@ -152,7 +152,7 @@ func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.N
 					return
 				}
 				if err := n.Heal(); err != nil {
-					note(fmt.Errorf("%s is not healed: %w", name, err))
+					note(fmt.Errorf("cannot undo the fault on %s: %w", name, err))
 				}
 			})
 		}
@@ -178,7 +178,7 @@ func metJobs(ctx context.Context, a *cli.App, service entropy.Service, since tim
 			break
 		}
 		if a.Now().After(limit) {
-			return nil, entropy.Errorf(entropy.CodeUnavailable, "%d jobs have not ended within %s", open, patience).WithHint("entropy jobs shows them; a longer --wait waits for them")
+			return nil, entropy.Errorf(entropy.CodeUnavailable, "%d jobs did not finish within %s", open, patience).WithHint("list them with entropy jobs, or increase --wait")
 		}
 		if sleep.For(ctx, time.Second) != nil {
 			return nil, ctx.Err()
@@ -195,7 +195,7 @@ type comparison struct {
 
 func compare(a *cli.App, script []study.Outage, jobs []*entropy.Job, workers []entropy.WorkerInfo, begun time.Time) error {
 	if len(jobs) == 0 {
-		return a.Printf("no job was there to be struck\n")
+		return a.Printf("no jobs ran during the script\n")
 	}
 	from := begun
 	for _, j := range jobs {
@@ -215,7 +215,7 @@ func compare(a *cli.App, script []study.Outage, jobs []*entropy.Job, workers []e
 	out := comparison{figuresOf(&lab), figuresOf(&sum)}
 	return a.One(out, func() error {
 		t := new(cli.Table)
-		t.Row("", "THE LAB", "SIMULATED")
+		t.Row("", "MEASURED", "SIMULATED")
 		for _, name := range shownFigures {
 			t.Row(strings.ReplaceAll(name, "_", " "), rounded(out.Lab[name]), rounded(out.Simulated[name]))
 		}

@@ -303,13 +303,13 @@ var flagName = regexp.MustCompile(`(?:^| )--([a-z][a-z-]*)`)
 
 // locate adds the file and line to a usage error about a flag whose value came from the file.
 func (f *configFile) locate(err error) error {
-	e, ok := errors.AsType[*entropy.Error](err)
-	if !ok || e.Code != entropy.CodeInvalid {
+	if entropy.ErrorCode(err) != entropy.CodeInvalid {
 		return err
 	}
-	for _, m := range flagName.FindAllStringSubmatch(e.Message, -1) {
+	message, hint := cli.Describe(err)
+	for _, m := range flagName.FindAllStringSubmatch(message, -1) {
 		if key := f.applied[m[1]]; key != nil {
-			return f.errorAt(key, "%s", e.Message).WithHint("%s", e.Hint)
+			return f.errorAt(key, "%s", message).WithHint("%s", hint)
 		}
 	}
 	return err

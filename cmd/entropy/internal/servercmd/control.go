@@ -43,25 +43,25 @@ type controlFlags struct {
 }
 
 func (f *controlFlags) register(s *pflag.FlagSet, dataDir string) {
-	cli.DataVar(s, &f.data, dataDir, "data `DIR`; its owner is this control plane alone (default: $XDG_STATE_HOME/entropy, or /var/lib/entropy as root)")
+	cli.DataVar(s, &f.data, dataDir, "data `DIR`, used only by this control plane (default: $XDG_STATE_HOME/entropy or ~/.local/state/entropy; /var/lib/entropy as root)")
 	cli.HideDefault(s, "data")
-	s.StringVar(&f.listen, "listen", fabric.DefaultListen, "`HOST:PORT` to serve the API on; port 0 takes a free one")
-	s.BoolVar(&f.insecure, "insecure", false, "serve plain HTTP to other hosts, not TLS; tokens and output travel readable")
-	s.BoolVar(&f.tls, "tls", false, "serve TLS on loopback too; off loopback it is the default")
-	s.BoolVar(&f.mtls, "mtls", false, "want a certificate beside the credential of workers, people and programs, also on the embedded bus; they get it by themselves (SECURITY.md)")
-	s.StringVar(&f.signedWorkers, "signed-workers", "", "`WHO` has to sign each call: require for all workers, off for none (default: each worker that has signed one)")
-	s.BoolVar(&f.trustLAN, "trust-lan", false, "let workers of this network ask to be let in without a token; you confirm each with entropy worker pair")
-	cli.DurationVar(s, &f.leaseTTL, "lease-ttl", 0, "how long a silent worker keeps its jobs (default 15s)")
-	cli.DurationVar(s, &f.heartbeat, "heartbeat", 0, "how often workers report (default 5s)")
-	s.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
+	s.StringVar(&f.listen, "listen", fabric.DefaultListen, "`HOST:PORT` to serve the API on; port 0 picks a free port")
+	s.BoolVar(&f.insecure, "insecure", false, "serve other hosts over plain HTTP instead of TLS; tokens and output are sent unencrypted")
+	s.BoolVar(&f.tls, "tls", false, "use TLS on loopback too (other addresses use it by default)")
+	s.BoolVar(&f.mtls, "mtls", false, "require a client certificate as well as a token, also on the embedded NATS server; workers and clients obtain theirs automatically (docs/security/tls-and-tokens.md)")
+	s.StringVar(&f.signedWorkers, "signed-workers", "", "request signing `MODE`: require (all workers must sign) or off (default: a worker must sign once it has signed a request)")
+	s.BoolVar(&f.trustLAN, "trust-lan", false, "let workers on the local network ask to join without a token; approve each with entropy worker pair")
+	cli.DurationVar(s, &f.leaseTTL, "lease-ttl", 0, "how long an unresponsive worker keeps its jobs (default 15s)")
+	cli.DurationVar(s, &f.heartbeat, "heartbeat", 0, "interval between worker heartbeats (default 5s)")
+	s.StringVar(&f.logLevel, "log-level", "info", "minimum `LEVEL` to log: debug, info, warn or error")
 	registerGossip(s, &f.gossip)
-	s.StringVar(&f.gossip.Profile, "profile", "lan", "how soon a dead worker is missed: lan (5 to 9 s), fast (2 to 3.5 s, heartbeats every second) or wan; workers follow")
-	s.StringVar(&f.normalize, "normalize", "", "`FILE` of rules by which events from outside become the fabric's envelope (docs/analysis/importing-events.md)")
-	s.StringVar(&f.executors, "executors", "", "`FILE` that says what the control plane executes itself: http, notify, s3, controlm, local (docs/actions/executors.md)")
-	s.StringSliceVar(&f.builtin, "builtin", nil, "`COMMANDS` about its own jobs and workers that the control plane executes itself, comma separated, or none (default: all)")
-	s.StringVar(&f.rules.File, "rules", "", "`FILE` of rules: what is done about what is surprising (docs/analysis/rules.md); read again when it changes (default: rules that only suggest)")
-	s.BoolVar(&f.rules.Off, "no-rules", false, "suggest and do nothing about what is surprising")
-	s.BoolVar(&f.noDiscovery, "no-discovery", false, "do not answer workers of this network that look for their control plane, nor show it to browsers of the network (mDNS)")
+	s.StringVar(&f.gossip.Profile, "profile", "lan", "failure detection `PROFILE`, which workers adopt: lan, fast (detects dead workers sooner; one heartbeat per second) or wan (for slow links)")
+	s.StringVar(&f.normalize, "normalize", "", "`FILE` of rules that convert external events to Entropy's event format (docs/analysis/importing-events.md)")
+	s.StringVar(&f.executors, "executors", "", "`FILE` that configures the built-in executors: http, notify, s3, controlm, local (docs/actions/executors.md)")
+	s.StringSliceVar(&f.builtin, "builtin", nil, "comma-separated action `COMMANDS` on jobs and workers that the control plane executes itself, or none (default: all)")
+	s.StringVar(&f.rules.File, "rules", "", "`FILE` of rules that respond to anomalies, reloaded when it changes (docs/analysis/rules.md) (default: rules that only make suggestions)")
+	s.BoolVar(&f.rules.Off, "no-rules", false, "disable rules: no suggestions or actions in response to anomalies")
+	s.BoolVar(&f.noDiscovery, "no-discovery", false, "do not answer discovery requests from workers or advertise the control plane by mDNS")
 	f.bus.register(s)
 	f.analyzer.register(s)
 	f.registerLedger(s)
@@ -71,31 +71,31 @@ func (f *controlFlags) register(s *pflag.FlagSet, dataDir string) {
 // registerLedger registers the flags of the ledger.
 func (f *controlFlags) registerLedger(s *pflag.FlagSet) {
 	c := &f.ledger.ClickHouse
-	s.StringVar(&c.URL, "clickhouse", "", "`URL` of a ClickHouse server that keeps the ledger too: clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https:// (docs/analysis/ledger.md)")
-	s.StringVar(&c.Database, "clickhouse-database", "", "its database, `NAME`; made if it is not there (default entropy)")
-	s.StringVar(&c.PasswordFile, "clickhouse-password-file", "", "`FILE` with the password of the user in ClickHouse")
-	s.StringVar(&c.CAFile, "clickhouse-ca", "", "`FILE` with the authority of the ClickHouse server (default: the host's)")
-	cli.DurationVar(s, &c.Keep, "clickhouse-keep", 0, "how long ClickHouse keeps events; negative: without end (default 9600h, 400 days)")
-	cli.DurationVar(s, &f.ledger.Keep, "ledger-keep", 0, "how long the embedded ledger keeps events; negative: without end (default 2160h, 90 days)")
-	cli.DurationVar(s, &f.ledger.KeepCounts, "ledger-keep-counts", 0, "how long it keeps what it has counted of them (default 9600h, 400 days)")
+	s.StringVar(&c.URL, "clickhouse", "", "`URL` of a ClickHouse server that stores a copy of the ledger: clickhouse://USER@HOST:9000, clickhouses:// for TLS, http:// or https:// (docs/analysis/ledger.md)")
+	s.StringVar(&c.Database, "clickhouse-database", "", "`NAME` of the ClickHouse database, created if missing (default entropy)")
+	s.StringVar(&c.PasswordFile, "clickhouse-password-file", "", "`FILE` that contains the ClickHouse user's password")
+	s.StringVar(&c.CAFile, "clickhouse-ca", "", "CA certificate `FILE` for the ClickHouse server (default: the system's CAs)")
+	cli.DurationVar(s, &c.Keep, "clickhouse-keep", 0, "how long ClickHouse keeps events; negative means forever (default 9600h, 400 days)")
+	cli.DurationVar(s, &f.ledger.Keep, "ledger-keep", 0, "how long the embedded ledger keeps events; negative means forever (default 2160h, 90 days)")
+	cli.DurationVar(s, &f.ledger.KeepCounts, "ledger-keep-counts", 0, "how long the embedded ledger keeps aggregated event counts (default 9600h, 400 days)")
 }
 
 // registerBackup registers the flags of backups.
 func (f *controlFlags) registerBackup(s *pflag.FlagSet) {
-	s.StringVar(&f.backup.To, "backup-to", "", "`PLACE` that the control plane backs itself up to: a directory on another disk, or s3://BUCKET/PREFIX (docs/operations/troubleshooting.md)")
-	cli.DurationVar(s, &f.backup.Every, "backup-every", 0, "how often (default 24h)")
-	s.BoolVar(&f.allowStandby, "allow-standby", false, "let administrators keep a copy of the data directory up to date, with all keys: entropy standby")
-	s.IntVar(&f.backup.Keep, "backup-keep", 0, "how many backups to keep there; -1 for all (default 30)")
+	s.StringVar(&f.backup.To, "backup-to", "", "`LOCATION` for automatic backups: a directory on another disk, or s3://BUCKET/PREFIX (docs/operations/backup.md)")
+	cli.DurationVar(s, &f.backup.Every, "backup-every", 0, "interval between automatic backups (default 24h)")
+	s.BoolVar(&f.allowStandby, "allow-standby", false, "let administrators replicate the data directory, including all keys, with entropy standby")
+	s.IntVar(&f.backup.Keep, "backup-keep", 0, "number of automatic backups to keep; -1 keeps all (default 30)")
 }
 
 // config checks the flags and returns what the facade wants of them.
 func (f *controlFlags) config(a *cli.App) (fabric.ControlConfig, error) {
 	var none fabric.ControlConfig
 	if f.data == "" {
-		return none, cli.Usagef("--data is empty").WithHint("name a directory, as in --data /var/lib/entropy")
+		return none, cli.Usagef("--data must not be empty").WithHint("name a directory, as in --data /var/lib/entropy")
 	}
 	if _, _, err := net.SplitHostPort(f.listen); err != nil {
-		return none, cli.Usagef("--listen %q is not an address: %v", f.listen, err).WithHint("write HOST:PORT, as in 127.0.0.1:7600")
+		return none, cli.Usagef("invalid --listen address %q: %v", f.listen, err).WithHint("write HOST:PORT, as in 127.0.0.1:7600")
 	}
 	if err := cli.NotNegative(map[string]time.Duration{"lease-ttl": f.leaseTTL, "heartbeat": f.heartbeat}); err != nil {
 		return none, err
@@ -130,12 +130,14 @@ func (f *controlFlags) config(a *cli.App) (fabric.ControlConfig, error) {
 	}, err
 }
 
-const controlLong = `Run the control plane: it keeps the jobs, and tells workers what to run.
+const controlLong = `Run a control plane, which stores jobs and assigns them to workers.
 
-At the first start it writes two credentials into the data directory, readable
-by its owner only: admin.token for people and programs, worker.token for workers
-that join; and its own certificate authority, which both pin. On other addresses
-than the loopback's it serves TLS. It may be killed at any moment; what it acknowledged is on disk.`
+On first start it creates a certificate authority (CA) and two tokens in the data
+directory, readable only by their owner: admin.token for users and programs, and
+worker.token for joining workers. Both tokens pin the CA. The API uses TLS on every
+address except loopback.
+
+It is safe to kill the control plane at any time: everything it has acknowledged is on disk.`
 
 func controlCommand(a *cli.App) *cobra.Command {
 	var f controlFlags

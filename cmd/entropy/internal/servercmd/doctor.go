@@ -30,24 +30,25 @@ const (
 	levelFail = "fail"
 )
 
-const doctorLong = `Look at this host's data directory and at the control plane, and say in a line each
-what is well, what should be looked at, and what does not work, with the command
-that comes next.
+const doctorLong = `Check the local data directory and the control plane. Each finding is marked ok, warn or
+fail, and problems come with advice. The command changes nothing.
 
-On a control plane's own host it looks at the data directory, its journal, the room
-on its disk, and whether another control plane has taken over; of a worker there, by whose
-account jobs run. Of the control plane,
-wherever it is: that it answers and knows the credential, that its disk is not full,
-that its clock is settled (until it is, no schedule, delay or deadline acts), that its
-bus carries actions and facts, that workers are there, versions and this machine's clock. It changes nothing.
-entropy net check looks further into the network, entropy verify into the journal.
+On the control plane's host it checks the data directory, the journal, free disk space, and
+whether another control plane has taken over. If a worker runs there, it reports which
+account runs the jobs.
 
-Exit code 1: something failed.`
+From any host it checks that the control plane responds and accepts your token, that its
+disk is not full, that its clock is stable (schedules, delays and deadlines wait until it
+is), and that its message bus works. It also checks the workers, their versions and this
+machine's clock.
+
+For more detail, use entropy net check (network) and entropy verify (journal).
+The exit code is 1 if any check fails.`
 
 func doctorCommand(a *cli.App) *cobra.Command {
 	var data string
-	c := &cobra.Command{Use: "doctor", Short: "Say what is well, what is not, and what to do about it", Long: doctorLong, Args: cli.Argument(0, 0, "")}
-	cli.DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of a control plane on this host (default: as for entropy control)")
+	c := &cobra.Command{Use: "doctor", Short: "Diagnose problems with the installation", Long: doctorLong, Args: cli.Argument(0, 0, "")}
+	cli.DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the local control plane (default: same as entropy control)")
 	cli.HideDefault(c.Flags(), "data")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		all := []finding{{"program", levelOK, fmt.Sprintf("entropy %s (%s, %s/%s)", a.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH), ""}}
@@ -66,11 +67,17 @@ func doctorCommand(a *cli.App) *cobra.Command {
 	})
 }
 
+// subjectTitles are clearer names for the table. JSON output keeps the subjects, which scripts select by.
+var subjectTitles = map[string]string{
+	"its journal": "journal writes", "its clock": "server clock", "authority": "CA", "history": "failover", "jobs' account": "job account",
+	"processors": "CPU", "other rights": "privileges", "what a job leaves": "stray processes",
+}
+
 func findingsTable(all []finding) *cli.Table {
 	t := new(cli.Table)
 	t.Row("", "SUBJECT", "FINDING")
 	for _, f := range all {
-		t.Row(f.Level, f.Subject, cli.Printable(f.Finding))
+		t.Row(f.Level, cmp.Or(subjectTitles[f.Subject], f.Subject), cli.Printable(f.Finding))
 		if f.Advice != "" {
 			t.Row("", "", "-> "+cli.Printable(f.Advice))
 		}
@@ -95,7 +102,7 @@ func examineServer(ctx context.Context, a *cli.App) []finding {
 	if err != nil {
 		return []finding{failure(subject, err)}
 	}
-	out := []finding{{subject, levelOK, fmt.Sprintf("answers; version %s, at %s, up for %s", cli.Dash(status.Version), entropy.Position{Epoch: status.Epoch, Seq: status.Seq}, cli.Age(&status.StartedAt, a.Now())), ""}}
+	out := []finding{{subject, levelOK, fmt.Sprintf("reachable; version %s, position %s, up for %s", cli.Dash(status.Version), entropy.Position{Epoch: status.Epoch, Seq: status.Seq}, cli.Age(&status.StartedAt, a.Now())), ""}}
 	out = append(out, examineStatus(&status)...)
 	workers, err := service.Workers(ctx)
 	if err != nil {
@@ -113,14 +120,14 @@ func examineServer(ctx context.Context, a *cli.App) []finding {
 
 // examineStatus says what the control plane says of itself.
 func examineStatus(s *entropy.Status) []finding {
-	disk, clock := finding{"its journal", levelOK, "takes what comes", ""}, finding{"its clock", levelOK, "settled", ""}
+	disk, clock := finding{"its journal", levelOK, "accepting writes", ""}, finding{"its clock", levelOK, "settled", ""}
 	if s.ReadOnly {
-		disk = finding{disk.Subject, levelFail, "read-only: the disk of the control plane is full, and nothing is accepted until it has room again",
-			"free space on its host; it goes on by itself"}
+		disk = finding{disk.Subject, levelFail, "read-only: the control plane's disk is full, so it rejects all changes",
+			"free disk space on the control plane's host; it resumes automatically"}
 	}
 	if s.ClockUnsettled {
-		clock = finding{clock.Subject, levelFail, "unsettled: no schedule, delay or deadline acts",
-			"on its host: timedatectl status; once the clock is right and has been stable for 60 s, all goes on by itself"}
+		clock = finding{clock.Subject, levelFail, "unsettled: schedules, delays and deadlines are paused",
+			"run timedatectl status on the control plane's host; everything resumes once the clock has been correct and stable for 60s"}
 		for _, alarm := range s.Alarms {
 			if strings.Contains(alarm, "clock") {
 				clock.Finding = "unsettled: " + alarm
@@ -130,7 +137,7 @@ func examineStatus(s *entropy.Status) []finding {
 	all := []finding{disk, clock, examineBus(s)}
 	for _, alarm := range s.Alarms {
 		if strings.HasPrefix(alarm, "ClickHouse") {
-			all = append(all, finding{"ClickHouse", levelWarn, alarm, "start it, or correct --clickhouse; what waits is sent by itself, and docs/analysis/ledger.md says what it costs"})
+			all = append(all, finding{"ClickHouse", levelWarn, alarm, "start ClickHouse or fix --clickhouse; pending events are sent automatically (see docs/analysis/ledger.md)"})
 		}
 	}
 	return all
@@ -141,24 +148,24 @@ func examineBus(s *entropy.Status) finding {
 	const subject = "bus"
 	b := s.Bus
 	if b == nil {
-		return finding{subject, levelOK, "none: actions come by the API alone", ""}
+		return finding{subject, levelOK, "disabled: actions can be requested only through the API", ""}
 	}
-	where, advice := "the NATS server at "+b.Address, "start it, or correct --nats and its credential"
+	where, advice := "the NATS server at "+b.Address, "start the NATS server, or fix --nats and its credentials"
 	if b.Embedded {
-		where, advice = "the embedded NATS server", "the control plane's log says more; is there room on its disk, and may DIR/nats be written? it is started again by itself"
+		where, advice = "the embedded NATS server", "check the control plane's log, its free disk space, and that nats/ in its data directory is writable; the server restarts automatically"
 	}
 	for _, r := range s.Relays {
 		if r.Sink == "bus" && b.Problem == "" && r.Problem != "" {
-			return finding{subject, levelWarn, fmt.Sprintf("%s lacks %d facts: %s", where, r.Lag, r.Problem), advice}
+			return finding{subject, levelWarn, fmt.Sprintf("%s is %d events behind: %s", where, r.Lag, r.Problem), advice}
 		}
 	}
 	switch {
 	case !b.Connected:
-		return finding{subject, levelFail, "no action reaches an executor since " + b.Since.UTC().Format(time.RFC3339) + ": " + b.Problem, advice}
+		return finding{subject, levelFail, "no action has reached an executor since " + b.Since.UTC().Format(time.RFC3339) + ": " + b.Problem, advice}
 	case b.Problem != "":
-		return finding{subject, levelFail, where + " carries nothing: " + b.Problem, advice}
+		return finding{subject, levelFail, where + " is not delivering messages: " + b.Problem, advice}
 	}
-	return finding{subject, levelOK, where + " carries actions and facts", ""}
+	return finding{subject, levelOK, where + " is delivering actions and events", ""}
 }
 
 func examineWorkers(workers []entropy.WorkerInfo) finding {
@@ -173,9 +180,9 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 	text := cli.Counts(n)
 	switch {
 	case n["ready"] == 0:
-		return finding{"workers", levelWarn, "none takes work (" + text + ")", "entropy worker starts one; entropy workers says which are drained or in quarantine"}
+		return finding{"workers", levelWarn, "no worker is accepting jobs (" + text + ")", "start one with entropy worker, or look for drained and quarantined workers with entropy worker ls"}
 	case n[string(entropy.WorkerLost)] > 0:
-		return finding{"workers", levelWarn, text, "entropy workers names the lost ones; entropy net check says what keeps them away"}
+		return finding{"workers", levelWarn, text, "list the lost workers with entropy worker ls, and check the network with entropy net check"}
 	}
 	return finding{"workers", levelOK, text, ""}
 }
@@ -185,11 +192,11 @@ func versionFinding(ours, theirs string, workers []entropy.WorkerInfo) finding {
 	other := warnings(fleetcmd.CheckVersions(theirs, workers))
 	switch {
 	case theirs != ours:
-		return finding{"versions", levelWarn, fmt.Sprintf("this program is %s, the control plane %s", ours, cli.Dash(theirs)), "install the newer of the two in both places"}
+		return finding{"versions", levelWarn, fmt.Sprintf("this client is version %s, but the control plane is %s", ours, cli.Dash(theirs)), "upgrade the older of the two"}
 	case len(other) > 0:
-		return finding{"versions", levelWarn, fmt.Sprintf("%d workers run another version than the control plane", len(other)), "entropy net check names them"}
+		return finding{"versions", levelWarn, fmt.Sprintf("the control plane's version differs from that of %s", plural(len(other), "worker")), "list them with entropy net check"}
 	}
-	return finding{"versions", levelOK, "all alike", ""}
+	return finding{"versions", levelOK, "all the same", ""}
 }
 
 // warnings are the findings of network checks.

@@ -22,19 +22,19 @@ func examineAnalyzer(ctx context.Context, service entropy.Service) (out []findin
 	case err != nil:
 		return []finding{failure(subject, err)}
 	case st.State == entropy.EntropyRebuilding:
-		out = append(out, finding{subject, levelOK, fmt.Sprintf("reads the past: row %d of %d of the ledger", st.Row, st.LastRow), ""})
+		out = append(out, finding{subject, levelOK, fmt.Sprintf("replaying the ledger: row %d of %d", st.Row, st.LastRow), ""})
 	default:
-		out = append(out, finding{subject, levelOK, fmt.Sprintf("%d events of %d series, %d deviations open", st.Health.Events, st.Health.Series, st.Health.Open), ""})
+		out = append(out, finding{subject, levelOK, fmt.Sprintf("%d events in %d series, %d open anomalies", st.Health.Events, st.Health.Series, st.Health.Open), ""})
 	}
 	if st.Problem != "" {
-		out = append(out, finding{subject, levelWarn, "what it finds cannot be kept now: " + st.Problem, "it goes on by itself; is there room on the disk of the control plane?"})
+		out = append(out, finding{subject, levelWarn, "cannot store its findings: " + st.Problem, "check the control plane's free disk space; the analyzer retries automatically"})
 	}
 	if n := st.Health.Evicted; n > 0 {
-		out = append(out, finding{subject, levelWarn, fmt.Sprintf("there are more series than there is room for: %d were forgotten", n), "give it more with --analyzer-memory, or leave out what makes entities without bound"})
+		out = append(out, finding{subject, levelWarn, fmt.Sprintf("memory limit reached: %d series were evicted", n), "raise --analyzer-memory, or filter out events that create an unbounded number of entities"})
 	}
 	for _, x := range st.Sources {
 		if x.Silent {
-			out = append(out, finding{"source " + x.System, levelWarn, "source " + x.System + " is silent since " + cli.Stamp(&x.Heard) + ", longer than it ever is", "look after what sends its events; nothing of it is called late meanwhile"})
+			out = append(out, finding{"source " + x.System, levelWarn, "source " + x.System + " has been silent since " + cli.Stamp(&x.Heard) + ", longer than ever before", "check the system that sends its events; until it resumes, its events are not reported as late"})
 		}
 	}
 	return out

@@ -30,10 +30,10 @@ func examineAuthority(ctx context.Context, service entropy.Service, now time.Tim
 	case err != nil:
 		return []finding{failure(subject, err)}
 	case s.Next != "":
-		return []finding{{subject, levelWarn, fmt.Sprintf("a rotation that %s began %s ago is not finished; %d live workers have not heard of it", s.StartedBy, cli.Age(s.StartedAt, now), len(s.Waiting)),
-			"replace copies of ca.pem, then: entropy ca rotate finish"}}
+		return []finding{{subject, levelWarn, fmt.Sprintf("the rotation that %s started %s ago is not finished; %d live workers have not received the new CA", s.StartedBy, cli.Age(s.StartedAt, now), len(s.Waiting)),
+			"replace all copies of ca.pem, then run: entropy ca rotate finish"}}
 	case s.NotAfter.Sub(now) < authorityEnds:
-		return []finding{{subject, levelWarn, "it ends at " + s.NotAfter.UTC().Format(time.DateOnly), "entropy ca rotate start"}}
+		return []finding{{subject, levelWarn, "expires on " + s.NotAfter.UTC().Format(time.DateOnly), "entropy ca rotate start"}}
 	}
-	return []finding{{subject, levelOK, fmt.Sprintf("%.12s…, until %s", s.Pin, s.NotAfter.UTC().Format(time.DateOnly)), ""}}
+	return []finding{{subject, levelOK, fmt.Sprintf("%.12s…, valid until %s", s.Pin, s.NotAfter.UTC().Format(time.DateOnly)), ""}}
 }

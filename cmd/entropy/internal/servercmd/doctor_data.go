@@ -31,15 +31,15 @@ func examineData(ctx context.Context, dir string) []finding {
 	fi, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return []finding{{subject, levelOK, "none at " + dir + ": no control plane has run here", ""}}
+		return []finding{{subject, levelOK, dir + " does not exist: no control plane has run here", ""}}
 	case err != nil:
-		return []finding{{subject, levelFail, err.Error(), "run as the user of the control plane, or name another --data"}}
+		return []finding{{subject, levelFail, err.Error(), "run as the control plane's user, or set --data to another directory"}}
 	case !fi.IsDir():
-		return []finding{{subject, levelFail, dir + " is not a directory", "name another --data"}}
+		return []finding{{subject, levelFail, dir + " is not a directory", "set --data to the control plane's data directory"}}
 	}
 	own := finding{subject, levelOK, dir, ""}
 	if fi.Mode().Perm()&0o077 != 0 {
-		own = finding{subject, levelWarn, dir + " is open to other users (" + fi.Mode().Perm().String() + "): tokens and keys are in it", "chmod 700 " + dir}
+		own = finding{subject, levelWarn, dir + " is accessible to other users (" + fi.Mode().Perm().String() + ") and contains tokens and keys", "chmod 700 " + cli.ShellWords([]string{dir})}
 	}
 	out := []finding{own, examineRoom(dir)}
 	if err := persistence.Check(dir); err != nil {
@@ -57,8 +57,8 @@ func examineRoom(dir string) finding {
 }
 
 func roomFinding(dir string, free, total int64) finding {
-	text := fmt.Sprintf("%s of %s are free", cli.Size(free), cli.Size(total))
-	advice := "free space on the file system of " + dir + "; du -xsh " + filepath.Join(dir, "*") + " says what takes it"
+	text := fmt.Sprintf("%s of %s free", cli.Size(free), cli.Size(total))
+	advice := "free space on the file system of " + dir + "; to see what uses it, run: du -xsh " + cli.ShellWords([]string{dir}) + "/*"
 	switch {
 	case free < roomFail:
 		return finding{"disk", levelFail, text + ": the journal is read-only, or about to be", advice}
@@ -83,12 +83,12 @@ func examineJournal(ctx context.Context, dir string) []finding {
 	if err != nil {
 		return []finding{failure("journal", err)}
 	}
-	out := []finding{{"journal", levelOK, fmt.Sprintf("readable, at %s; entropy verify --journal-only reads all of it", page.Next), ""}}
+	out := []finding{{"journal", levelOK, fmt.Sprintf("readable, at position %s; for a full check, run entropy verify --journal-only", page.Next), ""}}
 	if theirs, err := fabric.Superseding(dir, r); err != nil {
 		out = append(out, failure("history", err))
 	} else if theirs != (entropy.Position{}) {
-		out = append(out, finding{"history", levelFail, fmt.Sprintf("somebody has seen position %s, which this history does not have: its control plane does not start", theirs),
-			"use the newer control plane: set ENTROPY_SERVER to it; if that is gone for good: entropy promote --data " + dir})
+		out = append(out, finding{"history", levelFail, fmt.Sprintf("a worker or client has seen position %s, which this journal does not contain, so this control plane will not start", theirs),
+			"set ENTROPY_SERVER to the newer control plane; if that is permanently lost, run: entropy promote --old-is-dead --data " + cli.ShellWords([]string{dir})})
 	}
 	return out
 }

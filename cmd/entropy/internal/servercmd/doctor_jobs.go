@@ -39,16 +39,16 @@ func jobsFinding(subject, dir, now string, root bool) finding {
 	beside := err == nil // a control plane
 	switch {
 	case now == worker.RunAsJob:
-		return finding{subject, levelOK, "each job has one of its own", ""}
+		return finding{subject, levelOK, "each job runs under its own account", ""}
 	case now == worker.RunAsSubmitter:
-		return finding{subject, levelOK, "jobs run by that of their submitter, or by one of their own", ""}
+		return finding{subject, levelOK, "jobs run under their submitter's account, or else under their own", ""}
 	case now != "" && now != worker.RunAsWorker:
-		return finding{subject, levelOK, fmt.Sprintf("all jobs run by %s and can read each other's files", now), ""}
+		return finding{subject, levelOK, fmt.Sprintf("all jobs run as %s and can read each other's files", now), ""}
 	case root:
-		return finding{subject, levelWarn, "jobs run as root: they can read and change everything on this host, tokens and keys too", "start the worker with --run-as job; docs/security/job-isolation.md says what changes for jobs"}
+		return finding{subject, levelWarn, "jobs run as root: they can read and change everything on this host, including tokens and keys", "start the worker with --run-as job; see docs/security/job-isolation.md for the effect on jobs"}
 	case beside:
-		return finding{subject, levelWarn, "jobs run by the account of the control plane: they can read admin.token, and who reads it is an admin",
-			"if others than you submit jobs: run entropy up as root, or entropy control and entropy worker by two accounts"}
+		return finding{subject, levelWarn, "jobs run under the control plane's account, so they can read admin.token and act as an administrator",
+			"if other users submit jobs, run entropy up as root, or run entropy control and entropy worker under separate accounts"}
 	}
-	return finding{subject, levelOK, "jobs run by the worker's, and can read each other's files and the worker's key; a worker that is root gives each one of its own", ""}
+	return finding{subject, levelOK, "jobs run under the worker's account and can read each other's files and the worker's key; a worker that runs as root gives each job its own account", ""}
 }

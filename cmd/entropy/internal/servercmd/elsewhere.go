@@ -15,20 +15,19 @@ import (
 // This file stands for the control plane where it cannot be built: it needs Linux, and
 // SQLite by cgo. Its commands exist all the same, and say what is missing.
 
-const elsewhereLong = `This program has no control plane in it: that runs on Linux. It talks to one that runs
-elsewhere. Install the Linux package of a release on a Linux machine, and sign in to it
-from here: entropy login https://HOST:7600.`
+const elsewhereLong = `This build does not include the control plane, which runs only on Linux. Install the Linux
+package on a Linux machine, then sign in from here with entropy login https://HOST:7600.`
 
 // lackingCommand makes a command whose work this program cannot do, whatever its flags.
 func lackingCommand(a *cli.App, name, short string) *cobra.Command {
 	c := &cobra.Command{Use: name, Short: short + " (on Linux)", Long: elsewhereLong, Args: cobra.ArbitraryArgs}
 	c.FParseErrWhitelist.UnknownFlags = true
 	return a.Command(c, func(context.Context, []string) error {
-		why, next := "it needs Linux", "install the Linux package of a release on a Linux machine, and sign in to it from here: entropy login https://HOST:7600"
+		why, next := "it requires Linux", "install the Linux package on a Linux machine, then sign in from here: entropy login https://HOST:7600"
 		if runtime.GOOS == "linux" {
-			why, next = "it was built without cgo", "install the package of a release for this machine, or build with CGO_ENABLED=1 and a C compiler"
+			why, next = "it was built without cgo", "install the release package for this machine, or build with CGO_ENABLED=1 and a C compiler"
 		}
-		return entropy.Errorf(entropy.CodeUnavailable, "this program, for %s/%s, cannot do %s: %s", runtime.GOOS, runtime.GOARCH, c.CommandPath(), why).WithHint("%s", next)
+		return entropy.Errorf(entropy.CodeUnavailable, "this build for %s/%s cannot run %s: %s", runtime.GOOS, runtime.GOARCH, c.CommandPath(), why).WithHint("%s", next)
 	})
 }
 
@@ -45,7 +44,7 @@ func verifyCommand(a *cli.App) *cobra.Command {
 }
 
 func backupCommand(a *cli.App) *cobra.Command {
-	return lackingCommand(a, "backup", "Back up a control plane's data directory while it works")
+	return lackingCommand(a, "backup", "Back up a control plane's data directory")
 }
 
 func restoreCommand(a *cli.App) *cobra.Command {
@@ -53,24 +52,24 @@ func restoreCommand(a *cli.App) *cobra.Command {
 }
 
 func repairCommand(a *cli.App) *cobra.Command {
-	return lackingCommand(a, "repair", "Save what is whole of a damaged journal")
+	return lackingCommand(a, "repair", "Repair a damaged journal")
 }
 
 func standbyCommand(a *cli.App) *cobra.Command {
-	return lackingCommand(a, "standby", "Keep a copy of a control plane that can take over")
+	return lackingCommand(a, "standby", "Run a standby control plane for failover")
 }
 
 func promoteCommand(a *cli.App) *cobra.Command {
-	return lackingCommand(a, "promote", "Have a control plane take over from another of its history")
+	return lackingCommand(a, "promote", "Fail over to a standby control plane")
 }
 
 func chaosCommand(a *cli.App) *cobra.Command {
-	return lackingCommand(a, "chaos", "Break nodes of this machine by a script, and heal them")
+	return lackingCommand(a, "chaos", "Inject faults into local nodes from a script")
 }
 
 // readArchive reads nothing: no control plane has made an archive on this machine.
 func readArchive(string, func(entropy.Event) error) error {
-	return entropy.Errorf(entropy.CodeUnavailable, "this program cannot read an archive").WithHint("read it on the control plane's host; or with zcat: it has one JSON object a line")
+	return entropy.Errorf(entropy.CodeUnavailable, "this build cannot read event archives").WithHint("run the command on the control plane's host, or read the files with zcat (one JSON object per line)")
 }
 
 // examineData finds nothing: no control plane runs on this machine.

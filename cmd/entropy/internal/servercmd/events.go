@@ -25,28 +25,29 @@ type eventsFlags struct {
 	archive             string
 }
 
-const eventsLong = `Print what happened, oldest first: every transition of every job and worker, as
-it stands in the journal. Each line begins with the event's position, EPOCH:SEQ,
-from which --after continues. With --follow and no --after, only what happens
-from now on; --after 0:0 is the beginning.`
+const eventsLong = `Print the events in the journal, oldest first: every state change of every job and worker.
+
+Each line starts with the event's position, EPOCH:SEQ. Pass it to --after to continue from
+there. With --follow and no --after, only new events are printed; use --after 0:0 to start
+from the beginning.`
 
 func eventsCommand(a *cli.App) *cobra.Command {
 	var f eventsFlags
 	c := &cobra.Command{
 		Use:   "events",
-		Short: "Print what happened, or follow what happens",
+		Short: "Print or follow the cluster's events",
 		Long:  eventsLong,
 		Example: `  entropy events --follow
   entropy events --entity job:nightly-42 -o jsonl`,
 		Args: cli.Argument(0, 0, ""),
 	}
 	s := c.Flags()
-	s.BoolVarP(&f.follow, "follow", "f", false, "go on as things happen")
-	s.StringVar(&f.after, "after", "", "begin after this `EPOCH:SEQ`")
-	s.StringVar(&f.entity, "entity", "", "only this `ENTITY`, as in job:ID or worker:NAME")
-	s.StringVar(&f.kind, "type", "", "only this `TYPE`, as in job.lost, or a prefix that ends in a dot, as in job.")
-	s.IntVar(&f.limit, "limit", 0, "stop after this many (default: none)")
-	s.StringVar(&f.archive, "archive", "", "read the events in this `DIR`, which the retention has taken out of the journal")
+	s.BoolVarP(&f.follow, "follow", "f", false, "keep printing new events as they occur")
+	s.StringVar(&f.after, "after", "", "start after the position `EPOCH:SEQ`")
+	s.StringVar(&f.entity, "entity", "", "show only events of this `ENTITY`, as in job:ID or worker:NAME")
+	s.StringVar(&f.kind, "type", "", "show only events of this `TYPE`, as in job.lost, or a prefix that ends in a dot, as in job.")
+	s.IntVar(&f.limit, "limit", 0, "maximum number of events to print (default: no limit)")
+	s.StringVar(&f.archive, "archive", "", "read pruned events from this archive `DIR` instead of the journal")
 	return a.Command(c, func(ctx context.Context, _ []string) error { return events(ctx, a, f) })
 }
 
@@ -60,10 +61,10 @@ func (f eventsFlags) filter() (entropy.EventFilter, error) {
 		filter.After = p
 	}
 	if kind, id := entropy.SplitEntity(f.entity); f.entity != "" && (kind == "" || id == "") {
-		return filter, cli.Usagef("--entity %q is not an entity", f.entity).WithHint("write KIND:ID, as in job:nightly-42")
+		return filter, cli.Usagef("invalid --entity %q", f.entity).WithHint("write KIND:ID, as in job:nightly-42")
 	}
 	if f.limit < 0 {
-		return filter, cli.Usagef("--limit is %d", f.limit).WithHint("it is not negative; 0 means none")
+		return filter, cli.Usagef("--limit must not be negative").WithHint("use 0 for no limit")
 	}
 	if f.follow {
 		filter.Wait = followRound
@@ -80,7 +81,7 @@ func events(ctx context.Context, a *cli.App, f eventsFlags) error {
 		return archivedEvents(a, f, &filter)
 	}
 	if f.follow && a.Global.Output == cli.OutputJSON {
-		return cli.Usagef("--follow has no end, a JSON array has one").WithHint("use -o jsonl")
+		return cli.Usagef("--follow cannot be used with -o json, because the array would never end").WithHint("use -o jsonl")
 	}
 	service, err := a.Connect()
 	if err != nil {
@@ -115,7 +116,7 @@ func events(ctx context.Context, a *cli.App, f eventsFlags) error {
 // archivedEvents prints events that are not in the journal any more.
 func archivedEvents(a *cli.App, f eventsFlags, filter *entropy.EventFilter) error {
 	if f.follow {
-		return cli.Usagef("an archive does not go on: --archive and --follow exclude each other")
+		return cli.Usagef("--archive and --follow cannot be used together")
 	}
 	sink := newEventSink(a)
 	err := readArchive(f.archive, func(e entropy.Event) error {

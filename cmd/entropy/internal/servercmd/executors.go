@@ -29,7 +29,7 @@ func readExecutors(file string) (all.Config, error) {
 		}
 	}
 	if err != nil {
-		return c, cli.Usagef("--executors %s", entropy.AsError(err).Message).WithHint("docs/actions/executors.md has every setting")
+		return c, cli.Usagef("--executors %s", entropy.AsError(err).Message).WithHint("see docs/actions/executors.md for the settings")
 	}
 	return c, nil
 }

@@ -15,18 +15,18 @@ import (
 )
 
 func journalCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "journal", Short: "Take the history of the fabric elsewhere"}, journalExportCommand(a))
+	return a.Group(&cobra.Command{Use: "journal", Short: "Export the cluster's history"}, journalExportCommand(a))
 }
 
-const journalExportLong = `Write what the fabric did into a directory, so that entropysim study can do it again
-with other settings: jobs.csv has the jobs that have ended, outages.csv when workers had
-no power. The command that does it again is printed.`
+const journalExportLong = `Export the cluster's history to a directory, so that entropysim study can replay it with
+different settings. jobs.csv lists the finished jobs, and outages.csv the times when
+workers were down. The command prints the entropysim command line that replays them.`
 
 func journalExportCommand(a *cli.App) *cobra.Command {
 	var since time.Duration
-	c := &cobra.Command{Use: "export DIR", Short: "Write jobs and outages for a study", Long: journalExportLong, Args: cli.Argument(1, 1, "DIR"),
+	c := &cobra.Command{Use: "export DIR", Short: "Export jobs and outages for the simulator", Long: journalExportLong, Args: cli.Argument(1, 1, "DIR"),
 		Example: "  entropy journal export last-month --since 30d"}
-	cli.DurationVar(c.Flags(), &since, "since", 30*24*time.Hour, "how far back")
+	cli.DurationVar(c.Flags(), &since, "since", 30*24*time.Hour, "export jobs submitted within this period")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -39,7 +39,7 @@ func journalExportCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if len(jobs) == 0 {
-			return entropy.Errorf(entropy.CodeNotFound, "no job of the last %s has ended", since).WithHint("--since goes further back")
+			return entropy.Errorf(entropy.CodeNotFound, "no job submitted in the last %s has finished", since).WithHint("increase --since")
 		}
 		from = now
 		for _, j := range jobs {

@@ -12,17 +12,17 @@ import (
 // This file stands for the worker where it cannot be built: it needs Linux or macOS.
 
 func supervisorCommand(a *cli.App) *cobra.Command {
-	c := lackingCommand(a, "supervisor", "Hold the processes of a worker's jobs")
+	c := lackingCommand(a, "supervisor", "Supervise the processes of a worker's jobs")
 	c.Hidden = true
 	return c
 }
 
 // workerCommand runs no worker here, but manages those of the fabric.
 func workerCommand(a *cli.App) *cobra.Command {
-	c := lackingCommand(a, "worker", "Manage the workers of the fabric, or run one")
+	c := lackingCommand(a, "worker", "Manage the cluster's workers, or run a worker")
 	c.AddCommand(append(fleetcmd.WorkerCommands(a),
-		lackingCommand(a, "doctor", "Say what holds the jobs of this machine's worker, and what does not"),
-		lackingCommand(a, "reset-identity", "Make a worker's data directory forget its cluster and its key"))...)
+		lackingCommand(a, "doctor", "Check which job limits this machine's worker enforces"),
+		lackingCommand(a, "reset-identity", "Delete a worker's key and cluster membership"))...)
 	return c
 }
 

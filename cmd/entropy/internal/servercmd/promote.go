@@ -13,17 +13,17 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
-const promoteLong = `Have a control plane take over from another that has the same history: the one that
-a copy of its data directory was made of, or a newer one that is gone for good.
+const promoteLong = `Make the control plane in --data the active one. It replaces the control plane that it
+was copied from, or a newer one that is permanently lost.
 
-Workers and clients remember how far the history was that they have seen. They do not
-follow a control plane that lacks a part of it, and it stops when it hears of it. After
-this command they go along with the one in --data, and the other one stops as soon as
-it hears of it. What the other one recorded, and this one did not, is lost.
+Workers and clients remember the latest journal position they have seen. They reject a
+control plane that is behind it, and that control plane stops. After promotion they accept
+the one in --data, and the old one stops as soon as it learns of the promotion. Events that
+only the old control plane recorded are lost.
 
-A standby that runs on --data becomes the control plane at once. Without --old-is-dead
-the command only says how far the standby is behind. A control plane on --data has to be
-stopped; start it afterwards.`
+A standby that is running in --data becomes the control plane immediately. Without
+--old-is-dead, the command only reports how far behind the standby is. If a control plane
+is running in --data, stop it first and start it again afterwards.`
 
 // promotion is what promote did.
 type promotion struct {
@@ -35,30 +35,30 @@ func promoteCommand(a *cli.App) *cobra.Command {
 	var dead bool
 	c := &cobra.Command{
 		Use:     "promote",
-		Short:   "Have a control plane take over from another of its history",
+		Short:   "Fail over to a standby control plane",
 		Long:    promoteLong,
 		Example: "  entropy promote --data /var/lib/entropy --old-is-dead",
 		Args:    cli.Argument(0, 0, ""),
 	}
-	cli.DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as for entropy control)")
+	cli.DataVar(c.Flags(), &data, a.DataDir(), "the control plane's data `DIR` (default: same as entropy control)")
 	cli.HideDefault(c.Flags(), "data")
-	c.Flags().BoolVar(&dead, "old-is-dead", false, "the other control plane was stopped and will not be started again")
+	c.Flags().BoolVar(&dead, "old-is-dead", false, "confirm that the old control plane is stopped and will not be restarted")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		next := "Start its control plane"
+		next := "Start the control plane with"
 		if s, err := backup.ReadState(data); err == nil && s != nil && s.Whole { // Promote says what is wrong
-			a.Notef("the standby is %s; it lacks what the old control plane has acknowledged since", lagOf(s.Commit, a.Now()))
-			next = "A running standby serves it now. Otherwise, and at each later start"
+			a.Notef("the standby is %s; later changes on the old control plane will be lost", lagOf(s.Commit, a.Now()))
+			next = "If the standby is running, it is now the control plane. Otherwise, and for later starts, use"
 		}
 		if !dead {
-			return entropy.Errorf(entropy.CodeInvalid, "two control planes of one history would both give out its jobs").
-				WithHint("stop the other one for good, then add --old-is-dead")
+			return entropy.Errorf(entropy.CodeInvalid, "--old-is-dead is required: two active control planes would both assign the same jobs").
+				WithHint("stop the old control plane permanently, then add --old-is-dead")
 		}
 		pos, err := fabric.Promote(ctx, data)
 		if err != nil {
 			return err
 		}
 		return a.One(promotion{pos.String()}, func() error {
-			return a.Printf("The history goes on from %s. %s: entropy control --data %s\n", pos, next, data)
+			return a.Printf("Promoted at position %s. %s: entropy control --data %s\n", pos, next, cli.ShellWords([]string{data}))
 		})
 	})
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-const repairLong = `Replace a damaged journal by one with all that is whole of it. The control plane has to be
-stopped. The damaged file is kept beside the new one.
+const repairLong = `Rebuild a damaged journal from its intact parts. Stop the control plane first. The damaged
+file is kept next to the new one.
 
-When only the tables beside the events are damaged, nothing is lost: they are made again.
-When events are damaged, the longest run of whole ones is saved, and jobs, workers and all
-else keep their state. A job whose own events are damaged keeps its outcome; if it had
-not ended, it is held until you release it.`
+If only the derived tables are damaged, they are rebuilt and nothing is lost. If events are
+damaged, the longest intact run of events is saved, and jobs, workers and other records
+keep their state. A job whose own events are damaged keeps its outcome. If it had not
+finished, it is held until you run entropy release.`
 
 // repaired is what repair did.
 type repaired struct {
@@ -28,9 +28,9 @@ type repaired struct {
 
 func repairCommand(a *cli.App) *cobra.Command {
 	var data string
-	c := &cobra.Command{Use: "repair", Short: "Save what is whole of a damaged journal", Long: repairLong, Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "repair", Short: "Repair a damaged journal", Long: repairLong, Args: cli.Argument(0, 0, ""),
 		Example: "  entropy verify --data /var/lib/entropy\n  entropy repair --data /var/lib/entropy"}
-	cli.DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as for entropy control)")
+	cli.DataVar(c.Flags(), &data, a.DataDir(), "the control plane's data `DIR` (default: same as entropy control)")
 	cli.HideDefault(c.Flags(), "data")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		r, aside, err := fabric.Repair(ctx, data)
@@ -38,12 +38,12 @@ func repairCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		return a.One(repaired{r, aside}, func() error {
-			a.Printf("%d jobs and the events %d to %d were saved, and checked.\n", r.Jobs, r.From, r.Seq)
+			a.Printf("Recovered and verified %d jobs and events %d to %d.\n", r.Jobs, r.From, r.Seq)
 			if r.Damage != "" {
 				a.Printf("At least %d events are lost: %s\n", r.Lost, cli.Printable(r.Damage))
 			}
 			if r.Missing > 0 {
-				a.Printf("%d jobs, workers or other things could not be read in full. Such a job keeps its outcome; if it had not ended, it is held until: entropy release JOB\n", r.Missing)
+				a.Printf("%d records (jobs, workers or others) could not be read completely. Affected jobs keep their outcome; unfinished ones are held until you run: entropy release JOB\n", r.Missing)
 			}
 			a.Printf("The damaged journal is kept as %s.\n", aside)
 			return nil

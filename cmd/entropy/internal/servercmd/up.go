@@ -14,10 +14,14 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
-const upLong = `Run a control plane and one worker in this process, and print what to type next.
+const upLong = `Run a control plane and one worker in a single process, and print the next steps.
 
-The worker's files are in DIR/worker. Ctrl-C stops both in order; a second one at
-once. Started again on the same directory, it goes on where it was.`
+The worker keeps its files in the worker subdirectory of --data. Ctrl-C shuts both down
+cleanly; a second Ctrl-C exits immediately. Start it again with the same data directory to
+continue where it stopped.
+
+On a terminal it logs only warnings and errors unless you set --log-level. Otherwise it
+writes JSON logs to stderr.`
 
 func upCommand(a *cli.App) *cobra.Command {
 	var cf controlFlags

@@ -51,14 +51,16 @@ func (v *verification) problems() int {
 	return n
 }
 
-const verifyLong = `Verify a control plane's data directory: that the journal is whole, gapless and
-sealed; that replaying it gives the tables beside it, byte for byte; that every
-stored content has the SHA-256 it is stored under; and that the content of every
-artifact is there, of jobs and of attempts that failed. It also checks the ledger, and
-output that is older than a day or two. It changes nothing.
+const verifyLong = `Check a control plane's data directory for damage, without changing it. It verifies that:
 
-The control plane must be stopped, except with --journal-only. Exit code 1: at
-least one problem was found.`
+  - the journal is intact, sealed and has no gaps
+  - replaying the journal reproduces the derived tables exactly
+  - every stored file matches its SHA-256 hash
+  - every artifact is present, including those of failed attempts
+  - the ledger, and job output older than a day or two, are intact
+
+Stop the control plane first, unless you use --journal-only. The exit code is 1 if any
+problem is found.`
 
 func verifyCommand(a *cli.App) *cobra.Command {
 	var data string
@@ -69,10 +71,10 @@ func verifyCommand(a *cli.App) *cobra.Command {
 		Long:  verifyLong,
 		Args:  cli.Argument(0, 0, ""),
 	}
-	cli.DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as for entropy control)")
+	cli.DataVar(c.Flags(), &data, a.DataDir(), "the control plane's data `DIR` (default: same as entropy control)")
 	cli.HideDefault(c.Flags(), "data")
-	c.Flags().BoolVar(&journalOnly, "journal-only", false, "do not read the artifact store; works beside a running control plane")
-	c.Flags().BoolVar(&jobs, "jobs", false, "show each job's life in numbers, counted from its events (of the first 10,000)")
+	c.Flags().BoolVar(&journalOnly, "journal-only", false, "check only the journal; works while the control plane is running")
+	c.Flags().BoolVar(&jobs, "jobs", false, "show event counts per job, for the first 10,000 jobs")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		v, err := verify(ctx, data, journalOnly)
 		if err != nil {
@@ -82,7 +84,7 @@ func verifyCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if n := v.problems(); n > 0 {
-			return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("%d problems were found in %s", n, data)}
+			return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("found %s in %s", plural(n, "problem"), data)}
 		}
 		return nil
 	})
@@ -144,13 +146,13 @@ func (v *verification) withContent(ctx context.Context, reader *journal.Reader, 
 func (v *verification) lookAtOthers(ctx context.Context, store *artifact.Store, data string) {
 	_, bad, err := store.VerifyLogs(ctx)
 	for _, name := range bad {
-		v.Others = append(v.Others, "output "+name+" is damaged; a backup may have it")
+		v.Others = append(v.Others, "output "+name+" is damaged; a backup may have an intact copy")
 	}
 	if err != nil {
-		v.Others = append(v.Others, artifact.PackedFile+": "+err.Error()+"; a backup may have it")
+		v.Others = append(v.Others, artifact.PackedFile+": "+err.Error()+"; a backup may have an intact copy")
 	}
 	if err := ledgerdb.Verify(ctx, filepath.Join(data, fabric.LedgerFile)); err != nil {
-		v.Others = append(v.Others, fabric.LedgerFile+": "+err.Error()+"; restore a backup, or move the file away and import again what came from outside")
+		v.Others = append(v.Others, fabric.LedgerFile+": "+err.Error()+"; restore a backup, or move the file away and import the external events again")
 	}
 }
 
@@ -195,7 +197,7 @@ func drawVerification(a *cli.App, v *verification, jobs bool) error {
 	if v.Content != nil {
 		t.Row("Content", fmt.Sprintf("%d files read", v.Content.Checked))
 		if n := v.Content.Removed; n > 0 {
-			t.Row("Retention", fmt.Sprintf("%d artifacts of old jobs are not kept", n))
+			t.Row("Retention", fmt.Sprintf("%d artifacts of old jobs were pruned", n))
 		}
 	}
 	for _, p := range r.Problems {

@@ -47,15 +47,15 @@ type workerFlags struct {
 }
 
 func (f *workerFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.name, "name", "", "the worker's `NAME`, unique in the fabric (default: the host's name)")
-	s.IntVar(&f.slots, "slots", runtime.NumCPU(), "jobs it runs at once (default: the CPUs)")
-	s.StringArrayVar(&f.labels, "label", nil, "a label `KEY=VALUE` jobs may require (repeatable)")
-	s.StringArrayVar(&f.resources, "resource", nil, "a resource `NAME=AMOUNT` jobs may ask for, beside the detected cpu, mem and gpu (repeatable)")
-	s.StringVar(&f.containerRuntime, "container-runtime", "auto", "the `PROGRAM` that runs jobs with an image: podman, docker, nerdctl, auto for the first of them that works, or none")
-	s.StringArrayVar(&f.containerArgs, "container-arg", nil, "an `ARGUMENT` of the container runtime for every container, as in --container-arg=--network=none (repeatable)")
-	s.StringVar(&f.showGPUs, "show-gpus", "auto", "`WHEN` jobs that ask for no GPU see those of the worker: always, never, or auto, if there is only one")
-	s.StringVar(&f.allow, "allow", "", "a `FILE` of the programs, directories, variables and images that jobs may use here (default: all that its account may)")
-	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto, "by whose account jobs run: `WHO` is job, submitter, worker or the name of one, and groups may follow, as in job:video (default: job, if the worker is root and has not run jobs as root here)")
+	s.StringVar(&f.name, "name", "", "worker `NAME`, unique in the cluster (default: the hostname)")
+	s.IntVar(&f.slots, "slots", runtime.NumCPU(), "maximum number of jobs to run at once (default: the number of CPUs)")
+	s.StringArrayVar(&f.labels, "label", nil, "add a label `KEY=VALUE` that jobs can require (repeatable)")
+	s.StringArrayVar(&f.resources, "resource", nil, "add a resource `NAME=AMOUNT` that jobs can request, in addition to the detected cpu, mem and gpu (repeatable)")
+	s.StringVar(&f.containerRuntime, "container-runtime", "auto", "`PROGRAM` that runs container jobs: podman, docker, nerdctl, auto (the first of these that works) or none")
+	s.StringArrayVar(&f.containerArgs, "container-arg", nil, "extra `ARGUMENT` to pass to the runtime for every container, as in --container-arg=--network=none (repeatable)")
+	s.StringVar(&f.showGPUs, "show-gpus", "auto", "`WHEN` to show the GPUs to jobs that request none: always, never or auto (if the worker has only one GPU)")
+	s.StringVar(&f.allow, "allow", "", "allowlist `FILE` of the programs, directories, environment variables and images that jobs may use (default: no restrictions)")
+	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto, "`ACCOUNT` that runs jobs: job (one per job), submitter, worker or an account name, optionally with groups, as in job:video (default: job if the worker is root and has never run jobs as root, otherwise worker)")
 	f.limits.register(s)
 	s.Lookup("slots").DefValue = "0"
 	cli.HideDefault(s, "run-as")
@@ -68,15 +68,15 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 	if name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return none, cli.Usagef("this host has no name: %v", err).WithHint("choose one with --name")
+			return none, cli.Usagef("cannot determine the hostname: %v", err).WithHint("set the worker's name with --name")
 		}
 		name = host
 	}
 	if err := entropy.ValidateID("worker name", name); err != nil {
-		return none, entropy.AsError(err).WithHint("choose one with --name, as in --name lab-3")
+		return none, entropy.AsError(err).WithHint("set the worker's name with --name, as in --name lab-3")
 	}
 	if f.slots < 1 || f.slots > maxSlots {
-		return none, cli.Usagef("--slots is %d", f.slots).WithHint("it is from 1 to %d; leave it out for one per CPU", maxSlots)
+		return none, cli.Usagef("--slots must be between 1 and %d, not %d", maxSlots, f.slots).WithHint("omit it to use one slot per CPU")
 	}
 	labels, err := cli.KeyValues("label", f.labels)
 	if err != nil {
@@ -100,27 +100,30 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 // checkLabels refuses labels that no job could ever require.
 func checkLabels(labels map[string]string) error {
 	if len(labels) > entropy.MaxLabels {
-		return cli.Usagef("there are %d labels, at most %d are allowed", len(labels), entropy.MaxLabels)
+		return cli.Usagef("too many --label values: %d (the limit is %d)", len(labels), entropy.MaxLabels)
 	}
 	for k, v := range labels {
 		if len(k) > 128 || len(v) > 256 || !utf8.ValidString(k) || !utf8.ValidString(v) || strings.IndexByte(k+v, 0) >= 0 {
-			return cli.Usagef("--label %q is not a label", k+"="+v).WithHint("a key has up to 128 bytes, a value up to 256, both UTF-8")
+			return cli.Usagef("invalid --label %q", k+"="+v).WithHint("use UTF-8 text, with at most 128 bytes for the key and 256 for the value")
 		}
 	}
 	return nil
 }
 
-const workerLong = `Run a worker: it takes jobs from a control plane and runs them.
+const workerLong = `Run a worker, which takes jobs from a control plane and runs them. The subcommands
+list and manage the workers of a cluster.
 
-Results wait on its disk until the control plane has accepted them, so either
-side may be away. The token is needed once, to join: the control plane proves that
-it is the token's, and the worker exchanges the token for a key of its own. From
-then on it belongs to that cluster and talks to no other. Without a token it may
-join only where both sides are started with --trust-lan; see entropy worker pair.
+A worker needs a token only once, to join. It checks that the control plane matches the
+token, and exchanges the token for its own key. After that it talks only to that cluster,
+and you can delete the token file. To join without a token, start both sides with
+--trust-lan; see entropy worker pair.
 
-Without an address it looks for the control plane on the networks of this machine,
-and it looks again when the control plane is no longer where it was. Stopping it leaves its running jobs to its
-supervisor process: a worker started again on the same directory finds them.`
+Without an address, the worker searches the local networks for the control plane, and
+searches again if the control plane moves.
+
+Results stay on the worker's disk until the control plane accepts them, so either side can
+be offline for a while. When you stop a worker, its supervisor process keeps the jobs
+running, and a worker restarted with the same data directory takes them over.`
 
 func workerCommand(a *cli.App) *cobra.Command {
 	var f workerFlags
@@ -129,7 +132,7 @@ func workerCommand(a *cli.App) *cobra.Command {
 	var noDiscovery, trustLAN bool
 	c := &cobra.Command{
 		Use:   "worker",
-		Short: "Run a worker, or manage the workers of the fabric",
+		Short: "Run a worker, or manage the cluster's workers",
 		Long:  workerLong + configLong,
 		Example: `  entropy worker --token-file worker.token
   entropy worker --join lab1 --token-file worker.token
@@ -142,13 +145,13 @@ func workerCommand(a *cli.App) *cobra.Command {
 	}
 	f.register(c.Flags())
 	cli.DataVar(c.Flags(), &data, filepath.Join(a.DataDir(), "worker"),
-		"data `DIR`; its owner is this worker alone (default: worker below the control plane's default)")
+		"data `DIR`, used only by this worker (default: the worker subdirectory of the control plane's default)")
 	cli.HideDefault(c.Flags(), "data")
-	c.Flags().StringVar(&logLevel, "log-level", "info", "debug, info, warn or error")
-	c.Flags().StringVar(&join, "join", "", "`HOST` or HOST:PORT of the control plane; a name is looked up anew at every try")
+	c.Flags().StringVar(&logLevel, "log-level", "info", "minimum `LEVEL` to log: debug, info, warn or error")
+	c.Flags().StringVar(&join, "join", "", "`HOST` or HOST:PORT of the control plane; a hostname is resolved again for every attempt")
 	registerGossip(c.Flags(), &gossip)
-	c.Flags().BoolVar(&noDiscovery, "no-discovery", false, "do not look for the control plane on the networks of this machine")
-	c.Flags().BoolVar(&trustLAN, "trust-lan", false, "without a token, ask to be let in by a code that you carry to the control plane")
+	c.Flags().BoolVar(&noDiscovery, "no-discovery", false, "do not search the local networks for the control plane")
+	c.Flags().BoolVar(&trustLAN, "trust-lan", false, "join without a token: show a pairing code to approve with entropy worker pair")
 	c.AddCommand(fleetcmd.WorkerCommands(a)...)
 	c.AddCommand(withConfig(a, workerDoctorCommand(a), c, workerOverrides), withConfig(a, resetIdentityCommand(a), c, workerOverrides))
 	a.Command(c, func(ctx context.Context, _ []string) error {
@@ -161,7 +164,7 @@ func workerCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if data == "" {
-			return cli.Usagef("--data is empty").WithHint("name a directory, as in --data /var/lib/entropy-worker")
+			return cli.Usagef("--data must not be empty").WithHint("name a directory, as in --data /var/lib/entropy-worker")
 		}
 		conf.DataDir, conf.Gossip, conf.NoDiscovery = data, gossip, noDiscovery
 		if conf.Server, err = workerServer(a, join, data, noDiscovery, trustLAN); err != nil {
@@ -189,7 +192,7 @@ func workerServer(a *cli.App, join, data string, noDiscovery, trustLAN bool) (st
 	}
 	if join != "" {
 		if a.Global.Server != "" {
-			return "", cli.Usagef("--join and --server both name the control plane").WithHint("leave one out")
+			return "", cli.Usagef("--join and --server cannot be used together").WithHint("remove one of them")
 		}
 		if _, _, err := net.SplitHostPort(join); err != nil {
 			join = net.JoinHostPort(strings.Trim(join, "[]"), "7600")
@@ -212,7 +215,7 @@ func workerServer(a *cli.App, join, data string, noDiscovery, trustLAN bool) (st
 
 // showCode tells the person at the worker what to do.
 func showCode(a *cli.App, c fabric.PairingCode) {
-	a.Printf("This worker has no token. To let it into cluster %s at %s, run where you manage it:\n\n  entropy worker pair %s\n\nIf it is refused there, use a join token: somebody may stand in between.\n",
+	a.Printf("This worker has no token. To add it to cluster %s at %s, run this as an administrator of that cluster:\n\n  entropy worker pair %s\n\nIf the code is rejected, the connection may have been intercepted. Use a join token instead.\n",
 		cli.Printable(c.ClusterID), c.Server, c.Code)
 }
 
@@ -269,14 +272,14 @@ func checkTokenFile(file, data string) (string, error) {
 
 // registerGossip registers the flags that every node has.
 func registerGossip(s *pflag.FlagSet, g *fabric.GossipConfig) {
-	s.StringVar(&g.Listen, "gossip-listen", "", "`IP:PORT` to gossip on, UDP and TCP (default: port 7601, or a free one; on loopback if the API is)")
-	s.StringVar(&g.Advertise, "advertise", "", "`HOST` or HOST:PORT by which other nodes reach this one's gossip (default: found out)")
-	s.BoolVar(&g.Off, "no-gossip", false, "take no part in gossip: leases alone tell when a worker is lost")
+	s.StringVar(&g.Listen, "gossip-listen", "", "`IP:PORT` for gossip over UDP and TCP (default: port 7601, or a free port; on loopback if the API is on loopback)")
+	s.StringVar(&g.Advertise, "advertise", "", "`HOST` or HOST:PORT that other nodes use to reach this node's gossip port (default: detected)")
+	s.BoolVar(&g.Off, "no-gossip", false, "disable gossip; lost workers are then detected only when their leases expire")
 }
 
 // supervisorCommand is what a worker starts to hold its jobs' processes.
 func supervisorCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "supervisor", Short: "Hold the processes of a worker's jobs", Hidden: true, DisableFlagParsing: true}
+	c := &cobra.Command{Use: "supervisor", Short: "Supervise the processes of a worker's jobs", Hidden: true, DisableFlagParsing: true}
 	return a.Command(c, func(_ context.Context, args []string) error {
 		if code := fabric.SupervisorMain(args); code != 0 {
 			return cli.Outcome{Code: code}

@@ -15,21 +15,21 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 )
 
-const workerDoctorLong = `Say what holds the jobs of this machine's worker, in a line each: memory, processors,
-processes, files, the rights of other users, what may run, containers, GPUs. What does
-not hold them comes with what to do about it.
+const workerDoctorLong = `Check which limits this machine's worker enforces on jobs: memory, CPU, processes, file
+size, privileges, allowed commands, containers and GPUs. Each limit that is not enforced
+comes with advice.
 
-It starts a process in the way in which jobs are started, has it break each limit, and
-says what came of it. Where no worker runs, it tries what would hold the jobs of one
-that you start from here: that may differ from one that systemd starts.
+The check starts a test process the same way as a job and has it exceed each limit. If no
+worker is running, it tests a worker started from this shell, which may behave differently
+from one started by systemd.
 
-Ask as the user of the worker, or as root. docs/security/resource-limits.md says more.`
+Run it as the worker's user or as root. See docs/security/resource-limits.md.`
 
 func workerDoctorCommand(a *cli.App) *cobra.Command {
 	var data string
-	c := &cobra.Command{Use: "doctor", Short: "Say what holds the jobs of this machine's worker, and what does not", Long: workerDoctorLong, Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "doctor", Short: "Check which job limits this machine's worker enforces", Long: workerDoctorLong, Args: cli.Argument(0, 0, ""),
 		Example: "  entropy worker doctor\n  sudo entropy worker doctor --data /var/lib/entropy-worker"}
-	cli.DataVar(c.Flags(), &data, filepath.Join(a.DataDir(), "worker"), "data `DIR` of the worker (default: as for entropy worker and entropy up)")
+	cli.DataVar(c.Flags(), &data, filepath.Join(a.DataDir(), "worker"), "the worker's data `DIR` (default: same as entropy worker and entropy up)")
 	cli.HideDefault(c.Flags(), "data")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		x, err := fabric.ExamineWorker(ctx, data, nil)
@@ -42,9 +42,9 @@ func workerDoctorCommand(a *cli.App) *cobra.Command {
 
 // examineLimits says what an examination of a worker has found.
 func examineLimits(data string, x *worker.Examination) []finding {
-	first := finding{"worker", levelOK, "it runs; its data is in " + data, ""}
+	first := finding{"worker", levelOK, "running; data directory " + data, ""}
 	if !x.Running {
-		first = finding{"worker", levelWarn, "none runs on " + data + "; this would hold the jobs of one that you start from here", "entropy worker starts one; --data DIR names another"}
+		first = finding{"worker", levelWarn, "no worker is running in " + data + "; these results apply to a worker started from this shell", "start one with entropy worker, or select another with --data DIR"}
 	}
 	all := []finding{first, limitsFinding(x.Rules)}
 	l, t := worker.Limits{On: true}, &x.Trial
@@ -56,9 +56,9 @@ func examineLimits(data string, x *worker.Examination) []finding {
 		holds     bool
 		does, can string // what it does where it holds, and what a job can do where it does not
 	}{
-		{"memory", t.Memory, "a job that takes more than its --mem is ended, and nobody else", "a job can take all the memory of the machine, whatever its --mem"},
-		{"processors", t.CPU, "a job has what its --cpus says while others want them too", "a job can keep the processors from others, whatever its --cpus"},
-		{"processes", t.Processes, l.ProcessesWords(), "a job can start as many as the machine has room for"},
+		{"memory", t.Memory, "a job that exceeds its --mem is killed; other jobs are not affected", "--mem is not enforced, so a job can use all of the machine's memory"},
+		{"processors", t.CPU, "a job gets its --cpus share when jobs compete for CPU", "--cpus is not enforced, so a job can starve other jobs of CPU"},
+		{"processes", t.Processes, l.ProcessesWords(), "a job can start any number of processes"},
 	} {
 		f := finding{c.subject, levelWarn, c.can, ""}
 		switch {
@@ -72,7 +72,7 @@ func examineLimits(data string, x *worker.Examination) []finding {
 	}
 	all = append(all, filesFinding(l, t), rightsFinding(l, t))
 	if t.Loose {
-		all = append(all, finding{"what a job leaves", levelWarn, "a process that leaves its job's group may go on after the job: this system hands it to nobody, and does not always show whose it was", "have such jobs run on Linux: entropy submit --require os=linux"})
+		all = append(all, finding{"what a job leaves", levelWarn, "a process that leaves its job's process group may outlive the job, because this operating system cannot always trace it to the job", "run such jobs on Linux: add --require os=linux to entropy submit"})
 	}
 	if r := x.Rules; r != nil {
 		all = append(all, commandsFinding(r), imagesFinding(r), gpusFinding(r))
@@ -82,20 +82,20 @@ func examineLimits(data string, x *worker.Examination) []finding {
 
 // remedies say what to do about what control groups lack.
 var remedies = map[supervisor.Lack]string{
-	supervisor.LackSystem: "have jobs that need limits run on Linux: entropy submit --require os=linux",
-	supervisor.LackGroups: "start the machine with the kernel's option systemd.unified_cgroup_hierarchy=1",
-	supervisor.LackMixed:  "start the machine with the kernel's option systemd.unified_cgroup_hierarchy=1",
-	supervisor.LackRights: "Delegate=yes in the worker's unit, as in deploy/systemd; without a unit: systemd-run --user --scope -p Delegate=yes entropy worker",
-	supervisor.LackRoom:   "DelegateSubgroup=worker in the worker's unit (systemd 254), as in deploy/systemd",
+	supervisor.LackSystem: "run jobs that need limits on Linux: add --require os=linux to entropy submit",
+	supervisor.LackGroups: "boot with the kernel option systemd.unified_cgroup_hierarchy=1",
+	supervisor.LackMixed:  "boot with the kernel option systemd.unified_cgroup_hierarchy=1",
+	supervisor.LackRights: "set Delegate=yes in the worker's systemd unit (see deploy/systemd), or without a unit run: systemd-run --user --scope -p Delegate=yes entropy worker",
+	supervisor.LackRoom:   "set DelegateSubgroup=worker in the worker's systemd unit (needs systemd 254; see deploy/systemd)",
 }
 
 func limitsFinding(r *worker.Rules) finding {
 	const subject = "limits"
 	switch {
 	case r == nil:
-		return finding{subject, levelOK, "on, unless you start it with --limits off", ""}
+		return finding{subject, levelOK, "on, unless the worker is started with --limits off", ""}
 	case !r.Limits.On:
-		return finding{subject, levelWarn, "off: a job may use all that the machine has", "start the worker with --limits on"}
+		return finding{subject, levelWarn, "off: a job can use all of the machine's resources", "start the worker with --limits on"}
 	}
 	return finding{subject, levelOK, "on", ""}
 }
@@ -106,9 +106,9 @@ func filesFinding(l worker.Limits, t *supervisor.Trial) finding {
 		f.Finding = "a job can write files of at most " + cli.Size(l.FileSize)
 		switch {
 		case !t.Found.FileSize:
-			f = finding{f.Subject, levelWarn, "a job can write files of any size: the kernel did not hold the limit", "entropy worker --help says more of --max-file-size"}
+			f = finding{f.Subject, levelWarn, "a job can write files of any size: the kernel did not enforce the limit", "see --max-file-size in entropy worker --help"}
 		case !t.Found.Firm:
-			f.Finding += ", unless it lifts that limit itself: only a worker with CAP_SYS_RESOURCE can forbid that"
+			f.Finding += ", but it can raise this limit itself unless the worker has CAP_SYS_RESOURCE"
 		}
 	}
 	return f
@@ -118,28 +118,28 @@ func rightsFinding(l worker.Limits, t *supervisor.Trial) finding {
 	const subject = "other rights"
 	switch {
 	case t.Tame || l.On && !l.Sudo && t.Found.Tame:
-		return finding{subject, levelOK, "no program of a job gets those of another user, as by sudo", ""}
+		return finding{subject, levelOK, "jobs cannot gain privileges through sudo or other setuid programs", ""}
 	case l.On && l.Sudo:
-		return finding{subject, levelOK, "jobs may use sudo and its like: --allow-sudo", ""}
+		return finding{subject, levelOK, "jobs may use sudo and other setuid programs (--allow-sudo)", ""}
 	}
-	return finding{subject, levelWarn, "a job can use sudo and its like, if its account may", ""}
+	return finding{subject, levelWarn, "a job can use sudo and other setuid programs if its account is allowed to", ""}
 }
 
 func commandsFinding(r *worker.Rules) finding {
 	if r.Allow == "" {
-		return finding{"commands", levelOK, "all that its account may run", "--allow FILE names those that jobs may (docs/security/allowlists.md)"}
+		return finding{"commands", levelOK, "no allowlist: a job can run anything that its account can", "restrict commands with --allow FILE (docs/security/allowlists.md)"}
 	}
 	if r.AllowProblem != "" {
-		return finding{"commands", levelFail, "none: " + r.AllowProblem, "correct " + r.Allow}
+		return finding{"commands", levelFail, "all commands are rejected: " + r.AllowProblem, "fix " + r.Allow}
 	}
-	return finding{"commands", levelOK, "those that " + r.Allow + " allows", ""}
+	return finding{"commands", levelOK, "restricted by the allowlist " + r.Allow, ""}
 }
 
 func imagesFinding(r *worker.Rules) finding {
 	if r.Containers == "" {
-		return finding{"images", levelOK, "none: no container runtime works here, or it is switched off", ""}
+		return finding{"images", levelOK, "not supported: no working container runtime was found, or it is disabled", ""}
 	}
-	return finding{"images", levelOK, r.Containers + " runs them", ""}
+	return finding{"images", levelOK, "run by " + r.Containers, ""}
 }
 
 func gpusFinding(r *worker.Rules) finding {
@@ -150,5 +150,5 @@ func gpusFinding(r *worker.Rules) finding {
 	if len(names) == 0 {
 		return finding{"GPUs", levelOK, "none", ""}
 	}
-	return finding{"GPUs", levelOK, strings.Join(names, ", ") + "; a job is shown those that it asked for, and is not kept from the others", ""}
+	return finding{"GPUs", levelOK, strings.Join(names, ", ") + "; a job is shown only the GPUs it requested, but access to the others is not blocked", ""}
 }

@@ -19,10 +19,10 @@ type limitFlags struct {
 }
 
 func (f *limitFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.on, "limits", "", "`on` holds jobs to their --mem and --cpus and to what follows, off leaves them all that the machine has (default: on, but off for a worker that ran jobs before there were limits)")
-	s.IntVar(&f.processes, "max-processes", worker.DefaultProcesses, "with limits, the `NUMBER` of processes and threads that a job may have at once; 0: any")
-	s.StringVar(&f.fileSize, "max-file-size", "", "with limits, the `SIZE` of the largest file that a job may write, as in 100G (default: any)")
-	s.BoolVar(&f.sudo, "allow-sudo", false, "with limits, let jobs use programs that run with another user's rights: sudo, ping, rootless podman and others")
+	s.StringVar(&f.on, "limits", "", "`MODE` of resource limits: on enforces each job's --mem and --cpus and the worker's own limits, off enforces none (default: on, but off for a worker that ran jobs before limits were introduced)")
+	s.IntVar(&f.processes, "max-processes", worker.DefaultProcesses, "maximum `NUMBER` of processes and threads per job when limits are on; 0 means no limit")
+	s.StringVar(&f.fileSize, "max-file-size", "", "maximum `SIZE` of a file that a job writes when limits are on, as in 100G (default: no limit)")
+	s.BoolVar(&f.sudo, "allow-sudo", false, "let jobs run setuid programs such as sudo, ping and rootless podman when limits are on")
 }
 
 // config checks the flags.
@@ -35,11 +35,11 @@ func (f *limitFlags) config() (l worker.Limits, err error) {
 		l.Auto = true
 	case "off":
 	default:
-		return l, cli.Usagef("--limits is %q", f.on).WithHint("it is on or off")
+		return l, cli.Usagef("invalid --limits %q", f.on).WithHint("use on or off")
 	}
 	switch {
 	case f.processes < 0 || f.processes > 0 && f.processes < minProcesses:
-		return l, cli.Usagef("--max-processes is %d, with which no program gets far", f.processes).WithHint("it is at least %d, or 0 for any number", minProcesses)
+		return l, cli.Usagef("--max-processes must be at least %d, not %d", minProcesses, f.processes).WithHint("use 0 for no limit")
 	case f.processes == 0:
 		l.Processes = -1
 	default:
@@ -51,7 +51,7 @@ func (f *limitFlags) config() (l worker.Limits, err error) {
 			return l, err
 		}
 		if l.FileSize = int64(n / entropy.Unit); l.FileSize < minFileSize {
-			return l, cli.Usagef("--max-file-size is %d bytes", l.FileSize).WithHint("it is at least 1M")
+			return l, cli.Usagef("--max-file-size must be at least 1M, not %d bytes", l.FileSize).WithHint("add a unit, as in --max-file-size 100G")
 		}
 	}
 	return l, nil

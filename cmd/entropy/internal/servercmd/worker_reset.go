@@ -15,36 +15,34 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const resetIdentityLong = `Make a worker's data directory forget which worker of which cluster it is: its
-own key, the cluster's key, and its memory of the cluster. Started again, it joins
-anew, for which it needs a join token, and a --name that no other worker has. Its
-spool and the files of its jobs stay.
+const resetIdentityLong = `Delete the worker's key, the cluster key and the membership record from a worker's data
+directory. Undelivered results and job files are kept. Stop the worker first.
 
-It is the cure for a disk that was cloned together with its worker, and the way
-to move a worker to another cluster. Stop the worker first.`
+Use it after cloning a worker's disk, or to move a worker to another cluster. To join
+again, the worker needs a join token and a --name that no other worker has.`
 
 func resetIdentityCommand(a *cli.App) *cobra.Command {
 	var data string
 	c := &cobra.Command{
 		Use:     "reset-identity",
-		Short:   "Make a worker's data directory forget its cluster and its key",
+		Short:   "Delete a worker's key and cluster membership",
 		Long:    resetIdentityLong,
 		Example: "  entropy worker reset-identity --data /var/lib/entropy/worker",
 		Args:    cli.Argument(0, 0, ""),
 	}
-	cli.DataVar(c.Flags(), &data, filepath.Join(a.DataDir(), "worker"), "data `DIR` of the worker (default: as entropy worker)")
+	cli.DataVar(c.Flags(), &data, filepath.Join(a.DataDir(), "worker"), "the worker's data `DIR` (default: same as entropy worker)")
 	cli.HideDefault(c.Flags(), "data")
 	return a.Command(c, func(context.Context, []string) error {
 		if _, err := os.Stat(data); err != nil {
-			return entropy.Errorf(entropy.CodeNotFound, "there is no worker's directory %s", data).WithHint("name it with --data")
+			return entropy.Errorf(entropy.CodeNotFound, "worker data directory %s not found", data).WithHint("set the directory with --data")
 		}
 		removed, err := identity.Forget(data)
 		if err != nil {
 			return err
 		}
 		if len(removed) == 0 {
-			return a.Printf("%s holds no identity; nothing was changed\n", data)
+			return a.Printf("%s contains no worker identity; nothing was changed\n", data)
 		}
-		return a.Printf("removed %s from %s; start the worker again with a join token and a --name of its own\n", strings.Join(removed, ", "), data)
+		return a.Printf("removed %s from %s; start the worker again with a join token and a unique --name\n", strings.Join(removed, ", "), data)
 	})
 }
