@@ -57,9 +57,9 @@ func TestJobsReadNothingOfOthers(t *testing.T) {
 		reads bool
 		says  string
 	}{
-		{"new", nil, false, false, "each job has one of its own"},
+		{"new", nil, false, false, "each job runs under its own account"},
 		{"old", nil, true, true, "jobs run as root"},
-		{"old, told", []string{"--run-as", "job"}, true, false, "each job has one of its own"},
+		{"old, told", []string{"--run-as", "job"}, true, false, "each job runs under its own account"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			data := t.TempDir()

@@ -65,7 +65,7 @@ func TestActionCommands(t *testing.T) {
 		{"policy command deploy --rate 0", exitOK, "ask, rests"},
 		{"policy command deploy --mode maybe", exitUsage, "allow, ask, dry_run or deny"},
 		{"policy command deploy --reset", exitOK, "aging step"},
-		{"policy command deploy --executor subscriber", exitOK, "allow, carried out by a subscriber"},
+		{"policy command deploy --executor subscriber", exitOK, "allow, executed by a subscriber"},
 		{"policy command deploy --executor me", exitUsage, "it is fabric or subscriber"},
 		{"policy command deploy --executor=", exitOK, "aging step"},
 	} {

@@ -36,7 +36,7 @@ func TestChaos(t *testing.T) {
 	script := filepath.Join(t.TempDir(), "script.csv")
 	write(t, script, "at,for,what,how\n0,1s,lab-1,kill\n")
 
-	if code := b.run("chaos", script, "--node", "lab-1="+dir); code != exitUsage || !strings.Contains(b.stderr.String(), "nothing was done") {
+	if code := b.run("chaos", script, "--node", "lab-1="+dir); code != exitUsage || !strings.Contains(b.stderr.String(), "no faults were injected") {
 		t.Errorf("without --break: exit %d, %s", code, b.stderr.String())
 	}
 	if code := b.run("chaos", script); code != exitUsage || !strings.Contains(b.stderr.String(), "--node lab-1=DIR") {

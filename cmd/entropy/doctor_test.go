@@ -26,18 +26,18 @@ func TestDoctor(t *testing.T) {
 			s.ClockUnsettled = true
 			s.Alarms = []string{"the wall clock was set forward by 2h0m0s"}
 		}, 1, []string{"fail", "its clock", "unsettled: the wall clock was set forward by 2h0m0s", "timedatectl"}},
-		"disk full": {func(s *entropy.Status, _ *fakeService) { s.ReadOnly = true }, 1, []string{"fail", "its journal", "read-only", "free space"}},
+		"disk full": {func(s *entropy.Status, _ *fakeService) { s.ReadOnly = true }, 1, []string{"fail", "its journal", "read-only", "free disk space"}},
 		"no bus": {func(s *entropy.Status, _ *fakeService) {
 			s.Bus = &entropy.BusStatus{Address: "nats://hub:4222", Since: noon, Problem: "there is no connection"}
-		}, 1, []string{"fail", "bus", "no action reaches an executor since 2", "--nats"}},
+		}, 1, []string{"fail", "bus", "no action has reached an executor since 2", "--nats"}},
 		"full bus": {func(s *entropy.Status, _ *fakeService) {
 			s.Bus = &entropy.BusStatus{Embedded: true, Connected: true, Problem: "it has no room"}
-		}, 1, []string{"fail", "bus", "carries nothing: it has no room", "room on its disk"}},
-		"no worker": {func(_ *entropy.Status, f *fakeService) { f.workers = nil }, 0, []string{"warn", "workers", "none takes work", "entropy worker"}},
+		}, 1, []string{"fail", "bus", "not delivering messages: it has no room", "free disk space"}},
+		"no worker": {func(_ *entropy.Status, f *fakeService) { f.workers = nil }, 0, []string{"warn", "workers", "no worker is accepting jobs", "entropy worker"}},
 		"lost worker": {func(_ *entropy.Status, f *fakeService) {
 			f.workers = append(f.workers, entropy.WorkerInfo{Worker: entropy.Worker{ID: "w2", State: entropy.WorkerLost}})
 		}, 0, []string{"warn", "workers", "1 lost", "entropy net check"}},
-		"other version": {func(s *entropy.Status, _ *fakeService) { s.Version = "v9" }, 0, []string{"warn", "versions", "the control plane v9", "install"}},
+		"other version": {func(s *entropy.Status, _ *fakeService) { s.Version = "v9" }, 0, []string{"warn", "versions", "the control plane is v9", "upgrade"}},
 		"unreachable": {func(_ *entropy.Status, f *fakeService) {
 			f.errs = []error{entropy.Errorf(entropy.CodeUnavailable, "no answer").WithHint("entropy up starts one")}
 		}, 1, []string{"fail", "control plane", "no answer", "entropy up starts one"}},

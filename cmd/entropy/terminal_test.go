@@ -109,11 +109,11 @@ func TestOnATerminal(t *testing.T) {
 	press("\x1b[B\x1b[B\x1b[A\r") // several at once
 	see("a word")
 	press("\x1b")
-	see("WHY, OR WHAT CAME OF IT")
+	see("DETAILS")
 	press("w")
 	see("lab-1                alive")
 	press("u")
-	see("AT MOST AT ONCE")
+	see("MAX RUNNING")
 	press("j")
 	see("chatty")
 	press("c")

@@ -34,8 +34,8 @@ func TestNetChecks(t *testing.T) {
 			[]entropy.Member{ctl, member("a", "worker", entropy.MemberAlive, "10.0.0.2:7601", "a")}, now), nil},
 		"gossip off": {checkMembers([]entropy.WorkerInfo{worker("a", "h1", "1")}, nil, now), nil},
 		"port blocked": {checkMembers([]entropy.WorkerInfo{worker("a", "lab0", "1")}, []entropy.Member{ctl}, now), // a host of the same name is not the same host
-			[]string{"never heard of it", "port 7601", "UDP", "lab0"}},
-		"udp blocked": {checkMembers([]entropy.WorkerInfo{worker("a", "h1", "1")}, []entropy.Member{ctl, unprobed}, now.Add(time.Minute)), []string{"by TCP only", "UDP is blocked", "h1"}},
+			[]string{"never joined gossip", "port 7601", "UDP", "lab0"}},
+		"udp blocked": {checkMembers([]entropy.WorkerInfo{worker("a", "h1", "1")}, []entropy.Member{ctl, unprobed}, now.Add(time.Minute)), []string{"over TCP only", "UDP is blocked", "h1"}},
 		"just joined": {checkMembers([]entropy.WorkerInfo{worker("a", "h1", "1")}, []entropy.Member{ctl, unprobed}, now.Add(10*time.Second)), nil},
 		"behind NAT": {checkMembers([]entropy.WorkerInfo{worker("a", "h1", "1")},
 			[]entropy.Member{ctl, member("a", "worker", entropy.MemberFailed, "192.168.1.2:7601", "a")}, now), []string{"failed at 192.168.1.2:7601", "NAT", "--advertise", "--no-gossip"}},
@@ -50,7 +50,7 @@ func TestNetChecks(t *testing.T) {
 			[]string{"x:1 and y:1", "reset-identity"}},
 		"old name":     {checkNames([]entropy.Member{ctl, member("a", "worker", entropy.MemberAlive, "x:1", "1"), member("a", "worker", entropy.MemberFailed, "y:1", "1")}), nil},
 		"versions":     {CheckVersions("2", []entropy.WorkerInfo{worker("a", "h1", "1"), worker("b", "h2", "2")}), []string{"worker a", "version 1", "upgrade"}},
-		"clock":        {CheckClock(now.Add(-time.Hour), now, 20*time.Millisecond), []string{"1h0m0s off", "set-ntp"}},
+		"clock":        {CheckClock(now.Add(-time.Hour), now, 20*time.Millisecond), []string{"by 1h0m0s", "set-ntp"}},
 		"clock agrees": {CheckClock(now.Add(time.Second), now, 20*time.Millisecond), nil},
 	} {
 		var wrong []string

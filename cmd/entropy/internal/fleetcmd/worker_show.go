@@ -62,15 +62,14 @@ func notFound(noun, name string, known []string) error {
 // jobsOn returns the jobs that are assigned to a worker or running on it.
 func jobsOn(ctx context.Context, service entropy.Service, id entropy.WorkerID) ([]*entropy.Job, error) {
 	jobs := []*entropy.Job{}
-	// Search narrows the list, but it also matches job names, commands and longer worker names.
-	f := entropy.JobFilter{States: []entropy.State{entropy.Assigned, entropy.Running}, Search: string(id), Limit: entropy.MaxBatch}
+	f := entropy.JobFilter{States: []entropy.State{entropy.Assigned, entropy.Running}, Limit: entropy.MaxBatch}
 	for {
 		page, err := service.Jobs(ctx, f)
 		if err != nil {
 			return nil, err
 		}
 		for _, j := range page.Jobs {
-			if j.Lease != nil && j.Lease.WorkerID == id || slices.ContainsFunc(j.Members(), func(m entropy.JobMember) bool { return m.WorkerID == id }) {
+			if runsOn(j, id) {
 				jobs = append(jobs, j)
 			}
 		}
@@ -78,6 +77,12 @@ func jobsOn(ctx context.Context, service entropy.Service, id entropy.WorkerID) (
 			return jobs, nil
 		}
 	}
+}
+
+// runsOn reports whether the current attempt of a job, or one of its nodes, is on a worker.
+func runsOn(j *entropy.Job, id entropy.WorkerID) bool {
+	a := j.LastAttempt() // the API does not send Job.Lease
+	return a != nil && (a.WorkerID == id || slices.ContainsFunc(a.Members, func(m entropy.JobMember) bool { return m.WorkerID == id }))
 }
 
 func drawWorker(a *cli.App, w *workerDetail) error {
@@ -125,7 +130,7 @@ func workerFacts(w *entropy.WorkerInfo, now time.Time) *cli.Table {
 	if w.Spooled > 0 {
 		add("Spooled", fmt.Sprintf("%d (results not yet delivered)", w.Spooled))
 	}
-	add("Resources", w.Resources.String())
+	add("Resources", resourceWords(w.Resources))
 	add("Labels", cli.Pairs(w.Labels))
 	add("Handlers", strings.Join(w.Handlers, ", "))
 	if l := w.Load; l != nil {
@@ -135,6 +140,18 @@ func workerFacts(w *entropy.WorkerInfo, now time.Time) *cli.Table {
 		add("GPU "+strconv.Itoa(d.Index), strings.TrimSpace(d.Model+" "+d.Profile+cli.InBrackets(gpuState(&d))))
 	}
 	return t
+}
+
+// resourceWords formats resources as "cpu=8 mem=31.2GiB".
+func resourceWords(r entropy.Resources) string {
+	words := make(map[string]string, len(r))
+	for name, n := range r {
+		words[name] = n.String()
+	}
+	if n, ok := r[entropy.ResourceMemory]; ok {
+		words[entropy.ResourceMemory] = strings.ReplaceAll(cli.Size(int64(n/entropy.Unit)), " ", "")
+	}
+	return cli.Pairs(words)
 }
 
 // numberOr returns the number of a job, or fallback if it has none.

@@ -165,8 +165,11 @@ func runControl(ctx context.Context, a *cli.App, conf fabric.ControlConfig) erro
 	if err != nil {
 		return err
 	}
-	a.Printf("Control plane is up at %s\n  Data:    %s\n%sWorkers join with a copy of %s; see docs/operations/adding-workers.md.\n",
-		control.URL(), control.DataDir(), busLine(control), workerTokenOf(control))
+	a.Printf("control plane at %s\n", control.URL()) // scripts read the URL from this line
+	if url := control.BusURL(); url != "" {
+		a.Printf("NATS at %s\n", url)
+	}
+	a.Printf("data in %s\njoin workers with a copy of %s\n", control.DataDir(), workerTokenOf(control))
 	return control.Run(ctx)
 }
 

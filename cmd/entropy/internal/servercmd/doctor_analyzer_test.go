@@ -23,11 +23,11 @@ func (f *analyzerStatus) Entropy(context.Context, bool) (entropy.EntropyStatus, 
 // without a source.
 func TestDoctorOfTheAnalyzer(t *testing.T) {
 	for want, change := range map[string]func(*entropy.EntropyStatus){
-		"84 series":              func(*entropy.EntropyStatus) {},
-		"reads the past":         func(s *entropy.EntropyStatus) { s.State, s.LastRow = entropy.EntropyRebuilding, 9 },
-		"cannot be kept":         func(s *entropy.EntropyStatus) { s.Problem = "there is no room" },
-		"3 were forgotten":       func(s *entropy.EntropyStatus) { s.Health.Evicted = 3 },
-		"source depot is silent": func(s *entropy.EntropyStatus) { s.Sources = []entropy.EntropySource{{System: "depot", Silent: true}} },
+		"84 series":                 func(*entropy.EntropyStatus) {},
+		"replaying the ledger":      func(s *entropy.EntropyStatus) { s.State, s.LastRow = entropy.EntropyRebuilding, 9 },
+		"cannot store its findings": func(s *entropy.EntropyStatus) { s.Problem = "there is no room" },
+		"3 series were evicted":     func(s *entropy.EntropyStatus) { s.Health.Evicted = 3 },
+		"depot has been silent":     func(s *entropy.EntropyStatus) { s.Sources = []entropy.EntropySource{{System: "depot", Silent: true}} },
 	} {
 		f := &analyzerStatus{status: entropy.EntropyStatus{State: entropy.EntropyLive, Health: entropy.EntropyHealth{Events: 62033, Series: 84}}}
 		change(&f.status)

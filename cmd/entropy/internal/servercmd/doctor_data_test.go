@@ -33,7 +33,7 @@ func TestDoctorLooksAtTheData(t *testing.T) {
 	}{
 		{"none", levelOK, "no control plane has run here", examineData(t.Context(), filepath.Join(dir, "none"))},
 		{"a file", levelFail, "not a directory", examineData(t.Context(), file)},
-		{"open to others", levelWarn, "open to other users", examineData(t.Context(), open)},
+		{"open to others", levelWarn, "accessible to other users", examineData(t.Context(), open)},
 		{"no journal yet", levelOK, "none yet", examineData(t.Context(), open)},
 		{"a broken journal", levelFail, "", examineJournal(t.Context(), broken)},
 		{"much room", levelOK, "100.0 GiB of", []finding{roomFinding(dir, 100<<30, 1<<40)}},

@@ -93,7 +93,10 @@ func workerTokenOf(c *fabric.Control) string {
 func greet(a *cli.App, c *fabric.Control, wc fabric.WorkerConfig) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Entropy is up at %s: a control plane and one worker.\n\n", c.URL())
-	fmt.Fprintf(&b, "  Worker:  %s (%s)\n  Data:    %s\n%s", wc.Name, plural(wc.Slots, "slot"), c.DataDir(), busLine(c))
+	fmt.Fprintf(&b, "  Worker:  %s (%s)\n  Data:    %s\n", wc.Name, plural(wc.Slots, "slot"), c.DataDir())
+	if url := c.BusURL(); url != "" {
+		fmt.Fprintf(&b, "  NATS:    %s\n", url)
+	}
 	b.WriteString("\nNext, in another terminal:\n")
 	if c.DataDir() != a.DataDir() {
 		fmt.Fprintf(&b, "  export ENTROPY_SERVER=%s ENTROPY_TOKEN_FILE=%s\n", c.URL(), cli.ShellWords([]string{filepath.Join(c.DataDir(), fabric.AdminTokenFile)}))
@@ -106,12 +109,4 @@ func greet(a *cli.App, c *fabric.Control, wc fabric.WorkerConfig) {
 		b.WriteString("Press Ctrl-C to stop.\n")
 	}
 	a.Printf("%s", b.String())
-}
-
-// busLine says where actions and facts are carried.
-func busLine(c *fabric.Control) string {
-	if c.BusURL() == "" {
-		return ""
-	}
-	return "  NATS:    " + c.BusURL() + "\n"
 }
