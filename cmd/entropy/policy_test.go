@@ -15,13 +15,13 @@ func TestPolicyCommands(t *testing.T) {
 		args string
 		want string // in the output
 	}{
-		{"policy set --gate 4@50 --gate 1@90 --preempt-priority 80", "4 slots for priority 50 and more"},
+		{"policy set --gate 4@50 --gate 1@90 --preempt-priority 80", "4 slots for priority 50 and higher"},
 		{"policy set --max-retrying 7 --aging-step 30s --reserve-after 2m", "2m0s"},
 		{"queue pause gpu --reason moving", "paused (moving)"},
 		{"queue set gpu --max-running 3", "paused (moving), runs at most 3"},
 		{"queue ls", "no limit"},
 		{"tenant set lab --weight 2.5", "weight 2.5"},
-		{"policy show", "for priority 80 and more"},
+		{"policy show", "for priority 80 and higher"},
 		{"queue resume gpu", "gpu  runs at most 3"},
 		{"queue set gpu --max-running 0", "gpu  no limit"},
 		{"policy set --gate none --preempt-priority off", "off"},

@@ -87,7 +87,9 @@ func runsOn(j *entropy.Job, id entropy.WorkerID) bool {
 
 func drawWorker(a *cli.App, w *workerDetail) error {
 	now := a.Now()
-	if err := workerFacts(&w.WorkerInfo, now).Write(a.Stdout); err != nil {
+	info := w.WorkerInfo
+	info.Running = max(info.Running, len(w.Jobs)) // the count can lag behind the jobs
+	if err := workerFacts(&info, now).Write(a.Stdout); err != nil {
 		return err
 	}
 	if len(w.Jobs) > 0 {
