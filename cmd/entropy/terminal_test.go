@@ -109,11 +109,11 @@ func TestOnATerminal(t *testing.T) {
 	press("\x1b[B\x1b[B\x1b[A\r") // several at once
 	see("a word")
 	press("\x1b")
-	see("WHY, OR WHAT CAME OF IT")
+	see("DETAILS")
 	press("w")
 	see("lab-1                alive")
 	press("u")
-	see("AT MOST AT ONCE")
+	see("MAX RUNNING")
 	press("j")
 	see("chatty")
 	press("c")
@@ -219,5 +219,27 @@ func TestSlurmNames(t *testing.T) {
 	b.service.workers = []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "a", State: entropy.WorkerAlive, Slots: 2}, Running: 1}, {Worker: entropy.Worker{ID: "b", State: entropy.WorkerLost}}}
 	if b.run("sinfo"); !strings.Contains(b.stdout.String(), "down* b\n") || !strings.Contains(b.stdout.String(), "mix a\n") {
 		t.Errorf("%q", b.stdout.String())
+	}
+}
+
+// On a terminal, up prints its greeting and no routine log lines.
+func TestUpOnATerminal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts processes")
+	}
+	data := t.TempDir()
+	tty, screen, cmd := onTerminal(t, new(role), data, "up", "--data", data, "--listen", "127.0.0.1:0", "--nats-listen", "127.0.0.1:0",
+		"--gossip-listen", "127.0.0.1:0", "--no-discovery", "--container-runtime", "none")
+	await.Until(t, "there is no greeting", func() bool { return strings.Contains(screen.text(), "Press Ctrl-C") })
+	b := (&role{url: urlPattern.FindString(screen.text())}).client(t, data)
+	b.ok(t, "submit", "--wait", "--", "true")
+	if text := screen.text(); !strings.Contains(text, "  entropy run -- echo hello") || strings.Contains(text, "INFO") || strings.Contains(text, `"level"`) {
+		t.Errorf("the screen shows:\n%s", text)
+	}
+	if _, err := tty.WriteString("\x03"); err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Wait(); err != nil {
+		t.Errorf("after Ctrl-C: %v\n%s", err, screen.text())
 	}
 }

@@ -309,9 +309,9 @@ func (x *explainer) room() {
 	case kept != "":
 		x.add(Reserved, "entropy explain "+kept, "the free capacity is reserved for %s, which has waited longer", kept)
 	case free == 0:
-		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "all slots are in use on the %s that could run it%s", count(len(x.here), "worker"), when)
+		x.add(Busy, "entropy prioritize --priority 50 "+string(x.e.id()), "all slots are in use on the %s that could run it%s", count(len(x.here), "worker"), when)
 	default:
-		x.add(Busy, "entropy prioritize 50 "+string(x.e.id()), "no matching worker has %s free%s", x.g.needs[0].String(), when)
+		x.add(Busy, "entropy prioritize --priority 50 "+string(x.e.id()), "no matching worker has %s free%s", x.g.needs[0].String(), when)
 	}
 	if aside != nil {
 		x.hurdles = append(x.hurdles, *aside)
@@ -350,9 +350,9 @@ func (x *explainer) turn() {
 	}
 	switch {
 	case ahead > maxCounted:
-		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "more than %d older or higher-priority jobs of its tenant are ahead of it%s", maxCounted, tenants)
+		x.add(Turn, "entropy prioritize --priority 50 "+string(x.e.id()), "more than %d older or higher-priority jobs of its tenant are ahead of it%s", maxCounted, tenants)
 	case ahead > 0:
-		x.add(Turn, "entropy prioritize 50 "+string(x.e.id()), "it is queued behind %s of its tenant (older or of higher priority)%s", count(ahead, "job"), tenants)
+		x.add(Turn, "entropy prioritize --priority 50 "+string(x.e.id()), "it is queued behind %s of its tenant (older or of higher priority)%s", count(ahead, "job"), tenants)
 	case tenants != "":
 		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)), "it is first in line for its tenant%s", tenants)
 	default:

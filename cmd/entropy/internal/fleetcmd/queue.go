@@ -13,13 +13,14 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const queueLong = `Pause and limit queues. A queue exists as soon as a job names it; one that is
-not listed here has no limits. Pausing keeps queued jobs from starting and leaves
-those that run alone.`
+const queueLong = `Pause queues and limit how many of their jobs run at once.
+
+A queue exists as soon as a job names it, and has no limits by default. Pausing a queue
+stops its waiting jobs from starting; running jobs are not affected.`
 
 func queueCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
-	ls := &cobra.Command{Use: "ls", Short: "List the queues that are paused or limited", Args: cli.Argument(0, 0, "")}
+	ls := lsCommand("List paused or limited queues")
 	group.AddCommand(a.Command(ls, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -32,10 +33,51 @@ func queueCommand(a *cli.App) *cobra.Command {
 		return cli.List(a, queuesOf(&p), queueTable)
 	}))
 	group.AddCommand(
-		queueChange(a, "pause NAME", "Keep a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
+		queueChange(a, "pause NAME", "Stop a queue's jobs from starting", func(q *entropy.QueuePolicy, reason string) { q.Paused, q.Reason = true, reason }),
 		queueChange(a, "resume NAME", "Let a paused queue's jobs start again", func(q *entropy.QueuePolicy, _ string) { q.Paused, q.Reason = false, "" }),
-		queueSetCommand(a))
+		queueSetCommand(a), queueShowCommand(a), queueRemoveCommand(a))
 	return group
+}
+
+func queueShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show a queue's state and limits", Args: cli.Argument(1, 1, "a queue's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := entropy.ValidateID("queue", args[0]); err != nil {
+			return err
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		p, err := service.Policy(ctx)
+		if err != nil {
+			return err
+		}
+		q := namedQueue{args[0], p.Queues[args[0]]} // any name is a queue, by default without limits
+		return a.One(q, func() error { return queueTable([]namedQueue{q}).Write(a.Stdout) })
+	})
+}
+
+const queueRemoveLong = `Remove a queue's limits, and resume it if it is paused. Its jobs are not canceled,
+and new jobs can still name the queue.`
+
+func queueRemoveCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Remove a queue's limits and resume it", Long: queueRemoveLong, Args: cli.Argument(1, 1, "a queue's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		name := args[0]
+		_, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
+			if _, ok := p.Queues[name]; !ok {
+				return entropy.Errorf(entropy.CodeNotFound, "queue %q has no settings to remove", name).WithHint("list the paused or limited queues with: entropy queue ls")
+			}
+			p.Queues = maps.Clone(p.Queues)
+			delete(p.Queues, name)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		return a.One(namedQueue{Name: name}, func() error { return a.Printf("%s  open, no limit\n", name) })
+	})
 }
 
 // namedQueue is a queue as a listing shows it.
@@ -60,7 +102,7 @@ func queueTable(queues []namedQueue) *cli.Table {
 		if q.Paused {
 			state = "paused" + cli.InBrackets(q.Reason)
 		}
-		t.Row(q.Name, state, limit(q.MaxRunning), limit(q.MaxRetrying), cmp.Or(shownDuration(q.ReassignAfter), "as the policy says"))
+		t.Row(q.Name, state, limit(q.MaxRunning), limit(q.MaxRetrying), cmp.Or(shownDuration(q.ReassignAfter), "policy default"))
 	}
 	return t
 }
@@ -68,7 +110,7 @@ func queueTable(queues []namedQueue) *cli.Table {
 func queueChange(a *cli.App, use, short string, change func(q *entropy.QueuePolicy, reason string)) *cobra.Command {
 	var reason string
 	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a queue's name")}
-	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the queue")
+	c.Flags().StringVar(&reason, "reason", "", "reason to show in the queue's state")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		return changeQueue(ctx, a, args[0], reason, func(q *entropy.QueuePolicy) { change(q, reason) })
 	})
@@ -77,15 +119,15 @@ func queueChange(a *cli.App, use, short string, change func(q *entropy.QueuePoli
 func queueSetCommand(a *cli.App) *cobra.Command {
 	var running, retrying int
 	var reassign time.Duration
-	c := &cobra.Command{Use: "set NAME", Short: "Limit a queue; what is not given stays", Args: cli.Argument(1, 1, "a queue's name"),
+	c := &cobra.Command{Use: "set NAME", Short: "Set a queue's limits", Long: "Set a queue's limits. Limits that you omit are unchanged.", Args: cli.Argument(1, 1, "a queue's name"),
 		Example: "  entropy queue set gpu --max-running 8"}
 	s := c.Flags()
-	s.IntVar(&running, "max-running", 0, "how many of its jobs run at once (`N`; 0: no limit)")
-	s.IntVar(&retrying, "max-retrying", 0, "how many of its retried jobs are queued or running at once (`N`; 0: no limit)")
-	cli.DurationVar(s, &reassign, "reassign-after", 0, "how long a silent worker keeps its jobs that do not say it themselves (`TIME`; 0: as the policy says)")
+	s.IntVar(&running, "max-running", 0, "run at most `N` of its jobs at once; 0 means no limit")
+	s.IntVar(&retrying, "max-retrying", 0, "allow at most `N` of its retried jobs to be queued or running at once; 0 means no limit")
+	cli.DurationVar(s, &reassign, "reassign-after", 0, "reassign an unresponsive worker's jobs after this `DURATION`, unless a job sets its own; 0 uses the policy's value")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
-			return cli.Usagef("there is nothing to change").WithHint("name a limit, as in entropy queue set %s --max-running 8", args[0])
+			return cli.Usagef("no setting was given").WithHint("set a limit, as in entropy queue set %s --max-running 8", args[0])
 		}
 		return changeQueue(ctx, a, args[0], "", func(q *entropy.QueuePolicy) {
 			if s.Changed("max-running") {
