@@ -362,7 +362,7 @@ func (c *Control) Run(ctx context.Context) error {
 		select {
 		case theirs := <-c.overtaken:
 			cancel(entropy.Errorf(entropy.CodeConflict, "a client or worker has seen position %s, which this journal does not have: another control plane has taken over, or this is an older copy", theirs).
-				WithHint("use the newer control plane; this one's data directory is left unchanged. If the newer one is permanently gone, run: entropy promote --data %s", c.cfg.DataDir))
+				WithHint("use the newer control plane; this one's data directory is left unchanged. If the newer one is permanently gone, run: entropy promote --data %s --old-is-dead", c.cfg.DataDir))
 		case <-c.journal.Fatal():
 			cancel(cmp.Or[error](persistence.Check(c.cfg.DataDir), entropy.Errorf(entropy.CodeUnavailable, "the journal failed: %v", c.journal.Err()).
 				WithHint("restart the control plane; it recovers everything that was acknowledged")))

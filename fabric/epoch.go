@@ -27,7 +27,7 @@ func (c *Control) checkSuperseded() error {
 		return err
 	}
 	return entropy.Errorf(entropy.CodeConflict, "this control plane refuses to start: its journal ends at %s, but position %s has been seen, so another control plane has taken over or an older copy was restored", c.position(), theirs).
-		WithHint("use the newer control plane; if it is permanently gone, make this one take over with: entropy promote --data %s", c.cfg.DataDir)
+		WithHint("use the newer control plane; if it is permanently gone, make this one take over with: entropy promote --data %s --old-is-dead", c.cfg.DataDir)
 }
 
 func (c *Control) position() entropy.Position { return journalPort{c.journal}.Position() }
