@@ -112,7 +112,7 @@ console: setup ## build the pages of the console from their source
 screenshots: console bin/entropy ## renew the pictures in docs/images: a small lab runs for some minutes
 	./scripts/screenshots
 
-generate: setup ## regenerate aliases.go, openapi.yaml and the pages CLI, LIFECYCLE and REQUIREMENTS
+generate: setup ## regenerate aliases.go, openapi.yaml, the command reference and the pages on states and requirements
 	go test ./internal/repocheck -run '$(GENERATED_REPO)' -update
 	go test ./api/jobs -run '$(GENERATED_JOBS)' -update
 	go test ./cmd/entropy -run '$(GENERATED_CLI)' -rewrite

@@ -36,5 +36,14 @@ printf '%s\n' '  /v1/jobs/{job}:' '    get:' >cluster/api/openapi.yaml`)
 	r.want(compat, 0, "compatible with HEAD (4 known exceptions)")
 	r.want("git checkout -q m.go; "+compat, 1, "no longer apply; delete them from scripts/compat.d:\n  m.Limit: removed\n")
 
+	// A command that is renamed still exists, with its flags, if the old name is an alias.
+	r.must(`
+git checkout -q cluster
+rm scripts/compat.d/$(git rev-parse --short HEAD).txt docs/CLI.md
+mkdir -p docs/reference/cli
+printf '# entropy exec\nAliases: \140entropy x\140, \140entropy run\140\n| \140--mem\140 | memory |\n' >docs/reference/cli/exec.md
+echo '# entropy top' >docs/reference/cli/top.md`)
+	r.want(compat, 0, "compatible with HEAD (0 known exceptions)")
+
 	r.want("bash scripts/compat 0123456", 2, "git fetch --unshallow")
 }

@@ -9,24 +9,68 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// proves that docs/reference/cli/README.md says what the commands say, whatever machine wrote it.
-func TestTheReferenceIsFresh(t *testing.T) {
-	b := newBench(t)
-	if code := b.run("docs"); code != 0 {
-		t.Fatal(b.stderr.String())
-	}
-	file := filepath.Join("..", "..", "docs", "reference", "cli", "README.md")
-	if *rewrite {
-		if err := os.WriteFile(file, b.stdout.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	written, err := os.ReadFile(file)
+// referenceDir holds the generated command reference, from the root of the repository.
+const referenceDir = "docs/reference/cli"
+
+// filesIn returns the contents of the files in a directory, by name.
+func filesIn(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if string(written) != b.stdout.String() {
-		t.Error("docs/reference/cli/README.md differs from the commands; run make generate")
+	files := map[string]string{}
+	for _, e := range entries {
+		text, err := os.ReadFile(filepath.Join(dir, e.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[e.Name()] = string(text)
+	}
+	return files
+}
+
+// proves that the command reference matches the commands, whatever machine generated it.
+func TestTheReferenceIsFresh(t *testing.T) {
+	b, fresh, committed := newBench(t), t.TempDir(), filepath.Join("..", "..", referenceDir)
+	if *rewrite {
+		b.ok(t, "docs", committed)
+	}
+	b.ok(t, "docs", fresh)
+	want, got := filesIn(t, fresh), filesIn(t, committed)
+	for name := range want {
+		if got[name] != want[name] {
+			t.Errorf("%s/%s is missing or stale; run make generate", referenceDir, name)
+		}
+	}
+	for name := range got {
+		if want[name] == "" {
+			t.Errorf("%s/%s describes no command; run make generate", referenceDir, name)
+		}
+	}
+}
+
+// proves that the reference has a linked page for each command, that stale pages are removed
+// and other files are not, and that stdout gets all pages.
+func TestReferencePages(t *testing.T) {
+	b, dir := newBench(t), t.TempDir()
+	write(t, filepath.Join(dir, "gone.md"), "# entropy gone\n\n"+generatedMark+"\n")
+	write(t, filepath.Join(dir, "notes.md"), "# entropy notes\n")
+	b.ok(t, "docs", dir)
+	files, all := filesIn(t, dir), b.ok(t, "docs")
+	if files["gone.md"] != "" || files["notes.md"] == "" {
+		t.Errorf("the stale page is %q and the user's file is %q", files["gone.md"], files["notes.md"])
+	}
+	for _, c := range documented(rootCommand(b.app)) {
+		file := c.Name() + ".md"
+		if !strings.HasPrefix(files[file], "# "+c.CommandPath()+"\n") || !strings.Contains(files["README.md"], "]("+file+")") || !strings.Contains(all, files[file]) {
+			t.Errorf("%s lacks its heading, its link or its place on stdout", file)
+		}
+	}
+	for _, want := range []string{"\n## entropy token ls\n", "\nAliases: `entropy token list`\n", "\n| `--overlap ", "(#entropy-token-create)", "](../../actions/nats.md)"} {
+		if !strings.Contains(files["token.md"], want) {
+			t.Errorf("token.md lacks %q", want)
+		}
 	}
 }
 

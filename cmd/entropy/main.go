@@ -1,8 +1,8 @@
-// Command entropy is the whole fabric in one binary: the control plane, the
-// worker node, and the client that people and scripts use.
+// Command entropy runs jobs on unreliable machines. One binary contains the control
+// plane, the worker and the command-line client.
 //
 // This package assembles the commands, which are in the packages below internal, and
-// generates their reference and shell completion. What the fabric does is in the
+// generates their reference and shell completion. The scheduler itself is in the
 // packages below the module's root.
 package main
 

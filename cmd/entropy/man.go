@@ -17,8 +17,8 @@ import (
 // manCommand writes the manual's pages. The library's own generator reads help texts as
 // Markdown, which ours are not.
 func manCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "man DIR", Short: "Write manual pages, one for each command", Args: cli.Argument(1, 1, "a directory"),
-		Example: "  entropy man /usr/local/share/man/man1", Long: "Write manual pages into a directory, one for each command: man entropy-submit."}
+	c := &cobra.Command{Use: "man DIR", Short: "Generate man pages", Args: cli.Argument(1, 1, "a directory"),
+		Example: "  entropy man /usr/local/share/man/man1", Long: "Write a man page for each command into DIR. Read them with, for example, man entropy-submit."}
 	return a.Command(c, func(_ context.Context, args []string) error {
 		if err := os.MkdirAll(args[0], 0o755); err != nil {
 			return err
@@ -54,7 +54,10 @@ func roff(s string) string {
 
 func manPage(c *cobra.Command, name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, ".TH %s 1\n.SH NAME\n%s \\- %s\n.SH SYNOPSIS\n.B %s\n.SH DESCRIPTION\n.nf\n%s\n.fi\n", strings.ToUpper(roff(name)), roff(name), roff(c.Short), roff(c.UseLine()), roff(cmp.Or(c.Long, c.Short)))
+	fmt.Fprintf(&b, ".TH %s 1\n.SH NAME\n%s \\- %s\n.SH SYNOPSIS\n.B %s\n.SH DESCRIPTION\n.nf\n%s\n.fi\n", strings.ToUpper(roff(name)), roff(name), roff(c.Short), roff(cli.UsageLine(c)), roff(cmp.Or(c.Long, c.Short)))
+	if len(c.Aliases) > 0 {
+		fmt.Fprintf(&b, ".SH ALIASES\n%s\n", roff(strings.Join(c.Aliases, ", ")))
+	}
 	section := func(title string, flags *pflag.FlagSet) {
 		if !flags.HasAvailableFlags() {
 			return
@@ -64,16 +67,12 @@ func manPage(c *cobra.Command, name string) string {
 			if f.Hidden {
 				return
 			}
-			value, usage := pflag.UnquoteUsage(f)
-			short := ""
-			if f.Shorthand != "" {
-				short = "-" + f.Shorthand + ", "
-			}
-			fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", roff(strings.TrimSpace(short+"--"+f.Name+" "+value)), roff(usage))
+			name, usage := describeFlag(f)
+			fmt.Fprintf(&b, ".TP\n.B %s\n%s\n", roff(name), roff(usage))
 		})
 	}
 	section("OPTIONS", c.LocalNonPersistentFlags())
-	section("OPTIONS OF EVERY COMMAND", c.Root().PersistentFlags())
+	section("GLOBAL OPTIONS", c.Root().PersistentFlags())
 	if c.Example != "" {
 		fmt.Fprintf(&b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", roff(unindent(c.Example)))
 	}

@@ -28,7 +28,7 @@ type statement struct {
 func (s statement) String() string { return fmt.Sprintf("%s:%d: %s", s.page, s.line, s.text) }
 
 // pages returns the text of every page by its name, in the order of names.
-// docs/reference/cli/README.md is left out: it is written by the commands themselves.
+// The command reference is left out: it is generated from the commands themselves.
 func pages(t *testing.T) (names []string, text map[string]string) {
 	t.Helper()
 	text = make(map[string]string)
@@ -39,7 +39,7 @@ func pages(t *testing.T) (names []string, text map[string]string) {
 			return err
 		case d.IsDir() && name != "." && (d.Name()[0] == '.' || slices.Contains([]string{"bin", "node_modules", "testdata", "shared"}, d.Name())):
 			return fs.SkipDir
-		case d.IsDir() || path.Ext(name) != ".md" || name == "docs/reference/cli/README.md":
+		case d.IsDir() || path.Ext(name) != ".md" || path.Dir(name) == referenceDir:
 			return nil
 		}
 		b, err := fs.ReadFile(root, name)
@@ -251,10 +251,15 @@ func TestLinksOfTheManual(t *testing.T) {
 			if _, err := os.Stat(filepath.Join("..", "..", to)); err != nil {
 				t.Errorf("%s: %s leads nowhere", name, m[1])
 			}
-			there := slices.ContainsFunc(heading.FindAllStringSubmatch(text[to], -1), func(h []string) bool {
+			target := text[to]
+			if path.Dir(to) == referenceDir {
+				generated, _ := os.ReadFile(filepath.Join("..", "..", to)) // a missing page is reported above
+				target = string(generated)
+			}
+			there := slices.ContainsFunc(heading.FindAllStringSubmatch(target, -1), func(h []string) bool {
 				return strings.ReplaceAll(unnamed.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor
 			})
-			if anchor != "" && path.Ext(to) == ".md" && to != "docs/reference/cli/README.md" && !there {
+			if anchor != "" && path.Ext(to) == ".md" && !there {
 				t.Errorf("%s: %s names no heading", name, m[1])
 			}
 		}

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"context"
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/actioncmd"
@@ -12,48 +15,90 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/servercmd"
 )
 
-const rootLong = `Entropy runs jobs on machines that cannot be trusted: hosts that lose power,
-sleep, or drop off the network. One control plane keeps every job in a journal
-on disk; workers run the jobs and keep their results until they are accepted.
-
-Start here:
-  entropy up                          a control plane and a worker on this machine
-  entropy submit --wait -- echo hi    run a command (in another terminal)
-
-Eight characters of a generated ID are enough, of its beginning or its end, if no other
-ID has them.
-
-Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 not allowed, 5 conflict,
-6 unreachable or outcome unknown, 7 job failed, 8 timed out.
-
-Environment: ENTROPY_SERVER, ENTROPY_TOKEN or ENTROPY_TOKEN_FILE, ENTROPY_CA_FILE.
-After entropy login, and on the control plane's own host, none of them is needed.`
-
 // subjects are the sections of the help, in order. Each has one package of commands.
 var subjects = []struct {
 	title    string
 	commands func(*cli.App) []*cobra.Command
 }{
 	{"Jobs", jobcmd.Commands},
-	{"Actions", actioncmd.Commands},
-	{"Analysis", analysiscmd.Commands},
-	{"Access", authcmd.Commands},
-	{"Fleet", fleetcmd.Commands},
+	{"Cluster", fleetcmd.Commands},
 	{"Servers", servercmd.Commands},
+	{"Users and access", authcmd.Commands},
+	{"Actions", actioncmd.Commands},
+	{"Anomaly detection", analysiscmd.Commands},
 }
+
+// foreignNames lists, for a top-level command, what Docker, kubectl, Slurm, Nomad and
+// others call it. These words get a suggestion; they are not aliases.
+var foreignNames = map[string][]string{
+	"up":        {"start", "init", "dev"},
+	"run":       {"exec", "srun"},
+	"submit":    {"qsub", "bsub", "apply", "enqueue"},
+	"jobs":      {"ls", "list", "get", "qstat", "bjobs", "sacct", "history"},
+	"job":       {"describe", "inspect", "show", "scontrol"},
+	"logs":      {"tail", "output", "attach"},
+	"cancel":    {"kill", "stop", "rm", "delete", "abort", "terminate", "qdel", "bkill"},
+	"retry":     {"restart", "rerun", "requeue", "resubmit"},
+	"explain":   {"why"},
+	"artifacts": {"cp", "download"},
+	"forward":   {"port-forward", "tunnel"},
+	"schedule":  {"cron", "crontab", "cronjob"},
+	"workers":   {"nodes", "node", "hosts", "machines"},
+	"worker":    {"agent", "join"},
+	"control":   {"server", "serve", "controller"},
+	"status":    {"info", "health"},
+	"top":       {"stats", "monitor"},
+	"queue":     {"partition", "partitions"},
+	"prune":     {"gc", "clean", "purge"},
+	"promote":   {"failover"},
+	"standby":   {"replica"},
+	"doctor":    {"diagnose", "troubleshoot"},
+	"login":     {"auth", "signin"},
+	"ui":        {"dashboard", "console", "web"},
+	"ca":        {"cert", "certs", "tls"},
+	"bus":       {"nats"},
+	"surprise":  {"anomalies", "anomaly", "alarms", "alerts"},
+	"import":    {"ingest"},
+}
+
+// verbAliases pairs the subcommand names that are interchangeable everywhere.
+var verbAliases = map[string]string{"ls": "list", "list": "ls", "rm": "delete", "delete": "rm"}
 
 // rootCommand assembles the program.
 func rootCommand(a *cli.App) *cobra.Command {
 	root := a.NewRoot()
-	root.Short, root.Long = "Run jobs on machines that cannot be trusted", rootLong
+	root.Short, root.Long = tagline, rootIntro+"\n\n"+rootTopics
 	for _, s := range subjects {
 		root.AddGroup(&cobra.Group{ID: s.title, Title: s.title + ":"})
 		for _, c := range s.commands(a) {
 			c.GroupID = s.title
+			c.SuggestFor = append(c.SuggestFor, foreignNames[c.Name()]...)
 			root.AddCommand(c)
 		}
 	}
 	root.AddCommand(versionCommand(a), docsCommand(a), manCommand(a))
+	addVerbAliases(root)
 	completion(a, root)
-	return root
+	setRootHelp(root)
+
+	showVersion := root.Flags().BoolP("version", "v", false, "print the version and exit")
+	return a.Command(root, func(context.Context, []string) error {
+		if *showVersion {
+			return printVersion(a)
+		}
+		return root.Help()
+	})
+}
+
+// addVerbAliases applies verbAliases to every command below parent. It skips a word
+// that already has a meaning there, as another subcommand or as an argument.
+func addVerbAliases(parent *cobra.Command) {
+	for _, c := range parent.Commands() {
+		for _, name := range slices.Concat([]string{c.Name()}, c.Aliases) {
+			if alias := verbAliases[name]; alias != "" && cli.Subcommand(parent, alias) == nil && !cli.TakesArgument(parent, alias) {
+				c.Aliases = append(c.Aliases, alias)
+			}
+		}
+		addVerbAliases(c)
+	}
 }

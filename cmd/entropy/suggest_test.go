@@ -111,7 +111,7 @@ func suggested(root *cobra.Command, text string) (commands [][]string) {
 
 func child(c *cobra.Command, name string) *cobra.Command {
 	for _, sub := range c.Commands() {
-		if sub.Name() == name {
+		if sub.Name() == name || sub.HasAlias(name) {
 			return sub
 		}
 	}

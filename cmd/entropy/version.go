@@ -45,13 +45,15 @@ func buildVersion() versionInfo {
 func versionCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "version",
-		Short: "Print the version of this binary",
+		Short: "Print the version",
 		Args:  cli.Argument(0, 0, ""),
 	}
-	return a.Command(c, func(context.Context, []string) error {
-		v := buildVersion()
-		return a.One(v, func() error {
-			return a.Printf("entropy %s (%s, %s, %s)\n", v.Version, v.Revision, v.Go, v.Platform)
-		})
+	return a.Command(c, func(context.Context, []string) error { return printVersion(a) })
+}
+
+func printVersion(a *cli.App) error {
+	v := buildVersion()
+	return a.One(v, func() error {
+		return a.Printf("entropy %s (%s, %s, %s)\n", v.Version, v.Revision, v.Go, v.Platform)
 	})
 }

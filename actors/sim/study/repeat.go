@@ -10,45 +10,84 @@ import (
 type Estimate struct {
 	Name       string
 	Mean, Half float64
+	Runs       int // that have a value for the figure; with 0, Mean and Half are 0 too
 }
 
 // student is the quantile .975 of Student's t by degrees of freedom, from 1 on.
 var student = []float64{12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160, 2.145, 2.131, 2.120, 2.110, 2.101, 2.093, 2.086,
 	2.080, 2.074, 2.069, 2.064, 2.060, 2.056, 2.052, 2.048, 2.045, 2.042}
 
-// Estimates returns the figures of runs that differ in nothing but their seed.
+// Estimates returns the figures of runs that differ in nothing but their seed. Each figure
+// is averaged over the runs that have a value for it.
 func Estimates(runs []Summary) (all []Estimate) {
-	n := float64(len(runs))
 	for _, f := range figures {
-		var sum, squares float64
+		var values []float64
 		for i := range runs {
-			sum += f.of(&runs[i])
-		}
-		e := Estimate{Name: f.name, Mean: sum / n}
-		for i := range runs {
-			d := f.of(&runs[i]) - e.Mean
-			squares += d * d
-		}
-		if len(runs) > 1 {
-			t := 1.96
-			if len(runs)-2 < len(student) {
-				t = student[len(runs)-2]
+			if runs[i].has(f.name) {
+				values = append(values, f.of(&runs[i]))
 			}
-			e.Half = t * math.Sqrt(squares/(n-1)/n)
 		}
-		all = append(all, e)
+		all = append(all, meanOf(f.name, values))
 	}
 	return all
 }
 
-// Table writes estimates for people, without those that are zero.
+// has reports whether the run has a value for a figure. Counts and totals always have one.
+// A mean, quantile or ratio of nothing has none, although its field is 0.
+func (s *Summary) has(figure string) bool {
+	switch figure {
+	case "wait_mean", "wait_median", "wait_p95", "wait_max":
+		return s.Attempts > 0
+	case "slowdown_mean", "slowdown_p95", "fairness":
+		return s.Succeeded > 0
+	case "utilization", "gpu_utilization", "wasted", "available":
+		return s.Makespan > 0
+	case "recovery_mean", "recovery_p95":
+		return len(s.recoveries) > 0 || s.MeanRecovery > 0 // a struck job may never run again
+	}
+	return true
+}
+
+func meanOf(name string, values []float64) Estimate {
+	e, n := Estimate{Name: name, Runs: len(values)}, float64(len(values))
+	if e.Runs == 0 {
+		return e
+	}
+	var sum, squares float64
+	for _, v := range values {
+		sum += v
+	}
+	e.Mean = sum / n
+	for _, v := range values {
+		squares += (v - e.Mean) * (v - e.Mean)
+	}
+	if e.Runs > 1 {
+		t := 1.96
+		if e.Runs-2 < len(student) {
+			t = student[e.Runs-2]
+		}
+		e.Half = t * math.Sqrt(squares/(n-1)/n)
+	}
+	return e
+}
+
+// Table writes estimates for people, without those that are zero. It marks a figure that
+// only some runs have, and gives no confidence interval for a single value.
 func Table(policy string, runs int, all []Estimate) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-22s %s, %d runs\n", "policy", policy, runs)
 	for _, e := range all {
-		if e.Mean != 0 || e.Half != 0 {
-			fmt.Fprintf(&b, "%-22s %s ± %s\n", e.Name, short(e.Mean), short(e.Half))
+		if e.Mean == 0 && e.Half == 0 {
+			continue
 		}
+		fmt.Fprintf(&b, "%-22s %s", e.Name, short(e.Mean))
+		if e.Runs != 1 {
+			fmt.Fprintf(&b, " ± %s", short(e.Half))
+		}
+		if e.Runs > 0 && e.Runs < runs {
+			fmt.Fprintf(&b, " (%d of %d runs)", e.Runs, runs)
+		}
+		b.WriteByte('\n')
 	}
 	return b.String()
 }

@@ -311,11 +311,37 @@ func TestRates(t *testing.T) {
 }
 
 func TestEstimates(t *testing.T) {
-	runs := []Summary{{MeanWait: s(1)}, {MeanWait: s(2)}, {MeanWait: s(3)}}
+	runs := []Summary{{Attempts: 1, MeanWait: s(1)}, {Attempts: 1, MeanWait: s(2)}, {Attempts: 1, MeanWait: s(3)}}
 	all := Estimates(runs)
 	i := slices.IndexFunc(all, func(e Estimate) bool { return e.Name == "wait_mean" })
 	if e := all[i]; e.Mean != 2 || e.Half < 2.48 || e.Half > 2.49 { // 4.303 / √3
 		t.Errorf("%+v", e)
+	}
+}
+
+// proves that a run without a value for a figure does not count as 0, while a real 0 does
+func TestEstimatesSkipRunsWithoutAValue(t *testing.T) {
+	runs := []Summary{
+		{}, // no job started
+		{Attempts: 1, Struck: 1, Makespan: s(9), Available: .5}, // its job waited 0 s and never ran again
+		{Attempts: 2, Succeeded: 1, Struck: 1, Makespan: s(9), Available: 1, Utilization: .5, MeanWait: s(4), MeanSlowdown: 3, Fairness: 1,
+			MeanRecovery: s(15), P95Recovery: s(15), recoveries: []time.Duration{s(15)}},
+	}
+	all := Estimates(runs)
+	for _, want := range []Estimate{
+		{Name: "attempts", Mean: 1, Runs: 3}, {Name: "wait_mean", Mean: 2, Runs: 2}, {Name: "slowdown_mean", Mean: 3, Runs: 1}, {Name: "fairness", Mean: 1, Runs: 1},
+		{Name: "utilization", Mean: .25, Runs: 2}, {Name: "available", Mean: .75, Runs: 2}, {Name: "recovery_mean", Mean: 15, Runs: 1}, {Name: "recovery_p95", Mean: 15, Runs: 1},
+	} {
+		got := all[slices.IndexFunc(all, func(e Estimate) bool { return e.Name == want.Name })]
+		if got.Mean != want.Mean || got.Runs != want.Runs {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	}
+	if got := Table("fifo", len(runs), all); !strings.Contains(got, "recovery_mean          15.00 (1 of 3 runs)\n") {
+		t.Errorf("table:\n%s", got)
+	}
+	if got := Table("fifo", 1, Estimates(runs[:1])); strings.Count(got, "\n") != 1 {
+		t.Errorf("table of a run without values:\n%s", got)
 	}
 }
 

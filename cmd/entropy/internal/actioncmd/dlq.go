@@ -122,13 +122,15 @@ func dlqReplayCommand(a *cli.App) *cobra.Command {
 
 func dlqDropCommand(a *cli.App) *cobra.Command {
 	var d *entropy.DeadLetter
-	return dlqVerbCommand(a, "drop ID…", "Forget dead letters", &selected{verb: "drop",
+	c := dlqVerbCommand(a, "drop ID…", "Forget dead letters", &selected{verb: "drop",
 		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
 			d, err = service.DropDeadLetter(ctx, id, op)
 			return err
 		}, show: func() error {
 			return a.One(d, func() error { return a.Printf("%s  %s\n", d.ID, d.State) })
 		}})
+	c.Aliases = []string{"rm"}
+	return c
 }
 
 // dlqVerbCommand makes a command that does something about dead letters, once each.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,23 +12,20 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const executorsLong = `List who carries out actions: the control plane itself ("fabric"), those who have a
-token for it, and who else reported. The counts are of the newest 1,000 actions.`
+const executorsLong = `List the executors, which run actions: the control plane itself (named "fabric"), every
+holder of an executor token, and any other executor that has reported a result. The
+counts cover the newest 1,000 actions.`
 
 func executorsCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "executors", Short: "List who carries out actions, which commands, and how that went", Long: executorsLong, Args: cli.Argument(0, 0, "")}
+	c := executorsListCommand(a, "executors")
+	c.AddCommand(executorsListCommand(a, "ls"), executorsShowCommand(a))
+	return c
+}
+
+func executorsListCommand(a *cli.App, name string) *cobra.Command {
+	c := &cobra.Command{Use: name, Short: "List executors and their commands", Long: executorsLong, Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
-		view, ok := service.(interface {
-			Executors(ctx context.Context) ([]entropy.ExecutorInfo, error)
-		})
-		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot be asked for its executors").WithHint("upgrade it")
-		}
-		all, err := view.Executors(ctx)
+		all, err := executors(ctx, a)
 		if err != nil {
 			return err
 		}
@@ -37,17 +35,59 @@ func executorsCommand(a *cli.App) *cobra.Command {
 			t.Row("NAME", "CONNECTED", "RUNNING", "SUCCEEDED", "FAILED", "LAST", "COMMANDS", "LAST ERROR")
 			for i := range all {
 				x := &all[i]
-				connected, last := "-", "-"
-				if x.Connected != nil {
-					connected = map[bool]string{true: "yes", false: "no"}[*x.Connected]
-				}
-				if x.LastAt != nil {
-					last = cli.Age(x.LastAt, now) + " ago"
-				}
-				t.Row(cli.Printable(x.Name), connected, strconv.Itoa(x.Running), strconv.Itoa(x.Succeeded), strconv.Itoa(x.Failed), last,
+				t.Row(cli.Printable(x.Name), connected(x), strconv.Itoa(x.Running), strconv.Itoa(x.Succeeded), strconv.Itoa(x.Failed), lastActive(x, now),
 					cli.Shorten(cli.Printable(cli.Dash(strings.Join(x.Commands, ", "))), 60), cli.Shorten(cli.Printable(cli.Dash(x.LastError)), 60))
 			}
 			return t
 		})
 	})
+}
+
+func executorsShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show an executor's commands and last error", Args: cli.Argument(1, 1, "an executor name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		all, err := executors(ctx, a)
+		if err != nil {
+			return err
+		}
+		for i := range all {
+			if x := &all[i]; x.Name == args[0] {
+				return a.Details(x, "Name", x.Name, "Connected", connected(x), "Commands", strings.Join(x.Commands, ", "),
+					"Running", strconv.Itoa(x.Running), "Succeeded", strconv.Itoa(x.Succeeded), "Failed", strconv.Itoa(x.Failed),
+					"Last active", lastActive(x, a.Now()), "Last error", x.LastError)
+			}
+		}
+		return entropy.Errorf(entropy.CodeNotFound, "executor %q not found", args[0]).WithHint("list the executors with: entropy executors ls")
+	})
+}
+
+func executors(ctx context.Context, a *cli.App) ([]entropy.ExecutorInfo, error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	view, ok := service.(interface {
+		Executors(ctx context.Context) ([]entropy.ExecutorInfo, error)
+	})
+	if !ok {
+		return nil, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot list executors").WithHint("upgrade the control plane")
+	}
+	return view.Executors(ctx)
+}
+
+func connected(x *entropy.ExecutorInfo) string {
+	switch {
+	case x.Connected == nil:
+		return "-"
+	case *x.Connected:
+		return "yes"
+	}
+	return "no"
+}
+
+func lastActive(x *entropy.ExecutorInfo, now time.Time) string {
+	if x.LastAt == nil {
+		return "-"
+	}
+	return cli.Age(x.LastAt, now) + " ago"
 }

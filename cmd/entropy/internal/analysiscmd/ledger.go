@@ -20,13 +20,14 @@ order in which they came; and at the dead letters, what was not understood.`
 func ledgerCommand(a *cli.App) *cobra.Command {
 	dead := a.Group(&cobra.Command{Use: "dead", Short: "Look at what was not understood, and try it again"},
 		deadListCommand(a), deadShowCommand(a), deadReplayCommand(a), deadDropCommand(a))
-	return a.Group(&cobra.Command{Use: "ledger", Short: "Look at events from outside", Long: ledgerLong}, ledgerEventsCommand(a), ledgerStepsCommand(a), ledgerTransitionsCommand(a), dead)
+	return a.Group(&cobra.Command{Use: "ledger", Short: "Look at events from outside", Long: ledgerLong},
+		ledgerEventsCommand(a), ledgerShowCommand(a), ledgerStepsCommand(a), ledgerTransitionsCommand(a), dead)
 }
 
 func ledgerEventsCommand(a *cli.App) *cobra.Command {
 	var f entropy.LedgerFilter
 	var from, to string
-	c := &cobra.Command{Use: "events", Short: "List events of the ledger", Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "events", Aliases: []string{"ls"}, Short: "List events of the ledger", Args: cli.Argument(0, 0, ""),
 		Example: "  entropy ledger events --entity order:7\n  entropy ledger events --type order.packed --from 2026-01-31T00:00:00Z -o jsonl"}
 	c.Flags().Uint64Var(&f.After, "after", 0, "those behind this `ROW`")
 	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`")
@@ -48,6 +49,30 @@ func ledgerEventsCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		return cli.List(a, page.Entries, entryTable)
+	})
+}
+
+func ledgerShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show ROW", Short: "Show one event in full", Args: cli.Argument(1, 1, "a row number")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		const hint = "list the events and their row numbers with: entropy ledger ls"
+		row, err := strconv.ParseUint(args[0], 10, 63)
+		if err != nil || row == 0 {
+			return cli.Usagef("invalid row number %q", args[0]).WithHint(hint)
+		}
+		in, err := ingestService(a)
+		if err != nil {
+			return err
+		}
+		page, err := in.Ledger(ctx, entropy.LedgerFilter{After: row - 1, Limit: 1})
+		if err != nil {
+			return err
+		}
+		if len(page.Entries) == 0 || page.Entries[0].Row != row {
+			return entropy.Errorf(entropy.CodeNotFound, "row %d not found in the ledger", row).WithHint(hint)
+		}
+		e := page.Entries[0]
+		return a.Details(e, "Row", strconv.FormatUint(e.Row, 10), "Received", cli.Stamp(&e.ReceivedAt), "Origin", e.Origin, "Event", string(e.Event))
 	})
 }
 
@@ -187,7 +212,7 @@ func eachLetter(ctx context.Context, in entropy.IngestService, args []string, al
 
 func deadDropCommand(a *cli.App) *cobra.Command {
 	var all bool
-	c := &cobra.Command{Use: "drop ID… | --all", Short: "Forget dead letters", Args: cli.Argument(0, 1000, "ID")}
+	c := &cobra.Command{Use: "drop ID… | --all", Aliases: []string{"rm"}, Short: "Forget dead letters", Args: cli.Argument(0, 1000, "ID")}
 	c.Flags().BoolVar(&all, "all", false, "every one of them")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if all == (len(args) > 0) {

@@ -20,8 +20,15 @@ or an action (act). They are in a file that is given to entropy control --rules 
 without one, rules are in force that only suggest. See docs/analysis/rules.md.`
 
 func rulesCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "rules", Short: "See, check and reset the rules by which surprise becomes action", Long: rulesLong, Args: cli.Argument(0, 0, "")}
-	a.Command(c, func(ctx context.Context, _ []string) error {
+	c := rulesListCommand(a)
+	c.Use, c.Short, c.Long = "rules", "List, check and reset the rules that respond to anomalies", rulesLong
+	c.AddCommand(rulesListCommand(a), rulesShowCommand(a), rulesCheckCommand(a), rulesResetCommand(a))
+	return c
+}
+
+func rulesListCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the active rules and how often they fired", Args: cli.Argument(0, 0, "")}
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		rules, err := ruleService(a)
 		if err != nil {
 			return err
@@ -32,8 +39,27 @@ func rulesCommand(a *cli.App) *cobra.Command {
 		}
 		return a.One(r, func() error { return drawRules(a, &r) })
 	})
-	c.AddCommand(rulesCheckCommand(a), rulesResetCommand(a))
-	return c
+}
+
+func rulesShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show RULE", Short: "Show a rule's condition and counters", Args: cli.Argument(1, 1, "a rule name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		rules, err := ruleService(a)
+		if err != nil {
+			return err
+		}
+		r, err := rules.Rules(ctx)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(r.Rules, func(x entropy.RuleStatus) bool { return x.Name == args[0] })
+		if i < 0 {
+			return entropy.Errorf(entropy.CodeNotFound, "rule %q not found", args[0]).WithHint("list the rules with: entropy rules ls")
+		}
+		x := &r.Rules[i]
+		return a.Details(x, "Name", x.Name, "When", x.When, "Mode", string(x.Mode), "Command", x.Command, "Matched", count(x.Matched), "Fired", count(x.Fired),
+			"Suppressed", causes(x.Suppressed), "Not idle", states(x.Entities), "Errors", count(x.Errors), "Last error", x.LastError)
+	})
 }
 
 // ruleService connects to who applies the rules.

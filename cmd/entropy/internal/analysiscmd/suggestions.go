@@ -3,6 +3,7 @@ package analysiscmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,16 +17,25 @@ accept asks for the action, in your name; dismiss says that it is not wanted. A
 suggestion may be accepted for a day.`
 
 func suggestionsCommand(a *cli.App) *cobra.Command {
+	c := suggestionsListCommand(a)
+	c.Use, c.Short, c.Long = "suggestions", "List, accept and dismiss suggested actions", suggestionsLong
+	c.Example = "  entropy suggestions --state open\n  entropy suggestions accept sug-4bb8…"
+	c.AddCommand(suggestionsListCommand(a), suggestionsShowCommand(a),
+		answerCommand(a, "accept", "Accept suggestions and request their actions", entropy.RuleService.AcceptSuggestion),
+		answerCommand(a, "dismiss", "Dismiss suggestions", entropy.RuleService.DismissSuggestion))
+	return c
+}
+
+func suggestionsListCommand(a *cli.App) *cobra.Command {
 	var f entropy.SuggestionFilter
 	var state string
-	c := &cobra.Command{Use: "suggestions", Short: "List what rules suggest; accept or dismiss it", Long: suggestionsLong,
-		Example: "  entropy suggestions --state open\n  entropy suggestions accept sug-4bb8…", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "ls", Short: "List suggestions, newest first", Args: cli.Argument(0, 0, "")}
 	s := c.Flags()
 	s.StringVar(&state, "state", "", "only those in this `STATE`: open, requested, dismissed, expired or refused")
 	s.StringVar(&f.Rule, "rule", "", "only those of this `RULE`")
 	s.StringVar(&f.Entity, "entity", "", "only those of this entity, as `KIND:ID`")
 	s.IntVar(&f.Limit, "limit", 100, "at most `N`, up to 1000")
-	a.Command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, _ []string) error {
 		f.State = entropy.SuggestionState(state)
 		rules, err := ruleService(a)
 		if err != nil {
@@ -37,9 +47,32 @@ func suggestionsCommand(a *cli.App) *cobra.Command {
 		}
 		return cli.List(a, all, func(all []entropy.Suggestion) *cli.Table { return suggestionTable(all, a.Now()) })
 	})
-	c.AddCommand(answerCommand(a, "accept", "Ask for the action of a suggestion", entropy.RuleService.AcceptSuggestion),
-		answerCommand(a, "dismiss", "Say that a suggestion is not wanted", entropy.RuleService.DismissSuggestion))
-	return c
+}
+
+func suggestionsShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Show a suggestion and the anomaly that caused it", Args: cli.Argument(1, 1, "a suggestion ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		rules, err := ruleService(a)
+		if err != nil {
+			return err
+		}
+		all, err := rules.Suggestions(ctx, entropy.SuggestionFilter{Limit: entropy.MaxBatch})
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(all, func(s entropy.Suggestion) bool { return s.ID == args[0] })
+		if i < 0 {
+			return entropy.Errorf(entropy.CodeNotFound, "suggestion %q not found among the newest %d", args[0], entropy.MaxBatch).WithHint("list the suggestions with: entropy suggestions ls")
+		}
+		s, action := &all[i], ""
+		if s.State == entropy.SuggestionRequested {
+			action = string(s.ActionID)
+		}
+		mode, state, command := suggestionWords(s)
+		return a.Details(s, "ID", s.ID, "Created", cli.Stamp(&s.At), "Rule", s.Rule, "Mode", mode, "State", state, "Decided by", s.By, "Message", s.Message,
+			"Anomaly", fmt.Sprintf("%s %s %s, %.0f bits", s.Entity, s.Step, s.Channel, s.Bits), "Reason", s.Reason, "Benefit", s.Benefit,
+			"Command", command, "Target", s.Target, "Args", string(s.Args), "Tenant", s.Tenant, "Action", action)
+	})
 }
 
 func suggestionTable(all []entropy.Suggestion, now time.Time) *cli.Table {
@@ -47,21 +80,7 @@ func suggestionTable(all []entropy.Suggestion, now time.Time) *cli.Table {
 	t.Row("ID", "AGE", "RULE", "MODE", "STATE", "COMMAND", "FOR", "BITS", "REASON", "BENEFIT")
 	for i := range all {
 		s := &all[i]
-		mode := string(s.Mode)
-		if s.Because != "" {
-			mode += fmt.Sprintf(" (not %s: %s)", s.Wanted, s.Because)
-		}
-		state := string(s.State)
-		if s.Outcome != "" {
-			state = "action " + string(s.Outcome)
-		}
-		if s.Verdict != "" {
-			state += ", " + s.Verdict
-		}
-		command := s.Command
-		if s.DryRun {
-			command += ", dry run"
-		}
+		mode, state, command := suggestionWords(s)
 		t.Row(s.ID, cli.Age(&s.At, now), s.Rule, mode, state, command, s.Target, cli.Decimal(s.Bits, 0), cli.Dash(cli.Shorten(s.Reason, 60)), cli.Dash(cli.Shorten(s.Benefit, 60)))
 	}
 	return t
@@ -95,4 +114,24 @@ func answerCommand(a *cli.App, verb, short string, do func(entropy.RuleService, 
 		}
 		return nil
 	})
+}
+
+// suggestionWords returns the mode, state and command of a suggestion, each with its qualifiers.
+func suggestionWords(s *entropy.Suggestion) (mode, state, command string) {
+	mode = string(s.Mode)
+	if s.Because != "" {
+		mode += fmt.Sprintf(" (not %s: %s)", s.Wanted, s.Because)
+	}
+	state = string(s.State)
+	if s.Outcome != "" {
+		state = "action " + string(s.Outcome)
+	}
+	if s.Verdict != "" {
+		state += ", " + s.Verdict
+	}
+	command = s.Command
+	if s.DryRun {
+		command += ", dry run"
+	}
+	return mode, state, command
 }

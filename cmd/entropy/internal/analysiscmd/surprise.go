@@ -21,11 +21,19 @@ The analyzer learns what is normal by itself, from the events of the ledger: tho
 outside (entropy import) and the fabric's own. See docs/analysis/anomaly-detection.md.`
 
 func surpriseCommand(a *cli.App) *cobra.Command {
+	c := surpriseListCommand(a)
+	c.Use, c.Long = "surprise", surpriseLong
+	c.Example = "  entropy surprise --open\n  entropy surprise --entity supplier: --since 24h\n  entropy surprise show supplier:3 process"
+	c.AddCommand(surpriseListCommand(a), surpriseShowCommand(a), surpriseAdoptCommand(a), surpriseMuteCommand(a), surpriseMutesCommand(a),
+		surpriseVariantsCommand(a), surpriseUnmuteCommand(a), surprisePhiCommand(a), surpriseEffectCommand(a), surprisePredictCommand(a))
+	return c
+}
+
+func surpriseListCommand(a *cli.App) *cobra.Command {
 	var f entropy.DeviationFilter
 	var since string
 	var single, each bool
-	c := &cobra.Command{Use: "surprise", Short: "Show what is not as it normally is", Long: surpriseLong, Args: cli.Argument(0, 0, ""),
-		Example: "  entropy surprise --open\n  entropy surprise --entity supplier: --since 24h\n  entropy surprise show supplier:3 process"}
+	c := &cobra.Command{Use: "ls", Short: "List detected anomalies", Args: cli.Argument(0, 0, "")}
 	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`, or KIND: for all of a kind")
 	c.Flags().StringVar(&f.Step, "step", "", "of this `STEP`")
 	c.Flags().StringVar(&f.Channel, "channel", "", "of this `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing")
@@ -38,7 +46,6 @@ func surpriseCommand(a *cli.App) *cobra.Command {
 	c.Flags().IntVar(&f.Limit, "limit", 20, "at most `N`, up to 1000")
 	var offline offlineFlags
 	offline.register(c.Flags())
-	c.AddCommand(surpriseShowCommand(a), surpriseAdoptCommand(a), surpriseMuteCommand(a), surpriseMutesCommand(a), surpriseVariantsCommand(a), surpriseUnmuteCommand(a), surprisePhiCommand(a), surpriseEffectCommand(a), surprisePredictCommand(a))
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		var err error
 		f.Bounded = !single

@@ -17,6 +17,7 @@ import (
 
 // secretService is what the commands on secrets need of a client.
 type secretService interface {
+	entropy.Service
 	Secrets(ctx context.Context) ([]entropy.SecretInfo, error)
 	SetSecret(ctx context.Context, name string, v entropy.SecretValue) (entropy.SecretInfo, error)
 	RemoveSecret(ctx context.Context, name, tenant string) (entropy.SecretInfo, error)
@@ -45,7 +46,7 @@ print them.`
 
 func secretCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "secret", Short: "Keep secrets for jobs", Long: secretLong},
-		secretSetCommand(a), secretListCommand(a), secretRemoveCommand(a))
+		secretSetCommand(a), secretListCommand(a), secretShowCommand(a), secretRemoveCommand(a))
 }
 
 const secretTenant = "whose it is (default: your own, or \"default\")"
@@ -132,6 +133,35 @@ func secretListCommand(a *cli.App) *cobra.Command {
 			}
 			return t
 		})
+	})
+}
+
+func secretShowCommand(a *cli.App) *cobra.Command {
+	var tenant string
+	c := &cobra.Command{Use: "show NAME", Short: "Show a secret's details, without its value", Args: cli.Argument(1, 1, "a name")}
+	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := connectSecrets(a)
+		if err != nil {
+			return err
+		}
+		if tenant == "" {
+			who, err := whoIs(ctx, service)
+			if err != nil {
+				return err
+			}
+			tenant = cmp.Or(who.Tenant, entropy.DefaultTenant)
+		}
+		all, err := service.Secrets(ctx)
+		if err != nil {
+			return err
+		}
+		for _, s := range all {
+			if s.Name == args[0] && s.Tenant == tenant {
+				return a.Details(s, "Name", s.Name, "Tenant", s.Tenant, "Set", timeAndUser(s.SetAt, s.SetBy))
+			}
+		}
+		return entropy.Errorf(entropy.CodeNotFound, "secret %q not found in tenant %q", args[0], tenant).WithHint("list the secrets with: entropy secret ls")
 	})
 }
 

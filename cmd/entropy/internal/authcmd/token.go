@@ -2,6 +2,7 @@ package authcmd
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -40,7 +41,7 @@ sends the secret to no other server. The control plane keeps only a hash of it.`
 
 func tokenCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "token", Short: "Let workers and people in, and shut them out", Long: tokenLong},
-		tokenCreateCommand(a), tokenListCommand(a), tokenRotateCommand(a), tokenRevokeCommand(a))
+		tokenCreateCommand(a), tokenListCommand(a), tokenShowCommand(a), tokenRotateCommand(a), tokenRevokeCommand(a))
 }
 
 const tokenCreateLong = `Make a token and print it, and nothing else. It cannot be shown again.
@@ -125,23 +126,63 @@ func tokenTable(tokens []entropy.TokenInfo) *cli.Table {
 	t.Row("ID", "ROLE", "NAME", "STATE", "COMMANDS", "USES", "REFUSED", "EXPIRES", "CREATED", "NOTE")
 	for i := range tokens {
 		k := &tokens[i]
-		uses, expires := "-", "never"
-		if k.Role == entropy.RoleJoin {
-			uses = strconv.Itoa(k.Uses)
-			if k.MaxUses > 0 {
-				uses += " of " + strconv.Itoa(k.MaxUses)
-			}
-		}
-		if k.ExpiresAt != nil {
-			expires = k.ExpiresAt.UTC().Format(time.RFC3339)
-		}
-		state := string(k.State)
-		if k.FormerUntil != nil {
-			state += " (old secret until " + k.FormerUntil.UTC().Format(time.RFC3339) + ")"
-		}
-		t.Row(k.ID, string(k.Role), cli.Dash(k.Name), state, tokenCommands(k), uses, strconv.Itoa(k.Refused), expires, k.CreatedAt.UTC().Format(time.RFC3339), cli.Dash(k.Note))
+		t.Row(k.ID, string(k.Role), cli.Dash(k.Name), tokenState(k), tokenCommands(k), cli.Dash(tokenUses(k)), strconv.Itoa(k.Refused), tokenExpiry(k), k.CreatedAt.UTC().Format(time.RFC3339), cli.Dash(k.Note))
 	}
 	return t
+}
+
+func tokenShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show ID", Short: "Show a token's details, without its secret", Args: cli.Argument(1, 1, "a token ID")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if err := validTokenID(args[0]); err != nil {
+			return err
+		}
+		service, err := connectTokens(a)
+		if err != nil {
+			return err
+		}
+		tokens, err := service.Tokens(ctx)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(tokens, func(k entropy.TokenInfo) bool { return k.ID == args[0] })
+		if i < 0 { // the argument is not repeated: it may be a secret that was pasted by mistake
+			return entropy.Errorf(entropy.CodeNotFound, "no token has this ID").WithHint("list the tokens with: entropy token ls")
+		}
+		k := &tokens[i]
+		return a.Details(k, "ID", k.ID, "Role", string(k.Role)+cli.InBrackets(string(k.Level)), "Name", k.Name, "Tenant", k.Tenant,
+			"State", tokenState(k), "Commands", tokenCommands(k), "Uses", tokenUses(k), "Refused", strconv.Itoa(k.Refused),
+			"Created", timeAndUser(k.CreatedAt, k.CreatedBy), "Expires", tokenExpiry(k), "Note", k.Note)
+	})
+}
+
+func timeAndUser(t time.Time, user string) string {
+	return t.UTC().Format(time.RFC3339) + " by " + cli.Dash(user)
+}
+
+func tokenState(k *entropy.TokenInfo) string {
+	if k.FormerUntil == nil {
+		return string(k.State)
+	}
+	return string(k.State) + " (old secret valid until " + k.FormerUntil.UTC().Format(time.RFC3339) + ")"
+}
+
+// tokenUses returns how many workers have joined with a join token, and "" for other tokens.
+func tokenUses(k *entropy.TokenInfo) string {
+	switch {
+	case k.Role != entropy.RoleJoin:
+		return ""
+	case k.MaxUses > 0:
+		return strconv.Itoa(k.Uses) + " of " + strconv.Itoa(k.MaxUses)
+	}
+	return strconv.Itoa(k.Uses)
+}
+
+func tokenExpiry(k *entropy.TokenInfo) string {
+	if k.ExpiresAt == nil {
+		return "never"
+	}
+	return k.ExpiresAt.UTC().Format(time.RFC3339)
 }
 
 // tokenCommands says what an executor may execute, and a producer ask for.
@@ -212,7 +253,7 @@ const tokenRevokeLong = `End a token. The next call with it is refused, and stre
 within a second. Workers that joined with it have keys of their own and stay.`
 
 func tokenRevokeCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "revoke ID", Short: "End a token", Long: tokenRevokeLong, Args: cli.Argument(1, 1, "a token's ID")}
+	c := &cobra.Command{Use: "revoke ID", Aliases: []string{"rm"}, Short: "End a token", Long: tokenRevokeLong, Args: cli.Argument(1, 1, "a token's ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := validTokenID(args[0]); err != nil {
 			return err

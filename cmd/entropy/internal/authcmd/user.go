@@ -26,7 +26,7 @@ worker all jobs run by the worker's account.`
 
 func userCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "user", Short: "Let people in, each with a role", Long: userLong},
-		userAddCommand(a), userListCommand(a), userSetCommand(a), userRemoveCommand(a))
+		userAddCommand(a), userListCommand(a), userShowCommand(a), userSetCommand(a), userRemoveCommand(a))
 }
 
 const userAddLong = `Let somebody in, and print the token that they sign in with, and nothing else. It cannot
@@ -127,6 +127,18 @@ func known(ctx context.Context, a *cli.App, name string) (entropy.TokenInfo, err
 		}
 	}
 	return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is nobody named %s", cli.Printable(name)).WithHint("entropy user ls shows the people")
+}
+
+func userShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show a user's role, tenant and token ID", Args: cli.Argument(1, 1, "a name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		p, err := known(ctx, a, args[0])
+		if err != nil {
+			return err
+		}
+		return a.Details(p, "Name", p.Name, "Role", string(p.Level), "Tenant", p.Tenant, "Token ID", p.ID,
+			"Created", timeAndUser(p.CreatedAt, p.CreatedBy), "Expires", tokenExpiry(&p), "Note", p.Note)
+	})
 }
 
 func userSetCommand(a *cli.App) *cobra.Command {

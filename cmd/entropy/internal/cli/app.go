@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -36,17 +37,28 @@ type App struct {
 }
 
 // Run executes one command line and returns the exit code. What went wrong is
-// on stderr by then, in one or two lines.
+// on stderr by then, in up to three lines.
 func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	a.started = false
 	root.SetArgs(args)
+	// cobra handles --help before it looks at the arguments, so a misspelled command
+	// would get its parent's help.
+	var misspelled error
+	help := root.HelpFunc()
+	defer root.SetHelpFunc(help)
+	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+		if misspelled = unknownCommand(c, c.Flags().Args()); misspelled == nil {
+			help(c, args)
+		}
+	})
 	cmd, err := root.ExecuteContextC(ctx)
+	err = cmp.Or(err, misspelled)
 	if err == nil {
 		return ExitOK
 	}
 	a.failure, _ = strconv.Atoi(cmd.Annotations[FailsWith]) // 0 without one
 	if !a.started {
-		err = UsageError{Err: err, Command: cmd}
+		err = UsageError{Err: explain(cmd, err), Command: cmd}
 	}
 	return a.fail(ctx, err)
 }
@@ -56,19 +68,26 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 func (a *App) Command(c *cobra.Command, run func(ctx context.Context, args []string) error) *cobra.Command {
 	c.DisableFlagsInUseLine = true
 	c.RunE = func(cmd *cobra.Command, args []string) error {
+		a.started = true
 		if err := a.Global.validate(); err != nil {
 			return err
 		}
-		a.started = true
 		return run(cmd.Context(), args)
 	}
 	return c
 }
 
+// groupOnly is the annotation of a command that does nothing without a subcommand.
+const groupOnly = "group-only"
+
 // Group makes a command that only holds others: alone it prints its help, and
 // anything it does not know is a usage error.
 func (a *App) Group(c *cobra.Command, children ...*cobra.Command) *cobra.Command {
 	c.Args = cobra.NoArgs
+	if c.Annotations == nil {
+		c.Annotations = map[string]string{}
+	}
+	c.Annotations[groupOnly] = "true"
 	c.DisableFlagsInUseLine = true
 	c.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	c.AddCommand(children...)

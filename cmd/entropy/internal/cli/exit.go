@@ -85,6 +85,9 @@ func (a *App) fail(ctx context.Context, err error) int {
 	}
 	message, hint := Describe(err)
 	a.Notef("%s", message)
+	if u, ok := errors.AsType[UsageError](err); ok && u.Command != nil {
+		fmt.Fprintf(a.Stderr, "  usage: %s\n", UsageLine(u.Command))
+	}
 	if hint != "" {
 		fmt.Fprintf(a.Stderr, "  next: %s\n", hint)
 	}

@@ -90,3 +90,17 @@ func (a *App) WriteLine(v any) error {
 	e.SetEscapeHTML(false)
 	return e.Encode(v)
 }
+
+// Details writes one object. As text it is a table of the given names and values, which
+// alternate; rows with an empty value are left out.
+func (a *App) Details(v any, namesAndValues ...string) error {
+	return a.One(v, func() error {
+		t := new(Table)
+		for i := 0; i+1 < len(namesAndValues); i += 2 {
+			if namesAndValues[i+1] != "" {
+				t.Row(namesAndValues[i], namesAndValues[i+1])
+			}
+		}
+		return t.Write(a.Stdout)
+	})
+}

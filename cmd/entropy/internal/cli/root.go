@@ -28,6 +28,7 @@ var Outputs = []string{OutputText, OutputJSON, OutputLines}
 // and the flags that every command has.
 func (a *App) NewRoot() *cobra.Command {
 	root := a.Group(&cobra.Command{Use: "entropy", SilenceErrors: true, SilenceUsage: true})
+	root.SetHelpCommand(a.helpCommand())
 	root.SetIn(a.Stdin)
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const tagline = "Run jobs on unreliable machines"
+
+const rootIntro = tagline + `.
+
+Entropy is a job scheduler for machines that lose power, sleep or drop off the
+network. To try it:
+
+  entropy up                  # start a control plane and a worker on this machine
+  entropy run -- echo hello   # in another terminal: run a job and print its output`
+
+// rootTopics ends the general help. Each paragraph is a title and an indented text.
+const rootTopics = `Naming a job:
+  17          its number, as listed by entropy jobs; 17.3 is member 3 of array 17
+  ID          its ID, or the first or last eight characters of a generated ID, if unique
+  NAME        its name, if exactly one job or array has it
+  The order of lookup is ID, number, shortened ID, name.
+
+Environment variables:
+  ENTROPY_SERVER       URL of the control plane
+  ENTROPY_TOKEN        token to authenticate with
+  ENTROPY_TOKEN_FILE   file that contains the token
+  ENTROPY_CA_FILE      PEM file of CA certificates to trust
+  None is needed after entropy login, or on the control plane's own host.
+
+Exit codes:
+  0 success       3 not found           6 server unreachable or outcome unknown
+  1 error         4 permission denied   7 job failed
+  2 usage error   5 conflict            8 timed out`
+
+// everyday lists the commands that lead the general help, in the order a new user needs them.
+var everyday = []string{"up", "run", "submit", "jobs", "job", "logs", "cancel", "explain", "workers", "status"}
+
+// section is a titled list of top-level commands.
+type section struct {
+	title    string
+	commands []*cobra.Command
+}
+
+// sections groups the visible top-level commands: the everyday ones, then the rest by subject.
+func sections(root *cobra.Command) []section {
+	first := section{title: "Everyday commands"}
+	for _, name := range everyday {
+		first.commands = append(first.commands, cli.Subcommand(root, name))
+	}
+	all := []section{first}
+	for _, g := range append(slices.Clone(root.Groups()), &cobra.Group{Title: "Other commands"}) {
+		s := section{title: strings.TrimSuffix(g.Title, ":")}
+		for _, c := range root.Commands() {
+			if c.GroupID == g.ID && !c.Hidden && !slices.Contains(everyday, c.Name()) {
+				s.commands = append(s.commands, c)
+			}
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// setRootHelp gives root its own help page. Subcommands keep cobra's layout.
+func setRootHelp(root *cobra.Command) {
+	standard := root.HelpFunc()
+	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+		if c != root {
+			standard(c, args)
+			return
+		}
+		fmt.Fprint(c.OutOrStdout(), rootHelp(root))
+	})
+}
+
+func rootHelp(root *cobra.Command) string {
+	var b strings.Builder
+	b.WriteString(rootIntro + "\n\nUsage:\n  entropy COMMAND [flags]\n")
+	for _, s := range sections(root) {
+		fmt.Fprintf(&b, "\n%s:\n", s.title)
+		for _, c := range s.commands {
+			fmt.Fprintf(&b, "  %-*s  %s\n", c.NamePadding(), c.Name(), c.Short)
+		}
+	}
+	fmt.Fprintf(&b, "\nFlags:\n%s\n%s\n\nRun \"entropy COMMAND --help\" for more information about a command.\n", root.LocalFlags().FlagUsages(), rootTopics)
+	return b.String()
+}
