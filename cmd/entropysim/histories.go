@@ -14,16 +14,16 @@ import (
 )
 
 const aboutHistories = usage + `
-Without a command it runs histories: clients, a control plane, its journal, workers
-and a network, with faults drawn from the seed; then everything heals, and all must
-come to rest. Equal seeds give equal histories. It ends with one line for scripts,
+Without a command, entropysim runs histories. A history simulates clients, a control plane,
+its journal, workers and a network, with faults chosen by the seed. Then all faults heal, and
+the system must settle. The same seed gives the same history. The last line is for scripts:
   histories=N violations=0 seed=S events=… steps=… virtual=… hash=… took=…
-and exits 0 only if N histories ran and broke no promise. For one that did it prints
-the seed, the promise, the fewest faults that still break it, and the last events.
+The exit code is 0 only if all N histories ran without violating an invariant. For a violation
+it prints the seed, the invariant, the fewest faults that reproduce it, and the last events.
 
-  entropysim -n 20000                    as the tests do
-  entropysim -n 1 -seed 4711 -tail 100000   one history, in words
-  entropysim -n 100 -mutant no-fencing   what a missing protection leads to
+  entropysim -n 20000                       run as many histories as the tests do
+  entropysim -n 1 -seed 4711 -tail 100000   print one history in full
+  entropysim -n 100 -mutant no-fencing      show the effect of a disabled safeguard
 `
 
 // options are the flags of the histories.
@@ -37,12 +37,12 @@ type options struct {
 func historiesCommand(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	var o options
 	f := newFlags("entropysim", aboutHistories, stderr)
-	f.IntVar(&o.n, "n", 1000, "how many `histories` to run")
-	f.Uint64Var(&o.seed, "seed", 1, "seed of the first history; the others follow it")
-	f.IntVar(&o.parallel, "parallel", runtime.GOMAXPROCS(0), "how many to run at a time")
-	f.IntVar(&o.tail, "tail", 50, "how many of the last events of a broken history to show; with -n 1, of any")
-	f.StringVar(&o.mutant, "mutant", "", "take a protection away; entropysim mutants lists them")
-	f.StringVar(&o.policy, "policy", "", "who gets what: fabric or reference; both, by the seed, when empty")
+	f.IntVar(&o.n, "n", 1000, "number of `histories` to run")
+	f.Uint64Var(&o.seed, "seed", 1, "seed of the first history; the others use consecutive seeds")
+	f.IntVar(&o.parallel, "parallel", runtime.GOMAXPROCS(0), "number of histories to run at a time")
+	f.IntVar(&o.tail, "tail", 50, "number of final events to show for a failed history, or for any history with -n 1")
+	f.StringVar(&o.mutant, "mutant", "", "disable this safeguard; entropysim mutants lists the names")
+	f.StringVar(&o.policy, "policy", "", "scheduling policy: fabric or reference (default: chosen by the seed)")
 	f.BoolVar(&o.quiet, "q", false, "print the last line only")
 	if code, ok := parse(f, args, stderr, o.check); !ok {
 		return code
@@ -53,15 +53,15 @@ func historiesCommand(ctx context.Context, args []string, stdout, stderr io.Writ
 func (o *options) check() error {
 	switch {
 	case o.n < 1 || o.n > 1e9:
-		return fmt.Errorf("-n %d: run 1 to a billion histories", o.n)
+		return fmt.Errorf("-n %d: must be from 1 to 1000000000", o.n)
 	case o.parallel < 1 || o.parallel > 1024:
-		return fmt.Errorf("-parallel %d: run 1 to 1024 at a time", o.parallel)
+		return fmt.Errorf("-parallel %d: must be from 1 to 1024", o.parallel)
 	case o.tail < 1:
-		return fmt.Errorf("-tail %d: show at least one event", o.tail)
+		return fmt.Errorf("-tail %d: must be at least 1", o.tail)
 	case o.mutant != "" && !slices.Contains(sim.Mutants, sim.Mutant(o.mutant)):
-		return fmt.Errorf("there is no mutant %q; there are %v", o.mutant, sim.Mutants)
+		return fmt.Errorf("unknown mutant %q; use one of %v", o.mutant, sim.Mutants)
 	case o.policy != "" && planners[o.policy] == nil:
-		return fmt.Errorf("there is no policy %q for histories; there are fabric and reference", o.policy)
+		return fmt.Errorf("unknown policy %q for histories; use fabric or reference", o.policy)
 	}
 	return nil
 }
@@ -109,34 +109,34 @@ func (o *options) describe(out io.Writer, r *sim.Report) {
 
 // broken shows a history that broke a promise, and how little it takes.
 func (o *options) broken(out io.Writer, b *sim.Report) {
-	fmt.Fprintf(out, "\nseed %d broke %v\n", b.Seed, b.Violation)
+	fmt.Fprintf(out, "\nseed %d violated %v\n", b.Seed, b.Violation)
 	o.describe(out, b)
 	cfg := o.config()
 	cfg.Seed = b.Seed
 	small := sim.Shrink(cfg, 500)
-	fmt.Fprintf(out, "of these faults the following are enough (calm network: %t):\n", small.Calm)
+	fmt.Fprintf(out, "these faults are enough to reproduce it (calm network: %t):\n", small.Calm)
 	for _, f := range sim.Run(small).Faults {
 		fmt.Fprintln(out, f)
 	}
-	fmt.Fprintf(out, "see it again with: go run ./cmd/entropysim -n 1 -seed %d -tail 100000", b.Seed)
+	fmt.Fprintf(out, "reproduce it with: go run ./cmd/entropysim -n 1 -seed %d -tail 100000", b.Seed)
 	if o.mutant != "" {
 		fmt.Fprintf(out, " -mutant %s", o.mutant)
 	}
 	fmt.Fprintln(out)
 }
 
-const aboutMutants = `entropysim mutants takes one protection of the fabric away after the other, and
-prints which promise is broken first and after how many histories. It exits 0 only
-if each is caught within -n histories.
+const aboutMutants = `entropysim mutants disables one safeguard at a time, and prints which invariant is violated
+first and after how many histories. The exit code is 0 only if every mutant is caught within
+-n histories.
 `
 
 func mutantsCommand(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	n := uint64(1000)
 	f := newFlags("entropysim mutants", aboutMutants, stderr)
-	f.Uint64Var(&n, "n", n, "how many `histories` to try for each")
+	f.Uint64Var(&n, "n", n, "maximum number of `histories` for each mutant")
 	check := func() error {
 		if n < 1 {
-			return fmt.Errorf("-n 0: try at least one")
+			return fmt.Errorf("-n 0: must be at least 1")
 		}
 		return nil
 	}
@@ -144,16 +144,16 @@ func mutantsCommand(ctx context.Context, args []string, stdout, stderr io.Writer
 		return code
 	}
 	missed := 0
-	fmt.Fprintf(stdout, "%-22s %-8s %9s  %s\n", "mutant", "promise", "histories", "how")
+	fmt.Fprintf(stdout, "%-22s %-9s %9s  %s\n", "mutant", "invariant", "histories", "violation")
 	for _, m := range sim.Mutants {
 		r, tried := caught(ctx, m, n)
 		if r.Violation == nil {
 			missed++
-			fmt.Fprintf(stdout, "%-22s %-8s %9d\n", m, "-", tried)
+			fmt.Fprintf(stdout, "%-22s %-9s %9d\n", m, "-", tried)
 			continue
 		}
 		how, _, _ := strings.Cut(r.Violation.Message, "\n")
-		fmt.Fprintf(stdout, "%-22s %-8s %9d  %.110s\n", m, r.Violation.Invariant, tried, how)
+		fmt.Fprintf(stdout, "%-22s %-9s %9d  %.110s\n", m, r.Violation.Invariant, tried, how)
 	}
 	fmt.Fprintf(stdout, "mutants=%d missed=%d\n", len(sim.Mutants), missed)
 	return min(missed, exitBroken)
@@ -168,20 +168,20 @@ func caught(ctx context.Context, m sim.Mutant, n uint64) (r sim.Report, tried ui
 	return r, tried
 }
 
-const aboutExplore = `entropysim explore visits every state that one job can reach on two workers, by the
-real Decide and Apply, with messages that arrive late, again, or never. With two
-assignments there is an end to it; more are bounded by -depth.
+const aboutExplore = `entropysim explore visits every state that one job can reach on two workers. It uses the real
+Decide and Apply, with messages that are delayed, duplicated or lost. With two assignments the
+search is exhaustive; with more, -depth limits it.
 `
 
 func exploreCommand(args []string, stdout, stderr io.Writer) int {
 	cfg := explore.Config{}
 	f := newFlags("entropysim explore", aboutExplore, stderr)
-	f.IntVar(&cfg.Assignments, "assignments", 2, "how often the job is assigned at most; 1 to 4")
-	f.IntVar(&cfg.Depth, "depth", 64, "how many commands from the beginning")
-	f.IntVar(&cfg.MaxStates, "states", 5_000_000, "give up after so many states; a million take about 2 GB")
+	f.IntVar(&cfg.Assignments, "assignments", 2, "maximum number of assignments of the job, 1 to 4")
+	f.IntVar(&cfg.Depth, "depth", 64, "maximum number of commands from the initial state")
+	f.IntVar(&cfg.MaxStates, "states", 5_000_000, "stop after this many states; a million need about 2 GB of memory")
 	check := func() error {
 		if cfg.Assignments < 1 || cfg.Assignments > 4 || cfg.Depth < 1 || cfg.MaxStates < 1 {
-			return fmt.Errorf("-assignments %d -depth %d -states %d are not all in range", cfg.Assignments, cfg.Depth, cfg.MaxStates)
+			return fmt.Errorf("-assignments must be from 1 to 4, and -depth and -states at least 1")
 		}
 		return nil
 	}

@@ -1,5 +1,5 @@
-// Command entropysim runs the fabric's pure core in virtual time: seeded histories
-// full of faults, whose promises it checks; workloads of jobs through a scheduling
+// Command entropysim runs the scheduler's pure core in virtual time: seeded histories
+// with faults, whose invariants it checks; workloads of jobs through a scheduling
 // policy; and the exhaustive search through one job's states.
 package main
 
@@ -25,15 +25,15 @@ const (
 	exitUsage  = 2
 )
 
-const usage = `entropysim runs the fabric's pure core in virtual time.
+const usage = `entropysim simulates Entropy's scheduler in virtual time.
 
-  entropysim [-n N] [-seed S]      histories full of faults; every promise is checked
-  entropysim mutants               which promise catches which missing protection
-  entropysim explore               every state of one job on two workers
-  entropysim study                 a workload of jobs through a scheduling policy
-  entropysim scale                 an estimate for a fleet on several control planes
+  entropysim [-n N] [-seed S]      run histories with random faults and check the invariants
+  entropysim mutants               check that the invariants catch each disabled safeguard
+  entropysim explore               visit every state of one job on two workers
+  entropysim study                 run a workload through a scheduling policy
+  entropysim scale                 estimate the load on several control planes
 
-Each takes -h. docs/development/simulator.md explains them.
+Add -h for the flags of a command. See docs/development/simulator.md.
 `
 
 // run returns the exit code: 0 when every promise was kept.
@@ -80,7 +80,7 @@ func parse(f *flag.FlagSet, args []string, stderr io.Writer, check func() error)
 		err = fmt.Errorf("unexpected argument %q", f.Arg(0))
 	}
 	if err != nil {
-		fmt.Fprintf(stderr, "%s: %v\nType %s -h for the flags.\n", f.Name(), err, f.Name())
+		fmt.Fprintf(stderr, "%s: %v\nRun %s -h for usage.\n", f.Name(), err, f.Name())
 		return exitUsage, false
 	}
 	return 0, true

@@ -18,28 +18,32 @@ import (
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
-const aboutStudy = `entropysim study runs a workload of jobs through a scheduling policy in virtual time
-and prints waits, slowdowns, utilization, what outages cost, and what the decisions cost.
+const aboutStudy = `entropysim study runs a workload through a scheduling policy in virtual time. It prints wait
+times, slowdowns, utilization, the work lost to outages, and the cost of scheduling decisions.
 
   entropysim study -policy fabric,easy,sjf -jobs 10000 -rate 2 -workers 100 -plot out.svg
   entropysim study -trace SDSC-SP2-1998-4.2-cln.swf.gz -policy fcfs,easy -batsim jobs.csv
   entropysim study -workers 20 -slots 8 -mtbf 10d -mttr 2h -checkpoint 30m -repeat 20
   entropysim study -trace jobs.csv -outages outages.csv
 
-Policies: fabric (the fabric's own: tenants, aging, reservations with backfill,
-preemption), fcfs (nobody passes the first), easy and conservative (backfilling), fifo
-(who fits goes), priority, sjf, ljf, fairshare (the tenant with the least goes first),
-packing (jobs go where they leave the fewest GPUs free).
+Policies:
+  fabric               Entropy's own: tenants, aging, reservations with backfill, preemption
+  fcfs                 strict submission order; no job overtakes the first
+  easy, conservative   backfilling
+  fifo                 the first job that fits
+  priority, sjf, ljf   highest priority, shortest job or longest job first
+  fairshare            the tenant with the least usage first
+  packing              place each job where it leaves the fewest GPUs free
 
-A trace is CSV (header: id,submit,runtime and optionally estimate,cpus,gpus,mem,
-priority,tenant,queue,after; times in seconds) or the Standard Workload Format of the
-Parallel Workloads Archive (.swf), each packed or not. A job runs on one worker, takes
-one slot and its CPUs there; with -pool it may lie on several. Without -workers, -slots
-and -fleet a machine of the archive is one worker with its processors.
+A trace is a CSV file (header: id,submit,runtime and optionally estimate,cpus,gpus,mem,
+priority,tenant,queue,after; times in seconds) or a file in the Standard Workload Format of the
+Parallel Workloads Archive (.swf). Both may be compressed. A job takes one slot and its CPUs on
+one worker; with -pool it can span several. Without -workers, -slots and -fleet, the machine of
+an SWF trace becomes one worker with all its processors.
 
-Outages are a table (header: at,for,what; what is a worker w1, w2, …, a rack, all or
-control), drawn by -mtbf and -mttr, or both. entropy journal export writes both from a
-lab's own past. docs/development/simulator.md explains the figures.
+Outages come from a CSV file (header: at,for,what; "what" is a worker such as w1, a rack, all or
+control), are generated from -mtbf and -mttr, or both. To get a trace and its outages from a real
+cluster, use entropy journal export. The results are explained in docs/development/simulator.md.
 `
 
 // studyOptions are the flags of a study.
@@ -80,41 +84,41 @@ func span(f *flag.FlagSet, to *time.Duration, name string, value time.Duration, 
 func studyCommand(args []string, stdout, stderr io.Writer) int {
 	o := studyOptions{stderr: stderr}
 	f := newFlags("entropysim study", aboutStudy, stderr)
-	f.StringVar(&o.trace, "trace", "", "read the workload from this `file`, .swf or .csv; empty: draw one")
-	f.IntVar(&o.draw.Jobs, "jobs", 10_000, "how many jobs to draw")
-	f.Float64Var(&o.draw.Rate, "rate", 0, "jobs submitted per second, at random; 0: all at once")
-	span(f, &o.draw.Runtime, "runtime", time.Minute, "median run `time` of the drawn jobs")
-	f.Float64Var(&o.draw.Spread, "spread", 1, "of the logarithm of their run time; 0: all alike")
-	f.IntVar(&o.draw.CPUs, "job-cpus", 0, "drawn jobs ask for 1 to as many CPUs; 0: for a slot only")
-	f.IntVar(&o.draw.Priorities, "priorities", 0, "drawn priorities go from −n to n")
-	f.IntVar(&o.draw.Tenants, "tenants", 1, "drawn jobs are of as many tenants")
-	f.Uint64Var(&o.draw.Seed, "seed", 1, "of everything that is drawn")
-	f.IntVar(&o.cfg.Workers, "workers", 10, "how many workers")
-	f.IntVar(&o.cfg.Slots, "slots", 1, "jobs at once on each")
-	f.StringVar(&o.cpus, "cpus", "", "CPUs of each; empty: one per slot")
-	f.StringVar(&o.gpus, "gpus", "0", "GPUs of each")
-	f.StringVar(&o.mem, "mem", "0", "memory of each, as in 64Gi; 0: nobody counts it")
-	f.StringVar(&o.fleet, "fleet", "", "unlike `workers`, as in \"4 slots=8 mem=64Gi gpus=2 rack=a; 16 slots=4\"")
-	f.BoolVar(&o.cfg.Spread, "pool", false, "jobs may lie on several workers")
-	f.StringVar(&o.policies, "policy", "fabric", "one or several of "+study.PolicyNames())
-	span(f, &o.aging, "aging", entropy.DefaultAgingStep, "`wait` that makes up for one step of priority")
-	span(f, &o.reserve, "reserve-after", entropy.DefaultReserveAfter, "`wait` after which a worker is reserved (fabric)")
-	f.IntVar(&o.preempt, "preempt", noPreemption, "jobs of at least this priority preempt others (fabric)")
-	span(f, &o.cfg.Grace, "grace", 5*time.Second, "`time` of a preempted job")
-	f.Float64Var(&o.cfg.Fail, "fail", 0, "share of attempts that fail and are tried again")
-	f.StringVar(&o.outages, "outages", "", "read when workers have no power from this `file`")
-	span(f, &o.rates.MTBF, "mtbf", 0, "mean `time` between two outages of a worker, as in 10d; 0: none are drawn")
-	span(f, &o.rates.MTTR, "mttr", 10*time.Minute, "mean `time` that one lasts")
-	f.Float64Var(&o.rates.Shape, "shape", 1, "of the Weibull distribution of the times between; below 1 they come in bunches")
-	span(f, &o.cfg.Notice, "notice", 15*time.Second, "`time` until a silent worker's jobs are given to others: its lease, or less by gossip")
-	span(f, &o.cfg.Checkpoint, "checkpoint", 0, "`time` between two checkpoints of a job; 0: it starts over")
-	span(f, &o.cfg.CheckpointCost, "checkpoint-cost", 0, "`time` that each takes")
-	f.IntVar(&o.repeat, "repeat", 1, "run with so many seeds, and print means with their confidence intervals of 95 %")
+	f.StringVar(&o.trace, "trace", "", "read the workload from this `file`, .swf or .csv (default: generate one)")
+	f.IntVar(&o.draw.Jobs, "jobs", 10_000, "number of jobs to generate")
+	f.Float64Var(&o.draw.Rate, "rate", 0, "mean jobs submitted per second; 0 submits all at once")
+	span(f, &o.draw.Runtime, "runtime", time.Minute, "median run `time` of the generated jobs")
+	f.Float64Var(&o.draw.Spread, "spread", 1, "standard deviation of the logarithm of run times; 0 makes them equal")
+	f.IntVar(&o.draw.CPUs, "job-cpus", 0, "generated jobs request 1 to `n` CPUs; with 0, only a slot")
+	f.IntVar(&o.draw.Priorities, "priorities", 0, "generated priorities range from -n to `n`")
+	f.IntVar(&o.draw.Tenants, "tenants", 1, "number of tenants of the generated jobs")
+	f.Uint64Var(&o.draw.Seed, "seed", 1, "random seed")
+	f.IntVar(&o.cfg.Workers, "workers", 10, "number of workers")
+	f.IntVar(&o.cfg.Slots, "slots", 1, "slots per worker")
+	f.StringVar(&o.cpus, "cpus", "", "CPUs per worker (default: one per slot)")
+	f.StringVar(&o.gpus, "gpus", "0", "GPUs per worker")
+	f.StringVar(&o.mem, "mem", "0", "memory per worker, such as 64Gi; 0 ignores memory")
+	f.StringVar(&o.fleet, "fleet", "", "a mix of different `workers`, such as \"4 slots=8 mem=64Gi gpus=2 rack=a; 16 slots=4\"")
+	f.BoolVar(&o.cfg.Spread, "pool", false, "let a job span several workers")
+	f.StringVar(&o.policies, "policy", "fabric", "comma-separated policies: "+study.PolicyNames())
+	span(f, &o.aging, "aging", entropy.DefaultAgingStep, "waiting `time` that raises a job's priority by one")
+	span(f, &o.reserve, "reserve-after", entropy.DefaultReserveAfter, "waiting `time` after which a job reserves a worker (policy fabric)")
+	f.IntVar(&o.preempt, "preempt", noPreemption, "jobs of at least this priority preempt others (policy fabric)")
+	span(f, &o.cfg.Grace, "grace", 5*time.Second, "`time` that a preempted job gets to stop")
+	f.Float64Var(&o.cfg.Fail, "fail", 0, "fraction of attempts that fail and are retried")
+	f.StringVar(&o.outages, "outages", "", "read outages from this CSV `file`")
+	span(f, &o.rates.MTBF, "mtbf", 0, "mean `time` between outages of a worker, such as 10d; 0 generates none")
+	span(f, &o.rates.MTTR, "mttr", 10*time.Minute, "mean `time` to repair an outage")
+	f.Float64Var(&o.rates.Shape, "shape", 1, "Weibull shape of the times between outages; below 1 they come in bursts")
+	span(f, &o.cfg.Notice, "notice", 15*time.Second, "`time` until a silent worker's jobs are reassigned: the lease TTL, or less with gossip")
+	span(f, &o.cfg.Checkpoint, "checkpoint", 0, "`time` between a job's checkpoints; with 0, an interrupted job starts over")
+	span(f, &o.cfg.CheckpointCost, "checkpoint-cost", 0, "`time` to write one checkpoint")
+	f.IntVar(&o.repeat, "repeat", 1, "run with `n` seeds and print means with 95% confidence intervals, each over the runs that have a value")
 	f.StringVar(&o.out, "out", "", "write one row per job to this CSV `file` (with several policies: NAME-POLICY.csv)")
-	f.StringVar(&o.batsim, "batsim", "", "write the same as Batsim's jobs.csv, for evalys")
-	f.StringVar(&o.swf, "swf", "", "write the same in the Standard Workload Format")
-	f.StringVar(&o.plot, "plot", "", "draw what was used and the queue over time, as SVG")
-	f.StringVar(&o.csv, "summary", "", "append the figures and all parameters to this CSV `file`")
+	f.StringVar(&o.batsim, "batsim", "", "write the results to this `file` in the format of Batsim's jobs.csv, for evalys")
+	f.StringVar(&o.swf, "swf", "", "write the results to this `file` in the Standard Workload Format")
+	f.StringVar(&o.plot, "plot", "", "plot utilization and queue length over time to this SVG `file`")
+	f.StringVar(&o.csv, "summary", "", "append the summary and all parameters to this CSV `file`")
 	f.StringVar(&o.export, "export", "", "write the workload to this `file`, .swf or .csv")
 	if code, ok := parse(f, args, stderr, o.check); !ok {
 		return code
@@ -150,10 +154,10 @@ func (o *studyOptions) value(fl *flag.Flag) string {
 
 func (o *studyOptions) check() (err error) {
 	if o.draw.Jobs < 1 || o.draw.Jobs > 1e8 || !(o.draw.Rate >= 0) || !(o.draw.Spread >= 0 && o.draw.Spread < 10) || o.draw.Runtime <= 0 {
-		return fmt.Errorf("-jobs, -rate, -runtime or -spread is out of range")
+		return fmt.Errorf("out of range: -jobs must be from 1 to 100000000, -rate at least 0, -runtime positive, and -spread at least 0 and below 10")
 	}
 	if o.draw.Priorities < 0 || o.draw.Priorities > entropy.MaxPriority || o.draw.CPUs < 0 || o.draw.Tenants < 1 {
-		return fmt.Errorf("-priorities, -job-cpus or -tenants is out of range")
+		return fmt.Errorf("out of range: -priorities must be from 0 to %d, -job-cpus at least 0, and -tenants at least 1", entropy.MaxPriority)
 	}
 	if o.cpus != "" {
 		if o.cfg.CPUs, err = entropy.ParseAmount(o.cpus); err != nil {
@@ -170,7 +174,7 @@ func (o *studyOptions) check() (err error) {
 		return fmt.Errorf("-fleet: %w", err)
 	}
 	if o.repeat < 1 || o.repeat > 10_000 || !(o.rates.Shape > .1 && o.rates.Shape < 100) {
-		return fmt.Errorf("-repeat or -shape is out of range")
+		return fmt.Errorf("out of range: -repeat must be from 1 to 10000, and -shape between 0.1 and 100")
 	}
 	for _, name := range o.names() {
 		if _, err := study.PolicyByName(name); err != nil {
@@ -287,10 +291,10 @@ func (o *studyOptions) readTrace() (study.Workload, error) {
 	}
 	if !o.sized && t.Processors > 0 {
 		o.cfg.Workers, o.cfg.Slots, o.sized = 1, t.Processors, true
-		fmt.Fprintf(o.stderr, "one worker with %d processors, as the trace says\n", t.Processors)
+		fmt.Fprintf(o.stderr, "using one worker with %d processors, from the trace's header\n", t.Processors)
 	}
 	if t.Odd > 0 && !o.said {
-		fmt.Fprintf(o.stderr, "%d lines are left out that are not in the format: %s\n", t.Odd, strings.Join(t.First, "; "))
+		fmt.Fprintf(o.stderr, "skipped %d malformed lines: %s\n", t.Odd, strings.Join(t.First, "; "))
 		o.said = true
 	}
 	return t.Jobs, nil
@@ -337,7 +341,7 @@ func (o *studyOptions) appendRow(seed uint64, sum *study.Summary) error {
 		old.Close()
 	}
 	if first != nil && !slices.Equal(first, header) {
-		return entropy.Errorf(entropy.CodeInvalid, "%s has other columns", o.csv).WithHint("name a new file with -summary")
+		return entropy.Errorf(entropy.CodeInvalid, "cannot append to %s: it has different columns", o.csv).WithHint("pass a new file to -summary")
 	}
 	f, err := os.OpenFile(o.csv, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {

@@ -91,8 +91,8 @@ func TestIngest(t *testing.T) {
 	}
 	s := &shop{t: t, dir: t.TempDir(), program: program.Entropy(t)}
 	s.start("rules.yaml")
-	s.want(s.run("import", "changes.jsonl", "deliveries.csv"), "5 accepted, 0 known already, 1 discarded by a rule, 1 not understood")
-	s.want(s.run("import", "changes.jsonl", "deliveries.csv"), "0 accepted, 5 known already, 1 discarded by a rule, 1 not understood")
+	s.want(s.run("import", "changes.jsonl", "deliveries.csv"), "5 accepted, 0 already imported, 1 discarded by a rule, 1 invalid")
+	s.want(s.run("import", "changes.jsonl", "deliveries.csv"), "0 accepted, 5 already imported, 1 discarded by a rule, 1 invalid")
 	order := s.run("ledger", "events", "--entity", "order:7")
 	for _, want := range []string{"order.placed", "order.packed", "order.audited", `"duration_ms":181500`} {
 		s.want(order+s.run("ledger", "events", "-o", "jsonl"), want)

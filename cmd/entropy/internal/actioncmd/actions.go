@@ -14,15 +14,16 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const actionsLong = `Ask for actions and follow them. An action is a wish that is carried out once, by one
-executor of its command; each change of it is an event. docs/actions/overview.md has the whole.`
+const actionsLong = `Request and track actions. An action is a request to run a named command once, on one
+executor that provides it. Every change of its state is recorded as an event.
+See docs/actions/overview.md.`
 
 func actionsCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "actions", Short: "Ask for actions and follow them", Long: actionsLong},
+	return a.Group(&cobra.Command{Use: "actions", Short: "Request and track actions", Long: actionsLong},
 		actionsListCommand(a), actionsShowCommand(a), actionsRequestCommand(a), actionsWatchCommand(a), actionsStatsCommand(a),
 		actionsCommandsCommand(a), actionsScheduleCommand(a),
-		actionVerbCommand(a, "approve ID…", "Approve actions that somebody else asked for", entropy.ActionApprove),
-		actionVerbCommand(a, "reject ID…", "Refuse actions that wait for approval", entropy.ActionReject), actionsCancelCommand(a))
+		actionVerbCommand(a, "approve ID…", "Approve actions that another user requested", entropy.ActionApprove),
+		actionVerbCommand(a, "reject ID…", "Reject actions that are awaiting approval", entropy.ActionReject), actionsCancelCommand(a))
 }
 
 // ParseActionID validates an action ID that was given as an argument.
@@ -33,13 +34,13 @@ func ParseActionID(s string) (entropy.ActionID, error) {
 func actionsListCommand(a *cli.App) *cobra.Command {
 	var f entropy.ActionFilter
 	var states []string
-	c := &cobra.Command{Use: "ls", Short: "List actions, the newest first", Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "ls", Short: "List actions, newest first", Args: cli.Argument(0, 0, ""),
 		Example: "  entropy actions ls --state awaiting_approval\n  entropy actions ls --command restart_job -o json"}
 	s := c.Flags()
-	s.StringSliceVar(&states, "state", nil, "only those in this `STATE`, or these")
+	s.StringSliceVar(&states, "state", nil, "filter by `STATE` (repeatable)")
 	actionFilterFlags(s, &f)
-	s.IntVar(&f.Limit, "limit", 100, "at most this many, up to 1000")
-	s.StringVar(&f.Cursor, "cursor", "", "go on after the page that ended with this `CURSOR`")
+	s.IntVar(&f.Limit, "limit", 100, "list at most `N` actions, up to 1000")
+	s.StringVar(&f.Cursor, "cursor", "", "continue from the `CURSOR` that the previous page printed")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		for _, word := range states {
 			state, err := entropy.ParseActionState(word)
@@ -57,7 +58,7 @@ func actionsListCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if page.Next != "" {
-			a.Notef("there are more: --cursor %s", cli.Printable(page.Next))
+			a.Notef("for the next page, add --cursor %s", cli.Printable(page.Next))
 		}
 		now := a.Now()
 		return cli.List(a, page.Actions, func(all []*entropy.Action) *cli.Table {
@@ -78,7 +79,7 @@ func actionsListCommand(a *cli.App) *cobra.Command {
 // waiting says for whom an action waits, "" when that is plain.
 func waiting(x *entropy.Action) string {
 	if why := x.Waits(); why != "" {
-		return "waits " + why
+		return "waiting " + why
 	}
 	return ""
 }
@@ -95,7 +96,7 @@ func actionState(x *entropy.Action) string {
 }
 
 func actionsShowCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "show ID", Short: "Show one action: its attempts, its end, its result", Args: cli.Argument(1, 1, "an action's ID")}
+	c := &cobra.Command{Use: "show ID", Short: "Show an action's state, attempts and result", Args: cli.Argument(1, 1, "an action ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		id, err := ParseActionID(args[0])
 		if err != nil {
@@ -150,7 +151,7 @@ func actionTable(x *entropy.ActionInfo) *cli.Table {
 	}
 	optional("Args", string(x.Spec.Args))
 	optional("Message", x.Message)
-	optional("Waits", x.Waits())
+	optional("Waiting", x.Waits())
 	if p := x.Progress; p != nil && !x.State.Terminal() {
 		t.Row("Progress", progressWords(p))
 		lines := strings.Split(strings.TrimSpace(p.Output), "\n")
@@ -161,7 +162,7 @@ func actionTable(x *entropy.ActionInfo) *cli.Table {
 	optional("Correlation", x.CorrelationID)
 	optional("Cause", x.CausationID)
 	optional("Compensates", string(x.Compensates))
-	t.Row("Asked", cli.Stamp(&x.CreatedAt)+" by "+cli.Dash(x.Principal))
+	t.Row("Requested", cli.Stamp(&x.CreatedAt)+" by "+cli.Dash(x.Principal))
 	optional("Approver", x.Approver)
 	t.Row("Deadline", cli.Stamp(&x.Deadline))
 	switch {
@@ -241,15 +242,15 @@ func actionsCancelCommand(a *cli.App) *cobra.Command {
 		}
 		return ids, page.Next, err
 	}
-	c := &cobra.Command{Use: "cancel ID…", Short: "Ask that actions end", Example: "  entropy actions cancel act-5f0c\n  entropy actions cancel --command restart_job --yes"}
+	c := &cobra.Command{Use: "cancel ID…", Short: "Cancel actions", Example: "  entropy actions cancel act-5f0c\n  entropy actions cancel --command restart_job --yes"}
 	actionFilterFlags(c.Flags(), &f)
 	return selectedCommand(a, c, s)
 }
 
 // actionFilterFlags are those that select actions by what they are.
 func actionFilterFlags(s *pflag.FlagSet, f *entropy.ActionFilter) {
-	s.StringVar(&f.Command, "command", "", "only those of this `COMMAND`")
-	s.StringVar(&f.Tenant, "tenant", "", "only those of this `TENANT`")
-	s.StringVar(&f.Target, "entity", "", "only those that act on this `ENTITY`, as in job:abc123")
-	s.StringVar(&f.CorrelationID, "correlation", "", "only those with this correlation `ID`")
+	s.StringVar(&f.Command, "command", "", "filter by `COMMAND`")
+	s.StringVar(&f.Tenant, "tenant", "", "filter by `TENANT`")
+	s.StringVar(&f.Target, "entity", "", "filter by target `ENTITY`, such as job:abc123")
+	s.StringVar(&f.CorrelationID, "correlation", "", "filter by correlation `ID`")
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const actionsCommandsLong = `List what can be asked for with entropy actions request: what each command does, and
-who carries it out. With NAME, its arguments. Executors say it of their commands; one
-that says nothing is listed all the same.`
+const actionsCommandsLong = `List the commands that entropy actions request accepts, with their executors and
+descriptions. With NAME, show that command's arguments. Executors supply the
+descriptions; a command without one is still listed.`
 
 func actionsCommandsCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "commands [NAME]", Short: "List what can be asked for, and with which arguments", Long: actionsCommandsLong, Args: cli.Argument(0, 1, "a command"),
+	c := &cobra.Command{Use: "commands [NAME]", Short: "List the available commands and their arguments", Long: actionsCommandsLong, Args: cli.Argument(0, 1, "a command"),
 		Example: "  entropy actions commands\n  entropy actions commands restart_job"}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := a.Connect()
@@ -33,7 +33,7 @@ func actionsCommandsCommand(a *cli.App) *cobra.Command {
 		if len(args) == 0 {
 			return cli.List(a, all, func(all []entropy.CommandInfo) *cli.Table {
 				t := new(cli.Table)
-				t.Row("COMMAND", "EXECUTORS", "WHAT IT DOES")
+				t.Row("COMMAND", "EXECUTORS", "DESCRIPTION")
 				for _, x := range all {
 					t.Row(x.Name, cli.Shorten(cli.Printable(cli.Dash(strings.Join(x.Executors, ", "))), 40), cli.Shorten(cli.Printable(cli.Dash(x.Description)), 80))
 				}
@@ -42,7 +42,7 @@ func actionsCommandsCommand(a *cli.App) *cobra.Command {
 		}
 		i := slices.IndexFunc(all, func(x entropy.CommandInfo) bool { return x.Name == args[0] })
 		if i < 0 {
-			return entropy.Errorf(entropy.CodeNotFound, "nobody carries out the command %s", args[0]).WithHint("entropy actions commands lists what can be asked for")
+			return entropy.Errorf(entropy.CodeNotFound, "no executor provides the command %q", args[0]).WithHint("list the available commands with: entropy actions commands")
 		}
 		return a.One(all[i], func() error { return showCommand(a, &all[i]) })
 	})
@@ -54,7 +54,7 @@ func commandsOf(ctx context.Context, service entropy.Service) ([]entropy.Command
 		Commands(ctx context.Context) ([]entropy.CommandInfo, error)
 	})
 	if !ok {
-		return nil, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot be asked for its commands").WithHint("upgrade it")
+		return nil, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot list commands").WithHint("upgrade the control plane")
 	}
 	return view.Commands(ctx)
 }
@@ -73,7 +73,7 @@ type argumentSchema struct {
 func showCommand(a *cli.App, x *entropy.CommandInfo) error {
 	t := new(cli.Table)
 	t.Row("Command", x.Name)
-	t.Row("Does", cli.Printable(cli.Dash(x.Description)))
+	t.Row("Description", cli.Printable(cli.Dash(x.Description)))
 	t.Row("Executors", cli.Printable(cli.Dash(strings.Join(x.Executors, ", "))))
 	dry := "no"
 	if x.DryRun {
@@ -88,7 +88,7 @@ func showCommand(a *cli.App, x *entropy.CommandInfo) error {
 		return nil
 	}
 	t = new(cli.Table)
-	t.Row("ARGUMENT", "TYPE", "NEEDED", "MEANING")
+	t.Row("ARGUMENT", "TYPE", "REQUIRED", "DESCRIPTION")
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
 		p := s.Properties[name]
 		needed, meaning := "", p.Description

@@ -28,33 +28,33 @@ type requestFlags struct {
 	waitTimeout                                   time.Duration
 }
 
-const requestLong = `Ask for an action and print its ID. It is carried out by an executor of COMMAND.
+const requestLong = `Request an action and print its ID. An executor that provides COMMAND runs it.
 
-With -f the envelope is read from a file, or from standard input for "-", and sent
-as it is; see docs/actions/overview.md. The same --id, or the same --idempotency-key of a
-tenant, always means the same action.
+With -f, the request envelope is read from a file ("-" for standard input) and sent
+unchanged; see docs/actions/overview.md. The same --id, or the same --idempotency-key
+within a tenant, always refers to the same action.
 
-With --each it is asked for of each of these entities, and what becomes of all of them
-is gathered: the action succeeds when all have.
+With --each, the command runs once for each entity and the results are collected. The
+action succeeds if all of them succeed.
 
-With --wait: exit code 0 when it succeeded, 7 when it failed or was canceled, 8 when
-the timeout was reached first.`
+With --wait, the exit code is 0 if the action succeeded, 7 if it failed or was canceled,
+and 8 if --wait-timeout expired first.`
 
 func actionsRequestCommand(a *cli.App) *cobra.Command {
 	var f requestFlags
-	c := &cobra.Command{Use: "request COMMAND | -f FILE", Short: "Ask for an action and print its ID", Long: requestLong, Args: cli.Argument(0, 1, "a command"),
+	c := &cobra.Command{Use: "request COMMAND | -f FILE", Short: "Request an action and print its ID", Long: requestLong, Args: cli.Argument(0, 1, "a command"),
 		Example: `  entropy actions request restart_job --arg job_id=abc123 --entity job:abc123 --wait
   entropy actions request deploy --args '{"version": 7}' --dry-run
   entropy actions request restart_printer --each printer:1,printer:2 --wait
   entropy actions request -f envelope.json`}
 	s := c.Flags()
 	f.register(s)
-	s.StringVarP(&f.file, "file", "f", "", "the envelope's `FILE`, - for standard input")
-	s.StringVar(&f.id, "id", "", "the action's `ID` (default: made)")
-	s.StringVar(&f.key, "idempotency-key", "", "a `KEY` that names what is to be done once")
-	s.StringVar(&f.notBefore, "not-before", "", "`TIME` at which it is carried out: RFC 3339, or a duration from now")
-	s.BoolVar(&f.wait, "wait", false, "wait for its end and show it")
-	cli.DurationVar(s, &f.waitTimeout, "wait-timeout", 0, "`LIMIT` after which to exit with 8 (default: none)")
+	s.StringVarP(&f.file, "file", "f", "", "read the request envelope from `FILE`, or - for standard input")
+	s.StringVar(&f.id, "id", "", "the action's `ID` (default: generated)")
+	s.StringVar(&f.key, "idempotency-key", "", "requests with the same `KEY` create only one action")
+	s.StringVar(&f.notBefore, "not-before", "", "do not run before `TIME`: RFC 3339, or a duration from now")
+	s.BoolVar(&f.wait, "wait", false, "wait for the action to finish and show the result")
+	cli.DurationVar(s, &f.waitTimeout, "wait-timeout", 0, "stop waiting after `DURATION` and exit with code 8 (default: no limit)")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		envelope, err := f.envelope(ctx, a, args)
 		if err != nil {
@@ -66,32 +66,32 @@ func actionsRequestCommand(a *cli.App) *cobra.Command {
 
 // register adds the flags that say what is to be done.
 func (f *requestFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.entity, "entity", "", "the `ENTITY` it acts on, as in job:abc123: actions of one are carried out in order")
-	s.StringSliceVar(&f.each, "each", nil, "ask for it of each `ENTITY` of these, and gather what becomes of them")
-	s.IntVar(&f.atOnce, "at-once", 0, "of --each: `N` at the same time (default 10)")
-	s.StringVar(&f.tenant, "tenant", "", "for whom")
-	s.StringVar(&f.priority, "priority", "", "low, normal, high or a number")
-	s.StringVar(&f.corr, "correlation-id", "", "what it belongs to")
-	s.StringVar(&f.args, "args", "", "the arguments, a `JSON` object")
-	s.StringArrayVar(&f.arg, "arg", nil, "one argument, `KEY=VALUE`; may be repeated. It is text, unless the command wants another type")
-	cli.DurationVar(s, &f.ttl, "ttl", 0, "how long it may wait to be taken (default 10m)")
-	cli.DurationVar(s, &f.timeout, "timeout", 0, "how long an attempt may take (default: the TTL)")
-	cli.DurationVar(s, &f.heartbeat, "heartbeat", 0, "how long its executor may be silent (default: no limit)")
-	s.IntVar(&f.tries, "max-attempts", 0, "attempts in all (default 1)")
-	s.BoolVar(&f.dryRun, "dry-run", false, "have the executor say what it would do")
-	s.BoolVar(&f.approval, "approval", false, "let somebody else approve it first")
+	s.StringVar(&f.entity, "entity", "", "target `ENTITY`, such as job:abc123; actions on the same entity run in order")
+	s.StringSliceVar(&f.each, "each", nil, "run the command for each `ENTITY` in this comma-separated list and collect the results")
+	s.IntVar(&f.atOnce, "at-once", 0, "with --each, run at most `N` at a time (default 10)")
+	s.StringVar(&f.tenant, "tenant", "", "`TENANT` that owns the action")
+	s.StringVar(&f.priority, "priority", "", "`PRIORITY`: low, normal, high or a number")
+	s.StringVar(&f.corr, "correlation-id", "", "`ID` that groups the action with related events")
+	s.StringVar(&f.args, "args", "", "the command's arguments as a `JSON` object")
+	s.StringArrayVar(&f.arg, "arg", nil, "one argument as `KEY=VALUE`; a string unless the command declares another type (repeatable)")
+	cli.DurationVar(s, &f.ttl, "ttl", 0, "how long the action may wait for an executor (default 10m)")
+	cli.DurationVar(s, &f.timeout, "timeout", 0, "time limit for each attempt (default: the TTL)")
+	cli.DurationVar(s, &f.heartbeat, "heartbeat", 0, "longest time allowed between the executor's heartbeats (default: no limit)")
+	s.IntVar(&f.tries, "max-attempts", 0, "try at most `N` times (default 1)")
+	s.BoolVar(&f.dryRun, "dry-run", false, "make the executor report what it would do, without doing it")
+	s.BoolVar(&f.approval, "approval", false, "require approval by another user")
 }
 
 // envelope makes the request, or reads it.
 func (f *requestFlags) envelope(ctx context.Context, a *cli.App, args []string) (json.RawMessage, error) {
 	if f.file != "" {
 		if len(args) > 0 {
-			return nil, cli.Usagef("a command and -f exclude each other")
+			return nil, cli.Usagef("COMMAND and -f cannot be used together")
 		}
 		return readEnvelope(a, f.file)
 	}
 	if len(args) == 0 {
-		return nil, cli.Usagef("the command is missing").WithHint("name it, as in entropy actions request restart_job, or give the envelope with -f")
+		return nil, cli.Usagef("the command is missing").WithHint("pass a command, or an envelope with -f; list the commands with: entropy actions commands")
 	}
 	if err := cli.NotNegative(map[string]time.Duration{"ttl": f.ttl, "timeout": f.timeout, "heartbeat": f.heartbeat, "wait-timeout": f.waitTimeout}); err != nil {
 		return nil, err
@@ -136,12 +136,12 @@ const gatherFor = 24 * time.Hour
 func (f *requestFlags) forEach(spec entropy.ActionSpec) (entropy.ActionSpec, error) {
 	if len(f.each) == 0 {
 		if f.atOnce != 0 {
-			return spec, cli.Usagef("--at-once is for --each")
+			return spec, cli.Usagef("--at-once requires --each")
 		}
 		return spec, nil
 	}
 	if f.entity != "" {
-		return spec, cli.Usagef("--entity and --each exclude each other")
+		return spec, cli.Usagef("--entity and --each cannot be used together")
 	}
 	args, err := json.Marshal(entropy.ForEach{Entities: f.each, Action: spec, AtOnce: f.atOnce})
 	return entropy.ActionSpec{Command: entropy.CommandForEach, Args: args, TTL: spec.TTL, Timeout: seconds(gatherFor), DryRun: spec.DryRun}, err
@@ -165,7 +165,7 @@ func (f *requestFlags) arguments(ctx context.Context, a *cli.App, command string
 	for _, kv := range f.arg {
 		k, v, ok := strings.Cut(kv, "=")
 		if !ok || k == "" {
-			return nil, cli.Usagef("--arg %q is not KEY=VALUE", kv)
+			return nil, cli.Usagef("--arg %q is not of the form KEY=VALUE", kv)
 		}
 		all[k] = types.value(k, v)
 	}
@@ -179,18 +179,18 @@ func readEnvelope(a *cli.App, file string) (json.RawMessage, error) {
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
-			return nil, cli.Usagef("the envelope cannot be read: %v", err)
+			return nil, cli.Usagef("cannot read the envelope: %v", err)
 		}
 		defer f.Close() //nolint:errcheck // it was only read
 		in = f
 	}
 	b, err := io.ReadAll(io.LimitReader(in, entropy.MaxActionSize+1))
 	if err != nil {
-		return nil, cli.Usagef("the envelope cannot be read: %v", err)
+		return nil, cli.Usagef("cannot read the envelope: %v", err)
 	}
 	all := make(map[string]json.RawMessage)
 	if err := json.Unmarshal(b, &all); err != nil {
-		return nil, cli.Usagef("%s is not an envelope: %v", file, err).WithHint("docs/actions/overview.md has an example")
+		return nil, cli.Usagef("%s is not a valid envelope: %v", file, err).WithHint("see the example in docs/actions/overview.md")
 	}
 	if all["id"] != nil || all["idempotency_key"] != nil {
 		return b, nil
@@ -213,7 +213,7 @@ func requestAction(ctx context.Context, a *cli.App, envelope json.RawMessage, f 
 		return err
 	}
 	if result.Duplicate {
-		a.Notef("it was asked for before, and is %s", actionState(&result.Action.Action))
+		a.Notef("this action was already requested; its state is %s", actionState(&result.Action.Action))
 	}
 	if !f.wait {
 		return a.One(result, func() error { return a.Printf("%s\n", result.Action.ID) })
@@ -249,7 +249,7 @@ func awaitAction(ctx context.Context, a *cli.App, service entropy.Service, id en
 		case !info.State.Terminal():
 			p.OK()
 			if why := info.Waits(); !looked && why != "" {
-				a.Notef("it waits %s", cli.Printable(why))
+				a.Notef("the action is waiting %s", cli.Printable(why))
 			}
 			looked = true
 			continue

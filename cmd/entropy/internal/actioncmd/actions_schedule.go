@@ -9,21 +9,21 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 )
 
-const actionsScheduleLong = `Ask for an action again and again, at the times of a cron expression. It is a schedule
-like those of jobs, and entropy schedule lists, pauses, fires and deletes it.
+const actionsScheduleLong = `Request an action on a cron schedule. Use entropy schedule to list, pause, fire and delete
+it, as you would a schedule of jobs.
 
-Its actions have the correlation id schedule:NAME@TIME, if none is given.`
+Unless you set --correlation-id, each action has the correlation ID schedule:NAME@TIME.`
 
 func actionsScheduleCommand(a *cli.App) *cobra.Command {
 	var f jobcmd.ScheduleFlags
 	var request requestFlags
-	c := &cobra.Command{Use: "schedule NAME COMMAND --cron CRON", Short: "Ask for an action again and again, by the clock", Long: actionsScheduleLong, Args: cli.Argument(2, 2, "a name and a command"),
+	c := &cobra.Command{Use: "schedule NAME COMMAND --cron CRON", Short: "Request an action on a cron schedule", Long: actionsScheduleLong, Args: cli.Argument(2, 2, "the schedule's name or its command"),
 		Example: `  entropy actions schedule reboot-printers restart_printer --cron "0 6 * * 1" --zone Europe/Berlin --each printer:1,printer:2`}
 	f.Register(c.Flags())
 	request.register(c.Flags())
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if f.Cron == "" {
-			return cli.Usagef("--cron is missing").WithHint(`say when, as in --cron "0 3 * * *"`)
+			return cli.Usagef("--cron is required").WithHint(`for example, --cron "0 3 * * *"`)
 		}
 		envelope, err := request.envelope(ctx, a, args[1:])
 		if err != nil {

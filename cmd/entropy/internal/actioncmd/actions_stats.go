@@ -14,23 +14,25 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const actionsStatsLong = `Show how actions went, by command and tenant: how many were asked for and how they ended,
-the mean time until an executor took one (MTTA), the mean time from what
-one was asked for to its success (MTTR), and the errors by kind, the most frequent first. Dry
-runs are not counted. The numbers are ClickHouse's where one is configured and there,
-else the embedded ledger's; they are the same (docs/analysis/ledger.md).`
+const actionsStatsLong = `Show statistics of actions by command and tenant: the number of requests, their outcomes,
+the mean time until an executor accepted one (MTTA), the mean time from the anomaly that
+caused an action to its success (MTTR), and the errors by kind, most frequent first. Dry
+runs are not counted.
+
+The numbers come from ClickHouse if it is configured and reachable, and otherwise from the
+embedded ledger. Both give the same results; see docs/analysis/ledger.md.`
 
 func actionsStatsCommand(a *cli.App) *cobra.Command {
 	var f entropy.ActionStatsFilter
 	var from, to string
-	c := &cobra.Command{Use: "stats", Short: "Show how actions went: MTTA, MTTR, success rate, errors", Long: actionsStatsLong, Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "stats", Short: "Show success rates, response times and errors of actions", Long: actionsStatsLong, Args: cli.Argument(0, 0, ""),
 		Example: "  entropy actions stats\n  entropy actions stats --command restart_job --from 2026-01-01T00:00:00Z -o json"}
 	s := c.Flags()
-	s.StringVar(&f.Command, "command", "", "only those of this `COMMAND`")
-	s.StringVar(&f.Tenant, "tenant", "", "only those of this `TENANT`")
-	s.StringVar(&from, "from", "", "asked for at this `TIME` or later, RFC 3339")
-	s.StringVar(&to, "to", "", "asked for before this `TIME`")
-	s.IntVar(&f.Limit, "limit", 1000, "at most this many rows, up to 10000")
+	s.StringVar(&f.Command, "command", "", "filter by `COMMAND`")
+	s.StringVar(&f.Tenant, "tenant", "", "filter by `TENANT`")
+	s.StringVar(&from, "from", "", "only actions requested at or after `TIME` (RFC 3339)")
+	s.StringVar(&to, "to", "", "only actions requested before `TIME`")
+	s.IntVar(&f.Limit, "limit", 1000, "show at most `N` rows, up to 10000")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if err := cmp.Or(cli.ReadTime(from, &f.From), cli.ReadTime(to, &f.To)); err != nil {
 			return err
@@ -49,7 +51,7 @@ func actionsStatsCommand(a *cli.App) *cobra.Command {
 
 func actionStatsTable(all []entropy.ActionStats) *cli.Table {
 	t := new(cli.Table)
-	t.Row("COMMAND", "TENANT", "ASKED", "OPEN", "OK", "FAILED", "CANCELED", "SUCCESS", "RETRIES", "MTTA", "MTTR", "ERRORS")
+	t.Row("COMMAND", "TENANT", "REQUESTED", "OPEN", "OK", "FAILED", "CANCELED", "SUCCESS", "RETRIES", "MTTA", "MTTR", "ERRORS")
 	n := func(n uint64) string { return strconv.FormatUint(n, 10) }
 	for i := range all {
 		s := &all[i]

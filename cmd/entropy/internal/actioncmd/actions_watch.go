@@ -16,12 +16,12 @@ import (
 // watchEvery is how often the progress of a watched action is asked for.
 const watchEvery = 500 * time.Millisecond
 
-const watchLong = `Follow one action until it has ended: one line for each event, and for what its
-executor says of its progress, and what its work writes. Exit code 0 when it succeeded, 7 when it failed or
-was canceled.`
+const watchLong = `Follow an action until it finishes. The command prints each event, the progress that the
+executor reports, and the action's output. The exit code is 0 if the action succeeded,
+and 7 if it failed or was canceled.`
 
 func actionsWatchCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "watch ID", Short: "Follow one action until it has ended", Long: watchLong, Args: cli.Argument(1, 1, "an action's ID")}
+	c := &cobra.Command{Use: "watch ID", Short: "Follow an action until it finishes", Long: watchLong, Args: cli.Argument(1, 1, "an action ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		id, err := ParseActionID(args[0])
 		if err != nil {
@@ -87,7 +87,7 @@ func showProgress(a *cli.App, w *entropy.ActionProgress, seen int64) error {
 	}
 	output, missing := w.Since(seen)
 	if missing > 0 {
-		if err := a.Printf("  [%d bytes were written too quickly to be shown]\n", missing); err != nil {
+		if err := a.Printf("  [skipped %d bytes: the output arrived too fast]\n", missing); err != nil {
 			return err
 		}
 	}

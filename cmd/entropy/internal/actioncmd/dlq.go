@@ -10,12 +10,12 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const dlqLong = `Dead letters are actions that failed for good, and messages that could not be
-understood. Nothing is done about them by itself: replay asks for the action again,
-under a new ID and with the old one as its cause; drop forgets it.`
+const dlqLong = `Manage the dead-letter queue, which holds actions that failed permanently and messages
+that could not be parsed. Nothing in it is retried automatically. replay requests the
+action again, with a new ID and the old action as its cause. drop discards it.`
 
 func dlqCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "dlq", Short: "See, replay and drop dead letters", Long: dlqLong},
+	return a.Group(&cobra.Command{Use: "dlq", Short: "Manage the dead-letter queue of failed actions", Long: dlqLong},
 		dlqListCommand(a), dlqShowCommand(a), dlqReplayCommand(a), dlqDropCommand(a))
 }
 
@@ -23,10 +23,10 @@ func dlqListCommand(a *cli.App) *cobra.Command {
 	var f entropy.DeadLetterFilter
 	c := &cobra.Command{Use: "ls", Short: "List dead letters", Args: cli.Argument(0, 0, "")}
 	s := c.Flags()
-	s.BoolVar(&f.All, "all", false, "those too that were replayed or dropped")
-	s.StringVar(&f.Command, "command", "", "only those of this `COMMAND`")
-	s.IntVar(&f.Limit, "limit", 100, "at most this many, up to 1000")
-	s.StringVar(&f.Cursor, "cursor", "", "go on after the page that ended with this `CURSOR`")
+	s.BoolVar(&f.All, "all", false, "include dead letters that were replayed or dropped")
+	s.StringVar(&f.Command, "command", "", "filter by `COMMAND`")
+	s.IntVar(&f.Limit, "limit", 100, "list at most `N` dead letters, up to 1000")
+	s.StringVar(&f.Cursor, "cursor", "", "continue from the `CURSOR` that the previous page printed")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -37,10 +37,10 @@ func dlqListCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if page.Next != "" {
-			a.Notef("there are more: --cursor %s", cli.Printable(page.Next))
+			a.Notef("for the next page, add --cursor %s", cli.Printable(page.Next))
 		}
 		NoteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) {
-			return s.DeadItems, "from outside, for the ledger: entropy ledger dead ls"
+			return s.DeadItems, "from imported events; list them with: entropy ledger dead ls"
 		})
 		now := a.Now()
 		return cli.List(a, page.Letters, func(all []*entropy.DeadLetter) *cli.Table {
@@ -61,12 +61,12 @@ func NoteElsewhere(ctx context.Context, a *cli.App, service entropy.Service, loo
 		return // it is by the way
 	}
 	if n, where := look(&s); n > 0 {
-		a.Notef("elsewhere: %d %s", n, where)
+		a.Notef("other dead letters: %d %s", n, where)
 	}
 }
 
 func dlqShowCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "show ID", Short: "Show one dead letter, with its message", Args: cli.Argument(1, 1, "a dead letter's ID")}
+	c := &cobra.Command{Use: "show ID", Short: "Show a dead letter and its message", Args: cli.Argument(1, 1, "a dead letter ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("dead letter", args[0]); err != nil {
 			return err
@@ -111,7 +111,7 @@ func deadLetterTable(d *entropy.DeadLetter) *cli.Table {
 
 func dlqReplayCommand(a *cli.App) *cobra.Command {
 	var result entropy.ActionResult
-	return dlqVerbCommand(a, "replay ID…", "Ask for actions again, and print the IDs of the new ones", &selected{verb: "replay",
+	return dlqVerbCommand(a, "replay ID…", "Request failed actions again and print the new IDs", &selected{verb: "replay",
 		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
 			result, err = service.ReplayDeadLetter(ctx, id, op)
 			return err
@@ -122,7 +122,7 @@ func dlqReplayCommand(a *cli.App) *cobra.Command {
 
 func dlqDropCommand(a *cli.App) *cobra.Command {
 	var d *entropy.DeadLetter
-	c := dlqVerbCommand(a, "drop ID…", "Forget dead letters", &selected{verb: "drop",
+	c := dlqVerbCommand(a, "drop ID…", "Discard dead letters", &selected{verb: "drop",
 		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
 			d, err = service.DropDeadLetter(ctx, id, op)
 			return err
@@ -148,7 +148,7 @@ func dlqVerbCommand(a *cli.App, use, short string, s *selected) *cobra.Command {
 		return ids, page.Next, err
 	}
 	c := &cobra.Command{Use: use, Short: short}
-	c.Flags().BoolVar(&all, "all", false, "all that nothing was done about yet")
-	c.Flags().StringVar(&f.Command, "command", "", "all of this `COMMAND` that nothing was done about yet")
+	c.Flags().BoolVar(&all, "all", false, "select all open dead letters")
+	c.Flags().StringVar(&f.Command, "command", "", "select all open dead letters of `COMMAND`")
 	return selectedCommand(a, c, s)
 }

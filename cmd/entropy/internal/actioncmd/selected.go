@@ -23,19 +23,19 @@ type selected struct {
 }
 
 func selectedCommand(a *cli.App, c *cobra.Command, s *selected) *cobra.Command {
-	c.Flags().StringVar(&s.reason, "reason", "", "why, for people; recorded with the event")
+	c.Flags().StringVar(&s.reason, "reason", "", "record `TEXT` as the reason in the event")
 	if s.given != nil {
-		c.Flags().BoolVar(&s.yes, "yes", false, "do it; without this flag what is selected is only counted")
+		c.Flags().BoolVar(&s.yes, "yes", false, "act on the selection; without this flag the matches are only counted")
 	}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		all := s.given != nil && s.given()
 		switch {
 		case all && len(args) > 0:
-			return cli.Usagef("IDs and flags that select exclude each other")
+			return cli.Usagef("IDs and selection flags cannot be used together")
 		case !all && len(args) == 0:
-			return cli.UsageError{Err: cli.Usagef("the ID of the %s is missing", s.what), Command: c}
+			return cli.UsageError{Err: cli.Usagef("the %s ID is missing", s.what), Command: c}
 		case s.yes && !all:
-			return cli.Usagef("--yes is for what is selected by flags")
+			return cli.Usagef("--yes applies only to a selection made with flags").WithHint("omit --yes when you pass IDs")
 		}
 		for _, id := range args {
 			if err := entropy.ValidateID(s.what, id); err != nil {
@@ -52,9 +52,9 @@ func selectedCommand(a *cli.App, c *cobra.Command, s *selected) *cobra.Command {
 			}
 			switch {
 			case len(args) == 0:
-				a.Notef("no %s is selected", s.what)
+				a.Notef("no %s matches", s.what)
 			case !s.yes:
-				a.Notef("%d are selected; nothing is done yet: repeat it with --yes to %s them", len(args), s.verb)
+				a.Notef("%d selected, nothing changed; add --yes to %s them", len(args), s.verb)
 				return nil
 			}
 		}
@@ -95,7 +95,7 @@ func (s *selected) each(ctx context.Context, a *cli.App, service entropy.Service
 		}
 	}
 	if failed > 1 {
-		a.Notef("%d of %d %ss refused; the first:", failed, len(ids), s.what)
+		a.Notef("could not %s %d of %d %ss; the first error:", s.verb, failed, len(ids), s.what)
 	}
 	return first
 }

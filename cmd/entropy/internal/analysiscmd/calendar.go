@@ -31,7 +31,7 @@ func readCalendar(r io.Reader, m entropy.EntropyMute) (all []entropy.EntropyMute
 				e.Until = e.From.AddDate(0, 0, 1)
 			}
 			if err := e.Validate(); err != nil {
-				return nil, cli.Usagef("the event %q of the calendar: %v", e.Reason, entropy.AsError(err).Message)
+				return nil, cli.Usagef("calendar event %q: %v", e.Reason, entropy.AsError(err).Message)
 			}
 			all, e = append(all, e.EntropyMute), nil
 		default:
@@ -41,7 +41,7 @@ func readCalendar(r io.Reader, m entropy.EntropyMute) (all []entropy.EntropyMute
 		}
 	}
 	if len(all) == 0 {
-		return nil, cli.Usagef("the calendar holds no event").WithHint("it is a file in iCalendar, with BEGIN:VEVENT and DTSTART")
+		return nil, cli.Usagef("the calendar contains no events").WithHint("use an iCalendar file whose events have BEGIN:VEVENT and DTSTART")
 	}
 	return all, nil
 }
@@ -66,7 +66,7 @@ func (e *calendarEvent) property(name, params, value string) (err error) {
 	case "RRULE":
 		e.Repeat = map[string]string{"FREQ=WEEKLY": entropy.MuteWeekly, "FREQ=YEARLY": entropy.MuteYearly}[strings.ToUpper(value)]
 		if e.Repeat == "" {
-			return cli.Usagef("the calendar repeats an event by %q", value).WithHint("FREQ=WEEKLY and FREQ=YEARLY are understood; write others as events of their own")
+			return cli.Usagef("unsupported recurrence rule %q in the calendar", value).WithHint("use FREQ=WEEKLY or FREQ=YEARLY, or list each occurrence as a separate event")
 		}
 	}
 	return err
@@ -93,7 +93,7 @@ func calendarTime(params, value string) (at time.Time, day bool, err error) {
 	for _, p := range strings.Split(params, ";") {
 		if name, ok := strings.CutPrefix(p, "TZID="); ok {
 			if zone, err = time.LoadLocation(strings.Trim(name, `"`)); err != nil {
-				return at, false, cli.Usagef("the calendar names the time zone %q, which is not known here", name)
+				return at, false, cli.Usagef("unknown time zone %q in the calendar", name)
 			}
 		}
 	}
@@ -102,5 +102,5 @@ func calendarTime(params, value string) (at time.Time, day bool, err error) {
 			return at, whole, nil
 		}
 	}
-	return at, false, cli.Usagef("the calendar has the time %q", value).WithHint("it is written as 20261225 or 20261225T100000Z")
+	return at, false, cli.Usagef("invalid time %q in the calendar", value).WithHint("use the form 20261225 or 20261225T100000Z")
 }

@@ -89,19 +89,19 @@ func drawSeries(a *cli.App, s *entropy.EntropySeries) error {
 	var b strings.Builder
 	width := width(a)
 	fmt.Fprintf(&b, "%s  %s\n", cli.Printable(s.EntityID), cli.Printable(s.Step))
-	state := "as usual"
+	state := "normal"
 	switch {
 	case s.Open:
-		state = "deviates: " + s.Channel
+		state = "anomaly: " + s.Channel
 	case !s.Tested:
 		state = "still learning"
 	}
-	fmt.Fprintf(&b, "%s; %.0f observations are what is normal\n", state, s.N)
+	fmt.Fprintf(&b, "%s; baseline of %.0f observations\n", state, s.N)
 	if len(s.Buckets) > 0 {
 		fmt.Fprintf(&b, "window %s to %s\n", s.Window.From.UTC().Format("2006-01-02 15:04:05"), s.Window.To.UTC().Format("2006-01-02 15:04:05"))
 		drawHistogram(&b, ranges(s.Buckets), width)
-		fmt.Fprintf(&b, "half up to %s (normally %s), 95 %% up to %s (normally %s)\n", inWords(s.P50), inWords(s.NormalP50), inWords(s.P95), inWords(s.NormalP95))
-		fmt.Fprintf(&b, "entropy %.2f bits (normally %.2f), %.3f bits apart, p %.2g\n", s.Entropy, s.Normal, s.JSDBits, s.P)
+		fmt.Fprintf(&b, "median %s (normally %s), p95 %s (normally %s)\n", inWords(s.P50), inWords(s.NormalP50), inWords(s.P95), inWords(s.NormalP95))
+		fmt.Fprintf(&b, "entropy %.2f bits (normally %.2f), divergence %.3f bits, p %.2g\n", s.Entropy, s.Normal, s.JSDBits, s.P)
 	}
 	for _, w := range s.Why {
 		fmt.Fprintf(&b, "  %s\n", cli.Printable(w))
@@ -142,10 +142,10 @@ func drawRest(b *strings.Builder, s *entropy.EntropySeries, width int) {
 		for _, o := range s.Outcomes {
 			parts = append(parts, fmt.Sprintf("%s %.3g %% (now %.0f)", cli.Printable(o.Outcome), 100*o.Normal, o.Now))
 		}
-		fmt.Fprintf(b, "ends: %s\n", strings.Join(parts, ", "))
+		fmt.Fprintf(b, "outcomes: %s\n", strings.Join(parts, ", "))
 	}
 	drawGap(b, "next step", s.Next)
-	drawGap(b, "again", s.Again)
+	drawGap(b, "next occurrence", s.Again)
 	drawOver(b, s, width)
 	drawWeek(b, s.Hours)
 	if len(s.Examples) > 0 {
@@ -163,7 +163,7 @@ func drawRest(b *strings.Builder, s *entropy.EntropySeries, width int) {
 
 func drawGap(b *strings.Builder, name string, g *entropy.ExpectedGap) {
 	if g != nil {
-		fmt.Fprintf(b, "%s: half within %s, 99 %% within %s, late from %s on\n", name, inWords(g.P50), inWords(g.P99), inWords(g.Late))
+		fmt.Fprintf(b, "%s: median %s, p99 %s, late after %s\n", name, inWords(g.P50), inWords(g.P99), inWords(g.Late))
 	}
 }
 

@@ -38,11 +38,11 @@ func drawOver(b *strings.Builder, s *entropy.EntropySeries, width int) {
 	if high == low {
 		high = low + 1
 	}
-	label, what := short, "how long it took"
+	label, what := short, "duration"
 	if s.Valued {
-		label, what = func(v float64) string { return fmt.Sprintf("%.4g", v) }, "its values"
+		label, what = func(v float64) string { return fmt.Sprintf("%.4g", v) }, "value"
 	}
-	fmt.Fprintf(b, "%s, the mean of each %s (· has higher ones)\n", what, short(s.Span*1000*float64(each)))
+	fmt.Fprintf(b, "%s, mean per %s (· marks the maximum)\n", what, short(s.Span*1000*float64(each)))
 	step := (high - low) / plotRows
 	for row := plotRows - 1; row >= 0; row-- {
 		fmt.Fprintf(b, "%*s ┤", plotLabel-2, label(low+step*float64(row+1)))
@@ -80,7 +80,7 @@ func drawWeek(b *strings.Builder, hours []float64) {
 	if len(hours) != 168 || most == 0 {
 		return
 	}
-	fmt.Fprintf(b, "when it comes    0     6     12    18\n")
+	fmt.Fprintf(b, "events by hour   0     6     12    18\n")
 	for day, name := range []string{"Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"} {
 		line := ""
 		for _, share := range hours[day*24 : day*24+24] {

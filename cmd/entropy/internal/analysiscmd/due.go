@@ -12,27 +12,29 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const dueLong = `List when what runs about once a day, or on certain days of the week, is due next, and
-what became of the last due times: MET, LATE, MISSING, or EXPECTED while its window is
-open. The due time is the median of its runs on that day of the week, by the clock on
-the wall; the window is from one in ten to nine in ten of them, and 15 minutes at least.
-A day of the week with fewer than 20 runs takes the times of all days.
+const dueLong = `List when each daily or weekly event is due next, and the status of its recent due times:
+MET, LATE, MISSING, or EXPECTED while the window is open. Only events that belong to no
+case are considered.
 
-It is what the control plane has learned (in the zone of --analyzer-zone; --zone is that
-of the display) or, with --events, what a file of events in the envelope teaches, one
-JSON object a line ("-" is the standard input), of what belongs to no case.`
+The due time is the median wall-clock time of the runs on that weekday. The window spans
+their 10th to 90th percentile, and at least 15 minutes. A weekday with fewer than 20 runs
+uses the times of all days.
+
+The control plane learns the times in its --analyzer-zone; --zone sets the zone for
+display. With --events they are learned from a file instead, which has one JSON event
+envelope per line ("-" for standard input).`
 
 func dueCommand(a *cli.App) *cobra.Command {
 	var events, zone, at string
-	c := &cobra.Command{Use: "due [ENTITY]", Short: "List when what recurs is due", Long: dueLong, Args: cli.Argument(0, 1, "the entity")}
+	c := &cobra.Command{Use: "due [ENTITY]", Short: "List when recurring events are due", Long: dueLong, Args: cli.Argument(0, 1, "the entity")}
 	f := c.Flags()
-	f.StringVar(&events, "events", "", "learn from this `FILE`, JSON lines, without a control plane")
-	f.StringVar(&zone, "zone", "UTC", "time `ZONE` of the due times, as in Europe/Berlin")
-	f.StringVar(&at, "at", "", "as of this `TIME`, RFC 3339 (default: of the newest event)")
+	f.StringVar(&events, "events", "", "learn from a JSON Lines `FILE` instead of asking the control plane")
+	f.StringVar(&zone, "zone", "UTC", "time `ZONE` of the due times, such as Europe/Berlin")
+	f.StringVar(&at, "at", "", "with --events, report as of `TIME`, RFC 3339 (default: the time of the newest event)")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		location, err := time.LoadLocation(zone)
 		if err != nil {
-			return cli.Usagef("--zone is %q: %v", zone, err).WithHint("write it as in Europe/Berlin")
+			return cli.Usagef("invalid --zone %q: %v", zone, err).WithHint("use a name such as Europe/Berlin")
 		}
 		entity := ""
 		if len(args) > 0 {
@@ -43,7 +45,7 @@ func dueCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if len(runs) == 0 {
-			a.Notef("nothing has a due time: it takes 20 runs, of what belongs to no case and runs about once a day")
+			a.Notef("no due times yet: an event needs 20 runs, about one a day, and must not belong to a case")
 		}
 		return cli.List(a, runs, func(runs []entropy.EntropyDue) *cli.Table { return dueTable(runs, location) })
 	})
@@ -53,7 +55,7 @@ func dueCommand(a *cli.App) *cobra.Command {
 // control plane has them.
 func dueRuns(ctx context.Context, a *cli.App, entity, events, at string, zone *time.Location) ([]entropy.EntropyDue, error) {
 	if events == "" && at != "" {
-		return nil, cli.Usagef("--at is for --events only").WithHint("a control plane says it as of now")
+		return nil, cli.Usagef("--at requires --events").WithHint("omit --at; the control plane always reports as of now")
 	}
 	if events == "" {
 		service, err := entropyService(a)
@@ -68,7 +70,7 @@ func dueRuns(ctx context.Context, a *cli.App, entity, events, at string, zone *t
 	}
 	if at != "" {
 		if now, err = time.Parse(time.RFC3339, at); err != nil {
-			return nil, cli.Usagef("--at is %q", at).WithHint("write it as in 2026-03-02T10:00:00Z")
+			return nil, cli.Usagef("--at %q is not a time", at).WithHint("use RFC 3339, such as 2026-03-02T10:00:00Z")
 		}
 	}
 	return an.Due(entity, now, entropy.MaxDue), nil

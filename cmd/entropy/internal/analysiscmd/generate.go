@@ -18,18 +18,23 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const generateLong = `Make a stream of events with known faults, as JSON lines in the envelope: entities
-of one kind run cases of four steps (receive, check, process, deliver), slower at night
-and rarer on weekends. The same flags give the same bytes.
+const generateLong = `Generate synthetic events with known faults, as one JSON event envelope per line. Entities
+of one kind run cases of four steps (receive, check, process, deliver), more slowly at
+night and less often on weekends. The same flags always produce the same output.
 
-An overlay bends the stream for a while: KIND with any of entity=N, step=NAME,
-from=DURATION, for=DURATION, factor=X, share=X after commas. Durations are Go's, and
-days as in 3d. Kinds: drift (× factor), chaos and stuck (more and less scatter), tail and
-late (a share × factor), missing (a share is cut off), skip (the step is left out),
-incident (everything slower, some cut off).
+An overlay injects a fault for a period. It is a KIND followed by any of entity=N,
+step=NAME, from=DURATION, for=DURATION, factor=X and share=X, separated by commas.
+Durations use Go's syntax, or days such as 3d. The kinds are:
 
-Every event that an overlay touched has the tag "label"; those it took away are in
---labels only.
+  drift          multiplies durations by factor
+  chaos, stuck   increase or reduce the variance
+  tail, late     multiply a share of the durations by factor
+  missing        cuts off a share of the cases
+  skip           omits the step
+  incident       slows everything down and cuts off some cases
+
+Every event that an overlay changed has the tag "label". Events that it removed appear
+only in the --labels file.
 
   entropy generate --days 14 --overlay drift,entity=3,step=process,from=10d,for=1d`
 
@@ -37,24 +42,24 @@ func generateCommand(a *cli.App) *cobra.Command {
 	var cfg generate.Config
 	var overlays []string
 	var start, labels string
-	c := &cobra.Command{Use: "generate", Short: "Make a stream of events with known faults", Long: generateLong, Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "generate", Short: "Generate synthetic events with known faults", Long: generateLong, Args: cli.Argument(0, 0, "")}
 	f := c.Flags()
-	f.Uint64Var(&cfg.Seed, "seed", 1, "`SEED` of everything that is drawn")
-	f.IntVar(&cfg.Days, "days", 30, "`DAYS` of the stream")
+	f.Uint64Var(&cfg.Seed, "seed", 1, "random `SEED`")
+	f.IntVar(&cfg.Days, "days", 30, "length of the stream in `DAYS`")
 	f.IntVar(&cfg.Entities, "entities", 50, "`NUMBER` of entities")
 	cli.DurationVar(f, &cfg.Every, "every", 20*time.Minute, "mean `DURATION` between two cases of an entity")
-	f.Float64Var(&cfg.Sigma, "sigma", 0.5, "scatter of the logarithm of a step's time")
-	f.BoolVar(&cfg.Flat, "flat", false, "no rhythm of day and week")
-	f.StringVar(&start, "start", "2026-01-05", "first `DAY`, UTC")
-	f.StringArrayVar(&overlays, "overlay", nil, "`KIND,key=value,…`, repeatable")
-	f.StringVar(&labels, "labels", "", "write every labeled event, also those taken away, to `FILE`")
+	f.Float64Var(&cfg.Sigma, "sigma", 0.5, "standard deviation of the logarithm of step durations")
+	f.BoolVar(&cfg.Flat, "flat", false, "disable the daily and weekly pattern")
+	f.StringVar(&start, "start", "2026-01-05", "first `DAY` of the stream, in UTC")
+	f.StringArrayVar(&overlays, "overlay", nil, "inject the fault `KIND,key=value,…` (repeatable)")
+	f.StringVar(&labels, "labels", "", "write every labeled event, including removed ones, to `FILE`")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		var err error
 		if cfg.Start, err = time.Parse(time.DateOnly, start); err != nil {
-			return cli.Usagef("--start is %q", start).WithHint("write a day, as in 2026-01-05")
+			return cli.Usagef("--start %q is not a date", start).WithHint("use a date such as 2026-01-05")
 		}
 		if cfg.Days < 1 || cfg.Days > 3660 || cfg.Entities < 1 || cfg.Entities > 100_000 || cfg.Every < time.Second || cfg.Sigma <= 0 {
-			return cli.Usagef("--days is from 1 to 3,660, --entities from 1 to 100,000, --every is a second or more, --sigma positive")
+			return cli.Usagef("--days must be from 1 to 3660, --entities from 1 to 100000, --every at least 1s, and --sigma positive")
 		}
 		for _, s := range overlays {
 			o, err := overlay(s)
@@ -138,10 +143,10 @@ func overlay(s string) (generate.Overlay, error) {
 		case "share":
 			o.Share, err = strconv.ParseFloat(v, 64)
 		default:
-			err = fmt.Errorf("%q is not a key", k)
+			err = fmt.Errorf("unknown key %q", k)
 		}
 		if err != nil {
-			return o, cli.Usagef("--overlay %q: %v", s, err).WithHint("keys are entity, step, from, for, factor and share")
+			return o, cli.Usagef("--overlay %q: %v", s, err).WithHint("the keys are entity, step, from, for, factor and share")
 		}
 	}
 	if err := o.Validate(); err != nil {
@@ -159,19 +164,20 @@ func daysOr(s string) (time.Duration, error) {
 	return entropy.ParseDuration(s)
 }
 
-const scoreGeneratedLong = `Run the analyzer over generated streams of a month with known faults: two weeks to
-learn, two quiet weeks in which every alarm is false, then ten series whose median is
-doubled, a fifth of ten entities' deliveries late, a twentieth of ten others' missing.`
+const scoreGeneratedLong = `Score the analyzer on a month of synthetic events with known faults. It learns for two
+weeks, followed by two weeks without faults, in which every alarm is false. Then the median
+of ten series doubles, 20% of the deliveries of ten entities are late, and 5% of those of
+ten others are missing.`
 
 func scoreGeneratedCommand(a *cli.App) *cobra.Command {
 	var seeds []int
 	var sigma float64
-	c := &cobra.Command{Use: "generated", Short: "Score the analyzer on streams with known faults", Long: scoreGeneratedLong, Args: cli.Argument(0, 0, "")}
-	c.Flags().IntSliceVar(&seeds, "seed", []int{1}, "`SEEDS` of the streams")
-	c.Flags().Float64Var(&sigma, "sigma", 0.5, "scatter of the logarithm of a step's time")
+	c := &cobra.Command{Use: "generated", Short: "Score the analyzer on synthetic events with known faults", Long: scoreGeneratedLong, Args: cli.Argument(0, 0, "")}
+	c.Flags().IntSliceVar(&seeds, "seed", []int{1}, "random `SEEDS`, one stream for each")
+	c.Flags().Float64Var(&sigma, "sigma", 0.5, "standard deviation of the logarithm of step durations")
 	return a.Command(c, func(context.Context, []string) error {
 		if sigma <= 0 || sigma > 3 {
-			return cli.Usagef("--sigma is %v", sigma).WithHint("it is more than 0 and at most 3")
+			return cli.Usagef("--sigma must be greater than 0 and at most 3, not %v", sigma)
 		}
 		var results []trial.Result
 		for _, s := range seeds {
@@ -183,7 +189,7 @@ func scoreGeneratedCommand(a *cli.App) *cobra.Command {
 
 func trialTable(results []trial.Result) *cli.Table {
 	t := new(cli.Table)
-	t.Row("SEED", "EVENTS", "FALSE ALARMS", "PER 1,000 KEY-DAYS", "DOUBLED, FOUND IN TIME", "LATE PRECISION", "LATE RECALL", "MISSING RECALL", "WITHIN × P99", "WRONGLY MISSING PER 1,000")
+	t.Row("SEED", "EVENTS", "FALSE ALARMS", "PER 1,000 KEY-DAYS", "DOUBLED, FOUND IN TIME", "LATE PRECISION", "LATE RECALL", "MISSING RECALL", "WITHIN × P99", "FALSE MISSING PER 1,000")
 	row := func(name string, r trial.Result) {
 		t.Row(name, strconv.Itoa(r.Events), strconv.Itoa(r.FalseAlarms), cli.Decimal(r.PerThousand, 2), strconv.Itoa(r.InTime)+" of "+strconv.Itoa(r.Doubled),
 			cli.Decimal(r.LatePrecision, 3), cli.Decimal(r.LateRecall, 3), cli.Decimal(r.MissingRecall, 3), cli.Decimal(r.MissingMost, 2), cli.Decimal(r.FalselyMissing, 2))

@@ -13,20 +13,20 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const graphLong = `Show which step of a kind of entities follows which: how often, how surprising that
-is, how long it takes, and what changed last.
+const graphLong = `Show the transitions between the steps of one kind of entity: how often each occurs, its
+surprise in bits, how long it takes, and how its share last changed.
 
-It is what the control plane has learned or, with --events, what a file of events in
-the envelope teaches, one JSON object a line ("-" is the standard input), as entropy
-generate and entropy events -o jsonl write them.
+The graph is the one that the control plane has learned. With --events it is learned from
+a file instead, which has one JSON event envelope per line ("-" for standard input), as
+written by entropy generate and entropy events -o jsonl.
 
--o dot is for Graphviz, -o graphml for Gephi, yEd and networkx, -o json for programs:
+Use -o dot for Graphviz, -o graphml for Gephi, yEd and networkx, and -o json for programs:
 
   entropy graph supplier --events events.jsonl -o dot | dot -Tsvg > order.svg
 
---graph-bolt writes it into a graph database that speaks Bolt (Neo4j, Memgraph) instead:
-what the database holds of that kind is replaced, in one transaction. Steps are
-(:EntropyStep), transitions [:FOLLOWED_BY].`
+--graph-bolt writes the graph to a Bolt database (Neo4j, Memgraph) instead. It replaces
+the stored graph of that kind in one transaction. Steps are (:EntropyStep) nodes and
+transitions are [:FOLLOWED_BY] relationships.`
 
 // The formats that only a graph has.
 const (
@@ -38,19 +38,19 @@ func graphCommand(a *cli.App) *cobra.Command {
 	var events, format string
 	var nodes, edges int
 	var bolt boltFlags
-	c := &cobra.Command{Use: "graph KIND", Short: "Show the order of steps as a graph", Long: graphLong, Args: cli.Argument(1, 1, "the kind of entities")}
+	c := &cobra.Command{Use: "graph KIND", Short: "Show the order of steps as a graph", Long: graphLong, Args: cli.Argument(1, 1, "an entity kind")}
 	f := c.Flags()
-	f.StringVar(&events, "events", "", "learn from this `FILE`, JSON lines, without a control plane")
-	f.IntVar(&nodes, "nodes", entropy.DefaultGraphNodes, "show at most so many `STEPS`, the most frequent")
-	f.IntVar(&edges, "edges", entropy.DefaultGraphEdges, "show at most so many `TRANSITIONS`, the most frequent")
-	f.StringVarP(&format, "output", "o", cli.OutputText, "`FORMAT` of the output: text, json, jsonl, dot or graphml")
+	f.StringVar(&events, "events", "", "learn from a JSON Lines `FILE` instead of asking the control plane")
+	f.IntVar(&nodes, "nodes", entropy.DefaultGraphNodes, "show the `N` most frequent steps")
+	f.IntVar(&edges, "edges", entropy.DefaultGraphEdges, "show the `N` most frequent transitions")
+	f.StringVarP(&format, "output", "o", cli.OutputText, "output `FORMAT`: text, json, jsonl, dot or graphml")
 	bolt.add(f)
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if !slices.Contains(append([]string{outputDOT, outputGraphML}, cli.Outputs...), format) {
-			return cli.Usagef("--output is %q", format).WithHint("it is text, json, jsonl, dot or graphml")
+			return cli.Usagef("unknown output format %q", format).WithHint("use --output text, json, jsonl, dot or graphml")
 		}
 		if nodes < 2 || edges < 1 || nodes > entropy.MaxGraphNodes || edges > entropy.MaxGraphEdges {
-			return cli.Usagef("--nodes is from 2 to %d, --edges from 1 to %d", entropy.MaxGraphNodes, entropy.MaxGraphEdges)
+			return cli.Usagef("--nodes must be from 2 to %d, and --edges from 1 to %d", entropy.MaxGraphNodes, entropy.MaxGraphEdges)
 		}
 		g, err := graphOf(ctx, a, args[0], events, nodes, edges)
 		if err != nil {
@@ -84,7 +84,7 @@ func graphOf(ctx context.Context, a *cli.App, kind, events string, nodes, edges 
 	an.Advance(newest.AddDate(1, 0, 0)) // the file is all there is: what is open has ended
 	g, ok := an.Graph(kind)
 	if !ok {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "no case of the kind %q is in the events", kind).WithHint("kinds with cases are: %s; an event belongs to a case by its correlation_id", kindWords(an))
+		return nil, entropy.Errorf(entropy.CodeNotFound, "the events contain no case of kind %q", kind).WithHint("kinds with cases: %s; a case is a set of events with the same correlation_id", kindWords(an))
 	}
 	return graph.Bound(g, nodes, edges), nil
 }
@@ -118,7 +118,7 @@ func drawGraph(a *cli.App, g *graph.Graph) error {
 		name[n.ID] = n.Step
 	}
 	t := new(cli.Table)
-	t.Row("STEP", "THEN", "COUNT", "SHARE", "BITS", "HALF WITHIN", "99 % WITHIN", "CHANGED")
+	t.Row("STEP", "NEXT", "COUNT", "SHARE", "BITS", "MEDIAN", "P99", "CHANGED")
 	for _, e := range g.Edges {
 		half, most, change := "", "", ""
 		if e.Median != nil && e.P99 != nil {
@@ -132,11 +132,11 @@ func drawGraph(a *cli.App, g *graph.Graph) error {
 	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
-	if err := a.Printf("\n%d cases ended, %.0f steps, %.2f bits a transition\n", g.Cases, g.Events, g.Rate); err != nil {
+	if err := a.Printf("\n%d cases ended, %.0f steps, %.2f bits per transition\n", g.Cases, g.Events, g.Rate); err != nil {
 		return err
 	}
 	if left := g.LeftOut.String(); left != "" {
-		return a.Printf("%s (--nodes and --edges show more)\n", left)
+		return a.Printf("%s (raise --nodes and --edges to see more)\n", left)
 	}
 	return nil
 }

@@ -19,9 +19,9 @@ type boltFlags struct {
 }
 
 func (b *boltFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&b.url, "graph-bolt", "", "write it into the graph database at this `URL`, as in bolt://localhost:7687 or bolt+s://HOST")
-	f.StringVar(&b.credentials, "graph-credentials", "", "`FILE` with USER:PASSWORD for it, which only its owner may read")
-	f.StringVar(&b.database, "graph-database", "", "`NAME` of the database in it (default: the user's own)")
+	f.StringVar(&b.url, "graph-bolt", "", "write the graph to the database at `URL`, such as bolt://localhost:7687 or bolt+s://HOST")
+	f.StringVar(&b.credentials, "graph-credentials", "", "read the database's USER:PASSWORD from `FILE`, which only its owner may read")
+	f.StringVar(&b.database, "graph-database", "", "database `NAME` (default: the user's home database)")
 }
 
 // write makes the database hold a graph, taken at a time.
@@ -30,11 +30,11 @@ func (b *boltFlags) write(ctx context.Context, a *cli.App, g *graph.Graph, at ti
 	if b.credentials != "" {
 		secret, err := identity.ReadSecretFile(b.credentials)
 		if err != nil {
-			return missingFile(err, "write USER:PASSWORD into it, readable by you alone")
+			return missingFile(err, "create the file with USER:PASSWORD and mode 0600")
 		}
 		user, password, ok := strings.Cut(secret, ":")
 		if !ok || user == "" || password == "" {
-			return cli.Usagef("%s does not hold USER:PASSWORD", b.credentials).WithHint("write both on one line, with a colon between them")
+			return cli.Usagef("%s does not contain USER:PASSWORD", b.credentials).WithHint("put both on one line, separated by a colon")
 		}
 		c.User, c.Password = user, password
 	}

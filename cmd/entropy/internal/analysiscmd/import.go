@@ -21,41 +21,41 @@ import (
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
-const importLong = `Take events from files into the ledger.
+const importLong = `Import events from files into the ledger.
 
-A file holds a table with the names of its columns (CSV, whatever its separator),
-JSON (a line each, one behind the other, or in a list), an event log in XES, or a
-system log; packed or not. What is in the fabric's envelope needs no rule. For the
-rest either the control plane has rules, or this command is told what the columns
-mean, or given a file of rules, or the name of a ready one:
+A file can be CSV with a header row (any separator), JSON (lines, concatenated objects or
+an array), an XES event log or a system log, and may be compressed. Events in Entropy's
+envelope format are imported as they are. Other records need a mapping: the control plane's
+rules, flags that name the columns, a rules file, or a built-in rule set.
 
   entropy import --look orders.csv
   entropy import --time date --step status --case order_id orders.csv
   journalctl -o json | entropy import --normalize journald -
 
---look takes nothing in: it shows what a file seems to be, the first events as they
-would be taken, and the rule that says so, to keep and to change.
+--look imports nothing. It shows the detected format, the first events as they would be
+imported, and a rule that you can save and edit.
 
-An import may be repeated: what is there already is told apart, and equal lines of
-one file are events of their own. What is not understood is kept with its line, see
-entropy ledger dead; then the exit code is 1. When nothing at the beginning of a file
-is understood, the rest is not sent. docs/analysis/importing-events.md has the rules and the limits.`
+Repeating an import is safe: events that were already imported are skipped. Identical lines
+within one file count as separate events. Invalid records are kept as dead letters with their
+line numbers (see entropy ledger dead), and the exit code is then 1. If all records at the
+start of a file are invalid, the rest is not sent. For the rules and limits, see
+docs/analysis/importing-events.md.`
 
 func importCommand(a *cli.App) *cobra.Command {
 	var o importing
 	var look bool
-	c := &cobra.Command{Use: "import FILE… | -", Short: "Take events from tables, JSON and logs", Long: importLong,
+	c := &cobra.Command{Use: "import FILE… | -", Short: "Import events from CSV, JSON and log files", Long: importLong,
 		Example: "  entropy import orders.csv\n  entropy import --look orders.csv", Args: cli.Argument(1, 1000, "FILE")}
 	f := c.Flags()
-	f.StringVar(&o.format, "format", "", "`FORMAT`: csv, json, jsonl, xes or syslog (default: as the file looks)")
-	f.StringVar(&o.encoding, "encoding", "", "`NAME` of its encoding, as in windows-1252 (default: UTF-8, or UTF-16 where it is that)")
-	f.StringVar(&o.rules, "normalize", "", "`FILE` of rules in YAML to use here, or a ready one: "+strings.Join(ingest.ReadyNames(), ", "))
-	f.StringVar(&o.columns.time, "time", "", "the `FIELD` that says when; two as in \"{date} {time}\"")
-	f.StringVar(&o.columns.step, "step", "", "the `FIELD` that says what happened")
-	f.StringVar(&o.columns.of, "case", "", "the `FIELD` that steps of one run have in common")
-	f.StringVar(&o.columns.entity, "entity", "", "the `FIELD` that says to whom or where, as a host or a supplier")
-	f.StringToStringVar(&o.times, "times", nil, "how times are written, where that is not clear: `first=day`, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
-	f.BoolVar(&look, "look", false, "take nothing in: show what the file seems to be")
+	f.StringVar(&o.format, "format", "", "input `FORMAT`: csv, json, jsonl, xes or syslog (default: detected)")
+	f.StringVar(&o.encoding, "encoding", "", "character `ENCODING`, such as windows-1252 (default: UTF-8, or UTF-16 if detected)")
+	f.StringVar(&o.rules, "normalize", "", "map records with the rules in this YAML `FILE`, or with a built-in set: "+strings.Join(ingest.ReadyNames(), ", "))
+	f.StringVar(&o.columns.time, "time", "", "`FIELD` with the timestamp; combine two as in \"{date} {time}\"")
+	f.StringVar(&o.columns.step, "step", "", "`FIELD` with the name of the step")
+	f.StringVar(&o.columns.of, "case", "", "`FIELD` with the case ID, which the steps of one run share")
+	f.StringVar(&o.columns.entity, "entity", "", "`FIELD` with the entity, such as a host or a supplier")
+	f.StringToStringVar(&o.times, "times", nil, "how to parse ambiguous timestamps, as `KEY=VALUE`: first=day, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
+	f.BoolVar(&look, "look", false, "preview the file's format, fields and events without importing it")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if look {
 			return lookAtFiles(a, &o, args)
@@ -89,8 +89,8 @@ func importFiles(ctx context.Context, a *cli.App, o *importing, args []string) e
 		for _, g := range total.groups {
 			a.Notef("%d × %s", g.n, cli.Printable(g.first))
 		}
-		return entropy.Errorf(entropy.CodeInternal, "%d were not understood; they are kept", total.Dead).
-			WithHint("entropy ledger dead ls has them; after a change of the rules: entropy ledger dead replay --all")
+		return entropy.Errorf(entropy.CodeInternal, "invalid records kept as dead letters: %d", total.Dead).
+			WithHint("list them with: entropy ledger dead ls; after changing the control plane's rules, run: entropy ledger dead replay --all")
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func ingestService(a *cli.App) (entropy.IngestService, error) {
 	if in, ok := service.(entropy.IngestService); ok {
 		return in, nil
 	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane takes no events from outside")
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not accept external events")
 }
 
 // imported counts what became of the items.
@@ -127,7 +127,7 @@ const maxReasons = 10 // kinds of what is wrong that are told apart
 
 // String tells the counts in words.
 func (t *imported) String() string {
-	return fmt.Sprintf("%d accepted, %d known already, %d discarded by a rule, %d not understood", t.Accepted, t.Duplicate, t.Discarded, t.Dead)
+	return fmt.Sprintf("%d accepted, %d already imported, %d discarded by a rule, %d invalid", t.Accepted, t.Duplicate, t.Discarded, t.Dead)
 }
 
 func (t *imported) sum() int { return t.Accepted + t.Duplicate + t.Discarded + t.Dead }
@@ -170,7 +170,7 @@ func openRecords(a *cli.App, name string, o *importing) (r *records.Reader, done
 	if name != "-" {
 		f, err := os.Open(name)
 		if err != nil {
-			return nil, done, cli.Usagef("%v", err).WithHint("name a readable file, or - for the standard input")
+			return nil, done, cli.Usagef("%v", err).WithHint("pass a readable file, or - for standard input")
 		}
 		in, done = f, func() { f.Close() }
 		if info, err := f.Stat(); err == nil {
@@ -189,7 +189,7 @@ func openRecords(a *cli.App, name string, o *importing) (r *records.Reader, done
 func fileError(name string, err error) error {
 	e := *entropy.AsError(textfile.Name(name, err))
 	if strings.Contains(e.Message, "not UTF-8") {
-		return e.WithHint("name its encoding, as in --encoding windows-1252; what was taken in before that line is told apart then")
+		return e.WithHint("import it again with its encoding, such as --encoding windows-1252; lines that were already imported are skipped")
 	}
 	return &e
 }
@@ -269,7 +269,7 @@ func (b *batch) add(ctx context.Context, r *records.Record) error {
 	}
 	if n := len(r.Data); n > entropy.MaxObservation { // of what is too large the beginning is kept
 		r.Data, _ = json.Marshal(string(r.Data[:entropy.MaxObservation/8])) // a string can always be encoded
-		r.Wrong = fmt.Sprintf("it has %d bytes, at most %d are allowed", n, entropy.MaxObservation)
+		r.Wrong = fmt.Sprintf("the record has %d bytes; the limit is %d", n, entropy.MaxObservation)
 	}
 	b.next.Items, b.next.Lines, b.next.Equal = append(b.next.Items, r.Data), append(b.next.Lines, r.Line), append(b.next.Equal, equal)
 	b.next.Wrong = append(b.next.Wrong, r.Wrong)
@@ -296,8 +296,8 @@ func (b *batch) send(ctx context.Context) error {
 	b.total.add(results, func(i int) string { return fmt.Sprintf("%s, line %d: ", b.file, b.next.Lines[i]) })
 	none := !slices.ContainsFunc(results, func(r entropy.IngestResult) bool { return r.Status != entropy.IngestDead })
 	if err == nil && b.most == firstBatch && len(results) >= firstBatch && none {
-		return entropy.Errorf(entropy.CodeInvalid, "nothing of its first %d records is understood: %s", len(results), results[0].Reason).
-			WithHint("the rest was not sent. entropy import --look shows what the file seems to be; entropy ledger dead drop --all forgets these")
+		return entropy.Errorf(entropy.CodeInvalid, "the first %d records are all invalid: %s", len(results), results[0].Reason).
+			WithHint("the rest was not sent; preview the file with: entropy import --look FILE; discard all dead letters with: entropy ledger dead drop --all")
 	}
 	b.next, b.size, b.most = entropy.IngestRequest{Items: b.next.Items[:0], Lines: b.next.Lines[:0], Equal: b.next.Equal[:0], Wrong: b.next.Wrong[:0]}, 0, entropy.MaxIngest
 	return err

@@ -49,7 +49,7 @@ const sampled = 500 // records that are looked at
 
 func lookAtFiles(a *cli.App, o *importing, args []string) error {
 	if len(args) != 1 {
-		return cli.Usagef("--look takes one file")
+		return cli.Usagef("--look accepts only one file")
 	}
 	l, err := lookAt(a, o, args[0])
 	if err != nil {
@@ -203,7 +203,7 @@ func (l *looked) has(c columns) error {
 		if text == "" || strings.Contains(text, "{") || slices.Contains(names, text) {
 			continue
 		}
-		e := cli.Usagef("--%s %s: there is no such field", flag, text)
+		e := cli.Usagef("--%s: unknown field %q", flag, text)
 		best := spelling.Closest(text, names)
 		if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(n, text) }); i >= 0 {
 			best = names[i]
@@ -211,7 +211,7 @@ func (l *looked) has(c columns) error {
 		if best != "" {
 			return e.WithHint("did you mean %s?", best)
 		}
-		return e.WithHint("there are %s", cli.Shorten(strings.Join(names, ", "), 200))
+		return e.WithHint("use one of these fields: %s", cli.Shorten(strings.Join(names, ", "), 200))
 	}
 	return nil
 }
@@ -262,7 +262,7 @@ func interpret(a *cli.App, l *looked, o *importing, name string, all []json.RawM
 	config := ingest.Config{Times: ingest.Times{First: o.times["first"], Zone: o.times["zone"], Unit: o.times["unit"], Format: o.times["format"]}, Rules: []ingest.Rule{c.rule(name)}}
 	if understood(config) == 0 {
 		err := o.try(name, all[0], a.Now())
-		return cli.Usagef("%s: %v", name, err).WithHint("--times says how its times are written; docs/analysis/importing-events.md has the ways")
+		return cli.Usagef("%s: %v", name, err).WithHint("describe the timestamp format with --times; see docs/analysis/importing-events.md")
 	}
 	text, err := yaml.Marshal(ruleText(&config))
 	if err != nil {
@@ -300,15 +300,15 @@ func ruleText(c *ingest.Config) map[string]any {
 }
 
 func drawLook(a *cli.App, l *looked) error {
-	about := map[string]string{records.CSV: "a table", records.JSON: "JSON", records.XES: "an event log in XES", records.Syslog: "a system log"}[l.Format]
+	about := map[string]string{records.CSV: "a table", records.JSON: "JSON", records.XES: "an XES event log", records.Syslog: "a system log"}[l.Format]
 	if l.About != "" {
 		about += ", " + l.About
 	}
-	if err := a.Printf("%s is %s. %d records were looked at.\n\n", l.File, about, l.Records); err != nil {
+	if err := a.Printf("%s is %s. Sampled %d records.\n\n", l.File, about, l.Records); err != nil {
 		return err
 	}
 	t := new(cli.Table)
-	t.Row("FIELD", "SEEMS TO BE", "VALUES", "SUCH AS")
+	t.Row("FIELD", "DETECTED AS", "VALUES", "EXAMPLES")
 	for i := range l.Fields {
 		f := &l.Fields[i]
 		t.Row(f.Name, f.Use, strconv.Itoa(f.Values), strings.Join(f.Examples, "  "))
@@ -322,7 +322,7 @@ func drawLook(a *cli.App, l *looked) error {
 		}
 	}
 	if l.Take == "" {
-		return entropy.Errorf(entropy.CodeInvalid, "no field looks like a time").WithHint("name it with --time, and how it is written with --times")
+		return entropy.Errorf(entropy.CodeInvalid, "no timestamp field found").WithHint("name the field with --time, and describe its format with --times")
 	}
 	if len(l.Events) > 0 {
 		if err := a.Printf("\nThe first events:\n\n"); err != nil {
@@ -336,7 +336,7 @@ func drawLook(a *cli.App, l *looked) error {
 	}
 	if strings.Contains(l.Rules, "\n") {
 		file := strings.Fields(l.Take)[3]
-		return a.Printf("\nThis rule says so. Save it as %s, change what is wrong, then: %s\n\n%s", file, l.Take, l.Rules)
+		return a.Printf("\nSave the rule below as %s, edit it if necessary, then run: %s\n\n%s", file, l.Take, l.Rules)
 	}
-	return a.Printf("\nTo take it in: %s\n", l.Take)
+	return a.Printf("\nTo import the file, run: %s\n", l.Take)
 }

@@ -29,7 +29,7 @@ func ReadImportRules(file string) (ingest.Config, error) {
 			return ready, nil
 		}
 		if errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "no such file") {
-			return c, cli.Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("name a file of rules, or one of the ready ones: %s", strings.Join(ingest.ReadyNames(), ", "))
+			return c, cli.Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("pass a rules file, or a built-in rule set: %s", strings.Join(ingest.ReadyNames(), ", "))
 		}
 		return c, cli.Usagef("--normalize: %v", entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
 	}
@@ -109,13 +109,13 @@ func (o *importing) normalizer(file string) (*ingest.Normalizer, error) {
 	for k, v := range o.times {
 		to := map[string]*string{"first": &c.Times.First, "zone": &c.Times.Zone, "unit": &c.Times.Unit, "format": &c.Times.Format}[k]
 		if to == nil {
-			return nil, cli.Usagef("--times knows no %q", k).WithHint("it is first, zone, unit or format, as in --times first=day,zone=Europe/Berlin")
+			return nil, cli.Usagef("--times: unknown key %q", k).WithHint("use first, zone, unit or format, as in --times first=day,zone=Europe/Berlin")
 		}
 		*to = v
 	}
 	switch {
 	case o.columns != (columns{}) && o.columns.time == "":
-		return nil, cli.Usagef("--time is missing: an event has a time").WithHint("entropy import --look shows the fields")
+		return nil, cli.Usagef("--time is required with --step, --case or --entity").WithHint("list the fields with: entropy import --look FILE")
 	case o.columns.time != "":
 		c.Rules = append([]ingest.Rule{o.columns.rule(file)}, c.Rules...)
 	case o.rules == "" && len(o.times) == 0:

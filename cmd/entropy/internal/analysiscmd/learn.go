@@ -29,7 +29,7 @@ func learn(a *cli.App, file string, cfg analyzer.Config) (*analyzer.Analyzer, ti
 			err = errors.New(r.Wrong)
 		}
 		if err != nil {
-			return cli.Usagef("%s, line %d: %v", file, r.Line, err).WithHint("each line is one event in the envelope, as entropy generate writes them; docs/analysis/importing-events.md says how events of other shapes become it")
+			return cli.Usagef("%s, line %d: %v", file, r.Line, err).WithHint("each line must be one JSON event envelope; to convert other formats, see docs/analysis/importing-events.md")
 		}
 		o, ok := analyzer.FromEvent(&e)
 		if !ok || e.TS.IsZero() {
@@ -62,11 +62,11 @@ func learn(a *cli.App, file string, cfg analyzer.Config) (*analyzer.Analyzer, ti
 	}
 	h := an.Health()
 	if n := uint64(other) + h.Skewed + h.Duplicates + h.Reordered; n > 0 {
-		a.Notef("of %d events %d have no entity, type or time, %d are from the future, %d came twice, %d are older than what their case or series holds: they teach little or nothing",
+		a.Notef("some of the %d events were partly or fully ignored: %d without an entity, type or time, %d in the future, %d duplicates, %d out of order",
 			line, other, h.Skewed, h.Duplicates, h.Reordered)
 	}
 	if learned == 0 {
-		return nil, newest, cli.Usagef("%s holds no event that the analyzer can learn from", file).WithHint("an event has entity_id, event_type and ts, and its type does not begin with %s", analyzer.OwnPrefix)
+		return nil, newest, cli.Usagef("%s contains no events that the analyzer can learn from", file).WithHint("an event needs entity_id, event_type and ts, and its type must not start with %s", analyzer.OwnPrefix)
 	}
 	return an, newest, nil
 }

@@ -14,28 +14,29 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const ledgerLong = `Look at the ledger: the events that came from outside, in the one envelope, in the
-order in which they came; and at the dead letters, what was not understood.`
+const ledgerLong = `Query the ledger, which stores external events in one envelope format, in order of
+arrival. Records that could not be imported are kept as dead letters.
+See docs/analysis/ledger.md.`
 
 func ledgerCommand(a *cli.App) *cobra.Command {
-	dead := a.Group(&cobra.Command{Use: "dead", Short: "Look at what was not understood, and try it again"},
+	dead := a.Group(&cobra.Command{Use: "dead", Short: "Manage records that could not be imported"},
 		deadListCommand(a), deadShowCommand(a), deadReplayCommand(a), deadDropCommand(a))
-	return a.Group(&cobra.Command{Use: "ledger", Short: "Look at events from outside", Long: ledgerLong},
+	return a.Group(&cobra.Command{Use: "ledger", Short: "Query imported events and their statistics", Long: ledgerLong},
 		ledgerEventsCommand(a), ledgerShowCommand(a), ledgerStepsCommand(a), ledgerTransitionsCommand(a), dead)
 }
 
 func ledgerEventsCommand(a *cli.App) *cobra.Command {
 	var f entropy.LedgerFilter
 	var from, to string
-	c := &cobra.Command{Use: "events", Aliases: []string{"ls"}, Short: "List events of the ledger", Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "events", Aliases: []string{"ls"}, Short: "List the events in the ledger", Args: cli.Argument(0, 0, ""),
 		Example: "  entropy ledger events --entity order:7\n  entropy ledger events --type order.packed --from 2026-01-31T00:00:00Z -o jsonl"}
-	c.Flags().Uint64Var(&f.After, "after", 0, "those behind this `ROW`")
-	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`")
-	c.Flags().StringVar(&f.CorrelationID, "correlation", "", "with this correlation `ID`")
-	c.Flags().StringSliceVar(&f.Types, "type", nil, "of this `TYPE`, or, with a dot at the end, of those that begin so; may be repeated")
-	c.Flags().StringVar(&from, "from", "", "not older than this `TIME`, RFC 3339, by the event's own time")
-	c.Flags().StringVar(&to, "to", "", "older than this `TIME`")
-	c.Flags().IntVar(&f.Limit, "limit", 100, "at most `N`, up to 1000")
+	c.Flags().Uint64Var(&f.After, "after", 0, "start after this `ROW`")
+	c.Flags().StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`")
+	c.Flags().StringVar(&f.CorrelationID, "correlation", "", "filter by correlation `ID`")
+	c.Flags().StringSliceVar(&f.Types, "type", nil, "filter by `TYPE`, or by a prefix that ends in a dot (repeatable)")
+	c.Flags().StringVar(&from, "from", "", "only events with a timestamp at or after `TIME` (RFC 3339)")
+	c.Flags().StringVar(&to, "to", "", "only events with a timestamp before `TIME`")
+	c.Flags().IntVar(&f.Limit, "limit", 100, "list at most `N` events, up to 1000")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if err := cmp.Or(cli.ReadTime(from, &f.From), cli.ReadTime(to, &f.To)); err != nil {
 			return err
@@ -101,8 +102,8 @@ func deadListCommand(a *cli.App) *cobra.Command {
 	var after int64
 	limit := 100
 	c := &cobra.Command{Use: "ls", Short: "List dead letters, oldest first", Args: cli.Argument(0, 0, "")}
-	c.Flags().Int64Var(&after, "after", 0, "those behind this `ID`")
-	c.Flags().IntVar(&limit, "limit", limit, "at most `N`, up to 1000")
+	c.Flags().Int64Var(&after, "after", 0, "start after this `ID`")
+	c.Flags().IntVar(&limit, "limit", limit, "list at most `N` dead letters, up to 1000")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		in, err := ingestService(a)
 		if err != nil {
@@ -113,11 +114,13 @@ func deadListCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if service, err := a.Connect(); err == nil {
-			actioncmd.NoteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) { return s.DeadLetters, "of actions: entropy dlq ls" })
+			actioncmd.NoteElsewhere(ctx, a, service, func(s *entropy.Status) (int64, string) {
+				return s.DeadLetters, "from actions; list them with: entropy dlq ls"
+			})
 		}
 		return cli.List(a, letters, func(all []entropy.DeadItem) *cli.Table {
 			t := new(cli.Table)
-			t.Row("ID", "RECEIVED", "TIMES", "ORIGIN", "REASON", "RAW")
+			t.Row("ID", "RECEIVED", "COUNT", "ORIGIN", "REASON", "RAW")
 			for _, d := range all {
 				t.Row(strconv.FormatInt(d.ID, 10), d.ReceivedAt.Format(time.RFC3339), strconv.FormatInt(d.Times, 10), d.Origin, head(d.Reason, 80), head(d.Raw, 60))
 			}
@@ -130,13 +133,13 @@ func deadListCommand(a *cli.App) *cobra.Command {
 func letterID(s string) (int64, error) {
 	id, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || id < 1 {
-		return 0, cli.Usagef("%q is not the number of a dead letter", s).WithHint("entropy ledger dead ls lists them")
+		return 0, cli.Usagef("invalid dead letter ID %q", s).WithHint("list the dead letters with: entropy ledger dead ls")
 	}
 	return id, nil
 }
 
 func deadShowCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "show ID", Short: "Print a dead letter as it came", Args: cli.Argument(1, 1, "ID")}
+	c := &cobra.Command{Use: "show ID", Short: "Print a dead letter as it was received", Args: cli.Argument(1, 1, "a dead letter ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		id, err := letterID(args[0])
 		if err != nil {
@@ -148,7 +151,7 @@ func deadShowCommand(a *cli.App) *cobra.Command {
 		}
 		letters, err := in.DeadItems(ctx, id-1, 1)
 		if err == nil && (len(letters) == 0 || letters[0].ID != id) {
-			err = entropy.Errorf(entropy.CodeNotFound, "there is no dead letter %d", id).WithHint("entropy ledger dead ls lists them")
+			err = entropy.Errorf(entropy.CodeNotFound, "dead letter %d not found", id).WithHint("list the dead letters with: entropy ledger dead ls")
 		}
 		if err != nil {
 			return err
@@ -159,11 +162,11 @@ func deadShowCommand(a *cli.App) *cobra.Command {
 
 func deadReplayCommand(a *cli.App) *cobra.Command {
 	var all bool
-	c := &cobra.Command{Use: "replay ID… | --all", Short: "Normalize dead letters again, by the rules of now", Args: cli.Argument(0, 1000, "ID")}
-	c.Flags().BoolVar(&all, "all", false, "every one of them")
+	c := &cobra.Command{Use: "replay ID… | --all", Short: "Import dead letters again with the current rules", Args: cli.Argument(0, 1000, "ID")}
+	c.Flags().BoolVar(&all, "all", false, "select all dead letters")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if all == (len(args) > 0) {
-			return cli.Usagef("say which: IDs, or --all")
+			return cli.Usagef("pass either dead letter IDs or --all")
 		}
 		in, err := ingestService(a)
 		if err != nil {
@@ -212,11 +215,11 @@ func eachLetter(ctx context.Context, in entropy.IngestService, args []string, al
 
 func deadDropCommand(a *cli.App) *cobra.Command {
 	var all bool
-	c := &cobra.Command{Use: "drop ID… | --all", Aliases: []string{"rm"}, Short: "Forget dead letters", Args: cli.Argument(0, 1000, "ID")}
-	c.Flags().BoolVar(&all, "all", false, "every one of them")
+	c := &cobra.Command{Use: "drop ID… | --all", Aliases: []string{"rm"}, Short: "Discard dead letters", Args: cli.Argument(0, 1000, "ID")}
+	c.Flags().BoolVar(&all, "all", false, "select all dead letters")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if all == (len(args) > 0) {
-			return cli.Usagef("say which: IDs, or --all")
+			return cli.Usagef("pass either dead letter IDs or --all")
 		}
 		in, err := ingestService(a)
 		if err != nil {

@@ -13,30 +13,32 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const ledgerStepsLong = `Show what the ledger has counted of steps, by entity and step: how many events, how many
-of them state how long they took, the entropy of that in bits with its standard error, and
-what is normal: the median of the hours' entropies and 1.4826 times their median absolute
-deviation. The fabric's own events are counted as job:*, action:* and so on. -o json has
-the histograms. The numbers are ClickHouse's where one is configured and there, else the
-embedded ledger's; they are the same (docs/analysis/ledger.md).`
+const ledgerStepsLong = `Show statistics for each entity and step: the number of events, how many of them have a
+duration, the entropy of the durations in bits with its standard error, and the baseline.
+The baseline (NORMAL) is the median of the hourly entropies ± 1.4826 times their median
+absolute deviation. Entropy's own events are counted as job:*, action:* and so on. -o json
+includes the histograms.
+
+The numbers come from ClickHouse if it is configured and reachable, and otherwise from the
+embedded ledger. Both give the same results; see docs/analysis/ledger.md.`
 
 // stepFlags are the flags of what selects steps.
 func stepFlags(c *cobra.Command, f *entropy.StepFilter) (read func() error) {
 	s := c.Flags()
-	s.StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`")
-	s.StringVar(&f.Step, "step", "", "of this `STEP`; of transitions the later one")
-	from := s.String("from", "", "not before this whole hour, `TIME` as in 2026-01-31T16:00:00Z, by the events' own time")
-	to := s.String("to", "", "before this `TIME`, a whole hour too")
-	s.IntVar(&f.Limit, "limit", 1000, "at most `N`, up to 10000")
+	s.StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`")
+	s.StringVar(&f.Step, "step", "", "filter by `STEP`; for a transition, its second step")
+	from := s.String("from", "", "only events with a timestamp at or after `TIME`, a whole hour such as 2026-01-31T16:00:00Z")
+	to := s.String("to", "", "only events with a timestamp before `TIME`, a whole hour")
+	s.IntVar(&f.Limit, "limit", 1000, "show at most `N` rows, up to 10000")
 	return func() error { return cmp.Or(cli.ReadTime(*from, &f.From), cli.ReadTime(*to, &f.To)) }
 }
 
 func ledgerStepsCommand(a *cli.App) *cobra.Command {
 	var f entropy.StepFilter
-	c := &cobra.Command{Use: "steps", Short: "Show what is counted of steps: latencies, entropy, what is normal", Long: ledgerStepsLong, Args: cli.Argument(0, 0, ""),
+	c := &cobra.Command{Use: "steps", Short: "Show event counts and latency entropy for each step", Long: ledgerStepsLong, Args: cli.Argument(0, 0, ""),
 		Example: "  entropy ledger steps --entity order:7\n  entropy ledger steps --from 2026-01-31T00:00:00Z -o json"}
 	read := stepFlags(c, &f)
-	c.Flags().IntVar(&f.Least, "least", 20, "an hour counts for what is normal when it has `N` timed events")
+	c.Flags().IntVar(&f.Least, "least", 20, "include an hour in the baseline if it has at least `N` timed events")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if err := read(); err != nil {
 			return err
@@ -72,8 +74,8 @@ func stepsTable(all []entropy.StepCounts) *cli.Table {
 
 func ledgerTransitionsCommand(a *cli.App) *cobra.Command {
 	var f entropy.StepFilter
-	c := &cobra.Command{Use: "transitions", Short: "Show which step came how often after which", Args: cli.Argument(0, 0, ""),
-		Long: "Show which step came how often after which, in its case (correlation_id), by entity. An\nevent that is older than what its case already has is none.", Example: "  entropy ledger transitions --entity 'job:*'"}
+	c := &cobra.Command{Use: "transitions", Short: "Count the transitions between steps", Args: cli.Argument(0, 0, ""),
+		Long: "Count how often one step followed another within a case (correlation_id), by entity. An\nevent that is older than the latest event of its case does not count as a transition.", Example: "  entropy ledger transitions --entity 'job:*'"}
 	read := stepFlags(c, &f)
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if err := read(); err != nil {
@@ -89,7 +91,7 @@ func ledgerTransitionsCommand(a *cli.App) *cobra.Command {
 		}
 		return cli.List(a, all, func(all []entropy.TransitionCount) *cli.Table {
 			t := new(cli.Table)
-			t.Row("ENTITY", "FROM", "TO", "TIMES")
+			t.Row("ENTITY", "FROM", "TO", "COUNT")
 			for _, x := range all {
 				t.Row(cli.Printable(x.Entity), cli.Printable(x.From), cli.Printable(x.To), strconv.FormatUint(x.N, 10))
 			}

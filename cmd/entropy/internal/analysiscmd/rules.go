@@ -14,10 +14,15 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const rulesLong = `Rules say what is done about what is surprising: nothing but counting (observe), a
-suggestion that a person may accept (suggest), an action that a person approves (ask),
-or an action (act). They are in a file that is given to entropy control --rules FILE;
-without one, rules are in force that only suggest. See docs/analysis/rules.md.`
+const rulesLong = `List the rules that respond to anomalies. Each rule has a mode:
+
+  observe   only count the matches
+  suggest   suggest an action that a user can accept
+  ask       request an action that a user must approve
+  act       request an action
+
+Load a rules file with entropy control --rules FILE. Without one, the built-in rules apply,
+which only suggest. See docs/analysis/rules.md.`
 
 func rulesCommand(a *cli.App) *cobra.Command {
 	c := rulesListCommand(a)
@@ -71,32 +76,32 @@ func ruleService(a *cli.App) (entropy.RuleService, error) {
 	if rules, ok := service.(entropy.RuleService); ok {
 		return rules, nil
 	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane applies no rules")
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not run rules")
 }
 
 func drawRules(a *cli.App, r *entropy.RuleReport) error {
 	if r.Problem != "" {
-		a.Notef("the file has changed and is wrong; the rules of before are in force: %s", cli.PrintableLines(r.Problem))
+		a.Notef("the changed rules file is invalid, so the previous rules still apply: %s", cli.PrintableLines(r.Problem))
 	}
 	if !r.CaughtUp {
-		a.Notef("the rules are still looking at the ledger")
+		a.Notef("the rules are still catching up with the ledger")
 	}
 	file := r.File
 	if file == "" {
-		file = "the rules that come along"
+		file = "built-in rules"
 	}
 	storm := fmt.Sprintf("%d of %d actions within %s", r.Storm.Within, r.Storm.AtMost, cli.Span(r.Storm.Window.D()))
 	if r.Storm.On {
 		storm = "STORM since " + cli.Stamp(r.Storm.Since) + ": every rule only suggests; " + storm
 	}
-	if err := a.Printf("%s, %d deviations, %s\n\n", cli.Printable(file), r.Deviations, storm); err != nil {
+	if err := a.Printf("%s, %d anomalies, %s\n\n", cli.Printable(file), r.Deviations, storm); err != nil {
 		return err
 	}
 	t := new(cli.Table)
 	t.Row("RULE", "MODE", "COMMAND", "MATCHED", "FIRED", "SUPPRESSED", "NOT IDLE", "WHEN")
 	for _, x := range r.Rules {
 		if x.Errors > 0 {
-			a.Notef("rule %s failed %d times, lately: %s", cli.Printable(x.Name), x.Errors, cli.Printable(x.LastError))
+			a.Notef("rule %s failed %d times; last error: %s", cli.Printable(x.Name), x.Errors, cli.Printable(x.LastError))
 		}
 		t.Row(x.Name, string(x.Mode), cli.Dash(x.Command), count(x.Matched), count(x.Fired), causes(x.Suppressed), states(x.Entities), cli.Shorten(x.When, 60))
 	}
@@ -110,15 +115,15 @@ func drawRules(a *cli.App, r *entropy.RuleReport) error {
 func drawHarm(a *cli.App, r *entropy.RuleReport) error {
 	if len(r.Harm) > 0 {
 		t := new(cli.Table)
-		t.Row("RULE", "COMMAND", "OF", "BETTER", "WORSE", "SAME", "EVIDENCE OF HARM", "")
+		t.Row("RULE", "COMMAND", "KIND", "BETTER", "WORSE", "SAME", "EVIDENCE OF HARM", "")
 		for _, h := range r.Harm {
 			demoted := ""
 			if h.Demoted {
-				demoted = "asks: entropy rules reset " + h.Rule
+				demoted = "demoted to ask; undo with: entropy rules reset " + h.Rule
 			}
 			t.Row(h.Rule, h.Command, h.Kind, strconv.Itoa(h.Better), strconv.Itoa(h.Worse), strconv.Itoa(h.Same), cli.Decimal(h.Evidence, 1), demoted)
 		}
-		if err := drawUnder(a, "what followed the actions", t); err != nil {
+		if err := drawUnder(a, "effects of the actions", t); err != nil {
 			return err
 		}
 	}
@@ -126,11 +131,11 @@ func drawHarm(a *cli.App, r *entropy.RuleReport) error {
 		return nil
 	}
 	t := new(cli.Table)
-	t.Row("COMMAND", "OF", "CHANNEL", "ACTED ON", "NOT ACTED ON", "PRECISION", "RECALL")
+	t.Row("COMMAND", "KIND", "CHANNEL", "ACTED ON", "NOT ACTED ON", "PRECISION", "RECALL")
 	for _, w := range r.Worth {
 		t.Row(w.Command, w.Kind, w.Channel, strconv.Itoa(w.Treated), strconv.Itoa(w.Untreated), share(w.Precision), share(w.Recall))
 	}
-	return drawUnder(a, "deviations that have ended", t)
+	return drawUnder(a, "anomalies that have ended", t)
 }
 
 func drawUnder(a *cli.App, title string, t *cli.Table) error {
@@ -171,7 +176,7 @@ func states(all []entropy.RuleEntityState) string {
 }
 
 func rulesResetCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "reset RULE", Short: "Trust a rule again whose actions made it worse", Args: cli.Argument(1, 1, "a rule's name")}
+	c := &cobra.Command{Use: "reset RULE", Short: "Restore a rule that was demoted for harmful actions", Args: cli.Argument(1, 1, "a rule name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("rule", args[0]); err != nil {
 			return err
@@ -183,6 +188,6 @@ func rulesResetCommand(a *cli.App) *cobra.Command {
 		if err := rules.ResetRule(ctx, args[0]); err != nil {
 			return err
 		}
-		return a.Printf("%s is trusted again; what was judged before counts no more\n", args[0])
+		return a.Printf("reset rule %s; its earlier results no longer count\n", args[0])
 	})
 }

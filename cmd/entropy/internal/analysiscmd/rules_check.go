@@ -18,21 +18,23 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const rulesCheckLong = `Check a file of rules without a control plane, and show what it would do: about
-deviations of every kind that are made up, or, with --against, about events of your
-own. These are JSON lines in the envelope, by time: deviations as entropy ledger events
---type entropy.deviation -o jsonl prints them, or plain events, in which the analyzer
-looks for deviations first. Each action is taken to succeed after a minute. Nothing
-is asked for.`
+const rulesCheckLong = `Validate a rules file and show what it would do. This needs no control plane and requests
+no actions. Each action is assumed to succeed after one minute.
+
+By default the rules run against sample anomalies of every kind. With --against they run
+against your own file of JSON event envelopes, one per line and sorted by time. It can contain
+plain events, which the analyzer first searches for anomalies, or anomalies as printed by:
+
+  entropy ledger events --type entropy.deviation -o jsonl`
 
 func rulesCheckCommand(a *cli.App) *cobra.Command {
 	var against string
-	c := &cobra.Command{Use: "check FILE | -", Short: "Check a file of rules, and show what it would do", Long: rulesCheckLong,
-		Example: "  entropy rules check rules.yaml\n  entropy rules check rules.yaml --against events.jsonl", Args: cli.Argument(1, 1, "a file of rules")}
-	c.Flags().StringVar(&against, "against", "", "`FILE` of events, JSON lines (.gz too), or - for standard input")
+	c := &cobra.Command{Use: "check FILE | -", Short: "Validate a rules file and show what it would do", Long: rulesCheckLong,
+		Example: "  entropy rules check rules.yaml\n  entropy rules check rules.yaml --against events.jsonl", Args: cli.Argument(1, 1, "a rules file")}
+	c.Flags().StringVar(&against, "against", "", "test against the events in a JSON Lines `FILE` (may be gzipped), or - for standard input")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if args[0] == "-" && against == "-" {
-			return cli.Usagef("standard input holds the rules or the events, not both")
+			return cli.Usagef("cannot read both the rules and the events from standard input")
 		}
 		set, err := readRuleFile(a, args[0])
 		if err != nil {
@@ -44,7 +46,7 @@ func rulesCheckCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 			if len(rows) == 0 {
-				a.Notef("nothing in %s deviates", against)
+				a.Notef("no anomalies found in %s", against)
 			}
 		}
 		out := rule.Rehearse(set, rows)
@@ -71,7 +73,7 @@ func readRuleFile(a *cli.App, name string) (*rule.Set, error) {
 
 func drawRehearsal(a *cli.App, out *rule.Rehearsal, n int) error {
 	t := new(cli.Table)
-	t.Row("AT", "RULE", "WOULD", "COMMAND", "FOR", "ARGS", "BECAUSE OF")
+	t.Row("AT", "RULE", "WOULD", "COMMAND", "TARGET", "ARGS", "ANOMALY")
 	for _, s := range out.Suggestions {
 		would := string(s.Mode)
 		if s.Because != "" {
@@ -79,7 +81,7 @@ func drawRehearsal(a *cli.App, out *rule.Rehearsal, n int) error {
 		}
 		t.Row(cli.Stamp(&s.At), s.Rule, would, s.Command, s.Target, cli.Dash(cli.Shorten(string(s.Args), 60)), fmt.Sprintf("%s %s %s, %.0f bits", s.Entity, s.Step, s.Channel, s.Bits))
 	}
-	if err := a.Printf("%d deviations, %d suggestions or actions\n\n", n, len(out.Suggestions)); err != nil {
+	if err := a.Printf("%d anomalies, %d suggestions or actions\n\n", n, len(out.Suggestions)); err != nil {
 		return err
 	}
 	if err := t.Write(a.Stdout); err != nil {
@@ -100,7 +102,7 @@ func sampleRows() []rule.Row {
 	add := func(entity, step, channel, direction, item string, bits float64) {
 		at = at.Add(2 * time.Hour)
 		d := analyzer.Deviation{Entity: entity, Step: step, Channel: channel, Direction: direction, At: at, From: at.Add(-time.Hour), To: at, Bits: bits, P: 1e-6,
-			Bounded: true, N: 50, Why: []string{"made up: " + channel + " " + direction}}
+			Bounded: true, N: 50, Why: []string{"sample: " + channel + " " + direction}}
 		d.Cases = []string{"job/1", "job/2"}
 		if item != "" {
 			d.Cases = []string{item}
@@ -202,7 +204,7 @@ func readEvent(line []byte) (*entropy.Event, error) {
 		}
 	}
 	if row.TS.IsZero() || row.Type == "" || row.EntityID == "" {
-		return nil, errors.New("it has no ts, event_type or entity_id: it is not in the envelope")
+		return nil, errors.New("not an event envelope: ts, event_type and entity_id are required")
 	}
 	return &row.Event, nil
 }

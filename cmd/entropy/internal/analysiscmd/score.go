@@ -22,12 +22,12 @@ import (
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
-const scoreLong = `Measure the entropy layer on files, at the one setting that it ships with: what
-it detects, and the score by the benchmark's own rules. It needs no control plane
-and changes nothing. docs/analysis/anomaly-detection.md has the scores on the published sets.`
+const scoreLong = `Measure the accuracy of anomaly detection on benchmark files, with the default settings
+and each benchmark's own scoring rules. This needs no control plane and changes nothing.
+For the results on published data sets, see docs/analysis/accuracy.md.`
 
 func scoreCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "score", Short: "Measure the detection of anomalies on files", Long: scoreLong},
+	return a.Group(&cobra.Command{Use: "score", Short: "Measure the accuracy of anomaly detection on benchmarks", Long: scoreLong},
 		scoreNABCommand(a), scoreDriftCommand(a), scoreSequencesCommand(a), scoreGeneratedCommand(a), scoreAlarmsCommand(a))
 }
 
@@ -38,16 +38,16 @@ type nabScore struct {
 	Scores     []score.NABResult `json:"scores"`
 }
 
-const scoreNABLong = `Run the detector of numeric series over a directory of the Numenta Anomaly
-Benchmark: DIR/data/<category>/<file>.csv, DIR/labels/combined_windows.json.
+const scoreNABLong = `Run the detector for numeric series on a copy of the Numenta Anomaly Benchmark (NAB):
+DIR/data/CATEGORY/FILE.csv and DIR/labels/combined_windows.json.
 
-The score is NAB's (Lavin & Ahmad, arXiv 1510.03336) for its three profiles: 0 is no
-detection at all, 100 perfect. The detector's own threshold is used, for all series,
-where published scores use the one that is best on the set. The benchmark has known
-flaws (Wu & Keogh, arXiv 2009.13807).`
+The command prints the NAB score (Lavin & Ahmad, arXiv 1510.03336) for its three profiles,
+from 0 for no detections to 100 for a perfect result. It uses the detector's own threshold
+for all series, whereas published scores use the best threshold for the data set. The
+benchmark has known flaws (Wu & Keogh, arXiv 2009.13807).`
 
 func scoreNABCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "nab DIR", Short: "Score the detector of numeric series on NAB", Long: scoreNABLong, Args: cli.Argument(1, 1, "the directory")}
+	c := &cobra.Command{Use: "nab DIR", Short: "Score the detector for numeric series on NAB", Long: scoreNABLong, Args: cli.Argument(1, 1, "a directory")}
 	return a.Command(c, func(_ context.Context, args []string) error {
 		set, err := readNAB(args[0])
 		if err != nil {
@@ -85,7 +85,7 @@ func drawNAB(a *cli.App, s *nabScore) error {
 func readNAB(dir string) ([]score.Series, error) {
 	labels, err := os.Open(filepath.Join(dir, "labels", "combined_windows.json"))
 	if err != nil {
-		return nil, missingFile(err, "the directory holds data/ and labels/, as github.com/numenta/NAB does")
+		return nil, missingFile(err, "pass a directory that contains data/ and labels/, such as a clone of github.com/numenta/NAB")
 	}
 	defer labels.Close()
 	windows, err := score.ReadWindows(labels)
@@ -94,7 +94,7 @@ func readNAB(dir string) ([]score.Series, error) {
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "data", "*", "*.csv"))
 	if err != nil || len(files) == 0 {
-		return nil, cli.Usagef("%s holds no series", filepath.Join(dir, "data")).WithHint("they are data/<category>/<file>.csv")
+		return nil, cli.Usagef("%s contains no series", filepath.Join(dir, "data")).WithHint("put each series in data/CATEGORY/FILE.csv")
 	}
 	slices.Sort(files)
 	var set []score.Series
@@ -130,17 +130,17 @@ type driftScore struct {
 	MeanLag   float64      `json:"meanLag"`         // cases between a change and its detection
 }
 
-const scoreDriftLong = `Find the changes of the order of steps in event logs (XES, also gzipped), each log
-for itself, in the order of the file.
+const scoreDriftLong = `Detect process drift, a change in the order of steps, in XES event logs (plain or gzipped).
+Each log is analyzed separately, in file order.
 
-With --truth, or FILE@N,N,… for one file, the changes are scored as in the published
-comparison (Adams et al., PVLDB 16(8), 2023): a detection counts within 200 cases of a
-change, one for one; precision, recall and F1 over all logs together.`
+With --truth, or FILE@N,N,… for a single file, the detections are scored as in Adams et al.
+(PVLDB 16(8), 2023): a detection matches at most one true change, within 200 cases.
+Precision, recall and F1 are computed over all logs together.`
 
 func scoreDriftCommand(a *cli.App) *cobra.Command {
 	var truth []int
-	c := &cobra.Command{Use: "drift [--truth N,N,…] FILE.xes.gz…", Short: "Score the detector of changed order on event logs", Long: scoreDriftLong, Args: cli.Argument(1, -1, "a log")}
-	c.Flags().IntSliceVar(&truth, "truth", nil, "the `CASES`, from 0, at which each log changes")
+	c := &cobra.Command{Use: "drift [--truth N,N,…] FILE.xes.gz…", Short: "Score process drift detection on event logs", Long: scoreDriftLong, Args: cli.Argument(1, -1, "a log file")}
+	c.Flags().IntSliceVar(&truth, "truth", nil, "zero-based indices of the `CASES` at which each log really changes")
 	return a.Command(c, func(_ context.Context, args []string) error {
 		s := driftScore{Tolerance: score.Tolerance}
 		var found, expected, matched, distance int
@@ -194,7 +194,7 @@ func scoreLog(arg string, truth []int) (driftLog, int, error) {
 
 func drawDrift(a *cli.App, s *driftScore) error {
 	t := new(cli.Table)
-	t.Row("LOG", "CASES", "CHANGE AT", "BITS", "WHAT CHANGED MOST")
+	t.Row("LOG", "CASES", "CHANGE AT", "BITS", "LARGEST CHANGE")
 	for _, l := range s.Logs {
 		if len(l.Changes) == 0 {
 			t.Row(filepath.Base(l.File), strconv.Itoa(l.Cases), "none", "", "")
@@ -250,7 +250,7 @@ func numbers(list string) ([]int, error) {
 	for _, s := range strings.Split(list, ",") {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 0 {
-			return nil, cli.Usagef("%q is not a list of cases", list).WithHint("write it as in 1199,2399")
+			return nil, cli.Usagef("%q is not a list of case indices", list).WithHint("use numbers separated by commas, such as 1199,2399")
 		}
 		all = append(all, n)
 	}

@@ -21,13 +21,13 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const scoreAlarmsLong = `Score what entropy surprise shows: events go the way that imported ones go, and what
-counts is the list that a person would see afterwards, at the quiet setting (the default)
+const scoreAlarmsLong = `Score the anomalies that a user would see. The events take the same path as imported ones,
+and the resulting list of entropy surprise is scored twice: with the default (quiet) setting
 and with --sensitive.
 
-DIR holds one or more published sets: nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz.
-docs/analysis/anomaly-detection.md says where they are from. Without DIR only generated months are scored,
-in which nothing is wrong.`
+DIR contains one or more published data sets: nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz.
+Their sources are listed in docs/analysis/accuracy.md. Without DIR, only synthetic months
+without faults are scored.`
 
 // alarmScore is one line of the answer: a measure at both settings.
 type alarmScore struct {
@@ -41,8 +41,8 @@ type alarmScore struct {
 
 func scoreAlarmsCommand(a *cli.App) *cobra.Command {
 	var seeds []int
-	c := &cobra.Command{Use: "alarms [DIR]", Short: "Score the alarms that people get", Long: scoreAlarmsLong, Args: cli.Argument(0, 1, "the directory")}
-	c.Flags().IntSliceVar(&seeds, "seed", []int{1}, "generated months of these `SEEDS`")
+	c := &cobra.Command{Use: "alarms [DIR]", Short: "Score the anomalies that users would see", Long: scoreAlarmsLong, Args: cli.Argument(0, 1, "the directory")}
+	c.Flags().IntSliceVar(&seeds, "seed", []int{1}, "random `SEEDS`, one synthetic month for each")
 	return a.Command(c, func(_ context.Context, args []string) error {
 		var all []alarmScore
 		if len(args) > 0 {
@@ -84,7 +84,7 @@ func scorePublished(a *cli.App, dir string) (all []alarmScore, err error) {
 		all = append(all, s)
 	}
 	if len(all) == 0 {
-		return nil, cli.Usagef("%s holds none of the published sets", dir).WithHint("they are nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz; docs/analysis/anomaly-detection.md says where they are from")
+		return nil, cli.Usagef("%s contains none of the published data sets", dir).WithHint("add nab/, cdrift/ or hdfs/hdfs_2pct_timed.tsv.gz; their sources are listed in docs/analysis/accuracy.md")
 	}
 	return all, nil
 }
@@ -103,7 +103,7 @@ func scoreNABAlarms(dir string) (alarmScore, error) {
 func scoreDriftAlarms(a *cli.App, dir, order string, arrange func([]entropy.Event)) (alarmScore, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*", "*.xes.gz"))
 	if err != nil || len(files) == 0 {
-		return alarmScore{}, cli.Usagef("%s holds no log", dir).WithHint("they are <name>/<file>.xes.gz")
+		return alarmScore{}, cli.Usagef("%s contains no logs", dir).WithHint("put each log in NAME/FILE.xes.gz")
 	}
 	var found, matched [2]int
 	changes := 0
@@ -155,7 +155,7 @@ func scoreCaseAlarms(file string) (alarmScore, error) {
 				continue // the names
 			}
 			if err != nil || len(row) != 4 {
-				return fmt.Errorf("line %d has no case, label, time and step", n+1)
+				return fmt.Errorf("line %d: expected a case, a label, a time and a step", n+1)
 			}
 			abnormal[row[0]] = row[1] == "1"
 			lines = append(lines, line{row[0], row[3], at})

@@ -29,30 +29,31 @@ type sequenceDetection struct {
 	Why      string  `json:"why"`
 }
 
-const scoreSequencesLong = `Learn from normal cases, judge others, and score the verdicts by precision, recall
-and F1. A file has one case a line: its steps, separated by spaces, after an optional
-id and a comma; or it is a table as the traces of HDFS are published, with the columns
-Features and Label, of which each flag takes its own cases.
+const scoreSequencesLong = `Train on normal cases, classify other cases, and report precision, recall and F1.
 
-The limits are learned from the training alone, for one false alarm in a thousand
-normal cases. Beside that score stands the one at the limit that is best on the cases
-judged, as several published scores are taken.
+Each line of a file is one case: an optional ID and a comma, then its steps separated by
+spaces. A file can also be a table with the columns Features and Label, like the published
+HDFS traces; each flag then takes the cases with the matching label.
 
-Without --normal the false alarms are estimated: training cases are judged by models
-that did not see them, and weigh together as much as --normals says.`
+The thresholds are learned from the training cases alone, for one false alarm per thousand
+normal cases. The score at the best threshold for the test cases is shown too, because
+several published scores use it.
+
+Without --normal, false alarms are estimated: each training case is classified by a model
+that did not see it, and the result is scaled to --normals cases.`
 
 func scoreSequencesCommand(a *cli.App) *cobra.Command {
 	var train, normal, abnormal string
 	var normals int
-	c := &cobra.Command{Use: "sequences --train F [--normal F] --abnormal F", Short: "Score the surprise of whole cases", Long: scoreSequencesLong, Args: cli.Argument(0, 0, "")}
-	c.Flags().StringVar(&train, "train", "", "`FILE` of normal cases to learn from")
-	c.Flags().StringVar(&normal, "normal", "", "`FILE` of normal cases to judge (default: an estimate)")
-	c.Flags().StringVar(&abnormal, "abnormal", "", "`FILE` of abnormal cases to judge")
-	c.Flags().IntVar(&normals, "normals", 0, "of an estimate: how many normal cases there would be (default: as many as were learned)")
+	c := &cobra.Command{Use: "sequences --train F [--normal F] --abnormal F", Short: "Score the detection of abnormal cases", Long: scoreSequencesLong, Args: cli.Argument(0, 0, "")}
+	c.Flags().StringVar(&train, "train", "", "`FILE` of normal cases to train on (required)")
+	c.Flags().StringVar(&normal, "normal", "", "`FILE` of normal cases to test (default: estimate from the training cases)")
+	c.Flags().StringVar(&abnormal, "abnormal", "", "`FILE` of abnormal cases to test (required)")
+	c.Flags().IntVar(&normals, "normals", 0, "without --normal, scale the estimate to `N` normal cases (default: the number of training cases)")
 	cli.HideDefault(c.Flags(), "normals")
 	return a.Command(c, func(context.Context, []string) error {
 		if train == "" || abnormal == "" || normals < 0 {
-			return cli.Usagef("--train and --abnormal name files, --normals is a count").WithHint("entropy score sequences --train F --normal F --abnormal F")
+			return cli.Usagef("--train and --abnormal are required, and --normals must not be negative").WithHint("entropy score sequences --train F --normal F --abnormal F")
 		}
 		s, err := scoreSequences(train, normal, abnormal, normals)
 		if err != nil {
@@ -80,7 +81,7 @@ func scoreSequences(train, normal, abnormal string, normals int) (*sequenceScore
 			return told && bad != (i == 2)
 		})
 		if len(sets[i]) == 0 {
-			return nil, cli.Usagef("%s holds no case", file)
+			return nil, cli.Usagef("%s contains no cases", file)
 		}
 	}
 	if normals == 0 {
@@ -118,7 +119,7 @@ const shownCases = 20
 
 func drawSequences(a *cli.App, s *sequenceScore) error {
 	t := new(cli.Table)
-	t.Row("CASE", "IS", "BITS BEYOND", "WHY")
+	t.Row("CASE", "LABEL", "EXCESS BITS", "WHY")
 	for _, d := range s.Detections[:min(shownCases, len(s.Detections))] {
 		is := "normal"
 		if d.Abnormal {
@@ -130,7 +131,7 @@ func drawSequences(a *cli.App, s *sequenceScore) error {
 		return err
 	}
 	if n := len(s.Detections) - shownCases; n > 0 {
-		if err := a.Printf("and %d more; -o json has them all\n", n); err != nil {
+		if err := a.Printf("and %d more; use -o json to list all\n", n); err != nil {
 			return err
 		}
 	}
@@ -141,6 +142,6 @@ func drawSequences(a *cli.App, s *sequenceScore) error {
 	if s.Estimate {
 		what = ", an estimate"
 	}
-	return drawRates(a, []namedRates{{"at the frozen limit" + what, s.Frozen}, {"at the best limit" + what, s.Best}},
-		"normal cases called abnormal", fmt.Sprintf("%.3f %%", 100*s.FalseRate))
+	return drawRates(a, []namedRates{{"at the learned threshold" + what, s.Frozen}, {"at the best threshold" + what, s.Best}},
+		"false positive rate", fmt.Sprintf("%.3f %%", 100*s.FalseRate))
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const suggestionsLong = `List what rules suggest, or have asked for, about what is surprising, the newest first.
-accept asks for the action, in your name; dismiss says that it is not wanted. A
-suggestion may be accepted for a day.`
+const suggestionsLong = `List the actions that rules have suggested or requested in response to anomalies, newest
+first. accept requests a suggested action in your name, and dismiss declines it. A
+suggestion expires after one day.`
 
 func suggestionsCommand(a *cli.App) *cobra.Command {
 	c := suggestionsListCommand(a)
@@ -31,10 +31,10 @@ func suggestionsListCommand(a *cli.App) *cobra.Command {
 	var state string
 	c := &cobra.Command{Use: "ls", Short: "List suggestions, newest first", Args: cli.Argument(0, 0, "")}
 	s := c.Flags()
-	s.StringVar(&state, "state", "", "only those in this `STATE`: open, requested, dismissed, expired or refused")
-	s.StringVar(&f.Rule, "rule", "", "only those of this `RULE`")
-	s.StringVar(&f.Entity, "entity", "", "only those of this entity, as `KIND:ID`")
-	s.IntVar(&f.Limit, "limit", 100, "at most `N`, up to 1000")
+	s.StringVar(&state, "state", "", "filter by `STATE`: open, requested, dismissed, expired or refused")
+	s.StringVar(&f.Rule, "rule", "", "filter by `RULE`")
+	s.StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`")
+	s.IntVar(&f.Limit, "limit", 100, "list at most `N` suggestions, up to 1000")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		f.State = entropy.SuggestionState(state)
 		rules, err := ruleService(a)
@@ -77,7 +77,7 @@ func suggestionsShowCommand(a *cli.App) *cobra.Command {
 
 func suggestionTable(all []entropy.Suggestion, now time.Time) *cli.Table {
 	t := new(cli.Table)
-	t.Row("ID", "AGE", "RULE", "MODE", "STATE", "COMMAND", "FOR", "BITS", "REASON", "BENEFIT")
+	t.Row("ID", "AGE", "RULE", "MODE", "STATE", "COMMAND", "TARGET", "BITS", "REASON", "BENEFIT")
 	for i := range all {
 		s := &all[i]
 		mode, state, command := suggestionWords(s)
@@ -87,7 +87,7 @@ func suggestionTable(all []entropy.Suggestion, now time.Time) *cli.Table {
 }
 
 func answerCommand(a *cli.App, verb, short string, do func(entropy.RuleService, context.Context, string) (entropy.Suggestion, error)) *cobra.Command {
-	c := &cobra.Command{Use: verb + " ID…", Short: short, Args: cli.Argument(1, 100, "the ID of a suggestion")}
+	c := &cobra.Command{Use: verb + " ID…", Short: short, Args: cli.Argument(1, 100, "a suggestion ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		for _, id := range args {
 			if err := entropy.ValidateID("suggestion", id); err != nil {

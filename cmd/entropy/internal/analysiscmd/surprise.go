@@ -12,13 +12,13 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const surpriseLong = `Show what is not as it normally is, the most surprising first: a step that became
-slower or more chaotic, an order that changed, runs that end badly more often than they
-used to, something that is late or does not come. Everything has one unit, bits of
-surprise: 10 bits is one in a thousand, 20 one in a million.
+const surpriseLong = `List detected anomalies, most surprising first: a step that became slower or more erratic,
+a change in the order of steps, a higher failure rate, or a late or missing event. All are
+measured in bits of surprise: 10 bits is a chance of one in a thousand, and 20 bits one in
+a million.
 
-The analyzer learns what is normal by itself, from the events of the ledger: those from
-outside (entropy import) and the fabric's own. See docs/analysis/anomaly-detection.md.`
+The analyzer learns the baseline automatically from the ledger, which contains imported
+events (entropy import) and the cluster's own. See docs/analysis/anomaly-detection.md.`
 
 func surpriseCommand(a *cli.App) *cobra.Command {
 	c := surpriseListCommand(a)
@@ -34,16 +34,16 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 	var since string
 	var single, each bool
 	c := &cobra.Command{Use: "ls", Short: "List detected anomalies", Args: cli.Argument(0, 0, "")}
-	c.Flags().StringVar(&f.Entity, "entity", "", "of this entity, as `KIND:ID`, or KIND: for all of a kind")
-	c.Flags().StringVar(&f.Step, "step", "", "of this `STEP`")
-	c.Flags().StringVar(&f.Channel, "channel", "", "of this `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing")
-	c.Flags().StringVar(&since, "since", "", "known since this `TIME`, RFC 3339, or a duration ago, as in 24h")
-	c.Flags().BoolVar(&f.Open, "open", false, "those that have not ended only")
-	c.Flags().BoolVar(&f.Sensitive, "sensitive", false, "also what is rare, and seldom a fault: cases that go on as fewer than one in 32 do, numbers that look odd every few days")
-	c.Flags().BoolVar(&single, "all", false, "also what was late or missing once, as one in a thousand is by chance, and came after all")
-	c.Flags().BoolVar(&each, "each", false, "a line for each, also for those that seem to have one cause; -o json always has each")
-	c.Flags().BoolVar(&f.Recent, "recent", false, "the newest first")
-	c.Flags().IntVar(&f.Limit, "limit", 20, "at most `N`, up to 1000")
+	c.Flags().StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`, or KIND: for a whole kind")
+	c.Flags().StringVar(&f.Step, "step", "", "filter by `STEP`")
+	c.Flags().StringVar(&f.Channel, "channel", "", "filter by `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing")
+	c.Flags().StringVar(&since, "since", "", "only anomalies detected since `TIME`: RFC 3339, or a duration ago such as 24h")
+	c.Flags().BoolVar(&f.Open, "open", false, "only anomalies that have not ended")
+	c.Flags().BoolVar(&f.Sensitive, "sensitive", false, "include rare findings that are seldom faults: paths that fewer than 1 in 32 cases take, and outliers that occur every few days")
+	c.Flags().BoolVar(&single, "all", false, "include muted anomalies, and single late or missing events that arrived in the end (1 in 1,000 is late by chance)")
+	c.Flags().BoolVar(&each, "each", false, "do not group anomalies that seem to share a cause; -o json never groups them")
+	c.Flags().BoolVar(&f.Recent, "recent", false, "sort by time, newest first")
+	c.Flags().IntVar(&f.Limit, "limit", 20, "list at most `N` anomalies, up to 1000")
 	var offline offlineFlags
 	offline.register(c.Flags())
 	return a.Command(c, func(ctx context.Context, _ []string) error {
@@ -53,7 +53,7 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if f.Limit < 1 || f.Limit > 1000 {
-			return cli.Usagef("--limit is %d", f.Limit).WithHint("it is from 1 to 1000")
+			return cli.Usagef("--limit must be from 1 to 1000, not %d", f.Limit)
 		}
 		service, err := offline.service(a)
 		if err != nil {
@@ -89,7 +89,7 @@ func drawFound(a *cli.App, all []entropy.Deviation, most int, each bool) error {
 		groups = entropy.GroupDeviations(all)
 	}
 	if n := len(groups) - most; n > 0 {
-		a.Notef("%d more are less surprising; --limit shows them", n)
+		a.Notef("%d more not shown; raise --limit to see them", n)
 		groups = groups[:most]
 	}
 	if n := terminalColumns(a); n > 0 && n < tableWidth {
@@ -104,9 +104,9 @@ func others(g *entropy.DeviationGroup) string {
 	case g.Count < 2:
 		return ""
 	case g.Cases > 1:
-		return fmt.Sprintf("; %d such cases from %s to %s", g.Cases, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
+		return fmt.Sprintf("; %d similar cases from %s to %s", g.Cases, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 	case g.Entities > 1:
-		return fmt.Sprintf("; %d such from %s to %s", g.Entities, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
+		return fmt.Sprintf("; %d similar entities from %s to %s", g.Entities, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 	}
 	return fmt.Sprintf("; %d times from %s to %s", g.Count, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 }
@@ -118,11 +118,11 @@ func noteSilence(ctx context.Context, a *cli.App, service entropy.EntropyService
 		return // what was asked for is there
 	}
 	if st.Problem != "" {
-		a.Notef("the analyzer waits: %s", cli.Printable(st.Problem))
+		a.Notef("the analyzer is stalled: %s", cli.Printable(st.Problem))
 	}
 	for _, s := range st.Sources {
 		if s.Silent {
-			a.Notef("source %s is silent since %s, longer than it ever is; nothing of it is called late meanwhile", cli.Printable(s.System), cli.Stamp(&s.Heard))
+			a.Notef("source %s has been silent since %s, longer than ever before; its events are not reported as late until it resumes", cli.Printable(s.System), cli.Stamp(&s.Heard))
 		}
 	}
 }
@@ -175,7 +175,7 @@ func pastTime(s string, now time.Time) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339, s)
 	if err != nil {
-		return t, cli.Usagef("--since %q is not a time", s).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z, or how long ago as in 24h or 7d")
+		return t, cli.Usagef("--since %q is not a time", s).WithHint("use RFC 3339, such as 2026-11-20T16:42:00Z, or a duration ago, such as 24h or 7d")
 	}
 	return t, nil
 }
@@ -189,7 +189,7 @@ func entropyService(a *cli.App) (entropy.EntropyService, error) {
 	if s, ok := service.(entropy.EntropyService); ok {
 		return s, nil
 	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane runs no analyzer")
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not run the analyzer")
 }
 
 // quiet says that nothing was found, and in what.
@@ -199,9 +199,9 @@ func quiet(ctx context.Context, a *cli.App, service entropy.EntropyService) erro
 		return err
 	}
 	if st.State == entropy.EntropyRebuilding {
-		return a.Printf("nothing yet: the analyzer reads the past, row %d of %d\n", st.Row, st.LastRow)
+		return a.Printf("no results yet: the analyzer is replaying the ledger, row %d of %d\n", st.Row, st.LastRow)
 	}
-	return a.Printf("nothing surprising in %d events of %d series; system entropy %.2f bits per event\n", st.Health.Events, st.Health.Series, st.Phi)
+	return a.Printf("no anomalies in %d events of %d series; system entropy %.2f bits per event\n", st.Health.Events, st.Health.Series, st.Phi)
 }
 
 func deviationTable(all []entropy.DeviationGroup) *cli.Table {
@@ -219,7 +219,7 @@ func deviationTable(all []entropy.DeviationGroup) *cli.Table {
 }
 
 func surpriseShowCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "show ENTITY STEP", Short: "Show one step of an entity: how it is now beside how it normally is, and why", Args: cli.Argument(2, 2, "an entity and a step"),
+	c := &cobra.Command{Use: "show ENTITY STEP", Short: "Compare one step of an entity with its baseline", Args: cli.Argument(2, 2, "the entity or the step"),
 		Example: "  entropy surprise show supplier:3 process\n  entropy surprise show 'supplier:*' process -o json"}
 	var offline offlineFlags
 	offline.register(c.Flags())
@@ -237,7 +237,7 @@ func surpriseShowCommand(a *cli.App) *cobra.Command {
 }
 
 func surprisePredictCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "predict CASE", Short: "Say what comes next in a case that is under way, when, and how sure that is", Args: cli.Argument(1, 1, "a case")}
+	c := &cobra.Command{Use: "predict CASE", Short: "Predict the next step of an open case and its time", Args: cli.Argument(1, 1, "a case ID")}
 	var offline offlineFlags
 	offline.register(c.Flags())
 	return a.Command(c, func(ctx context.Context, args []string) error {
@@ -261,7 +261,7 @@ func surprisePredictCommand(a *cli.App) *cobra.Command {
 			if err := t.Write(a.Stdout); err != nil || p.Expected == nil {
 				return err
 			}
-			return a.Printf("half come within %s, 99 %% within %s; late from %s on; confidence %.0f %%\n",
+			return a.Printf("median %s, p99 %s; late after %s; confidence %.0f %%\n",
 				inWords(p.Expected.P50), inWords(p.Expected.P99), cli.Stamp(p.Deadline), 100*p.Confidence)
 		})
 	})
@@ -269,10 +269,10 @@ func surprisePredictCommand(a *cli.App) *cobra.Command {
 
 func surprisePhiCommand(a *cli.App) *cobra.Command {
 	minutes := false
-	c := &cobra.Command{Use: "phi", Short: "Show the system entropy, now and over time", Args: cli.Argument(0, 0, ""), Long: `Show the system entropy: how surprising events are on average, in bits each, by what was
-known before them; what is late or missing counts as surprising as it is improbable.
-Where all is as usual it is the entropy of what the system does; it rises when that changes.`}
-	c.Flags().BoolVar(&minutes, "minutes", false, "by minute, not by hour")
+	c := &cobra.Command{Use: "phi", Short: "Show the system entropy, now and over time", Args: cli.Argument(0, 0, ""), Long: `Show the system entropy: the mean surprise per event in bits, given the events before it.
+A late or missing event counts according to its improbability. In normal operation the value
+equals the entropy of the system's behavior, and it rises when that behavior changes.`}
+	c.Flags().BoolVar(&minutes, "minutes", false, "plot by minute instead of by hour")
 	var offline offlineFlags
 	offline.register(c.Flags())
 	return a.Command(c, func(ctx context.Context, _ []string) error {

@@ -8,15 +8,15 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const surpriseAdoptLong = `Say that what a step of an entity has become is normal from now on: after an update that
-made it slower, say. What deviates of it ends, and it is learned from the beginning. What
-you leave alone becomes normal by itself when it has lasted for days.`
+const surpriseAdoptLong = `Accept the current behavior of an entity's step as normal, for example after an update that
+made it slower. Its open anomalies end, and the analyzer learns a new baseline. Without this
+command, a change becomes the baseline once it has lasted for days.`
 
 func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 	var reason string
-	c := &cobra.Command{Use: "adopt ENTITY STEP", Short: "Say that something is the new normal", Long: surpriseAdoptLong, Args: cli.Argument(2, 2, "an entity and a step"),
+	c := &cobra.Command{Use: "adopt ENTITY STEP", Short: "Accept a step's current behavior as normal", Long: surpriseAdoptLong, Args: cli.Argument(2, 2, "the entity or the step"),
 		Example: "  entropy surprise adopt jobs:nightly-train attempt --reason 'twice the data'"}
-	c.Flags().StringVar(&reason, "reason", "", "the `REASON`, for people")
+	c.Flags().StringVar(&reason, "reason", "", "record `TEXT` as the reason")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := entropyService(a)
 		if err != nil {
@@ -25,6 +25,6 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 		if err := service.Adopt(ctx, args[0], args[1], reason); err != nil {
 			return err
 		}
-		return a.Printf("%s of %s is normal as it is now\n", cli.Printable(args[1]), cli.Printable(args[0]))
+		return a.Printf("accepted the current behavior of %s of %s as normal\n", cli.Printable(args[1]), cli.Printable(args[0]))
 	})
 }

@@ -11,26 +11,26 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const effectLong = `Compare the system entropy before and after an action, or any moment: of the kind of
-entities that it was about, and of all others, which say what would have happened anyway.
-Below zero, it became less surprising.`
+const effectLong = `Compare the system entropy before and after an action, or any point in time. The command
+shows it for the affected kinds of entity, and for all others as a control group. A negative
+change means that events became less surprising.`
 
 func surpriseEffectCommand(a *cli.App) *cobra.Command {
 	var q entropy.EffectQuery
 	var at string
 	c := &cobra.Command{Use: "effect [ACTION]", Short: "Compare the system entropy before and after an action", Long: effectLong, Args: cli.Argument(0, 1, "an action's ID"),
 		Example: "  entropy surprise effect 0198c0de-0000-7000-8000-000000000002\n  entropy surprise effect --at 2026-01-31T16:42:00Z --kind supplier --before 6h --after 6h"}
-	c.Flags().StringVar(&at, "at", "", "the moment, in place of an action: a `TIME`, RFC 3339, or how long ago")
-	c.Flags().StringSliceVar(&q.Kinds, "kind", nil, "`KINDS` of entities that were touched (default: that of the action's entity; else all)")
-	cli.DurationVar(c.Flags(), &q.Before, "before", time.Hour, "how much before it")
-	cli.DurationVar(c.Flags(), &q.After, "after", time.Hour, "how much after it")
+	c.Flags().StringVar(&at, "at", "", "compare around `TIME` instead of an action: RFC 3339, or a duration ago")
+	c.Flags().StringSliceVar(&q.Kinds, "kind", nil, "affected entity `KINDS` (default: the kind of the action's target, or all)")
+	cli.DurationVar(c.Flags(), &q.Before, "before", time.Hour, "length of the period before")
+	cli.DurationVar(c.Flags(), &q.After, "after", time.Hour, "length of the period after")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if (len(args) == 0) == (at == "") {
-			return cli.Usagef("an action or a moment is compared around").WithHint("name an action, or give --at TIME")
+			return cli.Usagef("pass either an action ID or --at TIME")
 		}
 		var err error
 		if q.At, err = pastTime(at, a.Now()); err != nil {
-			return cli.Usagef("--at %q is not a time", at).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z, or how long ago as in 24h")
+			return cli.Usagef("--at %q is not a time", at).WithHint("use RFC 3339, such as 2026-11-20T16:42:00Z, or a duration ago, such as 24h")
 		}
 		service, err := a.Connect()
 		if err != nil {
@@ -43,7 +43,7 @@ func surpriseEffectCommand(a *cli.App) *cobra.Command {
 		}
 		analyzer, ok := service.(entropy.EntropyService)
 		if !ok {
-			return entropy.Errorf(entropy.CodeNotFound, "this control plane runs no analyzer")
+			return entropy.Errorf(entropy.CodeNotFound, "this control plane does not run the analyzer")
 		}
 		x, err := analyzer.EntropyEffect(ctx, q)
 		if err != nil {
@@ -52,7 +52,7 @@ func surpriseEffectCommand(a *cli.App) *cobra.Command {
 		return a.One(x, func() error {
 			t := new(cli.Table)
 			t.Row("", "BEFORE", "AFTER", "EVENTS BEFORE", "EVENTS AFTER")
-			t.Row("touched", cli.Decimal(x.Before, 2), cli.Decimal(x.After, 2), cli.Decimal(x.EventsBefore, 0), cli.Decimal(x.EventsAfter, 0))
+			t.Row("affected", cli.Decimal(x.Before, 2), cli.Decimal(x.After, 2), cli.Decimal(x.EventsBefore, 0), cli.Decimal(x.EventsAfter, 0))
 			t.Row("others", cli.Decimal(x.ControlBefore, 2), cli.Decimal(x.ControlAfter, 2), cli.Decimal(x.ControlEventsBefore, 0), cli.Decimal(x.ControlEventsAfter, 0))
 			if err := t.Write(a.Stdout); err != nil {
 				return err
@@ -73,7 +73,7 @@ func momentOf(ctx context.Context, service entropy.Service, id string, q *entrop
 		return err
 	}
 	if info.FinishedAt == nil {
-		return entropy.Errorf(entropy.CodeConflict, "action %s has not ended", id).WithHint("entropy actions watch %s waits for it", id)
+		return entropy.Errorf(entropy.CodeConflict, "action %s has not finished", id).WithHint("wait for it with: entropy actions watch %s", id)
 	}
 	q.At = *info.FinishedAt
 	if kind, _ := entropy.SplitEntity(info.Target); kind != "" && len(q.Kinds) == 0 {

@@ -28,10 +28,10 @@ type offlineFlags struct {
 }
 
 func (f *offlineFlags) register(s *pflag.FlagSet) {
-	s.StringArrayVar(&f.files, "events", nil, "analyze this `FILE` here, without a control plane: a table, JSON, XES or a system log, as entropy import reads them; repeatable")
-	s.StringVar(&f.rules, "normalize", "", "with --events: `FILE` of rules that say what its fields mean (default: as they look)")
-	s.StringVar(&f.muted, "calendar", "", "with --events: `FILE` in iCalendar of maintenance and holidays, in which nobody wants alarms")
-	s.StringVar(&f.zone, "zone", "", "with --events: time `ZONE` of the hours of the week, as in Europe/Berlin (default UTC)")
+	s.StringArrayVar(&f.files, "events", nil, "analyze `FILE` locally, without a control plane: CSV, JSON, XES or a system log (repeatable)")
+	s.StringVar(&f.rules, "normalize", "", "with --events, map the fields with the rules in `FILE` (default: detected)")
+	s.StringVar(&f.muted, "calendar", "", "with --events, mute anomalies during the maintenance windows and holidays in this iCalendar `FILE`")
+	s.StringVar(&f.zone, "zone", "", "with --events, time `ZONE` of the weekly pattern, such as Europe/Berlin (default UTC)")
 }
 
 // service analyzes the files that the flags name, or else connects to the control plane.
@@ -63,7 +63,7 @@ func (f *offlineFlags) muteOffline(service entropy.EntropyService) error {
 func (f *offlineFlags) analyze(a *cli.App) (entropy.EntropyService, error) {
 	zone, err := time.LoadLocation(cmp.Or(f.zone, "UTC"))
 	if err != nil {
-		return nil, cli.Usagef("--zone %q is no time zone", f.zone).WithHint("write it as in Europe/Berlin")
+		return nil, cli.Usagef("invalid --zone %q: unknown time zone", f.zone).WithHint("use a name such as Europe/Berlin")
 	}
 	o := live.NewOffline(live.Config{Analyzer: analyzer.Config{Zone: zone}}, a.Now())
 	if f.muted != "" {
@@ -90,7 +90,7 @@ func (f *offlineFlags) analyze(a *cli.App) (entropy.EntropyService, error) {
 		taken += n
 	}
 	if taken == 0 {
-		return nil, cli.Usagef("%s holds no event that is understood", strings.Join(f.files, ", ")).WithHint("entropy import --look FILE shows what it seems to be; --normalize says what its fields mean")
+		return nil, cli.Usagef("%s contains no valid events", strings.Join(f.files, ", ")).WithHint("preview it with: entropy import --look FILE; then map its fields with --normalize")
 	}
 	drain()
 	o.Finish()
@@ -137,7 +137,7 @@ func eachEvent(a *cli.App, file, rulesFile string, take func(*entropy.Observatio
 		}
 	}
 	if dead > 0 {
-		a.Notef("%s: %d records are not understood; the first: %s", file, dead, cli.Printable(first))
+		a.Notef("%s: skipped %d invalid records; the first: %s", file, dead, cli.Printable(first))
 	}
 	return taken, nil
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const muteLong = `Say when nobody wants alarms: during maintenance, or on holidays. What is found then is
-kept, and shown with --all; rules do not act on it. Nothing is due then, and a fault that
-outlasts the mute is an alarm.
+const muteLong = `Mute anomalies for a period, such as a maintenance window or a holiday. Anomalies found in
+that period are still stored and shown by entropy surprise --all, but rules ignore them and
+no event is due. A fault that outlasts the mute is reported.
 
-Without ENTITY it is about everything; KIND: is all of a kind. --calendar takes the
-events of a calendar file (iCalendar, .ics), as the holidays of a country are offered:
-each is a mute, also one that comes back every week or year.
+Without ENTITY, everything is muted; KIND: mutes a whole kind. --calendar creates a mute for
+each event in an iCalendar (.ics) file, such as a list of public holidays. Weekly and yearly
+recurring events are supported.
 
   entropy surprise mute supplier:3 --for 2h --reason 'new scanner'
   entropy surprise mute --calendar holidays.ics`
@@ -26,13 +26,13 @@ func surpriseMuteCommand(a *cli.App) *cobra.Command {
 	var m entropy.EntropyMute
 	var from, until, calendar string
 	var long time.Duration
-	c := &cobra.Command{Use: "mute [ENTITY [STEP]]", Short: "Say when nobody wants alarms", Long: muteLong, Args: cli.Argument(0, 2, "an entity and a step")}
-	c.Flags().StringVar(&from, "from", "", "from this `TIME` on, RFC 3339 (default: now)")
-	c.Flags().StringVar(&until, "until", "", "until this `TIME`, RFC 3339")
-	cli.DurationVar(c.Flags(), &long, "for", 0, "for so long, instead of --until")
-	c.Flags().StringVar(&m.Repeat, "repeat", "", "`HOW` it comes back: weekly or yearly")
-	c.Flags().StringVar(&m.Reason, "reason", "", "the `REASON`, for people")
-	c.Flags().StringVar(&calendar, "calendar", "", "take the events of this `FILE` in iCalendar")
+	c := &cobra.Command{Use: "mute [ENTITY [STEP]]", Short: "Mute anomalies for a period", Long: muteLong, Args: cli.Argument(0, 2, "an entity and a step")}
+	c.Flags().StringVar(&from, "from", "", "start `TIME`, RFC 3339 (default: now)")
+	c.Flags().StringVar(&until, "until", "", "end `TIME`, RFC 3339")
+	cli.DurationVar(c.Flags(), &long, "for", 0, "length of the mute, instead of --until")
+	c.Flags().StringVar(&m.Repeat, "repeat", "", "repeat at this `INTERVAL`: weekly or yearly")
+	c.Flags().StringVar(&m.Reason, "reason", "", "record `TEXT` as the reason")
+	c.Flags().StringVar(&calendar, "calendar", "", "create a mute for each event in this iCalendar `FILE`")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if len(args) > 0 {
 			m.Entity = args[0]
@@ -72,17 +72,17 @@ func muteSpan(from, until string, long time.Duration, now time.Time) (begin, end
 	begin = now
 	if from != "" {
 		if begin, err = time.Parse(time.RFC3339, from); err != nil {
-			return begin, end, cli.Usagef("--from %q is not a time", from).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z")
+			return begin, end, cli.Usagef("--from %q is not a time", from).WithHint("use RFC 3339, such as 2026-11-20T16:42:00Z")
 		}
 	}
 	if (until == "") == (long <= 0) {
-		return begin, end, cli.Usagef("a mute ends").WithHint("say --for 2h, or --until TIME")
+		return begin, end, cli.Usagef("exactly one of --for and --until is required").WithHint("for example, --for 2h")
 	}
 	if until == "" {
 		return begin, begin.Add(long), nil
 	}
 	if end, err = time.Parse(time.RFC3339, until); err != nil {
-		return begin, end, cli.Usagef("--until %q is not a time", until).WithHint("write RFC 3339 as in 2026-11-20T16:42:00Z")
+		return begin, end, cli.Usagef("--until %q is not a time", until).WithHint("use RFC 3339, such as 2026-11-20T16:42:00Z")
 	}
 	return begin, end, nil
 }
@@ -95,7 +95,7 @@ func muteService(a *cli.App) (entropy.MuteService, error) {
 	if m, ok := service.(entropy.MuteService); ok {
 		return m, nil
 	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane cannot mute alarms")
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane cannot mute anomalies")
 }
 
 func muteTable(all []entropy.EntropyMute) *cli.Table {
@@ -109,7 +109,7 @@ func muteTable(all []entropy.EntropyMute) *cli.Table {
 }
 
 func surpriseMutesCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "mutes", Short: "List when nobody wants alarms", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "mutes", Short: "List mutes", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := muteService(a)
 		if err != nil {
@@ -124,7 +124,7 @@ func surpriseMutesCommand(a *cli.App) *cobra.Command {
 }
 
 func surpriseUnmuteCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "unmute ID", Short: "Want alarms again", Args: cli.Argument(1, 1, "the ID of a mute")}
+	c := &cobra.Command{Use: "unmute ID", Short: "Remove a mute", Args: cli.Argument(1, 1, "a mute ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := muteService(a)
 		if err != nil {
@@ -133,6 +133,6 @@ func surpriseUnmuteCommand(a *cli.App) *cobra.Command {
 		if err := service.Unmute(ctx, args[0]); err != nil {
 			return err
 		}
-		return a.Printf("%s is over\n", args[0])
+		return a.Printf("removed mute %s\n", args[0])
 	})
 }

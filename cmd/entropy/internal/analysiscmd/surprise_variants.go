@@ -15,22 +15,22 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const variantsLong = `Show how cases went: how long they took as a whole, between which steps their time went,
-and in which ways they went, with their shares.
+const variantsLong = `Show how long cases take, between which steps they spend their time, and their variants
+(the distinct sequences of steps) with the share of each.
 
-Of a control plane, name a kind of entities, or one of them: what counts is the last 1,024
-cases of the kind that have ended. Of a file all cases count, those under way as they are.`
+With a control plane, pass an entity kind or a single entity; the last 1,024 finished cases
+of that kind are used. With --events, all cases in the file are used, including unfinished ones.`
 
 func surpriseVariantsCommand(a *cli.App) *cobra.Command {
 	var most int
-	c := &cobra.Command{Use: "variants [KIND]", Short: "Show how long cases take, where they wait, and in which ways they go", Long: variantsLong, Args: cli.Argument(0, 1, "a kind of entities, or one of them"),
+	c := &cobra.Command{Use: "variants [KIND]", Short: "Show the durations, bottlenecks and variants of cases", Long: variantsLong, Args: cli.Argument(0, 1, "a kind of entities, or one of them"),
 		Example: "  entropy surprise variants order\n  entropy surprise variants jobs:build\n  entropy surprise variants --events orders.csv"}
 	var offline offlineFlags
 	offline.register(c.Flags())
-	c.Flags().IntVar(&most, "limit", entropy.DefaultVariants, "at most `N` variants, the most frequent")
+	c.Flags().IntVar(&most, "limit", entropy.DefaultVariants, "show the `N` most frequent variants")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if most < 1 || most > entropy.MaxVariants {
-			return cli.Usagef("--limit is %d", most).WithHint("it is from 1 to %d", entropy.MaxVariants)
+			return cli.Usagef("--limit must be from 1 to %d, not %d", entropy.MaxVariants, most)
 		}
 		x, err := casesOf(ctx, a, &offline, strings.TrimSuffix(strings.Join(args, ""), ":"), most)
 		if err != nil {
@@ -46,7 +46,7 @@ func casesOf(ctx context.Context, a *cli.App, offline *offlineFlags, entity stri
 		return fileCases(a, offline, entity, most)
 	}
 	if entity == "" {
-		return x, cli.Usagef("which cases?").WithHint("name a kind of entities, as in entropy surprise variants order, or a file with --events")
+		return x, cli.Usagef("an entity kind or --events is required").WithHint("for example: entropy surprise variants order")
 	}
 	service, err := entropyService(a)
 	if err != nil {
@@ -80,7 +80,7 @@ func fileCases(a *cli.App, offline *offlineFlags, entity string, most int) (entr
 		}
 	}
 	if len(ids) == 0 {
-		return entropy.EntropyCases{}, cli.Usagef("no event of the file is of such a case").WithHint("a case is what events share a correlation_id for; --normalize says which field that is")
+		return entropy.EntropyCases{}, cli.Usagef("the file contains no matching cases").WithHint("a case is a set of events with the same correlation_id; map that field with --normalize")
 	}
 	cases := make([]paths.Case, len(ids))
 	for i, all := range steps {
@@ -96,11 +96,11 @@ func fileCases(a *cli.App, offline *offlineFlags, entity string, most int) (entr
 // drawCases draws how cases went: their time, where it went, and their ways.
 func drawCases(a *cli.App, x *entropy.EntropyCases) error {
 	words := func(ms int64) string { return detect.Words(time.Duration(ms) * time.Millisecond) }
-	if err := a.Printf("%d cases: half take up to %s, 9 in 10 up to %s\n\n", x.Cases, words(x.P50), words(x.P90)); err != nil {
+	if err := a.Printf("%d cases: median duration %s, p90 %s\n\n", x.Cases, words(x.P50), words(x.P90)); err != nil {
 		return err
 	}
 	waits := new(cli.Table)
-	waits.Row("SHARE OF THE TIME", "", "BETWEEN", "TIMES", "HALF WAIT", "9 IN 10")
+	waits.Row("SHARE OF TIME", "", "BETWEEN", "COUNT", "MEDIAN", "P90")
 	for _, w := range x.Waits {
 		if w.Share < 0.005 {
 			break
@@ -111,7 +111,7 @@ func drawCases(a *cli.App, x *entropy.EntropyCases) error {
 		return err
 	}
 	t := new(cli.Table)
-	t.Row("SHARE", "CASES", "HALF TAKE", "9 IN 10", "WAITS LONGEST", "STEPS")
+	t.Row("SHARE", "CASES", "MEDIAN", "P90", "LONGEST WAIT", "STEPS")
 	for i := range x.Variants {
 		v := &x.Variants[i]
 		longest := "-"

@@ -13,28 +13,30 @@ import (
 )
 
 func busCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "bus", Short: "Set up a NATS server of your own"}, busPermissionsCommand(a))
+	return a.Group(&cobra.Command{Use: "bus", Short: "Configure an external NATS server"}, busPermissionsCommand(a))
 }
 
-const busPermissionsLong = `Print the accounts of a NATS server's configuration: they allow everybody on it what
-the embedded server would. Paste them into the configuration of your server, or
-include them as a file. Users are given as ROLE:NAME, and executors with their commands;
-without any, they are those who have a token for the bus.
+const busPermissionsLong = `Print the accounts for an external NATS server, with the same permissions that the
+embedded server grants. Paste them into your server's configuration, or include them
+as a file.
 
-Passwords are variables, as in $PASSWORD_KARMA: set them in the configuration, or in
-the server's environment. The control plane is the user "control".`
+Give each user as ROLE:NAME, and add the commands of an executor. Without arguments,
+the users are the holders of active bus tokens. The control plane is the user "control".
+
+Passwords are variables such as $PASSWORD_KARMA. Define them in the configuration or
+as environment variables of the NATS server.`
 
 func busPermissionsCommand(a *cli.App) *cobra.Command {
 	var sources []string
 	c := &cobra.Command{
 		Use:   "permissions [ROLE:NAME[:COMMAND,...]]...",
-		Short: "Print who may do what, for the configuration of a NATS server",
+		Short: "Print the accounts and permissions for a NATS server",
 		Long:  busPermissionsLong,
 		Example: `  entropy bus permissions producer:karma viewer:screen executor:ops-1:restart_job,run source:plc > entropy.conf
   entropy control --nats nats://control:$PASSWORD_CONTROL@nats.example.com:4222`,
 		Args: cobra.ArbitraryArgs,
 	}
-	c.Flags().StringSliceVar(&sources, "nats-source", nil, "as for entropy control: sources may publish events on events.normalized.`TOKEN`.>; repeatable")
+	c.Flags().StringSliceVar(&sources, "nats-source", nil, "let sources publish on events.normalized.`TOKEN`.>, like the same flag of entropy control (repeatable)")
 	return a.Command(c, func(ctx context.Context, args []string) (err error) {
 		var specs []entropy.TokenSpec
 		if len(args) > 0 {
@@ -62,13 +64,13 @@ func busUsers(args []string) (specs []entropy.TokenSpec, err error) {
 			s.Commands = strings.Split(part[2], ",")
 		}
 		if !s.Role.OnBus() || s.Name == "" {
-			return nil, cli.Usagef("%q is no user of the bus", arg).WithHint("write ROLE:NAME, as in producer:karma; the role is producer, viewer, executor or source")
+			return nil, cli.Usagef("invalid bus user %q", arg).WithHint("use ROLE:NAME, such as producer:karma; the role is producer, viewer, executor or source")
 		}
 		if err := s.Validate(); err != nil {
 			return nil, err
 		}
 		if slices.ContainsFunc(specs, func(o entropy.TokenSpec) bool { return o.Name == s.Name }) {
-			return nil, cli.Usagef("%s is given twice", s.Name).WithHint("each user has a name of its own")
+			return nil, cli.Usagef("user %q is given twice", s.Name).WithHint("give each user a different name")
 		}
 		specs = append(specs, s)
 	}
@@ -85,7 +87,7 @@ func usersOfBus(ctx context.Context, a *cli.App) (specs []entropy.TokenSpec, err
 		Tokens(ctx context.Context) ([]entropy.TokenInfo, error)
 	})
 	if !ok {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane manages no tokens").WithHint("name the users, as in producer:karma")
+		return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not manage tokens").WithHint("pass the users as arguments, such as producer:karma")
 	}
 	tokens, err := lister.Tokens(ctx)
 	if err != nil {

@@ -25,24 +25,25 @@ type authorityInfo struct {
 }
 
 func caCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "ca", Short: "See and rotate the cluster's certificate authority, and have certificates issued"},
+	return a.Group(&cobra.Command{Use: "ca", Short: "Manage the certificate authority and issue client certificates"},
 		caShowCommand(a), caRotateCommand(a), caIssueCommand(a))
 }
 
-const caShowLong = `Show the authority of the control plane on this host: the cluster it is of, and
-its pin, which every token made by the control plane carries. Where a client
-has a token without a pin, give it the file by --ca-file or ENTROPY_CA_FILE.`
+const caShowLong = `Show the certificate authority (CA) of the control plane on this host: its cluster ID,
+its validity and its pin. Every token that the control plane creates contains the pin.
+A client whose token has no pin needs the CA file, given with --ca-file or
+ENTROPY_CA_FILE.`
 
 func caShowCommand(a *cli.App) *cobra.Command {
 	var data string
-	c := &cobra.Command{Use: "show", Short: "Show the authority's pin and validity", Long: caShowLong, Args: cli.Argument(0, 0, "")}
-	cli.DataVar(c.Flags(), &data, a.DataDir(), "data `DIR` of the control plane (default: as entropy control)")
+	c := &cobra.Command{Use: "show", Short: "Show the CA's pin and validity", Long: caShowLong, Args: cli.Argument(0, 0, "")}
+	cli.DataVar(c.Flags(), &data, a.DataDir(), "the control plane's data `DIR` (default: the same as for entropy control)")
 	cli.HideDefault(c.Flags(), "data")
 	return a.Command(c, func(context.Context, []string) error {
 		path := filepath.Join(data, identity.CACertFile)
 		b, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			return entropy.Errorf(entropy.CodeNotFound, "%s is not there", path).WithHint("name the control plane's directory with --data; it is made at its first start")
+			return entropy.Errorf(entropy.CodeNotFound, "%s does not exist", path).WithHint("pass the control plane's data directory with --data; the CA is created when the control plane first starts")
 		}
 		if err != nil {
 			return err

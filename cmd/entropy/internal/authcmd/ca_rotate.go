@@ -17,26 +17,27 @@ type authorityService interface {
 	RotateAuthority(ctx context.Context, phase entropy.AuthorityPhase) (entropy.AuthorityState, error)
 }
 
-const caRotateLong = `Replace the authority by which the control plane proves itself: every few years, or when
-somebody has read ca.key. Everything goes on meanwhile, and nothing is started anew.
+const caRotateLong = `Replace the certificate authority (CA) that authenticates the control plane. Do this
+every few years, or if ca.key has leaked. It needs no downtime and no restart.
 
-  start    makes the next authority. ca.pem in the control plane's directory has both:
-           give it to whoever has a copy, as browsers, curl and clients of NATS do
-  finish   lets the next one take over, and destroys the old key. Live workers take the
-           new authority within a heartbeat
+  start    Create the next CA. ca.pem in the data directory now contains both CAs.
+           Update every copy of it, such as those of browsers, curl and NATS clients.
+  finish   Switch to the next CA and destroy the old key. Live workers pick up the
+           new CA within one heartbeat.
 
-Between the two lies as much time as the copies need; with none, run both at once.
-Without a phase it says how far a rotation is.
+Wait between the two steps until the copies are updated; if there are none, run both at
+once. Without an argument, the command shows the state of the rotation.
 
-Tokens that exist stay good, and a worker that was away comes back by itself, however
-long that was: the old authority has signed the new one. Who had read ca.key can still
-deceive those who know the old authority alone: after a theft give people new tokens
-(entropy token rotate), and see who has not heard (entropy ca rotate).`
+Existing tokens stay valid, and a worker that was offline reconnects however long it
+was away, because the old CA signs the new one. Anyone with the old ca.key can still
+impersonate the control plane to clients that know only the old CA. After a leak, give
+users new tokens (entropy token rotate) and check which workers have not been updated
+(entropy ca rotate).`
 
 func caRotateCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:       "rotate [start | finish]",
-		Short:     "Replace the authority by which the control plane proves itself",
+		Short:     "Replace the certificate authority",
 		Long:      caRotateLong,
 		Example:   "  entropy ca rotate start\n  entropy ca rotate finish",
 		Args:      cli.Argument(0, 1, "start or finish"),
@@ -49,7 +50,7 @@ func caRotateCommand(a *cli.App) *cobra.Command {
 		}
 		authority, ok := service.(authorityService)
 		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot rotate its authority").WithHint("upgrade it")
+			return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot rotate its CA").WithHint("upgrade the control plane")
 		}
 		var state entropy.AuthorityState
 		if len(args) == 0 {
@@ -69,8 +70,8 @@ func caRotateCommand(a *cli.App) *cobra.Command {
 
 func printAuthority(a *cli.App, s entropy.AuthorityState) error {
 	t := new(cli.Table)
-	t.Row("in force", s.Pin)
-	t.Row("until", s.NotAfter.UTC().Format(time.DateOnly))
+	t.Row("current", s.Pin)
+	t.Row("expires", s.NotAfter.UTC().Format(time.DateOnly))
 	if s.Next != "" {
 		t.Row("next", s.Next)
 		t.Row("started", s.StartedAt.Local().Format("2006-01-02 15:04")+" by "+cli.Printable(s.StartedBy))
@@ -78,11 +79,11 @@ func printAuthority(a *cli.App, s entropy.AuthorityState) error {
 		t.Row("rotated", s.FinishedAt.Local().Format("2006-01-02 15:04")+" by "+cli.Printable(s.FinishedBy))
 	}
 	if len(s.Waiting) > 0 {
-		t.Row("not told yet", workerNames(s.Waiting))
+		t.Row("not yet updated", workerNames(s.Waiting))
 	}
 	err := t.Write(a.Stdout)
 	if s.Next != "" {
-		err = errors.Join(err, a.Printf("replace copies of ca.pem, then: entropy ca rotate finish\n"))
+		err = errors.Join(err, a.Printf("update all copies of ca.pem, then run: entropy ca rotate finish\n"))
 	}
 	return err
 }

@@ -14,30 +14,31 @@ import (
 	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
-const caIssueLong = `Make a key and have a certificate issued for the holder of the token, where the control
-plane wants certificates (entropy control --mtls). The files are for programs that are
-not Entropy's: curl, clients of NATS, a browser.
+const caIssueLong = `Create a private key and a client certificate for the holder of the token. Other
+programs, such as curl, NATS clients and browsers, need them when the control plane
+requires mutual TLS (entropy control --mtls). The command writes three files:
 
-  client.key   the private key, for its owner alone
-  client.pem   the certificate
-  ca.pem       the authority that vouches for the control plane
+  client.key   the private key, readable only by its owner
+  client.pem   the client certificate
+  ca.pem       the CA certificate that verifies the control plane
 
-Run again, it has the next certificate issued for the same key. For a browser:
-openssl pkcs12 -export -inkey client.key -in client.pem -out client.p12`
+Run it again to renew the certificate for the same key. To convert it for a browser:
+
+  openssl pkcs12 -export -inkey client.key -in client.pem -out client.p12`
 
 func caIssueCommand(a *cli.App) *cobra.Command {
 	var out string
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use:   "issue",
-		Short: "Have a certificate issued for a program that uses a token",
+		Short: "Issue a client certificate for a token",
 		Long:  caIssueLong,
 		Example: `  entropy ca issue --token-file robot.token --out /etc/robot
   curl --cert client.pem --key client.key --cacert ca.pem -H "Authorization: Bearer $TOKEN" https://lab1:7600/v1/status`,
 		Args: cli.Argument(0, 0, ""),
 	}
-	c.Flags().StringVar(&out, "out", ".", "`DIR` for the files")
-	cli.DurationVar(c.Flags(), &ttl, "ttl", entropy.MaxCertificateLife, "how long the certificate is good for, at most 90d")
+	c.Flags().StringVar(&out, "out", ".", "write the files to `DIR`")
+	cli.DurationVar(c.Flags(), &ttl, "ttl", entropy.MaxCertificateLife, "lifetime of the certificate, at most 90d")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		conf, err := a.Finder().Client()
 		if err != nil {
@@ -57,7 +58,7 @@ func caIssueCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		return a.One(issued, func() error {
-			return a.Printf("%s, %s and %s; good until %s\n", files.KeyFile, files.CertFile, filepath.Join(out, identity.CACertFile), issued.NotAfter.Local().Format("2006-01-02 15:04"))
+			return a.Printf("wrote %s, %s and %s; valid until %s\n", files.KeyFile, files.CertFile, filepath.Join(out, identity.CACertFile), issued.NotAfter.Local().Format("2006-01-02 15:04"))
 		})
 	})
 }

@@ -22,16 +22,17 @@ import (
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
-const loginLong = `Sign in to a control plane, for all that this account does from now on. The token is
-the one that an admin made by entropy user add; it is asked for, or read from standard
-input or from --token-file.
+const loginLong = `Log in to a control plane and save the address and token for later commands. An admin
+creates your token with entropy user add. The command prompts for it, or reads it from
+standard input or --token-file.
 
-ENTROPY_SERVER, ENTROPY_TOKEN and their flags come before it. entropy logout ends it.`
+ENTROPY_SERVER, ENTROPY_TOKEN and the corresponding flags take precedence over the saved
+login. To remove it, run entropy logout.`
 
 func loginCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "login [SERVER]",
-		Short: "Sign in to a control plane, for all that you do from now on",
+		Short: "Log in to a control plane",
 		Long:  loginLong,
 		Example: `  entropy login https://lab1:7600
   entropy login https://lab1:7600 < alice.token`,
@@ -40,7 +41,7 @@ func loginCommand(a *cli.App) *cobra.Command {
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		file := a.Finder().LoginFile()
 		if file == "" {
-			return cli.Usagef("there is no home directory to keep the login in").WithHint("set HOME or XDG_CONFIG_HOME, or use ENTROPY_SERVER and ENTROPY_TOKEN_FILE")
+			return cli.Usagef("cannot save the login: no home directory is set").WithHint("set HOME or XDG_CONFIG_HOME, or use ENTROPY_SERVER and ENTROPY_TOKEN_FILE")
 		}
 		if len(args) > 0 {
 			a.Global.Server = args[0]
@@ -70,7 +71,7 @@ func loginCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-			return fmt.Errorf("keep the login: %w", err)
+			return fmt.Errorf("save the login: %w", err)
 		}
 		if err := identity.WriteSecretFile(file, string(kept)); err != nil {
 			return err
@@ -91,7 +92,7 @@ func askToken(a *cli.App) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("read the token: %w", err)
 		}
-		return connect.CheckToken("what you typed", text)
+		return connect.CheckToken("the text you entered", text)
 	}
 	in, err := textfile.NewReader(io.LimitReader(a.Stdin, 1<<16), textfile.Options{})
 	if err != nil {
@@ -105,11 +106,11 @@ func askToken(a *cli.App) (string, error) {
 }
 
 func logoutCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "logout", Short: "Forget what entropy login has kept", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "logout", Short: "Remove the saved login", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(context.Context, []string) error {
 		if file := a.Finder().LoginFile(); file != "" {
 			if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("forget the login: %w", err)
+				return fmt.Errorf("remove the saved login: %w", err)
 			}
 		}
 		return nil
@@ -117,7 +118,7 @@ func logoutCommand(a *cli.App) *cobra.Command {
 }
 
 func whoamiCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "whoami", Short: "Say as whom you ask, and where", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "whoami", Short: "Show the current user and server", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		server, err := a.Finder().Address()
 		if err != nil {
@@ -140,7 +141,7 @@ func whoIs(ctx context.Context, service entropy.Service) (entropy.SessionInfo, e
 		Session(ctx context.Context) (entropy.SessionInfo, error)
 	})
 	if !ok {
-		return entropy.SessionInfo{}, entropy.Errorf(entropy.CodeUnavailable, "this needs a control plane")
+		return entropy.SessionInfo{}, entropy.Errorf(entropy.CodeUnavailable, "this command requires a control plane")
 	}
 	return client.Session(ctx)
 }

@@ -16,23 +16,22 @@ type pairService interface {
 	ConfirmPairing(ctx context.Context, code string) (entropy.Pairing, error)
 }
 
-const pairLong = `Let a worker in that has no token, or list those that wait.
+const pairLong = `Admit a worker that has no token. Without CODE, list the workers waiting to pair.
 
-Where the control plane and a worker are both started with --trust-lan, the worker
-shows a code. Type the whole of it here. The list shows how each code begins: it is
-made on either side from the cluster's authority, the worker's key and a random
-number of each, so that somebody who stands between the two has another one. What
-remains of the code only the worker's screen has, and by it the worker knows that
-you talked to the right control plane.
+When both the control plane and the worker run with --trust-lan, the worker displays a
+code. Enter the whole code here; the list shows only its prefix. Each side derives the
+prefix from the cluster's CA, the worker's key and a random number from each side, so a
+man-in-the-middle attack produces different prefixes. The rest of the code appears only
+on the worker's screen, and proves to the worker that you used the right control plane.
 
-A code lasts ten minutes. Whoever floods the control plane with requests can hold
-pairing up, and nothing else: join tokens always work.`
+A code is valid for ten minutes. Flooding the control plane with requests can delay
+pairing but nothing else: join tokens always work.`
 
 // PairCommand returns the command "worker pair".
 func PairCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "pair [CODE]",
-		Short:   "Let a worker without a token in, by the code on its screen",
+		Short:   "Admit a worker by the pairing code that it displays",
 		Long:    pairLong,
 		Example: "  entropy worker pair\n  entropy worker pair K7QX2-9MFTB3",
 		Args:    cli.Argument(0, 1, ""),
@@ -44,7 +43,7 @@ func PairCommand(a *cli.App) *cobra.Command {
 		}
 		pairs, ok := service.(pairService)
 		if !ok {
-			return entropy.Errorf(entropy.CodeNotFound, "this control plane pairs no workers").WithHint("upgrade it")
+			return entropy.Errorf(entropy.CodeNotFound, "this control plane does not support pairing").WithHint("upgrade the control plane")
 		}
 		if len(args) == 0 {
 			waiting, err := pairs.Pairings(ctx)
@@ -59,14 +58,14 @@ func PairCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		return a.One(p, func() error {
-			return a.Printf("%s on host %s is let in\n", cli.Printable(string(p.Worker)), cli.Printable(cli.Dash(p.Hostname)))
+			return a.Printf("admitted %s on host %s\n", cli.Printable(string(p.Worker)), cli.Printable(cli.Dash(p.Hostname)))
 		})
 	})
 }
 
 func pairTable(pairings []entropy.Pairing, now time.Time) *cli.Table {
 	t := new(cli.Table)
-	t.Row("CODE BEGINS", "NAME", "HOST", "ADDRESS", "WAITS FOR", "CONFIRMED")
+	t.Row("CODE PREFIX", "NAME", "HOST", "ADDRESS", "WAITING", "CONFIRMED")
 	for i := range pairings {
 		p := &pairings[i]
 		confirmed := "no"

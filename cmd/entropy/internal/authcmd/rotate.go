@@ -19,28 +19,28 @@ type keyService interface {
 	KeyRotation(ctx context.Context) (entropy.KeyRotation, error)
 }
 
-const rotateKeyLong = `Replace the key that encrypts gossip and authenticates the search for the control
-plane. When a machine leaves the lab for good, first run entropy worker revoke, so that
-it is not given the fresh key, and then this: what it knows is worth nothing afterwards.
+const rotateKeyLong = `Replace the key that encrypts gossip and authenticates discovery of the control plane.
+When you retire a machine, first run entropy worker revoke, so that it does not receive
+the new key. Then run this command, which makes its copy of the old key useless.
 
-The control plane makes a fresh key. First every worker learns to accept it, then
-all use it, then the old one is dropped; nobody is missed meanwhile. Each step is on
-disk before it is made, and waits until every live worker has confirmed the one
-before, up to a minute. A worker that is away gets the key when it comes back.
+The control plane creates a new key. All workers first accept it, then use it, and
+finally drop the old one, so no worker appears lost in between. Each step is saved to
+disk first, and waits up to a minute for every live worker to confirm the previous one.
+A worker that is offline receives the key when it returns.
 
-The command waits for the end. Interrupted, or with --no-wait, the rotation goes on
-by itself; run again, the command finds it.`
+The command waits until the rotation is complete. If you interrupt it or pass --no-wait,
+the rotation continues in the background; run the command again to follow it.`
 
 // RotateKeyCommand returns the command "members rotate-key".
 func RotateKeyCommand(a *cli.App) *cobra.Command {
 	var noWait bool
 	c := &cobra.Command{
 		Use:   "rotate-key",
-		Short: "Replace the key that the members share",
+		Short: "Replace the shared gossip key",
 		Long:  rotateKeyLong,
 		Args:  cli.Argument(0, 0, ""),
 	}
-	c.Flags().BoolVar(&noWait, "no-wait", false, "begin the rotation, or show how far it is, and return")
+	c.Flags().BoolVar(&noWait, "no-wait", false, "start the rotation or show its progress, without waiting")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -48,7 +48,7 @@ func RotateKeyCommand(a *cli.App) *cobra.Command {
 		}
 		keys, ok := service.(keyService)
 		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot rotate its members' key").WithHint("upgrade it")
+			return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot rotate the gossip key").WithHint("upgrade the control plane")
 		}
 		r, err := keys.RotateKey(ctx)
 		for err == nil && !noWait && r.Stage != entropy.KeysSettled {
@@ -70,19 +70,19 @@ const rotationLook = 250 * time.Millisecond
 
 func printRotation(a *cli.App, r entropy.KeyRotation) error {
 	if r.Stage != entropy.KeysSettled {
-		return a.Printf("the fresh key is %s; waiting for %s\n", r.Stage, workerNames(r.Waiting))
+		return a.Printf("the new key is %s; waiting for %s\n", r.Stage, workerNames(r.Waiting))
 	}
 	if len(r.Behind) > 0 {
-		a.Notef("%s did not confirm in time; their gossip is refused until they have fetched the key, and leases alone tell when they are lost", workerNames(r.Behind))
+		a.Notef("%s did not confirm in time; until they fetch the new key, their gossip is rejected and only lease expiry detects their failure", workerNames(r.Behind))
 	}
-	return a.Printf("the members' key is replaced\n")
+	return a.Printf("replaced the gossip key\n")
 }
 
 // workerNames lists names for people: a few of them.
 func workerNames(ids []entropy.WorkerID) string {
 	const few = 10
 	if len(ids) == 0 {
-		return "nobody"
+		return "no workers"
 	}
 	names := make([]string, 0, few)
 	for _, id := range ids[:min(len(ids), few)] {

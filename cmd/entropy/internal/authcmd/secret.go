@@ -31,42 +31,43 @@ func connectSecrets(a *cli.App) (secretService, error) {
 	if s, ok := service.(secretService); ok {
 		return s, nil
 	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane keeps no secrets")
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not store secrets")
 }
 
-const secretLong = `Keep secrets for jobs: tokens, passwords and keys that must not be read in a job's
-specification. The control plane keeps them encrypted, and nobody can read one back;
-a job finds it in a variable:
+const secretLong = `Manage secrets: tokens, passwords and keys that must not appear in a job's specification.
+The control plane stores them encrypted, and no command reads a value back. A job receives
+a secret as an environment variable:
 
   entropy secret set hf < hf.token
   entropy submit --secret HF_TOKEN=hf -- ./train
 
-A secret belongs to a tenant. Whoever may submit its jobs with secrets can have a job
-print them.`
+A secret belongs to a tenant. Anyone who can submit jobs with that tenant's secrets can
+make a job print them.`
 
 func secretCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "secret", Short: "Keep secrets for jobs", Long: secretLong},
+	return a.Group(&cobra.Command{Use: "secret", Short: "Manage secrets for jobs", Long: secretLong},
 		secretSetCommand(a), secretListCommand(a), secretShowCommand(a), secretRemoveCommand(a))
 }
 
-const secretTenant = "whose it is (default: your own, or \"default\")"
+const secretTenant = "`TENANT` that owns the secret (default: your tenant, or \"default\")"
 
-const secretSetLong = `Keep a secret, or give it another value, for the next start of each job that refers to
-it. The value is asked for without showing it, or read from standard input or a file.
-Line ends behind it are left out. It has at most 64 KiB and no NUL byte.`
+const secretSetLong = `Create a secret or change its value. Jobs that use it get the new value the next time
+they start. The command prompts for the value without echoing it, or reads it from
+standard input or a file. Trailing newlines are removed. The value is limited to 64 KiB
+and must not contain a NUL byte.`
 
 func secretSetCommand(a *cli.App) *cobra.Command {
 	var v entropy.SecretValue
 	var file string
 	c := &cobra.Command{
 		Use:   "set NAME",
-		Short: "Keep a secret, or change it",
+		Short: "Create or update a secret",
 		Long:  secretSetLong,
 		Example: `  entropy secret set hf
   entropy secret set deploy-key --from ~/.ssh/deploy`,
 		Args: cli.Argument(1, 1, "a name"),
 	}
-	c.Flags().StringVar(&file, "from", "", "the `FILE` that holds the value")
+	c.Flags().StringVar(&file, "from", "", "read the value from `FILE`")
 	c.Flags().StringVar(&v.Tenant, "tenant", "", secretTenant)
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		err := entropy.ValidateID("secret", args[0])
@@ -87,7 +88,9 @@ func secretSetCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.One(s, func() error { return a.Printf("%s  of tenant %s\n", cli.Printable(s.Name), cli.Printable(s.Tenant)) })
+		return a.One(s, func() error {
+			return a.Printf("%s  set for tenant %s\n", cli.Printable(s.Name), cli.Printable(s.Tenant))
+		})
 	})
 }
 
@@ -109,13 +112,13 @@ func askSecret(a *cli.App, name, file string) ([]byte, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(in, entropy.MaxSecret+3)) // with a line end, and one byte too many
 	if err != nil {
-		return nil, cli.Usagef("the value cannot be read: %v", err)
+		return nil, cli.Usagef("cannot read the value: %v", err)
 	}
 	return b, nil
 }
 
 func secretListCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Short: "List the secrets, without their values", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "ls", Short: "List secrets, without their values", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := connectSecrets(a)
 		if err != nil {
@@ -167,7 +170,7 @@ func secretShowCommand(a *cli.App) *cobra.Command {
 
 func secretRemoveCommand(a *cli.App) *cobra.Command {
 	var tenant string
-	c := &cobra.Command{Use: "rm NAME", Short: "Forget a secret; jobs that run keep it", Args: cli.Argument(1, 1, "a name")}
+	c := &cobra.Command{Use: "rm NAME", Short: "Delete a secret; running jobs keep its value", Args: cli.Argument(1, 1, "a name")}
 	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		service, err := connectSecrets(a)

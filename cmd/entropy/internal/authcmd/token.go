@@ -30,42 +30,43 @@ func connectTokens(a *cli.App) (tokenService, error) {
 	if t, ok := service.(tokenService); ok {
 		return t, nil
 	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane manages no tokens")
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not manage tokens")
 }
 
-const tokenLong = `Make, list, rotate and revoke tokens.
+const tokenLong = `Create, list, rotate and revoke tokens.
 
-A token is one line of text that says which cluster it is for, how that cluster's
-control plane proves itself, and a secret. A client or a worker that has it
-sends the secret to no other server. The control plane keeps only a hash of it.`
+A token is one line of text. It contains the cluster's ID, the pin of its certificate
+authority, and a secret. Clients and workers send the secret only to that cluster's
+control plane, which stores only its hash.`
 
 func tokenCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "token", Short: "Let workers and people in, and shut them out", Long: tokenLong},
+	return a.Group(&cobra.Command{Use: "token", Short: "Manage tokens for workers and programs", Long: tokenLong},
 		tokenCreateCommand(a), tokenListCommand(a), tokenShowCommand(a), tokenRotateCommand(a), tokenRevokeCommand(a))
 }
 
-const tokenCreateLong = `Make a token and print it, and nothing else. It cannot be shown again.
+const tokenCreateLong = `Create a token and print only the token. It cannot be shown again. The roles are:
 
-A join token lets workers in, up to --uses of them: each exchanges it for a key of
-its own. An admin token is for programs, and may do everything. People have tokens of
-their own: entropy user add.
+  join       admits workers, up to --uses of them; each exchanges it for its own key
+  admin      gives a program full access
+  executor   runs the actions of its commands, instead of the control plane
+  producer   requests actions
+  source     publishes events
+  viewer     subscribes to events
 
-On the bus (NATS), a user's password is its token: an executor carries out the actions
-of its commands, in place of the control plane; a producer asks for actions, a source
-reports events, and a viewer hears the facts. docs/actions/nats.md has what each may say and hear.
+The last four are users of the NATS bus, where the token is the password. Their
+permissions are listed in docs/actions/nats.md. For a person, use entropy user add.
 
-A producer asks for actions over HTTP as well, and follows its own. It may ask for the
-commands that --command names, '*' for all. Without any it may ask for those that run no
-programs and touch no jobs or workers of the fabric: all but submit_job, restart_job,
-retry_step, cancel_job, drain_worker, quarantine_worker and the programs that the control
-plane runs itself.`
+A producer can also request actions over HTTP, and follow the ones it requested. It may
+request the commands given with --command, or all with '*'. Without --command it may
+request every command except submit_job, restart_job, retry_step, cancel_job,
+drain_worker, quarantine_worker and the programs that the control plane runs itself.`
 
 func tokenCreateCommand(a *cli.App) *cobra.Command {
 	var spec entropy.TokenSpec
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use:   "create",
-		Short: "Make a token and print it",
+		Short: "Create a token and print it",
 		Long:  tokenCreateLong,
 		Example: `  (umask 077; entropy token create --role join --uses 1 --ttl 1h > lab-3.token)
   entropy token create --role admin --note "the CI" --ttl 2160h
@@ -73,22 +74,22 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
   entropy token create --role producer --name karma --command restart_job,notify_supplier`,
 		Args: cli.Argument(0, 0, ""),
 	}
-	c.Flags().StringVar((*string)(&spec.Role), "role", "", "admin, for people and programs; join, for workers; executor, producer, source or viewer, for the bus")
-	c.Flags().StringVar(&spec.Name, "name", "", "the user `NAME` on the bus; an executor reports on actions.result.NAME (default: the token's id)")
-	c.Flags().StringSliceVar(&spec.Commands, "command", nil, "a `COMMAND` that an executor may execute, or a producer ask for; may be repeated")
-	c.Flags().StringVar(&spec.PublicKey, "public-key", "", "the public `KEY` of an nkey by which the user may come instead of by password")
-	c.Flags().IntVar(&spec.Uses, "uses", 0, "how many workers may join with it (default: any number)")
-	cli.DurationVar(c.Flags(), &ttl, "ttl", 0, "how long it is valid, by the control plane's clock (default: for ever)")
-	c.Flags().StringVar(&spec.Note, "note", "", "what it is for, shown by entropy token ls")
+	c.Flags().StringVar((*string)(&spec.Role), "role", "", "the token's `ROLE`: join, admin, executor, producer, source or viewer (required)")
+	c.Flags().StringVar(&spec.Name, "name", "", "user `NAME` on the bus; an executor reports on actions.result.NAME (default: the token's ID)")
+	c.Flags().StringSliceVar(&spec.Commands, "command", nil, "`COMMAND` that the executor may run or the producer may request (repeatable)")
+	c.Flags().StringVar(&spec.PublicKey, "public-key", "", "public `KEY` of a NATS nkey that the user can log in with instead of the password")
+	c.Flags().IntVar(&spec.Uses, "uses", 0, "let at most `N` workers join with the token (default: unlimited)")
+	cli.DurationVar(c.Flags(), &ttl, "ttl", 0, "lifetime of the token, by the control plane's clock (default: never expires)")
+	c.Flags().StringVar(&spec.Note, "note", "", "free `TEXT`, shown by entropy token ls")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if spec.Role == "" {
-			return cli.Usagef("--role is missing").WithHint("it is admin, for people and programs; join, for workers; executor, producer, source or viewer, for the bus")
+			return cli.Usagef("--role is required").WithHint("use join for workers, admin for programs, or executor, producer, source or viewer for the bus")
 		}
 		if spec.Role == entropy.RolePerson {
-			return cli.Usagef("people are let in by another command").WithHint("entropy user add NAME")
+			return cli.Usagef("this command does not create tokens for people").WithHint("add a user with: entropy user add NAME")
 		}
 		if c.Flags().Changed("uses") && spec.Uses < 1 || c.Flags().Changed("ttl") && ttl <= 0 {
-			return cli.Usagef("--uses and --ttl are more than nothing").WithHint("leave them out for any number, and for ever")
+			return cli.Usagef("--uses and --ttl must be positive").WithHint("omit --uses for unlimited uses, and --ttl for a token that never expires")
 		}
 		spec.TTL = entropy.Duration(ttl)
 		if err := spec.Validate(); err != nil {
@@ -107,7 +108,7 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 }
 
 func tokenListCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Short: "List the tokens, without their secrets", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "ls", Short: "List tokens, without their secrets", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := connectTokens(a)
 		if err != nil {
@@ -196,32 +197,31 @@ func tokenCommands(k *entropy.TokenInfo) string {
 	return cli.Dash(strings.Join(k.Commands, ","))
 }
 
-const tokenRotateLong = `Give a token a new secret, and print it like entropy token create: it cannot be
-shown again. The old secret stays good for --overlap, so that whoever uses it can
-change to the new one; then calls with it are refused, and streams that it holds
-open end. A token has at most two secrets that are good.
+const tokenRotateLong = `Give a token a new secret and print the new token. It cannot be shown again. The old
+secret stays valid for --overlap, so that its users can switch. After that, requests
+with it are refused and its open streams close. A token has at most two valid secrets.
 
-The files admin.token and worker.token of the control plane's data directory are
-rewritten when they hold the old secret. A secret that somebody else has got hold
-of should not overlap: make another token, and revoke this one.`
+If admin.token or worker.token in the control plane's data directory contains the old
+secret, the file is updated. Do not rotate a leaked token: create another token and
+revoke the leaked one.`
 
 func tokenRotateCommand(a *cli.App) *cobra.Command {
 	var overlap time.Duration
 	c := &cobra.Command{
 		Use:     "rotate ID",
-		Short:   "Give a token a new secret; the old one stays good for a while",
+		Short:   "Replace a token's secret, with a grace period",
 		Long:    tokenRotateLong,
 		Example: "  (umask 077; entropy token rotate 3f9c62d18a0b4e57 --overlap 2h > admin.token)",
-		Args:    cli.Argument(1, 1, "a token's ID"),
+		Args:    cli.Argument(1, 1, "a token ID"),
 	}
-	cli.DurationVar(c.Flags(), &overlap, "overlap", entropy.DefaultOverlap, "how long the old secret stays good")
+	cli.DurationVar(c.Flags(), &overlap, "overlap", entropy.DefaultOverlap, "how long the old secret stays valid")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		id, r := args[0], entropy.TokenRotation{Overlap: entropy.Duration(overlap)}
 		if err := validTokenID(id); err != nil {
 			return err
 		}
 		if overlap == 0 {
-			return cli.Usagef("--overlap is 0").WithHint("to end the old secret at once, make another token and revoke this one")
+			return cli.Usagef("--overlap must be positive").WithHint("to invalidate the old secret immediately, create another token and revoke this one")
 		}
 		if err := r.Validate(); err != nil {
 			return err
@@ -235,7 +235,7 @@ func tokenRotateCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if t.FormerUntil != nil {
-			a.Notef("the old secret is good until %s", t.FormerUntil.UTC().Format(time.RFC3339))
+			a.Notef("the old secret is valid until %s", t.FormerUntil.UTC().Format(time.RFC3339))
 		}
 		return a.One(t, func() error { return a.Printf("%s\n", cli.Printable(t.Token)) })
 	})
@@ -244,16 +244,16 @@ func tokenRotateCommand(a *cli.App) *cobra.Command {
 // validTokenID refuses what is no token's ID, as the text of one.
 func validTokenID(id string) error {
 	if err := entropy.ValidateID("token", id); err != nil {
-		return entropy.AsError(err).WithHint("name it by its ID, as entropy token ls shows it, and never by its text")
+		return entropy.AsError(err).WithHint("pass the token's ID, not the token itself; list the IDs with: entropy token ls")
 	}
 	return nil
 }
 
-const tokenRevokeLong = `End a token. The next call with it is refused, and streams that it holds open end
-within a second. Workers that joined with it have keys of their own and stay.`
+const tokenRevokeLong = `Revoke a token. The next request with it is refused, and its open streams close within
+a second. Workers that joined with it have their own keys and stay connected.`
 
 func tokenRevokeCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "revoke ID", Aliases: []string{"rm"}, Short: "End a token", Long: tokenRevokeLong, Args: cli.Argument(1, 1, "a token's ID")}
+	c := &cobra.Command{Use: "revoke ID", Aliases: []string{"rm"}, Short: "Revoke a token", Long: tokenRevokeLong, Args: cli.Argument(1, 1, "a token ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := validTokenID(args[0]); err != nil {
 			return err

@@ -16,24 +16,26 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const uiLong = `Open the console in a browser, signed in as you are here.
+const uiLong = `Open the web console in a browser, logged in as the current user.
 
-The address it prints holds a code that lets one browser in, once, within ten minutes;
-the browser stays signed in. Where the control plane serves TLS, a browser does not
-know its authority: then the command passes the pages on through an address of this
-machine, and stays until you end it with Ctrl-C. With --no-open it prints the control
-plane's own address and ends; the browser asks whether you trust the certificate.`
+The printed URL contains a code that logs in one browser, once, within ten minutes. The
+browser then stays logged in.
+
+Browsers do not trust the control plane's CA. If the control plane uses TLS, the command
+therefore serves the console through a local proxy until you press Ctrl-C. With --no-open
+it prints the control plane's own URL and exits, and the browser asks whether you trust
+the certificate.`
 
 func uiCommand(a *cli.App) *cobra.Command {
 	var noOpen bool
 	c := &cobra.Command{
 		Use:     "ui",
-		Short:   "Open the console in a browser",
+		Short:   "Open the web console in a browser",
 		Long:    uiLong,
 		Example: "  entropy ui\n  entropy ui --no-open",
 		Args:    cli.Argument(0, 0, ""),
 	}
-	c.Flags().BoolVar(&noOpen, "no-open", false, "only print the address, and end")
+	c.Flags().BoolVar(&noOpen, "no-open", false, "print the URL and exit")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -41,7 +43,7 @@ func uiCommand(a *cli.App) *cobra.Command {
 		}
 		client, ok := service.(*entropy.Client)
 		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this needs a control plane")
+			return entropy.Errorf(entropy.CodeUnavailable, "this command requires a control plane")
 		}
 		login, err := client.Login(ctx)
 		if err != nil {

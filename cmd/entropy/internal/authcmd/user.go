@@ -13,31 +13,33 @@ import (
 	"github.com/entropy-fabric/entropy/internal/connect"
 )
 
-const userLong = `Let people in, each by a name and with a role of their own.
+const userLong = `Manage users. Each user has a name and one role:
 
-  admin     everything, also who may enter
-  operator  runs the lab: all jobs, workers, queues and actions
-  user      has jobs, schedules and actions, and sees those of their tenant
-  viewer    sees everything, changes nothing
+  admin     can do everything, including managing users and tokens
+  operator  manages all jobs, workers, queues and actions
+  user      has their own jobs, schedules and actions, and sees those of their tenant
+  viewer    sees everything and changes nothing
 
-A tenant is who shares work and a part of the fleet. A user has one of their own name,
-or one with others: --tenant. A role keeps people apart at the control plane; at a
-worker all jobs run by the worker's account.`
+A tenant is a group of users who share jobs and a part of the cluster. By default each
+user has a tenant of their own name; --tenant puts several users into one.
+
+Roles separate users on the control plane only. To separate their jobs on a worker, see
+docs/security/job-isolation.md.`
 
 func userCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "user", Short: "Let people in, each with a role", Long: userLong},
+	return a.Group(&cobra.Command{Use: "user", Short: "Manage users and their roles", Long: userLong},
 		userAddCommand(a), userListCommand(a), userShowCommand(a), userSetCommand(a), userRemoveCommand(a))
 }
 
-const userAddLong = `Let somebody in, and print the token that they sign in with, and nothing else. It cannot
-be shown again. They sign in with it by entropy login, and at the console.`
+const userAddLong = `Add a user and print only their token. It cannot be shown again. The user logs in with
+it, through entropy login or in the web console.`
 
 func userAddCommand(a *cli.App) *cobra.Command {
 	spec := entropy.TokenSpec{Role: entropy.RolePerson}
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use:   "add NAME",
-		Short: "Let somebody in, and print their token",
+		Short: "Add a user and print their token",
 		Long:  userAddLong,
 		Example: `  (umask 077; entropy user add alice > alice.token)
   entropy user add bob --tenant vision
@@ -45,9 +47,9 @@ func userAddCommand(a *cli.App) *cobra.Command {
 		Args: cli.Argument(1, 1, "a name"),
 	}
 	roleFlag(c, &spec.Level, string(entropy.RoleUser))
-	c.Flags().StringVar(&spec.Tenant, "tenant", "", "whose jobs they share (default: a tenant of their own name)")
-	cli.DurationVar(c.Flags(), &ttl, "ttl", 0, "how long they may come, by the control plane's clock (default: for ever)")
-	c.Flags().StringVar(&spec.Note, "note", "", "who it is, shown by entropy user ls")
+	c.Flags().StringVar(&spec.Tenant, "tenant", "", "the user's `TENANT` (default: the user's name)")
+	cli.DurationVar(c.Flags(), &ttl, "ttl", 0, "lifetime of the user's token, by the control plane's clock (default: never expires)")
+	c.Flags().StringVar(&spec.Note, "note", "", "free `TEXT`, shown by entropy user ls")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		spec.Name, spec.TTL = args[0], entropy.Duration(ttl)
 		if err := spec.Validate(); err != nil {
@@ -68,17 +70,17 @@ func userAddCommand(a *cli.App) *cobra.Command {
 		if connect.OnLoopback(server) {
 			server = "" // of this machine alone
 		}
-		a.Notef("%s signs in with this token: entropy login %s", cli.Printable(t.Name), cmp.Or(server, "https://HOST:7600"))
+		a.Notef("give this token to %s, who logs in with: entropy login %s", cli.Printable(t.Name), cmp.Or(server, "https://HOST:7600"))
 		return a.One(t, func() error { return a.Printf("%s\n", cli.Printable(t.Token)) })
 	})
 }
 
 func roleFlag(c *cobra.Command, level *entropy.Role, usual string) {
-	c.Flags().StringVar((*string)(level), "role", usual, "admin, operator, user or viewer")
+	c.Flags().StringVar((*string)(level), "role", usual, "the user's `ROLE`: admin, operator, user or viewer")
 }
 
 func userListCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "ls", Short: "List the people who may come", Args: cli.Argument(0, 0, "")}
+	c := &cobra.Command{Use: "ls", Short: "List users", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		people, err := people(ctx, a)
 		if err != nil {
@@ -86,7 +88,7 @@ func userListCommand(a *cli.App) *cobra.Command {
 		}
 		return cli.List(a, people, func(people []entropy.TokenInfo) *cli.Table {
 			t := new(cli.Table)
-			t.Row("NAME", "ROLE", "TENANT", "SINCE", "UNTIL", "TOKEN", "NOTE")
+			t.Row("NAME", "ROLE", "TENANT", "CREATED", "EXPIRES", "TOKEN", "NOTE")
 			for i := range people {
 				p := &people[i]
 				until := "-"
@@ -126,7 +128,7 @@ func known(ctx context.Context, a *cli.App, name string) (entropy.TokenInfo, err
 			return p, nil
 		}
 	}
-	return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "there is nobody named %s", cli.Printable(name)).WithHint("entropy user ls shows the people")
+	return entropy.TokenInfo{}, entropy.Errorf(entropy.CodeNotFound, "user %q not found", name).WithHint("list the users with: entropy user ls")
 }
 
 func userShowCommand(a *cli.App) *cobra.Command {
@@ -145,12 +147,12 @@ func userSetCommand(a *cli.App) *cobra.Command {
 	var change entropy.TokenChange
 	c := &cobra.Command{
 		Use:     "set NAME",
-		Short:   "Give somebody another role or tenant",
+		Short:   "Change a user's role or tenant",
 		Example: "  entropy user set alice --role operator",
 		Args:    cli.Argument(1, 1, "a name"),
 	}
 	roleFlag(c, &change.Level, "")
-	c.Flags().StringVar(&change.Tenant, "tenant", "", "whose jobs they share; the jobs that they have made stay where they are")
+	c.Flags().StringVar(&change.Tenant, "tenant", "", "move the user to `TENANT`; their existing jobs stay in the old one")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := change.Validate(); err != nil {
 			return err
@@ -173,7 +175,7 @@ func userSetCommand(a *cli.App) *cobra.Command {
 }
 
 func userRemoveCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "rm NAME", Short: "Shut somebody out; their jobs run on", Args: cli.Argument(1, 1, "a name")}
+	c := &cobra.Command{Use: "rm NAME", Short: "Remove a user; their jobs keep running", Args: cli.Argument(1, 1, "a name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		p, err := known(ctx, a, args[0])
 		if err != nil {

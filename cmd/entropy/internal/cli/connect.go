@@ -31,5 +31,5 @@ func (a *App) AnalyticsService() (entropy.AnalyticsService, error) {
 	if l, ok := service.(entropy.AnalyticsService); ok {
 		return l, nil
 	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane keeps no ledger")
+	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane has no ledger")
 }

@@ -24,7 +24,7 @@ func KeyValues(flag string, pairs []string) (map[string]string, error) {
 	for _, p := range pairs {
 		k, v, ok := strings.Cut(p, "=")
 		if !ok || k == "" {
-			return nil, Usagef("--%s %q is not of the form key=value", flag, p).WithHint("write it as in --%s key=value", flag)
+			return nil, Usagef("--%s %q is not of the form key=value", flag, p).WithHint("use --%s key=value", flag)
 		}
 		m[k] = v
 	}
@@ -67,7 +67,7 @@ func Moment(flag, s string, now time.Time) (*time.Time, error) {
 	}
 	t, err := (&when.Style{Zone: time.Local}).Parse(s)
 	if err != nil {
-		return nil, Usagef("--%s %v", flag, err).WithHint("write it as in 2026-11-20 16:42, 2026-11-20T16:42:00Z, or a duration from now as in 90s or 2d")
+		return nil, Usagef("--%s %v", flag, err).WithHint("use a time such as '2026-11-20 16:42' or 2026-11-20T16:42:00Z, or a duration from now such as 90s or 2d")
 	}
 	return &t, nil
 }
@@ -107,7 +107,7 @@ func DurationVar(s *pflag.FlagSet, to *time.Duration, name string, value time.Du
 func NotNegative(flags map[string]time.Duration) error {
 	for _, name := range slices.Sorted(maps.Keys(flags)) {
 		if flags[name] < 0 {
-			return Usagef("--%s is %s", name, flags[name]).WithHint("a duration is not negative, as in --%s 90s; 0 means no limit", name)
+			return Usagef("--%s is %s, but must not be negative", name, flags[name]).WithHint("use a duration such as --%s 90s, or 0 for no limit", name)
 		}
 	}
 	return nil
@@ -121,7 +121,7 @@ func Argument(least, most int, what string) cobra.PositionalArgs {
 		case len(args) < least:
 			return Usagef("%s is missing", what)
 		case most >= 0 && len(args) > most:
-			return Usagef("%q is one argument too many", args[most])
+			return Usagef("unexpected argument %q", args[most])
 		}
 		return nil
 	}
@@ -152,7 +152,7 @@ func Amounts(flag string, values []string) (entropy.Resources, error) {
 func Amount(flag, text string) (entropy.Amount, error) {
 	n, err := entropy.ParseAmount(text)
 	if err != nil {
-		return 0, Usagef("%s%s is not an amount, or too large", flag, text).WithHint("write %s2, 0.5 or 64G; there are up to three decimals, and the units k, M, G, T, Ki, Mi, Gi and Ti", flag)
+		return 0, Usagef("%s%s is not an amount or is too large", flag, text).WithHint("use a value such as %s2, 0.5 or 64G, with up to three decimals and an optional unit: k, M, G, T, Ki, Mi, Gi or Ti", flag)
 	}
 	return n, nil
 }
@@ -164,7 +164,7 @@ func ReadTime(text string, to *time.Time) error {
 	}
 	t, err := (&when.Style{Zone: time.Local}).Parse(text)
 	if err != nil {
-		return Usagef("the time %v", err).WithHint("write it as in 2026-01-31 16:42 or 2026-01-31T16:42:00Z")
+		return Usagef("the time %v", err).WithHint("use a time such as '2026-01-31 16:42' or 2026-01-31T16:42:00Z")
 	}
 	*to = t
 	return nil

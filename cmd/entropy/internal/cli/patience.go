@@ -46,7 +46,7 @@ func (a *App) NewPatience(limit time.Duration) *Patience {
 // OK notes that a call was answered.
 func (p *Patience) OK() {
 	if !p.since.IsZero() {
-		p.a.Notef("the control plane answers again")
+		p.a.Notef("reconnected to the control plane")
 	}
 	p.since, p.pause = time.Time{}, 0
 }
@@ -61,7 +61,7 @@ func (p *Patience) Failed(ctx context.Context, err error) error {
 	if p.since.IsZero() {
 		p.since = now
 		if p.Limit > 0 {
-			p.a.Notef("no answer, trying again for up to %s: %s", p.Limit, Printable(entropy.AsError(err).Message))
+			p.a.Notef("request failed, retrying for up to %s: %s", p.Limit, Printable(entropy.AsError(err).Message))
 		}
 	}
 	if now.Sub(p.since) >= p.Limit {

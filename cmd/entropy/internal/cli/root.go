@@ -33,16 +33,16 @@ func (a *App) NewRoot() *cobra.Command {
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
 	flags := root.PersistentFlags()
-	flags.StringVar(&a.Global.Server, "server", "", "`URL` of the control plane; standbys follow after commas (ENTROPY_SERVER)")
-	flags.StringVar(&a.Global.TokenFile, "token-file", "", "`FILE` that holds the token (ENTROPY_TOKEN_FILE)")
-	flags.StringVar(&a.Global.CAFile, "ca-file", "", "`FILE` with the CA certificates to trust, PEM (ENTROPY_CA_FILE)")
-	flags.StringVarP(&a.Global.Output, "output", "o", OutputText, "`FORMAT` of the output: text, json or jsonl")
+	flags.StringVar(&a.Global.Server, "server", "", "control plane `URL`, then any standbys, separated by commas (ENTROPY_SERVER)")
+	flags.StringVar(&a.Global.TokenFile, "token-file", "", "read the token from `FILE` (ENTROPY_TOKEN_FILE)")
+	flags.StringVar(&a.Global.CAFile, "ca-file", "", "trust the CA certificates in this PEM `FILE` (ENTROPY_CA_FILE)")
+	flags.StringVarP(&a.Global.Output, "output", "o", OutputText, "output `FORMAT`: text, json or jsonl")
 	return root
 }
 
 func (g *GlobalFlags) validate() error {
 	if !slices.Contains(Outputs, g.Output) {
-		return Usagef("--output is %q", g.Output).WithHint("it is text, json or jsonl")
+		return Usagef("unknown output format %q", g.Output).WithHint("use --output text, json or jsonl")
 	}
 	return nil
 }

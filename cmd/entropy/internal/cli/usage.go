@@ -208,6 +208,10 @@ func closest(word string, names []string) string {
 	if len(longer) == 1 && len(word) > 1 {
 		return longer[0]
 	}
+	// Two edits turn almost any short word into another, so its first letter must match.
+	if len(word) <= 3 {
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return word == "" || name[0] != word[0] })
+	}
 	return spelling.Closest(word, names)
 }
 
