@@ -45,7 +45,7 @@ func TestDueCommand(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"due", "--at", "2026-04-12T08:00:00Z"}, exitUsage, "--events only"},
+		{[]string{"due", "--at", "2026-04-12T08:00:00Z"}, exitUsage, "--at requires --events"},
 		{[]string{"due", "--events", file, "--zone", "Mars/Olympus"}, exitUsage, "Europe/Berlin"},
 		{[]string{"due", "--events", file, "--at", "noon"}, exitUsage, "2026-03-02T10:00:00Z"},
 		{[]string{"due", "job:other", "--events", file}, exitOK, "20 runs"},

@@ -60,12 +60,12 @@ func TestGraphCommandBadInput(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"graph", "a", "--nodes", "1"}, exitUsage, "--nodes is from 2"},
+		{[]string{"graph", "a", "--nodes", "1"}, exitUsage, "--nodes must be from 2"},
 		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\n"), "-o", "yaml"}, exitUsage, "yaml"},
 		{[]string{"graph", "a", "--events", writeFile(t, "e", good+"\nrubbish\n")}, exitUsage, "line 2: it is not JSON"},
 		{[]string{"graph", "a", "--events", writeFile(t, "e", "{}\n")}, exitUsage, "entity_id"},
 		{[]string{"graph", "a", "--events", "/nowhere"}, exitUsage, "/nowhere"},
-		{[]string{"graph", "b", "--events", writeFile(t, "e", good+"\n")}, exitNotFound, "kinds with cases are: a"},
+		{[]string{"graph", "b", "--events", writeFile(t, "e", good+"\n")}, exitNotFound, "kinds with cases: a"},
 	} {
 		b := newBench(t)
 		if code := b.run(tt.args...); code != tt.code || !strings.Contains(b.stderr.String(), tt.want) || b.stdout.Len() > 0 {

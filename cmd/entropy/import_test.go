@@ -76,7 +76,7 @@ func TestImportLines(t *testing.T) {
 			t.Errorf("%d items at once", len(call))
 		}
 	}
-	if n != 2501 || len(in.calls) != 4 || !strings.Contains(b.stderr.String(), "1 × f.jsonl, line 5001: the byte 0xFF") || !strings.Contains(b.stdout.String(), "2500 accepted") || !strings.Contains(b.stdout.String(), "1 not understood") {
+	if n != 2501 || len(in.calls) != 4 || !strings.Contains(b.stderr.String(), "1 × f.jsonl, line 5001: the byte 0xFF") || !strings.Contains(b.stdout.String(), "2500 accepted") || !strings.Contains(b.stdout.String(), "1 invalid") {
 		t.Errorf("%d items in %d calls: %s", n, len(in.calls), b.stdout.String())
 	}
 }
@@ -91,9 +91,9 @@ func TestImportBadInput(t *testing.T) {
 		"ragged":   {"f.csv", "a,b\n1\n2,3\n", "1 accepted", "f.csv, line 2: the row has 1 cells, and 2 columns have a name", exitError},
 		"no quote": {"f.csv", "a,b\n\"x,1\n2,3\n", "2 accepted", "", exitOK},
 		"unknown":  {"f.txt", "a", "", "--format", exitUsage},
-		"nothing":  {"f.jsonl", strings.Repeat("[1]\n", 500), "", "nothing of its first 100 records is understood: it is not a JSON object", exitUsage},
+		"nothing":  {"f.jsonl", strings.Repeat("[1]\n", 500), "", "the first 100 records are all invalid: it is not a JSON object", exitUsage},
 		"column":   {"f.csv", "DATE,b\n2026-01-31,2", "", "did you mean DATE?", exitUsage},
-		"format":   {"f.csv", "a,b\n1,2", "", "--times knows no", exitUsage},
+		"format":   {"f.csv", "a,b\n1,2", "", "--times: unknown key", exitUsage},
 	} {
 		b, in, file := importBench(t, c.content, c.file)
 		args := []string{"import", file}

@@ -57,7 +57,7 @@ func TestPairByHand(t *testing.T) {
 	if exit := b.run("worker", "pair", "00000-000000"); exit == exitOK || !strings.Contains(b.stderr.String(), "next: ") {
 		t.Errorf("a code that nobody shows: exit %d: %s", exit, b.stderr.String())
 	}
-	if got := b.ok(t, "worker", "pair", code); !strings.HasPrefix(got, "visitor on host ") {
+	if got := b.ok(t, "worker", "pair", code); !strings.HasPrefix(got, "admitted visitor on host ") {
 		t.Errorf("the worker is let in: %q", got)
 	}
 	await.Until(t, "the worker does not register", func() bool { return strings.Contains(b.ok(t, "workers"), "visitor") })

@@ -145,10 +145,10 @@ func TestRulesCheckBadFiles(t *testing.T) {
 		"line 1: when: there is no chanel": {writeFile(t, "a.yaml", "rules: [{name: a, when: 'chanel == \"late\"', do: {command: c}}]")},
 		"no such file":                     {good + "x"},
 		"is a directory":                   {t.TempDir()},
-		"line 2: it has no ts":             {good, "--against", writeFile(t, "e.jsonl", "\n{\"a\":1}\n")},
+		"line 2: not an event envelope":    {good, "--against", writeFile(t, "e.jsonl", "\n{\"a\":1}\n")},
 		"line 1: invalid character":        {good, "--against", writeFile(t, "f.jsonl", "rubbish\n")},
 		"line 1 is longer than":            {good, "--against", writeFile(t, "g.jsonl", strings.Repeat("x", 1<<20))},
-		"not both":                         {"-", "--against", "-"},
+		"cannot read both":                 {"-", "--against", "-"},
 	} {
 		b := newBench(t)
 		if code := b.run(append([]string{"rules", "check"}, args...)...); code == exitOK || !strings.Contains(b.stderr.String(), want) {
@@ -159,5 +159,24 @@ func TestRulesCheckBadFiles(t *testing.T) {
 	b.app.Stdin = strings.NewReader("rules: [{name: a, when: 'true', mode: observe}]")
 	if code := b.run("rules", "check", "-"); code != exitOK {
 		t.Error(code, b.stderr.String())
+	}
+}
+
+// proves that show prints one rule or suggestion, and exits with 3 for an unknown one.
+func TestShowRuleAndSuggestion(t *testing.T) {
+	b, _ := rulesBench(t)
+	for line, want := range map[string]string{
+		"rules show a":                   "Last error  index out of range\n",
+		"suggestions show sug-0":         "Target   feed:b\\x1b[2J\n",
+		"suggestions show sug-1 -o json": `"id": "sug-1"`,
+	} {
+		if got := b.ok(t, strings.Fields(line)...); !strings.Contains(got, want) {
+			t.Errorf("%s lacks %q:\n%s", line, want, got)
+		}
+	}
+	for _, noun := range []string{"rules", "suggestions"} {
+		if code := b.run(noun, "show", "ls"); code != exitNotFound || !strings.Contains(b.stderr.String(), "entropy "+noun+" ls") {
+			t.Errorf("%s show ls: exit %d: %s", noun, code, b.stderr.String())
+		}
 	}
 }

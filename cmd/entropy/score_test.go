@@ -156,7 +156,7 @@ func TestGenerate(t *testing.T) {
 // proves E-7: a directory without any published set is refused.
 func TestScoreAlarms(t *testing.T) {
 	dir, b := t.TempDir(), newBench(t)
-	if code := b.run("score", "alarms", dir); code != exitUsage || !strings.Contains(b.stderr.String(), "published sets") {
+	if code := b.run("score", "alarms", dir); code != exitUsage || !strings.Contains(b.stderr.String(), "published data sets") {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }

@@ -64,7 +64,7 @@ func TestHolidays(t *testing.T) {
 	b.app.Now = func() time.Time { return time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC) }
 	holiday := "BEGIN:VCALENDAR\r\nBEGIN:VEVENT\r\nDTSTART;VALUE=DATE:20250421\r\nSUMMARY:A day\r\n  off\r\nRRULE:FREQ=YEARLY\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n"
 	write(calendar, holiday)
-	for args, want := range map[string]string{"": "it took 3.", " --calendar " + calendar: "nothing surprising", " --all --calendar " + calendar: "it took 3."} {
+	for args, want := range map[string]string{"": "it took 3.", " --calendar " + calendar: "no anomalies", " --all --calendar " + calendar: "it took 3."} {
 		if code := b.run(strings.Fields("surprise --events " + events + args)...); code != 0 || !strings.Contains(b.stdout.String(), want) {
 			t.Errorf("%s: exit %d, no %q: %s%s", args, code, want, b.stdout.String(), b.stderr.String())
 		}
@@ -91,7 +91,7 @@ func TestVariants(t *testing.T) {
 		t.Fatal(err)
 	}
 	code := b.run("surprise", "variants", "--events", file)
-	for _, want := range []string{"100 cases: half take up to 4 min", "received → packed", "75.0 %  75     4 min", "packed → sent (3 min)", "25.0 %  25     60 s"} {
+	for _, want := range []string{"100 cases: median duration 4 min", "received → packed", "75.0 %  75     4 min", "packed → sent (3 min)", "25.0 %  25     60 s"} {
 		if code != 0 || !strings.Contains(b.stdout.String(), want) {
 			t.Errorf("exit %d, no %q: %s%s", code, want, b.stdout.String(), b.stderr.String())
 		}
@@ -100,7 +100,7 @@ func TestVariants(t *testing.T) {
 		t.Errorf("of nothing: exit %d", code)
 	}
 	s, _ := newSurpriseBench(t)
-	if code := s.run("surprise", "variants", "order"); code != 0 || !strings.Contains(s.stdout.String(), "4 cases: half take up to 60 min") || !strings.Contains(s.stdout.String(), "75.0 %") {
+	if code := s.run("surprise", "variants", "order"); code != 0 || !strings.Contains(s.stdout.String(), "4 cases: median duration 60 min") || !strings.Contains(s.stdout.String(), "75.0 %") {
 		t.Errorf("of a control plane: exit %d: %s%s", code, s.stdout.String(), s.stderr.String())
 	}
 	if code := s.run("surprise", "variants", "parcel"); code == 0 {

@@ -177,7 +177,7 @@ func TestSurpriseFlags(t *testing.T) {
 		t.Errorf("of an action that has not ended: exit %d", code)
 	}
 	f.found = nil
-	if b.run("surprise"); !strings.Contains(b.stdout.String(), "nothing surprising in 62033 events") {
+	if b.run("surprise"); !strings.Contains(b.stdout.String(), "no anomalies in 62033 events") {
 		t.Errorf("%s", b.stdout.String())
 	}
 	f.status.State, f.status.Row, f.status.LastRow = entropy.EntropyRebuilding, 7, 70

@@ -78,7 +78,7 @@ func TestWaitSitsOutARestart(t *testing.T) {
 			}
 			b.service.jobs["j"] = &entropy.Job{ID: "j", State: entropy.Succeeded}
 		}
-		if code := b.run("wait", "j"); code != 0 || !strings.Contains(b.stderr.String(), "answers again") {
+		if code := b.run("wait", "j"); code != 0 || !strings.Contains(b.stderr.String(), "reconnected") {
 			t.Errorf("exit %d, stderr %q", code, b.stderr.String())
 		}
 		b.service.errs = nil

@@ -41,7 +41,7 @@ func TestLastLine(t *testing.T) {
 
 func TestViolationIsShown(t *testing.T) {
 	code, out, _ := command(t, "-n", "3", "-mutant", "start-before-ack")
-	for _, want := range []string{"seed 1 broke INV-13", "the faults:", "the last events:", "are enough", "-seed 1 -tail 100000 -mutant start-before-ack"} {
+	for _, want := range []string{"seed 1 violated INV-13", "the faults:", "the last events:", "are enough", "-seed 1 -tail 100000 -mutant start-before-ack"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in\n%s", want, out)
 		}

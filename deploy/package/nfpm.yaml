@@ -10,7 +10,7 @@ vendor: Entropy
 homepage: https://github.com/entropy-fabric/entropy
 license: Apache-2.0
 description: |
-  Run jobs on machines that cannot be trusted.
+  Run jobs on unreliable machines.
   A control plane keeps every job in a journal on disk; workers run the jobs and
   keep their results until they are accepted. This package has both, the command
   line, and a systemd unit for each role. It starts neither.

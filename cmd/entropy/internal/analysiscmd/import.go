@@ -269,7 +269,7 @@ func (b *batch) add(ctx context.Context, r *records.Record) error {
 	}
 	if n := len(r.Data); n > entropy.MaxObservation { // of what is too large the beginning is kept
 		r.Data, _ = json.Marshal(string(r.Data[:entropy.MaxObservation/8])) // a string can always be encoded
-		r.Wrong = fmt.Sprintf("the record has %d bytes; the limit is %d", n, entropy.MaxObservation)
+		r.Wrong = fmt.Sprintf("it has %d bytes, at most %d are allowed", n, entropy.MaxObservation)
 	}
 	b.next.Items, b.next.Lines, b.next.Equal = append(b.next.Items, r.Data), append(b.next.Lines, r.Line), append(b.next.Equal, equal)
 	b.next.Wrong = append(b.next.Wrong, r.Wrong)

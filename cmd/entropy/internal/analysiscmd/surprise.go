@@ -53,7 +53,7 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if f.Limit < 1 || f.Limit > 1000 {
-			return cli.Usagef("--limit must be from 1 to 1000, not %d", f.Limit)
+			return cli.Usagef("--limit must be from 1 to 1000, not %d", f.Limit).WithHint("use --limit 1000 for the longest list")
 		}
 		service, err := offline.service(a)
 		if err != nil {

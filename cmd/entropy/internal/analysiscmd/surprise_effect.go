@@ -26,7 +26,7 @@ func surpriseEffectCommand(a *cli.App) *cobra.Command {
 	cli.DurationVar(c.Flags(), &q.After, "after", time.Hour, "length of the period after")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if (len(args) == 0) == (at == "") {
-			return cli.Usagef("pass either an action ID or --at TIME")
+			return cli.Usagef("pass either an action ID or --at TIME").WithHint("list the action IDs with: entropy actions ls")
 		}
 		var err error
 		if q.At, err = pastTime(at, a.Now()); err != nil {

@@ -40,7 +40,7 @@ type App struct {
 // on stderr by then, in up to three lines.
 func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	a.started = false
-	root.SetArgs(args)
+	root.SetArgs(append([]string{}, args...)) // cobra reads os.Args if given nil
 	// cobra handles --help before it looks at the arguments, so a misspelled command
 	// would get its parent's help.
 	var misspelled error
