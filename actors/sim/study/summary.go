@@ -182,7 +182,7 @@ func (s *Summary) String() string {
 	}
 	round := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 	line("policy", "%s", s.Policy)
-	line("jobs", "%d (%d succeeded, %d could run nowhere)", s.Jobs, s.Succeeded, s.Never)
+	line("jobs", "%d (%d succeeded, %d too large for any worker)", s.Jobs, s.Succeeded, s.Never)
 	line("attempts", "%d (%d preemptions)", s.Attempts, s.Preemptions)
 	line("wait mean", "%s", round(s.MeanWait))
 	line("wait median", "%s", round(s.MedianWait))
@@ -191,28 +191,28 @@ func (s *Summary) String() string {
 	line("bounded slowdown mean", "%.2f", s.MeanSlowdown)
 	line("bounded slowdown p95", "%.2f", s.P95Slowdown)
 	if s.Fairness > 0 && s.Fairness < .9995 {
-		line("fairness of tenants", "%.3f (1: equal slowdowns)", s.Fairness)
+		line("tenant fairness", "%.3f (1: equal slowdowns)", s.Fairness)
 	}
 	line("utilization", "%.1f %%", 100*s.Utilization)
 	if s.GPUUtilization > 0 {
 		line("GPU utilization", "%.1f %%", 100*s.GPUUtilization)
 	}
 	if s.Wasted > 0 {
-		line("thrown away", "%.1f %%, %s of run time", 100*s.Wasted, round(s.LostTime))
+		line("wasted", "%.1f %%, %s of run time", 100*s.Wasted, round(s.LostTime))
 	}
 	if s.Available < 1 {
-		line("had power", "%.2f %%", 100*s.Available)
+		line("availability", "%.2f %%", 100*s.Available)
 	}
 	if s.Struck > 0 {
-		line("lost their power", "%d attempts; each job ran again after %s (mean), %s (p95)", s.Struck, round(s.MeanRecovery), round(s.P95Recovery))
+		line("struck by outages", "%d attempts; recovery took %s (mean), %s (p95)", s.Struck, round(s.MeanRecovery), round(s.P95Recovery))
 		for _, v := range s.Savings {
 			line("  a checkpoint every", "%s saves %s of %s", v.Every, round(v.Saved), round(v.Of))
 		}
 	}
 	line("makespan", "%s", round(s.Makespan))
-	line("decisions", "%d, %.0f a second, %.2f µs each", s.Decisions, float64(s.Decisions)/max(s.Deciding.Seconds(), 1e-9),
+	line("decisions", "%d, %.0f per second, %.2f µs each", s.Decisions, float64(s.Decisions)/max(s.Deciding.Seconds(), 1e-9),
 		s.Deciding.Seconds()*1e6/float64(max(s.Decisions, 1)))
-	line("real time", "%s, %.0f jobs a second", round(s.Took), float64(s.Jobs)/max(s.Took.Seconds(), 1e-9))
+	line("real time", "%s, %.0f jobs per second", round(s.Took), float64(s.Jobs)/max(s.Took.Seconds(), 1e-9))
 	line("memory", "%d MiB", s.Memory>>20)
 	return b.String()
 }
