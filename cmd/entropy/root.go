@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/servercmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/slurmcmd"
 )
 
 // subjects are the sections of the help, in order. Each has one package of commands.
@@ -76,6 +77,7 @@ func rootCommand(a *cli.App) *cobra.Command {
 			root.AddCommand(c)
 		}
 	}
+	root.AddCommand(slurmcmd.Commands(a)...)
 	root.AddCommand(versionCommand(a), docsCommand(a), manCommand(a))
 	addVerbAliases(root)
 	completion(a, root)

@@ -2,11 +2,13 @@ package jobfile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -34,12 +36,14 @@ const MaxDepth = yamlfile.MaxDepth
 type Job struct {
 	ID       entropy.JobID `json:"id"`
 	Hold     bool          `json:"hold"`
-	Array    Range         `json:"array"`     // "0-99", or one index
+	Array    Range         `json:"array"`     // "0-99", "3,7,9", "1-10%2", or one index
 	EachLine string        `json:"each_line"` // a file, relative to the job file: one member for each line
 	Replace  string        `json:"replace"`
 	Inputs   []string      `json:"inputs"` // files and directories, relative to the job file
 	After    []After       `json:"after"`
 	Nodes    Nodes         `json:"nodes"` // 4, "2-4", or a map
+
+	MaxRunning int `json:"max_running"` // most members of the array that run at a time, like %N in Array
 
 	entropy.JobSpec // its Inputs, After, Array and Nodes stay empty
 
@@ -49,11 +53,11 @@ type Job struct {
 // Range is the indexes of an array; nil Spec means no array.
 type Range struct{ Spec *entropy.ArraySpec }
 
-// UnmarshalJSON reads "0-99", or one index.
+// UnmarshalJSON reads the forms of [entropy.ParseArray], or a list of indexes.
 func (r *Range) UnmarshalJSON(b []byte) (err error) {
 	var s string
 	if json.Unmarshal(b, &s) != nil {
-		s = string(b)
+		s = strings.NewReplacer("[", "", "]", "", `"`, "", " ", "").Replace(string(b))
 	}
 	r.Spec, err = entropy.ParseArray(s)
 	return err
@@ -101,10 +105,10 @@ func (a *After) check() error {
 	case entropy.OnSuccess:
 		a.On = ""
 	default:
-		return fmt.Errorf("%q: it is success or end", a.On)
+		return fmt.Errorf("unknown condition %q: use success or end", a.On)
 	}
 	if a.Job == "" {
-		return errors.New("it names no job")
+		return errors.New("a job is required")
 	}
 	return nil
 }
@@ -123,7 +127,7 @@ func Read(name string, r io.Reader) ([]Job, error) {
 	}
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%s is larger than %d bytes", name, MaxSize).
-			WithHint("ship data with inputs, and make many like jobs an array")
+			WithHint("upload data with inputs, and use an array for many similar jobs")
 	}
 	d := reader{&yamlfile.Decoder{File: name, Keys: "docs/jobs/job-files.md", Zone: time.Local}}
 	jobs, err := d.document(text)
@@ -147,7 +151,7 @@ func (d reader) document(text []byte) ([]Job, error) {
 	case len(all) == 0:
 		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is empty", d.File)
 	case len(all) > 1:
-		return nil, d.Errorf(all[1], "a second document begins; write several jobs as a list under jobs")
+		return nil, d.Errorf(all[1], "only one YAML document is allowed; list several jobs under jobs")
 	}
 	return d.top(all[0])
 }
@@ -169,17 +173,17 @@ func (d reader) top(n *yaml.Node) ([]Job, error) {
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if k := n.Content[i]; k.Value != "jobs" && k.Value != "defaults" {
-			return nil, d.Errorf(k, "beside jobs and defaults there is nothing at the top; move %s into one of them", k.Value)
+			return nil, d.Errorf(k, "only jobs and defaults are allowed at the top level; move %s into one of them", k.Value)
 		}
 	}
 	if err := d.Once(n); err != nil {
 		return nil, err
 	}
 	if list == nil || list.Kind != yaml.SequenceNode || len(list.Content) == 0 {
-		return nil, d.Errorf(n, "jobs is missing, or is not a list of jobs")
+		return nil, d.Errorf(n, "jobs is required and must be a list of jobs")
 	}
 	if len(list.Content) > entropy.MaxBatch {
-		return nil, d.Errorf(list, "there are %d jobs, at most %d are allowed; make like ones an array", len(list.Content), entropy.MaxBatch)
+		return nil, d.Errorf(list, "the file has %d jobs, but the limit is %d; use an array for similar jobs", len(list.Content), entropy.MaxBatch)
 	}
 	jobs := make([]Job, len(list.Content))
 	for i, item := range list.Content {
@@ -199,17 +203,17 @@ func (d reader) job(defaults, n *yaml.Node) (Job, error) {
 			return j, err
 		}
 		if j.ID != "" || j.JobSpec.Name != "" {
-			return j, d.Errorf(defaults, "defaults cannot hold an id or a name")
+			return j, d.Errorf(defaults, "defaults cannot set id or name")
 		}
 	}
 	if err := d.Read(n, &j, "job"); err != nil {
 		return j, err
 	}
 	if key, n := smallMemory(&j, n); key != "" {
-		return j, d.Errorf(n, "%s is %s bytes, which is hardly meant; write a unit, as in 512M or 64Gi", key, n.Value)
+		return j, d.Errorf(n, "%s is only %s bytes; add a unit, as in 512M or 64Gi", key, n.Value)
 	}
 	if j.JobSpec.RetryOf != "" {
-		return j, d.Errorf(n, "retry_of is set by the fabric")
+		return j, d.Errorf(n, "retry_of cannot be set in a job file; entropy retry sets it")
 	}
 	return j, nil
 }
@@ -237,8 +241,8 @@ func checkNames(file string, jobs []Job) error {
 			continue
 		}
 		if first, twice := lines[name]; twice {
-			return entropy.Errorf(entropy.CodeInvalid, "%s:%d: the name %q is taken by the job at line %d", file, jobs[i].Line, name, first).
-				WithHint("names of one file differ, so that after can tell jobs apart")
+			return entropy.Errorf(entropy.CodeInvalid, "%s:%d: the name %q is already used by the job at line %d", file, jobs[i].Line, name, first).
+				WithHint("rename one of them: after refers to jobs by name")
 		}
 		lines[name] = jobs[i].Line
 	}
@@ -268,7 +272,7 @@ func Submissions(jobs []Job, newID func() string) []entropy.Submission {
 		}
 		if j.Array.Spec != nil {
 			array := *j.Array.Spec
-			array.Replace = j.Replace
+			array.Replace, array.MaxRunning = j.Replace, cmp.Or(j.MaxRunning, array.MaxRunning)
 			subs[i].Array = &array
 		}
 	}

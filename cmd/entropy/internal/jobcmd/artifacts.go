@@ -12,42 +12,45 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const artifactsGetLong = `Download the files a job left: all of them, or those named. Each is checked
-against its SHA-256 while it is written, gets the permissions it had, and appears
-under its name only when it is whole and right. The paths written are printed.
+const artifactsGetLong = `Download a job's artifacts, or only the named ones, and print their paths. Each file
+is verified against its SHA-256, keeps its permissions, and appears under its final
+name only when it is complete and correct.
 
-Of a job that did not succeed these are the files of its newest attempt that left
-any; --attempt chooses another. Of an array each member has a folder, named by its
-index; of several jobs each has one, named by its ID. A NAME is looked for in all.`
+If the job did not succeed, the files come from its latest attempt that produced any;
+--attempt selects another. Each member of an array gets a directory named after its
+index. With several jobs, each gets a directory named after its ID, and each NAME is
+looked up in all of them.` + refsHelp
 
 func artifactsCommand(a *cli.App) *cobra.Command {
 	var attempt int
 	attemptFlag := func(c *cobra.Command) *cobra.Command {
-		c.Flags().IntVar(&attempt, "attempt", 0, "the `NUMBER` of an attempt that did not succeed, for what it left")
+		c.Flags().IntVar(&attempt, "attempt", 0, "use the files of the unsuccessful attempt with this `NUMBER`")
 		return c
 	}
 	ls := a.Command(attemptFlag(&cobra.Command{
-		Use:   "ls JOB",
-		Short: "List the files a job left",
-		Args:  cli.Argument(1, 1, "a job ID"),
+		Use:     "ls JOB",
+		Aliases: []string{"list"},
+		Short:   "List a job's artifacts",
+		Args:    cli.Argument(1, 1, "a job ID"),
 	}), func(ctx context.Context, args []string) error { return listArtifacts(ctx, a, args[0], attempt) })
 
 	var dir string
 	get := attemptFlag(&cobra.Command{
 		Use:     "get JOB… [NAME…]",
-		Short:   "Download the files that jobs left, checked against their SHA-256",
+		Short:   "Download artifacts and verify their checksums",
 		Long:    artifactsGetLong,
 		Example: "  entropy artifacts get $JOB -O results",
 		Args:    cli.Argument(1, -1, "a job ID"),
 	})
-	get.Flags().StringVarP(&dir, "output-dir", "O", ".", "`DIR` to write to; made when it is not there")
+	get.Flags().StringVarP(&dir, "output-dir", "O", ".", "write the files to `DIR`, creating it if necessary")
 	a.Command(get, func(ctx context.Context, args []string) error { return getArtifacts(ctx, a, dir, args, attempt) })
-	return a.Group(&cobra.Command{Use: "artifacts", Short: "List and download the files jobs left"}, ls, get)
+	return a.Group(&cobra.Command{Use: "artifacts", Short: "List and download the files that jobs produced"}, ls, get)
 }
 
 // leaving is what one job left.
 type leaving struct {
 	job     entropy.JobID
+	ref     string // how a hint names the job
 	folder  string // below the directory to write to; "" for the only job
 	attempt int    // 0: they are the job's result
 	files   []entropy.Artifact
@@ -57,7 +60,7 @@ type leaving struct {
 // leavingOf returns what a job left: its result, or the files of an attempt. Of a
 // job that did not succeed it is the newest attempt that left any.
 func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
-	l := leaving{job: j.ID, attempt: attempt}
+	l := leaving{job: j.ID, ref: cli.JobRef(j), attempt: attempt}
 	if attempt == 0 && j.State != entropy.Succeeded {
 		for i := range j.Attempts {
 			if len(j.Attempts[i].Artifacts) > 0 {
@@ -79,7 +82,7 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 	if j.Array == nil {
 		l, err := leavingOf(j, attempt)
 		if err == nil && l.attempt != 0 && attempt == 0 {
-			a.Notef("job %s is %s; these are the files of its attempt %d", j.ID, j.State, l.attempt)
+			a.Notef("job %s is %s; using the files of attempt %d", cli.JobRef(j), j.State, l.attempt)
 		}
 		return []leaving{l}, err
 	}
@@ -104,7 +107,7 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 		}
 	}
 	if failed > 0 && attempt == 0 {
-		a.Notef("of %d members %d did not succeed; of those these are the files of an attempt", len(members), failed)
+		a.Notef("%d of %d members did not succeed; using the files of their latest attempts", failed, len(members))
 	}
 	return list, nil
 }
@@ -130,15 +133,11 @@ func arrayMembers(ctx context.Context, service entropy.Service, array entropy.Jo
 }
 
 func listArtifacts(ctx context.Context, a *cli.App, arg string, attempt int) error {
-	id, err := jobID(arg)
-	if err != nil {
-		return err
-	}
 	service, err := a.Connect()
 	if err != nil {
 		return err
 	}
-	j, err := service.Job(ctx, id)
+	j, err := findJob(ctx, a, service, arg)
 	if err != nil {
 		return err
 	}
@@ -170,7 +169,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, at
 	if err != nil {
 		return err
 	}
-	jobs, names, err := wantedJobs(ctx, service, args)
+	jobs, names, err := wantedJobs(ctx, a, service, args)
 	if err != nil {
 		return err
 	}
@@ -192,7 +191,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, at
 	}
 	all = slices.DeleteFunc(all, func(l leaving) bool { return len(l.files) == 0 })
 	if len(all) == 0 {
-		a.Notef("job %s left no artifacts", jobs[0].ID)
+		a.Notef("job %s has no artifacts", cli.JobRef(jobs[0]))
 		return nil
 	}
 	return fetch(ctx, a, service, dir, all)
@@ -202,7 +201,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, at
 func drawLeft(a *cli.App, attempts []entropy.Attempt) error {
 	for i := range attempts {
 		if t := &attempts[i]; len(t.Artifacts) > 0 {
-			a.Printf("\nFiles of attempt %d, which did not succeed:\n", t.Number)
+			a.Printf("\nArtifacts of unsuccessful attempt %d:\n", t.Number)
 			if err := artifactTable(t.Artifacts).Write(a.Stdout); err != nil {
 				return err
 			}
@@ -213,28 +212,39 @@ func drawLeft(a *cli.App, attempts []entropy.Attempt) error {
 
 // wantedJobs reads a command line of jobs and names of files: what is neither the
 // first nor another job is a name. A file of the first job goes before a job.
-func wantedJobs(ctx context.Context, service entropy.Service, args []string) (jobs []*entropy.Job, names []string, err error) {
+func wantedJobs(ctx context.Context, a *cli.App, service entropy.Service, args []string) (jobs []*entropy.Job, names []string, err error) {
 	for i, arg := range args {
 		isFile := func(f entropy.Artifact) bool { return f.Name == arg }
-		if i > 0 && (entropy.ValidateID("job ID", arg) != nil || slices.ContainsFunc(jobs[0].Artifacts, isFile)) {
+		if i > 0 && slices.ContainsFunc(jobs[0].Artifacts, isFile) {
 			names = append(names, arg)
 			continue
 		}
-		id, err := jobID(arg)
-		if err != nil {
-			return nil, nil, err
-		}
-		j, err := service.Job(ctx, id)
-		switch {
-		case err == nil:
+		j, err := findJob(ctx, a, service, arg)
+		switch code := entropy.ErrorCode(err); {
+		case err == nil && (i == 0 || string(j.ID) == arg || !leftFile(ctx, service, jobs, arg)):
 			jobs = append(jobs, j)
-		case i > 0 && entropy.ErrorCode(err) == entropy.CodeNotFound:
+		case err == nil, i > 0 && (code == entropy.CodeNotFound || code == entropy.CodeInvalid),
+			code == entropy.CodeConflict && leftFile(ctx, service, jobs, arg):
 			names = append(names, arg)
 		default:
 			return nil, nil, err
 		}
 	}
 	return jobs, names, nil
+}
+
+// leftFile reports whether any of the jobs, their attempts or their members has an
+// artifact with this name. Such a file takes precedence over a job's number or name.
+func leftFile(ctx context.Context, service entropy.Service, jobs []*entropy.Job, name string) bool {
+	isFile := func(f entropy.Artifact) bool { return f.Name == name }
+	return slices.ContainsFunc(jobs, func(j *entropy.Job) bool {
+		if j.Array != nil {
+			members, err := arrayMembers(ctx, service, j.ID)
+			return err == nil && leftFile(ctx, service, members, name)
+		}
+		return slices.ContainsFunc(j.Artifacts, isFile) ||
+			slices.ContainsFunc(j.Attempts, func(t entropy.Attempt) bool { return slices.ContainsFunc(t.Artifacts, isFile) })
+	})
 }
 
 // choose leaves of all files those of the names; all of them for no name. A name
@@ -257,8 +267,8 @@ func choose(all []leaving, names []string) error {
 	}
 	for _, n := range names {
 		if !found[n] {
-			return entropy.Errorf(entropy.CodeNotFound, "there is no job %s, and no job that was named left an artifact %q", n, n).
-				WithHint("entropy artifacts ls %s", all[0].job)
+			return entropy.Errorf(entropy.CodeNotFound, "%q is neither a job nor an artifact of the given jobs", n).
+				WithHint("entropy artifacts ls %s", all[0].ref)
 		}
 	}
 	return nil

@@ -13,28 +13,23 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const cloneLong = `Submit a new job with the specification of another, changed by the flags that
-are given, and print its ID. What follows "--" replaces the command line. A flag
-that may be repeated replaces all values of the old job, but for --env, --secret,
---label, --require and --resource, which change only the keys they name.`
+const cloneLong = `Submit a copy of a job, changed by the given flags, and print its ID. Arguments after
+"--" replace the command. A repeatable flag replaces all the original values, except that
+--env, --secret, --label, --require and --resource change only the keys that you give.` + refsHelp
 
 func cloneCommand(a *cli.App) *cobra.Command {
 	var f submitFlags
-	c := &cobra.Command{Use: "clone JOB [flags] [-- ARGV…]", Short: "Submit a job like another, with changes", Long: cloneLong,
-		Example: "  entropy clone 0198c0de --gpus 2 --name bigger", Args: cli.Argument(1, -1, "a job ID")}
+	c := &cobra.Command{Use: "clone JOB [flags] [-- ARGV…]", Short: "Submit a copy of a job, with changes", Long: cloneLong,
+		Example: "  entropy clone 17 --gpus 2 --name bigger", Args: cli.Argument(1, -1, "a job ID")}
 	f.register(c.Flags())
 	return a.Command(c, func(ctx context.Context, args []string) error { return clone(ctx, a, c.Flags(), &f, args) })
 }
 
 func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags, args []string) error {
-	id, err := jobID(args[0])
-	if err != nil {
-		return err
-	}
 	if len(args) > 1 && given.ArgsLenAtDash() != 1 {
-		return cli.Usagef("%q is one argument too many", args[1]).WithHint("write -- before the new command line")
+		return cli.Usagef("unexpected argument %q", args[1]).WithHint("put -- before the new command")
 	}
-	service, err := a.Connect()
+	service, id, err := connectJob(ctx, a, args[0])
 	if err != nil {
 		return err
 	}
@@ -57,6 +52,7 @@ func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags
 	if err != nil {
 		return err
 	}
+	defer announce(ctx, a, service, result.ID)
 	return a.One(result, func() error { return a.Printf("%s\n", result.ID) })
 }
 
@@ -73,13 +69,16 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	}
 	sub, err := f.submission(command, a.Now())
 	if err == nil {
-		err = f.graph.apply(a, &sub)
+		err = f.graph.apply(ctx, a, &sub)
 	}
 	if err != nil {
 		return sub, nil, err
 	}
 	if old.Array != nil && sub.Array == nil {
-		return sub, nil, cli.Usagef("%s is an array", old.ID).WithHint("say of what: with --array or --each-line")
+		return sub, nil, cli.Usagef("%s is an array", cli.JobRef(old)).WithHint("give the members of the copy with --array or --each-line")
+	}
+	if old.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
+		sub.Array.MaxRunning = old.Array.MaxRunning
 	}
 	files, err := gatherInputs(ctx, f.input)
 	if err != nil {
@@ -99,6 +98,9 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 		spec.Command = nil
 	}
 	sub.Spec = spec
+	if err := f.checkWorker(ctx, a, &sub.Spec); err != nil {
+		return sub, nil, err
+	}
 	return sub, files, sub.Spec.Validate()
 }
 
@@ -124,6 +126,8 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"max-attempts":  func(to, from *entropy.JobSpec) { to.Retry.MaxAttempts = from.Retry.MaxAttempts },
 	"no-retry":      func(to, from *entropy.JobSpec) { to.Retry.NoRetry = from.Retry.NoRetry },
 	"run-timeout":   func(to, from *entropy.JobSpec) { to.RunTimeout = from.RunTimeout },
+	"time":          func(to, from *entropy.JobSpec) { to.RunTimeout = from.RunTimeout },
+	"worker":        takeWorker,
 	"queue-timeout": func(to, from *entropy.JobSpec) { to.QueueTimeout = from.QueueTimeout },
 	"not-before":    func(to, from *entropy.JobSpec) { to.NotBefore = from.NotBefore },
 	"require":       func(to, from *entropy.JobSpec) { to.Require = joined(to.Require, from.Require) },
@@ -161,6 +165,11 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"member":            takeNodes(func(to, from *entropy.Nodes) { to.Members = from.Members }),
 	"checkpoint-shards": func(to, from *entropy.JobSpec) { to.Checkpoint = from.Checkpoint },
 	"reassign-after":    func(to, from *entropy.JobSpec) { to.Disconnect.ReassignAfter = from.Disconnect.ReassignAfter },
+}
+
+// takeWorker moves a job to another worker; --worker "" lets it run on any.
+func takeWorker(to, from *entropy.JobSpec) {
+	to.Require = joined(lacking(to.Require, map[string]string{entropy.LabelWorker: ""}), from.Require)
 }
 
 func takeResources(to, from *entropy.JobSpec) { to.Resources = joined(to.Resources, from.Resources) }

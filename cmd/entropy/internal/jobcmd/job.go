@@ -16,25 +16,31 @@ import (
 
 func jobCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use:   "job ID",
-		Short: "Show one job: its attempts, its end, its artifacts",
+		Use:   "job JOB",
+		Short: "Show a job's details, attempts and artifacts",
+		Long:  "Show a job's details, attempts and artifacts." + refsHelp,
 		Args:  cli.Argument(1, 1, "a job ID"),
 	}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		id, err := jobID(args[0])
-		if err != nil {
-			return err
+		err := ShowJob(ctx, a, args[0])
+		if (args[0] == "ls" || args[0] == "list") && entropy.ErrorCode(err) == entropy.CodeNotFound {
+			return entropy.Errorf(entropy.CodeNotFound, "job %s not found", args[0]).WithHint("to list jobs, run: entropy jobs")
 		}
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
-		j, err := service.Job(ctx, id)
-		if err != nil {
-			return err
-		}
-		return a.One(j, func() error { return drawJob(a, j) })
+		return err
 	})
+}
+
+// ShowJob prints the job that ref names, as entropy job does.
+func ShowJob(ctx context.Context, a *cli.App, ref string) error {
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	j, err := findJob(ctx, a, service, ref)
+	if err != nil {
+		return err
+	}
+	return a.One(j, func() error { return drawJob(a, j) })
 }
 
 // drawJob writes a job for people: facts, the timeline of its attempts, artifacts.
@@ -90,6 +96,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		}
 	}
 	add("ID", string(j.ID))
+	add("Number", numberOf(j))
 	add("Name", j.Spec.Name)
 	add("State", stateOf(j))
 	if j.Progress != nil {
@@ -99,10 +106,10 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Command", WorkOf(&j.Spec))
 	add("Queue", fmt.Sprintf("%s (tenant %s, priority %d)", j.QueueName(), j.TenantName(), j.Priority()))
 	add("Array", arrayOf(j))
-	add("Waits for", afterOf(j))
-	add("Hosts", hostsOf(j.Spec.Nodes))
+	add("Depends on", afterOf(j))
+	add("Nodes", hostsOf(j.Spec.Nodes))
 	add("Resources", j.Spec.Resources.String())
-	add("GPU like", gpuLike(&j.Spec))
+	add("GPU type", gpuLike(&j.Spec))
 	add("GPUs", gpuShares(j))
 	add("Labels", cli.Pairs(j.Spec.Labels))
 	add("Requires", cli.Pairs(j.Spec.Require))
@@ -120,7 +127,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		add("Result", string(j.Result))
 	}
 	add("Checkpoint", checkpointOf(j, now))
-	add("Not saved", j.CheckpointRefused)
+	add("Checkpoint error", j.CheckpointRefused)
 	add("Retry of", string(j.Spec.RetryOf))
 	add("Submitted", atWords(&j.CreatedAt, now))
 	add("Not before", atWords(j.Spec.NotBefore, now))
@@ -128,7 +135,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	if j.State == entropy.Lost { // unless its silent worker is heard before
 		add("Reassigned", atWords(j.RetryAt, now))
 	} else {
-		add("Next try", atWords(j.RetryAt, now))
+		add("Next attempt", atWords(j.RetryAt, now))
 	}
 	add("Finished", atWords(j.FinishedAt, now))
 	add("Took", Took(j, now))
@@ -141,9 +148,9 @@ func memoryOf(j *entropy.Job) string {
 		switch u := at.Usage; {
 		case u == nil:
 		case u.MaxMemory > 0:
-			return "at most " + cli.Size(u.MaxMemory) + ", all its processes together with the files they cached"
+			return "peak " + cli.Size(u.MaxMemory) + " (all processes, including page cache)"
 		case u.MaxRSS > 0:
-			return "at most " + cli.Size(u.MaxRSS) + " in its largest process"
+			return "peak " + cli.Size(u.MaxRSS) + " (largest process)"
 		}
 	}
 	return ""
@@ -172,6 +179,9 @@ func arrayOf(j *entropy.Job) string {
 		if n := j.Array.States[s]; n > 0 {
 			text += fmt.Sprintf(" %d %s", n, s)
 		}
+	}
+	if n := j.Array.MaxRunning; n > 0 {
+		text += fmt.Sprintf(" (at most %d at a time)", n)
 	}
 	return text
 }
@@ -231,7 +241,7 @@ func hostsOf(n *entropy.Nodes) string {
 		text = fmt.Sprintf("%d to %d", n.Fewest(), n.Most)
 	}
 	if n.Share {
-		text += "; members may share one"
+		text += "; members may share a host"
 	}
 	if n.Launch == entropy.LaunchFirst {
 		text += "; member 0 starts the others"
@@ -242,7 +252,7 @@ func hostsOf(n *entropy.Nodes) string {
 // rankTable shows the members of an attempt on several hosts.
 func rankTable(at *entropy.Attempt) *cli.Table {
 	t := new(cli.Table)
-	t.Row("  #", "WORKER", "ADDRESS", "HOLDS", "ENDED", "END", "NOTE")
+	t.Row("  #", "WORKER", "ADDRESS", "RESOURCES", "ENDED", "END", "NOTE")
 	for rank, m := range at.PerHost() {
 		end, place := string(m.End), "-"
 		switch {
@@ -252,7 +262,7 @@ func rankTable(at *entropy.Attempt) *cli.Table {
 			end = "stopped"
 		}
 		if m.Reason == entropy.ReasonMember {
-			m.Reason, m.Message = "", "another member had ended"
+			m.Reason, m.Message = "", "another member ended first"
 		}
 		if m.Reason == entropy.ReasonPreempt {
 			m.Reason, m.Message = "", at.Message
@@ -279,7 +289,7 @@ func attemptNote(at *entropy.Attempt) string {
 	add(at.Message != "", "%s", at.Message)
 	add(at.Counted != "", "counted as a %s", at.Counted)
 	add(at.Reattached > 0, "reattached %d×", at.Reattached)
-	add(at.Late, "its result came late")
+	add(at.Late, "result arrived late")
 	return strings.Join(notes, "; ")
 }
 
@@ -288,14 +298,6 @@ func value[T any](p *T) (v T) {
 		v = *p
 	}
 	return v
-}
-
-// jobID reads the one job ID of a command.
-func jobID(s string) (entropy.JobID, error) {
-	if err := entropy.ValidateID("job ID", s); err != nil {
-		return "", err
-	}
-	return entropy.JobID(s), nil
 }
 
 // gpuLike says which GPUs a job asks for.

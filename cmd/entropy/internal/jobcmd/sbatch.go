@@ -2,13 +2,16 @@ package jobcmd
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
+	"context"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
@@ -19,6 +22,7 @@ import (
 // sbatch is what people tell Slurm's sbatch.
 type sbatch struct {
 	name, array, limit, mem, memCPU, gres, gpus, partition, dependency, wrap, begin, account, comment, constraint string
+	nodelist                                                                                                      string
 	cpus, tasks, nodes, nice                                                                                      int
 	hold, parsable, requeue, noRequeue                                                                            bool
 	ignored                                                                                                       map[string]*string
@@ -26,8 +30,8 @@ type sbatch struct {
 
 // without are options that have no meaning here, with what takes their place.
 var without = map[string]string{
-	"output": "entropy logs JOB shows what it writes", "error": "entropy logs --stderr JOB shows its errors", "mail-type": "actions can notify: docs/actions/overview.md", "mail-user": "actions can notify: docs/actions/overview.md",
-	"chdir": "it begins in a fresh directory; entropy submit ships files: its flag --input", "export": "it begins with a clean environment", "qos": "priorities and gates take its place", "reservation": "", "open-mode": "", "nodelist": "use entropy submit --require host=NAME", "exclude": "", "ntasks-per-node": "",
+	"output": "read the output with entropy logs JOB", "error": "read standard error with entropy logs --stderr JOB", "mail-type": "actions can send notifications: docs/actions/overview.md", "mail-user": "actions can send notifications: docs/actions/overview.md",
+	"chdir": "jobs start in an empty directory; upload files with the --input flag of entropy submit", "export": "jobs start with a clean environment", "qos": "use priorities and queue limits instead", "reservation": "", "open-mode": "", "exclude": "", "ntasks-per-node": "",
 }
 
 func (o *sbatch) register(s *pflag.FlagSet) {
@@ -46,6 +50,7 @@ func (o *sbatch) register(s *pflag.FlagSet) {
 	s.StringVarP(&o.account, "account", "A", "", "")
 	s.StringVar(&o.comment, "comment", "", "")
 	s.StringVarP(&o.constraint, "constraint", "C", "", "")
+	s.StringVarP(&o.nodelist, "nodelist", "w", "", "")
 	s.IntVarP(&o.cpus, "cpus-per-task", "c", 0, "")
 	s.IntVarP(&o.tasks, "ntasks", "n", 0, "")
 	s.IntVarP(&o.nodes, "nodes", "N", 0, "")
@@ -55,7 +60,7 @@ func (o *sbatch) register(s *pflag.FlagSet) {
 	s.BoolVar(&o.requeue, "requeue", false, "")
 	s.BoolVar(&o.noRequeue, "no-requeue", false, "")
 	o.ignored = map[string]*string{}
-	short := map[string]string{"output": "o", "error": "e", "chdir": "D", "qos": "q", "nodelist": "w", "exclude": "x"}
+	short := map[string]string{"output": "o", "error": "e", "chdir": "D", "qos": "q", "exclude": "x"}
 	for name := range without {
 		o.ignored[name] = s.StringP(name, short[name], "", "")
 	}
@@ -64,7 +69,7 @@ func (o *sbatch) register(s *pflag.FlagSet) {
 // submit returns the command line of entropy submit that means the same.
 func (o *sbatch) submit(a *cli.App, args []string) ([]string, error) {
 	if len(args) == 0 && o.wrap == "" {
-		return nil, cli.Usagef("there is no script").WithHint("sbatch job.sh, or sbatch --wrap 'command'")
+		return nil, cli.Usagef("a script or --wrap is required").WithHint("run sbatch job.sh, or sbatch --wrap 'command'")
 	}
 	out := []string{"submit"}
 	command := []string{"sh", "-c", o.wrap}
@@ -83,13 +88,16 @@ func (o *sbatch) submit(a *cli.App, args []string) ([]string, error) {
 		command = append(append(interpreter, "./"+base), args[1:]...)
 		o.name = cmp.Or(o.name, base)
 	}
+	if note := o.dropNodelist(); note != "" {
+		a.Notef("sbatch: %s", note)
+	}
 	more, err := o.flags()
 	if err != nil {
 		return nil, err
 	}
 	for name, v := range o.ignored {
 		if *v != "" {
-			a.Notef("sbatch: --%s is left out; %s", name, cmp.Or(without[name], "it has no meaning here"))
+			a.Notef("sbatch: --%s is ignored; %s", name, cmp.Or(without[name], "Entropy has no equivalent"))
 		}
 	}
 	out = append(append(out, more...), "--", "sh", "-c", slurmVariables+`exec "$@"`, "sh")
@@ -99,7 +107,7 @@ func (o *sbatch) submit(a *cli.App, args []string) ([]string, error) {
 // complete takes from another what is not set here.
 func (o *sbatch) complete(from *sbatch) {
 	for _, p := range [][2]*string{{&o.name, &from.name}, {&o.array, &from.array}, {&o.limit, &from.limit}, {&o.mem, &from.mem}, {&o.memCPU, &from.memCPU}, {&o.gres, &from.gres}, {&o.gpus, &from.gpus},
-		{&o.partition, &from.partition}, {&o.dependency, &from.dependency}, {&o.begin, &from.begin}, {&o.account, &from.account}, {&o.constraint, &from.constraint}} {
+		{&o.partition, &from.partition}, {&o.dependency, &from.dependency}, {&o.begin, &from.begin}, {&o.account, &from.account}, {&o.constraint, &from.constraint}, {&o.nodelist, &from.nodelist}} {
 		*p[0] = cmp.Or(*p[0], *p[1])
 	}
 	for _, p := range [][2]*int{{&o.cpus, &from.cpus}, {&o.tasks, &from.tasks}, {&o.nodes, &from.nodes}, {&o.nice, &from.nice}} {
@@ -111,6 +119,15 @@ func (o *sbatch) complete(from *sbatch) {
 	for name, v := range from.ignored {
 		*o.ignored[name] = cmp.Or(*o.ignored[name], *v)
 	}
+}
+
+// dropNodelist clears a --nodelist that --worker cannot express, and returns a note about it.
+func (o *sbatch) dropNodelist() string {
+	if o.nodelist == "" || o.nodes <= 1 && entropy.ValidateID("worker", o.nodelist) == nil {
+		return ""
+	}
+	o.nodelist = ""
+	return "--nodelist is ignored; it works only with one worker name and one node. Select several workers by label, with --require KEY=VALUE"
 }
 
 // flags returns the flags of entropy submit.
@@ -129,6 +146,7 @@ func (o *sbatch) flags() (out []string, err error) {
 	add("name", o.name)
 	add("queue", o.partition)
 	add("tenant", o.account)
+	add("worker", o.nodelist)
 	if cpus := max(o.cpus, 1) * max(o.tasks, 1); o.cpus+o.tasks > 0 {
 		add("cpus", strconv.Itoa(cpus))
 		add("env", "SLURM_CPUS_PER_TASK="+strconv.Itoa(max(o.cpus, 1)))
@@ -145,16 +163,10 @@ func (o *sbatch) flags() (out []string, err error) {
 			add("run-timeout", d.String())
 		}
 	}
-	if o.array != "" {
-		span, _, _ := strings.Cut(o.array, "%") // how many at once is the queue's business
-		if strings.ContainsAny(span, ",:") {
-			return nil, cli.Usagef("--array is %q", o.array).WithHint("one range without a step is understood, as in 0-99")
-		}
-		if !strings.Contains(span, "-") {
-			span += "-" + span
-		}
-		add("array", span)
+	if strings.Contains(o.array, ":") {
+		return nil, cli.Usagef("--array %q has a step, which is not supported", o.array).WithHint("list the indexes instead, as in 0,2,4 or 1-5,8")
 	}
+	add("array", o.array)
 	if err := o.after(add); err != nil {
 		return nil, err
 	}
@@ -180,7 +192,7 @@ func (o *sbatch) resources(add func(name, value string)) error {
 		n, unit := strings.TrimRight(o.memCPU, "KMGTkmgt"), strings.TrimLeft(o.memCPU, "0123456789")
 		each, err := strconv.Atoi(n)
 		if err != nil {
-			return cli.Usagef("--mem-per-cpu is %q", o.memCPU)
+			return cli.Usagef("invalid --mem-per-cpu %q", o.memCPU).WithHint("write a size such as 500M or 4G")
 		}
 		mem = strconv.Itoa(each*max(o.cpus, 1)*max(o.tasks, 1)) + unit
 	}
@@ -194,7 +206,7 @@ func (o *sbatch) resources(add func(name, value string)) error {
 	if rest, ok := strings.CutPrefix(o.gres, "gpu"); ok && gpus == "" {
 		gpus = cmp.Or(strings.TrimPrefix(rest, ":"), "1")
 	} else if o.gres != "" && !ok {
-		return cli.Usagef("--gres is %q", o.gres).WithHint("gpu[:MODEL]:NUMBER is understood")
+		return cli.Usagef("unsupported --gres %q", o.gres).WithHint("write gpu[:MODEL]:NUMBER")
 	}
 	if model, n, ok := strings.Cut(gpus, ":"); ok {
 		add("gpu", model)
@@ -214,7 +226,7 @@ func (o *sbatch) after(add func(name, value string)) error {
 		end := map[string]string{"afterok": "", "afterany": ":end"}
 		suffix, ok := end[kind]
 		if !ok || ids == "" {
-			return cli.Usagef("--dependency is %q", o.dependency).WithHint("afterok:JOB and afterany:JOB are understood")
+			return cli.Usagef("unsupported --dependency %q", o.dependency).WithHint("write afterok:JOB or afterany:JOB")
 		}
 		for id := range strings.SplitSeq(ids, ":") {
 			add("after", id+suffix)
@@ -226,7 +238,7 @@ func (o *sbatch) after(add func(name, value string)) error {
 // slurmLimit reads a time limit: minutes, minutes:seconds, hours:minutes:seconds, and
 // with days before them days-hours[:minutes[:seconds]]. 0 means none.
 func slurmLimit(s string) (time.Duration, error) {
-	bad := cli.Usagef("--time is %q", s).WithHint("write minutes, HOURS:MINUTES:SECONDS or DAYS-HOURS")
+	bad := cli.Usagef("invalid --time %q", s).WithHint("write minutes, HOURS:MINUTES:SECONDS or DAYS-HOURS")
 	if strings.EqualFold(s, "infinite") || strings.EqualFold(s, "unlimited") {
 		return 0, nil
 	}
@@ -264,7 +276,38 @@ func readBatch(path string) (header []foreignLine, interpreter []string, err err
 	first, _ := bufio.NewReader(text).ReadString('\n') // an empty script has no first line
 	run, is := strings.CutPrefix(first, "#!")
 	if !is {
-		return nil, nil, cli.Usagef("%s is no batch script: its first line does not begin with #!", path).WithHint("write #!/bin/bash there")
+		return nil, nil, cli.Usagef("%s is not a batch script: its first line does not start with #!", path).WithHint("add #!/bin/bash as the first line")
 	}
 	return slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark != slurmMark }), strings.Fields(run), nil
+}
+
+const sbatchLong = `Submit a batch script as Slurm's sbatch does. Options on the command line override the
+script's #SBATCH lines. $SLURM_ARRAY_TASK_ID and related environment variables are set.
+
+Unsupported options are ignored with a warning. Read the output with entropy logs JOB.`
+
+// SbatchCommand returns the stand-in for Slurm's sbatch, which wraps submit.
+func SbatchCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "sbatch [flags] SCRIPT [ARG…]", Hidden: true, Short: "Submit a batch script written for Slurm", Long: sbatchLong}
+	var o sbatch
+	o.register(c.Flags())
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		submit, err := o.submit(a, args)
+		if err != nil {
+			return err
+		}
+		var id bytes.Buffer
+		inner := *a
+		inner.Stdout = &id
+		root := inner.NewRoot()
+		root.AddCommand(submitCommand(&inner))
+		root.SetArgs(submit)
+		if err := root.ExecuteContext(ctx); err != nil {
+			return err
+		}
+		if o.parsable {
+			return a.Printf("%s", id.String())
+		}
+		return a.Printf("Submitted batch job %s", id.String())
+	})
 }

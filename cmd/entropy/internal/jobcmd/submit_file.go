@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -25,11 +26,11 @@ func submitFile(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submit
 	})
 	switch {
 	case len(args) > 0:
-		return cli.Usagef("-f and a command line exclude each other").WithHint("write the command into the file, as command: [%s]", args[0])
+		return cli.Usagef("-f cannot be combined with a command").WithHint("put the command in the job file, as command: [%s]", args[0])
 	case other != "":
-		return cli.Usagef("--%s and -f exclude each other", other).WithHint("write it into the file")
+		return cli.Usagef("--%s cannot be combined with -f", other).WithHint("set it in the job file; see docs/jobs/job-files.md")
 	case f.waitTimeout != 0 && !f.wait:
-		return cli.Usagef("--wait-timeout needs --wait")
+		return cli.Usagef("--wait-timeout requires --wait")
 	}
 	if err := cli.NotNegative(map[string]time.Duration{"wait-timeout": f.waitTimeout}); err != nil {
 		return err
@@ -79,6 +80,9 @@ func readJobFile(a *cli.App, name string) (jobs []jobfile.Job, dir string, err e
 // machine: inputs and lines.
 func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []jobfile.Job) ([]entropy.Submission, inputFiles, error) {
 	subs := jobfile.Submissions(jobs, entropy.NewID)
+	if err := resolveAfter(ctx, a, outsideDependencies(subs)); err != nil {
+		return nil, nil, err
+	}
 	var all inputFiles
 	for i := range jobs {
 		j, sub := &jobs[i], &subs[i]
@@ -89,16 +93,18 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 		}
 		switch {
 		case j.EachLine != "" && sub.Array != nil:
-			return nil, nil, bad(cli.Usagef("array and each_line exclude each other"))
+			return nil, nil, bad(cli.Usagef("array and each_line cannot be combined"))
 		case j.EachLine != "":
 			array, err := readLines(a, below(dir, j.EachLine))
 			if err != nil {
 				return nil, nil, bad(err)
 			}
-			array.Replace = j.Replace
+			array.Replace, array.MaxRunning = j.Replace, j.MaxRunning
 			sub.Array = array
 		case j.Replace != "" && sub.Array == nil:
-			return nil, nil, bad(cli.Usagef("replace needs array or each_line"))
+			return nil, nil, bad(cli.Usagef("replace requires array or each_line"))
+		case j.MaxRunning != 0 && sub.Array == nil:
+			return nil, nil, bad(cli.Usagef("max_running requires array or each_line"))
 		}
 		paths := make([]string, len(j.Inputs))
 		for k, p := range j.Inputs {
@@ -115,6 +121,24 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 	}
 	_, err := entropy.NewGroup(subs, "", a.Now()) // says here what the control plane would say
 	return subs, all, err
+}
+
+// outsideDependencies returns the dependencies on jobs that the file does not define.
+func outsideDependencies(subs []entropy.Submission) (outside []*entropy.Dependency) {
+	own := make(map[entropy.JobID]bool, len(subs))
+	for i := range subs {
+		own[subs[i].ID] = true
+	}
+	for i := range subs {
+		for k := range subs[i].Spec.After {
+			d := &subs[i].Spec.After[k]
+			array := d.Job[:max(0, strings.LastIndexByte(string(d.Job), '.'))] // if d.Job is a member
+			if !own[d.Job] && !own[array] {
+				outside = append(outside, d)
+			}
+		}
+	}
+	return outside
 }
 
 // below returns a path of a job file as seen from here. "-" is standard input.

@@ -1,11 +1,9 @@
 package jobcmd
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -18,75 +16,32 @@ import (
 // maxWaited bounds the jobs of one wait.
 const maxWaited = 100_000
 
-const waitLong = `Wait until the jobs have ended, and print one line for each as it ends.
+const waitLong = `Wait for jobs to finish, and print one line for each as it finishes. "-" reads jobs from
+standard input, one per line. If the control plane restarts, wait reconnects.
 
-"-" reads job IDs from standard input, one a line. Exit code 0: all succeeded;
-7: at least one failed or was canceled; 8: the timeout was reached first. Ctrl-C
-(exit 130) leaves the jobs alone. A restart of the control plane is sat out.`
+Exit codes: 0 if all jobs succeeded, 7 if any failed or was canceled, 8 on timeout.
+Ctrl-C exits with 130 and does not affect the jobs.` + refsHelp
 
 func waitCommand(a *cli.App) *cobra.Command {
 	var o waitOptions
 	c := &cobra.Command{
 		Use:     "wait JOB… | -",
-		Short:   "Wait until jobs have ended",
+		Short:   "Wait for jobs to finish",
 		Long:    waitLong,
 		Example: "  entropy submit -- make test | entropy wait --timeout 10m -",
 		Args:    cli.Argument(1, -1, "a job ID"),
 	}
-	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "`LIMIT` after which to exit with 8 (default: none)")
+	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := cli.NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
 		}
-		ids, err := readIDs(a, args)
+		service, ids, err := connectJobs(ctx, a, args)
 		if err != nil || len(ids) == 0 {
-			return err
-		}
-		service, err := a.Connect()
-		if err != nil {
 			return err
 		}
 		return waitFor(ctx, a, service, ids, o)
 	})
-}
-
-// readIDs returns the distinct job IDs of the arguments, in order; "-" stands for
-// the lines of standard input.
-func readIDs(a *cli.App, args []string) ([]entropy.JobID, error) {
-	var ids []entropy.JobID
-	seen := make(map[entropy.JobID]bool)
-	add := func(s string) error {
-		id, err := jobID(s)
-		if err != nil || seen[id] {
-			return err
-		}
-		if len(ids) == maxWaited {
-			return cli.Usagef("more than %d jobs are named", maxWaited)
-		}
-		seen[id] = true
-		ids = append(ids, id)
-		return nil
-	}
-	for _, arg := range args {
-		if arg != "-" {
-			if err := add(arg); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		lines := bufio.NewScanner(a.Stdin)
-		for lines.Scan() {
-			if s := strings.TrimSpace(lines.Text()); s != "" {
-				if err := add(s); err != nil {
-					return nil, err
-				}
-			}
-		}
-		if err := lines.Err(); err != nil && !errors.Is(err, io.EOF) {
-			return nil, cli.Usagef("standard input cannot be read: %v", err)
-		}
-	}
-	return ids, nil
 }
 
 type waitOptions struct {
@@ -114,9 +69,6 @@ func waitFor(ctx context.Context, a *cli.App, service entropy.Service, ids []ent
 		ctx, cancel = context.WithTimeout(ctx, o.timeout+answerSlack)
 		defer cancel()
 	}
-	if err := w.patience.Do(ctx, func() error { return wholeIDs(ctx, service, ids) }); err != nil {
-		return err
-	}
 	bar := newTally(a, len(ids))
 	defer bar.clear()
 	w.bar = bar
@@ -125,7 +77,7 @@ func waitFor(ctx context.Context, a *cli.App, service entropy.Service, ids []ent
 		bar.note(len(ids) - len(open))
 		open, err = w.round(ctx, open)
 		if len(open) > 0 && (w.left(waitRound) <= 0 || errors.Is(ctx.Err(), context.DeadlineExceeded)) {
-			return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("%d of %d jobs had not ended after %s", len(open), len(ids), o.timeout)}
+			return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("timed out after %s: %d of %d jobs have not finished", o.timeout, len(open), len(ids))}
 		}
 		if err != nil {
 			return err
@@ -192,7 +144,8 @@ func (w *waiter) end(j *entropy.Job) error {
 	}
 	if w.quiet {
 		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded {
-			w.a.Notef("it left %d files: entropy artifacts get %s -O %s", n, j.ID, j.ID)
+			ref := cli.JobRef(j)
+			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, counted(n, "artifact"), ref, ref)
 		}
 		return nil
 	}
@@ -236,13 +189,32 @@ func causeOf(j *entropy.Job, usual string) string {
 
 // verdict is the last line of a wait that did not end well.
 func (w *waiter) verdict(total int) string {
+	j := w.bad[0]
+	text := fmt.Sprintf("job %s %s (see: %s)", cli.JobRef(j), endOf(j), diagnosis(j))
 	if total == 1 {
-		j := w.bad[0]
-		look := "entropy job"
-		if j.Reason == entropy.ReasonExit {
-			look = "entropy logs --stderr"
-		}
-		return fmt.Sprintf("job %s %s (look with: %s %s)", j.ID, endOf(j), look, j.ID)
+		return text
 	}
-	return fmt.Sprintf("%d of %d jobs did not succeed, the first is %s: %s", len(w.bad), total, w.bad[0].ID, endOf(w.bad[0]))
+	return fmt.Sprintf("%d of %d jobs did not succeed; the first: %s", len(w.bad), total, text)
+}
+
+// diagnosis returns the command that shows why a job did not succeed.
+func diagnosis(j *entropy.Job) string {
+	ref := cli.JobRef(j)
+	switch {
+	case j.Array != nil:
+		return "entropy jobs --array " + ref + " --state failed,canceled"
+	case j.Reason == entropy.ReasonExit || j.Reason == entropy.ReasonTimeout:
+		return "entropy logs " + ref
+	case j.Reason == entropy.ReasonDependency:
+		return "entropy explain " + ref
+	}
+	return "entropy job " + ref
+}
+
+// counted returns "1 job" or "2 jobs".
+func counted[N int | int64](n N, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
 }
