@@ -92,7 +92,7 @@ func claim(ctx context.Context, t target, cluster string) error {
 
 func readFormat(b []byte) (f format, err error) {
 	if err = json.Unmarshal(b, &f); err != nil || f.Format < 1 {
-		return f, entropy.Errorf(entropy.CodeInvalid, "the location contains no Entropy backups").WithHint("use the location that was passed to entropy backup --to")
+		return f, entropy.Errorf(entropy.CodeInvalid, "the location contains no Entropy backups").WithHint("use the location that the backup was written to")
 	}
 	if f.Format > 1 {
 		return f, entropy.Errorf(entropy.CodeInvalid, "the backups have format %d, but this release supports only format 1", f.Format).WithHint("use the release that made them, or a newer one")
@@ -172,7 +172,7 @@ func List(ctx context.Context, place string) ([]Info, error) {
 func isPlace(ctx context.Context, t target, place string) error {
 	b, err := t.get(ctx, formatFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return entropy.Errorf(entropy.CodeNotFound, "no backups found in %s", place).WithHint("use the location that was passed to entropy backup --to")
+		return entropy.Errorf(entropy.CodeNotFound, "no backups found in %s", place).WithHint("use the location that the backup was written to")
 	}
 	if err != nil {
 		return err

@@ -5,7 +5,7 @@ import "time"
 // Shipped returns the setting that ships and that the benchmark is run at. It
 // was chosen on the 33 series of the Numenta Anomaly Benchmark at hand, as the
 // one whose neighbors within a tenth of every number score best on average, and
-// then rounded; docs/analysis/anomaly-detection.md says what a choice on one half of them is worth
+// then rounded; docs/analysis/accuracy.md says what a choice on one half of them is worth
 // on the other. No view of the shift of the mean is in it: level and habit see
 // what it sees.
 func Shipped() Config {

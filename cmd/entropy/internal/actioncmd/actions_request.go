@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -66,7 +67,7 @@ func actionsRequestCommand(a *cli.App) *cobra.Command {
 
 // register adds the flags that say what is to be done.
 func (f *requestFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.entity, "entity", "", "target `ENTITY`, such as job:abc123; actions on the same entity run in order")
+	s.StringVar(&f.entity, "entity", "", "target `ENTITY`, such as job:abc123 (built-in job commands also take a number or name); actions on the same entity run in order")
 	s.StringSliceVar(&f.each, "each", nil, "run the command for each `ENTITY` in this comma-separated list and collect the results")
 	s.IntVar(&f.atOnce, "at-once", 0, "with --each, run at most `N` at a time (default 10)")
 	s.StringVar(&f.tenant, "tenant", "", "`TENANT` that owns the action")
@@ -98,7 +99,10 @@ func (f *requestFlags) envelope(ctx context.Context, a *cli.App, args []string) 
 	}
 	spec := entropy.ActionSpec{Command: args[0], TTL: seconds(f.ttl), Timeout: seconds(f.timeout), Heartbeat: seconds(f.heartbeat),
 		Retry: entropy.ActionRetry{Max: f.tries}, DryRun: f.dryRun, Approval: f.approval}
-	var err error
+	err := f.resolveJobs(ctx, a, args[0])
+	if err != nil {
+		return nil, err
+	}
 	if spec.Args, err = f.arguments(ctx, a, args[0]); err != nil {
 		return nil, err
 	}
@@ -124,6 +128,33 @@ func (f *requestFlags) envelope(ctx context.Context, a *cli.App, args []string) 
 	}
 	return json.Marshal(entropy.Event{ID: f.id, TS: a.Now().UTC(), Type: entropy.ActionRequestedType, EntityID: f.entity, CorrelationID: f.corr,
 		IdempotencyKey: f.key, Source: entropy.Source{System: "cli"}, Tags: tags, Attrs: attrs})
+}
+
+// resolveJobs accepts job numbers and names as the targets of the built-in job commands.
+// For any other command, job:17 may be a job of another system and is left alone.
+func (f *requestFlags) resolveJobs(ctx context.Context, a *cli.App, command string) error {
+	if !slices.Contains([]string{"restart_job", "retry_step", "cancel_job"}, command) {
+		return nil
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	targets := append([]string{f.entity}, f.each...)
+	p := a.NewPatience(cli.SendPatience)
+	for i, target := range targets {
+		err := p.Do(ctx, func() (err error) {
+			targets[i], err = a.ResolveEntity(ctx, service, target)
+			return err
+		})
+		if entropy.ErrorCode(err) == entropy.CodeForbidden { // a producer may request actions without reading jobs
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	f.entity, f.each = targets[0], targets[1:]
+	return nil
 }
 
 // seconds rounds up: what is given as less than a second is not nothing.

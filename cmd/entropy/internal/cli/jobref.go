@@ -76,6 +76,17 @@ func (a *App) ResolveJob(ctx context.Context, s entropy.Service, ref string) (en
 	return id, invalid
 }
 
+// ResolveEntity replaces the number or name in "job:REF" or "array:REF" with the ID.
+// It returns any other entity unchanged.
+func (a *App) ResolveEntity(ctx context.Context, s entropy.Service, entity string) (string, error) {
+	kind, ref := entropy.SplitEntity(entity)
+	if kind != entropy.KindJob && kind != entropy.KindArray || ref == "" {
+		return entity, nil
+	}
+	id, err := a.ResolveJob(ctx, s, ref)
+	return entropy.Entity(kind, string(id)), err
+}
+
 // jobByNumber returns the job that ref names as a number, or "".
 func jobByNumber(ctx context.Context, s entropy.Service, ref string) (entropy.JobID, error) {
 	m := jobNumber.FindStringSubmatch(ref)
@@ -87,10 +98,10 @@ func jobByNumber(ctx context.Context, s entropy.Service, ref string) (entropy.Jo
 		return "", nil // too large to be a job number
 	}
 	page, err := s.Jobs(ctx, entropy.JobFilter{Number: n, Limit: 1})
-	if err != nil {
+	if err != nil && entropy.ErrorCode(err) != entropy.CodeInvalid { // an older control plane rejects the filter
 		return "", err
 	}
-	for _, j := range page.Jobs { // an older control plane ignores the filter
+	for _, j := range page.Jobs {
 		if j.Number == n && (m[2] == "" || j.Array != nil) {
 			return j.ID + entropy.JobID(m[2]), nil
 		}

@@ -17,7 +17,7 @@ const pruneLong = `Apply the retention rules now. The control plane also does th
 everything is kept; see entropy retention.
 
 A job is deleted together with its events, output and artifacts. Its events are first
-written to the archive in the control plane's data directory, which entropy events --archive
+written to the archive in the control plane's data directory, which entropy events --archive DIR
 reads. A file that several jobs share is deleted with the last of them.`
 
 const retentionLong = `Set how long finished jobs and actions are kept. Without rules, they are kept forever.
@@ -228,13 +228,14 @@ func pinCommand(a *cli.App, name, short string, pin bool) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		ids := make([]entropy.JobID, len(args))
-		for i, arg := range args {
-			j, err := service.Job(ctx, entropy.JobID(arg))
-			if err != nil {
+		ids, err := a.ResolveJobs(ctx, service, args)
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			if _, err := service.Job(ctx, id); err != nil {
 				return err
 			}
-			ids[i] = j.ID
 		}
 		p, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
 			keep := slices.DeleteFunc(slices.Clone(p.Retention.Pinned), func(id entropy.JobID) bool { return slices.Contains(ids, id) })

@@ -10,15 +10,20 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 )
 
 func statusCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
-		Use:   "status",
-		Short: "Show the status of the cluster",
-		Args:  cli.Argument(0, 0, ""),
+		Use:   "status [JOB]",
+		Short: "Show the status of the cluster, or of a job",
+		Long:  "Show the status of the cluster. With JOB, show that job, as entropy job does.",
+		Args:  cli.Argument(0, 1, "JOB"),
 	}
-	return a.Command(c, func(ctx context.Context, _ []string) error {
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if len(args) == 1 {
+			return jobcmd.ShowJob(ctx, a, args[0])
+		}
 		service, err := a.Connect()
 		if err != nil {
 			return err

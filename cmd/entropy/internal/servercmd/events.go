@@ -44,7 +44,7 @@ func eventsCommand(a *cli.App) *cobra.Command {
 	s := c.Flags()
 	s.BoolVarP(&f.follow, "follow", "f", false, "keep printing new events as they occur")
 	s.StringVar(&f.after, "after", "", "start after the position `EPOCH:SEQ`")
-	s.StringVar(&f.entity, "entity", "", "show only events of this `ENTITY`, as in job:ID or worker:NAME")
+	s.StringVar(&f.entity, "entity", "", "show only events of this `ENTITY`, as in job:17 or worker:NAME")
 	s.StringVar(&f.kind, "type", "", "show only events of this `TYPE`, as in job.lost, or a prefix that ends in a dot, as in job.")
 	s.IntVar(&f.limit, "limit", 0, "maximum number of events to print (default: no limit)")
 	s.StringVar(&f.archive, "archive", "", "read pruned events from this archive `DIR` instead of the journal")
@@ -89,6 +89,12 @@ func events(ctx context.Context, a *cli.App, f eventsFlags) error {
 	}
 	sink := newEventSink(a)
 	p := a.NewPatience(cli.SendPatience)
+	if err := p.Do(ctx, func() (err error) {
+		filter.Entity, err = a.ResolveEntity(ctx, service, f.entity)
+		return err
+	}); err != nil {
+		return err
+	}
 	for {
 		if f.limit > 0 {
 			filter.Limit = min(f.limit-sink.count, entropy.MaxBatch)
