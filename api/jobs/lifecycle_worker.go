@@ -14,11 +14,11 @@ import (
 var WorkerTransitions = []WorkerTransition{
 	{"", WorkerRegistered, WorkerAlive, "incarnation 1"},
 	{WorkerAlive, WorkerRegistered, WorkerAlive, "a new agent process: incarnation += 1"},
-	{WorkerLost, WorkerRegistered, WorkerAlive, "back, in a new agent process"},
-	{WorkerLeft, WorkerRegistered, WorkerAlive, "back after a goodbye"},
+	{WorkerLost, WorkerRegistered, WorkerAlive, "the worker rejoined with a new agent process"},
+	{WorkerLeft, WorkerRegistered, WorkerAlive, "the worker rejoined after a clean shutdown"},
 	{WorkerAlive, WorkerWentLost, WorkerLost, "silent for a whole lease TTL"},
-	{WorkerLost, WorkerReturned, WorkerAlive, "the same agent process is heard again"},
-	{WorkerAlive, WorkerDeparted, WorkerLeft, "it said goodbye"},
+	{WorkerLost, WorkerReturned, WorkerAlive, "the same agent process reconnected"},
+	{WorkerAlive, WorkerDeparted, WorkerLeft, "the worker shut down cleanly"},
 
 	{WorkerAlive, WorkerDrained, WorkerAlive, "takes no more work"},
 	{WorkerLost, WorkerDrained, WorkerLost, ""},
@@ -29,13 +29,13 @@ var WorkerTransitions = []WorkerTransition{
 	{WorkerAlive, WorkerWasQuarantined, WorkerAlive, "takes no more work until resumed"},
 	{WorkerLost, WorkerWasQuarantined, WorkerLost, ""},
 	{WorkerLeft, WorkerWasQuarantined, WorkerLeft, ""},
-	{WorkerAlive, WorkerProved, WorkerAlive, "one job fewer of its probation"},
+	{WorkerAlive, WorkerProved, WorkerAlive, "one job of its probation succeeded"},
 	{WorkerLost, WorkerProved, WorkerLost, ""},
 	{WorkerLeft, WorkerProved, WorkerLeft, ""},
-	{WorkerAlive, WorkerDeviceSetAside, WorkerAlive, "one of its GPUs gets no jobs"},
+	{WorkerAlive, WorkerDeviceSetAside, WorkerAlive, "one of its GPUs is taken out of service"},
 	{WorkerLost, WorkerDeviceSetAside, WorkerLost, ""},
 	{WorkerLeft, WorkerDeviceSetAside, WorkerLeft, ""},
-	{WorkerAlive, WorkerDeviceReturned, WorkerAlive, "that GPU gets jobs again"},
+	{WorkerAlive, WorkerDeviceReturned, WorkerAlive, "the GPU is back in service"},
 	{WorkerLost, WorkerDeviceReturned, WorkerLost, ""},
 	{WorkerLeft, WorkerDeviceReturned, WorkerLeft, ""},
 }
@@ -81,7 +81,7 @@ func (e *WorkerEvent) Envelope() (core.Event, error) {
 // DecodeWorkerEvent reads a worker's event from its envelope.
 func DecodeWorkerEvent(e core.Event) (WorkerEvent, error) {
 	if e.Schema > WorkerSchema {
-		return WorkerEvent{}, core.Errorf(core.CodeInvalid, "event %s has schema %d, this program knows up to %d", e.ID, e.Schema, WorkerSchema)
+		return WorkerEvent{}, core.Errorf(core.CodeInvalid, "event %s has schema %d, but this release supports only up to %d", e.ID, e.Schema, WorkerSchema)
 	}
 	d := WorkerEvent{Type: e.Type, TS: e.TS}
 	if err := json.Unmarshal(e.Attrs, &d.Attrs); err != nil {
@@ -166,7 +166,7 @@ func (w *Worker) Register(r Registration, now time.Time) (events []WorkerEvent, 
 		return nil, false, err
 	}
 	if w.State != "" && w.KeyHash != r.KeyHash {
-		return nil, false, core.Errorf(core.CodeConflict, "a worker named %s is already known, with another key (host %s)", w.ID, w.Hostname).
+		return nil, false, core.Errorf(core.CodeConflict, "a worker named %s is already registered with a different key (host %s)", w.ID, w.Hostname).
 			WithHint("give this worker another --name, or copy worker.key from the old data directory if it is the same machine")
 	}
 	if w.State != "" && w.Nonce == r.Nonce {
@@ -174,7 +174,7 @@ func (w *Worker) Register(r Registration, now time.Time) (events []WorkerEvent, 
 	}
 	if slices.Contains(w.PastNonces, r.Nonce) {
 		// Delayed on its way: its inventory is out of date and would end what runs.
-		return nil, false, core.Errorf(core.CodeStale, "worker %s has registered again since this registration was sent", w.ID).WithHint("register anew")
+		return nil, false, core.Errorf(core.CodeStale, "worker %s has registered again since this registration was sent", w.ID).WithHint("register again")
 	}
 	rebooted = w.State != "" && w.BootID != r.BootID
 	r.Inventory = nil
@@ -187,7 +187,7 @@ func (r *Registration) validate() error {
 	case r.Nonce == "" || len(r.Nonce) > core.MaxIDLength:
 		return core.Errorf(core.CodeInvalid, "registration: nonce must have 1 to %d bytes", core.MaxIDLength)
 	case r.Slots < 1 || r.Slots > 100_000:
-		return core.Errorf(core.CodeInvalid, "registration: %d slots; a worker has 1 to 100,000", r.Slots)
+		return core.Errorf(core.CodeInvalid, "registration: %d slots; must be between 1 and 100,000", r.Slots)
 	case len(r.Labels) > MaxLabels || len(r.Handlers) > 1000 || len(r.Resources) > MaxLabels || len(r.Devices) > MaxDevices:
 		return core.Errorf(core.CodeInvalid, "registration: too many labels, resources, devices or handlers")
 	case r.BootID == "" || r.SpoolID == "":

@@ -57,9 +57,9 @@ func TestJobsReadNothingOfOthers(t *testing.T) {
 		reads bool
 		says  string
 	}{
-		{"new", nil, false, false, "each job has one of its own"},
+		{"new", nil, false, false, "each job runs under its own account"},
 		{"old", nil, true, true, "jobs run as root"},
-		{"old, told", []string{"--run-as", "job"}, true, false, "each job has one of its own"},
+		{"old, told", []string{"--run-as", "job"}, true, false, "each job runs under its own account"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			data := t.TempDir()
@@ -134,7 +134,7 @@ func TestWorkerThatIsNotRoot(t *testing.T) {
 		return cmd
 	}
 	up := []string{"up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--no-bus", "--no-gossip"}
-	if out, err := as(append(up, "--run-as", "job")...).CombinedOutput(); err == nil || !strings.Contains(string(out), "only a worker that runs as root") {
+	if out, err := as(append(up, "--run-as", "job")...).CombinedOutput(); err == nil || !strings.Contains(string(out), "the worker must run as root") {
 		t.Errorf("--run-as job by user %d: %v, %s", uid, err, out)
 	}
 	r := startCommand(t, as(up...))

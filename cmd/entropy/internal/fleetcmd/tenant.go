@@ -14,19 +14,19 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-const tenantLong = `Set what part of the fleet a tenant gets. Tenants that have jobs waiting share it by
-weight, one that is not named with weight 1. Limits say how much a tenant may have, also
-while the rest of the fleet is idle. A user's tenant is theirs alone unless you put several
-into one, so that these are the limits of people, too.`
+const tenantLong = `Manage each tenant's share of the cluster and its quotas.
+
+A tenant is a group of users who share jobs and quotas. By default each user is a separate
+tenant, so these are also the per-user limits. Tenants with waiting jobs share the cluster
+in proportion to their weights (default 1). Quotas apply even when the cluster is idle.`
 
 func tenantCommand(a *cli.App) *cobra.Command {
-	return a.Group(&cobra.Command{Use: "tenant", Short: "Set what part of the fleet a tenant gets", Long: tenantLong},
-		tenantListCommand(a), tenantSetCommand(a))
+	return a.Group(&cobra.Command{Use: "tenant", Short: "Manage tenants' fair shares and quotas", Long: tenantLong},
+		tenantListCommand(a), tenantShowCommand(a), tenantSetCommand(a), tenantRemoveCommand(a))
 }
 
 func tenantListCommand(a *cli.App) *cobra.Command {
-	ls := &cobra.Command{Use: "ls", Short: "List the tenants: what they have, of what they may have", Args: cli.Argument(0, 0, "")}
-	return a.Command(ls, func(ctx context.Context, _ []string) error {
+	return a.Command(lsCommand("List tenants with their usage and quotas"), func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
 			return err
@@ -35,20 +35,66 @@ func tenantListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return cli.List(a, all, func(all []entropy.TenantInfo) *cli.Table {
-			t := new(cli.Table)
-			t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE")
-			for i := range all {
-				x := &all[i]
-				stored := "-"
-				if x.Use.Storage != nil {
-					stored = of(cli.Size(int64(*x.Use.Storage/entropy.Unit)), cli.Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
-				}
-				t.Row(cli.Printable(x.Name), cli.Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
-					of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored)
+		return cli.List(a, all, tenantTable)
+	})
+}
+
+func tenantTable(all []entropy.TenantInfo) *cli.Table {
+	t := new(cli.Table)
+	t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE")
+	for i := range all {
+		x := &all[i]
+		stored := "-"
+		if x.Use.Storage != nil {
+			stored = of(cli.Size(int64(*x.Use.Storage/entropy.Unit)), cli.Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
+		}
+		t.Row(cli.Printable(x.Name), cli.Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
+			of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored)
+	}
+	return t
+}
+
+func tenantShowCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "show NAME", Short: "Show a tenant's usage and quotas", Args: cli.Argument(1, 1, "a tenant's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		all, err := tenants(ctx, service)
+		if err != nil {
+			return err
+		}
+		names := make([]string, len(all))
+		for i := range all {
+			names[i] = all[i].Name
+		}
+		i := slices.Index(names, args[0])
+		if i < 0 {
+			return notFound("tenant", args[0], names)
+		}
+		return a.One(all[i], func() error { return tenantTable(all[i : i+1]).Write(a.Stdout) })
+	})
+}
+
+const tenantRemoveLong = `Remove a tenant's quotas and reset its weight to 1. Its users and jobs are not removed.`
+
+func tenantRemoveCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Remove a tenant's weight and quotas", Long: tenantRemoveLong, Args: cli.Argument(1, 1, "a tenant's name")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		name := args[0]
+		_, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
+			if _, ok := p.Tenants[name]; !ok {
+				return entropy.Errorf(entropy.CodeNotFound, "tenant %q has no weight or quotas to remove", name).WithHint("list the tenants with: entropy tenant ls")
 			}
-			return t
+			p.Tenants = maps.Clone(p.Tenants)
+			delete(p.Tenants, name)
+			return nil
 		})
+		if err != nil {
+			return err
+		}
+		return a.One(entropy.TenantPolicy{Weight: 1}, func() error { return a.Printf("%s  weight 1, no quotas\n", name) })
 	})
 }
 
@@ -80,21 +126,21 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 	var w float64
 	var running, queued int
 	var gpus, hours, storage string
-	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and limits; what is not given stays", Args: cli.Argument(1, 1, "a tenant's name"),
+	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and quotas", Long: "Set a tenant's weight and quotas. Settings that you omit are unchanged.", Args: cli.Argument(1, 1, "a tenant's name"),
 		Example: "  entropy tenant set physics --weight 3\n  entropy tenant set alice --max-running 20 --max-gpus 4 --gpu-hours 200"}
 	s := c.Flags()
-	s.Float64Var(&w, "weight", 1, "its part relative to the others' (`W`, more than 0)")
-	s.IntVar(&running, "max-running", 0, "how many of its jobs run at once (`N`; 0: no limit)")
-	s.IntVar(&queued, "max-queued", 0, "how many of its jobs wait; more are refused (`N`; 0: no limit)")
-	s.StringVar(&gpus, "max-gpus", "0", "how many GPUs its jobs hold at once (`N`; 0: no limit)")
-	s.StringVar(&hours, "gpu-hours", "0", "for how many hours its jobs hold GPUs in a week, from Monday to Sunday in UTC; then they wait (`N`; 0: no limit)")
-	s.StringVar(&storage, "max-storage", "0", "how much its jobs may have left, results and output; then new ones are refused (`SIZE`, as in 500G; 0: no limit)")
+	s.Float64Var(&w, "weight", 1, "fair-share `WEIGHT` relative to other tenants; must be greater than 0")
+	s.IntVar(&running, "max-running", 0, "run at most `N` of its jobs at once; 0 means no limit")
+	s.IntVar(&queued, "max-queued", 0, "reject new jobs while `N` of its jobs are waiting; 0 means no limit")
+	s.StringVar(&gpus, "max-gpus", "0", "let its jobs use at most `N` GPUs at once; 0 means no limit")
+	s.StringVar(&hours, "gpu-hours", "0", "allow `N` GPU hours per week (Monday to Sunday, UTC), after which its GPU jobs wait; 0 means no limit")
+	s.StringVar(&storage, "max-storage", "0", "reject new jobs once its artifacts and output exceed this `SIZE`, as in 500G; 0 means no limit")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
-			return cli.Usagef("there is nothing to change").WithHint("name a weight or a limit, as in entropy tenant set %s --max-gpus 4", args[0])
+			return cli.Usagef("no setting was given").WithHint("set a weight or a quota, as in entropy tenant set %s --max-gpus 4", args[0])
 		}
 		if s.Changed("weight") && w <= 0 {
-			return cli.Usagef("--weight is %v and not more than 0", w).WithHint("write a number, as in --weight 0.5")
+			return cli.Usagef("--weight must be greater than 0, not %v", w).WithHint("write a number, as in --weight 0.5")
 		}
 		amounts := map[string]entropy.Amount{}
 		for name, text := range map[string]string{"max-gpus": gpus, "gpu-hours": hours, "max-storage": storage} {
@@ -143,8 +189,8 @@ func tenantWords(t entropy.TenantPolicy) string {
 	}
 	add(t.MaxRunning > 0, "runs at most "+strconv.Itoa(t.MaxRunning))
 	add(t.MaxQueued > 0, "queues at most "+strconv.Itoa(t.MaxQueued))
-	add(t.MaxGPUs > 0, "holds at most "+t.MaxGPUs.String()+" GPUs")
-	add(t.GPUHours > 0, "has at most "+t.GPUHours.String()+" GPU hours a week")
+	add(t.MaxGPUs > 0, "uses at most "+t.MaxGPUs.String()+" GPUs")
+	add(t.GPUHours > 0, "uses at most "+t.GPUHours.String()+" GPU hours per week")
 	add(t.MaxStorage > 0, "stores at most "+cli.Size(int64(t.MaxStorage/entropy.Unit)))
 	return strings.Join(words, ", ")
 }

@@ -15,13 +15,16 @@ import (
 )
 
 func workersCommand(a *cli.App) *cobra.Command {
+	c := listWorkers(a, &cobra.Command{Use: "workers"})
+	c.AddCommand(listWorkers(a, lsCommand("")), workerShowCommand(a))
+	return c
+}
+
+// listWorkers makes c the command that lists workers, which has several spellings.
+func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 	var gpus bool
-	c := &cobra.Command{
-		Use:   "workers",
-		Short: "List the workers and what they hold",
-		Args:  cli.Argument(0, 0, ""),
-	}
-	c.Flags().BoolVar(&gpus, "gpus", false, "list their GPUs, each with its model, memory and health")
+	c.Short, c.Args = "List workers", cli.Argument(0, 0, "")
+	c.Flags().BoolVar(&gpus, "gpus", false, "list the workers' GPUs with their model, memory and health")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		service, err := a.Connect()
 		if err != nil {
@@ -85,10 +88,13 @@ func WorkerState(w *entropy.Worker) string {
 // WorkerCommands makes the commands below entropy worker that ask the control plane:
 // they work from any machine.
 func WorkerCommands(a *cli.App) []*cobra.Command {
+	rm := authcmd.RevokeWorkerCommand(a)
+	rm.Use, rm.Aliases, rm.Short = "rm NAME", []string{"delete"}, "Remove a worker permanently (same as revoke)"
 	return []*cobra.Command{
-		modeCommand(a, entropy.WorkerDrain, "Let a worker finish what it runs and take no more"),
-		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take work again"),
-		modeCommand(a, entropy.WorkerQuarantine, "Give a worker no more work because it is not trusted"),
+		listWorkers(a, lsCommand("")), workerShowCommand(a), rm,
+		modeCommand(a, entropy.WorkerDrain, "Stop assigning jobs to a worker and let its running jobs finish"),
+		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take jobs again"),
+		modeCommand(a, entropy.WorkerQuarantine, "Mark a worker as unreliable and stop assigning jobs to it"),
 		authcmd.PairCommand(a),
 		authcmd.RevokeWorkerCommand(a),
 	}
@@ -102,8 +108,8 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 		Short: short,
 		Args:  cli.Argument(1, 1, "a worker's name"),
 	}
-	c.Flags().StringVar(&reason, "reason", "", "why, for people; shown with the worker")
-	c.Flags().StringVar(&gpu, "gpu", "", "only this GPU of the worker, by its `NUMBER` or UUID: a drained one is set aside, and jobs go on elsewhere")
+	c.Flags().StringVar(&reason, "reason", "", "reason to show in the worker's state")
+	c.Flags().StringVar(&gpu, "gpu", "", "apply to one GPU only, given by `NUMBER` or UUID; the worker's other GPUs are not affected")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("worker name", args[0]); err != nil {
 			return err
