@@ -86,9 +86,9 @@ func TestGraphUsage(t *testing.T) {
 		line, says string
 	}{
 		{"submit --array 5-1 -- x", "ends before it begins"},
-		{"submit --array -5-1 -- x", "range of an array"},
+		{"submit --array -5-1 -- x", "is not an index or a range"},
 		{"submit --array 0-999999999 -- x", "1000000000 members"},
-		{"submit --array 0-99999999999999999999 -- x", "range of an array"},
+		{"submit --array 0-99999999999999999999 -- x", "is not an index or a range"},
 		{"submit --array 0-1 --each-line f -- x", "cannot be combined"},
 		{"submit --replace @ -- x", "--replace requires"},
 		{"submit --each-line " + empty + " -- x", "has no lines"},

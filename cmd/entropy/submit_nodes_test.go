@@ -19,7 +19,7 @@ func TestMemberFlags(t *testing.T) {
 	if b.run("clone", "old", "--nodes", "3-4") != 0 || b.run("clone", "old", "--share-hosts") != 0 {
 		t.Fatal(b.stderr.String())
 	}
-	for i, hosts := range []string{"3", "3 to 4", "3; members may share one"} {
+	for i, hosts := range []string{"3", "3 to 4", "3; members may share a host"} {
 		spec := &b.service.subs[i].Spec
 		b.service.jobs["new"] = &entropy.Job{ID: "new", Spec: *spec}
 		b.run("job", "new")
@@ -34,10 +34,10 @@ func TestMemberFlags(t *testing.T) {
 	}
 	for flags, says := range map[string]string{
 		"--nodes 0-3":                     "invalid number of nodes",
-		"--checkpoint-shards":             "need --nodes",
-		"--nodes 2 --wait-for-host 5m":    "needs a range",
-		"--nodes 2-4 --member 2:--cpus=1": "members 0 to 1 alone",
-		"--nodes 2 --member --cpus=1":     "a rank and a colon",
+		"--checkpoint-shards":             "require --nodes",
+		"--nodes 2 --wait-for-host 5m":    "requires a range",
+		"--nodes 2-4 --member 2:--cpus=1": "only ranks 0 to 1",
+		"--nodes 2 --member --cpus=1":     "must start with a rank",
 		"--nodes 2 --member 0:cpus=1":     "is not a flag",
 		"--nodes 2 --member 0:--gpus=1.5": "nodes.members[0].resources",
 	} {

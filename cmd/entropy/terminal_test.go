@@ -135,7 +135,7 @@ func TestOnATerminal(t *testing.T) {
 		t.Error(err, s.text())
 	}
 	await.UntilWithin(t, 20*time.Second, func() string { return "all four on:\n" + s.text() }, func() bool {
-		return strings.Contains(s.text(), "of 4 have ended") && strings.Count(s.text(), "succeeded") == 4
+		return strings.Contains(s.text(), "of 4 finished") && strings.Count(s.text(), "succeeded") == 4
 	})
 }
 
@@ -193,7 +193,7 @@ func TestSlurmNames(t *testing.T) {
 	if code := b.run("sbatch", "-J", "mine", "-d", "afterok:before", script, "--fold", "3"); code != 0 {
 		t.Fatal(b.stderr.String())
 	}
-	if !strings.HasPrefix(b.stdout.String(), "Submitted batch job ") || !strings.Contains(b.stderr.String(), "--output is left out") {
+	if !strings.HasPrefix(b.stdout.String(), "Submitted batch job ") || !strings.Contains(b.stderr.String(), "--output is ignored") {
 		t.Errorf("%s%s", b.stdout.String(), b.stderr.String())
 	}
 	sub := b.service.subs[0]

@@ -79,7 +79,7 @@ func (n *Nodes) UnmarshalJSON(b []byte) error {
 }
 
 // After is a job that must end first: one of the same file by its name, or else
-// one that exists by its ID. It is written "NAME", "NAME:end", or as a map.
+// one that exists by its ID, number or name. It is written "NAME", "NAME:end", or as a map.
 type After struct{ entropy.Dependency }
 
 // UnmarshalJSON reads "NAME", "NAME:end" or {"job": NAME, "on": "end"}. Names of
@@ -91,13 +91,31 @@ func (a *After) UnmarshalJSON(b []byte) error {
 		a.Job, a.On = entropy.JobID(name), string(on)
 		return a.check()
 	}
+	if isNumber(b) {
+		a.Job = entropy.JobID(b)
+		return nil
+	}
+	var fields struct {
+		Job json.RawMessage `json:"job"`
+		On  string          `json:"on"`
+	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
-	if err := d.Decode(&a.Dependency); err != nil {
-		return errors.New(`write it as "NAME", "NAME:end" or {job: NAME, on: end}`)
+	err := d.Decode(&fields)
+	if a.On = fields.On; isNumber(fields.Job) {
+		a.Job = entropy.JobID(fields.Job)
+	} else if err == nil && fields.Job != nil {
+		err = json.Unmarshal(fields.Job, &a.Job)
+	}
+	if err != nil {
+		return errors.New(`write it as "NAME", "NAME:end" or {job: NAME, on: end}; quote a member of an array, as in "17.3"`)
 	}
 	return a.check()
 }
+
+// isNumber reports whether b is a job number. An unquoted 17.10 is not accepted for a
+// member of an array, because YAML reads it as 17.1.
+func isNumber(b []byte) bool { return len(b) > 0 && len(bytes.Trim(b, "0123456789")) == 0 }
 
 func (a *After) check() error {
 	switch a.On {

@@ -163,9 +163,6 @@ func (o *sbatch) flags() (out []string, err error) {
 			add("run-timeout", d.String())
 		}
 	}
-	if strings.Contains(o.array, ":") {
-		return nil, cli.Usagef("--array %q has a step, which is not supported", o.array).WithHint("list the indexes instead, as in 0,2,4 or 1-5,8")
-	}
 	add("array", o.array)
 	if err := o.after(add); err != nil {
 		return nil, err

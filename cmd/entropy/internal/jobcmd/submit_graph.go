@@ -30,7 +30,7 @@ type graphFlags struct {
 
 func (f *graphFlags) register(s *pflag.FlagSet) {
 	s.StringSliceVar(&f.after, "after", nil, "start after `JOB` succeeds, or with JOB:end after it finishes in any state; an array means all its members (comma-separated or repeatable)")
-	s.StringVar(&f.array, "array", "", "submit an array with one job for each of the `INDEXES`: 0-99, 3,7,9, or 1-10%2 to run two at a time; the index replaces {} in ARGV and is in ENTROPY_INDEX")
+	s.StringVar(&f.array, "array", "", "submit an array with one job for each of the `INDEXES`: a range (0-99), a list (3,7,9) or a step (0-99:10), with %N to run at most N at a time (1-10%2); the index replaces {} in ARGV and is in ENTROPY_INDEX")
 	s.StringVar(&f.eachLine, "each-line", "", "submit an array with one job for each line of `FILE` (- for standard input); the line replaces {} in ARGV and is in ENTROPY_LINE")
 	s.StringVar(&f.replace, "replace", "", "use `TEXT` as the placeholder in ARGV instead of {}")
 	s.IntVar(&f.maxRunning, "max-running", 0, "run at most `N` members of the array at a time, like %N in --array (default: no limit)")
