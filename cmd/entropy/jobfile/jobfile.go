@@ -91,31 +91,13 @@ func (a *After) UnmarshalJSON(b []byte) error {
 		a.Job, a.On = entropy.JobID(name), string(on)
 		return a.check()
 	}
-	if isNumber(b) {
-		a.Job = entropy.JobID(b)
-		return nil
-	}
-	var fields struct {
-		Job json.RawMessage `json:"job"`
-		On  string          `json:"on"`
-	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
-	err := d.Decode(&fields)
-	if a.On = fields.On; isNumber(fields.Job) {
-		a.Job = entropy.JobID(fields.Job)
-	} else if err == nil && fields.Job != nil {
-		err = json.Unmarshal(fields.Job, &a.Job)
-	}
-	if err != nil {
-		return errors.New(`write it as "NAME", "NAME:end" or {job: NAME, on: end}; quote a member of an array, as in "17.3"`)
+	if err := d.Decode(&a.Dependency); err != nil {
+		return errors.New(`write it as "NAME", "NAME:end" or {job: NAME, on: end}`)
 	}
 	return a.check()
 }
-
-// isNumber reports whether b is a job number. An unquoted 17.10 is not accepted for a
-// member of an array, because YAML reads it as 17.1.
-func isNumber(b []byte) bool { return len(b) > 0 && len(bytes.Trim(b, "0123456789")) == 0 }
 
 func (a *After) check() error {
 	switch a.On {
@@ -216,6 +198,8 @@ func (d reader) top(n *yaml.Node) ([]Job, error) {
 // job reads one job over the defaults: maps are merged, all else is replaced.
 func (d reader) job(defaults, n *yaml.Node) (Job, error) {
 	j := Job{Line: n.Line}
+	quoteAfter(defaults)
+	quoteAfter(n)
 	if defaults != nil {
 		if err := d.Read(defaults, &j, "defaults"); err != nil {
 			return j, err
@@ -234,6 +218,25 @@ func (d reader) job(defaults, n *yaml.Node) (Job, error) {
 		return j, d.Errorf(n, "retry_of cannot be set in a job file; entropy retry sets it")
 	}
 	return j, nil
+}
+
+// quoteAfter marks the numbers in a job's after as text. They are job numbers, and
+// 17.10 (member 10 of array 17) must not be read as 17.1.
+func quoteAfter(job *yaml.Node) {
+	var quote func(n *yaml.Node)
+	quote = func(n *yaml.Node) {
+		if n.Anchor == "" && (n.Tag == "!!int" || n.Tag == "!!float") {
+			n.Tag = "!!str"
+		}
+		for _, child := range n.Content {
+			quote(child)
+		}
+	}
+	for i := 0; job != nil && i+1 < len(job.Content); i += 2 {
+		if job.Content[i].Value == "after" {
+			quote(job.Content[i+1])
+		}
+	}
 }
 
 // smallMemory returns where a job asks for less memory than any program has: a number

@@ -134,7 +134,7 @@ func TestBadFiles(t *testing.T) {
 		"tab":              {"command:\n\t- x\n", "line"},
 		"control":          {"command: [\"\x00\"]\n", "control"},
 		"laughs":           {laughs(), "levels of nesting"},
-		"laughs in env":    {strings.Replace(laughs(), "payload", "any_of", 1), "must be a list of jobs"},
+		"laughs in env":    {strings.Replace(laughs(), "payload", "any_of", 1), "not a list"},
 		"itself":           {"handler: h\npayload: &a [*a]\n", "levels of nesting"},
 		"deep":             {"handler: h\npayload: " + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "\n", "levels of nesting"},
 		"very deep":        {"handler: h\npayload: " + strings.Repeat("[", 200_000), ""},
@@ -192,5 +192,19 @@ func TestTheKeysAreDocumented(t *testing.T) {
 				t.Errorf("docs/jobs/job-files.md does not name %s", key)
 			}
 		}
+	}
+}
+
+func TestJobNumbersInAfter(t *testing.T) {
+	jobs, err := jobfile.Read("jobs.yaml", strings.NewReader("command: [x]\nafter: [17, 17.0, 17.10, {job: 18, on: end}]\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, a := range jobs[0].After {
+		got = append(got, string(a.Job))
+	}
+	if want := "17 17.0 17.10 18"; strings.Join(got, " ") != want {
+		t.Errorf("after is %q, want %s", got, want)
 	}
 }
