@@ -85,8 +85,8 @@ func ambiguous(id string, found []string) error {
 	if len(found) > candidates {
 		found, more = found[:candidates], " and more"
 	}
-	return entropy.Errorf(entropy.CodeConflict, "%s is a part of several IDs: %s%s", id, strings.Join(found, ", "), more).
-		WithHint("write more of it, or its end: the last 12 characters are of one alone")
+	return entropy.Errorf(entropy.CodeConflict, "%s matches several IDs: %s%s", id, strings.Join(found, ", "), more).
+		WithHint("use the job number, or the last characters of the ID, which differ more than the first")
 }
 
 // wholeJobIDs does the same for the jobs that a body names.

@@ -92,7 +92,7 @@ func TestSuggestionsForTypos(t *testing.T) {
 // proves I-4: a malformed command line gets the problem, the usage line and where to read more.
 func TestUsageLineInErrors(t *testing.T) {
 	for line, want := range map[string][3]string{
-		"user show":              {"a name is missing", "entropy user show NAME", "entropy user show"},
+		"user show":              {"a name is required", "entropy user show NAME", "entropy user show"},
 		"user show a b":          {`unexpected argument "b"`, "entropy user show NAME", "entropy user show"},
 		"user xylophone":         {`unknown command "xylophone" for "entropy user"`, "entropy user COMMAND", "entropy user"},
 		"user add a -Z":          {"unknown flag: -Z", "entropy user add [flags] NAME", "entropy user add"},

@@ -60,7 +60,11 @@ func (d *Decoder) Documents(text []byte) ([]*yaml.Node, error) {
 			return all, nil
 		}
 		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "%s: %s", d.File, strings.TrimPrefix(err.Error(), "yaml: ")).WithHint("check the YAML near that line")
+			hint := "check the YAML near that line"
+			if bytes.HasPrefix(text, []byte("\t")) || bytes.Contains(text, []byte("\n\t")) {
+				hint = "indent with spaces; YAML does not allow tabs"
+			}
+			return nil, entropy.Errorf(entropy.CodeInvalid, "%s: %s", d.File, strings.TrimPrefix(err.Error(), "yaml: ")).WithHint("%s", hint)
 		}
 		if len(root.Content) == 1 && root.Content[0].Tag == "!!null" {
 			continue // only comments

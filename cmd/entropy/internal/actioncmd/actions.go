@@ -53,8 +53,11 @@ func actionsListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		page, err := service.Actions(ctx, f)
-		if err != nil {
+		var page entropy.ActionPage
+		if err := a.ListByEntity(ctx, &f.Target, func() (int, error) {
+			page, err = service.Actions(ctx, f)
+			return len(page.Actions), err
+		}); err != nil {
 			return err
 		}
 		if page.Next != "" {

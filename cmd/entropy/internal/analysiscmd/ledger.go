@@ -45,8 +45,11 @@ func ledgerEventsCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		page, err := in.Ledger(ctx, f)
-		if err != nil {
+		var page entropy.LedgerPage
+		if err := a.ListByEntity(ctx, &f.Entity, func() (int, error) {
+			page, err = in.Ledger(ctx, f)
+			return len(page.Entries), err
+		}); err != nil {
 			return err
 		}
 		return cli.List(a, page.Entries, entryTable)

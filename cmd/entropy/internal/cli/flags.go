@@ -119,7 +119,7 @@ func Argument(least, most int, what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return Usagef("%s is missing", what)
+			return Usagef("%s is required", what)
 		case most >= 0 && len(args) > most:
 			return Usagef("unexpected argument %q", args[most])
 		}

@@ -16,6 +16,8 @@ var (
 	generatedID = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9]+)?$`)
 	// jobNumber matches 17, #17 and 17.3. Leading zeros belong to shortened IDs.
 	jobNumber = regexp.MustCompile(`^#?([1-9][0-9]{0,18})(\.(?:0|[1-9][0-9]*))?$`)
+	// namedMember matches sweep.3, member 3 of the array named sweep.
+	namedMember = regexp.MustCompile(`^(.+)(\.[0-9]+)$`)
 )
 
 // maxCandidates is how many jobs the error for an ambiguous name lists.
@@ -28,6 +30,19 @@ func JobRef(j *entropy.Job) string {
 		return string(j.ID)
 	}
 	return strconv.FormatUint(j.Number, 10)
+}
+
+// ExactJobRef is [JobRef] for a suggested command that changes the job. If the number is
+// also another job's ID, it returns the number in the quoted form '#17'.
+func ExactJobRef(ctx context.Context, s entropy.Service, j *entropy.Job) string {
+	ref := JobRef(j)
+	if ref == string(j.ID) {
+		return ref
+	}
+	if other, err := s.Job(ctx, entropy.JobID(ref)); err == nil && string(other.ID) == ref {
+		return "'#" + ref + "'"
+	}
+	return ref
 }
 
 // ResolveJob returns the ID of the job or array that ref names. It tries, in this
@@ -73,6 +88,13 @@ func (a *App) ResolveJob(ctx context.Context, s entropy.Service, ref string) (en
 	if named, err := a.jobByName(ctx, s, ref); err != nil || named != "" {
 		return named, err
 	}
+	if m := namedMember.FindStringSubmatch(ref); m != nil {
+		if array, err := a.jobByName(ctx, s, m[1]); err != nil {
+			return "", err
+		} else if array != "" {
+			return array + entropy.JobID(m[2]), nil
+		}
+	}
 	return id, invalid
 }
 
@@ -85,6 +107,27 @@ func (a *App) ResolveEntity(ctx context.Context, s entropy.Service, entity strin
 	}
 	id, err := a.ResolveJob(ctx, s, ref)
 	return entropy.Entity(kind, string(id)), err
+}
+
+// ListByEntity calls list, which filters by *entity and returns how many items it found. If it
+// found none and the entity names a job by number or name, list is called again with the ID.
+// The literal entity goes first because job:17 may be a job of another system.
+func (a *App) ListByEntity(ctx context.Context, entity *string, list func() (int, error)) error {
+	if n, err := list(); n > 0 || err != nil || *entity == "" {
+		return err
+	}
+	s, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	resolved, err := a.ResolveEntity(ctx, s, *entity)
+	if err == nil && resolved != *entity {
+		*entity = resolved
+		_, err = list()
+	} else if entropy.ErrorCode(err) != entropy.CodeConflict { // only an ambiguous name is worth reporting
+		err = nil
+	}
+	return err
 }
 
 // jobByNumber returns the job that ref names as a number, or "".

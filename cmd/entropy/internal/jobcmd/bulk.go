@@ -135,6 +135,9 @@ func countSelected(ctx context.Context, a *cli.App, service entropy.Service, p *
 		if reply.Matched > 0 {
 			a.Notef("nothing was changed; repeat the command with --yes to %s them", r.Verb)
 		}
+		if reply.Matched == 1 {
+			return a.Printf("1 job is selected\n")
+		}
 		return a.Printf("%d jobs are selected\n", reply.Matched)
 	})
 }

@@ -75,7 +75,7 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 		return sub, nil, err
 	}
 	if old.Array != nil && sub.Array == nil {
-		return sub, nil, cli.Usagef("%s is an array", cli.JobRef(old)).WithHint("give the members of the copy with --array or --each-line")
+		return sub, nil, cli.Usagef("%s is an array", cli.JobRef(old)).WithHint("say which members the copy has, as in --array 0-9 or --each-line FILE")
 	}
 	if old.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
 		sub.Array.MaxRunning = old.Array.MaxRunning

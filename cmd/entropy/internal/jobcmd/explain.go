@@ -2,6 +2,7 @@ package jobcmd
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,7 +13,8 @@ import (
 
 const explainLong = `Explain why a job is not running: what it is waiting for, whether any worker in the
 cluster can ever run it, and which command would help. For an action ID, show what must
-happen first and whether an executor is available.` + refsHelp
+happen first and whether an executor is available. For an array, explain a member that is
+waiting or did not succeed.` + refsHelp
 
 func explainCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
@@ -45,6 +47,9 @@ func explain(ctx context.Context, a *cli.App, service entropy.Service, id entrop
 	if entropy.ErrorCode(err) != entropy.CodeNotFound {
 		return err
 	}
+	if j, missing := service.Job(ctx, id); missing == nil && j.Array != nil {
+		return explainArray(ctx, a, service, j)
+	}
 	y, noAction := service.ExplainAction(ctx, entropy.ActionID(id))
 	if entropy.ErrorCode(noAction) == entropy.CodeNotFound {
 		return err
@@ -55,6 +60,23 @@ func explain(ctx context.Context, a *cli.App, service entropy.Service, id entrop
 	return a.One(y, func() error {
 		return a.Printf("%s  %s\n%s", y.ActionID, y.State, hurdles(y.Causes, y.Summary))
 	})
+}
+
+// explainArray explains the first member that waits, or else one that failed, runs or succeeded.
+func explainArray(ctx context.Context, a *cli.App, service entropy.Service, array *entropy.Job) error {
+	member := entropy.MemberID(array.ID, array.Array.First)
+	states := []entropy.State{entropy.Pending, entropy.Scheduled, entropy.Lost, entropy.Retrying, entropy.Failed, entropy.Canceled, entropy.Running}
+	if i := slices.IndexFunc(states, func(s entropy.State) bool { return array.Array.States[s] > 0 }); i >= 0 {
+		page, err := service.Jobs(ctx, entropy.JobFilter{Array: array.ID, States: states[i : i+1], Limit: entropy.MaxBatch})
+		if err != nil {
+			return err
+		}
+		if n := len(page.Jobs); n > 0 {
+			member = page.Jobs[n-1].ID
+		}
+	}
+	a.Notef("job %s is an array; explaining one of its %s", cli.JobRef(array), counted(array.Array.Count, "member"))
+	return explain(ctx, a, service, member)
 }
 
 // explained draws an explanation: its state, then each cause with its cure.

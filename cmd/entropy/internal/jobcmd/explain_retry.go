@@ -22,7 +22,8 @@ func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *e
 	if err != nil {
 		return
 	}
-	t := &tracer{service: service, ref: cli.JobRef, seen: map[entropy.JobID]bool{}}
+	t := &tracer{service: service, seen: map[entropy.JobID]bool{}}
+	t.ref = func(j *entropy.Job) string { return cli.ExactJobRef(ctx, service, j) }
 	if a.Global.Output != cli.OutputText { // programs get IDs, which the API accepts too
 		t.ref = func(j *entropy.Job) string { return string(j.ID) }
 	}
@@ -31,6 +32,10 @@ func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *e
 		if c.Code == entropy.HurdleFailed || c.Code == entropy.HurdleCanceled {
 			if fix := t.fix(ctx, j); fix != "" {
 				c.Fix = fix
+			} else if j.Reason == entropy.ReasonTimeout && j.Spec.RunTimeout > 0 { // a retry would time out again
+				c.Fix = "entropy clone " + t.ref(j) + " --time " + (2 * j.Spec.RunTimeout).String()
+			} else if j.Reason == entropy.ReasonExit {
+				x.Notes = append(x.Notes, "its output may show the cause: entropy logs "+t.ref(j))
 			}
 		}
 		if words := strings.Split(c.Fix, " "); len(words) == 3 && words[2] == string(j.ID) { // entropy VERB JOB

@@ -283,7 +283,8 @@ func attemptNote(at *entropy.Attempt) string {
 			notes = append(notes, fmt.Sprintf(format, args...))
 		}
 	}
-	add(at.ExitCode != nil && *at.ExitCode != 0, "exit code %d", value(at.ExitCode))
+	code := value(at.ExitCode)
+	add(code != 0 && !strings.HasPrefix(at.Message, fmt.Sprintf("exited with code %d", code)), "exit code %d", code)
 	add(at.Signal != "", "%s", at.Signal)
 	add(at.Reason != "" && at.Reason != entropy.ReasonExit, "%s", at.Reason)
 	add(at.Message != "", "%s", at.Message)

@@ -45,7 +45,7 @@ func logsCommand(a *cli.App) *cobra.Command {
 	s.IntVar(&f.member, "member", -1, "print only the member of a multi-node job with this `RANK`, counted from 0")
 	s.Lookup("member").DefValue = "0" // the help names no default
 	lines := s.IntP("lines", "n", 0, "print only the last `LINES` lines")
-	s.Int64Var(&f.tail, "tail", 0, "print only the last `BYTES` bytes")
+	s.Int64Var(&f.tail, "tail", 0, "print only the last `BYTES` bytes (for lines, use -n)")
 	s.BoolVar(&f.raw, "raw", false, "do not escape control sequences on a terminal")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.Changed("lines") {
@@ -63,6 +63,9 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 		return cli.Usagef("--lines must not be negative")
 	case f.lines != nil && f.tail > 0:
 		return cli.Usagef("--lines and --tail cannot be combined").WithHint("-n counts lines, --tail counts bytes")
+	}
+	if f.tail > 0 && cli.IsTerminal(a.Stderr) {
+		a.Notef("--tail counts bytes; for lines, use -n %d", f.tail)
 	}
 	service, id, err := connectJob(ctx, a, ref)
 	if err != nil {

@@ -28,10 +28,10 @@ func newLogPrinter(a *cli.App, service entropy.Service, f logsFlags) *logPrinter
 	shared.Stderr = &mergedLines{w: a.Stderr}
 	p := &logPrinter{a: &shared, service: service, flags: f, stdout: a.Stdout, stderr: shared.Stderr}
 	if !f.raw && cli.IsTerminal(a.Stdout) {
-		p.stdout = &tame{w: p.stdout}
+		p.stdout = cli.Tame(p.stdout)
 	}
 	if !f.raw && cli.IsTerminal(a.Stderr) {
-		p.stderr = &tame{w: p.stderr}
+		p.stderr = cli.Tame(p.stderr)
 	}
 	return p
 }

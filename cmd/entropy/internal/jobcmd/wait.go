@@ -168,6 +168,8 @@ func endOf(j *entropy.Job) string {
 		return s + ": " + withCause(j, fmt.Sprintf("exit code %d", *j.ExitCode), fmt.Sprintf("exited with code %d", *j.ExitCode))
 	case j.Array != nil:
 		return s + ": " + cli.Printable(j.Message)
+	case j.Reason == entropy.ReasonPolicy && j.Message != "": // the word would mislead when a command was not found
+		return s + ": " + cli.Printable(j.Message)
 	case j.Message != "":
 		return fmt.Sprintf("%s: %s: %s", s, j.Reason, cli.Printable(j.Message))
 	}

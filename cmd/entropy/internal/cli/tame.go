@@ -1,4 +1,4 @@
-package jobcmd
+package cli
 
 import (
 	"bytes"
@@ -7,7 +7,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // tame writes a job's output to a terminal so that it can color text and return
@@ -21,6 +20,9 @@ type tame struct {
 
 // maxHeld bounds an unfinished sequence that is held back.
 const maxHeld = 64
+
+// Tame returns a writer that passes colors to w and escapes all other control sequences.
+func Tame(w io.Writer) io.Writer { return &tame{w: w} }
 
 func (t *tame) Write(p []byte) (int, error) {
 	in := append(t.held, p...)
@@ -91,5 +93,5 @@ func writeSafe(out *bytes.Buffer, r rune) {
 		out.WriteRune(r)
 		return
 	}
-	out.WriteString(cli.Printable(string(r)))
+	out.WriteString(Printable(string(r)))
 }
