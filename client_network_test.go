@@ -81,7 +81,7 @@ func TestClientMoves(t *testing.T) {
 	if err := c.SetServer("http://127.0.0.1:1"); err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, <-waiting, entropy.CodeUnknown, "has moved to http://127.0.0.1:1")
+	wantError(t, <-waiting, entropy.CodeUnknown, "moved to http://127.0.0.1:1")
 	select {
 	case err := <-other:
 		t.Errorf("the call that was under way ended: %v", err)

@@ -384,10 +384,9 @@ func TestClientStall(t *testing.T) {
 	defer close(release)
 	c := newClient(t, entropy.ClientConfig{Server: srv.URL, StallTimeout: 50 * time.Millisecond})
 	r, err := c.OpenBlob(t.Context(), "x")
-	if err != nil {
-		t.Fatal(err)
+	if err == nil { // on a busy machine the wait for the header may already stall
+		defer r.Close()
+		_, err = io.ReadAll(r)
 	}
-	defer r.Close()
-	_, err = io.ReadAll(r)
 	wantError(t, err, entropy.CodeUnavailable, "no progress")
 }

@@ -33,7 +33,7 @@ func TestWhyAnActionWaits(t *testing.T) {
 	wait("later", "broken", "")
 	for id, want := range map[entropy.ActionID]string{
 		"first": "", "unknown": "",
-		"second": entropy.HurdleEntity + " first of job:a",
+		"second": entropy.HurdleEntity + " first on job:a",
 		"soon":   entropy.HurdleRate + " 0.1 orders of slow",
 		"later":  entropy.HurdleCircuit + " issued in 30s",
 	} {

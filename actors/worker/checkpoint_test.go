@@ -175,7 +175,7 @@ func TestCheckpointDamaged(t *testing.T) {
 	f.do(func() { c.from = f.saved.committed["a"] })
 	f.awaitDone(t, c)
 	f.do(func() {
-		for id, want := range map[string][2]string{"b": {"one", "checkpoint 2 of attempt 1 cannot be restored: damaged: a chunk of state has another hash; restored checkpoint 1"}, "c": {"none\n", "nothing was restored"}} {
+		for id, want := range map[string][2]string{"b": {"one", "checkpoint 2 of attempt 1 cannot be restored: damaged: a chunk of state does not match its hash; restored checkpoint 1"}, "c": {"none\n", "nothing was restored"}} {
 			if out, note := string(f.logs[id+"/stdout"]), string(f.logs[id+"/stderr"]); out != want[0] || !strings.Contains(note, want[1]) {
 				t.Errorf("%s printed %q and %q, want %q", id, out, note, want)
 			}

@@ -239,7 +239,7 @@ func TestRegistrationIdentity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.want(request{method: "POST", path: path, token: w.join, body: body(identity.Hash(thief)), header: join(thief)}, 409, "another key")
+	w.want(request{method: "POST", path: path, token: w.join, body: body(identity.Hash(thief)), header: join(thief)}, 409, "a different key")
 	w.want(request{method: "POST", path: "/v1/worker/claim", token: key, body: claim}, 200)
 	w.want(request{method: "POST", path: "/v1/worker/claim", token: key, body: `{"incarnation":1,"claim_seq":1,"want":1,"worker_id":"w2"}`}, 400, "worker_id")
 }

@@ -374,7 +374,7 @@ func TestInFlightLimit(t *testing.T) {
 		}()
 		<-entered
 	}
-	resp, _ := w.want(request{method: "GET", path: "/v1/status", token: w.admin}, 429, "too many requests")
+	resp, _ := w.want(request{method: "GET", path: "/v1/status", token: w.admin}, 429, "too many concurrent requests")
 	if resp.Header.Get("Retry-After") == "" {
 		t.Error("no Retry-After")
 	}

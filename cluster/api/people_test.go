@@ -162,7 +162,7 @@ func TestShortIDsOfUsers(t *testing.T) {
 	blue, red := w.person("ann", entropy.RoleUser, "blue"), w.person("bob", entropy.RoleUser, "red")
 	w.want(request{method: "POST", path: "/v1/jobs", token: blue, body: `{"id":"01a29ecb-24b5-7000-8000-00006484b219","spec":{"command":["true"]}}`}, 201)
 	w.want(request{method: "POST", path: "/v1/jobs", token: red, body: `{"id":"01a29ecb-24b5-7000-8000-0000aaaaaaaa","spec":{"command":["true"]}}`}, 201)
-	if _, got := w.want(request{method: "GET", path: "/v1/jobs/6484b219", token: red}, 404, "job 6484b219 not found"); strings.Contains(got, "01a29ecb") {
+	if _, got := w.want(request{method: "GET", path: "/v1/jobs/6484b219", token: red}, 404, "has no job 6484b219"); strings.Contains(got, "01a29ecb") {
 		t.Errorf("it tells what exists: %s", got)
 	}
 	w.want(request{method: "GET", path: "/v1/jobs/01a29ecb", token: red}, 200, "aaaaaaaa")

@@ -30,7 +30,7 @@ func TestSmallServer(t *testing.T) {
 	cfg.URL = startServer(t, serverOptions(t, "small2")).ClientURL()
 	_, err := Start(t.Context(), cfg)
 	wantCode(t, err, entropy.CodeDiskFull)
-	if !strings.Contains(err.Error(), "of 4 GiB on 1 of") || !strings.Contains(err.Error(), "--nats-max-bytes") {
+	if !strings.Contains(err.Error(), "need 4 GiB on 1 of") || !strings.Contains(err.Error(), "--nats-max-bytes") {
 		t.Errorf("it says %v", err)
 	}
 }

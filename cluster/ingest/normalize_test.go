@@ -94,7 +94,7 @@ func TestRulesInOrder(t *testing.T) {
 	if _, _, err := n.Normalize([]byte(`{"kind":"step","name":"x","at":1,"gone":2}`), came); err == nil || !strings.Contains(err.Error(), "no rule matches") {
 		t.Errorf("a field that is there matched a rule for its absence: %v", err)
 	}
-	if _, _, err := n.Normalize([]byte(`{"kind":"step","at":1}`), came); err == nil || !strings.Contains(err.Error(), "rule flat: entity_id: the field name is absent") {
+	if _, _, err := n.Normalize([]byte(`{"kind":"step","at":1}`), came); err == nil || !strings.Contains(err.Error(), "rule flat: entity_id: the field name is missing") {
 		t.Errorf("%v", err)
 	}
 }

@@ -43,7 +43,7 @@ func TestChaos(t *testing.T) {
 		t.Errorf("without its directory: exit %d, %s", code, b.stderr.String())
 	}
 	out := b.ok(t, "chaos", script, "--node", "lab-1="+dir, "--break")
-	if !strings.Contains(out, "struck         1 ") || !strings.Contains(out, "succeeded      1        1\n") {
+	if words := strings.Join(strings.Fields(out), " "); !strings.Contains(words, "struck 1 ") || !strings.Contains(words, "succeeded 1 1 ") {
 		t.Errorf("%s", out)
 	}
 	if out := b.ok(t, "job", id); !strings.Contains(out, "losses 1") {

@@ -150,7 +150,7 @@ func TestImportLook(t *testing.T) {
 		t.Fatal(code, b.stderr.String())
 	}
 	out := b.stdout.String()
-	for _, want := range []string{"a table, cells apart by semicolons, 1 lines before", "status", "step", "order:7", "2026-01-31T14:05:00Z", "entity_id: host:{host}", "entropy import --normalize orders.yaml"} {
+	for _, want := range []string{"a table, cells separated by semicolons, 1 lines before", "status", "step", "order:7", "2026-01-31T14:05:00Z", "entity_id: host:{host}", "entropy import --normalize orders.yaml"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is missing in:\n%s", want, out)
 		}

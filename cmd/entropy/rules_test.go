@@ -142,13 +142,13 @@ func TestRulesCheck(t *testing.T) {
 func TestRulesCheckBadFiles(t *testing.T) {
 	good := writeFile(t, "good.yaml", "rules: []")
 	for want, args := range map[string][]string{
-		"line 1: when: there is no chanel": {writeFile(t, "a.yaml", "rules: [{name: a, when: 'chanel == \"late\"', do: {command: c}}]")},
-		"no such file":                     {good + "x"},
-		"is a directory":                   {t.TempDir()},
-		"line 2: not an event envelope":    {good, "--against", writeFile(t, "e.jsonl", "\n{\"a\":1}\n")},
-		"line 1: invalid character":        {good, "--against", writeFile(t, "f.jsonl", "rubbish\n")},
-		"line 1 is longer than":            {good, "--against", writeFile(t, "g.jsonl", strings.Repeat("x", 1<<20))},
-		"cannot read both":                 {"-", "--against", "-"},
+		"line 1: when: unknown name chanel": {writeFile(t, "a.yaml", "rules: [{name: a, when: 'chanel == \"late\"', do: {command: c}}]")},
+		"no such file":                      {good + "x"},
+		"is a directory":                    {t.TempDir()},
+		"line 2: not an event envelope":     {good, "--against", writeFile(t, "e.jsonl", "\n{\"a\":1}\n")},
+		"line 1: invalid character":         {good, "--against", writeFile(t, "f.jsonl", "rubbish\n")},
+		"line 1 is longer than":             {good, "--against", writeFile(t, "g.jsonl", strings.Repeat("x", 1<<20))},
+		"cannot read both":                  {"-", "--against", "-"},
 	} {
 		b := newBench(t)
 		if code := b.run(append([]string{"rules", "check"}, args...)...); code == exitOK || !strings.Contains(b.stderr.String(), want) {

@@ -209,7 +209,7 @@ func TestFileChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	check(entropy.CodeUnavailable)
-	for text, says := range map[string]string{"commands: [{path: sh}]": "not absolute", "directories: [x]": "not absolute", "a: 1": "a", "commands: [{path: /x, sha256: 1}]": "SHA-256", "": "0 documents",
+	for text, says := range map[string]string{"commands: [{path: sh}]": "not absolute", "directories: [x]": "not absolute", "a: 1": "a", "commands: [{path: /x, sha256: 1}]": "SHA-256", "": "0 YAML documents",
 		`env: ["*"]`: "LD_PRELOAD", "max_mem: much": "amount"} {
 		b.write(t, "bad.yaml", text, 0o644)
 		if _, err := Open(b.path("bad.yaml")); err == nil || !strings.Contains(err.Error(), says) {

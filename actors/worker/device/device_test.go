@@ -119,7 +119,7 @@ func TestNVIDIA(t *testing.T) {
 	m.want(`
 0 GPU-a nvidia NVIDIA GeForce RTX 3090 25.8
 1 GPU-b nvidia NVIDIA H100 PCIe 85.5
-2 GPU-c nvidia NVIDIA H100 PCIe 85.5 lost: nvidia-smi says: GPU is lost
+2 GPU-c nvidia NVIDIA H100 PCIe 85.5 lost: nvidia-smi reports: GPU is lost
 `)
 	m.smi(threeRows+"Unable to determine the device handle for GPU0000:50:00.0: Unknown Error\n", "", 15)
 	m.want(`

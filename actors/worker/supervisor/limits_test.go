@@ -61,8 +61,8 @@ func TestLimitIsTold(t *testing.T) {
 	r := &run{item: StartItem{Limits: Limits{Memory: 2e9, Processes: 50}}, memory: memoryBefore{kills: 1, full: 1, refused: 1}}
 	for want, after := range map[string]memoryBefore{
 		"": {kills: 2, full: 1, refused: 1}, // killed for what others took
-		"out of memory: it exceeded its --mem limit of 2 GB": {kills: 2, full: 2, refused: 2},
-		"limit of 50 processes and threads":                  {kills: 1, full: 1, refused: 9},
+		"out of memory: it exceeded its --mem limit of 2 GB":         {kills: 2, full: 2, refused: 2},
+		"it reached this worker's limit of 50 processes and threads": {kills: 1, full: 1, refused: 9},
 	} {
 		if got := r.overLimit(after); !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("%+v: %q, want %q", after, got, want)

@@ -90,7 +90,7 @@ func TestContainedRuntimeFails(t *testing.T) {
 		reason           entropy.Reason
 		permanent        bool
 	}{
-		"down":    {containertest.Down, "no container began: docker does not work: Cannot connect to the Docker daemon", entropy.ReasonWorkerError, false},
+		"down":    {containertest.Down, "the container did not start: docker does not work: Cannot connect to the Docker daemon", entropy.ReasonWorkerError, false},
 		"unknown": {containertest.NoImage, "docker: Error response from daemon: manifest for image:latest not found", entropy.ReasonExit, true},
 		"denied":  {containertest.NoImage, "docker: Error response from daemon: pull access denied for image", entropy.ReasonExit, true},
 		"network": {containertest.NoImage, "docker: dial tcp: lookup registry on 10.0.0.1:53: no such host", entropy.ReasonWorkerError, false},

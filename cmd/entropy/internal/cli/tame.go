@@ -6,7 +6,6 @@ import (
 	"io"
 	"unicode"
 	"unicode/utf8"
-
 )
 
 // tame writes a job's output to a terminal so that it can color text and return
