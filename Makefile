@@ -65,7 +65,7 @@ demo: setup bin/entropy ## kill a worker and the control plane in mid-batch, and
 	go build -o bin/prove ./examples/kill-a-worker/prove
 	./bin/entropy-demo -entropy ./bin/entropy
 
-demo-entropy: setup bin/entropy ## make a service slow: see the surprise, its why, the action of a rule, and the entropy coming back down
+demo-entropy: setup bin/entropy ## slow down a service, and watch Entropy detect the anomaly and fix it with an action
 	go build -o bin/demo-entropy ./examples/entropy-demo
 	./bin/demo-entropy -entropy ./bin/entropy $(if $(wildcard $(DATA)/nab),-data $(DATA))
 
@@ -90,14 +90,14 @@ bench: build ## measure, beside a baseline in the same run
 bench-peers: setup ## run River, asynq, Slurm and others beside it, and write the table of docs/reference/benchmarks.md
 	./scripts/bench-peers
 
-bench-entropy: build ## score the entropy layer on published sets below DATA (default ../shared/data), and time both ledgers over EVENTS events
+bench-entropy: build ## score anomaly detection on published data sets below DATA (default ../shared/data), and time both ledgers over EVENTS events
 	GOMAXPROCS=1 ./scripts/bench-entropy $(DATA) ./bin/entropy
 	go test -count 1 -timeout 55m -run '^TestMeasure$$' -v ./persistence/ledger/clickhouse -args -events $(EVENTS) | grep -v '^ *=== \|level='
 
 vm: bin/entropy ## boot a small machine under qemu, and have jobs break each of their limits there
 	./scripts/vm bin/entropy
 
-soak: setup ## fresh seeds, the crash tests and cuts of minutes, in turn, for BUDGET (default 30m)
+soak: setup ## fresh seeds, the crash tests and long partitions, in turn, for BUDGET (default 30m)
 	./scripts/soak $(BUDGET)
 
 fuzz: setup ## every fuzz target for FUZZTIME (default 30s)
@@ -106,10 +106,10 @@ fuzz: setup ## every fuzz target for FUZZTIME (default 30s)
 lint: setup ## lint Go, and new Python, TypeScript and shell files; the linters go into bin/tools
 	./scripts/lint
 
-console: setup ## build the pages of the console from their source
+console: setup ## build the web console from its source
 	cd cluster/dashboard/web && npm ci --ignore-scripts --no-audit --no-fund && node build.mjs
 
-screenshots: console bin/entropy ## renew the pictures in docs/images: a small lab runs for some minutes
+screenshots: console bin/entropy ## regenerate the screenshots in docs/images: a small lab runs for some minutes
 	./scripts/screenshots
 
 generate: setup ## regenerate aliases.go, openapi.yaml, the command reference and the pages on states and requirements
@@ -127,5 +127,5 @@ verify-generated: setup ## fail when a generated document is stale
 compat: setup ## check that the names, commands, flags and routes of earlier releases still exist
 	./scripts/compat
 
-clean: ## remove what was built
+clean: ## remove build output
 	rm -rf bin

@@ -75,7 +75,11 @@ func (j *Job) Explain(now time.Time) Explanation {
 		}
 		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s", j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
 	case Failed:
-		add(HurdleFailed, "entropy retry "+string(j.ID), "it failed (reason: %s)%s", j.Reason, plain.Detail(j.Message))
+		fix := "entropy retry " + string(j.ID)
+		if j.Reason == ReasonDependency { // a retry would fail at once; the command finds the job that failed first
+			fix = "entropy explain " + string(j.ID)
+		}
+		add(HurdleFailed, fix, "it failed (reason: %s)%s", j.Reason, plain.Detail(j.Message))
 	case Canceled:
 		add(HurdleCanceled, "entropy retry "+string(j.ID), "it was canceled%s", plain.Because(j.Message))
 	}

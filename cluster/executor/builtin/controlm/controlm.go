@@ -74,16 +74,16 @@ func Register(to executor.Registry, conf Config) error {
 		return err
 	}
 	a := &api{Config: conf, client: client}
-	to.Handle("controlm_run", a.run, executor.DryRun(), builtin.Args("orders a folder of Control-M, or jobs of it",
-		"ctm* string the server", "folder* string", "jobs string names, with commas or wildcards; all if it is not said", "hold boolean", "ignore_criteria boolean", "order_date string",
-		"variables object", "wait boolean until the jobs have ended"))
+	to.Handle("controlm_run", a.run, executor.DryRun(), builtin.Args("orders a Control-M folder, or some of its jobs",
+		"ctm* string the server", "folder* string", "jobs string job names, with commas or wildcards (default: all)", "hold boolean", "ignore_criteria boolean", "order_date string",
+		"variables object", "wait boolean wait for the jobs to finish"))
 	for verb, done := range map[string]func(*status, int) bool{
 		"hold":  func(s *status, _ int) bool { return bool(s.Held) },
 		"free":  func(s *status, _ int) bool { return !bool(s.Held) },
 		"rerun": func(s *status, runs int) bool { return runs > 0 && s.Runs > runs || s.active() },
 	} {
-		to.Handle("controlm_"+verb, a.job(verb, done), executor.DryRun(), builtin.Args(verb+"s a job of Control-M",
-			"job_id string server:orderID, if the request is not about it", "runs integer of rerun: the number of runs that was seen"))
+		to.Handle("controlm_"+verb, a.job(verb, done), executor.DryRun(), builtin.Args(verb+"s a Control-M job",
+			"job_id string server:orderID (default: the entity)", "runs integer for rerun: the expected number of runs so far"))
 	}
 	return nil
 }

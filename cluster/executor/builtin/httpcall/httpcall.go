@@ -48,7 +48,7 @@ type args struct {
 	URL     string            `json:"url"`
 	Headers map[string]string `json:"headers"`
 	JSON    json.RawMessage   `json:"json"` // the body, as application/json
-	Text    string            `json:"text"` // or the body as it is
+	Text    string            `json:"text"` // a raw body, in place of json
 	Expect  []int             `json:"expect"`
 }
 
@@ -91,8 +91,8 @@ func Register(to executor.Registry, conf Config) error {
 		_, err := c.allowed(req.Method, req.URL) // nor to another path
 		return err
 	}
-	to.Handle("http_call", c.call, executor.DryRun(), builtin.Args("sends an HTTP request to a server that the settings allow",
-		"url* string", "method string GET if it is not said", "headers object", "json any the body, as application/json", "text string or the body as it is", "expect array the status codes that are a success; 200 to 299 if there is none"))
+	to.Handle("http_call", c.call, executor.DryRun(), builtin.Args("sends an HTTP request to an allowed server",
+		"url* string", "method string default GET", "headers object", "json any the body, as application/json", "text string a raw body, in place of json", "expect array the status codes that count as success (default 200 to 299)"))
 	return nil
 }
 

@@ -57,20 +57,20 @@ func Register(to executor.Registry, conf Config) error {
 		conf.Poll = 20 * time.Second
 	}
 	h := &handlers{conf}
-	const job, force = "job_id string if the request is not about it", "force boolean also if it has succeeded"
-	const worker = "worker_id string if the request is not about it"
+	const job, force = "job_id string default: the entity", "force boolean even if it succeeded"
+	const worker = "worker_id string default: the entity"
 	for command, x := range map[string]struct {
 		fn   executor.Handler
 		args executor.Option
 	}{
-		"restart_job":       {h.restart, builtin.Args("ends a job and submits it anew", job, force)},
-		"retry_step":        {h.retry, builtin.Args("submits a job that has ended anew", job, force)},
-		"cancel_job":        {h.cancel, builtin.Args("ends a job", job)},
-		"submit_job":        {h.submit, builtin.Args("submits a job", "spec* object as in POST /v1/jobs", "array object", "hold boolean it begins held")},
-		"drain_worker":      {h.worker(entropy.WorkerDrain), builtin.Args("gives a worker no more jobs", worker)},
-		"quarantine_worker": {h.worker(entropy.WorkerQuarantine), builtin.Args("gives a worker no more jobs, as it is suspect", worker)},
-		entropy.CommandForEach: {h.each, builtin.Args("asks for an action of each of many entities and gathers what became of them",
-			"entities* array as in printer:7", "action* object command, args and the rest of attrs", "at_once integer how many are under way; 10", "stop_after integer failures after which no further one is asked for")},
+		"restart_job":       {h.restart, builtin.Args("cancels a job and submits it again", job, force)},
+		"retry_step":        {h.retry, builtin.Args("submits a finished job again", job, force)},
+		"cancel_job":        {h.cancel, builtin.Args("cancels a job", job)},
+		"submit_job":        {h.submit, builtin.Args("submits a job", "spec* object as in POST /v1/jobs", "array object", "hold boolean submit it held")},
+		"drain_worker":      {h.worker(entropy.WorkerDrain), builtin.Args("drains a worker: it finishes its jobs and takes no more", worker)},
+		"quarantine_worker": {h.worker(entropy.WorkerQuarantine), builtin.Args("quarantines a suspect worker", worker)},
+		entropy.CommandForEach: {h.each, builtin.Args("requests an action for each entity and collects the results",
+			"entities* array as in printer:7", "action* object command, args and the rest of attrs", "at_once integer how many run at a time (default 10)", "stop_after integer stop requesting after this many failures")},
 	} {
 		options := []executor.Option{executor.DryRun(), executor.Repeatable(), x.args}
 		if command == entropy.CommandForEach { // whose actions may be for this executor

@@ -55,7 +55,7 @@ type args struct {
 	Blocks json.RawMessage `json:"blocks"`   // of Slack
 	Thread string          `json:"thread"`   // of slack: ts of the message that it answers
 	Fields map[string]any  `json:"fields"`   // of webhook: goes beside the text
-	Suppl  string          `json:"supplier"` // the same as to
+	Suppl  string          `json:"supplier"` // an alias of to
 }
 
 const (
@@ -91,8 +91,8 @@ func Register(to executor.Registry, conf Config) error {
 		return fmt.Errorf("notify_supplier: %w", err)
 	}
 	n := &notifier{Config: conf, client: client}
-	to.Handle("notify_supplier", n.notify, executor.DryRun(), builtin.Args("sends a message to a target of the settings",
-		"to string the target; the only one if it is not said", "supplier string the same as to", "text string for people", "blocks array of Slack", "thread string of Slack: ts of the message that it answers", "fields object of a webhook: goes beside the text"))
+	to.Handle("notify_supplier", n.notify, executor.DryRun(), builtin.Args("sends a message to a configured target",
+		"to string the target (optional if there is only one)", "supplier string an alias of to", "text string the message", "blocks array Slack blocks", "thread string the ts of the Slack message to reply to", "fields object extra fields for a webhook"))
 	return nil
 }
 
