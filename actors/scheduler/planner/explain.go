@@ -193,7 +193,7 @@ func (x *explainer) excluded(all []*node) {
 		x.add(NoMatch, "entropy workers", "no single worker meets all of its requirements")
 		return
 	}
-	x.add(ExcludedByAll, "entropy cancel "+string(x.e.id()), "every matching worker refused it or failed while running it (%s); cancel and retry the job to try those workers again", few(names))
+	x.add(ExcludedByAll, fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", x.e.id()), "every matching worker refused it or failed while running it (%s); cancel and retry the job to try those workers again", few(names))
 }
 
 // nobodyHere looks whether those that could run it take work at all.
@@ -237,18 +237,22 @@ func (x *explainer) policies() {
 		x.add(QueuePaused, "entropy queue resume "+name, "its queue %s is paused%s", name, bracket(q.policy.Reason))
 	}
 	if q.policy.MaxRunning > 0 && q.running >= q.policy.MaxRunning {
-		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.policy.MaxRunning+1), "its queue %s has reached its limit of %s running at once", name, count(q.running, "job"))
+		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.running+1), "its queue %s has reached its limit of %s running at once", name, count(q.running, "job"))
 	}
 	t := x.g.tenant
 	if most := t.policy.MaxRunning; most > 0 && t.running >= most {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, most+1), "its tenant %s has reached its limit of %s running at once", t.name, count(t.running, "job"))
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, t.running+1), "its tenant %s has reached its limit of %s running at once", t.name, count(t.running, "job"))
 	}
 	if most := t.policy.MaxGPUs; most > 0 && x.g.gpus > 0 && t.gpus+x.g.gpus > most {
 		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-gpus %s", t.name, t.gpus+x.g.gpus), "its tenant %s is using %s of its limit of %s GPUs, and this job requests %s",
 			t.name, t.gpus, most, x.g.gpus)
 	}
 	if most := t.policy.GPUHours; x.g.gpus > 0 && t.hours.spent(most, x.p.now) {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --gpu-hours %s", t.name, 2*most), "its tenant %s has used its weekly quota of %s GPU hours, which resets on %s",
+		enough := 2 * most
+		for t.hours.spent(enough, x.p.now) {
+			enough *= 2
+		}
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --gpu-hours %s", t.name, enough), "its tenant %s has used its weekly quota of %s GPU hours, which resets on %s",
 			t.name, most, x.p.origin.Add(time.Duration(x.p.nextWeek*float64(time.Second))).UTC().Round(time.Second).Format("Monday 2006-01-02 15:04 MST"))
 	}
 	for i, g := range x.p.policy.Gates {
@@ -309,9 +313,9 @@ func (x *explainer) room() {
 	case kept != "":
 		x.add(Reserved, "entropy explain "+kept, "the free capacity is reserved for %s, which has waited longer", kept)
 	case free == 0:
-		x.add(Busy, "entropy prioritize --priority 50 "+string(x.e.id()), "all slots are in use on the %s that could run it%s", count(len(x.here), "worker"), when)
+		x.add(Busy, x.prioritize(), "all slots are in use on the %s that could run it%s", count(len(x.here), "worker"), when)
 	default:
-		x.add(Busy, "entropy prioritize --priority 50 "+string(x.e.id()), "no matching worker has %s free%s", x.g.needs[0].String(), when)
+		x.add(Busy, x.prioritize(), "no matching worker has %s free%s", x.g.needs[0].String(), when)
 	}
 	if aside != nil {
 		x.hurdles = append(x.hurdles, *aside)
@@ -319,6 +323,23 @@ func (x *explainer) room() {
 	if n := x.p.reservations[x.e.id()]; n != nil {
 		x.add(Reserved, "", "worker %s is reserved for it: capacity that becomes free there is held for this job", n.worker.ID)
 	}
+}
+
+// prioritize returns the command that puts the job first among its tenant's queued jobs, or as
+// far ahead as the highest priority allows. It returns "" if the job's priority is that high already.
+func (x *explainer) prioritize() string {
+	const usual = 50 // leaves room for more urgent jobs
+	level, step := int64(x.e.level), int64(x.p.policy.AgingStepOrDefault())
+	needed := int64(usual)
+	for _, g := range x.g.tenant.groups {
+		if g.jobs.Len() > 0 && g.jobs.first().before(x.e) {
+			needed = max(needed, level+(x.e.key-g.jobs.first().key)/step+1)
+		}
+	}
+	if needed = min(needed, entropy.MaxPriority); needed <= level {
+		return ""
+	}
+	return fmt.Sprintf("entropy prioritize --priority %d %s", needed, x.e.id())
 }
 
 // turn says who goes first where there is room.
@@ -350,9 +371,9 @@ func (x *explainer) turn() {
 	}
 	switch {
 	case ahead > maxCounted:
-		x.add(Turn, "entropy prioritize --priority 50 "+string(x.e.id()), "more than %d older or higher-priority jobs of its tenant are ahead of it%s", maxCounted, tenants)
+		x.add(Turn, x.prioritize(), "more than %d older or higher-priority jobs of its tenant are ahead of it%s", maxCounted, tenants)
 	case ahead > 0:
-		x.add(Turn, "entropy prioritize --priority 50 "+string(x.e.id()), "it is queued behind %s of its tenant (older or of higher priority)%s", count(ahead, "job"), tenants)
+		x.add(Turn, x.prioritize(), "it is queued behind %s of its tenant (older or of higher priority)%s", count(ahead, "job"), tenants)
 	case tenants != "":
 		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)), "it is first in line for its tenant%s", tenants)
 	default:

@@ -104,7 +104,7 @@ func (x *explainer) rest() (code, fix, text string) {
 			return Reserved, "entropy explain " + string(r.entry.id()), fmt.Sprintf("%s is reserved for %s, which is ahead of it", s.host.node.worker.ID, r.entry.id())
 		}
 	}
-	fix = "entropy prioritize --priority 50 " + string(x.e.id())
+	fix = x.prioritize()
 	if at.IsZero() {
 		return Busy, fix, "the rest are running jobs without --run-timeout, so the wait cannot be estimated"
 	}

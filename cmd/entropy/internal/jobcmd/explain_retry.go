@@ -33,10 +33,25 @@ func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *e
 				c.Fix = fix
 			}
 		}
+		if c.Code == entropy.HurdleDependency && c.Fix != "" {
+			if up := awaited(ctx, service, j); up != nil {
+				c.Fix = "entropy explain " + t.ref(up)
+			}
+		}
 		if words := strings.Split(c.Fix, " "); len(words) == 3 && words[2] == string(j.ID) { // entropy VERB JOB
 			c.Fix = words[0] + " " + words[1] + " " + t.ref(j)
 		}
 	}
+}
+
+// awaited returns the first dependency of j that has not finished, or nil.
+func awaited(ctx context.Context, service entropy.Service, j *entropy.Job) *entropy.Job {
+	for _, d := range j.Spec.After[:min(len(j.Spec.After), maxTraced)] {
+		if up, err := service.Job(ctx, d.Job); err == nil && !up.State.Terminal() {
+			return up
+		}
+	}
+	return nil
 }
 
 // tracer follows failed dependencies back to the jobs that caused the failure.
