@@ -56,7 +56,7 @@ func (s *System) untaken(ctx context.Context, a *entropy.Action) ([]entropy.Hurd
 		h.Text = "its order is waiting " + whom + "; " + h.Text
 	}
 	if !slices.Contains(known, command) {
-		h.Text, h.Fix = "no executor is known for the command "+command, "entropy token create --role executor --command "+command
+		h.Text, h.Fix = "no executor is known for the command "+command, "entropy token create --role executor --name "+command+" --command "+command
 		if meant := spelling.Closest(command, known); meant != "" {
 			h.Text, h.Fix = h.Text+"; did you mean "+meant+"?", "entropy actions cancel "+string(a.ID)
 		}

@@ -41,7 +41,7 @@ func (ts *Tokens) enlist(t *entropy.Token, spec entropy.TokenSpec, now time.Time
 	for _, other := range ts.tokens {
 		if other.Role.OnBus() && other.State(now) == entropy.TokenActive && (other.Name == t.Name || t.PublicKey != "" && other.PublicKey == t.PublicKey) {
 			return entropy.Errorf(entropy.CodeConflict, "token %s already uses that name or key", other.ID).
-				WithHint("give it a new secret with entropy token rotate, or revoke it with entropy token revoke")
+				WithHint("give it a new secret with entropy token rotate %[1]s, or revoke it with entropy token revoke %[1]s", other.ID)
 		}
 	}
 	return nil

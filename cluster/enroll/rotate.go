@@ -45,11 +45,14 @@ func rotatable(t *entropy.Token, id string, now time.Time) error {
 	}
 	if state := t.State(now); state != entropy.TokenActive {
 		return entropy.Errorf(entropy.CodeConflict, "token %s is %s and cannot be rotated", id, state).
-			WithHint("create another: entropy token create --role %s", t.Role)
+			WithHint("create another: %s", identity.Replacement(t))
 	}
 	if t.Former != nil && now.Before(t.Former.Until) {
-		return entropy.Errorf(entropy.CodeConflict, "token %s was already rotated; its old secret is valid until %s", id, t.Former.Until.UTC().Format(time.RFC3339)).
-			WithHint("wait until then; if the new secret is lost, use the old one to create another token (entropy token create --role %s) and revoke this one", t.Role)
+		err := entropy.Errorf(entropy.CodeConflict, "token %s was already rotated; its old secret is valid until %s", id, t.Former.Until.UTC().Format(time.RFC3339))
+		if t.Name != "" { // two valid tokens cannot share a name
+			return err.WithHint("wait until then; if the new secret is lost, replace the token: entropy token revoke %s; %s", id, identity.Replacement(t))
+		}
+		return err.WithHint("wait until then; if the new secret is lost, use the old one to create another token (%s) and revoke this one", identity.Replacement(t))
 	}
 	return nil
 }

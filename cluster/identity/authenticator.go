@@ -270,23 +270,33 @@ func (a *Authenticator) validToken(c Credential) (t entropy.Token, expires time.
 		return t, expires, errUnauthorized
 	case t.Revoked:
 		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token has been revoked", t.Role).
-			WithHint("get another from an admin: %s", anew(t))
+			WithHint("get another from an admin: %s", Replacement(&t))
 	case old && !a.now().Before(former.Until):
 		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token was rotated, and this secret expired at %s", t.Role, former.Until.UTC().Format(time.RFC3339)).
-			WithHint("use the new secret; if it is lost, get another token from an admin: %s", anew(t))
+			WithHint("use the new secret; if it is lost, ask an admin for another: entropy token rotate %s", t.ID)
 	case !expires.IsZero() && !a.now().Before(expires):
 		return t, expires, entropy.Errorf(entropy.CodeUnauthorized, "this %s token expired at %s", t.Role, expires.UTC().Format(time.RFC3339)).
-			WithHint("get another from an admin: %s", anew(t))
+			WithHint("get another from an admin: %s", Replacement(&t))
 	}
 	return t, expires, nil
 }
 
-// anew returns the command that makes another token for the same.
-func anew(t entropy.Token) string {
+// Replacement returns the command that creates a token with the same rights as t. A token
+// with a name must be revoked or expired first.
+func Replacement(t *entropy.Token) string {
 	if t.Role == entropy.RolePerson {
-		return "entropy user add " + t.Name
+		return "entropy user add " + t.Name + " --role " + string(t.Level) + " --tenant " + t.Tenant
 	}
-	return "entropy token create --role " + string(t.Role)
+	command := "entropy token create --role " + string(t.Role)
+	if t.Name != "" && t.Name != t.ID {
+		command += " --name " + t.Name
+	}
+	if list := strings.Join(t.Commands, ","); strings.Contains(list, "*") {
+		command += " --command '" + list + "'"
+	} else if list != "" {
+		command += " --command " + list
+	}
+	return command
 }
 
 // TokenID returns the id of the token that the request shows; "" when it shows

@@ -75,7 +75,7 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 		Args: cli.Argument(0, 0, ""),
 	}
 	c.Flags().StringVar((*string)(&spec.Role), "role", "", "the token's `ROLE`: join, admin, executor, producer, source or viewer (required)")
-	c.Flags().StringVar(&spec.Name, "name", "", "user `NAME` on the bus; an executor reports on actions.result.NAME (default: the token's ID)")
+	c.Flags().StringVar(&spec.Name, "name", "", "user `NAME` on the bus; an executor reports on actions.result.NAME (required for an executor; default: the token's ID)")
 	c.Flags().StringSliceVar(&spec.Commands, "command", nil, "`COMMAND` that the executor may run or the producer may request (repeatable)")
 	c.Flags().StringVar(&spec.PublicKey, "public-key", "", "public `KEY` of a NATS nkey that the user can log in with instead of the password")
 	c.Flags().IntVar(&spec.Uses, "uses", 0, "let at most `N` workers join with the token (default: unlimited)")
