@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -32,7 +33,11 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 	if err := removeDatabase(repaired); err != nil { // of a run that broke off
 		return r, "", err
 	}
+	const restoreInstead = "nothing was replaced; restore a backup: entropy restore LOCATION --data DIR"
 	if r, err = journal.Repair(ctx, path, repaired); err != nil {
+		if e := entropy.AsError(err); strings.Contains(e.Hint, "entropy repair") { // do not advise what has just failed
+			err = entropy.Errorf(e.Code, "%s", e.Message).WithHint(restoreInstead)
+		}
 		return r, "", errors.Join(err, removeDatabase(repaired))
 	}
 	report, err := journal.VerifyFile(ctx, repaired)
@@ -41,7 +46,7 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 	}
 	if !report.OK() {
 		return r, "", entropy.Errorf(entropy.CodeConflict, "the repaired journal has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
-			WithHint("nothing was replaced; restore a backup: entropy restore PLACE --data DIR")
+			WithHint(restoreInstead)
 	}
 	if r.Damage != "" { // before it takes the other's place: a crash must not come in between
 		if _, err := journal.Promote(ctx, repaired); err != nil {

@@ -53,7 +53,7 @@ func scoreSequencesCommand(a *cli.App) *cobra.Command {
 	cli.HideDefault(c.Flags(), "normals")
 	return a.Command(c, func(context.Context, []string) error {
 		if train == "" || abnormal == "" || normals < 0 {
-			return cli.Usagef("--train and --abnormal are required, and --normals must not be negative").WithHint("entropy score sequences --train F --normal F --abnormal F")
+			return cli.Usagef("--train and --abnormal are required, and --normals must not be negative").WithHint("name the three files: entropy score sequences --train TRAIN --normal NORMAL --abnormal ABNORMAL")
 		}
 		s, err := scoreSequences(train, normal, abnormal, normals)
 		if err != nil {
