@@ -6,6 +6,8 @@
 //
 //	await [PATTERN] -- COMMAND...   repeat a command until it succeeds and its stdout matches
 //	capture NAME                    set $NAME to the stdout of the previous command
+//	follow PREFIX [NAME=VALUE...]   run the command "entropy PREFIX..." that the previous command suggested
+//	follow -later PREFIX [...]      set $HINT to that command instead, to start a server with it
 //
 // $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
 //
@@ -34,7 +36,7 @@ func TestJourneys(t *testing.T) {
 		Dir:                 stage,
 		RequireExplicitExec: true,
 		Deadline:            time.Now().Add(await.Within(5 * time.Minute)),
-		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture},
+		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow},
 		Setup: func(env *testscript.Env) error {
 			bin := filepath.Join(env.WorkDir, "bin")
 			env.Setenv("HOME", env.WorkDir)

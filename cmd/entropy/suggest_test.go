@@ -21,31 +21,45 @@ import (
 // that they take. They are read from the program's text, so that none is forgotten.
 func TestSuggestedCommandsWork(t *testing.T) {
 	found, root := 0, rootCommand(newBench(t).app)
+	eachText(t, func(ast.Node) bool { return false }, func(at token.Position, text string) {
+		for _, command := range suggested(root, text) {
+			found++
+			if problem := wrong(root, command); problem != "" {
+				t.Errorf("%s: %q in %q: %s", at, strings.Join(command, " "), text, problem)
+			}
+		}
+	})
+	if found < 100 {
+		t.Errorf("only %d commands found", found)
+	}
+}
+
+// eachText visits every string in the module's source, except in tests and in the nodes that skip selects.
+func eachText(t *testing.T, skip func(ast.Node) bool, visit func(at token.Position, text string)) {
+	t.Helper()
 	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		files := token.NewFileSet()
+		file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
 		if err != nil {
 			return err
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
+			if skip(n) {
+				return false
+			}
 			text, ok := textOf(n)
-			if !ok {
-				return true
+			if ok {
+				visit(files.Position(n.Pos()), text)
 			}
-			for _, command := range suggested(root, text) {
-				found++
-				if problem := wrong(root, command); problem != "" {
-					t.Errorf("%s: %q in %q: %s", path, strings.Join(command, " "), text, problem)
-				}
-			}
-			return false
+			return !ok
 		})
 		return nil
 	})
-	if err != nil || found < 100 {
-		t.Errorf("%d commands found, %v", found, err)
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -76,6 +90,8 @@ func textOf(n ast.Node) (string, bool) {
 var (
 	number = regexp.MustCompile(`%(\[\d\])?[-+.\d]*[dg]`)
 	verb   = regexp.MustCompile(`%(\[\d\])?[-+.\d]*[a-zA-Z]`)
+	// The start of a command, also in parentheses or backquotes.
+	programName = regexp.MustCompile("(^|[ (`])entropy ")
 	// A word of a command: a flag, or what stands for a value or is one.
 	argument1 = regexp.MustCompile(`^(--?[a-z].*|x1.*|[A-Z][A-Z_]*…?|[^a-z\s]*\d.*|-)$`)
 )
@@ -84,12 +100,12 @@ var (
 // looks like flags and arguments after them. What follows in a sentence is not theirs.
 func suggested(root *cobra.Command, text string) (commands [][]string) {
 	for _, line := range strings.Split(text, "\n") {
-		for _, rest := range strings.Split(" "+line, " entropy ")[1:] {
+		for _, rest := range programName.Split(line, -1)[1:] {
 			words := strings.Fields(rest)
 			var command []string
 			at := root
 			for i, w := range words {
-				bare := strings.TrimRight(w, ".,;:)")
+				bare := strings.TrimRight(w, ".,;:)`")
 				if next := child(at, bare); next != nil && len(command) == i {
 					at, command = next, append(command, bare)
 				} else if at == root || !argument1.MatchString(bare) && !valued(at, command) {
