@@ -90,7 +90,7 @@ func TestUsageErrors(t *testing.T) {
 		"worker --name a/b":                         "worker name",
 		"worker --label =x":                         "not of the form",
 		"worker --log-level loud":                   "--log-level",
-		"worker drain":                              "a worker's name is missing",
+		"worker drain":                              "a worker's name is required",
 		"worker drain a/b":                          "worker name",
 		"control --listen here":                     `invalid --listen address "here"`,
 		"control --lease-ttl -1s":                   "--lease-ttl is -1s",

@@ -88,8 +88,9 @@ class TestSpec(unittest.TestCase):
 
     def test_every_key_of_a_job_file_is_a_keyword(self):
         page = (pathlib.Path(__file__).parents[3] / "docs" / "jobs" / "job-files.md").read_text(encoding="utf-8")
-        listed = re.search(r"`(command, handler, [^`]+)`", page).group(1).replace("\n", " ")
-        missing = {key.strip() for key in listed.split(",")} - set(spec.JobKeywords.__annotations__) - {"command"}
+        listed = re.findall(r"`(\w+)`", page.split("| Purpose | Keys |")[1].split("\n\n")[0])
+        self.assertIn("not_after", listed)
+        missing = set(listed) - set(spec.JobKeywords.__annotations__) - {"command"}
         self.assertEqual(missing, set())
 
     def test_mistakes(self):

@@ -2,6 +2,8 @@ package jobcmd
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -33,7 +35,7 @@ func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *e
 			if fix := t.fix(ctx, j); fix != "" {
 				c.Fix = fix
 			} else if j.Reason == entropy.ReasonTimeout && j.Spec.RunTimeout > 0 { // a retry would time out again
-				c.Fix = "entropy clone " + t.ref(j) + " --time " + (2 * j.Spec.RunTimeout).String()
+				c.Fix = fmt.Sprintf("entropy clone %s --time %ds", t.ref(j), int64(math.Ceil(2*j.Spec.RunTimeout.D().Seconds())))
 			} else if j.Reason == entropy.ReasonExit {
 				x.Notes = append(x.Notes, "its output may show the cause: entropy logs "+t.ref(j))
 			}
