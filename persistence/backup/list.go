@@ -65,17 +65,11 @@ func listName(name string) string { return path.Join(listFolder, name+listSuffix
 
 func blobName(sum string) string { return path.Join(blobFolder, sum[:2], sum) }
 
-// format is what the file of that name says.
-type format struct {
-	Format    int    `json:"format"`
-	ClusterID string `json:"cluster_id"`
-}
-
 // claim makes a place that of a cluster's backups, or refuses it.
 func claim(ctx context.Context, t target, cluster string) error {
 	b, err := t.get(ctx, formatFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		if b, err = json.Marshal(format{1, cluster}); err != nil {
+		if b, err = json.Marshal(format{Format: plainFormat, ClusterID: cluster}); err != nil {
 			return err
 		}
 		return t.put(ctx, formatFile, append(b, '\n'))
@@ -88,16 +82,6 @@ func claim(ctx context.Context, t target, cluster string) error {
 		return entropy.Errorf(entropy.CodeConflict, "the destination holds backups of cluster %s, but this is cluster %s", f.ClusterID, cluster).WithHint("use a separate destination for each control plane")
 	}
 	return err
-}
-
-func readFormat(b []byte) (f format, err error) {
-	if err = json.Unmarshal(b, &f); err != nil || f.Format < 1 {
-		return f, entropy.Errorf(entropy.CodeInvalid, "the location contains no Entropy backups").WithHint("use the location that the backup was written to")
-	}
-	if f.Format > 1 {
-		return f, entropy.Errorf(entropy.CodeInvalid, "the backups have format %d, but this release supports only format 1", f.Format).WithHint("use the release that made them, or a newer one")
-	}
-	return f, nil
 }
 
 // lists returns the names of the backups of a place, the oldest first.
@@ -149,11 +133,13 @@ func readList(ctx context.Context, t target, name string, f func(*entry) error) 
 
 // List returns the backups of a place, the oldest first.
 func List(ctx context.Context, place string) ([]Info, error) {
-	t, err := openTarget(place)
+	return Location{Place: place}.List(ctx)
+}
+
+// List returns the backups of the location, the oldest first.
+func (l Location) List(ctx context.Context) ([]Info, error) {
+	t, err := l.open(ctx)
 	if err != nil {
-		return nil, err
-	}
-	if err := isPlace(ctx, t, place); err != nil {
 		return nil, err
 	}
 	names, err := lists(ctx, t)

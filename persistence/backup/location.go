@@ -1,0 +1,176 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Location says where backups are stored and how to open them.
+type Location struct {
+	Place string // a directory, or s3://BUCKET/PREFIX
+	// KeyFile holds the key of an encrypted location; see [CreateKey]. "" means that the
+	// location is not encrypted.
+	KeyFile string
+	// Timeout limits each read, write and listing. 0 means five minutes.
+	Timeout time.Duration
+}
+
+const defaultTimeout = 5 * time.Minute
+
+// The formats of a location. Releases that know only plainFormat refuse an encrypted
+// location, so they cannot prune it.
+const (
+	plainFormat     = 1
+	encryptedFormat = 2
+)
+
+// format is the content of the format file, which is never encrypted.
+type format struct {
+	Format    int    `json:"format"`
+	ClusterID string `json:"cluster_id"`
+	ID        string `json:"id,omitempty"`     // tells this location from another at the same path
+	KeyID     string `json:"key_id,omitempty"` // of an encrypted location
+}
+
+// storage is a location that may not contain backups yet.
+type storage struct {
+	place string
+	raw   target // for the format file and the locks
+	key   *key   // nil: not encrypted
+}
+
+// connect prepares access to the location without contacting it.
+func (l Location) connect() (*storage, error) {
+	t, err := openTarget(l.Place)
+	if err != nil {
+		return nil, err
+	}
+	s := &storage{place: l.Place, raw: limited{t, l.Place, cmp.Or(l.Timeout, defaultTimeout)}}
+	if l.KeyFile != "" {
+		s.key, err = readKey(l.KeyFile)
+	}
+	return s, err
+}
+
+// open returns the backups of an existing location, decrypted if it is encrypted. A stored
+// file that cannot be decrypted gives an error that matches errDamaged.
+func (l Location) open(ctx context.Context) (target, error) {
+	s, err := l.connect()
+	if err != nil {
+		return nil, err
+	}
+	return s.backups(), s.mustExist(ctx)
+}
+
+// backups returns the target for lists and blobs.
+func (s *storage) backups() target {
+	if s.key == nil {
+		return s.raw
+	}
+	return encrypted{s.raw, s.key}
+}
+
+// mustExist refuses a location that has no backups, or that the key does not open.
+func (s *storage) mustExist(ctx context.Context) error {
+	_, err := s.format(ctx)
+	if errors.Is(err, fs.ErrNotExist) {
+		return entropy.Errorf(entropy.CodeNotFound, "no backups found in %s", s.place).WithHint("use the location that the backup was written to")
+	}
+	return err
+}
+
+// format reads the format file and checks the key against it. The error matches
+// [fs.ErrNotExist] if the location is new.
+func (s *storage) format(ctx context.Context) (format, error) {
+	b, err := s.raw.get(ctx, formatFile)
+	if err != nil {
+		return format{}, err
+	}
+	f, err := readFormat(b)
+	switch {
+	case err != nil:
+	case f.Format == encryptedFormat && s.key == nil:
+		err = entropy.Errorf(entropy.CodeInvalid, "the backups in %s are encrypted, but no key is set", s.place).WithHint("name their key with --backup-key-file FILE")
+	case f.Format == plainFormat && s.key != nil:
+		err = entropy.Errorf(entropy.CodeInvalid, "the backups in %s are not encrypted, but a key is set", s.place).
+			WithHint("omit --backup-key-file to use this location; encrypted backups need a new, empty location")
+	case s.key != nil && f.KeyID != s.key.id:
+		err = entropy.Errorf(entropy.CodeInvalid, "%s is the wrong key for the backups in %s: it has ID %s, but they need key %.16s", s.key.file, s.place, s.key.id, f.KeyID).
+			WithHint("name the key that they were made with in --backup-key-file; a new key needs a new, empty location")
+	}
+	return f, err
+}
+
+func readFormat(b []byte) (f format, err error) {
+	if err = json.Unmarshal(b, &f); err != nil || f.Format < plainFormat {
+		return f, entropy.Errorf(entropy.CodeInvalid, "the location contains no Entropy backups, or its file named format is damaged").WithHint("use the location that the backup was written to")
+	}
+	if f.Format > encryptedFormat {
+		return f, entropy.Errorf(entropy.CodeInvalid, "the backups have format %d, but this release supports only up to %d", f.Format, encryptedFormat).WithHint("use the release that made them, or a newer one")
+	}
+	return f, nil
+}
+
+// limited is a target whose calls end in time, even on a frozen server or network mount.
+type limited struct {
+	target
+	place   string
+	timeout time.Duration
+}
+
+// within abandons a call that takes too long: a system call cannot be interrupted.
+func within[T any](ctx context.Context, l limited, call func(context.Context) (T, error)) (none T, _ error) {
+	if ctx.Err() != nil {
+		return none, context.Cause(ctx)
+	}
+	late := entropy.Errorf(entropy.CodeUnavailable, "the backup location %s did not answer within %s", l.place, l.timeout).WithHint("check its server or disk, and the network")
+	ctx, cancel := context.WithTimeoutCause(ctx, l.timeout, late)
+	defer cancel()
+	var value T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, err = call(ctx)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		if ctx.Err() == nil { // otherwise a listing may have been cut short
+			return value, err
+		}
+	case <-ctx.Done():
+	}
+	return none, context.Cause(ctx)
+}
+
+func (l limited) do(ctx context.Context, call func(context.Context) error) error {
+	_, err := within(ctx, l, func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
+	return err
+}
+
+func (l limited) get(ctx context.Context, name string) ([]byte, error) {
+	return within(ctx, l, func(ctx context.Context) ([]byte, error) { return l.target.get(ctx, name) })
+}
+
+func (l limited) list(ctx context.Context, folder string) ([]string, error) {
+	return within(ctx, l, func(ctx context.Context) ([]string, error) { return l.target.list(ctx, folder) })
+}
+
+func (l limited) put(ctx context.Context, name string, content []byte) error {
+	return l.do(ctx, func(ctx context.Context) error { return l.target.put(ctx, name, content) })
+}
+
+func (l limited) remove(ctx context.Context, name string) error {
+	return l.do(ctx, func(ctx context.Context) error { return l.target.remove(ctx, name) })
+}
+
+func (l limited) settle(ctx context.Context) error {
+	l.timeout *= 12 // it may have to write all that the kernel has cached
+	return l.do(ctx, l.target.settle)
+}
