@@ -9,6 +9,10 @@
 //	format                 the format, and whose backups these are
 //	list/<time>.jsonl.zst  a backup: its head, a line for each file, and the end
 //	blob/<2 digits>/<sha256>  content, compressed with zstd
+//	lock/<random>          the holder of the lock, while a backup or scrub runs
+//
+// In an encrypted location, lists and blobs are age files, and the blobs' names are
+// encrypted too.
 //
 // The databases are taken as of one moment each, the ledger before the journal, and what
 // the journal refers to after it: it lacks nothing that was acknowledged before the backup

@@ -27,6 +27,8 @@ type Info struct {
 	Position  string    `json:"position"` // the journal has at least all up to there
 	Host      string    `json:"host"`
 	Version   string    `json:"version"` // of the program
+	// Damaged is set by List if the backup's list of files is damaged. Only Name is reliable then.
+	Damaged bool `json:"damaged,omitempty"`
 }
 
 // entry is a file of a backup.
@@ -65,24 +67,26 @@ func listName(name string) string { return path.Join(listFolder, name+listSuffix
 
 func blobName(sum string) string { return path.Join(blobFolder, sum[:2], sum) }
 
-// claim makes a place that of a cluster's backups, or refuses it.
-func claim(ctx context.Context, t target, cluster string) error {
-	b, err := t.get(ctx, formatFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		if b, err = json.Marshal(format{Format: plainFormat, ClusterID: cluster}); err != nil {
-			return err
+func backupName(list string) string { return strings.TrimSuffix(path.Base(list), listSuffix) }
+
+// nextName names a backup by its time, but always after the existing lists. So names give
+// the order in which backups were made, even if a clock was or is wrong.
+func nextName(at time.Time, lists []string) string {
+	for _, list := range lists {
+		if last, err := time.Parse(stamp, backupName(list)); err == nil && at.Before(last.Add(time.Second)) {
+			at = last.Add(time.Second)
 		}
-		return t.put(ctx, formatFile, append(b, '\n'))
 	}
-	if err != nil {
-		return err
-	}
-	f, err := readFormat(b)
-	if err == nil && f.ClusterID != cluster {
-		return entropy.Errorf(entropy.CodeConflict, "the destination holds backups of cluster %s, but this is cluster %s", f.ClusterID, cluster).WithHint("use a separate destination for each control plane")
-	}
-	return err
+	return at.Format(stamp)
 }
+
+// marked is an error that also matches a sentinel, without showing its text.
+type marked struct {
+	error
+	mark error
+}
+
+func (e marked) Unwrap() []error { return []error{e.error, e.mark} }
 
 // lists returns the names of the backups of a place, the oldest first.
 func lists(ctx context.Context, t target) ([]string, error) {
@@ -94,18 +98,28 @@ func lists(ctx context.Context, t target) ([]string, error) {
 
 // readList calls f with each file of a backup, and returns what it is.
 func readList(ctx context.Context, t target, name string, f func(*entry) error) (info Info, err error) {
+	damaged := func(why any) error {
+		return marked{entropy.Errorf(entropy.CodeConflict, "the backup %s is damaged: %v", name, why).WithHint("choose another backup; list them with: entropy backup ls PLACE"), errDamaged}
+	}
 	b, err := t.get(ctx, name)
+	if errors.Is(err, errDamaged) {
+		return info, damaged("it cannot be decrypted")
+	}
 	if err != nil {
 		return info, fmt.Errorf("read backup %s: %w", name, err)
-	}
-	damaged := func(why any) error {
-		return entropy.Errorf(entropy.CodeConflict, "the backup %s is damaged: %v", name, why).WithHint("choose another backup; list them with: entropy backup ls PLACE")
 	}
 	z, err := zstd.NewReader(bytes.NewReader(b))
 	if err != nil {
 		return info, err
 	}
 	defer z.Close()
+	// The checksum comes last, and no line may be used before it is known to be right.
+	if _, err := io.Copy(io.Discard, z); err != nil {
+		return info, damaged(err)
+	}
+	if err := z.Reset(bytes.NewReader(b)); err != nil {
+		return info, err
+	}
 	r := json.NewDecoder(bufio.NewReader(z))
 	for n := 0; ; {
 		var l line
@@ -146,7 +160,12 @@ func (l Location) List(ctx context.Context) ([]Info, error) {
 	all := make([]Info, 0, len(names))
 	for _, name := range names {
 		info, err := readList(ctx, t, name, nil)
-		if err != nil {
+		switch {
+		case errors.Is(err, fs.ErrNotExist): // pruned meanwhile
+			continue
+		case errors.Is(err, errDamaged):
+			info = Info{Name: backupName(name), Damaged: true}
+		case err != nil:
 			return nil, err
 		}
 		all = append(all, info)

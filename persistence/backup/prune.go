@@ -2,41 +2,57 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"path"
+	"slices"
 )
 
-// prune removes all backups but the newest, and the content that only they had.
-func prune(ctx context.Context, t target, keep int) (removed int, err error) {
+// prune removes all backups but the newest keep (0 keeps all), and the blobs that no
+// remaining backup needs. A backup whose list is damaged does not count as one of them, and
+// no blob is removed while it remains: what it needs is unknown.
+func prune(ctx context.Context, t target, l *lock, keep int) (removed int, err error) {
 	names, err := lists(ctx, t)
-	if err != nil || keep <= 0 || len(names) <= keep {
+	if err != nil {
 		return 0, err
 	}
-	needed := make(map[string]bool)
-	for _, name := range names[len(names)-keep:] {
-		if _, err := readList(ctx, t, name, func(e *entry) error {
+	needed, unknown := make(map[string]bool), false
+	old, kept := names, 0
+	for ; len(old) > 0 && (keep <= 0 || kept < keep); old = old[:len(old)-1] {
+		_, err := readList(ctx, t, old[len(old)-1], func(e *entry) error {
 			for _, p := range e.Parts {
 				needed[p.Blob] = true
 			}
 			return nil
-		}); err != nil {
-			return 0, err // what it needs is not known: nothing goes
+		})
+		switch {
+		case errors.Is(err, errDamaged):
+			unknown = true
+		case err != nil:
+			return 0, err
+		default:
+			kept++
 		}
 	}
-	for _, name := range names[:len(names)-keep] { // first the lists: a backup is whole or none
-		if err := t.remove(ctx, name); err != nil {
+	for _, name := range old { // first the lists: a backup is whole or none
+		if err := l.remove(ctx, t, name); err != nil {
 			return removed, err
 		}
 		removed++
+	}
+	if unknown {
+		return removed, nil
+	}
+	if removed > 0 { // a power cut must not bring back a list without its blobs
+		if err := t.settle(ctx); err != nil {
+			return removed, err
+		}
 	}
 	blobs, err := t.list(ctx, blobFolder)
 	if err != nil {
 		return removed, err
 	}
-	for _, name := range blobs {
-		if needed[path.Base(name)] {
-			continue
-		}
-		if err := t.remove(ctx, name); err != nil {
+	for _, name := range slices.DeleteFunc(blobs, func(name string) bool { return needed[path.Base(name)] }) {
+		if err := l.remove(ctx, t, name); err != nil {
 			return removed, err
 		}
 	}

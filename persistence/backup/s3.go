@@ -6,9 +6,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"io"
 	"io/fs"
-	"net/http"
 	"net/url"
 	"os"
 	"strings"
@@ -37,7 +37,10 @@ func openS3(place string) (target, error) {
 	if name == "" {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "s3://%s has no bucket name", place).WithHint("use s3://BUCKET/PREFIX")
 	}
-	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport, err := minio.DefaultTransport(u.Scheme == "https") // it has the timeouts
+	if err != nil {
+		return nil, err
+	}
 	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" {
 		pem, err := os.ReadFile(file)
 		roots := x509.NewCertPool()
@@ -87,7 +90,10 @@ func (b *bucket) list(ctx context.Context, folder string) (names []string, err e
 }
 
 func (b *bucket) remove(ctx context.Context, name string) error {
-	return b.fault(b.RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{}))
+	if err := b.fault(b.RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{})); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // settle does nothing: what the server has taken is durable.
@@ -106,5 +112,5 @@ func (b *bucket) fault(err error) error {
 		return entropy.Errorf(entropy.CodeForbidden, "%s rejected the credentials for bucket %s: %s", b.EndpointURL(), b.name, r.Message).
 			WithHint("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
-	return entropy.Errorf(entropy.CodeUnavailable, "the bucket %s at %s: %v", b.name, b.EndpointURL(), err)
+	return entropy.Errorf(entropy.CodeUnavailable, "the bucket %s at %s: %v", b.name, b.EndpointURL(), err).WithHint("check that the server is running and has free space")
 }

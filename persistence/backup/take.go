@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +26,13 @@ type Config struct {
 	Dir     string // the data directory of a control plane, which may be at work
 	Journal string // the name of the journal in it; "" means journal.db
 	Place   string // a directory, or s3://BUCKET/PREFIX
+	// KeyFile and Timeout are as in [Location].
+	KeyFile string
+	Timeout time.Duration
+	// LocationID is that of the last [Result] for this place, or [AnyLocation]. The backup
+	// fails if the place is now empty or another location, as when its disk is not mounted.
+	// "" accepts any place, and creates it if necessary.
+	LocationID string
 	// Keep is how many backups are kept there; older ones are removed. 0 means all.
 	Keep int
 	// Without are the paths below Dir that are left out: what can be made anew.
@@ -47,6 +52,18 @@ type Result struct {
 	Bytes   int64            `json:"bytes"`   // of all files
 	Stored  int64            `json:"stored"`  // of what was not there yet, compressed
 	Removed int              `json:"removed"` // older backups
+	// Verified is set once the backup is stored and read back. It can be set beside an error,
+	// if older backups could not be removed.
+	Verified   bool   `json:"verified"`
+	LocationID string `json:"location_id"`
+	// Rotten counts the pieces of earlier backups that were found damaged. This backup does
+	// not depend on them; a [Scrub] tells which others do.
+	Rotten int `json:"rotten,omitempty"`
+	// DamagedFiles no longer match their hash in the data directory. The backup has the
+	// previous backup's copy of each, unless it is also in Omitted.
+	DamagedFiles []string `json:"damaged_files,omitempty"`
+	Omitted      []string `json:"omitted,omitempty"`
+	Warnings     []string `json:"warnings,omitempty"`
 }
 
 // The sizes of blobs. The pieces of a database are small, since a change touches one page
@@ -57,7 +74,8 @@ const (
 	packed        = 1 << 20 // smaller files share blobs
 )
 
-// Take makes a backup.
+// Take makes a backup under the location's lock. It reads every piece back and replays the
+// journal before it lists the backup, and removes older backups only after that.
 func Take(ctx context.Context, conf Config) (r Result, err error) {
 	if conf.Now == nil {
 		conf.Now = time.Now
@@ -66,42 +84,61 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 	if conf.Dir, err = filepath.Abs(conf.Dir); err != nil {
 		return r, err
 	}
-	t, err := openTarget(conf.Place)
-	if err != nil {
+	if r.Warnings, err = conf.checkPaths(); err != nil {
 		return r, err
 	}
-	if d, ok := t.(directory); ok && strings.HasPrefix(string(d)+"/", conf.Dir+"/") {
-		return r, entropy.Errorf(entropy.CodeInvalid, "%s is inside the data directory, so the backup would be lost with the data", conf.Place).WithHint("choose a destination on another disk or machine")
+	s, err := Location{conf.Place, conf.KeyFile, conf.Timeout}.connect()
+	if err != nil {
+		return r, err
 	}
 	start := time.Now()
 	if r.Info, err = about(ctx, &conf); err != nil {
 		return r, err
 	}
 	r.Place = conf.Place
-	if err := claim(ctx, t, r.ClusterID); err != nil {
-		return r, err
-	}
-	names, err := lists(ctx, t)
+	before, err := s.admit(ctx, r.ClusterID, conf.LocationID) // before the lock creates a directory
 	if err != nil {
 		return r, err
 	}
-	for at := r.At; slices.Contains(names, listName(r.Name)); { // two within a second
-		at = at.Add(time.Second)
-		r.Name = at.Format(stamp)
+	err = withLock(ctx, s, conf.Now, func(ctx context.Context, l *lock) (err error) {
+		if r.LocationID, err = s.claim(ctx, r.ClusterID, conf.LocationID); err != nil {
+			return err
+		}
+		return takeAndPrune(ctx, &conf, s.backups(), l, &r)
+	})
+	if before.Format == 0 && sameDisk(conf.Place, conf.Dir) {
+		r.Warnings = append(r.Warnings, conf.Place+" is on the same file system as the data directory, so a disk failure would destroy both")
 	}
-	w, err := newTaking(ctx, &conf, t, &r)
-	if err != nil {
-		return r, err
-	}
-	if len(names) > 0 {
-		w.remember(names[len(names)-1])
-	}
-	if err := w.run(); err != nil {
-		return r, err
-	}
-	r.Removed, err = prune(ctx, t, conf.Keep)
 	r.Took = entropy.Duration(time.Since(start).Round(time.Millisecond))
 	return r, err
+}
+
+func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Result) error {
+	names, err := lists(ctx, t)
+	if err != nil {
+		return err
+	}
+	r.Name = nextName(r.At, names)
+	w, err := newTaking(ctx, conf, t, r)
+	if err != nil {
+		return err
+	}
+	err = w.run(names, l)
+	if cerr := w.close(); cerr != nil {
+		r.Warnings = append(r.Warnings, "cannot remove the backup's working directory: "+cerr.Error())
+	}
+	if entropy.ErrorCode(err) == entropy.CodeDiskFull { // give back the space of the pieces stored in vain
+		_, _ = prune(ctx, t, l, 0) //nolint:errcheck // the cause is reported
+	}
+	if err != nil {
+		return err
+	}
+	r.Removed, err = prune(ctx, t, l, conf.Keep)
+	lost := l.confirm(ctx) // a process that broke the lock may have removed anything
+	if r.Verified = lost == nil; err != nil && r.Verified {
+		return fmt.Errorf("backup %s is verified, but older ones could not be removed: %w", r.Name, err)
+	}
+	return lost
 }
 
 // about says what a backup that begins now will be.
@@ -128,7 +165,13 @@ type taking struct {
 	to     target
 	result *Result
 	before map[string]*entry // the files of the last backup
-	stored map[string]bool   // blobs that are there
+	stored map[string]bool   // by name: the blobs that were there at the start, intact or not
+	added  map[string]bool   // by hash: the blobs that this backup has written
+
+	check   *checker
+	scratch *scratch
+	files   []*entry
+	journal *entry
 
 	list    bytes.Buffer
 	listed  *zstd.Encoder
@@ -139,44 +182,83 @@ type taking struct {
 }
 
 func newTaking(ctx context.Context, conf *Config, to target, r *Result) (*taking, error) {
-	w := &taking{ctx: ctx, conf: conf, to: to, result: r, before: make(map[string]*entry), stored: make(map[string]bool)}
-	var err1, err2 error
+	w := &taking{ctx: ctx, conf: conf, to: to, result: r, before: make(map[string]*entry), stored: make(map[string]bool), added: make(map[string]bool)}
+	var err1, err2, err3 error
 	w.listed, err1 = zstd.NewWriter(&w.list)
 	w.squeeze, err2 = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
-	w.lines = json.NewEncoder(w.listed)
-	return w, errors.Join(err1, err2)
-}
-
-// remember learns what the last backup has. A damaged list counts for nothing, and a file
-// whose content has gone from the place is stored again.
-func (w *taking) remember(name string) {
-	blobs, _ := w.to.list(w.ctx, blobFolder) // what is not listed is stored again
-	slices.Sort(blobs)
-	_, err := readList(w.ctx, w.to, name, func(e *entry) error {
-		w.before[e.Path] = e
-		for _, p := range e.Parts {
-			if !w.stored[p.Blob] && entropy.ValidSHA256(p.Blob) {
-				_, w.stored[p.Blob] = slices.BinarySearch(blobs, blobName(p.Blob))
-			}
-			if !w.stored[p.Blob] {
-				delete(w.before, e.Path)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		clear(w.before)
-		clear(w.stored)
+	w.check, err3 = newChecker(to)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return nil, err
 	}
+	w.lines, w.scratch = json.NewEncoder(w.listed), openScratch(conf.Dir)
+	return w, nil
 }
 
-// run takes the ledger before the journal, so that it has nothing that the journal lacks. It
+func (w *taking) close() error {
+	w.check.unpack.Close()
+	return w.scratch.close()
+}
+
+// run stores the backup, verifies it, and then publishes its list.
+func (w *taking) run(earlier []string, l *lock) error {
+	if err := w.remember(earlier); err != nil {
+		return err
+	}
+	if err := w.store(); err != nil {
+		return err
+	}
+	w.result.Rotten += w.check.damaged()
+	if err := w.readBack(); err != nil {
+		return err
+	}
+	if err := l.confirm(w.ctx); err != nil {
+		return err
+	}
+	name := listName(w.result.Name)
+	if err := w.to.put(w.ctx, name, w.list.Bytes()); err != nil {
+		return err
+	}
+	if err := w.to.settle(w.ctx); err != nil {
+		return err
+	}
+	b, err := w.to.get(w.ctx, name)
+	if errors.Is(err, errDamaged) || errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Equal(b, w.list.Bytes()) {
+		return errors.Join(notReadBack("the list of files"), l.remove(w.ctx, w.to, name))
+	}
+	return err
+}
+
+// remember learns which blobs the location has, and the files of the newest backup whose
+// list is intact.
+func (w *taking) remember(earlier []string) error {
+	blobs, err := w.to.list(w.ctx, blobFolder)
+	if err != nil {
+		return err
+	}
+	for _, name := range blobs {
+		w.stored[name] = true
+	}
+	for _, name := range slices.Backward(earlier) {
+		_, err := readList(w.ctx, w.to, name, func(e *entry) error {
+			w.before[e.Path] = e
+			return nil
+		})
+		if !errors.Is(err, errDamaged) {
+			return err
+		}
+		w.result.Rotten++
+		clear(w.before)
+	}
+	return nil
+}
+
+// store takes the ledger before the journal, so that it has nothing that the journal lacks. It
 // looks for the other files only then, so that it finds all that the journal names.
-func (w *taking) run() error {
+func (w *taking) store() error {
 	if err := w.lines.Encode(line{Info: &w.result.Info}); err != nil {
 		return err
 	}
-	for _, find := range []func() ([]string, error){w.conf.mainFiles, w.conf.otherFiles} {
+	for _, find := range []func() ([]string, error){w.conf.mainFiles, w.otherFiles} {
 		files, err := find()
 		for i := 0; i < len(files) && err == nil; i++ {
 			err = cmp.Or(w.file(files[i]), w.ctx.Err())
@@ -188,10 +270,17 @@ func (w *taking) run() error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	if err := errors.Join(w.lines.Encode(line{End: &w.result.Files}), w.listed.Close(), w.to.settle(w.ctx)); err != nil {
+	if err := errors.Join(w.lines.Encode(line{End: &w.result.Files}), w.listed.Close()); err != nil {
 		return err
 	}
-	return errors.Join(w.to.put(w.ctx, listName(w.result.Name), w.list.Bytes()), w.to.settle(w.ctx))
+	return w.to.settle(w.ctx)
+}
+
+// otherFiles has the checkpoints as of the journal's snapshot in place of the current ones.
+func (w *taking) otherFiles() ([]string, error) {
+	files, err := w.conf.otherFiles()
+	files = slices.DeleteFunc(files, func(rel string) bool { return below(rel, checkpointFolder) })
+	return append(slices.Sorted(maps.Keys(w.scratch.pinned)), files...), err
 }
 
 // isMain reports whether a file is the journal, or a database beside it.
@@ -217,7 +306,7 @@ func (c *Config) otherFiles() (files []string, err error) {
 		case errors.Is(err, fs.ErrNotExist) && rel != ".": // it has gone meanwhile
 		case err != nil:
 			return unreadable(err)
-		case slices.Contains(c.Without, rel):
+		case slices.Contains(c.Without, rel), strings.HasPrefix(rel, scratchPrefix):
 			if e.IsDir() {
 				return fs.SkipDir
 			}
@@ -227,147 +316,4 @@ func (c *Config) otherFiles() (files []string, err error) {
 		return nil
 	})
 	return files, err
-}
-
-// file stores what of a file is not there yet, and notes it.
-func (w *taking) file(rel string) error {
-	name := filepath.Join(w.conf.Dir, rel)
-	if is, err := isDatabase(name); err != nil || is {
-		if err != nil {
-			return unreadable(err)
-		}
-		return w.database(name, filepath.ToSlash(rel))
-	}
-	f, err := os.Open(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it has gone meanwhile
-	}
-	if err != nil {
-		return unreadable(err)
-	}
-	defer f.Close() //nolint:errcheck // it was only read
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	e := &entry{Path: filepath.ToSlash(rel), Mode: uint32(info.Mode().Perm()), Size: info.Size(), Changed: info.ModTime().UnixNano()}
-	if old := w.before[e.Path]; old != nil && !old.Database && old.Size == e.Size && old.Changed == e.Changed {
-		e.Parts = old.Parts
-		return w.note(e)
-	}
-	if e.Size < packed {
-		return w.small(e, f)
-	}
-	return w.pieces(e, f, filePiece)
-}
-
-func unreadable(err error) error {
-	return entropy.Errorf(entropy.CodeInvalid, "cannot read a file in the data directory: %v", err).WithHint("run entropy backup as the account that runs the control plane")
-}
-
-func (w *taking) database(name, rel string) (err error) {
-	d, err := openDatabase(w.ctx, name)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, d.close()) }()
-	return w.pieces(&entry{Path: rel, Mode: 0o600, Size: d.size, Database: true}, d, databasePiece)
-}
-
-// pieces stores a file in blobs of its own.
-func (w *taking) pieces(e *entry, r io.ReaderAt, size int64) error {
-	buf := make([]byte, min(size, e.Size))
-	for off := int64(0); off < e.Size; {
-		if err := w.ctx.Err(); err != nil {
-			return err
-		}
-		n, err := r.ReadAt(buf[:min(size, e.Size-off)], off)
-		if n == 0 && errors.Is(err, io.EOF) {
-			e.Size = off // it was cut meanwhile
-			break
-		}
-		if err != nil && !errors.Is(err, io.EOF) {
-			return fmt.Errorf("read %s: %w", e.Path, err)
-		}
-		sum, err := w.blob(buf[:n])
-		if err != nil {
-			return err
-		}
-		e.Parts = append(e.Parts, part{Blob: sum, Len: int64(n)})
-		off += int64(n)
-		w.read(int64(n))
-	}
-	return w.note(e)
-}
-
-// small puts a file into the pack, and has it noted when that is stored.
-func (w *taking) small(e *entry, f io.Reader) error {
-	off := len(w.pack)
-	b, err := io.ReadAll(io.LimitReader(f, e.Size)) // what is added meanwhile is for the next backup
-	if err != nil {
-		return fmt.Errorf("read %s: %w", e.Path, err)
-	}
-	w.pack = append(w.pack, b...)
-	e.Size = int64(len(b))
-	if e.Size > 0 {
-		e.Parts = []part{{Off: int64(off), Len: e.Size}}
-	}
-	w.waiting = append(w.waiting, e)
-	w.read(e.Size)
-	if len(w.pack) >= filePiece {
-		return w.flush()
-	}
-	return nil
-}
-
-// flush stores the pack and notes the files in it.
-func (w *taking) flush() error {
-	if len(w.waiting) == 0 {
-		return nil
-	}
-	sum := ""
-	if len(w.pack) > 0 {
-		var err error
-		if sum, err = w.blob(w.pack); err != nil {
-			return err
-		}
-	}
-	for _, e := range w.waiting {
-		for i := range e.Parts {
-			e.Parts[i].Blob = sum
-		}
-		if err := w.note(e); err != nil {
-			return err
-		}
-	}
-	w.pack, w.waiting = w.pack[:0], w.waiting[:0]
-	return nil
-}
-
-func (w *taking) note(e *entry) error {
-	w.result.Files++
-	w.result.Bytes += e.Size
-	return w.lines.Encode(line{File: e})
-}
-
-func (w *taking) read(n int64) {
-	if w.conf.Progress != nil {
-		w.conf.Progress(n)
-	}
-}
-
-// blob stores content that is not there yet and returns its name.
-func (w *taking) blob(content []byte) (string, error) {
-	digest := sha256.Sum256(content)
-	sum := hex.EncodeToString(digest[:])
-	if w.stored[sum] {
-		return sum, nil
-	}
-	small := w.squeeze.EncodeAll(content, nil)
-	if err := w.to.put(w.ctx, blobName(sum), small); err != nil {
-		return "", err
-	}
-	w.stored[sum] = true
-	w.result.Stored += int64(len(small))
-	return sum, nil
 }

@@ -18,8 +18,8 @@ type target interface {
 	put(ctx context.Context, name string, content []byte) error
 	get(ctx context.Context, name string) ([]byte, error) // fs.ErrNotExist
 	list(ctx context.Context, folder string) ([]string, error)
-	remove(ctx context.Context, name string) error
-	settle(ctx context.Context) error // makes durable what was put
+	remove(ctx context.Context, name string) error // a missing file is no error
+	settle(ctx context.Context) error              // makes durable what was put
 }
 
 // openTarget returns the place that a person names: a directory, or s3://BUCKET/PREFIX.
@@ -50,7 +50,9 @@ func (d directory) put(_ context.Context, name string, content []byte) error {
 	if err != nil {
 		return d.fault(err)
 	}
-	_, err = f.Write(content)
+	if _, err = f.Write(content); err == nil && !strings.HasPrefix(name, blobFolder+"/") {
+		err = f.Sync() // a power cut must not leave an empty list or format file; settle covers the blobs
+	}
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
@@ -79,7 +81,12 @@ func (d directory) list(_ context.Context, folder string) (names []string, err e
 	return names, err
 }
 
-func (d directory) remove(_ context.Context, name string) error { return os.Remove(d.path(name)) }
+func (d directory) remove(_ context.Context, name string) error {
+	if err := os.Remove(d.path(name)); !errors.Is(err, fs.ErrNotExist) {
+		return d.fault(err)
+	}
+	return nil
+}
 
 // settle flushes the file system: one call for all blobs.
 func (d directory) settle(context.Context) error {
@@ -96,8 +103,11 @@ func (d directory) fault(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space for the backup in %s", string(d)).WithHint("free space there, or keep fewer backups with --keep")
-	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return entropy.Errorf(entropy.CodeDiskFull, "not enough disk space for the backup in %s", string(d)).WithHint("free space there, or choose a larger destination; older backups are removed only after a new one is verified")
+	case errors.Is(err, syscall.EROFS):
+		return entropy.Errorf(entropy.CodeInvalid, "cannot write the backup: %v", err).
+			WithHint("mount it read-write; for a systemd service, add ReadWritePaths=%s with: systemctl edit entropy-control", string(d))
+	case errors.Is(err, fs.ErrPermission):
 		return entropy.Errorf(entropy.CodeInvalid, "cannot write the backup: %v", err).WithHint("give this account write access to %s, or choose another destination", string(d))
 	}
 	return err

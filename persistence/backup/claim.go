@@ -1,0 +1,114 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/system"
+)
+
+// AnyLocation as [Config.LocationID] accepts any location that already holds backups.
+const AnyLocation = "*"
+
+// admit checks, without writing, that the location is the expected one and belongs to the
+// cluster. The format of a new location is zero.
+func (s *storage) admit(ctx context.Context, cluster, id string) (format, error) {
+	f, err := s.format(ctx)
+	isNew := errors.Is(err, fs.ErrNotExist)
+	const hint = "mount its disk; if you replaced or emptied the location on purpose, run once: entropy backup --to %s --init"
+	switch {
+	case isNew && id != "":
+		return f, entropy.Errorf(entropy.CodeUnavailable, "the earlier backups in %s are gone: its disk may not be mounted", s.place).WithHint(hint, s.place)
+	case isNew:
+		return f, s.mustBeEmpty(ctx)
+	case err != nil:
+		return f, err
+	case f.ClusterID != cluster:
+		return f, entropy.Errorf(entropy.CodeConflict, "the destination holds backups of cluster %s, but this is cluster %s", f.ClusterID, cluster).WithHint("use a separate destination for each control plane")
+	case id != "" && id != AnyLocation && id != f.ID:
+		return f, entropy.Errorf(entropy.CodeUnavailable, "%s is not the location of the earlier backups: another disk may be mounted there, or none", s.place).WithHint(hint, s.place)
+	}
+	return f, nil
+}
+
+// mustBeEmpty refuses backups that have lost their format file: nothing says whose they
+// are, or which key they need.
+func (s *storage) mustBeEmpty(ctx context.Context) error {
+	names, err := lists(ctx, s.raw)
+	if err == nil && len(names) > 0 {
+		if _, err = s.format(ctx); errors.Is(err, fs.ErrNotExist) { // unless a first backup has just finished
+			return entropy.Errorf(entropy.CodeConflict, "%s contains backups, but its file named format is missing", s.place).WithHint("put the file back, or use a new, empty location")
+		}
+	}
+	return err
+}
+
+// claim gives a location that admit accepts its format file and ID. The caller holds the lock.
+func (s *storage) claim(ctx context.Context, cluster, id string) (string, error) {
+	f, err := s.admit(ctx, cluster, id)
+	if err != nil || f.ID != "" {
+		return f.ID, err
+	}
+	f = format{Format: plainFormat, ClusterID: cluster, ID: rand.Text()}
+	if s.key != nil {
+		f.Format, f.KeyID = encryptedFormat, s.key.id
+	}
+	b, err := json.Marshal(f)
+	if err == nil {
+		err = s.raw.put(ctx, formatFile, append(b, '\n'))
+	}
+	if err != nil {
+		return "", err
+	}
+	return f.ID, s.raw.settle(ctx)
+}
+
+// checkPaths refuses a destination or key in a place that defeats the backup, and warns of
+// risky ones.
+func (c *Config) checkPaths() (warnings []string, err error) {
+	local := !strings.Contains(c.Place, "://") && c.Place != ""
+	switch {
+	case local && inside(c.Place, c.Dir):
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is inside the data directory, so the backup would be lost with the data", c.Place).WithHint("choose a destination on another disk or machine")
+	case c.KeyFile == "":
+	case local && inside(c.KeyFile, c.Place):
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the backup key %s is inside the backup location, so anyone who can read the backups can decrypt them", c.KeyFile).WithHint("move the key elsewhere")
+	case inside(c.KeyFile, c.Dir):
+		warnings = append(warnings, "the backup key "+c.KeyFile+" is inside the data directory and would be lost with it; keep a copy on another machine")
+	}
+	return warnings, nil
+}
+
+// inside reports whether path is dir or lies below it.
+func inside(path, dir string) bool {
+	rel, err := filepath.Rel(resolve(dir), resolve(path))
+	return err == nil && filepath.IsLocal(rel)
+}
+
+// resolve makes a path absolute and follows the symbolic links in the part that exists.
+func resolve(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs
+	}
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		return real
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(resolve(parent), filepath.Base(path))
+	}
+	return path
+}
+
+// sameDisk reports whether two paths exist on one file system.
+func sameDisk(a, b string) bool {
+	x, err1 := os.Stat(a)
+	y, err2 := os.Stat(b)
+	return err1 == nil && err2 == nil && system.FileOf(x).Device == system.FileOf(y).Device
+}

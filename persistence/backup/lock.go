@@ -1,0 +1,233 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	mathrand "math/rand/v2"
+	"os"
+	"path"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/system"
+)
+
+// ErrLocked is matched by the error of a backup or scrub that did not start because another
+// one is using the location.
+var ErrLocked = errors.New("the location is locked")
+
+const (
+	lockFolder = "lock"
+	// lockTTL is how long after its last refresh a lock may be broken.
+	lockTTL     = 15 * time.Minute
+	lockRefresh = lockTTL / 5
+	// unlockTimeout keeps a dead server from delaying a shutdown; the lock expires anyway.
+	unlockTimeout = 5 * time.Second
+)
+
+// process identifies a process on this host.
+type process struct {
+	PID     int    `json:"pid"`
+	Started uint64 `json:"started"`
+}
+
+func thisProcess() process {
+	p, _ := system.ProcessOf(os.Getpid()) // if the start is unknown, it is so for every reader
+	return process{os.Getpid(), p.Started}
+}
+
+func (p process) alive() bool {
+	now, ok := system.ProcessOf(p.PID)
+	return p == thisProcess() || ok && !now.Ended && now.Started == p.Started
+}
+
+// holder is the content of a lock file.
+type holder struct {
+	process
+	Host string    `json:"host"`
+	ID   string    `json:"id"`
+	At   time.Time `json:"at"` // of the last refresh
+}
+
+// heldHere has the IDs of the locks that this process holds. A lock of this process that is
+// not among them could not be removed during an outage.
+var heldHere sync.Map
+
+// expired reports whether the lock may be broken. One dated far ahead must expire too.
+func (h *holder) expired(me *holder) bool {
+	if h.Host == me.Host {
+		if _, held := heldHere.Load(h.ID); !h.alive() || h.process == me.process && !held {
+			return true
+		}
+	}
+	return me.At.Sub(h.At).Abs() > lockTTL
+}
+
+// lock is the exclusive right to change a location. It needs no conditional write: each
+// contender writes a file of its own, then lists the folder, and yields if another is live.
+//
+// Clocks decide only when a lock is broken, not whether its holder may go on. A contender
+// removes an expired file before it proceeds, and the holder confirms that its file exists
+// before it publishes or removes anything. So a wrong clock can fail a backup, but no more.
+type lock struct {
+	in   target
+	now  func() time.Time
+	mu   sync.Mutex
+	me   holder
+	name string // of the current file
+}
+
+// withLock runs work while it holds and refreshes the location's lock. The context of work
+// ends if a refresh fails.
+func withLock(ctx context.Context, s *storage, now func() time.Time, work func(context.Context, *lock) error) error {
+	host, _ := os.Hostname() // without it, hosts may break each other's locks, which is safe
+	l := &lock{in: s.raw, now: now, me: holder{process: thisProcess(), Host: host, ID: rand.Text()}}
+	heldHere.Store(l.me.ID, true)
+	defer heldHere.Delete(l.me.ID)
+	defer l.release(ctx)
+	if err := l.acquire(ctx, s.place); err != nil {
+		return err
+	}
+	held, stop := context.WithCancelCause(ctx)
+	var refresher sync.WaitGroup
+	defer refresher.Wait()
+	defer stop(nil)
+	refresher.Go(func() {
+		for sleep.For(held, lockRefresh) == nil {
+			if err := l.refresh(held); err != nil {
+				stop(err)
+			}
+		}
+	})
+	err := work(held, l)
+	if err != nil && held.Err() != nil {
+		return context.Cause(held)
+	}
+	return err
+}
+
+// acquire tries a few times, because two contenders that start together both yield.
+func (l *lock) acquire(ctx context.Context, place string) error {
+	const tries, pause = 3, 100 * time.Millisecond
+	for try := 1; ; try++ {
+		if err := l.write(ctx); err != nil {
+			return err
+		}
+		other, err := l.rival(ctx)
+		if err != nil || other == nil {
+			return err
+		}
+		if try == tries {
+			return marked{entropy.Errorf(entropy.CodeConflict, "another backup or scrub is using %s: process %d on %.100q", place, other.PID, other.Host).
+				WithHint("try again when it has finished; if it has crashed, its lock expires within %d minutes", lockTTL/time.Minute), ErrLocked}
+		}
+		l.release(ctx)
+		if err := sleep.For(ctx, mathrand.N(pause)); err != nil { //nolint:gosec // only jitter
+			return err
+		}
+	}
+}
+
+// write stores the lock under a new name.
+func (l *lock) write(ctx context.Context) error {
+	l.me.At, l.name = l.now().UTC(), path.Join(lockFolder, rand.Text())
+	b, err := json.Marshal(l.me)
+	if err != nil {
+		return err
+	}
+	return l.in.put(ctx, l.name, b)
+}
+
+// rival removes expired locks and returns the holder of a live one, or nil.
+func (l *lock) rival(ctx context.Context) (*holder, error) {
+	for {
+		names, err := l.in.list(ctx, lockFolder)
+		if err != nil {
+			return nil, err
+		}
+		alone := true
+		for _, name := range names {
+			if name == l.name {
+				continue
+			}
+			alone = false // list again: its holder may have refreshed it under a new name
+			if other, err := l.breakExpired(ctx, name); err != nil || other != nil {
+				return other, err
+			}
+		}
+		if alone {
+			return nil, nil //nolint:nilnil // there is no rival
+		}
+		if err := sleep.For(ctx, 10*time.Millisecond); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// breakExpired removes a lock file unless it is live; then it returns the holder.
+func (l *lock) breakExpired(ctx context.Context, name string) (*holder, error) {
+	b, err := l.in.get(ctx, name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if h := new(holder); json.Unmarshal(b, h) == nil && !h.expired(&l.me) {
+		return h, nil
+	}
+	return nil, l.in.remove(ctx, name)
+}
+
+// refresh writes a new file before it looks for the old one, so it never revives a lock
+// that was broken.
+func (l *lock) refresh(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	old := l.name
+	err := l.write(ctx)
+	if err == nil {
+		err = l.exists(ctx, old)
+	}
+	if err == nil {
+		err = l.in.remove(ctx, old)
+	}
+	if err != nil {
+		l.me.ID = "" // lost for good, though the new file may exist
+		return fmt.Errorf("refresh the backup lock: %w", err)
+	}
+	return nil
+}
+
+// confirm returns an error unless the lock is still held.
+func (l *lock) confirm(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.exists(ctx, l.name)
+}
+
+func (l *lock) exists(ctx context.Context, name string) error {
+	_, err := l.in.get(ctx, name)
+	if errors.Is(err, fs.ErrNotExist) || l.me.ID == "" {
+		return entropy.Errorf(entropy.CodeConflict, "the lock on the backup location was lost: it expired and another process took it, or the disk was unmounted").
+			WithHint("try again; if it recurs, check the clocks of the hosts that use the location")
+	}
+	return err
+}
+
+func (l *lock) release(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unlockTimeout)
+	defer cancel()
+	_ = l.in.remove(ctx, l.name) //nolint:errcheck // a lock that stays expires
+}
+
+// remove removes a file of the location if the lock is still held.
+func (l *lock) remove(ctx context.Context, t target, name string) error {
+	if err := l.confirm(ctx); err != nil {
+		return err
+	}
+	return t.remove(ctx, name)
+}
