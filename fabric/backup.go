@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"path/filepath"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/persistence/backup"
-	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // BackupConfig says where the control plane backs itself up to, and how often. The zero
@@ -69,25 +67,6 @@ func Backup(ctx context.Context, dir, place string, keep int, version string, pr
 // was none.
 func LastBackup(dir string) (*entropy.BackupStatus, error) {
 	return readNote[entropy.BackupStatus](dir, BackupFile)
-}
-
-// Restore puts a backup into a new data directory, checks all of the journal, and has its
-// control plane take over from the one that the backup is of: see [Promote]. Name is that
-// of the backup; "" means the newest.
-func Restore(ctx context.Context, place, name, dir string) (info backup.Info, pos entropy.Position, err error) {
-	if info, err = backup.Restore(ctx, place, name, dir); err != nil {
-		return info, pos, err
-	}
-	report, err := journal.VerifyFile(ctx, filepath.Join(dir, JournalFile))
-	if err == nil && report.ProblemCount > 0 {
-		err = entropy.Errorf(entropy.CodeConflict, "the backup's journal has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
-			WithHint("the journal was already damaged when the backup was made; choose an older backup with --at, or inspect the damage with: entropy verify --data %s", dir)
-	}
-	if err != nil {
-		return info, pos, err
-	}
-	pos, err = Promote(ctx, dir)
-	return info, pos, err
 }
 
 // runBackups makes backups until ctx ends, if there is a place for them.

@@ -134,7 +134,7 @@ func (c *Control) alarms(context.Context) (all []string) {
 		all = append(all, fmt.Sprintf("ClickHouse has accepted no events since %s; %d are waiting in the embedded ledger, the oldest for %s, and nothing is lost: %s",
 			s.Down.UTC().Format(time.RFC3339), s.Behind, s.For.Round(time.Second), s.Error))
 	}
-	return all
+	return append(all, c.restoreAlarms()...)
 }
 
 // analytics asks ClickHouse where one is configured and there, else the embedded

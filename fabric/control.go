@@ -224,6 +224,9 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		return nil, err
 	}
 	c.running.Store(c.system)
+	if err = c.finishTakeover(ctx); err != nil {
+		return nil, err
+	}
 	if err = c.connectLedger(ctx); err != nil {
 		return nil, err
 	}
@@ -260,6 +263,9 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 
 func (c *Control) openStorage(ctx context.Context) (err error) {
 	if c.dir, err = persistence.OpenDir(c.cfg.DataDir); err != nil {
+		return err
+	}
+	if err := backup.CheckRestored(c.cfg.DataDir); err != nil {
 		return err
 	}
 	if s, err := backup.ReadState(c.cfg.DataDir); err != nil || s != nil {

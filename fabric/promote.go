@@ -39,6 +39,9 @@ const (
 // other one recorded and this one did not is lost. It returns from where this one goes on.
 // A standby may be running on the directory; a control plane may not.
 func Promote(ctx context.Context, dir string) (pos entropy.Position, err error) {
+	if err := backup.CheckRestored(dir); err != nil {
+		return pos, err
+	}
 	standby, err := backup.ReadState(dir)
 	if err == nil && standby != nil {
 		err = standby.Check(dir)
@@ -65,7 +68,12 @@ func promoteLocked(ctx context.Context, dir string) (pos entropy.Position, err e
 	if _, err := backup.Settle(dir); err != nil {
 		return pos, err
 	}
-	if pos, err = journal.Promote(ctx, filepath.Join(dir, JournalFile)); err != nil {
+	seen, _ := readSuperseded(dir) // a damaged file is removed below
+	path := filepath.Join(dir, JournalFile)
+	if _, err := noteTakeover(ctx, dir, path); err != nil {
+		return pos, err
+	}
+	if pos, err = journal.PromoteAbove(ctx, path, seen.Epoch); err != nil {
 		return pos, err
 	}
 	return pos, removeNote(dir, SupersededFile)

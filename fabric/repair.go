@@ -44,6 +44,9 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 			WithHint("nothing was replaced; restore a backup: entropy restore PLACE --data DIR")
 	}
 	if r.Damage != "" { // before it takes the other's place: a crash must not come in between
+		if _, err := noteTakeover(ctx, dir, repaired); err != nil {
+			return r, "", err
+		}
 		if _, err := journal.Promote(ctx, repaired); err != nil {
 			return r, "", err
 		}

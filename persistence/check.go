@@ -45,6 +45,9 @@ func locked(dir string, depth int) string {
 	defer d.Close() //nolint:errcheck // it was only read
 	names, _ := d.ReadDir(lookAt)
 	for _, e := range names {
+		if e.Name() == "lost+found" { // belongs to root on every ext4 file system
+			continue
+		}
 		path := filepath.Join(dir, e.Name())
 		err := unix.Faccessat(unix.AT_FDCWD, path, unix.W_OK, unix.AT_EACCESS)
 		if errors.Is(err, os.ErrPermission) && !protectedByWorker(path) {

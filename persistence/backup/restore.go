@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -16,131 +17,236 @@ import (
 	"github.com/entropy-fabric/entropy/persistence"
 )
 
-// Restore puts the files of a backup into a new directory and checks each piece against its
-// hash. Name is as in [Info]; "" means the newest. After an error, what was written is
-// removed.
+// RestoreConfig configures [RestoreWith]. Place and Dir are required.
+type RestoreConfig struct {
+	Place string // a directory, or s3://BUCKET/PREFIX
+	Name  string // of the backup, as in [Info]; "" means the newest
+	Dir   string // new, empty, or left by a restore that did not finish
+	// Finish, if not nil, runs when all files are written and before a control plane can start
+	// on Dir. Until then the journal has a temporary path. Finish may add to r.Damaged, and
+	// raises r.Epoch if it promotes the journal. An error from it fails the restore.
+	Finish func(ctx context.Context, journal string, r *Restored) error
+}
+
+// Restored describes the outcome of a restore.
+type Restored struct {
+	Info
+	Files   int      `json:"files"` // restored intact
+	Bytes   int64    `json:"bytes"` // of those files
+	Damaged []Damage `json:"damaged,omitempty"`
+	// Warnings are problems that did not affect the restored files.
+	Warnings []string `json:"warnings,omitempty"`
+	// Epoch is the highest one known from the location's backups and earlier restores.
+	Epoch uint64 `json:"-"`
+	// Usable reports whether the directory was kept. With Damaged, it is only partly restored.
+	Usable bool `json:"-"`
+}
+
+// Damage names a file that could not be restored intact. The file is left out, unless it is
+// the journal, from which [journal.Repair] can still salvage events.
+type Damage struct {
+	Path   string `json:"path"` // below the data directory, with slashes
+	Reason string `json:"reason"`
+}
+
+// Restore is [RestoreWith] for a location, the name of a backup and a directory.
 func Restore(ctx context.Context, place, name, dir string) (info Info, err error) {
-	t, err := openTarget(place)
+	r, err := RestoreWith(ctx, RestoreConfig{Place: place, Name: name, Dir: dir})
+	return r.Info, err
+}
+
+// RestoreWith writes the files of a backup into a directory and checks each piece against its
+// hash. If some files are damaged, it keeps the others and returns both a usable result and an
+// error with CodeConflict. After any other error it removes what it wrote. If it is killed, no
+// control plane starts on the directory, and the next restore into it starts over.
+func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restored, err error) {
+	t, err := openTarget(conf.Place)
 	if err != nil {
-		return info, err
+		return r, err
 	}
-	if err := isPlace(ctx, t, place); err != nil {
-		return info, err
+	if err := isPlace(ctx, t, conf.Place); err != nil {
+		return r, err
 	}
 	names, err := lists(ctx, t)
 	if err != nil {
-		return info, err
+		return r, err
 	}
 	if len(names) == 0 {
-		return info, entropy.Errorf(entropy.CodeNotFound, "no complete backup found in %s", place)
+		return r, entropy.Errorf(entropy.CodeNotFound, "no complete backup found in %s", conf.Place)
 	}
-	file := names[len(names)-1]
-	if name != "" {
-		file = listName(name)
+	list := names[len(names)-1]
+	if conf.Name != "" {
+		list = listName(conf.Name)
 	}
-	if dir, err = filepath.Abs(dir); err != nil {
-		return info, err
+	if r.Epoch, err = highestEpoch(ctx, t, names[len(names)-1]); err != nil {
+		return r, err
 	}
-	if err := makeEmpty(dir); err != nil {
-		return info, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, os.RemoveAll(dir))
-		}
-	}()
-	d, err := zstd.NewReader(nil)
+	into, err := openSite(conf.Dir)
 	if err != nil {
-		return info, err
+		return r, err
 	}
-	defer d.Close()
-	r := &restoring{ctx: ctx, from: t, dir: dir, unpack: d}
-	info, err = readList(ctx, t, file, r.file)
-	if errors.Is(err, fs.ErrNotExist) {
-		err = entropy.Errorf(entropy.CodeNotFound, "backup %s not found in %s", name, place).WithHint("list them with: entropy backup ls %s", place)
+	defer func() { err = errors.Join(err, into.close(r.Usable)) }()
+	w := &restoring{ctx: ctx, conf: &conf, from: t, into: into, result: &r, bad: make(map[string]string)}
+	if err := w.run(list); err != nil {
+		return r, err
 	}
-	if err == nil {
-		err = directory(dir).settle(ctx)
-	}
-	return info, err
+	r.Usable = true
+	return r, r.incomplete(&conf)
 }
 
-// makeEmpty makes the directory, or takes one that has nothing in it.
-func makeEmpty(dir string) error {
-	left, err := os.ReadDir(dir)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return directory(dir).fault(err)
+// incomplete returns the error of a partial restore, or nil.
+func (r *Restored) incomplete(conf *RestoreConfig) error {
+	if len(r.Damaged) == 0 {
+		return nil
+	}
+	err := entropy.Errorf(entropy.CodeConflict, "backup %s is damaged: %d of its %d files could not be restored intact, the first is %s",
+		r.Name, len(r.Damaged), r.Files+len(r.Damaged), r.Damaged[0].Path)
+	for _, d := range r.Damaged {
+		if d.Path == journalFile {
+			return err.WithHint("restore another backup into a new directory with --at (see entropy backup ls %s), or salvage the journal with: entropy repair --data %s", conf.Place, conf.Dir)
 		}
-		return persistence.SyncDir(filepath.Dir(dir))
-	case err != nil:
-		return err
-	case len(left) > 0:
-		return entropy.Errorf(entropy.CodeConflict, "%s is not empty", dir).WithHint("restore into a new directory, or move the old one aside; do not delete it yet")
 	}
-	return nil
+	return err.WithHint("the other files are in %s; to recover the damaged ones, restore another backup into a second directory with --at (see entropy backup ls %s) and copy them over", conf.Dir, conf.Place)
 }
 
+// restoring is a restore in progress.
 type restoring struct {
 	ctx    context.Context
+	conf   *RestoreConfig
 	from   target
-	dir    string
+	into   *site
+	result *Restored
 	unpack *zstd.Decoder
 	sum    string // of the blob that was read last: small files that share one follow each other
 	blob   []byte
+	bad    map[string]string // why a blob is damaged, by its hash
 }
 
-func (r *restoring) file(e *entry) (err error) {
-	if !filepath.IsLocal(filepath.FromSlash(e.Path)) {
-		return entropy.Errorf(entropy.CodeInvalid, "the backup lists a file outside its directory: %.200q", e.Path)
+func (w *restoring) run(list string) (err error) {
+	if w.unpack, err = zstd.NewReader(nil); err != nil {
+		return err
 	}
-	name := filepath.Join(r.dir, filepath.FromSlash(e.Path))
-	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
-		return directory(r.dir).fault(err)
+	defer w.unpack.Close()
+	w.result.Info, err = readList(w.ctx, w.from, list, w.file)
+	if errors.Is(err, fs.ErrNotExist) && w.result.Name == "" {
+		return entropy.Errorf(entropy.CodeNotFound, "backup %s not found in %s", w.conf.Name, w.conf.Place).WithHint("list them with: entropy backup ls %s", w.conf.Place)
 	}
-	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fs.FileMode(e.Mode).Perm())
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	for _, p := range e.Parts {
-		if err := r.ctx.Err(); err != nil {
+	known := w.result.Epoch
+	if w.conf.Finish != nil {
+		if err := w.conf.Finish(w.ctx, w.into.path(journalFile), w.result); err != nil {
 			return err
 		}
-		if err := r.read(p.Blob); err != nil {
-			return fmt.Errorf("restore %s: %w", e.Path, err)
-		}
-		if p.Off < 0 || p.Len < 0 || p.Off+p.Len > int64(len(r.blob)) {
-			return entropy.Errorf(entropy.CodeConflict, "the backup is damaged: %s refers to bytes beyond the end of its content", e.Path)
-		}
-		if _, err := f.Write(r.blob[p.Off : p.Off+p.Len]); err != nil {
-			return directory(r.dir).fault(err)
+	}
+	if w.result.Epoch > known {
+		if err := recordEpoch(w.ctx, w.from, w.result.Epoch); err != nil {
+			w.result.Warnings = append(w.result.Warnings, fmt.Sprintf("cannot record this restore in %s (%v); if you restore from there again, "+
+				"the control plane will stop at the first worker's call until you run entropy promote --old-is-dead", w.conf.Place, err))
 		}
 	}
-	return nil
+	return w.into.commit(w.ctx)
 }
 
-// read gets a blob, and checks that it is what its name says.
-func (r *restoring) read(sum string) error {
-	if sum == r.sum {
+// file restores one file, or records why it cannot.
+func (w *restoring) file(e *entry) error {
+	if !filepath.IsLocal(filepath.FromSlash(e.Path)) {
+		return entropy.Errorf(entropy.CodeInvalid, "the backup lists a file outside its directory: %.200q", e.Path)
+	}
+	if e.Path == persistence.LockFile {
 		return nil
 	}
-	if !entropy.ValidSHA256(sum) {
-		return entropy.Errorf(entropy.CodeConflict, "the backup is damaged: %.80q is not a valid content hash", sum)
+	name := w.into.path(e.Path)
+	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+		return w.into.fault(err)
 	}
-	small, err := r.from.get(r.ctx, blobName(sum))
-	if err == nil {
-		r.blob, err = r.unpack.DecodeAll(small, r.blob[:0])
-	}
-	if digest := sha256.Sum256(r.blob); err == nil && hex.EncodeToString(digest[:]) != sum {
-		err = errors.New("its checksum does not match")
-	}
+	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fs.FileMode(e.Mode).Perm())
 	if err != nil {
-		r.sum = ""
-		return entropy.Errorf(entropy.CodeConflict, "the content %s of the backup is damaged: %v", sum, err).
-			WithHint("choose another backup with --at; list them with: entropy backup ls PLACE")
+		return w.into.fault(err)
 	}
-	r.sum = sum
+	damage, err := w.copy(f, e)
+	if err = errors.Join(err, w.into.fault(f.Close())); err != nil {
+		return err
+	}
+	if damage == "" {
+		w.result.Files++
+		w.result.Bytes += e.Size
+		return nil
+	}
+	w.result.Damaged = append(w.result.Damaged, Damage{e.Path, damage})
+	if e.Path == journalFile {
+		return nil
+	}
+	return os.Remove(name)
+}
+
+// copy writes the intact pieces of a file and leaves zeros in place of the others. It returns
+// the first damage that it found.
+func (w *restoring) copy(f *os.File, e *entry) (first string, err error) {
+	var size int64
+	for i, p := range e.Parts {
+		content, damage, err := w.piece(p)
+		switch {
+		case err != nil:
+			return "", err
+		case damage != "" && i == 0 && e.Path == journalFile: // without its schema nothing can be salvaged
+			return "", entropy.Errorf(entropy.CodeConflict, "the backup's journal is damaged: %s", damage).
+				WithHint("choose another backup with --at; list them with: entropy backup ls %s", w.conf.Place)
+		case first == "":
+			first = damage
+		}
+		if _, err := f.WriteAt(content, size); err != nil {
+			return "", w.into.fault(err)
+		}
+		size += max(0, p.Len)
+	}
+	return first, w.into.fault(f.Truncate(size))
+}
+
+// piece returns the content of a part, or how it is damaged. An error means that the location
+// cannot be read, which says nothing about the backup.
+func (w *restoring) piece(p part) (content []byte, damage string, err error) {
+	if err := w.ctx.Err(); err != nil {
+		return nil, "", err
+	}
+	if !entropy.ValidSHA256(p.Blob) {
+		return nil, fmt.Sprintf("%.80q is not a valid content hash", p.Blob), nil
+	}
+	if p.Blob != w.sum && w.bad[p.Blob] == "" {
+		if err := w.load(p.Blob); err != nil {
+			return nil, "", entropy.Errorf(entropy.CodeUnavailable, "cannot read from %s: %v", w.conf.Place, err).
+				WithHint("this does not mean that the backup is damaged; run the command again when the location is readable")
+		}
+	}
+	switch why := w.bad[p.Blob]; {
+	case why != "":
+		return nil, blobName(p.Blob) + " " + why, nil
+	case p.Off < 0 || p.Len < 0 || p.Off+p.Len > int64(len(w.blob)):
+		return nil, blobName(p.Blob) + " is too short", nil
+	}
+	return w.blob[p.Off : p.Off+p.Len], "", nil
+}
+
+// load reads a blob into w.blob, or notes its damage in w.bad.
+func (w *restoring) load(sum string) error {
+	w.sum = ""
+	small, err := w.from.get(w.ctx, blobName(sum))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		w.bad[sum] = "is missing"
+		return isPlace(w.ctx, w.from, w.conf.Place) // an unmounted disk gives the same error
+	case errors.Is(err, syscall.EIO):
+		w.bad[sum] = "cannot be read: input/output error"
+		return isPlace(w.ctx, w.from, w.conf.Place) // so does a file server that is down
+	case err != nil:
+		return err
+	}
+	w.blob, err = w.unpack.DecodeAll(small, w.blob[:0])
+	if digest := sha256.Sum256(w.blob); err != nil || hex.EncodeToString(digest[:]) != sum {
+		w.bad[sum] = "does not match its checksum"
+	} else {
+		w.sum = sum
+	}
 	return nil
 }

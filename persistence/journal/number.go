@@ -57,17 +57,27 @@ func (r *Reader) NumericIDs(ctx context.Context, first, last uint64) (ids []uint
 
 // raiseFloor records that the numbers up to skip above the last one are used.
 func (w *writer) raiseFloor(ctx context.Context, skip int64) error {
-	last, err := w.number(ctx, lastNumber)
-	if err != nil || last+skip == 0 {
+	numbered, err1 := w.numberIn(ctx, "job_number", "max(number)")
+	floor, err2 := w.number(ctx, "SELECT CAST(v AS INTEGER) FROM meta WHERE k = 'number_floor'")
+	last := max(numbered, floor)
+	if err := errors.Join(err1, err2); err != nil || last+skip == 0 {
 		return err
 	}
 	return w.exec("INSERT OR REPLACE INTO meta(k, v) VALUES ('number_floor', ?)", strconv.FormatInt(last+skip, 10))
 }
 
+// numberIn selects a number from a table, or 0 if the journal's format predates the table.
+func (c *conn) numberIn(ctx context.Context, table, expression string) (int64, error) {
+	if has, err := c.hasTable(ctx, table); err != nil || !has {
+		return 0, err
+	}
+	return c.number(ctx, "SELECT "+expression+" FROM "+table)
+}
+
 // jumpNumbers skips the job numbers that another copy of this journal may have given out.
 func (w *writer) jumpNumbers(ctx context.Context) error {
 	saved, err1 := w.number(ctx, "SELECT max(saved_ms) FROM liveness")
-	started, err2 := w.number(ctx, "SELECT max(at_ms) FROM start")
+	started, err2 := w.numberIn(ctx, "start", "max(at_ms)")
 	submitted, err3 := w.number(ctx, "SELECT created_ms FROM job ORDER BY ordinal DESC LIMIT 1")
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err

@@ -26,6 +26,7 @@ const readers = 4
 type Reader struct {
 	path      string
 	clusterID string
+	format    int
 	epoch     uint64
 	starts    []start       // by epoch; the last is of that epoch
 	cut       atomic.Uint64 // the events up to there are gone
@@ -71,7 +72,7 @@ func newReader(ctx context.Context, path string) (*Reader, error) {
 		if err != nil {
 			return err
 		}
-		if format == 0 {
+		if r.format = format; format == 0 {
 			return entropy.Errorf(entropy.CodeInvalid, "%s is not a journal yet", path).WithHint("start a control plane on it first")
 		}
 		return r.readMeta(ctx, c)
@@ -84,6 +85,9 @@ func newReader(ctx context.Context, path string) (*Reader, error) {
 
 // ClusterID returns the random name the journal was given when it was made.
 func (r *Reader) ClusterID() string { return r.clusterID }
+
+// OlderFormat reports whether the journal has an earlier release's format, which [Open] migrates.
+func (r *Reader) OlderFormat() bool { return r.format < len(migrations()) }
 
 // Removed returns the position up to which the events are gone, 0 when all are there.
 func (r *Reader) Removed() uint64 { return r.cut.Load() }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"strconv"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -35,22 +37,51 @@ func (w *writer) newEpoch(ctx context.Context, made bool) error {
 // epochs are above all that any copy of it can have drawn, so that whoever has seen
 // another history gives way to this one. Job numbers jump for the same reason. It returns the position from which it goes on.
 func Promote(ctx context.Context, path string) (pos entropy.Position, err error) {
-	cfg := Config{Path: path}.withDefaults()
-	w, err := openWriter(ctx, &cfg)
+	return PromoteAbove(ctx, path, 0)
+}
+
+// PromoteAbove is [Promote] into a generation that is also above that of epoch. It does not
+// migrate the journal, so the release that wrote the file can still open it.
+func PromoteAbove(ctx context.Context, path string, epoch uint64) (pos entropy.Position, err error) {
+	r, err := OpenReader(ctx, path)
+	if err != nil {
+		return pos, err
+	}
+	pos.Epoch = entropy.NextGeneration(max(epoch, r.Epoch()))
+	if err := r.Close(); err != nil {
+		return pos, err
+	}
+	c, err := connect(path, modeWrite, synchronous)
 	if err != nil {
 		return pos, openError(path, err)
 	}
-	defer func() { err = errors.Join(err, w.close()) }()
+	defer func() { err = errors.Join(err, c.Close()) }() // rolls back after an error
+	w := &writer{conn: c, now: func() int64 { return time.Now().UnixMilli() }}
+	if pos.Seq, err = w.promote(ctx, pos.Epoch); err != nil {
+		return pos, openError(path, err)
+	}
+	return pos, nil
+}
+
+// promote starts an epoch in a journal of any format, and returns the newest event's seq.
+func (w *writer) promote(ctx context.Context, epoch uint64) (uint64, error) {
+	if err := w.run("BEGIN IMMEDIATE"); err != nil {
+		return 0, err
+	}
 	seq, err1 := w.number(ctx, "SELECT max(seq) FROM event")
-	newest, err2 := w.number(ctx, "SELECT max(epoch) FROM start")
-	if err = errors.Join(err1, err2); err != nil {
-		return pos, err
+	hasStarts, err2 := w.hasTable(ctx, "start")
+	err := errors.Join(err1, err2, w.jumpNumbers(ctx))
+	switch {
+	case err != nil:
+	case hasStarts:
+		err = w.exec("INSERT INTO start(epoch, seq, at_ms) VALUES (?,?,?)", int64(epoch), seq, w.now())
+	default: // before format 3 a journal had a single epoch
+		err = w.exec("UPDATE meta SET v = ? WHERE k = 'epoch'", strconv.FormatUint(epoch, 10))
 	}
-	if err := w.jumpNumbers(ctx); err != nil {
-		return pos, err
+	if err != nil {
+		return 0, err
 	}
-	pos = entropy.Position{Epoch: entropy.NextGeneration(uint64(newest)), Seq: uint64(seq)}
-	return pos, w.exec("INSERT INTO start(epoch, seq, at_ms) VALUES (?,?,?)", int64(pos.Epoch), seq, w.now())
+	return uint64(seq), w.run("COMMIT")
 }
 
 // Contains reports whether this history has what was at a position, and went on from

@@ -4,7 +4,6 @@ package servercmd
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,14 +26,6 @@ Backups are incremental: only changes since the last backup in that location are
 For automatic backups, use entropy control --backup-to LOCATION. entropy status shows the
 time of the last backup.`
 
-const restoreLong = `Restore a backup into a new data directory, verify it, and promote it to replace the
-original control plane.
-
-First stop the old control plane and move its directory away. After the restore, start a
-control plane with --data DIR. Workers reconnect and keep the jobs that it knows about.
-Jobs submitted after the backup are missing, and jobs that finished after it run again.
-Clients that follow events are told to read them again.`
-
 func backupCommand(a *cli.App) *cobra.Command {
 	var data, to string
 	var keep int
@@ -50,7 +41,7 @@ func backupCommand(a *cli.App) *cobra.Command {
 	cli.HideDefault(c.Flags(), "data")
 	c.Flags().StringVar(&to, "to", "", "backup `LOCATION`: a directory, or s3://BUCKET/PREFIX (default: that of the last backup)")
 	c.Flags().IntVar(&keep, "keep", 0, "number of backups to keep; older ones are removed (default: all)")
-	c.AddCommand(backupListCommand(a))
+	c.AddCommand(backupListCommand(a), backupDrillCommand(a))
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if to == "" {
 			last, err := fabric.LastBackup(data)
@@ -100,41 +91,6 @@ func backupListCommand(a *cli.App) *cobra.Command {
 				t.Row(b.Name, cli.Age(&b.At, a.Now())+" ago", b.Position, b.Host, b.Version)
 			}
 			return t
-		})
-	})
-}
-
-// restoration is what restore did.
-type restoration struct {
-	backup.Info
-	Dir      string `json:"dir"`
-	GoesOnAt string `json:"goes_on_at"`
-}
-
-func restoreCommand(a *cli.App) *cobra.Command {
-	var data, at string
-	c := &cobra.Command{
-		Use:   "restore LOCATION",
-		Short: "Restore a backup into a new data directory",
-		Long:  restoreLong,
-		Example: `  entropy restore /mnt/nas/entropy --data /var/lib/entropy-restored
-  entropy restore s3://lab-backups/entropy --at 20270104T020000Z --data /srv/entropy`,
-		Args: cli.Argument(1, 1, "LOCATION"),
-	}
-	cli.DataVar(c.Flags(), &data, "", "new or empty `DIR` for the restored control plane (required)")
-	c.Flags().StringVar(&at, "at", "", "`NAME` of the backup, as listed by entropy backup ls (default: the newest)")
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		if data == "" {
-			return cli.Usagef("--data is required").WithHint("name a new or empty directory, as in --data /var/lib/entropy-restored")
-		}
-		info, pos, err := fabric.Restore(ctx, args[0], at, data)
-		if err != nil {
-			return err
-		}
-		return a.One(restoration{info, data, pos.String()}, func() error {
-			_, err := fmt.Fprintf(a.Stdout, "Restored and verified %s from the backup of %s (position %s).\nStart the control plane with: entropy control --data %s\n",
-				data, info.At.Format(time.RFC3339), info.Position, cli.ShellWords([]string{data}))
-			return err
 		})
 	})
 }

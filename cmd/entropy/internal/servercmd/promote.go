@@ -27,7 +27,8 @@ is running in --data, stop it first and start it again afterwards.`
 
 // promotion is what promote did.
 type promotion struct {
-	Position string `json:"position"` // from where the history goes on
+	Position string          `json:"position"`       // from where the history goes on
+	Held     []entropy.JobID `json:"held,omitempty"` // see fabric.HeldByTakeover
 }
 
 func promoteCommand(a *cli.App) *cobra.Command {
@@ -57,8 +58,12 @@ func promoteCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.One(promotion{pos.String()}, func() error {
-			return a.Printf("Promoted at position %s. %s: entropy control --data %s\n", pos, next, cli.ShellWords([]string{data}))
+		held, err := fabric.HeldByTakeover(data)
+		if err != nil {
+			return err
+		}
+		return a.One(promotion{pos.String(), held}, func() error {
+			return a.Printf("Promoted at position %s. %s: entropy control --data %s\n%s", pos, next, cli.ShellWords([]string{data}), heldText(held))
 		})
 	})
 }

@@ -1,0 +1,155 @@
+package fabric
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// damageFile lists what a partial restore left out. It raises an alarm until it is removed.
+const damageFile = "restore-damage.json"
+
+// RestoreConfig says which backup to restore, and where.
+type RestoreConfig struct {
+	Place string // a directory, or s3://BUCKET/PREFIX
+	Name  string // of the backup; "" means the newest
+	Dir   string // the new data directory; for [Drill], the parent of the scratch directory
+}
+
+// Restoration describes a restored data directory.
+type Restoration struct {
+	backup.Restored
+	Events uint64 `json:"events"` // verified in the journal
+	// Start is the position from which the restored journal continues.
+	Start entropy.Position `json:"-"`
+	// Tokens are valid after the restore, even if they were revoked after the backup.
+	Tokens []entropy.TokenInfo `json:"valid_tokens,omitempty"`
+	// Held is as in [HeldByTakeover].
+	Held []entropy.JobID `json:"held,omitempty"`
+	// OlderFormat is true if an earlier release wrote the journal, and can still start on it.
+	OlderFormat bool `json:"older_format,omitempty"`
+}
+
+// Restore is [RestoreWith] for a location, the name of a backup and a directory.
+func Restore(ctx context.Context, place, name, dir string) (info backup.Info, pos entropy.Position, err error) {
+	r, err := RestoreWith(ctx, RestoreConfig{Place: place, Name: name, Dir: dir})
+	return r.Info, r.Start, err
+}
+
+// RestoreWith puts a backup into a new data directory, verifies its journal and promotes it: see
+// [Promote]. The databases keep their format. A damaged backup gives an error, and also a
+// result if that is Usable: see [backup.RestoreWith].
+func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restoration, err error) {
+	r.Restored, err = backup.RestoreWith(ctx, conf.files(conf.Dir, func(ctx context.Context, path string, files *backup.Restored) error {
+		if err := r.verify(ctx, path, files); err != nil {
+			return err
+		}
+		return r.takeOver(ctx, path, files)
+	}))
+	return r, err
+}
+
+// Drill restores a backup into a scratch directory below conf.Dir, verifies it and removes the
+// directory. It does not promote the copy. An empty conf.Dir means [os.TempDir].
+func Drill(ctx context.Context, conf RestoreConfig) (r Restoration, err error) {
+	scratch, err := os.MkdirTemp(conf.Dir, "entropy-drill-")
+	if err != nil {
+		return r, entropy.Errorf(entropy.CodeInvalid, "cannot create a scratch directory: %v", err).WithHint("name a writable directory with --scratch")
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	r.Restored, err = backup.RestoreWith(ctx, conf.files(scratch, r.verify))
+	if r.Usable && len(r.Damaged) > 0 { // the restore's advice is about a directory that will be gone
+		err = entropy.Errorf(entropy.CodeConflict, "backup %s is damaged: %d of its files could not be restored intact", r.Name, len(r.Damaged)).
+			WithHint("take a new backup with entropy backup, and repeat the drill")
+	}
+	return r, err
+}
+
+func (c *RestoreConfig) files(dir string, finish func(context.Context, string, *backup.Restored) error) backup.RestoreConfig {
+	return backup.RestoreConfig{Place: c.Place, Name: c.Name, Dir: dir, Finish: finish}
+}
+
+// verify replays the journal at path, and adds it to the damaged files if it has problems.
+func (r *Restoration) verify(ctx context.Context, path string, files *backup.Restored) error {
+	if journalDamaged(files) {
+		return nil
+	}
+	report, err := journal.VerifyFile(ctx, path)
+	if err != nil {
+		return unusableJournal(ctx, err)
+	}
+	if r.Events = report.Events; !report.OK() {
+		files.Files--
+		files.Damaged = append(files.Damaged, backup.Damage{Path: JournalFile,
+			Reason: fmt.Sprintf("it already had %d problems when the backup was made, the first: %s", report.ProblemCount, report.Problems[0])})
+	}
+	return nil
+}
+
+func journalDamaged(files *backup.Restored) bool {
+	return slices.ContainsFunc(files.Damaged, func(d backup.Damage) bool { return d.Path == JournalFile })
+}
+
+// unusableJournal replaces the journal's advice, which is about a file that a failed restore removes.
+func unusableJournal(ctx context.Context, err error) error {
+	if ctx.Err() != nil || entropy.ErrorCode(err) != entropy.CodeConflict {
+		return err
+	}
+	return entropy.Errorf(entropy.CodeConflict, "the backup's journal is unusable: %s", entropy.AsError(err).Message).
+		WithHint("choose another backup with --at; list them with: entropy backup ls LOCATION")
+}
+
+// takeOver promotes the journal at path, and records what the control plane and its
+// administrator must know.
+func (r *Restoration) takeOver(ctx context.Context, path string, files *backup.Restored) (err error) {
+	dir := filepath.Dir(path)
+	if r.Start, err = journal.PromoteAbove(ctx, path, files.Epoch); err != nil {
+		return unusableJournal(ctx, err)
+	}
+	files.Epoch = r.Start.Epoch
+	r.Held, err = noteTakeover(ctx, dir, path)
+	if err = errors.Join(err, r.describe(ctx, path)); err != nil {
+		if !journalDamaged(files) {
+			return err
+		}
+		files.Warnings = append(files.Warnings, "the lists of tokens and --no-retry jobs are incomplete: "+err.Error())
+	}
+	if len(files.Damaged) == 0 {
+		return nil
+	}
+	return writeNote(dir, damageFile, files.Damaged)
+}
+
+// describe reads the journal's format and its valid tokens.
+func (r *Restoration) describe(ctx context.Context, path string) (err error) {
+	j, err := journal.OpenReader(ctx, path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, j.Close()) }()
+	r.OlderFormat = j.OlderFormat()
+	tokens, err := j.Tokens(ctx)
+	for _, t := range tokens {
+		if info := t.Info(time.Now()); info.State == entropy.TokenActive {
+			r.Tokens = append(r.Tokens, info)
+		}
+	}
+	return err
+}
+
+// restoreAlarms reports a partial restore.
+func (c *Control) restoreAlarms() []string {
+	path := filepath.Join(c.cfg.DataDir, damageFile)
+	if _, err := os.Stat(path); err != nil {
+		return nil
+	}
+	return []string{"the data directory was restored from a damaged backup; " + path + " lists the affected files, and removing it clears this alarm"}
+}
