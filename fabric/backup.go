@@ -16,22 +16,35 @@ type BackupConfig struct {
 	To    string        // a directory, or s3://BUCKET/PREFIX; "" means that it makes none
 	Every time.Duration // 0 means a day
 	Keep  int           // how many are kept there; 0 means 30, a negative number all
+	// KeyFile holds the key that encrypts the backups; "" means that they are not encrypted.
+	KeyFile string
+	// ScrubEvery is the interval between checks of all backups there; 0 means a week.
+	ScrubEvery time.Duration
 }
 
 const (
 	backupEvery = 24 * time.Hour
 	backupsKept = 30
-	// backupAgain is how soon a backup that failed is tried again.
-	backupAgain = 10 * time.Minute
+	scrubEvery  = 7 * 24 * time.Hour
 )
+
+func (b *BackupConfig) withDefaults() BackupConfig {
+	c := *b
+	c.Every, c.Keep, c.ScrubEvery = cmp.Or(b.Every, backupEvery), cmp.Or(b.Keep, backupsKept), cmp.Or(b.ScrubEvery, scrubEvery)
+	return c
+}
 
 // Validate reports what is wrong with the settings.
 func (b *BackupConfig) Validate() error {
 	switch {
-	case b.To == "" && (b.Every != 0 || b.Keep != 0):
+	case b.To == "" && *b != BackupConfig{}:
 		return entropy.Errorf(entropy.CodeInvalid, "no backup destination is set").WithHint("set one with --backup-to")
 	case b.Every != 0 && b.Every < time.Minute:
 		return entropy.Errorf(entropy.CodeInvalid, "the backup interval %s is too short", b.Every).WithHint("use at least 1m")
+	case b.ScrubEvery != 0 && b.ScrubEvery < time.Minute:
+		return entropy.Errorf(entropy.CodeInvalid, "the scrub interval %s is too short", b.ScrubEvery).WithHint("use at least 1m")
+	case b.KeyFile != "":
+		return backup.CheckKey(b.KeyFile)
 	}
 	return nil
 }
@@ -47,76 +60,61 @@ var notBackedUp = []string{busDir, BackupFile, diskFile, leapFile, SupersededFil
 // what became of it. Place is a directory or s3://BUCKET/PREFIX; progress, which may be
 // nil, is told how many bytes were read.
 func Backup(ctx context.Context, dir, place string, keep int, version string, progress func(int64)) (backup.Result, error) {
-	r, err := backup.Take(ctx, backup.Config{Dir: dir, Journal: JournalFile, Place: place, Keep: max(0, keep), Without: notBackedUp, Version: version, Progress: progress})
-	if errors.Is(err, context.Canceled) || entropy.ErrorCode(err) == entropy.CodeNotFound {
-		return r, err // nobody is to worry
+	return BackupWith(ctx, BackupRequest{Dir: dir, Place: place, Keep: keep, Version: version, Progress: progress})
+}
+
+// BackupRequest describes one backup. Fields without a comment are as in [backup.Config].
+type BackupRequest struct {
+	Dir, Place, KeyFile, Version string
+	Keep                         int
+	// Init accepts a place that no longer has this directory's earlier backups. Otherwise
+	// that is an error, because its disk is probably not mounted.
+	Init     bool
+	Progress func(bytes int64)
+}
+
+// BackupWith is [Backup] with more options.
+func BackupWith(ctx context.Context, req BackupRequest) (backup.Result, error) {
+	r := loadBackupRecord(req.Dir, req.Place)
+	before := r.LocationID
+	if req.Init {
+		r.LocationID = ""
 	}
-	note := entropy.BackupStatus{Place: place, TriedAt: time.Now().UTC()}
-	if last, lerr := LastBackup(dir); lerr == nil && last != nil {
-		note.At, note.Position, note.Bytes = last.At, last.Position, last.Bytes
+	res, err := r.take(ctx, backup.Config{Dir: req.Dir, Place: req.Place, KeyFile: req.KeyFile, Keep: max(0, req.Keep), Version: req.Version, Progress: req.Progress, Now: time.Now})
+	noData := res.ClusterID == "" && entropy.ErrorCode(err) == entropy.CodeNotFound
+	if noData || errors.Is(err, context.Canceled) || errors.Is(err, backup.ErrLocked) {
+		return res, err // this says nothing about the directory's backups
 	}
-	if err == nil {
-		note.At, note.Position, note.Bytes = &r.At, r.Position, r.Bytes
-	} else {
-		note.Problem = err.Error()
+	if !res.Verified {
+		r.LocationID = before
+	} else if req.Init && r.LocationID != before {
+		r.Damage, r.ScrubbedAt = "", nil // they were of the old location
 	}
-	return r, errors.Join(err, writeNote(dir, BackupFile, &note))
+	if err := r.save(req.Dir); err != nil {
+		res.Warnings = append(res.Warnings, "entropy status will not show this backup: "+err.Error())
+	}
+	return res, err
+}
+
+// ScrubBackups runs [backup.Scrub]. If the location has backups of conf.Dir, it notes the
+// outcome there for the status.
+func ScrubBackups(ctx context.Context, conf backup.ScrubConfig) (backup.ScrubResult, error) {
+	if conf.Dir == "" {
+		return backup.Scrub(ctx, conf)
+	}
+	if conf.Now == nil {
+		conf.Now = time.Now
+	}
+	r := loadBackupRecord(conf.Dir, conf.Place)
+	res, err := r.scrub(ctx, conf)
+	if err == nil && r.At != nil {
+		err = r.save(conf.Dir)
+	}
+	return res, err
 }
 
 // LastBackup returns what became of the last backup of a data directory; nil when there
 // was none.
 func LastBackup(dir string) (*entropy.BackupStatus, error) {
 	return readNote[entropy.BackupStatus](dir, BackupFile)
-}
-
-// runBackups makes backups until ctx ends, if there is a place for them.
-func (c *Control) runBackups(ctx context.Context) {
-	conf := c.cfg.Backup
-	if conf.To == "" {
-		return
-	}
-	every := cmp.Or(conf.Every, backupEvery)
-	for {
-		wait := time.Duration(0)
-		if last, err := LastBackup(c.cfg.DataDir); err == nil && last != nil && last.Place == conf.To {
-			if last.At != nil {
-				wait = time.Until(last.At.Add(every))
-			}
-			if last.Problem != "" {
-				wait = time.Until(last.TriedAt.Add(min(every, backupAgain)))
-			}
-		}
-		timer := time.NewTimer(min(wait, every)) // also when the clock was set back
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return
-		case <-timer.C:
-		}
-		r, err := Backup(ctx, c.cfg.DataDir, conf.To, cmp.Or(conf.Keep, backupsKept), c.cfg.Version, nil)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil:
-			c.cfg.Logger.Error("the backup failed", "to", conf.To, "error", err)
-		default:
-			c.cfg.Logger.Info("backed up", "to", conf.To, "name", r.Name, "position", r.Position, "bytes", r.Bytes, "stored", r.Stored, "took", r.Took)
-		}
-	}
-}
-
-// backupStatus returns the last backup, and what is to be worried about.
-func (c *Control) backupStatus() (last *entropy.BackupStatus, alarm string) {
-	last, err := LastBackup(c.cfg.DataDir)
-	late := 2*cmp.Or(c.cfg.Backup.Every, backupEvery) + time.Hour
-	switch {
-	case err != nil:
-		return nil, "cannot determine when the last backup was made: " + err.Error()
-	case last == nil:
-	case last.Problem != "":
-		alarm = "the last backup failed: " + last.Problem
-	case c.cfg.Backup.To != "" && last.At != nil && time.Since(*last.At) > late:
-		alarm = "backups are overdue: the last one was made at " + last.At.Format(time.DateTime) + " UTC"
-	}
-	return last, alarm
 }

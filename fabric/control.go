@@ -125,6 +125,8 @@ type Control struct {
 	system  *actors.System
 	running atomic.Pointer[actors.System] // as system, for those who may come before it
 
+	lastBackup atomic.Pointer[backupRecord] // of the schedule
+
 	relaying sync.RWMutex
 	relays   []*outbox.Relay // of the journal, each to a sink
 
@@ -318,7 +320,7 @@ func (c *Control) pairings() api.Pairings {
 }
 
 func (c *Control) openServer() (err error) {
-	conf := telemetry.Config{Version: c.cfg.Version, Status: c.system, Journal: c.journalStats, Outbox: c.outboxStats}
+	conf := telemetry.Config{Version: c.cfg.Version, Status: withBackups{c}, Journal: c.journalStats, Outbox: c.outboxStats}
 	if c.watch != nil {
 		conf.Analyzer = c.analyzerStats
 	}

@@ -61,10 +61,9 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	if held := c.heldAlarm(); held != "" {
 		st.Alarms = append(st.Alarms, held)
 	}
-	var late string
-	if st.Backup, late = c.backupStatus(); late != "" {
-		st.Alarms = append(st.Alarms, late)
-	}
+	var backupAlarms []string
+	st.Backup, backupAlarms = c.backupStatus()
+	st.Alarms = append(st.Alarms, backupAlarms...)
 	if c.bus != nil {
 		st.Bus = c.busStatus(ctx)
 		if st.Bus.Problem != "" && !(stuck && st.Bus.Embedded) {

@@ -222,6 +222,12 @@ type BackupStatus struct {
 	Bytes    int64      `json:"bytes"`
 	TriedAt  time.Time  `json:"tried_at"`
 	Problem  string     `json:"problem,omitempty"` // why the newest failed
+
+	VerifiedAt   *time.Time    `json:"verified_at,omitempty"`   // as At, if that backup was read back and no scrub has found it damaged
+	ScrubbedAt   *time.Time    `json:"scrubbed_at,omitempty"`   // when all backups in the location were last checked
+	Damage       string        `json:"damage,omitempty"`        // what is wrong with the stored backups
+	DamagedFiles int           `json:"damaged_files,omitempty"` // files that the last backup found damaged in the data directory
+	Interval     core.Duration `json:"interval,omitempty"`      // between scheduled backups; 0: none are scheduled
 }
 
 // Status is the control plane at a glance.

@@ -23,6 +23,8 @@ type statusCollector struct {
 	failed  atomic.Uint64
 
 	jobs, workers, seq, epoch, started, readOnly, alarms, counters, failures *prometheus.Desc
+
+	backupVerified, backupScrubbed, backupInterval, backupFailed, backupDamaged *prometheus.Desc
 }
 
 func newStatusCollector(source StatusSource, timeout time.Duration) *statusCollector {
@@ -37,12 +39,19 @@ func newStatusCollector(source StatusSource, timeout time.Duration) *statusColle
 		alarms:   describe("entropy_control_alarms", "Alarms that are raised now."),
 		counters: describe("entropy_fabric_occurrences_total", "What happened since the control plane started, by kind.", "kind"),
 		failures: describe("entropy_telemetry_scrape_failures_total", "Scrapes that could not read the state of the control plane."),
+
+		backupVerified: describe("entropy_backup_verified_time_seconds", "When the last verified backup was made, in Unix time; 0 if there is none."),
+		backupScrubbed: describe("entropy_backup_scrub_time_seconds", "When all stored backups were last checked, in Unix time; 0 if never."),
+		backupInterval: describe("entropy_backup_interval_seconds", "Interval between scheduled backups; 0 if none are scheduled."),
+		backupFailed:   describe("entropy_backup_failed", "1 if the last backup failed."),
+		backupDamaged:  describe("entropy_backup_damaged", "1 if stored backups are damaged or could not be checked."),
 	}
 }
 
 // Describe implements prometheus.Collector.
 func (c *statusCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.jobs, c.workers, c.seq, c.epoch, c.started, c.readOnly, c.alarms, c.counters, c.failures} {
+	for _, d := range []*prometheus.Desc{c.jobs, c.workers, c.seq, c.epoch, c.started, c.readOnly, c.alarms, c.counters, c.failures,
+		c.backupVerified, c.backupScrubbed, c.backupInterval, c.backupFailed, c.backupDamaged} {
 		ch <- d
 	}
 }
@@ -77,10 +86,24 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.started, float64(st.StartedAt.UnixMilli())/1000)
 	gauge(c.readOnly, map[bool]float64{true: 1}[st.ReadOnly])
 	gauge(c.alarms, float64(len(st.Alarms)))
+	if b := st.Backup; b != nil {
+		gauge(c.backupVerified, unixOrZero(b.VerifiedAt))
+		gauge(c.backupScrubbed, unixOrZero(b.ScrubbedAt))
+		gauge(c.backupInterval, b.Interval.D().Seconds())
+		gauge(c.backupFailed, map[bool]float64{true: 1}[b.Problem != ""])
+		gauge(c.backupDamaged, map[bool]float64{true: 1}[b.Damage != ""])
+	}
 	kinds := slices.Sorted(maps.Keys(st.Counters))
 	for _, kind := range kinds[:min(len(kinds), maxKinds)] {
 		ch <- prometheus.MustNewConstMetric(c.counters, prometheus.CounterValue, st.Counters[kind], kind)
 	}
+}
+
+func unixOrZero(t *time.Time) float64 {
+	if t == nil {
+		return 0
+	}
+	return float64(t.Unix())
 }
 
 // journalCollector turns [JournalStats] into metrics at each scrape.

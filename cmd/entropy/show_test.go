@@ -109,7 +109,7 @@ func TestWorkersAndStatus(t *testing.T) {
 		Jobs: map[entropy.State]int64{entropy.Pending: 3, entropy.Succeeded: 40}, Workers: map[string]int{"alive": 1, "lost": 1}, Counters: map[string]float64{"retried": 2, "lost": 0},
 		DeadLetters: 3, DeadItems: 1, Relays: []entropy.RelayStatus{{Sink: "bus", Lag: 120, LagSeconds: 61.4, Problem: "no\x1banswer"}, {Sink: "ledger"}},
 		Disk:   &entropy.DiskStatus{Free: 10 << 30, Total: 100 << 30, PerDay: 1 << 30, FullAt: ago(-10 * 24 * time.Hour)},
-		Backup: &entropy.BackupStatus{Place: "/mnt/nas\x07", At: ago(3 * time.Hour), Bytes: 5 << 20},
+		Backup: &entropy.BackupStatus{Place: "/mnt/nas\x07", At: ago(3 * time.Hour), VerifiedAt: ago(3 * time.Hour), Bytes: 5 << 20},
 		Bus: &entropy.BusStatus{Address: "nats://n1:4222", Since: *ago(time.Minute), Bytes: 2048, MaxBytes: 1 << 30,
 			Streams: []entropy.StreamStatus{{Name: "EVENTS", Rebuilding: true}}},
 	}

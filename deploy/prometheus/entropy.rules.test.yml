@@ -28,6 +28,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations: {summary: "7 jobs are waiting and no worker is alive", description: "Run entropy worker ls to see the lost workers and their last heartbeats."}
+  - name: hourly backups stop
+    interval: 1m
+    input_series:
+      - {series: 'entropy_backup_verified_time_seconds', values: '60x240'}
+      - {series: 'entropy_backup_interval_seconds', values: '3600x240'}
+    alert_rule_test:
+      - {eval_time: 170m, alertname: EntropyBackupIsOld, exp_alerts: []}
+      - eval_time: 190m
+        alertname: EntropyBackupIsOld
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: There is no recent verified backup, description: "Two scheduled backups in a row are missing, or none has succeeded yet. Run entropy status to see the cause."}
   - name: a busy fabric raises nothing
     interval: 1m
     input_series:

@@ -25,6 +25,13 @@ groups:
         annotations:
           summary: "{{ $value }} alarms are active"
           description: "Run entropy status to see the alarms and how to resolve them."
+      - alert: EntropyBackupIsOld
+        expr: time() - entropy_backup_verified_time_seconds > 2 * entropy_backup_interval_seconds and entropy_backup_interval_seconds > 0
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: There is no recent verified backup
+          description: Two scheduled backups in a row are missing, or none has succeeded yet. Run entropy status to see the cause.
       - alert: EntropyNobodyWorks
         expr: sum(entropy_jobs{state="pending"}) > 0 unless sum(entropy_workers{state="alive"}) > 0
         for: 5m

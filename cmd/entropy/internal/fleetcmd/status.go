@@ -87,7 +87,11 @@ func backupRow(b *entropy.BackupStatus, now time.Time) string {
 	case b.At == nil:
 		return "no successful backup to " + cli.Printable(b.Place)
 	}
-	return fmt.Sprintf("%s ago, %s, to %s", cli.Age(b.At, now), cli.Size(b.Bytes), cli.Printable(b.Place))
+	state := "verified"
+	if b.VerifiedAt == nil {
+		state = "not verified"
+	}
+	return fmt.Sprintf("%s ago, %s, %s, to %s", cli.Age(b.At, now), state, cli.Size(b.Bytes), cli.Printable(b.Place))
 }
 
 // busRow says in one line how the bus is.

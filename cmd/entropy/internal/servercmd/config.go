@@ -31,7 +31,7 @@ directory. See docs/operations/configuration.md.`
 
 // pathKeys are the keys whose value is a file or a directory.
 var pathKeys = []string{
-	"allow", "backup-to", "ca-file", "clickhouse-ca", "clickhouse-password-file", "data", "executors",
+	"allow", "backup-key-file", "backup-to", "ca-file", "clickhouse-ca", "clickhouse-password-file", "data", "executors",
 	"nats-ca", "nats-creds", "nats-nkey", "normalize", "rules", "token-file",
 }
 

@@ -86,6 +86,9 @@ func (f *controlFlags) registerBackup(s *pflag.FlagSet) {
 	cli.DurationVar(s, &f.backup.Every, "backup-every", 0, "interval between automatic backups (default 24h)")
 	s.BoolVar(&f.allowStandby, "allow-standby", false, "let administrators replicate the data directory, including all keys, with entropy standby")
 	s.IntVar(&f.backup.Keep, "backup-keep", 0, "number of automatic backups to keep; -1 keeps all (default 30)")
+	cli.DurationVar(s, &f.backup.ScrubEvery, "backup-scrub-every", 0, "interval between checks and repairs of all stored backups (default 7d)")
+	cli.HideDefault(s, "backup-scrub-every")
+	backupKeyVar(s, &f.backup.KeyFile)
 }
 
 // config checks the flags and returns what the facade wants of them.

@@ -134,7 +134,7 @@ func examineStatus(s *entropy.Status) []finding {
 			}
 		}
 	}
-	all := []finding{disk, clock, examineBus(s)}
+	all := []finding{disk, clock, examineBus(s), examineBackup(s.Backup, time.Now())}
 	for _, alarm := range s.Alarms {
 		if strings.HasPrefix(alarm, "ClickHouse") {
 			all = append(all, finding{"ClickHouse", levelWarn, alarm, "start ClickHouse or fix --clickhouse; pending events are sent automatically (see docs/analysis/ledger.md)"})

@@ -1,0 +1,138 @@
+package fabric
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+)
+
+// backupNote is the content of [BackupFile]: the latest status, in the form that earlier
+// releases read, and a record for each location.
+type backupNote struct {
+	entropy.BackupStatus
+	Locations map[string]backupRecord `json:"locations,omitempty"`
+}
+
+// backupRecord is what a data directory remembers of one backup location.
+type backupRecord struct {
+	entropy.BackupStatus
+	LocationID string `json:"location_id,omitempty"`
+	ScrubDue   bool   `json:"scrub_due,omitempty"` // a backup has made the last scrub's result obsolete
+	Revision   int    `json:"revision"`            // orders two copies of a record without a clock
+}
+
+// locationKey gives the spellings of one location the same name.
+func locationKey(place string) string {
+	if abs, err := filepath.Abs(place); err == nil && !strings.Contains(place, "://") {
+		return abs
+	}
+	return strings.TrimRight(place, "/")
+}
+
+// loadBackupNote treats an unreadable note as empty: that must not stop backups, and the
+// status reports it.
+func loadBackupNote(dir string) *backupNote {
+	n, err := readNote[backupNote](dir, BackupFile)
+	if err != nil || n == nil {
+		n = new(backupNote)
+	}
+	if n.Locations == nil {
+		n.Locations = make(map[string]backupRecord)
+		if n.At != nil && n.Problem == "" { // written by an earlier release
+			n.Locations[locationKey(n.Place)] = backupRecord{BackupStatus: n.BackupStatus, LocationID: backup.AnyLocation}
+		}
+	}
+	return n
+}
+
+func loadBackupRecord(dir, place string) backupRecord {
+	r := loadBackupNote(dir).Locations[locationKey(place)]
+	r.Place = place
+	return r
+}
+
+func (r *backupRecord) save(dir string) error {
+	r.Revision++
+	n := loadBackupNote(dir)
+	n.Locations[locationKey(r.Place)] = *r
+	if r.At != nil || n.At == nil { // a mistyped location must not hide the last good backup
+		n.BackupStatus = r.BackupStatus
+	}
+	return writeNote(dir, BackupFile, n)
+}
+
+// take makes a backup and records the outcome in r.
+func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Result, error) {
+	conf.Journal, conf.Without, conf.LocationID = JournalFile, notBackedUp, r.LocationID
+	res, err := backup.Take(ctx, conf)
+	if errors.Is(err, context.Canceled) {
+		return res, err
+	}
+	r.TriedAt, r.Problem = conf.Now().UTC(), describeProblem(err)
+	if res.Verified {
+		r.At, r.VerifiedAt, r.Position, r.Bytes = &res.At, &res.At, res.Position, res.Bytes
+		r.LocationID, r.DamagedFiles = res.LocationID, len(res.DamagedFiles)
+		if res.Rotten > 0 && r.Damage == "" {
+			r.Damage = "older backups may be damaged; check and repair them with: entropy backup verify " + r.Place
+		}
+		r.ScrubDue = r.ScrubDue || r.Damage != "" && res.Rotten+res.Removed > 0
+	}
+	return res, err
+}
+
+// scrub verifies all backups and records the outcome in r.
+func (r *backupRecord) scrub(ctx context.Context, conf backup.ScrubConfig) (backup.ScrubResult, error) {
+	res, err := backup.Scrub(ctx, conf)
+	if err != nil {
+		if ctx.Err() == nil && !errors.Is(err, backup.ErrLocked) && r.Damage == "" {
+			r.Damage, r.ScrubDue = "the backups could not be verified: "+describeProblem(err), true
+		}
+		return res, err
+	}
+	r.ScrubbedAt, r.ScrubDue, r.Damage = new(conf.Now().UTC()), false, ""
+	if n := len(res.Damaged); n > 0 {
+		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: entropy backup verify %s", n, res.Backups, r.Place)
+	}
+	if r.VerifiedAt = r.At; newestDamaged(&res) {
+		r.VerifiedAt = nil
+	}
+	return res, nil
+}
+
+func newestDamaged(r *backup.ScrubResult) bool {
+	return len(r.Damaged) > 0 && r.Damaged[len(r.Damaged)-1].Name == r.Newest
+}
+
+// describeProblem returns an error's message and its advice; "" for nil.
+func describeProblem(err error) string {
+	if err == nil {
+		return ""
+	}
+	if hint := entropy.AsError(err).Hint; hint != "" && !strings.Contains(err.Error(), hint) {
+		return err.Error() + "; " + hint
+	}
+	return err.Error()
+}
+
+// backupAlarms returns what is wrong with the backups.
+func backupAlarms(b *entropy.BackupStatus, now time.Time) (alarms []string) {
+	switch every := b.Interval.D(); {
+	case b.Problem != "":
+		alarms = append(alarms, "the last backup failed: "+b.Problem)
+	case every > 0 && b.At != nil && now.Sub(*b.At) > 2*every+time.Hour:
+		alarms = append(alarms, "backups are overdue: the last one was made at "+b.At.Format(time.DateTime)+" UTC")
+	}
+	if b.Damage != "" {
+		alarms = append(alarms, b.Damage)
+	}
+	if b.DamagedFiles > 0 {
+		alarms = append(alarms, fmt.Sprintf("the last backup found damaged files in the data directory (%d); to list them, run: entropy backup", b.DamagedFiles))
+	}
+	return alarms
+}

@@ -1,0 +1,178 @@
+package fabric
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+)
+
+const (
+	// backupPoll is the longest sleep of the schedule, so that it notices manual backups and
+	// a changed clock. It is also the first pause after a failure.
+	backupPoll = time.Minute
+	// backupBackoff limits the pause after a failure, which doubles each time.
+	backupBackoff = time.Hour
+)
+
+// backupSchedule makes a control plane's backups and scrubs. Its pace does not depend on
+// the note in the data directory, whose disk may be full, nor on a steady clock.
+type backupSchedule struct {
+	conf         BackupConfig
+	dir, version string
+	log          *slog.Logger
+	now          func() time.Time
+	sleep        func(context.Context, time.Duration) error
+	latest       *atomic.Pointer[backupRecord] // as last saved, successfully or not
+
+	rest time.Duration // to be slept before the next backup, whatever the clock says
+	made bool          // it has made a backup
+}
+
+func (c *Control) backupSchedule() *backupSchedule {
+	return &backupSchedule{conf: c.cfg.Backup.withDefaults(), dir: c.cfg.DataDir, version: c.cfg.Version, log: c.cfg.Logger, now: time.Now, sleep: sleep.For, latest: &c.lastBackup}
+}
+
+// runBackups makes backups until ctx ends, if there is a place for them.
+func (c *Control) runBackups(ctx context.Context) {
+	if c.cfg.Backup.To != "" {
+		c.backupSchedule().run(ctx)
+	}
+}
+
+func (s *backupSchedule) run(ctx context.Context) {
+	for backoff := backupPoll; ; {
+		var pause time.Duration
+		if err := s.step(ctx); err != nil {
+			pause, backoff = backoff, min(2*backoff, backupBackoff, s.conf.Every)
+		} else {
+			pause, backoff = min(max(s.untilDue(s.record().At, s.conf.Every), s.rest, time.Second), backupPoll), backupPoll
+		}
+		if s.sleep(ctx, pause) != nil {
+			return
+		}
+		s.rest -= pause
+	}
+}
+
+// untilDue returns how long until an interval has passed since last. A time in the future
+// came from a wrong clock and counts as never.
+func (s *backupSchedule) untilDue(last *time.Time, every time.Duration) time.Duration {
+	if last == nil || last.After(s.now().Add(backupPoll)) {
+		return 0
+	}
+	return last.Add(every).Sub(s.now())
+}
+
+// step makes the backup and the scrub that are due.
+func (s *backupSchedule) step(ctx context.Context) error {
+	if s.rest <= 0 && s.untilDue(s.record().At, s.conf.Every) <= 0 {
+		keep := s.conf.Keep
+		// Without a note, each restart makes a backup. Those must not rotate the others away.
+		if !s.made && !s.noteWritable() {
+			keep = 0
+		}
+		if err := s.backUp(ctx, keep); err != nil {
+			return err
+		}
+	}
+	r := s.record()
+	if !r.ScrubDue && s.untilDue(r.ScrubbedAt, s.conf.ScrubEvery) > 0 {
+		return nil
+	}
+	res, err := r.scrub(ctx, backup.ScrubConfig{Location: backup.Location{Place: s.conf.To, KeyFile: s.conf.KeyFile}, Dir: s.dir, Now: s.now})
+	s.save(r)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		s.log.Error("the scrub of the backups failed", "to", s.conf.To, "error", err)
+		return err
+	}
+	s.log.Info("scrubbed the backups", "to", s.conf.To, "backups", res.Backups, "pieces", res.Pieces, "repaired", res.Repaired, "damaged", len(res.Damaged))
+	if newestDamaged(&res) { // replace it now, and back off in case that one rots too
+		return errors.Join(errors.New("the newest backup was damaged"), s.backUp(ctx, 0))
+	}
+	return nil
+}
+
+// backUp returns nil if it has made a verified backup.
+func (s *backupSchedule) backUp(ctx context.Context, keep int) error {
+	r := s.record()
+	res, err := r.take(ctx, backup.Config{Dir: s.dir, Place: s.conf.To, KeyFile: s.conf.KeyFile, Keep: max(0, keep), Version: s.version, Now: s.now})
+	if ctx.Err() != nil && !res.Verified {
+		return ctx.Err()
+	}
+	s.save(r)
+	for _, warning := range res.Warnings {
+		s.log.Warn(warning)
+	}
+	if len(res.DamagedFiles) > 0 {
+		s.log.Error("files in the data directory are damaged", "files", res.DamagedFiles, "not_backed_up", res.Omitted)
+	}
+	if err != nil {
+		s.log.Error("the backup failed", "to", s.conf.To, "error", err)
+	}
+	if !res.Verified {
+		return err
+	}
+	s.made, s.rest = true, s.conf.Every/2
+	s.log.Info("backed up", "to", s.conf.To, "name", res.Name, "position", res.Position, "bytes", res.Bytes, "stored", res.Stored, "took", res.Took)
+	return nil
+}
+
+// record returns the newer of the note, which manual backups update, and the copy in memory.
+func (s *backupSchedule) record() *backupRecord {
+	r := loadBackupRecord(s.dir, s.conf.To)
+	if mine := s.latest.Load(); mine != nil && mine.Revision > r.Revision {
+		r = *mine
+	}
+	return &r
+}
+
+func (s *backupSchedule) save(r *backupRecord) {
+	if err := r.save(s.dir); err != nil {
+		s.log.Warn("cannot record the state of the backups; it is kept in memory", "error", err)
+	}
+	s.latest.Store(r)
+}
+
+func (s *backupSchedule) noteWritable() bool {
+	n, err := readNote[backupNote](s.dir, BackupFile)
+	return err == nil && n != nil && writeNote(s.dir, BackupFile, n) == nil
+}
+
+// backupStatus returns the state of the scheduled backups, or else of the last manual one,
+// and what is wrong with them.
+func (c *Control) backupStatus() (*entropy.BackupStatus, []string) {
+	last, err := LastBackup(c.cfg.DataDir)
+	var alarms []string
+	if err != nil {
+		last, alarms = nil, []string{"cannot determine when the last backup was made: " + err.Error()}
+	}
+	if c.cfg.Backup.To != "" {
+		last = &c.backupSchedule().record().BackupStatus
+		last.Interval = entropy.Duration(cmp.Or(c.cfg.Backup.Every, backupEvery))
+	}
+	if last != nil {
+		alarms = append(alarms, backupAlarms(last, time.Now())...)
+	}
+	return last, alarms
+}
+
+// withBackups is the status that the metrics show: that of the actors, and the backups.
+type withBackups struct{ control *Control }
+
+func (w withBackups) Status(ctx context.Context) (entropy.Status, error) {
+	st, err := w.control.system.Status(ctx)
+	var alarms []string
+	st.Backup, alarms = w.control.backupStatus()
+	st.Alarms = append(st.Alarms, alarms...)
+	return st, err
+}
