@@ -19,9 +19,9 @@ const damageFile = "restore-damage.json"
 
 // RestoreConfig says which backup to restore, and where.
 type RestoreConfig struct {
-	Place string // a directory, or s3://BUCKET/PREFIX
-	Name  string // of the backup; "" means the newest
-	Dir   string // the new data directory; for [Drill], the parent of the scratch directory
+	backup.Location
+	Name string // of the backup; "" means the newest
+	Dir  string // the new data directory; for [Drill], the parent of the scratch directory
 }
 
 // Restoration describes a restored data directory.
@@ -40,7 +40,7 @@ type Restoration struct {
 
 // Restore is [RestoreWith] for a location, the name of a backup and a directory.
 func Restore(ctx context.Context, place, name, dir string) (info backup.Info, pos entropy.Position, err error) {
-	r, err := RestoreWith(ctx, RestoreConfig{Place: place, Name: name, Dir: dir})
+	r, err := RestoreWith(ctx, RestoreConfig{Location: backup.Location{Place: place}, Name: name, Dir: dir})
 	return r.Info, r.Start, err
 }
 
@@ -74,7 +74,7 @@ func Drill(ctx context.Context, conf RestoreConfig) (r Restoration, err error) {
 }
 
 func (c *RestoreConfig) files(dir string, finish func(context.Context, string, *backup.Restored) error) backup.RestoreConfig {
-	return backup.RestoreConfig{Place: c.Place, Name: c.Name, Dir: dir, Finish: finish}
+	return backup.RestoreConfig{Location: c.Location, Name: c.Name, Dir: dir, Finish: finish}
 }
 
 // verify replays the journal at path, and adds it to the damaged files if it has problems.

@@ -19,9 +19,9 @@ import (
 
 // RestoreConfig configures [RestoreWith]. Place and Dir are required.
 type RestoreConfig struct {
-	Place string // a directory, or s3://BUCKET/PREFIX
-	Name  string // of the backup, as in [Info]; "" means the newest
-	Dir   string // new, empty, or left by a restore that did not finish
+	Location
+	Name string // of the backup, as in [Info]; "" means the newest
+	Dir  string // new, empty, or left by a restore that did not finish
 	// Finish, if not nil, runs when all files are written and before a control plane can start
 	// on Dir. Until then the journal has a temporary path. Finish may add to r.Damaged, and
 	// raises r.Epoch if it promotes the journal. An error from it fails the restore.
@@ -51,7 +51,7 @@ type Damage struct {
 
 // Restore is [RestoreWith] for a location, the name of a backup and a directory.
 func Restore(ctx context.Context, place, name, dir string) (info Info, err error) {
-	r, err := RestoreWith(ctx, RestoreConfig{Place: place, Name: name, Dir: dir})
+	r, err := RestoreWith(ctx, RestoreConfig{Location: Location{Place: place}, Name: name, Dir: dir})
 	return r.Info, err
 }
 
@@ -60,11 +60,8 @@ func Restore(ctx context.Context, place, name, dir string) (info Info, err error
 // error with CodeConflict. After any other error it removes what it wrote. If it is killed, no
 // control plane starts on the directory, and the next restore into it starts over.
 func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restored, err error) {
-	t, err := openTarget(conf.Place)
+	t, err := conf.open(ctx)
 	if err != nil {
-		return r, err
-	}
-	if err := isPlace(ctx, t, conf.Place); err != nil {
 		return r, err
 	}
 	names, err := lists(ctx, t)
@@ -235,10 +232,13 @@ func (w *restoring) load(sum string) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		w.bad[sum] = "is missing"
-		return isPlace(w.ctx, w.from, w.conf.Place) // an unmounted disk gives the same error
+		return w.reachable() // an unmounted disk gives the same error
 	case errors.Is(err, syscall.EIO):
 		w.bad[sum] = "cannot be read: input/output error"
-		return isPlace(w.ctx, w.from, w.conf.Place) // so does a file server that is down
+		return w.reachable() // so does a file server that is down
+	case errors.Is(err, errDamaged):
+		w.bad[sum] = "cannot be decrypted"
+		return nil
 	case err != nil:
 		return err
 	}
@@ -249,4 +249,10 @@ func (w *restoring) load(sum string) error {
 		w.sum = sum
 	}
 	return nil
+}
+
+// reachable returns an error if the location itself has gone.
+func (w *restoring) reachable() error {
+	_, err := w.from.get(w.ctx, formatFile)
+	return err
 }

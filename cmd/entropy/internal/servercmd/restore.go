@@ -71,6 +71,7 @@ func restoreCommand(a *cli.App) *cobra.Command {
 
 func restoreFlags(c *cobra.Command, conf *fabric.RestoreConfig) {
 	c.Flags().StringVar(&conf.Name, "at", "", "`NAME` of the backup, as listed by entropy backup ls (default: the newest)")
+	backupKeyVar(c.Flags(), &conf.KeyFile)
 }
 
 func (r *restoration) text(now time.Time) string {
@@ -81,7 +82,7 @@ func (r *restoration) text(now time.Time) string {
 		t := &r.Tokens[i]
 		text += strings.TrimRight(fmt.Sprintf("  %s  %-8s  %s", t.ID, t.Role, cmp.Or(t.Name, t.Note)), " ") + "\n"
 	}
-	text += heldText(r.Held)
+	text += "\nA worker that joined since then joins again if its token is listed above. Otherwise restart it\nwith a new one: entropy token create --role join\n" + heldText(r.Held)
 	if r.OlderFormat {
 		text += "\nThe data has the format of an earlier release, which can start on it. This release migrates it\nat its first start.\n"
 		if len(r.Held) > 0 {
