@@ -23,7 +23,7 @@ func (s *session) claims(ctx context.Context) {
 	s.deliverFirst(ctx)
 	for seq := uint64(1); ; seq++ {
 		want := s.n.slots.awaitFree(ctx, func() bool { return !s.n.draining() })
-		if want == 0 || !s.n.awaitSpace(ctx) || !s.n.awaitSupervisor(ctx) {
+		if want == 0 || !s.n.awaitSpace(ctx) || !s.awaitSupervisor(ctx) {
 			return
 		}
 		asked := time.Now()

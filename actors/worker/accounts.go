@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"context"
 	"log/slog"
 	"os"
 	"runtime"
@@ -154,42 +153,6 @@ func (n *Node) accountOf(a *entropy.Assignment) runas.Account {
 	}
 	found := n.gpus.seen()
 	return as.With(found.Groups(a.GPUs, n.showsGPUs(found)))
-}
-
-// awaitSupervisor blocks while jobs of an earlier supervisor run that knows nothing of
-// accounts, or of where their directories are: it would run others by the worker's. It
-// reports false when ctx ends.
-func (n *Node) awaitSupervisor(ctx context.Context) bool {
-	if n.accounts.who == RunAsWorker || n.exec == nil || n.exec.knowsAccounts(ctx) {
-		return true
-	}
-	n.log.Warn("the worker accepts no new jobs until its running jobs finish: they run under the worker's account, and new jobs will not")
-	tick := time.NewTicker(time.Second) // nothing tells of the last one's end
-	defer tick.Stop()
-	for !n.exec.knowsAccounts(ctx) {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return false
-		}
-	}
-	return true
-}
-
-// knowsAccounts reports whether the supervisor runs jobs by other accounts. One that does
-// not is replaced as soon as it runs nothing.
-func (r *remote) knowsAccounts(ctx context.Context) bool {
-	c, err := r.connected(ctx)
-	if err != nil {
-		return true // starting the next job says more
-	}
-	if c.Hello().Jobs == r.jobs {
-		return true
-	}
-	if c.Shutdown(ctx) == nil { // else it runs jobs
-		c, err = r.connected(ctx)
-	}
-	return err == nil && c.Hello().Jobs == r.jobs
 }
 
 // openGuards decides by whom jobs run, and makes sure that there is a place for them. It

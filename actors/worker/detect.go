@@ -12,6 +12,8 @@ import (
 
 // describe returns what the node tells the fabric about itself and its machine.
 func (n *Node) describe() entropy.Registration {
+	outdated := n.exec != nil && n.exec.outdated() // first: the supervisor may be replaced meanwhile
+	n.toldOutdated.Store(outdated)
 	host, _ := os.Hostname()
 	labels := map[string]string{"os": runtime.GOOS, "arch": runtime.GOARCH}
 	devices := n.devices()
@@ -34,6 +36,10 @@ func (n *Node) describe() entropy.Registration {
 	delete(labels, entropy.LabelNodes) // likewise
 	if n.joins() {
 		labels[entropy.LabelNodes] = "yes"
+	}
+	delete(labels, labelSupervisor) // likewise
+	if outdated {
+		labels[labelSupervisor] = "outdated"
 	}
 	return entropy.Registration{Nonce: entropy.NewID(), KeyHash: n.conf.KeyHash, BootID: n.conf.bootID, SpoolID: n.spoolID(),
 		Hostname: host, Version: n.conf.Version, Slots: n.conf.Slots, Labels: labels, Resources: n.resources(), Devices: n.gpus.register(devices),

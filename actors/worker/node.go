@@ -43,6 +43,8 @@ type Node struct {
 	fetches fetches
 	life    context.Context // of Run; ends after the last session
 
+	toldOutdated atomic.Bool // the newest registration has labelSupervisor
+
 	drained  atomic.Bool  // by Drain
 	contact  atomic.Int64 // Unix nanoseconds of the newest answer of the control plane
 	away     atomic.Bool  // it did not answer the newest call

@@ -64,7 +64,7 @@ func openRemote(ctx context.Context, conf Config, jobs string, by *accounts) (*r
 	if err != nil {
 		return r, err
 	}
-	if h := c.Hello(); (h.Version != conf.Version || h.Jobs != jobs) && h.Running == 0 {
+	if h := c.Hello(); (h.Version != conf.Version || h.Jobs != jobs || !h.Complete()) && h.Running == 0 {
 		conf.Logger.Info("an idle supervisor of another release, or with other guards, is replaced", slog.String("release", h.Version))
 		if err := c.Shutdown(ctx); err != nil {
 			return r, err

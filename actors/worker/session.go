@@ -312,6 +312,12 @@ func (s *session) heartbeats() {
 		if err := s.beat(seq, max(interval, time.Second)); err != nil && s.ctx.Err() == nil {
 			s.n.trouble("heartbeat failed", err)
 			s.failed(err)
+			// A restored control plane does not know a worker that joined after the backup, and a
+			// registration presents the join token again. The first heartbeat is exempt, so that
+			// a worker that can register but not send heartbeats does not spin.
+			if seq > 1 && entropy.ErrorCode(err) == entropy.CodeUnauthorized {
+				s.end(errStale)
+			}
 		}
 		select {
 		case <-tick.C:

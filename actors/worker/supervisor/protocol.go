@@ -59,6 +59,11 @@ type Hello struct {
 	Nodes    bool   `json:"nodes"`    // it tells the members of jobs on several hosts where the others are
 }
 
+// Complete reports whether the supervisor has every feature of this release. An older one
+// would ignore the parts of a job that it does not know. A change that the agent relies on
+// must add a field to Hello and to this check.
+func (h Hello) Complete() bool { return h.Images && h.Consoles && h.Secrets && h.Nodes }
+
 type startBody struct {
 	Items []StartItem `json:"items"`
 }

@@ -1,0 +1,51 @@
+package worker
+
+import (
+	"context"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/sleep"
+)
+
+// labelSupervisor has the value "outdated" while the worker waits to replace its supervisor.
+const labelSupervisor = "supervisor"
+
+// awaitSupervisor blocks while an outdated supervisor still runs jobs, and reports whether the
+// session may claim more. After a replacement it ends the session, so that the worker registers
+// what it can do now.
+func (s *session) awaitSupervisor(ctx context.Context) bool {
+	r := s.n.exec
+	if r == nil || !s.n.toldOutdated.Load() {
+		return true
+	}
+	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: their supervisor is from an earlier release or has other --run-as settings")
+	for !r.replaceOutdated(ctx) {
+		if sleep.For(ctx, time.Second) != nil { // nothing signals the end of its last job
+			return false
+		}
+	}
+	s.end(errChanged)
+	return false
+}
+
+// outdated reports whether the supervisor would run new jobs wrongly: without features of this
+// release, or under the worker's account although they should have another.
+func (r *remote) outdated() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.client == nil {
+		return false // starting the next job reports why
+	}
+	h := r.client.Hello()
+	return !h.Complete() || r.accounts.who != RunAsWorker && h.Jobs != r.jobs
+}
+
+// replaceOutdated replaces an outdated supervisor if it is idle, and reports whether the
+// supervisor is now up to date.
+func (r *remote) replaceOutdated(ctx context.Context) bool {
+	c, err := r.connected(ctx)
+	if err == nil && r.outdated() && c.Shutdown(ctx) == nil { // it refuses while it runs jobs
+		_, err = r.connected(ctx)
+	}
+	return err == nil && !r.outdated()
+}
