@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/klauspost/compress/zstd"
@@ -83,8 +84,8 @@ func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restored, err error
 		return r, err
 	}
 	defer func() { err = errors.Join(err, into.close(r.Usable)) }()
-	w := &restoring{ctx: ctx, conf: &conf, from: t, into: into, result: &r, bad: make(map[string]string)}
-	if err := w.run(list); err != nil {
+	w := &restoring{ctx: ctx, conf: &conf, from: t, list: list, into: into, result: &r, bad: make(map[string]string)}
+	if err := w.run(); err != nil {
 		return r, err
 	}
 	r.Usable = true
@@ -111,6 +112,7 @@ type restoring struct {
 	ctx    context.Context
 	conf   *RestoreConfig
 	from   target
+	list   string // the backup's list of files
 	into   *site
 	result *Restored
 	unpack *zstd.Decoder
@@ -119,12 +121,12 @@ type restoring struct {
 	bad    map[string]string // why a blob is damaged, by its hash
 }
 
-func (w *restoring) run(list string) (err error) {
+func (w *restoring) run() (err error) {
 	if w.unpack, err = zstd.NewReader(nil); err != nil {
 		return err
 	}
 	defer w.unpack.Close()
-	w.result.Info, err = readList(w.ctx, w.from, list, w.file)
+	w.result.Info, err = readList(w.ctx, w.from, w.list, w.file)
 	if errors.Is(err, fs.ErrNotExist) && w.result.Name == "" {
 		return entropy.Errorf(entropy.CodeNotFound, "backup %s not found in %s", w.conf.Name, w.conf.Place).WithHint("list them with: entropy backup ls %s", w.conf.Place)
 	}
@@ -251,8 +253,11 @@ func (w *restoring) load(sum string) error {
 	return nil
 }
 
-// reachable returns an error if the location itself has gone.
+// reachable returns an error if the whole backup has gone: its disk was unmounted, or it was pruned.
 func (w *restoring) reachable() error {
-	_, err := w.from.get(w.ctx, formatFile)
+	names, err := lists(w.ctx, w.from)
+	if err == nil && !slices.Contains(names, w.list) {
+		err = fmt.Errorf("%s is no longer there", w.list)
+	}
 	return err
 }

@@ -1,0 +1,131 @@
+package fabric_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// openQuiet opens a control plane that does not serve. The test may close it early.
+func openQuiet(t *testing.T, dir string) *fabric.Control {
+	t.Helper()
+	c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", Bus: fabric.BusConfig{Off: true}, Gossip: fabric.GossipConfig{Off: true}, NoDiscovery: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func backUp(t *testing.T, dir string) backup.Location {
+	t.Helper()
+	place := t.TempDir()
+	if _, err := fabric.Backup(t.Context(), dir, place, 0, "test", nil); err != nil {
+		t.Fatal(err)
+	}
+	return backup.Location{Place: place}
+}
+
+func restoreInto(t *testing.T, from backup.Location, dir string) fabric.Restoration {
+	t.Helper()
+	r, err := fabric.RestoreWith(t.Context(), fabric.RestoreConfig{Location: from, Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// proves J-7, P-4: after a restore or a promotion, a --no-retry job waits for a person's
+// decision, and a restart does not undo that decision.
+func TestTakeoverHoldsNoRetryJobs(t *testing.T) {
+	t.Parallel()
+	ctx, promoted, restored := t.Context(), t.TempDir(), t.TempDir()
+	c := openQuiet(t, promoted)
+	once := entropy.JobSpec{Command: []string{"true"}, Retry: entropy.RetryPolicy{NoRetry: true}}
+	results, err := c.Service().Submit(ctx, []entropy.Submission{{ID: "once", Spec: once}, {ID: "plain", Spec: entropy.JobSpec{Command: []string{"true"}}}})
+	if err != nil || results[0].Error != nil || results[1].Error != nil {
+		t.Fatal(results, err)
+	}
+	c.Close()
+	if r := restoreInto(t, backUp(t, promoted), restored); !slices.Equal(r.Held, []entropy.JobID{"once"}) || len(r.Tokens) == 0 {
+		t.Errorf("the restore lists the jobs %v and %d tokens", r.Held, len(r.Tokens))
+	}
+	if _, err := fabric.Promote(ctx, promoted); err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range []string{restored, promoted} {
+		for _, first := range []bool{true, false} {
+			c := openQuiet(t, dir)
+			for id, want := range map[entropy.JobID]bool{"once": first, "plain": false} {
+				if j, err := c.Service().Job(ctx, id); err != nil || j.Held != want || want && !strings.Contains(j.Message, "may already have run") {
+					t.Errorf("job %s, first start %v: %+v, %v", id, first, j, err)
+				}
+			}
+			if _, err := c.Service().Release(ctx, "once", entropy.Operation{}); err != nil {
+				t.Fatal(err)
+			}
+			c.Close()
+		}
+	}
+}
+
+// proves P-4, H-8: a worker that joined after the backup gets back in, and follows a second
+// restore of the same backup too.
+func TestRestoreTwice(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 15*time.Second, "HEARTBEAT=200ms")
+	from := backUp(t, l.path("control"))
+	l.worker("newcomer", 1)
+	for _, aside := range []string{"first", "second", ""} {
+		c := l.client()
+		l.untilState(c, l.submit(c, entropy.JobSpec{Command: []string{"true"}}), entropy.Succeeded)
+		if aside == "" {
+			break
+		}
+		l.ctl.kill()
+		if err := os.Rename(l.path("control"), l.path(aside)); err != nil {
+			t.Fatal(err)
+		}
+		restoreInto(t, from, l.path("control"))
+		l.startControl()
+	}
+}
+
+// proves P-4 (upgrades): a restore migrates nothing, and the migration that follows keeps the
+// new generation and the jump in job numbers. A drill leaves nothing behind.
+func TestRestoreKeepsTheFormat(t *testing.T) {
+	t.Parallel()
+	for _, release := range []string{"9d1e97c", "ledger-6"} {
+		old, dir, scratch := t.TempDir(), t.TempDir(), t.TempDir()
+		if out, err := exec.Command("tar", "--no-same-owner", "-xzf", filepath.Join("testdata", "stored", release, "data.tar.gz"), "-C", old).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		from := backUp(t, filepath.Join(old, "cp"))
+		drill, err := fabric.Drill(t.Context(), fabric.RestoreConfig{Location: from, Dir: scratch})
+		if left, _ := os.ReadDir(scratch); err != nil || drill.Events == 0 || len(left) > 0 {
+			t.Errorf("%s: the drill verified %d events and left %v: %v", release, drill.Events, left, err)
+		}
+		if r := restoreInto(t, from, dir); !r.OlderFormat {
+			t.Errorf("%s: the restore migrated the journal", release)
+		}
+		j, err := journal.Open(t.Context(), journal.Config{Path: filepath.Join(dir, fabric.JournalFile)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if last, err := j.LastNumber(t.Context()); err != nil || last < 1_000_000 || entropy.Generation(j.Epoch()) != 1 {
+			t.Errorf("%s: epoch %d, last number %d, %v", release, j.Epoch(), last, err)
+		}
+		if err := j.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
