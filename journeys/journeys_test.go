@@ -6,6 +6,7 @@
 //
 //	await [PATTERN] -- COMMAND...   repeat a command until it succeeds and its stdout matches
 //	capture NAME                    set $NAME to the stdout of the previous command
+//	release COMMIT                  require bin/entropy-COMMIT, which makes it an integration test
 //
 // $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
 //
@@ -24,6 +25,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func TestJourneys(t *testing.T) {
@@ -34,9 +37,10 @@ func TestJourneys(t *testing.T) {
 		Dir:                 stage,
 		RequireExplicitExec: true,
 		Deadline:            time.Now().Add(await.Within(5 * time.Minute)),
-		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture},
+		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "release": release},
 		Setup: func(env *testscript.Env) error {
 			bin := filepath.Join(env.WorkDir, "bin")
+			env.Values[testKey{}] = env.T()
 			env.Setenv("HOME", env.WorkDir)
 			env.Setenv("PATH", bin+":/usr/bin:/bin")
 			env.Setenv("PRIVATE", "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 --no-discovery")
@@ -71,6 +75,20 @@ func capture(ts *testscript.TestScript, negated bool, args []string) {
 		ts.Fatalf("usage: capture NAME")
 	}
 	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
+}
+
+// testKey is the key of a script's testing.TB among its values.
+type testKey struct{}
+
+func release(ts *testscript.TestScript, negated bool, args []string) {
+	t, ok := ts.Value(testKey{}).(testing.TB)
+	if negated || len(args) != 1 || !ok {
+		ts.Fatalf("usage: release COMMIT")
+	}
+	testenv.Integration(t)
+	if _, err := os.Stat(filepath.Join(stage, "bin", "entropy-"+args[0])); err != nil {
+		testenv.Missing(t, "%v", program.ErrNoHistory)
+	}
 }
 
 // TestReadmeIsAJourney checks that readme.txtar runs each entropy command that the README shows.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // stageVariable passes the stage to the copy of the test binary that runs the tests.
@@ -92,6 +93,9 @@ func fillStage(dir string) error {
 	for _, name := range scripts {
 		files[name] = name
 	}
+	if err := addReleases(files); err != nil {
+		return err
+	}
 	if err := os.Mkdir(filepath.Join(dir, "bin"), 0o755); err != nil {
 		return err
 	}
@@ -102,6 +106,22 @@ func fillStage(dir string) error {
 			return err
 		}
 		if err := errors.Join(os.WriteFile(to, b, 0o755), os.Chmod(to, 0o755)); err != nil { // whatever the umask
+			return err
+		}
+	}
+	return nil
+}
+
+// addReleases adds the binaries of the earlier releases to files, except in make test.
+func addReleases(files map[string]string) error {
+	if testenv.Tier() == testenv.TierQuick {
+		return nil
+	}
+	for _, commit := range program.Releases {
+		file, err := program.OfRelease(commit)
+		if err == nil {
+			files["bin/entropy-"+commit] = file
+		} else if !errors.Is(err, program.ErrNoHistory) { // the command release reports that
 			return err
 		}
 	}

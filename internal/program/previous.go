@@ -2,6 +2,7 @@ package program
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,34 +13,52 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
-// Release is the commit whose program [Previous] builds: the release before this one.
+// Releases are the commits of the earlier releases, the oldest first.
+var Releases = []string{Release, "38b9197"}
+
+// Release is the commit whose program [Previous] builds: the oldest release.
 const Release = "9d1e97c"
 
-// Previous returns the entropy binary of the release before, built from the history of this
-// clone and kept in the user's cache for the next run. It makes the test an integration test.
+// ErrNoHistory means that a release cannot be built because its commit is not available.
+var ErrNoHistory = errors.New("an earlier release cannot be built without the git history; run git fetch --unshallow in a clone")
+
+// Previous returns the entropy binary of [Release]. It makes the test an integration test.
 func Previous(t testing.TB) string {
 	t.Helper()
 	testenv.Integration(t)
-	cache, err := os.UserCacheDir()
+	file, err := OfRelease(Release)
+	if errors.Is(err, ErrNoHistory) {
+		testenv.Missing(t, "%v", err)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := filepath.Join(cache, "entropy-tests", "entropy-"+Release)
+	return file
+}
+
+// OfRelease returns the entropy binary of a commit, built from the history of this clone and
+// kept in the user's cache for the next run.
+func OfRelease(commit string) (string, error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	file := filepath.Join(cache, "entropy-tests", "entropy-"+commit)
 	if _, err := os.Stat(file); err == nil {
-		return file
+		return file, nil
 	}
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
-		testenv.Missing(t, "this is no clone, so the release before cannot be built: %v", err)
+		return "", ErrNoHistory
 	}
-	tree, err := exec.Command("git", "-C", strings.TrimSpace(string(root)), "archive", Release).Output()
+	tree, err := exec.Command("git", "-C", strings.TrimSpace(string(root)), "archive", commit).Output()
 	if err != nil {
-		testenv.Missing(t, "this clone has no commit %s, so the release before cannot be built: git fetch --unshallow", Release)
+		return "", ErrNoHistory
 	}
 	if err := buildTree(tree, file); err != nil {
-		t.Fatalf("build the release before: %v", err)
+		return "", fmt.Errorf("build release %s: %w", commit, err)
 	}
-	return file
+	return file, nil
 }
 
 // buildTree builds the program of an archived tree. Several may do so at once.
