@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/klauspost/compress/zstd"
@@ -19,9 +20,9 @@ import (
 
 // RestoreConfig configures [RestoreWith]. Place and Dir are required.
 type RestoreConfig struct {
-	Place string // a directory, or s3://BUCKET/PREFIX
-	Name  string // of the backup, as in [Info]; "" means the newest
-	Dir   string // new, empty, or left by a restore that did not finish
+	Location
+	Name string // of the backup, as in [Info]; "" means the newest
+	Dir  string // new, empty, or left by a restore that did not finish
 	// Finish, if not nil, runs when all files are written and before a control plane can start
 	// on Dir. Until then the journal has a temporary path. Finish may add to r.Damaged, and
 	// raises r.Epoch if it promotes the journal. An error from it fails the restore.
@@ -51,7 +52,7 @@ type Damage struct {
 
 // Restore is [RestoreWith] for a location, the name of a backup and a directory.
 func Restore(ctx context.Context, place, name, dir string) (info Info, err error) {
-	r, err := RestoreWith(ctx, RestoreConfig{Place: place, Name: name, Dir: dir})
+	r, err := RestoreWith(ctx, RestoreConfig{Location: Location{Place: place}, Name: name, Dir: dir})
 	return r.Info, err
 }
 
@@ -60,11 +61,8 @@ func Restore(ctx context.Context, place, name, dir string) (info Info, err error
 // error with CodeConflict. After any other error it removes what it wrote. If it is killed, no
 // control plane starts on the directory, and the next restore into it starts over.
 func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restored, err error) {
-	t, err := openTarget(conf.Place)
+	t, err := conf.open(ctx)
 	if err != nil {
-		return r, err
-	}
-	if err := isPlace(ctx, t, conf.Place); err != nil {
 		return r, err
 	}
 	names, err := lists(ctx, t)
@@ -86,8 +84,8 @@ func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restored, err error
 		return r, err
 	}
 	defer func() { err = errors.Join(err, into.close(r.Usable)) }()
-	w := &restoring{ctx: ctx, conf: &conf, from: t, into: into, result: &r, bad: make(map[string]string)}
-	if err := w.run(list); err != nil {
+	w := &restoring{ctx: ctx, conf: &conf, from: t, list: list, into: into, result: &r, bad: make(map[string]string)}
+	if err := w.run(); err != nil {
 		return r, err
 	}
 	r.Usable = true
@@ -114,6 +112,7 @@ type restoring struct {
 	ctx    context.Context
 	conf   *RestoreConfig
 	from   target
+	list   string // the backup's list of files
 	into   *site
 	result *Restored
 	unpack *zstd.Decoder
@@ -122,12 +121,12 @@ type restoring struct {
 	bad    map[string]string // why a blob is damaged, by its hash
 }
 
-func (w *restoring) run(list string) (err error) {
+func (w *restoring) run() (err error) {
 	if w.unpack, err = zstd.NewReader(nil); err != nil {
 		return err
 	}
 	defer w.unpack.Close()
-	w.result.Info, err = readList(w.ctx, w.from, list, w.file)
+	w.result.Info, err = readList(w.ctx, w.from, w.list, w.file)
 	if errors.Is(err, fs.ErrNotExist) && w.result.Name == "" {
 		return entropy.Errorf(entropy.CodeNotFound, "backup %s not found in %s", w.conf.Name, w.conf.Place).WithHint("list them with: entropy backup ls %s", w.conf.Place)
 	}
@@ -235,10 +234,13 @@ func (w *restoring) load(sum string) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		w.bad[sum] = "is missing"
-		return isPlace(w.ctx, w.from, w.conf.Place) // an unmounted disk gives the same error
+		return w.reachable() // an unmounted disk gives the same error
 	case errors.Is(err, syscall.EIO):
 		w.bad[sum] = "cannot be read: input/output error"
-		return isPlace(w.ctx, w.from, w.conf.Place) // so does a file server that is down
+		return w.reachable() // so does a file server that is down
+	case errors.Is(err, errDamaged):
+		w.bad[sum] = "cannot be decrypted"
+		return nil
 	case err != nil:
 		return err
 	}
@@ -249,4 +251,13 @@ func (w *restoring) load(sum string) error {
 		w.sum = sum
 	}
 	return nil
+}
+
+// reachable returns an error if the whole backup has gone: its disk was unmounted, or it was pruned.
+func (w *restoring) reachable() error {
+	names, err := lists(w.ctx, w.from)
+	if err == nil && !slices.Contains(names, w.list) {
+		err = fmt.Errorf("%s is no longer there", w.list)
+	}
+	return err
 }
