@@ -21,6 +21,11 @@ const AnyLocation = "*"
 // cluster. The format of a new location is zero.
 func (s *storage) admit(ctx context.Context, cluster, id string) (format, error) {
 	f, err := s.format(ctx)
+	if err == nil && f.ClusterID != cluster {
+		if inferred, ok := s.inferFormat(ctx); ok {
+			f = inferred
+		}
+	}
 	isNew := errors.Is(err, fs.ErrNotExist)
 	const hint = "mount its disk; if you replaced or emptied the location on purpose, run once: entropy backup --to %s --init"
 	switch {
@@ -32,7 +37,7 @@ func (s *storage) admit(ctx context.Context, cluster, id string) (format, error)
 		return f, err
 	case f.ClusterID != cluster:
 		return f, entropy.Errorf(entropy.CodeConflict, "the destination holds backups of cluster %s, but this is cluster %s", f.ClusterID, cluster).WithHint("use a separate destination for each control plane")
-	case id != "" && id != AnyLocation && id != f.ID:
+	case id != "" && id != AnyLocation && id != f.ID && !f.inferred:
 		return f, entropy.Errorf(entropy.CodeUnavailable, "%s is not the location of the earlier backups: another disk may be mounted there, or none", s.place).WithHint(hint, s.place)
 	}
 	return f, nil
@@ -50,13 +55,17 @@ func (s *storage) mustBeEmpty(ctx context.Context) error {
 	return err
 }
 
-// claim gives a location that admit accepts its format file and ID. The caller holds the lock.
+// claim gives a location that admit accepts an intact format file, and returns its ID. The
+// caller holds the lock.
 func (s *storage) claim(ctx context.Context, cluster, id string) (string, error) {
 	f, err := s.admit(ctx, cluster, id)
 	if err != nil || f.ID != "" {
 		return f.ID, err
 	}
 	f = format{Format: plainFormat, ClusterID: cluster, ID: rand.Text()}
+	if id != "" && id != AnyLocation {
+		f.ID = id
+	}
 	if s.key != nil {
 		f.Format, f.KeyID = encryptedFormat, s.key.id
 	}

@@ -12,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -102,10 +103,12 @@ func readList(ctx context.Context, t target, name string, f func(*entry) error) 
 		return marked{entropy.Errorf(entropy.CodeConflict, "the backup %s is damaged: %v", name, why).WithHint("choose another backup; list them with: entropy backup ls PLACE"), errDamaged}
 	}
 	b, err := t.get(ctx, name)
-	if errors.Is(err, errDamaged) {
+	switch {
+	case errors.Is(err, errDamaged):
 		return info, damaged("it cannot be decrypted")
-	}
-	if err != nil {
+	case errors.Is(err, syscall.EIO):
+		return info, damaged(err)
+	case err != nil:
 		return info, fmt.Errorf("read backup %s: %w", name, err)
 	}
 	z, err := zstd.NewReader(bytes.NewReader(b))
@@ -171,17 +174,4 @@ func (l Location) List(ctx context.Context) ([]Info, error) {
 		all = append(all, info)
 	}
 	return all, err
-}
-
-// isPlace refuses a place that has no backups.
-func isPlace(ctx context.Context, t target, place string) error {
-	b, err := t.get(ctx, formatFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return entropy.Errorf(entropy.CodeNotFound, "no backups found in %s", place).WithHint("use the location that the backup was written to")
-	}
-	if err != nil {
-		return err
-	}
-	_, err = readFormat(b)
-	return err
 }

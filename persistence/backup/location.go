@@ -36,6 +36,8 @@ type format struct {
 	ClusterID string `json:"cluster_id"`
 	ID        string `json:"id,omitempty"`     // tells this location from another at the same path
 	KeyID     string `json:"key_id,omitempty"` // of an encrypted location
+
+	inferred bool // the file is damaged, and the backups themselves gave these values
 }
 
 // storage is a location that may not contain backups yet.
@@ -92,6 +94,27 @@ func (s *storage) format(ctx context.Context) (format, error) {
 	if err != nil {
 		return format{}, err
 	}
+	f, err := s.checkFormat(b)
+	if err != nil && f.Format <= encryptedFormat {
+		if inferred, ok := s.inferFormat(ctx); ok {
+			return inferred, nil
+		}
+	}
+	return f, err
+}
+
+// inferFormat takes the format from the newest backup, if it opens with the key or lack of
+// one. Rot in one small file must not cost all backups.
+func (s *storage) inferFormat(ctx context.Context) (format, bool) {
+	names, err := lists(ctx, s.raw)
+	if err != nil || len(names) == 0 {
+		return format{}, false
+	}
+	info, err := readList(ctx, s.backups(), names[len(names)-1], nil)
+	return format{ClusterID: info.ClusterID, Format: plainFormat, inferred: true}, err == nil
+}
+
+func (s *storage) checkFormat(b []byte) (format, error) {
 	f, err := readFormat(b)
 	switch {
 	case err != nil:

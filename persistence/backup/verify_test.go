@@ -254,3 +254,18 @@ func TestEncryption(t *testing.T) {
 	_, err = CreateKey(wrong)
 	wantError(t, err, "already exists")
 }
+
+// proves P-4: a damaged format file costs no backup, and the next backup rewrites it.
+func TestDamagedFormatFile(t *testing.T) {
+	t.Parallel()
+	dir, place := dataDir(t), t.TempDir()
+	id := take(t, dir, place, 0).LocationID
+	for _, damage := range []string{"rot", `{"format":1,"cluster_id":"rot"}`} {
+		write(t, place, formatFile, damage)
+		wantRestored(t, place, "admin.token", "secret")
+		r, err := Take(t.Context(), Config{Dir: dir, Place: place, LocationID: id})
+		if b, _ := os.ReadFile(filepath.Join(place, formatFile)); err != nil || !strings.Contains(string(b), id) || !strings.Contains(string(b), r.ClusterID) {
+			t.Errorf("the format file has %s after %v", b, err)
+		}
+	}
+}
