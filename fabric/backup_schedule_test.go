@@ -1,0 +1,116 @@
+package fabric
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy/persistence/backup"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// testSchedule is a schedule of daily backups on a simulated clock.
+type testSchedule struct {
+	backupSchedule
+	t      *testing.T
+	at     time.Time
+	pauses []time.Duration
+}
+
+func newTestSchedule(t *testing.T) *testSchedule {
+	t.Helper()
+	dir := t.TempDir()
+	j, err := journal.Open(t.Context(), journal.Config{Path: filepath.Join(dir, JournalFile)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { j.Close() })
+	s := &testSchedule{t: t, at: time.Now()}
+	conf := BackupConfig{To: filepath.Join(t.TempDir(), "backups"), Keep: 2}
+	s.backupSchedule = backupSchedule{conf: conf.withDefaults(), dir: dir, log: slog.New(slog.DiscardHandler), now: func() time.Time { return s.at }, latest: new(atomic.Pointer[backupRecord])}
+	return s
+}
+
+func (s *testSchedule) runFor(d time.Duration) {
+	s.pauses = nil
+	s.sleep = func(_ context.Context, pause time.Duration) error {
+		s.at, s.pauses = s.at.Add(pause), append(s.pauses, pause)
+		if d -= pause; d <= 0 {
+			return context.Canceled
+		}
+		return nil
+	}
+	s.run(s.t.Context())
+}
+
+// want checks the number of backups, and that there is an alarm with the text, or none.
+func (s *testSchedule) want(backups int, alarm string) {
+	s.t.Helper()
+	all, _ := backup.List(s.t.Context(), s.conf.To)
+	alarms := strings.Join(backupAlarms(&s.record().BackupStatus, s.at), "\n")
+	if len(all) != backups || !strings.Contains(alarms, alarm) || alarm == "" && alarms != "" {
+		s.t.Fatalf("%d backups and the alarms %q; want %d and %q", len(all), alarms, backups, alarm)
+	}
+}
+
+// proves P-4: the schedule keeps its pace when its note cannot be written and the clock
+// jumps, and restarts do not rotate backups away.
+func TestScheduleWithoutNote(t *testing.T) {
+	t.Parallel()
+	s := newTestSchedule(t)
+	if err := os.MkdirAll(filepath.Join(s.dir, BackupFile, "in the way"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s.runFor(time.Hour)
+	s.at = s.at.AddDate(1, 0, 0)
+	s.runFor(time.Hour)
+	s.want(1, "")
+	for range 2 {
+		s.made, s.rest, s.latest = false, 0, new(atomic.Pointer[backupRecord])
+		s.runFor(time.Minute)
+	}
+	s.want(3, "")
+}
+
+// proves P-4: an unmounted disk is an alarm, is retried with backoff and is not written to.
+func TestScheduleWithUnmountedDisk(t *testing.T) {
+	t.Parallel()
+	s := newTestSchedule(t)
+	s.runFor(time.Minute)
+	if err := os.Rename(s.conf.To, s.conf.To+".away"); err != nil {
+		t.Fatal(err)
+	}
+	s.at, s.rest = s.at.Add(backupEvery), 0
+	s.runFor(15 * time.Minute)
+	s.want(0, "may not be mounted")
+	if _, err := os.Stat(s.conf.To); err == nil || !slices.Equal(s.pauses, []time.Duration{time.Minute, 2 * time.Minute, 4 * time.Minute, 8 * time.Minute}) {
+		t.Errorf("the location: %v; the pauses: %v", err, s.pauses)
+	}
+	if _, err := BackupWith(t.Context(), BackupRequest{Dir: s.dir, Place: s.conf.To, Init: true}); err != nil {
+		t.Fatal(err)
+	}
+	s.want(1, "")
+}
+
+// proves P-4: the scheduled scrub reports a damaged backup and replaces it at once.
+func TestScheduledScrub(t *testing.T) {
+	t.Parallel()
+	s := newTestSchedule(t)
+	s.conf.ScrubEvery = time.Hour
+	s.runFor(time.Minute)
+	lists, _ := filepath.Glob(filepath.Join(s.conf.To, "list", "*"))
+	if err := os.Truncate(lists[0], 20); err != nil {
+		t.Fatal(err)
+	}
+	s.runFor(70 * time.Minute)
+	s.want(2, "1 of 2 backups are damaged")
+	if s.record().VerifiedAt == nil {
+		t.Error("there is no verified backup")
+	}
+}
