@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -86,13 +87,12 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.started, float64(st.StartedAt.UnixMilli())/1000)
 	gauge(c.readOnly, map[bool]float64{true: 1}[st.ReadOnly])
 	gauge(c.alarms, float64(len(st.Alarms)))
-	if b := st.Backup; b != nil {
-		gauge(c.backupVerified, unixOrZero(b.VerifiedAt))
-		gauge(c.backupScrubbed, unixOrZero(b.ScrubbedAt))
-		gauge(c.backupInterval, b.Interval.D().Seconds())
-		gauge(c.backupFailed, map[bool]float64{true: 1}[b.Problem != ""])
-		gauge(c.backupDamaged, map[bool]float64{true: 1}[b.Damage != ""])
-	}
+	b := cmp.Or(st.Backup, new(entropy.BackupStatus))
+	gauge(c.backupVerified, unixOrZero(b.VerifiedAt))
+	gauge(c.backupScrubbed, unixOrZero(b.ScrubbedAt))
+	gauge(c.backupInterval, b.Interval.D().Seconds())
+	gauge(c.backupFailed, map[bool]float64{true: 1}[b.Problem != ""])
+	gauge(c.backupDamaged, map[bool]float64{true: 1}[b.Damage != ""])
 	kinds := slices.Sorted(maps.Keys(st.Counters))
 	for _, kind := range kinds[:min(len(kinds), maxKinds)] {
 		ch <- prometheus.MustNewConstMetric(c.counters, prometheus.CounterValue, st.Counters[kind], kind)
