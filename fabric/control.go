@@ -125,6 +125,8 @@ type Control struct {
 	system  *actors.System
 	running atomic.Pointer[actors.System] // as system, for those who may come before it
 
+	lastBackup atomic.Pointer[backupRecord] // of the schedule
+
 	relaying sync.RWMutex
 	relays   []*outbox.Relay // of the journal, each to a sink
 
@@ -224,6 +226,9 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		return nil, err
 	}
 	c.running.Store(c.system)
+	if err = c.finishTakeover(ctx); err != nil {
+		return nil, err
+	}
 	if err = c.connectLedger(ctx); err != nil {
 		return nil, err
 	}
@@ -260,6 +265,9 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 
 func (c *Control) openStorage(ctx context.Context) (err error) {
 	if c.dir, err = persistence.OpenDir(c.cfg.DataDir); err != nil {
+		return err
+	}
+	if err := backup.CheckRestored(c.cfg.DataDir); err != nil {
 		return err
 	}
 	if s, err := backup.ReadState(c.cfg.DataDir); err != nil || s != nil {
@@ -312,7 +320,7 @@ func (c *Control) pairings() api.Pairings {
 }
 
 func (c *Control) openServer() (err error) {
-	conf := telemetry.Config{Version: c.cfg.Version, Status: c.system, Journal: c.journalStats, Outbox: c.outboxStats}
+	conf := telemetry.Config{Version: c.cfg.Version, Status: withBackups{c}, Journal: c.journalStats, Outbox: c.outboxStats}
 	if c.watch != nil {
 		conf.Analyzer = c.analyzerStats
 	}

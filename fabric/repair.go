@@ -49,6 +49,9 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 			WithHint(restoreInstead)
 	}
 	if r.Damage != "" { // before it takes the other's place: a crash must not come in between
+		if _, err := noteTakeover(ctx, dir, repaired); err != nil {
+			return r, "", err
+		}
 		if _, err := journal.Promote(ctx, repaired); err != nil {
 			return r, "", err
 		}
