@@ -43,7 +43,8 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 		return r, "", entropy.Errorf(entropy.CodeConflict, "the repaired journal has %d problems, the first: %s", report.ProblemCount, report.Problems[0]).
 			WithHint("nothing was replaced; restore a backup: entropy restore PLACE --data DIR")
 	}
-	if r.Damage != "" { // before it takes the other's place: a crash must not come in between
+	// A partial restore may have been unable to list the --no-retry jobs.
+	if r.Damage != "" || partlyRestored(dir) { // before it takes the other's place: a crash must not come in between
 		if _, err := noteTakeover(ctx, dir, repaired); err != nil {
 			return r, "", err
 		}

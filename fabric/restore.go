@@ -120,7 +120,7 @@ func (r *Restoration) takeOver(ctx context.Context, path string, files *backup.R
 		if !journalDamaged(files) {
 			return err
 		}
-		files.Warnings = append(files.Warnings, "the lists of tokens and --no-retry jobs are incomplete: "+err.Error())
+		files.Warnings = append(files.Warnings, "the damaged journal's tokens and --no-retry jobs cannot be listed; after entropy repair, the control plane holds those jobs")
 	}
 	if len(files.Damaged) == 0 {
 		return nil
@@ -145,11 +145,16 @@ func (r *Restoration) describe(ctx context.Context, path string) (err error) {
 	return err
 }
 
+func partlyRestored(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, damageFile))
+	return err == nil
+}
+
 // restoreAlarms reports a partial restore.
 func (c *Control) restoreAlarms() []string {
-	path := filepath.Join(c.cfg.DataDir, damageFile)
-	if _, err := os.Stat(path); err != nil {
+	if !partlyRestored(c.cfg.DataDir) {
 		return nil
 	}
+	path := filepath.Join(c.cfg.DataDir, damageFile)
 	return []string{"the data directory was restored from a damaged backup; " + path + " lists the affected files, and removing it clears this alarm"}
 }

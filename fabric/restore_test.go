@@ -78,6 +78,20 @@ func TestTakeoverHoldsNoRetryJobs(t *testing.T) {
 	}
 }
 
+// proves H-8: the advice of a control plane that a later generation has stopped works at once.
+func TestPromoteOvertakesWhatWasSeen(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	openQuiet(t, dir).Close()
+	seen := entropy.Position{Epoch: entropy.NextGeneration(entropy.NextGeneration(1))}
+	if err := os.WriteFile(filepath.Join(dir, fabric.SupersededFile), []byte(seen.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if pos, err := fabric.Promote(t.Context(), dir); err != nil || entropy.Generation(pos.Epoch) != 3 {
+		t.Errorf("promoted to %s, %v", pos, err)
+	}
+}
+
 // proves P-4, H-8: a worker that joined after the backup gets back in, and follows a second
 // restore of the same backup too.
 func TestRestoreTwice(t *testing.T) {

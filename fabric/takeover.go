@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/system"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -43,7 +46,14 @@ func noteTakeover(ctx context.Context, dir, path string) (hold []entropy.JobID, 
 	if hold, err = unstartedNoRetry(ctx, r); err != nil {
 		return nil, fmt.Errorf("list the --no-retry jobs: %w", err)
 	}
-	return hold, writeNote(dir, takeoverFile, takeover{Hold: hold})
+	owner, err := os.Stat(filepath.Join(dir, JournalFile))
+	if err == nil {
+		err = writeNote(dir, takeoverFile, takeover{Hold: hold})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return hold, system.GiveTo(filepath.Join(dir, takeoverFile), owner) // root may do this for a service
 }
 
 // unstartedNoRetry returns the --no-retry jobs that could still start; an array stands for its
@@ -85,15 +95,20 @@ func (c *Control) finishTakeover(ctx context.Context) error {
 	if t == nil || t.Done || len(t.Hold) == 0 {
 		return nil
 	}
-	for _, id := range t.Hold {
-		_, err := c.system.Hold(ctx, id, entropy.Operation{Reason: holdReason})
-		switch code := entropy.ErrorCode(err); {
-		case err == nil:
-			c.cfg.Logger.Warn("held a job: "+holdReason, "job", id, "to_run_it", "entropy release "+id)
-		case code != entropy.CodeConflict && code != entropy.CodeNotFound: // those ended under an earlier release
-			return fmt.Errorf("hold job %s: %w", id, err)
+	for ids := range slices.Chunk(t.Hold, entropy.MaxBatch) {
+		reply, err := c.system.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbHold, IDs: ids, Operation: entropy.Operation{Reason: holdReason}})
+		for _, item := range reply.Items {
+			// A job may have ended, and been pruned, under an earlier release.
+			if code := entropy.ErrorCode(item.Err()); err == nil && code != entropy.CodeConflict && code != entropy.CodeNotFound {
+				err = item.Err()
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("hold the --no-retry jobs: %w", err)
 		}
 	}
+	c.cfg.Logger.Warn("held the unfinished --no-retry jobs, which may have run before the restore or promotion; release or cancel each one",
+		"listed_in", filepath.Join(c.cfg.DataDir, takeoverFile))
 	t.Done = true
 	return writeNote(c.cfg.DataDir, takeoverFile, t)
 }

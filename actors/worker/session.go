@@ -182,7 +182,7 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 			r = nil
 			continue
 		}
-		n.trouble("registration failed", err)
+		n.trouble("registration failed", explainRefusal(err, first))
 		if !unreachable(err) {
 			if first && hopeless(err, time.Since(began)) {
 				return entropy.Registered{}, fmt.Errorf("register worker %s: %w", n.conf.Name, err)
@@ -193,6 +193,15 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 		wait.pause(life)
 	}
 	return entropy.Registered{}, nil
+}
+
+// explainRefusal gives advice to a worker that the control plane knew before and now refuses.
+func explainRefusal(err error, first bool) error {
+	if first || entropy.ErrorCode(err) != entropy.CodeUnauthorized {
+		return err
+	}
+	return entropy.Errorf(entropy.CodeUnauthorized, "the control plane no longer accepts this worker: %s", entropy.AsError(err).Message).
+		WithHint("if it was restored from a backup, restart this worker with a new token in --token-file; create one with: entropy token create --role join")
 }
 
 // hopeless reports whether a refused first registration should not be repeated.
