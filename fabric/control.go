@@ -224,11 +224,10 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		return nil, err
 	}
 	c.running.Store(c.system)
-	if err = c.finishTakeover(ctx); err != nil {
-		return nil, err
-	}
-	if err = c.connectLedger(ctx); err != nil {
-		return nil, err
+	for _, step := range []func(context.Context) error{c.finishTakeover, c.connectLedger} {
+		if err = step(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if err = c.openGossip(); err != nil {
 		return nil, err
