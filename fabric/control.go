@@ -231,14 +231,10 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 			return nil, err
 		}
 	}
-	if err = c.openGossip(); err != nil {
-		return nil, err
-	}
-	if err = c.openApprovals(); err != nil {
-		return nil, err
-	}
-	if err = c.openServer(); err != nil {
-		return nil, err
+	for _, step := range []func() error{c.openGossip, c.openApprovals, c.openServer} {
+		if err = step(); err != nil {
+			return nil, err
+		}
 	}
 	close(opened)
 	c.openDiscovery()
