@@ -26,10 +26,34 @@ func (s *System) tallied(ctx context.Context, id entropy.JobID) (a *entropy.Arra
 	if a, err = s.array(ctx, id); err != nil || a == nil {
 		return nil, t, err
 	}
-	if t, err = s.cfg.Journal.Members(ctx, id); err == nil {
-		t.AddRest(a)
+	if t, err = s.cfg.Journal.Members(ctx, id); err != nil {
+		return a, t, err
 	}
-	return a, t, err
+	if t.AddRest(a); lacksMembers(a, &t) { // it may have been pruned between the two reads
+		if still, err := s.array(ctx, id); err != nil || still == nil {
+			return nil, entropy.ArrayTally{}, err
+		}
+	}
+	return a, t, nil
+}
+
+func lacksMembers(a *entropy.Array, t *entropy.ArrayTally) bool {
+	n := int64(0)
+	for _, members := range t.States {
+		n += members
+	}
+	return n < int64(a.Count)
+}
+
+// checkWhole refuses a dependency on an array of which an earlier release pruned some members:
+// one of those may have failed.
+func (s *System) checkWhole(ctx context.Context, id entropy.JobID) error {
+	a, t, err := s.tallied(ctx, id)
+	if err == nil && a != nil && lacksMembers(a, &t) {
+		return entropy.Errorf(entropy.CodeConflict, "the outcome of array %s is unknown, because some of its members were pruned; nothing was submitted", id).
+			WithHint("submit the job without this dependency")
+	}
+	return err
 }
 
 // memberOfRest returns the member of a large array that has this ID and is not a job, or nil.

@@ -235,7 +235,7 @@ func (s *System) dropCheckpoints(j *entropy.Job) {
 }
 
 // SweepCheckpoints removes the checkpoints of jobs that succeeded, that are not
-// known any more, or that ended before the given time. It returns how many jobs
+// known any more, or that ended before the given time and are not pinned. It returns how many jobs
 // had any.
 func (s *System) SweepCheckpoints(ctx context.Context, endedBefore time.Time) (removed int, err error) {
 	if s.cfg.Checkpoints == nil {
@@ -266,7 +266,7 @@ func (s *System) sweepCheckpoints(ctx context.Context, id entropy.JobID, endedBe
 	case entropy.ErrorCode(err) == entropy.CodeNotFound:
 	case err != nil:
 		return false, err
-	case !j.State.Terminal(), len(j.Checkpoints) > 0 && j.FinishedAt.After(endedBefore):
+	case !j.State.Terminal(), len(j.Checkpoints) > 0 && (j.FinishedAt.After(endedBefore) || s.policy.Load().Retention.Pins(j)):
 		return false, nil
 	}
 	return true, s.cfg.Checkpoints.PruneCheckpoints(id, nil)

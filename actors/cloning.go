@@ -23,6 +23,7 @@ type unit struct {
 	job     *entropy.Job
 	array   *entropy.Array
 	members []*entropy.Job
+	pruned  []entropy.JobID // dependencies that were met and no longer exist
 }
 
 func (u *unit) id() entropy.JobID {
@@ -101,6 +102,9 @@ func (c *cloning) accept(ctx context.Context) error {
 		return err
 	}
 	for i := range c.units {
+		if err := c.findPruned(ctx, &c.units[i]); err != nil {
+			return err
+		}
 		if err := c.make(g, &c.units[i]); err != nil {
 			return err
 		}
@@ -109,9 +113,30 @@ func (c *cloning) accept(ctx context.Context) error {
 	return err
 }
 
+// findPruned notes the dependencies of a unit that were met and have been pruned since. A job
+// that has started proves that they were met. Without that proof a missing dependency is an
+// error, because it may have failed.
+func (c *cloning) findPruned(ctx context.Context, u *unit) error {
+	jobs := u.members
+	if u.job != nil {
+		jobs = []*entropy.Job{u.job}
+	}
+	i := slices.IndexFunc(jobs, func(j *entropy.Job) bool { return len(j.Attempts) > 0 })
+	if i < 0 || len(jobs[i].Spec.After) == 0 {
+		return nil
+	}
+	var ids []entropy.JobID
+	for _, d := range jobs[i].Spec.After {
+		ids = append(ids, d.Job)
+	}
+	at, err := c.s.standings(ctx, ids)
+	u.pruned = slices.DeleteFunc(ids, func(id entropy.JobID) bool { return at[id].State != "" })
+	return err
+}
+
 func (c *cloning) make(g *entropy.Group, u *unit) error {
 	if u.array == nil {
-		j, err := c.groupJob(u.job, c.rewire(u.job.Spec.After), nil)
+		j, err := c.groupJob(u.job, c.rewire(u.job.Spec.After, u.pruned), nil)
 		if err != nil {
 			return err
 		}
@@ -127,7 +152,7 @@ func (c *cloning) make(g *entropy.Group, u *unit) error {
 		next.Rest, next.Count, next.Last = &entropy.ArrayRest{Count: r.Count, Replace: r.Replace}, next.Count+r.Count, old.Last
 	}
 	next.Spec.RetryOf, next.Spec.NotBefore, next.Spec.NotAfter = old.ID, nil, nil
-	next.Spec.After = c.rewire(old.Spec.After)
+	next.Spec.After = c.rewire(old.Spec.After, u.pruned)
 	jobs := make([]entropy.GroupJob, len(u.members))
 	for i, m := range u.members {
 		var err error
@@ -145,9 +170,9 @@ func (c *cloning) groupJob(old *entropy.Job, after []entropy.Dependency, member 
 	return entropy.GroupJob{ID: c.to[old.ID], Hash: hash, Spec: spec}, err
 }
 
-// rewire returns what a spec waits for, with the new jobs in place of the old.
-func (c *cloning) rewire(after []entropy.Dependency) []entropy.Dependency {
-	out := slices.Clone(after)
+// rewire returns what a spec waits for, with the new jobs in place of the old, and without the pruned.
+func (c *cloning) rewire(after []entropy.Dependency, pruned []entropy.JobID) []entropy.Dependency {
+	out := slices.DeleteFunc(slices.Clone(after), func(d entropy.Dependency) bool { return slices.Contains(pruned, d.Job) })
 	for i := range out {
 		if to, ok := c.to[out[i].Job]; ok {
 			out[i].Job = to

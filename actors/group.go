@@ -223,6 +223,14 @@ func (a *acceptance) lookUpstream(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	for _, id := range a.group.Upstream() {
+		if at[id].State != entropy.Succeeded {
+			continue
+		}
+		if err := a.s.checkWhole(ctx, id); err != nil {
+			return err
+		}
+	}
 	for _, id := range up {
 		if at[id].State == "" {
 			if m, err := a.s.memberOfRest(ctx, id); err == nil && m != nil {

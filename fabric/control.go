@@ -138,6 +138,7 @@ type Control struct {
 	server     *api.Server
 
 	disk     diskWatch
+	reserve  reserve
 	age      *ageGuard
 	pruning  pruning
 	pruneNow chan struct{} // has a token when somebody asks for it
@@ -266,6 +267,8 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		return cmp.Or[error](err, entropy.Errorf(entropy.CodeConflict, "the data directory %s belongs to a standby", c.cfg.DataDir).
 			WithHint("to fail over to it, run: entropy promote --old-is-dead --data %s", c.cfg.DataDir))
 	}
+	c.reserve.dir, c.reserve.log = c.cfg.DataDir, c.cfg.Logger
+	c.reserve.release(forStart)
 	c.journal, err = journal.Open(ctx, journal.Config{Path: filepath.Join(c.cfg.DataDir, JournalFile), Logger: c.cfg.Logger, CommitMark: c.cfg.CommitMark})
 	if err != nil {
 		return err
@@ -385,6 +388,7 @@ func (c *Control) Run(ctx context.Context) error {
 	sweeping.Go(func() { c.disk.run(ctx, c.cfg.DataDir, c.cfg.Logger) })
 	sweeping.Go(func() { c.scrub(ctx) })
 	sweeping.Go(func() { c.watchClock(ctx) })
+	sweeping.Go(func() { c.reserve.run(ctx) })
 	defer func() {
 		cancel(nil)
 		sweeping.Wait()

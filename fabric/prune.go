@@ -1,9 +1,12 @@
 package fabric
 
 import (
+	"cmp"
 	"context"
-	"slices"
+	"errors"
+	"fmt"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -61,7 +64,7 @@ func (c *Control) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.Pr
 		c.pruning.Unlock()
 	}
 	if r.DryRun {
-		return c.prune(ctx, time.Now(), true)
+		return c.pruneToTheEnd(ctx, true)
 	}
 	why := c.clockHeld()
 	c.pruning.Lock()
@@ -115,30 +118,17 @@ func (c *Control) runPrune(ctx context.Context) {
 		c.pruning.Lock()
 		c.pruning.running = true
 		c.pruning.Unlock()
-		r, err := c.prune(ctx, time.Now(), false)
+		r, err := c.pruneToTheEnd(ctx, false)
 		if err != nil && ctx.Err() == nil {
 			c.cfg.Logger.Error("pruning did not finish", "error", err)
-			r.Note = err.Error()
+			r.Note, r.Failed = err.Error(), true
 		}
 		c.pruning.Lock()
+		if err != nil {
+			c.pruning.last.Policy = 0 // the next run must look at all output again
+		}
 		c.pruning.last.PruneReport, c.pruning.running = r, false
 		c.pruning.Unlock()
-	}
-}
-
-// selection is what the retention takes.
-type selection struct {
-	gone    map[int64]bool // jobs and actions, by number
-	newest  journal.Ended  // of the jobs and actions that go, the one that ended last
-	output  []entropy.JobID
-	noFiles map[int64]bool // jobs whose files go
-	filesTo time.Time      // when the newest of them ended
-}
-
-func (s *selection) take(e journal.Ended) {
-	s.gone[e.No] = true
-	if e.FinishedAt.After(s.newest.FinishedAt) {
-		s.newest = e
 	}
 }
 
@@ -168,38 +158,76 @@ func (c *Control) prune(ctx context.Context, now time.Time, dry bool) (r entropy
 	if r.Note = note; err != nil {
 		return r, err
 	}
-	if err := c.eachOutput(ctx, s, func(ids []entropy.AssignmentID) error { return c.dropOutput(ids, &r) }); err != nil {
-		return r, err
-	}
-	cut := journal.Cut{Upto: upto, Gone: s.gone, Archive: c.dir.Join(ArchiveDir), Files: func(jobs []*entropy.Job) error { return c.dropFiles(jobs, &r) }}
+	cut := journal.Cut{Upto: upto, Gone: s.gone, Archive: c.dir.Join(ArchiveDir), Check: func() error { return c.samePolicy(ctx, policy.Version) },
+		Files: func(jobs []*entropy.Job) error { return c.dropFiles(jobs, &r) }}
 	if keep.NoArchive {
 		cut.Archive = ""
+	}
+	if err := c.journal.Narrow(ctx, cut); err != nil {
+		return r, err
+	}
+	if err := c.dropExpiredOutput(ctx, s, cut, &r); err != nil {
+		return r, err
 	}
 	if dry {
 		gone, err := c.journal.Weigh(ctx, cut)
 		r.Jobs, r.Actions, r.Events = gone.Jobs, gone.Actions, gone.Events
 		if err == nil {
-			err = c.dropUnnamed(ctx, journal.Unnamed{NoFiles: s.noFiles, Gone: cut.Gone, Events: gone.Seq}, &r)
+			err = c.dropUnnamed(ctx, journal.Unnamed{NoFiles: s.noFiles, Gone: cut.Gone, Events: gone.Seq}, cut.Check, &r)
 		}
 		return r, err
 	}
-	gone, err := c.journal.Cut(ctx, cut)
-	r.Jobs, r.Actions, r.Events = gone.Jobs, gone.Actions, gone.Events
-	c.system.Removed(gone.States)
-	if err == nil {
-		err = c.dropUnnamed(ctx, journal.Unnamed{NoFiles: s.noFiles}, &r)
-	}
-	if err == nil {
-		_, err = c.journal.ForgetOperations(ctx, now.Add(-operationsKept))
-	}
-	if err == nil {
-		err = c.store.ShrinkLogs(ctx)
-	}
-	if err != nil {
+	if err := c.removeSelected(ctx, s, cut, &r); err != nil {
 		return r, err
 	}
 	c.cfg.Logger.Info("removed what is older than the retention", "jobs", r.Jobs, "actions", r.Actions, "events", r.Events, "outputs", r.Outputs, "files", r.Files, "bytes", r.Bytes)
 	return r, c.notePruned(r, policy.Version, s.filesTo)
+}
+
+// removeSelected cuts the journal, then removes the files that nothing names any more.
+func (c *Control) removeSelected(ctx context.Context, s *selection, cut journal.Cut, r *entropy.PruneReport) error {
+	if len(s.gone)+len(s.noFiles)+r.Outputs > 0 && c.reserve.release(forPrune) {
+		cut.ArchiveEvents = lowDiskEvents
+	}
+	gone, err := c.journal.Cut(ctx, cut)
+	if errors.Is(err, syscall.ENOSPC) && cut.Archive != "" {
+		err = fmt.Errorf("%w; to prune without an archive, run: entropy retention set --archive=false", err)
+	}
+	r.Jobs, r.Actions, r.Events = gone.Jobs, gone.Actions, gone.Events
+	c.system.Removed(gone.States)
+	if err == nil && len(s.noFiles) > 0 { // first, so that verify can explain the missing files after a crash
+		err = c.notePruned(*r, 0, s.filesTo)
+	}
+	if err == nil {
+		err = c.dropUnnamed(ctx, journal.Unnamed{NoFiles: s.noFiles}, cut.Check, r)
+	}
+	if err == nil {
+		_, err = c.journal.ForgetOperations(ctx, r.At.Add(-operationsKept))
+	}
+	if err == nil {
+		err = c.store.ShrinkLogs(ctx)
+	}
+	return err
+}
+
+// samePolicy stops a prune whose policy is out of date: a new pin or rule may protect what it selected.
+func (c *Control) samePolicy(ctx context.Context, version uint64) error {
+	p, err := c.system.Policy(ctx)
+	if err == nil && p.Version != version {
+		return errPolicyChanged
+	}
+	return cmp.Or(err, ctx.Err())
+}
+
+var errPolicyChanged = errors.New("the policy changed during the prune")
+
+// pruneToTheEnd prunes, and starts again whenever the policy changes meanwhile.
+func (c *Control) pruneToTheEnd(ctx context.Context, dry bool) (entropy.PruneReport, error) {
+	for {
+		if r, err := c.prune(ctx, time.Now(), dry); !errors.Is(err, errPolicyChanged) {
+			return r, err
+		}
+	}
 }
 
 func (c *Control) notePruned(r entropy.PruneReport, policy uint64, files time.Time) error {
@@ -214,81 +242,10 @@ func (c *Control) notePruned(r entropy.PruneReport, policy uint64, files time.Ti
 	return writeNote(c.cfg.DataDir, pruneFile, &note)
 }
 
-// choose finds what goes. Output that had been old enough at since is gone already.
-func (c *Control) choose(ctx context.Context, keep *entropy.Retention, now, since time.Time) (*selection, error) {
-	s := &selection{gone: make(map[int64]bool), noFiles: make(map[int64]bool)}
-	needed, err := c.journal.Needed(ctx)
-	if err != nil {
-		return nil, err
-	}
-	rules := make([]ruleUse, len(keep.Rules))
-	for i := range keep.Rules {
-		rules[i].RetentionRule = &keep.Rules[i]
-		if len(rules[i].Labels) > 0 {
-			if rules[i].labeled, err = c.journal.Labeled(ctx, rules[i].Labels); err != nil {
-				return nil, err
-			}
-		}
-	}
-	err = c.journal.EachEnded(ctx, now, func(e journal.Ended) error {
-		i := slices.IndexFunc(rules, func(u ruleUse) bool { return u.fits(&e) })
-		if i < 0 || needed[e.No] || slices.Contains(keep.Pinned, entropy.JobID(e.ID)) {
-			return nil
-		}
-		u := &rules[i]
-		if u.MaxBytes > 0 {
-			j, err := c.journal.Job(ctx, entropy.JobID(e.ID))
-			if err != nil {
-				return err
-			}
-			u.bytes += c.system.SizeOf(j)
-		}
-		switch u.count++; {
-		case u.removes(&e, now):
-			s.take(e)
-			return nil
-		case older(e.FinishedAt, u.Output, now) && !older(e.FinishedAt, u.Output, since):
-			s.output = append(s.output, entropy.JobID(e.ID))
-		}
-		if older(e.FinishedAt, u.Files, now) {
-			s.noFiles[e.No] = true
-			if e.FinishedAt.After(s.filesTo) {
-				s.filesTo = e.FinishedAt
-			}
-		}
-		return nil
-	})
-	if err != nil || keep.Actions == 0 {
-		return s, err
-	}
-	return s, c.journal.EndedActions(ctx, now.Add(-keep.Actions.D()), s.take)
-}
-
-// ruleUse is a rule while the jobs are gone through, the newest first.
-type ruleUse struct {
-	*entropy.RetentionRule
-	labeled map[int64]bool
-	count   int
-	bytes   int64
-}
-
-func (u *ruleUse) fits(e *journal.Ended) bool {
-	return (u.Queue == "" || u.Queue == e.Queue) && (len(u.Labels) == 0 || u.labeled[e.No])
-}
-
-func (u *ruleUse) removes(e *journal.Ended, now time.Time) bool {
-	tooMany := u.MaxJobs > 0 && u.count > u.MaxJobs || u.MaxBytes > 0 && entropy.Amount(u.bytes) > u.MaxBytes/entropy.Unit
-	return older(e.FinishedAt, u.Jobs, now) || tooMany && older(e.FinishedAt, entropy.Duration(entropy.MinRetention), now)
-}
-
-func older(t time.Time, than entropy.Duration, now time.Time) bool {
-	return than > 0 && t.Before(now.Add(-than.D()))
-}
-
 // prunable returns up to which event the journal may be cut: the last of what goes, unless
 // somebody has yet to get it.
 func (c *Control) prunable(ctx context.Context, s *selection) (upto uint64, note string, err error) {
-	if len(s.gone) == 0 {
+	if s.newest.No == 0 {
 		return c.journal.Removed(), "", nil
 	}
 	if upto, err = c.journal.LastEvent(ctx, s.newest.No); err != nil {
@@ -310,14 +267,20 @@ func (c *Control) prunable(ctx context.Context, s *selection) (upto uint64, note
 	return max(upto, c.journal.Removed()), note, err
 }
 
-// eachOutput calls f with the attempts of each job that stays while its output goes.
-func (c *Control) eachOutput(ctx context.Context, s *selection, f func([]entropy.AssignmentID) error) error {
-	for _, id := range s.output {
-		j, err := c.journal.Job(ctx, id)
-		if err != nil {
-			return err
+// dropExpiredOutput is for the output of the jobs that stay.
+func (c *Control) dropExpiredOutput(ctx context.Context, s *selection, cut journal.Cut, r *entropy.PruneReport) error {
+	for _, e := range s.output {
+		if cut.Gone[e.No] {
+			continue
 		}
-		if err := f(attemptsOf(j)); err != nil {
+		j, err := c.journal.Job(ctx, entropy.JobID(e.ID))
+		if err == nil {
+			err = cut.Check()
+		}
+		if err == nil {
+			err = c.dropOutput(attemptsOf(j), r)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -377,7 +340,7 @@ func (c *Control) dropFiles(jobs []*entropy.Job, r *entropy.PruneReport) error {
 }
 
 // dropUnnamed is for the content that nothing names any more.
-func (c *Control) dropUnnamed(ctx context.Context, but journal.Unnamed, r *entropy.PruneReport) error {
+func (c *Control) dropUnnamed(ctx context.Context, but journal.Unnamed, check func() error, r *entropy.PruneReport) error {
 	began := time.Now().Add(-unnamedKept)
 	unnamed := make(map[string]int64)
 	if err := c.store.Old(began, func(sum string, size int64) { unnamed[sum] = size }); err != nil || len(unnamed) == 0 {
@@ -387,6 +350,9 @@ func (c *Control) dropUnnamed(ctx context.Context, but journal.Unnamed, r *entro
 		return err
 	}
 	for sum, size := range unnamed {
+		if err := check(); err != nil {
+			return err
+		}
 		if !r.DryRun {
 			if ok, err := c.store.RemoveOld(sum, began); err != nil {
 				return err

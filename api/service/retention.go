@@ -11,11 +11,12 @@ import (
 
 // Retention says how long what has ended is kept. The zero value keeps everything.
 type Retention struct {
-	// Rules say it for jobs: the first that fits a job counts. One that none fits stays.
+	// Rules apply to jobs. The first that matches a job applies, together with the other matching
+	// rules that are as specific: the one that keeps longer wins. A job that matches none stays.
 	Rules []RetentionRule `json:"rules,omitempty"`
 	// Actions is how long ended actions are kept; 0: for good.
 	Actions core.Duration `json:"actions,omitzero"`
-	// Pinned are jobs that stay, whatever the rules say, with all that they have.
+	// Pinned are jobs and arrays that stay, whatever the rules say, with all that they have.
 	Pinned []core.JobID `json:"pinned,omitempty"`
 	// NoArchive lets old events go without writing them into the archive first.
 	NoArchive bool `json:"no_archive,omitempty"`
@@ -55,8 +56,8 @@ func (r *RetentionRule) SameJobs(o *RetentionRule) bool {
 	return r.Queue == o.Queue && len(r.Labels) == len(o.Labels) && o.Fits(o.Queue, r.Labels) && r.Fits(r.Queue, o.Labels)
 }
 
-// conditions is how much a rule asks of a job.
-func (r *RetentionRule) conditions() int {
+// Specificity ranks a rule: by its number of labels, then by whether it names a queue.
+func (r *RetentionRule) Specificity() int {
 	n := 2 * len(r.Labels)
 	if r.Queue != "" {
 		n++
@@ -65,14 +66,26 @@ func (r *RetentionRule) conditions() int {
 }
 
 // Set replaces the rule for the same jobs, or adds r where it counts before the more
-// general ones. A rule that limits nothing is removed.
+// general ones. A rule without limits keeps its jobs forever; the one for all jobs is then
+// not stored, because that is the default.
 func (r *Retention) Set(rule RetentionRule) {
-	rules := slices.DeleteFunc(slices.Clone(r.Rules), func(o RetentionRule) bool { return o.SameJobs(&rule) })
-	if rule.Jobs != 0 || rule.MaxJobs != 0 || rule.MaxBytes != 0 || rule.Output != 0 || rule.Files != 0 {
+	r.Remove(rule)
+	rules := r.Rules
+	if rule.Specificity() > 0 || rule.Jobs != 0 || rule.MaxJobs != 0 || rule.MaxBytes != 0 || rule.Output != 0 || rule.Files != 0 {
 		rules = append(rules, rule)
 	}
-	slices.SortStableFunc(rules, func(a, b RetentionRule) int { return cmp.Compare(b.conditions(), a.conditions()) })
+	slices.SortStableFunc(rules, func(a, b RetentionRule) int { return cmp.Compare(b.Specificity(), a.Specificity()) })
 	r.Rules = rules
+}
+
+// Remove removes the rule for the same jobs as rule, if there is one.
+func (r *Retention) Remove(rule RetentionRule) {
+	r.Rules = slices.DeleteFunc(slices.Clone(r.Rules), func(o RetentionRule) bool { return o.SameJobs(&rule) })
+}
+
+// Pins reports whether a job is pinned, itself or through its array.
+func (r *Retention) Pins(j *jobs.Job) bool {
+	return slices.Contains(r.Pinned, j.ID) || j.Spec.Array != nil && slices.Contains(r.Pinned, j.Spec.Array.Of)
 }
 
 func (r *Retention) validate(bad func(format string, args ...any)) {
@@ -116,7 +129,8 @@ type PruneReport struct {
 	Jobs    int       `json:"jobs"`
 	Actions int       `json:"actions"`
 	Events  uint64    `json:"events"`
-	Note    string    `json:"note,omitempty"` // why not everything went that should
+	Note    string    `json:"note,omitempty"`   // why not everything went that should
+	Failed  bool      `json:"failed,omitempty"` // it stopped with an error, which Note has
 
 	Outputs     int   `json:"outputs"`     // attempts whose output goes
 	Files       int   `json:"files"`       // contents that nothing names any more

@@ -31,10 +31,10 @@ const SumsFile = "SHA256SUMS"
 
 func archiveName(from, to uint64) string { return fmt.Sprintf("events-%012d-%012d.jsonl.gz", from, to) }
 
-// archive writes the events from the oldest up to about seq into a file of their own, one
+// archive writes the events from the oldest up to upto, about most of them, into a file of their own, one
 // JSON object a line, and returns where they end. They are checked on the way, and on disk
 // when it returns.
-func (j *Journal) archive(ctx context.Context, dir string, upto uint64) (end uint64, err error) {
+func (j *Journal) archive(ctx context.Context, dir string, upto, most uint64) (end uint64, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return 0, fmt.Errorf("make the archive: %w", err)
 	}
@@ -44,7 +44,7 @@ func (j *Journal) archive(ctx context.Context, dir string, upto uint64) (end uin
 	}
 	defer os.Remove(f.Name()) //nolint:errcheck // it has another name by then, or is not wanted
 	sum := sha256.New()
-	from, end, err := j.copyEvents(ctx, io.MultiWriter(f, sum), upto)
+	from, end, err := j.copyEvents(ctx, io.MultiWriter(f, sum), upto, most)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return 0, fmt.Errorf("write the archive: %w", err)
 	}
@@ -56,7 +56,7 @@ func (j *Journal) archive(ctx context.Context, dir string, upto uint64) (end uin
 }
 
 // copyEvents writes the oldest events as lines.
-func (j *Journal) copyEvents(ctx context.Context, to io.Writer, upto uint64) (from, end uint64, err error) {
+func (j *Journal) copyEvents(ctx context.Context, to io.Writer, upto, most uint64) (from, end uint64, err error) {
 	z, err := gzip.NewWriterLevel(to, gzip.BestSpeed)
 	if err != nil {
 		return 0, 0, err
@@ -76,6 +76,9 @@ func (j *Journal) copyEvents(ctx context.Context, to io.Writer, upto uint64) (fr
 				return err
 			}
 			for _, s := range seals {
+				if end-begin.last >= most {
+					return nil
+				}
 				err = c.each(ctx, "SELECT "+eventColumns+eventTables+"WHERE v.seq >= ? AND v.seq <= ? ORDER BY v.seq", []driver.Value{int64(k.next), int64(s.last)}, func(row []driver.Value) error {
 					e, err := decodeRow(row)
 					if err == nil {

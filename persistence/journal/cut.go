@@ -1,11 +1,14 @@
 package journal
 
 import (
+	"cmp"
 	"context"
 	"database/sql/driver"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -17,12 +20,17 @@ type Cut struct {
 	// Upto is the last event that may go. The newest batches stay all the same.
 	Upto uint64
 	// Gone are the numbers of the ended jobs and actions that go with their events, as
-	// [Reader.EachEnded] and [Reader.EndedActions] tell them. The others stay as they are.
+	// [Reader.EachEnded] and [Reader.EndedActions] tell them, and of arrays. The others stay
+	// as they are, with their events. A cut takes out of it what must stay: see [Journal.Narrow].
 	Gone map[int64]bool
 	// Files removes what jobs have outside the journal, before they go. Nil: nobody does.
 	Files func([]*entropy.Job) error
+	// Check, if not nil, is called before each transaction. An error stops the cut.
+	Check func() error
 	// Archive is a directory that gets the events before they go; "" means none.
 	Archive string
+	// ArchiveEvents is about how many events are archived before any is removed; 0 means 500,000.
+	ArchiveEvents uint64
 }
 
 // CutReport says what went.
@@ -46,10 +54,18 @@ func (j *Journal) Cut(ctx context.Context, c Cut) (report CutReport, err error) 
 	if err != nil {
 		return report, err
 	}
+	linked, err := j.narrow(ctx, c.Gone, upto)
+	if err != nil {
+		return report, err
+	}
+	c.Gone = maps.Clone(c.Gone) // from here on, those that go with their last event
+	for _, no := range slices.Concat(linked...) {
+		delete(c.Gone, no)
+	}
 	for j.cut.Load() < upto {
 		part := upto
 		if c.Archive != "" {
-			if part, err = j.archive(ctx, c.Archive, min(upto, j.cut.Load()+archiveEvents)); err != nil {
+			if part, err = j.archive(ctx, c.Archive, upto, cmp.Or(c.ArchiveEvents, archiveEvents)); err != nil {
 				return report, err
 			}
 		}
@@ -60,7 +76,7 @@ func (j *Journal) Cut(ctx context.Context, c Cut) (report CutReport, err error) 
 		}
 	}
 	report.Seq = j.cut.Load()
-	return report, j.clear(ctx, &c, &report)
+	return report, j.clear(ctx, &c, linked, &report)
 }
 
 // cuttable returns the end of the last batch that may go.
@@ -124,10 +140,7 @@ func (j *Journal) step(ctx context.Context, c *Cut, upto uint64, report *CutRepo
 			gone = append(gone, l)
 		}
 	}
-	if err := c.files(gone); err != nil {
-		return err
-	}
-	if err := j.chore(ctx, func(w *writer) error { return w.remove(p) }); err != nil {
+	if err := j.removePiece(ctx, c, p, gone); err != nil {
 		return err
 	}
 	j.cut.Store(p.end.last)
@@ -144,7 +157,7 @@ func (r *CutReport) add(gone []*cutLife) {
 				r.States = make(map[entropy.State]int64)
 			}
 			r.States[l.job.State]++
-		} else {
+		} else if kind, _ := entropy.SplitEntity(l.name); kind != entropy.KindArray {
 			r.Actions++
 		}
 	}
@@ -323,83 +336,12 @@ func (l *cutLife) stay(ctx context.Context, c *conn, spec string) error {
 	return err
 }
 
-// clear removes the jobs and actions that go and whose last event had gone earlier.
-func (j *Journal) clear(ctx context.Context, c *Cut, report *CutReport) error {
-	var numbers []int64
-	err := j.with(ctx, func(conn *conn) error {
-		return conn.each(ctx, "SELECT no FROM base", nil, func(row []driver.Value) error {
-			if no := num(row[0]); c.Gone[no] {
-				numbers = append(numbers, no)
-			}
-			return nil
-		})
-	})
-	if err != nil {
-		return err
-	}
-	for len(numbers) > 0 {
-		began := time.Now()
-		n := min(len(numbers), stepEvents/4)
-		p := newPiece()
-		err := j.with(ctx, func(conn *conn) error {
-			for _, no := range numbers[:n] {
-				l, err := leftover(ctx, conn, no)
-				if err != nil {
-					return err
-				}
-				if l != nil {
-					p.order, p.lives[no] = append(p.order, no), l
-				}
-			}
-			return nil
-		})
-		numbers = numbers[n:]
-		if err != nil || len(p.order) == 0 {
-			if err != nil {
-				return err
-			}
-			continue
-		}
-		gone := make([]*cutLife, 0, len(p.order))
-		for _, no := range p.order {
-			gone = append(gone, p.lives[no])
-		}
-		if err := c.files(gone); err != nil {
-			return err
-		}
-		if err := j.chore(ctx, func(w *writer) error { return w.remove(p) }); err != nil {
-			return err
-		}
-		report.add(gone)
-		if err := sleep.For(ctx, time.Since(began)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// leftover returns an entity all of whose events are gone, else nil.
-func leftover(ctx context.Context, c *conn, no int64) (*cutLife, error) {
-	row, err := c.one(ctx, `SELECT n.name, b.version FROM base b JOIN entity n ON n.no = b.no
-		WHERE b.no = ? AND NOT EXISTS (SELECT 1 FROM event v WHERE v.entity = b.no)`, no)
-	if err != nil || row == nil {
-		return nil, err
-	}
-	l := &cutLife{no: no, name: str(row[0]), version: uint64(num(row[1]))}
-	if kind, _ := entropy.SplitEntity(l.name); kind != entropy.KindJob {
-		return l, nil
-	}
-	s, err := storedJob(ctx, c, no)
-	if err != nil || s == nil {
-		return nil, err
-	}
-	l.job, err = s.recordedJob()
-	return l, err
-}
-
 // remove does in one transaction what a piece says.
 func (w *writer) remove(p *piece) error {
 	if p.end.last > 0 {
+		if err := w.keepEvents(p); err != nil {
+			return err
+		}
 		for _, q := range []struct {
 			sql  string
 			args []driver.Value
@@ -454,7 +396,7 @@ func (w *writer) forgetEntity(l *cutLife) error {
 		return err
 	}
 	kind, id := entropy.SplitEntity(l.name)
-	tables := []string{"DELETE FROM base WHERE no=?", "DELETE FROM entity WHERE no=?"}
+	tables := []string{"DELETE FROM kept_event WHERE entity=?", "DELETE FROM base WHERE no=?", "DELETE FROM entity WHERE no=?"}
 	if l.job == nil {
 		if err := w.exec("DELETE FROM doc WHERE kind=? AND id=?", kind, id); err != nil {
 			return err

@@ -34,6 +34,13 @@ func (r *Reader) Events(ctx context.Context, f entropy.EventFilter) (entropy.Eve
 		return page, r.elsewhere(f.After, page.Next)
 	}
 	cut := r.cut.Load()
+	kept, err := r.hasKeptEvents(ctx, f.Entity)
+	if err != nil {
+		return page, err
+	}
+	if kept {
+		cut = 0
+	}
 	if f.After.Seq > 0 && f.After.Seq < cut {
 		return page, entropy.Errorf(entropy.CodeConflict, "the events after %s have been pruned; only those after %d are kept", f.After, cut).
 			WithHint("omit the position to start at the oldest kept event; older events may be in the archive: entropy events --archive DIR")
@@ -41,7 +48,7 @@ func (r *Reader) Events(ctx context.Context, f entropy.EventFilter) (entropy.Eve
 	f.After.Seq = max(f.After.Seq, cut)
 	limit := max(1, min(cmp.Or(f.Limit, defaultEvents), maxEvents))
 	if f.Entity != "" {
-		err = r.entityEvents(ctx, &f, limit, newest, &page)
+		err = r.entityEvents(ctx, &f, kept, limit, newest, &page)
 	} else {
 		err = r.allEvents(ctx, &f, limit, newest, &page)
 	}
@@ -101,15 +108,18 @@ func (r *Reader) allEvents(ctx context.Context, f *entropy.EventFilter, limit in
 	return nil
 }
 
-// entityEvents reads along the entity's own index.
-func (r *Reader) entityEvents(ctx context.Context, f *entropy.EventFilter, limit int, newest uint64, page *entropy.EventPage) error {
+// entityEvents reads along the entity's own index; with kept, also its events from before the cut.
+func (r *Reader) entityEvents(ctx context.Context, f *entropy.EventFilter, kept bool, limit int, newest uint64, page *entropy.EventPage) error {
 	cond, args := "", []driver.Value{f.Entity, int64(f.After.Seq)}
 	if f.Type != "" {
 		cond, args = typeCondition(f.Type, args)
 	}
-	sql := "SELECT " + eventColumns + eventTables + "WHERE v.entity = (SELECT no FROM entity WHERE name = ?) AND +v.seq > ?" + cond +
-		" AND +v.seq <= ? ORDER BY v.version LIMIT ?"
-	if err := r.readEvents(ctx, sql, append(args, int64(newest), int64(limit)), page); err != nil {
+	where := "WHERE v.entity = (SELECT no FROM entity WHERE name = ?) AND +v.seq > ?" + cond + " AND +v.seq <= ?"
+	sql, args := "SELECT "+eventColumns+eventTables+where, append(args, int64(newest))
+	if kept { // in one statement, because a cut may be moving them
+		sql, args = sql+" UNION ALL SELECT "+eventColumns+keptTables+where, append(args, args...)
+	}
+	if err := r.readEvents(ctx, sql+" ORDER BY 3 LIMIT ?", append(args, int64(limit)), page); err != nil {
 		return err
 	}
 	if len(page.Events) == limit {

@@ -79,7 +79,7 @@ func (v *verifier) all(conns []*conn) error {
 		working.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(parts)); i = next.Add(1) - 1 {
 				part := v.part(c)
-				checks := []func() error{part.structure, part.history}
+				checks := []func() error{part.structure, part.history, part.keptEvents}
 				if i > 0 {
 					checks = []func() error{func() error { return part.entities((i-1)*verifyPiece, i*verifyPiece) }}
 				}

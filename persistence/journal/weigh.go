@@ -7,9 +7,12 @@ import (
 )
 
 // Weigh returns what [Journal.Cut] would remove, and removes nothing. It gives c.Files the
-// jobs that would go, and takes out of c.Gone who would stay, since their newest events do.
+// jobs that would go, and takes out of c.Gone what would stay: see [Journal.Narrow].
 func (j *Journal) Weigh(ctx context.Context, c Cut) (report CutReport, err error) {
 	if report.Seq, err = j.cuttable(ctx, c.Upto); err != nil {
+		return report, err
+	}
+	if _, err := j.narrow(ctx, c.Gone, report.Seq); err != nil {
 		return report, err
 	}
 	report.Events = report.Seq - j.cut.Load()
@@ -17,17 +20,13 @@ func (j *Journal) Weigh(ctx context.Context, c Cut) (report CutReport, err error
 		var gone []*cutLife
 		err := j.with(ctx, func(conn *conn) error {
 			for _, no := range some {
-				last, err := lastEvent(ctx, conn, no)
+				name, err := conn.text(ctx, "SELECT name FROM entity WHERE no=?", no)
 				if err != nil {
 					return err
 				}
-				if last > report.Seq {
-					delete(c.Gone, no)
-					continue
-				}
-				l := &cutLife{no: no}
+				l := &cutLife{no: no, name: name}
 				s, err := storedJob(ctx, conn, no)
-				if err == nil && s != nil { // else it is an action
+				if err == nil && s != nil { // else it is an action or an array
 					l.job, err = s.load(ctx, conn)
 				}
 				if err != nil {

@@ -23,7 +23,8 @@ reads. A file that several jobs share is deleted with the last of them.`
 const retentionLong = `Set how long finished jobs and actions are kept. Without rules, they are kept forever.
 
 A rule applies to the jobs in a queue, to jobs with certain labels, or to all jobs. If several
-rules match a job, the most specific one applies. Jobs and actions are kept for at least 7 days.`
+rules match a job, the most specific one applies; of equally specific rules, the one that keeps
+the job longer. Jobs and actions are kept for at least 7 days.`
 
 // pruner applies the retention.
 type pruner interface {
@@ -63,7 +64,10 @@ func pruneCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.One(r, func() error { return drawPruned(a, &r) })
+		if err := a.One(r, func() error { return drawPruned(a, &r) }); err != nil || !r.Failed {
+			return err
+		}
+		return entropy.Errorf(entropy.CodeUnavailable, "pruning did not finish: %s", cli.Printable(r.Note)).WithHint("fix the cause, then run entropy prune again")
 	})
 }
 
@@ -100,7 +104,7 @@ func drawPruned(a *cli.App, r *entropy.PruneReport) error {
 	} else if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
-	if r.Note != "" {
+	if r.Note != "" && !r.Failed {
 		a.Printf("%s\n", cli.Printable(r.Note))
 	}
 	return nil
@@ -121,7 +125,7 @@ func retentionCommand(a *cli.App) *cobra.Command {
 		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	}))
 	group.AddCommand(retentionSetCommand(a), retentionRemoveCommand(a),
-		pinCommand(a, "pin", "Keep jobs regardless of the retention rules", true), pinCommand(a, "unpin", "Apply the retention rules to pinned jobs again", false))
+		pinCommand(a, "pin", "Keep jobs or arrays regardless of the retention rules", true), pinCommand(a, "unpin", "Apply the retention rules to pinned jobs again", false))
 	return group
 }
 
@@ -135,7 +139,7 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 		Long: retentionLong + "\n\nSettings that you omit are unchanged.", Args: cli.Argument(0, 0, ""),
 		Example: `  entropy retention set --jobs 90d --output 30d
   entropy retention set --queue ci --jobs 14d --max-jobs 5000
-  entropy retention set --label keep=long --jobs 1000d
+  entropy retention set --label keep=forever --jobs 0
   entropy retention set --actions 90d`}
 	s := c.Flags()
 	s.StringVar(&rule.Queue, "queue", "", "apply the rule to jobs in this `QUEUE`")
@@ -175,9 +179,10 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 				}
 			}
 			if reset {
-				now = entropy.RetentionRule{Queue: rule.Queue, Labels: rule.Labels}
+				p.Retention.Remove(rule)
+			} else if slices.ContainsFunc([]string{"jobs", "max-jobs", "max-bytes", "output", "files"}, given) {
+				p.Retention.Set(now)
 			}
-			p.Retention.Set(now)
 			return p.Validate()
 		})
 		if err != nil {
@@ -211,7 +216,7 @@ func retentionRemoveCommand(a *cli.App) *cobra.Command {
 			if !slices.ContainsFunc(p.Retention.Rules, func(r entropy.RetentionRule) bool { return r.SameJobs(&rule) }) {
 				return entropy.Errorf(entropy.CodeNotFound, "retention rule not found").WithHint("list the rules with entropy retention ls, and select one with --queue and --label")
 			}
-			p.Retention.Set(rule) // a rule without limits is removed
+			p.Retention.Remove(rule)
 			return nil
 		})
 		if err != nil {

@@ -1,0 +1,116 @@
+package fabric
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/system"
+)
+
+const (
+	// reserveFile in a data directory holds disk space for the way out of a full disk.
+	reserveFile = "reserve"
+	maxReserve  = 64 << 20
+	// reserveShares is the number of equal shares in a full reserve. Whatever filled the disk may
+	// take released space too, so no step gets them all.
+	reserveShares = 16
+	// lowDiskEvents is how many events a prune archives at a time on a full disk, where it must
+	// free space before it can use much.
+	lowDiskEvents = 5_000
+)
+
+// reserveUse is a step that may use the reserve: how many shares it wants free, and how many it
+// must leave for the other steps.
+type reserveUse struct{ wants, leaves int64 }
+
+var (
+	forStart     = reserveUse{wants: 3, leaves: 2}
+	forRetention = reserveUse{wants: 1, leaves: 0}
+	forPrune     = reserveUse{wants: 6, leaves: 2}
+)
+
+// reserve is the reserve file of a data directory, which the caller has locked.
+type reserve struct {
+	mu  sync.Mutex
+	dir string
+	log *slog.Logger
+}
+
+// measure returns the free space, the size of a share and the size of the file, in bytes.
+func (r *reserve) measure() (free, share, size int64, err error) {
+	free, total, err := system.Disk(r.dir)
+	if err != nil {
+		return 0, 0, 0, err
+	}
+	if fi, err := os.Stat(filepath.Join(r.dir, reserveFile)); err == nil {
+		size = fi.Size()
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return 0, 0, 0, err
+	}
+	return free, min(maxReserve, total/4) / reserveShares, size, nil
+}
+
+// release shrinks the file if the disk has too little space for a step, and reports whether it had.
+func (r *reserve) release(use reserveUse) (low bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	free, share, size, err := r.measure()
+	missing := use.wants*share - free
+	if n := min(missing, size-use.leaves*share); err == nil && n > 0 {
+		r.log.Warn("the disk is full: releasing reserved space", "bytes", n, "left", size-n)
+		err = os.Truncate(filepath.Join(r.dir, reserveFile), size-n)
+	}
+	if err != nil {
+		r.log.Warn("cannot release reserved disk space", "error", err)
+	}
+	return missing > 0
+}
+
+// refill restores the file to its full size, if as much again then stays free.
+func (r *reserve) refill() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	free, share, size, err := r.measure()
+	full := share * reserveShares
+	if err != nil || size >= full || free+size < 2*full {
+		return err
+	}
+	f, err := os.OpenFile(filepath.Join(r.dir, reserveFile), os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(system.Allocate(f, full), f.Close())
+}
+
+// run refills the reserve now and every minute, until ctx ends.
+func (r *reserve) run(ctx context.Context) {
+	minute := time.NewTicker(time.Minute)
+	defer minute.Stop()
+	for warned := false; ; {
+		if err := r.refill(); err != nil && !warned {
+			r.log.Warn("cannot reserve disk space: if the disk fills up, free some by hand before you restart or prune", "error", err)
+			warned = true
+		}
+		select {
+		case <-minute.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// SetPolicy implements [entropy.Service]. A change of the retention may use the reserve.
+func (s service) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Operation) (entropy.Policy, error) {
+	if now, err := s.Policy(ctx); err == nil && !reflect.DeepEqual(now.Retention, p.Retention) {
+		s.control.reserve.release(forRetention)
+	}
+	return s.System.SetPolicy(ctx, p, op)
+}

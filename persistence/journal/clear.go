@@ -1,0 +1,94 @@
+package journal
+
+import (
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
+)
+
+// clear removes what goes and has no events left: the linked units in their order, then the
+// jobs and actions whose last event went in an earlier cut.
+func (j *Journal) clear(ctx context.Context, c *Cut, units [][]int64, report *CutReport) error {
+	err := j.with(ctx, func(conn *conn) error {
+		return conn.each(ctx, "SELECT no FROM base", nil, func(row []driver.Value) error {
+			if no := num(row[0]); c.Gone[no] {
+				units = append(units, []int64{no})
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+	for _, numbers := range transactions(units) {
+		if err := j.clearSome(ctx, c, numbers, report); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// clearSome removes entities in one transaction.
+func (j *Journal) clearSome(ctx context.Context, c *Cut, numbers []int64, report *CutReport) error {
+	began := time.Now()
+	p := newPiece()
+	var gone []*cutLife
+	err := j.with(ctx, func(conn *conn) error {
+		for _, no := range numbers {
+			l, err := leftover(ctx, conn, no)
+			if err != nil {
+				return err
+			}
+			p.order, p.lives[no], gone = append(p.order, no), l, append(gone, l)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := j.removePiece(ctx, c, p, gone); err != nil {
+		return err
+	}
+	report.add(gone)
+	return sleep.For(ctx, time.Since(began))
+}
+
+// removePiece removes the files of the jobs that go, then commits the piece.
+func (j *Journal) removePiece(ctx context.Context, c *Cut, p *piece, gone []*cutLife) error {
+	if c.Check != nil {
+		if err := c.Check(); err != nil {
+			return err
+		}
+	}
+	if err := c.files(gone); err != nil {
+		return err
+	}
+	return j.chore(ctx, func(w *writer) error { return w.remove(p) })
+}
+
+// leftover returns an entity all of whose events are gone.
+func leftover(ctx context.Context, c *conn, no int64) (*cutLife, error) {
+	row, err := c.one(ctx, `SELECT n.name, b.version FROM base b JOIN entity n ON n.no = b.no
+		WHERE b.no = ? AND NOT EXISTS (SELECT 1 FROM event v WHERE v.entity = b.no)`, no)
+	if err != nil {
+		return nil, err
+	}
+	if row == nil { // a late result has arrived since
+		return nil, entropy.Errorf(entropy.CodeConflict, "an expired job received a new event while it was being pruned").WithHint("run entropy prune again")
+	}
+	l := &cutLife{no: no, name: str(row[0]), version: uint64(num(row[1]))}
+	if kind, _ := entropy.SplitEntity(l.name); kind != entropy.KindJob {
+		return l, nil
+	}
+	s, err := storedJob(ctx, c, no)
+	if err != nil || s == nil {
+		return nil, errors.Join(err, fmt.Errorf("cannot read the row of %s", l.name))
+	}
+	l.job, err = s.recordedJob()
+	return l, err
+}
