@@ -263,6 +263,8 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 }
 
 func (c *Control) openStorage(ctx context.Context) (err error) {
+	c.reserve.dir, c.reserve.log = c.cfg.DataDir, c.cfg.Logger
+	c.reserve.release(forStart) // even the lock needs space
 	if c.dir, err = persistence.OpenDir(c.cfg.DataDir); err != nil {
 		return err
 	}
@@ -273,8 +275,6 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		return cmp.Or[error](err, entropy.Errorf(entropy.CodeConflict, "the data directory %s belongs to a standby", c.cfg.DataDir).
 			WithHint("to fail over to it, run: entropy promote --old-is-dead --data %s", c.cfg.DataDir))
 	}
-	c.reserve.dir, c.reserve.log = c.cfg.DataDir, c.cfg.Logger
-	c.reserve.release(forStart)
 	c.journal, err = journal.Open(ctx, journal.Config{Path: filepath.Join(c.cfg.DataDir, JournalFile), Logger: c.cfg.Logger, CommitMark: c.cfg.CommitMark})
 	if err != nil {
 		return err

@@ -77,3 +77,6 @@ func WorkerService(c *Control) entropy.WorkerService { return c.system }
 
 // Held returns why a control plane removes nothing for its age.
 func Held(c *Control) string { return c.clockHeld() }
+
+// ReserveFile is the name of the reserve in a data directory.
+const ReserveFile = reserveFile

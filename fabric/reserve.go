@@ -37,7 +37,7 @@ var (
 	forPrune     = reserveUse{wants: 6, leaves: 2}
 )
 
-// reserve is the reserve file of a data directory, which the caller has locked.
+// reserve is the reserve file of a data directory.
 type reserve struct {
 	mu  sync.Mutex
 	dir string
@@ -68,7 +68,7 @@ func (r *reserve) release(use reserveUse) (low bool) {
 		r.log.Warn("the disk is full: releasing reserved space", "bytes", n, "left", size-n)
 		err = os.Truncate(filepath.Join(r.dir, reserveFile), size-n)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		r.log.Warn("cannot release reserved disk space", "error", err)
 	}
 	return missing > 0

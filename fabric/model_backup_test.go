@@ -1,0 +1,119 @@
+package fabric_test
+
+import (
+	"context"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+)
+
+// modelBackup is a backup that reported success.
+type modelBackup struct {
+	jobs    modelJobs // what it must have
+	flipped bool      // a byte in the location was flipped after it was made
+}
+
+// startBackups starts a backup for each context. The result waits for them, and records those
+// that reported success.
+func (m *model) startBackups(contexts ...context.Context) (wait func()) {
+	var running sync.WaitGroup
+	jobs, names := maps.Clone(m.jobs), make([]string, len(contexts))
+	for i, ctx := range contexts {
+		running.Go(func() {
+			r, err := fabric.Backup(ctx, m.dir, m.place, 2, "test", nil)
+			if m.t.Log("backup", r.Name, err); err == nil {
+				names[i] = r.Name
+			}
+		})
+	}
+	return func() {
+		running.Wait()
+		for _, name := range names {
+			if name != "" {
+				m.backups[name] = &modelBackup{jobs: jobs}
+			}
+		}
+	}
+}
+
+// backUp makes one backup, two at once, or one that is canceled halfway.
+func (m *model) backUp() {
+	ctx, before := m.t.Context(), len(m.backups)
+	switch m.rand.IntN(3) {
+	case 0:
+		m.startBackups(m.fuse(m.rand.IntN(1 << m.rand.IntN(10))))()
+		m.checkBackups()
+		return
+	case 1:
+		m.startBackups(ctx, ctx)()
+	default:
+		m.startBackups(ctx)()
+	}
+	if len(m.backups) == before {
+		m.t.Fatal("no backup succeeded")
+	}
+	m.checkBackups()
+}
+
+// flipByte damages a piece or the list of files of some backup.
+func (m *model) flipByte() {
+	if len(m.backups) == 0 {
+		return
+	}
+	pieces, err := filepath.Glob(filepath.Join(m.place, "blob/*/*"))
+	m.must(err)
+	lists, err := filepath.Glob(filepath.Join(m.place, "list/*"))
+	m.must(err)
+	files := append(pieces, lists...)
+	which, where := m.rand.Float64(), m.rand.Float64() // two draws, however many files there are
+	path := files[int(which*float64(len(files)))]
+	b, err := os.ReadFile(path)
+	m.must(err)
+	m.t.Log("flip a byte of", path)
+	b[int(where*float64(len(b)))] ^= 0xff
+	m.must(os.Chmod(path, 0o600))
+	m.must(os.WriteFile(path, b, 0o600))
+	for _, b := range m.backups {
+		b.flipped = true
+	}
+	m.checkBackups()
+}
+
+// checkBackups restores every listed backup that reported success and that the scrub finds intact.
+func (m *model) checkBackups() {
+	if len(m.backups) == 0 {
+		return
+	}
+	ctx := m.t.Context()
+	scrub, err := backup.Scrub(ctx, backup.ScrubConfig{Location: backup.Location{Place: m.place}})
+	m.must(err)
+	listed, err := backup.List(ctx, m.place)
+	m.must(err)
+	listed = slices.DeleteFunc(listed, func(i backup.Info) bool { return m.backups[i.Name] == nil })
+	if len(listed) == 0 {
+		m.t.Fatal("all backups that reported success are gone")
+	}
+	for _, info := range listed {
+		b := m.backups[info.Name]
+		if slices.ContainsFunc(scrub.Damaged, func(d backup.DamagedBackup) bool { return d.Name == info.Name }) {
+			if !b.flipped {
+				m.t.Fatalf("backup %s reported success and is damaged", info.Name)
+			}
+			continue
+		}
+		dir := m.t.TempDir()
+		_, _, err := fabric.Restore(ctx, m.place, info.Name, dir)
+		m.must(err)
+		func() {
+			c := m.open(dir)
+			defer c.Close()
+			m.check(c, maps.Clone(b.jobs))
+		}()
+		m.must(os.RemoveAll(dir))
+	}
+}
