@@ -102,10 +102,11 @@ func (c *cloning) accept(ctx context.Context) error {
 		return err
 	}
 	for i := range c.units {
-		if err := c.findPruned(ctx, &c.units[i]); err != nil {
+		u := &c.units[i]
+		if u.pruned, err = c.s.prunedDependencies(ctx, append([]*entropy.Job{u.job}, u.members...)...); err != nil {
 			return err
 		}
-		if err := c.make(g, &c.units[i]); err != nil {
+		if err := c.make(g, u); err != nil {
 			return err
 		}
 	}
@@ -113,25 +114,25 @@ func (c *cloning) accept(ctx context.Context) error {
 	return err
 }
 
-// findPruned notes the dependencies of a unit that were met and have been pruned since. A job
-// that has started proves that they were met. Without that proof a missing dependency is an
-// error, because it may have failed.
-func (c *cloning) findPruned(ctx context.Context, u *unit) error {
-	jobs := u.members
-	if u.job != nil {
-		jobs = []*entropy.Job{u.job}
-	}
-	i := slices.IndexFunc(jobs, func(j *entropy.Job) bool { return len(j.Attempts) > 0 })
+// prunedDependencies returns the dependencies that were met and have been pruned since, of a job
+// or of the members of an array. A job that has started proves that they were met. Without that
+// proof a missing dependency stays an error, because it may have failed.
+func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) ([]entropy.JobID, error) {
+	i := slices.IndexFunc(jobs, func(j *entropy.Job) bool { return j != nil && len(j.Attempts) > 0 })
 	if i < 0 || len(jobs[i].Spec.After) == 0 {
-		return nil
+		return nil, nil
 	}
 	var ids []entropy.JobID
 	for _, d := range jobs[i].Spec.After {
 		ids = append(ids, d.Job)
 	}
-	at, err := c.s.standings(ctx, ids)
-	u.pruned = slices.DeleteFunc(ids, func(id entropy.JobID) bool { return at[id].State != "" })
-	return err
+	at, err := s.standings(ctx, ids)
+	return slices.DeleteFunc(ids, func(id entropy.JobID) bool { return at[id].State != "" }), err
+}
+
+// omitDependencies returns a copy of after without the dependencies on some jobs.
+func omitDependencies(after []entropy.Dependency, ids []entropy.JobID) []entropy.Dependency {
+	return slices.DeleteFunc(slices.Clone(after), func(d entropy.Dependency) bool { return slices.Contains(ids, d.Job) })
 }
 
 func (c *cloning) make(g *entropy.Group, u *unit) error {
@@ -172,7 +173,7 @@ func (c *cloning) groupJob(old *entropy.Job, after []entropy.Dependency, member 
 
 // rewire returns what a spec waits for, with the new jobs in place of the old, and without the pruned.
 func (c *cloning) rewire(after []entropy.Dependency, pruned []entropy.JobID) []entropy.Dependency {
-	out := slices.DeleteFunc(slices.Clone(after), func(d entropy.Dependency) bool { return slices.Contains(pruned, d.Job) })
+	out := omitDependencies(after, pruned)
 	for i := range out {
 		if to, ok := c.to[out[i].Job]; ok {
 			out[i].Job = to

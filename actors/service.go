@@ -312,7 +312,12 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 	if old.Array != nil {
 		return s.retryArray(ctx, id, op)
 	}
+	pruned, err := s.prunedDependencies(ctx, old)
+	if err != nil {
+		return nil, err
+	}
 	sub := entropy.Submission{Spec: retried(old)}
+	sub.Spec.After = omitDependencies(old.Spec.After, pruned)
 	if op.ID != "" {
 		sub.ID = derivedID("retry", entropy.PrincipalFrom(ctx).String(), op.ID)
 	}

@@ -75,6 +75,36 @@ func TestPruneLargeArray(t *testing.T) {
 	}
 }
 
+// proves P-4 (retention): a kept job or array can be retried after its succeeded dependency was
+// pruned. A failed dependency stays, so that the retry of its dependent still does not run.
+func TestRetryAfterPrune(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, 1, t.TempDir(), "")
+	m.fails = map[entropy.JobID]int{"good": 7, "bad": 0, "job": 7, "array": 7}
+	submit := func(id, after entropy.JobID, array *entropy.ArraySpec) {
+		sub := entropy.Submission{ID: id, Array: array, Spec: entropy.JobSpec{Command: []string{"true"}, Artifacts: []string{"*"}}}
+		if after != "" {
+			sub.Spec.After, sub.Spec.Labels = []entropy.Dependency{{Job: after}}, map[string]string{"keep": "forever"}
+		}
+		m.run(sub, after == "bad")
+	}
+	submit("good", "", nil)
+	submit("bad", "", &entropy.ArraySpec{Last: 1})
+	submit("job", "good", nil)
+	submit("array", "good", &entropy.ArraySpec{Last: 1})
+	submit("doomed", "bad", nil)
+	m.putRule(entropy.RetentionRule{Labels: map[string]string{"keep": "forever"}})
+	m.settle(70)
+	m.expire(20 * oneDay)
+	r, err := fabric.PruneAt(t.Context(), m.control, time.Now().Add(20*oneDay), false)
+	if m.check(m.control, m.jobs); err != nil || r.Jobs != 1 {
+		t.Fatalf("want only the job good pruned: %+v, %v", r, err)
+	}
+	for _, id := range []entropy.JobID{"job", "array", "doomed"} {
+		m.retryJob(id)
+	}
+}
+
 // modelJob is what the model knows of a finished job or array.
 type modelJob struct {
 	state   entropy.State
@@ -104,7 +134,8 @@ type model struct {
 	claims      uint64
 
 	jobs  modelJobs
-	order []entropy.JobID // oldest first
+	fails map[entropy.JobID]int // overrides which member fails; a job fails below 2
+	order []entropy.JobID       // oldest first
 	rules map[string]entropy.RetentionRule
 	pins  map[entropy.JobID]bool
 
@@ -200,17 +231,24 @@ func (m *model) run(sub entropy.Submission, doomed bool) {
 
 func (m *model) retry() {
 	if id := m.some(); id != "" {
-		j, err := m.control.Service().Retry(m.t.Context(), id, entropy.Operation{})
-		m.must(err)
-		m.t.Log("retry", id, "as", j.ID)
-		m.finish(j.ID, m.jobs[id].doomed)
+		m.retryJob(id)
 	}
+}
+
+func (m *model) retryJob(id entropy.JobID) {
+	j, err := m.control.Service().Retry(m.t.Context(), id, entropy.Operation{})
+	m.must(err)
+	m.t.Log("retry", id, "as", j.ID)
+	m.finish(j.ID, m.jobs[id].doomed)
 }
 
 // finish plays the worker until a job or an array has ended, and records it.
 func (m *model) finish(id entropy.JobID, doomed bool) {
 	ctx, s := m.t.Context(), m.control.Service()
 	fails := m.rand.IntN(8) // the member that fails, if there are so many
+	if fixed, ok := m.fails[id]; ok {
+		fails = fixed
+	}
 	await.Until(m.t, "the job ends", func() bool {
 		m.claims++
 		r, err := m.worker.Claim(ctx, entropy.ClaimRequest{Incarnation: m.incarnation, ClaimSeq: m.claims, Want: 8})

@@ -146,7 +146,7 @@ func (c *Control) prune(ctx context.Context, now time.Time, dry bool) (r entropy
 	}
 	c.pruning.Lock()
 	since := time.Time{}
-	if last := &c.pruning.last; last.Policy == policy.Version {
+	if last := &c.pruning.last; last.Policy == policy.Version && !last.At.After(now) {
 		since = last.At
 	}
 	c.pruning.Unlock()
