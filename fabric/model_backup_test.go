@@ -46,7 +46,7 @@ func (m *model) backUp() {
 	ctx, before := m.t.Context(), len(m.backups)
 	switch m.rand.IntN(3) {
 	case 0:
-		m.startBackups(m.fuse(m.rand.IntN(1 << m.rand.IntN(10))))()
+		m.startBackups(m.fuse(m.rand.IntN(64 << m.rand.IntN(5))))()
 		m.checkBackups()
 		return
 	case 1:
