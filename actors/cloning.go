@@ -23,6 +23,7 @@ type unit struct {
 	job     *entropy.Job
 	array   *entropy.Array
 	members []*entropy.Job
+	pruned  []entropy.JobID // dependencies that were met and no longer exist
 }
 
 func (u *unit) id() entropy.JobID {
@@ -101,7 +102,11 @@ func (c *cloning) accept(ctx context.Context) error {
 		return err
 	}
 	for i := range c.units {
-		if err := c.make(g, &c.units[i]); err != nil {
+		u := &c.units[i]
+		if u.pruned, err = c.s.prunedDependencies(ctx, append([]*entropy.Job{u.job}, u.members...)...); err != nil {
+			return err
+		}
+		if err := c.make(g, u); err != nil {
 			return err
 		}
 	}
@@ -109,9 +114,30 @@ func (c *cloning) accept(ctx context.Context) error {
 	return err
 }
 
+// prunedDependencies returns the dependencies that were met and have been pruned since, of a job
+// or of the members of an array. A job that has started proves that they were met. Without that
+// proof a missing dependency stays an error, because it may have failed.
+func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) ([]entropy.JobID, error) {
+	i := slices.IndexFunc(jobs, func(j *entropy.Job) bool { return j != nil && len(j.Attempts) > 0 })
+	if i < 0 || len(jobs[i].Spec.After) == 0 {
+		return nil, nil
+	}
+	var ids []entropy.JobID
+	for _, d := range jobs[i].Spec.After {
+		ids = append(ids, d.Job)
+	}
+	at, err := s.standings(ctx, ids)
+	return slices.DeleteFunc(ids, func(id entropy.JobID) bool { return at[id].State != "" }), err
+}
+
+// omitDependencies returns a copy of after without the dependencies on some jobs.
+func omitDependencies(after []entropy.Dependency, ids []entropy.JobID) []entropy.Dependency {
+	return slices.DeleteFunc(slices.Clone(after), func(d entropy.Dependency) bool { return slices.Contains(ids, d.Job) })
+}
+
 func (c *cloning) make(g *entropy.Group, u *unit) error {
 	if u.array == nil {
-		j, err := c.groupJob(u.job, c.rewire(u.job.Spec.After), nil)
+		j, err := c.groupJob(u.job, c.rewire(u.job.Spec.After, u.pruned), nil)
 		if err != nil {
 			return err
 		}
@@ -127,7 +153,7 @@ func (c *cloning) make(g *entropy.Group, u *unit) error {
 		next.Rest, next.Count, next.Last = &entropy.ArrayRest{Count: r.Count, Replace: r.Replace}, next.Count+r.Count, old.Last
 	}
 	next.Spec.RetryOf, next.Spec.NotBefore, next.Spec.NotAfter = old.ID, nil, nil
-	next.Spec.After = c.rewire(old.Spec.After)
+	next.Spec.After = c.rewire(old.Spec.After, u.pruned)
 	jobs := make([]entropy.GroupJob, len(u.members))
 	for i, m := range u.members {
 		var err error
@@ -145,9 +171,9 @@ func (c *cloning) groupJob(old *entropy.Job, after []entropy.Dependency, member 
 	return entropy.GroupJob{ID: c.to[old.ID], Hash: hash, Spec: spec}, err
 }
 
-// rewire returns what a spec waits for, with the new jobs in place of the old.
-func (c *cloning) rewire(after []entropy.Dependency) []entropy.Dependency {
-	out := slices.Clone(after)
+// rewire returns what a spec waits for, with the new jobs in place of the old, and without the pruned.
+func (c *cloning) rewire(after []entropy.Dependency, pruned []entropy.JobID) []entropy.Dependency {
+	out := omitDependencies(after, pruned)
 	for i := range out {
 		if to, ok := c.to[out[i].Job]; ok {
 			out[i].Job = to

@@ -140,6 +140,7 @@ type Control struct {
 	server     *api.Server
 
 	disk     diskWatch
+	reserve  reserve
 	age      *ageGuard
 	pruning  pruning
 	pruneNow chan struct{} // has a token when somebody asks for it
@@ -259,6 +260,8 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 }
 
 func (c *Control) openStorage(ctx context.Context) (err error) {
+	c.reserve.dir, c.reserve.log = c.cfg.DataDir, c.cfg.Logger
+	c.reserve.release(forStart) // even the lock needs space
 	if c.dir, err = persistence.OpenDir(c.cfg.DataDir); err != nil {
 		return err
 	}
@@ -388,6 +391,7 @@ func (c *Control) Run(ctx context.Context) error {
 	sweeping.Go(func() { c.disk.run(ctx, c.cfg.DataDir, c.cfg.Logger) })
 	sweeping.Go(func() { c.scrub(ctx) })
 	sweeping.Go(func() { c.watchClock(ctx) })
+	sweeping.Go(func() { c.reserve.run(ctx) })
 	defer func() {
 		cancel(nil)
 		sweeping.Wait()
