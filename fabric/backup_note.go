@@ -79,11 +79,20 @@ func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Res
 		r.At, r.VerifiedAt, r.Position, r.Bytes = &res.At, &res.At, res.Position, res.Bytes
 		r.LocationID, r.DamagedFiles = res.LocationID, len(res.DamagedFiles)
 		if res.Rotten > 0 && r.Damage == "" {
-			r.Damage = "older backups may be damaged; check and repair them with: entropy backup verify " + r.Place
+			r.Damage = "older backups may be damaged; check and repair them with: " + verifyCommand(r.Place, conf.Dir, conf.KeyFile)
 		}
 		r.ScrubDue = r.ScrubDue || r.Damage != "" && res.Rotten+res.Removed > 0
 	}
 	return res, err
+}
+
+// verifyCommand returns the command that checks and repairs the backups in a location.
+func verifyCommand(place, dir, keyFile string) string {
+	command := "entropy backup verify " + place + " --data " + dir
+	if keyFile != "" {
+		command += " --backup-key-file " + keyFile
+	}
+	return command
 }
 
 // scrub verifies all backups and records the outcome in r.
@@ -97,7 +106,7 @@ func (r *backupRecord) scrub(ctx context.Context, conf backup.ScrubConfig) (back
 	}
 	r.ScrubbedAt, r.ScrubDue, r.Damage = new(conf.Now().UTC()), false, ""
 	if n := len(res.Damaged); n > 0 {
-		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: entropy backup verify %s", n, res.Backups, r.Place)
+		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: %s", n, res.Backups, verifyCommand(r.Place, conf.Dir, conf.KeyFile))
 	}
 	if r.VerifiedAt = r.At; newestDamaged(&res) {
 		r.VerifiedAt = nil

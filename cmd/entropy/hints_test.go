@@ -22,9 +22,11 @@ var notFollowed = map[string]string{
 	"dlq drop":        "needs a NATS client to send a malformed message",
 	"events":          "needs events old enough to be pruned, or a token that has reached its limit of machines",
 	"forward":         "proposes the next local port, which another program may be using",
+	"hold":            "is advice for running an earlier release on restored data",
 	"ledger dead":     "names only its --help, when the ledger's dead letters are at their limit",
 	"prune":           "needs the system clock to jump",
 	"retention":       "names only its --help, when the disk is nearly full",
+	"retention set":   "needs a full disk",
 	"rules reset":     "needs a rule whose actions were judged harmful over hours of events",
 	"standby":         "needs a standby that is stopped in the middle of its first copy or of a promotion",
 }

@@ -70,11 +70,15 @@ func backupCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return reportBackup(a, &r)
+		verifyArgs := []string{r.Place, "--data", data}
+		if keyFile != "" {
+			verifyArgs = append(verifyArgs, "--backup-key-file", keyFile)
+		}
+		return reportBackup(a, &r, verifyArgs)
 	})
 }
 
-func reportBackup(a *cli.App, r *backup.Result) error {
+func reportBackup(a *cli.App, r *backup.Result, verifyArgs []string) error {
 	err := a.One(r, func() error {
 		a.Printf("Created backup %s in %s (cluster %s, position %s): %d files, %s, %s new, verified, in %s\n",
 			r.Name, r.Place, r.ClusterID, r.Position, r.Files, cli.Size(r.Bytes), cli.Size(r.Stored), r.Took.D().Round(time.Millisecond))
@@ -84,7 +88,7 @@ func reportBackup(a *cli.App, r *backup.Result) error {
 		return nil
 	})
 	if r.Rotten > 0 {
-		a.Notef("warning: older backups may be damaged, but this one is intact; check and repair them with: entropy backup verify %s", cli.ShellWords([]string{r.Place}))
+		a.Notef("warning: older backups may be damaged, but this one is intact; check and repair them with: entropy backup verify %s", cli.ShellWords(verifyArgs))
 	}
 	for _, file := range r.DamagedFiles {
 		fate := "the backup has the copy from the previous backup"
