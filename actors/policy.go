@@ -31,6 +31,8 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	if err := p.Validate(); err != nil {
 		return entropy.Policy{}, err
 	}
+	s.removal.RLock()
+	defer s.removal.RUnlock()
 	now := s.policy.Load()
 	entity, version := now.Entity()
 	record, done, err := s.operation(ctx, op, "policy", entity)
@@ -41,12 +43,16 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 		return entropy.Policy{}, entropy.Errorf(entropy.CodeConflict, "the policy was changed concurrently: it is at version %d, but your change is based on version %d", version, p.Version).
 			WithHint("get the current policy with entropy policy show, and apply your change to it")
 	}
+	if err := s.checkNewPins(ctx, now.Retention.Pinned, p.Retention.Pinned); err != nil {
+		return entropy.Policy{}, err
+	}
 	event, next, err := now.Change(p, entropy.PrincipalFrom(ctx).String(), op, s.cfg.Now())
 	if err != nil {
 		return entropy.Policy{}, err
 	}
 	change := entropy.Change{Entity: entity, Expected: version, Events: []entropy.Event{event}, Before: now, State: next, Operation: record}
-	if _, err := s.cfg.Journal.Append(ctx, change); err != nil {
+	// Keep the lock until the outcome is known, even if the caller gives up.
+	if _, err := s.cfg.Journal.Append(context.WithoutCancel(ctx), change); err != nil {
 		return entropy.Policy{}, err
 	}
 	if s.cfg.Orders != nil && !maps.EqualFunc(now.Commands, next.Commands, sameExecutor) { // what waits may be another's now

@@ -49,6 +49,7 @@ type System struct {
 	several memberLeases
 	words   words // of executors
 	policy  atomic.Pointer[entropy.Policy]
+	removal sync.RWMutex // see RemovalLock
 	bell    *bell
 	tunnels *tunnel.Broker
 	gossip  atomic.Pointer[entropy.Gossip]

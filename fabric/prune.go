@@ -159,7 +159,7 @@ func (c *Control) prune(ctx context.Context, now time.Time, dry bool) (r entropy
 		return r, err
 	}
 	cut := journal.Cut{Upto: upto, Gone: s.gone, Archive: c.dir.Join(ArchiveDir), Check: func() error { return c.samePolicy(ctx, policy.Version) },
-		Files: func(jobs []*entropy.Job) error { return c.dropFiles(jobs, &r) }}
+		Lock: c.system.RemovalLock(), Files: func(jobs []*entropy.Job) error { return c.dropFiles(jobs, &r) }}
 	if keep.NoArchive {
 		cut.Archive = ""
 	}
@@ -173,7 +173,7 @@ func (c *Control) prune(ctx context.Context, now time.Time, dry bool) (r entropy
 		gone, err := c.journal.Weigh(ctx, cut)
 		r.Jobs, r.Actions, r.Events = gone.Jobs, gone.Actions, gone.Events
 		if err == nil {
-			err = c.dropUnnamed(ctx, journal.Unnamed{NoFiles: s.noFiles, Gone: cut.Gone, Events: gone.Seq}, cut.Check, &r)
+			err = c.dropUnnamed(ctx, journal.Unnamed{NoFiles: s.noFiles, Gone: cut.Gone, Events: gone.Seq}, cut, &r)
 		}
 		return r, err
 	}
@@ -199,7 +199,7 @@ func (c *Control) removeSelected(ctx context.Context, s *selection, cut journal.
 		err = c.notePruned(*r, 0, s.filesTo)
 	}
 	if err == nil {
-		err = c.dropUnnamed(ctx, journal.Unnamed{NoFiles: s.noFiles}, cut.Check, r)
+		err = c.dropUnnamed(ctx, journal.Unnamed{NoFiles: s.noFiles}, cut, r)
 	}
 	if err == nil {
 		_, err = c.journal.ForgetOperations(ctx, r.At.Add(-operationsKept))
@@ -217,6 +217,16 @@ func (c *Control) samePolicy(ctx context.Context, version uint64) error {
 		return errPolicyChanged
 	}
 	return cmp.Or(err, ctx.Err())
+}
+
+// guarded calls remove if the policy is still that of the cut, and holds off changes meanwhile.
+func guarded(cut journal.Cut, remove func() error) error {
+	cut.Lock.Lock()
+	defer cut.Lock.Unlock()
+	if err := cut.Check(); err != nil {
+		return err
+	}
+	return remove()
 }
 
 var errPolicyChanged = errors.New("the policy changed during the prune")
@@ -275,10 +285,7 @@ func (c *Control) dropExpiredOutput(ctx context.Context, s *selection, cut journ
 		}
 		j, err := c.journal.Job(ctx, entropy.JobID(e.ID))
 		if err == nil {
-			err = cut.Check()
-		}
-		if err == nil {
-			err = c.dropOutput(attemptsOf(j), r)
+			err = guarded(cut, func() error { return c.dropOutput(attemptsOf(j), r) })
 		}
 		if err != nil {
 			return err
@@ -340,7 +347,7 @@ func (c *Control) dropFiles(jobs []*entropy.Job, r *entropy.PruneReport) error {
 }
 
 // dropUnnamed is for the content that nothing names any more.
-func (c *Control) dropUnnamed(ctx context.Context, but journal.Unnamed, check func() error, r *entropy.PruneReport) error {
+func (c *Control) dropUnnamed(ctx context.Context, but journal.Unnamed, cut journal.Cut, r *entropy.PruneReport) error {
 	began := time.Now().Add(-unnamedKept)
 	unnamed := make(map[string]int64)
 	if err := c.store.Old(began, func(sum string, size int64) { unnamed[sum] = size }); err != nil || len(unnamed) == 0 {
@@ -350,15 +357,18 @@ func (c *Control) dropUnnamed(ctx context.Context, but journal.Unnamed, check fu
 		return err
 	}
 	for sum, size := range unnamed {
-		if err := check(); err != nil {
+		removed := true
+		err := guarded(cut, func() (err error) {
+			if !r.DryRun {
+				removed, err = c.store.RemoveOld(sum, began)
+			}
+			return err
+		})
+		if err != nil {
 			return err
 		}
-		if !r.DryRun {
-			if ok, err := c.store.RemoveOld(sum, began); err != nil {
-				return err
-			} else if !ok {
-				continue
-			}
+		if !removed {
+			continue
 		}
 		r.Files++
 		r.FileBytes += size

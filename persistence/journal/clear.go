@@ -60,6 +60,10 @@ func (j *Journal) clearSome(ctx context.Context, c *Cut, numbers []int64, report
 
 // removePiece removes the files of the jobs that go, then commits the piece.
 func (j *Journal) removePiece(ctx context.Context, c *Cut, p *piece, gone []*cutLife) error {
+	if c.Lock != nil {
+		c.Lock.Lock()
+		defer c.Lock.Unlock()
+	}
 	if c.Check != nil {
 		if err := c.Check(); err != nil {
 			return err

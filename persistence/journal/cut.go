@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -27,6 +28,9 @@ type Cut struct {
 	Files func([]*entropy.Job) error
 	// Check, if not nil, is called before each transaction. An error stops the cut.
 	Check func() error
+	// Lock, if not nil, is held from each Check until its transaction is committed, so that
+	// the answer stays true. Taps must not take it.
+	Lock sync.Locker
 	// Archive is a directory that gets the events before they go; "" means none.
 	Archive string
 	// ArchiveEvents is about how many events are archived before any is removed; 0 means 500,000.

@@ -1,0 +1,45 @@
+package actors_test
+
+import (
+	"sync"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// excludesRemoval fails the test unless do appends a change of a kind while no prune can remove anything.
+func (l *lab) excludesRemoval(kind string, do func()) {
+	l.t.Helper()
+	lock, excluded := l.sys.RemovalLock().(*sync.RWMutex), false
+	l.journal.set(func(ch entropy.Change) error {
+		if k, _ := entropy.SplitEntity(ch.Entity); k != kind {
+			return nil
+		}
+		if excluded = !lock.TryLock(); !excluded {
+			lock.Unlock()
+		}
+		return nil
+	})
+	do()
+	l.journal.set(nil)
+	if !excluded {
+		l.t.Errorf("a prune can remove jobs while a %s is being recorded", kind)
+	}
+}
+
+// proves P-4 (retention): a pin is never recorded during a removal, nor for a job that is gone.
+func TestPinAndRemovalExcludeEachOther(t *testing.T) {
+	inLab(t, func(l *lab) {
+		id := l.submit(entropy.JobSpec{})
+		l.excludesRemoval(entropy.KindPolicy, func() {
+			l.setPolicy(func(p *entropy.Policy) { p.Retention.Pinned = []entropy.JobID{id} })
+		})
+		p, err := l.sys.Policy(l.t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.Retention.Pinned = []entropy.JobID{id, "pruned"}
+		_, err = l.sys.SetPolicy(l.t.Context(), p, entropy.Operation{})
+		l.wantCode(err, entropy.CodeNotFound)
+	})
+}
