@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -52,6 +53,10 @@ func (s *System) acceptGroup(ctx context.Context, g *entropy.Group, keys []strin
 		return nil, err
 	}
 	defer done()
+	if slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return len(j.Spec.After) > 0 }) {
+		s.removal.RLock() // a dependency that plan finds must still exist at the commit
+		defer s.removal.RUnlock()
+	}
 	for tries := 0; ; tries++ {
 		a := s.newAcceptance(g, keys, entropy.PrincipalFrom(ctx).String())
 		if err := a.plan(ctx); err != nil {

@@ -8,8 +8,8 @@ import (
 )
 
 // RemovalLock returns the lock that a prune holds from its last check until it has removed
-// something. Policy changes wait for it. The journal's committer and its taps never take it,
-// so the holder may wait for a commit.
+// something. Policy changes and submissions with dependencies wait for it. The journal's
+// committer and its taps never take it, so the holder may wait for a commit.
 func (s *System) RemovalLock() sync.Locker { return &s.removal }
 
 // checkNewPins refuses to pin a job that does not exist: a prune may just have removed it.

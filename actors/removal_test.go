@@ -43,3 +43,11 @@ func TestPinAndRemovalExcludeEachOther(t *testing.T) {
 		l.wantCode(err, entropy.CodeNotFound)
 	})
 }
+
+// proves P-4 (retention): no prune removes a dependency between its lookup and the commit of its dependent.
+func TestDependentAndRemovalExcludeEachOther(t *testing.T) {
+	inLab(t, func(l *lab) {
+		up := l.submit(entropy.JobSpec{})
+		l.excludesRemoval(entropy.KindJob, func() { l.submit(entropy.JobSpec{After: []entropy.Dependency{{Job: up}}}) })
+	})
+}

@@ -231,10 +231,10 @@ func guarded(cut journal.Cut, remove func() error) error {
 
 var errPolicyChanged = errors.New("the policy changed during the prune")
 
-// pruneToTheEnd prunes, and starts again whenever the policy changes meanwhile.
+// pruneToTheEnd prunes, and starts again whenever the policy changes or an expired job gets a dependent.
 func (c *Control) pruneToTheEnd(ctx context.Context, dry bool) (entropy.PruneReport, error) {
 	for {
-		if r, err := c.prune(ctx, time.Now(), dry); !errors.Is(err, errPolicyChanged) {
+		if r, err := c.prune(ctx, time.Now(), dry); !errors.Is(err, errPolicyChanged) && !errors.Is(err, journal.ErrNewDependent) {
 			return r, err
 		}
 	}

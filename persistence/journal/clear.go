@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"database/sql/driver"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -69,10 +70,46 @@ func (j *Journal) removePiece(ctx context.Context, c *Cut, p *piece, gone []*cut
 			return err
 		}
 	}
+	if err := j.with(ctx, func(conn *conn) error { return checkDependents(ctx, conn, gone) }); err != nil {
+		return err
+	}
 	if err := c.files(gone); err != nil {
 		return err
 	}
-	return j.chore(ctx, func(w *writer) error { return w.remove(p) })
+	return j.chore(ctx, func(w *writer) error {
+		if err := checkDependents(context.WithoutCancel(ctx), w.conn, gone); err != nil { // an append may have come first
+			return err
+		}
+		return w.remove(p)
+	})
+}
+
+// ErrNewDependent stops a cut that is about to remove the dependency of a job submitted since
+// it began. The next cut keeps that dependency and removes the rest.
+var ErrNewDependent = errors.New("a job submitted during the prune depends on an expired job")
+
+// checkDependents returns ErrNewDependent if a job that stays and has not succeeded depends on
+// something in gone. This is the rule of [Journal.Narrow], so only a newer job can break it.
+func checkDependents(ctx context.Context, c *conn, gone []*cutLife) error {
+	var ids []string
+	goes := make(map[int64]bool, len(gone))
+	for _, l := range gone {
+		if kind, id := entropy.SplitEntity(l.name); kind == entropy.KindJob || kind == entropy.KindArray {
+			ids, goes[l.no] = append(ids, id), true
+		}
+	}
+	targets, err := json.Marshal(ids)
+	if err != nil || len(ids) == 0 {
+		return err
+	}
+	const sql = `SELECT l.ordinal FROM json_each(?) x CROSS JOIN job_link l ON l.kind = 'after' AND l.target = x.value
+		CROSS JOIN job j ON j.ordinal = l.ordinal WHERE j.state <> 'succeeded'`
+	return c.each(ctx, sql, []driver.Value{string(targets)}, func(row []driver.Value) error {
+		if !goes[num(row[0])] {
+			return ErrNewDependent
+		}
+		return nil
+	})
 }
 
 // leftover returns an entity all of whose events are gone.

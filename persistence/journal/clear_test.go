@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -53,5 +54,64 @@ func TestCutHoldsItsLock(t *testing.T) {
 	c.Files = func([]*entropy.Job) error { return c.Check() }
 	if r, err := j.Cut(bg, c); err != nil || r.Jobs != 1 || lock.held {
 		t.Errorf("%+v, %v; lock held: %t", r, err, lock.held)
+	}
+}
+
+// runArray records an array whose members have all succeeded.
+func runArray(t *testing.T, j *Journal, id entropy.JobID, n int) {
+	t.Helper()
+	changes, members := layOut(t, id, n, spec())
+	must(t, j, changes...)
+	for i, m := range members {
+		must(t, j, m.assign(t, "w2", uint64(i+1)), m.ack(t), m.succeed(t))
+	}
+}
+
+// proves P-4 (retention): a job that is submitted during a cut keeps its dependency, whether it
+// arrives before a step or while the step deletes files. The next cut removes the rest.
+func TestCutKeepsNewDependency(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		target entropy.JobID
+		late   bool
+	}{{"job", false}, {"job", true}, {"array", false}, {"array.1", true}} {
+		j := open(t, Config{unsafe: true})
+		runJob(t, j, "job", "w1", 1)
+		runJob(t, j, "other", "w1", 2)
+		runArray(t, j, "array", 2)
+		submitted := false
+		submit := func() error {
+			if s := spec(); !submitted {
+				s.After, submitted = []entropy.Dependency{{Job: test.target}}, true
+				must(t, j, newTracker("dependent").submit(t, s))
+			}
+			return nil
+		}
+		c := cutOfAll(t, j)
+		if !test.late {
+			c.Check = submit
+		}
+		c.Files = func(jobs []*entropy.Job) error {
+			for _, job := range jobs {
+				if job.ID != test.target && (job.Spec.Array == nil || job.Spec.Array.Of != test.target) {
+					continue
+				}
+				if !test.late {
+					t.Errorf("%+v: the files of %s are deleted", test, job.ID)
+				}
+				return submit()
+			}
+			return nil
+		}
+		if _, err := j.Cut(bg, c); !errors.Is(err, ErrNewDependent) {
+			t.Fatalf("%+v: %v", test, err)
+		}
+		if _, err := j.Cut(bg, cutOfAll(t, j)); err != nil {
+			t.Fatalf("%+v: the next cut: %v", test, err)
+		}
+		states, err := j.States(bg, []entropy.JobID{"job", "other", "array.0", "array.1"})
+		if job := test.target == "job"; err != nil || states["other"] != "" || (states["job"] != "") != job || (states["array.0"] != "") == job || (states["array.1"] != "") == job {
+			t.Errorf("%+v: left are %v, %v", test, states, err)
+		}
 	}
 }
