@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"context"
 	"database/sql/driver"
 	"encoding/json"
@@ -26,7 +27,7 @@ func (j *Journal) clear(ctx context.Context, c *Cut, units [][]int64, report *Cu
 	if err != nil {
 		return err
 	}
-	for _, numbers := range transactions(units) {
+	for _, numbers := range transactions(units, cmp.Or(c.mostAtOnce, mostAtOnce)) {
 		if err := j.clearSome(ctx, c, numbers, report); err != nil {
 			return err
 		}

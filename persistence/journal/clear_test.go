@@ -115,3 +115,33 @@ func TestCutKeepsNewDependency(t *testing.T) {
 		}
 	}
 }
+
+// proves P-4 (retention): an array that needs several transactions disappears with the first, so
+// an interrupted cut leaves no array with a wrong outcome. The next cut removes its other members.
+func TestInterruptedCutOfLargeArray(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{unsafe: true})
+	runArray(t, j, "array", 7)
+	for _, left := range []int{5, 2, 0} {
+		c, interrupted, removed := cutOfAll(t, j), errors.New("interrupted"), false
+		c.mostAtOnce = 3
+		c.Files = func([]*entropy.Job) error {
+			if removed {
+				return interrupted
+			}
+			removed = true
+			return nil
+		}
+		if _, err := j.Cut(bg, c); errors.Is(err, interrupted) != (left > 0) || left == 0 && err != nil {
+			t.Fatalf("with %d members left: %v", left, err)
+		}
+		_, err := j.Document(bg, "array:array")
+		wantCode(t, err, entropy.CodeNotFound)
+		if n, err := j.CountJobs(bg, entropy.JobFilter{States: []entropy.State{entropy.Succeeded}}); err != nil || n != int64(left) {
+			t.Errorf("%d members are left, want %d: %v", n, left, err)
+		}
+		if r, err := j.Verify(bg, nil); err != nil || !r.OK() {
+			t.Fatalf("with %d members left: %v, %v", left, r, err)
+		}
+	}
+}

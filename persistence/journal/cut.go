@@ -35,6 +35,8 @@ type Cut struct {
 	Archive string
 	// ArchiveEvents is about how many events are archived before any is removed; 0 means 500,000.
 	ArchiveEvents uint64
+
+	mostAtOnce int // replaces the constant in tests
 }
 
 // CutReport says what went.

@@ -160,14 +160,15 @@ func (j *Journal) units(ctx context.Context, gone map[int64]bool) (map[int64]*un
 // stops there, the remaining members are ordinary expired jobs for the next one.
 const mostAtOnce = 10_000
 
-// transactions packs units into transactions of about stepEvents/4 entities, in order.
-func transactions(units [][]int64) (all [][]int64) {
+// transactions packs units into transactions of about stepEvents/4 entities, in order. It splits
+// a unit that has more than most.
+func transactions(units [][]int64, most int) (all [][]int64) {
 	for _, u := range units {
-		if n := len(all); n > 0 && len(all[n-1])+len(u) <= stepEvents/4 {
+		if n := len(all); n > 0 && len(all[n-1])+len(u) <= min(stepEvents/4, most) {
 			all[n-1] = append(all[n-1], u...)
 			continue
 		}
-		all = slices.AppendSeq(all, slices.Chunk(u, mostAtOnce))
+		all = slices.AppendSeq(all, slices.Chunk(u, most))
 	}
 	return all
 }
