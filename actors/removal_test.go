@@ -3,6 +3,7 @@ package actors_test
 import (
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -49,5 +50,30 @@ func TestDependentAndRemovalExcludeEachOther(t *testing.T) {
 	inLab(t, func(l *lab) {
 		up := l.submit(entropy.JobSpec{})
 		l.excludesRemoval(entropy.KindJob, func() { l.submit(entropy.JobSpec{After: []entropy.Dependency{{Job: up}}}) })
+	})
+}
+
+// proves P-4 (retention): the checkpoint of a failed job is not swept while the job or its array is pinned.
+func TestPinKeepsCheckpoint(t *testing.T) {
+	inLab(t, func(l *lab) {
+		spec := saving()
+		spec.Command, spec.Retry.MaxAttempts = []string{"true"}, 1
+		if _, err := l.sys.Submit(l.t.Context(), []entropy.Submission{{ID: "job", Spec: spec}, {ID: "array", Spec: spec, Array: &entropy.ArraySpec{}}}); err != nil {
+			t.Fatal(err)
+		}
+		w := l.worker("w1")
+		for range 2 {
+			h := w.run()
+			w.held = nil
+			w.save(h, 1, "state")
+			w.complete(h, entropy.OutcomeFailed)
+		}
+		for _, pinned := range [][]entropy.JobID{{"job", "array"}, {"array"}, nil} {
+			l.setPolicy(func(p *entropy.Policy) { p.Retention.Pinned = pinned })
+			_, err := l.sys.SweepCheckpoints(l.t.Context(), time.Now().Add(time.Hour))
+			if job, member := l.parts.count("job"), l.parts.count("array.0"); err != nil || (job > 0) != (len(pinned) > 1) || (member > 0) != (len(pinned) > 0) {
+				t.Errorf("with %v pinned, the job has %d parts and the member %d: %v", pinned, job, member, err)
+			}
+		}
 	})
 }
