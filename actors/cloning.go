@@ -127,7 +127,22 @@ func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) (
 		ids = append(ids, d.Job)
 	}
 	at, err := s.standings(ctx, ids)
-	return slices.DeleteFunc(ids, func(id entropy.JobID) bool { return at[id].State != "" }), err
+	if err != nil {
+		return nil, err
+	}
+	var pruned []entropy.JobID
+	for _, id := range ids {
+		if at[id].State == entropy.Succeeded {
+			err = s.checkWhole(ctx, id)
+		}
+		if at[id].State == "" || entropy.ErrorCode(err) == entropy.CodeConflict { // a partly pruned array counts too
+			pruned, err = append(pruned, id), nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return pruned, nil
 }
 
 // omitDependencies returns a copy of after without the dependencies on some jobs.

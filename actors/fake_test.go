@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
@@ -28,6 +29,8 @@ type memory struct {
 	saves    chan struct{} // not nil: each save of liveness waits for a token
 
 	unreadable error // what reading the queue gives
+
+	prunedMembers atomic.Int64 // of each array, as if by an earlier release
 }
 
 func newMemory() *memory { return openMemory(memjournal.New()) }

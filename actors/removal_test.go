@@ -1,8 +1,10 @@
 package actors_test
 
 import (
+	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -76,4 +78,41 @@ func TestPinKeepsCheckpoint(t *testing.T) {
 			}
 		}
 	})
+}
+
+// proves P-4 (retention): an array of which an earlier release pruned some members has no known
+// outcome, so it cannot be a new dependency. A job that has already run after it can be retried.
+func TestDependencyOnPartlyPrunedArray(t *testing.T) {
+	inLab(t, func(l *lab) {
+		ctx, spec := l.t.Context(), entropy.JobSpec{Command: []string{"true"}}
+		dependent := spec
+		dependent.After = []entropy.Dependency{{Job: "array"}}
+		if _, err := l.sys.Submit(ctx, []entropy.Submission{{ID: "array", Spec: spec, Array: &entropy.ArraySpec{Last: 1}}, {ID: "ran", Spec: dependent}}); err != nil {
+			t.Fatal(err)
+		}
+		w := l.worker("w1")
+		for range 3 {
+			synctest.Wait()
+			h := w.run()
+			w.held = nil
+			w.complete(h, entropy.OutcomeSucceeded)
+		}
+		l.want("ran", entropy.Succeeded)
+		l.journal.prunedMembers.Store(1)
+
+		_, err := l.sys.Submit(ctx, []entropy.Submission{{Spec: dependent}})
+		l.wantCode(err, entropy.CodeConflict)
+		if j, err := l.sys.Retry(ctx, "ran", entropy.Operation{}); err != nil || len(j.Spec.After) > 0 {
+			t.Errorf("the retry is %+v, %v", j, err)
+		}
+	})
+}
+
+// Members leaves out as many succeeded members as prunedMembers says.
+func (m *memory) Members(ctx context.Context, array entropy.JobID) (entropy.ArrayTally, error) {
+	t, err := m.Queries.Members(ctx, array)
+	if n := m.prunedMembers.Load(); n > 0 && err == nil {
+		t.States[entropy.Succeeded] -= n
+	}
+	return t, err
 }
