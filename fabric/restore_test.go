@@ -143,3 +143,36 @@ func TestRestoreKeepsTheFormat(t *testing.T) {
 		}
 	}
 }
+
+// proves P-4: a directory that a restore has replaced cannot rotate its successor's backups
+// away, and each restore of the first backup can be backed up, also in an old format.
+func TestStaleDirectoryIsRefused(t *testing.T) {
+	t.Parallel()
+	ctx, unpacked := t.Context(), t.TempDir()
+	if out, err := exec.Command("tar", "--no-same-owner", "-xzf", filepath.Join("testdata", "stored", "9d1e97c", "data.tar.gz"), "-C", unpacked).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	old := filepath.Join(unpacked, "cp")
+	from := backUp(t, old)
+	all, err := from.List(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, upgrade := range []bool{true, false} {
+		dir := t.TempDir()
+		if _, _, err := fabric.Restore(ctx, from.Place, all[0].Name, dir); err != nil {
+			t.Fatal(err)
+		}
+		if upgrade {
+			openQuiet(t, dir).Close()
+		}
+		if _, err := fabric.Backup(ctx, dir, from.Place, 0, "test", nil); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := fabric.Backup(ctx, old, from.Place, 1, "test", nil); err == nil || !strings.Contains(err.Error(), "out of date") || r.Removed > 0 {
+			t.Fatalf("the stale directory: %+v, %v", r, err)
+		}
+		backUp(t, old) // as advised
+		old = dir
+	}
+}

@@ -76,7 +76,7 @@ func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restored, err error
 	if conf.Name != "" {
 		list = listName(conf.Name)
 	}
-	if r.Epoch, err = highestEpoch(ctx, t, names[len(names)-1]); err != nil {
+	if r.Epoch, err = highestEpoch(ctx, t, names); err != nil {
 		return r, err
 	}
 	into, err := openSite(conf.Dir)

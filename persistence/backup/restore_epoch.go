@@ -2,7 +2,9 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"path"
+	"slices"
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
@@ -13,13 +15,37 @@ import (
 // generation is higher, and the backup alone cannot tell which generations are taken.
 const epochFolder = "restored"
 
-// highestEpoch returns the highest epoch of the newest backup and of all earlier restores.
-func highestEpoch(ctx context.Context, t target, newest string) (epoch uint64, err error) {
-	if info, err := readList(ctx, t, newest, nil); err == nil { // an older backup must still restore
-		if pos, err := entropy.ParsePosition(info.Position); err == nil {
-			epoch = pos.Epoch
+// newestEpoch returns the epoch of the newest backup whose list is intact, or 0.
+func newestEpoch(ctx context.Context, t target, backups []string) (uint64, error) {
+	for _, name := range slices.Backward(backups) {
+		info, err := readList(ctx, t, name, nil)
+		if errors.Is(err, errDamaged) {
+			continue
 		}
+		pos, _ := entropy.ParsePosition(info.Position) //nolint:errcheck // an unknown epoch counts as 0
+		return pos.Epoch, err
 	}
+	return 0, nil
+}
+
+// refuseStale keeps a data directory that a restore or promotion has replaced from becoming
+// the newest backup, and from rotating its successor's backups away.
+func refuseStale(ctx context.Context, t target, backups []string, r *Result) error {
+	mine, err := entropy.ParsePosition(r.Position)
+	if err != nil {
+		return err
+	}
+	newest, err := newestEpoch(ctx, t, backups)
+	if err != nil || entropy.Generation(mine.Epoch) >= entropy.Generation(newest) {
+		return err
+	}
+	return entropy.Errorf(entropy.CodeConflict, "this data directory is out of date: %s has backups of a control plane that replaced it by a restore or promotion", r.Place).
+		WithHint("back up the new control plane instead; to keep backing up this directory, use a new, empty location")
+}
+
+// highestEpoch returns the highest epoch of the newest intact backup and of all earlier restores.
+func highestEpoch(ctx context.Context, t target, backups []string) (uint64, error) {
+	epoch, _ := newestEpoch(ctx, t, backups) //nolint:errcheck // an older backup must still restore
 	names, err := t.list(ctx, epochFolder)
 	for _, name := range names {
 		if n, err := strconv.ParseUint(path.Base(name), 10, 63); err == nil {

@@ -118,6 +118,9 @@ func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Resul
 	if err != nil {
 		return err
 	}
+	if err := refuseStale(ctx, t, names, r); err != nil {
+		return err
+	}
 	r.Name = nextName(r.At, names)
 	w, err := newTaking(ctx, conf, t, r)
 	if err != nil {
