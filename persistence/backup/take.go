@@ -59,6 +59,12 @@ type Result struct {
 	// Rotten counts the pieces of earlier backups that were found damaged. This backup does
 	// not depend on them; a [Scrub] tells which others do.
 	Rotten int `json:"rotten,omitempty"`
+	// Findings is never nil in a result of [Take]. It is a pointer so that Result is comparable.
+	*Findings
+}
+
+// Findings lists the problems that did not stop a backup.
+type Findings struct {
 	// DamagedFiles no longer match their hash in the data directory. The backup has the
 	// previous backup's copy of each, unless it is also in Omitted.
 	DamagedFiles []string `json:"damaged_files,omitempty"`
@@ -77,6 +83,7 @@ const (
 // Take makes a backup under the location's lock. It reads every piece back and replays the
 // journal before it lists the backup, and removes older backups only after that.
 func Take(ctx context.Context, conf Config) (r Result, err error) {
+	r.Findings = new(Findings)
 	if conf.Now == nil {
 		conf.Now = time.Now
 	}
