@@ -40,6 +40,8 @@ type entry struct {
 	Changed  int64  `json:"changed,omitempty"` // its modification time in ns; 0 for a database, which is always read
 	Database bool   `json:"database,omitempty"`
 	Parts    []part `json:"parts,omitempty"`
+
+	omitted bool // the backup lacks the file, and only Path is set
 }
 
 // part is a piece of a file: so many bytes of a blob.
@@ -54,6 +56,9 @@ type line struct {
 	Info *Info  `json:"backup,omitempty"`
 	File *entry `json:"file,omitempty"`
 	End  *int   `json:"files,omitempty"` // how many there are: a list without it broke off
+	// Omitted is the path of a damaged file that was left out. End does not count it, because
+	// earlier releases skip such a line.
+	Omitted string `json:"omitted,omitempty"`
 }
 
 const (
@@ -138,6 +143,10 @@ func readList(ctx context.Context, t target, name string, f func(*entry) error) 
 		case l.File != nil:
 			n++
 			if err := f(l.File); err != nil {
+				return info, err
+			}
+		case l.Omitted != "":
+			if err := f(&entry{Path: l.Omitted, omitted: true}); err != nil {
 				return info, err
 			}
 		case l.End != nil && *l.End != n:

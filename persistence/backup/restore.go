@@ -156,6 +156,10 @@ func (w *restoring) file(e *entry) error {
 	if e.Path == persistence.LockFile {
 		return nil
 	}
+	if e.omitted {
+		w.result.Damaged = append(w.result.Damaged, Damage{e.Path, "it was left out because it was already damaged in the data directory"})
+		return nil
+	}
 	name := w.into.path(e.Path)
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		return w.into.fault(err)

@@ -34,6 +34,8 @@ type ScrubResult struct {
 	// Damaged are the backups that cannot be restored in full, the oldest first.
 	Damaged []DamagedBackup `json:"damaged"`
 	Newest  string          `json:"newest"` // the name of the newest backup, damaged or not
+	// Incomplete are the backups that left out files which were damaged in the data directory.
+	Incomplete []DamagedBackup `json:"incomplete,omitempty"`
 }
 
 // DamagedBackup is a backup that cannot be restored in full.
@@ -111,10 +113,13 @@ func (w *scrubbing) survey(ctx context.Context) error {
 		return err
 	}
 	r := w.result
-	r.Backups, r.Damaged = 0, []DamagedBackup{}
+	r.Backups, r.Damaged, r.Incomplete = 0, []DamagedBackup{}, nil
 	for _, name := range names {
-		files := []string{}
+		files, omitted := []string{}, []string{}
 		_, err := readList(ctx, w.check.from, name, func(e *entry) error {
+			if e.omitted {
+				omitted = append(omitted, e.Path)
+			}
 			ok, err := w.check.intact(ctx, e.Parts...)
 			if !ok && err == nil {
 				files = append(files, e.Path)
@@ -132,6 +137,9 @@ func (w *scrubbing) survey(ctx context.Context) error {
 			return err
 		case err != nil || len(files) > 0:
 			r.Damaged = append(r.Damaged, DamagedBackup{backupName(name), files})
+		}
+		if len(omitted) > 0 {
+			r.Incomplete = append(r.Incomplete, DamagedBackup{backupName(name), omitted})
 		}
 		r.Backups, r.Newest = r.Backups+1, backupName(name)
 	}

@@ -60,7 +60,7 @@ func (w *taking) reuse(e *entry, f io.ReaderAt) (done bool, err error) {
 	if bad {
 		w.result.DamagedFiles = append(w.result.DamagedFiles, e.Path)
 	}
-	if old := w.before[e.Path]; old != nil && !old.Database && (bad || old.Size == e.Size && old.Changed == e.Changed) {
+	if old := w.before[e.Path]; old != nil && !old.omitted && !old.Database && (bad || old.Size == e.Size && old.Changed == e.Changed) {
 		if ok, err := w.check.intact(w.ctx, old.Parts...); err != nil {
 			return false, err
 		} else if ok {
@@ -70,8 +70,9 @@ func (w *taking) reuse(e *entry, f io.ReaderAt) (done bool, err error) {
 	}
 	if bad {
 		w.result.Omitted = append(w.result.Omitted, e.Path)
+		return true, w.lines.Encode(line{Omitted: e.Path})
 	}
-	return bad, nil
+	return false, nil
 }
 
 // storeJournal pins the checkpoints on both sides of the journal's snapshot, so that the

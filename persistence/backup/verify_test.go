@@ -191,10 +191,21 @@ func TestRotInTheDataDirectory(t *testing.T) {
 	fresh, _ := storeArtifact(t, dir, artifactFolder, "new result")
 	flipByte(t, dir, old)
 	flipByte(t, dir, fresh)
-	if r := take(t, dir, place, 1); len(r.DamagedFiles) != 2 || len(r.Omitted) != 1 || r.Omitted[0] != fresh {
-		t.Errorf("damaged: %q, omitted: %q", r.DamagedFiles, r.Omitted)
+	for range 2 { // the second must not take the omission for a copy
+		if r := take(t, dir, place, 1); len(r.DamagedFiles) != 2 || len(r.Omitted) != 1 || r.Omitted[0] != fresh {
+			t.Errorf("damaged: %q, omitted: %q", r.DamagedFiles, r.Omitted)
+		}
 	}
-	wantRestored(t, place, old, "old result")
+	l, into := Location{Place: place}, t.TempDir()
+	if r, err := RestoreWith(t.Context(), RestoreConfig{Location: l, Dir: into}); err == nil || !r.Usable || len(r.Damaged) != 1 || r.Damaged[0].Path != fresh {
+		t.Errorf("the restore: %+v, %v", r, err)
+	}
+	if b, err := os.ReadFile(filepath.Join(into, old)); string(b) != "old result" {
+		t.Errorf("the good copy has %q, %v", b, err)
+	}
+	if r, err := Scrub(t.Context(), ScrubConfig{Location: l}); err != nil || len(r.Damaged) > 0 || len(r.Incomplete) != 1 {
+		t.Errorf("the scrub: %+v, %v", r, err)
+	}
 }
 
 // proves P-4: a backup has the checkpoint that its journal names, though it is replaced meanwhile.

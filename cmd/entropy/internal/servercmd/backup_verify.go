@@ -49,8 +49,11 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := a.One(r, func() error { return drawScrub(a, &r) }); err != nil || len(r.Damaged) == 0 {
+		if err := a.One(r, func() error { return drawScrub(a, &r) }); err != nil || len(r.Damaged)+len(r.Incomplete) == 0 {
 			return err
+		}
+		if len(r.Damaged) == 0 {
+			return cli.Outcome{Code: cli.ExitError, Message: plural(len(r.Incomplete), "backup") + " left out files that were damaged in the data directory; to see whether they still are, run: entropy backup"}
 		}
 		return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("%s cannot be restored in full; make a new one with entropy backup, and check the location's disk", plural(len(r.Damaged), "backup"))}
 	})
@@ -63,18 +66,25 @@ func drawScrub(a *cli.App, r *backup.ScrubResult) error {
 		t.Row("Repaired", plural(r.Repaired, "piece"))
 	}
 	for _, b := range r.Damaged {
-		what := "its list of files"
-		if n := len(b.Files); n == 1 {
-			what = b.Files[0]
-		} else if n > 1 {
-			what = b.Files[0] + " and " + plural(n-1, "other file")
-		}
-		t.Row("DAMAGED", cli.Printable(b.Name+": "+what))
+		t.Row("DAMAGED", damagedFiles(b))
 	}
-	if len(r.Damaged) == 0 {
+	for _, b := range r.Incomplete {
+		t.Row("INCOMPLETE", damagedFiles(b))
+	}
+	if len(r.Damaged)+len(r.Incomplete) == 0 {
 		t.Row("Verified", "all backups are intact")
 	}
 	return t.Write(a.Stdout)
+}
+
+func damagedFiles(b backup.DamagedBackup) string {
+	what := "its list of files"
+	if n := len(b.Files); n == 1 {
+		what = b.Files[0]
+	} else if n > 1 {
+		what = b.Files[0] + " and " + plural(n-1, "other file")
+	}
+	return cli.Printable(b.Name + ": " + what)
 }
 
 const backupKeygenLong = `Create a key for encrypted backups, and write it to FILE. Use it with --backup-key-file.
