@@ -23,6 +23,7 @@ type backupNote struct {
 type backupRecord struct {
 	entropy.BackupStatus
 	LocationID string `json:"location_id,omitempty"`
+	Verified   string `json:"verified,omitempty"`  // the name of the backup of At, if it was read back
 	ScrubDue   bool   `json:"scrub_due,omitempty"` // a backup has made the last scrub's result obsolete
 	Revision   int    `json:"revision"`            // orders two copies of a record without a clock
 }
@@ -77,7 +78,7 @@ func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Res
 	r.TriedAt, r.Problem = conf.Now().UTC(), describeProblem(err)
 	if res.Verified {
 		r.At, r.VerifiedAt, r.Position, r.Bytes = &res.At, &res.At, res.Position, res.Bytes
-		r.LocationID, r.DamagedFiles = res.LocationID, len(res.DamagedFiles)
+		r.Verified, r.LocationID, r.DamagedFiles = res.Name, res.LocationID, len(res.DamagedFiles)
 		if res.Rotten > 0 && r.Damage == "" {
 			r.Damage = "older backups may be damaged; check and repair them with: " + verifyCommand(r.Place, conf.Dir, conf.KeyFile)
 		}
@@ -108,8 +109,11 @@ func (r *backupRecord) scrub(ctx context.Context, conf backup.ScrubConfig) (back
 	if n := len(res.Damaged); n > 0 {
 		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: %s", n, res.Backups, verifyCommand(r.Place, conf.Dir, conf.KeyFile))
 	}
-	if r.VerifiedAt = r.At; newestDamaged(&res) {
+	switch { // a scrub replays no journal, so it cannot verify a backup itself
+	case newestDamaged(&res), res.Newest < r.Verified: // or the verified one is gone
 		r.VerifiedAt = nil
+	case res.Newest == r.Verified: // it may have been repaired
+		r.VerifiedAt = r.At
 	}
 	return res, nil
 }

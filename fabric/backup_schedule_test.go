@@ -2,6 +2,7 @@ package fabric
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -113,4 +114,30 @@ func TestScheduledScrub(t *testing.T) {
 	if s.record().VerifiedAt == nil {
 		t.Error("there is no verified backup")
 	}
+}
+
+// proves P-4: a scrub vouches only for a backup that was verified and is still there.
+func TestScrubVerifiesNoBackup(t *testing.T) {
+	t.Parallel()
+	s := newTestSchedule(t)
+	if err := errors.Join(s.backUp(t.Context(), 0), s.backUp(t.Context(), 0)); err != nil {
+		t.Fatal(err)
+	}
+	want := func(what string, r *backupRecord, verified bool) {
+		t.Helper()
+		_, err := r.scrub(t.Context(), backup.ScrubConfig{Location: backup.Location{Place: s.conf.To}, Now: s.now})
+		if err != nil || (r.VerifiedAt != nil) != verified {
+			t.Errorf("%s: verified at %v, %v", what, r.VerifiedAt, err)
+		}
+	}
+	r := s.record()
+	r.VerifiedAt = nil
+	want("repaired", r, true)
+	r.VerifiedAt, r.Verified = nil, ""
+	want("of an earlier release", r, false)
+	lists, _ := filepath.Glob(filepath.Join(s.conf.To, "list", "*"))
+	if err := os.Remove(lists[1]); err != nil {
+		t.Fatal(err)
+	}
+	want("deleted", s.record(), false)
 }
