@@ -143,7 +143,9 @@ func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Resul
 	if err != nil {
 		return err
 	}
-	r.Removed, err = prune(ctx, t, l, conf.Keep)
+	if conf.Keep > 0 { // unlisted pieces may belong to a running backup of 38b9197, which takes no lock
+		r.Removed, err = prune(ctx, t, l, conf.Keep)
+	}
 	lost := l.confirm(ctx) // a process that broke the lock may have removed anything
 	if r.Verified = lost == nil; err != nil && r.Verified {
 		return fmt.Errorf("backup %s is verified, but older ones could not be removed: %w", r.Name, err)

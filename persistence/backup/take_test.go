@@ -14,3 +14,16 @@ func TestResultIsComparable(t *testing.T) {
 		t.Errorf("%s, %v", b, err)
 	}
 }
+
+// proves P-4: only a backup that rotates removes pieces that no list names.
+func TestUnlistedPiecesStay(t *testing.T) {
+	t.Parallel()
+	dir, place, piece := dataDir(t), t.TempDir(), blobName(hashOf(nil))
+	write(t, place, piece, "of a backup that is still running")
+	for _, keep := range []int{0, 5} {
+		take(t, dir, place, keep)
+		if _, err := directory(place).get(t.Context(), piece); (err == nil) != (keep == 0) {
+			t.Errorf("keep %d: %v", keep, err)
+		}
+	}
+}
