@@ -52,8 +52,8 @@ type Result struct {
 	Bytes   int64            `json:"bytes"`   // of all files
 	Stored  int64            `json:"stored"`  // of what was not there yet, compressed
 	Removed int              `json:"removed"` // older backups
-	// Verified is set once the backup is stored and read back. It can be set beside an error,
-	// if older backups could not be removed.
+	// Verified is set once the backup is stored and read back. A failure to remove older
+	// backups after that is only a warning.
 	Verified   bool   `json:"verified"`
 	LocationID string `json:"location_id"`
 	// Rotten counts the pieces of earlier backups that were found damaged. This backup does
@@ -143,14 +143,17 @@ func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Resul
 	if err != nil {
 		return err
 	}
+	// A process that broke the lock before now may have removed anything. A later one sees the list.
+	if err := l.confirm(ctx); err != nil {
+		return err
+	}
+	r.Verified = true
 	if conf.Keep > 0 { // unlisted pieces may belong to a running backup of 38b9197, which takes no lock
-		r.Removed, err = prune(ctx, t, l, conf.Keep)
+		if r.Removed, err = prune(ctx, t, l, conf.Keep); err != nil { // a retry would rotate one more away
+			r.Warnings = append(r.Warnings, fmt.Sprintf("backup %s is verified, but removing older ones did not finish: %v; the next backup tries again", r.Name, err))
+		}
 	}
-	lost := l.confirm(ctx) // a process that broke the lock may have removed anything
-	if r.Verified = lost == nil; err != nil && r.Verified {
-		return fmt.Errorf("backup %s is verified, but older ones could not be removed: %w", r.Name, err)
-	}
-	return lost
+	return nil
 }
 
 // about says what a backup that begins now will be.

@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 )
 
 // proves P-4 (upgrades): Result is comparable, as in 38b9197, and its JSON is flat.
@@ -25,5 +27,44 @@ func TestUnlistedPiecesStay(t *testing.T) {
 		if _, err := directory(place).get(t.Context(), piece); (err == nil) != (keep == 0) {
 			t.Errorf("keep %d: %v", keep, err)
 		}
+	}
+}
+
+// watched is a target that calls a function before each read and removal.
+type watched struct {
+	target
+	before func(call, name string)
+}
+
+func (w watched) get(ctx context.Context, name string) ([]byte, error) {
+	w.before("get", name)
+	return w.target.get(ctx, name)
+}
+
+func (w watched) remove(ctx context.Context, name string) error {
+	w.before("remove", name)
+	return w.target.remove(ctx, name)
+}
+
+// proves P-4: a backup that is interrupted after it has removed older ones is a success.
+func TestInterruptedSweep(t *testing.T) {
+	t.Parallel()
+	conf := Config{Dir: dataDir(t), Journal: journalFile, Place: t.TempDir(), Keep: 1, Now: time.Now}
+	r := Result{Info: take(t, conf.Dir, conf.Place, 0).Info, Findings: new(Findings)}
+	write(t, conf.Place, blobName(hashOf(nil)), "unlisted")
+	s, err := Location{Place: conf.Place}.connect()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	to := watched{s.raw, func(call, name string) {
+		if call == "remove" && below(name, blobFolder) {
+			cancel()
+		}
+	}}
+	err = withLock(ctx, s, time.Now, func(ctx context.Context, l *lock) error { return takeAndPrune(ctx, &conf, to, l, &r) })
+	if err != nil || !r.Verified || r.Removed != 1 || len(r.Warnings) != 1 {
+		t.Errorf("%+v, %q, %v", r, r.Warnings, err)
 	}
 }
