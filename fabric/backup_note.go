@@ -59,8 +59,12 @@ func loadBackupRecord(dir, place string) backupRecord {
 }
 
 func (r *backupRecord) save(dir string) error {
-	r.Revision++
 	n := loadBackupNote(dir)
+	stored := n.Locations[locationKey(r.Place)]
+	if stored.Revision > r.Revision && stored.LocationID != r.LocationID && r.Problem != "" {
+		*r = stored // an --init has finished meanwhile, so the failure is obsolete
+	}
+	r.Revision = stored.Revision + 1 // others may have saved since r was loaded
 	n.Locations[locationKey(r.Place)] = *r
 	if r.At != nil || n.At == nil { // a mistyped location must not hide the last good backup
 		n.BackupStatus = r.BackupStatus

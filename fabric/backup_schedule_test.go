@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -140,4 +141,26 @@ func TestScrubVerifiesNoBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	want("deleted", s.record(), false)
+}
+
+// proves P-4: scheduled attempts that fail during a long --init do not undo it.
+func TestInitOutlastsTheSchedule(t *testing.T) {
+	t.Parallel()
+	s := newTestSchedule(t)
+	if err := errors.Join(s.backUp(t.Context(), 0), os.RemoveAll(s.conf.To)); err != nil {
+		t.Fatal(err)
+	}
+	var late *backupRecord // an attempt that ends after the --init
+	meanwhile := sync.OnceFunc(func() {
+		if s.backUp(t.Context(), 0) == nil || s.backUp(t.Context(), 0) == nil {
+			t.Error("the schedule accepted the new location")
+		}
+		late = s.record()
+	})
+	if _, err := BackupWith(t.Context(), BackupRequest{Dir: s.dir, Place: s.conf.To, Init: true, Progress: func(int64) { meanwhile() }}); err != nil {
+		t.Fatal(err)
+	}
+	s.want(1, "")
+	s.save(late)
+	s.want(1, "")
 }
