@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	mathrand "math/rand/v2"
 	"os"
 	"path"
 	"sync"
@@ -53,6 +52,8 @@ type holder struct {
 	Host string    `json:"host"`
 	ID   string    `json:"id"`
 	At   time.Time `json:"at"` // of the last refresh
+	// Waiting is set until the process has the lock.
+	Waiting bool `json:"waiting,omitempty"`
 }
 
 // heldHere has the IDs of the locks that this process holds. A lock of this process that is
@@ -112,23 +113,26 @@ func withLock(ctx context.Context, s *storage, now func() time.Time, work func(c
 	return err
 }
 
-// acquire tries a few times, because two contenders that start together both yield.
+// acquire takes the lock. Of contenders that start together, the one with the lowest ID waits
+// for the others to yield, but not forever: one may have crashed.
 func (l *lock) acquire(ctx context.Context, place string) error {
-	const tries, pause = 3, 100 * time.Millisecond
+	const tries, pause = 600, 50 * time.Millisecond
+	l.me.Waiting = true
+	if err := l.write(ctx); err != nil {
+		return err
+	}
 	for try := 1; ; try++ {
-		if err := l.write(ctx); err != nil {
+		switch other, err := l.rival(ctx); {
+		case err != nil:
 			return err
-		}
-		other, err := l.rival(ctx)
-		if err != nil || other == nil {
-			return err
-		}
-		if try == tries {
+		case other == nil:
+			l.me.Waiting = false
+			return l.refresh(ctx)
+		case !other.Waiting || other.ID < l.me.ID || try == tries:
 			return marked{entropy.Errorf(entropy.CodeConflict, "another backup or scrub is using %s: process %d on %.100q", place, other.PID, other.Host).
 				WithHint("try again when it has finished; if it has crashed, its lock expires within %d minutes", lockTTL/time.Minute), ErrLocked}
 		}
-		l.release(ctx)
-		if err := sleep.For(ctx, mathrand.N(pause)); err != nil { //nolint:gosec // only jitter
+		if err := sleep.For(ctx, pause); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -66,5 +67,23 @@ func TestInterruptedSweep(t *testing.T) {
 	err = withLock(ctx, s, time.Now, func(ctx context.Context, l *lock) error { return takeAndPrune(ctx, &conf, to, l, &r) })
 	if err != nil || !r.Verified || r.Removed != 1 || len(r.Warnings) != 1 {
 		t.Errorf("%+v, %q, %v", r, r.Warnings, err)
+	}
+}
+
+// proves P-4: of two contenders that see each other, the one with the lower ID gets the lock.
+func TestLockTie(t *testing.T) {
+	t.Parallel()
+	for id, want := range map[string]error{"0": ErrLocked, "~": nil} { // below and above all real IDs
+		place, looks := directory(t.TempDir()), 0
+		rival, _ := json.Marshal(holder{Host: "elsewhere", ID: id, At: time.Now(), Waiting: true})
+		write(t, string(place), "lock/rival", string(rival))
+		s := &storage{raw: watched{place, func(_, name string) {
+			if looks++; name == "lock/rival" && looks == 5 { // the rival is slow to yield
+				_ = place.remove(t.Context(), name)
+			}
+		}}}
+		if err := withLock(t.Context(), s, time.Now, func(ctx context.Context, l *lock) error { return l.confirm(ctx) }); !errors.Is(err, want) {
+			t.Errorf("against %s: %v, want %v", id, err, want)
+		}
 	}
 }
