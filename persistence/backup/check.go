@@ -156,14 +156,21 @@ func (w *taking) download(e *entry, name string) (err error) {
 }
 
 // rotten reports whether a file of the artifact store no longer has the hash in its name.
-func rotten(rel string, f io.ReaderAt, size int64) (bool, error) {
+func rotten(ctx context.Context, rel string, f io.ReaderAt, size int64) (bool, error) {
 	sum := filepath.Base(rel)
 	if !entropy.ValidSHA256(sum) || !below(rel, artifactFolder) && !below(rel, checkpointFolder) {
 		return false, nil
 	}
 	h := sha256.New()
-	if _, err := io.Copy(h, io.NewSectionReader(f, 0, size)); err != nil && !errors.Is(err, syscall.EIO) {
-		return false, unreadable(err)
+	for off := int64(0); off < size; off += filePiece {
+		if err := ctx.Err(); err != nil {
+			return false, err
+		}
+		if _, err := io.Copy(h, io.NewSectionReader(f, off, min(filePiece, size-off))); errors.Is(err, syscall.EIO) {
+			return true, nil
+		} else if err != nil {
+			return false, unreadable(err)
+		}
 	}
 	return hex.EncodeToString(h.Sum(nil)) != sum, nil
 }

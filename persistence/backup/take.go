@@ -91,7 +91,8 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 	if conf.Dir, err = filepath.Abs(conf.Dir); err != nil {
 		return r, err
 	}
-	if r.Warnings, err = conf.checkPaths(); err != nil {
+	limit := limited{place: conf.Place, timeout: cmp.Or(conf.Timeout, defaultTimeout)} // a frozen mount blocks even a stat
+	if r.Warnings, err = within(ctx, limit, func(context.Context) ([]string, error) { return conf.checkPaths() }); err != nil {
 		return r, err
 	}
 	s, err := Location{conf.Place, conf.KeyFile, conf.Timeout}.connect()
@@ -113,8 +114,10 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 		}
 		return takeAndPrune(ctx, &conf, s.backups(), l, &r)
 	})
-	if before.Format == 0 && sameDisk(conf.Place, conf.Dir) {
-		r.Warnings = append(r.Warnings, conf.Place+" is on the same file system as the data directory, so a disk failure would destroy both")
+	if before.Format == 0 && err == nil {
+		if same, err := within(ctx, limit, func(context.Context) (bool, error) { return sameDisk(conf.Place, conf.Dir), nil }); err == nil && same {
+			r.Warnings = append(r.Warnings, conf.Place+" is on the same file system as the data directory, so a disk failure would destroy both")
+		}
 	}
 	r.Took = entropy.Duration(time.Since(start).Round(time.Millisecond))
 	return r, err

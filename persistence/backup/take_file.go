@@ -53,7 +53,7 @@ func (w *taking) file(rel string) error {
 // reuse lists the previous backup's copy of a file that is unchanged or has rotted, if that
 // copy is intact. It reports whether the file is dealt with.
 func (w *taking) reuse(e *entry, f io.ReaderAt) (done bool, err error) {
-	bad, err := rotten(e.Path, f, e.Size)
+	bad, err := rotten(w.ctx, e.Path, f, e.Size)
 	if err != nil {
 		return false, err
 	}

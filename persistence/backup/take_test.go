@@ -87,3 +87,19 @@ func TestLockTie(t *testing.T) {
 		}
 	}
 }
+
+// proves P-4: a canceled backup neither resolves the location's path nor hashes on.
+func TestCanceledBackupStops(t *testing.T) {
+	t.Parallel()
+	dir, content := t.TempDir(), strings.Repeat("x", filePiece+1)
+	ctx, cancel := context.WithCancel(t.Context())
+	for _, want := range []error{nil, context.Canceled} {
+		if bad, err := rotten(ctx, artifactFolder+"/"+hashOf([]byte(content)), strings.NewReader(content), int64(len(content))); bad || !errors.Is(err, want) {
+			t.Errorf("rotten: %v, %v; want %v", bad, err, want)
+		}
+		cancel()
+	}
+	if _, err := Take(ctx, Config{Dir: dir, Place: dir}); !errors.Is(err, context.Canceled) {
+		t.Errorf("the paths were checked: %v", err)
+	}
+}
