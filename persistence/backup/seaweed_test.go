@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -24,6 +25,7 @@ type seaweed struct {
 	program, dir string
 	flags        []string
 	server       *exec.Cmd
+	exited       chan struct{} // closed when server has exited
 }
 
 func newSeaweed(t *testing.T) *seaweed {
@@ -34,19 +36,7 @@ func newSeaweed(t *testing.T) *seaweed {
 	s.flags = []string{"server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-master.peers=none",
 		"-master.volumeSizeLimitMB=64", "-volume.max=40", "-volume.preStopSeconds=0", "-filer", "-filer.localSocket=filer.sock",
 		"-s3", "-s3.ip.bind=127.0.0.1", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.port.iceberg=0"}
-	for _, part := range []string{"master", "volume", "filer", "s3"} {
-		for _, flag := range []string{"port", "port.grpc"} {
-			l, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer l.Close()
-			s.flags = append(s.flags, fmt.Sprintf("-%s.%s=%d", part, flag, l.Addr().(*net.TCPAddr).Port))
-			if part == "s3" && flag == "port" {
-				t.Setenv("AWS_ENDPOINT_URL_S3", "http://"+l.Addr().String())
-			}
-		}
-	}
+	s.pickPorts() // so that the endpoint is on loopback before the first start
 	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "test-key", "AWS_SECRET_ACCESS_KEY": "test-secret", "AWS_SESSION_TOKEN": "", "AWS_REGION": "us-east-1", "AWS_CA_BUNDLE": ""} {
 		t.Setenv(name, value)
 	}
@@ -54,24 +44,66 @@ func newSeaweed(t *testing.T) *seaweed {
 	return s
 }
 
-// start returns once the server answers.
+// pickPorts returns the flags for ports that are free now, and points the S3 client there.
+func (s *seaweed) pickPorts() (flags []string) {
+	s.t.Helper()
+	for _, part := range []string{"master", "volume", "filer", "s3"} {
+		for _, flag := range []string{"port", "port.grpc"} {
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			defer l.Close()
+			flags = append(flags, fmt.Sprintf("-%s.%s=%d", part, flag, l.Addr().(*net.TCPAddr).Port))
+			if part == "s3" && flag == "port" {
+				s.t.Setenv("AWS_ENDPOINT_URL_S3", "http://"+l.Addr().String())
+			}
+		}
+	}
+	return flags
+}
+
+// start returns once the server answers. If it exits, as when another process has taken one
+// of its ports, start tries other ports.
 func (s *seaweed) start(flags ...string) *bucket {
 	s.t.Helper()
-	s.server = exec.Command(s.program, append(s.flags, flags...)...)
-	s.server.Dir, s.server.Env = s.dir, []string{"HOME=" + s.dir}
-	if err := s.server.Start(); err != nil {
-		s.t.Fatal(err)
+	for range 5 {
+		server, exited := exec.Command(s.program, slices.Concat(s.flags, s.pickPorts(), flags)...), make(chan struct{})
+		server.Dir, server.Env = s.dir, []string{"HOME=" + s.dir}
+		if err := server.Start(); err != nil {
+			s.t.Fatal(err)
+		}
+		s.server, s.exited = server, exited
+		go func() {
+			_ = server.Wait()
+			close(exited)
+		}()
+		t, err := openS3("lab")
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		b := t.(*bucket)
+		s.until("the S3 server answers or exits", func(ctx context.Context) (err error) {
+			if s.running() {
+				_, err = b.ListBuckets(ctx)
+			}
+			return err
+		})
+		if s.running() {
+			return b
+		}
 	}
-	t, err := openS3("lab")
-	if err != nil {
-		s.t.Fatal(err)
+	s.t.Fatalf("the S3 server keeps exiting: %s", s.server.ProcessState)
+	return nil
+}
+
+func (s *seaweed) running() bool {
+	select {
+	case <-s.exited:
+		return false
+	default:
+		return true
 	}
-	b := t.(*bucket)
-	s.until("the S3 server answers", func(ctx context.Context) error {
-		_, err := b.ListBuckets(ctx)
-		return err
-	})
-	return b
 }
 
 func (s *seaweed) until(what string, try func(context.Context) error) {
@@ -86,9 +118,9 @@ func (s *seaweed) signal(sig os.Signal) {
 }
 
 func (s *seaweed) kill() {
-	if s.server != nil && s.server.Process != nil {
+	if s.server != nil {
 		_ = s.server.Process.Kill()
-		_ = s.server.Wait()
+		<-s.exited
 	}
 }
 
@@ -123,7 +155,7 @@ func TestSeaweedFS(t *testing.T) {
 	wantScrub(t, l, dir, 1, 0, 0)
 
 	fails("killed", Config{Progress: during(s.kill)})
-	s.start("-volume.minFreeSpace=100") // percent: it treats its disk as full
+	b = s.start("-volume.minFreeSpace=100") // percent: it treats its disk as full
 	s.until("the S3 server reads", func(ctx context.Context) error {
 		_, err := b.get(ctx, "probe")
 		return err
@@ -132,7 +164,7 @@ func TestSeaweedFS(t *testing.T) {
 	wantScrub(t, l, "", 1, 0, 0)
 
 	s.kill()
-	s.start()
+	b = s.start()
 	s.until("the S3 server stores", writable)
 	if r := take(t, dir, l.Place, 1); r.Removed != 1 {
 		t.Errorf("after the faults: %+v", r)
