@@ -2,11 +2,13 @@ package fabric
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -113,4 +115,52 @@ func TestScheduledScrub(t *testing.T) {
 	if s.record().VerifiedAt == nil {
 		t.Error("there is no verified backup")
 	}
+}
+
+// proves P-4: a scrub vouches only for a backup that was verified and is still there.
+func TestScrubVerifiesNoBackup(t *testing.T) {
+	t.Parallel()
+	s := newTestSchedule(t)
+	if err := errors.Join(s.backUp(t.Context(), 0), s.backUp(t.Context(), 0)); err != nil {
+		t.Fatal(err)
+	}
+	want := func(what string, r *backupRecord, verified bool) {
+		t.Helper()
+		_, err := r.scrub(t.Context(), backup.ScrubConfig{Location: backup.Location{Place: s.conf.To}, Now: s.now})
+		if err != nil || (r.VerifiedAt != nil) != verified {
+			t.Errorf("%s: verified at %v, %v", what, r.VerifiedAt, err)
+		}
+	}
+	r := s.record()
+	r.VerifiedAt = nil
+	want("repaired", r, true)
+	r.VerifiedAt, r.Verified = nil, ""
+	want("of an earlier release", r, false)
+	lists, _ := filepath.Glob(filepath.Join(s.conf.To, "list", "*"))
+	if err := os.Remove(lists[1]); err != nil {
+		t.Fatal(err)
+	}
+	want("deleted", s.record(), false)
+}
+
+// proves P-4: scheduled attempts that fail during a long --init do not undo it.
+func TestInitOutlastsTheSchedule(t *testing.T) {
+	t.Parallel()
+	s := newTestSchedule(t)
+	if err := errors.Join(s.backUp(t.Context(), 0), os.RemoveAll(s.conf.To)); err != nil {
+		t.Fatal(err)
+	}
+	var late *backupRecord // an attempt that ends after the --init
+	meanwhile := sync.OnceFunc(func() {
+		if s.backUp(t.Context(), 0) == nil || s.backUp(t.Context(), 0) == nil {
+			t.Error("the schedule accepted the new location")
+		}
+		late = s.record()
+	})
+	if _, err := BackupWith(t.Context(), BackupRequest{Dir: s.dir, Place: s.conf.To, Init: true, Progress: func(int64) { meanwhile() }}); err != nil {
+		t.Fatal(err)
+	}
+	s.want(1, "")
+	s.save(late)
+	s.want(1, "")
 }

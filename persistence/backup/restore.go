@@ -76,7 +76,7 @@ func RestoreWith(ctx context.Context, conf RestoreConfig) (r Restored, err error
 	if conf.Name != "" {
 		list = listName(conf.Name)
 	}
-	if r.Epoch, err = highestEpoch(ctx, t, names[len(names)-1]); err != nil {
+	if r.Epoch, err = highestEpoch(ctx, t, names); err != nil {
 		return r, err
 	}
 	into, err := openSite(conf.Dir)
@@ -154,6 +154,10 @@ func (w *restoring) file(e *entry) error {
 		return entropy.Errorf(entropy.CodeInvalid, "the backup lists a file outside its directory: %.200q", e.Path)
 	}
 	if e.Path == persistence.LockFile {
+		return nil
+	}
+	if e.omitted {
+		w.result.Damaged = append(w.result.Damaged, Damage{e.Path, "it was left out because it was already damaged in the data directory"})
 		return nil
 	}
 	name := w.into.path(e.Path)

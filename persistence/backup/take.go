@@ -52,13 +52,19 @@ type Result struct {
 	Bytes   int64            `json:"bytes"`   // of all files
 	Stored  int64            `json:"stored"`  // of what was not there yet, compressed
 	Removed int              `json:"removed"` // older backups
-	// Verified is set once the backup is stored and read back. It can be set beside an error,
-	// if older backups could not be removed.
+	// Verified is set once the backup is stored and read back. A failure to remove older
+	// backups after that is only a warning.
 	Verified   bool   `json:"verified"`
 	LocationID string `json:"location_id"`
 	// Rotten counts the pieces of earlier backups that were found damaged. This backup does
 	// not depend on them; a [Scrub] tells which others do.
 	Rotten int `json:"rotten,omitempty"`
+	// Findings is never nil in a result of [Take]. It is a pointer so that Result is comparable.
+	*Findings
+}
+
+// Findings lists the problems that did not stop a backup.
+type Findings struct {
 	// DamagedFiles no longer match their hash in the data directory. The backup has the
 	// previous backup's copy of each, unless it is also in Omitted.
 	DamagedFiles []string `json:"damaged_files,omitempty"`
@@ -77,6 +83,7 @@ const (
 // Take makes a backup under the location's lock. It reads every piece back and replays the
 // journal before it lists the backup, and removes older backups only after that.
 func Take(ctx context.Context, conf Config) (r Result, err error) {
+	r.Findings = new(Findings)
 	if conf.Now == nil {
 		conf.Now = time.Now
 	}
@@ -84,7 +91,8 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 	if conf.Dir, err = filepath.Abs(conf.Dir); err != nil {
 		return r, err
 	}
-	if r.Warnings, err = conf.checkPaths(); err != nil {
+	limit := limited{place: conf.Place, timeout: cmp.Or(conf.Timeout, defaultTimeout)} // a frozen mount blocks even a stat
+	if r.Warnings, err = within(ctx, limit, func(context.Context) ([]string, error) { return conf.checkPaths() }); err != nil {
 		return r, err
 	}
 	s, err := Location{conf.Place, conf.KeyFile, conf.Timeout}.connect()
@@ -106,8 +114,10 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 		}
 		return takeAndPrune(ctx, &conf, s.backups(), l, &r)
 	})
-	if before.Format == 0 && sameDisk(conf.Place, conf.Dir) {
-		r.Warnings = append(r.Warnings, conf.Place+" is on the same file system as the data directory, so a disk failure would destroy both")
+	if before.Format == 0 && err == nil {
+		if same, err := within(ctx, limit, func(context.Context) (bool, error) { return sameDisk(conf.Place, conf.Dir), nil }); err == nil && same {
+			r.Warnings = append(r.Warnings, conf.Place+" is on the same file system as the data directory, so a disk failure would destroy both")
+		}
 	}
 	r.Took = entropy.Duration(time.Since(start).Round(time.Millisecond))
 	return r, err
@@ -116,6 +126,9 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Result) error {
 	names, err := lists(ctx, t)
 	if err != nil {
+		return err
+	}
+	if err := refuseStale(ctx, t, names, r); err != nil {
 		return err
 	}
 	r.Name = nextName(r.At, names)
@@ -133,12 +146,17 @@ func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Resul
 	if err != nil {
 		return err
 	}
-	r.Removed, err = prune(ctx, t, l, conf.Keep)
-	lost := l.confirm(ctx) // a process that broke the lock may have removed anything
-	if r.Verified = lost == nil; err != nil && r.Verified {
-		return fmt.Errorf("backup %s is verified, but older ones could not be removed: %w", r.Name, err)
+	// A process that broke the lock before now may have removed anything. A later one sees the list.
+	if err := l.confirm(ctx); err != nil {
+		return err
 	}
-	return lost
+	r.Verified = true
+	if conf.Keep > 0 { // unlisted pieces may belong to a running backup of 38b9197, which takes no lock
+		if r.Removed, err = prune(ctx, t, l, conf.Keep); err != nil { // a retry would rotate one more away
+			r.Warnings = append(r.Warnings, fmt.Sprintf("backup %s is verified, but removing older ones did not finish: %v; the next backup tries again", r.Name, err))
+		}
+	}
+	return nil
 }
 
 // about says what a backup that begins now will be.
