@@ -23,7 +23,10 @@ import (
 // minutes where nothing is cached: make cross does.
 func TestOtherSystems(t *testing.T) {
 	targets := []string{"windows/amd64", "darwin/arm64", "linux/arm"}
-	for _, target := range targets[:testenv.Count(1, len(targets))] {
+	if testenv.Tier() == testenv.TierQuick {
+		targets = targets[:1]
+	}
+	for _, target := range targets {
 		t.Run(target, func(t *testing.T) {
 			t.Parallel()
 			system, arch, _ := strings.Cut(target, "/")

@@ -111,7 +111,7 @@ func (s *backupSchedule) backUp(ctx context.Context, keep int) error {
 	}
 	s.save(r)
 	for _, warning := range res.Warnings {
-		s.log.Warn(warning)
+		s.log.Warn("the backup has a warning", "warning", warning)
 	}
 	if len(res.DamagedFiles) > 0 {
 		s.log.Error("files in the data directory are damaged", "files", res.DamagedFiles, "not_backed_up", res.Omitted)

@@ -321,7 +321,7 @@ func (m *model) pin() {
 }
 
 func (m *model) setRule() {
-	days := func(of ...time.Duration) entropy.Duration { return entropy.Duration(oneOf(m, of...) * oneDay) }
+	days := func(of ...int) entropy.Duration { return entropy.Duration(time.Duration(oneOf(m, of...)) * oneDay) }
 	m.putRule(entropy.RetentionRule{Queue: oneOf(m, "", "", "", "ci"), Labels: oneOf(m, nil, map[string]string{"a": "1"}, map[string]string{"b": "1"}),
 		Jobs: days(0, 10, 10, 30), Output: days(0, 0, 3), Files: days(0, 0, 3), MaxJobs: oneOf(m, 0, 0, 3)})
 }
@@ -413,7 +413,7 @@ func (m *model) fuse(checks int) context.Context {
 
 // prune prunes with a clock that has jumped, sometimes interrupted or beside a backup.
 func (m *model) prune() {
-	age, how := oneOf[time.Duration](m, -400, 5, 8, 20, 20, 400)*oneDay, oneOf(m, "", "", "interrupted", "interrupted", "beside a backup")
+	age, how := time.Duration(oneOf(m, -400, 5, 8, 20, 20, 400))*oneDay, oneOf(m, "", "", "interrupted", "interrupted", "beside a backup")
 	m.settle(oneOf(m, 0, 55+m.rand.IntN(15)))
 	m.expire(age)
 	ctx, wait := m.t.Context(), func() {}

@@ -180,7 +180,7 @@ func setDefault[T comparable](p *T, d T) {
 func (c Config) validate() error {
 	var errs []error
 	if c.Service == nil || c.Worker == nil || c.Auth == nil {
-		errs = append(errs, errors.New("Service, Worker and Auth are required"))
+		errs = append(errs, errors.New("the fields Service, Worker and Auth are required"))
 	}
 	if c.MaxInFlight < 0 || c.MaxFile < 0 || c.IdleTimeout < 0 || c.KeepAlive < 0 || c.ShutdownGrace < 0 {
 		errs = append(errs, errors.New("limits must not be negative"))

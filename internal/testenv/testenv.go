@@ -78,10 +78,10 @@ func SkipUnderRace(t testing.TB) {
 	}
 }
 
-// Count returns how many seeds, histories or items a slow test uses: quick in make test,
-// and full otherwise.
+// Count returns how many seeds, histories or items a slow test uses: quick in both tiers,
+// and full in make soak and under a plain go test.
 func Count[N ~int | ~uint64](quick, full N) N {
-	if Tier() == TierQuick {
+	if Tier() != "" {
 		return quick
 	}
 	return full

@@ -173,8 +173,21 @@ func (s *Store) drop(st *staging, f *staged) error {
 	return removeIfThere(f.path + partSuffix)
 }
 
+// vanished reports whether a whole file is neither staged nor published.
+func (s *Store) vanished(f *staged) bool {
+	if _, err := os.Stat(f.path); !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	published, err := s.stored(f.sum, f.size)
+	return err == nil && !published
+}
+
 // load makes f.size, f.hash and f.file what the disk holds.
 func (s *Store) load(f *staged) error {
+	if f.whole && s.vanished(f) { // a concurrent discard or sweep has moved its directory
+		f.forget()
+		f.whole, f.size = false, 0
+	}
 	if f.whole || f.file != nil {
 		return nil
 	}

@@ -381,3 +381,16 @@ func BenchmarkStagePublishSmall(b *testing.B) {
 	wg.Wait()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "artifacts/s")
 }
+
+// A staged file that has disappeared must be received again, not reported as staged.
+func TestStageAfterTheFileVanished(t *testing.T) {
+	s, p := newStore(t), noise(1, 2000)
+	stage(t, s, "a", p)
+	if err := os.Remove(s.path(stageDir, "a", sumOf(p))); err != nil {
+		t.Fatal(err)
+	}
+	stage(t, s, "a", p)
+	if missing, err := s.Publish(t.Context(), "a", []entropy.Artifact{artifactOf("x", p)}); len(missing) > 0 || err != nil {
+		t.Fatalf("missing %v, %v", missing, err)
+	}
+}

@@ -27,7 +27,10 @@ func (s *storage) admit(ctx context.Context, cluster, id string) (format, error)
 		}
 	}
 	isNew := errors.Is(err, fs.ErrNotExist)
-	const hint = "mount its disk; if you replaced or emptied the location on purpose, run once: entropy backup --to %s --init"
+	hint := "mount its disk; if you replaced or emptied the location on purpose, run once: entropy backup --to %s --init"
+	if s.key != nil { // without the flag, the new location would be unencrypted
+		hint += " --backup-key-file FILE"
+	}
 	switch {
 	case isNew && id != "":
 		return f, entropy.Errorf(entropy.CodeUnavailable, "the earlier backups in %s are gone: its disk may not be mounted", s.place).WithHint(hint, s.place)

@@ -95,13 +95,13 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	var problems []error
 	if c.Name == "" || c.Cursor == "" || c.Source == nil || c.Sink == nil {
-		problems = append(problems, errors.New("Name, Source, Sink and Cursor are required"))
+		problems = append(problems, errors.New("the fields Name, Source, Sink and Cursor are required"))
 	}
 	if c.Batch < 1 || c.Batch > 10_000 {
-		problems = append(problems, fmt.Errorf("Batch is %d; it must be from 1 to 10,000", c.Batch))
+		problems = append(problems, fmt.Errorf("the field Batch is %d; it must be from 1 to 10,000", c.Batch))
 	}
 	if c.Gather < 0 || c.Gather > time.Minute {
-		problems = append(problems, fmt.Errorf("Gather is %v; it must be from 0 to 1m", c.Gather))
+		problems = append(problems, fmt.Errorf("the field Gather is %v; it must be from 0 to 1m", c.Gather))
 	}
 	if c.FirstBackoff < 0 || c.MaxBackoff < c.FirstBackoff {
 		problems = append(problems, fmt.Errorf("invalid backoff range from %v to %v", c.FirstBackoff, c.MaxBackoff))
