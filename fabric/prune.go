@@ -249,6 +249,7 @@ func (c *Control) notePruned(r entropy.PruneReport, policy uint64, files time.Ti
 	}
 	note := pruned{r, policy, last.FilesBefore}
 	c.pruning.Unlock()
+	c.reserve.release(forNote) // other writers may have used up the prune's share
 	return writeNote(c.cfg.DataDir, pruneFile, &note)
 }
 

@@ -35,6 +35,7 @@ var (
 	forStart     = reserveUse{wants: 3, leaves: 2}
 	forRetention = reserveUse{wants: 1, leaves: 0}
 	forPrune     = reserveUse{wants: 6, leaves: 2}
+	forNote      = reserveUse{wants: 1, leaves: 1}
 )
 
 // reserve is the reserve file of a data directory.
