@@ -62,11 +62,12 @@ func TestPruneOnAFullDisk(t *testing.T) {
 	m.putRule(entropy.RetentionRule{Jobs: entropy.Duration(10 * oneDay)})
 	fill(0)
 	m.expire(20 * oneDay)
-	_, err := fabric.PruneAt(t.Context(), m.control, time.Now().Add(20*oneDay), false)
-	m.must(err)
-	if m.check(m.control, m.jobs); len(m.jobs) > 0 {
-		t.Errorf("%d jobs are left", len(m.jobs))
-	}
+	await.Until(t, "all jobs are pruned", func() bool { // a prune keeps the events that the bus or the ledger still lacks
+		_, err := fabric.PruneAt(t.Context(), m.control, time.Now().Add(20*oneDay), false)
+		m.must(err)
+		m.check(m.control, m.jobs)
+		return len(m.jobs) == 0
+	})
 }
 
 // proves P-4 (backups): a location that fills up during backups loses none that reported success.
