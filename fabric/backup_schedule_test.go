@@ -152,8 +152,10 @@ func TestInitOutlastsTheSchedule(t *testing.T) {
 	}
 	var late *backupRecord // an attempt that ends after the --init
 	meanwhile := sync.OnceFunc(func() {
-		if s.backUp(t.Context(), 0) == nil || s.backUp(t.Context(), 0) == nil {
-			t.Error("the schedule accepted the new location")
+		for range 2 {
+			if s.backUp(t.Context(), 0) == nil {
+				t.Error("the schedule accepted the new location")
+			}
 		}
 		late = s.record()
 	})
