@@ -22,7 +22,7 @@ GENERATED_JOBS := ^TestLifecycleDoc$$
 GENERATED_CLI := ^TestTheReferenceIsFresh$$
 GENERATED_API := ^TestOpenAPI
 
-.PHONY: help setup build cross packages package-trial vm-arm64 release demo demo-entropy test test-integration bench bench-peers bench-entropy vm soak lint compat console screenshots generate verify-generated fuzz clean
+.PHONY: help setup build cross packages package-trial vm-arm64 release demo demo-entropy test test-integration test-tools ci bench bench-peers bench-entropy vm soak lint compat console screenshots generate verify-generated fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-18s %s\n", $$1, $$2}'
@@ -73,9 +73,22 @@ demo-entropy: setup bin/entropy ## slow down a service, and watch Entropy detect
 test: setup ## run the tests that need no outside program and no root
 	@go build -o bin/testrun ./internal/testrun && exec ./bin/testrun
 
-test-integration: setup ## as root, install system packages; then run all tests, with the race detector
-	@./scripts/install-test-tools
+test-integration: test-tools ## as root, install system packages; then run the other tests, and the race detector
 	@go build -o bin/testrun ./internal/testrun && exec ./bin/testrun -integration
+
+test-tools: setup
+	@./scripts/install-test-tools
+
+# For .ci/run, with two jobs. The linters run at low priority beside the integration tests,
+# which leave the processors idle for about a quarter of their time.
+ci: test test-integration lint compat
+NICE :=
+ifeq ($(MAKECMDGOALS),ci)
+NICE := nice -n 19
+test-tools: | test
+lint: | test-tools
+compat: | lint
+endif
 
 # The last lines take some seven minutes: 20 kills by each gossip profile, from the
 # kill to LOST and to its job running elsewhere, and 200 members in one process.
@@ -104,7 +117,7 @@ fuzz: setup ## every fuzz target for FUZZTIME (default 30s)
 	./scripts/fuzz $(FUZZTIME)
 
 lint: setup ## lint Go, and new Python, TypeScript and shell files; the linters go into bin/tools
-	./scripts/lint
+	$(NICE) ./scripts/lint
 
 console: setup ## build the web console from its source
 	cd cluster/dashboard/web && npm ci --ignore-scripts --no-audit --no-fund && node build.mjs
@@ -125,7 +138,7 @@ verify-generated: setup ## fail when a generated document is stale
 	go test -count 1 ./cluster/api -run '$(GENERATED_API)'
 
 compat: setup ## check that the names, commands, flags and routes of earlier releases still exist
-	./scripts/compat
+	$(NICE) ./scripts/compat
 
 clean: ## remove build output
 	rm -rf bin

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -37,8 +39,9 @@ type batch struct {
 	env      []string // added to the environment
 }
 
-// plan returns the batches of a tier. Both tiers run every package; testenv selects the tests
-// and their sizes. With race, the packages that are not sequential run under the race detector.
+// plan returns the batches of a tier; testenv selects the tests and their sizes. With race,
+// the packages that are not sequential run under the race detector, and a sequential package
+// runs only if it has tests that the quick tier skips.
 func plan(ctx context.Context, race bool) ([]batch, error) {
 	all, err := list(ctx, "./...")
 	if err != nil {
@@ -54,11 +57,25 @@ func plan(ctx context.Context, race bool) ([]batch, error) {
 	at, plainAt := 4, 2
 	if race { // the detector makes the waiting tests busy, and more of them would starve each other
 		at, plainAt = 3, 1
+		plain = slices.DeleteFunc(plain, func(p string) bool { return !dependsOnTier(strings.TrimPrefix(p, module+"/")) })
 	}
 	return []batch{
 		{packages: slices.Concat(waiting, rest), race: race, at: at},
 		{packages: plain, at: plainAt, env: []string{"GOGC=400"}}, // simulations make much garbage and keep little
 	}, nil
+}
+
+// tierCall matches the calls that make a test differ between the tiers, and the imports of
+// the helper packages that make such calls.
+var tierCall = regexp.MustCompile(`testenv\.(Integration|Program|Root|Tier)\(|/(program|leftovers|containertest|chdbtest)"`)
+
+// dependsOnTier reports whether the tests in dir differ between the tiers, or cannot be read.
+func dependsOnTier(dir string) bool {
+	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
+	return err != nil || slices.ContainsFunc(files, func(file string) bool {
+		text, err := os.ReadFile(file)
+		return err != nil || tierCall.Match(text)
+	})
 }
 
 // list returns the packages that match patterns.
