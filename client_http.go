@@ -199,10 +199,12 @@ func parseServer(s string) (*url.URL, error) {
 		}
 		s = scheme + s
 	}
-	u, err := url.Parse(s)
+	u, err := url.Parse(escapeZone(s))
 	switch {
 	case err != nil:
 		return nil, bad("is not a URL")
+	case lacksZone(u.Hostname()):
+		return nil, bad("is a link-local address without its network interface, as in [fe80::1%eth0]:7600")
 	case u.Scheme != "http" && u.Scheme != "https":
 		return nil, bad("must start with http:// or https://")
 	case u.Hostname() == "":
@@ -211,6 +213,22 @@ func parseServer(s string) (*url.URL, error) {
 		return nil, bad("may contain only a scheme, host, port and path")
 	}
 	return u, nil
+}
+
+// escapeZone writes the network interface in an address such as [fe80::1%eth0]:7600 as a URL
+// needs it (RFC 6874), unless it is written so already.
+func escapeZone(s string) string {
+	before, zone, ok := strings.Cut(s, "%")
+	if !ok || !strings.Contains(before, "[") || strings.Contains(before, "]") || strings.HasPrefix(zone, "25") && !strings.HasPrefix(zone, "25]") {
+		return s
+	}
+	return before + "%25" + zone
+}
+
+// lacksZone reports whether host is a link-local IPv6 address that names no network interface.
+func lacksZone(host string) bool {
+	a, err := netip.ParseAddr(host)
+	return err == nil && a.Is6() && !a.Is4In6() && a.IsLinkLocalUnicast() && a.Zone() == ""
 }
 
 func loopback(host string) bool {

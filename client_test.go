@@ -62,12 +62,14 @@ func TestClientServerAddress(t *testing.T) {
 	for in, want := range map[string]string{
 		"127.0.0.1:7600": "http://127.0.0.1:7600", "localhost:7600": "http://localhost:7600", "[::1]:7600": "http://[::1]:7600",
 		"lab1:7600": "https://lab1:7600", "10.0.0.1:7600": "https://10.0.0.1:7600", "http://lab1:7600": "http://lab1:7600", "https://lab1/fabric": "https://lab1/fabric",
+		"[fe80::1%eth0]:7600": "https://[fe80::1%25eth0]:7600", "https://[fe80::1%25eth0]:7600": "https://[fe80::1%25eth0]:7600",
+		"http://[fe80::1%25]:7600": "http://[fe80::1%2525]:7600", "https://[fd00::1]/a%20b": "https://[fd00::1]/a%20b",
 	} {
 		if got := newClient(t, entropy.ClientConfig{Server: in}).Server(); got != want {
 			t.Errorf("%s: %s, want %s", in, got, want)
 		}
 	}
-	for _, bad := range []string{"", "ftp://lab1", "http://", "http://u:p@lab1", "http://lab1?x=1", "http://lab1#x", "http://[::1", "http://a b/"} {
+	for _, bad := range []string{"", "ftp://lab1", "http://", "http://u:p@lab1", "http://lab1?x=1", "http://lab1#x", "http://[::1", "[fe80::1]:7600", "http://a b/"} {
 		_, err := entropy.NewClient(entropy.ClientConfig{Server: bad})
 		wantError(t, err, entropy.CodeInvalid)
 	}

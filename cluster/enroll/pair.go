@@ -137,6 +137,9 @@ func (p *pairer) meet(ctx context.Context) error {
 	if !strings.Contains(server, "://") {
 		server = "https://" + server
 	}
+	if c, err := entropy.NewClient(entropy.ClientConfig{Server: server}); err == nil {
+		server = c.Server() // with the interface of a link-local address escaped
+	}
 	u, err := url.Parse(server)
 	if err != nil || u.Scheme != "https" || u.Host == "" {
 		return entropy.Errorf(entropy.CodeInvalid, "cannot pair with %q: pairing requires TLS", p.cfg.Server).
