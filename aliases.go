@@ -1690,6 +1690,16 @@ const (
 	HurdleNoExecutor = actions.HurdleNoExecutor
 )
 
+// HurdleLateSuccess is the code of the cause that says that the work was done after all.
+//
+// See [actions.HurdleLateSuccess].
+const HurdleLateSuccess = actions.HurdleLateSuccess
+
+// ReplayForcer is implemented by services that can replay a dead letter despite a late success.
+//
+// See [actions.ReplayForcer].
+type ReplayForcer = actions.ReplayForcer
+
 // CommandPolicy says how the actions of one command may be carried out.
 //
 // See [actions.CommandPolicy].
@@ -2495,7 +2505,7 @@ const (
 	CatchUpAll  = schedules.CatchUpAll
 )
 
-// Overlap says what becomes of a firing while the job of the one before it has not ended.
+// Overlap says what becomes of a firing while any job of the schedule has not ended.
 //
 // See [schedules.Overlap].
 type Overlap = schedules.Overlap
@@ -2583,6 +2593,7 @@ const KindSchedule = schedules.KindSchedule
 // See [schedules.ScheduleCreated].
 const (
 	ScheduleCreated = schedules.ScheduleCreated
+	ScheduleUpdated = schedules.ScheduleUpdated
 	SchedulePaused  = schedules.SchedulePaused
 	ScheduleResumed = schedules.ScheduleResumed
 	ScheduleFired   = schedules.ScheduleFired
@@ -2605,6 +2616,16 @@ type Timetable = schedules.Timetable
 //
 // See [schedules.NewTimetable].
 func NewTimetable(cron, zone string) (*Timetable, error) { return schedules.NewTimetable(cron, zone) }
+
+// ScheduleUpdater is implemented by services that can change a schedule.
+//
+// See [schedules.ScheduleUpdater].
+type ScheduleUpdater = schedules.ScheduleUpdater
+
+// ScheduleAuthor is the user who defined a schedule's job or action, and who can therefore read its environment variables.
+//
+// See [schedules.ScheduleAuthor].
+type ScheduleAuthor = schedules.ScheduleAuthor
 
 // Package analysis.
 

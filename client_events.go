@@ -102,6 +102,13 @@ func (c *Client) ReplayDeadLetter(ctx context.Context, id string, op Operation) 
 	return result, err
 }
 
+// ForceReplay implements [ReplayForcer].
+func (c *Client) ForceReplay(ctx context.Context, id string, op Operation) (ActionResult, error) {
+	var result ActionResult
+	err := c.call(ctx, call{method: "POST", path: deadLetterPath(id, "/force-replay"), body: op, out: &result, mutates: true, repeatable: true})
+	return result, err
+}
+
 // DropDeadLetter implements [Service].
 func (c *Client) DropDeadLetter(ctx context.Context, id string, op Operation) (*DeadLetter, error) {
 	d := new(DeadLetter)

@@ -281,7 +281,7 @@ func (c *Client) Bulk(ctx context.Context, r BulkRequest) (BulkReply, error) {
 	return reply, err
 }
 
-// ScheduleRequest is the body of the creation of a schedule.
+// ScheduleRequest is the body of the creation or the update of a schedule.
 type ScheduleRequest struct {
 	Schedule  ScheduleSpec `json:"schedule"`
 	Operation Operation    `json:"operation,omitzero"`
@@ -296,6 +296,13 @@ type ScheduleList struct {
 func (c *Client) CreateSchedule(ctx context.Context, spec ScheduleSpec, op Operation) (ScheduleInfo, error) {
 	var info ScheduleInfo
 	err := c.call(ctx, call{method: "POST", path: "/v1/schedules", body: ScheduleRequest{spec, op}, out: &info, mutates: true, repeatable: true})
+	return info, err
+}
+
+// UpdateSchedule implements [ScheduleUpdater].
+func (c *Client) UpdateSchedule(ctx context.Context, change ScheduleSpec, op Operation) (ScheduleInfo, error) {
+	var info ScheduleInfo
+	err := c.call(ctx, call{method: "POST", path: schedulePath(change.Name, "/update"), body: ScheduleRequest{change, op}, out: &info, mutates: true, repeatable: op.ID != ""})
 	return info, err
 }
 

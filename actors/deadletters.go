@@ -74,11 +74,41 @@ func (s *System) DeadLetters(ctx context.Context, f entropy.DeadLetterFilter) (e
 	if err != nil && !errors.Is(err, errEnough) {
 		return entropy.DeadLetterPage{}, err
 	}
-	return page(letters, f.Limit), nil
+	shown := page(letters, f.Limit)
+	for i, d := range shown.Letters {
+		if shown.Letters[i], err = s.withOutcome(ctx, d); err != nil {
+			return entropy.DeadLetterPage{}, err
+		}
+	}
+	return shown, nil
+}
+
+// withOutcome adds to a dead letter what became of its action later, if that still exists.
+func (s *System) withOutcome(ctx context.Context, d *entropy.DeadLetter) (*entropy.DeadLetter, error) {
+	if d.Action == "" {
+		return d, nil
+	}
+	switch a, err := s.action(ctx, d.Action); entropy.ErrorCode(err) {
+	case "":
+		return d.WithOutcome(a), nil
+	case entropy.CodeNotFound:
+		return d, nil
+	default:
+		return nil, err
+	}
 }
 
 // DeadLetter implements entropy.Service.
 func (s *System) DeadLetter(ctx context.Context, id string) (*entropy.DeadLetter, error) {
+	d, err := s.storedLetter(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return s.withOutcome(ctx, d)
+}
+
+// storedLetter returns a dead letter as the journal has it.
+func (s *System) storedLetter(ctx context.Context, id string) (*entropy.DeadLetter, error) {
 	if err := entropy.ValidateID("dead letter", id); err != nil {
 		return nil, err
 	}
@@ -95,7 +125,7 @@ func (s *System) DeadLetter(ctx context.Context, id string) (*entropy.DeadLetter
 // changeDeadLetter carries out a change of a dead letter.
 func (s *System) changeDeadLetter(ctx context.Context, id string, decide func(*entropy.DeadLetter) ([]entropy.Event, error)) (*entropy.DeadLetter, error) {
 	for again := false; ; again = true {
-		d, err := s.DeadLetter(ctx, id)
+		d, err := s.storedLetter(ctx, id)
 		if err != nil {
 			return nil, err
 		}
@@ -127,10 +157,19 @@ func (s *System) DropDeadLetter(ctx context.Context, id string, op entropy.Opera
 	})
 }
 
-// ReplayDeadLetter implements entropy.Service. The action is asked for before the
-// replay is recorded: a repeat finds it by its ID.
+// ReplayDeadLetter implements entropy.Service.
 func (s *System) ReplayDeadLetter(ctx context.Context, id string, op entropy.Operation) (entropy.ActionResult, error) {
-	d, err := s.DeadLetter(ctx, id)
+	return s.replay(ctx, id, op, false)
+}
+
+// ForceReplay implements entropy.ReplayForcer.
+func (s *System) ForceReplay(ctx context.Context, id string, op entropy.Operation) (entropy.ActionResult, error) {
+	return s.replay(ctx, id, op, true)
+}
+
+// replay requests the action before it records the replay: a repeat finds the action by its ID.
+func (s *System) replay(ctx context.Context, id string, op entropy.Operation, force bool) (entropy.ActionResult, error) {
+	d, err := s.storedLetter(ctx, id)
 	if err != nil {
 		return entropy.ActionResult{}, err
 	}
@@ -141,6 +180,9 @@ func (s *System) ReplayDeadLetter(ctx context.Context, id string, op entropy.Ope
 		}
 	}
 	if _, err := d.Replayed("", "", op, s.clock.Now()); err != nil {
+		return entropy.ActionResult{}, err
+	}
+	if err := d.CheckReplay(a); err != nil && !force {
 		return entropy.ActionResult{}, err
 	}
 	r, err := d.ReplayRequest(a)

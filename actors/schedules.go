@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -92,6 +93,37 @@ func (p cronPort) Stands(ctx context.Context, s *entropy.Schedule, id entropy.Jo
 	return err == nil, err == nil && a.State.Terminal(), err
 }
 
+// unfinished returns a job or an action of a schedule that has not ended, or "". It finds jobs
+// by their label, and so also retries and the jobs of a deleted schedule of the same name and tenant.
+func (p cronPort) unfinished(ctx context.Context, s *entropy.Schedule) (entropy.JobID, error) {
+	if len(s.Action) > 0 {
+		return p.unfinishedAction(ctx, entropy.Entity(entropy.KindSchedule, s.Name))
+	}
+	page, err := p.s.cfg.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{entropy.LabelSchedule: s.Name}, Tenant: s.Tenant(),
+		States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: 1})
+	if err != nil || len(page.Jobs) == 0 {
+		return "", err
+	}
+	return page.Jobs[0].ID, nil
+}
+
+// unfinishedAction returns an action of a schedule that has not ended, or "". The schedule is
+// the principal of its timed actions, and the correlation ID of those that were fired by hand.
+func (p cronPort) unfinishedAction(ctx context.Context, schedule string) (entropy.JobID, error) {
+	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal), Limit: entropy.MaxBatch}
+	for {
+		page, err := p.s.Actions(ctx, f)
+		for _, a := range page.Actions {
+			if a.Principal == schedule || a.CorrelationID == schedule {
+				return entropy.JobID(a.ID), nil
+			}
+		}
+		if f.Cursor = page.Next; err != nil || f.Cursor == "" {
+			return "", err
+		}
+	}
+}
+
 func (s *System) submitOne(ctx context.Context, sub entropy.Submission) (entropy.SubmitResult, error) {
 	results, err := s.Submit(ctx, []entropy.Submission{sub})
 	if err != nil {
@@ -157,9 +189,6 @@ func (s *System) CreateSchedule(ctx context.Context, spec entropy.ScheduleSpec, 
 	if err := spec.Validate(); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
-	if missing := s.missingInputs(&spec.Job); missing != "" {
-		return entropy.ScheduleInfo{}, inputNotStored(missing)
-	}
 	if err := s.canFollow(ctx, &spec.Job); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
@@ -168,9 +197,34 @@ func (s *System) CreateSchedule(ctx context.Context, spec entropy.ScheduleSpec, 
 	})
 }
 
-// canFollow refuses a schedule whose every job would be refused: for a grace that no lease
-// has room for, or because what it waits for does not exist or can no longer succeed.
+// UpdateSchedule implements entropy.ScheduleUpdater.
+func (s *System) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpec, op entropy.Operation) (entropy.ScheduleInfo, error) {
+	if err := entropy.ValidateID("schedule name", change.Name); err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	if change.HasWork() {
+		work := entropy.ScheduleSpec{Name: change.Name, Cron: "@daily", Job: change.Job, Array: change.Array, Hold: change.Hold, Action: change.Action}
+		if err := work.Validate(); err != nil {
+			return entropy.ScheduleInfo{}, err
+		}
+		if err := s.canFollow(ctx, &change.Job); err != nil {
+			return entropy.ScheduleInfo{}, err
+		}
+	}
+	return s.changeSchedule(ctx, change.Name, "update", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+		if old == nil || old.Deleted {
+			return nil, noSchedule(change.Name)
+		}
+		return old.Update(change, principal, op, now)
+	})
+}
+
+// canFollow refuses a schedule whose every job would be refused: for a missing input, for a grace
+// that no lease has room for, or because what it waits for does not exist or can no longer succeed.
 func (s *System) canFollow(ctx context.Context, spec *entropy.JobSpec) error {
+	if missing := s.missingInputs(spec); missing != "" {
+		return inputNotStored(missing)
+	}
 	if err := s.graceFits(spec); err != nil {
 		return err
 	}

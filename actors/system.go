@@ -123,7 +123,7 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 		return nil, fmt.Errorf("load the queue: %w", err)
 	}
 	s.cron, err = s.host.Spawn("cron", func() es.Actor {
-		return cron.New(cron.Config{Journal: s.cfg.Journal, Jobs: cronPort{s}, Now: s.clock.Now, Settled: s.clock.Settled, Logger: s.cfg.Logger})
+		return cron.New(cron.Config{Journal: s.cfg.Journal, Jobs: cronPort{s}, Unfinished: cronPort{s}.unfinished, Now: s.clock.Now, Settled: s.clock.Settled, Logger: s.cfg.Logger})
 	})
 	if err != nil {
 		s.Close()

@@ -44,6 +44,22 @@ func (m *Memory) CreateSchedule(ctx context.Context, spec entropy.ScheduleSpec, 
 	return s.Info(time.Now(), 1), nil
 }
 
+// UpdateSchedule implements [entropy.ScheduleUpdater].
+func (m *Memory) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpec, op entropy.Operation) (entropy.ScheduleInfo, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s, err := m.changeSchedule(change.Name, func(old *entropy.Schedule, now time.Time) ([]entropy.Event, error) {
+		if old == nil || old.Deleted {
+			return nil, entropy.Errorf(entropy.CodeNotFound, "schedule %s not found", change.Name)
+		}
+		return old.Update(change, entropy.PrincipalFrom(ctx).String(), op, now)
+	})
+	if err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	return s.Info(time.Now(), 1), nil
+}
+
 // Schedules implements [entropy.Service].
 func (m *Memory) Schedules(context.Context) ([]entropy.ScheduleInfo, error) {
 	m.mu.Lock()

@@ -28,13 +28,17 @@ type Jobs interface {
 	Stands(ctx context.Context, s *entropy.Schedule, id entropy.JobID) (there, ended bool, err error)
 }
 
-// Config configures an [Actor]. Every field is required.
+// Config configures an [Actor]. Every field but Unfinished is required.
 type Config struct {
 	Journal Journal
 	Jobs    Jobs
 	Now     func() time.Time
 	Settled func() bool // whether what names a time of day may act
 	Logger  *slog.Logger
+
+	// Unfinished returns any job or action of a schedule that has not ended, or "". It is
+	// called like the methods of Jobs. If it is nil, only the last firing can overlap.
+	Unfinished func(ctx context.Context, s *entropy.Schedule) (entropy.JobID, error)
 }
 
 const (
@@ -45,6 +49,8 @@ const (
 	maxSleep = 30 * time.Second
 	// submitWithin bounds one firing's submission.
 	submitWithin = 30 * time.Second
+	// recheck is how often a missed firing checks whether the job before it has ended.
+	recheck = time.Second
 	// setBack is how far the clock may be behind a mark before the mark follows it.
 	setBack = time.Hour
 )
@@ -57,13 +63,16 @@ type Actor struct {
 	working bool // a round is on its way
 	timer   *time.Timer
 	paused  bool // after a failure: no round before the timer
+	// outage is when the last period without firings ended: downtime, a failure or an
+	// unsettled clock. Nominal times up to it were missed.
+	outage time.Time
 }
 
 // entry is one schedule.
 type entry struct {
 	*entropy.Schedule
 	table *entropy.Timetable // nil: its zone is not known any more
-	next  time.Time          // the first nominal time after the mark; zero: none
+	next  time.Time          // the first nominal time after the mark, or the next recheck; zero: none
 }
 
 // New returns an actor; it loads the schedules when it starts.
@@ -90,7 +99,12 @@ func (a *Actor) Receive(c *es.Context) {
 		c.Reply(a.onChange(m))
 	case *round:
 		a.finish(m)
+	case Look:
+		a.outage = a.cfg.Now()
 	case tick:
+		if a.paused {
+			a.outage = a.cfg.Now()
+		}
 		a.timer, a.paused = nil, false
 	case es.Stopped:
 		a.stopTimer()
@@ -120,7 +134,7 @@ func (a *Actor) load() {
 		a.paused = true
 		return
 	}
-	a.all, a.living = all, living
+	a.all, a.living, a.outage = all, living, a.cfg.Now()
 	for name, e := range all {
 		if e.table == nil && !e.Deleted {
 			a.cfg.Logger.Error("a schedule cannot fire: its time zone is unknown on this host", "schedule", name, "zone", e.Zone)
@@ -179,13 +193,10 @@ func (a *Actor) onChange(m *Change) (any, error) {
 	switch {
 	case born:
 		a.living++
-		a.all[m.Name] = newEntry(next)
 	case next.Deleted:
 		a.living--
-		a.all[m.Name] = newEntry(next)
-	default:
-		a.all[m.Name].follow(next)
 	}
+	a.all[m.Name] = newEntry(next)
 	return next, nil
 }
 

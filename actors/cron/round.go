@@ -21,9 +21,11 @@ type step struct {
 	schedule *entropy.Schedule
 	missed   entropy.Missed // to be skipped, unless the first of them has a job
 	nominal  time.Time      // else: to be fired
+	patient  bool           // it is being caught up, and waits for an unfinished job instead of being skipped
 
 	// What came of it: one of these.
 	rewind bool
+	wait   bool      // for an unfinished job
 	fired  time.Time // this nominal time has this job
 	job    entropy.JobID
 	skip   entropy.Missed // these are not fired, and why
@@ -43,7 +45,7 @@ func (a *Actor) begin(c *es.Context) {
 	now := a.cfg.Now()
 	r := new(round)
 	for _, e := range a.all {
-		if s := e.step(now); s != nil {
+		if s := e.step(now, a.outage); s != nil {
 			r.steps = append(r.steps, s)
 		}
 	}
@@ -52,15 +54,16 @@ func (a *Actor) begin(c *es.Context) {
 	}
 	slices.SortFunc(r.steps, func(x, y *step) int { return strings.Compare(x.schedule.Name, y.schedule.Name) })
 	a.working = true
-	jobs := a.cfg.Jobs
+	cfg := a.cfg
 	c.Go(func() any {
-		r.run(jobs)
+		r.run(&cfg)
 		return r
 	})
 }
 
-// step returns what is to be done about a schedule now, or nil.
-func (e *entry) step(now time.Time) *step {
+// step returns what is to be done about a schedule now, or nil. Nominal times up to
+// outage were missed.
+func (e *entry) step(now, outage time.Time) *step {
 	switch {
 	case e.next.IsZero():
 		return nil
@@ -70,6 +73,12 @@ func (e *entry) step(now time.Time) *step {
 		return nil
 	}
 	s := &step{schedule: e.Schedule}
+	if e.Overlap == entropy.OverlapSkip && cmp.Or(e.CatchUp, entropy.CatchUpNone) != entropy.CatchUpNone &&
+		!outage.After(now) && !e.table.Next(e.Mark).After(outage) {
+		// Missed runs go one after the other. Times that pass meanwhile do not displace them,
+		// and are skipped as overlaps afterward, so that the schedule always gets back on time.
+		s.patient, now = true, outage
+	}
 	var fire []time.Time
 	if fire, s.missed = e.Due(e.table, now); s.missed.Count == 0 {
 		s.nominal = fire[0] // next is due: there is one
@@ -78,7 +87,7 @@ func (e *entry) step(now time.Time) *step {
 }
 
 // run carries the steps out.
-func (r *round) run(jobs Jobs) {
+func (r *round) run(cfg *Config) {
 	var wg sync.WaitGroup
 	room := make(chan struct{}, parallel)
 	for _, s := range r.steps {
@@ -86,17 +95,18 @@ func (r *round) run(jobs Jobs) {
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), submitWithin)
 			defer cancel()
-			s.run(ctx, jobs)
+			s.run(ctx, cfg)
 			<-room
 		})
 	}
 	wg.Wait()
 }
 
-func (s *step) run(ctx context.Context, jobs Jobs) {
+func (s *step) run(ctx context.Context, cfg *Config) {
 	if s.rewind {
 		return
 	}
+	jobs := cfg.Jobs
 	nominal := s.nominal
 	if s.missed.Count > 0 {
 		nominal = s.missed.First
@@ -112,21 +122,34 @@ func (s *step) run(ctx context.Context, jobs Jobs) {
 		s.fired, s.job = nominal, id
 	case s.missed.Count > 0:
 		s.skip, s.why = s.missed, "missed: the job could not be submitted in time"
-	case s.schedule.Overlap == entropy.OverlapSkip && s.overlaps(ctx, jobs):
-		s.skip, s.why = one(nominal), "overlap: "+string(s.schedule.LastJob)+" from the previous run has not finished"
-	case s.err == nil:
-		s.submit(ctx, jobs, id)
+	default:
+		var other entropy.JobID
+		switch other, s.err = overlap(ctx, cfg, s.schedule); {
+		case s.err != nil:
+		case other == "":
+			s.submit(ctx, jobs, id)
+		case s.patient:
+			s.wait = true
+		default:
+			s.skip, s.why = one(nominal), "overlap: "+string(other)+" from an earlier run has not finished"
+		}
 	}
 }
 
-// overlaps reports whether the job of the firing before has not ended.
-func (s *step) overlaps(ctx context.Context, jobs Jobs) bool {
-	if s.schedule.LastJob == "" {
-		return false
+// overlap returns a job that the schedule's next firing must not overlap, or "".
+func overlap(ctx context.Context, cfg *Config, s *entropy.Schedule) (entropy.JobID, error) {
+	if s.Overlap != entropy.OverlapSkip {
+		return "", nil
 	}
-	there, ended, err := jobs.Stands(ctx, s.schedule, s.schedule.LastJob)
-	s.err = err
-	return err == nil && there && !ended
+	if s.LastJob != "" { // the likely one, and the cheapest to find
+		if there, ended, err := cfg.Jobs.Stands(ctx, s, s.LastJob); err != nil || there && !ended {
+			return s.LastJob, err
+		}
+	}
+	if cfg.Unfinished == nil {
+		return "", nil
+	}
+	return cfg.Unfinished(ctx, s)
 }
 
 func (s *step) submit(ctx context.Context, jobs Jobs, id entropy.JobID) {
@@ -171,6 +194,9 @@ func (a *Actor) finish(r *round) {
 		e := a.all[s.schedule.Name]
 		if e == nil || e.Deleted || e.Born != s.schedule.Born || !e.Mark.Equal(s.schedule.Mark) {
 			continue // it was deleted meanwhile, or paused and resumed
+		}
+		if s.wait && !e.next.IsZero() {
+			e.next = at.Add(recheck)
 		}
 		failed = cmp.Or(failed, s.err)
 		events, err := s.events(e.Schedule, at)

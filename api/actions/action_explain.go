@@ -41,6 +41,9 @@ func (a *ActionInfo) Explain(now time.Time) ActionExplanation {
 	if a.CancelRequested && live != nil {
 		add(jobs.HurdleCancel, "", "%s was asked to cancel it; it becomes canceled when the executor confirms or the attempt times out", cmp.Or(live.Executor, "its executor"))
 	}
+	if t := a.LateSuccess(); t != nil && a.State != ActionSucceeded {
+		add(HurdleLateSuccess, "", "%s, so the work was done although the action is %s", t.lateText(), a.State)
+	}
 	switch {
 	case a.State == ActionAwaiting:
 		add(HurdleApproval, "entropy actions approve "+string(a.ID), "someone other than the requester must approve it before %s", plain.Stamp(a.Deadline))

@@ -198,6 +198,9 @@ func (a *Action) late(typ, id string, t *ActionAttempt, r *ActionReport, v Actio
 	}
 	v.Verdict, v.Message = ReportSuperseded, "this attempt is over: it is "+string(t.Outcome)
 	at.Kind, at.Error, at.Message, at.State = r.Kind, cmp.Or(r.Error, r.Message), "reported "+typ, a.State
+	if typ == ActionSucceededType {
+		at.LateSuccess, at.Result = true, r.Result
+	}
 	events, err := a.one(ActionEvidenceType, at, now)
 	return events, v, err
 }

@@ -68,6 +68,10 @@ type ActionAttempt struct {
 	Report  string `json:"report,omitempty"`
 	Verdict string `json:"verdict,omitempty"`
 	Late    bool   `json:"late,omitempty"` // its report came after it was given up
+	// LateSuccess is set if the executor reported success after the action had ended.
+	// LateResult is the result in that report.
+	LateSuccess bool            `json:"late_success,omitempty"`
+	LateResult  json.RawMessage `json:"late_result,omitempty"`
 }
 
 // AttemptOutcome is how an attempt of an action ended.
@@ -133,6 +137,8 @@ type actionAttrs struct {
 	Result     json.RawMessage `json:"result,omitempty"`
 	RetryAt    *time.Time      `json:"retry_at,omitempty"`
 	Late       bool            `json:"late,omitempty"`
+
+	LateSuccess bool `json:"late_success,omitempty"` // of evidence
 
 	Message   string `json:"message,omitempty"`
 	Principal string `json:"principal,omitempty"`
@@ -291,6 +297,7 @@ func (a *Action) followEnd(e *core.Event, at *actionAttrs) error {
 			return fmt.Errorf("evidence of attempt %q is not wanted", at.AttemptID)
 		}
 		t.Report, t.Verdict, t.Late = at.Report, ReportSuperseded, true
+		t.LateSuccess, t.LateResult = at.LateSuccess, at.Result
 		t.Kind, t.Error = cmp.Or(at.Kind, t.Kind), cmp.Or(at.Error, t.Error)
 		return nil
 	case t != nil && at.Late:
@@ -322,8 +329,9 @@ func (a *Action) followEnd(e *core.Event, at *actionAttrs) error {
 func (a *Action) Summary() *Action {
 	s := *a
 	s.Request, s.Result, s.Spec.Args, s.Spec.OnFailure = nil, nil, nil, nil
-	if n := len(s.Attempts); n > 1 {
-		s.Attempts = s.Attempts[n-1:]
+	if n := len(s.Attempts); n > 0 {
+		s.Attempts = []ActionAttempt{s.Attempts[n-1]}
+		s.Attempts[0].LateResult = nil
 	}
 	return &s
 }

@@ -45,6 +45,7 @@ type DeadLetter struct {
 	Target        string   `json:"entity_id,omitempty"`
 	Tenant        string   `json:"tenant,omitempty"`
 	CorrelationID string   `json:"correlation_id,omitempty"`
+	LateSuccess   bool     `json:"late_success,omitempty"` // see [Action.LateSuccess]; not stored
 
 	// Of a message.
 	Subject string `json:"subject,omitempty"` // where it came in

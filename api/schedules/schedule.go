@@ -17,8 +17,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/jobs"
 )
 
-// ScheduleSpec is what a caller asks to be submitted again and again. It never
-// changes once created: delete the schedule and create it anew.
+// ScheduleSpec is what a caller asks to be submitted again and again.
+// A [ScheduleUpdater] changes it.
 type ScheduleSpec struct {
 	Name string `json:"name"`           // unique among the schedules; see ValidateID
 	Cron string `json:"cron"`           // when: five fields, as in "0 3 * * 1-5", or @daily and the like; see ParseCron
@@ -47,14 +47,13 @@ const (
 	CatchUpAll  CatchUp = "all"  // the newest CatchUpMax are fired, the oldest of them first
 )
 
-// Overlap says what becomes of a firing while the job of the one before it has
-// not ended.
+// Overlap says what becomes of a firing while any job of the schedule has not ended.
 type Overlap string
 
 // The ways to deal with an overlap.
 const (
 	OverlapAllow Overlap = "allow" // it is submitted all the same
-	OverlapSkip  Overlap = "skip"  // it is skipped
+	OverlapSkip  Overlap = "skip"  // it is skipped; one that is being caught up waits
 )
 
 // Limits and defaults of schedules.
@@ -96,6 +95,8 @@ type Schedule struct {
 	LastJob   core.JobID `json:"last_job,omitempty"` // or the ID of its action
 	Fired     int64      `json:"fired"`              // firings so far, those by hand included
 	Skipped   int64      `json:"skipped"`            // nominal times that were not fired
+	// Replaced is set once a user other than Principal has replaced the job or the action.
+	Replaced *ScheduleAuthor `json:"replaced,omitempty"`
 }
 
 // ScheduleMode is what SetSchedule sets.

@@ -17,6 +17,7 @@ const KindSchedule = "schedule"
 // The types of a schedule's events.
 const (
 	ScheduleCreated = "schedule.created"
+	ScheduleUpdated = "schedule.updated"
 	SchedulePaused  = "schedule.paused"
 	ScheduleResumed = "schedule.resumed"
 	ScheduleFired   = "schedule.fired"
@@ -34,7 +35,8 @@ type scheduleAttrs struct {
 	Nominal   *time.Time    `json:"nominal,omitempty"` // of a firing; absent when it was by hand
 	Job       core.JobID    `json:"job,omitempty"`
 	Missed    *Missed       `json:"missed,omitempty"`
-	Mark      *time.Time    `json:"mark,omitempty"` // the high-water mark from now on; absent: as it was
+	Mark      *time.Time    `json:"mark,omitempty"`     // the high-water mark from now on; absent: as it was
+	Replaced  bool          `json:"replaced,omitempty"` // of an update: it has a new job or action
 	Message   string        `json:"message,omitempty"`
 	Principal string        `json:"principal,omitempty"`
 	Operation string        `json:"operation_id,omitempty"`
@@ -48,7 +50,7 @@ func (s *ScheduleSpec) Create(old *Schedule, principal string, op core.Operation
 			return nil, nil
 		}
 		return nil, core.Errorf(core.CodeConflict, "schedule %s already exists", s.Name).
-			WithHint("choose another name, or delete it first with: entropy schedule delete %s", s.Name)
+			WithHint("choose another name, or change it with: entropy schedule update %s --cron CRON", s.Name)
 	}
 	mark := plain.Stored(now)
 	return scheduleEvent(ScheduleCreated, now, scheduleAttrs{Spec: s, Mark: &mark, Principal: principal, Operation: op.ID})
@@ -148,6 +150,14 @@ func (s *Schedule) Apply(e core.Event) error {
 			return fmt.Errorf("schedule: %s has no spec", e.Type)
 		}
 		n = Schedule{ScheduleSpec: *a.Spec, Version: n.Version, Born: n.Version, CreatedAt: e.TS, Principal: a.Principal}
+	case ScheduleUpdated:
+		if a.Spec == nil {
+			return fmt.Errorf("schedule: %s has no spec", e.Type)
+		}
+		n.ScheduleSpec = *a.Spec
+		if a.Replaced && a.Principal != n.Author().Principal {
+			n.Replaced = &ScheduleAuthor{Principal: a.Principal, Version: n.Version, At: e.TS}
+		}
 	case SchedulePaused:
 		n.Paused, n.Reason = true, a.Message
 	case ScheduleResumed:

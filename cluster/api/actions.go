@@ -217,7 +217,11 @@ func (s *Server) replayDeadLetter(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	result, err := s.conf.Service.ReplayDeadLetter(r.Context(), id, op)
+	replay := s.conf.Service.ReplayDeadLetter
+	if forcer, ok := s.conf.Service.(entropy.ReplayForcer); ok && strings.HasSuffix(r.URL.Path, "/force-replay") {
+		replay = forcer.ForceReplay
+	}
+	result, err := replay(r.Context(), id, op)
 	if err != nil {
 		return err
 	}

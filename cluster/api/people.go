@@ -74,7 +74,7 @@ func (s *Server) ownSchedule(ctx context.Context, name string) error {
 
 // ofTenant reports whether a schedule starts jobs of a tenant.
 func ofTenant(x *entropy.ScheduleSpec, tenant string) bool {
-	return len(x.Action) == 0 && (&entropy.Job{Spec: x.Job}).TenantName() == tenant
+	return len(x.Action) == 0 && x.Tenant() == tenant
 }
 
 // ownTenant puts the tenant that the caller is kept to in the place of none, and refuses

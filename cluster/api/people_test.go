@@ -146,6 +146,35 @@ func TestVariablesOfOthers(t *testing.T) {
 	w.want(request{method: "POST", path: "/v1/jobs", token: eve, body: `{"spec":{"command":["true"],"env":{"KEY":"(hidden)"}}}`}, 400, "KEY is hidden")
 }
 
+// proves S-5: an update of a schedule reveals nobody's variables, and stays within the tenant
+func TestVariablesOfUpdatedSchedule(t *testing.T) {
+	w, _ := memoryWorld(t)
+	ann, eve := w.person("ann", entropy.RoleUser, "blue"), w.person("eve", entropy.RoleUser, "blue")
+	update := func(token, fields string, status int, want ...string) {
+		t.Helper()
+		w.want(request{method: "POST", path: "/v1/schedules/s1/update", token: token, body: `{"schedule":{` + fields + `}}`}, status, want...)
+	}
+	hidden := func(token, value string) {
+		t.Helper()
+		for _, path := range []string{"/v1/schedules/s1", "/v1/events?entity=schedule:s1"} {
+			if _, got := w.want(request{method: "GET", path: path, token: token}, 200); strings.Contains(got, value) {
+				t.Errorf("%s shows %s: %s", path, value, got)
+			}
+		}
+	}
+	w.want(request{method: "POST", path: "/v1/schedules", token: ann, body: `{"schedule":{"name":"s1","cron":"@daily","job":{"command":["true"],"env":{"KEY":"of-ann"}}}}`}, 200)
+	update(eve, `"cron":"@hourly"`, 200, "@hourly", "(hidden)")
+	hidden(eve, "of-ann")
+	w.want(request{method: "GET", path: "/v1/schedules/s1", token: ann}, 200, "of-ann")
+	update(eve, `"job":{"command":["env"],"env":{"KEY":"(hidden)"}}`, 400, "KEY is hidden")
+	update(eve, `"job":{"command":["env"],"env":{"KEY":"of-eve"}}`, 200, "of-eve", "@hourly")
+	hidden(eve, "of-ann")
+	hidden(ann, "of-eve")
+	update(eve, `"name":"s2"`, 400, "cannot be renamed")
+	update(eve, `"job":{"command":["true"],"tenant":"red"}`, 403)
+	update(w.admin, `"job":{"command":["true"],"tenant":"red"}`, 400, "another tenant")
+}
+
 // proves S-1: a short ID means one of the caller's own, and an unknown one stays as typed
 func TestShortIDsOfUsers(t *testing.T) {
 	m := entropytest.NewMemory()

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 	"slices"
@@ -24,6 +25,33 @@ func (s *Server) createSchedule(w *response, r *http.Request) error {
 		return err
 	}
 	w.Header().Set("Location", "/v1/schedules/"+url.PathEscape(info.Name))
+	return answer(w, http.StatusOK, shownSchedule(r.Context(), info))
+}
+
+func (s *Server) updateSchedule(w *response, r *http.Request) error {
+	var body entropy.ScheduleRequest
+	name, err := scheduleName(r)
+	if err := firstOf(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+		return err
+	}
+	change := body.Schedule
+	if change.Name = cmp.Or(change.Name, name); change.Name != name {
+		return entropy.Errorf(entropy.CodeInvalid, "a schedule cannot be renamed").WithHint("leave out the field name")
+	}
+	if err = checkOperation(body.Operation); err == nil && change.HasWork() {
+		err = s.ownTimetable(r.Context(), &change)
+	}
+	if err != nil {
+		return err
+	}
+	updater, ok := s.conf.Service.(entropy.ScheduleUpdater)
+	if !ok {
+		return entropy.Errorf(entropy.CodeNotFound, "this service cannot update schedules")
+	}
+	info, err := updater.UpdateSchedule(r.Context(), change, body.Operation)
+	if err != nil {
+		return err
+	}
 	return answer(w, http.StatusOK, shownSchedule(r.Context(), info))
 }
 

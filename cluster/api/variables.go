@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/redact"
@@ -39,7 +40,12 @@ func (s *Server) hasSet(ctx context.Context, j *entropy.Job) bool {
 		if err != nil {
 			return false
 		}
-		by = x.Principal
+		// An earlier job may have the variables of another author of the schedule.
+		nominal, err := time.Parse(time.RFC3339, j.Spec.Env[entropy.EnvScheduledAt])
+		if err != nil || nominal.Before(x.Author().At) {
+			return false
+		}
+		by = x.Author().Principal
 	}
 	return j.Spec.RetryOf == "" && by == entropy.PrincipalFrom(ctx).String()
 }
@@ -63,7 +69,7 @@ func (s *Server) shownAll(ctx context.Context, jobs []*entropy.Job) []*entropy.J
 }
 
 func shownSchedule(ctx context.Context, x entropy.ScheduleInfo) entropy.ScheduleInfo {
-	if who := entropy.PrincipalFrom(ctx); !seesAll(who) && x.Principal != who.String() {
+	if who := entropy.PrincipalFrom(ctx); !seesAll(who) && x.Author().Principal != who.String() {
 		x.Job.Env = hide(x.Job.Env)
 	}
 	return x
@@ -93,7 +99,7 @@ func (s *Server) shownEvent(ctx context.Context, e entropy.Event) entropy.Event 
 		}
 	case entropy.KindSchedule:
 		if masked = redact.Mask(e.Attrs, "spec.job.env"); string(masked) != string(e.Attrs) {
-			if x, err := s.conf.Service.Schedule(ctx, id, 0); err == nil && x.Principal == who.String() && e.Version >= x.Born {
+			if x, err := s.conf.Service.Schedule(ctx, id, 0); err == nil && x.Author().Principal == who.String() && e.Version >= x.Author().Version {
 				return e
 			}
 		}
@@ -109,7 +115,7 @@ func noneHidden(spec *entropy.JobSpec) error {
 	for k, v := range spec.Env {
 		if v == redact.Hidden {
 			return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.64s is hidden because another user set it", k).
-				WithHint("set it again with --env %.64s=VALUE, or use entropy retry to rerun the job unchanged", k)
+				WithHint("set it again with --env %.64s=VALUE; entropy retry and changes of only a schedule's times keep it", k)
 		}
 	}
 	return nil

@@ -12,16 +12,17 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/schedulecmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/servercmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/slurmcmd"
 )
 
-// subjects are the sections of the help, in order. Each has one package of commands.
+// subjects are the sections of the help, in order.
 var subjects = []struct {
 	title    string
 	commands func(*cli.App) []*cobra.Command
 }{
-	{"Jobs", jobcmd.Commands},
+	{"Jobs", func(a *cli.App) []*cobra.Command { return append(jobcmd.Commands(a), schedulecmd.Command(a)) }},
 	{"Cluster", fleetcmd.Commands},
 	{"Servers", servercmd.Commands},
 	{"Users and access", authcmd.Commands},

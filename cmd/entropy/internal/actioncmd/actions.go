@@ -130,7 +130,9 @@ func showAction(a *cli.App, info *entropy.ActionInfo) error {
 		for i := range info.Attempts {
 			x := &info.Attempts[i]
 			outcome := cli.Dash(string(x.Outcome))
-			if x.Late {
+			if x.LateSuccess {
+				outcome += ", then succeeded"
+			} else if x.Late {
 				outcome += ", late"
 			}
 			t.Row(strconv.Itoa(x.Number), cli.Dash(x.Executor), outcome, cli.Stamp(&x.IssuedAt), cli.Stamp(x.StartedAt), cli.Stamp(x.EndedAt), cli.Dash(strings.TrimSpace(x.Kind+" "+x.Error)))
@@ -180,6 +182,10 @@ func actionTable(x *entropy.ActionInfo) *cli.Table {
 	}
 	if x.Spec.Command != entropy.CommandForEach { // whose replies are a table of their own
 		optional("Result", string(x.Result))
+	}
+	if late := x.LateSuccess(); late != nil {
+		t.Row("Late success", "reported by "+late.Executor+" after the action had ended")
+		optional("Late result", string(late.LateResult))
 	}
 	return t
 }

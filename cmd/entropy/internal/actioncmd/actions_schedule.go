@@ -6,16 +6,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/schedulecmd"
 )
 
-const actionsScheduleLong = `Request an action on a cron schedule. Use entropy schedule to list, pause, fire and delete
-it, as you would a schedule of jobs.
+const actionsScheduleLong = `Request an action on a cron schedule. Use entropy schedule to list, update, pause, fire and
+delete it, as you would a schedule of jobs.
 
 Unless you set --correlation-id, each action has the correlation ID schedule:NAME@TIME.`
 
 func actionsScheduleCommand(a *cli.App) *cobra.Command {
-	var f jobcmd.ScheduleFlags
+	var f schedulecmd.Flags
 	var request requestFlags
 	c := &cobra.Command{Use: "schedule NAME COMMAND --cron CRON", Short: "Request an action on a cron schedule", Long: actionsScheduleLong, Args: cli.Argument(2, 2, "the schedule's name or its command"),
 		Example: `  entropy actions schedule reboot-printers restart_printer --cron "0 6 * * 1" --zone Europe/Berlin --each printer:1,printer:2`}
@@ -38,7 +38,7 @@ func actionsScheduleCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		_, err = jobcmd.SendSchedule(ctx, a, service, spec)
+		_, err = schedulecmd.Create(ctx, a, service, spec)
 		return err
 	})
 }

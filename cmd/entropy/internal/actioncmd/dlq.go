@@ -12,7 +12,10 @@ import (
 
 const dlqLong = `Manage the dead-letter queue, which holds actions that failed permanently and messages
 that could not be parsed. Nothing in it is retried automatically. replay requests the
-action again, with a new ID and the old action as its cause. drop discards it.`
+action again, with a new ID and the old action as its cause. drop discards it.
+
+If an executor reported success after the action had failed, ls and show say so, and replay
+refuses to repeat the work unless you add --force.`
 
 func dlqCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "dlq", Short: "Manage the dead-letter queue of failed actions", Long: dlqLong},
@@ -111,13 +114,20 @@ func deadLetterTable(d *entropy.DeadLetter) *cli.Table {
 
 func dlqReplayCommand(a *cli.App) *cobra.Command {
 	var result entropy.ActionResult
-	return dlqVerbCommand(a, "replay ID…", "Request failed actions again and print the new IDs", &selected{verb: "replay",
+	var force bool
+	c := dlqVerbCommand(a, "replay ID…", "Request failed actions again and print the new IDs", &selected{verb: "replay",
 		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
-			result, err = service.ReplayDeadLetter(ctx, id, op)
+			replay := service.ReplayDeadLetter
+			if forcer, ok := service.(entropy.ReplayForcer); ok && force {
+				replay = forcer.ForceReplay
+			}
+			result, err = replay(ctx, id, op)
 			return err
 		}, show: func() error {
 			return a.One(result, func() error { return a.Printf("%s\n", result.Action.ID) })
 		}})
+	c.Flags().BoolVar(&force, "force", false, "also replay actions whose executor reported success after they had failed")
+	return c
 }
 
 func dlqDropCommand(a *cli.App) *cobra.Command {

@@ -87,8 +87,8 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	sub.Spec.Inputs = files.inputs()
 	spec := old.Spec
 	spec.RetryOf, spec.Array, spec.Console = "", nil, nil
-	given.Visit(func(fl *pflag.Flag) {
-		if take := specOf[fl.Name]; take != nil {
+	given.VisitAll(func(fl *pflag.Flag) {
+		if take := specOf[fl.Name]; take != nil && fl.Changed {
 			take(&spec, &sub.Spec)
 		}
 	})

@@ -117,7 +117,7 @@ func (f *forwarder) awaitStart(ctx context.Context) error {
 		case j.Array != nil:
 			return cli.Usagef("%s is an array", f.ref).WithHint("specify one of its members, such as %s.%d", f.ref, j.Array.First)
 		case j.State.Terminal():
-			return entropy.Errorf(entropy.CodeConflict, "job %s has ended: %s", f.ref, endOf(j))
+			return entropy.Errorf(entropy.CodeConflict, "job %s has ended: %s", f.ref, EndOf(j))
 		case j.State == entropy.Running:
 			return nil
 		case !said:
@@ -131,7 +131,7 @@ func (f *forwarder) awaitEnd(ctx context.Context) error {
 	r := &runner{a: f.a, service: f.service, id: f.id}
 	j, err := r.await(ctx)
 	if err == nil {
-		f.a.Notef("job %s has ended: %s", f.ref, endOf(j))
+		f.a.Notef("job %s has ended: %s", f.ref, EndOf(j))
 	}
 	return err
 }

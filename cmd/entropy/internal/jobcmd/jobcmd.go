@@ -1,5 +1,5 @@
 // Package jobcmd implements the commands that submit, inspect and change jobs: submit,
-// run, jobs, logs, wait, artifacts and schedule.
+// run, jobs, logs, wait and artifacts.
 package jobcmd
 
 import (
@@ -14,6 +14,5 @@ func Commands(a *cli.App) []*cobra.Command {
 		submitCommand(a), runCommand(a), forwardCommand(a), waitCommand(a),
 		jobsCommand(a), psCommand(a), jobCommand(a), logsCommand(a), explainCommand(a), artifactsCommand(a),
 		cancelCommand(a), retryCommand(a), cloneCommand(a), holdCommand(a), releaseCommand(a), prioritizeCommand(a),
-		scheduleCommand(a),
 	}
 }

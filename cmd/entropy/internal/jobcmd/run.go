@@ -265,7 +265,7 @@ func (r *runner) verdict(j *entropy.Job) error {
 	if n := slices.Index(signalNames, j.Signal); j.Signal != "" && n > 0 {
 		o := cli.Outcome{Code: 128 + n}
 		if j.Reason != entropy.ReasonExit && r.asked == 0 {
-			o.Message = fmt.Sprintf("job %s %s", cli.JobRef(j), endOf(j))
+			o.Message = fmt.Sprintf("job %s %s", cli.JobRef(j), EndOf(j))
 		}
 		return o
 	}
@@ -277,5 +277,5 @@ func (r *runner) verdict(j *entropy.Job) error {
 	case j.State == entropy.Canceled && r.asked > 0:
 		return cli.Outcome{Code: cli.Signaled{Signal: syscall.SIGINT}.ExitCode()}
 	}
-	return cli.Outcome{Code: exitFabric, Message: fmt.Sprintf("job %s %s (see: entropy job %s)", cli.JobRef(j), endOf(j), cli.JobRef(j))}
+	return cli.Outcome{Code: exitFabric, Message: fmt.Sprintf("job %s %s (see: entropy job %s)", cli.JobRef(j), EndOf(j), cli.JobRef(j))}
 }

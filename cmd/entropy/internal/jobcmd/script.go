@@ -258,7 +258,7 @@ func (s *script) flags(given *pflag.FlagSet, line *submitFlags) (*submitFlags, e
 		return nil, err
 	}
 	merged.input = append(slices.DeleteFunc(merged.input, func(p string) bool { return filepath.Clean(p) == filepath.Clean(s.path) }), s.shipped)
-	merged.script = s.shipped
+	merged.script, merged.header = s.shipped, header
 	merged.wait, merged.waitTimeout = line.wait, line.waitTimeout
 	return merged, nil
 }

@@ -33,7 +33,8 @@ type submitFlags struct {
 	file, script                 string
 	wait, checkpoint             bool
 	waitTimeout                  time.Duration
-	done                         func() // removes what was made of a script; nil: nothing
+	header                       *pflag.FlagSet // the flags of a script's header and of the command line; nil: no script
+	done                         func()         // removes what was made of a script; nil: nothing
 }
 
 const submitLong = `Submit a job: a command that a worker runs without a shell.

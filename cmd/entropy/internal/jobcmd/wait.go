@@ -153,11 +153,11 @@ func (w *waiter) end(j *entropy.Job) error {
 	if w.a.Global.Output != cli.OutputText {
 		return w.a.WriteLine(j)
 	}
-	return w.a.Printf("%s  %s\n", j.ID, endOf(j))
+	return w.a.Printf("%s  %s\n", j.ID, EndOf(j))
 }
 
-// endOf says in words how a job ended: "failed: exit code 3".
-func endOf(j *entropy.Job) string {
+// EndOf says in words how a job ended: "failed: exit code 3".
+func EndOf(j *entropy.Job) string {
 	s := string(j.State)
 	switch {
 	case j.State == entropy.Succeeded || j.State == entropy.Canceled:
@@ -192,7 +192,7 @@ func causeOf(j *entropy.Job, usual string) string {
 // verdict is the last line of a wait that did not end well.
 func (w *waiter) verdict(total int) string {
 	j := w.bad[0]
-	text := fmt.Sprintf("job %s %s (see: %s)", cli.JobRef(j), endOf(j), diagnosis(j))
+	text := fmt.Sprintf("job %s %s (see: %s)", cli.JobRef(j), EndOf(j), diagnosis(j))
 	if total == 1 {
 		return text
 	}

@@ -1,10 +1,9 @@
-package jobcmd
+// Package schedulecmd implements entropy schedule.
+package schedulecmd
 
 import (
 	"context"
 	"encoding/json"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 )
 
 const scheduleLong = `Run a job on a cron schedule.
@@ -30,130 +30,84 @@ be names (jan, mon). @hourly, @daily, @weekly, @monthly and @yearly are also acc
 
 --catch-up handles runs that were missed while the control plane was down or its clock
 was unreliable: none skips them, last runs the latest, and all runs up to --catch-up-max
-of the latest. --overlap skip skips a run while the previous job has not finished.
+of the latest. --overlap skip skips a run while any job of the schedule has not finished;
+missed runs then wait, and run one after the other.
 
 The other flags describe the job, as in entropy submit. A local script or program, such
 as ./backup, and the files of --input are uploaded once, when the schedule is created.
-To change them, delete the schedule and create it again.
+To change them, use entropy schedule update.
 
 Each job has the label schedule=NAME and the environment variables ENTROPY_SCHEDULE and
 ENTROPY_SCHEDULED_AT, its scheduled time.`
 
-func scheduleCommand(a *cli.App) *cobra.Command {
+// Command returns the command entropy schedule.
+func Command(a *cli.App) *cobra.Command {
 	remove := scheduleModeCommand(a, "delete NAME", "Delete a schedule, keeping its jobs", entropy.ScheduleDelete)
 	remove.Aliases = []string{"rm"}
 	return a.Group(&cobra.Command{Use: "schedule", Short: "Run a job on a cron schedule", Long: scheduleLong},
-		scheduleCreateCommand(a), scheduleListCommand(a), scheduleShowCommand(a), scheduleNextCommand(a), scheduleFireCommand(a),
+		scheduleCreateCommand(a), updateCommand(a), scheduleListCommand(a), scheduleShowCommand(a), scheduleNextCommand(a), scheduleFireCommand(a),
 		scheduleModeCommand(a, "pause NAME", "Pause a schedule; missed runs are not caught up", entropy.SchedulePause),
 		scheduleModeCommand(a, "resume NAME", "Resume a paused schedule", entropy.ScheduleResume),
 		remove)
 }
 
-// ScheduleFlags are the flags of schedule create beside those of a job.
-type ScheduleFlags struct {
+// Flags are the flags of schedule create beside those of a job.
+type Flags struct {
 	Cron, zone, catchUp, overlap string
 	catchUpMax                   int
 }
 
 // Register adds the flags to s.
-func (f *ScheduleFlags) Register(s *pflag.FlagSet) {
+func (f *Flags) Register(s *pflag.FlagSet) {
 	s.StringVar(&f.Cron, "cron", "", "`CRON` expression that sets when it fires (required)")
 	s.StringVar(&f.zone, "zone", "UTC", "time `ZONE` of the cron expression, such as Europe/Berlin")
 	s.StringVar(&f.catchUp, "catch-up", string(entropy.CatchUpNone), "`POLICY` for missed runs: none, last or all")
 	s.IntVar(&f.catchUpMax, "catch-up-max", 0, "with --catch-up all, run only the latest `N` missed runs (default 10)")
-	s.StringVar(&f.overlap, "overlap", string(entropy.OverlapAllow), "`POLICY` if the previous run has not finished: allow or skip")
+	s.StringVar(&f.overlap, "overlap", string(entropy.OverlapAllow), "`POLICY` if an earlier run has not finished: allow or skip")
 }
 
 // Spec returns when a schedule fires.
-func (f *ScheduleFlags) Spec(name string) entropy.ScheduleSpec {
+func (f *Flags) Spec(name string) entropy.ScheduleSpec {
 	return entropy.ScheduleSpec{Name: name, Cron: f.Cron, Zone: f.zone, CatchUp: entropy.CatchUp(f.catchUp), CatchUpMax: f.catchUpMax, Overlap: entropy.Overlap(f.overlap)}
 }
 
 func scheduleCreateCommand(a *cli.App) *cobra.Command {
-	var f ScheduleFlags
-	var job submitFlags
+	var f Flags
 	c := &cobra.Command{Use: "create NAME --cron CRON [flags] -- ARGV…", Short: "Create a schedule", Long: scheduleCreateLong,
 		Example: `  entropy schedule create nightly --cron "0 3 * * 1-5" --zone Europe/Berlin -- ./backup
   entropy schedule create poll --cron "*/10 * * * *" --overlap skip --run-timeout 5m -- ./poll
   entropy schedule create report --cron @monthly --catch-up last --mem 4G -- ./report`}
-	s := c.Flags()
-	job.register(s)
-	for _, name := range []string{"id", "idempotency-key", "not-before"} {
-		_ = s.MarkHidden(name) // they name one job, and are refused below
-	}
-	f.Register(s)
+	job := jobcmd.NewTemplate(c.Flags())
+	f.Register(c.Flags())
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		switch dash := c.ArgsLenAtDash(); {
-		case len(args) == 0 || dash == 0:
-			return cli.Usagef("a schedule name is required")
-		case dash > 1 || dash < 0 && len(args) > 1:
-			return cli.Usagef("unexpected argument %q", args[1]).WithHint("put the command after --: entropy schedule create %s --cron @daily -- echo hi", args[0])
-		case f.Cron == "":
-			return cli.Usagef("--cron is required").WithHint(`for 03:00 every day, add --cron "0 3 * * *"`)
-		case job.id != "" || job.key != "" || job.notBefore != "":
-			return cli.Usagef("--id, --idempotency-key and --not-before apply to a single job and cannot be used in a schedule")
+		if err := nameThenCommand(c, args); err != nil {
+			return err
 		}
-		merged, argv, err := job.scheduled(s, args[1:])
+		if f.Cron == "" {
+			return cli.Usagef("--cron is required").WithHint(`for 03:00 every day, add --cron "0 3 * * *"`)
+		}
+		spec := f.Spec(args[0])
+		service, err := job.Define(ctx, a, &spec, args[1:])
 		if err != nil {
 			return err
 		}
-		if merged.done != nil {
-			defer merged.done()
+		info, err := Create(ctx, a, service, spec)
+		if err == nil {
+			warnUnfit(ctx, a, service, &info.Job)
 		}
-		return createSchedule(ctx, a, args[0], &f, merged, argv)
+		return err
 	})
 }
 
-// scheduled returns the flags and the command line of a schedule's jobs. A script
-// that lies here is shipped, with the flags in its header, as submit does it; what
-// has a full path or is found in PATH is the workers' own.
-func (f *submitFlags) scheduled(given *pflag.FlagSet, argv []string) (*submitFlags, []string, error) {
-	if len(argv) == 0 || filepath.IsAbs(argv[0]) || f.cwd != "" {
-		return f, argv, nil
+// nameThenCommand checks that the arguments are a schedule's name and, after --, a command.
+func nameThenCommand(c *cobra.Command, args []string) error {
+	switch dash := c.ArgsLenAtDash(); {
+	case len(args) == 0 || dash == 0:
+		return cli.Usagef("a schedule name is required")
+	case dash > 1 || dash < 0 && len(args) > 1:
+		return cli.Usagef("unexpected argument %q", args[1]).WithHint("put the command after --: entropy schedule create %s --cron @daily -- echo hi", args[0])
 	}
-	if _, err := exec.LookPath(argv[0]); err == nil && !strings.Contains(argv[0], "/") {
-		return f, argv, nil
-	}
-	script, err := f.readScript(argv[0])
-	if err != nil || script == nil {
-		return f, argv, err
-	}
-	merged, err := script.flags(given, f)
-	if err != nil {
-		script.close()
-		return nil, nil, err
-	}
-	merged.done = script.close
-	if merged.notBefore != "" {
-		script.close()
-		return nil, nil, cli.Usagef("%s: --not-before applies to a single job and cannot be used in a schedule", script.path)
-	}
-	return merged, script.argv(argv[1:]), nil
-}
-
-func createSchedule(ctx context.Context, a *cli.App, name string, f *ScheduleFlags, job *submitFlags, argv []string) error {
-	sub, files, err := prepare(ctx, a, job, argv)
-	if err != nil {
-		return err
-	}
-	spec := f.Spec(name)
-	spec.Job, spec.Array, spec.Hold = sub.Spec, sub.Array, sub.Hold
-	if err := spec.Validate(); err != nil {
-		return err
-	}
-	service, err := a.Connect()
-	if err != nil {
-		return err
-	}
-	p := a.NewPatience(cli.SendPatience)
-	if err := files.upload(ctx, a, service, p); err != nil {
-		return err
-	}
-	info, err := SendSchedule(ctx, a, service, spec)
-	if err == nil {
-		warnUnfit(ctx, a, service, &info.Job)
-	}
-	return err
+	return nil
 }
 
 // warnUnfit says so when no worker that the fabric knows could run a schedule's jobs.
@@ -227,7 +181,7 @@ func scheduledEnd(j *entropy.ScheduledJob) string {
 	if !j.State.Terminal() {
 		return string(j.State)
 	}
-	return endOf(&entropy.Job{State: j.State, Reason: j.Reason, Message: j.Message, ExitCode: j.ExitCode, Signal: j.Signal})
+	return jobcmd.EndOf(&entropy.Job{State: j.State, Reason: j.Reason, Message: j.Message, ExitCode: j.ExitCode, Signal: j.Signal})
 }
 
 func zoneOf(s *entropy.ScheduleInfo) string {
@@ -272,6 +226,9 @@ func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 	t.Row("Catch up", cli.Dash(catchUp))
 	t.Row("Overlap", cli.Dash(string(s.Overlap)))
 	t.Row("Created", cli.Stamp(&s.CreatedAt)+" by "+cli.Dash(s.Principal))
+	if s.Replaced != nil {
+		t.Row("Job replaced", cli.Stamp(&s.Replaced.At)+" by "+cli.Dash(s.Replaced.Principal))
+	}
 	t.Row("Fired", strconv.Itoa(int(s.Fired))+", last for "+cli.Stamp(s.LastFired))
 	t.Row("Skipped", strconv.Itoa(int(s.Skipped)))
 	for i := range s.Recent {
@@ -400,8 +357,8 @@ func scheduleFireCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-// SendSchedule creates a schedule and shows when it fires next.
-func SendSchedule(ctx context.Context, a *cli.App, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
+// Create creates a schedule and shows when it fires next.
+func Create(ctx context.Context, a *cli.App, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
 	op := entropy.Operation{ID: entropy.NewID()}
 	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
 		info, err = service.CreateSchedule(ctx, spec, op)

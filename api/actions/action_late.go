@@ -1,0 +1,52 @@
+package actions
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// HurdleLateSuccess is the code of the cause that says that the work was done after all.
+const HurdleLateSuccess = "late_success"
+
+// ReplayForcer is implemented by services that can replay a dead letter despite a late success.
+type ReplayForcer interface {
+	// ForceReplay is like ReplayDeadLetter of [ActionService], but does not return CodeConflict
+	// if an executor has reported that it did the work.
+	ForceReplay(ctx context.Context, id string, op core.Operation) (ActionResult, error)
+}
+
+// LateSuccess returns an attempt whose executor reported success after the action had
+// ended, or nil. The action keeps its outcome, but the work was done.
+func (a *Action) LateSuccess() *ActionAttempt {
+	for i := range a.Attempts {
+		if a.Attempts[i].LateSuccess {
+			return &a.Attempts[i]
+		}
+	}
+	return nil
+}
+
+func (t *ActionAttempt) lateText() string {
+	return fmt.Sprintf("%s reported success for attempt %d after the action had ended", t.Executor, t.Number)
+}
+
+// WithOutcome returns a copy of d that includes a late success of its action a.
+func (d *DeadLetter) WithOutcome(a *Action) *DeadLetter {
+	shown := *d
+	if t := a.LateSuccess(); t != nil {
+		shown.LateSuccess, shown.Message = true, t.lateText()+"; it had failed with: "+d.Message
+	}
+	return &shown
+}
+
+// CheckReplay returns CodeConflict if a replay would repeat work that an executor has
+// reported as done. The action a is nil for a message.
+func (d *DeadLetter) CheckReplay(a *Action) error {
+	if a == nil || d.State != DeadLetterOpen || a.LateSuccess() == nil {
+		return nil
+	}
+	return core.Errorf(core.CodeConflict, "a replay of %s would do the work twice: %s", d.ID, a.LateSuccess().lateText()).
+		WithHint("discard it with: entropy dlq drop %s; to replay it anyway, add --force", d.ID)
+}

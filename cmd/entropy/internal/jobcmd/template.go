@@ -1,0 +1,158 @@
+package jobcmd
+
+import (
+	"context"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// Template holds the flags of submit that describe the job of a schedule.
+type Template struct {
+	flags submitFlags
+	set   *pflag.FlagSet
+	names []string
+}
+
+// NewTemplate adds the job flags to s, which must have no other flags yet.
+func NewTemplate(s *pflag.FlagSet) *Template {
+	t := &Template{set: s}
+	t.flags.register(s)
+	s.VisitAll(func(f *pflag.Flag) { t.names = append(t.names, f.Name) })
+	for _, name := range []string{"id", "idempotency-key", "not-before"} {
+		_ = s.MarkHidden(name) // they name one job, and are refused
+	}
+	return t
+}
+
+// Changed reports whether any job flag was given.
+func (t *Template) Changed() bool { return slices.ContainsFunc(t.names, t.set.Changed) }
+
+// Define sets the job of spec from the flags and argv, and uploads its inputs.
+func (t *Template) Define(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, argv []string) (entropy.Service, error) {
+	f, argv, err := t.flags.scheduled(t.set, argv)
+	if err != nil {
+		return nil, err
+	}
+	if f.done != nil {
+		defer f.done()
+	}
+	sub, files, err := prepare(ctx, a, f, argv)
+	if err != nil {
+		return nil, err
+	}
+	spec.Job, spec.Array, spec.Hold = sub.Spec, sub.Array, sub.Hold
+	return uploadScheduled(ctx, a, spec, files)
+}
+
+// Change changes the job of spec by the given flags and argv, and uploads the new inputs.
+func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, argv []string) error {
+	old := spec.Job
+	if !t.set.Changed("cwd") {
+		t.flags.cwd = old.Cwd // it decides whether the command is a local file
+	}
+	f, argv, err := t.flags.scheduled(t.set, argv)
+	if err != nil {
+		return err
+	}
+	given := t.set
+	if f.done != nil {
+		defer f.done()
+		given = f.header
+	}
+	sub, files, err := changed(ctx, a, given, f, &entropy.Job{Spec: old}, argv)
+	if err != nil {
+		return err
+	}
+	files.makeExecutable(f.script)
+	if len(argv) > 0 {
+		if err := placeCommand(ctx, &sub, &files, "."); err != nil {
+			return err
+		}
+	} else if len(old.Command) > 0 {
+		files.keepExecutable(old.Inputs)
+	}
+	spec.Job = sub.Spec
+	spec.Job.Inputs = append(files.unreplaced(old.Inputs), files.inputs()...)
+	if sub.Array != nil {
+		if spec.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
+			sub.Array.MaxRunning = spec.Array.MaxRunning
+		}
+		spec.Array = sub.Array
+	}
+	if given.Changed("hold") {
+		spec.Hold = sub.Hold
+	}
+	_, err = uploadScheduled(ctx, a, spec, files)
+	return err
+}
+
+// unreplaced returns the old inputs for which files has no file or directory of the same name.
+func (files inputFiles) unreplaced(old []entropy.Input) []entropy.Input {
+	top := func(path string) string { name, _, _ := strings.Cut(path, "/"); return name }
+	given := make(map[string]bool)
+	for i := range files {
+		given[top(files[i].Path)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(old), func(in entropy.Input) bool { return given[top(in.Path)] })
+}
+
+// keepExecutable makes the files executable that replace executable inputs, such as the command.
+func (files inputFiles) keepExecutable(old []entropy.Input) {
+	for _, in := range old {
+		if in.Mode&0o100 == 0 {
+			continue
+		}
+		if f := files.find(in.Path); f != nil && !f.Dir {
+			f.Mode |= 0o500
+		}
+	}
+}
+
+// uploadScheduled checks a schedule and uploads the inputs of its job.
+func uploadScheduled(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, files inputFiles) (entropy.Service, error) {
+	if err := spec.Validate(); err != nil {
+		return nil, err
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	return service, files.upload(ctx, a, service, a.NewPatience(cli.SendPatience))
+}
+
+// scheduled returns the flags and the command line of a schedule's jobs. A script
+// that lies here is shipped, with the flags in its header, as submit does it; what
+// has a full path or is found in PATH is the workers' own.
+func (f *submitFlags) scheduled(given *pflag.FlagSet, argv []string) (*submitFlags, []string, error) {
+	if f.id != "" || f.key != "" || f.notBefore != "" {
+		return nil, nil, cli.Usagef("--id, --idempotency-key and --not-before apply to a single job and cannot be used in a schedule")
+	}
+	if len(argv) == 0 || filepath.IsAbs(argv[0]) || f.cwd != "" {
+		return f, argv, nil
+	}
+	if _, err := exec.LookPath(argv[0]); err == nil && !strings.Contains(argv[0], "/") {
+		return f, argv, nil
+	}
+	script, err := f.readScript(argv[0])
+	if err != nil || script == nil {
+		return f, argv, err
+	}
+	merged, err := script.flags(given, f)
+	if err != nil {
+		script.close()
+		return nil, nil, err
+	}
+	merged.done = script.close
+	if merged.notBefore != "" {
+		script.close()
+		return nil, nil, cli.Usagef("%s: --not-before applies to a single job and cannot be used in a schedule", script.path)
+	}
+	return merged, script.argv(argv[1:]), nil
+}
