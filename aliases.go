@@ -676,6 +676,11 @@ const (
 // See [jobs.CheckpointService].
 type CheckpointService = jobs.CheckpointService
 
+// CheckpointArchiver is implemented by services from which checkpoints can be downloaded.
+//
+// See [jobs.CheckpointArchiver].
+type CheckpointArchiver = jobs.CheckpointArchiver
+
 // CheckpointManifest says what a checkpoint consists of.
 //
 // See [jobs.CheckpointManifest].
@@ -963,6 +968,7 @@ const (
 	CauseTransient    = jobs.CauseTransient
 	CauseContract     = jobs.CauseContract
 	CauseOutage       = jobs.CauseOutage
+	CauseProgress     = jobs.CauseProgress
 	CauseWorkerError  = jobs.CauseWorkerError
 )
 
@@ -1059,6 +1065,7 @@ const (
 	JobUnblocked         = jobs.JobUnblocked
 	JobLateFailure       = jobs.JobLateFailure
 	JobEvidence          = jobs.JobEvidence
+	JobRefunded          = jobs.JobRefunded
 	JobMemberEnded       = jobs.JobMemberEnded
 	JobCheckpointed      = jobs.JobCheckpointed
 	JobCheckpointRefused = jobs.JobCheckpointRefused
@@ -1216,6 +1223,21 @@ type EndLease = jobs.EndLease
 //
 // See [jobs.Reattach].
 type Reattach = jobs.Reattach
+
+// OutageWindow is how close together workers must go down to count as one outage.
+//
+// See [jobs.OutageWindow].
+const OutageWindow = jobs.OutageWindow
+
+// Outage describes the workers that went down within the last OutageWindow.
+//
+// See [jobs.Outage].
+type Outage = jobs.Outage
+
+// Refund takes back the loss of an assignment if Outage accounts for it.
+//
+// See [jobs.Refund].
+type Refund = jobs.Refund
 
 // Transition is one row of a lifecycle table: in state From, Event leads to To.
 //

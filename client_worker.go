@@ -208,6 +208,15 @@ func (c *Client) ArchiveArtifacts(ctx context.Context, q ArtifactQuery) (io.Read
 	return resp.Body, nil
 }
 
+// ArchiveCheckpoint implements [CheckpointArchiver].
+func (c *Client) ArchiveCheckpoint(ctx context.Context, id JobID, manifest string) (io.ReadCloser, error) {
+	resp, err := c.openQuery(ctx, jobPath(id, "/checkpoints/"+url.PathEscape(manifest)), nil)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Body, nil
+}
+
 // StageArtifacts implements [WorkerService].
 func (c *Client) StageArtifacts(ctx context.Context, job JobID, a AssignmentID, archive io.Reader) (missing []string, err error) {
 	var reply BlobList

@@ -174,9 +174,12 @@ func (s *System) bulkItem(ctx context.Context, r *entropy.BulkRequest, id entrop
 	op := partOf(ctx, r.Operation, id)
 	var j *entropy.Job
 	var err error
-	if r.Verb == entropy.VerbRetry {
+	switch {
+	case r.Resume:
+		j, err = s.resume(ctx, id, op)
+	case r.Verb == entropy.VerbRetry:
 		j, err = s.Retry(ctx, id, op)
-	} else {
+	default:
 		j, err = s.wish(ctx, newWish(ctx, r.Verb, id, op, r.Priority))
 	}
 	item := entropy.BulkItem{ID: id, Error: entropy.AsError(err)}

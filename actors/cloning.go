@@ -14,6 +14,7 @@ type cloning struct {
 	s         *System
 	principal string
 	op        entropy.Operation
+	resume    bool // the new jobs inherit the checkpoints of the old
 	units     []unit
 	to        map[entropy.JobID]entropy.JobID // what stands for an old job or array
 }
@@ -110,6 +111,9 @@ func (c *cloning) accept(ctx context.Context) error {
 			return err
 		}
 	}
+	if c.resume && !inherits(g) {
+		return noCheckpoint(c.units[0].id(), "has no checkpoint")
+	}
 	_, err = c.s.acceptGroup(ctx, g, nil)
 	return err
 }
@@ -183,7 +187,11 @@ func (c *cloning) groupJob(old *entropy.Job, after []entropy.Dependency, member 
 	spec := retried(old)
 	spec.After, spec.Array = after, member
 	hash, err := spec.SpecHash()
-	return entropy.GroupJob{ID: c.to[old.ID], Hash: hash, Spec: spec}, err
+	j := entropy.GroupJob{ID: c.to[old.ID], Hash: hash, Spec: spec}
+	if c.resume {
+		j.Inherited = inheritance(old)
+	}
+	return j, err
 }
 
 // rewire returns what a spec waits for, with the new jobs in place of the old, and without the pruned.

@@ -11,6 +11,7 @@ import (
 // other as the old did. All are accepted, or none.
 func (s *System) retryDependents(ctx context.Context, r *entropy.BulkRequest) (entropy.BulkReply, error) {
 	c := s.newCloning(ctx, r.Operation)
+	c.resume = r.Resume
 	for _, id := range r.IDs {
 		if err := c.root(ctx, id); err != nil {
 			return entropy.BulkReply{}, err

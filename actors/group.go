@@ -53,9 +53,12 @@ func (s *System) acceptGroup(ctx context.Context, g *entropy.Group, keys []strin
 		return nil, err
 	}
 	defer done()
-	if slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return len(j.Spec.After) > 0 }) {
-		s.removal.RLock() // a dependency that plan finds must still exist at the commit
+	if inherits(g) || slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return len(j.Spec.After) > 0 }) {
+		s.removal.RLock() // dependencies and inherited checkpoints must still exist at the commit
 		defer s.removal.RUnlock()
+	}
+	if err := s.storeInherited(g); err != nil {
+		return nil, err
 	}
 	for tries := 0; ; tries++ {
 		a := s.newAcceptance(g, keys, entropy.PrincipalFrom(ctx).String())
@@ -279,7 +282,7 @@ func (a *acceptance) addJobs(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked, Hold: j.Hold, Number: number}
+		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked, Hold: j.Hold, Number: number, Inherited: j.Inherited}
 		if j.From < len(a.keys) {
 			cmd.Operation = a.keys[j.From]
 		}

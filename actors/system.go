@@ -44,6 +44,7 @@ type System struct {
 	retries *retries
 	quotas  quotas
 	rests   rests
+	refunds refunds
 	numbers numbering
 	awaited awaited
 	several memberLeases
@@ -178,7 +179,7 @@ func (s *System) load(ctx context.Context) error {
 // spawn starts the actors of the control plane. Some have jobs commit at once, what
 // was due while nothing ran; the tap waits until all can be told of it.
 func (s *System) spawn() (err error) {
-	jobs := &job.Config{Journal: s.cfg.Journal, Fleet: s.registry, Retries: s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
+	jobs := &job.Config{Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry, Retries: s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
 		TTL: s.cfg.LeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
 	s.jobs, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})
@@ -337,6 +338,7 @@ func (s *System) listen(ctx context.Context) {
 		case <-tick.C:
 			wait()
 			s.watchClock()
+			s.refundOutage()
 			if tenants := s.quotas.uncounted(s.policy.Load()); tenants != nil {
 				s.stopped.Go(func() { s.countStorage(tenants) })
 			}

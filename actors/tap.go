@@ -94,6 +94,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 		}
 		before, _ := batch[i].Before.(*entropy.Job)
 		s.followJob(before, j)
+		s.noteLoss(before, j)
 		hungry = s.rests.jobChanged(before, j) || hungry
 		if scheduler.Concerns(before, j) {
 			plan.Jobs = append(plan.Jobs, j)

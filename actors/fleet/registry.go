@@ -269,7 +269,7 @@ func (s *seat) info() entropy.WorkerInfo {
 }
 
 // outageWindow is how close together reboots count as one outage.
-const outageWindow = 2 * time.Minute
+const outageWindow = entropy.OutageWindow
 
 // Outage records that a worker's host has booted again and reports whether that
 // is part of an outage: at least half of a fleet of two or more has booted within

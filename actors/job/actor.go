@@ -39,7 +39,7 @@ type Retries interface {
 	RetrySlot(j *entropy.Job) bool
 }
 
-// Config is what all job actors share. Every field is required.
+// Config is what all job actors share. Every field but Outage is required.
 type Config struct {
 	Journal   Journal
 	Fleet     Fleet
@@ -51,6 +51,9 @@ type Config struct {
 	Policy    func() *entropy.Policy
 	Backlog   func() bool // whether so many jobs are queued that a further one is not offered soon
 	Logger    *slog.Logger
+
+	// Outage returns the workers that went down recently, or nil.
+	Outage func() *entropy.Outage
 }
 
 // postponed is how long an expiry waits that could not be written to the journal.
@@ -150,6 +153,9 @@ func (a *Actor) informed(cmd entropy.JobCommand) entropy.JobCommand {
 		m.ReassignAfter = a.cfg.Policy().ReassignAfterIn(a.job.QueueName())
 		if w := a.job.Holder(m.AssignmentID); w != "" {
 			m.Silence = fleet.Silence(w, a.cfg.Listening())
+		}
+		if a.cfg.Outage != nil && m.Cause != entropy.CauseForgotten {
+			m.Outage = a.cfg.Outage()
 		}
 		return m
 	case entropy.Complete:

@@ -41,6 +41,9 @@ type BulkRequest struct {
 	// Dependents makes retry of IDs also make new jobs of those that failed because
 	// one of them did, waiting for the new jobs in place of the old.
 	Dependents bool `json:"dependents,omitempty"`
+	// Resume makes the new jobs of retry start from the checkpoints of the old. A job without a
+	// checkpoint is refused, unless it is an array member or a dependent beside one that has.
+	Resume bool `json:"resume,omitempty"`
 	// Operation makes repeating the request harmless: each job has its own part in it.
 	Operation core.Operation `json:"operation,omitzero"`
 }
@@ -81,6 +84,8 @@ func (r *BulkRequest) Validate() error {
 		return core.Errorf(core.CodeInvalid, "limit must not be negative")
 	case r.Dependents && (r.Verb != VerbRetry || len(r.IDs) == 0):
 		return core.Errorf(core.CodeInvalid, "dependents is valid only when retrying jobs by id")
+	case r.Resume && r.Verb != VerbRetry:
+		return core.Errorf(core.CodeInvalid, "resume is valid only when retrying jobs")
 	case r.Verb == VerbPrioritize && (r.Priority < MinPriority || r.Priority > MaxPriority):
 		return core.Errorf(core.CodeInvalid, "priority %d must be between %d and %d", r.Priority, MinPriority, MaxPriority)
 	case r.Operation.ID != "":

@@ -88,10 +88,11 @@ type Checkpoint struct {
 	Attempt      int               `json:"attempt"`
 	Seq          uint64            `json:"seq"` // rises within an attempt, from 1; with shards it is their step
 	Manifest     CheckpointPart    `json:"manifest"`
-	Size         int64             `json:"size"`     // of all its files, in bytes
-	Files        int               `json:"files"`    // how many
-	Uploaded     int64             `json:"uploaded"` // bytes that were sent for it: the rest was there already
-	At           time.Time         `json:"at"`       // when it was committed
+	Size         int64             `json:"size"`           // of all its files, in bytes
+	Files        int               `json:"files"`          // how many
+	Uploaded     int64             `json:"uploaded"`       // bytes that were sent for it: the rest was there already
+	At           time.Time         `json:"at"`             // when it was committed
+	From         core.JobID        `json:"from,omitempty"` // the earlier job that saved it, if this job resumes one
 }
 
 // CheckpointPart is one object of a job's checkpoints by its content: a pack of

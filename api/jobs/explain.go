@@ -75,13 +75,13 @@ func (j *Job) Explain(now time.Time) Explanation {
 		}
 		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s", j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
 	case Failed:
-		fix := "entropy retry " + string(j.ID)
+		fix := j.retryCommand()
 		if j.Reason == ReasonDependency { // a retry would fail at once; the command finds the job that failed first
 			fix = "entropy explain " + string(j.ID)
 		}
 		add(HurdleFailed, fix, "it failed (reason: %s)%s", j.Reason, plain.Detail(j.Message))
 	case Canceled:
-		add(HurdleCanceled, "entropy retry "+string(j.ID), "it was canceled%s", plain.Because(j.Message))
+		add(HurdleCanceled, j.retryCommand(), "it was canceled%s", plain.Because(j.Message))
 	}
 	x.summarize(j, now)
 	if a := j.shown(); a != nil {
@@ -184,4 +184,12 @@ func dependencies(after []Dependency) string {
 		}
 	}
 	return text
+}
+
+// retryCommand returns the command that runs a finished job again, from its checkpoint if it has one.
+func (j *Job) retryCommand() string {
+	if len(j.Checkpoints) > 0 {
+		return "entropy retry --resume " + string(j.ID)
+	}
+	return "entropy retry " + string(j.ID)
 }

@@ -34,6 +34,8 @@ type GroupJob struct {
 	From int // index of its submission
 
 	Priority *int // in place of the spec's; nil: none
+
+	Inherited []Checkpoint // of the job Spec.RetryOf, which it resumes
 }
 
 // Group is a batch that is accepted or refused as a whole, with its arrays laid out.

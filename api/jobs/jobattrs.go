@@ -46,8 +46,9 @@ type JobAttrs struct {
 	SpoolID      string            `json:"spool_id,omitempty"`
 	CompletedSeq uint64            `json:"completion_seq,omitempty"`
 	Checkpoint   *Checkpoint       `json:"checkpoint,omitempty"`
-	Outcome      Outcome           `json:"outcome,omitempty"` // evidence: what the worker said
-	Answer       Verdict           `json:"answer,omitempty"`  // evidence: what it was told
+	Inherited    []Checkpoint      `json:"inherited,omitempty"` // submitted: those of the job that it resumes
+	Outcome      Outcome           `json:"outcome,omitempty"`   // evidence: what the worker said
+	Answer       Verdict           `json:"answer,omitempty"`    // evidence: what it was told
 }
 
 // Cause says why a lease ended without a completion.
@@ -64,5 +65,6 @@ const (
 	CauseTransient    Cause = "transient"    // the worker could not take it just now
 	CauseContract     Cause = "contract"     // stopped by its worker before the lease could end
 	CauseOutage       Cause = "outage"       // the control plane or half the fleet was down
+	CauseProgress     Cause = "progress"     // of a refund: the job has saved a new checkpoint
 	CauseWorkerError  Cause = "worker_error" // the worker broke under the attempt
 )

@@ -103,6 +103,7 @@ func (j *Job) apply(e *JobEvent) {
 	case JobSubmitted:
 		j.Spec, j.SpecHash, j.Principal = *a.Spec, a.SpecHash, a.Principal
 		j.Number, j.CreatedAt, j.Blocked = a.Number, e.TS, a.Blocked
+		j.Checkpoints = a.Inherited
 		if a.State == Pending {
 			j.EligibleAt = e.at()
 		}
@@ -143,6 +144,8 @@ func (j *Job) apply(e *JobEvent) {
 		j.applyFlag(e)
 	case JobCheckpointed, JobCheckpointRefused:
 		j.applyCheckpoint(e)
+	case JobRefunded:
+		j.applyRefunded(a.AssignmentID)
 	case JobLateFailure:
 		j.refund(a.AssignmentID)
 		j.count(a)

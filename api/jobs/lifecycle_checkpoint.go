@@ -38,9 +38,13 @@ func (c SaveCheckpoint) decide(j *Job, now time.Time) (Decision, error) {
 	if c.Seq == 0 && !j.Spec.Checkpoint.Shards || !core.ValidSHA256(c.Manifest.SHA256) || c.Size < 0 || c.Files < 0 {
 		return Decision{}, core.Errorf(core.CodeInvalid, "checkpoint %d of assignment %s has no seq, manifest or size", c.Seq, c.AssignmentID)
 	}
-	return one(JobCheckpointed, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID,
+	d := one(JobCheckpointed, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID,
 		Checkpoint: &Checkpoint{AssignmentID: t.AssignmentID, Attempt: t.Number, Seq: c.Seq, Manifest: c.Manifest,
-			Size: c.Size, Files: c.Files, Uploaded: c.Uploaded, At: now}}), nil
+			Size: c.Size, Files: c.Files, Uploaded: c.Uploaded, At: now}})
+	if j.progressed(c.Manifest) {
+		d.Events = append(d.Events, JobEvent{JobRefunded, now, JobAttrs{Cause: CauseProgress}})
+	}
+	return d, nil
 }
 
 // RefuseCheckpoint records that a checkpoint was not saved, and why: the first

@@ -16,6 +16,7 @@ type EndLease struct {
 	Cause        Cause
 	Message      string
 	Uncounted    bool            // an outage, not the job's or the worker's doing: spend no budget
+	Outage       *Outage         // the loss spends no budget either if this accounts for it; nil: none
 	Eligible     int             // how many workers could run the job now: the poison guard needs it
 	NobodyLeft   bool            // without this worker none is left that could run the job; see [Job.NobodyLeft]
 	Needed       []core.WorkerID // of a job on several hosts: those of its members' workers that this is true of
@@ -40,6 +41,7 @@ type fleetView struct {
 }
 
 func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
+	c.Uncounted = c.Uncounted || c.Outage.explains(j, j.Holder(c.AssignmentID), now)
 	if j.Spec.Nodes != nil {
 		return c.endMember(j, now)
 	}
@@ -54,6 +56,9 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 	}
 	if hearsay(c.Cause) && j.Spec.Disconnect.Worker == DisconnectStop {
 		return Decision{Repeat: true}, nil // who must never run twice at once waits for the lease
+	}
+	if c.Cause == CauseWorkerLost && !c.Uncounted && j.Losses+1 >= j.Spec.Retry.maxLosses() {
+		return Decision{Repeat: true}, nil // a last loss cannot be refunded; by the lease's end an outage shows
 	}
 	if j.CancelRequested {
 		return one(JobCanceled, now, JobAttrs{Reason: ReasonCancel, Cause: c.Cause, Message: "its lease expired after the cancel request"}), nil

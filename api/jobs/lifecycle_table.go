@@ -78,6 +78,11 @@ var JobTransitions = []Transition{
 	{Retrying, JobLateFailure, Retrying, ""},
 	{Pending, JobLateFailure, Pending, ""},
 	{Assigned, JobLateFailure, Assigned, ""},
+	{Running, JobRefunded, Running, "a loss turned out to be part of an outage, or a new checkpoint cleared all losses"},
+	{Lost, JobRefunded, Lost, ""},
+	{Retrying, JobRefunded, Retrying, ""},
+	{Pending, JobRefunded, Pending, ""},
+	{Assigned, JobRefunded, Assigned, ""},
 	{Scheduled, JobEvidence, Scheduled, "a completion was recorded but not applied"},
 	{Pending, JobEvidence, Pending, ""},
 	{Assigned, JobEvidence, Assigned, ""},
@@ -94,7 +99,7 @@ var JobEventTypes = []string{
 	JobSubmitted, JobEligible, JobAssigned, JobStarted, JobReleased, JobLost, JobRetrying, JobReattached,
 	JobAttemptFailed, JobPreempted, JobRequeued, JobSucceeded, JobFailed, JobCanceled,
 	JobCancelRequested, JobPreemptRequested, JobHeld, JobUnheld, JobReprioritized, JobUnblocked, JobLateFailure, JobEvidence,
-	JobMemberEnded, JobCheckpointed, JobCheckpointRefused,
+	JobMemberEnded, JobCheckpointed, JobCheckpointRefused, JobRefunded,
 }
 
 var jobNext = func() plain.Moves[State] {

@@ -83,3 +83,21 @@ func (s *Server) openCheckpointPart(w *response, r *http.Request) error {
 	w.rc.SetWriteDeadline(time.Now().Add(w.idle))
 	return copyOut(r.Context(), w, content)
 }
+
+// archiveCheckpoint sends one checkpoint of a job as a tar archive.
+func (s *Server) archiveCheckpoint(w *response, r *http.Request) error {
+	id, err := jobID(r)
+	if err := firstOf(err, noQuery(r), checkHash(r.PathValue("sha256"))); err != nil {
+		return err
+	}
+	archiver, ok := s.conf.Service.(entropy.CheckpointArchiver)
+	if !ok {
+		return entropy.Errorf(entropy.CodeNotFound, "this service does not offer checkpoints for download")
+	}
+	archive, err := archiver.ArchiveCheckpoint(r.Context(), id, r.PathValue("sha256"))
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+	return sendOut(r.Context(), w, archive, "application/x-tar")
+}

@@ -102,6 +102,7 @@ func (s *Server) serviceRoutes() []route {
 		{"GET", "/v1/jobs/{id}/logs", person, waiting, s.jobLogs},
 		{"GET", "/v1/jobs/{id}/tunnel", user, waiting, s.openTunnel},
 		{"GET", "/v1/jobs/{id}/artifacts", person, quick, s.listArtifacts},
+		{"GET", "/v1/jobs/{id}/checkpoints/{sha256}", person, transfer, s.archiveCheckpoint},
 		{"GET", "/v1/jobs/{id}/artifacts.tar", person, transfer, s.archiveArtifacts},
 		{"GET", "/v1/jobs/{id}/artifacts/{name...}", person, transfer, s.getArtifact},
 		{"POST", "/v1/wait", person, waiting, s.waitJobs},

@@ -109,7 +109,7 @@ func (s *Store) OpenCheckpoint(job entropy.JobID, sum string) (io.ReadCloser, in
 	}
 	f, err := os.Open(s.partPath(job, sum))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, 0, entropy.Errorf(entropy.CodeNotFound, "job %s has no checkpoint part %s", job, sum).WithHint("list its checkpoints with: entropy job %s", job)
+		return nil, 0, entropy.Errorf(entropy.CodeNotFound, "job %s has no checkpoint part %s", job, sum).WithHint("list its checkpoints with: entropy checkpoints ls %s", job)
 	}
 	if err != nil {
 		return nil, 0, s.fault("open checkpoint", err)

@@ -81,6 +81,12 @@ func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
 			k.complete(j, a)
 			m.counted = a.Counted
 		}
+	case entropy.JobRefunded:
+		for _, m := range j.Assignments {
+			if m.counted == entropy.CountLoss && (a.AssignmentID == "" || a.AssignmentID == m.ID) {
+				m.counted = ""
+			}
+		}
 	case entropy.JobEvidence:
 		k.evidence(j, a)
 	case entropy.JobSucceeded, entropy.JobFailed, entropy.JobCanceled:

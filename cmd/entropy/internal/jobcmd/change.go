@@ -32,7 +32,10 @@ func cancelCommand(a *cli.App) *cobra.Command {
 }
 
 const retryLong = `Submit a new job with the specification of a finished one, and print the new job's ID.
-Retrying an array creates a new array of the members that did not succeed.`
+Retrying an array creates a new array of the members that did not succeed.
+
+The new job starts from the beginning. With --resume, it starts from the old job's last
+checkpoint; members of an array that have none start from the beginning.`
 
 func retryCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRetry}
@@ -44,16 +47,17 @@ func retryCommand(a *cli.App) *cobra.Command {
 	}
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	c.Flags().BoolVar(&r.Dependents, "dependents", false, "also retry the jobs that failed because they depend on these, all in one transaction")
+	c.Flags().BoolVar(&r.Resume, "resume", false, "start from the job's last checkpoint instead of from the beginning")
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
-		if r.Dependents {
-			return retryDependents(ctx, a, r, args)
+		if r.Dependents || r.Resume {
+			return retryInBulk(ctx, a, r, args)
 		}
 		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Retry, func(j *entropy.Job) string { return string(j.ID) })
 	})
 }
 
-// retryDependents makes new jobs of some and of those that failed because of them.
-func retryDependents(ctx context.Context, a *cli.App, r *entropy.BulkRequest, args []string) (err error) {
+// retryInBulk retries the named jobs with options that only a bulk request has.
+func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, args []string) (err error) {
 	if _, r.IDs, err = connectJobs(ctx, a, args); err != nil || len(r.IDs) == 0 {
 		return err
 	}

@@ -34,7 +34,7 @@ func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *e
 		if c.Code == entropy.HurdleFailed || c.Code == entropy.HurdleCanceled {
 			if fix := t.fix(ctx, j); fix != "" {
 				c.Fix = fix
-			} else if j.Reason == entropy.ReasonTimeout && j.Spec.RunTimeout > 0 { // a retry would time out again
+			} else if j.Reason == entropy.ReasonTimeout && j.Spec.RunTimeout > 0 && len(j.Checkpoints) == 0 { // a retry would time out again
 				c.Fix = fmt.Sprintf("entropy clone %s --time %ds", t.ref(j), int64(math.Ceil(2*j.Spec.RunTimeout.D().Seconds())))
 			} else if j.Reason == entropy.ReasonExit {
 				x.Notes = append(x.Notes, "its output may show the cause: entropy logs "+t.ref(j))
@@ -45,8 +45,8 @@ func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *e
 				c.Fix = "entropy explain " + t.ref(up)
 			}
 		}
-		if words := strings.Split(c.Fix, " "); len(words) == 3 && words[2] == string(j.ID) { // entropy VERB JOB
-			c.Fix = words[0] + " " + words[1] + " " + t.ref(j)
+		if words := strings.Split(c.Fix, " "); (len(words) == 3 || slices.Contains(words, "--resume")) && words[len(words)-1] == string(j.ID) { // entropy VERB JOB
+			c.Fix = strings.TrimSuffix(c.Fix, string(j.ID)) + t.ref(j)
 		}
 	}
 }

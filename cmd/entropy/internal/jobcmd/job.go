@@ -163,7 +163,11 @@ func checkpointOf(j *entropy.Job, now time.Time) string {
 		return ""
 	}
 	c := from[0]
-	return fmt.Sprintf("%d of attempt %d, %s, %s", c.Seq, c.Attempt, cli.Size(c.Size), atWords(&c.At, now))
+	of := ""
+	if c.From != "" {
+		of = " of job " + string(c.From)
+	}
+	return fmt.Sprintf("%d of attempt %d%s, %s, %s", c.Seq, c.Attempt, of, cli.Size(c.Size), atWords(&c.At, now))
 }
 
 // arrayOf says how the members of an array stand, or of which array a job is a member.

@@ -12,7 +12,7 @@ import (
 func Commands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
 		submitCommand(a), runCommand(a), forwardCommand(a), waitCommand(a),
-		jobsCommand(a), psCommand(a), jobCommand(a), logsCommand(a), explainCommand(a), artifactsCommand(a),
+		jobsCommand(a), psCommand(a), jobCommand(a), logsCommand(a), explainCommand(a), artifactsCommand(a), checkpointsCommand(a),
 		cancelCommand(a), retryCommand(a), cloneCommand(a), holdCommand(a), releaseCommand(a), prioritizeCommand(a),
 	}
 }

@@ -20,6 +20,8 @@ type submitFlags struct {
 	id, key, name, queue, tenant string
 	priority, maxAttempts        int
 	noRetry                      bool
+	maxLosses                    int
+	grace                        time.Duration
 	runTimeout, queueTimeout     time.Duration
 	notBefore                    string
 	require, label, env, secret  []string
@@ -124,6 +126,8 @@ func (f *submitFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.tenant, "tenant", "", "`TENANT` that owns the job (default \"default\")")
 	s.IntVar(&f.priority, "priority", 0, "priority, a `NUMBER` from -100 to 100; higher runs first")
 	s.IntVar(&f.maxAttempts, "max-attempts", 0, "fail the job after this `NUMBER` of failed attempts (default 3; for run, 1)")
+	s.IntVar(&f.maxLosses, "max-losses", 0, "fail the job after this `NUMBER` of lost workers; outages do not count, and a new checkpoint resets the count (default 5)")
+	cli.DurationVar(s, &f.grace, "grace", 0, "`DURATION` between SIGTERM and SIGKILL when the job is stopped (default 5s)")
 	s.BoolVar(&f.noRetry, "no-retry", false, "never run the job a second time, even if its worker is lost")
 	cli.DurationVar(s, &f.runTimeout, "run-timeout", 0, "stop an attempt after `DURATION`, such as 90s or 2h")
 	s.Var((*timeLimit)(&f.runTimeout), "time", "same as --run-timeout; the `DURATION` needs a unit (90m) or the form H:MM:SS")
@@ -155,14 +159,14 @@ func (f *submitFlags) submission(args []string, now time.Time) (entropy.Submissi
 	if f.waitTimeout != 0 && !f.wait {
 		return sub, cli.Usagef("--wait-timeout requires --wait")
 	}
-	if err := cli.NotNegative(map[string]time.Duration{"run-timeout": f.runTimeout, "queue-timeout": f.queueTimeout, "reassign-after": f.reassignAfter, "wait-timeout": f.waitTimeout}); err != nil {
+	if err := cli.NotNegative(map[string]time.Duration{"grace": f.grace, "run-timeout": f.runTimeout, "queue-timeout": f.queueTimeout, "reassign-after": f.reassignAfter, "wait-timeout": f.waitTimeout}); err != nil {
 		return sub, err
 	}
 	sub.Spec = entropy.JobSpec{
 		Name: f.name, Command: args, Handler: f.handler, Image: f.image, Queue: f.queue, Tenant: f.tenant, Priority: f.priority,
 		Cwd: f.cwd, Artifacts: f.artifact, ArtifactsOn: f.artifactsOn, Disconnect: entropy.Disconnect{Worker: f.disconnect, ReassignAfter: entropy.Duration(f.reassignAfter)},
-		Retry:      entropy.RetryPolicy{MaxAttempts: f.maxAttempts, NoRetry: f.noRetry},
-		RunTimeout: entropy.Duration(f.runTimeout), QueueTimeout: entropy.Duration(f.queueTimeout),
+		Retry:      entropy.RetryPolicy{MaxAttempts: f.maxAttempts, MaxLosses: f.maxLosses, NoRetry: f.noRetry},
+		RunTimeout: entropy.Duration(f.runTimeout), QueueTimeout: entropy.Duration(f.queueTimeout), Grace: entropy.Duration(f.grace),
 	}
 	if f.checkpoint {
 		sub.Spec.Checkpoint = new(entropy.CheckpointPolicy)

@@ -1,0 +1,31 @@
+package fleet
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Down returns the workers that rebooted or fell silent within [entropy.OutageWindow], or nil
+// if there are none. A worker is silent once it has not been heard for the time after.
+func (r *Registry) Down(listening, after time.Duration, now time.Time) *entropy.Outage {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	var o entropy.Outage
+	for id, s := range r.workers {
+		silence := listening - max(s.heard, s.before)
+		if s.worker == nil || s.worker.State == entropy.WorkerLeft || silence > after+outageWindow {
+			continue
+		}
+		o.Fleet++
+		if at, rebooted := r.reboots[id]; silence > after || rebooted && now.Sub(at) <= outageWindow {
+			o.Down = append(o.Down, id)
+		}
+	}
+	if len(o.Down) == 0 {
+		return nil
+	}
+	slices.Sort(o.Down)
+	return &o
+}

@@ -1,0 +1,70 @@
+package jobs
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// OutageWindow is how close together workers must go down to count as one outage.
+const OutageWindow = 2 * time.Minute
+
+// Outage describes the workers that went down within the last [OutageWindow].
+type Outage struct {
+	Down  []core.WorkerID // fell silent or rebooted
+	Fleet int             // those, and the workers that are still heard
+}
+
+// explains reports whether the outage accounts for j's loss on worker w: half of the fleet is down,
+// and not only w. Workers that j runs on or has just lost are no evidence: j may have crashed them.
+func (o *Outage) explains(j *Job, w core.WorkerID, now time.Time) bool {
+	if o == nil {
+		return false
+	}
+	others := 0
+	for _, down := range o.Down {
+		victim := func(t Attempt) bool {
+			return t.WorkerID == down && (t.EndedAt == nil || t.Counted == CountLoss && now.Sub(*t.EndedAt) < 2*OutageWindow)
+		}
+		if down != w && !slices.ContainsFunc(j.Attempts, victim) {
+			others++
+		}
+	}
+	return others > 0 && 2*(others+1) >= o.Fleet
+}
+
+// Refund takes back the loss of an assignment if Outage accounts for it. Otherwise, and
+// if that loss does not count, it changes nothing.
+type Refund struct {
+	AssignmentID core.AssignmentID
+	Outage       *Outage
+}
+
+func (c Refund) decide(j *Job, now time.Time) (Decision, error) {
+	t := j.attempt(c.AssignmentID)
+	if t == nil || t.Counted != CountLoss || j.State.Terminal() || !c.Outage.explains(j, t.WorkerID, now) {
+		return Decision{Repeat: true}, nil
+	}
+	return one(JobRefunded, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID, Cause: CauseOutage}), nil
+}
+
+// progressed reports whether a checkpoint clears the job's losses. The same state saved
+// again does not: a job that crashes its host right after that must still give up.
+func (j *Job) progressed(manifest CheckpointPart) bool {
+	return j.Losses > 0 && !slices.ContainsFunc(j.Checkpoints, func(c Checkpoint) bool { return c.Manifest == manifest })
+}
+
+// applyRefunded takes back the loss of one assignment, or all losses if id is "".
+func (j *Job) applyRefunded(id core.AssignmentID) {
+	if id != "" {
+		j.refund(id)
+		return
+	}
+	for i := range j.Attempts {
+		if t := &j.Attempts[i]; t.Counted == CountLoss {
+			j.refund(t.AssignmentID)
+		}
+	}
+	j.Losses, j.LossOn = 0, nil // also those of attempts that are no longer on record
+}

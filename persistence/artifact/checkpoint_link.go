@@ -1,0 +1,44 @@
+package artifact
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// LinkCheckpoints gives job to the checkpoints of job from, as hard links: they take no space,
+// and outlive the removal of from. It returns when the links are durable. Missing parts are
+// left out, so that a restore can fall back to an older checkpoint; it returns CodeNotFound
+// if none of the manifests is stored.
+func (s *Store) LinkCheckpoints(from, to entropy.JobID, manifests []entropy.CheckpointPart) error {
+	if err := entropy.ValidateID("job id", string(to)); err != nil {
+		return err
+	}
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.leave()
+	parts, err := s.neededParts(from, manifests)
+	if err != nil {
+		return err
+	}
+	if len(s.absent(from, manifests)) == len(manifests) {
+		return entropy.Errorf(entropy.CodeNotFound, "job %s has no stored checkpoint", from)
+	}
+	dir := s.path(checkpointDir, string(to))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return s.fault("link checkpoints", err)
+	}
+	for sum := range parts {
+		err := os.Link(s.partPath(from, sum), s.partPath(to, sum))
+		if err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist) {
+			return s.fault("link checkpoints", err)
+		}
+	}
+	if err := s.dirs.Sync(dir, s.path(checkpointDir)); err != nil {
+		return s.fault("link checkpoints", err)
+	}
+	return nil
+}
