@@ -25,7 +25,10 @@ func (o *Outage) explains(j *Job, w core.WorkerID, now time.Time) bool {
 	others := 0
 	for _, down := range o.Down {
 		victim := func(t Attempt) bool {
-			return t.WorkerID == down && (t.EndedAt == nil || t.Counted == CountLoss && now.Sub(*t.EndedAt) < 2*OutageWindow)
+			if t.EndedAt == nil {
+				return t.WorkerID == down && len(t.Members) == 0 // members that go down together are an outage
+			}
+			return t.WorkerID == down && t.Counted == CountLoss && now.Sub(*t.EndedAt) < 2*OutageWindow
 		}
 		if down != w && !slices.ContainsFunc(j.Attempts, victim) {
 			others++
