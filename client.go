@@ -51,9 +51,12 @@ type ClientConfig struct {
 	// Certificate, when set, returns the certificate by which the client proves itself
 	// to a control plane that wants one; see [tls.Config.GetClientCertificate].
 	Certificate func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
-	// HTTPClient, when set, carries the requests as it is; RootCAs and CAPin are
-	// then its owner's business. It must not have a Timeout shorter than MaxWait. The default
-	// one uses no proxy: a credential goes to Server and nowhere else.
+	// Proxy, when set, chooses the proxy for each request, as [http.Transport.Proxy] does.
+	// Nil means none, whatever the environment says: a credential goes to Server and
+	// nowhere else. The proxy's own URL must not be https.
+	Proxy func(*http.Request) (*url.URL, error)
+	// HTTPClient, when set, carries the requests as it is; RootCAs, CAPin and Proxy are
+	// then its owner's business. It must not have a Timeout shorter than MaxWait.
 	HTTPClient *http.Client
 	// RequestTimeout bounds a call that neither waits nor moves files; 0 means 30 s.
 	RequestTimeout time.Duration

@@ -40,6 +40,9 @@ func (c *Client) transportError(req *http.Request, err error, arrived bool) erro
 	if err == nil {
 		return nil
 	}
+	if errors.Is(err, ErrProxyLimit) {
+		return err
+	}
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e // the server's own answer
 	}
@@ -96,6 +99,8 @@ func (c *Client) diagnose(err error) (what, hint string) {
 		return "the certificate of " + server + " is not trusted: " + rootCause(err), "set ENTROPY_CA_FILE to the control plane's ca.pem, or use a host name that is in its certificate"
 	case strings.Contains(text, "malformed HTTP") || strings.Contains(text, "readLoopPeekFail"): // the second: it spoke first, as NATS does
 		return server + " does not speak HTTP", "check the port: the control plane listens on 7600 by default"
+	case isOp && op.Op == "proxyconnect":
+		return "cannot reach the proxy for " + server + ": " + op.Err.Error(), "check HTTPS_PROXY and HTTP_PROXY, or list the control plane in NO_PROXY"
 	case isOp && op.Op == "dial":
 		return "cannot reach the control plane at " + server + ": " + rootCause(err), "start it with `entropy up` or `entropy control`, or set ENTROPY_SERVER"
 	case errors.Is(err, context.DeadlineExceeded):
@@ -197,7 +202,9 @@ func (c *Client) notEntropy(req *http.Request, resp *http.Response, media string
 	switch {
 	case resp.StatusCode == http.StatusBadRequest && strings.Contains(string(head), "HTTP request to an HTTPS server"):
 		return Errorf(CodeUnavailable, "%s requires TLS", c.base()).WithHint("use https:// in ENTROPY_SERVER or --server")
-	case resp.StatusCode >= 502 && resp.StatusCode <= 504:
+	case resp.StatusCode == http.StatusRequestEntityTooLarge:
+		return c.proxyLimit(resp)
+	case resp.StatusCode >= 502 && resp.StatusCode <= 504, resp.StatusCode == http.StatusInternalServerError, resp.StatusCode == http.StatusInsufficientStorage:
 		code := CodeUnavailable
 		if req.Method != http.MethodGet {
 			code = CodeUnknown

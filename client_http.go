@@ -177,6 +177,7 @@ func newHTTPClient(conf ClientConfig, pin *caPin) *http.Client {
 	dialer := &net.Dialer{Timeout: 5 * time.Second, KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 4}} // a server that moved must be missed soon
 	return &http.Client{Transport: &http.Transport{
+		Proxy: conf.Proxy, OnProxyConnectResponse: proxyRefusal,
 		DialContext: dialer.DialContext, TLSClientConfig: tc, TLSHandshakeTimeout: 10 * time.Second,
 		MaxIdleConnsPerHost: 64, MaxIdleConns: 64, IdleConnTimeout: 90 * time.Second, DisableCompression: true,
 		ExpectContinueTimeout: 2 * time.Second, MaxResponseHeaderBytes: 64 << 10,

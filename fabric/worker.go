@@ -6,6 +6,8 @@ import (
 	"crypto/x509"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -36,6 +38,8 @@ type WorkerConfig struct {
 	// RootCAs may vouch for the control plane, where neither the token nor the
 	// worker's memory pins its authority; nil means the system's.
 	RootCAs *x509.CertPool
+	// Proxy chooses the proxy for requests to the control plane; see [entropy.ClientConfig].
+	Proxy func(*http.Request) (*url.URL, error)
 	// Control, when set, is a control plane in this process: no HTTP, no token.
 	Control *Control
 
@@ -158,7 +162,7 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entrop
 	}
 	if cfg.TrustLAN && cfg.TokenFile == "" {
 		var err error
-		cfg.Server, err = enroll.Pair(ctx, enroll.PairConfig{Dir: cfg.DataDir, Name: cfg.Name, Key: key, Server: cfg.Server, ShowCode: cfg.ShowCode, Logger: cfg.Logger})
+		cfg.Server, err = enroll.Pair(ctx, enroll.PairConfig{Dir: cfg.DataDir, Name: cfg.Name, Key: key, Server: cfg.Server, Proxy: cfg.Proxy, ShowCode: cfg.ShowCode, Logger: cfg.Logger})
 		if err != nil {
 			return nil, err
 		}
@@ -172,7 +176,7 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entrop
 	}
 	w.gossip = &workerGossip{cfg: cfg, id: identity.Hash(key)[:16]}
 	conf := enroll.MemberConfig{Dir: cfg.DataDir, Server: cfg.Server, Key: key, TokenFile: cfg.TokenFile, RootCAs: cfg.RootCAs, Logger: cfg.Logger,
-		Gossip: w.gossip.heard, Rekeyed: w.gossip.rekeyed, Missed: finder.missed}
+		Gossip: w.gossip.heard, Rekeyed: w.gossip.rekeyed, Missed: finder.missed, Proxy: cfg.Proxy}
 	var m *enroll.Member
 	conf.Registered = func(r entropy.Registration, reply entropy.Registered) {
 		finder.remember(m.Server())

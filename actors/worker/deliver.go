@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -30,6 +31,7 @@ type result struct {
 	replayed  bool     // the control plane or the agent was away since it ended
 	reuploads int      // how often its artifacts were asked for again
 	missing   []string // hashes to upload; nil means all
+	losses    []string // notes about output and checkpoints that its last upload could not store
 	wait      *backoff // between tries that were answered with "retry"
 
 	// Guarded by outbox.mu.
@@ -257,6 +259,9 @@ func (s *session) complete(batch []*result) (again []*result) {
 	byID := make(map[entropy.AssignmentID]*result, len(batch))
 	for i, r := range batch {
 		items[i] = r.exit.Completion
+		if len(r.losses) > 0 {
+			items[i].Notes = slices.Concat(r.losses, items[i].Notes)
+		}
 		byID[r.exit.ID()] = r
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, callTimeout)
@@ -305,6 +310,11 @@ func (s *session) incomplete(rest []*result, err error) []*result {
 		return rest
 	}
 	if len(rest) == 1 {
+		c := &rest[0].exit.Completion
+		if errors.Is(err, entropy.ErrProxyLimit) && (len(c.Artifacts) > 0 || c.Outcome == entropy.OutcomeSucceeded && len(c.Result) > 0) {
+			s.giveUp(rest[0], "its result could not be reported: "+err.Error())
+			return nil
+		}
 		s.n.log.Error("the control plane rejected a result; it is parked in the spool", slog.String("assignment_id", string(rest[0].exit.ID())))
 		s.n.out.park(rest[0])
 		return nil

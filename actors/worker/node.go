@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // Node is a worker node. Make it with [New], then call Run once.
@@ -38,6 +39,7 @@ type Node struct {
 	gpus     *gpus
 	clock    clock.Watch
 	wanted   wishes
+	pieces   pieceLimit
 	stagers  chan struct{} // a token for each small artifact that is on its way
 
 	fetches fetches
@@ -103,6 +105,8 @@ func New(conf Config) (*Node, error) {
 // can within Config.Grace, says goodbye and leaves running commands to the
 // supervisor, which reports them to the next agent.
 func (n *Node) Run(ctx context.Context) error {
+	system.CloseOnExec()
+	system.ReserveThreads()
 	if err := os.MkdirAll(n.conf.DataDir, 0o700); err != nil {
 		return fmt.Errorf("make the worker's data directory: %w", err)
 	}

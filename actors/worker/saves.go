@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -18,10 +17,6 @@ const (
 	// savers is how many checkpoints may be on their way: reading and hashing them
 	// takes up a CPU each, which is the jobs'.
 	savers = 2
-	// savePatience is how many times the last checkpoint of an ended job may fail to
-	// be saved, while the control plane answers otherwise, before its result goes
-	// without it.
-	savePatience = 10
 )
 
 // saves is what the node knows of the checkpoints of its assignments.
@@ -221,30 +216,24 @@ func (s *session) saveOne(v *saving) {
 	}
 }
 
-// finishCheckpoint saves what a job marked just before it ended, if another
-// attempt may want it, with bounded patience: it does not hold the result back for
-// ever.
+// finishCheckpoint saves what a job marked just before it ended, if another attempt may
+// want it, and notes it if that is not possible.
 func (s *session) finishCheckpoint(r *result) {
 	if !r.exit.Checkpoint || r.ex != executor(s.n.exec) {
 		return
 	}
 	c := &r.exit.Completion
-	v, wait := s.n.saving(c.JobID, c.AssignmentID), newBackoff()
-	for failures := 0; failures < savePatience && s.ctx.Err() == nil; {
-		began := time.Now()
+	v := s.n.saving(c.JobID, c.AssignmentID)
+	for t := newRetrier(); s.ctx.Err() == nil; {
 		result, err := v.saver.Save(s.ctx, s.n.conf.Service, true)
-		switch {
-		case err == nil && (result == checkpoint.Nothing || result == checkpoint.Over):
+		if err == nil && (result == checkpoint.Nothing || result == checkpoint.Over) {
 			return
-		case err == nil:
-			continue // there may be another
-		case s.n.connected(began) || !unreachable(err):
-			failures++
 		}
-		s.failed(err)
-		if failures == savePatience && !errors.Is(err, context.Canceled) {
-			s.n.log.Warn("the last checkpoint of a job could not be saved", slog.String("assignment_id", string(c.AssignmentID)), slog.Any("error", err))
+		// A checkpoint may be too large for the disk, so that error need not pass.
+		passing := passes(err) && entropy.ErrorCode(err) != entropy.CodeDiskFull
+		if err != nil && !s.retryUpload(t, r, "a checkpoint", err, passing) && s.ctx.Err() == nil {
+			s.noteLoss(r, "the last checkpoint was not saved", err)
+			return
 		}
-		wait.pause(s.ctx)
 	}
 }

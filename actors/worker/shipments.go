@@ -41,6 +41,14 @@ func (s *shipments) of(id entropy.AssignmentID, stream string) *shipment {
 	return &p[0]
 }
 
+// stored returns how many bytes of a stream the control plane has.
+func (s *shipments) stored(id entropy.AssignmentID, stream string) int64 {
+	p := s.of(id, stream)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.stored
+}
+
 func (s *shipments) forget(ds []spool.Decision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,11 +91,14 @@ func (s *session) shipLog(job entropy.JobID, id entropy.AssignmentID, stream str
 	}
 	buf := make([]byte, entropy.MaxLogPiece)
 	for stuck := 0; !live || p.live < log.Limit; {
-		n, from, err := log.ReadAt(buf, p.stored)
+		n, from, err := log.ReadAt(buf[:s.n.pieces.of(entropy.MaxLogPiece)], p.stored)
 		if n == 0 {
 			return err
 		}
 		stored, err := s.appendLog(entropy.LogUpload{JobID: job, AssignmentID: id, Stream: stream, Offset: from, Skip: from > p.stored}, buf[:n])
+		if s.n.shrinkPieces(int64(n), err) {
+			continue
+		}
 		if err != nil {
 			return err
 		}

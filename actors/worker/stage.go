@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"slices"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 const (
@@ -124,9 +126,9 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 // to. It reports whether it is worth going on with the next.
 func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 	c, a := &x.Completion, x.Completion.Artifacts[i]
-	f, err := x.Open(i, workspace.Open)
-	if err != nil {
-		return false, errAltered
+	f, err := s.openArtifact(x, i)
+	if f == nil {
+		return false, err
 	}
 	defer f.Close()
 	wait, wrong := newBackoff(), 0
@@ -134,7 +136,7 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 		if fi, err := f.Stat(); err != nil || fi.Size() < a.Size {
 			return false, errAltered
 		}
-		n := min(artifactPiece, a.Size-offset)
+		n := s.n.pieces.of(min(artifactPiece, a.Size-offset))
 		staged, err := s.stagePiece(c, a, offset, io.NewSectionReader(f, offset, n))
 		switch code := entropy.ErrorCode(err); {
 		case err == nil && staged >= a.Size:
@@ -151,7 +153,10 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 			offset = 0
 		case code == entropy.CodeSuperseded || code == entropy.CodeNotFound || code == entropy.CodeForbidden:
 			return false, nil // the completion will be told the same
+		case s.n.shrinkPieces(n, err):
+			continue
 		case code == entropy.CodeTooLarge:
+			s.n.trouble("upload of artifact "+a.Name, err)
 			return false, err
 		case s.ctx.Err() == nil:
 			s.failed(err)
@@ -160,6 +165,22 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 		wait.pause(s.ctx)
 	}
 	return false, nil
+}
+
+// openArtifact opens an artifact, and waits while the worker is out of descriptors or memory.
+// It returns neither a file nor an error when the session ends.
+func (s *session) openArtifact(x *spool.Exit, i int) (*os.File, error) {
+	for wait := newBackoff(); s.ctx.Err() == nil; wait.pause(s.ctx) {
+		f, err := x.Open(i, workspace.Open)
+		if err == nil {
+			return f, nil
+		}
+		if !system.Shortage(err) {
+			return nil, errAltered
+		}
+		s.n.log.Warn("cannot open an artifact yet; the result waits in the spool", slog.String("job_id", string(x.Completion.JobID)), slog.Any("error", err))
+	}
+	return nil, nil
 }
 
 func (s *session) stagePiece(c *entropy.Completion, a entropy.Artifact, offset int64, piece io.Reader) (int64, error) {

@@ -1,9 +1,9 @@
 package worker
 
 import (
+	"context"
 	"errors"
 	"io/fs"
-	"log/slog"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -43,8 +43,7 @@ func (s *session) upload() {
 // logInterval is how often growing logs are shipped.
 const logInterval = 300 * time.Millisecond
 
-// logPatience is how many times a log may fail to be shipped, while the control
-// plane answers otherwise, before its result goes without it.
+// logPatience is how many pieces of a log the control plane may accept without storing more.
 const logPatience = 5
 
 // shipLogs sends on what running jobs have written, while they run.
@@ -70,29 +69,36 @@ func (s *session) shipLogs() {
 	}
 }
 
-// finishLogs ships what is left of a result's logs, with bounded patience: a log
-// that cannot be stored does not hold the result back for ever.
+// finishLogs uploads the rest of a result's output, and notes what will never be stored.
 func (s *session) finishLogs(r *result) {
+	r.losses = nil
+	if err := s.finishLog(r, workspace.Stdout, r.exit.Stdout); err != nil {
+		s.noteLoss(r, "standard output was not stored completely", err)
+	}
+	if err := s.finishLog(r, workspace.Stderr, r.exit.Stderr); err != nil {
+		s.noteLoss(r, "standard error was not stored completely", err)
+	}
+}
+
+// finishLog uploads one stream of size bytes, and returns why part of it is lost. A canceled
+// upload loses nothing: the result is uploaded again, or replaced.
+func (s *session) finishLog(r *result, stream string, size int64) error {
+	if size == 0 {
+		return nil
+	}
 	c := &r.exit.Completion
-	dir := s.dirOf(r)
-	for stream, size := range map[string]int64{workspace.Stdout: r.exit.Stdout, workspace.Stderr: r.exit.Stderr} {
-		if size == 0 {
-			continue
-		}
-		wait, failures := newBackoff(), 0
-		for failures < logPatience && s.ctx.Err() == nil {
-			began := time.Now()
-			err := s.shipLog(c.JobID, c.AssignmentID, stream, dir, false)
-			if err == nil || hopelessLog(err) {
-				break
-			}
-			if s.n.connected(began) || !unreachable(err) {
-				failures++
-			}
-			if failures == logPatience {
-				s.n.log.Warn("cannot store a log; reporting the result without it", slog.String("assignment_id", string(c.AssignmentID)), slog.Any("error", err))
-			}
-			wait.pause(s.ctx)
+	for t := newRetrier(); ; {
+		err := s.shipLog(c.JobID, c.AssignmentID, stream, s.dirOf(r), false)
+		switch {
+		case err == nil && s.n.logs.stored(c.AssignmentID, stream) < size:
+			return errors.New("it is no longer on the worker's disk")
+		case err == nil, hopelessLog(err):
+			return err
+		case s.retryUpload(t, r, "output", err, passes(err)):
+		case errors.Is(s.ctx.Err(), context.Canceled):
+			return nil
+		default:
+			return err
 		}
 	}
 }
@@ -100,7 +106,7 @@ func (s *session) finishLogs(r *result) {
 func hopelessLog(err error) bool {
 	switch entropy.ErrorCode(err) {
 	case entropy.CodeSuperseded, entropy.CodeTooLarge, entropy.CodeNotFound, entropy.CodeForbidden, entropy.CodeInvalid:
-		return true
+		return !passes(err)
 	}
 	return errors.Is(err, fs.ErrNotExist)
 }

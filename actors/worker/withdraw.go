@@ -184,6 +184,7 @@ func (s *session) finishStopped() {
 		if !s.n.out.current(r) {
 			continue
 		}
+		began := time.Now()
 		ctx, cancel := context.WithTimeout(s.ctx, lastWords)
 		u := &session{n: s.n, reg: s.reg, ctx: ctx, end: s.end}
 		u.finishLogs(r)
@@ -194,6 +195,8 @@ func (s *session) finishStopped() {
 		case s.ctx.Err() != nil:
 			s.n.out.stopped.put(r)
 			return
+		case late && !s.n.connected(began): // its completion could not be reported either
+			s.n.out.stopped.put(r)
 		case len(r.exit.Files) > 0 && err != nil:
 			s.giveUp(r, err.Error())
 		case len(r.exit.Files) > 0 && late:

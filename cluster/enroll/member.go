@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -26,6 +27,8 @@ type MemberConfig struct {
 	TokenFile string         // holds the join token
 	RootCAs   *x509.CertPool // may vouch for the control plane where nothing pins it; nil means the system's
 	Logger    *slog.Logger   // nil discards
+	// Proxy chooses the proxy for requests to the control plane; see [entropy.ClientConfig].
+	Proxy func(*http.Request) (*url.URL, error)
 
 	// The rest is told what is heard, quickly; nil means that nobody is.
 	Registered func(entropy.Registration, entropy.Registered) // of every registration
@@ -100,7 +103,7 @@ func NewMember(conf MemberConfig) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.dial = entropy.ClientConfig{Server: conf.Server, Token: token, WorkerKey: conf.Key, SigningKey: signing, RootCAs: conf.RootCAs, CAPin: known.CAPin, ClusterID: known.ClusterID}
+	m.dial = entropy.ClientConfig{Server: conf.Server, Token: token, WorkerKey: conf.Key, SigningKey: signing, RootCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}
 	if m.dial.Epoch, err = identity.LoadEpoch(conf.Dir); err != nil {
 		return nil, err
 	}

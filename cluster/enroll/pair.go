@@ -2,13 +2,12 @@ package enroll
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"strings"
@@ -43,6 +42,8 @@ type PairConfig struct {
 	Name   entropy.WorkerID
 	Key    string // the worker's own; only its hash is sent
 	Server string // "" means the one control plane that answers on the local networks
+	// Proxy chooses the proxy for requests to the control plane; see [entropy.ClientConfig].
+	Proxy func(*http.Request) (*url.URL, error)
 	// ShowCode is told of each code that a person has to carry to the control plane;
 	// nil means that it is logged.
 	ShowCode func(PairingCode)
@@ -78,7 +79,7 @@ func (p *pairer) pair(ctx context.Context) (err error) {
 	if want != [32]byte{} && identity.PinBytes(p.pin) != want {
 		return p.stranger("uses a different CA from the one it announces")
 	}
-	p.client, err = entropy.NewClient(entropy.ClientConfig{Server: cfg.Server, CAPin: p.pin, ClusterID: p.cluster})
+	p.client, err = entropy.NewClient(entropy.ClientConfig{Server: cfg.Server, CAPin: p.pin, ClusterID: p.cluster, Proxy: cfg.Proxy})
 	if err != nil {
 		return err
 	}
@@ -143,19 +144,12 @@ func (p *pairer) meet(ctx context.Context) error {
 			WithHint("start the control plane without --insecure (on loopback, with --tls), and give its address as https://HOST:PORT")
 	}
 	p.cfg.Server = server
-	port := u.Port()
-	if port == "" {
-		port = "443"
-	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	d := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true}} // nothing is sent; what it shows goes into the code
-	conn, err := d.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), port))
+	chain, err := serverChain(ctx, server, p.cfg.Proxy)
 	if err != nil {
 		return entropy.Errorf(entropy.CodeUnavailable, "cannot reach a control plane over TLS at %s: %v", server, err).WithHint("check the address and that the control plane is running")
 	}
-	defer conn.Close()
-	chain := conn.(*tls.Conn).ConnectionState().PeerCertificates
 	ca := chain[len(chain)-1]
 	p.cluster, p.pin = ca.Subject.SerialNumber, identity.PinOf(ca)
 	if !ca.IsCA || entropy.ValidateID("cluster", p.cluster) != nil {

@@ -33,6 +33,7 @@ const DefaultListen = "127.0.0.1:7600"
 type Finder struct {
 	Env                       func(string) string // the environment; nil: this program's
 	Server, TokenFile, CAFile string
+	UseProxy                  bool                             // see [Finder.Proxy]
 	Note                      func(format string, args ...any) // hears warnings; nil: nobody does
 }
 
@@ -54,8 +55,12 @@ func (f *Finder) Client() (entropy.ClientConfig, error) {
 	if err != nil {
 		return entropy.ClientConfig{}, err
 	}
+	proxy, err := f.Proxy()
+	if err != nil {
+		return entropy.ClientConfig{}, err
+	}
 	roots, err := f.Roots(server, token)
-	return f.Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots}), err
+	return f.Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots, Proxy: proxy}), err
 }
 
 // DataDir returns the data directory of a control plane that was given none:

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // disk is every operation whose order or failure decides what survives. Tests
@@ -115,6 +116,9 @@ func (s *Store) fault(what string, err error) error {
 	if diskFull(err) {
 		return entropy.Errorf(entropy.CodeDiskFull, "%s: the disk is full", what).
 			WithHint("free disk space in %s and try again", s.conf.Dir)
+	}
+	if system.Shortage(err) {
+		return entropy.Errorf(entropy.CodeOverloaded, "%s: the control plane is out of file descriptors or memory: %v", what, err).WithHint("try again later")
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }

@@ -122,7 +122,7 @@ func (p *plan) build(pack []segment, buf []byte) ([]byte, error) {
 		from := len(buf)
 		buf = buf[:from+int(s.size)]
 		if _, err := f.ReadAt(buf[from:], s.offset); err != nil && err != io.EOF {
-			return nil, refuse("%s in the checkpoint cannot be read: %v", p.Files[s.file].Path, err)
+			return nil, unreadable(p.Files[s.file].Path, err)
 		}
 		if sha256.Sum256(buf[from:]) != s.sum {
 			return nil, p.changed(s.file)

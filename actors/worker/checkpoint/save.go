@@ -41,7 +41,8 @@ type Saver struct {
 
 	waiting      string // the entry that is not settled
 	waitingSince time.Time
-	complained   bool // about that entry
+	complained   bool   // about that entry
+	delayed      string // the entry whose wait for disk space was reported
 
 	settings settings
 	step     uint64              // of the shard that is taken
@@ -98,6 +99,11 @@ func (s *Saver) conclude(ctx context.Context, remote entropy.CheckpointService, 
 		err = s.refuse(ctx, remote, name, no.why)
 		if err == nil || entropy.ErrorCode(err) == entropy.CodeInvalid {
 			return Refused, s.conf.Dir.remove(entryDir)
+		}
+	}
+	if entropy.ErrorCode(err) == entropy.CodeDiskFull && s.delayed != name { // the entry stays for the next try
+		if s.refuse(ctx, remote, name, "it is retried until there is space: "+err.Error()) == nil {
+			s.delayed = name
 		}
 	}
 	if over(err) {
@@ -204,7 +210,7 @@ func (s *Saver) save(ctx context.Context, remote entropy.CheckpointService, name
 // explain turns what the fabric will not take into a refusal.
 func explain(err error) error {
 	switch entropy.ErrorCode(err) {
-	case entropy.CodeTooLarge, entropy.CodeDiskFull, entropy.CodeInvalid:
+	case entropy.CodeTooLarge, entropy.CodeInvalid:
 		if e, ok := errors.AsType[*entropy.Error](err); ok {
 			return refuse("%s", e.Error())
 		}

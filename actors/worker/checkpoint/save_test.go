@@ -305,11 +305,16 @@ func TestTooLarge(t *testing.T) {
 		return nil
 	}
 	a.markFile("state", noise(3, 1000))
-	a.save(r, Refused)
+	for range 2 { // a full disk is reported once, and the checkpoint waits
+		if _, err := a.Save(t.Context(), r, true); entropy.ErrorCode(err) != entropy.CodeDiskFull {
+			t.Fatal(err)
+		}
+	}
 	if len(r.refusals) != 2 || !strings.Contains(r.refusals[1], "no room") {
 		t.Errorf("refusals %q", r.refusals)
 	}
 	r.fault = nil
+	a.save(r, Saved)
 	a.markFile("state", noise(4, 1000))
 	a.save(r, Saved)
 }

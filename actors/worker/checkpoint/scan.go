@@ -24,6 +24,14 @@ func (r *refused) Error() string { return r.why }
 
 func refuse(format string, args ...any) error { return &refused{fmt.Sprintf(format, args...)} }
 
+// unreadable refuses a checkpoint with a file that cannot be read, unless that will pass.
+func unreadable(path string, err error) error {
+	if system.Shortage(err) {
+		return fmt.Errorf("read %s in the checkpoint: %w", path, err)
+	}
+	return refuse("%s in the checkpoint cannot be read: %v", path, err)
+}
+
 // piece is a chunk before it is known where it is stored.
 type piece struct {
 	sum  [sha256.Size]byte
@@ -101,7 +109,7 @@ func (s *scanned) list(name string, limit int64) error {
 	total := int64(0)
 	return fs.WalkDir(s.root.FS(), ".", func(p string, e fs.DirEntry, err error) error {
 		if err != nil {
-			return refuse("%s in the checkpoint cannot be read: %v", p, err)
+			return unreadable(p, err)
 		}
 		if p == "." {
 			return nil
@@ -109,7 +117,7 @@ func (s *scanned) list(name string, limit int64) error {
 		fi, err := e.Info()
 		switch {
 		case err != nil:
-			return refuse("%s in the checkpoint cannot be read: %v", p, err)
+			return unreadable(p, err)
 		case !entropy.LocalPath(p):
 			return refuse("the checkpoint contains the name %.200q, which is not plain UTF-8 text", p)
 		case len(s.Files)+len(s.Dirs) >= entropy.MaxCheckpointFiles:
@@ -133,7 +141,7 @@ func (s *scanned) list(name string, limit int64) error {
 func (s *scanned) openFile(i int) (*os.File, os.FileInfo, error) {
 	f, err := s.root.OpenFile(s.Files[i].Path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, nil, refuse("%s in the checkpoint cannot be read: %v", s.Files[i].Path, err)
+		return nil, nil, unreadable(s.Files[i].Path, err)
 	}
 	fi, err := f.Stat()
 	if err == nil && (!fi.Mode().IsRegular() || fi.Size() != s.Files[i].Size) {
@@ -170,7 +178,7 @@ func (s *scanned) read(ctx context.Context, c *chunker, i int) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return refuse("%s in the checkpoint cannot be read: %v", s.Files[i].Path, err)
+		return unreadable(s.Files[i].Path, err)
 	}
 	is, err := f.Stat()
 	if err != nil || left != 0 || !sameState(was, is) {

@@ -174,6 +174,7 @@ func Spawn(ctx context.Context, command []string, state, version string, idleExi
 	}
 	defer logFile.Close()
 	args := append(append([]string{}, command[1:]...), "--state", state, "--release", version, "--idle-exit", idleExit.String())
+	system.CloseOnExec()
 	cmd := exec.Command(program, args...)
 	cmd.Dir = state // it must not keep another file system busy
 	cmd.Env = append(os.Environ(), Marker+"=1")

@@ -58,7 +58,11 @@ func loginCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		service, err := a.Dial(a.Finder().Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots}))
+		proxy, err := a.Finder().Proxy()
+		if err != nil {
+			return err
+		}
+		service, err := a.Dial(a.Finder().Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots, Proxy: proxy}))
 		if err != nil {
 			return err
 		}

@@ -179,6 +179,8 @@ func runControl(ctx context.Context, a *cli.App, conf fabric.ControlConfig) erro
 // openControl opens the control plane of this process.
 func openControl(ctx context.Context, conf fabric.ControlConfig) (*fabric.Control, error) {
 	system.PaceCollector(os.Getenv)
+	system.CloseOnExec()
+	system.ReserveThreads()
 	avoidTakenBusPort(ctx, &conf, defaultBusPort)
 	return fabric.OpenControl(ctx, conf)
 }

@@ -129,7 +129,7 @@ func workerCommand(a *cli.App) *cobra.Command {
 	var f workerFlags
 	var data, logLevel, join string
 	var gossip fabric.GossipConfig
-	var noDiscovery, trustLAN bool
+	var noDiscovery, trustLAN, useProxy bool
 	c := &cobra.Command{
 		Use:   "worker",
 		Short: "Run a worker, or manage the cluster's workers",
@@ -152,6 +152,7 @@ func workerCommand(a *cli.App) *cobra.Command {
 	registerGossip(c.Flags(), &gossip)
 	c.Flags().BoolVar(&noDiscovery, "no-discovery", false, "do not search the local networks for the control plane")
 	c.Flags().BoolVar(&trustLAN, "trust-lan", false, "join without a token: show a pairing code to approve with entropy worker pair")
+	c.Flags().BoolVar(&useProxy, "use-proxy", false, "reach the control plane through the proxy in HTTPS_PROXY, unless NO_PROXY lists it (ENTROPY_USE_PROXY)")
 	c.AddCommand(fleetcmd.WorkerCommands(a)...)
 	c.AddCommand(withConfig(a, workerDoctorCommand(a), c, workerOverrides), withConfig(a, resetIdentityCommand(a), c, workerOverrides))
 	a.Command(c, func(ctx context.Context, _ []string) error {
@@ -174,6 +175,9 @@ func workerCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if conf.RootCAs, err = connect.ReadRoots(cmp.Or(a.Global.CAFile, a.Env("ENTROPY_CA_FILE"))); err != nil {
+			return err
+		}
+		if conf.Proxy, err = (&connect.Finder{Env: a.Env, UseProxy: useProxy}).Proxy(); err != nil {
 			return err
 		}
 		conf.TrustLAN, conf.ShowCode = trustLAN, func(c fabric.PairingCode) { showCode(a, c) }

@@ -1,0 +1,44 @@
+package worker
+
+import (
+	"errors"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// minPiece is the size in bytes below which uploads are not split.
+const minPiece = 16 << 10
+
+// pieceLimit is the size in bytes to which a proxy has forced the pieces of output and
+// artifacts; 0 means that no proxy has rejected one.
+type pieceLimit struct{ atomic.Int64 }
+
+// of returns how much of n bytes one request should carry.
+func (p *pieceLimit) of(n int64) int64 {
+	if limit := p.Load(); limit > 0 {
+		return min(n, limit)
+	}
+	return n
+}
+
+// shrinkPieces reports whether err is a proxy's rejection of a piece of size bytes, and a
+// smaller piece is worth trying.
+func (n *Node) shrinkPieces(size int64, err error) bool {
+	if !errors.Is(err, entropy.ErrProxyLimit) {
+		return false
+	}
+	if size <= minPiece {
+		n.pieces.Store(0) // the next upload may find the proxy fixed
+		return false
+	}
+	limit := int64(artifactPiece)
+	for limit >= size {
+		limit /= 2
+	}
+	if n.pieces.Swap(limit) == 0 {
+		n.log.Warn("uploading in smaller pieces", slog.Any("error", err))
+	}
+	return true
+}
