@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -87,7 +88,7 @@ func (s *session) take(as []entropy.Assignment) {
 	for i := range as {
 		a := &as[i]
 		if err := s.n.preflight(a, space); err != nil {
-			refused = append(refused, refusal(a, err, s.n.draining() || entropy.ErrorCode(err) == entropy.CodeDiskFull || entropy.ErrorCode(err) == entropy.CodeUnavailable))
+			refused = append(refused, refusal(a, err, s.n.draining() || outOfResources(err) || entropy.ErrorCode(err) == entropy.CodeUnavailable))
 			continue
 		}
 		if s.n.gpusGone(s.ctx, a) {
@@ -313,7 +314,7 @@ func (n *Node) confine(item *supervisor.StartItem) {
 }
 
 func (s *session) startOn(ctx context.Context, ex executor, items []supervisor.StartItem, ids []entropy.AssignmentID) {
-	errs, err := ex.start(ctx, items)
+	errs, err := s.startPatiently(ctx, ex, items)
 	if err != nil {
 		// Not named by the next heartbeat, their leases end and they run elsewhere.
 		s.n.log.Error("acknowledged assignments could not be started", slog.Any("error", err), slog.Int("count", len(ids)))
@@ -344,7 +345,8 @@ func (s *session) takeWithInputs(a entropy.Assignment) {
 	defer s.n.secrets.Delete(a.AssignmentID)
 	ctx, cancel := s.n.fetches.begin(s.ctx, a.AssignmentID)
 	defer cancel()
-	go func() { fetched <- s.n.equip(ctx, &a) }()
+	var acked atomic.Bool
+	go func() { fetched <- s.n.equipPatiently(ctx, &a, &acked) }()
 	timer := time.NewTimer(acceptBudget(&a))
 	defer timer.Stop()
 	select {
@@ -356,6 +358,7 @@ func (s *session) takeWithInputs(a entropy.Assignment) {
 		}
 		s.begin([]entropy.Assignment{a})
 	case <-timer.C:
+		acked.Store(true)
 		agreed := s.ack([]entropy.Assignment{a})
 		if len(agreed) == 0 {
 			cancel()

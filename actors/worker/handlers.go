@@ -241,6 +241,11 @@ func (r *handlerRun) describe(run *Run, x *spool.Exit, reason entropy.Reason) {
 		x.Stderr = run.stderr.Finish()
 		x.Completion.Notes = append(x.Completion.Notes, run.stderr.LeftOut("standard error")...)
 	}
+	for _, log := range []*workspace.Log{run.stdout, run.stderr} {
+		if log != nil && log.Failed() != nil {
+			c.Notes = append(c.Notes, "output was lost because the worker could not write the log: "+log.Failed().Error())
+		}
+	}
 	switch {
 	case reason == entropy.ReasonTimeout:
 		c.Outcome, c.Reason, c.Result = entropy.OutcomeFailed, reason, nil

@@ -48,9 +48,11 @@ type remote struct {
 
 	images atomic.Pointer[container.Runtime] // what runs images; nil while nothing does
 
-	mu     sync.Mutex
-	client *supervisor.Client // nil while there is none
-	closed bool
+	mu       sync.Mutex
+	client   *supervisor.Client   // nil while there is none
+	takeover *supervisor.Takeover // nil unless an earlier agent started the supervisor
+	spawned  int                  // the PID of the supervisor that this agent started last
+	closed   bool
 }
 
 // openRemote finds or starts the supervisor.
@@ -64,8 +66,8 @@ func openRemote(ctx context.Context, conf Config, jobs string, by *accounts) (*r
 	if err != nil {
 		return r, err
 	}
-	if h := c.Hello(); (h.Version != conf.Version || h.Jobs != jobs || !h.Complete()) && h.Running == 0 {
-		conf.Logger.Info("an idle supervisor of another release, or with other guards, is replaced", slog.String("release", h.Version))
+	if h := c.Hello(); h.PID != r.spawned && h.Running == 0 {
+		conf.Logger.Info("replacing the idle supervisor of an earlier agent", slog.String("release", h.Version))
 		if err := c.Shutdown(ctx); err != nil {
 			return r, err
 		}
@@ -103,7 +105,11 @@ func (r *remote) connected(ctx context.Context) (*supervisor.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, supervisorPatience)
 	defer cancel()
 	var err error
-	if r.client, err = supervisor.Dial(ctx, r.conf.DataDir); err == nil || entropy.ErrorCode(err) == entropy.CodeConflict {
+	r.client, err = supervisor.Dial(ctx, r.conf.DataDir)
+	if r.takeover = nil; err == nil && r.client.Hello().PID != r.spawned {
+		r.takeover = supervisor.NewTakeover(r.client.Hello())
+	}
+	if err == nil || entropy.ErrorCode(err) == entropy.CodeConflict || outOfResources(err) {
 		return r.client, err
 	}
 	spawn := supervisor.Spawn
@@ -113,6 +119,7 @@ func (r *remote) connected(ctx context.Context) (*supervisor.Client, error) {
 	if r.client, err = spawn(ctx, r.conf.SupervisorCommand, r.conf.DataDir, r.conf.Version, r.conf.SupervisorIdleExit); err != nil {
 		return nil, err
 	}
+	r.spawned = r.client.Hello().PID
 	r.conf.Logger.Info("supervisor started", slog.Int("pid", r.client.Hello().PID))
 	return r.client, nil
 }
@@ -181,6 +188,12 @@ func (r *remote) start(ctx context.Context, items []supervisor.StartItem) ([]*en
 	}
 	if r.accounts.who != RunAsWorker && c.Hello().Jobs != r.jobs { // it would run them by the worker's account
 		return nil, errors.New("the supervisor runs an older release that does not support job accounts")
+	}
+	r.mu.Lock()
+	takeover := r.takeover
+	r.mu.Unlock()
+	for i := range items {
+		takeover.Apply(&items[i])
 	}
 	return c.Start(ctx, items)
 }

@@ -18,7 +18,7 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 	if r == nil || !s.n.toldOutdated.Load() {
 		return true
 	}
-	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: their supervisor is from an earlier release or has other --run-as settings")
+	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: their supervisor is from an earlier release, or was started with other --run-as settings, umask or limits")
 	for !r.replaceOutdated(ctx) {
 		if sleep.For(ctx, time.Second) != nil { // nothing signals the end of its last job
 			return false
@@ -29,7 +29,8 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 }
 
 // outdated reports whether the supervisor would run new jobs wrongly: without features of this
-// release, or under the worker's account although they should have another.
+// release, under the worker's account although they should have another, or with the umask,
+// limits or open files of an earlier agent.
 func (r *remote) outdated() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -37,7 +38,7 @@ func (r *remote) outdated() bool {
 		return false // starting the next job reports why
 	}
 	h := r.client.Hello()
-	return !h.Complete() || r.accounts.who != RunAsWorker && h.Jobs != r.jobs
+	return !h.Complete() || r.accounts.who != RunAsWorker && h.Jobs != r.jobs || r.takeover != nil && r.takeover.Impossible
 }
 
 // replaceOutdated replaces an outdated supervisor if it is idle, and reports whether the

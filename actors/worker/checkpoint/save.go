@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // Config says whose checkpoints are saved or restored, and where.
@@ -78,6 +79,9 @@ func (s *Saver) Save(ctx context.Context, remote entropy.CheckpointService, fina
 		return Nothing, nil
 	}
 	if s.settings.MaxSize == 0 {
+		if err := readJSON(s.conf.Dir.settings(), new(settings)); system.Shortage(err) { // the defaults would stay
+			return Nothing, err
+		}
 		s.settings = s.conf.Dir.loadSettings()
 	}
 	if s.settings.Shards > 0 {

@@ -81,6 +81,16 @@ func (w *Watch) Renew(id entropy.AssignmentID, trust time.Duration) {
 	}
 }
 
+// SetTimeout moves the time at which a run times out; 0 means never.
+func (w *Watch) SetTimeout(id entropy.AssignmentID, at time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if r := w.runs[id]; r != nil {
+		r.Timeout = at
+		w.arm(r)
+	}
+}
+
 // Stop asks a run to end now; its grace begins. Unknown runs, and runs that are
 // already ending, are left as they are.
 func (w *Watch) Stop(id entropy.AssignmentID, reason entropy.Reason) {

@@ -64,6 +64,7 @@ func (w *warden) grant(wish *wish, fds []int) (r wishReply) {
 	if c := wish.Attr.Sys.Credential; c == nil || int(c.Uid) == os.Geteuid() {
 		wish.Bounds.Processes = 0 // the kernel counts by user: the worker's own processes, and its other jobs'
 	}
+	wish.Inherits.adopt()
 	w.prefer(wish.Bounds.First)
 	w.within(wish.Bounds, func() { r = wish.grant(fds) })
 	return r

@@ -31,19 +31,20 @@ const DefaultMaxLog = 16 << 20
 // StartItem asks that an assignment begin.
 type StartItem struct {
 	Assignment entropy.Assignment `json:"assignment"`
-	Trust      time.Duration      `json:"trust"`             // until when the lease can be trusted, on the boot clock
-	MaxLog     int64              `json:"max_log,omitempty"` // bytes of each stream; 0 means DefaultMaxLog
-	Runtime    *container.Runtime `json:"runtime,omitempty"` // what runs its image; nil without one
-	GPUs       device.Grant       `json:"gpus,omitzero"`     // what it gets of the devices
-	As         runas.Account      `json:"as,omitzero"`       // by whom it runs
-	Limits     Limits             `json:"limits,omitzero"`   // what it may use
-	Program    string             `json:"program,omitempty"` // the file to execute; "" means the one that its command names
-	Same       exact.Run          `json:"same,omitzero"`     // what was looked at, and has to be what runs
-	Key        []byte             `json:"key,omitempty"`     // of a member, by which the others know it; written for its account alone
-	Secrets    map[string][]byte  `json:"secrets,omitempty"` // variables that are written nowhere; see Reveal
-	Note       string             `json:"note,omitempty"`    // a line for the beginning of its standard error; "" for none
-	Broken     string             `json:"broken,omitempty"`  // why it cannot run after all: it is reported as a worker error at once
-	Stopped    entropy.Reason     `json:"stopped,omitempty"` // with Broken: it was stopped before it could run, for this reason
+	Trust      time.Duration      `json:"trust"`              // until when the lease can be trusted, on the boot clock
+	MaxLog     int64              `json:"max_log,omitempty"`  // bytes of each stream; 0 means DefaultMaxLog
+	Runtime    *container.Runtime `json:"runtime,omitempty"`  // what runs its image; nil without one
+	GPUs       device.Grant       `json:"gpus,omitzero"`      // what it gets of the devices
+	As         runas.Account      `json:"as,omitzero"`        // by whom it runs
+	Limits     Limits             `json:"limits,omitzero"`    // what it may use
+	Inherits   *Inheritance       `json:"inherits,omitempty"` // nil means the supervisor's own
+	Program    string             `json:"program,omitempty"`  // the file to execute; "" means the one that its command names
+	Same       exact.Run          `json:"same,omitzero"`      // what was looked at, and has to be what runs
+	Key        []byte             `json:"key,omitempty"`      // of a member, by which the others know it; written for its account alone
+	Secrets    map[string][]byte  `json:"secrets,omitempty"`  // variables that are written nowhere; see Reveal
+	Note       string             `json:"note,omitempty"`     // a line for the beginning of its standard error; "" for none
+	Broken     string             `json:"broken,omitempty"`   // why it cannot run after all: it is reported as a worker error at once
+	Stopped    entropy.Reason     `json:"stopped,omitempty"`  // with Broken: it was stopped before it could run, for this reason
 }
 
 // Reveal puts the secrets among the job's variables, in memory: what is written of a job
@@ -78,8 +79,9 @@ type Engine struct {
 	bootID   string
 	jobs     string // where their directories are; "" in the state directory
 	users    *runas.Pool
-	account  account    // that jobs run as, unless they are to run by another
-	login    []variable // of every job
+	account  account       // that jobs run as, unless they are to run by another
+	login    []variable    // of every job
+	patience time.Duration // see hostPatience
 
 	copying sync.Mutex
 	copied  bool // this program is where jobs can start it; see ownFile
@@ -92,6 +94,7 @@ type Engine struct {
 
 	mu      sync.Mutex
 	running int
+	ceiling []uint64      // see Hello.Ceiling; replaced, never changed
 	ending  bool          // nothing is begun any more
 	guilty  entropy.JobID // who wanted that, if it was a job
 	idle    chan struct{} // closed and replaced when running falls to 0
@@ -109,6 +112,7 @@ func OpenEngine(state string, log *slog.Logger) (*Engine, error) {
 
 func openEngine(state string, log *slog.Logger, by ways) (*Engine, error) {
 	e := &Engine{log: log, idle: make(chan struct{}), closing: make(chan struct{}), removal: make(chan entropy.AssignmentID, 1024), consoles: newConsoles()}
+	e.patience, e.ceiling = hostPatience, ownCeiling()
 	var err error
 	if e.bootID, err = boottime.BootID(); err != nil {
 		return nil, err
@@ -191,6 +195,7 @@ func (e *Engine) begin(it StartItem) {
 		it.MaxLog = DefaultMaxLog
 	}
 	it.Reveal()
+	e.lowerCeiling(it.Inherits)
 	spec := &it.Assignment.Spec
 	r := &run{e: e, item: it, halted: make(chan struct{}), dir: e.root.Dir(it.Assignment.AssignmentID)}
 	if spec.Console != nil {

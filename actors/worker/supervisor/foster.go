@@ -67,6 +67,9 @@ func reapChild(pid int) (r wishReply) {
 
 // grant starts the process with the files that came with the wish.
 func (w *wish) grant(fds []int) wishReply {
+	if len(fds) == 0 { // this process had no descriptors left for them
+		return wishReply{Errno: unix.EMFILE}
+	}
 	w.Attr.Files = w.Attr.Files[:0]
 	for _, fd := range fds {
 		w.Attr.Files = append(w.Attr.Files, uintptr(fd))
@@ -135,9 +138,9 @@ func (s socket) send(b []byte, fds []int) error {
 // appends the wish to body.
 func (s socket) receive(body *bytes.Buffer) (h header, fds []int, err error) {
 	oob := make([]byte, unix.CmsgSpace(maxFiles*4))
-	var got, size int
+	var got, size, flags int
 	for {
-		if got, size, _, _, err = unix.Recvmsg(int(s), memoryOf(&h), oob, receiveFlags); err != unix.EINTR {
+		if got, size, flags, _, err = unix.Recvmsg(int(s), memoryOf(&h), oob, receiveFlags); err != unix.EINTR {
 			break
 		}
 	}
@@ -151,9 +154,23 @@ func (s socket) receive(body *bytes.Buffer) (h header, fds []int, err error) {
 		return h, nil, err
 	}
 	messages, err := unix.ParseSocketControlMessage(oob[:size])
+	if flags&unix.MSG_CTRUNC != 0 {
+		closeFiles(messages)
+		return h, nil, nil
+	}
 	if err != nil || len(messages) != 1 {
 		return h, nil, fmt.Errorf("%d messages with files: %w", len(messages), err)
 	}
 	fds, err = unix.ParseUnixRights(&messages[0])
 	return h, fds, err
+}
+
+// closeFiles closes the files of a request that did not arrive with all of them.
+func closeFiles(messages []unix.SocketControlMessage) {
+	for i := range messages {
+		fds, _ := unix.ParseUnixRights(&messages[i]) // another kind of message has no files
+		for _, fd := range fds {
+			_ = unix.Close(fd)
+		}
+	}
 }

@@ -37,7 +37,7 @@ func (r *run) makePass() error {
 	if err != nil {
 		return err
 	}
-	if a.Spec.Cwd == "" {
+	if a.Spec.Cwd == "" && r.shared == "" {
 		if r.shared, err = r.e.root.NameScratch(a.AssignmentID, entropy.AttemptOf(a.AssignmentID)); err != nil {
 			return err
 		}

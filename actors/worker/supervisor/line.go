@@ -42,11 +42,12 @@ type request struct {
 
 // wish describes a process to start.
 type wish struct {
-	Path   string
-	Argv   []string
-	Attr   *syscall.ProcAttr
-	Same   exact.Run // what it has to begin with
-	Bounds bounds
+	Path     string
+	Argv     []string
+	Attr     *syscall.ProcAttr
+	Same     exact.Run // what it has to begin with
+	Bounds   bounds
+	Inherits *Inheritance // nil: what the parent process has
 }
 
 // header begins a request on the socket. The files of a wish go with it, the control

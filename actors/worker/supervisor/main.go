@@ -79,6 +79,7 @@ func mainErr(args []string) error {
 	term := make(chan os.Signal, 1)
 	signal.Notify(term, unix.SIGTERM)
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
+	system.ReserveThreads()
 	if *fosters {
 		return foster(os.Stdin)
 	}

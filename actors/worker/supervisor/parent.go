@@ -66,7 +66,11 @@ func (p *parent) start(w *wish, a *entropy.Assignment) (int, *household, error) 
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
 	p.mu.Lock()
-	h := p.household()
+	h, err := p.household()
+	if err != nil {
+		p.mu.Unlock()
+		return 0, nil, err
+	}
 	if h == nil {
 		defer p.mu.Unlock()
 		pid, err := p.direct(w)
@@ -124,28 +128,31 @@ func (h *household) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
 	}
 }
 
-// household returns the parent process that lives, started if need be, or nil. The
-// caller holds mu.
-func (p *parent) household() *household {
+// household returns the parent process that lives, started if need be, or nil. An error
+// is a shortage that may pass. The caller holds mu.
+func (p *parent) household() (*household, error) {
 	if p.now != nil {
 		select {
 		case <-p.now.gone:
 			p.now = nil
 		default:
-			return p.now
+			return p.now, nil
 		}
 	}
 	if p.none || len(p.command) == 0 || p.children.adopt == nil {
-		return nil
+		return nil, nil
 	}
 	h, err := p.found()
+	if usedUp(err) {
+		return nil, err
+	}
 	if err != nil {
 		p.log.Error("cannot start the jobs' parent process; the supervisor starts jobs directly", slog.Any("error", err))
 		p.none = true
-		return nil
+		return nil, nil
 	}
 	p.now = h
-	return h
+	return h, nil
 }
 
 // found starts a parent process.
@@ -170,6 +177,11 @@ func (p *parent) found() (*household, error) {
 	h := &household{pid: pid, gone: make(chan struct{}), running: map[entropy.AssignmentID]child{}}
 	h.line = startLine(socket(fds[0]), h.enter)
 	go h.watch(p)
+	// It dies at its start if it cannot create its threads. A request that does nothing finds
+	// that out before a job is in doubt: process 1 is never its child.
+	if h.ask(&request{reap: 1}) != nil {
+		return nil, fmt.Errorf("the jobs' parent process exited at its start: %w", unix.EAGAIN)
+	}
 	return h, nil
 }
 
@@ -309,36 +321,6 @@ func (r *run) killUnborn(b *slot) {
 		time.Sleep(10 * time.Millisecond) // it may not have reached its program yet
 		if killOnce(r.e.spool.ID(), mine, nil, nil) == 0 {
 			return
-		}
-	}
-}
-
-// hostPatience is how long a run waits for what its host has run out of.
-const hostPatience = 30 * time.Second
-
-// usedUp reports whether err says that the host has run out of processes, memory or
-// open files. That passes, and is mostly a neighbour's doing.
-func usedUp(err error) bool {
-	for _, e := range []error{unix.EAGAIN, unix.ENOMEM, unix.EMFILE, unix.ENFILE} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
-}
-
-// patiently repeats f while the host has run out of something.
-func (r *run) patiently(f func() error) error {
-	pause := 50 * time.Millisecond
-	for end := time.Now().Add(hostPatience); ; pause = min(2*pause, time.Second) {
-		err := f()
-		if !usedUp(err) || time.Now().After(end) {
-			return err
-		}
-		select {
-		case <-time.After(pause):
-		case <-r.halted:
-			return err
 		}
 	}
 }

@@ -20,25 +20,26 @@ import (
 // makePlace makes the directories of a run, and those of its account.
 func (r *run) makePlace(x *spool.Exit) (err error) {
 	id := r.item.Assignment.AssignmentID
-	if _, err = r.e.root.Make(id); err == nil {
-		r.temp, err = r.e.root.MakeTemp(id)
+	steps := []func() error{
+		func() error { _, err := r.e.root.Make(id); return err },
+		func() (err error) { r.temp, err = r.e.root.MakeTemp(id); return err },
+		r.makeCheckpointDir, r.writeHosts, r.enter, r.makePass,
 	}
-	if p := r.item.Assignment.Spec.Checkpoint; p != nil && err == nil {
-		err = checkpoint.At(r.dir.Path()).MakeFor(p, r.item.Assignment.Members)
-	}
-	if err == nil {
-		err = r.writeHosts()
-	}
-	if err == nil {
-		err = r.enter()
-	}
-	if err == nil {
-		err = r.makePass()
+	for i := 0; i < len(steps) && err == nil; i++ {
+		err = r.patiently(steps[i])
 	}
 	if err == nil {
 		_ = r.item.As.Do(func() error { x.Completion.Notes = strangeInputs(&r.item.Assignment.Spec); return nil })
 	}
 	return err
+}
+
+func (r *run) makeCheckpointDir() error {
+	a := &r.item.Assignment
+	if a.Spec.Checkpoint == nil {
+		return nil
+	}
+	return checkpoint.At(r.dir.Path()).MakeFor(a.Spec.Checkpoint, a.Members)
 }
 
 // removeTemp removes what a run left in its TMPDIR. Its processes are gone.
@@ -59,6 +60,7 @@ func (r *run) removeTemp() {
 func (r *run) endLogs(x *spool.Exit, b *slot) (lost error) {
 	end := func(p *pipe, name string) int64 {
 		log := p.detach()
+		r.flushLog(log)
 		size := log.Finish()
 		x.Completion.Notes = append(x.Completion.Notes, log.LeftOut(name)...)
 		lost = cmp.Or(lost, log.Failed())

@@ -57,6 +57,10 @@ type Hello struct {
 	Jobs     string `json:"jobs"`     // where it has the directories of jobs that do not run by its account; "": it knows none
 	Secrets  bool   `json:"secrets"`  // it gives jobs their secrets
 	Nodes    bool   `json:"nodes"`    // it tells the members of jobs on several hosts where the others are
+
+	// Ceiling is the highest hard limit that it can give to jobs, by resource number. It is
+	// empty if the supervisor ignores [StartItem.Inherits].
+	Ceiling []uint64 `json:"ceiling,omitempty"`
 }
 
 // Complete reports whether the supervisor has every feature of this release. An older one

@@ -45,7 +45,8 @@ type run struct {
 
 	halted chan struct{} // closed when reason is set
 
-	explained bool // its end needs no more words
+	delayed   error // the first shortage that its start waited for
+	explained bool  // its end needs no more words
 	memory    memoryBefore
 	left      []leftover // what it left running
 }
@@ -141,6 +142,9 @@ func (r *run) broken(c *entropy.Completion, err error) {
 	case r.reason != "": // stopped before it began
 		c.Outcome, c.Reason, c.Message = stopped(r.reason), r.reason, ""
 		return
+	case usedUp(err): // not the job's fault, so it runs again at no cost
+		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, entropy.ReasonContract, cut("its worker was out of a resource: "+err.Error())
+		return
 	case errors.Is(err, syscall.ENOENT), entropy.ErrorCode(err) == entropy.CodeInvalid:
 		code = 127 // as a shell reports it
 	case errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.EACCES), errors.Is(err, syscall.E2BIG), errors.Is(err, syscall.EINVAL):
@@ -182,12 +186,6 @@ func (r *run) execute(x *spool.Exit) error {
 	if err != nil {
 		return ours(fmt.Errorf("prepare to run: %w", err))
 	}
-	defer func() {
-		r.mu.Lock()
-		r.over = true
-		r.mu.Unlock()
-		r.e.slots.put(b)
-	}()
 	b.out.attach(workspace.NewLog(r.dir.Log(workspace.Stdout), r.item.MaxLog), r.console.tap(0))
 	stderr := workspace.NewLog(r.dir.Log(workspace.Stderr), r.item.MaxLog)
 	if r.item.Note != "" {
@@ -210,6 +208,13 @@ func (r *run) execute(x *spool.Exit) error {
 	}
 	if err == nil {
 		r.explainEnd(&x.Completion, lost)
+		x.Completion.Notes = append(x.Completion.Notes, r.delayNote()...)
+	}
+	r.mu.Lock()
+	r.over = true
+	r.mu.Unlock()
+	r.e.slots.put(b) // first, because collecting may wait for descriptors
+	if err == nil {
 		r.collect(x)
 	}
 	return err
@@ -295,7 +300,7 @@ func (r *run) fork(p program, attr *syscall.ProcAttr, b *slot, limits bounds) (i
 	same := r.item.Same
 	same.Names = r.temp
 	start := func() (pid int, err error) {
-		pid, r.house, err = r.e.parent.start(&wish{Path: p.path, Argv: p.argv, Attr: attr, Same: same, Bounds: limits}, &r.item.Assignment)
+		pid, r.house, err = r.e.parent.start(&wish{Path: p.path, Argv: p.argv, Attr: attr, Same: same, Bounds: limits, Inherits: r.item.Inherits}, &r.item.Assignment)
 		return pid, err
 	}
 	if b.cgroup == nil {

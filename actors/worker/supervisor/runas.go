@@ -61,7 +61,7 @@ func (r *run) enter() (err error) {
 	if as.Worker() {
 		return nil
 	}
-	if as.Own {
+	if as.Own && as.UID == 0 { // an earlier try may have borrowed one
 		if as.UID, err = r.e.users.Lend(); err != nil {
 			return fmt.Errorf("run the job under its own account: %w", err)
 		}

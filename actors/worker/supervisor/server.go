@@ -61,6 +61,10 @@ func (s *server) serve() error {
 		if errors.Is(err, net.ErrClosed) {
 			return nil
 		}
+		if usedUp(err) { // the agent's connection waits in the backlog
+			time.Sleep(100 * time.Millisecond)
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -139,7 +143,7 @@ func (s *server) talk(conn net.Conn) {
 func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (any, error) {
 	switch op {
 	case opHello:
-		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Jobs: s.engine.jobs}, nil
+		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Jobs: s.engine.jobs, Ceiling: s.engine.hardLimits()}, nil
 	case opStart:
 		return decode(body, func(b startBody) (any, error) {
 			errs, err := s.engine.Start(b.Items)

@@ -51,7 +51,10 @@ func (s *slots) get() (*slot, error) {
 		return nil, err
 	}
 	if groups != nil {
-		if b.cgroup, err = groups.open(); err != nil {
+		if b.cgroup, err = groups.open(); errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) { // that passes
+			b.close()
+			return nil, err
+		} else if err != nil {
 			s.degrade(err)
 		}
 	}

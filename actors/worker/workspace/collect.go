@@ -75,6 +75,9 @@ func Collect(ctx context.Context, w Wanted) (Found, error) {
 	if ctx.Err() != nil {
 		return Found{}, context.Cause(ctx)
 	}
+	if c.shortage != nil {
+		return Found{}, c.shortage
+	}
 	found := Found{Artifacts: c.list, Files: c.files, Notes: c.notes()}
 	if w.Failed {
 		return found, nil
@@ -120,9 +123,18 @@ type collector struct {
 	given  int                       // inputs that it did not take
 	inputs map[string]*entropy.Input // Wanted.Given by name
 
-	odd []oddity
-	old []string // names of files that were there before the run
-	buf []byte
+	shortage error // the worker ran out of something, so the list may be incomplete
+	odd      []oddity
+	old      []string // names of files that were there before the run
+	buf      []byte
+}
+
+// cannotRead leaves out a file that cannot be read.
+func (c *collector) cannotRead(name string, err error) {
+	if system.Shortage(err) {
+		c.shortage = err
+	}
+	c.leaveOut(name, reasonOf(err))
 }
 
 // place is a directory that artifacts may come from.
@@ -184,7 +196,7 @@ func (c *collector) add(at *place, rel, name string) {
 	case c.ctx.Err() != nil:
 		return
 	case err != nil:
-		c.leaveOut(name, reasonOf(err))
+		c.cannotRead(name, err)
 		return
 	}
 	a.Name = name

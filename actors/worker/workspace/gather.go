@@ -7,6 +7,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // maxCanceled bounds what is kept of a job that is canceled, in bytes: whoever
@@ -32,6 +34,9 @@ func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted)
 		w.Since = c.StartedAt.Add(-time.Second) // file systems keep time less finely
 	}
 	found, err := Collect(ctx, w)
+	for system.Shortage(err) && sleep.For(ctx, time.Second) == nil { // the files are there, and the job is not to blame
+		found, err = Collect(ctx, w)
+	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy/internal/longlog"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // Log is a file of output that keeps its beginning and its end: what is written in
@@ -18,8 +19,9 @@ type Log struct {
 	f        *os.File // takes the next byte; nil if it is to be opened
 	at, room int64    // where in f that is, and how many bytes f takes
 	size     int64
-	lost     int64 // bytes that could not be written since the last that could
-	failed   error // why the last that was lost was
+	pending  []byte // output that waits for disk space or a descriptor; it comes before what is lost
+	lost     int64  // bytes that could not be written since the last that could
+	failed   error  // why the last that was lost was
 }
 
 // NewLog returns a log that will be at path and keep at most limit bytes.
@@ -31,14 +33,45 @@ func NewLog(path string, limit int64) *Log {
 func (l *Log) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.noteLost(); l.lost > 0 {
+	if err := l.flush(); err != nil {
+		l.hold(p, err)
+	} else if l.noteLost(); l.lost > 0 {
 		l.lose(len(p), l.failed)
-		return len(p), nil
-	}
-	if n, err := l.write(p); err != nil {
-		l.lose(len(p)-n, err)
+	} else if n, err := l.write(p); err != nil {
+		l.hold(p[n:], err)
 	}
 	return len(p), nil
+}
+
+// maxPending bounds the output that a log holds in memory, in bytes.
+const maxPending = 8 << 20
+
+// hold keeps output in memory that could not be written, if the cause may pass.
+func (l *Log) hold(p []byte, err error) {
+	n := 0
+	if l.lost == 0 && system.Shortage(err) {
+		n = min(len(p), maxPending-len(l.pending))
+		l.pending = append(l.pending, p[:n]...)
+	}
+	if n < len(p) {
+		l.lose(len(p)-n, err)
+	}
+}
+
+// Flush writes the output that waits in memory because the worker was out of disk space or
+// descriptors. It returns why some still waits.
+func (l *Log) Flush() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.flush()
+}
+
+func (l *Log) flush() error {
+	n, err := l.write(l.pending)
+	if l.pending = l.pending[n:]; err == nil {
+		l.pending = nil
+	}
+	return err
 }
 
 // lose counts bytes that the disk does not take.
@@ -93,10 +126,15 @@ func (l *Log) close() {
 	l.f, l.room = nil, 0
 }
 
-// Finish closes the file and returns how many bytes the output had.
+// Finish closes the file and returns how many bytes the output had. Output that still
+// cannot be written is lost.
 func (l *Log) Finish() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if err := l.flush(); err != nil {
+		l.lose(len(l.pending), err)
+		l.pending = nil
+	}
 	l.noteLost()
 	l.close()
 	return l.size

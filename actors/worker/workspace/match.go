@@ -98,7 +98,7 @@ func (c *collector) match(at *place, rel, name string, rest []entropy.PatternEle
 		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR):
 			return 0
 		case err != nil:
-			c.leaveOut(path.Join(name, e.Text), reasonOf(err))
+			c.cannotRead(path.Join(name, e.Text), err)
 			return 0
 		}
 		return c.enter(at, path.Join(rel, e.Text), path.Join(name, e.Text), fi.Mode().Type(), rest[1:], dir)
@@ -154,7 +154,7 @@ func (c *collector) enter(at *place, rel, name string, kind fs.FileMode, rest []
 	if kind&fs.ModeSymlink != 0 {
 		var err error
 		if at, rel, kind, err = c.follow(at, rel, len(rest) == 0); err != nil {
-			c.leaveOut(name, reasonOf(err))
+			c.cannotRead(name, err)
 			return 0
 		}
 	}
@@ -250,7 +250,7 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 		if kind&fs.ModeSymlink != 0 {
 			var err error
 			if at, rel, kind, err = c.follow(at, rel, true); err != nil {
-				c.leaveOut(name, reasonOf(err))
+				c.cannotRead(name, err)
 				continue
 			}
 		}
@@ -267,13 +267,13 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 func (c *collector) read(at *place, rel, name string) []fs.DirEntry {
 	f, err := at.root.Open(rel)
 	if err != nil {
-		c.leaveOut(name, reasonOf(err))
+		c.cannotRead(name, err)
 		return nil
 	}
 	defer f.Close()
 	list, err := f.ReadDir(-1)
 	if err != nil {
-		c.leaveOut(name, reasonOf(err))
+		c.cannotRead(name, err)
 	}
 	slices.SortFunc(list, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
 	return list

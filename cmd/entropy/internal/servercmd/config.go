@@ -50,6 +50,7 @@ var (
 		"join":       {"--server", "ENTROPY_SERVER"},
 		"token-file": {"ENTROPY_TOKEN_FILE"},
 		"ca-file":    {"ENTROPY_CA_FILE"},
+		"use-proxy":  {"ENTROPY_USE_PROXY"},
 	}
 	clientOverrides = overrides{
 		"server":     {"ENTROPY_SERVER"},

@@ -1,0 +1,90 @@
+package supervisor
+
+import (
+	"bytes"
+	"maps"
+	"os"
+	"strings"
+)
+
+// Inheritance is the umask and the resource limits that jobs inherit from the agent.
+type Inheritance struct {
+	Umask  int     `json:"umask"`
+	Limits []Limit `json:"limits"` // by resource number
+}
+
+// Limit is one resource limit; see getrlimit(2).
+type Limit struct {
+	Soft uint64 `json:"soft"`
+	Hard uint64 `json:"hard"`
+}
+
+// Takeover gives jobs the environment of this process under a supervisor that an earlier
+// agent started. A nil Takeover changes nothing.
+type Takeover struct {
+	// Impossible is set if the supervisor would give jobs another umask, other limits or open
+	// files of the earlier agent. It must be replaced before it starts more jobs.
+	Impossible bool
+
+	env      map[string]string // the variables that the supervisor would set differently
+	inherits *Inheritance      // nil: unknown on this system
+}
+
+// NewTakeover compares this process with a running supervisor.
+func NewTakeover(h Hello) *Takeover {
+	t := &Takeover{env: loginChanges(environOf(h.PID))}
+	t.inherits, t.Impossible = inheritanceFor(h)
+	return t
+}
+
+// loginChanges returns the login variables in which this process differs from an environment.
+func loginChanges(environ []byte) map[string]string {
+	theirs := map[string]string{}
+	for v := range bytes.SplitSeq(environ, []byte{0}) {
+		name, value, _ := strings.Cut(string(v), "=")
+		theirs[name] = value
+	}
+	// A variable cannot be unset this way, so each has a value that means the same as none.
+	unset := map[string]string{"PATH": DefaultPath, "LANG": "", "TZ": firstText(localZone("/etc/localtime"), ":/etc/localtime")}
+	changes := map[string]string{}
+	for name, none := range unset {
+		if own := os.Getenv(name); own != theirs[name] {
+			changes[name] = firstText(own, none)
+		}
+	}
+	return changes
+}
+
+// Apply adapts a job that is about to start. The variables go in as the job's own, which the
+// supervisors of all releases prefer to theirs.
+func (t *Takeover) Apply(it *StartItem) {
+	if t == nil {
+		return
+	}
+	it.Inherits = t.inherits
+	if spec := &it.Assignment.Spec; len(t.env) > 0 && spec.Image == "" { // an image has its own
+		env := maps.Clone(t.env)
+		maps.Copy(env, spec.Env)
+		spec.Env = env
+	}
+}
+
+// lowerCeiling notes the hard limits that the jobs' parent process is about to take on.
+// Without privileges it cannot raise them again. The caller holds mu.
+func (e *Engine) lowerCeiling(in *Inheritance) {
+	if in == nil || len(in.Limits) != len(e.ceiling) || privileged() {
+		return
+	}
+	lower := make([]uint64, len(e.ceiling))
+	for i, l := range in.Limits {
+		lower[i] = min(e.ceiling[i], l.Hard)
+	}
+	e.ceiling = lower
+}
+
+// hardLimits returns the highest hard limits that jobs can still be given.
+func (e *Engine) hardLimits() []uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.ceiling
+}

@@ -1,0 +1,111 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/system"
+)
+
+// hostPatience is how long a run waits for a resource that its host has run out of: to start,
+// before it is given back at no cost to the job; and to write the rest of its output.
+const hostPatience = 5 * time.Minute
+
+// usedUp reports whether err says that the host has run out of processes, memory, file
+// descriptors or disk space. That passes, and is mostly another program's doing.
+func usedUp(err error) bool {
+	if own, ok := errors.AsType[ownFault](err); ok {
+		err = own.error
+	}
+	return system.Shortage(err)
+}
+
+// patiently repeats f, a step toward the start of the process, while the host has run out
+// of something. The run timeout counts from the last try. A job that must not run again
+// cannot be given back, so it waits without a limit.
+func (r *run) patiently(f func() error) error {
+	a := &r.item.Assignment
+	pause := 50 * time.Millisecond
+	for end := time.Now().Add(r.e.patience); ; pause = min(2*pause, time.Second) {
+		err := f()
+		if !usedUp(err) || time.Now().After(end) && !a.Spec.Retry.NoRetry {
+			return err
+		}
+		if r.delayed == nil {
+			r.delayed = err
+			r.e.log.Warn("the worker is out of a resource; the job waits to start", slog.String("job_id", string(a.JobID)), slog.Any("error", err))
+		}
+		r.e.slots.close() // the idle ones hold descriptors
+		r.e.watch.SetTimeout(a.AssignmentID, 0)
+		select {
+		case <-time.After(pause):
+		case <-r.halted:
+			return err
+		case <-r.e.closing:
+			return errClosing
+		}
+		if timeout := a.Spec.RunTimeout.D(); timeout > 0 {
+			r.e.watch.SetTimeout(a.AssignmentID, boottime.Now()+timeout)
+		}
+	}
+}
+
+// delayNote returns the note about a start that had to wait, if it had to.
+func (r *run) delayNote() []string {
+	if r.delayed == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("its start was delayed because the worker was out of a resource: %v", r.delayed)}
+}
+
+// flushLog waits until the output that a log holds in memory is written. It does not wait for
+// a job that is unwanted, or that has filled the disk itself: its files go only after its result.
+func (r *run) flushLog(log *workspace.Log) {
+	if log.Flush() == nil || r.filledDisk() {
+		return
+	}
+	r.e.log.Warn("the worker is out of a resource; the job's output waits in memory", slog.String("job_id", string(r.item.Assignment.JobID)), slog.Any("error", log.Flush()))
+	ctx, cancel := context.WithTimeout(context.Background(), r.e.patience)
+	defer cancel()
+	r.interruptible(cancel)
+	for log.Flush() != nil {
+		r.e.slots.close()
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+			return
+		case <-r.halted:
+			return
+		case <-r.e.closing:
+			return
+		}
+	}
+}
+
+// filledDisk reports whether the run's own files take up most of the disk of its logs.
+func (r *run) filledDisk() bool {
+	var disk unix.Statfs_t
+	if unix.Statfs(r.dir.Path(), &disk) != nil {
+		return false
+	}
+	var size uint64
+	for _, dir := range []string{r.dir.Path(), r.e.root.Temp(r.item.Assignment.AssignmentID)} {
+		_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // what cannot be read is not counted
+			var st unix.Stat_t
+			if unix.Lstat(path, &st) == nil {
+				size += uint64(st.Blocks) * 512
+			}
+			return nil
+		})
+	}
+	return size > disk.Blocks*uint64(disk.Bsize)/2
+}
