@@ -36,7 +36,8 @@ type WorkerConfig struct {
 	// nil means that it is logged.
 	ShowCode func(PairingCode)
 	// RootCAs may vouch for the control plane, where neither the token nor the
-	// worker's memory pins its authority; nil means the system's.
+	// worker's memory pins its authority; nil means the system's. If they hold no
+	// CA of the cluster, they are a reverse proxy's and replace the pin.
 	RootCAs *x509.CertPool
 	// Proxy chooses the proxy for requests to the control plane; see [entropy.ClientConfig].
 	Proxy func(*http.Request) (*url.URL, error)

@@ -104,6 +104,9 @@ func NewMember(conf MemberConfig) (*Member, error) {
 		return nil, err
 	}
 	m.dial = entropy.ClientConfig{Server: conf.Server, Token: token, WorkerKey: conf.Key, SigningKey: signing, RootCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}
+	if forProxy(conf.RootCAs, known.ClusterID) {
+		m.dial.CAPin = ""
+	}
 	if m.dial.Epoch, err = identity.LoadEpoch(conf.Dir); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,63 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// failingLogs is a control plane whose first uploads of output fail.
+type failingLogs struct {
+	*fabric
+	left atomic.Int32
+	err  error
+}
+
+func (f *failingLogs) AppendLog(ctx context.Context, u entropy.LogUpload, p []byte) (int64, error) {
+	if f.left.Add(-1) >= 0 {
+		return 0, f.err
+	}
+	return f.fabric.AppendLog(ctx, u, p)
+}
+
+func TestOutputWaitsOrIsNoted(t *testing.T) {
+	for name, c := range map[string]struct {
+		err          error
+		output, note string
+	}{
+		"passing":   {errors.New("too many open files"), "hello", ""},
+		"permanent": {entropy.Errorf(entropy.CodeTooLarge, "no such size"), "", "standard output was not stored completely: no such size"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := &failingLogs{fabric: newFabric(t), err: c.err}
+			f.left.Store(6)
+			startNode(t, Config{Service: f, Handlers: map[string]Handler{"say": func(_ context.Context, r *Run) (any, error) {
+				_, err := r.Stdout().Write([]byte("hello"))
+				return nil, err
+			}}})
+			j := f.submit("a", entropy.JobSpec{Handler: "say"})
+			f.awaitDone(t, j)
+			f.do(func() {
+				if got := j.completion; got.Outcome != entropy.OutcomeSucceeded || string(f.logs["a/stdout"]) != c.output || strings.Join(got.Notes, "") != c.note {
+					t.Errorf("output %q, completion %+v", f.logs["a/stdout"], got)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyUnexplainedFailuresUseUpPatience(t *testing.T) {
+	r, now := newRetrier(), time.Unix(1, 0)
+	if !r.again(now, true) || !r.again(now.Add(24*time.Hour), false) {
+		t.Error("gave up on an error that passes")
+	}
+	if r.again(now.Add(24*time.Hour+uploadPatience), true) {
+		t.Error("never gives up")
+	}
+}
