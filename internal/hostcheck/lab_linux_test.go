@@ -2,6 +2,7 @@ package hostcheck
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,7 +18,19 @@ import (
 	"github.com/entropy-fabric/entropy/internal/program"
 )
 
-func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
+// TestMain gives the tests a temporary directory that an ordinary account can enter.
+func TestMain(m *testing.M) {
+	leftovers.Main()
+	err := os.Setenv("TMPDIR", "/tmp")
+	dir, gerr := leftovers.Guard("hosts")
+	if err = errors.Join(err, gerr, os.Chmod(dir, 0o711)); err != nil {
+		fmt.Fprintln(os.Stderr, "hostcheck:", err)
+		os.Exit(1)
+	}
+	code := leftovers.Run(m)
+	leftovers.Sweep(dir)
+	os.Exit(code)
+}
 
 // nobody runs the programs if the tests run as root, whom RLIMIT_NPROC does not bind.
 const nobody = 65534
@@ -39,10 +52,9 @@ func must(t *testing.T, err error) {
 func newLab(t *testing.T) *lab {
 	t.Parallel()
 	binary := program.Entropy(t)
-	dir, err := os.MkdirTemp("", "hosts") // leftovers.Run removes it, and what still runs there
+	dir, err := os.MkdirTemp("", "lab") // TestMain removes it, and what still runs there
 	must(t, err)
 	must(t, os.Chmod(dir, 0o777))
-	must(t, os.Chmod(filepath.Dir(dir), 0o711)) // the private directory of this run
 	if out, err := exec.Command("cp", binary, dir+"/entropy").CombinedOutput(); err != nil {
 		t.Fatal(err, string(out))
 	}
@@ -110,12 +122,12 @@ func (l *lab) worker(flags string) (pid int) {
 }
 
 // submit submits a job that may run only once. It writes an artifact of so many lines and
-// the file ID.started. When ID.go exists, it prints those lines and exits with a code.
+// the file ID.started. When ID.go exists, it prints those lines, writes ID.printed and exits with a code.
 func (l *lab) submit(id string, lines, code int) {
 	l.Helper()
 	l.sh(`entropy submit --id %s --no-retry --artifact copy -- sh -c '
 		seq %d >copy; touch $0.started; until test -e $0.go; do sleep 0.05; done
-		cat copy; exit %d' $PWD/%[1]s`, id, lines, code)
+		cat copy; touch $0.printed; exit %d' $PWD/%[1]s`, id, lines, code)
 }
 
 // verify waits for a job of submit, and checks its outcome, its output and its artifact.

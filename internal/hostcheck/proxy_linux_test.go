@@ -92,7 +92,7 @@ func TestNginxOfTheManual(t *testing.T) {
 	l.sh("touch big.go")
 	l.submit("big", bigLines, 0)
 	l.verify("big", bigLines, 0)
-	l.sh("entropy submit --wait --input want -- test -s want")
+	l.sh("echo more >>want; entropy submit --wait --input want -- test -s want")
 	l.useTunnel()
 	if status := l.saveCheckpoint(); !strings.Contains(status, "saved") {
 		t.Errorf("checkpoint: %s", status)
@@ -107,7 +107,7 @@ func TestNginxWithItsDefaultLimit(t *testing.T) {
 	l.verify("big", bigLines, 0)
 	for what, text := range map[string]string{
 		"the checkpoint's status": l.saveCheckpoint(),
-		"the submission":          l.sh("! entropy submit --input want -- true 2>&1"),
+		"the submission":          l.sh("echo more >>want; ! entropy submit --input want -- true 2>&1"),
 		"the worker's log":        l.read("worker.log"),
 	} {
 		if !strings.Contains(text, "HTTP 413") || !strings.Contains(text, "client_max_body_size 0") {

@@ -41,11 +41,11 @@ func (l *lab) fill(name string) (undo func()) {
 	}
 }
 
-// exhaust sets a soft limit of running processes to 0.
+// exhaust sets a soft limit of running processes to 1.
 func (l *lab) exhaust(resource string, pids ...int) (undo func()) {
 	var restore string
 	for _, pid := range pids {
-		was := strings.TrimSpace(l.sh("prlimit --pid %d --%s --output SOFT --noheadings; prlimit --pid %[1]d --%[2]s=0:", pid, resource))
+		was := strings.TrimSpace(l.sh("prlimit --pid %d --%s --output SOFT --noheadings; prlimit --pid %[1]d --%[2]s=1:", pid, resource))
 		restore += fmt.Sprintf("prlimit --pid %d --%s=%s: &&", pid, resource, was)
 	}
 	return func() { l.sh("%s true", restore) }
@@ -75,6 +75,7 @@ func TestShortages(t *testing.T) {
 	agent := l.worker("--token-file control/worker.token")
 	logs := func() string { return l.read("control.log") + l.read("worker.log") + l.read("supervisor.log") }
 	const lines, notUploaded, inMemory, notStarted = 30000, "cannot upload output yet", "output waits in memory", "waits to start"
+	const printed = ".printed" // a file: without descriptors, the supervisor may not see the job end
 	for i, c := range []struct {
 		name   string
 		starve func() (undo func())
@@ -85,7 +86,7 @@ func TestShortages(t *testing.T) {
 		{"control-disk", func() func() { return l.fill("control") }, notUploaded, false},
 		{"control-processes", func() func() { return l.exhaust("nproc", control) }, "", false},
 		{"agent-descriptors", func() func() { return l.exhaust("nofile", agent) }, notUploaded, false},
-		{"supervisor-descriptors", func() func() { return l.exhaust("nofile", l.supervisor()...) }, inMemory, true},
+		{"supervisor-descriptors", func() func() { return l.exhaust("nofile", l.supervisor()...) }, printed, true},
 		{"parent-descriptors", func() func() { return l.exhaust("nofile", l.supervisor()[1]) }, "", true},
 		{"worker-disk", func() func() { return l.fill("worker") }, inMemory, false},
 		{"worker-processes", func() func() { return l.exhaust("nproc", append(l.supervisor(), agent)...) }, "", true},
@@ -100,9 +101,12 @@ func TestShortages(t *testing.T) {
 		}
 		undo := c.starve()
 		l.sh("touch %s.go", c.name)
-		if c.signal == "" {
+		switch c.signal {
+		case "":
 			l.verify(c.name, lines, code)
-		} else {
+		case printed:
+			l.awaitFile(c.name + printed)
+		default:
 			awaitLine(c.signal, c.name)
 		}
 		if c.starts {

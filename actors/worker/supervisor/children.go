@@ -38,7 +38,10 @@ var plain = ways{await: system.AwaitExit, ended: gone}
 // gone reports whether a process has ended, though its entry may be left.
 func gone(pid int) bool {
 	p, ok := system.ProcessOf(pid)
-	return !ok || p.Ended
+	if !ok { // also when there is no descriptor left to read its entry with
+		return unix.Kill(pid, 0) != nil
+	}
+	return p.Ended
 }
 
 func newChildren(by ways) (*children, error) {
