@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/system"
 	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
@@ -52,6 +53,7 @@ func runOnStage() error {
 	}
 	// Only go test's own account may write its log of opened files.
 	args := slices.DeleteFunc(os.Args[1:], func(arg string) bool { return strings.HasPrefix(arg, "-test.testlogfile=") })
+	system.CloseOnExec() // an earlier release would pass on what the tests have inherited
 	tests := exec.Command(filepath.Join(dir, "journeys.test"), args...)
 	tests.Dir, tests.Stdout, tests.Stderr = dir, os.Stdout, os.Stderr
 	tests.Env = append(os.Environ(), stageVariable+"="+dir, "GORACE=atexit_sleep_ms=0 log_path="+filepath.Join(dir, "race"))
