@@ -42,7 +42,7 @@ func (s *session) retryUpload(t *retrier, r *result, what string, err error, pas
 	}
 	s.failed(err)
 	if t.last.IsZero() {
-		s.n.log.Warn("cannot upload "+what+" yet; the result waits in the spool", slog.String("job_id", string(r.exit.Completion.JobID)), slog.Any("error", err))
+		s.n.log.Warn("cannot upload yet; the result waits in the spool", slog.String("part", what), slog.String("job_id", string(r.exit.Completion.JobID)), slog.Any("error", err))
 	}
 	return t.again(time.Now(), !passing && s.n.connected(t.last)) && t.wait.pause(s.ctx)
 }
@@ -57,5 +57,5 @@ func passes(err error) bool {
 // noteLoss adds a note about a part of a result that will never be stored, and logs it.
 func (s *session) noteLoss(r *result, what string, err error) {
 	r.losses = append(r.losses, cut(what+": "+err.Error()))
-	s.n.log.Warn(what, slog.String("job_id", string(r.exit.Completion.JobID)), slog.Any("error", err))
+	s.n.log.Warn("part of a result is lost", slog.String("what", what), slog.String("job_id", string(r.exit.Completion.JobID)), slog.Any("error", err))
 }

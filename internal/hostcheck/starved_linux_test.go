@@ -74,7 +74,7 @@ func TestShortages(t *testing.T) {
 	control, _ := l.control("")
 	agent := l.worker("--token-file control/worker.token")
 	logs := func() string { return l.read("control.log") + l.read("worker.log") + l.read("supervisor.log") }
-	const lines, notUploaded, inMemory, notStarted = 30000, "cannot upload output yet", "output waits in memory", "waits to start"
+	const lines, notUploaded, inMemory, notStarted = 30000, "cannot upload yet", "output waits in memory", "waits to start"
 	const printed = ".printed" // a file: without descriptors, the supervisor may not see the job end
 	for i, c := range []struct {
 		name   string

@@ -57,8 +57,10 @@ func (t *tree) termContained() (sent bool) {
 // kill sends KILL to every process.
 func (t *tree) kill() {
 	if t.cgroup != nil {
-		t.cgroup.kill()
-		return
+		t.cgroup.killed.Store(true)
+		if !usedUp(killCgroup(t.cgroup.path)) { // without a descriptor, signals have to do
+			return
+		}
 	}
 	_ = unix.Kill(-t.leader, unix.SIGKILL)
 	for _, pid := range t.strays() {
