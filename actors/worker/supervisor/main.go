@@ -79,6 +79,7 @@ func mainErr(args []string) error {
 	term := make(chan os.Signal, 1)
 	signal.Notify(term, unix.SIGTERM)
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
+	system.ReserveThreads()
 	if *fosters {
 		return foster(os.Stdin)
 	}
@@ -174,6 +175,7 @@ func Spawn(ctx context.Context, command []string, state, version string, idleExi
 	}
 	defer logFile.Close()
 	args := append(append([]string{}, command[1:]...), "--state", state, "--release", version, "--idle-exit", idleExit.String())
+	system.CloseOnExec()
 	cmd := exec.Command(program, args...)
 	cmd.Dir = state // it must not keep another file system busy
 	cmd.Env = append(os.Environ(), Marker+"=1")
