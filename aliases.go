@@ -1523,6 +1523,21 @@ const (
 	WorkerQuarantine = jobs.WorkerQuarantine
 )
 
+// WorkerOrigin describes where an agent runs, in terms that a copy of its data directory rarely shares.
+//
+// See [jobs.WorkerOrigin].
+type WorkerOrigin = jobs.WorkerOrigin
+
+// WorkerHost is one place where an agent of a worker runs: a data directory during one boot.
+//
+// See [jobs.WorkerHost].
+type WorkerHost = jobs.WorkerHost
+
+// WorkerPresence is what the control plane knows of the agent that holds a worker's name.
+//
+// See [jobs.WorkerPresence].
+type WorkerPresence = jobs.WorkerPresence
+
 // Package actions.
 
 // KindAction is the entity kind of an Action.
@@ -2416,6 +2431,7 @@ const (
 	TokenChanged      = auth.TokenChanged
 	EnrollmentMade    = auth.EnrollmentMade
 	EnrollmentRevoked = auth.EnrollmentRevoked
+	EnrollmentFreed   = auth.EnrollmentFreed
 	EnrollmentBound   = auth.EnrollmentBound
 )
 

@@ -83,6 +83,15 @@ func (c *Client) RevokeWorker(ctx context.Context, id WorkerID) (RevokedWorker, 
 	return r, err
 }
 
+// RemoveWorker is RevokeWorker that also frees the name: the next worker that joins with
+// it takes it over.
+func (c *Client) RemoveWorker(ctx context.Context, id WorkerID) (RevokedWorker, error) {
+	var r RevokedWorker
+	// Not repeatable: a late repeat would remove the successor.
+	err := c.call(ctx, call{method: "POST", path: "/v1/workers/" + url.PathEscape(string(id)) + "/remove", out: &r, mutates: true})
+	return r, err
+}
+
 // RevokeToken ends a token: the next call with it is refused, and streams that it
 // holds open end within a second. Workers that joined with it keep their own
 // keys. Revoking it again changes nothing.

@@ -37,7 +37,11 @@ func (s *System) checked(ctx context.Context, incarnation uint64) (entropy.Worke
 
 // Register implements entropy.WorkerService.
 func (s *System) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
-	p := entropy.PrincipalFrom(ctx)
+	return s.register(ctx, &fleet.Register{Registration: r})
+}
+
+func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Registered, error) {
+	p, r := entropy.PrincipalFrom(ctx), m.Registration
 	switch {
 	case p.Role != entropy.RoleWorker && p.Role != entropy.RoleJoin:
 		return entropy.Registered{}, entropy.Errorf(entropy.CodeForbidden, "a %s credential cannot register a worker", p.Role)
@@ -60,7 +64,10 @@ func (s *System) Register(ctx context.Context, r entropy.Registration) (entropy.
 	if err != nil {
 		return entropy.Registered{}, err
 	}
-	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, &fleet.Register{Registration: r}))
+	if m.Successor, err = s.succeeds(ctx, id, r.KeyHash); err != nil {
+		return entropy.Registered{}, err
+	}
+	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, m))
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
 	if err == nil {
 		err = s.heardOnDisk(ctx, id)

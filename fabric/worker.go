@@ -39,7 +39,7 @@ type WorkerConfig struct {
 	// Control, when set, is a control plane in this process: no HTTP, no token.
 	Control *Control
 
-	Name   entropy.WorkerID // "" means the host's name
+	Name   entropy.WorkerID // "" means [DefaultWorkerName]
 	Slots  int              // 0 means the number of CPUs
 	Labels map[string]string
 	// Resources to give, beside the detected ones, which they override.
@@ -95,11 +95,10 @@ type Worker struct {
 // OpenWorker prepares a worker; Run runs it.
 func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	if cfg.Name == "" {
-		host, err := os.Hostname()
-		if err != nil {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "cannot determine the host name: %v", err).WithHint("set the worker's name with --name")
+		var err error
+		if cfg.Name, err = DefaultWorkerName(cfg.DataDir); err != nil {
+			return nil, err
 		}
-		cfg.Name = entropy.WorkerID(host)
 	}
 	if err := entropy.ValidateID("worker name", string(cfg.Name)); err != nil {
 		return nil, err
@@ -122,7 +121,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
+	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
 		Service: service, Handlers: cfg.Handlers, Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits,
 		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Logger: cfg.Logger})

@@ -30,14 +30,11 @@ func (s *Session) mutate(c *es.Context, w waiting) {
 		return
 	}
 	s.busy = true
-	now, worker, heard := s.cfg.Now(), s.worker, s.heard
+	now, worker := s.cfg.Now(), s.worker
 	switch m := w.msg.(type) {
 	case *Register:
-		met := s.met
-		twin := met && s.worker.BootID != m.BootID && s.cfg.Listening()-heard <= s.cfg.Heartbeat+time.Second
-		c.Go(func() any {
-			return s.register(worker, &m.Registration, circumstances{twin: twin, outage: !met, now: now}, w.reply)
-		})
+		at := circumstances{refusal: s.admit(m), outage: !s.met, now: now}
+		c.Go(func() any { return s.register(worker, m, at, w.reply) })
 	case *Leave:
 		if m.Incarnation == worker.Incarnation {
 			s.cfg.Claims.Withdraw(s.id) // it takes no more
@@ -74,6 +71,7 @@ func (s *Session) onAppended(c *es.Context, m *appended) {
 		s.beatSeq = 0
 		s.heard, s.met = s.cfg.Listening(), true
 		s.cfg.Registry.greet(s.id, s.heard)
+		s.cfg.Registry.admitted(s.worker.Host())
 		s.cfg.Registry.Witness(s.id, false) // gossip spoke of an earlier process
 		s.directives.reset()
 	}
@@ -125,18 +123,23 @@ func (s *Session) note(w *entropy.Worker, op *entropy.OperationRecord) error {
 
 // circumstances are what a session knows of a registration beside its content.
 type circumstances struct {
-	now    time.Time
-	twin   bool // another live host uses the key
-	outage bool // not heard since the control plane started: what is lost, its absence may have lost
+	now      time.Time
+	refusal  error // another host has the name and may be alive
+	outage   bool  // not heard since the control plane started: what is lost, its absence may have lost
+	unproven bool  // it comes from another boot or directory, and the previous one may still run jobs
 }
 
-func (s *Session) register(w *entropy.Worker, r *entropy.Registration, at circumstances, reply es.Reply) *appended {
+func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, reply es.Reply) *appended {
 	fail := func(err error) *appended { return &appended{reply: reply, err: err} }
-	if at.twin && w.KeyHash == r.KeyHash {
-		return fail(entropy.Errorf(entropy.CodeConflict, "two running hosts use the key of worker %s: %s and %s", w.ID, w.Hostname, r.Hostname).
-			WithHint("if the data directory was copied, stop one worker, or run entropy worker reset-identity on the copy and give it another --name; after a quick reboot, just wait"))
+	if at.refusal != nil {
+		return fail(at.refusal)
 	}
-	events, rebooted, err := w.Register(*r, at.now)
+	r, decide := &m.Registration, w.Register
+	if m.Successor && w.KeyHash != r.KeyHash {
+		decide = w.Replace
+	}
+	at.unproven = !m.Host().Same(w.Host()) && (!m.Local || !at.outage)
+	events, rebooted, err := decide(*r, at.now)
 	if err != nil {
 		return fail(err)
 	}
@@ -180,7 +183,7 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 		return nil, err
 	}
 	end := entropy.EndLease{Cause: entropy.CauseForgotten, Message: "worker " + string(w.ID) + " restarted and no longer has the job", Uncounted: at.outage,
-		Before: w.Incarnation}
+		Before: w.Incarnation, Unproven: at.unproven}
 	if rebooted {
 		end.Cause, end.Message = entropy.CauseRebooted, "the host of "+string(w.ID)+" rebooted"
 		end.Uncounted = s.cfg.Registry.Outage(w.ID, s.cfg.Listening(), at.now) || at.outage

@@ -18,6 +18,7 @@ type Registry struct {
 	mu        sync.RWMutex
 	workers   map[entropy.WorkerID]*seat
 	reboots   map[entropy.WorkerID]time.Time
+	refused   map[entropy.WorkerID][]refusedHost
 	silentIn  time.Duration
 	probation atomic.Int64 // how many workers are on probation
 }
@@ -42,7 +43,8 @@ type seat struct {
 // NewRegistry returns an empty registry. A worker that was not heard for
 // silentIn counts as silent in [Registry.Outage].
 func NewRegistry(silentIn time.Duration) *Registry {
-	return &Registry{workers: make(map[entropy.WorkerID]*seat), reboots: make(map[entropy.WorkerID]time.Time), silentIn: silentIn}
+	return &Registry{workers: make(map[entropy.WorkerID]*seat), reboots: make(map[entropy.WorkerID]time.Time),
+		refused: make(map[entropy.WorkerID][]refusedHost), silentIn: silentIn}
 }
 
 func (r *Registry) seat(id entropy.WorkerID) *seat {
@@ -246,7 +248,7 @@ func (r *Registry) List() []entropy.WorkerInfo {
 	var all []entropy.WorkerInfo
 	for _, s := range r.workers {
 		if s.worker != nil {
-			all = append(all, s.info())
+			all = append(all, r.info(s))
 		}
 	}
 	slices.SortFunc(all, func(a, b entropy.WorkerInfo) int { return strings.Compare(string(a.ID), string(b.ID)) })
@@ -261,11 +263,11 @@ func (r *Registry) Info(id entropy.WorkerID) (entropy.WorkerInfo, bool) {
 	if s == nil || s.worker == nil {
 		return entropy.WorkerInfo{}, false
 	}
-	return s.info(), true
+	return r.info(s), true
 }
 
-func (s *seat) info() entropy.WorkerInfo {
-	return entropy.WorkerInfo{Worker: *s.worker, LastHeartbeat: s.beat, HeartbeatSeq: s.seq, Running: s.running, Spooled: s.spooled, Load: s.load}
+func (r *Registry) info(s *seat) entropy.WorkerInfo {
+	return entropy.WorkerInfo{Worker: *s.worker, LastHeartbeat: s.beat, HeartbeatSeq: s.seq, Running: s.running, Spooled: s.spooled, Load: s.load, Copies: r.copies(s)}
 }
 
 // outageWindow is how close together reboots count as one outage.

@@ -67,7 +67,11 @@ type Verdict struct {
 // entropy.WorkerService and entropy.Service with the same names.
 type (
 	// Register introduces an agent process.
-	Register struct{ entropy.Registration }
+	Register struct {
+		entropy.Registration
+		Local     bool // the agent runs in the control plane's process
+		Successor bool // its key has replaced the worker's, after an admin freed the name
+	}
 	// Claim asks for work.
 	Claim struct{ entropy.ClaimRequest }
 	// Beat is a heartbeat.
@@ -103,6 +107,7 @@ type Session struct {
 
 	beatSeq uint64
 	heard   time.Duration // listening time of the last sign of life
+	checked time.Duration // likewise, of the last call that may have renewed a lease
 	met     bool          // heard since the control plane started
 	silence *time.Timer   // sends checkSilence
 
@@ -148,7 +153,8 @@ func (s *Session) Receive(c *es.Context) {
 	case *Check:
 		err := s.check(m.Incarnation)
 		if err == nil { // an ACK renews its lease: what a restart knows must not be older
-			s.cfg.Registry.greet(s.id, s.cfg.Listening())
+			s.checked = s.cfg.Listening()
+			s.cfg.Registry.greet(s.id, s.checked)
 		}
 		c.Reply(nil, err)
 	case stopAssignment:

@@ -70,6 +70,7 @@ type Actor struct {
 	renewedAt  time.Duration // listening time
 	ackBy      time.Duration // likewise; 0 once ACKed
 	timer      *time.Timer
+	presumed   map[entropy.AssignmentID]entropy.EndLease // see presume
 
 	several several // of a job on several hosts
 
@@ -220,7 +221,7 @@ func (a *Actor) follow(c *es.Context, d *entropy.Decision) {
 	switch {
 	case l == nil:
 		a.stopTimer()
-		a.assignment = ""
+		a.assignment, a.presumed = "", nil
 	case l.AssignmentID != a.assignment:
 		a.assignment, a.renewedAt = l.AssignmentID, a.cfg.Listening()
 		a.ackBy = 0

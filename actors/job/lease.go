@@ -43,9 +43,7 @@ func (a *Actor) onTick(c *es.Context, m tick) {
 	var end entropy.JobCommand
 	switch {
 	case a.leaseLeft() <= 0:
-		id, worker := a.quietest()
-		end = entropy.EndLease{AssignmentID: id, Cause: entropy.CauseLeaseExpired,
-			Message: "no heartbeat from " + string(worker) + " since " + a.heardAt(worker)}
+		end = a.expiry(a.quietest())
 	case a.ackBy != 0 && a.ackBy <= a.cfg.Listening():
 		id := cmp.Or(a.several.gathering.Missing(a.job.Members()), a.assignment)
 		worker := a.job.Holder(id)
@@ -82,6 +80,7 @@ func (a *Actor) onRenew(c *es.Context, m *Renew) {
 		return
 	}
 	if a.renew(m) {
+		delete(a.presumed, m.AssignmentID)
 		if !a.job.Ending() {
 			return
 		}

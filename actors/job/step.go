@@ -85,5 +85,6 @@ func (a *Actor) onAppended(c *es.Context, err error) {
 func (a *Actor) apply(c *es.Context, s *step) {
 	a.job = s.out.Job
 	a.follow(c, &s.out.Decision)
+	a.presume(s.cmd)
 	s.then(c, s.out, nil)
 }

@@ -23,6 +23,8 @@ type Config struct {
 	// DataDir holds the node's state: spools, workspaces, input cache. One node
 	// at a time may use it. It is made if it does not exist. Required.
 	DataDir string
+	// Home is the directory that users know as the worker's, for messages; "" means DataDir.
+	Home string
 	// Name is the worker's name in the fabric, for logs; the credential behind
 	// Service decides. Required.
 	Name entropy.WorkerID

@@ -43,7 +43,7 @@ func (n *Node) describe() entropy.Registration {
 	}
 	return entropy.Registration{Nonce: entropy.NewID(), KeyHash: n.conf.KeyHash, BootID: n.conf.bootID, SpoolID: n.spoolID(),
 		Hostname: host, Version: n.conf.Version, Slots: n.conf.Slots, Labels: labels, Resources: n.resources(), Devices: n.gpus.register(devices),
-		Handlers: slices.Sorted(maps.Keys(n.conf.Handlers))}
+		Handlers: slices.Sorted(maps.Keys(n.conf.Handlers)), Origin: n.origin}
 }
 
 // resources returns what the node has to give: what is detected, and in its place

@@ -40,6 +40,8 @@ type Node struct {
 	wanted   wishes
 	stagers  chan struct{} // a token for each small artifact that is on its way
 
+	origin entropy.WorkerOrigin // zero if the control plane does not know the field
+
 	fetches fetches
 	life    context.Context // of Run; ends after the last session
 
@@ -111,6 +113,9 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	defer lock.Close()
+	if n.origin, err = n.findOrigin(); err != nil {
+		return err
+	}
 	if err := n.openGuards(); err != nil {
 		return err
 	}

@@ -182,17 +182,30 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 			r = nil
 			continue
 		}
+		if originUnknown(err) && n.origin != (entropy.WorkerOrigin{}) {
+			n.origin, r = entropy.WorkerOrigin{}, nil
+			continue
+		}
 		n.trouble("registration failed", explainRefusal(err, first))
 		if !unreachable(err) {
 			if first && hopeless(err, time.Since(began)) {
 				return entropy.Registered{}, fmt.Errorf("register worker %s: %w", n.conf.Name, err)
 			}
-			wait.limit = 30 * time.Second
+			wait.limit = refusedBackoff(err, first)
 			r = nil // it was answered: the next try is another one, with a new nonce
 		}
 		wait.pause(life)
 	}
 	return entropy.Registered{}, nil
+}
+
+// refusedBackoff returns the longest pause after a refusal. A first registration that conflicts
+// may follow a quick reboot, and then succeeds within seconds.
+func refusedBackoff(err error, first bool) time.Duration {
+	if first && entropy.ErrorCode(err) == entropy.CodeConflict {
+		return 2 * time.Second
+	}
+	return 30 * time.Second
 }
 
 // explainRefusal gives advice to a worker that the control plane knew before and now refuses.

@@ -22,6 +22,7 @@ const (
 	TokenChanged      = "token.changed"      // the person has another level or tenant
 	EnrollmentMade    = "enrollment.made"    // a worker was let in
 	EnrollmentRevoked = "enrollment.revoked" // its key is good for nothing any more
+	EnrollmentFreed   = "enrollment.freed"   // its key is revoked, and a new key may join under its name
 	EnrollmentBound   = "enrollment.bound"   // its key is good only for calls that it signs
 )
 
@@ -209,6 +210,10 @@ type Enrollment struct {
 	Hostname string        `json:"hostname"`
 	JoinedAt time.Time     `json:"joined_at"`
 	Revoked  bool          `json:"revoked,omitempty"`
+	// Freed says that a new key may join under the name. It implies Revoked.
+	Freed bool `json:"freed,omitempty"`
+	// FormerKeys are the hashes of the revoked keys that had the name before, oldest first.
+	FormerKeys []string `json:"former_keys,omitempty"`
 	// Signer is the public key by which the worker signs its calls, in base64url; "" for
 	// one that shows its key alone.
 	Signer string `json:"signer,omitempty"`
@@ -233,6 +238,21 @@ func NewEnrollment(m Enrollment) (core.Change, error) {
 // Revoke returns the change that ends the worker's key. M is left as it is.
 func (m *Enrollment) Revoke(principal string, now time.Time) (core.Change, error) {
 	return m.change(EnrollmentRevoked, TokenUse{Worker: m.ID, KeyHash: m.KeyHash, Principal: principal}, now)
+}
+
+// Free returns the change that revokes the worker's key and frees its name. M is left as it is.
+func (m *Enrollment) Free(principal string, now time.Time) (core.Change, error) {
+	return m.change(EnrollmentFreed, TokenUse{Worker: m.ID, KeyHash: m.KeyHash, Principal: principal}, now)
+}
+
+// Replace returns the change that gives a freed name to a new enrollment. M is left as it is.
+func (m *Enrollment) Replace(next Enrollment) (core.Change, error) {
+	next.Version, next.FormerKeys = m.Version+1, append(slices.Clone(m.FormerKeys), m.KeyHash)
+	attrs, err := json.Marshal(&next)
+	if err != nil {
+		return core.Change{}, fmt.Errorf("encode enrollment: %w", err)
+	}
+	return m.with(core.Event{ID: core.NewID(), TS: next.JoinedAt, Type: EnrollmentMade, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema})
 }
 
 // Bind returns the change that binds the worker's key to a public key; see
@@ -267,12 +287,14 @@ func (m *Enrollment) Entity() (id string, version uint64) {
 func (m *Enrollment) Apply(e core.Event) error {
 	next := *m
 	switch {
-	case e.Type == EnrollmentMade && m.Version == 0:
+	case e.Type == EnrollmentMade && (m.Version == 0 || m.Freed):
 		next = Enrollment{}
 		if err := json.Unmarshal(e.Attrs, &next); err != nil {
 			return fmt.Errorf("decode %s: %w", e.Type, err)
 		}
-		next.Version = 0
+		next.Version = m.Version
+	case e.Type == EnrollmentFreed && m.Version > 0:
+		next.Revoked, next.Freed = true, true
 	case e.Type == EnrollmentRevoked && m.Version > 0:
 		next.Revoked = true
 	case e.Type == EnrollmentCertified && m.Version > 0:

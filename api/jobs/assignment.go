@@ -22,6 +22,9 @@ type Registration struct {
 	Handlers  []string          `json:"handlers,omitempty"`  // Go handlers it offers; a job with a handler goes only there
 	Inventory []Held            `json:"inventory,omitempty"` // every assignment it still holds
 	Keyring   uint64            `json:"keyring,omitempty"`   // version of the cluster's keyring that it holds
+
+	// Origin helps to tell the worker from a copy of its data directory.
+	Origin WorkerOrigin `json:"origin,omitzero"`
 }
 
 // Held is an assignment that a worker holds.

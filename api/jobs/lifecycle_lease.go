@@ -30,6 +30,17 @@ type EndLease struct {
 	// the worker's agent or a later one. A registration that arrives twice names
 	// what its agent held when it was sent, not what it was given since.
 	Before uint64
+
+	// Unproven says that the end is only inferred from a registration of another boot or data
+	// directory, which may be a copy's. A job that must not run twice keeps its lease.
+	Unproven bool
+}
+
+// spares reports whether a running job keeps its lease, because its end is not certain and
+// the job must not run twice.
+func (c EndLease) spares(s *JobSpec) bool {
+	stops := s.Disconnect.Worker == DisconnectStop
+	return hearsay(c.Cause) && stops || c.Unproven && (stops || s.Retry.NoRetry)
 }
 
 // fleetView is what a decision about a loss needs to know of the other workers.
@@ -52,7 +63,7 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 	if !j.Lease.Acked {
 		return one(JobReleased, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: j.Lease.WorkerID, Cause: c.Cause, Message: plain.Cut(c.Message)}), nil
 	}
-	if hearsay(c.Cause) && j.Spec.Disconnect.Worker == DisconnectStop {
+	if c.spares(&j.Spec) {
 		return Decision{Repeat: true}, nil // who must never run twice at once waits for the lease
 	}
 	if j.CancelRequested {

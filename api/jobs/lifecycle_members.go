@@ -36,7 +36,7 @@ func (c EndLease) endMember(j *Job, now time.Time) (Decision, error) {
 	if !j.Lease.Acked {
 		return one(JobReleased, now, JobAttrs{AssignmentID: j.Lease.AssignmentID, WorkerID: m.WorkerID, Cause: c.Cause, Message: plain.Cut(c.Message)}), nil
 	}
-	if hearsay(c.Cause) {
+	if hearsay(c.Cause) || c.Unproven {
 		return Decision{Repeat: true}, nil
 	}
 	a := JobAttrs{AssignmentID: c.AssignmentID, WorkerID: m.WorkerID, Reason: ReasonLost, Cause: c.Cause, Message: plain.Cut(c.Message)}

@@ -62,6 +62,7 @@ type WorkerEvent struct {
 type WorkerAttrs struct {
 	Registration *Registration `json:"registration,omitempty"` // without its inventory
 	Incarnation  uint64        `json:"incarnation,omitempty"`
+	Displaced    []string      `json:"displaced,omitempty"` // registered: see Worker.Displaced
 	Reason       string        `json:"reason,omitempty"`
 	Probation    int           `json:"probation,omitempty"` // resumed: see Worker.Probation
 	Device       string        `json:"device,omitempty"`    // device_set_aside, device_returned: its UUID
@@ -126,6 +127,7 @@ func (w *Worker) apply(e WorkerEvent) {
 		w.KeyHash, w.Nonce, w.BootID, w.SpoolID = r.KeyHash, r.Nonce, r.BootID, r.SpoolID
 		w.Hostname, w.AgentVersion, w.Slots = r.Hostname, r.Version, r.Slots
 		w.Labels, w.Resources, w.Handlers = r.Labels, r.Resources, r.Handlers
+		w.Origin, w.Displaced = r.Origin, e.Attrs.Displaced
 		w.setDevices(r.Devices)
 		w.RegisteredAt, w.LostAt = e.TS, nil
 		w.explain("")
@@ -159,8 +161,8 @@ func (w *Worker) explain(reason string) {
 	}
 }
 
-// Register decides on a registration: the events to append and whether the
-// worker's host has booted since the last one.
+// Register decides on a registration: the events to append and whether it comes from
+// another boot than the last one. Call [Worker.Admit] first: the old boot may be running.
 func (w *Worker) Register(r Registration, now time.Time) (events []WorkerEvent, rebooted bool, err error) {
 	if err := r.validate(); err != nil {
 		return nil, false, err
@@ -176,10 +178,21 @@ func (w *Worker) Register(r Registration, now time.Time) (events []WorkerEvent, 
 		// Delayed on its way: its inventory is out of date and would end what runs.
 		return nil, false, core.Errorf(core.CodeStale, "worker %s has registered again since this registration was sent", w.ID).WithHint("register again")
 	}
-	rebooted = w.State != "" && w.BootID != r.BootID
+	return w.registered(r, now), w.State != "" && w.BootID != r.BootID, nil
+}
+
+// Replace is Register for a new key that has joined under the worker's name after an admin freed it.
+func (w *Worker) Replace(r Registration, now time.Time) (events []WorkerEvent, rebooted bool, err error) {
+	if err := r.validate(); err != nil {
+		return nil, false, err
+	}
+	return w.registered(r, now), w.BootID != r.BootID, nil
+}
+
+func (w *Worker) registered(r Registration, now time.Time) []WorkerEvent {
 	r.Inventory = nil
 	return []WorkerEvent{{Type: WorkerRegistered, TS: now.UTC().Truncate(time.Millisecond),
-		Attrs: WorkerAttrs{Registration: &r, Incarnation: w.Incarnation + 1}}}, rebooted, nil
+		Attrs: WorkerAttrs{Registration: &r, Incarnation: w.Incarnation + 1, Displaced: w.displacedBy(&r)}}}
 }
 
 func (r *Registration) validate() error {
@@ -190,6 +203,8 @@ func (r *Registration) validate() error {
 		return core.Errorf(core.CodeInvalid, "registration: %d slots; must be between 1 and 100,000", r.Slots)
 	case len(r.Labels) > MaxLabels || len(r.Handlers) > 1000 || len(r.Resources) > MaxLabels || len(r.Devices) > MaxDevices:
 		return core.Errorf(core.CodeInvalid, "registration: too many labels, resources, devices or handlers")
+	case !r.Origin.valid():
+		return core.Errorf(core.CodeInvalid, "registration: a field of origin has more than %d bytes", maxOriginField)
 	case r.BootID == "" || r.SpoolID == "":
 		return core.Errorf(core.CodeInvalid, "registration: boot_id and spool_id are required")
 	}

@@ -32,6 +32,12 @@ type Worker struct {
 	Reason       string            `json:"reason"`    // of the drain, quarantine or loss, for people
 	RegisteredAt time.Time         `json:"registered_at"`
 	LostAt       *time.Time        `json:"lost_at"`
+
+	// Origin is that of the newest registration.
+	Origin WorkerOrigin `json:"origin,omitzero"`
+	// Displaced identifies the hosts that lost the name without shutting down, oldest first.
+	// One that turns out to be alive gets the name back.
+	Displaced []string `json:"displaced,omitempty"`
 }
 
 // MaxPastNonces bounds Worker.PastNonces. A registration that was delayed for

@@ -204,6 +204,9 @@ type WorkerInfo struct {
 	Running       int        `json:"running"`
 	Spooled       int        `json:"spooled"` // finished results not yet decided, by its last heartbeat
 	Load          *jobs.Load `json:"load"`    // of its machine, by its last heartbeat; nil: not known
+
+	// Copies are the other hosts that recently presented its key and were refused.
+	Copies []jobs.WorkerHost `json:"copies,omitempty"`
 }
 
 // DiskStatus is the file system of the control plane's data directory.

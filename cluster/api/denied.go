@@ -15,6 +15,7 @@ var routeActivities = []struct{ prefix, name string }{
 	{"PUT /v1/blobs/", "upload job inputs"},
 	{"POST /v1/blobs/", "upload job inputs"},
 	{"POST /v1/workers/{name}/revoke", "revoke workers"},
+	{"POST /v1/workers/{name}/remove", "remove workers"},
 	{"POST /v1/workers/", "manage workers"},
 	{"PUT /v1/policy", "change the policy"},
 	{"POST /v1/schedules", "manage schedules"},

@@ -153,6 +153,7 @@ func (s *Server) accessRoutes() []route {
 		{"GET", "/v1/authority", viewer, quick, s.getAuthority},
 		{"POST", "/v1/authority/rotate", admin, quick, s.rotateAuthority},
 		{"POST", "/v1/workers/{name}/revoke", admin, quick, s.revokeWorker},
+		{"POST", "/v1/workers/{name}/remove", admin, quick, s.removeWorker},
 		{"POST", "/v1/tokens", admin, quick, s.createToken},
 		{"GET", "/v1/tokens", admin, quick, s.listTokens},
 		{"POST", "/v1/tokens/{id}/revoke", admin, quick, s.revokeToken},

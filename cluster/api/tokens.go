@@ -33,6 +33,12 @@ type Tokens interface {
 	Join(ctx context.Context, who Joining) (entropy.Joined, error)
 }
 
+// WorkerRemover is implemented by [Tokens] that can free a worker's name.
+type WorkerRemover interface {
+	// RemoveWorker revokes a worker's key, and lets a new key join under its name.
+	RemoveWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
+}
+
 // Joining is a worker that asks to be let in. All but Hostname is by credential.
 type Joining struct {
 	Token    string // the id of the join token; "" for a worker whose key is known
@@ -134,6 +140,22 @@ func (s *Server) revokeWorker(w *response, r *http.Request) error {
 		return err
 	}
 	return answer(w, http.StatusOK, revoked)
+}
+
+func (s *Server) removeWorker(w *response, r *http.Request) error {
+	name := r.PathValue("name")
+	if err := firstOf(noQuery(r), entropy.ValidateID("worker name", name)); err != nil {
+		return err
+	}
+	remover, ok := s.conf.Tokens.(WorkerRemover)
+	if !ok {
+		return errNoTokens
+	}
+	removed, err := remover.RemoveWorker(r.Context(), entropy.WorkerID(name))
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, removed)
 }
 
 // join lets a worker in and tells it what it keeps for good.

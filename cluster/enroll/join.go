@@ -30,7 +30,7 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, er
 	switch {
 	case err != nil:
 		return entropy.Joined{}, err
-	case known == who.KeyHash && ts.revoked(who.Worker):
+	case ts.revoked(who.Worker, who.KeyHash):
 		return entropy.Joined{}, ts.refuse(ctx, who, errKeyRevoked(who.Worker))
 	case known == who.KeyHash:
 		ts.conf.Keyring.heard(who.Worker, who.Keyring)
@@ -40,7 +40,7 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, er
 		return answer, nil // again: the first answer was lost, or it asks what it has forgotten
 	case known != "":
 		return entropy.Joined{}, ts.refuse(ctx, who, entropy.Errorf(entropy.CodeConflict, "a worker named %s has already joined with a different key (host %s)", who.Worker, host).
-			WithHint("give this worker another --name, or copy worker.key from the old data directory if it is the same machine"))
+			WithHint("%s", nameTakenHint(who.Worker)))
 	}
 	t, now := ts.tokens[who.Token], ts.conf.Now()
 	if t == nil {
@@ -58,7 +58,7 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, er
 	if err != nil {
 		return entropy.Joined{}, err
 	}
-	enrolled, err := entropy.NewEnrollment(entropy.Enrollment{ID: who.Worker, KeyHash: who.KeyHash, Token: t.ID, Hostname: who.Hostname,
+	enrolled, err := ts.enrolling(entropy.Enrollment{ID: who.Worker, KeyHash: who.KeyHash, Token: t.ID, Hostname: who.Hostname,
 		JoinedAt: now.UTC().Truncate(time.Millisecond)})
 	if err != nil {
 		return entropy.Joined{}, err
@@ -74,6 +74,9 @@ func (ts *Tokens) join(ctx context.Context, who api.Joining) (entropy.Joined, er
 // host; "" when the name is free.
 func (ts *Tokens) keyOf(ctx context.Context, id entropy.WorkerID) (hash, host string, err error) {
 	if e := ts.enrolled[id]; e != nil {
+		if e.Freed {
+			return "", "", nil
+		}
 		return e.KeyHash, e.Hostname, nil
 	}
 	w, err := ts.conf.Journal.Worker(ctx, id) // registered by an earlier release, or in the control plane's process
@@ -122,9 +125,9 @@ func (ts *Tokens) mine(ctx context.Context, id entropy.WorkerID, keyHash string)
 	known, _, err := ts.keyOf(ctx, id)
 	if err == nil && known != "" && known != keyHash {
 		err = entropy.Errorf(entropy.CodeConflict, "a worker named %s has already joined with a different key", id).
-			WithHint("give this worker another --name")
+			WithHint("%s", nameTakenHint(id))
 	}
-	if err == nil && ts.revoked(id) {
+	if err == nil && ts.revoked(id, keyHash) {
 		err = errKeyRevoked(id)
 	}
 	return known != "", err
@@ -140,7 +143,7 @@ func (ts *Tokens) enroll(ctx context.Context, id entropy.WorkerID, keyHash, host
 	if len(ts.enrolled) >= maxEnrolled {
 		return entropy.Errorf(entropy.CodeForbidden, "the cluster has reached its limit of %d joined workers", maxEnrolled)
 	}
-	change, err := entropy.NewEnrollment(entropy.Enrollment{ID: id, KeyHash: keyHash, PairedBy: entropy.PrincipalFrom(ctx).String(), Hostname: hostname,
+	change, err := ts.enrolling(entropy.Enrollment{ID: id, KeyHash: keyHash, PairedBy: entropy.PrincipalFrom(ctx).String(), Hostname: hostname,
 		JoinedAt: ts.conf.Now().UTC().Truncate(time.Millisecond)})
 	if err != nil {
 		return err

@@ -88,7 +88,11 @@ func (ts *Tokens) Load(ctx context.Context) error {
 		ts.follow(t)
 	}
 	err = ts.conf.Journal.Documents(ctx, entropy.KindEnrollment, func(d entropy.Document) error {
-		ts.admit(d.(*entropy.Enrollment))
+		e := d.(*entropy.Enrollment)
+		if n := len(e.FormerKeys); n > 0 { // so that the replaced machine learns why it is refused
+			ts.conf.Auth.RevokeWorkerKey(e.ID, e.FormerKeys[n-1])
+		}
+		ts.admit(e)
 		return nil
 	})
 	if err != nil {
@@ -96,7 +100,7 @@ func (ts *Tokens) Load(ctx context.Context) error {
 	}
 	workers, err := ts.conf.Journal.Workers(ctx)
 	for _, w := range workers {
-		if e := ts.enrolled[w.ID]; e == nil || !e.Revoked {
+		if !ts.revoked(w.ID, w.KeyHash) {
 			ts.conf.Auth.SetWorkerKey(w.ID, w.KeyHash)
 		}
 	}

@@ -4,15 +4,30 @@ import (
 	"context"
 	"crypto/ed25519"
 	"encoding/base64"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
 
-// revoked reports whether a worker's key was revoked.
-func (ts *Tokens) revoked(id entropy.WorkerID) bool {
+// revoked reports whether a key of a worker was revoked.
+func (ts *Tokens) revoked(id entropy.WorkerID, keyHash string) bool {
 	e := ts.enrolled[id]
-	return e != nil && e.Revoked
+	return e != nil && (e.Revoked && e.KeyHash == keyHash || slices.Contains(e.FormerKeys, keyHash))
+}
+
+// nameTakenHint is the advice for a worker whose name belongs to another key.
+func nameTakenHint(id entropy.WorkerID) string {
+	return "if this machine replaces that one, have an admin free the name with `entropy worker rm " + string(id) +
+		"`; otherwise run entropy worker reset-identity here and join with another --name"
+}
+
+// enrolling returns the change that lets a worker in, under a new name or a freed one.
+func (ts *Tokens) enrolling(e entropy.Enrollment) (entropy.Change, error) {
+	if freed := ts.enrolled[e.ID]; freed != nil {
+		return freed.Replace(e)
+	}
+	return entropy.NewEnrollment(e)
 }
 
 func errKeyRevoked(id entropy.WorkerID) *entropy.Error {
@@ -23,13 +38,23 @@ func errKeyRevoked(id entropy.WorkerID) *entropy.Error {
 // RevokeWorker implements [api.Tokens]. One that was let in by an earlier release is
 // enrolled and revoked at once. A worker in this process has no credential to end.
 func (ts *Tokens) RevokeWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error) {
+	return ts.endWorker(ctx, id, false)
+}
+
+// RemoveWorker implements [api.WorkerRemover].
+func (ts *Tokens) RemoveWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error) {
+	return ts.endWorker(ctx, id, true)
+}
+
+// endWorker revokes a worker's key, and frees its name if asked to.
+func (ts *Tokens) endWorker(ctx context.Context, id entropy.WorkerID, free bool) (entropy.RevokedWorker, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	hash, _, err := ts.keyOf(ctx, id)
 	switch {
 	case err != nil:
 		return entropy.RevokedWorker{}, err
-	case hash == "":
+	case hash == "" && ts.enrolled[id] == nil:
 		return entropy.RevokedWorker{}, entropy.Errorf(entropy.CodeNotFound, "no worker named %s has joined", id).WithHint("list workers with: entropy workers")
 	case ts.conf.Keyring.Local(id):
 		return entropy.RevokedWorker{}, entropy.Errorf(entropy.CodeConflict, "worker %s runs in the control plane's own process", id).
@@ -39,15 +64,19 @@ func (ts *Tokens) RevokeWorker(ctx context.Context, id entropy.WorkerID) (entrop
 	if err != nil {
 		return entropy.RevokedWorker{}, err
 	}
-	if !e.Revoked {
-		change, err := e.Revoke(entropy.PrincipalFrom(ctx).String(), ts.conf.Now())
+	end, done := e.Revoke, e.Revoked
+	if free {
+		end, done = e.Free, e.Freed
+	}
+	if !done {
+		change, err := end(entropy.PrincipalFrom(ctx).String(), ts.conf.Now())
 		if err == nil {
 			err = ts.record(ctx, change)
 		}
 		if err != nil {
 			return entropy.RevokedWorker{}, err
 		}
-		ts.conf.Logger.Warn("a worker's key was revoked", "worker", id, "by", entropy.PrincipalFrom(ctx))
+		ts.conf.Logger.Warn("a worker's key was revoked", "worker", id, "name_freed", free, "by", entropy.PrincipalFrom(ctx))
 	}
 	return entropy.RevokedWorker{WorkerID: id, Hostname: e.Hostname, JoinedAt: e.JoinedAt}, nil
 }

@@ -88,10 +88,8 @@ func WorkerState(w *entropy.Worker) string {
 // WorkerCommands makes the commands below entropy worker that ask the control plane:
 // they work from any machine.
 func WorkerCommands(a *cli.App) []*cobra.Command {
-	rm := authcmd.RevokeWorkerCommand(a)
-	rm.Use, rm.Aliases, rm.Short = "rm NAME", []string{"delete"}, "Remove a worker permanently (same as revoke)"
 	return []*cobra.Command{
-		listWorkers(a, lsCommand("")), workerShowCommand(a), rm,
+		listWorkers(a, lsCommand("")), workerShowCommand(a), authcmd.RemoveWorkerCommand(a),
 		modeCommand(a, entropy.WorkerDrain, "Stop assigning jobs to a worker and let its running jobs finish"),
 		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take jobs again"),
 		modeCommand(a, entropy.WorkerQuarantine, "Mark a worker as unreliable and stop assigning jobs to it"),

@@ -109,6 +109,7 @@ func examineServer(ctx context.Context, a *cli.App) []finding {
 		return append(out, failure("workers", err))
 	}
 	out = append(out, examineWorkers(workers), versionFinding(a.Version, status.Version, workers))
+	out = append(out, examineCopies(workers)...)
 	out = append(out, examineAnalyzer(ctx, service)...)
 	out = append(out, examineAuthority(ctx, service, a.Now())...)
 	asked := a.Now()
@@ -185,6 +186,17 @@ func examineWorkers(workers []entropy.WorkerInfo) finding {
 		return finding{"workers", levelWarn, text, "list the lost workers with entropy worker ls, and check the network with entropy net check"}
 	}
 	return finding{"workers", levelOK, text, ""}
+}
+
+// examineCopies names each worker whose key a second host uses, and that host.
+func examineCopies(workers []entropy.WorkerInfo) (out []finding) {
+	for i := range workers {
+		w := &workers[i]
+		for _, c := range w.Copies {
+			out = append(out, finding{"identity", levelWarn, fmt.Sprintf("worker %s runs on %s, and a copy on %s was refused", w.ID, w.Host(), c), c.CopyAdvice()})
+		}
+	}
+	return out
 }
 
 // versionFinding compares this program with the control plane and its workers.

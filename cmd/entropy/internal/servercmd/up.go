@@ -75,8 +75,14 @@ func up(ctx context.Context, a *cli.App, cc fabric.ControlConfig, wc fabric.Work
 	}()
 
 	wc.Control, wc.DataDir = control, filepath.Join(control.DataDir(), "worker")
-	greet(a, control, wc)
-	workerErr := runWorker(working, wc)
+	var workerErr error
+	if wc.Name == "" {
+		wc.Name, workerErr = fabric.DefaultWorkerName(wc.DataDir)
+	}
+	if workerErr == nil {
+		greet(a, control, wc)
+		workerErr = runWorker(working, wc)
+	}
 	stopServing()
 	if err := <-controlEnd; err != nil {
 		return err

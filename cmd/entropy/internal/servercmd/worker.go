@@ -47,7 +47,7 @@ type workerFlags struct {
 }
 
 func (f *workerFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.name, "name", "", "worker `NAME`, unique in the cluster (default: the hostname)")
+	s.StringVar(&f.name, "name", "", "worker `NAME`, unique in the cluster (default: the name it joined with, at first the hostname)")
 	s.IntVar(&f.slots, "slots", runtime.NumCPU(), "maximum number of jobs to run at once (default: the number of CPUs)")
 	s.StringArrayVar(&f.labels, "label", nil, "add a label `KEY=VALUE` that jobs can require (repeatable)")
 	s.StringArrayVar(&f.resources, "resource", nil, "add a resource `NAME=AMOUNT` that jobs can request, in addition to the detected cpu, mem and gpu (repeatable)")
@@ -64,15 +64,7 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 // config checks the flags and returns what the facade wants of them.
 func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.WorkerConfig, error) {
 	var none fabric.WorkerConfig
-	name := f.name
-	if name == "" {
-		host, err := os.Hostname()
-		if err != nil {
-			return none, cli.Usagef("cannot determine the hostname: %v", err).WithHint("set the worker's name with --name")
-		}
-		name = host
-	}
-	if err := entropy.ValidateID("worker name", name); err != nil {
+	if err := entropy.ValidateID("worker name", f.name); f.name != "" && err != nil {
 		return none, entropy.AsError(err).WithHint("set the worker's name with --name, as in --name lab-3")
 	}
 	if f.slots < 1 || f.slots > maxSlots {
@@ -93,7 +85,7 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 	if err != nil {
 		return none, err
 	}
-	return fabric.WorkerConfig{Name: entropy.WorkerID(name), Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
+	return fabric.WorkerConfig{Name: entropy.WorkerID(f.name), Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
 		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs, ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits}, nil
 }
 

@@ -1,0 +1,73 @@
+package fleet
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+const (
+	// copyShownFor is how much listening time a copy is reported for after its last refusal.
+	copyShownFor = 15 * time.Minute
+	// maxCopies bounds the copies that are remembered of one worker.
+	maxCopies = 32
+)
+
+// refusedHost is a host that presented a worker's key and was not admitted.
+type refusedHost struct {
+	entropy.WorkerHost
+	first, last time.Duration // listening time of its refusals
+}
+
+// admit decides whether a registration with the worker's key may take its name, and remembers
+// the hosts that may not.
+func (s *Session) admit(m *Register) error {
+	if m.KeyHash != s.worker.KeyHash || slices.Contains(s.worker.PastNonces, m.Nonce) || m.Local && !s.met {
+		return nil // Worker.Register judges the first two
+	}
+	now, host := s.cfg.Listening(), m.Host()
+	err := s.worker.Admit(host, entropy.WorkerPresence{Met: s.met, Silence: now - max(s.heard, s.checked), Heartbeat: s.cfg.Heartbeat, LeaseTTL: s.cfg.LeaseTTL})
+	if err != nil && s.cfg.Registry.refuse(s.id, host, now) {
+		s.cfg.Logger.Warn("a second host uses a worker's key", "worker", s.id, "holder", s.worker.Host().String(), "refused", host.String())
+	}
+	return err
+}
+
+// refuse records a host that was not admitted, and reports whether it is new.
+func (r *Registry) refuse(id entropy.WorkerID, h entropy.WorkerHost, listening time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	list := r.refused[id]
+	if i := slices.IndexFunc(list, func(o refusedHost) bool { return o.Same(h) }); i >= 0 {
+		list[i].last = listening
+		return false
+	}
+	r.refused[id] = append(list[max(0, len(list)-maxCopies+1):], refusedHost{h, listening, listening})
+	return true
+}
+
+// admitted forgets the refusals of a host that has registered, under whatever name.
+func (r *Registry) admitted(h entropy.WorkerHost) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, list := range r.refused {
+		if r.refused[id] = slices.DeleteFunc(list, func(o refusedHost) bool { return o.Same(h) }); len(r.refused[id]) == 0 {
+			delete(r.refused, id)
+		}
+	}
+}
+
+// copies returns the hosts that were refused recently although the worker is alive. A host that
+// looks like a quick reboot counts only once the worker was heard again. The caller holds the lock.
+func (r *Registry) copies(s *seat) (hosts []entropy.WorkerHost) {
+	if s.worker.State != entropy.WorkerAlive {
+		return nil
+	}
+	for _, h := range r.refused[s.worker.ID] {
+		if s.heard-h.last <= copyShownFor && (s.heard > h.first || !h.Resembles(s.worker.Host())) {
+			hosts = append(hosts, h.WorkerHost)
+		}
+	}
+	return hosts
+}

@@ -1,0 +1,26 @@
+package job
+
+import "github.com/entropy-fabric/entropy"
+
+// presume remembers the unproven end of a lease that the job has kept. If the lease then expires,
+// it ends with that cause, so that a reboot costs the job no more than a proven one. A restart of
+// the control plane forgets this, and the lease expires like any other.
+func (a *Actor) presume(cmd entropy.JobCommand) {
+	end, ok := cmd.(entropy.EndLease)
+	if !ok || !end.Unproven || end.Cause != entropy.CauseRebooted || !a.job.Holds(end.AssignmentID) {
+		return
+	}
+	if a.presumed == nil {
+		a.presumed = make(map[entropy.AssignmentID]entropy.EndLease)
+	}
+	end.Unproven, end.Before = false, 0
+	a.presumed[end.AssignmentID] = end
+}
+
+// expiry returns the command that ends an assignment whose lease has expired.
+func (a *Actor) expiry(id entropy.AssignmentID, worker entropy.WorkerID) entropy.EndLease {
+	if end, ok := a.presumed[id]; ok {
+		return end
+	}
+	return entropy.EndLease{AssignmentID: id, Cause: entropy.CauseLeaseExpired, Message: "no heartbeat from " + string(worker) + " since " + a.heardAt(worker)}
+}

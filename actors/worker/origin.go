@@ -1,0 +1,60 @@
+package worker
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// findOrigin describes where the node runs. The caller holds the agent's lock.
+func (n *Node) findOrigin() (entropy.WorkerOrigin, error) {
+	o, err := lockOrigin(n.conf.DataDir)
+	if err != nil {
+		return o, fmt.Errorf("identify the worker's data directory: %w", err)
+	}
+	o.MAC = hardwareAddress("/sys/class/net")
+	o.Directory, err = filepath.Abs(cmp.Or(n.conf.Home, n.conf.DataDir))
+	return o, err
+}
+
+// lockOrigin returns the device and inode of the agent's lock file in a state directory.
+func lockOrigin(state string) (entropy.WorkerOrigin, error) {
+	var st syscall.Stat_t
+	if err := syscall.Stat(filepath.Join(state, "agent.lock"), &st); err != nil {
+		return entropy.WorkerOrigin{}, err
+	}
+	return entropy.WorkerOrigin{Device: fmt.Sprint(st.Dev), Inode: fmt.Sprint(st.Ino)}, nil
+}
+
+// hardwareAddress returns the lowest permanent address of the physical network interfaces in a
+// sysfs directory, or "". Virtual interfaces and random addresses do not survive a reboot.
+func hardwareAddress(sysfs string) string {
+	devices, _ := filepath.Glob(filepath.Join(sysfs, "*", "device")) // the pattern is valid
+	var found []string
+	for _, d := range devices {
+		read := func(name string) string {
+			b, _ := os.ReadFile(filepath.Join(filepath.Dir(d), name)) // an unreadable interface is skipped
+			return strings.TrimSpace(string(b))
+		}
+		const permanent = "0"
+		if address := read("address"); address != "" && read("addr_assign_type") == permanent {
+			found = append(found, address)
+		}
+	}
+	if len(found) == 0 {
+		return ""
+	}
+	return slices.Min(found)
+}
+
+// originUnknown reports whether a registration failed because the control plane runs an earlier
+// release that does not know its origin.
+func originUnknown(err error) bool {
+	return entropy.ErrorCode(err) == entropy.CodeInvalid && strings.Contains(err.Error(), "origin: there is no such field")
+}

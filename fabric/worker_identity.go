@@ -1,0 +1,34 @@
+package fabric
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/identity"
+)
+
+// DefaultWorkerName returns the name of a worker that was given none: the name in the key in its
+// data directory or, before it has a key, the host name.
+func DefaultWorkerName(dataDir string) (entropy.WorkerID, error) {
+	// OpenWorker reports a key that is unreadable or damaged.
+	if secret, err := identity.ReadSecretFile(filepath.Join(dataDir, identity.WorkerKeyFile)); err == nil {
+		if key, err := identity.Parse(secret); err == nil && key.Role == entropy.RoleWorker {
+			return entropy.WorkerID(key.ID), nil
+		}
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return "", entropy.Errorf(entropy.CodeInvalid, "cannot determine the host name: %v", err).WithHint("set the worker's name with --name")
+	}
+	if err := entropy.ValidateID("worker name", host); err != nil {
+		return "", entropy.AsError(err).WithHint("set the worker's name with --name, as in --name lab-3")
+	}
+	return entropy.WorkerID(host), nil
+}
+
+// Register implements [entropy.WorkerService].
+func (n nearWorkers) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+	return n.RegisterLocal(ctx, r)
+}
