@@ -126,6 +126,7 @@ type circumstances struct {
 	now      time.Time
 	refusal  error // another host has the name and may be alive
 	outage   bool  // not heard since the control plane started: what is lost, its absence may have lost
+	moved    bool  // it does not look like the previous host, rebooted or not
 	unproven bool  // it comes from another boot or directory, and the previous one may still run jobs
 }
 
@@ -139,6 +140,7 @@ func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, rep
 		decide = w.Replace
 	}
 	at.unproven = !m.Host().Same(w.Host()) && (!m.Local || !at.outage)
+	at.moved = at.unproven && !m.Host().Resembles(w.Host())
 	events, rebooted, err := decide(*r, at.now)
 	if err != nil {
 		return fail(err)
@@ -187,6 +189,9 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 	if rebooted {
 		end.Cause, end.Message = entropy.CauseRebooted, "the host of "+string(w.ID)+" rebooted"
 		end.Uncounted = s.cfg.Registry.Outage(w.ID, s.cfg.Listening(), at.now) || at.outage
+	}
+	if at.moved {
+		end.Message = "worker " + string(w.ID) + " now runs on " + w.Host().String() + " and does not have the job"
 	}
 	for _, h := range leased {
 		if has[h.AssignmentID] {

@@ -78,7 +78,7 @@ func (a *agent) register() {
 
 func (a *agent) tryRegister(nonce string) {
 	r := &entropy.Registration{Nonce: nonce, KeyHash: "key-" + string(a.wk.id), BootID: a.wk.bootID, SpoolID: a.wk.spoolID,
-		Hostname: string(a.wk.id), Slots: a.wk.slots, Labels: a.wk.labels, Resources: a.wk.resources, Inventory: a.wk.inventory()}
+		Hostname: a.wk.hostname, Origin: a.wk.origin, Slots: a.wk.slots, Labels: a.wk.labels, Resources: a.wk.resources, Inventory: a.wk.inventory()}
 	a.call(r, timeout, func(v any, err error, answered bool) {
 		switch {
 		case entropy.ErrorCode(err) == entropy.CodeStale: // this nonce is history

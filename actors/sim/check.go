@@ -35,6 +35,7 @@ type jobTimes struct {
 type lastBeat struct {
 	of               *control
 	incarnation, seq uint64
+	promised         time.Duration // listening time from which its answer renewed the leases
 }
 
 func newChecker(w *world) *checker {
@@ -91,7 +92,7 @@ func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, e entropy
 // starts checks the start of a run. A host counts as suspended until its first
 // timer after it resumes.
 func (k *checker) starts(wk *worker, a *entropy.Assignment, r *run) {
-	k.Started(&invariant.Run{Assignment: a, Worker: wk.id, Over: func() bool { return r.over },
+	k.Started(&invariant.Run{Assignment: a, Worker: entropy.WorkerID(wk.link.Name), Over: func() bool { return r.over },
 		Suspended: func() bool { return k.w.now < wk.frozenUntil+2*firstTimer }}, wk.slots)
 }
 
@@ -162,7 +163,7 @@ func (k *checker) beat(s *session, h *entropy.Heartbeat) {
 	if h.Incarnation != incarnation || h.Incarnation < last.incarnation || h.Incarnation == last.incarnation && h.Seq <= last.seq {
 		k.w.fail(HeartbeatOrder, "%s: heartbeat (%d, %d) was applied after (%d, %d); the incarnation is %d", s.id, h.Incarnation, h.Seq, last.incarnation, last.seq, incarnation)
 	}
-	k.beats[s.id] = lastBeat{s.c, h.Incarnation, h.Seq}
+	k.beats[s.id] = lastBeat{s.c, h.Incarnation, h.Seq, k.listened() - s.overlooked()}
 }
 
 // listens notes that the control plane can hear from now on, or cannot.

@@ -24,7 +24,8 @@
 // of agents, of hosts, of everything; a control plane that is stopped and goes on;
 // suspended hosts, whose boot time runs on; a wall clock that is set by up to an
 // hour; commits that fail, fail though they were written, find no room, or are slow;
-// spools that cannot be written.
+// spools that cannot be written; clones of workers, which call before or after their
+// originals when the control plane restarts.
 //
 // That the checker sees what it should is shown by the [Mutant] switches: each
 // takes one protection away, and must be caught. That a run of many histories has

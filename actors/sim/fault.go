@@ -21,6 +21,7 @@ const (
 	FaultPower     FaultKind = "power fails everywhere"
 	FaultAgent     FaultKind = "agent crashes"
 	FaultReboot    FaultKind = "host reboots"
+	FaultClone     FaultKind = "worker is cloned"  // Side: 0 an exact image, 1 on another host, 2 under the same kernel
 	FaultSuspend   FaultKind = "host is suspended" // its boot time runs on
 	FaultRumor     FaultKind = "gossip calls it dead"
 	FaultSpool     FaultKind = "spool cannot be written"
@@ -117,6 +118,8 @@ func (w *world) strike(f Fault) {
 		wk.crashAgent(f.For)
 	case FaultReboot:
 		wk.reboot(f.For)
+	case FaultClone:
+		w.clone(wk, f.Side, f.For)
 	case FaultSuspend:
 		wk.suspend(f.For)
 	case FaultRumor:
@@ -237,6 +240,9 @@ func (w *world) heal() {
 	w.disk.failNext, w.disk.fullUntil, w.disk.slowUntil = false, 0, 0
 	if w.ctl == nil {
 		w.startControl()
+	}
+	for _, c := range w.clones {
+		c.powerOff()
 	}
 	for _, wk := range w.workers {
 		wk.heal()

@@ -39,9 +39,10 @@ const (
 	HeldStays        = "J-14"  // a held job is not assigned
 	ListeningTime    = "L-3"   // a lease lasts its TTL of listening time
 	IncarnationRises = "L-5"
-	SpoolFirst       = "W-4" // nothing is reported before it is on the worker's disk
-	DrainKept        = "W-8" // a drained or quarantined worker gets nothing
-	KeyExclusive     = "H-9" // of a concurrency key at most one job runs
+	NameKept         = IncarnationRises // a live worker keeps its name against a copy
+	SpoolFirst       = "W-4"            // nothing is reported before it is on the worker's disk
+	DrainKept        = "W-8"            // a drained or quarantined worker gets nothing
+	KeyExclusive     = "H-9"            // of a concurrency key at most one job runs
 	ClockSettles     = "H-12"
 )
 

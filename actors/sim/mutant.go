@@ -53,6 +53,8 @@ const (
 	MemberOutlives      Mutant = "member-outlives"       // a member runs on when its lease may have ended
 	LateJoin            Mutant = "late-join"             // a member may start though its end is on record
 	HostsHoarded        Mutant = "hosts-hoarded"         // each job on several hosts keeps what it finds until it has enough
+	BootTrusted         Mutant = "boot-trusted"          // a new boot ID counts as proof that the old boot has ended
+	CopyAdmitted        Mutant = "copy-admitted"         // a copy gets a worker's name before its lease has ended
 )
 
 // Mutants lists every mutant.
@@ -61,4 +63,4 @@ var Mutants = []Mutant{NoFencing, ReplyBeforeCommit, ApplyBeforeCommit, RetryUnk
 	DuplicateCompletion, ListeningIgnored, RestartForgets, StartBeforeAck, StartTwice, NoRetryIgnored, RegisterTwice, DoubleAssign,
 	DeductionForgotten, Overcommit, AgingInverted, HeldAssigned, DrainIgnored, DependencyOnFailure, KeyFreedByLoss, GossipFreesKey, StopOutlives,
 	MonotonicTrust, IdentityFromBody, OperationForgotten, WallTimers, UnsettledIgnored, WakeForgotten, RefusalForgotten, RetryStorm,
-	QueueDropped, SilenceUnheard, MembersPiecemeal, JoinEarly, MemberOutlives, LateJoin, HostsHoarded}
+	QueueDropped, SilenceUnheard, MembersPiecemeal, JoinEarly, MemberOutlives, LateJoin, HostsHoarded, BootTrusted, CopyAdmitted}

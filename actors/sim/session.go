@@ -168,11 +168,11 @@ func (s *session) onRegister(r *entropy.Registration, reply func(any, error)) {
 			reply(v, err)
 			release()
 		}
-		twin := s.met && s.worker.KeyHash == r.KeyHash && s.worker.BootID != r.BootID && s.c.listening()-s.heard <= s.c.w.shape.heartbeat+time.Second
-		if twin {
-			answer(nil, entropy.Errorf(entropy.CodeConflict, "two live hosts use the key of worker %s", s.id))
+		if err := s.admit(r); err != nil {
+			answer(nil, err)
 			return
 		}
+		unproven := !r.Host().Same(s.worker.Host()) && !s.c.w.mutant(BootTrusted)
 		events, rebooted, err := s.worker.Register(*r, s.c.now())
 		if err != nil {
 			if entropy.ErrorCode(err) == entropy.CodeStale {
@@ -196,7 +196,7 @@ func (s *session) onRegister(r *entropy.Registration, reply func(any, error)) {
 			}
 			s.releaseEarly()
 			inc := s.worker.Incarnation
-			s.reconcile(r.Inventory, rebooted, func(held []entropy.HeldVerdict, err error) {
+			s.reconcile(r.Inventory, rebooted, unproven, func(held []entropy.HeldVerdict, err error) {
 				if err != nil { // not all of it is recorded: a repeat will go on
 					answer(nil, err)
 					return
@@ -209,7 +209,7 @@ func (s *session) onRegister(r *entropy.Registration, reply func(any, error)) {
 
 // reconcile compares what an agent holds with what the journal says it holds, and
 // ends what it no longer has.
-func (s *session) reconcile(inventory []entropy.Held, rebooted bool, then func([]entropy.HeldVerdict, error)) {
+func (s *session) reconcile(inventory []entropy.Held, rebooted, unproven bool, then func([]entropy.HeldVerdict, error)) {
 	verdicts := make([]entropy.HeldVerdict, len(inventory))
 	open, failed := 1, error(nil)
 	closed := func(err error) {
@@ -232,7 +232,7 @@ func (s *session) reconcile(inventory []entropy.Held, rebooted bool, then func([
 			})
 		}
 	}
-	end := entropy.EndLease{Cause: entropy.CauseForgotten, Before: s.worker.Incarnation}
+	end := entropy.EndLease{Cause: entropy.CauseForgotten, Before: s.worker.Incarnation, Unproven: unproven}
 	if s.c.w.mutant(RegisterTwice) {
 		end.Before = 0
 	}

@@ -107,6 +107,7 @@ var catchingSeeds = map[Mutant]uint64{
 	"silence-unheard":       480,
 	"member-outlives":       207,
 	"late-join":             50,
+	"boot-trusted":          18,
 }
 
 // untilCaught tries the seeds from 1 to n until one catches m.

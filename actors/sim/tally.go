@@ -59,6 +59,9 @@ const (
 	FewerHosts           Hard = tally.FewerHosts
 	SeveralCompete       Hard = "jobs on several hosts competed"
 	Grown                Hard = "job asked to go on with more hosts"
+	CloneRefused         Hard = "clone refused"
+	CloneAdmitted        Hard = "clone admitted"
+	NameTakenBack        Hard = "name returned from a clone to its original"
 )
 
 // HardStates lists every hard state.
@@ -68,7 +71,7 @@ var HardStates = []Hard{StaleRefused, LateAccepted, LateFailure, Reattached, Suc
 	CanceledRunning, CanceledByLease, StoppedByContract, Preempted, PreemptedGone, PreemptBeaten, RefusedByAll, ProbationFailed,
 	DependencyFailed, QueuePaused, NoRetryWaited, SilentGivenUp, ControlPaused, LabPowerCut, ClockStepped, WorkerSuspended, SuspendedPastTrust,
 	ConflictingSubmit, OperationRepeated, Forged, ForgeryRefused, ResultLostUnsynced,
-	MemberLost, LateMemberRefused, FewerHosts, SeveralCompete, Grown}
+	MemberLost, LateMemberRefused, FewerHosts, SeveralCompete, Grown, CloneRefused, CloneAdmitted, NameTakenBack}
 
 // Tally counts how often each hard state was reached.
 type Tally map[Hard]int

@@ -19,6 +19,11 @@ type worker struct {
 	slots     int
 	labels    map[string]string
 	resources entropy.Resources
+	hostname  string
+	origin    entropy.WorkerOrigin
+
+	stranger bool // a clone that does not look like a reboot of its original
+	named    bool // a clone that was admitted
 
 	frozenFrom, frozenUntil time.Duration // suspended
 	rumorUntil              time.Duration // gossip calls it dead until then
@@ -67,6 +72,7 @@ func (w *world) buildWorkers() {
 		if w.shape.several > 0 {
 			wk.labels[entropy.LabelNodes] = "yes"
 		}
+		wk.hostname, wk.origin = string(id), entropy.WorkerOrigin{Inode: "1"}
 		wk.link.host = wk
 		w.workers = append(w.workers, wk)
 	}
@@ -80,12 +86,22 @@ func (wk *worker) boot() {
 	wk.startAgent()
 }
 
-// reboot takes the host down: its processes die, and what was not yet on disk is gone.
+// reboot takes the host down for a while.
 func (wk *worker) reboot(down time.Duration) {
 	if !wk.up {
 		return
 	}
-	wk.w.note("%s goes down", wk.id)
+	wk.powerOff()
+	wk.w.after(down, func() {
+		if !wk.up {
+			wk.boot()
+		}
+	})
+}
+
+// powerOff takes the host down: its processes die, and what was not yet on disk is gone.
+func (wk *worker) powerOff() {
+	wk.w.note("%s goes down", wk.link.Name)
 	wk.up, wk.agent = false, nil
 	wk.frozenUntil = min(wk.frozenUntil, wk.w.now)
 	for _, r := range wk.runs {
@@ -98,11 +114,6 @@ func (wk *worker) reboot(down time.Duration) {
 	for _, e := range wk.spool {
 		e.sending = false
 	}
-	wk.w.after(down, func() {
-		if !wk.up {
-			wk.boot()
-		}
-	})
 }
 
 // crashAgent kills the agent. The jobs run on.

@@ -24,6 +24,7 @@ type world struct {
 	disk    disk
 	ctl     *control // nil while it is down
 	workers []*worker
+	clones  []*worker // copies of their disks
 	client  client
 	check   *checker
 	tally   Tally
@@ -111,6 +112,7 @@ func newWorld(cfg Config) *world {
 	w.check = newChecker(w)
 	w.buildWorkers()
 	w.faults = w.planFaults()
+	w.planClones()
 	return w
 }
 

@@ -116,6 +116,9 @@ func (n *Node) Run(ctx context.Context) error {
 	if n.origin, err = n.findOrigin(); err != nil {
 		return err
 	}
+	if err := n.separateCopy(); err != nil {
+		return err
+	}
 	if err := n.openGuards(); err != nil {
 		return err
 	}

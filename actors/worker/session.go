@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -186,7 +187,7 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 			n.origin, r = entropy.WorkerOrigin{}, nil
 			continue
 		}
-		n.trouble("registration failed", explainRefusal(err, first))
+		n.logRefusal(err, first)
 		if !unreachable(err) {
 			if first && hopeless(err, time.Since(began)) {
 				return entropy.Registered{}, fmt.Errorf("register worker %s: %w", n.conf.Name, err)
@@ -197,6 +198,15 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 		wait.pause(life)
 	}
 	return entropy.Registered{}, nil
+}
+
+// logRefusal logs a failed registration.
+func (n *Node) logRefusal(err error, first bool) {
+	if entropy.ErrorCode(err) == entropy.CodeUnavailable && strings.Contains(err.Error(), "may still be running") { // see Worker.Admit
+		n.log.Warn("another host has this worker's name", slog.Any("error", err))
+		return
+	}
+	n.trouble("registration failed", explainRefusal(err, first))
 }
 
 // refusedBackoff returns the longest pause after a refusal. A first registration that conflicts

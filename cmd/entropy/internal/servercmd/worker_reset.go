@@ -18,8 +18,9 @@ import (
 const resetIdentityLong = `Delete the worker's key, the cluster key and the membership record from a worker's data
 directory. Undelivered results and job files are kept. Stop the worker first.
 
-Use it after cloning a worker's disk, or to move a worker to another cluster. To join
-again, the worker needs a join token and a --name that no other worker has.`
+Use it before taking a disk image, on a copy of a worker, or to move a worker to another
+cluster. To join again, the worker needs a join token and a --name that no other
+worker has.`
 
 func resetIdentityCommand(a *cli.App) *cobra.Command {
 	var data string

@@ -1,0 +1,177 @@
+package actors_test
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// copyKinds change a worker's registration into that of a copy.
+var copyKinds = map[string]func(*entropy.Registration){
+	"another host name": func(r *entropy.Registration) { r.BootID, r.Hostname = "boot-x", "copy" },
+	"another MAC":       func(r *entropy.Registration) { r.BootID, r.Origin.MAC = "boot-x", "02:00:00:00:00:02" },
+	"copied files":      func(r *entropy.Registration) { r.BootID, r.Origin.Inode = "boot-x", "8" },
+	"the same kernel":   func(r *entropy.Registration) { r.Origin.Inode = "8" },
+	"another mount":     func(r *entropy.Registration) { r.Origin.Device = "2" },
+}
+
+// asReboot changes a registration into that of a reboot, or of an exact image.
+func asReboot(r *entropy.Registration) { r.BootID, r.Origin.Device = "boot-x", "2" }
+
+// exclusiveSpecs are the jobs that must not run twice.
+var exclusiveSpecs = map[string]entropy.JobSpec{
+	"key":      {ConcurrencyKey: "db", Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}},
+	"stop":     {Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}},
+	"no-retry": {Retry: entropy.RetryPolicy{NoRetry: true}},
+}
+
+// withOriginal runs f with a worker that runs one job.
+func withOriginal(t *testing.T, name string, spec entropy.JobSpec, f func(l *lab, w *node, id entropy.JobID)) {
+	t.Run(name, func(t *testing.T) {
+		inLabWith(t, func(l *lab) { l.log = io.Discard }, func(l *lab) {
+			id := l.submit(spec)
+			w := l.worker("w1")
+			w.reg.Origin = entropy.WorkerOrigin{Directory: "/var/lib/w", Device: "1", Inode: "7", MAC: "02:00:00:00:00:01"}
+			w.register()
+			w.run()
+			w.beat()
+			l.pass(time.Second)
+			f(l, w, id)
+		})
+	})
+}
+
+// changed returns an agent with the key of n and without its jobs.
+func (n *node) changed(change func(*entropy.Registration)) *node {
+	c := &node{l: n.l, ctx: n.ctx, reg: n.reg}
+	change(&c.reg)
+	return c
+}
+
+// refused checks that a registration fails with a code, and with advice.
+func (n *node) refused(code entropy.Code) {
+	n.l.t.Helper()
+	n.reg.Nonce, n.reg.Inventory = entropy.NewID(), n.held
+	_, err := n.l.sys.Register(n.ctx, n.reg)
+	if entropy.ErrorCode(err) != code || !strings.Contains(err.Error(), "entropy worker reset-identity --data /var/lib/w") {
+		n.l.t.Fatalf("registration: %v, want %s", err, code)
+	}
+}
+
+func (l *lab) wantCopies(n int) {
+	l.t.Helper()
+	workers, err := l.sys.Workers(context.Background())
+	if err != nil || len(workers[0].Copies) != n {
+		l.t.Fatalf("workers: %+v, %v; want %d copies", workers, err, n)
+	}
+}
+
+// proves L-5: a live worker keeps its name and its job, although a copy calls first after a restart.
+func TestCopyCallsFirst(t *testing.T) {
+	for kind, change := range copyKinds {
+		withOriginal(t, kind, entropy.JobSpec{}, func(l *lab, w *node, id entropy.JobID) {
+			c := w.changed(change)
+			c.refused(entropy.CodeConflict)
+			l.crash()
+			c.refused(entropy.CodeUnavailable)
+			l.pass(12 * time.Second)
+			c.refused(entropy.CodeUnavailable)
+			w.live(30 * time.Second)
+			c.refused(entropy.CodeConflict)
+			if j := l.want(id, entropy.Running); j.Attempt != 1 {
+				l.t.Errorf("attempts: %+v", j.Attempts)
+			}
+			l.wantCopies(1)
+
+			c.ctx = entropy.WithPrincipal(context.Background(), entropy.Principal{Role: entropy.RoleWorker, Name: "w2"})
+			c.register()
+			l.wantCopies(0)
+		})
+	}
+}
+
+// proves L-5: a moved worker gets its name when the lease has ended, and a live original takes it back.
+func TestOriginalTakesItsNameBack(t *testing.T) {
+	for kind, change := range copyKinds {
+		withOriginal(t, kind, entropy.JobSpec{}, func(l *lab, w *node, _ entropy.JobID) {
+			l.pass(15 * time.Second)
+			c := w.changed(change)
+			c.register()
+			l.crash()
+			c.beat()
+			w.register()
+			c.refused(entropy.CodeConflict)
+			w.beat()
+		})
+	}
+}
+
+// proves H-9, J-11, L-5: a copy that passes for a reboot does not end a job that must not run twice.
+func TestExactImageSparesExclusiveJobs(t *testing.T) {
+	for name, spec := range exclusiveSpecs {
+		withOriginal(t, name, spec, func(l *lab, w *node, id entropy.JobID) {
+			l.crash()
+			c := w.changed(asReboot)
+			c.register()
+			l.pass(10 * time.Second)
+			l.want(id, entropy.Running)
+			if r := w.register(); r.Held[0].Verdict != entropy.VerdictKeep {
+				l.t.Errorf("the original is told %+v", r.Held)
+			}
+			w.live(30 * time.Second)
+			c.refused(entropy.CodeConflict)
+			l.want(id, entropy.Running)
+		})
+	}
+}
+
+// proves H-13, L-5: after a power cut an exclusive job ends with its lease, and spends no budget.
+func TestRebootEndsExclusiveJobsWithTheirLease(t *testing.T) {
+	for name, spec := range exclusiveSpecs {
+		withOriginal(t, name, spec, func(l *lab, w *node, id entropy.JobID) {
+			l.crash()
+			rebooted := w.changed(asReboot)
+			rebooted.register()
+			l.want(id, entropy.Running)
+			rebooted.live(25 * time.Second)
+			j := l.job(id)
+			if j.Lease != nil || !strings.Contains(j.Attempts[0].Message, "rebooted") || j.Losses != 0 || j.State.Terminal() != spec.Retry.NoRetry {
+				l.t.Errorf("job is %s with %d losses: %+v", j.State, j.Losses, j.Attempts)
+			}
+		})
+	}
+}
+
+// proves L-5: a reboot frees an ordinary job after one missed heartbeat, or at once after a power cut.
+func TestRebootFreesOrdinaryJobs(t *testing.T) {
+	withOriginal(t, "host", entropy.JobSpec{}, func(l *lab, w *node, id entropy.JobID) {
+		rebooted := w.changed(asReboot)
+		rebooted.refused(entropy.CodeConflict)
+		l.wantCopies(0)
+		l.pass(5*time.Second + time.Millisecond)
+		rebooted.register()
+		l.want(id, entropy.Retrying)
+	})
+	withOriginal(t, "power cut", entropy.JobSpec{}, func(l *lab, w *node, id entropy.JobID) {
+		l.crash()
+		w.changed(asReboot).register()
+		l.want(id, entropy.Retrying)
+	})
+}
+
+// proves L-5: the previous boot of the control plane's own worker is known to be over.
+func TestLocalRebootIsCertain(t *testing.T) {
+	withOriginal(t, "renamed", exclusiveSpecs["key"], func(l *lab, w *node, id entropy.JobID) {
+		l.crash()
+		r := w.changed(copyKinds["another host name"]).reg
+		r.Nonce = entropy.NewID()
+		if _, err := l.sys.RegisterLocal(w.ctx, r); err != nil {
+			l.t.Fatal(err)
+		}
+		l.want(id, entropy.Retrying)
+	})
+}
