@@ -175,3 +175,24 @@ func TestLocalRebootIsCertain(t *testing.T) {
 		l.want(id, entropy.Retrying)
 	})
 }
+
+// proves L-5: an exact image that was seen beside its original gains nothing from a short silence
+// or a clean restart of the original.
+func TestKnownCopyWaitsForTheLease(t *testing.T) {
+	withOriginal(t, "exact image", entropy.JobSpec{}, func(l *lab, w *node, _ entropy.JobID) {
+		c := w.changed(asReboot)
+		c.refused(entropy.CodeConflict)
+		l.pass(time.Second)
+		w.beat()
+		l.wantCopies(1)
+		l.pass(10 * time.Second)
+		c.refused(entropy.CodeUnavailable)
+		w.complete(w.held[0], entropy.OutcomeSucceeded)
+		if err := l.sys.Leave(w.ctx, entropy.LeaveRequest{Incarnation: w.incarnation, Final: true}); err != nil {
+			l.t.Fatal(err)
+		}
+		c.refused(entropy.CodeUnavailable)
+		l.pass(16 * time.Second)
+		c.register()
+	})
+}

@@ -27,7 +27,8 @@ func (s *Session) admit(m *Register) error {
 		return nil // Worker.Register judges the first two
 	}
 	now, host := s.cfg.Listening(), m.Host()
-	err := s.worker.Admit(host, entropy.WorkerPresence{Met: s.met, Silence: now - max(s.heard, s.checked), Heartbeat: s.cfg.Heartbeat, LeaseTTL: s.cfg.LeaseTTL})
+	err := s.worker.Admit(host, entropy.WorkerPresence{Met: s.met, Contested: s.cfg.Registry.contested(s.id, host),
+		Silence: now - max(s.heard, s.checked), Heartbeat: s.cfg.Heartbeat, LeaseTTL: s.cfg.LeaseTTL})
 	if err != nil && s.cfg.Registry.refuse(s.id, host, now) {
 		s.cfg.Logger.Warn("a second host uses a worker's key", "worker", s.id, "holder", s.worker.Host().String(), "refused", host.String())
 	}
@@ -45,6 +46,13 @@ func (r *Registry) refuse(id entropy.WorkerID, h entropy.WorkerHost, listening t
 	}
 	r.refused[id] = append(list[max(0, len(list)-maxCopies+1):], refusedHost{h, listening, listening})
 	return true
+}
+
+// contested reports whether a worker was heard after a host with its key was first refused.
+func (r *Registry) contested(id entropy.WorkerID, h entropy.WorkerHost) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return slices.ContainsFunc(r.refused[id], func(o refusedHost) bool { return o.Same(h) && r.workers[id].heard > o.first })
 }
 
 // admitted forgets the refusals of a host that has registered, under whatever name.

@@ -3,11 +3,13 @@ package worker
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -57,4 +59,22 @@ func hardwareAddress(sysfs string) string {
 // release that does not know its origin.
 func originUnknown(err error) bool {
 	return entropy.ErrorCode(err) == entropy.CodeInvalid && strings.Contains(err.Error(), "origin: there is no such field")
+}
+
+// logRefusal logs a failed registration.
+func (n *Node) logRefusal(err error, first bool) {
+	if entropy.ErrorCode(err) == entropy.CodeUnavailable && strings.Contains(err.Error(), "may still be running") { // see Worker.Admit
+		n.log.Warn("another host has this worker's name", slog.Any("error", err))
+		return
+	}
+	n.trouble("registration failed", explainRefusal(err, first))
+}
+
+// refusedBackoff returns the longest pause after a refusal. A first registration that conflicts
+// may follow a quick reboot, and then succeeds within seconds.
+func refusedBackoff(err error, first bool) time.Duration {
+	if first && entropy.ErrorCode(err) == entropy.CodeConflict {
+		return 2 * time.Second
+	}
+	return 30 * time.Second
 }

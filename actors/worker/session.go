@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -198,24 +197,6 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 		wait.pause(life)
 	}
 	return entropy.Registered{}, nil
-}
-
-// logRefusal logs a failed registration.
-func (n *Node) logRefusal(err error, first bool) {
-	if entropy.ErrorCode(err) == entropy.CodeUnavailable && strings.Contains(err.Error(), "may still be running") { // see Worker.Admit
-		n.log.Warn("another host has this worker's name", slog.Any("error", err))
-		return
-	}
-	n.trouble("registration failed", explainRefusal(err, first))
-}
-
-// refusedBackoff returns the longest pause after a refusal. A first registration that conflicts
-// may follow a quick reboot, and then succeeds within seconds.
-func refusedBackoff(err error, first bool) time.Duration {
-	if first && entropy.ErrorCode(err) == entropy.CodeConflict {
-		return 2 * time.Second
-	}
-	return 30 * time.Second
 }
 
 // explainRefusal gives advice to a worker that the control plane knew before and now refuses.

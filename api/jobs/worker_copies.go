@@ -97,6 +97,7 @@ func (w *Worker) displacedBy(r *Registration) []string {
 // WorkerPresence is what the control plane knows of the agent that holds a worker's name.
 type WorkerPresence struct {
 	Met       bool          // it was heard since the control plane started
+	Contested bool          // it was heard after the caller was first refused, so the caller is no reboot of it
 	Silence   time.Duration // listening time since it can last have been heard
 	Heartbeat time.Duration // the interval
 	LeaseTTL  time.Duration
@@ -111,12 +112,12 @@ type WorkerPresence struct {
 func (w *Worker) Admit(h WorkerHost, p WorkerPresence) error {
 	holder := w.Host()
 	switch {
-	case w.State == "", w.State == WorkerLeft, h.Same(holder), slices.Contains(w.Displaced, h.place()):
+	case w.State == "", w.State == WorkerLeft && !p.Contested, h.Same(holder), slices.Contains(w.Displaced, h.place()):
 		return nil
-	case p.Met && p.Silence <= p.Heartbeat+time.Second:
+	case w.State != WorkerLeft && p.Met && p.Silence <= p.Heartbeat+time.Second:
 		return core.Errorf(core.CodeConflict, "two running hosts use the key of worker %s: %s has the name, and %s is refused", w.ID, holder, h).
 			WithHint("%s; after a quick reboot, just wait", h.CopyAdvice())
-	case p.Silence <= p.LeaseTTL && !h.Resembles(holder):
+	case p.Silence <= p.LeaseTTL && (p.Contested || !h.Resembles(holder)):
 		return core.Errorf(core.CodeUnavailable, "worker %s may still be running on %s, so %s must wait until its lease ends", w.ID, holder, h).
 			WithHint("if the worker was moved or its host renamed, just wait; otherwise %s", h.CopyAdvice())
 	}
