@@ -106,7 +106,7 @@ var catchingSeeds = map[Mutant]uint64{
 	"queue-dropped":         57,
 	"silence-unheard":       480,
 	"member-outlives":       207,
-	"late-join":             50,
+	"late-join":             202,
 	"boot-trusted":          18,
 }
 
