@@ -182,12 +182,16 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 			r = nil
 			continue
 		}
-		n.trouble("registration failed", explainRefusal(err, first))
+		if originUnknown(err) && n.origin != (entropy.WorkerOrigin{}) {
+			n.origin, r = entropy.WorkerOrigin{}, nil
+			continue
+		}
+		n.logRefusal(err, first)
 		if !unreachable(err) {
 			if first && hopeless(err, time.Since(began)) {
 				return entropy.Registered{}, fmt.Errorf("register worker %s: %w", n.conf.Name, err)
 			}
-			wait.limit = 30 * time.Second
+			wait.limit = refusedBackoff(err, first)
 			r = nil // it was answered: the next try is another one, with a new nonce
 		}
 		wait.pause(life)
