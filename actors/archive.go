@@ -26,6 +26,9 @@ func (s *System) ArchiveArtifacts(ctx context.Context, q entropy.ArtifactQuery) 
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkPruned(j, list...); err != nil {
+		return nil, err
+	}
 	at := j.CreatedAt
 	if j.FinishedAt != nil {
 		at = *j.FinishedAt

@@ -258,6 +258,8 @@ func (s *System) SweepCheckpoints(ctx context.Context, endedBefore time.Time) (r
 }
 
 func (s *System) sweepCheckpoints(ctx context.Context, id entropy.JobID, endedBefore time.Time) (bool, error) {
+	s.removal.Lock() // a pin must not be recorded between the check and the removal
+	defer s.removal.Unlock()
 	lock := s.saving.of(id)
 	lock.Lock()
 	defer lock.Unlock()

@@ -21,6 +21,8 @@ type parts struct {
 	mu   sync.Mutex
 	jobs map[entropy.JobID]map[string][]byte
 	room int64
+
+	onPrune func()
 }
 
 func newParts() *parts {
@@ -74,6 +76,9 @@ func (p *parts) CheckpointRoom(n int64) error {
 func (p *parts) PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.onPrune != nil {
+		p.onPrune()
+	}
 	needed := map[string]bool{}
 	for _, k := range keep {
 		m, err := entropy.DecodeCheckpointManifest(p.jobs[id][k.SHA256])

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -95,7 +96,12 @@ func (s *System) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.LogC
 	}
 	q.Offset = next
 	eof := t.End != "" && next >= s.cfg.Store.LogSize(t.AssignmentID, q.Stream)
-	return entropy.LogChunk{Data: data, Next: next, Attempt: t.Number, Members: members, EOF: eof}, t.AssignmentID, nil
+	pruned := false
+	if eof && next == 0 && s.cfg.Expired != nil {
+		expired, _ := s.cfg.Expired(j)
+		pruned = expired && s.cfg.Store.LogSize(t.AssignmentID, stdout)+s.cfg.Store.LogSize(t.AssignmentID, stderr) == 0
+	}
+	return entropy.LogChunk{Data: data, Next: next, Attempt: t.Number, Members: members, EOF: eof, Pruned: pruned}, t.AssignmentID, nil
 }
 
 func startedAttempt(j *entropy.Job, number int) *entropy.Attempt {
@@ -116,11 +122,31 @@ func (s *System) OpenArtifact(ctx context.Context, id entropy.JobID, name string
 	for _, a := range j.Artifacts {
 		if a.Name == name {
 			r, _, err := s.cfg.Store.Open(a.SHA256)
+			if err != nil {
+				err = cmp.Or(s.checkPruned(j, a), err)
+			}
 			return r, a, err
 		}
 	}
 	return nil, entropy.Artifact{}, entropy.Errorf(entropy.CodeNotFound, "job %s has no artifact %q", id, name).
 		WithHint("list its artifacts with entropy artifacts ls %s", id)
+}
+
+// checkPruned returns an error if retention has removed all of the given artifacts of a job.
+func (s *System) checkPruned(j *entropy.Job, list ...entropy.Artifact) error {
+	if s.cfg.Expired == nil || len(list) == 0 {
+		return nil
+	}
+	if _, expired := s.cfg.Expired(j); !expired {
+		return nil
+	}
+	for _, a := range list {
+		if r, _, err := s.cfg.Store.Open(a.SHA256); err == nil {
+			return r.Close()
+		}
+	}
+	return entropy.Errorf(entropy.CodeNotFound, "artifact %s of job %s was pruned under the retention rules", list[0].Name, j.ID).
+		WithHint("run the job again, or restore an older backup into another directory")
 }
 
 // StageArtifact implements entropy.WorkerService.

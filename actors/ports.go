@@ -161,6 +161,11 @@ type Config struct {
 	// Alarms adds what is wrong with other parts of the control plane to the status; nil:
 	// nothing does.
 	Alarms func(ctx context.Context) []string
+	// Expired reports whether retention has pruned a job's output and its artifacts; nil: never.
+	Expired func(j *entropy.Job) (output, files bool)
+	// TakenOver has the assignments that were running in the data of the last restore or
+	// promotion. They may have ended in the history that was lost.
+	TakenOver map[entropy.AssignmentID]bool
 }
 
 // DefaultLeaseTTL is the lease TTL when none is configured.

@@ -116,3 +116,27 @@ func (m *memory) Members(ctx context.Context, array entropy.JobID) (entropy.Arra
 	}
 	return t, err
 }
+
+// proves P-4 (retention): no pin is recorded between the sweep's check of the pins and its removal.
+func TestSweepTakesRemovalLock(t *testing.T) {
+	inLab(t, func(l *lab) {
+		spec := saving()
+		spec.Retry.MaxAttempts = 1
+		l.submit(spec)
+		w := l.worker("w1")
+		h := w.run()
+		w.held = nil
+		w.save(h, 1, "state")
+		w.complete(h, entropy.OutcomeFailed)
+		lock, excluded := l.sys.RemovalLock().(*sync.RWMutex), false
+		synctest.Wait()
+		l.parts.onPrune = func() {
+			if excluded = !lock.TryRLock(); !excluded {
+				lock.RUnlock()
+			}
+		}
+		if n, err := l.sys.SweepCheckpoints(l.t.Context(), time.Now().Add(time.Hour)); n != 1 || err != nil || !excluded {
+			t.Errorf("swept %d jobs, %v; pins were excluded: %v", n, err, excluded)
+		}
+	})
+}

@@ -191,7 +191,7 @@ func (s *System) spawn() (err error) {
 	port := &jobPort{s}
 	s.sessions = sessions{refs: make(map[entropy.WorkerID]es.Ref), cfg: &fleet.Config{
 		Registry: s.registry, Journal: s.cfg.Journal, Jobs: port, Claims: port, Listening: s.listening.Now, Now: s.cfg.Now,
-		LeaseTTL: s.cfg.LeaseTTL, Heartbeat: s.cfg.Heartbeat,
+		LeaseTTL: s.cfg.LeaseTTL, Heartbeat: s.cfg.Heartbeat, TakenOver: s.cfg.TakenOver,
 		Epoch: s.cfg.Journal.Position().Epoch, ClusterID: s.cfg.Journal.ClusterID(), Logger: s.cfg.Logger}}
 	s.scheduler, err = s.host.Spawn("scheduler", func() es.Actor {
 		return scheduler.New(scheduler.Config{Jobs: port, Load: s.loadPlan, LeaseTTL: s.cfg.LeaseTTL, Now: s.clock.Now, Logger: s.cfg.Logger})

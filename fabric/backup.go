@@ -70,17 +70,21 @@ type BackupRequest struct {
 	// Init accepts a place that no longer has this directory's earlier backups. Otherwise
 	// that is an error, because its disk is probably not mounted.
 	Init     bool
+	Repair   bool
 	Progress func(bytes int64)
 }
 
 // BackupWith is [Backup] with more options.
 func BackupWith(ctx context.Context, req BackupRequest) (backup.Result, error) {
+	if err := backup.CheckRestored(req.Dir); err != nil {
+		return backup.Result{Findings: new(backup.Findings)}, err
+	}
 	r := loadBackupRecord(req.Dir, req.Place)
 	before := r.LocationID
 	if req.Init {
 		r.LocationID = ""
 	}
-	res, err := r.take(ctx, backup.Config{Dir: req.Dir, Place: req.Place, KeyFile: req.KeyFile, Keep: max(0, req.Keep), Version: req.Version, Progress: req.Progress, Now: time.Now})
+	res, err := r.take(ctx, backup.Config{Dir: req.Dir, Place: req.Place, KeyFile: req.KeyFile, Keep: max(0, req.Keep), Version: req.Version, Repair: req.Repair, Progress: req.Progress, Now: time.Now})
 	noData := res.ClusterID == "" && entropy.ErrorCode(err) == entropy.CodeNotFound
 	if noData || errors.Is(err, context.Canceled) || errors.Is(err, backup.ErrLocked) {
 		return res, err // this says nothing about the directory's backups
@@ -101,6 +105,9 @@ func BackupWith(ctx context.Context, req BackupRequest) (backup.Result, error) {
 func ScrubBackups(ctx context.Context, conf backup.ScrubConfig) (backup.ScrubResult, error) {
 	if conf.Dir == "" {
 		return backup.Scrub(ctx, conf)
+	}
+	if err := backup.CheckRestored(conf.Dir); err != nil {
+		return backup.ScrubResult{}, err
 	}
 	if conf.Now == nil {
 		conf.Now = time.Now

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -28,14 +27,6 @@ type backupRecord struct {
 	Revision   int    `json:"revision"`            // orders two copies of a record without a clock
 }
 
-// locationKey gives the spellings of one location the same name.
-func locationKey(place string) string {
-	if abs, err := filepath.Abs(place); err == nil && !strings.Contains(place, "://") {
-		return abs
-	}
-	return strings.TrimRight(place, "/")
-}
-
 // loadBackupNote treats an unreadable note as empty: that must not stop backups, and the
 // status reports it.
 func loadBackupNote(dir string) *backupNote {
@@ -46,26 +37,27 @@ func loadBackupNote(dir string) *backupNote {
 	if n.Locations == nil {
 		n.Locations = make(map[string]backupRecord)
 		if n.At != nil && n.Problem == "" { // written by an earlier release
-			n.Locations[locationKey(n.Place)] = backupRecord{BackupStatus: n.BackupStatus, LocationID: backup.AnyLocation}
+			n.Locations[backup.Absolute(n.Place)] = backupRecord{BackupStatus: n.BackupStatus, LocationID: backup.AnyLocation}
 		}
 	}
 	return n
 }
 
 func loadBackupRecord(dir, place string) backupRecord {
-	r := loadBackupNote(dir).Locations[locationKey(place)]
+	place = backup.Absolute(place)
+	r := loadBackupNote(dir).Locations[place]
 	r.Place = place
 	return r
 }
 
 func (r *backupRecord) save(dir string) error {
 	n := loadBackupNote(dir)
-	stored := n.Locations[locationKey(r.Place)]
+	stored := n.Locations[r.Place]
 	if stored.Revision > r.Revision && stored.LocationID != r.LocationID && r.Problem != "" {
 		*r = stored // an --init has finished meanwhile, so the failure is obsolete
 	}
 	r.Revision = stored.Revision + 1 // others may have saved since r was loaded
-	n.Locations[locationKey(r.Place)] = *r
+	n.Locations[r.Place] = *r
 	if r.At != nil || n.At == nil { // a mistyped location must not hide the last good backup
 		n.BackupStatus = r.BackupStatus
 	}
@@ -74,7 +66,7 @@ func (r *backupRecord) save(dir string) error {
 
 // take makes a backup and records the outcome in r.
 func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Result, error) {
-	conf.Journal, conf.Without, conf.LocationID = JournalFile, notBackedUp, r.LocationID
+	conf.Journal, conf.Without, conf.LocationID, conf.Lost = JournalFile, notBackedUp, r.LocationID, lostFiles
 	res, err := backup.Take(ctx, conf)
 	if errors.Is(err, context.Canceled) {
 		return res, err
@@ -82,22 +74,27 @@ func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Res
 	r.TriedAt, r.Problem = conf.Now().UTC(), describeProblem(err)
 	if res.Verified {
 		r.At, r.VerifiedAt, r.Position, r.Bytes = &res.At, &res.At, res.Position, res.Bytes
-		r.Verified, r.LocationID, r.DamagedFiles = res.Name, res.LocationID, len(res.DamagedFiles)
+		r.Verified, r.LocationID, r.DamagedFiles = res.Name, res.LocationID, len(res.DamagedFiles)+len(res.MissingFiles)
+		if conf.Keep > 0 {
+			r.NotRotated = res.NotRotated
+		}
 		if res.Rotten > 0 && r.Damage == "" {
-			r.Damage = "older backups may be damaged; check and repair them with: " + verifyCommand(r.Place, conf.Dir, conf.KeyFile)
+			r.Damage = "older backups may be damaged; check and repair them with: " + VerifyBackupsCommand(r.Place, conf.Dir, conf.KeyFile)
 		}
 		r.ScrubDue = r.ScrubDue || r.Damage != "" && res.Rotten+res.Removed > 0
 	}
 	return res, err
 }
 
-// verifyCommand returns the command that checks and repairs the backups in a location.
-func verifyCommand(place, dir, keyFile string) string {
-	command := "entropy backup verify " + place + " --data " + dir
-	if keyFile != "" {
-		command += " --backup-key-file " + keyFile
-	}
-	return command
+// VerifyBackupsCommand returns the command line that checks and repairs the backups in a location.
+func VerifyBackupsCommand(place, dir, keyFile string) string {
+	return "entropy backup verify " + backup.Location{Place: place, KeyFile: keyFile}.Args(dir)
+}
+
+// RepairFilesCommand returns the command line that puts damaged and missing files back into a
+// data directory.
+func RepairFilesCommand(place, dir, keyFile string) string {
+	return "entropy backup --repair --to " + backup.Location{Place: place, KeyFile: keyFile}.Args(dir)
 }
 
 // scrub verifies all backups and records the outcome in r.
@@ -111,7 +108,7 @@ func (r *backupRecord) scrub(ctx context.Context, conf backup.ScrubConfig) (back
 	}
 	r.ScrubbedAt, r.ScrubDue, r.Damage = new(conf.Now().UTC()), false, ""
 	if n := len(res.Damaged); n > 0 {
-		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: %s", n, res.Backups, verifyCommand(r.Place, conf.Dir, conf.KeyFile))
+		r.Damage = fmt.Sprintf("%d of %d backups are damaged and cannot be restored in full; for details, run: %s", n, res.Backups, VerifyBackupsCommand(r.Place, conf.Dir, conf.KeyFile))
 	}
 	switch { // a scrub replays no journal, so it cannot verify a backup itself
 	case newestDamaged(&res), res.Newest < r.Verified: // or the verified one is gone
@@ -138,7 +135,7 @@ func describeProblem(err error) string {
 }
 
 // backupAlarms returns what is wrong with the backups.
-func backupAlarms(b *entropy.BackupStatus, now time.Time) (alarms []string) {
+func backupAlarms(b *entropy.BackupStatus, dir, keyFile string, now time.Time) (alarms []string) {
 	switch every := b.Interval.D(); {
 	case b.Problem != "":
 		alarms = append(alarms, "the last backup failed: "+b.Problem)
@@ -149,7 +146,11 @@ func backupAlarms(b *entropy.BackupStatus, now time.Time) (alarms []string) {
 		alarms = append(alarms, b.Damage)
 	}
 	if b.DamagedFiles > 0 {
-		alarms = append(alarms, fmt.Sprintf("the last backup found damaged files in the data directory (%d); to list them, run: entropy backup", b.DamagedFiles))
+		alarms = append(alarms, fmt.Sprintf("the last backup found damaged or missing files in the data directory (%d); to list them and put their copies back, run: %s",
+			b.DamagedFiles, RepairFilesCommand(b.Place, dir, keyFile)))
+	}
+	if b.NotRotated != "" {
+		alarms = append(alarms, "older backups cannot be removed, so "+b.Place+" will fill up: "+b.NotRotated)
 	}
 	return alarms
 }

@@ -113,8 +113,8 @@ func (s *backupSchedule) backUp(ctx context.Context, keep int) error {
 	for _, warning := range res.Warnings {
 		s.log.Warn("the backup has a warning", "warning", warning)
 	}
-	if len(res.DamagedFiles) > 0 {
-		s.log.Error("files in the data directory are damaged", "files", res.DamagedFiles, "not_backed_up", res.Omitted)
+	if len(res.DamagedFiles)+len(res.MissingFiles) > 0 {
+		s.log.Error("files in the data directory are damaged or missing", "files", res.DamagedFiles, "missing", res.MissingFiles, "not_backed_up", res.Omitted)
 	}
 	if err != nil {
 		s.log.Error("the backup failed", "to", s.conf.To, "error", err)
@@ -161,7 +161,7 @@ func (c *Control) backupStatus() (*entropy.BackupStatus, []string) {
 		last.Interval = entropy.Duration(cmp.Or(c.cfg.Backup.Every, backupEvery))
 	}
 	if last != nil {
-		alarms = append(alarms, backupAlarms(last, time.Now())...)
+		alarms = append(alarms, backupAlarms(last, c.cfg.DataDir, c.cfg.Backup.KeyFile, time.Now())...)
 	}
 	return last, alarms
 }

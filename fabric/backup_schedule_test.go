@@ -55,7 +55,7 @@ func (s *testSchedule) runFor(d time.Duration) {
 func (s *testSchedule) want(backups int, alarm string) {
 	s.t.Helper()
 	all, _ := backup.List(s.t.Context(), s.conf.To)
-	alarms := strings.Join(backupAlarms(&s.record().BackupStatus, s.at), "\n")
+	alarms := strings.Join(backupAlarms(&s.record().BackupStatus, s.dir, "", s.at), "\n")
 	if len(all) != backups || !strings.Contains(alarms, alarm) || alarm == "" && alarms != "" {
 		s.t.Fatalf("%d backups and the alarms %q; want %d and %q", len(all), alarms, backups, alarm)
 	}

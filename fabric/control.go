@@ -222,12 +222,12 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		return nil, err
 	}
 	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Numbers: c.journal, Orders: c.orders(), Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, LeaseTTL: cfg.LeaseTTL,
-		Heartbeat: cfg.Heartbeat, Version: cfg.Version, Logger: cfg.Logger, Alarms: c.alarms})
+		Heartbeat: cfg.Heartbeat, Version: cfg.Version, Logger: cfg.Logger, Alarms: c.alarms, Expired: c.expired, TakenOver: c.takenOver()})
 	if err != nil {
 		return nil, err
 	}
 	c.running.Store(c.system)
-	for _, step := range []func(context.Context) error{c.finishTakeover, c.connectLedger} {
+	for _, step := range []func(context.Context) error{c.loadPruned, c.finishTakeover, c.connectLedger} {
 		if err = step(ctx); err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/persistence/artifact"
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
@@ -80,3 +81,6 @@ func Held(c *Control) string { return c.clockHeld() }
 
 // ReserveFile is the name of the reserve in a data directory.
 const ReserveFile = reserveFile
+
+// StoreOf returns the artifact store.
+func StoreOf(c *Control) *artifact.Store { return c.store }

@@ -45,6 +45,8 @@ func TestMain(m *testing.M) {
 		os.Exit(playControl())
 	case "worker":
 		os.Exit(playWorker())
+	case "victim":
+		playVictim()
 	case "burn":
 		playBurn()
 	}

@@ -60,24 +60,39 @@ func (m *model) backUp() {
 	m.checkBackups()
 }
 
+// stored returns the complete files in a folder of the location.
+func (m *model) stored(folder string) []string {
+	if m.s3 != nil {
+		return m.s3.List("entropy/" + folder + "/")
+	}
+	if folder == "blob" {
+		folder += "/*"
+	}
+	files, err := filepath.Glob(filepath.Join(m.place, folder, "[^.]*"))
+	m.must(err)
+	return files
+}
+
 // flipByte damages a piece or the list of files of some backup.
 func (m *model) flipByte() {
 	if len(m.backups) == 0 {
 		return
 	}
-	pieces, err := filepath.Glob(filepath.Join(m.place, "blob/*/*"))
-	m.must(err)
-	lists, err := filepath.Glob(filepath.Join(m.place, "list/*"))
-	m.must(err)
-	files := append(pieces, lists...)
+	files := append(m.stored("blob"), m.stored("list")...)
 	which, where := m.rand.Float64(), m.rand.Float64() // two draws, however many files there are
 	path := files[int(which*float64(len(files)))]
-	b, err := os.ReadFile(path)
-	m.must(err)
 	m.t.Log("flip a byte of", path)
-	b[int(where*float64(len(b)))] ^= 0xff
-	m.must(os.Chmod(path, 0o600))
-	m.must(os.WriteFile(path, b, 0o600))
+	flipped := func(b []byte, err error) []byte {
+		m.must(err)
+		b[int(where*float64(len(b)))] ^= 0xff
+		return b
+	}
+	if m.s3 != nil {
+		m.must(m.s3.Put(m.t.Context(), path, flipped(m.s3.Get(m.t.Context(), path))))
+	} else {
+		m.must(os.Chmod(path, 0o600))
+		m.must(os.WriteFile(path, flipped(os.ReadFile(path)), 0o600))
+	}
 	for _, b := range m.backups {
 		b.flipped = true
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/seaweedtest"
 	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
@@ -31,7 +32,7 @@ var (
 
 const oneDay = 24 * time.Hour
 
-// proves P-4 (retention): whatever is submitted, pinned, pruned, interrupted, restarted and
+// proves P-4 (retention): whatever is submitted, pinned, pruned, killed, restarted and
 // backed up, nothing protected is removed, no outcome changes, and every backup that reported
 // success restores whole unless the scrub reports it as damaged.
 func TestModel(t *testing.T) {
@@ -39,14 +40,32 @@ func TestModel(t *testing.T) {
 	for seed := *modelSeed; seed < *modelSeed+*modelSeeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			m := newModel(t, seed, filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "backups"))
-			steps := []func(){m.submit, m.submit, m.submit, m.submit, m.retry, m.pin, m.setRule, m.setRule, m.prune, m.prune, m.prune, m.restart, m.backUp, m.flipByte}
-			for range *modelSteps {
-				steps[m.rand.IntN(len(steps))]()
-			}
-			m.checkBackups()
-			m.pruneEverything()
+			m.walk(*modelSteps, m.submit, m.submit, m.submit, m.submit, m.retry, m.pin, m.setRule, m.setRule, m.prune, m.prune, m.prune, m.restart, m.backUp, m.killBackup, m.flipByte)
 		})
 	}
+}
+
+// proves P-4: the same as [TestModel], with the backups on a real S3 server.
+func TestModelOnSeaweedFS(t *testing.T) {
+	testenv.SkipUnderRace(t)
+	s3 := seaweedtest.New(t, "..")
+	s3.Start()
+	s3.MakeBucket()
+	m := newModel(t, *modelSeed, filepath.Join(t.TempDir(), "data"), "s3://"+seaweedtest.Bucket+"/entropy")
+	m.s3 = s3
+	for _, step := range []func(){m.submit, m.backUp, m.submit, m.killBackup, m.flipByte} { // each at least once
+		step()
+	}
+	m.walk(*modelSteps/4, m.submit, m.submit, m.pin, m.setRule, m.prune, m.backUp, m.killBackup, m.flipByte)
+}
+
+// walk takes random steps.
+func (m *model) walk(n int, steps ...func()) {
+	for range n {
+		oneOf(m, steps...)()
+	}
+	m.checkBackups()
+	m.pruneEverything()
 }
 
 // proves P-4 (retention): a large array that was canceled before all its members were created
@@ -140,6 +159,7 @@ type model struct {
 	pins  map[entropy.JobID]bool
 
 	place   string
+	s3      *seaweedtest.Server     // nil: the place is a directory
 	backups map[string]*modelBackup // those that reported success, by name
 }
 
@@ -162,9 +182,13 @@ func (m *model) must(err error) {
 
 func oneOf[T any](m *model, of ...T) T { return of[m.rand.IntN(len(of))] }
 
-func (m *model) open(dir string) *fabric.Control {
-	c, err := fabric.OpenControl(m.t.Context(), fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", LeaseTTL: 10 * time.Minute, NoDiscovery: true,
+func openModel(ctx context.Context, dir string) (*fabric.Control, error) {
+	return fabric.OpenControl(ctx, fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", LeaseTTL: 10 * time.Minute, NoDiscovery: true,
 		Bus: fabric.BusConfig{Off: true}, Analyzer: fabric.AnalyzerConfig{Off: true}})
+}
+
+func (m *model) open(dir string) *fabric.Control {
+	c, err := openModel(m.t.Context(), dir)
 	m.must(err)
 	return c
 }
@@ -411,15 +435,18 @@ func (m *model) fuse(checks int) context.Context {
 	return f
 }
 
-// prune prunes with a clock that has jumped, sometimes interrupted or beside a backup.
+// prune prunes with a clock that has jumped, sometimes interrupted, killed or beside a backup.
 func (m *model) prune() {
-	age, how := time.Duration(oneOf(m, -400, 5, 8, 20, 20, 400))*oneDay, oneOf(m, "", "", "interrupted", "interrupted", "beside a backup")
+	age, how := time.Duration(oneOf(m, -400, 5, 8, 20, 20, 400))*oneDay, oneOf(m, "", "", "interrupted", "killed", "beside a backup")
 	m.settle(oneOf(m, 0, 55+m.rand.IntN(15)))
 	m.expire(age)
 	ctx, wait := m.t.Context(), func() {}
 	switch how {
 	case "interrupted":
 		ctx = m.fuse(m.rand.IntN(64 << m.rand.IntN(4)))
+	case "killed":
+		m.killPrune(age)
+		return
 	case "beside a backup":
 		wait = m.startBackups(ctx)
 	}
@@ -432,7 +459,7 @@ func (m *model) prune() {
 	m.check(m.control, m.jobs)
 }
 
-// pruneEverything shows that nothing stays without a reason.
+// pruneEverything shows that nothing stays without a reason, even after a killed prune.
 func (m *model) pruneEverything() {
 	m.changeRetention(func(r *entropy.Retention) { *r = entropy.Retention{} })
 	clear(m.pins)
@@ -440,6 +467,8 @@ func (m *model) pruneEverything() {
 	m.putRule(entropy.RetentionRule{Jobs: entropy.Duration(10 * oneDay)})
 	m.settle(70)
 	m.expire(20 * oneDay)
+	m.killPrune(20 * oneDay)
+	m.settle(0)
 	_, err := fabric.PruneAt(m.t.Context(), m.control, time.Now().Add(20*oneDay), false)
 	m.must(err)
 	if m.check(m.control, m.jobs); len(m.jobs) > 0 {

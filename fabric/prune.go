@@ -36,6 +36,7 @@ type pruned struct {
 	Policy uint64 `json:"policy"` // its version
 	// FilesBefore is when the newest job ended whose files have ever gone before it.
 	FilesBefore time.Time `json:"files_before"`
+	Applied     expiries  `json:"applied,omitempty"`
 }
 
 // FilesGoneBefore returns before which time jobs have ended whose files the retention has
@@ -94,11 +95,6 @@ func (c *Control) Pruned() entropy.PruneReport {
 
 // runPrune applies the retention once a day, and when somebody asks for it.
 func (c *Control) runPrune(ctx context.Context) {
-	if last, err := readNote[pruned](c.cfg.DataDir, pruneFile); err == nil && last != nil { // without it more is looked at, and no more removed
-		c.pruning.Lock()
-		c.pruning.last = *last
-		c.pruning.Unlock()
-	}
 	for least := time.Minute; ; {
 		c.pruning.Lock()
 		wait := time.Until(c.pruning.last.At.Add(24 * time.Hour))
@@ -165,6 +161,11 @@ func (c *Control) prune(ctx context.Context, now time.Time, dry bool) (r entropy
 	}
 	if err := c.journal.Narrow(ctx, cut); err != nil {
 		return r, err
+	}
+	if !dry {
+		c.pruning.Lock()
+		c.pruning.last.Applied = c.pruning.last.Applied.with(keep, now)
+		c.pruning.Unlock()
 	}
 	if err := c.dropExpiredOutput(ctx, s, cut, &r); err != nil {
 		return r, err
@@ -247,7 +248,7 @@ func (c *Control) notePruned(r entropy.PruneReport, policy uint64, files time.Ti
 	if files.After(last.FilesBefore) {
 		last.FilesBefore = files
 	}
-	note := pruned{r, policy, last.FilesBefore}
+	note := pruned{r, policy, last.FilesBefore, last.Applied}
 	c.pruning.Unlock()
 	c.reserve.release(forNote) // other writers may have used up the prune's share
 	return writeNote(c.cfg.DataDir, pruneFile, &note)

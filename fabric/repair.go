@@ -21,6 +21,9 @@ import (
 // others have seen more than it has.
 func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, err error) {
 	path := filepath.Join(dir, JournalFile)
+	if err := journal.CheckRestored(path); err != nil {
+		return r, "", err
+	}
 	if _, err := os.Stat(path); err != nil {
 		return r, "", entropy.Errorf(entropy.CodeNotFound, "no journal found in %s", dir).WithHint("set --data to a control plane's data directory")
 	}

@@ -34,6 +34,8 @@ type Restoration struct {
 	Tokens []entropy.TokenInfo `json:"valid_tokens,omitempty"`
 	// Held is as in [HeldByTakeover].
 	Held []entropy.JobID `json:"held,omitempty"`
+	// Started has the --no-retry jobs that were running. Each fails as lost unless its worker still has it.
+	Started []entropy.JobID `json:"started,omitempty"`
 	// OlderFormat is true if an earlier release wrote the journal, and can still start on it.
 	OlderFormat bool `json:"older_format,omitempty"`
 }
@@ -115,7 +117,8 @@ func (r *Restoration) takeOver(ctx context.Context, path string, files *backup.R
 		return unusableJournal(ctx, err)
 	}
 	files.Epoch = r.Start.Epoch
-	r.Held, err = noteTakeover(ctx, dir, path)
+	t, err := noteTakeover(ctx, dir, path)
+	r.Held, r.Started = t.Hold, t.Started
 	if err = errors.Join(err, r.describe(ctx, path)); err != nil {
 		if !journalDamaged(files) {
 			return err
@@ -150,11 +153,15 @@ func partlyRestored(dir string) bool {
 	return err == nil
 }
 
-// restoreAlarms reports a partial restore.
-func (c *Control) restoreAlarms() []string {
-	if !partlyRestored(c.cfg.DataDir) {
-		return nil
+// restoreAlarms reports a partial restore, and workers whose credentials a takeover has lost.
+func (c *Control) restoreAlarms() (alarms []string) {
+	if partlyRestored(c.cfg.DataDir) {
+		path := filepath.Join(c.cfg.DataDir, damageFile)
+		alarms = append(alarms, "the data directory was restored from a damaged backup; "+path+" lists the affected files, and removing it clears this alarm")
 	}
-	path := filepath.Join(c.cfg.DataDir, damageFile)
-	return []string{"the data directory was restored from a damaged backup; " + path + " lists the affected files, and removing it clears this alarm"}
+	if ids := c.auth.UnknownWorkers(); len(ids) > 0 && entropy.Generation(c.journal.Epoch()) > 0 {
+		alarms = append(alarms, fmt.Sprintf("unknown workers are being refused: %v; if they joined after the data from which this control plane was restored or promoted, "+
+			"restart each with a new token in --token-file; create one with: entropy token create --role join", ids))
+	}
+	return alarms
 }

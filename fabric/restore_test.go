@@ -1,6 +1,7 @@
 package fabric_test
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -175,4 +176,81 @@ func TestStaleDirectoryIsRefused(t *testing.T) {
 		backUp(t, old) // as advised
 		old = dir
 	}
+}
+
+// proves J-7, P-4: a restore lists a --no-retry job that was running at the backup. If it has
+// finished since, it fails with the true reason and does not run again.
+func TestRestoreOfRunningNoRetryJob(t *testing.T) {
+	t.Parallel()
+	m, ctx := newModel(t, 1, t.TempDir(), ""), t.Context()
+	m.startJob("once", entropy.JobSpec{Retry: entropy.RetryPolicy{NoRetry: true}})
+	from := backUp(t, m.dir)
+	m.stop()
+	m.dir = t.TempDir()
+	if r := restoreInto(t, from, m.dir); !slices.Equal(r.Started, []entropy.JobID{"once"}) || len(r.Held) > 0 {
+		t.Errorf("started %v, held %v", r.Started, r.Held)
+	}
+	m.start()
+	m.register()
+	j, err := m.control.Service().Job(ctx, "once")
+	if err != nil || j.State != entropy.Failed || j.Reason != entropy.ReasonLost {
+		t.Fatalf("%+v, %v", j, err)
+	}
+	for _, message := range []string{j.Message, j.Attempts[0].Message} {
+		if !strings.Contains(message, "may have finished before the control plane was restored") {
+			t.Errorf("the message is %q", message)
+		}
+	}
+}
+
+// proves P-4 (upgrades): a worker of 9d1e97c gets only jobs whose files it supports, also after a
+// restart of the control plane, and the others say why they wait.
+func TestOldWorkerGetsOnlyItsJobs(t *testing.T) {
+	t.Parallel()
+	m, ctx := newModel(t, 1, t.TempDir(), ""), t.Context()
+	m.fails = map[entropy.JobID]int{"content": 7}
+	m.run(entropy.Submission{ID: "content", Spec: entropy.JobSpec{Command: []string{"true"}, Artifacts: []string{"*"}}}, false)
+	in := []entropy.Input{{Path: "a", SHA256: sumOf("content"), Size: 7}, {Path: "b", SHA256: sumOf("content"), Size: 7}}
+	script := []string{"sh", "-c", `exec "$ENTROPY_INPUT_DIR/$0" "$@"`, "a"}
+	specs := map[entropy.JobID]entropy.JobSpec{
+		"old-plain":  {Command: []string{"true"}, Artifacts: []string{"out/*.txt"}},
+		"old-script": {Command: script, Inputs: in[:1]},
+		"old-input":  {Command: []string{"sh", "-c", "cat $ENTROPY_INPUT_DIR/*"}, Inputs: in},
+		"new-script": {Command: script, Inputs: in},
+		"new-input":  {Command: []string{"./a"}, Inputs: in[:1]},
+		"new-deep":   {Command: []string{"true"}, Artifacts: []string{"**/*.txt"}},
+		"new-braces": {Command: []string{"true"}, Artifacts: []string{"*.{a,b}"}},
+	}
+	claim := func(labels map[string]string, want string, n int) {
+		t.Helper()
+		r, err := m.worker.Register(ctx, entropy.Registration{Nonce: entropy.NewID(), BootID: "boot", SpoolID: "spool", Slots: 20, KeyHash: "key", Labels: labels})
+		m.must(err)
+		for seq := uint64(1); n > 0; seq++ {
+			got, err := m.worker.Claim(ctx, entropy.ClaimRequest{Incarnation: r.Incarnation, ClaimSeq: seq, Want: 20})
+			m.must(err)
+			for _, a := range got.Assignments {
+				if n--; !strings.HasPrefix(string(a.JobID), want) {
+					t.Fatalf("a worker with %v got %s", labels, a.JobID)
+				}
+				_, err = m.control.Service().Cancel(ctx, a.JobID, entropy.Operation{})
+				m.must(err)
+			}
+		}
+	}
+	for _, suffix := range []string{"-before", "-after"} {
+		for id, spec := range specs {
+			r, err := m.control.Service().Submit(ctx, []entropy.Submission{{ID: id + entropy.JobID(suffix), Spec: spec}})
+			m.must(cmp.Or(err, r[0].Err()))
+		}
+		if suffix == "-before" {
+			m.restart()
+		}
+	}
+	claim(map[string]string{"arch": "amd64"}, "old-", 6)
+	for _, id := range []entropy.JobID{"new-deep-before", "new-input-after"} {
+		if x, err := m.control.Service().Explain(ctx, id); err != nil || len(x.Causes) != 1 || x.Causes[0].Code != "old_release" {
+			t.Errorf("%s: %+v, %v", id, x, err)
+		}
+	}
+	claim(map[string]string{"arch": "amd64", entropy.LabelSecrets: "yes"}, "new-", 8)
 }

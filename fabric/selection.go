@@ -86,11 +86,10 @@ func (s *selection) judgeJob(e journal.Ended, size int64, tied ruleSet, now, sin
 	if goes {
 		s.take(e)
 	}
-	output := func(u *ruleUse) entropy.Duration { return u.Output }
-	if tied.expired(output, e.FinishedAt, now) && !tied.expired(output, e.FinishedAt, since) {
+	if tied.expired(outputAge, e.FinishedAt, now) && !tied.expired(outputAge, e.FinishedAt, since) {
 		s.output = append(s.output, e)
 	}
-	if tied.expired(func(u *ruleUse) entropy.Duration { return u.Files }, e.FinishedAt, now) {
+	if tied.expired(filesAge, e.FinishedAt, now) {
 		s.noFiles[e.No] = true
 		if e.FinishedAt.After(s.filesTo) {
 			s.filesTo = e.FinishedAt

@@ -49,6 +49,9 @@ func RunStandby(ctx context.Context, client *entropy.Client, dir string, told fu
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
+	if err := backup.CheckRestored(dir); err != nil {
+		return err
+	}
 	if state, err := backup.ReadState(dir); err != nil {
 		return err
 	} else if state == nil {

@@ -22,6 +22,10 @@ const takeoverFile = "takeover.json"
 type takeover struct {
 	Hold []entropy.JobID `json:"hold"`
 	Done bool            `json:"done,omitempty"` // they were held, and may have been released since
+	// Running has the assignments that had started. They may have ended in the lost history.
+	Running []entropy.AssignmentID `json:"running,omitempty"`
+	// Started has the --no-retry jobs among them. They never start again, so they need no hold.
+	Started []entropy.JobID `json:"started,omitempty"`
 }
 
 const holdReason = "it is a --no-retry job and may already have run before the control plane was restored or promoted"
@@ -37,23 +41,47 @@ func HeldByTakeover(dir string) ([]entropy.JobID, error) {
 }
 
 // noteTakeover records in dir which jobs of the journal at path the next start must hold.
-func noteTakeover(ctx context.Context, dir, path string) (hold []entropy.JobID, err error) {
+func noteTakeover(ctx context.Context, dir, path string) (t takeover, err error) {
 	r, err := journal.OpenReader(ctx, path)
 	if err != nil {
-		return nil, err
+		return t, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	if hold, err = unstartedNoRetry(ctx, r); err != nil {
-		return nil, fmt.Errorf("list the --no-retry jobs: %w", err)
+	if t.Hold, err = unstartedNoRetry(ctx, r); err == nil {
+		err = r.EachLeased(ctx, t.noteRunning)
+	}
+	if err != nil {
+		return takeover{}, fmt.Errorf("list the --no-retry jobs: %w", err)
 	}
 	owner, err := os.Stat(filepath.Join(dir, JournalFile))
 	if err == nil {
-		err = writeNote(dir, takeoverFile, takeover{Hold: hold})
+		err = writeNote(dir, takeoverFile, t)
 	}
 	if err != nil {
-		return nil, err
+		return takeover{}, err
 	}
-	return hold, system.GiveTo(filepath.Join(dir, takeoverFile), owner) // root may do this for a service
+	return t, system.GiveTo(filepath.Join(dir, takeoverFile), owner) // root may do this for a service
+}
+
+func (t *takeover) noteRunning(j *entropy.Job) error {
+	if n := len(j.Attempts); n > 0 {
+		t.Running = append(t.Running, j.Attempts[n-1].Assignments()...)
+	}
+	if j.Spec.Retry.NoRetry && j.State == entropy.Running {
+		t.Started = append(t.Started, j.ID)
+	}
+	return nil
+}
+
+// takenOver returns [actors.Config.TakenOver].
+func (c *Control) takenOver() map[entropy.AssignmentID]bool {
+	ids := make(map[entropy.AssignmentID]bool)
+	if t, err := readNote[takeover](c.cfg.DataDir, takeoverFile); err == nil && t != nil { // finishTakeover reports an error
+		for _, id := range t.Running {
+			ids[id] = true
+		}
+	}
+	return ids
 }
 
 // unstartedNoRetry returns the --no-retry jobs that could still start; an array stands for its

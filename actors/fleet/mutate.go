@@ -189,7 +189,10 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 		if has[h.AssignmentID] {
 			continue
 		}
-		end.AssignmentID = h.AssignmentID
+		end := end
+		if end.AssignmentID = h.AssignmentID; s.cfg.TakenOver[h.AssignmentID] {
+			end.Message = "worker " + string(w.ID) + " no longer has the job; it may have finished before the control plane was restored or promoted"
+		}
 		if err := s.cfg.Jobs.EndLease(ctx, h.JobID, end); err != nil {
 			return nil, err
 		}

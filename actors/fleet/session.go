@@ -54,6 +54,7 @@ type Config struct {
 	Epoch     uint64
 	ClusterID string
 	Logger    *slog.Logger
+	TakenOver map[entropy.AssignmentID]bool // they may have ended in a history that a restore or promotion lost
 }
 
 // Verdict tells a session what came of an assignment that a heartbeat named.

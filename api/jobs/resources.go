@@ -285,6 +285,10 @@ type Demand struct {
 	RunTimeout     core.Duration     `json:"run_timeout,omitzero"`
 	Nodes          *Nodes            `json:"nodes,omitempty"`
 	Array          *ArrayMember      `json:"array,omitempty"` // only of an array with MaxRunning; without the index
+
+	// NewFileRules is set if the job's inputs or artifact patterns need a worker newer than
+	// release 9d1e97c. It is derived from the spec, and not stored.
+	NewFileRules bool `json:"-"`
 }
 
 // Demand returns what s demands. It shares its maps with s.
@@ -294,11 +298,15 @@ func (s *JobSpec) Demand() Demand {
 		limited = &ArrayMember{Of: a.Of, MaxRunning: a.MaxRunning}
 	}
 	return Demand{Require: s.required(), Resources: s.Resources, GPU: s.GPU, GPUMemory: s.GPUMemory, AnyOf: s.AnyOf, Image: s.Image, Handler: s.Handler, Priority: s.Priority,
-		Preemptible: s.Preemptible, ConcurrencyKey: s.ConcurrencyKey, RunTimeout: s.RunTimeout, Nodes: s.Nodes, Array: limited}
+		Preemptible: s.Preemptible, ConcurrencyKey: s.ConcurrencyKey, RunTimeout: s.RunTimeout, Nodes: s.Nodes, Array: limited, NewFileRules: s.needsNewFileRules()}
 }
 
 // Spec returns a spec that demands d and says nothing else. It shares its maps with d.
 func (d *Demand) Spec() JobSpec {
-	return JobSpec{Require: d.Require, Resources: d.Resources, GPU: d.GPU, GPUMemory: d.GPUMemory, AnyOf: d.AnyOf, Image: d.Image, Handler: d.Handler, Priority: d.Priority,
+	var artifacts []string
+	if d.NewFileRules {
+		artifacts = []string{"**"} // stands for whatever needed them
+	}
+	return JobSpec{Artifacts: artifacts, Require: d.Require, Resources: d.Resources, GPU: d.GPU, GPUMemory: d.GPUMemory, AnyOf: d.AnyOf, Image: d.Image, Handler: d.Handler, Priority: d.Priority,
 		Preemptible: d.Preemptible, ConcurrencyKey: d.ConcurrencyKey, RunTimeout: d.RunTimeout, Nodes: d.Nodes, Array: d.Array}
 }

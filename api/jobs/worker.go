@@ -79,13 +79,13 @@ func (w *Worker) Carries(require map[string]string) bool {
 }
 
 // Offers reports whether the worker can run the job at all: it has the handler,
-// or a container runtime for the image, and for one of the job's needs it carries
+// or a container runtime for the image, its release supports the job's files, and for one of the job's needs it carries
 // the labels and has the resources, be they free or not.
 func (w *Worker) Offers(s *JobSpec) bool {
 	if s.Handler != "" && !slices.Contains(w.Handlers, s.Handler) {
 		return false
 	}
-	if s.Image != "" && w.Labels[LabelContainer] == "" {
+	if s.Image != "" && w.Labels[LabelContainer] == "" || w.hasOldFileRules() && s.needsNewFileRules() {
 		return false
 	}
 	return slices.ContainsFunc(s.Needs(), func(n Need) bool { return w.Carries(n.Require) && w.Resources.Fits(n.Resources) && n.devices(w) })

@@ -194,6 +194,7 @@ type LogChunk struct {
 	Attempt int    `json:"attempt"`
 	Members int    `json:"members,omitempty"` // how many the attempt has, of a job on several hosts
 	EOF     bool   `json:"eof"`               // the attempt has ended and all it wrote has been read
+	Pruned  bool   `json:"pruned,omitempty"`  // retention has removed whatever the attempt wrote
 }
 
 // WorkerInfo is a worker as the fabric sees it now.
@@ -226,7 +227,8 @@ type BackupStatus struct {
 	VerifiedAt   *time.Time    `json:"verified_at,omitempty"`   // as At, if that backup was read back and no scrub has found it damaged
 	ScrubbedAt   *time.Time    `json:"scrubbed_at,omitempty"`   // when all backups in the location were last checked
 	Damage       string        `json:"damage,omitempty"`        // what is wrong with the stored backups
-	DamagedFiles int           `json:"damaged_files,omitempty"` // files that the last backup found damaged in the data directory
+	DamagedFiles int           `json:"damaged_files,omitempty"` // files that the last backup found damaged or missing in the data directory
+	NotRotated   string        `json:"not_rotated,omitempty"`   // why older backups could not be removed
 	Interval     core.Duration `json:"interval,omitempty"`      // between scheduled backups; 0: none are scheduled
 }
 

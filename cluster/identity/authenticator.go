@@ -40,6 +40,7 @@ type Authenticator struct {
 
 	sessionKey []byte
 	codes      codes
+	unknown    unknownWorkers
 
 	run       string    // names this process to those who sign; see [entropy.Run]
 	began     time.Time // when the run did
@@ -146,7 +147,11 @@ func (a *Authenticator) Authenticate(r *http.Request) (entropy.Principal, error)
 // zero time means never. It admits a signed call once, and makes r.Body one that ends
 // in an error unless it is the body that was signed.
 func (a *Authenticator) Identify(r *http.Request) (entropy.Principal, time.Time, error) {
-	return a.identify(r, false)
+	p, expires, err := a.identify(r, false)
+	if err != nil {
+		a.noteUnknown(r)
+	}
+	return p, expires, err
 }
 
 // identify is Identify; known says that it has admitted the request before.

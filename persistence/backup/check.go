@@ -52,7 +52,7 @@ func (c *checker) read(ctx context.Context, sum string) ([]byte, error) {
 			return b, nil
 		}
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.EIO):
-		if _, err := c.from.get(ctx, formatFile); err != nil {
+		if err := c.reachable(ctx); err != nil {
 			return nil, entropy.Errorf(entropy.CodeUnavailable, "the backup location has become unreadable: %v", err).WithHint("check that its disk is mounted")
 		}
 	case !errors.Is(err, errDamaged):
@@ -60,6 +60,17 @@ func (c *checker) read(ctx context.Context, sum string) ([]byte, error) {
 	}
 	c.sizes[sum] = -1
 	return nil, errDamaged
+}
+
+// reachable returns an error if the whole location has gone, and not just its format file.
+func (c *checker) reachable(ctx context.Context) error {
+	_, err := c.from.get(ctx, formatFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		if names, listErr := lists(ctx, c.from); listErr == nil && len(names) > 0 {
+			return nil
+		}
+	}
+	return err
 }
 
 // intact reports whether all the parts can be restored. It reads each blob only once.
@@ -136,7 +147,7 @@ func (w *taking) verifyJournal() error {
 		WithHint("inspect it with: entropy verify --journal-only --data %[1]s; then restore a backup, or stop the control plane and run: entropy repair --data %[1]s", w.conf.Dir)
 }
 
-// download writes a database of the backup to a new file.
+// download writes a file of the backup to a new file.
 func (w *taking) download(e *entry, name string) (err error) {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -145,8 +156,11 @@ func (w *taking) download(e *entry, name string) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	for _, p := range e.Parts {
 		b, err := w.check.read(w.ctx, p.Blob)
+		if err == nil && (p.Off < 0 || p.Len < 0 || p.Off+p.Len > int64(len(b))) {
+			err = errDamaged
+		}
 		if err == nil {
-			_, err = f.Write(b)
+			_, err = f.Write(b[p.Off : p.Off+p.Len])
 		}
 		if err != nil {
 			return err

@@ -19,7 +19,8 @@ const AnyLocation = "*"
 
 // admit checks, without writing, that the location is the expected one and belongs to the
 // cluster. The format of a new location is zero.
-func (s *storage) admit(ctx context.Context, cluster, id string) (format, error) {
+func (s *storage) admit(ctx context.Context, cluster string, conf *Config) (format, error) {
+	id := conf.LocationID
 	f, err := s.format(ctx)
 	if err == nil && f.ClusterID != cluster {
 		if inferred, ok := s.inferFormat(ctx); ok {
@@ -27,13 +28,14 @@ func (s *storage) admit(ctx context.Context, cluster, id string) (format, error)
 		}
 	}
 	isNew := errors.Is(err, fs.ErrNotExist)
-	hint := "mount its disk; if you replaced or emptied the location on purpose, run once: entropy backup --to %s --init"
-	if s.key != nil { // without the flag, the new location would be unencrypted
-		hint += " --backup-key-file FILE"
-	}
+	const hint = "mount its disk; if you replaced or emptied the location on purpose, run once: entropy backup --to %s --init"
+	args := Location{Place: conf.Place, KeyFile: conf.KeyFile}.Args(conf.Dir) // without the key, the new location would be unencrypted
 	switch {
 	case isNew && id != "":
-		return f, entropy.Errorf(entropy.CodeUnavailable, "the earlier backups in %s are gone: its disk may not be mounted", s.place).WithHint(hint, s.place)
+		if err := s.mustBeEmpty(ctx); err != nil {
+			return f, err
+		}
+		return f, entropy.Errorf(entropy.CodeUnavailable, "the earlier backups in %s are gone: its disk may not be mounted", s.place).WithHint(hint, args)
 	case isNew:
 		return f, s.mustBeEmpty(ctx)
 	case err != nil:
@@ -41,7 +43,7 @@ func (s *storage) admit(ctx context.Context, cluster, id string) (format, error)
 	case f.ClusterID != cluster:
 		return f, entropy.Errorf(entropy.CodeConflict, "the destination holds backups of cluster %s, but this is cluster %s", f.ClusterID, cluster).WithHint("use a separate destination for each control plane")
 	case id != "" && id != AnyLocation && id != f.ID && !f.inferred:
-		return f, entropy.Errorf(entropy.CodeUnavailable, "%s is not the location of the earlier backups: another disk may be mounted there, or none", s.place).WithHint(hint, s.place)
+		return f, entropy.Errorf(entropy.CodeUnavailable, "%s is not the location of the earlier backups: another disk may be mounted there, or none", s.place).WithHint(hint, args)
 	}
 	return f, nil
 }
@@ -52,7 +54,8 @@ func (s *storage) mustBeEmpty(ctx context.Context) error {
 	names, err := lists(ctx, s.raw)
 	if err == nil && len(names) > 0 {
 		if _, err = s.format(ctx); errors.Is(err, fs.ErrNotExist) { // unless a first backup has just finished
-			return entropy.Errorf(entropy.CodeConflict, "%s contains backups, but its file named format is missing", s.place).WithHint("put the file back, or use a new, empty location")
+			return entropy.Errorf(entropy.CodeConflict, "%s contains backups, but its file named format is missing", s.place).
+				WithHint("put the file back, or use a new, empty location; the backups can still be restored")
 		}
 	}
 	return err
@@ -60,13 +63,13 @@ func (s *storage) mustBeEmpty(ctx context.Context) error {
 
 // claim gives a location that admit accepts an intact format file, and returns its ID. The
 // caller holds the lock.
-func (s *storage) claim(ctx context.Context, cluster, id string) (string, error) {
-	f, err := s.admit(ctx, cluster, id)
+func (s *storage) claim(ctx context.Context, cluster string, conf *Config) (string, error) {
+	f, err := s.admit(ctx, cluster, conf)
 	if err != nil || f.ID != "" {
 		return f.ID, err
 	}
 	f = format{Format: plainFormat, ClusterID: cluster, ID: rand.Text()}
-	if id != "" && id != AnyLocation {
+	if id := conf.LocationID; id != "" && id != AnyLocation {
 		f.ID = id
 	}
 	if s.key != nil {

@@ -6,9 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/shell"
 )
 
 // Location says where backups are stored and how to open them.
@@ -19,6 +22,25 @@ type Location struct {
 	KeyFile string
 	// Timeout limits each read, write and listing. 0 means five minutes.
 	Timeout time.Duration
+}
+
+// Args returns the location and the flags for it and a data directory, as the backup commands
+// take them. The paths are absolute and quoted for a shell.
+func (l Location) Args(dir string) string {
+	args := []string{Absolute(l.Place), "--data", Absolute(dir)}
+	if l.KeyFile != "" {
+		args = append(args, "--backup-key-file", Absolute(l.KeyFile))
+	}
+	return shell.Words(args...)
+}
+
+// Absolute returns the spelling of a path or an S3 location that does not depend on the working
+// directory.
+func Absolute(place string) string {
+	if abs, err := filepath.Abs(place); err == nil && !strings.Contains(place, "://") {
+		return abs
+	}
+	return strings.TrimRight(place, "/")
 }
 
 const defaultTimeout = 5 * time.Minute
@@ -81,10 +103,21 @@ func (s *storage) backups() target {
 // mustExist refuses a location that has no backups, or that the key does not open.
 func (s *storage) mustExist(ctx context.Context) error {
 	_, err := s.format(ctx)
-	if errors.Is(err, fs.ErrNotExist) {
-		return entropy.Errorf(entropy.CodeNotFound, "no backups found in %s", s.place).WithHint("use the location that the backup was written to")
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
-	return err
+	if _, ok := s.inferFormat(ctx); ok {
+		return nil
+	}
+	names, err := lists(ctx, s.raw)
+	switch {
+	case err != nil:
+		return err
+	case len(names) > 0:
+		return entropy.Errorf(entropy.CodeInvalid, "%s contains backups, but its file named format is missing and the newest backup cannot be read", s.place).
+			WithHint("if the backups are encrypted, name their key with --backup-key-file FILE; if they are not, omit that flag")
+	}
+	return entropy.Errorf(entropy.CodeNotFound, "no backups found in %s", s.place).WithHint("use the location that the backup was written to")
 }
 
 // format reads the format file and checks the key against it. The error matches

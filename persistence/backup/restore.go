@@ -157,7 +157,7 @@ func (w *restoring) file(e *entry) error {
 		return nil
 	}
 	if e.omitted {
-		w.result.Damaged = append(w.result.Damaged, Damage{e.Path, "it was left out because it was already damaged in the data directory"})
+		w.result.Damaged = append(w.result.Damaged, Damage{e.Path, "it was left out because it was already damaged or missing in the data directory"})
 		return nil
 	}
 	name := w.into.path(e.Path)

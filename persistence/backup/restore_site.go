@@ -11,35 +11,19 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/atomicfile"
 	"github.com/entropy-fabric/entropy/persistence"
+	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// During a restore the journal's file holds placeholder, which no release opens as a database.
-// The last step renames the real journal over it.
+// During a restore the journal's file holds placeholder. The last step renames the real journal over it.
 const (
 	journalFile   = "journal.db"
-	stagedJournal = journalFile + ".restoring"
-	placeholder   = "entropy restore has not finished in this directory. Run it again.\n"
+	stagedJournal = journalFile + journal.RestoreSuffix
+	placeholder   = journal.RestorePlaceholder
 	lostAndFound  = "lost+found" // at the top of every ext4 file system
 )
 
 // CheckRestored returns an error if a restore into dir has started and not finished.
-func CheckRestored(dir string) error {
-	if !unfinished(dir) {
-		return nil
-	}
-	return entropy.Errorf(entropy.CodeConflict, "the restore into %s has not finished", dir).
-		WithHint("run it again: entropy restore LOCATION --data %s", dir)
-}
-
-func unfinished(dir string) bool {
-	path := filepath.Join(dir, journalFile)
-	// Check the size first: closing a real journal would drop this process's SQLite locks on it.
-	if info, err := os.Stat(path); err != nil || info.Size() != int64(len(placeholder)) {
-		return false
-	}
-	b, err := os.ReadFile(path)
-	return err == nil && string(b) == placeholder
-}
+func CheckRestored(dir string) error { return journal.CheckRestored(filepath.Join(dir, journalFile)) }
 
 // site is the locked directory that a restore writes into.
 type site struct {
@@ -59,10 +43,7 @@ func openSite(dir string) (*site, error) {
 		return nil, err
 	}
 	if err = checkVacant(dir); err == nil { // another restore may have finished meanwhile
-		err = s.fault(s.clear())
-	}
-	if err == nil {
-		err = s.fault(atomicfile.Write(s.lock.Join(journalFile), []byte(placeholder), 0o600))
+		err = s.fault(s.mark())
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.lock.Close())
@@ -70,10 +51,22 @@ func openSite(dir string) (*site, error) {
 	return s, nil
 }
 
+// mark leaves only the placeholder in the directory. A directory with restored files must never
+// lack it, and one that is there is not written again: the disk may be full.
+func (s *site) mark() error {
+	path := s.lock.Join(journalFile)
+	if _, err := os.Stat(path); err != nil {
+		if err := atomicfile.Write(path, []byte(placeholder), 0o600); err != nil {
+			return err
+		}
+	}
+	return s.clear()
+}
+
 // checkVacant refuses a directory with files that a restore must not remove.
 func checkVacant(dir string) error {
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) || unfinished(dir) {
+	if errors.Is(err, fs.ErrNotExist) || CheckRestored(dir) != nil {
 		return nil
 	}
 	for _, e := range entries {

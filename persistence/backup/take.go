@@ -37,6 +37,11 @@ type Config struct {
 	Keep int
 	// Without are the paths below Dir that are left out: what can be made anew.
 	Without []string
+	// Lost gets the paths that the previous backup has and the absolute Dir no longer has. It
+	// returns those that should still exist, and the backup keeps their copies. Nil means none.
+	Lost func(ctx context.Context, dir string, gone []string) ([]string, error)
+	// Repair writes the backup's copies of damaged and missing files into Dir.
+	Repair  bool
 	Version string
 	// Progress is told now and then how much was read. Nil means that nobody is.
 	Progress func(bytes int64)
@@ -68,8 +73,14 @@ type Findings struct {
 	// DamagedFiles no longer match their hash in the data directory. The backup has the
 	// previous backup's copy of each, unless it is also in Omitted.
 	DamagedFiles []string `json:"damaged_files,omitempty"`
-	Omitted      []string `json:"omitted,omitempty"`
-	Warnings     []string `json:"warnings,omitempty"`
+	// MissingFiles should be in the data directory and are not. They are kept like DamagedFiles.
+	MissingFiles []string `json:"missing_files,omitempty"`
+	// RepairedFiles were damaged or missing until [Config.Repair] put them back.
+	RepairedFiles []string `json:"repaired_files,omitempty"`
+	Omitted       []string `json:"omitted,omitempty"`
+	// NotRotated says why older backups could not be removed. It is also one of the Warnings.
+	NotRotated string   `json:"not_rotated,omitempty"`
+	Warnings   []string `json:"warnings,omitempty"`
 }
 
 // The sizes of blobs. The pieces of a database are small, since a change touches one page
@@ -104,12 +115,12 @@ func Take(ctx context.Context, conf Config) (r Result, err error) {
 		return r, err
 	}
 	r.Place = conf.Place
-	before, err := s.admit(ctx, r.ClusterID, conf.LocationID) // before the lock creates a directory
+	before, err := s.admit(ctx, r.ClusterID, &conf) // before the lock creates a directory
 	if err != nil {
 		return r, err
 	}
 	err = withLock(ctx, s, conf.Now, func(ctx context.Context, l *lock) (err error) {
-		if r.LocationID, err = s.claim(ctx, r.ClusterID, conf.LocationID); err != nil {
+		if r.LocationID, err = s.claim(ctx, r.ClusterID, &conf); err != nil {
 			return err
 		}
 		return takeAndPrune(ctx, &conf, s.backups(), l, &r)
@@ -136,7 +147,9 @@ func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Resul
 	if err != nil {
 		return err
 	}
-	err = w.run(names, l)
+	if err = w.run(names, l); err == nil && conf.Repair {
+		w.repair()
+	}
 	if cerr := w.close(); cerr != nil {
 		r.Warnings = append(r.Warnings, "cannot remove the backup's working directory: "+cerr.Error())
 	}
@@ -153,6 +166,9 @@ func takeAndPrune(ctx context.Context, conf *Config, t target, l *lock, r *Resul
 	r.Verified = true
 	if conf.Keep > 0 { // unlisted pieces may belong to a running backup of 38b9197, which takes no lock
 		if r.Removed, err = prune(ctx, t, l, conf.Keep); err != nil { // a retry would rotate one more away
+			if ctx.Err() == nil {
+				r.NotRotated = err.Error()
+			}
 			r.Warnings = append(r.Warnings, fmt.Sprintf("backup %s is verified, but removing older ones did not finish: %v; the next backup tries again", r.Name, err))
 		}
 	}
@@ -286,6 +302,9 @@ func (w *taking) store() error {
 		}
 	}
 	if err := w.flush(); err != nil {
+		return err
+	}
+	if err := w.keepMissing(); err != nil {
 		return err
 	}
 	if err := errors.Join(w.lines.Encode(line{End: &w.result.Files}), w.listed.Close()); err != nil {

@@ -280,3 +280,23 @@ func TestDamagedFormatFile(t *testing.T) {
 		}
 	}
 }
+
+// proves P-4: backups restore without their format file, and the wrong key is not taken for an
+// empty location.
+func TestMissingFormatFile(t *testing.T) {
+	t.Parallel()
+	dir, place, key := dataDir(t), t.TempDir(), filepath.Join(t.TempDir(), "key")
+	r := take(t, dir, place, 0)
+	if _, err := CreateKey(key); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(place, formatFile)); err != nil {
+		t.Fatal(err)
+	}
+	wantRestored(t, place, "admin.token", "secret")
+	wantScrub(t, Location{Place: place}, dir, 1, 0, 0)
+	_, err := Location{Place: place, KeyFile: key}.List(t.Context())
+	wantError(t, err, "format is missing")
+	_, err = Take(t.Context(), Config{Dir: dir, Place: place, LocationID: r.LocationID})
+	wantError(t, err, "format is missing")
+}

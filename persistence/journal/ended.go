@@ -233,3 +233,30 @@ func (j *Journal) ForgetOperations(ctx context.Context, before time.Time) (n int
 	}
 	return n, err
 }
+
+// EachJob calls f with every job and its ordinal. Like [Reader.EachQueued], it reads in pieces.
+func (r *Reader) EachJob(ctx context.Context, f func(no int64, j *entropy.Job)) error {
+	const sql = "SELECT " + jobColumns + " FROM job j " + jobJoins + " WHERE j.ordinal > ? ORDER BY j.ordinal LIMIT ?"
+	for after, more := int64(0), true; more; {
+		err := r.snapshot(ctx, func(c *conn) error { // a prune may remove a job at any time
+			var rows []stored
+			err := c.each(ctx, sql, []driver.Value{after, int64(queueRows)}, func(row []driver.Value) error {
+				rows = append(rows, scanJob(row))
+				return nil
+			})
+			more = len(rows) == queueRows
+			for i := 0; i < len(rows) && err == nil; i++ {
+				var j *entropy.Job
+				if j, err = rows[i].load(ctx, c); err == nil {
+					after = rows[i].ordinal
+					f(after, j)
+				}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

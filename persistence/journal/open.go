@@ -41,6 +41,9 @@ func Open(ctx context.Context, cfg Config) (_ *Journal, err error) {
 	if cfg.Path, err = filepath.Abs(cfg.Path); err != nil {
 		return nil, err
 	}
+	if err := CheckRestored(cfg.Path); err != nil {
+		return nil, err
+	}
 	start := time.Now()
 	w, err := openWriter(ctx, &cfg)
 	if err != nil {

@@ -50,7 +50,18 @@ func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error 
 	sql := `SELECT max(ordinal), group_concat(line, char(10)) FROM (SELECT ordinal, concat(id, ' ', ifnull(eligible_ms, 0), ' ', ` + word + `) AS line` +
 		pending + strconv.Itoa(queueRows) + `) HAVING count(*) > 0 LIMIT ?2`
 	kinds := make(queuedKinds)
-	return scan(ctx, r, sql, 1, func(lines string) error { return kinds.each(lines, f) },
+	newFiles, err := r.queuedWithNewFileRules(ctx)
+	if err != nil {
+		return err
+	}
+	each := func(q QueuedJob) error {
+		if newFiles[q.ID] {
+			d := *q.Demand
+			d.NewFileRules, q.Demand = true, &d
+		}
+		return f(q)
+	}
+	return scan(ctx, r, sql, 1, func(lines string) error { return kinds.each(lines, each) },
 		func(row []driver.Value) (string, error) { return str(row[1]), nil })
 }
 

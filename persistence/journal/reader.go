@@ -48,6 +48,9 @@ func OpenReader(ctx context.Context, path string) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := CheckRestored(abs); err != nil {
+		return nil, err
+	}
 	if err := exists(abs); err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ const (
 	NoWorkers       = "no_workers"        // nobody has ever joined
 	NoHandler       = "no_handler"        // no worker offers the job's Go handler
 	NoRuntime       = "no_container"      // no worker runs container images
+	OldRelease      = "old_release"       // the workers that would match are too old for its inputs or artifact patterns
 	NoLabel         = "no_label"          // no worker carries a required label
 	NoMatch         = "no_worker_matches" // each label is there, but not all on one worker
 	NoGPU           = "no_gpu"            // no worker has a GPU that would do
@@ -51,11 +52,14 @@ func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hu
 		return x.hurdles, true
 	}
 	if x.nobodyHere() {
+		x.tooOld()
 		return x.hurdles, false
 	}
 	x.policies()
 	x.key()
-	x.room()
+	if x.room(); slices.ContainsFunc(x.hurdles, func(h entropy.Hurdle) bool { return h.Code == Busy }) {
+		x.tooOld()
+	}
 	if len(x.hurdles) == 0 {
 		x.turn()
 	}
@@ -109,6 +113,7 @@ func (x *explainer) impossible() bool {
 	if spec.Image != "" && slices.ContainsFunc(all, func(n *node) bool { return n.worker.Offers(&withoutImage) }) {
 		x.add(NoRuntime, "", "no matching worker can run container images; install podman or docker on one and restart the worker")
 	}
+	x.tooOld()
 	for i := range x.g.needs {
 		x.missing(&x.g.needs[i], all)
 	}
@@ -116,6 +121,19 @@ func (x *explainer) impossible() bool {
 		x.excluded(all)
 	}
 	return true
+}
+
+// tooOld names the workers that could run the job if their release supported its files.
+func (x *explainer) tooOld() {
+	if !x.g.name.newFileRules {
+		return
+	}
+	withoutFiles := x.g.spec
+	withoutFiles.Artifacts = nil
+	old := slices.DeleteFunc(x.nodes(), func(n *node) bool { return !n.worker.Offers(&withoutFiles) || n.worker.Offers(&x.g.spec) })
+	if len(old) > 0 {
+		x.add(OldRelease, "", "the release of %s does not support inputs in the working directory or extended artifact patterns such as **; upgrade the worker", few(names(old)))
+	}
 }
 
 // missing says what one alternative lacks.

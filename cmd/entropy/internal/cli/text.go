@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"github.com/entropy-fabric/entropy/internal/shell"
 	"strconv"
 	"strings"
 	"unicode"
@@ -58,13 +59,4 @@ func Shorten(s string, n int) string {
 
 // ShellWords writes argv as a person would type it, quoting where a shell
 // would need it.
-func ShellWords(argv []string) string {
-	words := make([]string, len(argv))
-	for i, w := range argv {
-		words[i] = w
-		if w == "" || strings.ContainsAny(w, " \t\n\"'`$\\|&;<>()*?[]{}~#!") {
-			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(words, " ")
-}
+func ShellWords(argv []string) string { return shell.Words(argv...) }

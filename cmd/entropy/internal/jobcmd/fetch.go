@@ -171,7 +171,7 @@ func (f *fetcher) many(ctx context.Context, l *leaving, at *int) error {
 		f.retry.OK()
 		if err == io.EOF || h.Name != l.files[*at].Name {
 			f.deliver(l, *at).done <- entropy.Errorf(entropy.CodeNotFound, "the content of %s is missing on the control plane", l.files[*at].Name).
-				WithHint("run entropy verify on the control plane's host")
+				WithHint("unless retention has pruned it, run entropy verify on the control plane's host")
 			*at++
 			if err == nil {
 				return nil // ask again from here on
@@ -189,6 +189,11 @@ func (f *fetcher) many(ctx context.Context, l *leaving, at *int) error {
 // single downloads one file of a job's result.
 func (f *fetcher) single(ctx context.Context, l *leaving, at *int) error {
 	content, _, err := f.service.OpenArtifact(ctx, l.job, l.files[*at].Name)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound { // it was pruned, and the other jobs' files may not be
+		f.deliver(l, *at).done <- err
+		*at++
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -88,6 +88,8 @@ type logReader struct {
 	patience *cli.Patience
 	all      bool // of a job on several hosts all members are wanted: see severalLogs
 	lines    *int // print starts this many lines before the end; nil: at the query's offset
+
+	toldPruned bool
 }
 
 // next reads one piece and writes it. The query it returns asks for what follows.
@@ -102,6 +104,10 @@ func (l *logReader) next(ctx context.Context, q entropy.LogQuery) (entropy.LogQu
 	}
 	if l.all && chunk.Members > 0 {
 		return q, chunk, severalLogs{chunk.Attempt, chunk.Members}
+	}
+	if chunk.Pruned && !l.toldPruned {
+		l.toldPruned = true
+		l.a.Notef("the output of job %s was pruned under the retention rules", q.JobID)
 	}
 	l.patience.Limit = cli.WatchPatience
 	if _, err := l.out.Write(chunk.Data); err != nil {

@@ -19,7 +19,8 @@ plane's host, as the same user. The backup contains everything acknowledged befo
 started: jobs, logs, artifacts, checkpoints, the ledger, tokens and keys.
 
 The backup is read back and its journal is verified before older backups are removed. The
-exit code is 1 if it fails, or if files in the data directory are damaged.
+exit code is 1 if it fails, or if files in the data directory are damaged or missing. The
+backup keeps the previous copy of such a file, and --repair puts that copy back.
 
 Anyone who can read an unencrypted backup can impersonate any user. To encrypt backups,
 create a key with entropy backup keygen and pass it in --backup-key-file.
@@ -34,7 +35,7 @@ age of the last verified backup.`
 func backupCommand(a *cli.App) *cobra.Command {
 	var data, to, keyFile string
 	var keep int
-	var initialize bool
+	var initialize, repair bool
 	c := &cobra.Command{
 		Use:   "backup",
 		Short: "Back up a control plane's data directory",
@@ -48,9 +49,13 @@ func backupCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&to, "to", "", "backup `LOCATION`: a directory, or s3://BUCKET/PREFIX (default: that of the last backup)")
 	c.Flags().IntVar(&keep, "keep", 0, "number of backups to keep; older ones are removed (default: all)")
 	c.Flags().BoolVar(&initialize, "init", false, "accept a location that was emptied or replaced since the last backup")
+	c.Flags().BoolVar(&repair, "repair", false, "replace damaged and missing files in the data directory with their backed-up copies")
 	backupKeyVar(c.Flags(), &keyFile)
 	c.AddCommand(backupListCommand(a), backupVerifyCommand(a), backupKeygenCommand(a), backupDrillCommand(a))
 	return a.Command(c, func(ctx context.Context, _ []string) error {
+		if err := backup.CheckRestored(data); err != nil {
+			return err
+		}
 		if to == "" {
 			last, err := fabric.LastBackup(data)
 			if err != nil || last == nil {
@@ -62,7 +67,7 @@ func backupCommand(a *cli.App) *cobra.Command {
 			return cli.Usagef("--keep must not be negative").WithHint("omit it to keep all backups")
 		}
 		p := a.NewProgress(0, 0)
-		r, err := fabric.BackupWith(ctx, fabric.BackupRequest{Dir: data, Place: to, KeyFile: keyFile, Keep: keep, Init: initialize, Version: a.Version, Progress: func(n int64) { p.Add(0, n) }})
+		r, err := fabric.BackupWith(ctx, fabric.BackupRequest{Dir: data, Place: to, KeyFile: keyFile, Keep: keep, Init: initialize, Repair: repair, Version: a.Version, Progress: func(n int64) { p.Add(0, n) }})
 		p.Clear()
 		for _, warning := range r.Warnings {
 			a.Notef("warning: %s", warning)
@@ -70,15 +75,11 @@ func backupCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		verifyArgs := []string{r.Place, "--data", data}
-		if keyFile != "" {
-			verifyArgs = append(verifyArgs, "--backup-key-file", keyFile)
-		}
-		return reportBackup(a, &r, verifyArgs)
+		return reportBackup(a, &r, data, keyFile)
 	})
 }
 
-func reportBackup(a *cli.App, r *backup.Result, verifyArgs []string) error {
+func reportBackup(a *cli.App, r *backup.Result, data, keyFile string) error {
 	err := a.One(r, func() error {
 		a.Printf("Created backup %s in %s (cluster %s, position %s): %d files, %s, %s new, verified, in %s\n",
 			r.Name, r.Place, r.ClusterID, r.Position, r.Files, cli.Size(r.Bytes), cli.Size(r.Stored), r.Took.D().Round(time.Millisecond))
@@ -88,19 +89,30 @@ func reportBackup(a *cli.App, r *backup.Result, verifyArgs []string) error {
 		return nil
 	})
 	if r.Rotten > 0 {
-		a.Notef("warning: older backups may be damaged, but this one is intact; check and repair them with: entropy backup verify %s", cli.ShellWords(verifyArgs))
+		a.Notef("warning: older backups may be damaged, but this one is intact; check and repair them with: %s", fabric.VerifyBackupsCommand(r.Place, data, keyFile))
 	}
-	for _, file := range r.DamagedFiles {
-		fate := "the backup has the copy from the previous backup"
+	for _, file := range r.RepairedFiles {
+		a.Notef("repaired %s", cli.Printable(file))
+	}
+	bad := slices.Concat(r.DamagedFiles, r.MissingFiles)
+	for i, file := range bad {
+		state, fate := "damaged", "the backup has the copy from the previous backup"
+		if i >= len(r.DamagedFiles) {
+			state = "missing"
+		}
 		if slices.Contains(r.Omitted, file) {
 			fate = "it is not in the backup"
 		}
-		a.Notef("%s is damaged; %s", cli.Printable(file), fate)
+		a.Notef("%s is %s; %s", cli.Printable(file), state, fate)
 	}
-	if err == nil && len(r.DamagedFiles) > 0 {
-		return cli.Outcome{Code: cli.ExitError, Message: "found " + plural(len(r.DamagedFiles), "damaged file") + " in the data directory; check its disk, then replace each from a restored backup, or remove it"}
+	if err != nil || len(bad) == 0 {
+		return err
 	}
-	return err
+	advice := "put the copies back with: " + fabric.RepairFilesCommand(r.Place, data, keyFile)
+	if len(r.Omitted) == len(bad) {
+		advice = "replace each from another copy; if there is none, remove the file to accept its loss"
+	}
+	return cli.Outcome{Code: cli.ExitError, Message: "found " + plural(len(bad), "damaged or missing file") + " in the data directory; check its disk, then " + advice}
 }
 
 func backupListCommand(a *cli.App) *cobra.Command {

@@ -53,7 +53,7 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if len(r.Damaged) == 0 {
-			return cli.Outcome{Code: cli.ExitError, Message: plural(len(r.Incomplete), "backup") + " left out files that were damaged in the data directory; to see whether they still are, run: entropy backup"}
+			return cli.Outcome{Code: cli.ExitError, Message: plural(len(r.Incomplete), "backup") + " left out files that were damaged or missing in the data directory; to see whether they still are, run: entropy backup"}
 		}
 		return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("%s cannot be restored in full; make a new one with entropy backup, and check the location's disk", plural(len(r.Damaged), "backup"))}
 	})

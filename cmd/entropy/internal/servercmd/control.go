@@ -83,7 +83,7 @@ func (f *controlFlags) registerLedger(s *pflag.FlagSet) {
 // registerBackup registers the flags of backups.
 func (f *controlFlags) registerBackup(s *pflag.FlagSet) {
 	s.StringVar(&f.backup.To, "backup-to", "", "`LOCATION` for automatic backups: a directory on another disk, or s3://BUCKET/PREFIX (docs/operations/backup.md)")
-	cli.DurationVar(s, &f.backup.Every, "backup-every", 0, "interval between automatic backups (default 24h)")
+	cli.DurationVar(s, &f.backup.Every, "backup-every", 0, "interval between automatic backups, at least 1m (default 24h)")
 	s.BoolVar(&f.allowStandby, "allow-standby", false, "let administrators replicate the data directory, including all keys, with entropy standby")
 	s.IntVar(&f.backup.Keep, "backup-keep", 0, "number of automatic backups to keep; -1 keeps all (default 30)")
 	cli.DurationVar(s, &f.backup.ScrubEvery, "backup-scrub-every", 0, "interval between checks and repairs of all stored backups (default 7d)")

@@ -22,7 +22,8 @@ original control plane. The data keeps its format, so the release that wrote it 
 First stop the old control plane and move its directory away. After the restore, start a
 control plane with --data DIR. Workers reconnect and keep the jobs that it knows about.
 Jobs submitted after the backup are missing, and jobs that finished after it run again,
-except --no-retry jobs, which are held. Tokens revoked after the backup are valid again.
+except --no-retry jobs: those that had not started are held, and those that were running
+fail as lost. The command lists both. Tokens revoked after the backup are valid again.
 
 If some files in the backup are damaged, the command restores the others, lists the damaged
 ones and fails. If it is interrupted, run it again; no control plane starts on DIR until then.`
@@ -82,7 +83,7 @@ func (r *restoration) text(now time.Time) string {
 		t := &r.Tokens[i]
 		text += strings.TrimRight(fmt.Sprintf("  %s  %-8s  %s", t.ID, t.Role, cmp.Or(t.Name, t.Note)), " ") + "\n"
 	}
-	text += "\nA worker that joined since then joins again if its token is listed above. Otherwise restart it\nwith a new one: entropy token create --role join\n" + heldText(r.Held)
+	text += "\nA worker that joined since then joins again if its token is listed above. Otherwise restart it\nwith a new one: entropy token create --role join\n" + startedText(r.Started) + heldText(r.Held)
 	if r.OlderFormat {
 		text += "\nThe data has the format of an earlier release, which can start on it. This release migrates it\nat its first start.\n"
 		if len(r.Held) > 0 {
@@ -108,6 +109,19 @@ func damageText(r *fabric.Restoration) string {
 	b.WriteString("\nThese files are damaged in the backup:\n")
 	for _, d := range r.Damaged {
 		b.WriteString("  " + d.Path + ": " + d.Reason + "\n")
+	}
+	return b.String()
+}
+
+// startedText lists the --no-retry jobs that were running at the backup, if any.
+func startedText(started []entropy.JobID) string {
+	if len(started) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	b.WriteString("\nThese --no-retry jobs were running and do not start again. If one has finished since then, its\nresult is missing and it fails as lost. Check what it did before you retry it:\n")
+	for _, id := range started {
+		b.WriteString("  " + string(id) + "\n")
 	}
 	return b.String()
 }

@@ -1,0 +1,34 @@
+package jobs
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// hasOldFileRules reports whether the worker is of release 9d1e97c: it puts inputs only into
+// ENTROPY_INPUT_DIR, and reads artifact patterns as [path.Match] does. Every release reports
+// its architecture, and all later ones report [LabelSecrets].
+func (w *Worker) hasOldFileRules() bool {
+	return w.Labels["arch"] != "" && w.Labels[LabelSecrets] == ""
+}
+
+// needsNewFileRules reports whether a worker with the old file rules may fail the job.
+func (s *JobSpec) needsNewFileRules() bool {
+	return s.expectsInputsInPlace() || slices.ContainsFunc(s.Inputs, func(in Input) bool { return in.Dir }) ||
+		slices.ContainsFunc(s.Artifacts, func(glob string) bool {
+			return strings.Contains(glob, "**") || strings.Contains(glob, "{") || strings.Contains(glob, "[!") || path.Clean(glob) != glob
+		})
+}
+
+// expectsInputsInPlace reports whether the job may look for inputs in its working directory. A
+// command that names ENTROPY_INPUT_DIR does not, unless it only starts a script from there.
+func (s *JobSpec) expectsInputsInPlace() bool {
+	if len(s.Inputs) == 0 || s.Cwd != "" || s.Handler != "" {
+		return false
+	}
+	return !slices.ContainsFunc(s.Command, func(arg string) bool {
+		startsScript := strings.Contains(arg, "$ENTROPY_INPUT_DIR/$0")
+		return strings.Contains(arg, "ENTROPY_INPUT_DIR") && (!startsScript || len(s.Inputs) == 1)
+	})
+}

@@ -1,0 +1,66 @@
+package identity
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+const (
+	unknownKept = 10 * time.Minute
+	maxUnknown  = 20 // anyone can claim a name
+)
+
+// unknownWorkers has the names that refused calls claimed, with the time of the last one.
+type unknownWorkers struct {
+	sync.Mutex
+	last map[entropy.WorkerID]time.Time
+}
+
+func (u *unknownWorkers) expire(now time.Time) {
+	maps.DeleteFunc(u.last, func(_ entropy.WorkerID, at time.Time) bool { return now.Sub(at).Abs() > unknownKept })
+}
+
+// noteUnknown remembers the worker that a refused request claims to come from.
+func (a *Authenticator) noteUnknown(r *http.Request) {
+	c, ok := bearer(r)
+	if ok && c.Role == entropy.RoleJoin {
+		key, err := Parse(r.Header.Get(entropy.HeaderWorkerKey))
+		c, ok = key, err == nil && a.ours(c)
+	}
+	id := entropy.WorkerID(c.ID)
+	if !ok || c.Role != entropy.RoleWorker || entropy.ValidateID("worker", c.ID) != nil || a.knows(id) {
+		return
+	}
+	u, now := &a.unknown, a.now()
+	u.Lock()
+	defer u.Unlock()
+	if u.last == nil {
+		u.last = make(map[entropy.WorkerID]time.Time)
+	}
+	u.expire(now)
+	if _, listed := u.last[id]; listed || len(u.last) < maxUnknown {
+		u.last[id] = now
+	}
+}
+
+func (a *Authenticator) knows(id entropy.WorkerID) bool {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.keys[id] != "" || a.ended[id] != ""
+}
+
+// UnknownWorkers returns up to 20 workers that were refused in the last ten minutes and have not
+// joined since. Nothing proves their names.
+func (a *Authenticator) UnknownWorkers() []entropy.WorkerID {
+	u := &a.unknown
+	u.Lock()
+	u.expire(a.now())
+	ids := slices.Sorted(maps.Keys(u.last))
+	u.Unlock()
+	return slices.DeleteFunc(ids, a.knows)
+}

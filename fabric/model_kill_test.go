@@ -1,0 +1,105 @@
+package fabric_test
+
+import (
+	"context"
+	"encoding/json"
+	"log"
+	"maps"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+)
+
+// victim is a backup or a prune in a process that kills itself, so that no cleanup runs.
+type victim struct {
+	Dir   string
+	Place string        // of a backup; "" for a prune
+	Age   time.Duration // of the jobs at a prune
+	After int64         // files that the backup reads, or times that the prune checks its context
+	Delay time.Duration // from then until the kill of a backup; it reaches the later stages
+}
+
+func playVictim() {
+	var v victim
+	if err := json.Unmarshal([]byte(os.Getenv("VICTIM")), &v); err != nil {
+		log.Fatal(err)
+	}
+	die := func() {
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+		select {}
+	}
+	if err := v.run(context.Background(), die); err != nil {
+		log.Fatal(err)
+	}
+	die()
+}
+
+func (v *victim) run(ctx context.Context, die func()) error {
+	if v.Place != "" {
+		_, err := fabric.Backup(ctx, v.Dir, v.Place, 2, "test", func(int64) {
+			if v.After--; v.After == 0 && v.Delay == 0 {
+				die()
+			} else if v.After == 0 {
+				time.AfterFunc(v.Delay, die)
+			}
+		})
+		return err
+	}
+	c, err := openModel(ctx, v.Dir)
+	if err != nil {
+		return err
+	}
+	f := &fuse{Context: ctx, cancel: die}
+	f.left.Store(v.After)
+	_, err = fabric.PruneAt(f, c, time.Now().Add(v.Age), false)
+	return err
+}
+
+func (m *model) kill(v victim) {
+	m.t.Logf("kill %+v", v)
+	order, err := json.Marshal(v)
+	m.must(err)
+	self, err := os.Executable()
+	m.must(err)
+	cmd := exec.CommandContext(m.t.Context(), self)
+	cmd.Env = append(os.Environ(), roleEnv+"=victim", "VICTIM="+string(order))
+	if out, err := cmd.CombinedOutput(); cmd.ProcessState == nil || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		m.t.Fatalf("the process was not killed: %v\n%s", err, out)
+	}
+}
+
+// killPrune kills the control plane during a prune.
+func (m *model) killPrune(age time.Duration) {
+	m.stop()
+	m.kill(victim{Dir: m.dir, Age: age, After: int64(m.rand.IntN(64 << m.rand.IntN(3)))})
+	m.start()
+	m.register()
+	m.check(m.control, m.jobs)
+}
+
+// killBackup leaves a lock and partial files behind. If the backup was already listed, it must
+// restore like any other, and the next backup must succeed.
+func (m *model) killBackup() {
+	v := victim{Dir: m.dir, Place: m.place, After: 1 + m.rand.Int64N(6), Delay: oneOf(m, 0, time.Duration(m.rand.IntN(200))*time.Millisecond)}
+
+	m.kill(v)
+	if v.Delay == 0 && len(m.stored("lock")) == 0 {
+		m.t.Fatal("the killed backup left no lock")
+	}
+	listed, err := backup.List(m.t.Context(), m.place)
+	m.must(err)
+	for _, info := range listed {
+		if m.backups[info.Name] == nil && !info.Damaged {
+			m.backups[info.Name] = &modelBackup{jobs: maps.Clone(m.jobs)}
+		}
+	}
+	m.checkBackups()
+	before := len(m.backups)
+	if m.startBackups(m.t.Context())(); len(m.backups) == before || len(m.stored("lock")) > 0 {
+		m.t.Fatal("the backup after the killed one failed, or left a lock")
+	}
+}

@@ -1,0 +1,86 @@
+package artifact
+
+import (
+	"database/sql"
+	"errors"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Absent sorts files that a store once had by their owner, so that the journal can tell which
+// of them are lost. Its values are paths below the store's directory, with slashes.
+type Absent struct {
+	Blobs       map[string]string // by hash
+	Logs        map[entropy.AssignmentID][]string
+	Checkpoints map[entropy.JobID][]string
+	Packed      bool // PackedFile is among them; the store never removes it
+
+	dir string
+}
+
+// SortAbsent sorts paths below the directory of a store, which another process may have open.
+// It leaves out files that exist, logs that were packed, and parts of a long log that newer
+// parts have replaced.
+func SortAbsent(dir string, paths []string) (a *Absent, err error) {
+	a = &Absent{Blobs: make(map[string]string), Logs: make(map[entropy.AssignmentID][]string), Checkpoints: make(map[entropy.JobID][]string), dir: dir}
+	u := url.URL{Scheme: "file", OmitHost: true, Path: filepath.Join(dir, PackedFile), RawQuery: "mode=ro&_busy_timeout=5000"}
+	db, err := sql.Open("sqlite3", u.String()) // it connects at the first query
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	for _, name := range paths {
+		switch part := strings.Split(name, "/"); {
+		case exists(filepath.Join(dir, name)):
+		case name == PackedFile:
+			a.Packed = true
+		case len(part) < 3:
+		case part[0] == blobDir:
+			a.Blobs[part[2]] = name
+		case part[0] == checkpointDir:
+			a.Checkpoints[entropy.JobID(part[1])] = append(a.Checkpoints[entropy.JobID(part[1])], name)
+		case part[0] == logDir && !a.replaced(db, part):
+			id, _ := splitLogName(strings.TrimSuffix(part[2], ".end"))
+			a.Logs[id] = append(a.Logs[id], name)
+		}
+	}
+	return a, nil
+}
+
+// replaced reports whether the store has removed a log's file because it has a successor. An
+// unreadable successor does not count.
+func (a *Absent) replaced(db *sql.DB, part []string) bool {
+	if len(part) > 3 { // the oldest part of the end goes first
+		left, err := os.ReadDir(filepath.Join(a.dir, part[0], part[1], part[2]))
+		return err == nil && len(left) > 0 && left[0].Name() > part[3]
+	}
+	id, stream := splitLogName(part[2])
+	var size int64
+	return db.QueryRow("SELECT size FROM output WHERE assignment=? AND stream=?", string(id), stream).Scan(&size) == nil
+}
+
+// OfCheckpoints returns the absent files that a job's checkpoints need. If one of their
+// manifests is unreadable, any of the job's absent files may be needed.
+func (a *Absent) OfCheckpoints(j *entropy.Job) []string {
+	needed := make(map[string]bool)
+	for _, c := range j.Checkpoints {
+		b, err := os.ReadFile(filepath.Join(a.dir, checkpointDir, string(j.ID), c.Manifest.SHA256))
+		if err != nil {
+			return a.Checkpoints[j.ID]
+		}
+		m, err := entropy.DecodeCheckpointManifest(b)
+		if err != nil {
+			return a.Checkpoints[j.ID]
+		}
+		for _, p := range m.Packs {
+			needed[p.SHA256] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(a.Checkpoints[j.ID]), func(name string) bool { return !needed[path.Base(name)] })
+}
