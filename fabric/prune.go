@@ -260,8 +260,15 @@ func (c *Control) prunable(ctx context.Context, s *selection) (upto uint64, note
 	if s.newest.No == 0 {
 		return c.journal.Removed(), "", nil
 	}
-	if upto, err = c.journal.LastEvent(ctx, s.newest.No); err != nil {
-		return 0, "", err
+	for _, e := range s.last {
+		if !s.endedLast(e) {
+			continue
+		}
+		seq, err := c.journal.LastEvent(ctx, e.No)
+		if err != nil {
+			return 0, "", err
+		}
+		upto = max(upto, seq)
 	}
 	c.eachRelay(func(r *outbox.Relay) {
 		if st := r.Stats(); st.Position.Seq < upto {

@@ -13,6 +13,7 @@ import (
 type selection struct {
 	gone    map[int64]bool  // jobs, arrays and actions, by number
 	newest  journal.Ended   // of those, the one that ended last
+	last    []journal.Ended // at least those that ended within commitSkew of it
 	output  []journal.Ended // jobs whose output goes
 	noFiles map[int64]bool  // jobs whose files go
 	filesTo time.Time       // when the newest of them ended
@@ -23,6 +24,16 @@ func (s *selection) take(e journal.Ended) {
 	if e.FinishedAt.After(s.newest.FinishedAt) {
 		s.newest = e
 	}
+	if s.endedLast(e) {
+		s.last = append(s.last, e)
+	}
+}
+
+// commitSkew allows for jobs that end together and are committed in another order than their times.
+const commitSkew = time.Minute
+
+func (s *selection) endedLast(e journal.Ended) bool {
+	return s.newest.FinishedAt.Sub(e.FinishedAt) < commitSkew
 }
 
 // choose finds what has expired. Output that had expired at since is gone already.
