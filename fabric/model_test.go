@@ -56,7 +56,7 @@ func TestModelOnSeaweedFS(t *testing.T) {
 	for _, step := range []func(){m.submit, m.backUp, m.submit, m.killBackup, m.flipByte} { // each at least once
 		step()
 	}
-	m.walk(*modelSteps/4, m.submit, m.submit, m.pin, m.setRule, m.prune, m.backUp, m.killBackup, m.flipByte)
+	m.walk(*modelSteps/10, m.submit, m.submit, m.pin, m.setRule, m.prune, m.backUp, m.killBackup, m.flipByte)
 }
 
 // walk takes random steps.

@@ -123,7 +123,7 @@ func (j *Job) lose(a JobAttrs, counted bool, fleet fleetView, now time.Time) Dec
 	case due(j.Spec.NotAfter, now):
 		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonDeadline, Message: "its deadline passed before it finished"}})
 	case j.Spec.Retry.NoRetry && (a.Cause == CauseForgotten || a.Cause == CauseRebooted) && a.Message != "":
-		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: a.Message + "; it is not allowed to run again"}})
+		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: plain.Cut(a.Message + "; it is not allowed to run again")}})
 	case j.Spec.Retry.NoRetry && (final(a.Cause) || j.Spec.Nodes != nil):
 		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker lost it, and it is not allowed to run again"}})
 	case j.Spec.Retry.NoRetry:
