@@ -26,7 +26,7 @@ const modulePath = "github.com/entropy-fabric/entropy"
 // owners says in which folder a heavy dependency may be imported.
 var owners = map[string][]string{
 	"filippo.io/age":                      {"persistence/backup"},
-	"github.com/minio":                    {"cluster/executor/builtin/s3", "persistence/backup"},
+	"github.com/minio":                    {"cluster/executor/builtin/s3", "internal/seaweedtest", "persistence/backup"},
 	"github.com/asynkron/protoactor-go":   {"actors/es"},
 	"github.com/hashicorp/memberlist":     {"cluster"},
 	"github.com/betamos/zeroconf":         {"cluster/discovery"},
