@@ -5,6 +5,9 @@ import (
 	"database/sql/driver"
 	"encoding/json"
 	"fmt"
+	"math"
+	"slices"
+	"strconv"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -12,12 +15,16 @@ import (
 // queuedWithNewFileRules returns the pending jobs whose demand has NewFileRules. The column
 // demand lacks that field, because a replay of old events must give the stored text.
 func (r *Reader) queuedWithNewFileRules(ctx context.Context) (map[entropy.JobID]bool, error) {
-	const sql = `SELECT j.ordinal, j.id, s.spec FROM job j CROSS JOIN job_spec s ON s.ordinal = j.ordinal
-		WHERE state='pending' AND state NOT IN ('assigned', 'running') AND j.ordinal > ?
-		AND (instr(s.spec, '"inputs":[') OR instr(s.spec, '"artifacts":[')) ORDER BY j.ordinal LIMIT ?`
+	last, err := r.lastExamined(ctx)
+	if err != nil {
+		return nil, err
+	}
+	sql := `SELECT j.ordinal, j.id, s.spec FROM job j CROSS JOIN job_spec s ON s.ordinal = j.ordinal
+		WHERE state='pending' AND state NOT IN ('assigned', 'running') AND j.ordinal > ? AND j.ordinal <= ` + strconv.FormatInt(last, 10) + `
+		AND (instr(s.spec, '"inputs":[') OR instr(s.spec, '**') OR json_extract(s.spec, '$.artifacts') GLOB '*[{!/]*') ORDER BY j.ordinal LIMIT ?`
 	type job struct{ id, spec string }
 	ids := make(map[entropy.JobID]bool)
-	err := scan(ctx, r, sql, queueRows, func(j job) error {
+	err = scan(ctx, r, sql, queueRows, func(j job) error {
 		var spec entropy.JobSpec
 		if err := json.Unmarshal([]byte(j.spec), &spec); err != nil {
 			return fmt.Errorf("job %s: %w", j.id, err)
@@ -28,4 +35,24 @@ func (r *Reader) queuedWithNewFileRules(ctx context.Context) (map[entropy.JobID]
 		return nil
 	}, func(row []driver.Value) (job, error) { return job{str(row[1]), str(row[2])}, nil })
 	return ids, err
+}
+
+// maxExamined bounds the specs that a start reads for a worker that has not joined yet. Reading
+// a million would take longer than all the rest of the start.
+const maxExamined = 10_000
+
+// lastExamined returns the ordinal of the last pending job whose spec is read. There is no
+// limit if a known worker has the old file rules.
+func (r *Reader) lastExamined(ctx context.Context) (last int64, _ error) {
+	workers, err := r.Workers(ctx)
+	probe := (&entropy.Demand{NewFileRules: true}).Spec()
+	if err != nil || slices.ContainsFunc(workers, func(w *entropy.Worker) bool { return !w.Offers(&probe) }) {
+		return math.MaxInt64, err
+	}
+	err = r.with(ctx, func(c *conn) (err error) {
+		last, err = c.number(ctx, `SELECT ifnull(max(ordinal), 0) FROM (SELECT ordinal FROM job
+			WHERE state='pending' AND state NOT IN ('assigned', 'running') ORDER BY ordinal LIMIT ?)`, int64(maxExamined))
+		return err
+	})
+	return last, err
 }
