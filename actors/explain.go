@@ -49,6 +49,7 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	if l := j.Lease; l != nil && j.State == entropy.Running && len(x.Causes) == 0 {
 		x.During(s.registry.Told(l.WorkerID, l.AssignmentID).Phase, l.WorkerID)
 	}
+	s.explainEvacuation(j, &x)
 	for i := range x.Causes {
 		if x.Causes[i].Code == entropy.HurdleRetrySlot {
 			x.Causes[i].Fix = s.retries.widen(j.QueueName())

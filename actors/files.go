@@ -221,6 +221,7 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	for _, w := range s.registry.List() {
 		st.Workers[string(w.State)]++
 		st.Alarms = append(st.Alarms, copyAlarms(&w)...)
+		st.Alarms = append(st.Alarms, powerAlarms(&w)...)
 	}
 	if st.ReadOnly {
 		st.Alarms = append(st.Alarms, "the control plane's disk is full: it still serves reads and renews leases, but records nothing. Free some space and it resumes automatically")

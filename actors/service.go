@@ -471,8 +471,8 @@ func (s *System) HasBlobs(_ context.Context, hashes []string) ([]string, error) 
 }
 
 // Workers implements entropy.Service.
-func (s *System) Workers(context.Context) ([]entropy.WorkerInfo, error) {
-	return s.registry.List(), nil
+func (s *System) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
+	return hideEvacuatedJobs(ctx, s.registry.List()), nil
 }
 
 // Clocks returns what the clocks of the workers say that answer.

@@ -68,6 +68,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 		return entropy.Registered{}, err
 	}
 	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, m))
+	reply.Evacuations = true
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
 	if err == nil {
 		err = s.heardOnDisk(ctx, id)

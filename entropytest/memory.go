@@ -413,11 +413,14 @@ func (m *Memory) SetWorker(ctx context.Context, id entropy.WorkerID, mode entrop
 		return entropy.WorkerInfo{}, notFound("worker", string(id))
 	}
 	events := w.worker.Mark(event, op.Reason, op, time.Now())
-	if op.Device != "" {
-		var err error
-		if events, err = w.worker.MarkDevice(mode, op, time.Now()); err != nil {
-			return entropy.WorkerInfo{}, err
-		}
+	var err error
+	if mode == entropy.WorkerEvacuate { // its workers are only drained
+		events, err = w.worker.Evacuate(op, time.Now())
+	} else if op.Device != "" {
+		events, err = w.worker.MarkDevice(mode, op, time.Now())
+	}
+	if err != nil {
+		return entropy.WorkerInfo{}, err
 	}
 	for i := range events {
 		events[i].Attrs.Principal = entropy.PrincipalFrom(ctx).String()

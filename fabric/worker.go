@@ -71,6 +71,8 @@ type WorkerConfig struct {
 	// Limits holds jobs to the memory and CPUs that they asked for, and to what no job may
 	// exceed; see docs/security/resource-limits.md. The zero value leaves them what the machine gives.
 	Limits worker.Limits
+	// Power names the supplies whose loss evacuates the worker; see docs/operations/power.md.
+	Power worker.Power
 
 	// SupervisorCommand starts the process that holds the jobs; nil means this
 	// program with the argument "supervisor".
@@ -128,7 +130,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	}
 	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
 		Service: service, Handlers: cfg.Handlers, Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
-		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits,
+		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
 		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err

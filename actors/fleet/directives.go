@@ -3,6 +3,7 @@ package fleet
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
@@ -17,6 +18,9 @@ type directives struct {
 	stops   map[entropy.AssignmentID]*stop
 	drain   bool
 	polls   []waiting
+
+	evacuation entropy.EvacuationOrder // zero: none
+	clock func() time.Time
 }
 
 type stop struct {
@@ -31,12 +35,12 @@ const forgottenAfter = 2
 // pollOver ends a poll that has waited long enough.
 type pollOver struct{ reply es.Reply }
 
-func newDirectives() directives {
-	return directives{version: 1, stops: make(map[entropy.AssignmentID]*stop)}
+func newDirectives(clock func() time.Time) directives {
+	return directives{version: 1, clock: clock, stops: make(map[entropy.AssignmentID]*stop)}
 }
 
 func (d *directives) now() entropy.Directives {
-	out := entropy.Directives{Version: d.version, Drain: d.drain}
+	out := entropy.Directives{Version: d.version, Drain: d.drain, Evacuate: d.order()}
 	for id, s := range d.stops {
 		out.Stop = append(out.Stop, entropy.StopDirective{AssignmentID: id, Reason: s.reason})
 	}

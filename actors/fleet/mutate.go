@@ -61,6 +61,7 @@ func (s *Session) onAppended(c *es.Context, m *appended) {
 		was, capacity := s.worker.Schedulable(), s.worker.Capacity()
 		s.worker = m.worker
 		s.cfg.Registry.set(m.worker)
+		s.directives.setEvacuation(m.worker)
 		s.directives.setDrain(m.worker.Draining || m.worker.Quarantined)
 		if was != m.worker.Schedulable() || capacity != m.worker.Capacity() { // a claim that waits was made as the other kind
 			s.cfg.Claims.Withdraw(s.id)
@@ -222,6 +223,7 @@ func (s *Session) leave(w *entropy.Worker, m *Leave, now time.Time, reply es.Rep
 
 var modeEvents = map[entropy.WorkerMode]string{
 	entropy.WorkerDrain:      entropy.WorkerDrained,
+	entropy.WorkerEvacuate: entropy.WorkerDrained,
 	entropy.WorkerResume:     entropy.WorkerResumed,
 	entropy.WorkerQuarantine: entropy.WorkerWasQuarantined,
 }
@@ -230,16 +232,19 @@ func (s *Session) setMode(w *entropy.Worker, m *SetMode, now time.Time, reply es
 	event, ok := modeEvents[m.Mode]
 	switch {
 	case !ok:
-		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeInvalid, "invalid mode %q: must be drain, resume or quarantine", m.Mode)}
+		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeInvalid, "invalid mode %q: must be drain, evacuate, resume or quarantine", m.Mode)}
 	case w.State == "":
 		return &appended{reply: reply, err: entropy.Errorf(entropy.CodeNotFound, "worker %s not found", w.ID).WithHint("list workers with entropy workers")}
 	}
 	events := w.Mark(event, m.Op.Reason, m.Op, now)
-	if m.Op.Device != "" {
-		var err error
-		if events, err = w.MarkDevice(m.Mode, m.Op, now); err != nil {
-			return &appended{reply: reply, err: err}
-		}
+	var err error
+	if m.Mode == entropy.WorkerEvacuate {
+		events, err = w.Evacuate(m.Op, now)
+	} else if m.Op.Device != "" {
+		events, err = w.MarkDevice(m.Mode, m.Op, now)
+	}
+	if err != nil {
+		return &appended{reply: reply, err: err}
 	}
 	for i := range events {
 		events[i].Attrs.Principal = m.Principal

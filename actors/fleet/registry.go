@@ -38,6 +38,9 @@ type seat struct {
 	clockAt time.Time                             // when that came, by the monotonic clock
 	told    map[entropy.AssignmentID]entropy.Held // assignments that the last heartbeat said more of; nil for none
 	dead    bool                                  // gossip says so; see Witness
+
+	evacuation *entropy.Evacuation // of its last heartbeat, as are the warnings
+	warnings []string
 }
 
 // NewRegistry returns an empty registry. A worker that was not heard for
@@ -100,6 +103,7 @@ func (r *Registry) beat(id entropy.WorkerID, h *entropy.Heartbeat, heard time.Du
 	s := r.seat(id)
 	s.heard, s.beat, s.seq, s.running, s.spooled, s.load = heard, &now, h.Seq, 0, 0, h.Load
 	s.clock, s.clockAt = h.Clock, time.Now()
+	s.evacuation, s.warnings = h.Evacuation.Bounded(), h.Warnings[:min(len(h.Warnings), maxWarnings)]
 	clear(s.told)
 	for _, x := range h.Held {
 		if x.Spooled {
@@ -267,7 +271,8 @@ func (r *Registry) Info(id entropy.WorkerID) (entropy.WorkerInfo, bool) {
 }
 
 func (r *Registry) info(s *seat) entropy.WorkerInfo {
-	return entropy.WorkerInfo{Worker: *s.worker, LastHeartbeat: s.beat, HeartbeatSeq: s.seq, Running: s.running, Spooled: s.spooled, Load: s.load, Copies: r.copies(s)}
+	return entropy.WorkerInfo{Worker: *s.worker, LastHeartbeat: s.beat, HeartbeatSeq: s.seq, Running: s.running, Spooled: s.spooled, Load: s.load, Copies: r.copies(s),
+		Evacuation: s.evacuation, Warnings: s.warnings}
 }
 
 // outageWindow is how close together reboots count as one outage.

@@ -126,7 +126,7 @@ type waiting struct {
 // NewSession returns the actor of a worker. W is its state by the journal, or a
 // zero state with only the ID; heard is when it was last heard by listening time.
 func NewSession(cfg *Config, w *entropy.Worker, heard time.Duration) *Session {
-	return &Session{cfg: cfg, id: w.ID, worker: w, heard: heard, directives: newDirectives()}
+	return &Session{cfg: cfg, id: w.ID, worker: w, heard: heard, directives: newDirectives(cfg.Now)}
 }
 
 // checkSilence is the timer by which a silent worker is noticed.
@@ -143,7 +143,8 @@ func (s *Session) Receive(c *es.Context) {
 		if s.worker.State != "" {
 			s.cfg.Registry.set(s.worker)
 		}
-		s.directives.drain = !s.worker.Schedulable() && s.worker.State == entropy.WorkerAlive
+		s.directives.drain = (s.worker.Draining || s.worker.Quarantined) && s.worker.State == entropy.WorkerAlive
+		s.directives.setEvacuation(s.worker)
 		s.watchSilence(c)
 	case *Beat:
 		c.Reply(s.onBeat(c, &m.Heartbeat))
@@ -200,6 +201,7 @@ func (s *Session) onBeat(c *es.Context, h *entropy.Heartbeat) (*entropy.Heartbea
 			s.cfg.Jobs.Renew(held, s.worker, s.heard, c.Self())
 		}
 		s.directives.prune(h.Held)
+		s.noteEvacuation(c, h.Evacuation)
 		if s.worker.State == entropy.WorkerLost {
 			s.mutate(c, waiting{mark{entropy.WorkerReturned, ""}, es.Reply{}})
 		}

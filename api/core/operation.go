@@ -9,6 +9,8 @@ type Operation struct {
 	// Device names one GPU of a worker, for [Service.SetWorker]: its number or its
 	// UUID. "" means the worker itself.
 	Device string `json:"-"`
+	// Within is the time that an evacuation may take, for [Service.SetWorker].
+	Within Duration `json:"-"`
 }
 
 // MaxBatch bounds the items of one batch call.

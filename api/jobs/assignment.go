@@ -71,6 +71,8 @@ type Registered struct {
 	// Progress says that heartbeats may say how far jobs are, and what is done for them
 	// beside their run.
 	Progress bool `json:"progress,omitempty"`
+	// Evacuations says that heartbeats may carry Evacuation and Warnings, and that [ReasonEvacuate] is known.
+	Evacuations bool `json:"evacuations,omitempty"`
 	// Clocks says that heartbeats may say what time it is at the worker.
 	Clocks bool `json:"clocks,omitempty"`
 	// Rests says that a worker without jobs need not poll for directives and tunnels: its
@@ -249,6 +251,9 @@ type Heartbeat struct {
 	Authority uint64 `json:"authority,omitempty"`
 	// Clock is the worker's, if Registered.Clocks. No lease goes by it.
 	Clock *ClockReading `json:"clock,omitempty"`
+	// Evacuation and Warnings are sent if Registered.Evacuations.
+	Evacuation *Evacuation `json:"evacuation,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // ClockReading is the wall clock of a worker's machine.
@@ -286,10 +291,13 @@ type Directives struct {
 	Version uint64          `json:"version"`
 	Stop    []StopDirective `json:"stop,omitempty"`
 	Drain   bool            `json:"drain,omitempty"`
+
+	Evacuate *EvacuationOrder `json:"evacuate,omitempty"` // Drain is set too
 }
 
 // StopDirective asks that an assignment's processes be ended: TERM, grace, KILL.
 type StopDirective struct {
 	AssignmentID core.AssignmentID `json:"assignment_id"`
 	Reason       Reason            `json:"reason"` // cancel, preempt, superseded, deadline
+	Grace core.Duration `json:"grace,omitempty"` // replaces the job's grace period
 }

@@ -38,6 +38,7 @@ const (
 	HurdleLost       = "lost"
 	HurdleCancel     = "cancel_requested"
 	HurdlePreempt    = "preempt_requested"
+	HurdleEvacuation = "evacuation"
 	HurdleFailed     = "failed"
 	HurdleCanceled   = "canceled"
 )

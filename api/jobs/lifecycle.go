@@ -86,4 +86,7 @@ const (
 	WorkerProved         = "worker.proved" // on probation, a job of its ended well
 	WorkerDeviceSetAside = "worker.device_set_aside"
 	WorkerDeviceReturned = "worker.device_returned"
+
+	WorkerEvacuating = "worker.evacuating" // by a trigger on its own machine
+	WorkerEvacuationEnded = "worker.evacuation_ended"
 )

@@ -145,7 +145,7 @@ func (c *Complete) success(a JobAttrs) JobAttrs {
 // stopped decides on an attempt that its worker ended before it was done.
 func (c *Complete) stopped(j *Job, a JobAttrs, now time.Time) Decision {
 	switch {
-	case c.Reason == ReasonPreempt && !j.Spec.Retry.NoRetry:
+	case (c.Reason == ReasonPreempt || c.Reason == ReasonEvacuate) && !j.Spec.Retry.NoRetry:
 		return one(JobPreempted, now, a)
 	case c.Reason == ReasonDeadline:
 		return one(JobFailed, now, a)
@@ -173,6 +173,9 @@ func (c *Complete) acceptLate(j *Job, now time.Time) Decision {
 		}
 		d := c.evidence(VerdictAccepted, now) // already counted as the loss that it was
 		d.Events[0].Attrs.Exclude = c.Reason == ReasonWorkerError && !c.NobodyLeft
+		if c.Reason == ReasonEvacuate && j.attempt(c.AssignmentID).Counted == CountLoss {
+			return c.handedBackLate(j, d, now)
+		}
 		if j.State == Lost {
 			d.Events = append(d.Events, j.afterLoss(a.Message, now))
 		}

@@ -131,6 +131,9 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	case j.PreemptRequested: // what some members made of the end of others is no failure
 		a.Outcome, a.Reason, a.Message = "", ReasonPreempt, cmp.Or(t.Message, a.Message)
 		return one(JobPreempted, now, a)
+	case t.evacuated() >= 0 && !j.Spec.Retry.NoRetry: // likewise
+		a.Outcome, a.Reason, a.Message = "", ReasonEvacuate, t.tell(t.evacuated())
+		return one(JobPreempted, now, a)
 	case m.End == EndLost:
 		a.Outcome, a.Reason, a.Cause, a.SilentSince = "", ReasonLost, m.Cause, m.SilentSince
 		return j.lose(a, m.Counted != "", fleet, now)

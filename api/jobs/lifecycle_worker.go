@@ -38,6 +38,8 @@ var WorkerTransitions = []WorkerTransition{
 	{WorkerAlive, WorkerDeviceReturned, WorkerAlive, "the GPU is back in service"},
 	{WorkerLost, WorkerDeviceReturned, WorkerLost, ""},
 	{WorkerLeft, WorkerDeviceReturned, WorkerLeft, ""},
+	{WorkerAlive, WorkerEvacuating, WorkerAlive, "hands its jobs back for a shutdown, a battery or its owner"},
+	{WorkerAlive, WorkerEvacuationEnded, WorkerAlive, "the last of those reasons has ended"},
 }
 
 // WorkerTransition is one row of a worker's lifecycle table.
@@ -66,6 +68,7 @@ type WorkerAttrs struct {
 	Reason       string        `json:"reason,omitempty"`
 	Probation    int           `json:"probation,omitempty"` // resumed: see Worker.Probation
 	Device       string        `json:"device,omitempty"`    // device_set_aside, device_returned: its UUID
+	EvacuateBy *time.Time `json:"evacuate_by,omitempty"` // drained: see Worker.EvacuateBy
 	Principal    string        `json:"principal,omitempty"`
 	Operation    string        `json:"operation_id,omitempty"`
 }
@@ -141,9 +144,12 @@ func (w *Worker) apply(e WorkerEvent) {
 		w.LostAt = nil
 		w.explain(e.Attrs.Reason)
 	case WorkerDrained:
-		w.Draining, w.Reason = true, e.Attrs.Reason
+		w.Draining, w.Reason, w.EvacuateBy = true, e.Attrs.Reason, e.Attrs.EvacuateBy
+	case WorkerEvacuating, WorkerEvacuationEnded:
+		w.Evacuating = e.Attrs.Reason
 	case WorkerResumed:
 		w.Draining, w.Quarantined, w.Reason, w.Probation = false, false, "", e.Attrs.Probation
+		w.EvacuateBy = nil
 	case WorkerWasQuarantined:
 		w.Quarantined, w.Reason, w.Probation = true, e.Attrs.Reason, 0
 	case WorkerProved:

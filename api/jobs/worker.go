@@ -38,6 +38,11 @@ type Worker struct {
 	// Displaced identifies the hosts that lost the name without shutting down, oldest first.
 	// One that turns out to be alive gets the name back.
 	Displaced []string `json:"displaced,omitempty"`
+
+	// EvacuateBy is the deadline of an operator's evacuation, which lasts until the worker is resumed.
+	EvacuateBy *time.Time `json:"evacuate_by,omitempty"`
+	// Evacuating is the reason of an evacuation that the worker started itself, and will end itself.
+	Evacuating string `json:"evacuating,omitempty"`
 }
 
 // MaxPastNonces bounds Worker.PastNonces. A registration that was delayed for
@@ -46,7 +51,7 @@ const MaxPastNonces = 8
 
 // Schedulable reports whether the worker may be given work.
 func (w *Worker) Schedulable() bool {
-	return w.State == WorkerAlive && !w.Draining && !w.Quarantined
+	return w.State == WorkerAlive && !w.Draining && !w.Quarantined && w.Evacuating == ""
 }
 
 // Capacity returns how many jobs the worker may run at once: its slots, or one on
@@ -121,4 +126,5 @@ const (
 	WorkerDrain      WorkerMode = "drain"      // finish what runs, take no more
 	WorkerResume     WorkerMode = "resume"     // take work again; ends a quarantine
 	WorkerQuarantine WorkerMode = "quarantine" // as drain, because it is not trusted
+	WorkerEvacuate WorkerMode = "evacuate" // as drain, and hand back what does not finish in Operation.Within
 )

@@ -88,7 +88,7 @@ type Service interface {
 	HasBlobs(ctx context.Context, sha256 []string) (missing []string, err error)
 	// Workers lists every known worker by name.
 	Workers(ctx context.Context) ([]WorkerInfo, error)
-	// SetWorker drains, resumes or quarantines a worker. CodeNotFound.
+	// SetWorker drains, evacuates, resumes or quarantines a worker. CodeNotFound.
 	SetWorker(ctx context.Context, id core.WorkerID, mode jobs.WorkerMode, op core.Operation) (WorkerInfo, error)
 	// Policy returns how the fabric chooses among its jobs.
 	Policy(ctx context.Context) (Policy, error)
@@ -208,6 +208,10 @@ type WorkerInfo struct {
 
 	// Copies are the other hosts that recently presented its key and were refused.
 	Copies []jobs.WorkerHost `json:"copies,omitempty"`
+	// Evacuation is the report in its last heartbeat; nil if it is not being evacuated.
+	Evacuation *jobs.Evacuation `json:"evacuation,omitempty"`
+	// Warnings are those of its last heartbeat, such as a UPS that does not answer.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // DiskStatus is the file system of the control plane's data directory.

@@ -48,6 +48,8 @@ type WorkerRequest struct {
 	ID     string `json:"operation_id,omitempty"`
 	Reason string `json:"reason,omitempty"`
 	Device string `json:"device,omitempty"` // the number or UUID of one of its GPUs; "" means the worker itself
+
+	Within core.Duration `json:"within,omitempty"` // the time that an evacuation may take
 }
 
 // PriorityRequest is the body of a change of priority.

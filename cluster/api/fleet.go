@@ -25,8 +25,8 @@ func (s *Server) setWorker(w *response, r *http.Request) error {
 	if err := entropy.ValidateID("worker name", name); err != nil {
 		return err
 	}
-	if mode != entropy.WorkerDrain && mode != entropy.WorkerResume && mode != entropy.WorkerQuarantine {
-		return entropy.Errorf(entropy.CodeNotFound, "unknown worker mode %.40q", string(mode)).WithHint("use drain, resume or quarantine")
+	if mode != entropy.WorkerDrain && mode != entropy.WorkerResume && mode != entropy.WorkerQuarantine && mode != entropy.WorkerEvacuate {
+		return entropy.Errorf(entropy.CodeNotFound, "unknown worker mode %.40q", string(mode)).WithHint("use drain, evacuate, resume or quarantine")
 	}
 	var req entropy.WorkerRequest
 	if err := firstOf(noQuery(r), readOptionalJSON(w, r, smallBody, &req)); err != nil {

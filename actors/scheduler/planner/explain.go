@@ -238,10 +238,12 @@ func (x *explainer) absent() (why []string, fix string) {
 			why = append(why, string(w.ID)+" has left")
 		case w.Quarantined:
 			why = append(why, string(w.ID)+" is quarantined")
+		case w.EvacuationReason() != "":
+			why = append(why, string(w.ID)+" is evacuated"+bracket(w.EvacuationReason()))
 		default:
 			why = append(why, string(w.ID)+" is draining")
 		}
-		if fix == "" && w.State == entropy.WorkerAlive {
+		if fix == "" && w.State == entropy.WorkerAlive && w.Evacuating == "" {
 			fix = "entropy worker resume " + string(w.ID)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Commands are those that [Register] has handlers for, sorted.
-var Commands = []string{"cancel_job", "drain_worker", "for_each", "quarantine_worker", "restart_job", "retry_step", "submit_job"}
+var Commands = []string{"cancel_job", "drain_worker", "evacuate_worker", "for_each", "quarantine_worker", "restart_job", "resume_worker", "retry_step", "submit_job"}
 
 // Concerns returns the kind and the ID of what a command is about: by its arguments,
 // else by the entity of its request. The kind is "" when it need not be there yet, the
@@ -22,7 +22,7 @@ func Concerns(command string, args json.RawMessage, target string) (kind, id str
 	switch command {
 	case "restart_job", "retry_step", "cancel_job":
 		kind, name = entropy.KindJob, named.Job
-	case "drain_worker", "quarantine_worker":
+	case "drain_worker", "evacuate_worker", "quarantine_worker", "resume_worker":
 		kind, name = entropy.KindWorker, named.Worker
 	default:
 		return "", ""

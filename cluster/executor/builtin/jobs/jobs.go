@@ -1,5 +1,5 @@
 // Package jobs executes the fabric's own commands: restart_job, retry_step,
-// cancel_job, submit_job, drain_worker and quarantine_worker.
+// cancel_job, submit_job, drain_worker, evacuate_worker, resume_worker and quarantine_worker.
 //
 // Each is one or more calls of the fabric's service under operation IDs that are
 // derived from the action's, or the job's: whatever is repeated, a job is restarted
@@ -69,6 +69,9 @@ func Register(to executor.Registry, conf Config) error {
 		"submit_job":        {h.submit, builtin.Args("submits a job", "spec* object as in POST /v1/jobs", "array object", "hold boolean submit it held")},
 		"drain_worker":      {h.worker(entropy.WorkerDrain), builtin.Args("drains a worker: it finishes its jobs and takes no more", worker)},
 		"quarantine_worker": {h.worker(entropy.WorkerQuarantine), builtin.Args("quarantines a suspect worker", worker)},
+		"resume_worker": {h.worker(entropy.WorkerResume), builtin.Args("lets a drained, evacuated or quarantined worker take jobs again", worker)},
+		"evacuate_worker": {h.evacuate, builtin.Args("makes a worker save its jobs and hand them back", worker,
+			"within string the time that it may take (default 2m)", "reason string shown in the worker's state")},
 		entropy.CommandForEach: {h.each, builtin.Args("requests an action for each entity and collects the results",
 			"entities* array as in printer:7", "action* object command, args and the rest of attrs", "at_once integer how many run at a time (default 10)", "stop_after integer stop requesting after this many failures")},
 	} {
@@ -287,11 +290,9 @@ func (h *handlers) worker(mode entropy.WorkerMode) executor.Handler {
 		if err := t.Args(&args); err != nil {
 			return nil, err
 		}
-		if kind, id := entropy.SplitEntity(t.Event.EntityID); args.WorkerID == "" && kind == entropy.KindWorker {
-			args.WorkerID = entropy.WorkerID(id)
-		}
-		if args.WorkerID == "" {
-			return nil, executor.Invalidf("worker_id is missing, and the request's entity is not a worker")
+		var err error
+		if args.WorkerID, err = workerOf(t, args.WorkerID); err != nil {
+			return nil, err
 		}
 		if t.DryRun() {
 			return map[string]any{"would": mode, "worker_id": args.WorkerID}, nil

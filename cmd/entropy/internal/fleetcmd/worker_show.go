@@ -92,6 +92,12 @@ func drawWorker(a *cli.App, w *workerDetail) error {
 	if err := workerFacts(&info, now).Write(a.Stdout); err != nil {
 		return err
 	}
+	if e := w.Evacuation; e != nil && len(e.Jobs) > 0 {
+		a.Printf("\n")
+		if err := drawEvacuation(a, e); err != nil {
+			return err
+		}
+	}
 	if len(w.Jobs) > 0 {
 		t := new(cli.Table)
 		t.Row("JOB", "NAME", "STATE", "TIME", "COMMAND")
@@ -119,6 +125,10 @@ func workerFacts(w *entropy.WorkerInfo, now time.Time) *cli.Table {
 	add("Name", string(w.ID))
 	add("State", WorkerState(&state))
 	add("Reason", w.Reason)
+	add("Evacuation", cli.Printable(w.EvacuationReason()))
+	for _, warning := range w.Warnings {
+		add("Warning", cli.Printable(warning))
+	}
 	add("Host", w.Hostname)
 	add("Version", w.AgentVersion)
 	add("Registered", cli.Stamp(&w.RegisteredAt))

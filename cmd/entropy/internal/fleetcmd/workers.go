@@ -1,6 +1,7 @@
 package fleetcmd
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -69,7 +70,9 @@ func workerTable(workers []entropy.WorkerInfo, now time.Time) *cli.Table {
 // WorkerState describes the state of a worker, as in "alive,draining".
 func WorkerState(w *entropy.Worker) string {
 	words := []string{string(w.State)}
-	if w.Draining {
+	if w.EvacuationReason() != "" {
+		words = append(words, "evacuating")
+	} else if w.Draining {
 		words = append(words, "draining")
 	}
 	if w.Quarantined {
@@ -79,8 +82,8 @@ func WorkerState(w *entropy.Worker) string {
 		words = append(words, "on probation for "+strconv.Itoa(w.Probation)+" jobs")
 	}
 	s := strings.Join(words, ",")
-	if w.Reason != "" {
-		s += " (" + cli.Shorten(cli.Printable(w.Reason), 40) + ")"
+	if reason := cmp.Or(w.EvacuationReason(), w.Reason); reason != "" {
+		s += " (" + cli.Shorten(cli.Printable(reason), 40) + ")"
 	}
 	return s
 }
@@ -91,7 +94,8 @@ func WorkerCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
 		listWorkers(a, lsCommand("")), workerShowCommand(a), authcmd.RemoveWorkerCommand(a),
 		modeCommand(a, entropy.WorkerDrain, "Stop assigning jobs to a worker and let its running jobs finish"),
-		modeCommand(a, entropy.WorkerResume, "Let a drained or quarantined worker take jobs again"),
+		modeCommand(a, entropy.WorkerResume, "Let a drained, evacuated or quarantined worker take jobs again"),
+		evacuateCommand(a),
 		modeCommand(a, entropy.WorkerQuarantine, "Mark a worker as unreliable and stop assigning jobs to it"),
 		authcmd.PairCommand(a),
 		authcmd.RevokeWorkerCommand(a),

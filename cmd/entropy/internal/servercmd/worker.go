@@ -25,6 +25,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/power"
 )
 
 // maxSlots bounds --slots: beyond it a typing error is likelier than a machine.
@@ -44,6 +45,8 @@ type workerFlags struct {
 	allow            string
 	runAs            string
 	limits           limitFlags
+
+	power worker.Power
 }
 
 func (f *workerFlags) register(s *pflag.FlagSet) {
@@ -57,6 +60,9 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.allow, "allow", "", "allowlist `FILE` of the programs, directories, environment variables and images that jobs may use (default: no restrictions)")
 	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto, "`ACCOUNT` that runs jobs: job (one per job), submitter, worker or an account name, optionally with groups, as in job:video (default: job if the worker is root and has never run jobs as root, otherwise worker)")
 	f.limits.register(s)
+	s.StringVar(&f.power.UPS, "ups", "", "evacuate the worker while the UPS `NAME@HOST` of Network UPS Tools is on battery")
+	s.BoolVar(&f.power.Battery, "battery", false, "evacuate the worker while this laptop runs on its battery")
+	cli.DurationVar(s, &f.power.Delay, "power-delay", power.DefaultDelay, "`TIME` that a loss or return of power must last before the worker acts on it")
 	s.Lookup("slots").DefValue = "0"
 	cli.HideDefault(s, "run-as")
 }
@@ -81,12 +87,18 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 	if err != nil {
 		return none, err
 	}
+	if _, err := power.ParseUPS(f.power.UPS); f.power.UPS != "" && err != nil {
+		return none, cli.Usagef("--ups: %v", err).WithHint("list a server's names with: upsc -l HOST")
+	}
+	if f.power.Delay <= 0 {
+		return none, cli.Usagef("--power-delay must be more than 0").WithHint("omit it to wait %s", power.DefaultDelay)
+	}
 	limits, err := f.limits.config()
 	if err != nil {
 		return none, err
 	}
 	return fabric.WorkerConfig{Name: entropy.WorkerID(f.name), Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
-		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs, ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits}, nil
+		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs, ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits, Power: f.power}, nil
 }
 
 // checkLabels refuses labels that no job could ever require.
@@ -147,6 +159,7 @@ func workerCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&useProxy, "use-proxy", false, "reach the control plane through the proxy in HTTPS_PROXY, unless NO_PROXY lists it (ENTROPY_USE_PROXY)")
 	c.AddCommand(fleetcmd.WorkerCommands(a)...)
 	c.AddCommand(withConfig(a, workerDoctorCommand(a), c, workerOverrides), withConfig(a, resetIdentityCommand(a), c, workerOverrides))
+	c.AddCommand(withConfig(a, reclaimCommand(a), c, workerOverrides), beforeShutdownCommand(a))
 	a.Command(c, func(ctx context.Context, _ []string) error {
 		logger, err := logger(a, logLevel)
 		if err != nil {

@@ -185,7 +185,7 @@ func sinfoCommand(a *cli.App) *cobra.Command {
 				continue
 			case w.State == entropy.WorkerLost:
 				state = "down*"
-			case w.Draining || w.Quarantined:
+			case w.Draining || w.Quarantined || w.Evacuating != "":
 				state = "drain"
 			case w.Running >= w.Slots:
 				state = "alloc"

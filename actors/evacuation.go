@@ -1,0 +1,67 @@
+package actors
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// powerAlarms reports a worker's evacuation and its warnings. An operator's evacuation that
+// went well is no alarm.
+func powerAlarms(w *entropy.WorkerInfo) (alarms []string) {
+	if w.State != entropy.WorkerAlive {
+		return nil
+	}
+	reason, report := w.EvacuationReason(), w.Evacuation
+	switch done := report != nil && report.Done; {
+	case reason == "":
+	case !done:
+		alarms = append(alarms, fmt.Sprintf("worker %s is being evacuated: %s", w.ID, reason))
+	case w.Evacuating != "":
+		alarms = append(alarms, fmt.Sprintf("worker %s is evacuated and takes no jobs: %s", w.ID, reason))
+	}
+	for _, warning := range w.Warnings {
+		alarms = append(alarms, fmt.Sprintf("worker %s: %s", w.ID, warning))
+	}
+	return alarms
+}
+
+// hideEvacuatedJobs removes the jobs from the reports, if the caller may see only one tenant's.
+func hideEvacuatedJobs(ctx context.Context, workers []entropy.WorkerInfo) []entropy.WorkerInfo {
+	if entropy.PrincipalFrom(ctx).Within() == "" {
+		return workers
+	}
+	for i := range workers {
+		if report := workers[i].Evacuation; report != nil {
+			c := *report
+			c.Jobs, c.Omitted = nil, c.Omitted+len(c.Jobs)
+			workers[i].Evacuation = &c
+		}
+	}
+	return workers
+}
+
+// explainEvacuation adds the evacuations of a running job's workers to its explanation.
+func (s *System) explainEvacuation(j *entropy.Job, x *entropy.Explanation) {
+	if j.State != entropy.Running || j.Lease == nil {
+		return
+	}
+	workers := []entropy.WorkerID{j.Lease.WorkerID}
+	for _, m := range j.Members() {
+		if m.WorkerID != j.Lease.WorkerID {
+			workers = append(workers, m.WorkerID)
+		}
+	}
+	fate := "unless the job finishes in time, it is requeued at no cost"
+	if j.Spec.Retry.NoRetry {
+		fate = "the job cannot be rerun (--no-retry), so it keeps running there"
+	}
+	for _, id := range workers {
+		if w, ok := s.registry.Info(id); ok && w.EvacuationReason() != "" {
+			text := fmt.Sprintf("worker %s is being evacuated (%s); %s", id, w.EvacuationReason(), fate)
+			x.Causes = append(x.Causes, entropy.Hurdle{Code: entropy.HurdleEvacuation, Text: text})
+			x.Summary = x.Causes[0].Text
+		}
+	}
+}
