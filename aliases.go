@@ -718,6 +718,16 @@ func DecodeCheckpointManifest(b []byte) (*CheckpointManifest, error) {
 	return jobs.DecodeCheckpointManifest(b)
 }
 
+// LabelSignals is the label of workers that can signal running jobs; its value is "yes".
+//
+// See [jobs.LabelSignals].
+const LabelSignals = jobs.LabelSignals
+
+// SaveSchedule reports how often a worker asks a running job to save, and why.
+//
+// See [jobs.SaveSchedule].
+type SaveSchedule = jobs.SaveSchedule
+
 // Device is a GPU of a worker, or an instance (MIG) that a GPU was divided into.
 //
 // See [jobs.Device].

@@ -26,12 +26,12 @@ func (s *System) progressing(j *entropy.Job) *entropy.Job {
 	if j.State != entropy.Running || j.Lease == nil {
 		return j
 	}
-	p := s.registry.Told(j.Lease.WorkerID, j.Lease.AssignmentID).Progress
-	if p == nil {
+	told := s.registry.Told(j.Lease.WorkerID, j.Lease.AssignmentID)
+	if told.Progress == nil && told.SaveSchedule == nil {
 		return j
 	}
 	c := *j
-	c.Progress = p
+	c.Progress, c.SaveSchedule = told.Progress, told.SaveSchedule
 	return &c
 }
 

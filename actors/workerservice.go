@@ -69,6 +69,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	}
 	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, m))
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
+	reply.SaveSchedules = true
 	if err == nil {
 		err = s.heardOnDisk(ctx, id)
 	}

@@ -112,7 +112,7 @@ func (r *Registry) beat(id entropy.WorkerID, h *entropy.Heartbeat, heard time.Du
 			p := x.Progress.Bounded()
 			x.Progress = &p
 		}
-		if x.Phase != "" || x.Progress != nil {
+		if x.Phase != "" || x.Progress != nil || x.SaveSchedule != nil {
 			if s.told == nil {
 				s.told = make(map[entropy.AssignmentID]entropy.Held)
 			}

@@ -37,6 +37,10 @@ func (n *Node) describe() entropy.Registration {
 	if n.joins() {
 		labels[entropy.LabelNodes] = "yes"
 	}
+	delete(labels, entropy.LabelSignals) // likewise
+	if n.signals() {
+		labels[entropy.LabelSignals] = "yes"
+	}
 	delete(labels, labelSupervisor) // likewise
 	if outdated {
 		labels[labelSupervisor] = "outdated"

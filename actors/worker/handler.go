@@ -42,6 +42,8 @@ type Run struct {
 	stderr   *workspace.Log
 	maxLog   int64
 	logger   *slog.Logger
+
+	checkpoint *entropy.CheckpointPolicy
 }
 
 // InputDir returns the directory of the job's inputs. It must not be changed.

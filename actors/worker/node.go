@@ -34,6 +34,7 @@ type Node struct {
 	out      *outbox
 	logs     *shipments
 	saves    *saves
+	pacer    *pacer
 	keys     sync.Map // []byte by assignment: of members, until they start
 	secrets  sync.Map // map[string][]byte by assignment, from their arrival to its start
 	gpus     *gpus
@@ -95,7 +96,7 @@ func New(conf Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: newSlots(conf.Slots), out: newOutbox(), logs: newShipments(), saves: newSaves(), wanted: newWishes(),
+	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: newSlots(conf.Slots), out: newOutbox(), logs: newShipments(), saves: newSaves(), pacer: newPacer(), wanted: newWishes(),
 		gpus: &gpus{finder: conf.devices, log: conf.Logger}, stagers: make(chan struct{}, maxStagers)}, nil
 }
 
@@ -136,6 +137,7 @@ func (n *Node) Run(ctx context.Context) error {
 	for _, ex := range n.executors() {
 		wg.Go(func() { n.pump(life, ex) })
 	}
+	wg.Go(func() { n.paceSaves(life) })
 	done := make(chan error, 1)
 	wg.Go(func() { done <- n.sessions(ctx, life) })
 	select {
@@ -156,12 +158,14 @@ func (n *Node) open(ctx context.Context) (err error) {
 		if n.hands, err = openHandlers(n.conf); err != nil {
 			return err
 		}
+		n.hands.pacer = n.pacer
 	}
 	if n.conf.Exec {
 		if n.exec, err = openRemote(ctx, n.conf, n.guards.Jobs, n.accounts); err != nil {
 			return err
 		}
 	}
+	n.openPace()
 	n.firstRuntime(ctx)
 	n.firstGPUs(ctx)
 	for _, ex := range n.executors() {

@@ -45,6 +45,7 @@ type remote struct {
 	root     *workspace.Root // of the supervisor's workspaces, for inputs and logs
 	jobs     string          // where they are; "" in the worker's directory
 	accounts *accounts
+	fresh    bool // no supervisor was running when the agent started
 
 	images atomic.Pointer[container.Runtime] // what runs images; nil while nothing does
 
@@ -66,6 +67,7 @@ func openRemote(ctx context.Context, conf Config, jobs string, by *accounts) (*r
 	if err != nil {
 		return r, err
 	}
+	r.fresh = c.Hello().PID == r.spawned
 	if h := c.Hello(); h.PID != r.spawned && h.Running == 0 {
 		conf.Logger.Info("replacing the idle supervisor of an earlier agent", slog.String("release", h.Version))
 		if err := c.Shutdown(ctx); err != nil {
@@ -160,6 +162,9 @@ func (r *remote) check(a *entropy.Assignment) error {
 	}
 	if err := r.checkSecrets(&a.Spec); err != nil {
 		return err
+	}
+	if a.Spec.Checkpoint.SignalName() != "" && !r.signals() {
+		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot signal jobs until its supervisor has been replaced")
 	}
 	as := r.accounts.like(a)
 	return as.Do(func() error { return supervisor.CheckAssignment(a) })

@@ -366,6 +366,9 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 		if !s.reg.Progress {
 			held[i].Phase, held[i].Progress = "", nil
 		}
+		if s.reg.SaveSchedules {
+			held[i].SaveSchedule = s.n.pacer.schedule(held[i].AssignmentID)
+		}
 	}
 	sent := boottime.Now()
 	beat := entropy.Heartbeat{Incarnation: s.reg.Incarnation, Seq: seq, Held: held, SlotsFree: s.n.slots.free(), Load: s.load.Load()}

@@ -91,6 +91,7 @@ func (s *session) fetched(ctx context.Context, done <-chan error) halt {
 
 // stop passes stop directives on to whoever has the assignments now.
 func (n *Node) stop(stops []entropy.StopDirective) {
+	n.noteLosses(stops)
 	if len(stops) == 0 {
 		return
 	}

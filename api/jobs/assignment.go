@@ -36,6 +36,8 @@ type Held struct {
 	Phase        Phase             `json:"phase,omitempty"`    // "" while its program runs, and of workers that do not tell
 	Progress     *Progress         `json:"progress,omitempty"` // what its program last said; only in heartbeats, if Registered.Progress
 	Place        *MemberPlace      `json:"place,omitempty"`    // where the others reach it; only in the ACK of a member of a job on several hosts
+
+	SaveSchedule *SaveSchedule `json:"save_schedule,omitempty"` // only in heartbeats, if Registered.SaveSchedules
 }
 
 // Phase says what a worker does for an assignment before and after its program runs.
@@ -76,6 +78,8 @@ type Registered struct {
 	// Rests says that a worker without jobs need not poll for directives and tunnels: its
 	// claim ends early when there are any.
 	Rests bool `json:"rests,omitempty"`
+	// SaveSchedules says that heartbeats may report how often jobs are asked to save.
+	SaveSchedules bool `json:"save_schedules,omitempty"`
 }
 
 // HeldVerdict says what to do with an assignment that the worker still holds.

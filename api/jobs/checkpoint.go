@@ -21,6 +21,13 @@ type CheckpointPolicy struct {
 	// Shards has every member of a job on several hosts save its own part, named after its step.
 	// A step is a checkpoint once all members have saved it. Without Shards, member 0 saves for all.
 	Shards bool `json:"shards,omitempty"`
+
+	// Signal is sent to the job when it should save: USR1, USR2 or HUP. "" means that the job
+	// decides for itself.
+	Signal string `json:"signal,omitempty"`
+	// Interval is the time from one save to the next request. 0 means that the worker learns it
+	// from the cost of a save and the host's failures. It is the only setting for a Go handler.
+	Interval core.Duration `json:"interval,omitempty"`
 }
 
 // Limits on checkpoints. Sizes are in bytes.
@@ -67,9 +74,10 @@ func (s *JobSpec) validateCheckpoint(bad plain.Report) {
 	if p == nil {
 		return
 	}
-	if s.Handler != "" {
-		bad("checkpoint applies only to commands; a handler must save its own state")
+	if s.Handler != "" && (p.Interval == 0 || *p != CheckpointPolicy{Interval: p.Interval}) {
+		bad("checkpoint applies only to commands; a handler must save its own state, and can set only checkpoint.interval")
 	}
+	s.validatePace(bad)
 	if p.Shards && s.Nodes == nil {
 		bad("checkpoint.shards requires nodes: only a multi-node job has members")
 	}

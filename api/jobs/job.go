@@ -136,6 +136,8 @@ type Job struct {
 	Array    *ArraySummary `json:"-"`                  // only of the job that stands for an array; see Array.Job
 	Progress *Progress     `json:"progress,omitempty"` // what a running job last said; nil: nothing. No record has it
 
+	SaveSchedule *SaveSchedule `json:"save_schedule,omitempty"` // of a running job that is asked to save; no record has it
+
 	Blocked          bool `json:"blocked,omitempty"`      // jobs of Spec.After have not all ended
 	PriorityNow      *int `json:"priority_now,omitempty"` // set by Reprioritize, in place of Spec.Priority
 	Held             bool `json:"held,omitempty"`
@@ -368,6 +370,7 @@ type jobJSON struct {
 	Principal       *string            `json:"principal"`
 	Array           *ArraySummary      `json:"array"`
 	Progress        *Progress          `json:"progress"`
+	SaveSchedule    *SaveSchedule      `json:"save_schedule,omitempty"`
 	Spec            *JobSpec           `json:"spec"`
 }
 
@@ -383,7 +386,7 @@ func (j *Job) MarshalJSON() ([]byte, error) {
 		ExitCode: j.ExitCode, Signal: plain.Nullable(j.Signal), RetryOf: plain.Nullable(j.Spec.RetryOf),
 		CreatedAt: j.CreatedAt, EligibleAt: j.EligibleAt, StartedAt: j.StartedAt, FinishedAt: j.FinishedAt, RetryAt: j.RetryAt,
 		Version: j.Version, Artifacts: j.Artifacts, Result: j.Result, Attempts: j.Attempts, Excluded: j.Excluded,
-		Principal: plain.Nullable(j.Principal), Array: j.Array, Progress: j.Progress, Spec: &j.Spec,
+		Principal: plain.Nullable(j.Principal), Array: j.Array, Progress: j.Progress, SaveSchedule: j.SaveSchedule, Spec: &j.Spec,
 		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused),
 	}
 	if a := j.shown(); a != nil {
@@ -401,7 +404,7 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 	}
 	*j = Job{
 		ID: v.ID, Number: plain.Value(v.Number), Version: v.Version, State: v.State, Reason: plain.Value(v.Reason), Message: plain.Value(v.Message), Principal: plain.Value(v.Principal),
-		Array: v.Array, Progress: v.Progress, Held: v.Held, Blocked: v.Blocked, CancelRequested: v.CancelRequested, Attempt: v.Attempt, Failures: v.Failures, Losses: v.Losses,
+		Array: v.Array, Progress: v.Progress, SaveSchedule: v.SaveSchedule, Held: v.Held, Blocked: v.Blocked, CancelRequested: v.CancelRequested, Attempt: v.Attempt, Failures: v.Failures, Losses: v.Losses,
 		Excluded: v.Excluded, Attempts: v.Attempts, ExitCode: v.ExitCode, Signal: plain.Value(v.Signal), Artifacts: v.Artifacts, Result: v.Result,
 		CreatedAt: v.CreatedAt, EligibleAt: v.EligibleAt, StartedAt: v.StartedAt, FinishedAt: v.FinishedAt, RetryAt: v.RetryAt,
 		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused),

@@ -66,7 +66,7 @@ func (s *JobSpec) validateSecrets(bad plain.Report) {
 
 // required returns the labels that a worker must carry for the job, whatever it asks for.
 func (s *JobSpec) required() map[string]string {
-	if len(s.Secrets) == 0 && s.Nodes == nil {
+	if len(s.Secrets) == 0 && s.Nodes == nil && !s.Checkpoint.paced() {
 		return s.Require
 	}
 	own := make(map[string]string, 2)
@@ -75,6 +75,9 @@ func (s *JobSpec) required() map[string]string {
 	}
 	if s.Nodes != nil {
 		own[LabelNodes] = "yes"
+	}
+	if s.Checkpoint.paced() {
+		own[LabelSignals] = "yes"
 	}
 	return overlay(s.Require, own)
 }

@@ -141,6 +141,10 @@ func (x *explainer) missing(n *need, all []*node) {
 				x.add(NoLabel, "", "%sno worker's release supports multi-node jobs; upgrade the workers", which)
 				continue
 			}
+			if k == entropy.LabelSignals {
+				x.add(NoLabel, "", "%sno worker's release can tell a job when to save; upgrade a worker", which)
+				continue
+			}
 			if k == entropy.LabelSecrets {
 				x.add(NoLabel, "", "%sno worker's release supports secrets; upgrade a worker", which)
 				continue

@@ -49,6 +49,9 @@ type Saver struct {
 	step     uint64              // of the shard that is taken
 	advice   entropy.ShardAdvice // the control plane's last word on that shard
 	said     string              // the last line of the status
+
+	readyMu sync.Mutex
+	readyAt time.Time // see LastReady
 }
 
 // New returns a saver. It touches no disk.
@@ -137,6 +140,7 @@ func (s *Saver) next(ctx context.Context, remote entropy.CheckpointService, fina
 	if err != nil {
 		return "", err
 	}
+	s.noteReady(names)
 	now := time.Now()
 	for i, name := range names {
 		if final || d.settled(name, now) {

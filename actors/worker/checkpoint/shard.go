@@ -82,6 +82,7 @@ func (s *Saver) overtake(wanted uint64) error {
 	if err != nil {
 		return err
 	}
+	s.noteReady(names)
 	now := time.Now()
 	i := slices.IndexFunc(names, func(name string) bool { step, _ := stepOf(name); return step == wanted })
 	if i < 0 {

@@ -89,6 +89,7 @@ type Engine struct {
 	told      atomic.Pointer[json.RawMessage] // what the agent last said of itself
 	hostKills hostKills
 
+	runs    sync.Map // *run by assignment, until it has finished
 	reading sync.Map // assignments whose program has ended and whose files are read
 	reports sync.Map // where running programs say how far they are: a report by assignment
 
@@ -203,6 +204,7 @@ func (e *Engine) begin(it StartItem) {
 		e.consoles.add(r.console)
 	}
 	e.running++
+	e.runs.Store(it.Assignment.AssignmentID, r)
 	e.watch.Add(it.Assignment.AssignmentID, it.limits(), r)
 	go r.main()
 }
@@ -228,6 +230,7 @@ func (e *Engine) finish(r *run, x spool.Exit) {
 	e.consoles.release(r.console, e.closing)
 	defer func() {
 		e.watch.Remove(x.ID())
+		e.runs.Delete(x.ID())
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.running--; e.running == 0 {

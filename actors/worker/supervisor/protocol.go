@@ -25,6 +25,7 @@ const (
 	opHello    = "hello"
 	opStart    = "start"
 	opStop     = "stop"
+	opSignal   = "signal"
 	opRenew    = "renew"
 	opHeld     = "held"
 	opExits    = "exits"
@@ -57,6 +58,7 @@ type Hello struct {
 	Jobs     string `json:"jobs"`     // where it has the directories of jobs that do not run by its account; "": it knows none
 	Secrets  bool   `json:"secrets"`  // it gives jobs their secrets
 	Nodes    bool   `json:"nodes"`    // it tells the members of jobs on several hosts where the others are
+	Signals  bool   `json:"signals"`  // it signals running jobs
 
 	// Ceiling is the highest hard limit that it can give to jobs, by resource number. It is
 	// empty if the supervisor ignores [StartItem.Inherits].
@@ -66,7 +68,7 @@ type Hello struct {
 // Complete reports whether the supervisor has every feature of this release. An older one
 // would ignore the parts of a job that it does not know. A change that the agent relies on
 // must add a field to Hello and to this check.
-func (h Hello) Complete() bool { return h.Images && h.Consoles && h.Secrets && h.Nodes }
+func (h Hello) Complete() bool { return h.Images && h.Consoles && h.Secrets && h.Nodes && h.Signals }
 
 type startBody struct {
 	Items []StartItem `json:"items"`

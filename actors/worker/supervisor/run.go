@@ -254,7 +254,7 @@ func (r *run) spawn(b *slot) error {
 		return r.item.As.Do(func() error { return r.denied(notRun(p.path, attr.Dir, err)) })
 	}
 	r.console.started()
-	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid, cgroup: b.cgroup, children: r.e.children, client: r.box != nil, user: r.lent()}
+	r.tree = &tree{id: r.item.Assignment.AssignmentID, spool: r.e.spool.ID(), leader: pid, began: time.Now(), cgroup: b.cgroup, children: r.e.children, client: r.box != nil, user: r.lent()}
 	if b.cgroup == nil {
 		r.rememberProcess(pid)
 	}

@@ -143,7 +143,7 @@ func (s *server) talk(conn net.Conn) {
 func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (any, error) {
 	switch op {
 	case opHello:
-		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Jobs: s.engine.jobs, Ceiling: s.engine.hardLimits()}, nil
+		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Signals: true, Jobs: s.engine.jobs, Ceiling: s.engine.hardLimits()}, nil
 	case opStart:
 		return decode(body, func(b startBody) (any, error) {
 			errs, err := s.engine.Start(b.Items)
@@ -151,6 +151,11 @@ func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (a
 		})
 	case opStop:
 		return decode(body, func(b stopBody) (any, error) { s.engine.Stop(b.Stop); return nil, nil })
+	case opSignal:
+		return decode(body, func(b Signal) (any, error) {
+			sent, err := s.engine.Signal(b)
+			return signalReply{sent}, err
+		})
 	case opRenew:
 		return decode(body, func(b renewBody) (any, error) { s.engine.Renew(b.IDs, b.Trust); return nil, nil })
 	case opHeld:

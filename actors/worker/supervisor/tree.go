@@ -16,6 +16,7 @@ type tree struct {
 	id       entropy.AssignmentID
 	spool    string
 	leader   int // pid and process group
+	began    time.Time
 	cgroup   *cgroup
 	children *children
 	client   bool // the leader passes signals on to a container

@@ -67,6 +67,9 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	if n := old.Spec.Nodes; n != nil && !given.Changed("nodes") { // the flags about members need it
 		f.graph.nodes.nodes = fmt.Sprintf("%d-%d", n.Fewest(), n.Most)
 	}
+	if f.checkpointInterval != 0 && f.handler == "" && !given.Changed("checkpoint-signal") { // for the check of the flags alone
+		f.checkpointSignal = "USR1"
+	}
 	sub, err := f.submission(command, a.Now())
 	if err == nil {
 		err = f.graph.apply(ctx, a, &sub)
@@ -160,13 +163,15 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"key": func(to, from *entropy.JobSpec) {
 		to.ConcurrencyKey, to.Disconnect.Worker = from.ConcurrencyKey, from.Disconnect.Worker
 	},
-	"nodes":             takeNodes(func(to, from *entropy.Nodes) { to.Most, to.Least = from.Most, from.Least }),
-	"wait-for-host":     takeNodes(func(to, from *entropy.Nodes) { to.Wait = from.Wait }),
-	"share-hosts":       takeNodes(func(to, from *entropy.Nodes) { to.Share = from.Share }),
-	"launch":            takeNodes(func(to, from *entropy.Nodes) { to.Launch = from.Launch }),
-	"member":            takeNodes(func(to, from *entropy.Nodes) { to.Members = from.Members }),
-	"checkpoint-shards": func(to, from *entropy.JobSpec) { to.Checkpoint = from.Checkpoint },
-	"reassign-after":    func(to, from *entropy.JobSpec) { to.Disconnect.ReassignAfter = from.Disconnect.ReassignAfter },
+	"nodes":               takeNodes(func(to, from *entropy.Nodes) { to.Most, to.Least = from.Most, from.Least }),
+	"wait-for-host":       takeNodes(func(to, from *entropy.Nodes) { to.Wait = from.Wait }),
+	"share-hosts":         takeNodes(func(to, from *entropy.Nodes) { to.Share = from.Share }),
+	"launch":              takeNodes(func(to, from *entropy.Nodes) { to.Launch = from.Launch }),
+	"member":              takeNodes(func(to, from *entropy.Nodes) { to.Members = from.Members }),
+	"checkpoint-shards":   takeCheckpoint(func(to, from *entropy.CheckpointPolicy) { to.Shards = from.Shards }),
+	"checkpoint-signal":   takeCheckpoint(func(to, from *entropy.CheckpointPolicy) { to.Signal = from.Signal }),
+	"checkpoint-interval": takeCheckpoint(func(to, from *entropy.CheckpointPolicy) { to.Interval = from.Interval }),
+	"reassign-after":      func(to, from *entropy.JobSpec) { to.Disconnect.ReassignAfter = from.Disconnect.ReassignAfter },
 }
 
 // takeWorker moves a job to another worker; --worker "" lets it run on any.

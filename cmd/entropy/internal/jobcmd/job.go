@@ -127,6 +127,9 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		add("Result", string(j.Result))
 	}
 	add("Checkpoint", checkpointOf(j, now))
+	if j.SaveSchedule != nil {
+		add("Saves", j.SaveSchedule.String())
+	}
 	add("Checkpoint error", j.CheckpointRefused)
 	add("Retry of", string(j.Spec.RetryOf))
 	add("Submitted", atWords(&j.CreatedAt, now))

@@ -34,6 +34,8 @@ type submitFlags struct {
 	graph                        graphFlags
 	file, script                 string
 	wait, checkpoint             bool
+	checkpointSignal             string
+	checkpointInterval           time.Duration
 	waitTimeout                  time.Duration
 	header                       *pflag.FlagSet // the flags of a script's header and of the command line; nil: no script
 	done                         func()         // removes what was made of a script; nil: nothing
@@ -147,6 +149,8 @@ func (f *submitFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.handler, "handler", "", "run the worker's Go handler `NAME` instead of ARGV")
 	s.StringVar(&f.image, "image", "", "run ARGV, or the image's default command, in the container image `REF`; requires a worker with podman, docker or nerdctl")
 	s.BoolVar(&f.checkpoint, "checkpoint", false, "enable checkpoints: the job renames its state into $ENTROPY_CHECKPOINT_DIR/ready/, and later attempts find it in restored/")
+	s.StringVar(&f.checkpointSignal, "checkpoint-signal", "", "send `SIGNAL` (USR1, USR2 or HUP) when the job should save a checkpoint; implies --checkpoint")
+	cli.DurationVar(s, &f.checkpointInterval, "checkpoint-interval", 0, "ask the job to save every `DURATION` (default: learned from the cost of a save and the host's failures)")
 	s.StringVar(&f.payload, "payload", "", "argument for the handler: `JSON`, or @FILE")
 }
 
@@ -171,6 +175,9 @@ func (f *submitFlags) submission(args []string, now time.Time) (entropy.Submissi
 	if f.checkpoint {
 		sub.Spec.Checkpoint = new(entropy.CheckpointPolicy)
 	}
+	changeCheckpoint(&sub.Spec, func(p *entropy.CheckpointPolicy) {
+		p.Signal, p.Interval = f.checkpointSignal, entropy.Duration(f.checkpointInterval)
+	})
 	err := f.maps(&sub.Spec, now)
 	if err == nil {
 		err = sub.Spec.Validate()

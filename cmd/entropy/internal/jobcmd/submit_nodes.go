@@ -54,7 +54,7 @@ func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
 		}
 	}
 	if spec.Nodes = n; f.shards {
-		spec.Checkpoint = &entropy.CheckpointPolicy{Shards: true}
+		changeCheckpoint(spec, func(p *entropy.CheckpointPolicy) { p.Shards = true })
 	}
 	if spec.Disconnect.Worker == "" {
 		spec.Disconnect.Worker = entropy.DisconnectStop

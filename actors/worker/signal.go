@@ -1,0 +1,62 @@
+package worker
+
+import (
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+)
+
+// signals reports whether running jobs can be signaled. An older supervisor cannot do it.
+func (n *Node) signals() bool { return n.exec == nil || n.exec.signals() }
+
+func (r *remote) signals() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.client != nil && r.client.Hello().Signals
+}
+
+// signal signals a running command, and reports whether any process was signaled.
+func (r *remote) signal(ctx context.Context, s supervisor.Signal) (sent bool, err error) {
+	c, err := r.connected(ctx)
+	if err != nil {
+		return false, err
+	}
+	return c.Signal(ctx, s)
+}
+
+// askToSave asks a running assignment to save now, and reports whether the request reached it.
+// It does not if the job names no checkpoint signal, has no handler for it yet, or has ended.
+// A Go handler is reached once it has called [Run.SaveRequests].
+func (n *Node) askToSave(ctx context.Context, id entropy.AssignmentID) (asked bool, err error) {
+	p, ok := n.pacer.lookUp(id)
+	if !ok {
+		return false, nil
+	}
+	at := boottime.Now()
+	if p.requests != nil {
+		n.pacer.asked(id, at, p.ready, true) // first, because the handler may answer at once
+		select {
+		case p.requests <- struct{}{}:
+		default: // the previous request is still waiting
+		}
+		return true, nil
+	}
+	if n.exec == nil || !n.slots.has(id) {
+		return false, nil
+	}
+	ready := n.saving(p.Job, id).saver.LastReady()
+	asked, err = n.exec.signal(ctx, supervisor.Signal{AssignmentID: id, Name: p.Signal, Handled: true})
+	n.pacer.asked(id, at, ready, asked)
+	return asked, err
+}
+
+// SaveRequests returns a channel that receives a value whenever the handler should save its
+// state: at the job's checkpoint interval, or at a learned one if it sets none. The handler
+// stores the state itself, and then calls [Run.Saved]. The channel is never closed.
+func (r *Run) SaveRequests() <-chan struct{} { return r.h.pacer.subscribe(r) }
+
+// Saved reports that the handler has finished a requested save. The time since the request is
+// the cost from which the worker learns the interval.
+func (r *Run) Saved() { r.h.pacer.saved(r.AssignmentID, boottime.Now()) }

@@ -1,0 +1,173 @@
+package supervisor
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/system"
+)
+
+// Signal requests a signal for a running assignment.
+type Signal struct {
+	AssignmentID entropy.AssignmentID `json:"assignment_id"`
+	Name         string               `json:"name"` // such as SIGUSR1
+
+	// Handled sends the signal to the outermost processes that have a handler for it, so that
+	// it kills neither a wrapper script nor a program that is still starting. Otherwise it goes
+	// to the first process of the job or its container.
+	Handled bool `json:"handled,omitempty"`
+}
+
+type signalReply struct {
+	Sent bool `json:"sent"`
+}
+
+// Signal signals a running assignment; see [Engine.Signal].
+func (c *Client) Signal(ctx context.Context, s Signal) (sent bool, err error) {
+	if !c.hello.Signals {
+		return false, entropy.Errorf(entropy.CodeUnavailable, "the job's supervisor is from an earlier release, which cannot send signals")
+	}
+	var reply signalReply
+	err = c.call(ctx, opSignal, s, &reply)
+	return reply.Sent, err
+}
+
+// Signal signals a running assignment, and reports whether any process was signaled. None is
+// if the assignment has not started or has ended, or if the required handler is missing.
+func (e *Engine) Signal(s Signal) (sent bool, err error) {
+	number := unix.SignalNum(s.Name)
+	if number == 0 {
+		return false, entropy.Errorf(entropy.CodeInvalid, "this host has no signal %.40q", s.Name)
+	}
+	v, _ := e.runs.Load(s.AssignmentID)
+	r, ok := v.(*run)
+	return ok && r.deliver(number, s.Handled), nil
+}
+
+// process identifies a process even if its pid is reused.
+type process struct {
+	system.Process
+	pid int
+}
+
+func (p process) alive() bool {
+	now, ok := system.ProcessOf(p.pid)
+	return ok && !now.Ended && now.Started == p.Started
+}
+
+// deliver holds mu throughout, so that the leader is not reaped meanwhile.
+func (r *run) deliver(number unix.Signal, handled bool) (sent bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.tree == nil || r.ended {
+		return false
+	}
+	all, first := r.tree.processes()
+	targets := []process{all[first]}
+	if handled {
+		targets = receivers(all, number, caughtSignals, time.Since(r.tree.began))
+	}
+	for _, p := range targets {
+		if p.pid != 0 && p.alive() {
+			signalIf(p.pid, number, p.alive)
+			sent = true
+		}
+	}
+	return sent
+}
+
+// processes returns the job's processes by pid, and the pid of the first. For a container that
+// is hidden from this account it returns the runtime's client, which forwards signals.
+func (t *tree) processes() (job map[int]process, first int) {
+	if t.cgroup != nil && !t.client {
+		return lookUp(t.cgroup.pids()), t.leader
+	}
+	host := lookUp(system.Processes())
+	first = t.leader
+	if t.client {
+		first = 0
+		for pid := range host {
+			if firstInside(pid) && assignmentOf(pid, t.spool) == t.id && (first == 0 || host[pid].Started < host[first].Started) {
+				first = pid
+			}
+		}
+		if first == 0 {
+			return lookUp([]int{t.leader}), t.leader
+		}
+	}
+	roots := []int{first}
+	if !t.client {
+		roots = append(roots, t.orphans()...)
+	}
+	isRoot := func(pid int) bool { return slices.Contains(roots, pid) }
+	job = map[int]process{}
+	for pid, p := range host {
+		if isRoot(pid) || hasAncestor(host, p, isRoot) {
+			job[pid] = p
+		}
+	}
+	return job, first
+}
+
+func lookUp(pids []int) map[int]process {
+	all := make(map[int]process, len(pids))
+	for _, pid := range pids {
+		if p, ok := system.ProcessOf(pid); ok && !p.Ended {
+			all[pid] = process{p, pid}
+		}
+	}
+	return all
+}
+
+// hasAncestor reports whether an ancestor of p among all matches.
+func hasAncestor(all map[int]process, p process, matches func(pid int) bool) bool {
+	for range len(all) { // a reused pid could form a cycle
+		if p = all[p.Parent]; p.pid == 0 {
+			return false
+		}
+		if matches(p.pid) {
+			return true
+		}
+	}
+	return false
+}
+
+// signalSet has bit n-1 set for signal n.
+type signalSet uint64
+
+func (s signalSet) has(n unix.Signal) bool { return s>>(n-1)&1 == 1 }
+
+// catchAll reports whether a runtime seems to have installed handlers for all fatal signals, as
+// Go does, and Bash with an EXIT trap. Such a handler does not show that the program is ready.
+func (s signalSet) catchAll() bool { return s.has(unix.SIGSYS) && s.has(unix.SIGVTALRM) }
+
+// catchAllDelay is how long a job must have run before a catch-all handler counts.
+const catchAllDelay = time.Minute
+
+// receivers returns the outermost processes that handle a signal. Their descendants are left
+// out: a forked child has its parent's handlers only until it executes another program.
+func receivers(all map[int]process, number unix.Signal, caught func(pid int) signalSet, age time.Duration) (list []process) {
+	handlers, catchAlls := map[int]bool{}, map[int]bool{}
+	for pid := range all {
+		switch set := caught(pid); {
+		case !set.has(number):
+		case set.catchAll():
+			catchAlls[pid] = true
+		default:
+			handlers[pid] = true
+		}
+	}
+	if len(handlers) == 0 && age >= catchAllDelay {
+		handlers = catchAlls
+	}
+	for pid := range handlers {
+		if !hasAncestor(all, all[pid], func(pid int) bool { return handlers[pid] }) {
+			list = append(list, all[pid])
+		}
+	}
+	return list
+}
