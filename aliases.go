@@ -738,6 +738,42 @@ type Device = jobs.Device
 // See [jobs.MaxDevices].
 const MaxDevices = jobs.MaxDevices
 
+// MaxEvacuation is the longest time that an evacuation may be given.
+//
+// See [jobs.MaxEvacuation].
+const MaxEvacuation = jobs.MaxEvacuation
+
+// EvacuationOrder is an operator's evacuation, as the worker receives it.
+//
+// See [jobs.EvacuationOrder].
+type EvacuationOrder = jobs.EvacuationOrder
+
+// Evacuation is a worker's report on its evacuation.
+//
+// See [jobs.Evacuation].
+type Evacuation = jobs.Evacuation
+
+// EvacuatedJob is the outcome of an evacuation for one job, so far.
+//
+// See [jobs.EvacuatedJob].
+type EvacuatedJob = jobs.EvacuatedJob
+
+// EvacuatedState is how far the evacuation of a job has come.
+//
+// See [jobs.EvacuatedState].
+type EvacuatedState = jobs.EvacuatedState
+
+// The states of a job in an evacuation.
+//
+// See [jobs.EvacuatedRunning].
+const (
+	EvacuatedRunning    = jobs.EvacuatedRunning
+	EvacuatedOnDisk     = jobs.EvacuatedOnDisk
+	EvacuatedFinished   = jobs.EvacuatedFinished
+	EvacuatedHandedBack = jobs.EvacuatedHandedBack
+	EvacuatedUnsaved    = jobs.EvacuatedUnsaved
+)
+
 // Explanation says in words why a job is where it is, and what would change that.
 //
 // See [jobs.Explanation].
@@ -761,6 +797,7 @@ const (
 	HurdleLost       = jobs.HurdleLost
 	HurdleCancel     = jobs.HurdleCancel
 	HurdlePreempt    = jobs.HurdlePreempt
+	HurdleEvacuation = jobs.HurdleEvacuation
 	HurdleFailed     = jobs.HurdleFailed
 	HurdleCanceled   = jobs.HurdleCanceled
 )
@@ -904,6 +941,7 @@ const (
 	ReasonQueueTimeout = jobs.ReasonQueueTimeout
 	ReasonCancel       = jobs.ReasonCancel
 	ReasonPreempt      = jobs.ReasonPreempt
+	ReasonEvacuate     = jobs.ReasonEvacuate
 	ReasonContract     = jobs.ReasonContract
 	ReasonSuperseded   = jobs.ReasonSuperseded
 	ReasonMember       = jobs.ReasonMember
@@ -1104,16 +1142,18 @@ const (
 //
 // See [jobs.WorkerRegistered].
 const (
-	WorkerRegistered     = jobs.WorkerRegistered
-	WorkerWentLost       = jobs.WorkerWentLost
-	WorkerReturned       = jobs.WorkerReturned
-	WorkerDeparted       = jobs.WorkerDeparted
-	WorkerDrained        = jobs.WorkerDrained
-	WorkerResumed        = jobs.WorkerResumed
-	WorkerWasQuarantined = jobs.WorkerWasQuarantined
-	WorkerProved         = jobs.WorkerProved
-	WorkerDeviceSetAside = jobs.WorkerDeviceSetAside
-	WorkerDeviceReturned = jobs.WorkerDeviceReturned
+	WorkerRegistered      = jobs.WorkerRegistered
+	WorkerWentLost        = jobs.WorkerWentLost
+	WorkerReturned        = jobs.WorkerReturned
+	WorkerDeparted        = jobs.WorkerDeparted
+	WorkerDrained         = jobs.WorkerDrained
+	WorkerResumed         = jobs.WorkerResumed
+	WorkerWasQuarantined  = jobs.WorkerWasQuarantined
+	WorkerProved          = jobs.WorkerProved
+	WorkerDeviceSetAside  = jobs.WorkerDeviceSetAside
+	WorkerDeviceReturned  = jobs.WorkerDeviceReturned
+	WorkerEvacuating      = jobs.WorkerEvacuating
+	WorkerEvacuationEnded = jobs.WorkerEvacuationEnded
 )
 
 // JobSchema is the schema number of the job events written now.
@@ -1553,6 +1593,7 @@ const (
 	WorkerDrain      = jobs.WorkerDrain
 	WorkerResume     = jobs.WorkerResume
 	WorkerQuarantine = jobs.WorkerQuarantine
+	WorkerEvacuate   = jobs.WorkerEvacuate
 )
 
 // WorkerOrigin describes where an agent runs, in terms that a copy of its data directory rarely shares.

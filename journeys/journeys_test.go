@@ -8,6 +8,8 @@
 //	capture NAME                    set $NAME to the stdout of the previous command
 //	follow PREFIX [NAME=VALUE...]   run the command "entropy PREFIX..." that the previous command suggested
 //	follow -later PREFIX [...]      set $HINT to that command instead, to start a server with it
+//	port IP NAME                    set $NAME to a free TCP port of a loopback address
+//	program PATH                    require an outside program, which makes it an integration test
 //	release COMMIT                  require bin/entropy-COMMIT, which makes it an integration test
 //
 // $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
@@ -16,6 +18,7 @@
 package journeys
 
 import (
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -43,7 +46,7 @@ func TestJourneys(t *testing.T) {
 		Dir:                 stage,
 		RequireExplicitExec: true,
 		Deadline:            time.Now().Add(await.Within(5 * time.Minute)),
-		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow, "release": release},
+		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitCommand, "capture": capture, "follow": follow, "release": release, "port": freePort, "program": requireProgram},
 		Setup: func(env *testscript.Env) error {
 			bin := filepath.Join(env.WorkDir, "bin")
 			env.Values[testKey{}] = env.T()
@@ -84,6 +87,25 @@ func capture(ts *testscript.TestScript, negated bool, args []string) {
 		ts.Fatalf("usage: capture NAME")
 	}
 	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
+}
+
+func freePort(ts *testscript.TestScript, negated bool, args []string) {
+	if negated || len(args) != 2 {
+		ts.Fatalf("usage: port IP NAME")
+	}
+	l, err := net.Listen("tcp", net.JoinHostPort(args[0], "0"))
+	ts.Check(err)
+	_, port, err := net.SplitHostPort(l.Addr().String())
+	ts.Check(err)
+	ts.Check(l.Close())
+	ts.Setenv(args[1], port)
+}
+
+func requireProgram(ts *testscript.TestScript, negated bool, args []string) {
+	if negated || len(args) != 1 {
+		ts.Fatalf("usage: program PATH")
+	}
+	testenv.Program(ts.Value(testKey{}).(testing.TB), args[0])
 }
 
 // testKey is the key of a script's testing.TB among its values.

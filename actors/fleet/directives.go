@@ -20,7 +20,7 @@ type directives struct {
 	polls   []waiting
 
 	evacuation entropy.EvacuationOrder // zero: none
-	clock func() time.Time
+	clock      func() time.Time
 }
 
 type stop struct {

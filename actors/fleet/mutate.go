@@ -223,7 +223,7 @@ func (s *Session) leave(w *entropy.Worker, m *Leave, now time.Time, reply es.Rep
 
 var modeEvents = map[entropy.WorkerMode]string{
 	entropy.WorkerDrain:      entropy.WorkerDrained,
-	entropy.WorkerEvacuate: entropy.WorkerDrained,
+	entropy.WorkerEvacuate:   entropy.WorkerDrained,
 	entropy.WorkerResume:     entropy.WorkerResumed,
 	entropy.WorkerQuarantine: entropy.WorkerWasQuarantined,
 }

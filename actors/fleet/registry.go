@@ -40,7 +40,7 @@ type seat struct {
 	dead    bool                                  // gossip says so; see Witness
 
 	evacuation *entropy.Evacuation // of its last heartbeat, as are the warnings
-	warnings []string
+	warnings   []string
 }
 
 // NewRegistry returns an empty registry. A worker that was not heard for

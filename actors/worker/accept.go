@@ -293,6 +293,7 @@ func (s *session) start(as []entropy.Assignment, h halt) {
 			s.n.confine(&items[len(items)-1])
 			items[len(items)-1].As = s.n.accountOf(a)
 			ids = append(ids, a.AssignmentID)
+			s.n.slots.setTerms(a.AssignmentID, supervisor.TermsOf(&a.Spec, boottime.Now())) // its run timeout counts from now
 			s.n.pacer.begin(a, boottime.Now())
 		}
 		if len(items) > 0 {

@@ -65,6 +65,8 @@ type Config struct {
 	// Limits holds commands to what they asked for, and to what nobody may exceed.
 	// The zero value leaves them what the machine gives.
 	Limits Limits
+	// Power names the supplies whose loss evacuates the node.
+	Power Power
 	// SupervisorCommand is the program that becomes the supervisor, with the
 	// arguments that lead to [SupervisorMain]; flags are appended. Empty means
 	// this executable with the argument "supervisor".
@@ -186,7 +188,7 @@ func (c Config) validate() error {
 	if err := c.Limits.validate(); err != nil {
 		bad("%w", err)
 	}
-	if c.MaxLog < 0 || c.CacheSize < 0 || c.Grace < 0 || c.SupervisorIdleExit < 0 {
+	if c.MaxLog < 0 || c.CacheSize < 0 || c.Grace < 0 || c.Power.Delay < 0 || c.SupervisorIdleExit < 0 {
 		bad("sizes and durations must not be negative")
 	}
 	if len(errs) == 0 {

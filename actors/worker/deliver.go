@@ -259,6 +259,9 @@ func (s *session) complete(batch []*result) (again []*result) {
 	byID := make(map[entropy.AssignmentID]*result, len(batch))
 	for i, r := range batch {
 		items[i] = r.exit.Completion
+		if items[i].Reason == entropy.ReasonEvacuate && !s.reg.Evacuations { // an older control plane would count a loss
+			items[i].Reason = entropy.ReasonPreempt
+		}
 		if len(r.losses) > 0 {
 			items[i].Notes = slices.Concat(r.losses, items[i].Notes)
 		}
@@ -276,6 +279,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 		}
 		delete(byID, reply.AssignmentID)
 		if final(reply.Verdict) {
+			s.n.noteDelivery(r, reply.Verdict)
 			decided, verdicts = append(decided, r), append(verdicts, reply.Verdict)
 			continue
 		}

@@ -307,7 +307,7 @@ func (h *handlers) spoolExits(xs []spool.Exit) {
 
 func (h *handlers) stop(_ context.Context, stops []entropy.StopDirective) error {
 	for _, s := range stops {
-		h.watch.Stop(s.AssignmentID, s.Reason)
+		h.watch.Obey(s)
 	}
 	return nil
 }

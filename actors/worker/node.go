@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/power"
 	"github.com/entropy-fabric/entropy/internal/system"
 )
 
@@ -42,6 +43,10 @@ type Node struct {
 	wanted   wishes
 	pieces   pieceLimit
 	stagers  chan struct{} // a token for each small artifact that is on its way
+
+	triggers *triggers
+	supplies []power.Source
+	evac     evacuator
 
 	origin entropy.WorkerOrigin // zero if the control plane does not know the field
 
@@ -96,8 +101,13 @@ func New(conf Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	supplies, err := conf.Power.sources()
+	if err != nil {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "worker configuration: %v", err)
+	}
 	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: newSlots(conf.Slots), out: newOutbox(), logs: newShipments(), saves: newSaves(), pacer: newPacer(), wanted: newWishes(),
-		gpus: &gpus{finder: conf.devices, log: conf.Logger}, stagers: make(chan struct{}, maxStagers)}, nil
+		gpus: &gpus{finder: conf.devices, log: conf.Logger}, stagers: make(chan struct{}, maxStagers),
+		triggers: newTriggers(), supplies: supplies, evac: evacuator{news: make(chan struct{}, 1)}}, nil
 }
 
 // Run runs the node until ctx ends, and returns nil then. It returns early with
@@ -138,6 +148,10 @@ func (n *Node) Run(ctx context.Context) error {
 		wg.Go(func() { n.pump(life, ex) })
 	}
 	wg.Go(func() { n.paceSaves(life) })
+	wg.Go(func() { n.evacuate(life) })
+	for _, supply := range n.supplies {
+		wg.Go(func() { n.watchPower(life, supply) })
+	}
 	done := make(chan error, 1)
 	wg.Go(func() { done <- n.sessions(ctx, life) })
 	select {
@@ -173,7 +187,8 @@ func (n *Node) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return nil
+	n.openRequests()
+	return n.adoptTerms(ctx)
 }
 
 // adopt takes over what an executor holds from before this agent.
@@ -274,7 +289,7 @@ func (n *Node) Drain() {
 	n.slots.signal()
 }
 
-func (n *Node) draining() bool { return n.drained.Load() || n.wanted.draining() }
+func (n *Node) draining() bool { return n.drained.Load() || n.wanted.draining() || n.triggers.active() }
 
 // touched notes that the control plane answered just now.
 func (n *Node) touched() {

@@ -23,7 +23,7 @@ func (p polls) wake() {
 // awaitPoll blocks while the worker rests and the poll is not due. It reports false when the
 // session has ended. A drained worker has no claim open, so it does not rest.
 func (s *session) awaitPoll(due <-chan struct{}) bool {
-	if s.reg.Rests && s.n.slots.used() == 0 && !s.n.wanted.draining() {
+	if s.reg.Rests && s.n.slots.used() == 0 && !s.n.wanted.draining() && !s.n.triggers.active() {
 		select {
 		case <-due:
 		case <-s.ctx.Done():

@@ -334,6 +334,7 @@ func (s *session) heartbeats() {
 		}
 		select {
 		case <-tick.C:
+		case <-s.n.evac.news:
 		case <-s.ctx.Done():
 			return
 		}
@@ -372,6 +373,9 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	}
 	sent := boottime.Now()
 	beat := entropy.Heartbeat{Incarnation: s.reg.Incarnation, Seq: seq, Held: held, SlotsFree: s.n.slots.free(), Load: s.load.Load()}
+	if s.reg.Evacuations {
+		beat.Evacuation, beat.Warnings = s.n.evac.current(), s.n.triggers.warned()
+	}
 	wall := time.Now()
 	if unset := s.n.clock.Look(wall, sent); s.reg.Clocks {
 		beat.Clock = &entropy.ClockReading{At: wall.UTC(), Unset: entropy.Duration(unset)}
@@ -437,6 +441,7 @@ func (s *session) directives() {
 
 // obey carries out directives. Doing so twice is harmless.
 func (s *session) obey(d entropy.Directives) {
+	s.n.triggers.obey(s.reg.Incarnation, d, time.Now())
 	if s.n.wanted.set(d) {
 		s.n.slots.signal()
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 )
 
 // slots keeps count of the assignments that take up a slot: from the claim to
@@ -26,9 +28,10 @@ type holding struct {
 	gpus    []entropy.GPUShare
 	port    int // kept for it, as a member of a job on several hosts
 	ex      executor
-	acked   bool          // its ACK was answered; a heartbeat must name it
-	settled bool          // its executor has it
-	trust   time.Duration // of its lease, by the newest renewal
+	acked   bool             // its ACK was answered; a heartbeat must name it
+	settled bool             // its executor has it
+	trust   time.Duration    // of its lease, by the newest renewal
+	terms   supervisor.Terms // zero: unknown
 }
 
 // maxHad bounds slots.had.
@@ -65,10 +68,10 @@ func (s *slots) reserve(as []entropy.Assignment) (fresh, busy []entropy.Assignme
 		}
 		if s.gpusFree(a.GPUs) {
 			fresh = append(fresh, a)
-			s.held[a.AssignmentID] = &holding{job: a.JobID, gpus: a.GPUs}
+			s.held[a.AssignmentID] = &holding{job: a.JobID, gpus: a.GPUs, terms: supervisor.TermsOf(&a.Spec, boottime.Now())}
 		} else {
 			busy = append(busy, a)
-			s.held[a.AssignmentID] = &holding{job: a.JobID} // until it is given back
+			s.held[a.AssignmentID] = &holding{job: a.JobID, terms: supervisor.TermsOf(&a.Spec, boottime.Now())} // until it is given back
 		}
 	}
 	return fresh, busy

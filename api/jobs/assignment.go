@@ -257,7 +257,7 @@ type Heartbeat struct {
 	Clock *ClockReading `json:"clock,omitempty"`
 	// Evacuation and Warnings are sent if Registered.Evacuations.
 	Evacuation *Evacuation `json:"evacuation,omitempty"`
-	Warnings []string `json:"warnings,omitempty"`
+	Warnings   []string    `json:"warnings,omitempty"`
 }
 
 // ClockReading is the wall clock of a worker's machine.
@@ -302,6 +302,6 @@ type Directives struct {
 // StopDirective asks that an assignment's processes be ended: TERM, grace, KILL.
 type StopDirective struct {
 	AssignmentID core.AssignmentID `json:"assignment_id"`
-	Reason       Reason            `json:"reason"` // cancel, preempt, superseded, deadline
-	Grace core.Duration `json:"grace,omitempty"` // replaces the job's grace period
+	Reason       Reason            `json:"reason"`          // cancel, preempt, superseded, deadline
+	Grace        core.Duration     `json:"grace,omitempty"` // replaces the job's grace period
 }

@@ -25,7 +25,6 @@ type Evacuation struct {
 	Order   *time.Time     `json:"order,omitempty"` // the deadline of the operator's order that the worker has received
 	Local   string         `json:"local,omitempty"` // the reasons of the worker's own triggers
 	Done    bool           `json:"done"`            // no job runs, and every result is delivered
-	Overdue bool           `json:"overdue"`         // the time is up
 	Jobs    []EvacuatedJob `json:"jobs,omitempty"`  // at most core.MaxBatch; problems come first
 	Omitted int            `json:"omitted,omitempty"`
 }

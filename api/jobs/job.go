@@ -115,7 +115,7 @@ const (
 	ReasonQueueTimeout Reason = "queue_timeout"
 	ReasonCancel       Reason = "cancel"   // an attempt stopped because the job was canceled
 	ReasonPreempt      Reason = "preempt"  // an attempt stopped to make room
-	ReasonEvacuate Reason = "evacuate" // an attempt handed back by a worker that is being evacuated
+	ReasonEvacuate     Reason = "evacuate" // an attempt handed back by a worker that is being evacuated
 	ReasonContract     Reason = "contract" // an attempt stopped by its own worker before its lease could end
 	ReasonSuperseded   Reason = "superseded"
 	ReasonMember       Reason = "member" // a member stopped because another one of its job was lost or failed

@@ -87,6 +87,6 @@ const (
 	WorkerDeviceSetAside = "worker.device_set_aside"
 	WorkerDeviceReturned = "worker.device_returned"
 
-	WorkerEvacuating = "worker.evacuating" // by a trigger on its own machine
+	WorkerEvacuating      = "worker.evacuating" // by a trigger on its own machine
 	WorkerEvacuationEnded = "worker.evacuation_ended"
 )

@@ -66,9 +66,9 @@ type WorkerAttrs struct {
 	Incarnation  uint64        `json:"incarnation,omitempty"`
 	Displaced    []string      `json:"displaced,omitempty"` // registered: see Worker.Displaced
 	Reason       string        `json:"reason,omitempty"`
-	Probation    int           `json:"probation,omitempty"` // resumed: see Worker.Probation
-	Device       string        `json:"device,omitempty"`    // device_set_aside, device_returned: its UUID
-	EvacuateBy *time.Time `json:"evacuate_by,omitempty"` // drained: see Worker.EvacuateBy
+	Probation    int           `json:"probation,omitempty"`   // resumed: see Worker.Probation
+	Device       string        `json:"device,omitempty"`      // device_set_aside, device_returned: its UUID
+	EvacuateBy   *time.Time    `json:"evacuate_by,omitempty"` // drained: see Worker.EvacuateBy
 	Principal    string        `json:"principal,omitempty"`
 	Operation    string        `json:"operation_id,omitempty"`
 }

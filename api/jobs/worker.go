@@ -126,5 +126,5 @@ const (
 	WorkerDrain      WorkerMode = "drain"      // finish what runs, take no more
 	WorkerResume     WorkerMode = "resume"     // take work again; ends a quarantine
 	WorkerQuarantine WorkerMode = "quarantine" // as drain, because it is not trusted
-	WorkerEvacuate WorkerMode = "evacuate" // as drain, and hand back what does not finish in Operation.Within
+	WorkerEvacuate   WorkerMode = "evacuate"   // as drain, and hand back what does not finish in Operation.Within
 )

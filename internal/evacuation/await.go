@@ -15,7 +15,7 @@ import (
 const (
 	pollInterval = 200 * time.Millisecond
 	// reportSlack is how long after the deadline the worker's last report may take.
-	reportSlack = 30 * time.Second
+	reportSlack = 2 * time.Second
 	// ignoredAfter is the number of heartbeats after which a worker must have received an order.
 	ignoredAfter = 4
 )
@@ -26,7 +26,8 @@ type Poll func(context.Context) (*entropy.Evacuation, error)
 // Await polls until the evacuation is done or its time is up. It returns the last report, if
 // any. The error is nil only if every job has left the worker with all that it saved.
 func Await(ctx context.Context, within time.Duration, poll Poll) (last *entropy.Evacuation, err error) {
-	for limit := time.Now().Add(within + reportSlack); time.Now().Before(limit); {
+	deadline := time.Now().Add(within + reportSlack)
+	for time.Now().Before(deadline.Add(agentPatience)) {
 		report, err := poll(ctx)
 		switch {
 		case err != nil:
@@ -35,7 +36,7 @@ func Await(ctx context.Context, within time.Duration, poll Poll) (last *entropy.
 		case last != nil && last.ID != report.ID:
 			return last, entropy.Errorf(entropy.CodeUnknown, "the worker restarted during the evacuation; it continues, but this report is incomplete").
 				WithHint("repeat the command to follow the remaining jobs")
-		case report.Done || report.Overdue:
+		case report.Done || time.Now().After(deadline):
 			return report, verdict(report)
 		default:
 			last = report
@@ -44,7 +45,7 @@ func Await(ctx context.Context, within time.Duration, poll Poll) (last *entropy.
 			return last, err
 		}
 	}
-	return last, entropy.Errorf(entropy.CodeUnknown, "the worker did not report the end of its evacuation in time").WithHint("check that it is running and connected")
+	return last, entropy.Errorf(entropy.CodeUnknown, "the worker has not confirmed the evacuation").WithHint("check that it is running and connected")
 }
 
 func verdict(report *entropy.Evacuation) error {

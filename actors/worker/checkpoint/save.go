@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -40,6 +41,8 @@ type Saver struct {
 	mu   sync.Mutex // held while one is saved
 	base *base      // nil: not read yet
 
+	unsaved atomic.Pointer[string] // see Unsaved
+
 	waiting      string // the entry that is not settled
 	waitingSince time.Time
 	complained   bool   // about that entry
@@ -71,9 +74,10 @@ const settleLimit = 30 * time.Second
 // finish if there is none newer. With final, the job's processes are gone: what is
 // in ready/ is whole. On an error it should be called again: what was sent is not
 // sent again.
-func (s *Saver) Save(ctx context.Context, remote entropy.CheckpointService, final bool) (Result, error) {
+func (s *Saver) Save(ctx context.Context, remote entropy.CheckpointService, final bool) (result Result, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer func() { s.noteOutcome(result, err) }()
 	if s.base == nil {
 		b := s.conf.Dir.loadBase()
 		s.base = &b

@@ -94,15 +94,23 @@ func (w *Watch) SetTimeout(id entropy.AssignmentID, at time.Duration) {
 // Stop asks a run to end now; its grace begins. Unknown runs, and runs that are
 // already ending, are left as they are.
 func (w *Watch) Stop(id entropy.AssignmentID, reason entropy.Reason) {
+	w.Obey(entropy.StopDirective{AssignmentID: id, Reason: reason})
+}
+
+// Obey is Stop with the directive's grace period, if it has one.
+func (w *Watch) Obey(d entropy.StopDirective) {
 	w.mu.Lock()
-	r := w.runs[id]
-	begun := r != nil && r.Stop(boottime.Now(), reason)
+	r := w.runs[d.AssignmentID]
+	begun := r != nil && r.Stop(boottime.Now(), d.Reason)
 	if begun {
+		if d.Grace > 0 {
+			r.Grace = d.Grace.D()
+		}
 		w.arm(r)
 	}
 	w.mu.Unlock()
 	if begun {
-		r.target.Term(reason)
+		r.target.Term(d.Reason)
 	}
 }
 

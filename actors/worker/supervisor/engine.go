@@ -203,6 +203,7 @@ func (e *Engine) begin(it StartItem) {
 		r.console = newConsole(&r.item.Assignment, r.signal)
 		e.consoles.add(r.console)
 	}
+	r.began = boottime.Now()
 	e.running++
 	e.runs.Store(it.Assignment.AssignmentID, r)
 	e.watch.Add(it.Assignment.AssignmentID, it.limits(), r)
@@ -269,7 +270,7 @@ func (e *Engine) charge(c *entropy.Completion) {
 // Others are ignored.
 func (e *Engine) Stop(stops []entropy.StopDirective) {
 	for _, s := range stops {
-		e.watch.Stop(s.AssignmentID, s.Reason)
+		e.watch.Obey(s)
 	}
 }
 

@@ -27,6 +27,8 @@ type run struct {
 	dir  workspace.Dir
 	temp string // its TMPDIR
 
+	began time.Duration // on the boot clock
+
 	shared string // a name that the working directories of all members have; "" for none
 
 	console *console // nil: no client stays with it
@@ -159,6 +161,7 @@ func (r *run) broken(c *entropy.Completion, err error) {
 var stopWords = map[entropy.Reason]string{
 	entropy.ReasonCancel:     "stopped because it was canceled",
 	entropy.ReasonPreempt:    "stopped to make room for a higher-priority job",
+	entropy.ReasonEvacuate:   "handed back because its worker was evacuated",
 	entropy.ReasonDeadline:   "stopped because its deadline passed",
 	entropy.ReasonSuperseded: "stopped because another attempt took over",
 	entropy.ReasonMember:     "stopped with the other members of its job",

@@ -46,7 +46,8 @@ func inScope(command []string) []string {
 	if program, err = filepath.Abs(program); err != nil {
 		return nil
 	}
-	argv := []string{run, "--scope", "--quiet", "--collect", "--property=Delegate=yes"}
+	// Units stop in reverse order, so at a shutdown the scope lasts until the worker is evacuated.
+	argv := []string{run, "--scope", "--quiet", "--collect", "--property=Delegate=yes", "--property=Before=entropy-worker.service"}
 	if os.Geteuid() != 0 {
 		if !lingers() {
 			return nil // its jobs would end when the user logs out

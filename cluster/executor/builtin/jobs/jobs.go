@@ -69,7 +69,7 @@ func Register(to executor.Registry, conf Config) error {
 		"submit_job":        {h.submit, builtin.Args("submits a job", "spec* object as in POST /v1/jobs", "array object", "hold boolean submit it held")},
 		"drain_worker":      {h.worker(entropy.WorkerDrain), builtin.Args("drains a worker: it finishes its jobs and takes no more", worker)},
 		"quarantine_worker": {h.worker(entropy.WorkerQuarantine), builtin.Args("quarantines a suspect worker", worker)},
-		"resume_worker": {h.worker(entropy.WorkerResume), builtin.Args("lets a drained, evacuated or quarantined worker take jobs again", worker)},
+		"resume_worker":     {h.worker(entropy.WorkerResume), builtin.Args("lets a drained, evacuated or quarantined worker take jobs again", worker)},
 		"evacuate_worker": {h.evacuate, builtin.Args("makes a worker save its jobs and hand them back", worker,
 			"within string the time that it may take (default 2m)", "reason string shown in the worker's state")},
 		entropy.CommandForEach: {h.each, builtin.Args("requests an action for each entity and collects the results",

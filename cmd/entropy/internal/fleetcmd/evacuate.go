@@ -54,7 +54,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		poll := evacuation.Ordered(&info, func(ctx context.Context) (entropy.WorkerInfo, error) { return findWorker(ctx, a, service, id) })
-		if err := AwaitEvacuation(ctx, a, within, poll); err != nil || a.Machine() {
+		if err := AwaitEvacuation(ctx, a, within, poll); err != nil || a.Global.Output != cli.OutputText {
 			return err
 		}
 		return a.Printf("Worker %s is evacuated. To let it take jobs again, run: entropy worker resume %[1]s\n", id)
@@ -103,7 +103,7 @@ func drawEvacuation(a *cli.App, report *entropy.Evacuation) error {
 	t := new(cli.Table)
 	t.Row("JOB", "OUTCOME", "DETAIL")
 	for _, j := range report.Jobs {
-		t.Row(cli.Printable(string(j.JobID)), cli.Printable(evacuation.Words(j.State)), cli.Printable(j.Detail))
+		t.Row(string(j.JobID), evacuation.Words(j.State), j.Detail)
 	}
 	if err := t.Write(a.Stdout); err != nil || report.Omitted == 0 {
 		return err

@@ -110,6 +110,7 @@ func examineServer(ctx context.Context, a *cli.App) []finding {
 	}
 	out = append(out, examineWorkers(workers), versionFinding(a.Version, status.Version, workers))
 	out = append(out, examineCopies(workers)...)
+	out = append(out, examinePower(workers)...)
 	out = append(out, examineAnalyzer(ctx, service)...)
 	out = append(out, examineAuthority(ctx, service, a.Now())...)
 	asked := a.Now()

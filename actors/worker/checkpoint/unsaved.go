@@ -1,0 +1,24 @@
+package checkpoint
+
+// Unsaved returns why the latest checkpoint that the saver took is not on the control plane,
+// or "" if it is, or if there was none. It does not wait for a Save.
+func (s *Saver) Unsaved() string {
+	if why := s.unsaved.Load(); why != nil {
+		return *why
+	}
+	return ""
+}
+
+// noteOutcome records the end of a Save for Unsaved. The caller holds mu.
+func (s *Saver) noteOutcome(result Result, err error) {
+	switch {
+	case result == Saved:
+		s.unsaved.Store(nil)
+	case result == Refused:
+		s.unsaved.Store(new(s.said))
+	case result == Over:
+		s.unsaved.Store(new("the control plane no longer accepts checkpoints of this attempt"))
+	case err != nil:
+		s.unsaved.Store(new(err.Error()))
+	}
+}

@@ -1,0 +1,325 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/evacuation"
+)
+
+// evacuateInterval is how often an unfinished evacuation looks at its jobs.
+const evacuateInterval = 100 * time.Millisecond
+
+// evacuator is the state of the node's evacuation. It needs no session, so it also works while
+// the control plane is unreachable.
+type evacuator struct {
+	news chan struct{} // holds a token when the report has changed, for an early heartbeat
+
+	mu      sync.Mutex
+	report  *entropy.Evacuation                  // nil without an evacuation; never changed, only replaced
+	results map[entropy.AssignmentID]jobDelivery // nil without an evacuation
+
+	// Of the evacuate goroutine alone.
+	id        string
+	jobs      map[entropy.AssignmentID]*evacuee
+	published evacuation.Report
+}
+
+// evacuee is one assignment in an evacuation.
+type evacuee struct {
+	entropy.EvacuatedJob
+	shards   bool
+	saves    bool
+	asked    bool      // to save or to stop
+	ready    time.Time // of its latest checkpoint before it was asked
+	signaled time.Time // when it was sent its checkpoint signal; zero if it was not
+	stopped  bool
+}
+
+// jobDelivery is a result that the control plane has decided on.
+type jobDelivery struct {
+	completion entropy.Completion
+	verdict    entropy.Verdict
+	ready      time.Time // of its latest checkpoint
+	unsaved    string    // why that was not uploaded; "" if it was
+}
+
+func (e *evacuator) current() *entropy.Evacuation {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.report
+}
+
+// noteDelivery records a decided result during an evacuation, before the spool forgets it.
+func (n *Node) noteDelivery(r *result, verdict entropy.Verdict) {
+	if !n.triggers.active() {
+		return
+	}
+	d := jobDelivery{completion: r.exit.Completion, verdict: verdict}
+	if r.exit.Checkpoint && r.ex == executor(n.exec) {
+		saver := n.saving(d.completion.JobID, r.exit.ID()).saver
+		d.ready, d.unsaved = saver.LastReady(), saver.Unsaved()
+	}
+	n.evac.mu.Lock()
+	defer n.evac.mu.Unlock()
+	if n.evac.results != nil {
+		n.evac.results[r.exit.ID()] = d
+	}
+}
+
+// evacuate carries out the triggers' demands until ctx ends.
+func (n *Node) evacuate(ctx context.Context) {
+	requests := time.NewTicker(triggerInterval)
+	defer requests.Stop()
+	for {
+		var again <-chan time.Time
+		if d := n.triggers.combined(); len(d.ids) == 0 {
+			n.endEvacuation()
+		} else if !n.advanceEvacuation(ctx, d) && time.Since(d.deadline) < time.Minute { // later, the ticker is often enough
+			again = time.After(evacuateInterval)
+		}
+		select {
+		case <-again:
+		case <-requests.C:
+			n.readRequests()
+		case <-n.triggers.changed:
+			n.slots.signal()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (n *Node) endEvacuation() {
+	e := &n.evac
+	if e.id == "" {
+		return
+	}
+	e.id, e.jobs = "", nil
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.report, e.results = nil, nil
+	notify(e.news)
+	n.log.Info("the evacuation has ended")
+}
+
+// advanceEvacuation looks at every assignment once, and reports whether the evacuation is done.
+func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
+	e := &n.evac
+	if e.id == "" {
+		e.id, e.jobs = entropy.NewID(), map[entropy.AssignmentID]*evacuee{}
+		e.mu.Lock()
+		e.results = map[entropy.AssignmentID]jobDelivery{}
+		e.mu.Unlock()
+		n.log.Warn("evacuating the worker", slog.String("reason", cmp.Or(d.local, "requested by an operator")), slog.Duration("within", time.Until(d.deadline).Round(time.Second)))
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	idle := n.slots.used() == 0 // first: an assignment that leaves its slot is in the inventory until it is decided
+	held, err := n.inventory(ctx)
+	if err != nil {
+		n.log.Debug("the evacuation cannot list the jobs yet", slog.Any("error", err))
+		return false
+	}
+	// An earlier result that the control plane does not know will not be delivered by waiting.
+	held = slices.DeleteFunc(held, func(h entropy.Held) bool { return e.jobs[h.AssignmentID] == nil && n.out.isParked(h.AssignmentID) })
+	n.noteDepartures(held)
+	var stops []entropy.StopDirective
+	for _, h := range held {
+		j := e.jobs[h.AssignmentID]
+		if j == nil {
+			j = &evacuee{EvacuatedJob: entropy.EvacuatedJob{JobID: h.JobID, AssignmentID: h.AssignmentID}}
+			e.jobs[h.AssignmentID] = j
+		}
+		if grace := n.advanceJob(ctx, j, h, d); grace > 0 {
+			stops = append(stops, entropy.StopDirective{AssignmentID: h.AssignmentID, Reason: entropy.ReasonEvacuate, Grace: entropy.Duration(grace)})
+		}
+	}
+	n.stop(stops)
+	done = idle && len(held) == 0
+	n.publishEvacuation(d, done)
+	return done
+}
+
+// noteDepartures settles the jobs that the node no longer holds.
+func (n *Node) noteDepartures(held []entropy.Held) {
+	here := make(map[entropy.AssignmentID]bool, len(held))
+	for _, h := range held {
+		here[h.AssignmentID] = true
+	}
+	n.evac.mu.Lock()
+	defer n.evac.mu.Unlock()
+	for id, j := range n.evac.jobs {
+		if d, ok := n.evac.results[id]; ok {
+			j.conclude(&d)
+		} else if !here[id] {
+			j.State, j.Detail = entropy.EvacuatedUnsaved, "the worker no longer has it, and delivered no result"
+		}
+	}
+}
+
+// advanceJob takes the next step for one job. It returns the grace period if the job is to be
+// stopped, else 0. Stops are repeated, because a job that is starting may miss one.
+func (n *Node) advanceJob(ctx context.Context, j *evacuee, h entropy.Held, d demands) (grace time.Duration) {
+	if h.Spooled {
+		j.State, j.Detail = entropy.EvacuatedOnDisk, "it has exited; its result and any last checkpoint are not uploaded yet, and stay on the worker's disk"
+		return 0
+	}
+	j.State = entropy.EvacuatedRunning
+	terms, known := n.slots.terms(h.AssignmentID)
+	if !known && j.Detail != "" { // it has just left its slot, or was described before
+		return 0
+	}
+	j.saves, j.shards = terms.Saves, terms.Shards
+	if _, paced := n.pacer.lookUp(h.AssignmentID); paced { // a Go handler may store its state itself
+		terms.Saves = true
+	}
+	now := time.Now()
+	p := prospect{Terms: terms, ran: boottime.Now() - terms.Began, progress: h.Progress, halfway: d.halfway.Sub(now), left: d.deadline.Sub(now)}
+	switch {
+	case !known:
+		j.Detail = "an older release started it, so the worker cannot tell whether it may be rerun"
+		return 0
+	case terms.NoRetry:
+		j.Detail = "it cannot be rerun (--no-retry), so it is never handed back"
+		return 0
+	case h.Phase == entropy.PhaseInputs, j.stopped:
+	case !j.asked && p.mayFinish():
+		j.Detail = "it may still finish in time"
+		return 0
+	case n.savesOnRequest(ctx, j, p.left):
+		j.Detail = "it was sent its checkpoint signal"
+		return 0
+	}
+	j.stopped, j.Detail = true, "it was asked to stop, and has not exited yet"
+	return p.grace()
+}
+
+// savesOnRequest sends a job its checkpoint signal once, and reports whether to wait for its
+// answer. The job gets half of the time that is left.
+func (n *Node) savesOnRequest(ctx context.Context, j *evacuee, left time.Duration) bool {
+	now := time.Now()
+	if !j.asked {
+		if j.asked = true; j.saves && n.exec != nil {
+			j.ready = n.saving(j.JobID, j.AssignmentID).saver.LastReady()
+		}
+		reached, err := n.askToSave(ctx, j.AssignmentID)
+		if err != nil {
+			n.log.Warn("cannot ask a job to save", slog.String("job_id", string(j.JobID)), slog.Any("error", err))
+		}
+		if reached {
+			j.signaled = now
+		}
+	}
+	p, ok := n.pacer.lookUp(j.AssignmentID)
+	return ok && p.waiting && !j.signaled.IsZero() && now.Sub(j.signaled) < left
+}
+
+// conclude describes a job whose result was delivered.
+func (j *evacuee) conclude(d *jobDelivery) {
+	c := &d.completion
+	j.State = entropy.EvacuatedHandedBack
+	switch {
+	case d.verdict != entropy.VerdictAccepted:
+		j.State, j.Detail = entropy.EvacuatedUnsaved, "the control plane no longer wanted this attempt ("+string(d.verdict)+")"
+	case d.unsaved != "":
+		j.State, j.Detail = entropy.EvacuatedUnsaved, cut("its last checkpoint was not uploaded: "+d.unsaved)
+	case c.Reason != entropy.ReasonEvacuate:
+		j.State, j.Detail = entropy.EvacuatedFinished, cmp.Or(c.Message, string(c.Outcome))
+	case !j.asked:
+		j.Detail = "it had not started, or had already been stopped"
+	case !j.saves:
+		j.Detail = "it has no checkpoints, so it starts over"
+	case d.ready.Equal(j.ready):
+		j.Detail = "it did not save when asked, so it resumes from its previous checkpoint, if any"
+		if c.Signal == "SIGKILL" {
+			j.Detail += "; it was killed after the grace period"
+		}
+	case j.shards:
+		j.Detail = "its shard was delivered; the checkpoint counts once every member has saved that step"
+	default:
+		j.Uploaded, j.Detail = true, "it saved a checkpoint, which was uploaded"
+	}
+}
+
+// publishEvacuation makes a changed report known to the control plane and to local commands.
+func (n *Node) publishEvacuation(d demands, done bool) {
+	e := &n.evac
+	report := &entropy.Evacuation{ID: e.id, Order: d.order, Local: d.local, Done: done}
+	for _, j := range e.jobs {
+		report.Jobs = append(report.Jobs, j.EvacuatedJob)
+	}
+	slices.SortFunc(report.Jobs, func(a, b entropy.EvacuatedJob) int {
+		if a.State.Safe() == b.State.Safe() {
+			return cmp.Or(cmp.Compare(a.JobID, b.JobID), cmp.Compare(a.AssignmentID, b.AssignmentID))
+		}
+		if a.State.Safe() {
+			return 1
+		}
+		return -1
+	})
+	report = report.Bounded()
+	e.mu.Lock()
+	if !reflect.DeepEqual(report, e.report) {
+		e.report = report
+		notify(e.news)
+	}
+	e.mu.Unlock()
+	local := evacuation.Report{Evacuation: *report, Requests: d.ids}
+	if d.local == "" || reflect.DeepEqual(local, e.published) {
+		return
+	}
+	if err := evacuation.Dir(n.conf.DataDir).Publish(local); err != nil {
+		n.log.Debug("cannot write the report on the evacuation yet", slog.Any("error", err))
+		return
+	}
+	e.published = local
+}
+
+func (o *outbox) isParked(id entropy.AssignmentID) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.parked[id] != nil
+}
+
+// terms returns the terms of an assignment in a slot, if they are known.
+func (s *slots) terms(id entropy.AssignmentID) (supervisor.Terms, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h := s.held[id]; h != nil {
+		return h.terms, h.terms.Began != 0
+	}
+	return supervisor.Terms{}, false
+}
+
+// setTerms records the terms of an assignment in a slot.
+func (s *slots) setTerms(id entropy.AssignmentID, t supervisor.Terms) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h := s.held[id]; h != nil {
+		h.terms = t
+	}
+}
+
+// adoptTerms learns the terms of the jobs that an earlier agent started.
+func (n *Node) adoptTerms(ctx context.Context) error {
+	if n.exec == nil {
+		return nil
+	}
+	c, err := n.exec.connected(ctx)
+	if err != nil {
+		return err
+	}
+	for id, t := range c.Hello().Terms {
+		n.slots.setTerms(id, t)
+	}
+	return nil
+}

@@ -1,0 +1,212 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/evacuation"
+	"github.com/entropy-fabric/entropy/internal/power"
+	"github.com/entropy-fabric/entropy/internal/sleep"
+)
+
+// triggerInterval is how often power supplies and local requests are read.
+const triggerInterval = time.Second
+
+// byOperator names the trigger that the control plane sends. All others are local.
+const byOperator = "operator"
+
+// Power names the supplies whose loss evacuates a node. The zero value watches none.
+type Power struct {
+	// UPS is a UPS of Network UPS Tools, as NAME@HOST or NAME@HOST:PORT.
+	UPS string
+	// Battery watches the battery of a laptop that runs Linux.
+	Battery bool
+	// Delay is how long a loss or return of power must last before it counts; 0 means 10 s.
+	Delay time.Duration
+}
+
+func (p Power) sources() (list []power.Source, err error) {
+	if p.Battery {
+		list = append(list, power.Battery{Supplies: os.DirFS(power.SupplyDir)})
+	}
+	if p.UPS == "" {
+		return list, nil
+	}
+	ups, err := power.ParseUPS(p.UPS)
+	return append(list, ups), err
+}
+
+// demand is one trigger's demand for an evacuation.
+type demand struct {
+	id       string // tells it from the trigger's previous demand
+	reason   string
+	since    time.Time
+	deadline time.Time
+}
+
+// demands are those in force, combined. The zero value means none.
+type demands struct {
+	halfway  time.Time // the end of the time in which jobs that can save may try to finish
+	deadline time.Time
+	local    string     // the reasons of the local triggers
+	order    *time.Time // identifies the operator's
+	ids      []string
+}
+
+// triggers keeps each trigger's demand apart, so that none ends another's.
+type triggers struct {
+	changed chan struct{} // holds a token after a change
+
+	mu       sync.Mutex
+	demands  map[string]demand
+	warnings map[string]string
+	order    *time.Time
+
+	// Of the directives that were last obeyed.
+	incarnation, version uint64
+	obeyed               time.Time
+}
+
+func newTriggers() *triggers {
+	return &triggers{changed: make(chan struct{}, 1), demands: map[string]demand{}, warnings: map[string]string{}}
+}
+
+func (t *triggers) active() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.demands) > 0
+}
+
+// set replaces a trigger's demand; one without a reason ends it. The caller holds mu.
+func (t *triggers) set(trigger string, d demand) {
+	old, had := t.demands[trigger]
+	switch {
+	case d.reason == "" && !had, d.reason != "" && had && d.id == old.id:
+		return
+	case d.reason == "":
+		delete(t.demands, trigger)
+	default:
+		t.demands[trigger] = d
+	}
+	notify(t.changed)
+}
+
+// setLocal replaces a local trigger's demand and warning, and reports whether the warning is new.
+func (t *triggers) setLocal(trigger string, d demand, warning string) (fresh bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.set(trigger, d)
+	fresh = warning != "" && t.warnings[trigger] == ""
+	if t.warnings[trigger] = cut(warning); warning == "" {
+		delete(t.warnings, trigger)
+	}
+	return fresh
+}
+
+// obey takes the operator's demand from directives. They arrive by two routes, so a late answer
+// is ignored. A low version that persists comes from a session that has started over.
+func (t *triggers) obey(incarnation uint64, d entropy.Directives, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if incarnation == t.incarnation && d.Version < t.version && now.Sub(t.obeyed) < callTimeout {
+		return
+	}
+	t.incarnation, t.version, t.obeyed, t.order = incarnation, d.Version, now, nil
+	var next demand
+	if o := d.Evacuate; o != nil {
+		t.order = &o.Deadline
+		next = demand{id: o.Deadline.UTC().String(), reason: cmp.Or(o.Reason, "requested by an operator"), since: now, deadline: now.Add(o.Left.D())}
+	}
+	t.set(byOperator, next)
+}
+
+func (t *triggers) combined() demands {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := demands{order: t.order}
+	var reasons []string
+	for i, trigger := range slices.Sorted(maps.Keys(t.demands)) {
+		d := t.demands[trigger]
+		if half := d.since.Add(d.deadline.Sub(d.since) / 2); i == 0 || half.Before(all.halfway) {
+			all.halfway = half
+		}
+		if i == 0 || d.deadline.Before(all.deadline) {
+			all.deadline = d.deadline
+		}
+		if all.ids = append(all.ids, d.id); trigger != byOperator {
+			reasons = append(reasons, d.reason)
+		}
+	}
+	all.local = cut(strings.Join(reasons, "; "))
+	return all
+}
+
+func (t *triggers) warned() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Sorted(maps.Values(t.warnings))
+}
+
+func notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// openRequests reads the local requests before the first claim. A shutdown is over by now.
+func (n *Node) openRequests() {
+	if _, err := evacuation.Dir(n.conf.DataDir).End(evacuation.Shutdown); err != nil {
+		n.log.Warn("cannot remove the request of the last shutdown; it will expire", slog.Any("error", err))
+	}
+	n.readRequests()
+}
+
+// readRequests reads the requests of local commands. One that cannot be read stays as it was.
+func (n *Node) readRequests() {
+	for _, trigger := range []evacuation.Trigger{evacuation.Owner, evacuation.Shutdown} {
+		now, d, warning := time.Now(), demand{}, ""
+		r, ok, err := evacuation.Dir(n.conf.DataDir).Pending(trigger, now)
+		if err != nil {
+			d, warning = n.triggers.demandOf(string(trigger)), "cannot read a request to evacuate: "+err.Error()
+		} else if ok {
+			d = demand{id: r.ID, reason: r.Reason, since: now, deadline: now.Add(r.Deadline.Sub(now))}
+		}
+		if n.triggers.setLocal(string(trigger), d, warning) {
+			n.log.Warn("cannot read a request to evacuate", slog.Any("error", err))
+		}
+	}
+}
+
+func (t *triggers) demandOf(trigger string) demand {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.demands[trigger]
+}
+
+// watchPower turns a supply's readings into a demand, until ctx ends.
+func (n *Node) watchPower(ctx context.Context, source power.Source) {
+	m := power.Monitor{Name: source.String(), Delay: cmp.Or(n.conf.Power.Delay, power.DefaultDelay)}
+	for {
+		reading, err := source.Read(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		now := time.Now()
+		s := m.Observe(now, reading, err)
+		if n.triggers.setLocal(m.Name, demand{id: s.Deadline.String(), reason: s.Reason, since: now, deadline: s.Deadline}, s.Warning) {
+			n.log.Warn("cannot read the power supply", slog.String("supply", m.Name), slog.Any("error", err))
+		}
+		if sleep.For(ctx, triggerInterval) != nil {
+			return
+		}
+	}
+}

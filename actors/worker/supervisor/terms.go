@@ -1,0 +1,35 @@
+package supervisor
+
+import (
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Terms is the part of a job's spec that decides how an evacuation treats it.
+type Terms struct {
+	Began      time.Duration `json:"began"` // on the boot clock
+	RunTimeout time.Duration `json:"run_timeout,omitempty"`
+	Grace      time.Duration `json:"grace,omitempty"` // 0: the job names none
+	NoRetry    bool          `json:"no_retry,omitempty"`
+	Saves      bool          `json:"saves,omitempty"` // it uses checkpoints
+	Shards     bool          `json:"shards,omitempty"`
+}
+
+// TermsOf returns the terms of a job that began at a time on the boot clock.
+func TermsOf(s *entropy.JobSpec, began time.Duration) Terms {
+	return Terms{Began: began, RunTimeout: s.RunTimeout.D(), Grace: s.Grace.D(), NoRetry: s.Retry.NoRetry,
+		Saves: s.Checkpoint != nil, Shards: s.Checkpoint != nil && s.Checkpoint.Shards}
+}
+
+// terms returns the terms of all runs, for an agent that takes them over.
+func (e *Engine) terms() map[entropy.AssignmentID]Terms {
+	all := map[entropy.AssignmentID]Terms{}
+	e.runs.Range(func(_, v any) bool {
+		if r, ok := v.(*run); ok {
+			all[r.item.Assignment.AssignmentID] = TermsOf(&r.item.Assignment.Spec, r.began)
+		}
+		return true
+	})
+	return all
+}

@@ -1,0 +1,24 @@
+package servercmd
+
+import (
+	"fmt"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// examinePower reports the workers that have evacuated themselves, and the triggers that do not work.
+func examinePower(workers []entropy.WorkerInfo) (out []finding) {
+	for i := range workers {
+		w := &workers[i]
+		if w.State != entropy.WorkerAlive {
+			continue
+		}
+		if w.Evacuating != "" {
+			out = append(out, finding{"power", levelWarn, fmt.Sprintf("worker %s takes no jobs: %s", w.ID, w.Evacuating), "it takes jobs again by itself when that reason ends"})
+		}
+		for _, warning := range w.Warnings {
+			out = append(out, finding{"power", levelWarn, fmt.Sprintf("worker %s: %s", w.ID, warning), "check that source on the worker's host, and the worker's --ups and --battery flags"})
+		}
+	}
+	return out
+}
