@@ -158,7 +158,7 @@ func (p *pacer) due(id entropy.AssignmentID, now time.Duration) bool {
 // paceSaves asks jobs to save until ctx ends. It does not depend on a session: a job also
 // saves while the control plane is unreachable.
 func (n *Node) paceSaves(ctx context.Context) {
-	record := time.NewTicker(recordInterval)
+	record := time.NewTicker(pace.RecordInterval)
 	defer record.Stop()
 	for {
 		var tick <-chan time.Time

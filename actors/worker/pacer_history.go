@@ -19,8 +19,6 @@ import (
 const (
 	// paceFile holds the pacerState, in the worker's data directory.
 	paceFile = "pace.json"
-	// recordInterval bounds the uptime that a power cut erases from the history.
-	recordInterval = 5 * time.Minute
 	// sameFailure is the period within which lost assignments count as one failure of the host.
 	sameFailure = time.Minute
 )

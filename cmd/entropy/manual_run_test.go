@@ -57,6 +57,7 @@ var notRun = map[string]string{
 	"rules reset":                "it needs an action of a rule that was judged",
 	"from-the-image":             "it is the result of such an image",
 	"docs/jobs/checkpoints.md: ": "they are lines of a job's program",
+	"docs/jobs/pytorch.md: ":     "it needs PyTorch; TestPyTorchThroughCuts of fabric runs the example in make soak",
 	"nats-server":                "it needs a server of NATS",
 	"entropy control --nats":     "it needs a server of NATS",
 }

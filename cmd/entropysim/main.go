@@ -31,6 +31,7 @@ const usage = `entropysim simulates Entropy's scheduler in virtual time.
   entropysim mutants               check that the invariants catch each disabled safeguard
   entropysim explore               visit every state of one job on two workers
   entropysim study                 run a workload through a scheduling policy
+  entropysim saves                 compare learned and fixed checkpoint intervals
   entropysim scale                 estimate the load on several control planes
 
 Add -h for the flags of a command. See docs/development/simulator.md.
@@ -42,6 +43,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		switch args[0] {
 		case "study":
 			return studyCommand(args[1:], stdout, stderr)
+		case "saves":
+			return savesCommand(args[1:], stdout, stderr)
 		case "scale":
 			return scaleCommand(args[1:], stdout, stderr)
 		case "explore":

@@ -20,6 +20,10 @@ const (
 	// one observed failure.
 	PriorMTBF = 6 * time.Hour
 
+	// RecordInterval is how often a worker stores its History. It bounds the uptime that a power
+	// cut erases.
+	RecordInterval = 5 * time.Minute
+
 	// memory is the uptime after which an observation has 1/e of its weight.
 	memory = 14 * 24 * time.Hour
 )
