@@ -88,9 +88,9 @@ func TestPyTorchThroughCuts(t *testing.T) {
 			from := j.ResumeFrom()
 			return j.State == entropy.Running && len(from) > 0 && from[0].Attempt == j.Attempt && from[0].At.After(since)
 		})
-		cut := cuts[i%len(cuts)]
-		t.Logf("cut %d, attempt %d on %s: %s", i+1, j.Attempt, j.Lease.WorkerID, cut.name)
-		cut.strike(workers[j.Lease.WorkerID], func() { await("the next attempt", func(now *entropy.Job) bool { return now.Attempt > j.Attempt }) })
+		cut, on := cuts[i%len(cuts)], j.Attempts[len(j.Attempts)-1].WorkerID
+		t.Logf("cut %d, attempt %d on %s: %s", i+1, j.Attempt, on, cut.name)
+		cut.strike(workers[on], func() { await("the next attempt", func(now *entropy.Job) bool { return now.Attempt > j.Attempt }) })
 	}
 	if err := os.Remove(slow); err != nil {
 		t.Fatal(err)
