@@ -723,6 +723,11 @@ func DecodeCheckpointManifest(b []byte) (*CheckpointManifest, error) {
 // See [jobs.Device].
 type Device = jobs.Device
 
+// OccupiedLimit is the Device.Occupied at which a device gets no jobs.
+//
+// See [jobs.OccupiedLimit].
+const OccupiedLimit = jobs.OccupiedLimit
+
 // MaxDevices bounds Worker.Devices.
 //
 // See [jobs.MaxDevices].

@@ -48,6 +48,10 @@ type ClientConfig struct {
 	// [ControlPlaneURI]). It replaces the check of the host's name: a control plane
 	// may move, and be reached under any address.
 	ClusterID string
+	// ProxyCAs, when set beside CAPin, are the authorities that may vouch for a proxy that
+	// ends TLS. They apply to a server that shows no pinned key, whose certificate must then
+	// name a host of Server. An authority of the cluster itself never applies this way.
+	ProxyCAs *x509.CertPool
 	// Certificate, when set, returns the certificate by which the client proves itself
 	// to a control plane that wants one; see [tls.Config.GetClientCertificate].
 	Certificate func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
@@ -137,7 +141,7 @@ func NewClient(conf ClientConfig) (*Client, error) {
 	var pin *caPin // the business of an HTTPClient's owner
 	hc := conf.HTTPClient
 	if hc == nil {
-		if pin, err = newPin(conf); err != nil {
+		if pin, err = newPin(conf, servers); err != nil {
 			return nil, err
 		}
 		hc = newHTTPClient(conf, pin)

@@ -140,10 +140,16 @@ func TestClientTLS(t *testing.T) {
 	wantError(t, err, entropy.CodeForbidden, "pinned key")
 	_, err = newClient(t, entropy.ClientConfig{Server: strings.Replace(srv.URL, "127.0.0.1", "localhost", 1), Token: "secret", CAPin: pin}).Status(t.Context())
 	wantError(t, err, entropy.CodeUnavailable, "not trusted") // the pin replaces the authority, not the name
+	other := strings.Repeat("ab", 32)
+	_, err = newClient(t, entropy.ClientConfig{Server: srv.URL, Token: "secret", CAPin: other, RootCAs: pool}).Status(t.Context())
+	wantError(t, err, entropy.CodeForbidden, "pinned key")
+	_, err = newClient(t, entropy.ClientConfig{Server: strings.Replace(srv.URL, "127.0.0.1", "localhost", 1), Token: "secret", CAPin: other, ProxyCAs: pool}).Status(t.Context())
+	wantError(t, err, entropy.CodeForbidden, "pinned key") // a proxy must have the name
 	if secrets.Load() != 0 {
 		t.Fatal("the token was sent to a server that had not proved itself")
 	}
-	for _, conf := range []entropy.ClientConfig{{RootCAs: pool}, {CAPin: pin}, {CAPin: "sha256:" + pin}, {HTTPClient: srv.Client()}} {
+	for _, conf := range []entropy.ClientConfig{{RootCAs: pool}, {CAPin: pin}, {CAPin: "sha256:" + pin}, {HTTPClient: srv.Client()},
+		{CAPin: other, ClusterID: "lab", ProxyCAs: pool}} {
 		conf.Server, conf.Token = srv.URL, "secret"
 		if st, err := newClient(t, conf).Status(t.Context()); err != nil || st.Version != "tls" {
 			t.Errorf("%+v %v", st, err)

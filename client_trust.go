@@ -50,14 +50,17 @@ func (e strangerError) Error() string { return string(e) }
 type caPin struct {
 	sum     atomic.Pointer[[sha256.Size]byte]
 	cluster string // "": the host's name counts
+
+	proxyCAs *x509.CertPool // see ClientConfig.ProxyCAs
+	servers  []*url.URL
 }
 
 // newPin returns the pin of a configuration; nil when it has none.
-func newPin(conf ClientConfig) (*caPin, error) {
+func newPin(conf ClientConfig, servers []*url.URL) (*caPin, error) {
 	if conf.CAPin == "" {
 		return nil, nil
 	}
-	p := &caPin{cluster: conf.ClusterID}
+	p := &caPin{cluster: conf.ClusterID, proxyCAs: conf.ProxyCAs, servers: servers}
 	return p, p.set(conf.CAPin)
 }
 
@@ -84,6 +87,9 @@ func (p *caPin) verify(cs tls.ConnectionState) error {
 			found = true
 		}
 	}
+	if !found && p.isProxy(cs, between) {
+		return nil
+	}
 	if !found {
 		return strangerError("no certificate of the server has the pinned key")
 	}
@@ -96,6 +102,18 @@ func (p *caPin) verify(cs tls.ConnectionState) error {
 	}
 	_, err := leaf.Verify(options)
 	return err
+}
+
+// isProxy reports whether proxyCAs vouch for the server. The cluster's own authorities are left
+// out, so that one that was rotated away is not trusted again through an old CA file.
+func (p *caPin) isProxy(cs tls.ConnectionState, between *x509.CertPool) bool {
+	return p.proxyCAs != nil && slices.ContainsFunc(p.servers, func(u *url.URL) bool {
+		if cs.ServerName != "" && !strings.EqualFold(cs.ServerName, strings.TrimSuffix(u.Hostname(), ".")) { // an IP address has none
+			return false
+		}
+		chains, err := cs.PeerCertificates[0].Verify(x509.VerifyOptions{DNSName: u.Hostname(), Roots: p.proxyCAs, Intermediates: between})
+		return err == nil && (p.cluster == "" || chains[0][len(chains[0])-1].Subject.SerialNumber != p.cluster)
+	})
 }
 
 // SetCAPin makes another authority the only one that may vouch for the server, from the

@@ -117,6 +117,7 @@ func TestExactImageSparesExclusiveJobs(t *testing.T) {
 			l.crash()
 			c := w.changed(asReboot)
 			c.register()
+			c.register() // its agent restarts
 			l.pass(10 * time.Second)
 			l.want(id, entropy.Running)
 			if r := w.register(); r.Held[0].Verdict != entropy.VerdictKeep {

@@ -141,6 +141,7 @@ func (s *Session) register(w *entropy.Worker, m *Register, at circumstances, rep
 	}
 	at.unproven = !m.Host().Same(w.Host()) && (!m.Local || !at.outage)
 	at.moved = at.unproven && !m.Host().Resembles(w.Host())
+	at.unproven = at.unproven || len(w.Displaced) > 0 && !m.Local // a copy may register a second time
 	events, rebooted, err := decide(*r, at.now)
 	if err != nil {
 		return fail(err)

@@ -84,7 +84,7 @@ func (a *Actor) onRenew(c *es.Context, m *Renew) {
 		if !a.job.Ending() {
 			return
 		}
-	} else if m.Spooled {
+	} else if m.Spooled && (a.reload(c) != nil || !a.job.AwaitsCheckpoint(m.AssignmentID)) {
 		return // it has ended: its completion will say how
 	}
 	cmd := entropy.Reattach{AssignmentID: m.AssignmentID, WorkerID: m.WorkerID, Incarnation: m.Incarnation, TTL: a.cfg.TTL}

@@ -93,7 +93,7 @@ func (s *session) take(as []entropy.Assignment) {
 		}
 		if s.n.gpusGone(s.ctx, a) {
 			gone = true
-			refused = append(refused, refusal(a, entropy.Errorf(entropy.CodeUnavailable, "a GPU assigned to it is no longer reachable"), true))
+			refused = append(refused, refusal(a, entropy.Errorf(entropy.CodeUnavailable, "a GPU assigned to it is no longer reachable, or other programs use it"), true))
 			continue
 		}
 		if a.Members > 0 {

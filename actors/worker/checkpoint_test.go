@@ -3,6 +3,7 @@ package worker
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,6 +14,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
 // fakeCheckpoints is what the small control plane keeps of checkpoints: those of
@@ -260,6 +264,68 @@ func TestNoCheckpointDir(t *testing.T) {
 	f.do(func() {
 		if out := string(f.logs["a/stdout"]); strings.Contains(out, "CHECKPOINT") || !strings.Contains(out, "ENTROPY_ARTIFACT_DIR") {
 			t.Errorf("its environment is %s", out)
+		}
+	})
+}
+
+// proves H-10, W-8: after a power cut, the checkpoint that had been synced is uploaded from the
+// disk, wherever that is mounted now, and one that may be truncated is not
+func TestCheckpointOutlivesPowerCut(t *testing.T) {
+	f := newFabric(t)
+	state := t.TempDir()
+	work, err := workspace.OpenRoot(state)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := work.Dir("a")
+	s, err := spool.Open(spool.Config{Path: state + "/spool.log"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.Start([]spool.Start{{JobID: "j", AssignmentID: "a", BootID: "earlier", Salvage: true}})
+	err = errors.Join(err, dir.Make(), checkpoint.At(dir.Path()).Make(new(entropy.CheckpointPolicy)), os.Mkdir(dir.Path()+"/saving/entry", 0o700),
+		os.WriteFile(dir.Path()+"/saving/entry/synced", []byte("step 13"), 0o600), os.WriteFile(dir.Path()+"/checkpoint/ready/truncated", nil, 0o600),
+		s.Sync(t.Context()), s.Close())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := &fakeJob{spec: savingSpec("true"), job: "j", id: "a", acked: true}
+	f.byID["a"] = a
+	startNode(t, Config{Service: f, Exec: true, DataDir: state})
+	f.awaitDone(t, a)
+	f.do(func() {
+		if saved := f.saved.committed["a"]; len(saved) != 1 || saved[0].Size != 7 || a.completion.Reason != entropy.ReasonContract {
+			t.Errorf("checkpoints %+v, %+v", saved, a.completion)
+		}
+	})
+}
+
+// proves W-8: a result is delivered with its files after the worker's directory was moved
+func TestMovedDirectoryDelivers(t *testing.T) {
+	f := newFabric(t)
+	f.fault = func(op string, _ int) fault {
+		if op == "stage" {
+			return refused
+		}
+		return fine
+	}
+	parent := t.TempDir()
+	n := startNode(t, Config{Service: f, Exec: true, DataDir: parent + "/old"})
+	spec := script("echo 42 >r.txt")
+	spec.Artifacts = []string{"r.txt"}
+	a := f.submit("a", spec)
+	f.await(t, "an upload that fails", func() bool { return f.calls["stage"] > 0 })
+	err := n.stop()
+	endSupervisor(t, parent+"/old")
+	if err := errors.Join(err, os.Rename(parent+"/old", parent+"/new")); err != nil {
+		t.Fatal(err)
+	}
+	f.do(func() { f.fault = nil })
+	startNode(t, Config{Service: f, Exec: true, DataDir: parent + "/new"})
+	f.awaitDone(t, a)
+	f.do(func() {
+		if a.completion.Outcome != entropy.OutcomeSucceeded || len(a.completion.Artifacts) != 1 {
+			t.Errorf("%+v", a.completion)
 		}
 	})
 }

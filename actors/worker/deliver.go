@@ -208,7 +208,11 @@ func (n *Node) pump(ctx context.Context, ex executor) {
 		n.blameGPUs(ctx, exits)
 		n.slots.release(ids...)
 		for i := range exits {
-			n.out.add(ctx, &result{ex: ex, exit: exits[i]})
+			r := &result{ex: ex, exit: exits[i]}
+			if len(r.exit.Files) > 0 {
+				r.exit.Relocate(n.workspaceOf(r).Path())
+			}
+			n.out.add(ctx, r)
 			after = exits[i].Completion.CompletionSeq
 		}
 		if d := gatherFor(len(exits), n.slots.used()); d > 0 {

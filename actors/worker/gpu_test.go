@@ -208,3 +208,34 @@ func TestOldControlPlaneCountsGPUs(t *testing.T) {
 		}
 	})
 }
+
+// proves J-9: memory that other programs use is reported until it is free, and a job's own is not
+func TestGPUOccupiedByOthers(t *testing.T) {
+	f := &inventoried{fabric: newFabric(t)}
+	finder, set := fakedGPUs(t)
+	set(gpuA, gpuB)
+	use := func(a, b string) {
+		t.Helper()
+		program := "#!/bin/sh\ncase $1 in *memory.used*) echo 'GPU-a, " + a + ", 0'; echo 'GPU-b, " + b + ", 0' ;; *) /bin/cat " + finder.Path + "/rows ;; esac\n"
+		if err := errors.Join(os.WriteFile(finder.Path+"/next", []byte(program), 0o600), os.Rename(finder.Path+"/next", finder.Path+"/program")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	occupied := func(a, b int) {
+		t.Helper()
+		f.await(t, "the use of the GPUs", func() bool { return len(f.devices) == 2 && f.devices[0].Occupied == a && f.devices[1].Occupied == b })
+	}
+	if err := os.WriteFile(finder.Path+"/nvidia-smi", []byte("#!/bin/sh\n. "+finder.Path+"/program\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	use("23900", "900")
+	startNode(t, Config{Service: f, Exec: true, devices: finder, probe: 20 * time.Millisecond})
+	occupied(75, 0)
+	started := filepath.Join(t.TempDir(), "started")
+	job := f.submitWith("job", script("echo >"+started+"; exec sleep 600"), entropy.GPUShare{UUID: "GPU-b", Amount: entropy.Unit})
+	awaitLine(t, started)
+	use("7000", "80000")
+	occupied(25, 0)
+	f.stop("job", entropy.ReasonCancel)
+	f.awaitDone(t, job)
+}

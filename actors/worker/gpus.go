@@ -3,8 +3,8 @@ package worker
 import (
 	"context"
 	"log/slog"
+	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -25,6 +25,7 @@ const (
 type gpus struct {
 	finder device.Finder
 	log    *slog.Logger
+	held   func() []entropy.GPUShare // by the node's assignments
 
 	mu      sync.Mutex
 	found   *device.Inventory // nil before the first look
@@ -61,6 +62,9 @@ func (g *gpus) look(ctx context.Context, since time.Time) *device.Inventory {
 func (g *gpus) find(done chan struct{}) {
 	began := time.Now()
 	found, err := g.finder.Find(context.Background())
+	if err == nil && len(found.Devices()) > 0 {
+		g.measure(found)
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.looking = nil
@@ -73,6 +77,17 @@ func (g *gpus) find(done chan struct{}) {
 		g.log.Warn("information about this node's GPUs is incomplete", slog.String("cause", doubt))
 	}
 	g.found, g.at = found, began
+}
+
+// measure notes how much of each device other programs use. A job that starts or ends
+// during the query must not be taken for one.
+func (g *gpus) measure(found *device.Inventory) {
+	ctx, cancel := context.WithTimeout(context.Background(), loadEvery/2)
+	defer cancel()
+	held := g.held()
+	loads := g.finder.Load(ctx, found)
+	held = append(held, g.held()...)
+	found.Occupy(loads, func(d entropy.Device) bool { return slices.ContainsFunc(held, d.Owns) })
 }
 
 func (g *gpus) seen() *device.Inventory {
@@ -151,12 +166,14 @@ func (g *gpus) register(devices []entropy.Device) []entropy.Device {
 	return devices
 }
 
+var unknownField = regexp.MustCompile(`(devices|occupied): there is no such field`)
+
 // unknown reports whether a registration was refused by a control plane of an older
 // release, which knows no devices: the next goes without.
 func (g *gpus) unknown(err error) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.old || entropy.ErrorCode(err) != entropy.CodeInvalid || !strings.Contains(err.Error(), "devices: there is no such field") {
+	if g.old || entropy.ErrorCode(err) != entropy.CodeInvalid || !unknownField.MatchString(err.Error()) {
 		return false
 	}
 	g.old = true
@@ -164,7 +181,7 @@ func (g *gpus) unknown(err error) bool {
 	return true
 }
 
-// gpusGone reports whether an assignment owns a GPU that no program reaches.
+// gpusGone reports whether an assignment owns a GPU that no program reaches, or that other programs fill.
 func (n *Node) gpusGone(ctx context.Context, a *entropy.Assignment) bool {
 	if !slices.ContainsFunc(a.GPUs, func(s entropy.GPUShare) bool { return s.UUID != "" }) {
 		return false
@@ -173,7 +190,7 @@ func (n *Node) gpusGone(ctx context.Context, a *entropy.Assignment) bool {
 	defer cancel()
 	devices := n.gpus.look(ctx, time.Now().Add(-min(freshGPUs, n.conf.probe))).Devices()
 	return slices.ContainsFunc(a.GPUs, func(s entropy.GPUShare) bool {
-		return !slices.ContainsFunc(devices, func(d entropy.Device) bool { return d.Owns(s) && !d.Lost })
+		return !slices.ContainsFunc(devices, func(d entropy.Device) bool { return d.Owns(s) && !d.Lost && d.Occupied < entropy.OccupiedLimit })
 	})
 }
 
@@ -218,7 +235,11 @@ func (s *session) watchGPUs() {
 		case <-s.ctx.Done():
 			return
 		}
-		g.look(s.ctx, time.Now().Add(-4*s.n.conf.probe)) // not always: it wakes GPUs that sleep
+		age := 4 * s.n.conf.probe // not always: it wakes GPUs that sleep
+		if slices.ContainsFunc(s.n.devices(), func(d entropy.Device) bool { return d.Occupied > 0 }) {
+			age = 0
+		}
+		g.look(s.ctx, time.Now().Add(-age))
 		g.mu.Lock()
 		before := g.registered
 		g.mu.Unlock()

@@ -95,8 +95,9 @@ func New(conf Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: newSlots(conf.Slots), out: newOutbox(), logs: newShipments(), saves: newSaves(), wanted: newWishes(),
-		gpus: &gpus{finder: conf.devices, log: conf.Logger}, stagers: make(chan struct{}, maxStagers)}, nil
+	slots := newSlots(conf.Slots)
+	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: slots, out: newOutbox(), logs: newShipments(), saves: newSaves(), wanted: newWishes(),
+		gpus: &gpus{finder: conf.devices, log: conf.Logger, held: slots.gpusInUse}, stagers: make(chan struct{}, maxStagers)}, nil
 }
 
 // Run runs the node until ctx ends, and returns nil then. It returns early with
@@ -163,12 +164,12 @@ func (n *Node) open(ctx context.Context) (err error) {
 		}
 	}
 	n.firstRuntime(ctx)
-	n.firstGPUs(ctx)
 	for _, ex := range n.executors() {
 		if err := n.adopt(ctx, ex); err != nil {
 			return err
 		}
 	}
+	n.firstGPUs(ctx) // after adopt, which tells whose GPUs are whose
 	return nil
 }
 

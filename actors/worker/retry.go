@@ -14,6 +14,10 @@ import (
 // while the control plane answers other calls, before the result is reported with a note.
 const uploadPatience = 30 * time.Minute
 
+// roomPatience is the same for a last checkpoint that the control plane has no room for. It is
+// short because the job's next attempt waits meanwhile, and so do other results.
+const roomPatience = 2 * time.Minute
+
 // retrier paces the tries to upload one part of a result.
 type retrier struct {
 	wait     *backoff

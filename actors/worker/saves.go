@@ -230,7 +230,10 @@ func (s *session) finishCheckpoint(r *result) {
 			return
 		}
 		// A checkpoint may be too large for the disk, so that error need not pass.
-		passing := passes(err) && entropy.ErrorCode(err) != entropy.CodeDiskFull
+		passing := passes(err)
+		if entropy.ErrorCode(err) == entropy.CodeDiskFull {
+			passing, t.patience = false, roomPatience
+		}
 		if err != nil && !s.retryUpload(t, r, "a checkpoint", err, passing) && s.ctx.Err() == nil {
 			s.noteLoss(r, "the last checkpoint was not saved", err)
 			return

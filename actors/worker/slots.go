@@ -146,6 +146,18 @@ func (s *slots) gpusOf(id entropy.AssignmentID) []entropy.GPUShare {
 	return s.had[id]
 }
 
+// gpusInUse returns the GPUs of the assignments that may have processes: those that were ACKed.
+func (s *slots) gpusInUse() (shares []entropy.GPUShare) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, h := range s.held {
+		if h.acked {
+			shares = append(shares, h.gpus...)
+		}
+	}
+	return shares
+}
+
 // useGPUs reports whether any assignment has a GPU.
 func (s *slots) useGPUs() bool {
 	s.mu.Lock()

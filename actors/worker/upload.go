@@ -88,7 +88,7 @@ func (s *session) finishLog(r *result, stream string, size int64) error {
 	}
 	c := &r.exit.Completion
 	for t := newRetrier(); ; {
-		err := s.shipLog(c.JobID, c.AssignmentID, stream, s.dirOf(r), false)
+		err := s.shipLog(c.JobID, c.AssignmentID, stream, s.n.workspaceOf(r), false)
 		switch {
 		case err == nil && s.n.logs.stored(c.AssignmentID, stream) < size:
 			return errors.New("it is no longer on the worker's disk")
@@ -111,9 +111,9 @@ func hopelessLog(err error) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-func (s *session) dirOf(r *result) workspace.Dir {
-	if r.ex == executor(s.n.hands) {
-		return s.n.hands.root.Dir(r.exit.ID())
+func (n *Node) workspaceOf(r *result) workspace.Dir {
+	if r.ex == executor(n.hands) {
+		return n.hands.root.Dir(r.exit.ID())
 	}
-	return s.n.exec.root.Dir(r.exit.ID())
+	return n.exec.root.Dir(r.exit.ID())
 }

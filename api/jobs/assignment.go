@@ -112,6 +112,8 @@ type Assignment struct {
 	Submitter    string            `json:"submitter,omitempty"`   // who submitted the job, as in "person:alice"
 	Rank         int               `json:"rank,omitempty"`        // of a member of a job on several hosts, from 0
 	Members      int               `json:"members,omitempty"`     // how many members it has; 0: it runs on one host
+	// SharedArtifacts says that any one member may leave an artifact; see Completion.Unmatched.
+	SharedArtifacts bool `json:"shared_artifacts,omitempty"`
 	// Places says where the members are, by rank. The worker learns it by its ACK.
 	Places []MemberPlace `json:"places,omitempty"`
 	Spec   JobSpec       `json:"spec"`
@@ -170,8 +172,11 @@ type Completion struct {
 	Result        json.RawMessage   `json:"result,omitempty"`
 	Usage         *Usage            `json:"usage,omitempty"`
 	Notes         []string          `json:"notes,omitempty"` // see [Attempt]
-	StartedAt     time.Time         `json:"started_at"`      // the worker's clock: informational
-	FinishedAt    time.Time         `json:"finished_at"`
+	// Unmatched lists the artifact globs for which a member of a multi-node job left nothing.
+	// The job fails only if no member left anything for one.
+	Unmatched  []string  `json:"unmatched,omitempty"`
+	StartedAt  time.Time `json:"started_at"` // the worker's clock: informational
+	FinishedAt time.Time `json:"finished_at"`
 }
 
 // Outcome is the worker's word on how an assignment ended.

@@ -24,11 +24,17 @@ type Device struct {
 
 	Fault string `json:"fault,omitempty"` // why its driver says that it cannot be relied on; "" means that it is well
 	Lost  bool   `json:"lost,omitempty"`  // no program reaches it: it waits for a reset of the device or the host
+	// Occupied is the percentage of its memory that programs other than jobs use, rounded down to a
+	// multiple of 25. It is 0 while a job has the device. From OccupiedLimit on, it gets no jobs.
+	Occupied int `json:"occupied,omitempty"`
 
 	// Decided by the fabric or by people, kept while the worker has the device.
 	Aside   string `json:"aside,omitempty"`   // why it gets no jobs until somebody brings it back; "" means that it does
 	Trusted string `json:"trusted,omitempty"` // the fault in spite of which somebody wants it to get jobs
 }
+
+// OccupiedLimit is the Device.Occupied at which a device gets no jobs.
+const OccupiedLimit = 50
 
 // MaxDevices bounds Worker.Devices.
 const MaxDevices = 256
@@ -40,6 +46,8 @@ func (d *Device) Why() string {
 		return d.Aside
 	case d.Lost || d.Fault != d.Trusted:
 		return d.Fault
+	case d.Occupied >= OccupiedLimit:
+		return fmt.Sprintf("other programs use at least %d%% of its memory", d.Occupied)
 	}
 	return ""
 }
@@ -166,6 +174,8 @@ func (w *Worker) MarkDevice(mode WorkerMode, op core.Operation, now time.Time) (
 	switch {
 	case mode == WorkerResume && d.Lost:
 		return nil, core.Errorf(core.CodeConflict, "%s of worker %s is unreachable: %s", d, w.ID, d.Fault).WithHint("reset the GPU or reboot the host; it is used again as soon as the driver detects it")
+	case mode == WorkerResume && d.Aside == "" && d.Fault == d.Trusted && d.Why() != "":
+		return nil, core.Errorf(core.CodeConflict, "%s of worker %s is busy: %s", d, w.ID, d.Why()).WithHint("stop those programs; it gets jobs again within a minute")
 	case mode == WorkerResume && d.Why() == "", mode != WorkerResume && d.Aside != "":
 		return nil, nil
 	case mode == WorkerResume:

@@ -46,6 +46,7 @@ type JobAttrs struct {
 	SpoolID      string            `json:"spool_id,omitempty"`
 	CompletedSeq uint64            `json:"completion_seq,omitempty"`
 	Checkpoint   *Checkpoint       `json:"checkpoint,omitempty"`
+	Unmatched    []string          `json:"unmatched,omitempty"` // member_ended: see Completion.Unmatched
 	Inherited    []Checkpoint      `json:"inherited,omitempty"` // submitted: those of the job that it resumes
 	Outcome      Outcome           `json:"outcome,omitempty"`   // evidence: what the worker said
 	Answer       Verdict           `json:"answer,omitempty"`    // evidence: what it was told

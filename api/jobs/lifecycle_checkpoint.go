@@ -130,3 +130,11 @@ type AskCheckpoint struct {
 func (c AskCheckpoint) decide(j *Job, _ time.Time) (Decision, error) {
 	return Decision{}, j.MayCheckpoint(c.AssignmentID, c.WorkerID, c.Size)
 }
+
+// AwaitsCheckpoint reports whether a lost assignment that has ended at its worker gets its
+// lease back. It needs the lease to upload the checkpoint that it left on the worker's disk,
+// and the lease keeps the next attempt from starting without that checkpoint.
+func (j *Job) AwaitsCheckpoint(id core.AssignmentID) bool {
+	t, d := j.attempt(id), &j.Spec.Disconnect
+	return t != nil && j.Spec.Checkpoint != nil && j.canReturn(t) && d.Worker != DisconnectStop && d.LateResult != LateDiscard
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/internal/plain"
@@ -61,7 +62,7 @@ func (c *Complete) completeMember(j *Job, t *Attempt, now time.Time) (Decision, 
 		return c.evidence(VerdictSuperseded, now), nil
 	}
 	a := c.attrs()
-	a.Result = c.Result
+	a.Result, a.Unmatched = c.Result, c.Unmatched
 	d, err := j.memberEnded(a, c.fleet(), now)
 	return accepted(d), err
 }
@@ -125,6 +126,13 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 	c := Complete{WorkerID: m.WorkerID, Eligible: fleet.eligible, NobodyLeft: fleet.nobodyLeft, Completion: Completion{JobID: j.ID, AssignmentID: t.AssignmentID,
 		Outcome: m.outcome(), Reason: m.Reason, Message: t.tell(rank), ExitCode: m.ExitCode, Signal: m.Signal, Usage: t.memberUsage()}}
 	c.Artifacts, c.Notes = t.memberFiles()
+	if missing := t.unmatched(); m.End == EndSucceeded && len(missing) > 0 {
+		c.Outcome, c.Reason, c.Permanent = OutcomeFailed, ReasonArtifact, true
+		c.Message = "no member left an artifact that matches " + strings.Join(missing, ", ")
+		if j.Spec.ArtifactsOn == ArtifactsOnSuccess {
+			c.Artifacts = nil
+		}
+	}
 	a := c.attrs()
 	switch {
 	case m.End == EndSucceeded || j.CancelRequested:
@@ -136,6 +144,21 @@ func (j *Job) conclude(fleet fleetView, now time.Time) Decision {
 		return j.lose(a, m.Counted != "", fleet, now)
 	}
 	return c.accept(j, now)
+}
+
+// unmatched returns the artifact globs for which none of the members that succeeded left a file.
+func (t *Attempt) unmatched() (missing []string) {
+	first := true
+	for i := range t.Members {
+		switch m := &t.Members[i]; {
+		case m.End != EndSucceeded:
+		case first:
+			missing, first = slices.Clone(m.Unmatched), false
+		default:
+			missing = slices.DeleteFunc(missing, func(glob string) bool { return !slices.Contains(m.Unmatched, glob) })
+		}
+	}
+	return missing
 }
 
 // tell says for people which member decided, and how it ended.
@@ -213,7 +236,7 @@ func (j *Job) applyMemberEnded(e *JobEvent) {
 	m := t.changeMember(t.Member(a.AssignmentID))
 	m.EndedAt, m.Cause, m.Counted, m.SilentSince = e.at(), a.Cause, a.Counted, a.SilentSince
 	m.Reason, m.Message, m.ExitCode, m.Signal = a.Reason, a.Message, a.ExitCode, a.Signal
-	m.Usage, m.Notes, m.Artifacts = a.Usage, a.Notes, a.Artifacts
+	m.Usage, m.Notes, m.Artifacts, m.Unmatched = a.Usage, a.Notes, a.Artifacts, a.Unmatched
 	switch a.Outcome {
 	case OutcomeSucceeded:
 		m.End, m.Reason = EndSucceeded, ""

@@ -145,6 +145,7 @@ type JobMember struct {
 	Usage       *Usage     `json:"usage,omitempty"`
 	Notes       []string   `json:"notes,omitempty"`
 	Artifacts   []Artifact `json:"artifacts,omitempty"` // until the attempt has ended, which then has them
+	Unmatched   []string   `json:"unmatched,omitempty"` // see Completion.Unmatched
 }
 
 // MemberPlace is where a member of a job on several hosts is reached by the others. Its
@@ -358,6 +359,7 @@ func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
 		a.Rank = slices.IndexFunc(members, func(m JobMember) bool { return m.AssignmentID == id })
 		m := &members[a.Rank]
 		a.Resources, a.GPUs, a.Members = m.Resources, m.GPUs, len(members)
+		a.SharedArtifacts = len(j.Spec.Artifacts) > 0
 	}
 	return a
 }

@@ -112,11 +112,16 @@ func (s *Server) shownEvent(ctx context.Context, e entropy.Event) entropy.Event 
 
 // noneHidden refuses a spec that was copied from what is not shown.
 func noneHidden(spec *entropy.JobSpec) error {
+	var hidden []string
 	for k, v := range spec.Env {
 		if v == redact.Hidden {
-			return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.64s is hidden because another user set it", k).
-				WithHint("set it again with --env %.64s=VALUE; entropy retry and changes of only a schedule's times keep it", k)
+			hidden = append(hidden, k)
 		}
 	}
-	return nil
+	if len(hidden) == 0 {
+		return nil
+	}
+	slices.Sort(hidden)
+	return entropy.Errorf(entropy.CodeInvalid, "the value of environment variable %.200s is hidden because another user set it", strings.Join(hidden, ", ")).
+		WithHint("give each a value with --env NAME=VALUE; to rerun a job unchanged, use entropy retry")
 }

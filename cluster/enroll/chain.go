@@ -1,14 +1,12 @@
 package enroll
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"net/http"
 	"net/url"
-	"slices"
 )
 
 // chainShown ends a TLS handshake with the certificates that the server has shown.
@@ -33,11 +31,4 @@ func serverChain(ctx context.Context, server string, proxy func(*http.Request) (
 		return chain, nil
 	}
 	return nil, err
-}
-
-// forProxy reports whether roots were given for a proxy that ends TLS: they hold no CA of
-// the cluster. They then apply instead of the remembered pin, as they do instead of a token's.
-func forProxy(roots *x509.CertPool, cluster string) bool {
-	ours := func(subject []byte) bool { return bytes.Contains(subject, []byte(cluster)) }
-	return roots != nil && !slices.ContainsFunc(roots.Subjects(), ours) //nolint:staticcheck // it omits only the system's CAs
 }

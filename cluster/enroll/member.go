@@ -25,7 +25,7 @@ type MemberConfig struct {
 	Server    string
 	Key       string         // the worker's own
 	TokenFile string         // holds the join token
-	RootCAs   *x509.CertPool // may vouch for the control plane where nothing pins it; nil means the system's
+	RootCAs   *x509.CertPool // may vouch for the control plane where nothing pins it, and for a proxy; nil means the system's
 	Logger    *slog.Logger   // nil discards
 	// Proxy chooses the proxy for requests to the control plane; see [entropy.ClientConfig].
 	Proxy func(*http.Request) (*url.URL, error)
@@ -104,9 +104,7 @@ func NewMember(conf MemberConfig) (*Member, error) {
 		return nil, err
 	}
 	m.dial = entropy.ClientConfig{Server: conf.Server, Token: token, WorkerKey: conf.Key, SigningKey: signing, RootCAs: conf.RootCAs, Proxy: conf.Proxy, CAPin: known.CAPin, ClusterID: known.ClusterID}
-	if forProxy(conf.RootCAs, known.ClusterID) {
-		m.dial.CAPin = ""
-	}
+	m.dial.ProxyCAs = conf.RootCAs
 	if m.dial.Epoch, err = identity.LoadEpoch(conf.Dir); err != nil {
 		return nil, err
 	}

@@ -126,7 +126,7 @@ func (a *Authenticator) RevokeWorkerKey(id entropy.WorkerID, keyHash string) {
 // errUnauthorized is one constant for every reason, so that an answer tells
 // nothing about which credentials exist.
 var errUnauthorized = entropy.Errorf(entropy.CodeUnauthorized, "a valid credential is required").
-	WithHint("set ENTROPY_TOKEN_FILE or pass --token-file; the first admin token is admin.token in the control plane's data directory")
+	WithHint("set ENTROPY_TOKEN_FILE or pass --token-file; the control plane's data directory has admin.token for an administrator, and worker.token for workers")
 
 // errChanged ends what a person holds open whose level or tenant is another now.
 var errChanged = entropy.Errorf(entropy.CodeUnauthorized, "your permissions have changed").WithHint("try again")

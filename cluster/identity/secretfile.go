@@ -137,7 +137,7 @@ func checkWorkerKey(path, secret string, name entropy.WorkerID) error {
 	}
 	if c.ID != string(name) {
 		return entropy.Errorf(entropy.CodeConflict, "%s is the key of worker %q, not of %q", path, c.ID, name).
-			WithHint("start with --name %s, or use another --data directory for %s", c.ID, name)
+			WithHint("start with --name %s; or, to join as %s with a token, first run: entropy worker reset-identity --data %s", c.ID, name, filepath.Dir(path))
 	}
 	return nil
 }

@@ -91,6 +91,9 @@ func TestShortages(t *testing.T) {
 		{"worker-disk", func() func() { return l.fill("worker") }, inMemory, false},
 		{"worker-processes", func() func() { return l.exhaust("nproc", append(l.supervisor(), agent)...) }, "", true},
 	} {
+		if testenv.Race && strings.HasSuffix(c.name, "-processes") {
+			continue // the detector's programs may need a new thread at any time, and Go cannot survive its refusal
+		}
 		t.Log(c.name)
 		code, late := i%2*3, c.name+"-late"
 		l.submit(c.name, lines, code)

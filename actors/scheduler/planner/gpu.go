@@ -63,22 +63,24 @@ func (n *node) hasGPU(nd *need) bool {
 
 // pickGPUs chooses the GPUs for a need that the worker has room for: whole ones from
 // the first on; a fraction from the GPU that has the least left, so that whole ones
-// stay whole.
+// stay whole. GPUs that other programs use come last.
 func (n *node) pickGPUs(nd *need) (shares []entropy.GPUShare) {
 	if nd.gpu == 0 {
 		return nil
 	}
 	will, best, want := n.will(nd), -1, nd.gpu
-	for i, free := range n.gpus {
-		switch {
-		case will != nil && !will[i]:
-		case nd.gpu < entropy.Unit && free >= nd.gpu:
-			if best < 0 || free < n.gpus[best] {
-				best = i
+	for _, occupied := range [...]bool{false, true} {
+		for i, free := range n.gpus {
+			switch {
+			case will != nil && !will[i], occupied != (n.devices[i].Occupied > 0):
+			case nd.gpu < entropy.Unit && free >= nd.gpu:
+				if best < 0 || free < n.gpus[best] && n.devices[i].Occupied <= n.devices[best].Occupied {
+					best = i
+				}
+			case nd.gpu >= entropy.Unit && free == entropy.Unit && want > 0:
+				shares = append(shares, n.share(i, entropy.Unit))
+				want -= entropy.Unit
 			}
-		case nd.gpu >= entropy.Unit && free == entropy.Unit && want > 0:
-			shares = append(shares, n.share(i, entropy.Unit))
-			want -= entropy.Unit
 		}
 	}
 	if best >= 0 {

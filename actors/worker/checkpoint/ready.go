@@ -79,6 +79,9 @@ func (d Dir) drop(names []string) error {
 // take moves an entry of ready/ to where the job does not look for it, in place
 // of the one before.
 func (d Dir) take(name string) error {
+	if err := d.sync(readyDir+"/"+name, readyDir); err != nil {
+		return err
+	}
 	return d.within(func(work *os.Root) error {
 		if err := removeAll(work, entryDir); err != nil {
 			return err

@@ -261,8 +261,8 @@ func TestOtherVendors(t *testing.T) {
 	for _, c := range []struct {
 		uuid, runtime, want string
 	}{
-		{"GPU-6c62a3758b84fd47", "", "ROCR_VISIBLE_DEVICES=1 ZE_AFFINITY_MASK=999" + order + " ENTROPY_GPU_UUIDS=GPU-6c62a3758b84fd47"},
-		{"PCI-0000:03:00.0", "podman", "ROCR_VISIBLE_DEVICES= ZE_AFFINITY_MASK=0" + order + " ENTROPY_GPU_UUIDS=PCI-0000:03:00.0 --device=/dev/dri/renderD130 --group-add=keep-groups"},
+		{"GPU-6c62a3758b84fd47", "", "ROCR_VISIBLE_DEVICES=1 HIP_VISIBLE_DEVICES=0 ZE_AFFINITY_MASK=999" + order + " ENTROPY_GPU_UUIDS=GPU-6c62a3758b84fd47"},
+		{"PCI-0000:03:00.0", "podman", "ROCR_VISIBLE_DEVICES= HIP_VISIBLE_DEVICES= ZE_AFFINITY_MASK=0" + order + " ENTROPY_GPU_UUIDS=PCI-0000:03:00.0 --device=/dev/dri/renderD130 --group-add=keep-groups"},
 	} {
 		g := v.Grant([]entropy.GPUShare{{UUID: c.uuid}}, false, c.runtime)
 		if got := strings.Join(append(g.Environ, g.Flags...), " "); got != c.want {

@@ -66,6 +66,9 @@ func (v *Inventory) Grant(shares []entropy.GPUShare, show bool, runtime string) 
 		}
 		names := cmp.Or(strings.Join(v.names(given, len(flags) > 0), ","), vendor.none)
 		g.Environ, g.Flags = append(g.Environ, vendor.visible+"="+names), append(g.Flags, flags...)
+		if vendor.name == AMD { // HIP numbers the devices that ROCr leaves visible, and Ray requires both variables
+			g.Environ = append(g.Environ, "HIP_VISIBLE_DEVICES="+strings.Join(v.names(given, true), ","))
+		}
 		if vendor.order != "" {
 			g.Environ = append(g.Environ, vendor.order)
 		}

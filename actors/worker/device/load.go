@@ -49,3 +49,15 @@ func (f *Finder) Load(ctx context.Context, v *Inventory) []entropy.GPULoad {
 	}
 	return list
 }
+
+// Occupy sets Occupied of the devices that no job holds, from their load.
+func (v *Inventory) Occupy(loads []entropy.GPULoad, held func(entropy.Device) bool) {
+	for i := range v.devices {
+		d := &v.devices[i].Device
+		for _, l := range loads {
+			if l.UUID == d.UUID && d.Memory > 0 && !held(*d) {
+				d.Occupied = int(4*l.MemoryUsed/d.Memory) * 25
+			}
+		}
+	}
+}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -21,6 +23,9 @@ type Start struct {
 	Cgroup       string               `json:"cgroup,omitempty"` // directory of its control group, if it has one
 	GPUs         []entropy.GPUShare   `json:"gpus,omitempty"`   // that it owns while it runs
 	At           time.Time            `json:"at"`
+	// Salvage says that a later boot may upload its checkpoint and report its end. That must not
+	// happen to a job that may never run twice at once: the later boot may be a clone's.
+	Salvage bool `json:"salvage,omitempty"`
 }
 
 // Process is the leader of an assignment's processes, for whoever must find
@@ -52,6 +57,17 @@ type Exit struct {
 
 // ID returns the assignment.
 func (e *Exit) ID() entropy.AssignmentID { return e.Completion.AssignmentID }
+
+// Relocate makes the files in the assignment's workspace refer to where that is now. The
+// spool records absolute paths, and the worker's directory may have been moved since.
+func (e *Exit) Relocate(workspace string) {
+	e.Files = slices.Clone(e.Files) // the spool may share them
+	for i := range e.Files {
+		if _, below, ok := strings.Cut(e.Files[i].Root, "/"+string(e.ID())+"/"); ok && !e.Files[i].Theirs {
+			e.Files[i].Root = workspace + "/" + below
+		}
+	}
+}
 
 // Open opens the content of an artifact, by number, with no more rights than its job had
 // where it lies.

@@ -163,6 +163,7 @@ func (l *line) listen(begun func(child)) {
 			err = errBereft
 		}
 		if r.wish != nil && r.reply.Errno == 0 {
+			r.child.pid = r.reply.PID
 			begun(r.child)
 		}
 		r.err <- err

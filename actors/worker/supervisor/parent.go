@@ -16,7 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // parent starts the jobs' processes from a process of its own, which is then their
@@ -55,7 +57,11 @@ type household struct {
 type child struct {
 	spool.Start
 	mortal bool // the kernel ends it with its parent; see run.fork
+	pid    int  // 0 until the parent process has reported it
 }
+
+// startTick is the unit of the start times in /proc (USER_HZ).
+const startTick = 10 * time.Millisecond
 
 // fosterFlag makes a supervisor the parent process of jobs.
 const fosterFlag = "--foster"
@@ -77,13 +83,14 @@ func (p *parent) start(w *wish, a *entropy.Assignment) (int, *household, error) 
 		return pid, nil, err
 	}
 	p.mu.Unlock()
-	r := request{wish: w, child: child{spool.Start{JobID: a.JobID, AssignmentID: a.AssignmentID, At: time.Now()}, endsWithParent(w.Attr)}}
+	asked := uint64(boottime.Now() / startTick)
+	r := request{wish: w, child: child{Start: spool.Start{JobID: a.JobID, AssignmentID: a.AssignmentID, At: time.Now()}, mortal: endsWithParent(w.Attr)}}
 	switch err := h.ask(&r); {
 	case errors.Is(err, errUnheard):
 		return p.start(w, a)
 	case err != nil:
 		p.log.Warn("the jobs' parent process is not responding")
-		if pid := p.born(a.AssignmentID); pid != 0 { // most likely it killed its parent, before that could say that it had started it
+		if pid := p.born(h, a.AssignmentID, asked); pid != 0 { // most likely it killed its parent, before that could say that it had started it
 			return pid, h, nil
 		}
 		return 0, h, err
@@ -94,20 +101,44 @@ func (p *parent) start(w *wish, a *entropy.Assignment) (int, *household, error) 
 }
 
 // born returns the process of a run whose parent has died, if it had started it; else 0.
-func (p *parent) born(a entropy.AssignmentID) int {
+// Asked is when the start was requested, as [system.Process].Started counts time.
+func (p *parent) born(h *household, a entropy.AssignmentID, asked uint64) int {
 	for end := time.Now().Add(killPatience); ; time.Sleep(time.Millisecond) {
-		halfway := false
+		halfway, ended := false, 0
 		for _, pid := range slices.DeleteFunc(childPIDs(), p.children.leads) { // without the next parent
 			if assignmentOf(pid, p.spool) == a {
 				return pid
+			}
+			if h.startedLast(pid, asked) {
+				ended = pid
 			}
 			b, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 			halfway = halfway || strings.Contains(string(b), fosterFlag) // it has not reached its program yet
 		}
 		if !halfway || time.Now().After(end) {
-			return 0
+			return ended
 		}
 	}
+}
+
+// startedLast reports whether a process that has ended, and so has no environment to tell by,
+// is the one that the parent process had no time to report: it led a group in that parent's
+// session, began after the request, and is not known as another run's.
+func (h *household) startedLast(pid int, asked uint64) bool {
+	process, ok := system.ProcessOf(pid)
+	group, _ := unix.Getpgid(pid) // -1 on an error
+	session, _ := unix.Getsid(pid)
+	if !ok || !process.Ended || process.Started < asked || group != pid || session != h.pid {
+		return false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range h.running {
+		if c.pid == pid {
+			return false
+		}
+	}
+	return true
 }
 
 // reap collects a child of the process that has ended. An error means that it is the

@@ -63,6 +63,29 @@ func TestParentKilled(t *testing.T) {
 	}
 }
 
+// proves W-8: a job that kills its parent and exits at once keeps its exit code
+func TestParentKilledAtOnce(t *testing.T) {
+	s := startSupervisor(t, sh("first", "exit 1"))
+	var seq uint64
+	for code := 1; code <= 15; code++ {
+		list, err := s.client.Exits(t.Context(), seq, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := list[0].Completion
+		if seq = c.CompletionSeq; c.ExitCode == nil || *c.ExitCode != code {
+			t.Fatalf("want exit code %d: %+v", code, c)
+		}
+		script := fmt.Sprintf("kill -9 $PPID; exit %d", code+1)
+		if code == 15 {
+			return
+		}
+		if errs, err := s.client.Start(t.Context(), []StartItem{sh(fmt.Sprint("killer", code), script)}); err != nil || errs[0] != nil {
+			t.Fatal(err, errs)
+		}
+	}
+}
+
 // proves W-8: when jobs kill their parent while many starts wait for it, no job runs twice or
 // gets another's output or exit code. Each death leaves one job in doubt at most.
 func TestParentKilledInBurst(t *testing.T) {

@@ -26,15 +26,20 @@ const sweepPatience = 15 * time.Second
 
 // recover ends what a supervisor that died left behind. A run of this boot is
 // reported as a worker error once its processes are gone; one of an earlier
-// boot is forgotten: that its worker no longer holds it says all.
+// boot is forgotten, unless it left a checkpoint: that its worker no longer holds it says all.
 func (e *Engine) recover() error {
 	starts, processes := e.spool.Unfinished()
 	var left []spool.Start
 	var gone []spool.Decision
 	for _, s := range starts {
-		if s.BootID == e.bootID {
+		switch {
+		case s.BootID == e.bootID:
 			left = append(left, s)
-		} else {
+		case s.Salvage && checkpoint.At(e.root.Dir(s.AssignmentID).Path()).Salvage():
+			if err := e.reportRebooted(&s); err != nil {
+				return err
+			}
+		default:
 			gone = append(gone, spool.Decision{AssignmentID: s.AssignmentID, Verdict: entropy.VerdictStop})
 		}
 	}
@@ -97,11 +102,35 @@ func (e *Engine) reportLeft(left []spool.Start) error {
 		}
 		x.Stdout, x.Stderr = e.logSizes(s.AssignmentID)
 		x.Checkpoint = checkpoint.At(e.root.Dir(s.AssignmentID).Path()).Enabled()
+		e.sealCheckpoint(&x)
 		if err := e.spool.Exit(x); err != nil {
 			return err
 		}
 	}
 	return e.spool.Sync(context.Background())
+}
+
+// salvageable returns spool.Start.Salvage for a job.
+func salvageable(s *entropy.JobSpec) bool {
+	return s.Checkpoint != nil && s.Nodes == nil && !s.Retry.NoRetry && s.Disconnect.Worker != entropy.DisconnectStop
+}
+
+// reportRebooted spools the end of a run that a reboot interrupted, so that its checkpoint is uploaded.
+func (e *Engine) reportRebooted(s *spool.Start) error {
+	x := spool.Exit{Checkpoint: true, Completion: entropy.Completion{JobID: s.JobID, AssignmentID: s.AssignmentID, StartedAt: s.At, FinishedAt: time.Now().UTC(),
+		Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonContract, Message: "its host rebooted; its last checkpoint was recovered from the worker's disk"}}
+	x.Stdout, x.Stderr = e.logSizes(s.AssignmentID)
+	return e.spool.Exit(x)
+}
+
+// sealCheckpoint makes the last checkpoint of a run durable before its exit is, which refers to it.
+func (e *Engine) sealCheckpoint(x *spool.Exit) {
+	if !x.Checkpoint {
+		return
+	}
+	if err := checkpoint.At(e.root.Dir(x.ID()).Path()).Seal(); err != nil {
+		x.Completion.Notes = append(x.Completion.Notes, cut("its last checkpoint could not be synced to the worker's disk: "+err.Error()))
+	}
 }
 
 func (e *Engine) logSizes(id entropy.AssignmentID) (stdout, stderr int64) {

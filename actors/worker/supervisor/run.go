@@ -97,6 +97,7 @@ func (r *run) main() {
 		r.broken(&x.Completion, err)
 	}
 	x.Checkpoint = r.item.Assignment.Spec.Checkpoint != nil && resumable(&x.Completion)
+	r.e.sealCheckpoint(&x)
 	ended := time.Now()
 	x.Completion.FinishedAt = ended.UTC()
 	if u := x.Completion.Usage; u != nil {
@@ -404,7 +405,7 @@ func describe(c *entropy.Completion, status unix.WaitStatus, usage unix.Rusage, 
 // collect takes the files that a run left.
 func (r *run) collect(x *spool.Exit) {
 	spec := &r.item.Assignment.Spec
-	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts()}
+	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts}
 	if len(spec.Inputs) > 0 {
 		w.Inputs = r.dir.Inputs()
 	}

@@ -35,6 +35,8 @@ type Wanted struct {
 	Since time.Time
 	// Failed says that the run did not succeed: that a file is missing is no news.
 	Failed bool
+	// Shared says that other members may leave what this one does not. It is listed in Found.Unmatched.
+	Shared bool
 	// MaxBytes bounds the files together; 0 means no bound. What is beyond it is left out.
 	MaxBytes int64
 }
@@ -44,6 +46,7 @@ type Found struct {
 	Artifacts []entropy.Artifact
 	Files     []spool.File // where the content of each artifact lies
 	Notes     []string     // what was left out and why, for the job's owner
+	Unmatched []string     // with Wanted.Shared: the exact names and the globs that matched nothing
 }
 
 // Collect finds the files that a run left and computes their digests.
@@ -78,9 +81,12 @@ func Collect(ctx context.Context, w Wanted) (Found, error) {
 	if c.shortage != nil {
 		return Found{}, c.shortage
 	}
-	found := Found{Artifacts: c.list, Files: c.files, Notes: c.notes()}
+	found := Found{Artifacts: c.list, Files: c.files, Notes: c.notes(), Unmatched: c.unmatched}
 	if w.Failed {
 		return found, nil
+	}
+	if w.Shared && len(missing) == len(c.unmatched) {
+		missing = nil
 	}
 	if c.over > 0 {
 		missing = append(missing, fmt.Sprintf("the job has more than %d artifacts; pack them into an archive", entropy.MaxJobArtifacts))
@@ -123,10 +129,11 @@ type collector struct {
 	given  int                       // inputs that it did not take
 	inputs map[string]*entropy.Input // Wanted.Given by name
 
-	shortage error // the worker ran out of something, so the list may be incomplete
-	odd      []oddity
-	old      []string // names of files that were there before the run
-	buf      []byte
+	unmatched []string // names and globs that matched nothing
+	shortage  error    // the worker ran out of something, so the list may be incomplete
+	odd       []oddity
+	old       []string // names of files that were there before the run
+	buf       []byte
 }
 
 // cannotRead leaves out a file that cannot be read.

@@ -51,7 +51,7 @@ func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted)
 			return nil
 		}
 	}
-	c.Artifacts, x.Files = found.Artifacts, found.Files
+	c.Artifacts, c.Unmatched, x.Files = found.Artifacts, found.Unmatched, found.Files
 	return nil
 }
 

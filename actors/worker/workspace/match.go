@@ -68,6 +68,9 @@ func (c *collector) glob(g string) (missing []string) {
 
 // nothing says that a glob left nothing, and why if something was left out.
 func (c *collector) nothing(g string, odd, given int) string {
+	if c.want.Shared {
+		c.unmatched = append(c.unmatched, g)
+	}
 	if c.given > given {
 		return fmt.Sprintf("artifact glob %q matched only inputs that the job did not change; list them by name to keep them", g)
 	}

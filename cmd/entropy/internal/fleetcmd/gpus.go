@@ -44,6 +44,8 @@ func gpuState(d *entropy.Device) string {
 	switch why := d.Why(); {
 	case d.Lost:
 		return "lost: " + why
+	case why != "" && d.Aside == "" && d.Fault == d.Trusted:
+		return "busy: " + why
 	case why != "":
 		return "set aside: " + why
 	case d.Fault != "":

@@ -171,7 +171,7 @@ func (f *fetcher) many(ctx context.Context, l *leaving, at *int) error {
 		f.retry.OK()
 		if err == io.EOF || h.Name != l.files[*at].Name {
 			f.deliver(l, *at).done <- entropy.Errorf(entropy.CodeNotFound, "the content of %s is missing on the control plane", l.files[*at].Name).
-				WithHint("unless retention has pruned it, run entropy verify on the control plane's host")
+				WithHint("unless retention has pruned it, restore it on the control plane's host with entropy backup --repair")
 			*at++
 			if err == nil {
 				return nil // ask again from here on
@@ -304,7 +304,7 @@ func writeChecked(root *os.Root, part string, content io.Reader, want *entropy.A
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); n != want.Size || got != want.SHA256 {
 		return entropy.Errorf(entropy.CodeInternal, "%s is corrupt: received %d bytes with SHA-256 %s, expected %d bytes with %s", want.Name, n, got, want.Size, want.SHA256).
-			WithHint("run entropy verify on the control plane's host")
+			WithHint("restore it on the control plane's host with entropy backup --repair")
 	}
 	if want.Mode != 0 {
 		err = file.Chmod(os.FileMode(want.Mode).Perm())

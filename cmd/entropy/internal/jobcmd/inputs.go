@@ -51,6 +51,9 @@ func (files inputFiles) makeExecutable(path string) {
 func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
 	var files inputFiles
 	for _, p := range paths {
+		if p == "" {
+			return nil, cli.Usagef("--input needs a path, but it is empty").WithHint("if it comes from a shell variable, check that the variable is set; use . for the current directory")
+		}
 		abs, err := filepath.Abs(p)
 		if err != nil {
 			return nil, cli.Usagef("--input %s: %v", p, err)

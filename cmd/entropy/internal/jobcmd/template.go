@@ -57,6 +57,7 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 	if !t.set.Changed("cwd") {
 		t.flags.cwd = old.Cwd // it decides whether the command is a local file
 	}
+	t.changeArray(spec)
 	f, argv, err := t.flags.scheduled(t.set, argv)
 	if err != nil {
 		return err
@@ -91,6 +92,23 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 	}
 	_, err = uploadScheduled(ctx, a, spec, files)
 	return err
+}
+
+// changeArray applies the flags that remove the array of spec, or change it without naming its members.
+func (t *Template) changeArray(spec *entropy.ScheduleSpec) {
+	g, given := &t.flags.graph, t.set.Changed
+	switch {
+	case g.array != "" || g.eachLine != "":
+	case given("array") || given("each-line"):
+		spec.Array = nil
+	case spec.Array != nil:
+		if given("max-running") {
+			spec.Array.MaxRunning, g.maxRunning = g.maxRunning, 0
+		}
+		if given("replace") {
+			spec.Array.Replace, g.replace = g.replace, ""
+		}
+	}
 }
 
 // unreplaced returns the old inputs for which files has no file or directory of the same name.

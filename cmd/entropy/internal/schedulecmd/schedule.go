@@ -229,7 +229,11 @@ func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 	if s.Replaced != nil {
 		t.Row("Job replaced", cli.Stamp(&s.Replaced.At)+" by "+cli.Dash(s.Replaced.Principal))
 	}
-	t.Row("Fired", strconv.Itoa(int(s.Fired))+", last for "+cli.Stamp(s.LastFired))
+	fired := strconv.Itoa(int(s.Fired))
+	if s.LastFired != nil {
+		fired += ", last on schedule at " + cli.Stamp(s.LastFired)
+	}
+	t.Row("Fired", fired)
 	t.Row("Skipped", strconv.Itoa(int(s.Skipped)))
 	for i := range s.Recent {
 		t.Row("Job", string(s.Recent[i].ID)+"  "+cli.Stamp(&s.Recent[i].CreatedAt)+"  "+scheduledEnd(&s.Recent[i]))
@@ -242,6 +246,15 @@ func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 		work = "handler " + s.Job.Handler
 	}
 	t.Row("Command", strings.TrimSpace(s.Job.Image+" "+work))
+	if s.Array != nil {
+		t.Row("Array", strconv.Itoa(s.Array.Len())+" members")
+	}
+	if n := len(s.Job.Inputs); n > 0 {
+		t.Row("Inputs", s.Job.Inputs[0].Path+cli.InBrackets(strconv.Itoa(n)+" in all"))
+	}
+	if len(s.Job.Resources) > 0 {
+		t.Row("Resources", s.Job.Resources.String())
+	}
 	for _, at := range s.Next {
 		t.Row("Next", inZone(s, at))
 	}

@@ -16,7 +16,8 @@ unchanged. Only the settings that you give change. A new --cron or --zone applie
 
 The job flags work as in entropy clone. Arguments after "--" replace the command; a local
 script or program is uploaded again. --input adds a file, or replaces the input of the same
-name. For a schedule of actions, only the times and policies can change.`
+name, and --array "" removes the array. For a schedule of actions, only the times and
+policies can change.`
 
 // timing are the flags of update that do not describe the job.
 var timing = []string{"cron", "zone", "catch-up", "catch-up-max", "overlap"}

@@ -210,6 +210,9 @@ func drawVerification(a *cli.App, v *verification, jobs bool) error {
 		for _, name := range v.Content.Missing {
 			t.Row("PROBLEM", "artifact "+name+" is not stored")
 		}
+		if len(v.Content.Damaged)+len(v.Content.Missing) > 0 {
+			t.Row("Next", "if a backup has these files, add --repair to the next backup to put them back")
+		}
 	}
 	for _, damage := range v.Others {
 		t.Row("PROBLEM", damage)

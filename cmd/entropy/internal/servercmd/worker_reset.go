@@ -4,6 +4,8 @@ package servercmd
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
@@ -36,6 +39,15 @@ func resetIdentityCommand(a *cli.App) *cobra.Command {
 	return a.Command(c, func(context.Context, []string) error {
 		if _, err := os.Stat(data); err != nil {
 			return entropy.Errorf(entropy.CodeNotFound, "worker data directory %s not found", data).WithHint("set the directory with --data")
+		}
+		lock, err := supervisor.Lock(filepath.Join(data, "worker-state", "agent.lock"))
+		switch {
+		case entropy.ErrorCode(err) == entropy.CodeConflict:
+			return entropy.Errorf(entropy.CodeConflict, "a worker is running in %s", data).WithHint("stop it first")
+		case err == nil:
+			defer lock.Close()
+		case !errors.Is(err, fs.ErrNotExist):
+			return err
 		}
 		removed, err := identity.Forget(data)
 		if err != nil {

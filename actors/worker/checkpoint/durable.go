@@ -1,0 +1,63 @@
+package checkpoint
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// A rename can reach the disk before the data does, so after a power cut an entry of ready/
+// may be truncated. An entry is therefore synced before it is taken, and only a taken entry
+// is trusted after a reboot.
+
+// Seal makes the newest checkpoint of a job that has ended survive a power cut.
+func (d Dir) Seal() error {
+	names, err := d.marked()
+	if len(names) == 0 {
+		return err
+	}
+	return d.sync(readyDir+"/"+names[0], readyDir)
+}
+
+// Salvage prepares the directory of a job that a reboot interrupted. It discards what may be
+// truncated, and reports whether a checkpoint is left that has not been uploaded.
+func (d Dir) Salvage() bool {
+	if d.taken() == "" {
+		return false
+	}
+	names, err := d.marked()
+	return err == nil && d.drop(names) == nil
+}
+
+// sync flushes a tree and the directory that holds it. It skips what cannot be opened or is
+// not a regular file: a checkpoint with such files is refused anyway.
+func (d Dir) sync(tree, parent string) error {
+	return d.within(func(work *os.Root) error {
+		flush := func(name string) error {
+			f, err := work.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
+			if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			return errors.Join(f.Sync(), f.Close())
+		}
+		info, err := work.Lstat(tree)
+		switch {
+		case err != nil:
+		case info.Mode().IsRegular():
+			err = flush(tree)
+		case info.IsDir():
+			err = fs.WalkDir(work.FS(), tree, func(name string, e fs.DirEntry, err error) error {
+				if err == nil && (e.IsDir() || e.Type().IsRegular()) {
+					return flush(name)
+				}
+				return nil
+			})
+		}
+		return errors.Join(err, flush(parent))
+	})
+}
