@@ -105,8 +105,9 @@ func New(conf Config) (*Node, error) {
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "worker configuration: %v", err)
 	}
-	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: newSlots(conf.Slots), out: newOutbox(), logs: newShipments(), saves: newSaves(), pacer: newPacer(), wanted: newWishes(),
-		gpus: &gpus{finder: conf.devices, log: conf.Logger}, stagers: make(chan struct{}, maxStagers),
+	slots := newSlots(conf.Slots)
+	return &Node{conf: conf, log: conf.Logger, allow: allowed, accounts: by, slots: slots, out: newOutbox(), logs: newShipments(), saves: newSaves(), pacer: newPacer(), wanted: newWishes(),
+		gpus: &gpus{finder: conf.devices, log: conf.Logger, held: slots.gpusInUse}, stagers: make(chan struct{}, maxStagers),
 		triggers: newTriggers(), supplies: supplies, evac: evacuator{news: make(chan struct{}, 1)}}, nil
 }
 
@@ -181,12 +182,12 @@ func (n *Node) open(ctx context.Context) (err error) {
 	}
 	n.openPace()
 	n.firstRuntime(ctx)
-	n.firstGPUs(ctx)
 	for _, ex := range n.executors() {
 		if err := n.adopt(ctx, ex); err != nil {
 			return err
 		}
 	}
+	n.firstGPUs(ctx) // after adopt, which tells whose GPUs are whose
 	n.openRequests()
 	return n.adoptTerms(ctx)
 }
