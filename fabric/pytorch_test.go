@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -26,7 +27,7 @@ def slowly(step):
 train.batch_of = slowly
 train.main()`
 
-const trainingSteps = "4000"
+const trainingSteps = "3000"
 
 var weightsLine = regexp.MustCompile(`(?m)^weights \w+$`)
 
@@ -83,14 +84,22 @@ func TestPyTorchThroughCuts(t *testing.T) {
 
 	cuts := trainingCuts(l)
 	for i := range 20 {
-		since := time.Now()
-		j := await("a new checkpoint", func(j *entropy.Job) bool {
-			from := j.ResumeFrom()
-			return j.State == entropy.Running && len(from) > 0 && from[0].Attempt == j.Attempt && from[0].At.After(since)
+		// One checkpoint may be old, and one may have waited on disk. A third shows that the job runs.
+		var last entropy.Checkpoint
+		var j *entropy.Job
+		for seen := 0; seen < 3; seen++ {
+			j = await("a new checkpoint", func(j *entropy.Job) bool { return latestCheckpoint(j).At.After(last.At) })
+			if latestCheckpoint(j).Attempt != last.Attempt {
+				seen = 0
+			}
+			last = latestCheckpoint(j)
+		}
+		at := slices.IndexFunc(j.Attempts, func(a entropy.Attempt) bool { return a.AssignmentID == last.AssignmentID })
+		cut, on := cuts[i%len(cuts)], j.Attempts[at].WorkerID
+		t.Logf("cut %d, attempt %d on %s: %s", i+1, last.Attempt, on, cut.name)
+		cut.strike(workers[on], func() {
+			await("a checkpoint of the next attempt", func(j *entropy.Job) bool { return latestCheckpoint(j).Attempt > last.Attempt })
 		})
-		cut, on := cuts[i%len(cuts)], j.Attempts[len(j.Attempts)-1].WorkerID
-		t.Logf("cut %d, attempt %d on %s: %s", i+1, j.Attempt, on, cut.name)
-		cut.strike(workers[on], func() { await("the next attempt", func(now *entropy.Job) bool { return now.Attempt > j.Attempt }) })
 	}
 	if err := os.Remove(slow); err != nil {
 		t.Fatal(err)
@@ -119,4 +128,11 @@ func uninterruptedWeights(t *testing.T, script string) string {
 		t.Fatalf("the uninterrupted run failed: %v\n%s", err, out)
 	}
 	return string(weightsLine.Find(out))
+}
+
+func latestCheckpoint(j *entropy.Job) (c entropy.Checkpoint) {
+	if from := j.ResumeFrom(); len(from) > 0 {
+		c = from[0]
+	}
+	return c
 }

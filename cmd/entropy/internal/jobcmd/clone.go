@@ -67,8 +67,10 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	if n := old.Spec.Nodes; n != nil && !given.Changed("nodes") { // the flags about members need it
 		f.graph.nodes.nodes = fmt.Sprintf("%d-%d", n.Fewest(), n.Most)
 	}
-	if f.checkpointInterval != 0 && f.handler == "" && !given.Changed("checkpoint-signal") { // for the check of the flags alone
-		f.checkpointSignal = "USR1"
+	if f.checkpointInterval != 0 && f.handler == "" && !given.Changed("checkpoint-signal") { // the interval needs it
+		if f.checkpointSignal = old.Spec.Checkpoint.SignalName(); old.Spec.Handler != "" && len(argv) == 0 {
+			f.checkpointSignal = "USR1" // for the check of the flags alone, like the command
+		}
 	}
 	sub, err := f.submission(command, a.Now())
 	if err == nil {
