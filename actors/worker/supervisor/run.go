@@ -158,17 +158,6 @@ func (r *run) broken(c *entropy.Completion, err error) {
 	c.Reason, c.ExitCode = entropy.ReasonExit, &code
 }
 
-// stopWords says why a worker ended a run.
-var stopWords = map[entropy.Reason]string{
-	entropy.ReasonCancel:     "stopped because it was canceled",
-	entropy.ReasonPreempt:    "stopped to make room for a higher-priority job",
-	entropy.ReasonEvacuate:   "handed back because its worker was evacuated",
-	entropy.ReasonDeadline:   "stopped because its deadline passed",
-	entropy.ReasonSuperseded: "stopped because another attempt took over",
-	entropy.ReasonMember:     "stopped with the other members of its job",
-	entropy.ReasonContract:   "stopped by its worker, which was shutting down or could not confirm its lease",
-}
-
 // stopped returns the outcome of a run that was ended for a reason.
 func stopped(reason entropy.Reason) entropy.Outcome {
 	if reason == entropy.ReasonTimeout {

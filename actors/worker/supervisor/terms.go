@@ -33,3 +33,14 @@ func (e *Engine) terms() map[entropy.AssignmentID]Terms {
 	})
 	return all
 }
+
+// stopWords says why a worker ended a run.
+var stopWords = map[entropy.Reason]string{
+	entropy.ReasonCancel:     "stopped because it was canceled",
+	entropy.ReasonPreempt:    "stopped to make room for a higher-priority job",
+	entropy.ReasonEvacuate:   "handed back because its worker was evacuated",
+	entropy.ReasonDeadline:   "stopped because its deadline passed",
+	entropy.ReasonSuperseded: "stopped because another attempt took over",
+	entropy.ReasonMember:     "stopped with the other members of its job",
+	entropy.ReasonContract:   "stopped by its worker, which was shutting down or could not confirm its lease",
+}
