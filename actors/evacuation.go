@@ -14,7 +14,7 @@ func powerAlarms(w *entropy.WorkerInfo) (alarms []string) {
 		return nil
 	}
 	reason, report := w.EvacuationReason(), w.Evacuation
-	switch done := report != nil && report.Done; {
+	switch done := report != nil && report.Done || report == nil && w.Running+w.Spooled == 0; { // an older worker sends no report
 	case reason == "":
 	case !done:
 		alarms = append(alarms, fmt.Sprintf("worker %s is being evacuated: %s", w.ID, reason))

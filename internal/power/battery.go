@@ -22,7 +22,7 @@ type Battery struct {
 }
 
 // String implements [Source].
-func (Battery) String() string { return "the laptop" }
+func (Battery) String() string { return "the laptop's power supply" }
 
 // Read implements [Source]. A battery that discharges beside a connected charger, as during
 // a calibration or a peak of load, does not count.
