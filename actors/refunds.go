@@ -23,7 +23,7 @@ type recentLoss struct {
 	tried      int           // how many workers were down when a refund was last tried
 }
 
-// outage returns the workers that went down recently, or nil. Workers that lose power together
+// outage returns the workers that went down recently. Workers that lose power together
 // were last heard up to a heartbeat apart, so one counts as down before its leases expire.
 func (s *System) outage() *entropy.Outage {
 	return s.registry.Down(s.listening.Now(), s.cfg.LeaseTTL*3/5, s.cfg.Now())
@@ -55,7 +55,7 @@ func (s *System) refundOutage() {
 	r.losses = slices.DeleteFunc(r.losses, func(l recentLoss) bool { return now-l.at > entropy.OutageWindow })
 	o := s.outage()
 	for i := range r.losses {
-		if l := &r.losses[i]; o != nil && len(o.Down) > l.tried {
+		if l := &r.losses[i]; len(o.Down) > l.tried {
 			l.tried = len(o.Down)
 			s.jobs.Tell(string(l.job), &job.Command{Cmd: entropy.Refund{AssignmentID: l.assignment, Outage: o}})
 		}

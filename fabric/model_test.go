@@ -300,7 +300,10 @@ func (m *model) finish(id entropy.JobID, doomed bool) {
 		if one != id {
 			k.array, k.members = id, nil
 		}
-		k.events = m.countEvents(s, one, k)
+		await.Until(m.t, "the job's last event", func() bool { // it is published just after the job's state
+			k.events = m.countEvents(s, one, k)
+			return j.Array != nil || k.events >= int(j.Version)
+		})
 		m.jobs[one], m.order = k, append(m.order, one)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Down returns the workers that rebooted or fell silent within [entropy.OutageWindow], or nil
-// if there are none. A worker is silent once it has not been heard for the time after.
+// Down returns the workers that rebooted or fell silent within [entropy.OutageWindow].
+// A worker is silent once it has not been heard for the time after.
 func (r *Registry) Down(listening, after time.Duration, now time.Time) *entropy.Outage {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -22,9 +22,6 @@ func (r *Registry) Down(listening, after time.Duration, now time.Time) *entropy.
 		if at, rebooted := r.reboots[id]; silence > after || rebooted && now.Sub(at) <= outageWindow {
 			o.Down = append(o.Down, id)
 		}
-	}
-	if len(o.Down) == 0 {
-		return nil
 	}
 	slices.Sort(o.Down)
 	return &o

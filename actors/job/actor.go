@@ -52,7 +52,7 @@ type Config struct {
 	Backlog   func() bool // whether so many jobs are queued that a further one is not offered soon
 	Logger    *slog.Logger
 
-	// Outage returns the workers that went down recently, or nil.
+	// Outage returns the workers that went down recently.
 	Outage func() *entropy.Outage
 }
 

@@ -294,7 +294,7 @@ func TestCheckpointOutlivesPowerCut(t *testing.T) {
 	startNode(t, Config{Service: f, Exec: true, DataDir: state})
 	f.awaitDone(t, a)
 	f.do(func() {
-		if saved := f.saved.committed["a"]; len(saved) != 1 || saved[0].Size != 7 || a.completion.Reason != entropy.ReasonContract {
+		if saved := f.saved.committed["a"]; len(saved) != 1 || !bytes.Contains(f.saved.parts[saved[0].Manifest.SHA256], []byte(`"synced"`)) || a.completion.Reason != entropy.ReasonContract {
 			t.Errorf("checkpoints %+v, %+v", saved, a.completion)
 		}
 	})

@@ -16,7 +16,7 @@ type EndLease struct {
 	Cause        Cause
 	Message      string
 	Uncounted    bool            // an outage, not the job's or the worker's doing: spend no budget
-	Outage       *Outage         // the loss spends no budget either if this accounts for it; nil: none
+	Outage       *Outage         // the loss spends no budget either if this accounts for it; nil: outages are not tracked
 	Eligible     int             // how many workers could run the job now: the poison guard needs it
 	NobodyLeft   bool            // without this worker none is left that could run the job; see [Job.NobodyLeft]
 	Needed       []core.WorkerID // of a job on several hosts: those of its members' workers that this is true of
@@ -68,7 +68,7 @@ func (c EndLease) decide(j *Job, now time.Time) (Decision, error) {
 	if c.spares(&j.Spec) {
 		return Decision{Repeat: true}, nil // who must never run twice at once waits for the lease
 	}
-	if c.Cause == CauseWorkerLost && !c.Uncounted && j.Losses+1 >= j.Spec.Retry.maxLosses() {
+	if c.Cause == CauseWorkerLost && c.Outage != nil && !c.Uncounted && j.Losses+1 >= j.Spec.Retry.maxLosses() {
 		return Decision{Repeat: true}, nil // a last loss cannot be refunded; by the lease's end an outage shows
 	}
 	if j.CancelRequested {

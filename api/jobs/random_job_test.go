@@ -163,7 +163,7 @@ func (r *randomJob) command() jobs.JobCommand {
 		return jobs.Reattach{AssignmentID: id, WorkerID: w, Incarnation: 2, TTL: 15 * time.Second}
 	case 13:
 		if r.pick(3) > 0 {
-			return jobs.Wake{}
+			return jobs.Refund{AssignmentID: id, Outage: &jobs.Outage{Down: []core.WorkerID{"w8", "w9"}, Fleet: 4}}
 		}
 		return jobs.Cancel{Message: message, Operation: oneOf(r, "", "op")}
 	}

@@ -5,7 +5,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
@@ -60,7 +62,7 @@ func TestJoinAsAPersonDoes(t *testing.T) {
 	if err := os.Chmod(file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stderr, _ := startWorker(t, "--data", mine, "--name", "lab-1", "--slots", "1", "--server", r.url, "--token-file", file)
+	stderr, ended := startWorker(t, "--data", mine, "--name", "lab-1", "--slots", "1", "--server", r.url, "--token-file", file)
 	await.Until(t, "the worker does not join", func() bool { return b.run("workers") == 0 && strings.Contains(b.stdout.String(), "lab-1") })
 	b.ok(t, "submit", "--wait", "--wait-timeout", "30s", "--", "true")
 
@@ -88,6 +90,13 @@ func TestJoinAsAPersonDoes(t *testing.T) {
 	if out := b.ok(t, "ca", "show", "--data", data); !strings.Contains(out, ticket.CAPin) || !strings.Contains(out, ticket.ClusterID) {
 		t.Errorf("ca show: %s", out)
 	}
+	holder, _ := os.ReadFile(filepath.Join(mine, "worker-state", "agent.lock"))
+	pid, err := strconv.Atoi(strings.TrimSpace(string(holder)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	syscall.Kill(pid, syscall.SIGINT)
+	<-ended
 	if out := b.ok(t, "worker", "reset-identity", "--data", mine); !strings.Contains(out, "cluster.json, cluster.key, worker.key") {
 		t.Errorf("reset-identity: %s%s", out, stderr())
 	}
