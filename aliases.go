@@ -733,6 +733,11 @@ type SaveSchedule = jobs.SaveSchedule
 // See [jobs.Device].
 type Device = jobs.Device
 
+// OccupiedLimit is the Device.Occupied at which a device gets no jobs.
+//
+// See [jobs.OccupiedLimit].
+const OccupiedLimit = jobs.OccupiedLimit
+
 // MaxDevices bounds Worker.Devices.
 //
 // See [jobs.MaxDevices].
