@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/entropy-fabric/entropy/internal/sleep"
@@ -15,8 +16,11 @@ const labelSupervisor = "supervisor"
 // what it can do now.
 func (s *session) awaitSupervisor(ctx context.Context) bool {
 	r := s.n.exec
-	if r == nil || !s.n.toldOutdated.Load() {
+	if r == nil {
 		return true
+	}
+	if !s.n.toldOutdated.Load() {
+		return !s.gainSignals(ctx)
 	}
 	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: their supervisor is from an earlier release, or was started with other --run-as settings, umask or limits")
 	for !r.replaceOutdated(ctx) {
@@ -26,6 +30,25 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 	}
 	s.end(errChanged)
 	return false
+}
+
+// gainSignals replaces a supervisor that cannot send signals once the worker is idle, and
+// reports whether it did. Until then that supervisor gets all jobs that need no signals. It is
+// called between two claims, so no assignment is about to start.
+func (s *session) gainSignals(ctx context.Context) bool {
+	r := s.n.exec
+	if s.n.slots.used() > 0 || r.signals() {
+		return false
+	}
+	c, err := r.connected(ctx)
+	if err != nil || !c.Hello().Signals && c.Shutdown(ctx) != nil {
+		return false
+	}
+	if _, err := r.connected(ctx); err != nil {
+		s.n.log.Warn("cannot start a new supervisor yet", slog.Any("error", err))
+	}
+	s.end(errChanged)
+	return true
 }
 
 // outdated reports whether the supervisor would run new jobs wrongly: without features of this
