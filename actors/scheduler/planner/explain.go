@@ -160,7 +160,7 @@ func (x *explainer) missing(n *need, all []*node) {
 				continue
 			}
 			if k == entropy.LabelSignals {
-				x.add(NoLabel, "", "%sno worker's release can tell a job when to save; upgrade a worker", which)
+				x.add(NoLabel, "", "%sno worker can tell a job when to save; upgrade a worker, and let its running jobs finish", which)
 				continue
 			}
 			if k == entropy.LabelSecrets {

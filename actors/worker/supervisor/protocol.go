@@ -70,8 +70,9 @@ type Hello struct {
 
 // Complete reports whether the supervisor has every feature of this release. An older one
 // would ignore the parts of a job that it does not know. A change that the agent relies on
-// must add a field to Hello and to this check.
-func (h Hello) Complete() bool { return h.Images && h.Consoles && h.Secrets && h.Nodes && h.Signals }
+// must add a field to Hello and to this check. Signals is exempt: a label keeps away the few
+// jobs that need it.
+func (h Hello) Complete() bool { return h.Images && h.Consoles && h.Secrets && h.Nodes }
 
 type startBody struct {
 	Items []StartItem `json:"items"`
