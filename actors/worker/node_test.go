@@ -419,13 +419,14 @@ func TestHandlerFailures(t *testing.T) {
 // proves W-8 (planned stop): handlers are told to end, and their results reach
 // the fabric before the goodbye.
 func TestStopDeliversHandlers(t *testing.T) {
-	f := newFabric(t)
+	f, started := newFabric(t), make(chan struct{})
 	n := startNode(t, Config{Service: f, Handlers: map[string]Handler{"wait": func(ctx context.Context, _ *Run) (any, error) {
+		close(started)
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}}})
 	j := f.submit("a", entropy.JobSpec{Handler: "wait"})
-	f.await(t, "the running handler", func() bool { return len(f.lastHeld) == 1 })
+	await.Value(t, "the running handler", started)
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}
