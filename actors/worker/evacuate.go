@@ -42,6 +42,7 @@ type evacuee struct {
 	ready    time.Time // of its latest checkpoint before it was asked
 	signaled time.Time // when it was sent its checkpoint signal; zero if it was not
 	stopped  bool
+	early    bool // it had ended before the evacuation, so its result may have been delivered unnoticed
 }
 
 // jobDelivery is a result that the control plane has decided on.
@@ -114,7 +115,8 @@ func (n *Node) endEvacuation() {
 // advanceEvacuation looks at every assignment once, and reports whether the evacuation is done.
 func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
 	e := &n.evac
-	if e.id == "" {
+	first := e.id == ""
+	if first {
 		e.id, e.jobs = entropy.NewID(), map[entropy.AssignmentID]*evacuee{}
 		e.mu.Lock()
 		e.results = map[entropy.AssignmentID]jobDelivery{}
@@ -136,7 +138,7 @@ func (n *Node) advanceEvacuation(ctx context.Context, d demands) (done bool) {
 	for _, h := range held {
 		j := e.jobs[h.AssignmentID]
 		if j == nil {
-			j = &evacuee{EvacuatedJob: entropy.EvacuatedJob{JobID: h.JobID, AssignmentID: h.AssignmentID}}
+			j = &evacuee{EvacuatedJob: entropy.EvacuatedJob{JobID: h.JobID, AssignmentID: h.AssignmentID}, early: first && h.Spooled}
 			e.jobs[h.AssignmentID] = j
 		}
 		if grace := n.advanceJob(ctx, j, h, d); grace > 0 {
@@ -160,6 +162,8 @@ func (n *Node) noteDepartures(held []entropy.Held) {
 	for id, j := range n.evac.jobs {
 		if d, ok := n.evac.results[id]; ok {
 			j.conclude(&d)
+		} else if !here[id] && j.early {
+			delete(n.evac.jobs, id)
 		} else if !here[id] {
 			j.State, j.Detail = entropy.EvacuatedUnsaved, "the worker no longer has it, and delivered no result"
 		}
@@ -210,6 +214,9 @@ func (n *Node) savesOnRequest(ctx context.Context, j *evacuee, left time.Duratio
 	if !j.asked {
 		if j.asked = true; j.saves && n.exec != nil {
 			j.ready = n.saving(j.JobID, j.AssignmentID).saver.LastReady()
+		}
+		if p, _ := n.pacer.lookUp(j.AssignmentID); p.Follower && !j.shards {
+			return false // only member 0 can save, so waiting would gain nothing
 		}
 		reached, err := n.askToSave(ctx, j.AssignmentID)
 		if err != nil {

@@ -186,7 +186,9 @@ func (s *session) saveCheckpoints() {
 		case <-s.ctx.Done():
 			return
 		}
-		s.n.saves.prune(func(id entropy.AssignmentID) bool { return s.n.slots.has(id) || s.n.out.has(id) })
+		s.n.saves.prune(func(id entropy.AssignmentID) bool {
+			return s.n.slots.has(id) || s.n.out.has(id) || s.n.triggers.active() // an evacuation reports on them
+		})
 		due, busy := s.n.saves.due(time.Now())
 		for _, v := range due {
 			working.Go(func() { s.saveOne(v) })

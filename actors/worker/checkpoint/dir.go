@@ -31,6 +31,7 @@ const (
 	restoredDir = "checkpoint/restored"
 	statusFile  = "checkpoint/status"
 	entryDir    = "saving/entry"
+	trashDir    = "saving/trash"
 	halfDir     = "saving/restoring"
 )
 

@@ -31,33 +31,54 @@ func (d Dir) Salvage() bool {
 	return err == nil && d.drop(names) == nil
 }
 
+// discardTaken removes the taken entry. It renames it durably first, so that a crash cannot
+// leave a part of it to be taken for a whole checkpoint.
+func (d Dir) discardTaken() error {
+	return d.within(func(work *os.Root) error {
+		if err := removeAll(work, trashDir); err != nil {
+			return err
+		}
+		if err := work.Rename(entryDir, trashDir); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if err := flush(work, "saving"); err != nil {
+			return err
+		}
+		return removeAll(work, trashDir)
+	})
+}
+
+// flush syncs one file or directory, if it can be opened.
+func flush(work *os.Root, name string) error {
+	f, err := work.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
 // sync flushes a tree and the directory that holds it. It skips what cannot be opened or is
 // not a regular file: a checkpoint with such files is refused anyway.
 func (d Dir) sync(tree, parent string) error {
 	return d.within(func(work *os.Root) error {
-		flush := func(name string) error {
-			f, err := work.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
-			if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			return errors.Join(f.Sync(), f.Close())
-		}
 		info, err := work.Lstat(tree)
 		switch {
 		case err != nil:
 		case info.Mode().IsRegular():
-			err = flush(tree)
+			err = flush(work, tree)
 		case info.IsDir():
 			err = fs.WalkDir(work.FS(), tree, func(name string, e fs.DirEntry, err error) error {
 				if err == nil && (e.IsDir() || e.Type().IsRegular()) {
-					return flush(name)
+					return flush(work, name)
 				}
 				return nil
 			})
 		}
-		return errors.Join(err, flush(parent))
+		return errors.Join(err, flush(work, parent))
 	})
 }

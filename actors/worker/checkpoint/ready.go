@@ -82,10 +82,10 @@ func (d Dir) take(name string) error {
 	if err := d.sync(readyDir+"/"+name, readyDir); err != nil {
 		return err
 	}
+	if err := d.discardTaken(); err != nil {
+		return err
+	}
 	return d.within(func(work *os.Root) error {
-		if err := removeAll(work, entryDir); err != nil {
-			return err
-		}
 		if err := work.Mkdir(entryDir, 0o700); err != nil {
 			return err
 		}

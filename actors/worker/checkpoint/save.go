@@ -109,7 +109,7 @@ func (s *Saver) conclude(ctx context.Context, remote entropy.CheckpointService, 
 	if no, ok := errors.AsType[*refused](err); ok {
 		err = s.refuse(ctx, remote, name, no.why)
 		if err == nil || entropy.ErrorCode(err) == entropy.CodeInvalid {
-			return Refused, s.conf.Dir.remove(entryDir)
+			return Refused, s.conf.Dir.discardTaken()
 		}
 	}
 	if entropy.ErrorCode(err) == entropy.CodeDiskFull && s.delayed != name { // the entry stays for the next try
@@ -118,12 +118,12 @@ func (s *Saver) conclude(ctx context.Context, remote entropy.CheckpointService, 
 		}
 	}
 	if over(err) {
-		return Over, s.conf.Dir.remove(entryDir)
+		return Over, s.conf.Dir.discardTaken()
 	}
 	if err != nil {
 		return Nothing, err
 	}
-	return Saved, s.conf.Dir.remove(entryDir)
+	return Saved, s.conf.Dir.discardTaken()
 }
 
 // over reports whether the assignment may not save any more.

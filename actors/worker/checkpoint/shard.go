@@ -55,7 +55,7 @@ func (s *Saver) saveShard(ctx context.Context, remote entropy.CheckpointService,
 		s.say("saved %s as %d", name, step)
 	case a.State == entropy.ShardVoid:
 		s.say("refused %s: member %d has ended without this step", name, a.Member)
-		return Refused, d.remove(entryDir)
+		return Refused, d.discardTaken()
 	case !final:
 		s.say("waiting %s: member %d has not saved this step", name, a.Member)
 		return Nothing, s.overtake(a.Step)

@@ -121,14 +121,14 @@ func (p *parent) born(h *household, a entropy.AssignmentID, asked uint64) int {
 	}
 }
 
-// startedLast reports whether a process that has ended, and so has no environment to tell by,
+// startedLast reports whether a process without an environment to tell by, as one that exits,
 // is the one that the parent process had no time to report: it led a group in that parent's
 // session, began after the request, and is not known as another run's.
 func (h *household) startedLast(pid int, asked uint64) bool {
 	process, ok := system.ProcessOf(pid)
 	group, _ := unix.Getpgid(pid) // -1 on an error
 	session, _ := unix.Getsid(pid)
-	if !ok || !process.Ended || process.Started < asked || group != pid || session != h.pid {
+	if !ok || len(environOf(pid)) > 0 || process.Started < asked || group != pid || session != h.pid {
 		return false
 	}
 	h.mu.Lock()

@@ -156,7 +156,9 @@ func receivers(all map[int]process, number unix.Signal, caught func(pid int) sig
 		switch set := caught(pid); {
 		case !set.has(number):
 		case set.catchAll():
-			catchAlls[pid] = true
+			if set.has(unix.SIGURG) && number != unix.SIGHUP { // Go survives an unexpected USR1 or USR2; Bash dies
+				catchAlls[pid] = true
+			}
 		default:
 			handlers[pid] = true
 		}

@@ -82,6 +82,7 @@ func TestSignalReceivers(t *testing.T) {
 		"a launcher, ranks and a fork": {map[int]signalSet{2: usr1, 3: usr1, 4: usr1}, 0, []int{2, 4}},
 		"under a catch-all wrapper":    {map[int]signalSet{1: every, 2: usr1}, time.Hour, []int{2}},
 		"a young catch-all":            {map[int]signalSet{1: every}, catchAllDelay - 1, nil},
+		"Bash with an EXIT trap":       {map[int]signalSet{1: every &^ (1 << (unix.SIGURG - 1))}, time.Hour, nil},
 		"an old catch-all":             {map[int]signalSet{1: every}, catchAllDelay, []int{1}},
 	} {
 		var got []int
