@@ -561,6 +561,11 @@ type DirectivesRequest = jobs.DirectivesRequest
 // See [jobs.Directives].
 type Directives = jobs.Directives
 
+// SaveDirective asks that member 0 of a multi-node job be sent its checkpoint signal, once, because the worker of another member is being evacuated.
+//
+// See [jobs.SaveDirective].
+type SaveDirective = jobs.SaveDirective
+
 // StopDirective asks that an assignment's processes be ended: TERM, grace, KILL.
 //
 // See [jobs.StopDirective].

@@ -161,6 +161,7 @@ func (s *System) recordCheckpoint(ctx context.Context, c *entropy.CheckpointComm
 		return entropy.CheckpointReply{}, err
 	}
 	s.several.shardsOf(out.Job).forget(c.Seq)
+	s.releaseEvacuees(out.Job)
 	if err := s.cfg.Checkpoints.PruneCheckpoints(c.JobID, s.manifests(out.Job)); err != nil {
 		s.cfg.Logger.Warn("cannot remove parts of old checkpoints; retrying at the next checkpoint", "job_id", string(c.JobID), "error", err)
 	}

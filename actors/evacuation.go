@@ -3,6 +3,7 @@ package actors
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -62,6 +63,32 @@ func (s *System) explainEvacuation(j *entropy.Job, x *entropy.Explanation) {
 			text := fmt.Sprintf("worker %s is being evacuated (%s); %s", id, w.EvacuationReason(), fate)
 			x.Causes = append(x.Causes, entropy.Hurdle{Code: entropy.HurdleEvacuation, Text: text})
 			x.Summary = x.Causes[0].Text
+		}
+	}
+}
+
+// relaySaves asks member 0 to save for each member that waits for that on an evacuated worker.
+// The worker repeats its report with every heartbeat, so an error needs no handling.
+func (s *System) relaySaves(ctx context.Context, w entropy.WorkerID, report *entropy.Evacuation) {
+	if report == nil {
+		return
+	}
+	for _, e := range report.Jobs {
+		if !e.AwaitsSave || e.State != entropy.EvacuatedRunning {
+			continue
+		}
+		if j, err := s.seen(ctx, e.JobID); err == nil && j.Holder(e.AssignmentID) == w {
+			s.registry.Save(j.Lease.WorkerID, entropy.SaveDirective{AssignmentID: j.Lease.AssignmentID, Evacuation: report.ID})
+		}
+	}
+}
+
+// releaseEvacuees stops the members that waited on evacuated workers for the checkpoint that j has just saved.
+func (s *System) releaseEvacuees(j *entropy.Job) {
+	for _, m := range j.Members() {
+		awaits := func(e entropy.EvacuatedJob) bool { return e.AwaitsSave && e.AssignmentID == m.AssignmentID }
+		if w, ok := s.registry.Info(m.WorkerID); ok && w.Evacuation != nil && slices.ContainsFunc(w.Evacuation.Jobs, awaits) {
+			s.registry.Stop(m.WorkerID, entropy.StopDirective{AssignmentID: m.AssignmentID, Reason: entropy.ReasonEvacuate})
 		}
 	}
 }

@@ -107,6 +107,7 @@ func (s *System) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.He
 	reply, err := answer[entropy.HeartbeatReply](ctx, ref.Ask(ctx, &fleet.Beat{Heartbeat: h}))
 	reply.Gossip, reply.Tunnels = s.gossip.Load(), s.tunnels.Waiting(w)
 	if err == nil {
+		s.relaySaves(ctx, w, h.Evacuation.Bounded())
 		err = s.renewed(ctx, w, &reply)
 	}
 	return reply, err

@@ -16,6 +16,7 @@ type stopAssignment struct{ entropy.StopDirective }
 type directives struct {
 	version uint64
 	stops   map[entropy.AssignmentID]*stop
+	saves   map[entropy.AssignmentID]string // see entropy.SaveDirective
 	drain   bool
 	polls   []waiting
 
@@ -40,7 +41,7 @@ func newDirectives(clock func() time.Time) directives {
 }
 
 func (d *directives) now() entropy.Directives {
-	out := entropy.Directives{Version: d.version, Drain: d.drain, Evacuate: d.order()}
+	out := entropy.Directives{Version: d.version, Drain: d.drain, Evacuate: d.order(), Save: d.saveList()}
 	for id, s := range d.stops {
 		out.Stop = append(out.Stop, entropy.StopDirective{AssignmentID: id, Reason: s.reason})
 	}
@@ -70,6 +71,7 @@ func (d *directives) setDrain(on bool) {
 // prune drops the stops of assignments that the worker no longer has. What
 // remains to be done is unchanged, so nobody is woken.
 func (d *directives) prune(held []entropy.Held) {
+	d.pruneSaves(held)
 	if len(d.stops) == 0 {
 		return
 	}

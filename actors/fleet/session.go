@@ -159,6 +159,8 @@ func (s *Session) Receive(c *es.Context) {
 			s.cfg.Registry.greet(s.id, s.checked)
 		}
 		c.Reply(nil, err)
+	case entropy.SaveDirective:
+		s.directives.addSave(m)
 	case stopAssignment:
 		s.directives.add(m.StopDirective)
 	case *Verdict:

@@ -193,6 +193,8 @@ func (n *Node) advanceJob(ctx context.Context, j *evacuee, h entropy.Held, d dem
 		j.Detail = "an older release started it, so the worker cannot tell whether it may be rerun"
 		return 0
 	case terms.NoRetry:
+		n.savesOnRequest(ctx, j, p.left) // for entropy retry --resume
+		j.AwaitsSave = false             // the control plane would stop it
 		j.Detail = "it cannot be rerun (--no-retry), so it is never handed back"
 		return 0
 	case h.Phase == entropy.PhaseInputs, j.stopped:
@@ -216,7 +218,8 @@ func (n *Node) savesOnRequest(ctx context.Context, j *evacuee, left time.Duratio
 			j.ready = n.saving(j.JobID, j.AssignmentID).saver.LastReady()
 		}
 		if p, _ := n.pacer.lookUp(j.AssignmentID); p.Follower && !j.shards {
-			return false // only member 0 can save, so waiting would gain nothing
+			j.signaled, j.AwaitsSave = now, true
+			return true
 		}
 		reached, err := n.askToSave(ctx, j.AssignmentID)
 		if err != nil {
@@ -227,7 +230,21 @@ func (n *Node) savesOnRequest(ctx context.Context, j *evacuee, left time.Duratio
 		}
 	}
 	p, ok := n.pacer.lookUp(j.AssignmentID)
-	return ok && p.waiting && !j.signaled.IsZero() && now.Sub(j.signaled) < left
+	return (ok && p.waiting || j.AwaitsSave) && !j.signaled.IsZero() && now.Sub(j.signaled) < left
+}
+
+// saveForOthers sends member 0 of jobs their checkpoint signal for members on evacuated workers.
+func (s *session) saveForOthers(directives []entropy.SaveDirective) {
+	for _, d := range directives {
+		if !s.n.pacer.relay(d) {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(s.ctx, callTimeout)
+		if _, err := s.n.askToSave(ctx, d.AssignmentID); err != nil {
+			s.n.log.Warn("cannot ask a job to save", slog.String("assignment_id", string(d.AssignmentID)), slog.Any("error", err))
+		}
+		cancel()
+	}
 }
 
 // conclude describes a job whose result was delivered.
@@ -243,6 +260,10 @@ func (j *evacuee) conclude(d *jobDelivery) {
 		j.State, j.Detail = entropy.EvacuatedFinished, cmp.Or(c.Message, string(c.Outcome))
 	case !j.asked:
 		j.Detail = "it had not started, or had already been stopped"
+	case j.AwaitsSave && !j.stopped:
+		j.Uploaded, j.Detail = true, "member 0 saved a checkpoint, which was uploaded"
+	case j.AwaitsSave:
+		j.Detail = "member 0 did not save in time; it may still save on SIGTERM, or else the job resumes from its previous checkpoint, if any"
 	case !j.saves:
 		j.Detail = "it has no checkpoints, so it starts over"
 	case d.ready.Equal(j.ready):

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,6 +37,7 @@ type paced struct {
 	Cost     pace.Cost     `json:"cost"`
 	Since    time.Duration `json:"since"` // its start, or the latest request or save
 
+	relayed  []string      // the evacuations of other members for which it was asked
 	waiting  bool          // the request at Since is unanswered
 	ready    time.Time     // of the latest checkpoint before that request
 	requests chan struct{} // of a Go handler; nil for a command
@@ -88,6 +90,18 @@ func (p *pacer) lookUp(id entropy.AssignmentID) (paced, bool) {
 		return *j, true
 	}
 	return paced{}, false
+}
+
+// relay notes a directive, and reports whether it is new and no request is unanswered.
+func (p *pacer) relay(d entropy.SaveDirective) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	j := p.state.Jobs[d.AssignmentID]
+	if j == nil || slices.Contains(j.relayed, d.Evacuation) {
+		return false
+	}
+	j.relayed = append(j.relayed, d.Evacuation)
+	return !j.waiting
 }
 
 // prune forgets the assignments that have ended, and returns the others.

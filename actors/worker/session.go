@@ -446,4 +446,5 @@ func (s *session) obey(d entropy.Directives) {
 		s.n.slots.signal()
 	}
 	s.n.stop(d.Stop)
+	s.saveForOthers(d.Save)
 }

@@ -302,6 +302,14 @@ type Directives struct {
 	Drain   bool            `json:"drain,omitempty"`
 
 	Evacuate *EvacuationOrder `json:"evacuate,omitempty"` // Drain is set too
+	Save     []SaveDirective  `json:"save,omitempty"`
+}
+
+// SaveDirective asks that member 0 of a multi-node job be sent its checkpoint signal, once,
+// because the worker of another member is being evacuated.
+type SaveDirective struct {
+	AssignmentID core.AssignmentID `json:"assignment_id"`
+	Evacuation   string            `json:"evacuation"` // its ID, which tells a new request from a repeat
 }
 
 // StopDirective asks that an assignment's processes be ended: TERM, grace, KILL.

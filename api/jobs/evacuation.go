@@ -35,8 +35,10 @@ type EvacuatedJob struct {
 	AssignmentID core.AssignmentID `json:"assignment_id"`
 	State        EvacuatedState    `json:"state"`
 	// Uploaded reports that the job saved a checkpoint when asked, and that the control plane has it.
-	Uploaded bool   `json:"uploaded,omitempty"`
-	Detail   string `json:"detail"`
+	Uploaded bool `json:"uploaded,omitempty"`
+	// AwaitsSave asks the control plane to have member 0 save, and then to stop this member.
+	AwaitsSave bool   `json:"awaits_save,omitempty"`
+	Detail     string `json:"detail"`
 }
 
 // EvacuatedState is how far the evacuation of a job has come.

@@ -113,7 +113,7 @@ func (s *Saver) conclude(ctx context.Context, remote entropy.CheckpointService, 
 		}
 	}
 	if entropy.ErrorCode(err) == entropy.CodeDiskFull && s.delayed != name { // the entry stays for the next try
-		if s.refuse(ctx, remote, name, "it is retried until there is space: "+err.Error()) == nil {
+		if s.refuse(ctx, remote, name, err.Error()+"; the worker keeps trying") == nil {
 			s.delayed = name
 		}
 	}

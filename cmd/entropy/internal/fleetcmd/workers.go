@@ -130,6 +130,9 @@ func modeCommand(a *cli.App, mode entropy.WorkerMode, short string) *cobra.Comma
 		if err != nil {
 			return err
 		}
+		if mode == entropy.WorkerResume && gpu == "" && info.Evacuating != "" {
+			a.Notef("%s stays evacuated until its own reason ends: %s; its owner can end a reclaim there with --end", info.ID, cli.Printable(info.Evacuating))
+		}
 		return a.One(info, func() error {
 			if d, err := info.Device(gpu); gpu != "" && err == nil {
 				return a.Printf("%s  %s: %s\n", info.ID, d, gpuState(d))

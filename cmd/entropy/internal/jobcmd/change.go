@@ -35,7 +35,9 @@ const retryLong = `Submit a new job with the specification of a finished one, an
 Retrying an array creates a new array of the members that did not succeed.
 
 The new job starts from the beginning. With --resume, it starts from the old job's last
-checkpoint; members of an array that have none start from the beginning.`
+checkpoint; members of an array that have none start from the beginning.
+
+Retrying a lost job creates no new job: it stops waiting for the worker, and requeues the job.`
 
 func retryCommand(a *cli.App) *cobra.Command {
 	r := &entropy.BulkRequest{Verb: entropy.VerbRetry}
