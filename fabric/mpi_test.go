@@ -93,7 +93,7 @@ func sumLosesHost(t *testing.T, h *hosts) {
 	}
 	first, last := h.output(id, 1), h.output(id, 2)
 	if first != "3 processes begin with round 0\n" || !strings.HasPrefix(last, "2 processes begin with round ") || strings.Contains(last, " round 0\n") ||
-		!strings.HasSuffix(last, fmt.Sprintf("\nthe sum is %d\n", sum)) || j.Attempt != 2 || j.Losses != 1 {
+		!strings.HasSuffix(last, fmt.Sprintf("\nthe sum is %d\n", sum)) || j.Attempt != 2 || j.Attempts[0].End != entropy.EndLost {
 		t.Errorf("%d attempts, %d losses, output %q and then %q", j.Attempt, j.Losses, first, last)
 	}
 }

@@ -55,7 +55,7 @@ func TestWorkerKilled(t *testing.T) {
 	w1.killAll()
 	l.open("gate", 2)
 	j := l.untilState(c, id, entropy.Succeeded)
-	if j.Attempt != 2 || j.Losses != 1 || j.Failures != 0 || *j.ExitCode != 0 {
+	if j.Attempt != 2 || j.Attempts[0].End != entropy.EndLost || j.Failures != 0 || *j.ExitCode != 0 {
 		t.Errorf("job: attempt %d, losses %d, failures %d", j.Attempt, j.Losses, j.Failures)
 	}
 }

@@ -104,7 +104,7 @@ func (h *hosts) checkRing(j *entropy.Job, begins ...string) {
 			h.t.Errorf("attempt %d wrote %q, want %q", i+1, got, want)
 		}
 	}
-	if j.Attempt != len(begins) || j.Losses != 1 {
+	if j.Attempt != len(begins) || j.Attempts[0].End != entropy.EndLost { // a later checkpoint may have cleared the count
 		h.t.Errorf("%d attempts, %d losses", j.Attempt, j.Losses)
 	}
 }

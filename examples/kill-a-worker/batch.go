@@ -73,14 +73,18 @@ func packages(ctx context.Context, limit int) ([]string, error) {
 	return dirs[:min(limit, len(dirs))], nil
 }
 
-// submit submits one job for each folder and returns their IDs, in order.
+// reserve returns how many jobs of a batch are held until the worker has been killed. However
+// long that takes, work is then left to run while the control plane is dead.
+func reserve(jobs int) int { return jobs / 5 }
+
+// submit submits one job for each folder and returns their IDs, in order. The last ones are held.
 func submit(ctx context.Context, service entropy.Service, dirs []string) ([]entropy.JobID, error) {
 	subs := make([]entropy.Submission, len(dirs))
 	ids := make([]entropy.JobID, len(dirs))
 	for i, dir := range dirs {
 		_, name, _ := strings.Cut(dir, "/src/")
 		ids[i] = entropy.JobID(entropy.NewID())
-		subs[i] = entropy.Submission{ID: ids[i], Spec: entropy.JobSpec{
+		subs[i] = entropy.Submission{ID: ids[i], Hold: i >= len(dirs)-reserve(len(dirs)), Spec: entropy.JobSpec{
 			Name:      name,
 			Command:   []string{"sh", "-c", script, "index", dir},
 			Artifacts: []string{manifestName, linesName, archiveName},

@@ -196,7 +196,11 @@ func (d *demo) wreck(ctx context.Context) error {
 	if err := d.strike(ctx); err != nil {
 		return err
 	}
-	if err := d.progress.until(ctx, d.progress.succeeded()+d.progress.total/32); err != nil {
+	done, held := d.progress.succeeded(), d.witness.Jobs[d.progress.total-reserve(d.progress.total):]
+	if _, err := d.client.Bulk(ctx, entropy.BulkRequest{Verb: entropy.VerbRelease, IDs: held}); err != nil {
+		return err
+	}
+	if err := d.progress.until(ctx, done+d.progress.total/32); err != nil {
 		return err
 	}
 	if err := d.killControl(ctx); err != nil {

@@ -37,13 +37,13 @@ func TestTheDemonstration(t *testing.T) {
 	bin := t.TempDir()
 	program.Compile(t, bin, "./prove")
 	var out bytes.Buffer
-	demo := exec.Command(os.Args[0], "-prove", filepath.Join(bin, "prove"), "-entropy", program.Entropy(t), "-jobs", "100", "-timeout", await.Within(2*time.Minute).String())
+	demo := exec.Command(os.Args[0], "-prove", filepath.Join(bin, "prove"), "-entropy", program.Entropy(t), "-jobs", "140", "-timeout", await.Within(2*time.Minute).String())
 	demo.Stdout, demo.Stderr = &out, &out
 	demo.Env = append(demo.Environ(), "TMPDIR="+t.TempDir(), demoVariable+"=1")
 	if err := demo.Run(); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
-	for _, want := range []string{"jobs that succeeded, each exactly once        100\n", "PROVED"} {
+	for _, want := range []string{"jobs that succeeded, each exactly once        140\n", "PROVED"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in the output:\n%s", want, out.String())
 		}

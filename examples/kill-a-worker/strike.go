@@ -51,19 +51,20 @@ func (d *demo) strike(ctx context.Context) error {
 // that is busy itself may never start so many at once: from the middle of the batch on
 // fewer will do.
 func (d *demo) busy(ctx context.Context) error {
+	released := d.progress.total - reserve(d.progress.total)
 	for {
 		running, _, err := readSpool(ctx, d.victimSpool)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		more := spare
-		if d.progress.succeeded() > d.progress.total/2 {
+		if d.progress.succeeded() > released/2 {
 			more = 0
 		}
 		if len(running) > wantRunning+more {
 			return nil
 		}
-		if d.progress.succeeded() == d.progress.total {
+		if d.progress.succeeded() == released {
 			return fmt.Errorf("the batch was over before the victim ran %d jobs at once", wantRunning+1)
 		}
 		if err := pause(ctx, look); err != nil {
@@ -177,11 +178,23 @@ func assignments(processes []process) map[entropy.AssignmentID]bool {
 // killControl kills the control plane while the other workers run jobs, and
 // waits until one of them has finished something that it cannot report.
 func (d *demo) killControl(ctx context.Context) error {
+	for running := 0; running == 0; {
+		for _, m := range d.others {
+			jobs, _, err := readSpool(ctx, spoolOf(m))
+			if err != nil {
+				return err
+			}
+			running += len(jobs)
+		}
+		if err := pause(ctx, look); err != nil {
+			return err
+		}
+	}
 	if err := d.lab.kill(nil, d.control); err != nil {
 		return err
 	}
 	d.progress.say("kill -9 of the control plane, with %d of %d jobs done; the workers go on", d.progress.succeeded(), d.progress.total)
-	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 		d.witness.Waiting = nil
 		for _, m := range d.others {
 			_, finished, err := readSpool(ctx, spoolOf(m))

@@ -327,6 +327,7 @@ func TestRepeatedStartIsNoOp(t *testing.T) {
 	begin(t, e, it, it)
 	begin(t, e, it)
 	nextExit(t, e, 0)
+	await.Until(t, "the run is over", func() bool { return e.Running() == 0 }) // its exit is spooled first
 	begin(t, e, it)
 	if n := e.Running(); n != 0 {
 		t.Fatalf("%d runs after a repeated start", n)
