@@ -12,7 +12,8 @@ import (
 
 const (
 	// Shortest and Longest bound the interval.
-	Shortest, Longest = time.Minute, 6 * time.Hour
+	Shortest = time.Minute
+	Longest  = 6 * time.Hour
 
 	// PriorCost is the assumed cost of a save until one has been measured.
 	PriorCost = 30 * time.Second

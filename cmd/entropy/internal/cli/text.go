@@ -2,11 +2,12 @@ package cli
 
 import (
 	"fmt"
-	"github.com/entropy-fabric/entropy/internal/shell"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy/internal/shell"
 )
 
 // Printable makes text from outside safe to show on one line of a terminal:

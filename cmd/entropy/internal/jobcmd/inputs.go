@@ -49,11 +49,11 @@ func (files inputFiles) makeExecutable(path string) {
 // gatherInputs finds and hashes the files that the paths name. A file keeps its
 // base name; a directory comes with everything below it, empty directories too, under its own name.
 func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
+	if slices.Contains(paths, "") {
+		return nil, cli.Usagef("--input needs a path, but it is empty").WithHint("if it comes from a shell variable, check that the variable is set; use . for the current directory")
+	}
 	var files inputFiles
 	for _, p := range paths {
-		if p == "" {
-			return nil, cli.Usagef("--input needs a path, but it is empty").WithHint("if it comes from a shell variable, check that the variable is set; use . for the current directory")
-		}
 		abs, err := filepath.Abs(p)
 		if err != nil {
 			return nil, cli.Usagef("--input %s: %v", p, err)
