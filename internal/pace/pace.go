@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// Shortest and Longest bound the interval.
+	// Shortest is the lower bound of the interval.
 	Shortest = time.Minute
-	Longest  = 6 * time.Hour
+	// Longest is its upper bound.
+	Longest = 6 * time.Hour
 
 	// PriorCost is the assumed cost of a save until one has been measured.
 	PriorCost = 30 * time.Second
