@@ -22,7 +22,7 @@ func TestSuccessAfterTimeout(t *testing.T) {
 		l.crash()
 
 		info := l.action("a", entropy.ActionFailed)
-		if late := info.LateSuccess(); late == nil || string(late.LateResult) != `{"receipt":4711}` {
+		if late := info.LateSuccess(); late == nil || string(*late.LateResult) != `{"receipt":4711}` {
 			t.Errorf("attempts: %+v", info.Attempts)
 		}
 		if x := info.Explain(time.Now()); x.Causes[0].Code != entropy.HurdleLateSuccess {

@@ -346,8 +346,10 @@ func (n *Node) adoptTerms(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for id, t := range c.Hello().Terms {
-		n.slots.setTerms(id, t)
+	if terms := c.Hello().Terms; terms != nil {
+		for id, t := range *terms {
+			n.slots.setTerms(id, t)
+		}
 	}
 	return nil
 }

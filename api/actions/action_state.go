@@ -69,9 +69,9 @@ type ActionAttempt struct {
 	Verdict string `json:"verdict,omitempty"`
 	Late    bool   `json:"late,omitempty"` // its report came after it was given up
 	// LateSuccess is set if the executor reported success after the action had ended.
-	// LateResult is the result in that report.
-	LateSuccess bool            `json:"late_success,omitempty"`
-	LateResult  json.RawMessage `json:"late_result,omitempty"`
+	// LateResult is the result in that report, or nil.
+	LateSuccess bool             `json:"late_success,omitempty"`
+	LateResult  *json.RawMessage `json:"late_result,omitempty"`
 }
 
 // AttemptOutcome is how an attempt of an action ended.
@@ -297,7 +297,9 @@ func (a *Action) followEnd(e *core.Event, at *actionAttrs) error {
 			return fmt.Errorf("evidence of attempt %q is not wanted", at.AttemptID)
 		}
 		t.Report, t.Verdict, t.Late = at.Report, ReportSuperseded, true
-		t.LateSuccess, t.LateResult = at.LateSuccess, at.Result
+		if t.LateSuccess = at.LateSuccess; len(at.Result) > 0 && string(at.Result) != "null" {
+			t.LateResult = new(at.Result)
+		}
 		t.Kind, t.Error = cmp.Or(at.Kind, t.Kind), cmp.Or(at.Error, t.Error)
 		return nil
 	case t != nil && at.Late:

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/actions"
@@ -212,8 +213,9 @@ type Enrollment struct {
 	Revoked  bool          `json:"revoked,omitempty"`
 	// Freed says that a new key may join under the name. It implies Revoked.
 	Freed bool `json:"freed,omitempty"`
-	// FormerKeys are the hashes of the revoked keys that had the name before, oldest first.
-	FormerKeys []string `json:"former_keys,omitempty"`
+	// FormerKeys are the hashes of the revoked keys that had the name before, oldest first,
+	// separated by spaces.
+	FormerKeys string `json:"former_keys,omitempty"`
 	// Signer is the public key by which the worker signs its calls, in base64url; "" for
 	// one that shows its key alone.
 	Signer string `json:"signer,omitempty"`
@@ -247,7 +249,7 @@ func (m *Enrollment) Free(principal string, now time.Time) (core.Change, error) 
 
 // Replace returns the change that gives a freed name to a new enrollment. M is left as it is.
 func (m *Enrollment) Replace(next Enrollment) (core.Change, error) {
-	next.Version, next.FormerKeys = m.Version+1, append(slices.Clone(m.FormerKeys), m.KeyHash)
+	next.Version, next.FormerKeys = m.Version+1, strings.TrimSpace(m.FormerKeys+" "+m.KeyHash)
 	attrs, err := json.Marshal(&next)
 	if err != nil {
 		return core.Change{}, fmt.Errorf("encode enrollment: %w", err)

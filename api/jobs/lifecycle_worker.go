@@ -64,7 +64,7 @@ type WorkerEvent struct {
 type WorkerAttrs struct {
 	Registration *Registration `json:"registration,omitempty"` // without its inventory
 	Incarnation  uint64        `json:"incarnation,omitempty"`
-	Displaced    []string      `json:"displaced,omitempty"` // registered: see Worker.Displaced
+	Displaced    *[]string     `json:"displaced,omitempty"` // registered: see Worker.Displaced
 	Reason       string        `json:"reason,omitempty"`
 	Probation    int           `json:"probation,omitempty"`   // resumed: see Worker.Probation
 	Device       string        `json:"device,omitempty"`      // device_set_aside, device_returned: its UUID
@@ -130,7 +130,7 @@ func (w *Worker) apply(e WorkerEvent) {
 		w.KeyHash, w.Nonce, w.BootID, w.SpoolID = r.KeyHash, r.Nonce, r.BootID, r.SpoolID
 		w.Hostname, w.AgentVersion, w.Slots = r.Hostname, r.Version, r.Slots
 		w.Labels, w.Resources, w.Handlers = r.Labels, r.Resources, r.Handlers
-		w.Origin, w.Displaced = r.Origin, e.Attrs.Displaced
+		w.Origin, w.Displaced = r.Origin, plain.Value(e.Attrs.Displaced)
 		w.setDevices(r.Devices)
 		w.RegisteredAt, w.LostAt = e.TS, nil
 		w.explain("")
@@ -198,7 +198,7 @@ func (w *Worker) Replace(r Registration, now time.Time) (events []WorkerEvent, r
 func (w *Worker) registered(r Registration, now time.Time) []WorkerEvent {
 	r.Inventory = nil
 	return []WorkerEvent{{Type: WorkerRegistered, TS: now.UTC().Truncate(time.Millisecond),
-		Attrs: WorkerAttrs{Registration: &r, Incarnation: w.Incarnation + 1, Displaced: w.displacedBy(&r)}}}
+		Attrs: WorkerAttrs{Registration: &r, Incarnation: w.Incarnation + 1, Displaced: listOrNil(w.displacedBy(&r))}}}
 }
 
 func (r *Registration) validate() error {

@@ -130,3 +130,11 @@ const maxOriginField = 4096
 func (o WorkerOrigin) valid() bool {
 	return max(len(o.Directory), len(o.Device), len(o.Inode), len(o.MAC)) <= maxOriginField
 }
+
+// listOrNil returns a list as [WorkerAttrs] holds it, which must stay comparable.
+func listOrNil(list []string) *[]string {
+	if len(list) == 0 {
+		return nil
+	}
+	return &list
+}

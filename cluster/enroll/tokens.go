@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -89,8 +90,8 @@ func (ts *Tokens) Load(ctx context.Context) error {
 	}
 	err = ts.conf.Journal.Documents(ctx, entropy.KindEnrollment, func(d entropy.Document) error {
 		e := d.(*entropy.Enrollment)
-		if n := len(e.FormerKeys); n > 0 { // so that the replaced machine learns why it is refused
-			ts.conf.Auth.RevokeWorkerKey(e.ID, e.FormerKeys[n-1])
+		if former := strings.Fields(e.FormerKeys); len(former) > 0 { // so that the replaced machine learns why it is refused
+			ts.conf.Auth.RevokeWorkerKey(e.ID, former[len(former)-1])
 		}
 		ts.admit(e)
 		return nil

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"encoding/base64"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -13,7 +14,7 @@ import (
 // revoked reports whether a key of a worker was revoked.
 func (ts *Tokens) revoked(id entropy.WorkerID, keyHash string) bool {
 	e := ts.enrolled[id]
-	return e != nil && (e.Revoked && e.KeyHash == keyHash || slices.Contains(e.FormerKeys, keyHash))
+	return e != nil && (e.Revoked && e.KeyHash == keyHash || slices.Contains(strings.Fields(e.FormerKeys), keyHash))
 }
 
 // nameTakenHint is the advice for a worker whose name belongs to another key.

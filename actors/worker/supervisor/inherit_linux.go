@@ -20,7 +20,7 @@ func inheritanceFor(h Hello) (in *Inheritance, impossible bool) {
 	if in = inheritanceOf(os.Getpid()); in == nil {
 		return nil, false
 	}
-	if len(h.Ceiling) != resources { // an earlier release, whose jobs inherit from the supervisor
+	if h.Ceiling == nil || len(*h.Ceiling) != resources { // an earlier release, whose jobs inherit from the supervisor
 		theirs := inheritanceOf(h.PID)
 		return nil, theirs != nil && (theirs.Umask != in.Umask || !slices.Equal(theirs.Limits, in.Limits) || leaksFiles(h.PID))
 	}
@@ -31,7 +31,7 @@ func inheritanceFor(h Hello) (in *Inheritance, impossible bool) {
 		}
 	}
 	for i, l := range in.Limits {
-		impossible = impossible || l.Hard > h.Ceiling[i]
+		impossible = impossible || l.Hard > (*h.Ceiling)[i]
 	}
 	return in, impossible
 }

@@ -60,12 +60,13 @@ type Hello struct {
 	Nodes    bool   `json:"nodes"`    // it tells the members of jobs on several hosts where the others are
 	Signals  bool   `json:"signals"`  // it signals running jobs
 
-	// Terms are those of its runs, for an agent that takes them over.
-	Terms map[entropy.AssignmentID]Terms `json:"terms,omitempty"`
+	// Terms are those of its runs, for an agent that takes them over. This and Ceiling are
+	// pointers so that Hello stays comparable.
+	Terms *map[entropy.AssignmentID]Terms `json:"terms,omitempty"`
 
 	// Ceiling is the highest hard limit that it can give to jobs, by resource number. It is
-	// empty if the supervisor ignores [StartItem.Inherits].
-	Ceiling []uint64 `json:"ceiling,omitempty"`
+	// nil if the supervisor ignores [StartItem.Inherits].
+	Ceiling *[]uint64 `json:"ceiling,omitempty"`
 }
 
 // Complete reports whether the supervisor has every feature of this release. An older one

@@ -19,14 +19,14 @@ type Log struct {
 	f        *os.File // takes the next byte; nil if it is to be opened
 	at, room int64    // where in f that is, and how many bytes f takes
 	size     int64
-	pending  []byte // output that waits for disk space or a descriptor; it comes before what is lost
-	lost     int64  // bytes that could not be written since the last that could
-	failed   error  // why the last that was lost was
+	pending  *[]byte // output that waits for disk space or a descriptor; it comes before what is lost
+	lost     int64   // bytes that could not be written since the last that could
+	failed   error   // why the last that was lost was
 }
 
 // NewLog returns a log that will be at path and keep at most limit bytes.
 func NewLog(path string, limit int64) *Log {
-	return &Log{files: longlog.Log{Name: path, Limit: max(limit, 8)}}
+	return &Log{files: longlog.Log{Name: path, Limit: max(limit, 8)}, pending: new([]byte)}
 }
 
 // Write implements [io.Writer]. It never fails and never writes less.
@@ -50,8 +50,8 @@ const maxPending = 8 << 20
 func (l *Log) hold(p []byte, err error) {
 	n := 0
 	if l.lost == 0 && system.Shortage(err) {
-		n = min(len(p), maxPending-len(l.pending))
-		l.pending = append(l.pending, p[:n]...)
+		n = min(len(p), maxPending-len(*l.pending))
+		*l.pending = append(*l.pending, p[:n]...)
 	}
 	if n < len(p) {
 		l.lose(len(p)-n, err)
@@ -67,9 +67,9 @@ func (l *Log) Flush() error {
 }
 
 func (l *Log) flush() error {
-	n, err := l.write(l.pending)
-	if l.pending = l.pending[n:]; err == nil {
-		l.pending = nil
+	n, err := l.write(*l.pending)
+	if *l.pending = (*l.pending)[n:]; err == nil {
+		*l.pending = nil
 	}
 	return err
 }
@@ -132,8 +132,8 @@ func (l *Log) Finish() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.flush(); err != nil {
-		l.lose(len(l.pending), err)
-		l.pending = nil
+		l.lose(len(*l.pending), err)
+		*l.pending = nil
 	}
 	l.noteLost()
 	l.close()

@@ -185,7 +185,9 @@ func actionTable(x *entropy.ActionInfo) *cli.Table {
 	}
 	if late := x.LateSuccess(); late != nil {
 		t.Row("Late success", "reported by "+late.Executor+" after the action had ended")
-		optional("Late result", string(late.LateResult))
+		if late.LateResult != nil {
+			t.Row("Late result", string(*late.LateResult))
+		}
 	}
 	return t
 }
