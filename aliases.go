@@ -3250,6 +3250,56 @@ type MuteService = analysis.MuteService
 // See [service.AsWorker].
 func AsWorker(w WorkerService, who Principal) WorkerService { return service.AsWorker(w, who) }
 
+// Attention lists the problems that need a person.
+//
+// See [service.Attention].
+type Attention = service.Attention
+
+// ConcernKind says what a Concern is about.
+//
+// See [service.ConcernKind].
+type ConcernKind = service.ConcernKind
+
+// The kinds of concerns.
+//
+// See [service.ConcernAlarm].
+const (
+	ConcernAlarm       = service.ConcernAlarm
+	ConcernWorker      = service.ConcernWorker
+	ConcernGPU         = service.ConcernGPU
+	ConcernApproval    = service.ConcernApproval
+	ConcernStuck       = service.ConcernStuck
+	ConcernNever       = service.ConcernNever
+	ConcernFailed      = service.ConcernFailed
+	ConcernDeadLetters = service.ConcernDeadLetters
+	ConcernAnomaly     = service.ConcernAnomaly
+)
+
+// Concern is one problem that needs a person.
+//
+// See [service.Concern].
+type Concern = service.Concern
+
+// Dismissal hides a concern from everybody until it happens again.
+//
+// See [service.Dismissal].
+type Dismissal = service.Dismissal
+
+// AttentionService is a Service that reports what needs attention.
+//
+// See [service.AttentionService].
+type AttentionService = service.AttentionService
+
+// ArrayFailures groups the failed members of an array by cause.
+//
+// See [service.ArrayFailures].
+type ArrayFailures = service.ArrayFailures
+
+// FailureCause is a group of members with the same reason, exit code and signal, and the same last line of stderr apart from its numbers.
+//
+// See [service.FailureCause].
+type FailureCause = service.FailureCause
+
 // NewDocument returns the document of an entity before its first event, or nil when the entity is of another kind.
 //
 // See [service.NewDocument].

@@ -2,11 +2,16 @@ package fabric
 
 import (
 	"context"
+	"errors"
+	"net"
+	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/overview"
 )
 
 // historyJobs is how many jobs of the last day are read for the history at the start.
@@ -22,6 +27,13 @@ func (c *Control) loadHistory(ctx context.Context) {
 		})
 	}
 	workers, werr := c.journal.Workers(ctx)
+	for _, w := range workers {
+		page, err := c.journal.Events(ctx, entropy.EventFilter{Entity: entropy.Entity(entropy.KindWorker, string(w.ID)), Limit: historyJobs})
+		if err == nil && len(page.Events) < historyJobs { // otherwise its history starts now
+			c.history.LoadWorker(w.ID, page.Events)
+		}
+	}
+	err = errors.Join(err, c.history.LoadRates(ctx, c.journal.EachRate))
 	if (err != nil || werr != nil) && ctx.Err() == nil {
 		c.cfg.Logger.Warn("cannot read earlier jobs; the history of hosts starts now", "error", err, "workers", werr)
 	}
@@ -30,6 +42,23 @@ func (c *Control) loadHistory(ctx context.Context) {
 
 // History returns what every worker ran since a time, at most a day ago.
 func (c *Control) History(since time.Time) entropy.History { return c.history.History(since) }
+
+// dismissedFile lists the concerns that people have dismissed.
+const dismissedFile = "dismissed.json"
+
+func (c *Control) overview() *overview.Overview {
+	return overview.New(overview.Config{Service: c.Service(), Journal: c.journal.Reader, Analyzer: c.Entropy(), Waiting: c.system.Waiting,
+		File: filepath.Join(c.cfg.DataDir, dismissedFile), Now: time.Now})
+}
+
+// workerURL is [Control.URL] with the host's name if the control plane listens on all addresses.
+func (c *Control) workerURL() string {
+	host, err := os.Hostname()
+	if addr, ok := c.listener.Addr().(*net.TCPAddr); err != nil || !ok || !addr.IP.IsUnspecified() {
+		return c.URL()
+	}
+	return strings.Replace(c.URL(), "127.0.0.1", host, 1)
+}
 
 // LoginURL returns the address of the console with a code that signs one browser in as
 // the holder of the first admin token, once, within ten minutes.

@@ -29,6 +29,9 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	if err != nil {
 		return st, err
 	}
+	if err := s.control.history.LoadRates(ctx, s.control.journal.EachRate); err != nil {
+		st.Alarms = append(st.Alarms, "the job counts of the last hour omit the time before the start: "+err.Error())
+	}
 	st.Rates = s.control.history.Rates()
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()

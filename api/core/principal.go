@@ -78,6 +78,7 @@ type SessionInfo struct {
 	May       []string   `json:"may"` // the routes that it may use, as in "POST /v1/jobs"
 	ClusterID string     `json:"cluster_id"`
 	Version   string     `json:"version"`
+	Address   string     `json:"address,omitempty"` // the URL of the control plane for workers; a loopback one if it serves no other hosts
 }
 
 // SessionRequest signs a browser in.

@@ -70,7 +70,7 @@ func (i BulkItem) Err() error { return orNil(i.Error) }
 func (r *BulkRequest) Validate() error {
 	f := &r.Filter
 	filtered := len(f.States) > 0 || f.Queue != "" || f.Tenant != "" || f.Name != "" || f.Array != "" || len(f.Labels) > 0 || f.Search != "" ||
-		f.Number != 0 || f.User != "" || !f.Since.IsZero()
+		f.Number != 0 || f.User != "" || !f.Since.IsZero() || !f.Until.IsZero()
 	switch {
 	case !slices.Contains(Verbs, r.Verb):
 		return core.Errorf(core.CodeInvalid, "unknown verb %.40q", string(r.Verb)).WithHint("use one of %v", Verbs)
@@ -122,7 +122,7 @@ func (f *JobFilter) Selects(j *Job) bool {
 		return false
 	case f.Queue != "" && f.Queue != j.QueueName(), f.Tenant != "" && f.Tenant != j.TenantName(), f.Name != "" && f.Name != j.Spec.Name:
 		return false
-	case f.Number != 0 && f.Number != j.Number, j.CreatedAt.Before(f.Since), f.User != "" && !j.submittedBy(f.User):
+	case f.Number != 0 && f.Number != j.Number, j.CreatedAt.Before(f.Since), !f.Until.IsZero() && !j.CreatedAt.Before(f.Until), f.User != "" && !j.submittedBy(f.User):
 		return false
 	}
 	return (len(f.States) == 0 || slices.Contains(f.States, j.State)) && (f.Search == "" || j.matches(strings.Fields(strings.ToLower(f.Search))))
@@ -167,6 +167,7 @@ type JobFilter struct {
 	Number uint64            `json:"number,omitempty"` // the job or array with this number
 	User   string            `json:"user,omitempty"`   // jobs submitted by this user or token; pages may be short, as with Search
 	Since  time.Time         `json:"since,omitzero"`   // jobs submitted at or after this time
+	Until  time.Time         `json:"until,omitzero"`   // jobs submitted before this time
 	// Search selects jobs in which each of its words is found, whatever the case of the
 	// letters: in the ID, name, command, handler, image, queue, tenant, or a label
 	// written KEY=VALUE; in the IDs of jobs that it waits for; as its whole number; or as the name of the

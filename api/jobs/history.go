@@ -21,6 +21,8 @@ type WorkerHistory struct {
 	Lanes  int           `json:"lanes"`  // how many attempts it ran at once, at most
 	Stints []Stint       `json:"stints"` // by lane, the oldest first
 	Away   []Absence     `json:"away"`   // when the fabric did not hear it, the newest last
+
+	JoinedAt time.Time `json:"joined_at,omitzero"` // its first registration, if the journal still has it
 }
 
 // Stint is an attempt at its place, or several short ones in a row.

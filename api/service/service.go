@@ -156,6 +156,9 @@ type WorkerService interface {
 type JobPage struct {
 	Jobs []*jobs.Job `json:"jobs"`
 	Next string      `json:"next,omitempty"` // "" on the last page
+
+	// SortedAmong is set if the list is too long to sort: it then covers only this many of the newest rows.
+	SortedAmong int `json:"sorted_among,omitempty"`
 }
 
 // EventFilter selects events after a position.

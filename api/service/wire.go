@@ -131,11 +131,13 @@ func (p *EventPage) UnmarshalJSON(b []byte) error {
 type jobPageJSON struct {
 	Jobs []*jobs.Job `json:"jobs"`
 	Next *string     `json:"next"`
+
+	SortedAmong int `json:"sorted_among,omitempty"`
 }
 
 // MarshalJSON writes {"jobs": […], "next": cursor or null}.
 func (p JobPage) MarshalJSON() ([]byte, error) {
-	v := jobPageJSON{Jobs: p.Jobs, Next: plain.Nullable(p.Next)}
+	v := jobPageJSON{Jobs: p.Jobs, Next: plain.Nullable(p.Next), SortedAmong: p.SortedAmong}
 	if v.Jobs == nil {
 		v.Jobs = []*jobs.Job{}
 	}
@@ -148,6 +150,6 @@ func (p *JobPage) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &v); err != nil {
 		return err
 	}
-	*p = JobPage{Jobs: v.Jobs, Next: plain.Value(v.Next)}
+	*p = JobPage{Jobs: v.Jobs, Next: plain.Value(v.Next), SortedAmong: v.SortedAmong}
 	return nil
 }

@@ -87,6 +87,10 @@ type Config struct {
 	Tenants func(ctx context.Context) ([]entropy.TenantInfo, error)
 	// Waiting says why jobs do not run yet; nil means that nobody knows.
 	Waiting func(ctx context.Context) ([]entropy.Waiting, error)
+	// Overview reports what needs attention, and sorts job lists; nil means 404.
+	Overview Overview
+	// Address is the URL at which workers reach this server; "" means unknown.
+	Address string
 	// Console is the pages for people; nil means none.
 	Console Console
 	// ClusterID and Version are told to who is signed in.

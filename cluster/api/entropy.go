@@ -109,10 +109,15 @@ func (s *Server) unmute(w *response, r *http.Request) error {
 
 func (s *Server) getEntropySeries(w *response, r *http.Request) error {
 	a, err := s.analyzer()
-	if err := firstOf(noQuery(r), err); err != nil {
+	q := newQuery(r)
+	optional := q.flag("optional")
+	if err := firstOf(q.err(), err); err != nil {
 		return err
 	}
 	series, err := a.EntropySeries(r.Context(), r.PathValue("entity"), r.PathValue("step"))
+	if optional && entropy.ErrorCode(err) == entropy.CodeNotFound {
+		series, err = entropy.EntropySeries{}, nil
+	}
 	if err != nil {
 		return err
 	}

@@ -73,10 +73,10 @@ func (s *Server) submitOne(w *response, r *http.Request, body submitBody) error 
 	return answer(w, http.StatusOK, res)
 }
 
-func (s *Server) listJobs(w *response, r *http.Request) error {
-	q := newQuery(r)
-	f := entropy.JobFilter{Queue: q.text("queue"), Tenant: q.text("tenant"), Name: q.text("name"), Array: entropy.JobID(q.text("array")), Search: q.text("search"), Limit: int(q.number("limit", 0, entropy.MaxBatch)), Cursor: q.text("cursor")}
-	f.Number, f.User, f.Since = uint64(q.number("number", 1, math.MaxInt64)), q.text("user"), q.moment("since")
+// jobFilter reads the parameters that select jobs.
+func (q *query) jobFilter() entropy.JobFilter {
+	f := entropy.JobFilter{Queue: q.text("queue"), Tenant: q.text("tenant"), Name: q.text("name"), Array: entropy.JobID(q.text("array")), Search: q.text("search")}
+	f.Number, f.User, f.Since, f.Until = uint64(q.number("number", 1, math.MaxInt64)), q.text("user"), q.moment("since"), q.moment("until")
 	for _, v := range q.all("state") {
 		for name := range strings.SplitSeq(v, ",") {
 			if state := entropy.State(name); slices.Contains(entropy.States, state) {
@@ -97,10 +97,17 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 		}
 		f.Labels[key] = value
 	}
+	return f
+}
+
+func (s *Server) listJobs(w *response, r *http.Request) error {
+	q := newQuery(r)
+	f, order, collapse := q.jobFilter(), q.text("sort"), q.flag("collapse")
+	f.Limit, f.Cursor = int(q.number("limit", 0, entropy.MaxBatch)), q.text("cursor")
 	if err := firstOf(q.err(), ownTenant(r.Context(), &f.Tenant)); err != nil {
 		return err
 	}
-	page, err := s.conf.Service.Jobs(r.Context(), f)
+	page, err := s.jobPage(r.Context(), f, order, collapse)
 	if err != nil {
 		return err
 	}

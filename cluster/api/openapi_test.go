@@ -58,7 +58,15 @@ var operations = map[string]operation{
 	"GET /v1/jobs": {summary: "List jobs, newest first, without their attempts", query: []string{"state*: string: states, also separated by commas", "queue: string: only this queue", "name: string: only this name",
 		"tenant: string: only this tenant", "array: string: only the members of this array", "search: string: only those in which each of these words is found: in the ID, name, command, queue, tenant, a label or the worker",
 		"number: integer: only the job or array with this number", "user: string: only those that this user submitted", "since: string: only those submitted at or after this time (RFC 3339)",
+		"until: string: only those submitted before this time (RFC 3339)", "collapse: boolean: list each array in place of its members, if one of them matches",
+		"sort: string: number, name, state, owner or duration; a leading - reverses the order",
 		"label*: string: key=value", "limit: integer: 0 to 1000; 0 means 100", "cursor: string: next of the page before"}, status: 200, reply: entropy.JobPage{}},
+	"GET /v1/jobs.csv": {summary: "Export every job that a filter selects, newest first; the parameters are those of GET /v1/jobs", query: []string{"state*: string: ", "queue: string: ", "name: string: ",
+		"tenant: string: ", "array: string: ", "search: string: ", "number: integer: ", "user: string: ", "since: string: ", "until: string: ", "label*: string: "}, status: 200, reply: "text/csv"},
+	"GET /v1/jobs/{id}/failures":    {summary: "The failed members of an array, grouped by cause", status: 200, reply: entropy.ArrayFailures{}},
+	"GET /v1/jobs/{id}/results.tar": {summary: "The results of all members of an array; MISSING.txt lists what is absent", status: 200, reply: "application/x-tar"},
+	"GET /v1/attention":             {summary: "The problems that need a person", status: 200, reply: entropy.Attention{}},
+	"POST /v1/attention/dismiss":    {summary: "Hide a concern until it happens again", body: entropy.Dismissal{}, status: 204},
 	"GET /v1/jobs/{id}":             {summary: "One job", status: 200, reply: entropy.Job{}},
 	"POST /v1/jobs/{id}/cancel":     {summary: "Ask that a job end", body: entropy.Operation{}, status: 200, reply: entropy.Job{}},
 	"POST /v1/jobs/{id}/retry":      {summary: "Submit a new job with the spec of one that has ended", body: entropy.Operation{}, status: 200, reply: entropy.Job{}},
@@ -142,7 +150,7 @@ var operations = map[string]operation{
 	"GET /v1/entropy": {summary: "How the analyzer is, and the system entropy now and over time", query: []string{"digest: boolean: with a hash of all that was learned"}, status: 200, reply: entropy.EntropyStatus{}},
 	"GET /v1/entropy/deviations": {summary: "What is not as it normally is, the most surprising first", query: []string{"entity: string: of this entity, or KIND: for all of a kind", "step: string: of this step", "channel: string: of this channel",
 		"since: string: known at or after this time", "open: boolean: those that have not ended only", "bounded: boolean: alarms of the quiet setting only", "sensitive: boolean: with bounded: also alarms of the sensitive setting", "recent: boolean: the newest first", "limit: integer: 1 to 1000"}, status: 200, reply: entropy.DeviationList{}},
-	"GET /v1/entropy/series/{entity}/{step}":        {summary: "One step of an entity: its newest window beside what is normal; KIND:* is a whole kind", status: 200, reply: entropy.EntropySeries{}},
+	"GET /v1/entropy/series/{entity}/{step}":        {summary: "One step of an entity: its newest window beside what is normal; KIND:* is a whole kind", query: []string{"optional: boolean: answer with an empty series instead of 404"}, status: 200, reply: entropy.EntropySeries{}},
 	"GET /v1/entropy/mutes":                         {summary: "When nobody wants alarms", status: 200, reply: entropy.EntropyMuteList{}},
 	"POST /v1/entropy/mutes":                        {summary: "Mute alarms: maintenance, or a holiday", body: entropy.EntropyMute{}, status: 201, reply: entropy.EntropyMute{}},
 	"DELETE /v1/entropy/mutes/{id}":                 {summary: "Want alarms again", status: 204},
@@ -445,6 +453,9 @@ func (d *document) object(name string, t reflect.Type) string {
 	empty := d.onWire(v.Interface())
 	(&filler{n: 3}).fill(v.Interface())
 	wire := d.onWire(v.Interface())
+	if len(empty) > 0 { // not "required": a request may omit them
+		out.line(3, "x-always-present: [%s]", strings.Join(slices.Sorted(maps.Keys(empty)), ", "))
+	}
 	out.line(3, "properties:")
 	for _, key := range slices.Sorted(maps.Keys(wire)) {
 		text := ""
@@ -456,6 +467,9 @@ func (d *document) object(name string, t reflect.Type) string {
 		}
 		if key == "spec" && name == "Job" {
 			schema = out.typ(reflect.TypeFor[entropy.JobSpec]())
+		}
+		if key == "array" && name == "Job" {
+			schema = out.typ(reflect.TypeFor[entropy.ArraySummary]())
 		}
 		if zero, present := empty[key]; present && zero == nil {
 			schema = "{anyOf: [" + schema + ", {type: 'null'}]}"

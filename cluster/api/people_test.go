@@ -18,14 +18,15 @@ const theirs = "orchid"
 // bodies are what the routes without a name in their path are tried with: each tries to
 // reach the job of the other tenant.
 var bodies = map[string]string{
-	"POST /v1/jobs":          `{"jobs":[{"spec":{"command":["true"],"tenant":"blue"}}]}`,
-	"POST /v1/bulk":          `{"verb":"cancel","ids":["ja"]}`,
-	"POST /v1/wait":          `{"ids":["ja"]}`,
-	"POST /v1/schedules":     `{"schedule":{"name":"mine","cron":"0 * * * *","job":{"command":["true"],"tenant":"blue"}}}`,
-	"POST /v1/actions":       `{"command":"cancel_job","entity_id":"job:ja"}`,
-	"POST /v1/blobs/missing": `{"sha256":["` + strings.Repeat("ab", 32) + `"]}`,
-	"POST /v1/logins":        ``,
-	"POST /v1/certificates":  `{"csr":"ja"}`,
+	"POST /v1/attention/dismiss": `{"key":"failed:ja","at":"2030-01-01T00:00:00Z"}`,
+	"POST /v1/jobs":              `{"jobs":[{"spec":{"command":["true"],"tenant":"blue"}}]}`,
+	"POST /v1/bulk":              `{"verb":"cancel","ids":["ja"]}`,
+	"POST /v1/wait":              `{"ids":["ja"]}`,
+	"POST /v1/schedules":         `{"schedule":{"name":"mine","cron":"0 * * * *","job":{"command":["true"],"tenant":"blue"}}}`,
+	"POST /v1/actions":           `{"command":"cancel_job","entity_id":"job:ja"}`,
+	"POST /v1/blobs/missing":     `{"sha256":["` + strings.Repeat("ab", 32) + `"]}`,
+	"POST /v1/logins":            ``,
+	"POST /v1/certificates":      `{"csr":"ja"}`,
 }
 
 // proves S-1: a user reaches nothing of another tenant by any route, and cannot tell it

@@ -72,7 +72,18 @@ type route struct {
 
 // routes is the whole API.
 func (s *Server) routes() []route {
-	return slices.Concat(s.serviceRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
+	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
+}
+
+// overviewRoutes summarize many jobs, or the whole cluster.
+func (s *Server) overviewRoutes() []route {
+	return []route{
+		{"GET", "/v1/attention", person, quick, s.getAttention},
+		{"POST", "/v1/attention/dismiss", user, quick, s.dismissConcern},
+		{"GET", "/v1/jobs.csv", person, transfer, s.exportJobs},
+		{"GET", "/v1/jobs/{id}/failures", person, quick, s.arrayFailures},
+		{"GET", "/v1/jobs/{id}/results.tar", person, transfer, s.archiveArray},
+	}
 }
 
 // ruleRoutes are about what is done about a surprise.

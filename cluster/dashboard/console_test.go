@@ -1,11 +1,8 @@
 package dashboard_test
 
 import (
-	"bufio"
-	"cmp"
 	"context"
-	"io"
-	"net"
+	"flag"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -13,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -94,122 +90,23 @@ func TestBuiltFiles(t *testing.T) {
 	}
 }
 
-// wire is the browser's connection to the control plane. It can be cut.
-type wire struct {
-	to string
+var soak = flag.Bool("soak", false, "run the long variants: a longer random walk with a fresh seed, and axe on every theme and width")
 
-	mu    sync.Mutex
-	cut   bool
-	conns map[net.Conn]bool
-}
-
-func (w *wire) carry(from net.Conn) {
-	to, err := net.Dial("tcp", w.to)
-	w.mu.Lock()
-	if err != nil || w.cut {
-		w.mu.Unlock()
-		from.Close()
-		if to != nil {
-			to.Close()
-		}
-		return
-	}
-	w.conns[from], w.conns[to] = true, true
-	w.mu.Unlock()
-	go func() { io.Copy(to, from); to.Close(); from.Close() }()
-	io.Copy(from, to)
-	from.Close()
-	to.Close()
-}
-
-func (w *wire) set(cut bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.cut = cut; cut {
-		for c := range w.conns {
-			c.Close()
-		}
-		clear(w.conns)
-	}
-}
-
-// proves O-2, O-1: what people do most in the console, in a real browser
+// proves O-2, O-1: people click, type and scroll through a used lab and an empty one, in a
+// real browser. The journeys are in web/test/console.mjs.
 func TestConsole(t *testing.T) {
 	web := tools(t)
 	browser := testenv.Program(t, "chromium", "chromium-browser", "google-chrome")
-	dir := t.TempDir()
-	up := exec.Command(program.Entropy(t), "up", "--data", dir, "--listen", "127.0.0.1:0", "--no-discovery", "--no-gossip", "--slots", "4", "--name", "lab-1")
-	out, err := up.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	log, err := os.Create(filepath.Join(dir, "up.log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	up.Stderr = log
-	if err := up.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		_ = up.Process.Signal(syscall.SIGTERM)
-		up.Wait()
-	}()
-	server, link := "", ""
-	for lines := bufio.NewScanner(out); link == "" && lines.Scan(); {
-		for _, word := range strings.Fields(lines.Text()) {
-			switch {
-			case strings.Contains(word, "/#login="):
-				link = word
-			case strings.HasPrefix(word, "http://") && server == "":
-				server = strings.TrimRight(word, ":.")
-			}
-		}
-	}
-	if link == "" {
-		said, _ := os.ReadFile(log.Name())
-		t.Fatalf("up names no address of the console: %s", said)
-	}
-	go io.Copy(io.Discard, out)
-
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	w := &wire{to: strings.TrimPrefix(server, "http://"), conns: map[net.Conn]bool{}}
-	go func() {
-		for {
-			c, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go w.carry(c)
-		}
-	}()
-	pliers := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { w.set(r.URL.Path == "/cut") }))
-	defer pliers.Close()
-
-	ctx, cancel := context.WithTimeout(t.Context(), await.Within(5*time.Minute))
+	ctx, cancel := context.WithTimeout(t.Context(), await.Within(15*time.Minute))
 	defer cancel()
 	script := exec.CommandContext(ctx, "node", "test/console.mjs")
-	script.Dir = web
-	script.Env = append(os.Environ(), "LINK="+strings.Replace(link, server, "http://"+listener.Addr().String(), 1), "WIRE="+pliers.URL, "CHROMIUM="+browser,
-		"ENTROPY="+up.Path, "ENTROPY_SERVER="+server, "ENTROPY_TOKEN_FILE="+filepath.Join(dir, "admin.token"), "PATIENCE="+cmp.Or(os.Getenv("PATIENCE"), strconv.Itoa(int(await.Within(20*time.Second).Milliseconds()))))
-	said, err := script.StdoutPipe()
+	script.Dir, script.WaitDelay = web, await.Within(30*time.Second)
+	script.Cancel = func() error { return script.Process.Signal(syscall.SIGTERM) }
+	script.Env = append(os.Environ(), "CHROMIUM="+browser, "ENTROPY="+program.Entropy(t), "LAB="+t.TempDir(),
+		"PATIENCE="+strconv.FormatInt(await.Within(time.Minute).Milliseconds(), 10), "SOAK="+strconv.FormatBool(*soak))
+	out, err := script.CombinedOutput()
+	t.Logf("%s", out)
 	if err != nil {
-		t.Fatal(err)
-	}
-	script.Stderr = log
-	if err := script.Start(); err != nil {
-		t.Fatal(err)
-	}
-	for lines := bufio.NewScanner(said); lines.Scan(); {
-		t.Log(lines.Text())
-	}
-	if err := script.Wait(); err != nil {
-		more, _ := os.ReadFile(log.Name())
-		t.Errorf("%v\n%s", err, more[max(0, len(more)-4000):])
+		t.Error(err)
 	}
 }

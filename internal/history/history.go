@@ -24,7 +24,11 @@ const (
 
 // Keeper follows the journal. It is safe for concurrent use.
 type Keeper struct {
-	now func() time.Time
+	now   func() time.Time
+	began time.Time
+
+	ratesMu     sync.Mutex // held while past is read
+	ratesLoaded bool
 
 	mu      sync.Mutex
 	whole   time.Time // from here on nothing was forgotten
@@ -35,6 +39,7 @@ type Keeper struct {
 	count   int
 	control []entropy.Absence
 	rates   rates
+	past    rates // from before began
 
 	loading bool             // what was before is not here yet
 	pending []entropy.Change // what came meanwhile
@@ -46,6 +51,8 @@ type worker struct {
 	busy  int // so many of the first lanes run a job
 	away  []entropy.Absence
 	boot  string
+
+	joined time.Time // its first registration; zero if unknown
 }
 
 type stint struct {
@@ -58,7 +65,7 @@ type stint struct {
 // New returns a keeper that follows the journal, and shows what it ran once [Keeper.Load]
 // has told it what was before.
 func New(now func() time.Time) *Keeper {
-	return &Keeper{loading: true, over: map[entropy.AssignmentID]bool{}, now: now, whole: now().Add(-entropy.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{},
+	return &Keeper{loading: true, over: map[entropy.AssignmentID]bool{}, now: now, began: now().Truncate(time.Millisecond), whole: now().Add(-entropy.MaxHistory), workers: map[entropy.WorkerID]*worker{}, live: map[entropy.AssignmentID]*stint{},
 		torn: map[entropy.JobID]*stint{}}
 }
 
@@ -246,6 +253,9 @@ func (k *Keeper) of(id entropy.WorkerID) *worker {
 // worker notes when one goes and comes.
 func (k *Keeper) worker(e *entropy.Worker) {
 	w := k.of(e.ID)
+	if e.Version == 1 {
+		w.joined = e.RegisteredAt
+	}
 	open := len(w.away) > 0 && w.away[len(w.away)-1].To == nil
 	switch gone := e.State == entropy.WorkerLost || e.State == entropy.WorkerLeft; {
 	case gone && !open:
@@ -312,7 +322,7 @@ func (k *Keeper) History(since time.Time) entropy.History {
 	h := entropy.History{From: since.UTC(), To: now.UTC(), Workers: []entropy.WorkerHistory{}, Control: after(k.control, since)}
 	for _, id := range slices.Sorted(maps.Keys(k.workers)) {
 		w := k.workers[id]
-		out := entropy.WorkerHistory{ID: id, Stints: []entropy.Stint{}, Away: after(w.away, since)}
+		out := entropy.WorkerHistory{ID: id, JoinedAt: w.joined, Stints: []entropy.Stint{}, Away: after(w.away, since)}
 		for _, lane := range w.lanes {
 			for _, s := range lane {
 				if s.To == nil || s.To.After(since) {

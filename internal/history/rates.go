@@ -18,13 +18,25 @@ type rates struct {
 	at     [slots]int64 // the number of the slot that a count is of
 }
 
-func (r *rates) count(c *entropy.Change, now time.Time) {
-	n := now.UnixNano() / int64(slot)
+// of returns the count of the slot that a time falls into.
+func (r *rates) of(at time.Time) *entropy.Rates {
+	n := at.UnixNano() / int64(slot)
 	i := int(n % int64(slots))
 	if r.at[i] != n {
 		r.at[i], r.counts[i] = n, entropy.Rates{}
 	}
-	x := &r.counts[i]
+	return &r.counts[i]
+}
+
+func add(sum *entropy.Rates, x entropy.Rates) {
+	sum.Submitted += x.Submitted
+	sum.Succeeded += x.Succeeded
+	sum.Failed += x.Failed
+	sum.Lost += x.Lost
+}
+
+func (r *rates) count(c *entropy.Change, now time.Time) {
+	x := r.of(now)
 	for k := range c.Events {
 		switch c.Events[k].Type {
 		case entropy.JobSubmitted:
@@ -51,13 +63,11 @@ func (k *Keeper) Rates() map[string]entropy.Rates {
 	out := make(map[string]entropy.Rates, len(Windows))
 	for name, d := range Windows {
 		var sum entropy.Rates
-		for i := range k.rates.counts {
-			if age := now - k.rates.at[i]; age >= 0 && age <= int64(d/slot) {
-				x := &k.rates.counts[i]
-				sum.Submitted += x.Submitted
-				sum.Succeeded += x.Succeeded
-				sum.Failed += x.Failed
-				sum.Lost += x.Lost
+		for _, r := range []*rates{&k.past, &k.rates} {
+			for i := range r.counts {
+				if age := now - r.at[i]; age >= 0 && age <= int64(d/slot) {
+					add(&sum, r.counts[i])
+				}
 			}
 		}
 		out[name] = sum

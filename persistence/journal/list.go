@@ -130,6 +130,9 @@ func listQueries(f *entropy.JobFilter, before int64) []query {
 	if !f.Since.IsZero() {
 		and("j.created_ms >= ?", f.Since.Add(time.Millisecond-1).UnixMilli())
 	}
+	if !f.Until.IsZero() {
+		and("j.created_ms < ?", f.Until.Add(time.Millisecond-1).UnixMilli())
+	}
 	if f.Tenant != "" {
 		and("+j.tenant = ?", f.Tenant)
 	}

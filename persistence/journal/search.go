@@ -84,12 +84,7 @@ func searchPiece(ctx context.Context, c *conn, f *entropy.JobFilter, low, before
 	for _, q := range listQueries(f, before) {
 		q.where += " AND j.ordinal >= ?"
 		q.args = append(q.args, low)
-		for word := range strings.FieldsSeq(strings.ToLower(f.Search)) {
-			q.where += ` AND (instr(lower(s.spec), ?) OR instr(lower(j.id), ?) OR instr(lower(j.queue), ?) OR instr(lower(j.tenant), ?)
-				OR j.ordinal IN (SELECT entity FROM job_number WHERE number = ?)
-				OR EXISTS (SELECT 1 FROM lease w WHERE w.ordinal = j.ordinal AND instr(lower(w.worker_id), ?)))`
-			q.args = append(q.args, inJSON(word), word, word, word, word, word)
-		}
+		q.addWords(f.Search)
 		if err := c.each(ctx, q.page(), append(q.args, int64(limit)), func(row []driver.Value) error {
 			rows = append(rows, scanJob(row))
 			return nil
@@ -102,6 +97,16 @@ func searchPiece(ctx context.Context, c *conn, f *entropy.JobFilter, low, before
 		rows = rows[:limit:limit]
 	}
 	return rows, nil
+}
+
+// addWords narrows a query, which must join job_spec as s, to the jobs that may have the words of a search.
+func (q *query) addWords(search string) {
+	for word := range strings.FieldsSeq(strings.ToLower(search)) {
+		q.where += ` AND (instr(lower(s.spec), ?) OR instr(lower(j.id), ?) OR instr(lower(j.queue), ?) OR instr(lower(j.tenant), ?)
+			OR j.ordinal IN (SELECT entity FROM job_number WHERE number = ?)
+			OR EXISTS (SELECT 1 FROM lease w WHERE w.ordinal = j.ordinal AND instr(lower(w.worker_id), ?)))`
+		q.args = append(q.args, inJSON(word), word, word, word, word, word)
+	}
 }
 
 // inJSON returns a word as it stands in a spec; of a label KEY=VALUE the longer part.

@@ -23,7 +23,8 @@ function type(s) {
   return "unknown";
 }
 
-const fields = (s) => "{ " + Object.entries(s.properties).map(([k, v]) => `${JSON.stringify(k)}: ${type(v)}`).join("; ") + " }";
+/** fields marks as optional whatever the server may leave out, so that using it unchecked does not compile. */
+const fields = (s) => "{ " + Object.entries(s.properties).map(([k, v]) => `${JSON.stringify(k)}${s["x-always-present"]?.includes(k) ? "" : "?"}: ${type(v)}`).join("; ") + " }";
 
 const lines = Object.entries(document.components.schemas).map(([name, s]) => `export type ${name} = ${type(s)};`);
 writeFileSync("src/api.gen.ts", "// Written by types.mjs from ../../api/openapi.yaml.\n" + lines.join("\n") + "\n");

@@ -36,7 +36,12 @@ async function send(method: string, path: string, body?: unknown, signal?: Abort
 }
 
 export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
-  return (await send("GET", path, undefined, signal)).json();
+  const answer = await send("GET", path, undefined, signal);
+  try {
+    return await answer.json();
+  } catch (e) {
+    throw signal?.aborted ? e : new Problem(0, "the answer of the control plane was cut off", "it may be restarting");
+  }
 }
 
 /** change asks for a change. Its operation's ID makes a repetition harmless. */
@@ -84,4 +89,4 @@ export function reads(path: string): boolean {
 }
 
 /** mine reports whether who is signed in has asked for something. */
-export const mine = (x: { principal: string }) => !!session && x.principal === `${session.role}:${session.name}`;
+export const mine = (x: { principal?: string }) => !!session && x.principal === `${session.role}:${session.name}`;

@@ -9,7 +9,7 @@ import { count, hms, list, number, span } from "./words";
 const most = 1000; // rows that are kept
 
 type Row = { fact: Fact } | { gap: string; at: number };
-const seq = (r: Row) => ("fact" in r ? r.fact.seq : r.at);
+const seq = (r: Row) => ("fact" in r ? r.fact.seq ?? 0 : r.at);
 
 /** about says the most telling of an event's attributes. */
 function about(e: Fact): string {
@@ -56,23 +56,23 @@ export function Events() {
   const kept = useRef(rows);
   kept.current = rows;
   const flip = () => pause(paused ? undefined : kept.current);
-  useKeys({ p: { does: "pause, or go on", run: flip } });
+  useKeys({ p: { does: "pause or resume", run: flip } });
   const held = paused ?? over ?? rows, news = rows.length && held.length ? rows.filter((r) => seq(r) > seq(held[0]!)).length : 0;
   const words = text.toLowerCase().split(/\s+/).filter(Boolean), shown = held.filter((r) => !("fact" in r) || words.every((w) => JSON.stringify(r.fact).toLowerCase().includes(w)));
   return (
     <>
-      <Top title="Events">Every fact of the fabric in its order, as it is journaled. After a broken connection none is missing.</Top>
-      <div class="filter"><select aria-label="Type" value={type} onChange={(e) => setType(e.currentTarget.value)}>{["", "job.", "worker.", "action.", "schedule.", "array.", "token."].map((t) => <option value={t}>{t ? t.replace(".", "") : "every type"}</option>)}</select><input type="search" aria-label="Filter events" placeholder="Any word of an event" value={text} onInput={(e) => setText(e.currentTarget.value)} /><button class="btn small" aria-pressed={!!paused} onClick={flip}>{paused ? "Go on" : "Pause"}</button></div>
+      <Top title="Events">The journal's events, the newest first. After a lost connection, the list catches up.</Top>
+      <div class="filter"><select aria-label="Type" value={type} onChange={(e) => setType(e.currentTarget.value)}>{["", "job.", "worker.", "action.", "schedule.", "array.", "token."].map((t) => <option value={t}>{t ? t.replace(".", "") : "all types"}</option>)}</select><input type="search" aria-label="Filter events" placeholder="Any word of an event" value={text} onInput={(e) => setText(e.currentTarget.value)} /><button class="btn small" aria-pressed={!!paused} onClick={flip}>{paused ? "Resume" : "Pause"}</button></div>
       {news > 0 && <button class="news" onClick={() => { pause(undefined); setOver(undefined); }}>{number(news)} new</button>}
-      {!shown.length && <Empty title="No events yet">They appear here as they happen.</Empty>}
+      {!shown.length && <Empty title="No recent events match">New ones appear here as they happen.</Empty>}
       <ul class="stream" onMouseEnter={() => setOver(kept.current)} onMouseLeave={() => setOver(undefined)}>
-        {shown.slice(0, 400).map((r) => "fact" in r ? <Line key={r.fact.seq} e={r.fact} open={open === r.fact.seq} flip={() => setOpen(open === r.fact.seq ? 0 : r.fact.seq)} /> : <li class="heal" key={`gap${r.at}${r.gap}`}><span /><span>{hms(Date.now())}</span><span>gap</span><span>{r.gap}</span></li>)}
+        {shown.slice(0, 400).map((r) => "fact" in r ? <Line key={r.fact.seq} e={r.fact} open={open === r.fact.seq} flip={() => setOpen(open === r.fact.seq ? 0 : seq(r))} /> : <li class="heal" key={`gap${r.at}${r.gap}`}><span /><span>{hms(Date.now())}</span><span>gap</span><span>{r.gap}</span></li>)}
       </ul>
     </>
   );
 }
 
 function Line({ e, open, flip }: { e: Fact; open: boolean; flip: () => void }) {
-  const [kind, id] = [e.entity_id.slice(0, e.entity_id.indexOf(":")), e.entity_id.slice(e.entity_id.indexOf(":") + 1)];
-  return <li><button class="soft link" aria-expanded={open} aria-label={`Event ${e.seq}, whole`} onClick={flip}>{number(e.seq)}</button><span class="soft">{hms(e.ts)}</span><span>{e.event_type}</span><span class="cut">{kind === "job" ? <a href={jobPage(id)}>{id}</a> : id} <span class="soft">{about(e)}</span></span>{open && <pre class="well preview whole">{JSON.stringify(e, null, 1)}</pre>}</li>;
+  const [kind, id] = [e.entity_id.split(":", 1)[0], e.entity_id.slice(e.entity_id.indexOf(":") + 1)];
+  return <li><button class="soft link" aria-expanded={open} aria-label={`Event ${e.seq}, whole`} onClick={flip}>{number(e.seq ?? 0)}</button><span class="soft">{hms(e.ts)}</span><span>{e.event_type}</span><span class="cut">{kind === "job" || kind === "array" ? <a href={jobPage(id)}>{id}</a> : e.entity_id} <span class="soft">{about(e)}</span></span>{open && <pre class="well preview whole" tabIndex={0}>{JSON.stringify(e, null, 1)}</pre>}</li>;
 }

@@ -3,11 +3,12 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { JobPage, ScheduleList, Status, WorkerList } from "./api.gen";
-import { address, change, job, may, operation, who } from "./api";
+import { address, may, who } from "./api";
+import { cancel, ended } from "./jobfacts";
 import { tryNow, useData, usePulse } from "./live";
 import { useNeeds } from "./needs";
-import { Ask, ask, attempt, Dialog, Mark, Message } from "./parts";
-import { go, jobPage, useRoute } from "./route";
+import { Ask, Dialog, Guard, Mark, Message } from "./parts";
+import { go, jobPage, useRoute, workerPage } from "./route";
 import { useSubmit } from "./submit";
 import { hour, number, span, zone } from "./words";
 
@@ -15,7 +16,7 @@ interface PageInfo { id: string; title: string; key: string; count?: string; rou
 
 const pages: (PageInfo | null)[] = [
   { id: "", title: "Overview", key: "o" }, { id: "jobs", title: "Jobs", key: "j" }, { id: "workers", title: "Workers", key: "w" },
-  { id: "surprise", title: "Surprise", key: "s", route: "GET /v1/entropy" }, { id: "actions", title: "Actions", key: "a" }, null,
+  { id: "anomalies", title: "Anomalies", key: "s", route: "GET /v1/entropy" }, { id: "actions", title: "Actions", key: "a" }, null,
   { id: "schedules", title: "Schedules", key: "t" }, { id: "events", title: "Events", key: "e" }, { id: "fabric", title: "Fabric", key: "f" },
 ];
 const offered = (p: PageInfo | null) => !p?.route || may(p.route);
@@ -39,20 +40,20 @@ export function Frame({ children }: { children: ComponentChildren }) {
   const jobs = status?.jobs ?? {}, open = ["scheduled", "pending", "assigned", "running", "lost", "retrying"].reduce((n, s) => n + (jobs[s] ?? 0), 0);
   const workers = status?.workers ?? {}, all = Object.entries(workers).reduce((n, [s, k]) => n + (s === "left" ? 0 : k), 0);
   const counts: Record<string, string> = {
-    "": needs.list.length ? String(needs.list.length) : "",
+    "": needs.total ? number(needs.total) : "",
     jobs: open ? number(open) : "",
     workers: all ? ((workers.alive ?? 0) === all ? String(all) : `${workers.alive ?? 0} of ${all}`) : "",
-    surprise: needs.odd.length ? String(needs.odd.length) : "",
-    actions: needs.approvals ? String(needs.approvals) : "",
+    anomalies: String(needs.anomalies.filter((d) => d.open).length || ""),
+    actions: String(needs.concerns.filter((c) => c.kind === "approval").length || ""),
   };
   const link = (p: PageInfo) => ({ href: href(p), "aria-current": page === p.id ? ("page" as const) : undefined });
   return (
     <>
-      <a class="skip" href="#main" onClick={(e) => { e.preventDefault(); document.getElementById("main")?.focus(); }}>To the content</a>
+      <a class="skip" href="#main" onClick={(e) => { e.preventDefault(); document.getElementById("main")?.focus(); }}>Skip to content</a>
       <aside class="rail">
         <a class="brand" href="/"><svg width="26" height="20" viewBox="0 0 26 20" aria-hidden="true" fill="none" stroke-width="2.6"><path d="M0 3h26" stroke="var(--thread)" /><path d="M0 10h8c6 0 5 7 10 7h8" stroke="var(--live)" /><path d="M0 17h10M16 10h10" stroke="var(--thread)" /></svg>Entropy</a>
         <nav aria-label="Pages">{pages.filter(offered).map((p) => (p ? <a key={p.id} {...link(p)}>{p.title}<span>{counts[p.id]}</span></a> : <hr />))}</nav>
-        <Pulse />
+        <Guard><Pulse /></Guard>
       </aside>
       <main class="sheet" id="main" tabIndex={-1}><Offline />{children}</main>
       <nav class="bottom" aria-label="Pages, short">{pages.filter((p) => p && offered(p)).slice(0, 5).map((p) => <a key={p!.id} {...link(p!)}><b>{counts[p!.id]?.replace(" of ", "/") || "·"}</b>{p!.title}</a>)}</nav>
@@ -80,7 +81,7 @@ function Offline() {
   if (p.on) return null;
   return (
     <div class="banner heal" role="status">
-      <Mark of="away" /><span><b>The control plane does not answer since {hour(p.heard)}.</b> What you see is {span(Math.max(1000, Date.now() - p.heard))} old. The jobs run on. Next try in {Math.max(0, Math.ceil((p.next - Date.now()) / 1000))} s.</span>
+      <Mark of="away" /><span><b>No answer from the control plane since {hour(p.heard)}.</b> What you see is {span(Math.max(1000, Date.now() - p.heard))} old. Jobs keep running. Next try in {Math.max(0, Math.ceil((p.next - Date.now()) / 1000))} s.</span>
       <button class="btn small" onClick={tryNow}>Try now</button>
     </div>
   );
@@ -136,7 +137,7 @@ function Keys() {
         e.preventDefault();
         return e.key === "/" ? setFind(true) : setHelp(true);
       }
-      const own = keys[e.key];
+      const own = e.key === "Enter" && (e.target as Element).closest?.("a, button, summary") ? undefined : keys[e.key];
       if (own) {
         e.preventDefault();
         own.run();
@@ -155,7 +156,7 @@ function Help({ close }: { close: () => void }) {
     set(!on);
   };
   const rows: [string, string][] = [["/ or Ctrl K", "find or do"], ...pages.flatMap((p): [string, string][] => (p ? [[`g ${p.key}`, p.title]] : [])), ...Object.entries(keys).map(([k, v]): [string, string] => [k, v.does])];
-  return <Dialog label="Keys" close={close}><div class="question"><h3>Keys</h3><dl class="keys">{rows.map(([k, t]) => <><dt><kbd>{k}</kbd></dt><dd>{t}</dd></>)}</dl><label class="check"><input type="checkbox" checked={on} onChange={flip} /> single keys are on</label><div class="btns"><button class="btn" onClick={close}>Close</button></div></div></Dialog>;
+  return <Dialog label="Keys" close={close}><div class="question"><h3>Keys</h3><dl class="keys">{rows.map(([k, t]) => <><dt><kbd>{k}</kbd></dt><dd>{t}</dd></>)}</dl><label class="check"><input type="checkbox" checked={on} onChange={flip} /> Enable single-key shortcuts</label><div class="btns"><button class="btn" onClick={close}>Close</button></div></div></Dialog>;
 }
 
 interface Choice { mark: string; text: string; about: string; run: () => unknown }
@@ -167,22 +168,22 @@ function Palette({ close }: { close: () => void }) {
     const timer = setTimeout(() => setLater(text.trim()), 120);
     return () => clearTimeout(timer);
   }, [text]);
-  const jobs = useData<JobPage>(later ? address("/v1/jobs", { search: later, limit: 7 }) : null).data?.jobs ?? [];
+  const jobs = useData<JobPage>(later ? address("/v1/jobs", { search: later, limit: 7, collapse: true }) : null, 30_000, true).data?.jobs ?? [];
   const workers = useData<WorkerList>("/v1/workers").data?.workers ?? [];
   const schedules = useData<ScheduleList>("/v1/schedules").data?.schedules ?? [];
   const choices = useMemo(() => {
     const words = text.trim().toLowerCase(), has = (s: string) => s.toLowerCase().includes(words);
     const all: Choice[] = [];
-    for (const p of pages) if (p && has(p.title)) all.push({ mark: "left", text: p.title, about: `page, g ${p.key}`, run: () => go(href(p)) });
+    for (const p of pages) if (p && offered(p) && has(p.title)) all.push({ mark: "left", text: p.title, about: `page, g ${p.key}`, run: () => go(href(p)) });
     if (may("POST /v1/jobs") && has("submit a job")) all.unshift({ mark: "pending", text: "Submit a job", about: "command, files, schedule", run: () => submit.open() });
     if (!words) return all;
-    for (const w of workers) if (has(w.id)) all.push({ mark: w.state === "alive" ? "alive" : "away", text: w.id, about: `host, ${w.state}`, run: () => go(`/ui/workers?find=${encodeURIComponent(w.id)}`) });
+    for (const w of workers) if (has(w.id)) all.push({ mark: w.state === "alive" ? "alive" : "away", text: w.id, about: `worker, ${w.state}`, run: () => go(workerPage(w.id)) });
     for (const s of schedules ?? []) if (has(s.name)) all.push({ mark: "scheduled", text: s.name, about: `schedule, ${s.cron}`, run: () => go(`/ui/schedules?name=${encodeURIComponent(s.name)}`) });
     for (const j of jobs) all.push({ mark: j.state, text: j.name || j.command?.join(" ") || j.id, about: `job, ${j.state}${j.worker_id ? ` on ${j.worker_id}` : ""}`, run: () => go(jobPage(j.id)) });
     const one = jobs[0];
-    if (one && may("POST /v1/jobs")) all.push({ mark: "retrying", text: `Run ${one.name || one.id} again`, about: "with changes", run: () => submit.open(one.spec) });
-    if (one && !["succeeded", "failed", "canceled"].includes(one.state) && may("POST /v1/jobs/{id}/cancel"))
-      all.push({ mark: "canceled", text: `Cancel ${one.name || one.id}`, about: "asks first", run: async () => (await ask(`Cancel ${one.name || one.id}?`, "What it has done is kept as far as it saved it.", "Cancel it")) && attempt(() => change(job(one.id, "/cancel"), operation()), "canceled") });
+    if (one && !one.array && may("POST /v1/jobs")) all.push({ mark: "retrying", text: `Run ${one.name || one.id} again`, about: "with changes", run: () => submit.open(one.spec) });
+    if (one && !ended(one.state) && may("POST /v1/jobs/{id}/cancel"))
+      all.push({ mark: "canceled", text: `Cancel ${one.name || one.id}`, about: "asks first", run: () => cancel(one) });
     all.push({ mark: "pending", text: `Jobs with “${text.trim()}”`, about: "all of them", run: () => go(address("/ui/jobs", { search: text.trim() })) });
     return all;
   }, [text, jobs, workers, schedules]);
@@ -196,12 +197,15 @@ function Palette({ close }: { close: () => void }) {
     if (by) {
       e.preventDefault();
       move((chosen + by + choices.length) % choices.length);
-    } else if (e.key === "Enter") run(choices[chosen]);
+    } else if (e.key === "Enter") {
+      e.preventDefault();
+      run(choices[chosen]);
+    }
   };
   return (
     <Dialog label="Go to or do" close={close}>
       <div class="pal">
-        <input role="combobox" aria-expanded="true" aria-controls="choices" aria-activedescendant={`choice${chosen}`} aria-label="Go to or do" placeholder="A job, a host, or what you want to do" value={text} onInput={(e) => { set(e.currentTarget.value); move(0); }} onKeyDown={press} autoFocus />
+        <input role="combobox" aria-expanded="true" aria-controls="choices" aria-activedescendant={`choice${chosen}`} aria-label="Go to or do" placeholder="A job, a worker, a page or a command" value={text} onInput={(e) => { set(e.currentTarget.value); move(0); }} onKeyDown={press} autoFocus />
         <ul role="listbox" id="choices" aria-label="What was found">{choices.slice(0, 14).map((c, i) => <li key={c.text + i} role="option" id={`choice${i}`} aria-selected={i === chosen} onClick={() => run(c)}><Mark of={c.mark} /><span class="cut">{c.text}</span><small>{c.about}</small></li>)}</ul>
       </div>
     </Dialog>

@@ -1,34 +1,30 @@
 import { useState } from "preact/hooks";
-import type { Artifact, Attempt, EntropySeries, Explanation, History, Job, JobPage } from "./api.gen";
-import { address, change, job, may, operation } from "./api";
+import type { Artifact, Attempt, BulkReply, EntropySeries, Explanation, History, Job, JobPage } from "./api.gen";
+import { address, change, job, may, operation, Problem } from "./api";
+import { ArrayOf } from "./array";
 import { Top, useKeys } from "./frame";
-import { ended, lasted, lostOn, took } from "./jobs";
+import { cancel, ended, lasted, lostOn, membersIn, owner, tallyText, title, took } from "./jobfacts";
 import { useData, usePulse } from "./live";
 import { Log } from "./log";
-import { ask, attempt, Beside, CopyButton, Do, Failure, Loading, Mark, Section, State, useWidth } from "./parts";
-import { jobPage, jobsPage } from "./route";
+import { attempt, Beside, CopyButton, Do, Failure, Guard, Loading, Mark, Section, useWidth } from "./parts";
+import { go, jobPage, jobsPage, workerPage } from "./route";
 import { useSubmit } from "./submit";
 import { usualOf } from "./usual";
 import { ago, count, duration, hm, hms, hour, ms, number, Plain, size, span } from "./words";
 
-interface Members { count: number; first: number; last: number; states: Record<string, number> }
-/** members returns how the members of an array stand, of the job that stands for one. */
-const members = (j: Job) => (j.array && "states" in j.array ? (j.array as unknown as Members) : undefined);
-
 export function OneJob({ id }: { id: string }) {
   const { data: j, error } = useData<Job>(job(id), 10_000);
-  const x = useData<Explanation>(j && !ended(j.state) ? job(id, "/explain") : null, 10_000).data;
-  const series = useData<EntropySeries>(j?.name ? `/v1/entropy/series/${encodeURIComponent("jobs:" + j.name)}/attempt` : null, 300_000).data;
+  const x = useData<Explanation>(j && !j.array && !ended(j.state) ? job(id, "/explain") : null, 10_000).data;
+  const series = useData<EntropySeries>(j?.name ? `/v1/entropy/series/${encodeURIComponent("jobs:" + j.name)}/attempt?optional=true` : null, 300_000).data;
   const submit = useSubmit();
   usePulse(5000);
-  const cancel = async () => j && (await ask(`Cancel ${j.name || j.id}?`, j.state === "running" ? `It has run for ${span(took(j))}. ${j.checkpoints?.length ? "Its newest checkpoint is kept." : "What it did is lost."}` : "It has not begun.", "Cancel it", "Keep it")) && attempt(() => change(job(id, "/cancel"), operation()), "canceled");
-  useKeys({ r: { does: "run it again, with changes", run: () => j && submit.open(j.spec) }, c: { does: "cancel it (asks)", run: () => void cancel() } });
+  useKeys({ r: { does: "run it again, with changes", run: () => j && !j.array && submit.open(j.spec) }, c: { does: "cancel it (asks first)", run: () => void (j && !ended(j.state) && cancel(j)) } });
   if (error && !j) return <><Top title="A job" /><Failure error={error} title="This job cannot be shown" /></>;
   if (!j) return <><Top title="A job" /><Loading /></>;
-  const many = members(j), u = series && usualOf(series), name = j.name || j.handler || j.command?.join(" ") || j.id, over = ended(j.state);
+  const many = j.array, u = series && usualOf(series), name = title(j), over = ended(j.state);
   const priority = async () => {
     const p = prompt("Priority, from -100 to 100; higher is sooner", String(j.priority));
-    if (p !== null && p.trim() !== "") await attempt(() => change(job(id, "/prioritize"), { ...operation(), priority: Number(p) }), "the priority is changed");
+    if (p !== null && p.trim() !== "") await attempt(() => change(job(id, "/prioritize"), { ...operation(), priority: Number(p) }), "priority changed");
   };
   return (
     <>
@@ -36,22 +32,25 @@ export function OneJob({ id }: { id: string }) {
         <div class="facts">
           {j.tenant !== "default" && <a href={jobsPage({ tenant: j.tenant })}>{j.tenant}</a>}<span>queue <b>{j.queue}</b></span><span>priority <b>{j.priority}</b></span>
           {Object.entries(j.labels ?? {}).map(([k, v]) => (k === "schedule" ? <a href={`/ui/schedules?name=${encodeURIComponent(v)}`}>schedule {v}</a> : <a href={jobsPage({ label: `${k}=${v}` })}>{k}={v}</a>))}
-          {j.retry_of && <a href={jobPage(j.retry_of)}>run again from another</a>}{j.spec.array && <a href={jobPage(j.spec.array.of)}>member {j.spec.array.index} of an array</a>}
+          {j.retry_of && <a href={jobPage(j.retry_of)}>retry of an earlier job</a>}{j.spec.array && <a href={jobPage(j.spec.array.of)}>member {j.spec.array.index} of an array</a>}
+          {j.worker_id && <a href={workerPage(j.worker_id)}>worker {j.worker_id}</a>}{j.principal && <a href={jobsPage({ user: owner(j) })}>by {owner(j)}</a>}
           {j.number && <span>job <b>{j.number}</b></span>}
-          <span class="mono">{j.id} <CopyButton text={j.id} /></span>
+          <span class="mono wraps">{j.id} <CopyButton text={j.id} /></span>
         </div>}>
         <Mark of={x?.never ? "never" : j.state} /> {sentence(j, x, u)}
       </Top>
       <div class="btns acts">
-        {over && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => { const n = await change<Job>(job(id, "/retry"), operation()); location.assign(jobPage(n.id)); })}>Run again</Do>}
+        {over && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
+        {over && !!j.checkpoints?.length && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume from checkpoint</Do>}
         {may("POST /v1/jobs") && !many && <button class="btn change" onClick={() => submit.open(j.spec)}>Run again with changes</button>}
         {!over && <><Do route="POST /v1/jobs/{id}/prioritize" run={priority}>Priority</Do>
-          {j.held ? <Do route="POST /v1/jobs/{id}/release" run={() => attempt(() => change(job(id, "/release"), operation()), "released")}>Release</Do> : <Do route="POST /v1/jobs/{id}/hold" run={() => attempt(() => change(job(id, "/hold"), operation()), "held")}>Hold</Do>}
-          <Do route="POST /v1/jobs/{id}/cancel" run={cancel}>Cancel</Do></>}
+          {(j.held || many) && <Do route="POST /v1/jobs/{id}/release" run={() => attempt(() => change(job(id, "/release"), operation()), "released")}>Release</Do>}
+          {!j.held && <Do route="POST /v1/jobs/{id}/hold" run={() => attempt(() => change(job(id, "/hold"), operation()), "held")}>Hold</Do>}
+          <Do route="POST /v1/jobs/{id}/cancel" run={() => cancel(j)}>Cancel</Do></>}
       </div>
       {x && (x.causes?.length ?? 0) > 0 && j.state !== "running" && <section aria-label="Why it does not run"><ul class="rows why">{x.causes!.map((c) => <li>{Plain(c.text)}.{c.fix && <> <code class="mono soft">{c.fix}</code></>}</li>)}</ul></section>}
-      {many ? <ArrayOf j={j} m={many} /> : <One j={j} series={series} />}
-      <Around j={j} />
+      <Guard>{many ? <ArrayOf j={j} m={many} /> : <One j={j} series={series} />}</Guard>
+      <Guard><Around j={j} /></Guard>
     </>
   );
 }
@@ -61,7 +60,7 @@ function far(j: Job) {
   const p = j.progress;
   if (!p) return "";
   const done = p.total ? (p.total === 100 ? `${p.done ?? 0}%` : `${number(p.done ?? 0)} of ${number(p.total)}`) : p.done ? number(p.done) : "";
-  return ` It says: ${[done, p.note].filter(Boolean).join(", ")}.`;
+  return ` Progress: ${[done, p.note].filter(Boolean).join(", ")}.`;
 }
 
 /** hostsOf names the hosts of an attempt on several, in words. */
@@ -71,14 +70,13 @@ function hostsOf(a?: Attempt) {
 }
 
 function sentence(j: Job, x?: Explanation, u?: { half: number }) {
-  const a = j.attempts?.at(-1), lost = j.losses ? ` It was lost ${j.losses === 1 ? "once" : `${j.losses} times`}, and went on elsewhere.` : "";
-  const m = members(j);
-  if (m) return `An array of ${count(m.count, "job")}: ${Object.entries(m.states).map(([s, n]) => `${number(n)} ${s}`).join(", ")}.`;
+  const a = j.attempts?.at(-1), lost = j.losses ? ` It was lost ${j.losses === 1 ? "once" : `${j.losses} times`} and restarted.` : "";
+  if (j.array) return `An array of ${count(j.array.count, "job")}: ${tallyText(j.array)}.`;
   switch (j.state) {
     case "running":
-      return `Runs on ${hostsOf(a) ?? j.worker_id} since ${hm(a?.started_at)}${u ? `, usually done at about ${hm(ms(a?.started_at) + u.half)}` : ""}.${far(j)}${lost}`;
+      return `Running on ${hostsOf(a) ?? j.worker_id} since ${hm(a?.started_at)}${u ? `, usually done at about ${hm(ms(a?.started_at) + u.half)}` : ""}.${far(j)}${lost}`;
     case "succeeded":
-      return `Succeeded ${ago(j.finished_at)}, in ${span(took(j))}${j.worker_id ? ` on ${hostsOf(a) ?? j.worker_id}` : ""}.${lost}`;
+      return `Succeeded ${ago(j.finished_at)}, in ${span(took(j) ?? 0)}${j.worker_id ? ` on ${hostsOf(a) ?? j.worker_id}` : ""}.${lost}`;
     case "failed":
       return `Failed ${ago(j.finished_at)} after ${count(j.attempt, "attempt")}: ${j.message || j.reason}.`;
     case "canceled":
@@ -90,27 +88,45 @@ function sentence(j: Job, x?: Explanation, u?: { half: number }) {
 function One({ j, series }: { j: Job; series?: EntropySeries }) {
   const history = useData<History>("/v1/history?since=24h", 60_000).data, u = series && usualOf(series);
   const waits = waitsOf(j), last = j.checkpoints?.at(-1), a = j.attempts?.at(-1);
+  const attempts = (j.attempts ?? []).some((t) => t.started_at) && <Section title="Attempts"><Life j={j} away={history?.control ?? []} usual={u?.half} /><Lens j={j} /></Section>;
   return (
     <>
-      {(j.attempts ?? []).some((t) => t.started_at) && <Section title="Attempts"><Life j={j} away={history?.control ?? []} usual={u?.half} /><Lens j={j} /></Section>}
+      {j.state !== "failed" && attempts}
       <div class="cols">
         <Section class="c8" title="Log"><Log j={j} /></Section>
         <div class="c4 side">
           <Results j={j} />
-          {last && <Section title="Saved state"><ul class="rows"><li class="two"><span>Checkpoint {last.seq}</span><span class="soft">{ago(last.at)}</span><p class="soft whole">{size(last.size)} in {count(last.files, "file")}, of which {size(last.uploaded)} were new.{j.state === "running" && ` A loss now costs ${span(Date.now() - ms(last.at))}.`}</p></li></ul></Section>}
+          {(last || j.checkpoint_refused) && <Section title="Checkpoints"><Checkpoints j={j} /></Section>}
           {waits.length > 0 && <Section title="Why it waited"><ul class="rows">{waits.map((w) => <li class="two"><span>{hms(w.from)}</span><b>{span(w.to - w.from)}</b><p class="soft whole">{w.why}</p></li>)}</ul></Section>}
-          {u && <Section title="How long it takes"><Beside took={lasted(j)} usual={u} alive={j.state === "running"} width={260} /><p class="soft">{j.started_at && `${span(lasted(j))}${j.state === "running" ? " so far" : ""}. `}Half of its runs take {span(u.half)}, nearly all {span(u.low)} to {span(u.high)}.</p></Section>}
-          {a?.usage && <Section title="What it used"><dl class="facts-list"><dt>Processor</dt><dd>{`${span(duration(a.usage.user_cpu) + duration(a.usage.system_cpu))} of processor time`}</dd>{a.usage.max_memory_bytes || a.usage.max_rss_bytes ? <><dt>Memory</dt><dd>{size(a.usage.max_memory_bytes || a.usage.max_rss_bytes)} at most</dd></> : null}</dl></Section>}
-          <Section title="What was asked"><dl class="facts-list">
+          {u && <Section title="Usual duration"><Beside took={lasted(j)} usual={u} alive={j.state === "running"} width={260} /><p class="soft">{j.started_at && `${span(lasted(j))}${j.state === "running" ? " so far" : ""}. `}Half of its runs take {span(u.half)}, nearly all {span(u.low)} to {span(u.high)}.</p></Section>}
+          {a?.usage && <Section title="Resource usage"><dl class="facts-list"><dt>CPU</dt><dd>{`${span(duration(a.usage.user_cpu) + duration(a.usage.system_cpu))} of CPU time`}</dd>{a.usage.max_memory_bytes || a.usage.max_rss_bytes ? <><dt>Memory</dt><dd>{size(a.usage.max_memory_bytes || a.usage.max_rss_bytes || 0)} at its peak</dd></> : null}</dl></Section>}
+          <Section title="Specification"><dl class="facts-list">
             {j.command && <><dt>Command</dt><dd class="mono wraps">{j.command.join(" ")}</dd></>}{j.spec.image && <><dt>Image</dt><dd class="mono wraps">{j.spec.image}</dd></>}
             {j.spec.secrets && <><dt>Secrets</dt><dd class="mono wraps">{Object.entries(j.spec.secrets).map((s) => s.join("=")).join(" ")}</dd></>}
             {j.spec.nodes && <><dt>Hosts</dt><dd>{j.spec.nodes.least ? `${j.spec.nodes.least} to ` : ""}{j.spec.nodes.most}</dd></>}
             {j.spec.resources && <><dt>Resources</dt><dd>{Object.entries(j.spec.resources).map(([k, v]) => `${k} ${k === "mem" ? size(Number(v)) : v}`).join(", ")}{j.spec.gpu && `, ${j.spec.gpu}`}</dd></>}
-            <dt>Submitted</dt><dd>{hm(j.created_at)}{j.principal && ` by ${j.principal}`}</dd></dl></Section>
+            {j.spec.run_timeout && <><dt>Time limit</dt><dd>{j.spec.run_timeout}</dd></>}<dt>Submitted</dt><dd>{hm(j.created_at)}</dd></dl></Section>
         </div>
       </div>
+      {j.state === "failed" && attempts}
     </>
   );
+}
+
+/** resume runs a job again from its newest checkpoint, as entropy retry --resume does. */
+const resume = (j: Job) => attempt(async () => {
+  const item = (await change<BulkReply>("/v1/bulk", { verb: "retry", resume: true, ids: [j.id], operation: operation() })).items?.[0];
+  if (!item?.new) throw new Problem(409, item?.error?.message ?? "the job was not retried", item?.error?.hint);
+  go(jobPage(item.new));
+});
+
+function Checkpoints({ j }: { j: Job }) {
+  return <>
+    {j.checkpoint_refused && <p class="need">The last one was not saved: {j.checkpoint_refused}</p>}
+    <ul class="rows">{j.checkpoints?.toReversed().map((c, i) => (
+      <li class="two"><span>Checkpoint {c.seq} <span class="soft">{ago(c.at)}</span></span><a href={job(j.id, `/checkpoints/${c.manifest.sha256}`)} download={`${j.name || j.id}-checkpoint-${c.seq}.tar`} aria-label={`Download checkpoint ${c.seq}`}>Download</a>
+        <p class="soft whole">{size(c.size)} in {count(c.files, "file")}, from {c.from ? "an earlier job" : `attempt ${c.attempt}`}.{i === 0 && j.state === "running" && ` A loss now costs ${span(Date.now() - ms(c.at))}.`}</p></li>))}</ul>
+  </>;
 }
 
 /** waitsOf are the spans in which the job could have run and did not. */
@@ -120,9 +136,9 @@ function waitsOf(j: Job) {
   for (const a of j.attempts ?? []) {
     const to = ms(a.assigned_at);
     let why = a.waited ? Plain(a.waited) : "";
-    if (before?.end === "lost") why = `${lostOn(before)} fell silent: until its lease had ended and there was a place elsewhere${a.waited ? `. ${Plain(a.waited)}` : ""}`;
-    else if (before?.end === "failed") why ||= "The pause after an attempt that failed";
-    if (to - from > 1000) out.push({ from, to, why: why || "For its turn" });
+    if (before?.end === "lost") why = `${lostOn(before)} was lost: waited for its lease to expire and for another worker${a.waited ? `. ${Plain(a.waited)}` : ""}`;
+    else if (before?.end === "failed") why ||= "Backoff after a failed attempt";
+    if (to - from > 1000) out.push({ from, to, why: why || "Queued" });
     from = ms(a.silent_since || a.ended_at);
     before = a;
   }
@@ -186,17 +202,17 @@ function Lens({ j }: { j: Job }) {
   );
 }
 
-const link = (j: Job, f: Artifact, n?: number) => address(job(j.id, "/artifacts/" + f.name.split("/").map(encodeURIComponent).join("/")), { attempt: n });
+const link = (j: Job, f: Artifact) => job(j.id, "/artifacts/" + f.name.split("/").map(encodeURIComponent).join("/"));
 
 function Results({ j }: { j: Job }) {
   const [open, set] = useState(""), files = j.artifacts ?? [], left = (j.attempts ?? []).filter((a) => a.artifacts?.length && a.end !== "succeeded").at(-1);
-  const rows = (list: Artifact[], n?: number) => <ul class="rows">{list.slice(0, 100).map((f) => <li class="two" key={f.name}><button class="link cut" aria-expanded={open === f.name} onClick={() => set(open === f.name ? "" : f.name)}>{f.name}</button><a class="soft num" href={link(j, f, n)} download={f.name.split("/").pop()} aria-label={`Download ${f.name}`}>{size(f.size)} ↓</a>{open === f.name && <Preview from={link(j, f, n)} f={f} />}</li>)}</ul>;
+  const rows = (list: Artifact[]) => <ul class="rows">{list.slice(0, 100).map((f) => <li class="two" key={f.name}><button class="link cut" aria-expanded={open === f.name} onClick={() => set(open === f.name ? "" : f.name)}>{f.name}</button><a class="soft num" href={link(j, f)} download={f.name.split("/").pop()} aria-label={`Download ${f.name}`}>{size(f.size)} ↓</a>{open === f.name && <Preview from={link(j, f)} f={f} />}</li>)}</ul>;
   return (
     <Section title="Results" aside={files.length > 1 && <a href={job(j.id, "/artifacts.tar")} download={`${j.name || j.id}.tar`}>All as tar</a>}>
-      {files.length > 0 ? rows(files) : <p class="soft">{j.spec.artifacts?.length ? <>{ended(j.state) ? "It left none of " : "Kept when it ends: "}<span class="mono">{j.spec.artifacts.join(", ")}</span></> : "It keeps no files. Name them with --artifact."}</p>}
-      {!files.length && left && <><p class="soft">Attempt {left.number}, which did not succeed, left:</p>{rows(left.artifacts, left.number)}</>}
+      {files.length > 0 ? rows(files) : <p class="soft">{j.spec.artifacts?.length ? <>{ended(j.state) ? "No files matched " : "Kept when it ends: "}<span class="mono">{j.spec.artifacts.join(", ")}</span></> : "It keeps no files. Name them with --artifact."}</p>}
+      {!files.length && left && <p class="soft wraps">Attempt {left.number} did not succeed, but left {left.artifacts?.slice(0, 10).map((f) => f.name).join(", ")}. <a class="in-text" href={address(job(j.id, "/artifacts.tar"), { attempt: left.number })} download={`${j.name || j.id}-attempt-${left.number}.tar`}>Download its files</a></p>}
       {files.length > 100 && <p class="soft">and {number(files.length - 100)} more</p>}
-      {j.result != null && <pre class="well preview">{JSON.stringify(j.result, null, 1)}</pre>}
+      {j.result != null && <pre class="well preview" tabIndex={0}>{JSON.stringify(j.result, null, 1)}</pre>}
       {files.length > 0 && <div class="well copy"><code class="mono cut">entropy artifacts get {j.id}</code><CopyButton text={`entropy artifacts get ${j.id}`} /></div>}
     </Section>
   );
@@ -216,10 +232,10 @@ function Preview({ from, f }: { from: string; f: Artifact }) {
         return set(<img src={URL.createObjectURL(new Blob([b], { type: images[kind] }))} alt={f.name} />);
       }
       const b = new Uint8Array(await (await fetch(from, { headers: f.size > glance ? { Range: `bytes=0-${glance - 1}` } : {} })).arrayBuffer());
-      if (b.subarray(0, 4096).some((c) => c === 0)) return set(<p class="soft">It is no text.</p>);
+      if (b.subarray(0, 4096).some((c) => c === 0)) return set(<p class="soft">This is a binary file.</p>);
       const text = new TextDecoder().decode(b), cut = f.size > glance ? `the first ${size(glance)} of ${size(f.size)}` : "";
       if (kind === "csv" || kind === "tsv") return set(<><Table text={text} />{cut && <p class="soft">{cut}</p>}</>);
-      set(<><pre class="well preview">{text}</pre>{cut && <p class="soft">{cut}</p>}</>);
+      set(<><pre class="well preview" tabIndex={0}>{text}</pre>{cut && <p class="soft">{cut}</p>}</>);
     });
   }
   return <div class="whole">{it ?? <p class="soft">Loading</p>}</div>;
@@ -227,48 +243,34 @@ function Preview({ from, f }: { from: string; f: Artifact }) {
 
 /** cells reads a line of a table whose fields may be quoted. */
 function cells(line: string, by: string): string[] {
-  const out = [""];
+  const out: string[] = [];
+  let cell = "";
   for (let i = 0, quoted = false; i < line.length; i++) {
-    const c = line[i]!;
-    if (c === '"' && quoted && line[i + 1] === '"') out[out.length - 1] += line[++i];
+    const c = line[i];
+    if (c === '"' && quoted && line[i + 1] === '"') cell += line[++i];
     else if (c === '"') quoted = !quoted;
-    else if (c === by && !quoted) out.push("");
-    else out[out.length - 1] += c;
+    else if (c === by && !quoted) {
+      out.push(cell);
+      cell = "";
+    } else cell += c;
   }
-  return out;
+  return [...out, cell];
 }
 
 function Table({ text }: { text: string }) {
   const rows = text.replace(/^\ufeff/, "").split(/\r?\n/).filter(Boolean).slice(0, 51), head = rows[0] ?? "";
   const by = [",", ";", "\t"].sort((a, b) => head.split(b).length - head.split(a).length)[0]!;
-  return <div class="scroll preview"><table><thead><tr>{cells(head, by).map((c) => <th>{c}</th>)}</tr></thead><tbody>{rows.slice(1).map((r) => <tr>{cells(r, by).map((c) => <td>{c}</td>)}</tr>)}</tbody></table></div>;
-}
-
-function ArrayOf({ j, m }: { j: Job; m: Members }) {
-  const page = useData<JobPage>(address("/v1/jobs", { array: j.id, limit: 1000 }), 10_000).data?.jobs ?? [];
-  const by = new Map(page.map((k) => [k.spec.array?.index, k]));
-  const order = ["succeeded", "running", "assigned", "retrying", "lost", "pending", "scheduled", "canceled", "failed"];
-  const color: Record<string, string> = { succeeded: "thread", running: "live", assigned: "live", retrying: "heal", lost: "heal", failed: "need" };
-  const gaps = m.last - m.first + 1 > m.count; // a list of indexes, or the retry of some members
-  const shown = gaps ? page.map((k) => k.spec.array!.index).sort((a, b) => a - b) : [...Array(Math.min(m.count, 1000)).keys()].map((i) => m.first + i);
-  return (
-    <Section title="Its jobs" aside={<a href={jobsPage({ array: j.id })}>As a list</a>}>
-      <div class="parts-bar" role="img" aria-label={order.filter((s) => m.states[s]).map((s) => `${m.states[s]} ${s}`).join(", ")}>{order.map((s) => m.states[s] && <i style={{ flex: m.states[s], background: `var(--${color[s] ?? "line"})` }} title={`${m.states[s]} ${s}`} />)}</div>
-      <div class="legend">{order.map((s) => m.states[s] && <a href={jobsPage({ array: j.id, state: s })}><State of={s} word={`${number(m.states[s]!)} ${s}`} /></a>)}</div>
-      <div class="members">{shown.map((i) => { const k = by.get(i); return k ? <a href={jobPage(k.id)} title={`${i}: ${k.state}`} aria-label={`${i}, ${k.state}`} style={{ background: `var(--${color[k.state] ?? "line"})` }} /> : <i title={`${i}`} />; })}</div>
-      {m.count > 1000 && <p class="soft">The newest 1,000 of {number(m.count)} are drawn.</p>}
-    </Section>
-  );
+  return <div class="scroll preview" tabIndex={0}><table><thead><tr>{cells(head, by).map((c) => <th>{c}</th>)}</tr></thead><tbody>{rows.slice(1).map((r) => <tr>{cells(r, by).map((c) => <td>{c}</td>)}</tr>)}</tbody></table></div>;
 }
 
 /** Around draws what the job waits for, and what waits for it. */
 function Around({ j }: { j: Job }) {
   const after = j.spec.after ?? [], of = j.spec.array?.of;
-  const found = useData<JobPage>(address("/v1/jobs", { search: j.id, limit: 20 }), 30_000).data?.jobs ?? [];
+  const found = useData<JobPage>(address("/v1/jobs", { search: j.id, limit: 20, collapse: true }), 30_000).data?.jobs ?? [];
   const next = found.filter((k) => k.spec.after?.some((d) => d.job === j.id || d.job === of));
   if (!after.length && !next.length) return null;
   return (
-    <Section title="Before and after it"><div class="flow">
+    <Section title="Dependencies"><div class="flow">
       <ul>{after.slice(0, 12).map((d) => <Neighbor id={d.job} key={d.job} />)}{after.length > 12 && <li class="soft">and {after.length - 12} more</li>}</ul>
       {after.length > 0 && <span aria-hidden="true">→</span>}<b class="node"><Mark of={j.state} />{j.name || "this job"}</b>{next.length > 0 && <span aria-hidden="true">→</span>}
       <ul>{next.slice(0, 12).map((k) => <li key={k.id}><a class="node" href={jobPage(k.id)}><Mark of={k.state} />{k.name || k.id}</a></li>)}</ul>

@@ -1,254 +1,174 @@
-import { useEffect, useRef, useState } from "preact/hooks";
-import type { Attempt, BulkReply, Explanation, Job, JobPage, Status } from "./api.gen";
-import { address, change, get, job, may, operation, Problem } from "./api";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import type { BulkReply, Explanation, Job, JobFilter, JobPage, Status } from "./api.gen";
+import { change, get, job, may, operation } from "./api";
+import { asBody, Filter, filterOf, narrow, resolved, Views } from "./filter";
 import { Top, useKeys } from "./frame";
-import { refresh, useData, usePulse } from "./live";
-import { useNeeds } from "./needs";
-import { ask, attempt, Beside, Bits, Empty, Failure, Loading, Mark, State, tell } from "./parts";
-import { go, jobPage, useRoute } from "./route";
+import { cancel, ended, lasted, membersIn, openStates, owner, Progress, tallyText, title, took } from "./jobfacts";
+import { useData, usePulse } from "./live";
+import { ask, attempt, Beside, Empty, Failure, Guard, Loading, Mark, State, tell, usePhone, type Usual } from "./parts";
+import { go, jobPage, jobsPage, useRoute, workerPage } from "./route";
 import { useSubmit } from "./submit";
 import { useUsual } from "./usual";
 import { ago, count, hm, list, ms, number, span } from "./words";
 
-const open = "scheduled,pending,assigned,running,lost,retrying";
-/** lostOn is the host that an attempt was lost with. */
-export const lostOn = (a: Attempt) => a.members?.find((m) => m.end === "lost")?.worker_id ?? a.worker_id;
+/** The list is always the answer to one request, which grows through these sizes as it is
+ * scrolled. Rows can therefore never be left over from another filter or an earlier state. */
+const sizes = [100, 300, 1000];
+const explained = 40; // waiting jobs on the screen whose reason is requested
 
-export const ended = (s: string) => ["succeeded", "failed", "canceled"].includes(s);
-const views = [
-  { title: "All", query: {} as Record<string, string> }, { title: "Not ended", query: { state: open } }, { title: "Running", query: { state: "running" } },
-  { title: "Waiting", query: { state: "pending,scheduled,retrying,lost" } }, { title: "Failed", query: { state: "failed" } }, { title: "Succeeded", query: { state: "succeeded" } },
-];
-const saved = (): { title: string; query: Record<string, string> }[] => JSON.parse(localStorage.getItem("views") ?? "[]");
-const fields = ["state", "queue", "tenant", "name", "array", "label", "search"];
-
-/** took is how long a job ran or waits, in ms. */
-export const took = (j: Job) => {
-  const a = j.attempts?.at(-1);
-  if (j.state === "running") return Date.now() - ms(a?.started_at ?? j.started_at);
-  if (ended(j.state)) return j.started_at ? ms(j.finished_at) - ms(j.started_at) : 0;
-  return Date.now() - ms(j.eligible_at ?? j.created_at);
-};
-
-/** lasted is how long the newest attempt ran, in ms: what is compared with what is usual. */
-export const lasted = (j: Job) => {
-  const a = j.attempts?.findLast((t) => t.started_at);
-  return a ? (a.ended_at ? ms(a.ended_at) : Date.now()) - ms(a.started_at) : 0;
-};
-
-/** pageSize is how many jobs are asked for at once, and row how tall one is in px. */
-const pageSize = 100;
-
-function useJobs(query: URLSearchParams) {
-  const key = fields.flatMap((f) => query.getAll(f).map((v) => `${f}=${encodeURIComponent(v)}`)).join("&");
-  const [state, set] = useState<{ key: string; jobs: Job[]; next: string | null; back?: string; error?: Problem }>({ key: "-", jobs: [], next: null });
-  const busy = useRef(false), ref = useRef(state);
-  ref.current = state;
-  const first = useData<JobPage>(`/v1/jobs?limit=${pageSize}&${key}`);
-  useEffect(() => {
-    // The newest page follows the fabric; what was loaded behind it stays.
-    const page = first.data?.jobs;
-    if (!page) return first.error ? set((s) => ({ ...s, key, error: first.error })) : undefined;
-    set((s) => {
-      const ids = new Set(page.map((j) => j.id)), fresh = s.key !== key || s.jobs.length <= page.length;
-      return fresh ? { key, jobs: page, next: first.data!.next } : { ...s, jobs: [...page, ...s.jobs.filter((j) => !ids.has(j.id) && j.created_at < page.at(-1)!.created_at)], error: undefined };
-    });
-  }, [first.data, first.error, key]);
-  const more = async () => {
-    const s = ref.current;
-    if (busy.current || !s.next) return;
-    busy.current = true;
-    try {
-      const page = await get<JobPage>(`/v1/jobs?limit=${pageSize}&cursor=${s.next}&${key}`);
-      set((now) => (now.key === s.key ? { ...now, jobs: [...now.jobs, ...(page.jobs ?? [])], next: page.next } : now));
-    } catch (e) {
-      if (e instanceof Problem) tell(e.message, true);
-    }
-    busy.current = false;
-  };
-  return { ...state, ready: state.key === key, more, key };
+export function Jobs() {
+  const { query } = useRoute(), s = useData<Status>("/v1/status").data?.jobs, n = (state: string) => number(s?.[state] ?? 0);
+  const written = filterOf(query).toString(), filter = useMemo(() => resolved(new URLSearchParams(written)).toString(), [written]);
+  const sort = query.get("sort") ?? "-number", cursor = query.get("cursor") ?? "";
+  return (
+    <>
+      <Top title="Jobs">{s && `${n("running")} running, ${number((s.pending ?? 0) + (s.scheduled ?? 0) + (s.retrying ?? 0) + (s.lost ?? 0))} waiting, ${n("succeeded")} succeeded, ${n("failed")} failed.`}</Top>
+      <Views query={query} />
+      <Filter query={query} csv={`/v1/jobs.csv?${filter}`} />
+      <Guard key={[filter, sort, cursor].join()}><List filter={filter} sort={sort} cursor={cursor} /></Guard>
+    </>
+  );
 }
 
-/** useReasons asks why the jobs that are seen do not run. */
+/** useReasons asks why the jobs on the screen do not run. */
 function useReasons(jobs: Job[]) {
   const [why, set] = useState<Record<string, Explanation>>({});
-  const wanted = jobs.filter((j) => j.state === "pending" && !j.held).map((j) => j.id), pulse = usePulse();
+  const wanted = jobs.filter((j) => j.state === "pending" && !j.held && !j.array).map((j) => j.id), pulse = usePulse();
   useEffect(() => {
     let gone = false;
-    const queue = wanted.slice(0, 40);
+    const queue = [...wanted];
     const work = async () => {
-      for (let id = queue.shift(); id && !gone; id = queue.shift())
-        try {
-          const x = await get<Explanation>(job(id, "/explain"));
-          if (!gone) set((w) => ({ ...w, [id!]: x }));
-        } catch {
-          // it may have started meanwhile
-        }
+      for (let id = queue.shift(); id && !gone; id = queue.shift()) {
+        const key = id, x = await get<Explanation>(job(id, "/explain")).catch(() => undefined); // the row stands without it
+        if (x && !gone) set((w) => ({ ...w, [key]: x }));
+      }
     };
-    void Promise.all([work(), work(), work()]);
+    void Promise.all([work(), work()]);
     return () => void (gone = true);
   }, [wanted.join(), Math.floor(pulse.heard / 15_000)]);
   return why;
 }
 
-export function Jobs() {
-  const { query } = useRoute(), s = useData<Status>("/v1/status").data?.jobs ?? {}, needs = useNeeds(), submit = useSubmit();
-  const list_ = useJobs(query), { jobs } = list_;
-  const [chosen, choose] = useState(new Set<string>()), [all, setAll] = useState(false), [at, move] = useState(-1), [mine, setMine] = useState(saved());
-  useEffect(() => { choose(new Set()); setAll(false); move(-1); }, [list_.key]);
-  const [from, setFrom] = useState(0), body = useRef<HTMLTableSectionElement>(null);
-  const tall = matchMedia("(max-width: 900px)").matches ? 58 : 36, room = Math.ceil(innerHeight / tall) + 20;
-  const to = Math.min(jobs.length, from + room), seen = jobs.slice(from, to);
+function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: string }) {
+  const [step, setStep] = useState(cursor ? sizes.length - 1 : 0), limit = sizes[step]!, phone = usePhone(), submit = useSubmit();
+  const { data, error, stale } = useData<JobPage>(`/v1/jobs?${filter}&${new URLSearchParams({ collapse: "true", sort, limit: String(limit), ...(cursor && { cursor }) })}`, 30_000, true);
+  const jobs = data?.jobs ?? [], grows = !!data?.next && !stale && jobs.length === limit && step < sizes.length - 1;
+  const [chosen, choose] = useState(new Set<string>()), [all, setAll] = useState(false), [at, move] = useState(-1), [top, setTop] = useState(0), box = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    const look = () => {
-      const top = body.current?.getBoundingClientRect().top ?? 0;
-      setFrom(Math.max(0, Math.floor((-top / tall - 10) / 10) * 10));
-      if (document.documentElement.scrollHeight - scrollY - innerHeight < 1200) void list_.more();
+    const scrolled = () => {
+      const r = box.current?.getBoundingClientRect();
+      if (!r?.height) return;
+      setTop(Math.max(0, Math.floor(((-r.top / r.height) * jobs.length) / 10) * 10));
+      if (grows && r.bottom - innerHeight < 600) setStep(step + 1);
     };
-    look();
-    addEventListener("scroll", look, { passive: true });
-    return () => removeEventListener("scroll", look);
-  }, [list_.key, jobs.length]);
-  const why = useReasons(seen), usual = useUsual(seen.map((j) => j.name ?? ""));
-  const odd = (j: Job) => (j.state === "running" || ended(j.state) ? needs.odd.find((d) => d.entity_id === `jobs:${j.name}` && d.step === "attempt") : undefined);
-
-  const show = (q: URLSearchParams | Record<string, string>) => go(address("/ui/jobs", q instanceof URLSearchParams ? Object.fromEntries([...new Set(q.keys())].map((k) => [k, q.getAll(k)])) : q), true);
-  const without = (key: string, value: string) => {
-    const q = new URLSearchParams(query);
-    q.delete(key, value);
-    show(q);
-  };
-  const search = (text: string) => {
-    const q = new URLSearchParams(query);
-    q.delete("search");
-    for (const word of text.trim().split(/\s+/)) {
-      const m = word.match(/^(queue|team|tenant|name|array|state)[:=](.+)$/);
-      if (m) q.set(m[1] === "team" ? "tenant" : m[1]!, m[2]!);
-      else if (word) q.set("search", [q.get("search"), word].filter(Boolean).join(" "));
-    }
-    show(q);
-  };
-  const same = (v: Record<string, string>) => new URLSearchParams(v).toString() === new URLSearchParams([...query].filter(([k]) => fields.includes(k))).toString();
-  const keep = () => {
-    const title = prompt("A name for this view")?.trim();
-    if (!title) return;
-    const next = [...mine.filter((v) => v.title !== title), { title, query: Object.fromEntries(query) }];
-    localStorage.setItem("views", JSON.stringify(next));
-    setMine(next);
-  };
-  const flip = (id: string) => choose((c) => { const n = new Set(c); if (!n.delete(id)) n.add(id); return n; });
-
-  const current = jobs[at];
-  const here = (f: (j: Job) => unknown) => () => current && f(current);
+    addEventListener("scroll", scrolled, { passive: true });
+    return () => removeEventListener("scroll", scrolled);
+  }, [grows, step, jobs.length]);
+  const seen = jobs.slice(top, top + explained), why = useReasons(seen), usual = useUsual(seen.flatMap((j) => (j.started_at && j.name ? [j.name] : [])));
+  const flip = (id: string) => { setAll(false); choose((c) => { const n = new Set(c); if (!n.delete(id)) n.add(id); return n; }); };
+  const none = () => { choose(new Set()); setAll(false); };
+  const onCurrent = (f: (j: Job) => unknown) => () => { const j = jobs[at]; if (j) f(j); };
+  const moveTo = (i: number) => { move(Math.max(0, Math.min(i, jobs.length - 1))); document.querySelector(`[data-at="${i}"]`)?.scrollIntoView({ block: "nearest" }); };
   useKeys({
-    j: { does: "the next job", run: () => { move(Math.min(at + 1, jobs.length - 1)); document.querySelector(`[data-at="${at + 1}"]`)?.scrollIntoView({ block: "nearest" }); } },
-    k: { does: "the job before", run: () => { move(Math.max(at - 1, 0)); document.querySelector(`[data-at="${at - 1}"]`)?.scrollIntoView({ block: "nearest" }); } },
-    Enter: { does: "open the job", run: here((j) => go(jobPage(j.id))) }, x: { does: "choose the job", run: here((j) => flip(j.id)) },
-    r: { does: "run the job again, with changes", run: here((j) => submit.open(j.spec)) }, c: { does: "cancel the job (asks)", run: here((j) => bulk("cancel", [j])) },
+    j: { does: "next job", run: () => moveTo(at + 1) }, k: { does: "previous job", run: () => moveTo(at - 1) },
+    Enter: { does: "open the job", run: onCurrent((j) => go(jobPage(j.id))) }, x: { does: "select the job", run: onCurrent((j) => flip(j.id)) },
+    r: { does: "run the job again, with changes", run: onCurrent((j) => j.array || submit.open(j.spec)) }, c: { does: "cancel the job (asks first)", run: onCurrent((j) => ended(j.state) || cancel(j)) },
   });
-
-  const bulk = async (verb: string, picked: Job[], everything = false) => {
-    const filter: Record<string, unknown> = { states: query.get("state")?.split(",").filter(Boolean), labels: undefined };
-    for (const k of ["queue", "tenant", "name", "array", "search"]) if (query.get(k)) filter[k] = query.get(k);
-    const labels = query.getAll("label").map((l) => [l.slice(0, l.indexOf("=")), l.slice(l.indexOf("=") + 1)]);
-    if (labels.length) filter.labels = Object.fromEntries(labels);
-    if (everything && !filter.states && !Object.keys(filter).some((k) => filter[k])) filter.states = [...(verb === "retry" ? ["failed", "canceled"] : open.split(","))];
-    const what = everything ? { filter } : { ids: picked.map((j) => j.id) };
-    const done = { cancel: "canceled", retry: "run again", hold: "held", release: "released" }[verb]!, does = { cancel: "Cancel", retry: "Run again:", hold: "Hold", release: "Release" }[verb]!;
-    await attempt(async () => {
-      const n = everything ? (await change<BulkReply>("/v1/bulk", { verb, ...what, dry_run: true })).matched : picked.length;
-      if (!n) return tell("no job is meant", true);
-      const now = picked.filter((j) => j.state === "running"), spent = now.reduce((t, j) => t + took(j), 0), kept = now.filter((j) => j.checkpoints?.length).length;
-      const price = now.length ? `${count(now.length, "of them runs", "of them run")} now and ${now.length === 1 ? "has" : "have"} run for ${span(spent)} together. ${kept ? `${count(kept, "has", "have")} a checkpoint; the others would begin anew.` : "What they did is lost."}` : everything ? "Those that run now lose what they did since their last checkpoint." : "None of them runs now.";
-      const jobsN = count(n, "job");
-      if ((verb === "cancel" || n > 1) && !(await ask(`${does} ${jobsN}?`, verb === "cancel" ? price : `${jobsN} will be ${done}.`, `${does} ${jobsN}`, "Keep them"))) return;
-      const op = operation().operation_id;
-      let cursor = "", good = 0, bad = 0;
-      do {
-        const r: BulkReply = await change("/v1/bulk", { verb, ...(everything ? { filter: { ...filter, cursor: cursor || undefined } } : what), operation: { operation_id: op } });
-        for (const i of r.items ?? []) i.error ? bad++ : good++;
-        cursor = r.next;
-      } while (cursor);
-      tell(`${number(good)} ${done}${bad ? `; ${number(bad)} could not be` : ""}`, bad > 0 && !good);
-      choose(new Set());
-      setAll(false);
-      refresh();
-    });
-  };
-
-  const what = (j: Job) => {
-    const o = odd(j), x = why[j.id], u = usual(j.name), a = j.attempts?.at(-1);
-    if (j.held && !ended(j.state)) return <span class="soft">held until somebody releases it</span>;
-    if (j.state === "pending") return <span class={x?.never ? "need" : "soft"}>{x?.state === j.state ? (x.never ? "can never run: " : "") + x.summary : ""}</span>;
-    if (o) return <><Bits of={o.bits} /> <span class="soft">{o.why?.[0]}</span></>;
-    if (j.state === "running") return <span class="soft">{list(u && `usually done at about ${hm(ms(a?.started_at) + u.half)}`, j.losses > 0 && `lost ${j.losses === 1 ? "once" : `${j.losses} times`}, went on`) || `attempt ${j.attempt}`}</span>;
-    if (j.state === "succeeded" && j.artifacts?.length) return <a href={jobPage(j.id)}>{j.artifacts.length > 2 ? `${j.artifacts.length} files` : j.artifacts.map((f) => f.name).join(", ")}</a>;
-    if (j.state === "scheduled") return <span class="soft">{j.blocked ? "waits for other jobs" : j.spec?.not_before ? `not before ${hm(j.spec.not_before)}` : ""}</span>;
-    return <span class="soft">{j.message || j.reason || ""}</span>;
-  };
-  const gpus = (j: Job) => j.spec?.resources?.gpu;
-  const picked = jobs.filter((j) => chosen.has(j.id)), failures = s.failed ?? 0;
+  if (!data) return error ? <Failure error={error} title="The jobs cannot be listed" /> : <Loading />;
+  const states = asBody(new URLSearchParams(filter)).states, picked = jobs.filter((j) => chosen.has(j.id));
+  const further = () => { const q = new URLSearchParams(location.search); q.set("cursor", data.next ?? ""); go(`/ui/jobs?${q}`); };
+  const head = (key: string, text: string, c: string, first = key) => (
+    <th class={c} aria-sort={sort === key ? "ascending" : sort === `-${key}` ? "descending" : undefined}><button class="sort" onClick={() => narrow({ sort: sort === key ? `-${key}` : sort === `-${key}` ? key : first })}>{text}</button></th>
+  );
   return (
-    <>
-      <Top title="Jobs">{list(`${number(s.running ?? 0)} run`, `${number((s.pending ?? 0) + (s.scheduled ?? 0))} wait`, s.retrying ? `${number(s.retrying)} ${s.retrying === 1 ? "is" : "are"} tried again` : "")}. {failures > 0 && `${number(failures)} failed, of all that are on record.`}</Top>
-      <div class="chips" role="group" aria-label="Views">
-        {[...views, ...mine].map((v) => <button class="chip" aria-pressed={same(v.query)} onClick={() => show(v.query)}>{v.title}</button>)}
-        <button class="btn plain desk" onClick={keep}>Save this view</button>
-        {may("POST /v1/jobs") && <button class="btn first change push" onClick={() => submit.open()}>Submit a job</button>}
-      </div>
-      <form class="filter" role="search" onSubmit={(e) => { e.preventDefault(); const i = e.currentTarget.querySelector("input")!; search(i.value); }}>
-        {fields.filter((k) => k !== "search").flatMap((k) => query.getAll(k).map((v) => <span class="word">{k === "tenant" ? "team" : k} {v === open ? "not ended" : v} <button type="button" aria-label={`Remove ${k} ${v}`} onClick={() => without(k, v)}>×</button></span>))}
-        <input key={query.get("search") ?? ""} type="search" aria-label="Filter jobs" placeholder="Name, ID, host, word of the command, label=value, queue:gpu" defaultValue={query.get("search") ?? ""} onInput={(e) => { const t = e.currentTarget; clearTimeout((t as any).wait); (t as any).wait = setTimeout(() => document.activeElement === t && t.value !== (query.get("search") ?? "") && !/[:=]/.test(t.value) && search(t.value), 350); }} />
-        <button class="btn small desk" type="button" onClick={() => csv(jobs)}>CSV</button>
-      </form>
-      {list_.error && <Failure error={list_.error} title="The jobs cannot be listed" />}
-      {!list_.ready && !list_.error && <Loading />}
-      {list_.ready && !jobs.length && !list_.next && <Empty title="No such jobs" command={query.size ? undefined : "entropy submit -- echo hello"}>{query.size ? "Remove a word of the filter to see more." : "A job is a command. This one says hello:"}</Empty>}
-      {jobs.length > 0 && (
-        <table class="desk jobs">
-          <thead><tr><th><span class="sr">Choose</span></th><th>State</th><th>Name</th><th>Why, or what came of it</th><th>Where</th><th>Time, beside usual</th><th class="num">For</th><th class="num">Submitted</th></tr></thead>
-          <tbody ref={body}>
-            {from > 0 && <tr aria-hidden="true" style={{ height: from * tall }} />}
-            {seen.map((j, i) => (
-              <tr key={j.id} data-at={from + i} class={from + i === at ? "at" : ""} onClick={(e) => { if (!(e.target as Element).closest("a,button,input")) go(jobPage(j.id)); }}>
-                <td><input type="checkbox" aria-label={`Choose ${j.name || j.id}`} checked={all || chosen.has(j.id)} onChange={() => { setAll(false); flip(j.id); }} /></td>
-                <td><State of={why[j.id]?.never ? "never" : j.held && !ended(j.state) ? "held" : j.state} word={j.held && !ended(j.state) ? "held" : j.state} /></td>
-                <td class="cut"><a href={jobPage(j.id)} title={j.command?.join(" ")}><b>{j.name || j.handler || j.command?.join(" ") || j.id}</b></a></td>
-                <td><span class="cut">{what(j)}</span></td>
-                <td class="cut">{j.worker_id}<span class="soft">{gpus(j) ? `${j.worker_id ? ", " : ""}${count(Number(gpus(j)), "GPU")}` : ""}</span></td>
-                <td>{j.started_at && <Beside took={lasted(j)} usual={usual(j.name)} alive={j.state === "running"} />}</td>
-                <td class="num">{took(j) > 0 && span(took(j))}</td><td class="num soft">{hm(j.created_at)}</td>
-              </tr>
-            ))}
-            {to < jobs.length && <tr aria-hidden="true" style={{ height: (jobs.length - to) * tall }} />}
-          </tbody>
-        </table>
-      )}
-      <ul class="rows cards phone">{jobs.slice(0, 200).map((j) => <li key={j.id}><Mark of={j.state} /><a class="cut" href={jobPage(j.id)}><b>{j.name || j.command?.join(" ")}</b></a><span class="soft">{took(j) > 0 ? span(took(j)) : ago(j.created_at)}</span><p class="cut">{what(j)}</p></li>)}</ul>
-      {list_.next && <p class="soft more">{jobs.length ? "" : "Nothing in the newest jobs. "}<button class="btn small" onClick={() => list_.more()}>{query.get("search") ? "Search on, further back" : "Show more"}</button></p>}
-      {(chosen.size > 0 || all) && (
-        <div class="all desk" role="status"><span>{all ? "All that match are chosen." : `${chosen.size} chosen.`}</span>{!all && <button class="link" onClick={() => setAll(true)}>Choose all that match</button>}
-          <div class="btns">{may("POST /v1/bulk") && ["retry", "hold", "release", "cancel"].map((v) => <button class="btn change" onClick={() => bulk(v, picked, all)}>{{ retry: "Run again", hold: "Hold", release: "Release", cancel: "Cancel" }[v]}</button>)}<button class="btn" onClick={() => { choose(new Set()); setAll(false); }}>Choose none</button></div>
+    <div ref={box} class="list" aria-busy={stale}>
+      {data.sorted_among && <p class="banner heal">Only the newest {number(data.sorted_among)} rows are sorted and listed. Narrow the filter, or sort by number, to reach older ones.</p>}
+      {!jobs.length && !data.next && (filter || cursor ? <Empty title="No jobs match">Remove a part of the filter to see more.</Empty> : <Empty title="No jobs yet" command="entropy submit -- echo hello">A job is a command. This one says hello:</Empty>)}
+      {jobs.length > 0 && (phone
+        ? <ul class="rows cards">{jobs.map((j) => <li key={j.id} data-id={j.id}><Mark of={j.state} /><a class="cut" href={jobPage(j.id)}><b>{title(j)}</b></a><span class="soft">{ago(j.created_at)}</span><p class="cut">{!j.array && `${j.state}. `}<Outcome j={j} x={why[j.id]} usual={usual(j.name)} /></p></li>)}</ul>
+        : <table class="jobs">
+          <thead><tr><th class="pick"><span class="sr">Select</span></th>{head("number", "Number", "no", "-number")}{head("state", "State", "st")}{head("name", "Name", "nm")}<th>Reason or result</th>{head("owner", "Owner", "ow")}<th class="wk wide">Worker</th><th class="us wide">Against usual</th>{head("duration", "Duration", "du num", "-duration")}<th class="su num">Submitted</th></tr></thead>
+          <tbody>{jobs.map((j, i) => <Row key={j.id} j={j} at={i} current={i === at} states={states} filter={filter} x={why[j.id]} usual={usual(j.name)} chosen={all || chosen.has(j.id)} flip={flip} />)}</tbody>
+        </table>)}
+      {(data.next || cursor) && <p class="btns more">
+        {cursor && <button class="btn small" onClick={() => narrow({})}>Back to the start</button>}
+        {data.next && (grows || stale ? <button class="btn small" disabled={stale} onClick={() => setStep(step + 1)}>Show more</button> : <button class="btn small" onClick={further}>{jobs.length < limit ? "Search older jobs" : "Next page"}</button>)}
+      </p>}
+      {(picked.length > 0 || all) && (
+        <div class="all desk" role="status"><span>{all ? "All matching jobs are selected." : `${picked.length} selected.`}</span>{!all && <button class="link" onClick={() => setAll(true)}>Select all that match</button>}
+          <div class="btns">{may("POST /v1/bulk") && Object.entries(verbs).map(([verb, v]) => <button class="btn change" onClick={async () => (await bulk(verb, v, all ? asBody(new URLSearchParams(filter)) : picked)) && none()}>{v.does}</button>)}<button class="btn" onClick={none}>Select none</button></div>
         </div>
       )}
-    </>
+    </div>
   );
 }
 
-/** csv saves what is listed. Text that a table's program would run stays text. */
-function csv(jobs: Job[]) {
-  const cell = (v: unknown) => {
-    const s = String(v ?? "");
-    return `"${(/^[=+\-@\t\r]/.test(s) ? "'" : "") + s.replaceAll('"', '""')}"`;
-  };
-  const rows = [["id", "name", "state", "reason", "message", "queue", "tenant", "worker", "created_at", "started_at", "finished_at", "exit_code", "command"], ...jobs.map((j) => [j.id, j.name, j.state, j.reason, j.message, j.queue, j.tenant, j.worker_id, j.created_at, j.started_at, j.finished_at, j.exit_code, j.command?.join(" ")])];
-  save(new Blob(["\ufeff" + rows.map((r) => r.map(cell).join(",")).join("\r\n") + "\r\n"], { type: "text/csv" }), "jobs.csv");
+interface RowProps { j: Job; at?: number; current?: boolean; states?: string[]; filter: string; x?: Explanation; usual?: Usual; chosen?: boolean; flip?: (id: string) => void }
+
+function Row({ j, at, current, states, filter, x, usual, chosen, flip }: RowProps) {
+  const [open, setOpen] = useState(false), held = j.held && !ended(j.state), time = took(j), gpus = j.spec.resources?.gpu;
+  // Under a filter, an array shows the state of the members that put it there.
+  const state = j.array && states && !states.includes(j.state) ? states.find((s) => j.array?.states?.[s]) ?? j.state : j.state;
+  return <>
+    <tr data-at={at} data-id={j.id} class={current ? "at" : flip ? "" : "member"} onClick={(e) => { if (!(e.target as Element).closest("a,button,input")) go(jobPage(j.id)); }}>
+      <td>{flip && <input type="checkbox" aria-label={`Select ${title(j)}`} checked={chosen} onChange={() => flip(j.id)} />}</td>
+      <td class="soft cut">{j.number ?? (j.spec.array && `[${j.spec.array.index}]`)}</td>
+      <td><State of={x?.never && state === "pending" ? "never" : held ? "held" : state} word={held ? "held" : state} /></td>
+      <td><span class="named">{j.array && <button class="fold" aria-expanded={open} aria-label={`Members of ${title(j)}`} onClick={() => setOpen(!open)} />}<a class="cut" href={jobPage(j.id)} title={j.command?.join(" ")}><b>{title(j)}</b></a>{j.array && <span class="soft">×{number(j.array.count)}</span>}</span></td>
+      <td class="cut"><Outcome j={j} x={x} usual={usual} /></td>
+      <td class="cut">{j.principal && <button class="link soft cut" title={`Only the jobs of ${owner(j)}`} onClick={() => narrow({ user: owner(j) })}>{owner(j)}</button>}</td>
+      <td class="cut wide">{j.worker_id && <a href={workerPage(j.worker_id)}>{j.worker_id}</a>}<span class="soft">{gpus ? `${j.worker_id ? ", " : ""}${count(Number(gpus), "GPU")}` : ""}</span></td>
+      <td class="wide">{j.started_at && <Beside took={lasted(j)} usual={usual} alive={j.state === "running"} width={84} />}</td>
+      <td class="num">{time !== undefined && span(time)}</td><td class="num soft">{hm(j.created_at)}</td>
+    </tr>
+    {open && <Members array={j} filter={filter} />}
+  </>;
 }
 
-export function save(what: Blob, name: string) {
-  const a = document.createElement("a");
-  a.href = URL.createObjectURL(what);
-  a.download = name;
-  a.click();
-  setTimeout(() => URL.revokeObjectURL(a.href), 60_000);
+/** Members are the first members of an array that are in the states of the filter. */
+function Members({ array, filter }: { array: Job; filter: string }) {
+  const state = new URLSearchParams(filter).getAll("state").join(), which = { array: array.id, sort: "number", ...(state && { state }) };
+  const { data, error } = useData<JobPage>(`/v1/jobs?${new URLSearchParams({ ...which, limit: "20" })}`);
+  return <>
+    {data?.jobs?.map((m) => <Row key={m.id} j={m} filter={filter} />)}
+    {(!data || data.next) && <tr class="member"><td colSpan={3} /><td colSpan={2}>{data ? <a href={jobsPage(which)}>List all members</a> : <span class="soft">{error?.message ?? "Loading"}</span>}</td></tr>}
+  </>;
 }
+
+/** Outcome says why a job waits, or what came of it. */
+function Outcome({ j, x, usual }: { j: Job; x?: Explanation; usual?: Usual }) {
+  if (j.array) return <span class="tally" title={tallyText(j.array)}><Progress of={j.array} /><span class="soft cut">{tallyText(j.array)}</span></span>;
+  if (j.held && !ended(j.state)) return <span class="soft">held until released</span>;
+  if (j.state === "pending") return <span class={x?.never ? "need" : "soft"} title={x?.summary}>{x?.state === j.state ? (x.never ? "can never run: " : "") + x.summary : ""}</span>;
+  if (j.state === "running") return <span class="soft">{list(usual && `usually done at about ${hm(ms(j.attempts?.at(-1)?.started_at) + usual.half)}`, j.losses > 0 && `restarted after ${count(j.losses, "loss", "losses")}`) || `attempt ${j.attempt}`}</span>;
+  if (j.state === "succeeded" && j.artifacts?.length) return <span class="soft">{j.artifacts.length > 2 ? `${j.artifacts.length} files` : j.artifacts.map((f) => f.name).join(", ")}</span>;
+  if (j.state === "scheduled") return <span class="soft">{j.blocked ? "waits for other jobs" : j.spec.not_before ? `not before ${hm(j.spec.not_before)}` : ""}</span>;
+  return <span class="soft" title={j.message ?? ""}>{j.message || j.reason || ""}</span>;
+}
+
+interface Verb { does: string; done: string; states: string[] }
+const verbs: Record<string, Verb> = {
+  retry: { does: "Retry", done: "retried", states: ["failed", "canceled"] }, hold: { does: "Hold", done: "held", states: openStates },
+  release: { does: "Release", done: "released", states: openStates }, cancel: { does: "Cancel", done: "canceled", states: openStates },
+};
+
+/** bulk changes the given jobs, or all that a filter selects, after saying how many they are. */
+const bulk = (verb: string, v: Verb, which: Job[] | JobFilter) => attempt(async () => {
+  const picked = Array.isArray(which) ? which : undefined, filter = Array.isArray(which) ? undefined : Object.keys(which).length ? which : { states: v.states };
+  const n = picked ? picked.reduce((sum, j) => sum + (j.array ? membersIn(j.array, v.states) || j.array.count : 1), 0) : (await change<BulkReply>("/v1/bulk", { verb, filter, dry_run: true })).matched;
+  if (!n) return tell(`None of these jobs can be ${v.done}.`, true);
+  const running = picked?.reduce((sum, j) => sum + (j.array ? membersIn(j.array, ["running"]) : +(j.state === "running")), 0), jobs = count(n, "job");
+  const cost = running === 0 ? "None of them is running." : `${running ? `${count(running, "is", "are")} running. ` : ""}Running jobs lose their work since their last checkpoint.`;
+  if ((verb === "cancel" || n > 1) && !(await ask(`${v.does} ${jobs}?`, verb === "cancel" ? cost : `${jobs} will be ${v.done}.`, `${v.does} ${jobs}`, "Keep them"))) return;
+  const { operation_id } = operation(), errors: string[] = [];
+  let cursor: string | undefined, good = 0;
+  do {
+    const r: BulkReply = await change("/v1/bulk", { verb, ...(picked ? { ids: picked.map((j) => j.id) } : { filter: { ...filter, cursor } }), operation: { operation_id } });
+    for (const item of r.items ?? [])
+      if (item.error) errors.push(item.error.message);
+      else good++;
+    cursor = r.next;
+  } while (cursor);
+  tell(errors.length ? `${number(good)} ${v.done}, ${number(errors.length)} not: ${errors[0]}` : `${number(picked ? n : good)} ${v.done}`, errors.length > 0);
+  return true;
+});

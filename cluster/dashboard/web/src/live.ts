@@ -99,7 +99,7 @@ export function usePulse(every = 0) {
 export interface Data<T> {
   data?: T;
   error?: Problem;
-  reload: () => void;
+  stale?: boolean; // data answers an earlier path
 }
 
 /** Source is one question, shared by all parts of a page that ask it. */
@@ -110,6 +110,8 @@ class Source {
   private busy = false;
   private wanted = false;
   private asked = 0;
+  private cost = 0; // of the last request, in ms
+  private timer = 0;
 
   constructor(readonly path: string) {}
 
@@ -127,24 +129,32 @@ class Source {
       if (!unreachable(e)) this.data = undefined;
     }
     this.busy = false;
+    this.cost = Date.now() - this.asked;
     tell(this.users);
     if (this.wanted) {
       this.wanted = false;
-      if (this.users.size) void this.load();
+      this.follow();
     }
+  };
+
+  /** follow reloads after a change. An expensive request waits, so that it takes at most a fifth of the server's time. */
+  follow = () => {
+    clearTimeout(this.timer);
+    this.timer = setTimeout(() => this.users.size && this.load(), Math.max(0, this.asked + Math.min(5 * this.cost, 15_000) - Date.now()));
   };
 
   older = (age: number) => Date.now() - this.asked >= age;
 }
 
 const sources = new Map<string, Source>();
-followers.add(() => sources.forEach((s) => void s.load()));
+followers.add(() => sources.forEach((s) => s.follow()));
 
-const hidden: Data<never> = { error: new Problem(403, "your role does not show this", "an admin can give you another: entropy user set"), reload: () => {} };
+const hidden: Data<never> = { error: new Problem(403, "your role cannot see this", "an admin can give you another: entropy user set") };
 
-/** useData asks for something, and again when the fabric has changed or some time has
- * passed. What it had stays while nobody answers. */
-export function useData<T>(wanted: string | null, every = 30_000): Data<T> {
+/** useData requests a path, and again when the cluster has changed or some time has passed.
+ * It keeps its data while nobody answers. With keep, it returns the answer to the previous
+ * path, marked as stale, until the new one arrives. */
+export function useData<T>(wanted: string | null, every = 30_000, keep = false): Data<T> {
   const path = wanted && reads(wanted) ? wanted : null;
   const [, draw] = useReducer((n: number) => n + 1, 0);
   const last = useRef<Data<T>>(undefined);
@@ -164,8 +174,7 @@ export function useData<T>(wanted: string | null, every = 30_000): Data<T> {
     };
   }, [path]);
   const s = path ? sources.get(path) : undefined;
-  // another question: its first answer takes the place of the old one
-  if (!path || s?.data !== undefined || s?.error) last.current = { data: s?.data as T | undefined, error: s?.error, reload: () => void s?.load() };
-  if (wanted && !path) return hidden;
-  return last.current ?? { reload: () => void s?.load() };
+  if (!path) return wanted ? hidden : {};
+  if (s?.data !== undefined || s?.error) return (last.current = { data: s.data as T | undefined, error: s.error });
+  return keep && last.current ? { data: last.current.data, stale: true } : {};
 }

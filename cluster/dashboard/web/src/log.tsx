@@ -1,159 +1,195 @@
-// What a job wrote: all attempts in one stream, with the seams between them in words.
+// A job's output: both streams of all attempts in one view.
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Attempt, Job, LogChunk } from "./api.gen";
 import { address, get, job, Problem } from "./api";
-import { lostOn, save } from "./jobs";
+import { ended, lostOn } from "./jobfacts";
 import { pulse } from "./live";
-import { attempt, tell } from "./parts";
+import { attempt } from "./parts";
 import { hms, ms, number, size, span } from "./words";
 
-const first = 64 << 10; // bytes of the end that are shown at once
-const most = 5000; // lines that a page holds
+const tail = 64 << 10; // bytes of each stream that are shown at first
+const most = 1 << 20; // bytes that a followed log keeps
+const maxHits = 1000;
 
 type Stream = "stdout" | "stderr";
-interface Part { text: string; from: number; next: number; eof: boolean }
+const both: Stream[] = ["stdout", "stderr"];
+interface Source { id: string; attempt: number; member: number }
+
+/** Piece is a run of one stream, from the offset from until next. */
+interface Piece { stream: Stream; text: string; from: number; next: number }
 
 const bytes = (data: string | null) => Uint8Array.from(atob(data ?? ""), (c) => c.charCodeAt(0));
-// what terminals are told in between is no text
-const plain = (s: string) => s.replace(/\x1b(\[[0-9;?]*[ -/]*[@-~]|\][^\x07]*\x07)/g, "").replace(/\r+\n/g, "\n").replace(/[^\n]*\r(?!\n)/g, "");
+/** plain removes terminal escapes, and what a carriage return has overwritten. */
+// oxlint-disable-next-line no-control-regex
+const plain = (s: string) => s.replace(/\x1b(\[[0-9;?]*[ -/]*[@-~]|\][^\x07]*\x07)/g, "").split("\n").map((l) => l.split("\r").findLast(Boolean) ?? "").join("\n");
+const pause = (time: number) => new Promise((r) => setTimeout(r, time));
 
-const piece = (id: string, n: number, member: number, stream: Stream, offset: number, limit: number, wait = "", signal?: AbortSignal) =>
-  get<LogChunk>(address(job(id, "/logs"), { stream, attempt: n, member: member || undefined, offset, limit, wait }), signal);
+const read = (s: Source, stream: Stream, offset: number, limit: number, wait = "", signal?: AbortSignal) =>
+  get<LogChunk>(address(job(s.id, "/logs"), { stream, attempt: s.attempt, member: s.member || undefined, offset, limit, wait }), signal);
 
-/** useOutput follows the end of one attempt's output. */
-function useOutput(id: string, n: number, member: number, stream: Stream, follow: boolean): [Part | undefined, () => Promise<void>, Problem | undefined] {
-  const [part, set] = useState<Part>(), [error, fail] = useState<Problem>();
+/** append adds a piece, and drops the oldest ones of a log that has grown too long. */
+function append(pieces: Piece[], p: Piece) {
+  const all = [...pieces, p];
+  let total = all.reduce((n, x) => n + x.next - x.from, 0);
+  while (total > most && all.length > 1) {
+    const old = all.shift()!;
+    total -= old.next - old.from;
+  }
+  return all;
+}
+
+/** useOutput reads the end of both streams, and follows them if live is set. The streams are
+ * stored without times: earlier stderr is put after earlier stdout, and what is written while
+ * the page is open appears in the order of its arrival. */
+function useOutput(s: Source, live: boolean) {
+  const [pieces, set] = useState<Piece[]>(), [error, fail] = useState<Problem>(), [pruned, setPruned] = useState(false), following = useRef(live);
+  following.current = live;
   useEffect(() => {
-    const stop = new AbortController(), decoder = new TextDecoder();
-    const run = async () => {
-      let next = -first, from = -1, text = "";
-      for (let failures = 0; !stop.signal.aborted; ) {
+    const stop = new AbortController(), decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() };
+    const next = async (stream: Stream, offset: number, wait: string) => {
+      for (let failures = 0; ; failures++)
         try {
-          const c = await piece(id, n, member, stream, next, 1 << 20, from < 0 || !follow ? "" : "25s", stop.signal);
-          const b = bytes(c.data);
-          if (from < 0) from = c.next - b.length;
-          text += decoder.decode(b, { stream: true });
-          const lines = text.split("\n");
-          if (lines.length > most * 1.5) {
-            text = lines.slice(-most).join("\n");
-            from = c.next - new TextEncoder().encode(text).length;
-          }
-          next = c.next;
-          failures = 0;
-          set({ text, from, next, eof: c.eof });
+          const c = await read(s, stream, offset, most / 4, wait, stop.signal), b = bytes(c.data);
           fail(undefined);
-          if (c.eof || !follow) return;
+          if (c.pruned) setPruned(true);
+          return { stream, text: decoders[stream].decode(b, { stream: true }), from: c.next - b.length, next: c.next, eof: c.eof };
         } catch (e) {
           if (stop.signal.aborted || !(e instanceof Problem)) return;
           fail(e);
-          if (e.status === 404) return;
-          await new Promise((r) => setTimeout(r, Math.min(8000, 1000 * 2 ** failures++)));
+          if (e.status >= 400 && e.status < 500) return;
+          await pause(Math.min(8000, 1000 * 2 ** failures));
         }
+    };
+    const follow = async (first: Awaited<ReturnType<typeof next>>) => {
+      for (let p = first; p && !p.eof && following.current; await pause(100)) {
+        const fresh = (p = await next(p.stream, p.next, "25s"));
+        if (fresh?.text) set((all) => append(all ?? [], fresh));
       }
     };
-    set(undefined);
-    void run();
+    void Promise.all(both.map((stream) => next(stream, -tail, ""))).then((first) => {
+      if (first.some(Boolean)) set(first.flatMap((p) => (p?.text ? [p] : [])));
+      first.forEach((p) => void follow(p));
+    });
     return () => stop.abort();
-  }, [id, n, member, stream, follow]);
-  const earlier = async () => {
-    if (!part || part.from <= 0) return;
-    const from = Math.max(0, part.from - 256 * 1024);
-    const c = await attempt(() => piece(id, n, member, stream, from, part.from - from));
-    if (c) set({ ...part, from, text: new TextDecoder().decode(bytes(c.data)) + part.text });
-  };
-  return [part, earlier, error];
+  }, []);
+  const earlier = (p: Piece) => attempt(async () => {
+    const from = Math.max(0, p.from - most / 4), c = await read(s, p.stream, from, p.from - from);
+    set((all) => all?.map((x) => (x === p ? { ...p, from, text: new TextDecoder().decode(bytes(c.data)) + p.text } : x)));
+  });
+  return { pieces, earlier, error, pruned };
 }
 
-/** find looks through a whole output, piece by piece, for lines with a text. */
-async function* find(id: string, n: number, member: number, stream: Stream, text: string): AsyncGenerator<{ line: number; text: string }> {
+/** chunks reads a whole stream. */
+async function* chunks(s: Source, stream: Stream) {
+  for (let at = 0; ; ) {
+    const c = await read(s, stream, at, 4 << 20);
+    yield bytes(c.data);
+    if (c.eof || c.next === at) return;
+    at = c.next;
+  }
+}
+
+interface Hit { attempt: number; stream: Stream; line: number; text: string }
+
+/** find looks through a whole stream for the lines that contain a text. */
+async function* find(s: Source, stream: Stream, text: string): AsyncGenerator<Hit> {
   const decoder = new TextDecoder(), wanted = text.toLowerCase();
   let rest = "", line = 0;
-  for (let at = 0; ; ) {
-    const c = await piece(id, n, member, stream, at, 1 << 20), lines = (rest + decoder.decode(bytes(c.data), { stream: true })).split("\n");
-    rest = lines.pop()!;
+  for await (const b of chunks(s, stream)) {
+    const lines = (rest + decoder.decode(b, { stream: true })).split("\n");
+    rest = lines.pop() ?? "";
     for (const l of lines) {
       line++;
-      if (l.toLowerCase().includes(wanted)) yield { line, text: plain(l) };
+      if (l.toLowerCase().includes(wanted)) yield { attempt: s.attempt, stream, line, text: plain(l) };
     }
-    if (c.eof || c.next === at) break;
-    at = c.next;
   }
-  if (rest.toLowerCase().includes(wanted)) yield { line: line + 1, text: plain(rest) };
+  if (rest.toLowerCase().includes(wanted)) yield { attempt: s.attempt, stream, line: line + 1, text: plain(rest) };
 }
 
-async function download(j: Job, n: number, member: number, stream: Stream) {
-  const all: Uint8Array<ArrayBuffer>[] = [];
-  for (let at = 0; ; ) {
-    const c = await piece(j.id, n, member, stream, at, 8 << 20);
-    all.push(bytes(c.data));
-    if (c.eof || c.next === at) break;
-    at = c.next;
-  }
-  save(new Blob(all, { type: "text/plain" }), `${(j.name || j.id).replace(/[^\w.-]+/g, "_")}-${n}${member ? `-member-${member}` : ""}.${stream === "stdout" ? "log" : "errors.log"}`);
+/** download saves what the view shows, in full, with a heading before each part if there are several. */
+async function download(name: string, sources: Source[], streams: Stream[]) {
+  const parts: BlobPart[] = [], a = document.createElement("a");
+  for (const s of sources)
+    for (const stream of streams) {
+      if (sources.length * streams.length > 1) parts.push(`${parts.length ? "\n" : ""}==> attempt ${s.attempt}, ${stream} <==\n`);
+      for await (const b of chunks(s, stream)) parts.push(b);
+    }
+  a.href = URL.createObjectURL(new Blob(parts, { type: "text/plain" }));
+  a.download = `${name.replace(/[^\w.-]+/g, "_")}.log`;
+  a.click();
+  setTimeout(() => URL.revokeObjectURL(a.href), 60_000);
 }
 
 export function Log({ j }: { j: Job }) {
-  const ran = (j.attempts ?? []).filter((a) => a.started_at), [only, setOnly] = useState(0), [stream, setStream] = useState<Stream>();
-  const [member, setMember] = useState(0), [wrap, setWrap] = useState(true), [follow, setFollow] = useState(true), [text, setText] = useState("");
-  const [found, setFound] = useState<{ n: number; line: number; text: string }[]>();
-  const shown = only ? ran.filter((a) => a.number === only) : ran, newest = ran.at(-1);
-  const box = useRef<HTMLDivElement>(null);
-  const bottom = () => follow && box.current && (box.current.scrollTop = box.current.scrollHeight);
-  // errors are shown first where nothing else was written
-  useEffect(() => {
-    if (!newest || stream) return;
-    void piece(j.id, newest.number, 0, "stdout", 0, 1).then(async (c) => {
-      const errors = c.next === 0 && ended(j.state) && (await piece(j.id, newest.number, 0, "stderr", 0, 1)).next > 0;
-      setStream(errors ? "stderr" : "stdout");
-    }, () => setStream("stdout"));
-  }, [newest?.number]);
-  if (!newest) return <div class="well log-empty">It has not run yet.</div>;
+  const ran = (j.attempts ?? []).filter((a) => a.started_at), [only, setOnly] = useState(0), [errorsOnly, setErrorsOnly] = useState(false);
+  const [member, setMember] = useState(() => Math.max(0, ran.at(-1)?.members?.findIndex((m) => m.end === "failed") ?? 0));
+  const [wrap, setWrap] = useState(true), [follow, setFollow] = useState(true), [text, setText] = useState(""), [found, setFound] = useState<{ hits: Hit[]; done: boolean }>();
+  const shown = only ? ran.filter((a) => a.number === only) : ran, newest = ran.at(-1), streams: Stream[] = errorsOnly ? ["stderr"] : both;
+  const box = useRef<HTMLDivElement>(null), searches = useRef(0), source = (a: Attempt) => ({ id: j.id, attempt: a.number, member: member < (a.members?.length ?? 0) ? member : 0 });
+  // The end of the view is the end of stderr, so a failed job opens at its error.
+  const toEnd = () => { if (follow && box.current) box.current.scrollTop = box.current.scrollHeight; };
+  if (!newest) return <div class="well log-empty">{ended(j.state) ? "It never started." : "It has not started yet."}</div>;
+  const clear = () => { searches.current++; setFound(undefined); };
   const search = async (e: Event) => {
     e.preventDefault();
-    if (!text.trim()) return setFound(undefined);
-    const hits: { n: number; line: number; text: string }[] = [];
-    setFound([]);
-    await attempt(async () => {
+    if (!text.trim()) return clear();
+    const hits: Hit[] = [], mine = ++searches.current;
+    setFound({ hits: [], done: false });
+    const whole = await attempt(async () => {
       for (const a of shown)
-        for await (const hit of find(j.id, a.number, member, stream ?? "stdout", text.trim())) {
-          hits.push({ n: a.number, ...hit });
-          if (hits.length % 100 === 1) setFound([...hits]);
-          if (hits.length >= 1000) return tell("the first 1,000 lines are shown");
-        }
+        for (const stream of streams)
+          for await (const hit of find(source(a), stream, text.trim())) if (hits.push(hit) >= maxHits || mine !== searches.current) return true;
+      return true;
     });
-    setFound(hits);
+    if (mine === searches.current) setFound(whole ? { hits, done: true } : undefined);
   };
   return (
     <div class="well">
       <form class="tools" onSubmit={search}>
-        <input type="search" aria-label="Search the whole log" placeholder="Search the whole log" value={text} onInput={(e) => { setText(e.currentTarget.value); if (!e.currentTarget.value) setFound(undefined); }} />
-        <button class="btn small" type="button" aria-pressed={stream === "stderr"} onClick={() => setStream(stream === "stderr" ? "stdout" : "stderr")}>Errors only</button>
+        <input type="search" aria-label="Search the whole log" placeholder="Search the whole log" value={text} onInput={(e) => { setText(e.currentTarget.value); if (!e.currentTarget.value) clear(); }} />
+        <button class="btn small" type="button" aria-pressed={errorsOnly} onClick={() => { setErrorsOnly(!errorsOnly); clear(); }}>Only stderr</button>
         <button class="btn small desk" type="button" aria-pressed={wrap} onClick={() => setWrap(!wrap)}>Wrap</button>
-        <button class="btn small" type="button" onClick={() => attempt(() => download(j, only || newest.number, member, stream ?? "stdout"))}>Download</button>
+        <button class="btn small" type="button" onClick={() => attempt(() => download(j.name || j.id, shown.map(source), streams))}>Download</button>
         {!ended(j.state) && <button class="btn small" type="button" aria-pressed={follow} onClick={() => setFollow(!follow)}>Follow</button>}
       </form>
       {ran.length > 1 && <div class="chips attempts"><button class="chip" aria-pressed={!only} onClick={() => setOnly(0)}>All attempts</button>{ran.map((a) => <button class="chip" aria-pressed={only === a.number} onClick={() => setOnly(a.number)}>{a.number}</button>)}</div>}
-      {(newest.members?.length ?? 0) > 1 && <div class="chips attempts">{newest.members!.map((m, i) => <button class="chip" aria-pressed={member === i} onClick={() => setMember(i)}>{i} on {m.worker_id}</button>)}</div>}
+      {(newest.members?.length ?? 0) > 1 && <div class="chips attempts">{newest.members?.map((m, i) => <button class="chip" aria-pressed={member === i} onClick={() => setMember(i)}>{i} on {m.worker_id}</button>)}</div>}
       <div class={`log${wrap ? " wraps" : ""}`} ref={box} tabIndex={0} role="log" aria-label="Output" onWheel={(e) => e.deltaY < 0 && setFollow(false)}>
-        {found ? <ol>{found.map((h) => <li><span class="soft">{shown.length > 1 && `${h.n}:`}{number(h.line)}</span> {h.text}</li>)}{!found.length && <li class="soft">no line has it so far</li>}</ol>
-          : stream && shown.map((a, i) => <Output key={`${a.number}${stream}`} j={j} a={a} member={member} before={shown[i - 1]} stream={stream} follow={a === newest && follow} drawn={bottom} />)}
+        {found && <ol>{found.hits.map((h) => <li class={h.stream}><span class="soft">{shown.length > 1 && `attempt ${h.attempt} `}{h.stream}:{number(h.line)}</span> {h.text}</li>)}
+          <li class="soft">{!found.done ? "Searching" : found.hits.length >= maxHits ? `Only the first ${number(maxHits)} matches are shown.` : found.hits.length ? "" : "No line matches."}</li></ol>}
+        <div hidden={!!found}>{shown.map((a, i) => <Output key={`${a.number}/${member}`} j={j} a={a} source={source(a)} before={shown[i - 1]} streams={streams} live={a === newest && a.end !== "lost"} drawn={toEnd} />)}</div>
       </div>
     </div>
   );
 }
 
-const ended = (s: string) => ["succeeded", "failed", "canceled"].includes(s);
+/** runs joins neighbors of one stream, so that a line that arrived in parts is one line. */
+function runs(pieces: Piece[]) {
+  const out: { first: Piece; text: string }[] = [];
+  for (const p of pieces) {
+    const last = out.at(-1);
+    if (last?.first.stream === p.stream) last.text += p.text;
+    else out.push({ first: p, text: p.text });
+  }
+  return out;
+}
 
-function Output({ j, a, member, before, stream, follow, drawn }: { j: Job; a: Attempt; member: number; before?: Attempt; stream: Stream; follow: boolean; drawn: () => void }) {
-  const [part, earlier, error] = useOutput(j.id, a.number, member, stream, follow && !a.ended_at);
-  useEffect(() => void drawn(), [part?.next]);
-  const from = j.checkpoints?.filter((c) => c.attempt < a.number).at(-1);
+function Output({ j, a, source, before, streams, live, drawn }: { j: Job; a: Attempt; source: Source; before?: Attempt; streams: Stream[]; live: boolean; drawn: () => void }) {
+  const { pieces, earlier, error, pruned } = useOutput(source, live), shown = runs((pieces ?? []).filter((p) => streams.includes(p.stream)));
+  useEffect(() => drawn(), [pieces?.length, pieces?.at(-1)?.next, streams.length]);
+  const from = j.checkpoints?.filter((c) => c.attempt < a.number).at(-1), stopped = before?.silent_since || before?.ended_at;
   return (
     <>
-      {before && <p class="seam torn"><time>{hms(before.silent_since || before.ended_at)}</time> {before.end === "lost" ? `${lostOn(before)} was last heard. What it wrote after that is on its disk and comes when it is back.` : `Attempt ${before.number} ended on ${before.worker_id}: ${before.message || before.reason || before.end}.`}</p>}
-      {before && <p class="seam tied"><time>{hms(a.started_at)}</time> Attempt {a.number} on {a.members?.[member]?.worker_id ?? a.worker_id}{from ? `, from checkpoint ${from.seq} of ${hms(from.at)}. ${span(Math.max(0, ms(before.silent_since || before.ended_at) - ms(from.at)))} of work are done again.` : "."}</p>}
-      {part && part.from > 0 && <button class="gap" onClick={earlier}>Show earlier output: {size(part.from)} more</button>}
-      {part ? <pre>{plain(part.text) || <span class="soft">{part.eof || a.ended_at ? "It wrote nothing here." : "Nothing yet."}</span>}</pre> : error && <p class="seam">{pulse.on ? `${error.message}${error.hint && `; ${error.hint}`}` : "The output goes on when the control plane answers."}</p>}
+      {before && <p class="seam torn"><time>{hms(stopped)}</time> {before.end === "lost" ? `Contact with ${lostOn(before)} was lost. Later output is on its disk, and arrives when it returns.` : `Attempt ${before.number} ended on ${before.worker_id}: ${before.message || before.reason || before.end}.`}</p>}
+      {before && <p class="seam tied"><time>{hms(a.started_at)}</time> Attempt {a.number} on {a.members?.[source.member]?.worker_id ?? a.worker_id}{from ? `, from checkpoint ${from.seq} of ${hms(from.at)}. It repeats ${span(Math.max(0, ms(stopped) - ms(from.at)))} of work.` : "."}</p>}
+      {shown.map(({ first, text }, i) => (
+        <div class={first.stream}>
+          {first.stream === "stderr" && <small class="stream-name" title="The streams are stored separately, so their order is known only for output that arrives while this page is open.">stderr</small>}
+          {i < 2 && first.from > 0 && <button class="gap" onClick={() => earlier(first)}>Show earlier {first.stream}: {size(first.from)} more</button>}
+          <pre>{plain(text)}</pre>
+        </div>))}
+      {pieces && !shown.length && <p class="seam">{pruned ? "Retention has removed this output." : a.ended_at ? "No output." : "No output yet."}</p>}
+      {error && <p class="seam">{pulse.on ? [error.message, error.hint].filter(Boolean).join("; ") : "The output continues when the control plane answers."}</p>}
     </>
   );
 }

@@ -1,4 +1,4 @@
-import { Component, render, type ComponentChildren } from "preact";
+import { render } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import "./tokens.css";
 import "./console.css";
@@ -12,43 +12,32 @@ import { OneJob } from "./job";
 import { Jobs } from "./jobs";
 import { begin, listen, usePulse } from "./live";
 import { Overview } from "./overview";
-import { Command } from "./parts";
+import { Command, Guard } from "./parts";
 import { go, useRoute } from "./route";
 import { Schedules } from "./schedules";
 import { SubmitContext, SubmitDialog } from "./submit";
 import { Surprise } from "./surprise";
+import { OneWorker } from "./worker";
 import { Workers } from "./workers";
 
-const pages: Record<string, () => preact.JSX.Element> = { "": Overview, workers: Workers, surprise: Surprise, actions: Actions, schedules: Schedules, events: Events, fabric: Fabric };
+const pages: Record<string, () => preact.JSX.Element> = { "": Overview, workers: Workers, anomalies: Surprise, surprise: Surprise, actions: Actions, schedules: Schedules, events: Events, fabric: Fabric };
 
 function Page() {
   const { page, id } = useRoute();
   if (page === "jobs") return id ? <OneJob id={id} key={id} /> : <Jobs />;
-  const Shown = pages[page];
-  return Shown ? <Shown key={page} /> : <Top title="There is no such page">The <a href="/">overview</a> leads to all that there are.</Top>;
-}
-
-/** Guard keeps a fault of one page from taking the others with it. */
-class Guard extends Component<{ children: ComponentChildren; at: string }, { error?: Error }> {
-  state: { error?: Error } = {};
-  static getDerivedStateFromError = (error: Error) => ({ error });
-  componentDidUpdate(before: { at: string }) {
-    if (before.at !== this.props.at && this.state.error) this.setState({ error: undefined });
-  }
-  render() {
-    if (!this.state.error) return this.props.children;
-    return <div class="frame" role="alert"><h3>This page has a fault</h3><p>The fabric is not touched by it. {String(this.state.error)}</p><div class="btns"><button class="btn" onClick={() => location.reload()}>Load it again</button></div></div>;
-  }
+  if (page === "workers" && id) return <OneWorker id={id} key={id} />;
+  const Shown = Object.hasOwn(pages, page) && pages[page];
+  return Shown ? <Shown key={page} /> : <Top title="Page not found">Go to the <a href="/">overview</a>.</Top>;
 }
 
 function Console() {
-  const { page, id } = useRoute(), pulse = usePulse(), [form, open] = useState<{ spec?: Partial<JobSpec>; instead?: string }>();
-  const submit = useMemo(() => ({ open: (spec?: Partial<JobSpec>, instead?: string) => open({ spec, instead }) }), []);
+  const { page, id } = useRoute(), pulse = usePulse(), [form, open] = useState<{ spec?: Partial<JobSpec>; instead?: string; cron?: string }>();
+  const submit = useMemo(() => ({ open: (spec?: Partial<JobSpec>, instead?: string) => open({ spec, instead }), schedule: () => open({ cron: "0 3 * * *" }) }), []);
   if (pulse.signedOut) return <SignIn />;
   return (
     <SubmitContext.Provider value={submit}>
-      <Frame><Guard at={page + id}><Page /></Guard></Frame>
-      {form && <SubmitDialog from={form.spec} instead={form.instead} close={() => open(undefined)} />}
+      <Frame><Guard key={`${page}/${id}`}><Page /></Guard></Frame>
+      {form && <SubmitDialog from={form.spec} instead={form.instead} cron={form.cron} close={() => open(undefined)} />}
     </SubmitContext.Provider>
   );
 }
@@ -88,7 +77,7 @@ async function start() {
       break;
     } catch (e) {
       if (e instanceof Problem && e.status === 401) return render(<SignIn why={why} />, root);
-      render(<main class="sign-in"><h1>Entropy</h1><p role="status">The control plane does not answer. It is asked again every few seconds.</p></main>, root);
+      render(<main class="sign-in"><h1>Entropy</h1><p role="status">The control plane does not answer. Retrying every few seconds.</p></main>, root);
       await new Promise((r) => setTimeout(r, 3000));
     }
   void listen();

@@ -1,6 +1,6 @@
 // The night: every job is a thread on the host that ran it, torn when the host was lost
 // and tied on elsewhere.
-import type { Absence, Deviation, EntropyStatus, History, PhiPoint, Stint, WorkerHistory } from "./api.gen";
+import type { Absence, DeviationGroup, EntropyStatus, History, PhiPoint, Stint, WorkerHistory } from "./api.gen";
 import { may } from "./api";
 import { jobPage } from "./route";
 import { useWidth } from "./parts";
@@ -35,14 +35,14 @@ export function stories(h: History): Story[] {
       const again = torn.filter((t) => t.from.host === w.id && lost.some((s) => s.id === t.from.id));
       const longest = Math.max(0, ...again.map((t) => ms(t.to.from) - ms(t.from.to)));
       let text = lost.length === 0 ? "It had no jobs. " : again.length === lost.length
-        ? `Its ${lost.length === 1 ? "job" : `${lost.length} jobs`} began again within ${span(Math.max(1000, longest))}. `
-        : `It had ${count(lost.length, "job")}; ${again.length} began again${again.length ? ` within ${span(Math.max(1000, longest))}` : ""}. `;
-      text += a.to ? `It came back at ${hour(a.to)}${a.reason === "started anew" ? ", its host started anew." : "."}` : "It is still away.";
-      all.push({ at: from, host: w.id, title: a.reason === "cut off" ? `${w.id} was cut off` : `${w.id} fell silent`, text, weight: lost.length * 10 + (a.to ? 1 : 5) });
+        ? `Its ${lost.length === 1 ? "job" : `${lost.length} jobs`} restarted within ${span(Math.max(1000, longest))}. `
+        : `It had ${count(lost.length, "job")}; ${again.length} restarted${again.length ? ` within ${span(Math.max(1000, longest))}` : ""}. `;
+      text += a.to ? `It came back at ${hour(a.to)}${a.reason === "started anew" ? ", after a reboot." : "."}` : "It is still away.";
+      all.push({ at: from, host: w.id, title: a.reason === "cut off" ? `${w.id} was cut off` : `${w.id} was lost`, text, weight: lost.length * 10 + (a.to ? 1 : 5) });
     }
   for (const a of h.control ?? []) {
     const away = end(a, now) - ms(a.from);
-    all.push({ at: ms(a.from), host: "*", title: "The control plane was restarted", text: `Away for about ${span(Math.max(1000, away))}. The jobs ran on.`, weight: 2 + away / 60_000 });
+    all.push({ at: ms(a.from), host: "*", title: "The control plane was restarted", text: `Away for about ${span(Math.max(1000, away))}. Jobs kept running.`, weight: 2 + away / 60_000 });
   }
   return all.sort((a, b) => b.weight - a.weight).slice(0, 3).sort((a, b) => a.at - b.at);
 }
@@ -76,16 +76,16 @@ function layout(h: History, tiny: boolean, band: boolean) {
 
 /** since is where the picture begins: at the first thread. */
 export function since(h: History): number {
-  const first = Math.min(...(h.workers ?? []).flatMap((w) => (w.stints ?? []).map((s) => ms(s.from)))), now = ms(h.to);
+  const now = ms(h.to), first = (h.workers ?? []).flatMap((w) => w.stints ?? []).reduce((t, s) => Math.min(t, ms(s.from)), now);
   return Math.max(ms(h.from), Math.min(first - (now - first) * 0.02, now - 2 * 60_000));
 }
 
-export function Night({ history: h, odd, phi }: { history: History; odd: Deviation[]; phi?: EntropyStatus }) {
+export function Night({ history: h, odd, phi }: { history: History; odd: DeviationGroup[]; phi?: EntropyStatus }) {
   const [ref, W] = useWidth();
   return <div ref={ref} class="night">{W > 0 && <Weave h={h} W={W} odd={odd} phi={phi?.minutes ?? []} />}</div>;
 }
 
-function Weave({ h, W, odd, phi }: { h: History; W: number; odd: Deviation[]; phi: PhiPoint[] }) {
+function Weave({ h, W, odd, phi }: { h: History; W: number; odd: DeviationGroup[]; phi: PhiPoint[] }) {
   const tiny = W < 600, left = tiny ? 0 : 84, from = since(h), now = ms(h.to);
   const x = (t: number) => +(left + ((Math.max(from, Math.min(now, t)) - from) / (now - from)) * (W - left - 1)).toFixed(1);
   const lanes = (h.workers ?? []).reduce((n, w) => n + Math.max(1, w.lanes), 0), band = lanes > maxLanes;
@@ -128,14 +128,14 @@ function Weave({ h, W, odd, phi }: { h: History; W: number; odd: Deviation[]; ph
         return (
           <g key={q.id}>
             <path d={`M${px} ${py}C${curve} ${a} ${v}`} stroke="var(--sheet)" stroke-width="4" fill="none" />
-            <path d={`M${px - 1} ${py}C${curve} ${a + 1} ${v}`} stroke="var(--heal)" stroke-width="1.8" fill="none"><title>{`${q.name || "a job"} went on on ${q.host}`}</title></path>
+            <path d={`M${px - 1} ${py}C${curve} ${a + 1} ${v}`} stroke="var(--heal)" stroke-width="1.8" fill="none"><title>{`${q.name || "a job"} continued on ${q.host}`}</title></path>
             <circle cx={px - 1} cy={py} r="2.4" fill="var(--heal)" /><circle cx={a + 1} cy={v} r="2.4" fill="var(--heal)" />
           </g>
         );
       })}
       {rows.flatMap(({ worker: w, lanes, top }) => (w.away ?? []).map((a) => {
         const l = x(ms(a.from)), r = x(end(a, now));
-        return r - l > 70 && <Label x={(l + r) / 2} y={top + (lanes * pitch) / 2 + 4} text={a.reason || "away"} />;
+        return r - l > 70 && <Label x={(l + r) / 2} y={top + (lanes * pitch) / 2 + 4} text={a.reason === "started anew" ? "reboot" : a.reason || "away"} />;
       }))}
       {!tiny && !band && names(rows, x, now).map((n) => <Label key={n.id} x={n.x} y={Y(n.host, n.lane) + 4} text={n.text} ink />)}
       {told.map((n, i) => {

@@ -1,93 +1,104 @@
-import type { EntropyStatus, History, Job, Waiting } from "./api.gen";
-import { change, job, may, mine, operation } from "./api";
+import { useState } from "preact/hooks";
+import type { Action, Concern, DeviationGroup, EntropyStatus, History, Job, JobPage, Status, WaitingList } from "./api.gen";
+import { change, job, may, operation, who } from "./api";
+import { Arguments, Decision } from "./actions";
 import { Top } from "./frame";
+import { cancel, ended } from "./jobfacts";
 import { useData } from "./live";
-import { dismiss, useNeeds, type Need } from "./needs";
+import { useNeeds } from "./needs";
 import { Night, since, stories } from "./night";
-import { ask, attempt, Bits, Do, Empty, Loading, Mark, Section } from "./parts";
-import { jobPage, jobsPage } from "./route";
+import { attempt, Bits, Do, Empty, Failure, Guard, Loading, Mark, Section } from "./parts";
+import { anomalyPage, jobPage, jobsPage, workerPage } from "./route";
 import { useSubmit } from "./submit";
 import { ago, count, hour, list, ms, number, Plain, size, span, Spelled } from "./words";
-import { useState } from "preact/hooks";
+
+const folded = 8; // concerns that are shown before "Show all"
 
 export function Overview() {
-  const n = useNeeds(), s = n.status, [, draw] = useState(0);
-  const history = useData<History>("/v1/history?since=12h", 60_000).data;
-  const phi = useData<EntropyStatus>("/v1/entropy", 60_000).data;
-  if (!n.ready || !s) return <><Top title="Overview" /><Loading /></>;
-  const jobs = s.jobs ?? {}, waits = (jobs.pending ?? 0) + (jobs.scheduled ?? 0) + (jobs.retrying ?? 0) + (jobs.lost ?? 0);
-  const title = n.list.length ? `${Spelled(n.list.length)} ${n.list.length === 1 ? "thing needs" : "things need"} you` : "Nothing needs you";
-  const any = Object.values(jobs).some((v) => v > 0), done = s.rates?.["1h"]?.succeeded ?? 0;
-  const told = history ? stories(history) : [];
-  const left = n.good.filter((j) => j.artifacts?.length), results = left.filter((j, i) => left.findIndex((k) => k.name === j.name) === i).slice(0, 5);
+  const n = useNeeds(), s = useData<Status>("/v1/status").data, [all, showAll] = useState(false);
+  if (!n.ready && !n.error) return <><Top title="Overview" /><Loading /></>;
+  const jobs = s?.jobs ?? {}, waits = (jobs.pending ?? 0) + (jobs.scheduled ?? 0) + (jobs.retrying ?? 0) + (jobs.lost ?? 0), hourly = s?.rates?.["1h"];
+  const title = n.total ? `${Spelled(n.total)} ${n.total === 1 ? "thing needs" : "things need"} you` : n.error || n.unchecked.length ? "Not everything could be checked" : "Nothing needs you";
   return (
     <>
-      <Top title={title}>
-        {n.list.length ? "The rest is as usual: " : ""}
-        {list(`${count(jobs.running ?? 0, "job runs", "jobs run")} on ${count(s.workers?.alive ?? 0, "host")}`, `${number(waits)} ${waits === 1 ? "waits" : "wait"}`)}. {done > 0 && `${number(done)} succeeded within the last hour.`}
-      </Top>
-      {n.list.length > 0 && <section aria-label="What needs you"><ul class="rows needs">{n.list.slice(0, 12).map((x) => <Item key={x.key} need={x} seen={() => { dismiss(x.key); draw((k) => k + 1); }} />)}</ul>{n.list.length > 12 && <p class="soft">and {n.list.length - 12} more</p>}</section>}
-      {!any && <Empty title="No jobs yet" command="entropy submit -- echo hello">A job is a command. This one says hello:</Empty>}
-      {history && history.workers?.some((w) => w.stints?.length) && (
-        <Section title={ms(history.to) - since(history) < 11.5 * 3_600_000 ? `Since ${hour(since(history))}` : new Date().getHours() < 12 ? "The night" : "The last 12 hours"} aside={<div class="key"><span><i class="t-thread" />done</span><span><i class="t-live" />runs now</span><span><i class="t-heal" />torn, tied on elsewhere</span><span><i class="t-odd" />not as usual</span></div>}>
-          <Night history={history} odd={n.odd} phi={phi} />
-          {told.length > 0 && <ol class="story">{told.map((t) => <li key={t.at}><h3>{t.title} <span class="soft">{hour(t.at)}</span></h3><p class="soft">{t.text}</p></li>)}</ol>}
-        </Section>
-      )}
+      <Top title={title}>{s && `${count(jobs.running ?? 0, "job")} running on ${count(s.workers?.alive ?? 0, "worker")}, ${number(waits)} waiting. In the last hour, ${number(hourly?.succeeded ?? 0)} succeeded and ${number(hourly?.failed ?? 0)} failed.`}</Top>
+      {n.error && !n.ready && <Failure error={n.error} title="The list of problems is not available" />}
+      {n.unchecked.map((why) => <p class="banner heal" role="status">{Plain(why)}</p>)}
+      {n.total > 0 && <section aria-label="What needs you">
+        <ul class="rows needs">{n.concerns.slice(0, all ? undefined : folded).map((c) => <li key={c.key} data-key={c.key}><Guard><Item c={c} /></Guard></li>)}</ul>
+        {!all && n.concerns.length > folded ? <p class="more"><button class="btn small" onClick={() => showAll(true)}>Show all {number(n.total)}</button></p> : n.omitted > 0 && <p class="soft">and {number(n.omitted)} more</p>}
+      </section>}
+      {s && !Object.values(jobs).some((v) => v > 0) && <Empty title="No jobs yet" command="entropy submit -- echo hello">A job is a command. This one says hello:</Empty>}
+      <Guard><Timeline odd={n.anomalies} /></Guard>
       <div class="cols">
-        {may("GET /v1/entropy") && <Section class="c4" title="Not as usual" aside={<a href="/ui/surprise">All</a>}>
-          <ul class="rows">{n.odd.slice(0, 5).map((d) => <li class="two" key={d.id}><a class="cut" href={`/ui/surprise?entity=${encodeURIComponent(d.entity_id)}&step=${encodeURIComponent(d.step)}`}>{d.entity_id.replace(/^\w+:/, "")}</a><Bits of={d.bits} /><p class="soft whole">{Plain(d.why?.[0] ?? d.channel)}</p></li>)}</ul>
-          {!n.odd.length && <p class="soft">Everything is as it normally is.</p>}
-        </Section>}
-        <Section class="c4" title="New results" aside={<a href={jobsPage({ state: "succeeded" })}>All</a>}>
-          <ul class="rows">{results.map((j) => <Result key={j.id} j={j} more={left.filter((k) => k.name && k.name === j.name).length - 1} />)}</ul>
-          {!results.length && <p class="soft">Files that jobs leave are shown here: name them with --artifact.</p>}
-        </Section>
-        <Section class="c4" title={waits ? `Why ${count(waits, "job waits", "jobs wait")}` : "No job waits"} aside={waits > 0 && <a href={jobsPage({ state: "pending,scheduled,retrying,lost" })}>All</a>}>
-          <ul class="rows">{n.waiting.slice(0, 6).map((w) => <li class="numbered" key={w.code + w.text}><b class={w.never ? "need" : ""}>{number(w.jobs)}</b><div>{Plain(w.text || "the next worker that asks gets them")}<p class="soft">{list(w.never && "can never run as the fabric is", w.oldest && `the oldest for ${span(Date.now() - +new Date(w.oldest))}`)}</p></div></li>)}</ul>
-        </Section>
+        {may("GET /v1/entropy") && <Section class="c4" title="Anomalies" aside={<a href="/ui/anomalies">All</a>}><Anomalies groups={n.anomalies} /></Section>}
+        <Section class="c4" title="New results" aside={<a href={jobsPage({ state: "succeeded" })}>All</a>}><Results /></Section>
+        {may("GET /v1/waiting") && <Section class="c4" title={waits ? `Why ${count(waits, "job waits", "jobs wait")}` : "No job waits"} aside={waits > 0 && <a href={jobsPage({ state: "pending,scheduled,retrying,lost" })}>All</a>}><Waits /></Section>}
       </div>
     </>
   );
 }
 
-function Result({ j, more }: { j: Job; more: number }) {
-  const files = j.artifacts ?? [], total = files.reduce((n, f) => n + f.size, 0), one = files.length === 1 ? files[0]! : undefined;
-  const from = one ? job(j.id, "/artifacts/" + one.name.split("/").map(encodeURIComponent).join("/")) : job(j.id, "/artifacts.tar");
-  return <li class="two"><div class="cut"><a href={jobPage(j.id)}>{j.name || j.command?.[0]}</a> <span class="soft">{ago(j.finished_at)}{more > 0 && <>, <a href={jobsPage({ name: j.name!, state: "succeeded" })}>{more} more</a></>}</span></div><a href={from} download={one ? one.name.split("/").pop() : `${j.name || j.id}.tar`} aria-label={`Download what ${j.name || j.id} left`}>Download</a><p class="soft cut">{files.length > 2 ? `${files.length} files` : files.map((f) => f.name).join(", ")}</p><span class="soft num">{size(total)}</span></li>;
-}
-
-function Item({ need: n, seen }: { need: Need; seen: () => void }) {
-  const line = (mark: string, title: string, by: string, text: string, buttons: preact.ComponentChildren) => (
-    <li><Mark of={mark} /><div><h3>{title}<small>{by}</small></h3><p>{text}</p></div><div class="btns">{buttons}</div></li>
-  );
-  switch (n.kind) {
-    case "approve": {
-      const a = n.action, say = (verb: string) => () => attempt(() => change(`/v1/actions/${a.id}/${verb}`, operation()), verb === "approve" ? "approved" : "rejected");
-      return line("approve", `${a.spec.command} for ${a.entity_id || "the fabric"}?`, list(`asked by ${a.principal}`, ago(a.created_at)), `The request ends in ${span(Math.max(0, +new Date(a.deadline) - Date.now()))}.`, <>
-        {mine(a) ? <span class="soft">You asked for it: somebody else decides.</span> : <Do first route="POST /v1/actions/{id}/{verb}" run={say("approve")}>Approve</Do>}<Do route="POST /v1/actions/{id}/{verb}" run={say("reject")}>Reject</Do></>);
-    }
-    case "failed": {
-      const j = n.job, name = j.name || j.command?.[0] || j.id, on = j.worker_id ? ` on ${j.worker_id}` : "";
-      return line("failed", `${name} failed${n.times > 1 ? ` ${n.times} times` : ""}`, list(j.tenant !== "default" && j.tenant, ago(j.finished_at)), `${count(j.attempt, "attempt")}${on}: ${j.message || j.reason || "no reason is known"}.`, <>
-        <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(() => change<Job>(job(j.id, "/retry"), operation()), "it runs again")}>Run again</Do><a class="btn" href={jobPage(j.id)}>Read the log</a><button class="btn plain" onClick={seen}>Seen</button></>);
-    }
-    case "never":
-      return <Never w={n.waiting} />;
-    case "gpu":
-      return line("quarantined", `GPU ${n.index} of ${n.worker.id} gets no jobs`, "", Plain(n.why) + ".", <Do route="POST /v1/workers/{name}/{mode}" run={() => attempt(() => change(`/v1/workers/${encodeURIComponent(n.worker.id)}/resume`, { ...operation(), device: String(n.index) }), "it gets jobs again")}>Use it again</Do>);
-    case "alarm":
-      return line("failed", Plain(n.text), "", "", <a class="btn" href="/ui/fabric">See the fabric</a>);
-    case "dead":
-      return line("failed", `${count(n.count, "action")} gave up`, "", "Each can be asked for again, or dropped.", <a class="btn" href="/ui/actions#gave-up">Look at them</a>);
-  }
-}
-
-function Never({ w }: { w: Waiting }) {
-  const submit = useSubmit(), j = useData<Job>(job(w.example)).data, name = w.jobs > 1 ? `${number(w.jobs)} jobs` : j?.name || j?.command?.[0] || "A job";
-  const cancel = async () => (await ask(`Cancel ${name}?`, "It has not begun.", "Cancel it")) && attempt(() => change(job(w.example, "/cancel"), operation()), "canceled");
+function Timeline({ odd }: { odd: DeviationGroup[] }) {
+  const history = useData<History>("/v1/history?since=12h", 60_000).data, phi = useData<EntropyStatus>("/v1/entropy", 60_000).data;
+  if (!history?.workers?.some((w) => w.stints?.length)) return null;
+  const told = stories(history);
   return (
-    <li><Mark of="never" /><div><h3>{name} can never run<small>{list(j && j.tenant !== "default" && j.tenant, w.oldest && ago(w.oldest))}</small></h3><p>{Plain(w.text)}.</p></div>
-      <div class="btns">{may("POST /v1/jobs") && j && <button class="btn change" onClick={() => submit.open(j.spec, j.id)}>Change it</button>}{w.jobs === 1 ? <Do route="POST /v1/jobs/{id}/cancel" run={cancel}>Cancel it</Do> : <a class="btn" href={jobPage(w.example)}>See one</a>}</div></li>
+    <Section title={ms(history.to) - since(history) < 11.5 * 3_600_000 ? `Since ${hour(since(history))}` : "The last 12 hours"} aside={<div class="key"><span><i class="t-thread" />finished</span><span><i class="t-live" />running</span><span><i class="t-heal" />lost and restarted</span><span><i class="t-odd" />anomalous</span></div>}>
+      <Night history={history} odd={odd} phi={phi} />
+      {told.length > 0 && <ol class="story">{told.map((t) => <li key={t.host + t.at}><h3>{t.title} <span class="soft">{hour(t.at)}</span></h3><p class="soft">{t.text}</p></li>)}</ol>}
+    </Section>
   );
+}
+
+function Anomalies({ groups }: { groups: DeviationGroup[] }) {
+  if (!groups.length) return <p class="soft">None detected.</p>;
+  return <ul class="rows">{groups.slice(0, 5).map((d) => <li class="two" key={d.id}><a class="cut" href={anomalyPage(d.entity_id, d.step)}>{d.entity_id}, {d.step}</a><Bits of={d.bits} /><p class="soft whole">{Plain(d.why?.[0] ?? d.channel)}{!d.open && " (ended)"}</p></li>)}</ul>;
+}
+
+function Results() {
+  const left = (useData<JobPage>("/v1/jobs?state=succeeded&limit=100").data?.jobs ?? []).filter((j) => j.artifacts?.length);
+  const results = left.filter((j, i) => left.findIndex((k) => k.name === j.name) === i).slice(0, 5);
+  return results.length ? <ul class="rows">{results.map((j) => <Result key={j.id} j={j} />)}</ul> : <p class="soft">The files of recent jobs appear here. Name them with --artifact.</p>;
+}
+
+function Result({ j }: { j: Job }) {
+  const files = j.artifacts ?? [], total = files.reduce((n, f) => n + f.size, 0), one = files.length === 1 ? files[0] : undefined;
+  const from = one ? job(j.id, "/artifacts/" + one.name.split("/").map(encodeURIComponent).join("/")) : job(j.id, "/artifacts.tar");
+  return <li class="two"><div class="cut"><a href={jobPage(j.id)}>{j.name || j.command?.[0] || j.id}</a> <span class="soft">{ago(j.finished_at)}</span></div><a href={from} download={one ? one.name.split("/").pop() : `${j.name || j.id}.tar`} aria-label={`Download the results of ${j.name || j.id}`}>Download</a><p class="soft cut">{files.length > 2 ? `${files.length} files` : files.map((f) => f.name).join(", ")}</p><span class="soft num">{size(total)}</span></li>;
+}
+
+function Waits() {
+  const waiting = useData<WaitingList>("/v1/waiting").data?.waiting ?? [];
+  return <ul class="rows">{waiting.slice(0, 6).map((w) => <li class="numbered"><b class={w.never ? "need" : ""}>{number(w.jobs)}</b><div>{Plain(w.text || "waiting for the next free worker")}<p class="soft">{list(w.never && "no current worker can run this", w.oldest && `the oldest for ${span(Date.now() - ms(w.oldest))}`)}</p></div></li>)}</ul>;
+}
+
+const marks: Record<string, string> = { approval: "approve", never: "never", worker: "away", stuck: "lost", gpu: "quarantined", anomaly: "approve" };
+
+function Item({ c }: { c: Concern }) {
+  const j = c.job, action = useData<Action>(c.action ? `/v1/actions/${encodeURIComponent(c.action)}` : null).data;
+  const detail = c.detail || (j && !j.array && (j.message || j.reason)), mine = who()?.level === "user";
+  return <>
+    <Mark of={marks[c.kind] ?? "failed"} />
+    <div class="wraps"><h3>{j ? c.title : Plain(c.title)}<small>{list(j && !mine && j.tenant !== "default" && j.tenant, c.at && ago(c.at))}</small></h3>{detail && <p>{Plain(detail)}</p>}{action && <Arguments a={action} />}</div>
+    <div class="btns">
+      {action ? <Decision a={action} /> : <Remedy c={c} />}
+      {c.dismissible && <Do plain route="POST /v1/attention/dismiss" title="Hide it for everybody until it happens again" run={() => attempt(() => change("/v1/attention/dismiss", { key: c.key, at: c.at }), "dismissed")}>Dismiss</Do>}
+    </div>
+  </>;
+}
+
+/** Remedy is the buttons that lead to the cause of a concern, or end it. */
+function Remedy({ c }: { c: Concern }) {
+  const j = c.job, submit = useSubmit(), single = c.count === 1 && !j?.spec.array, link = (href: string, text: string) => <a class="btn" href={href}>{text}</a>;
+  if (j && c.kind === "failed") {
+    const retry = ended(j.state) && (j.array || single) && <Do route="POST /v1/jobs/{id}/retry" run={() => attempt(() => change(job(j.id, "/retry"), operation()), "retried")}>Retry</Do>;
+    return <>{retry}{j.array ? link(jobPage(j.id), "See the causes") : single ? link(jobPage(j.id), "Read the log") : link(jobsPage({ state: "failed", tenant: j.tenant, since: "24h", ...(j.name && { name: j.name }) }), "List them")}</>;
+  }
+  if (j && c.kind === "never" && single) return <>{may("POST /v1/jobs") && <button class="btn change" onClick={() => submit.open(j.spec, j.id)}>Change it</button>}<Do route="POST /v1/jobs/{id}/cancel" run={() => cancel(j)}>Cancel it</Do></>;
+  if (j) return link(jobPage(j.id), single ? "See the job" : "See an example");
+  if (c.worker && c.device) return <Do route="POST /v1/workers/{name}/{mode}" run={() => attempt(() => change(`/v1/workers/${encodeURIComponent(c.worker ?? "")}/resume`, { ...operation(), device: c.device }), "resumed")}>Resume it</Do>;
+  if (c.worker) return link(workerPage(c.worker), "See the worker");
+  if (c.entity) return link(anomalyPage(c.entity, c.step ?? ""), "See the anomaly");
+  return c.kind === "alarm" ? link("/ui/fabric", "See the fabric") : link("/ui/actions", "See the actions");
 }

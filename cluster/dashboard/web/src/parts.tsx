@@ -1,9 +1,9 @@
 // The small parts that pages are made of.
-import type { ComponentChildren } from "preact";
-import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { Component, type ComponentChildren } from "preact";
+import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { may, Problem } from "./api";
 import { refresh } from "./live";
-import { span } from "./words";
+import { Plain, span } from "./words";
 
 type Node = ComponentChildren;
 
@@ -72,8 +72,32 @@ export function useWidth(): [(el: HTMLElement | null) => void, number] {
   return [ref, width];
 }
 
+/** usePhone reports whether the screen has the width of a phone. */
+export function usePhone() {
+  const [query] = useState(() => matchMedia("(max-width: 900px)")), [phone, set] = useState(query.matches);
+  useEffect(() => {
+    const changed = () => set(query.matches);
+    query.addEventListener("change", changed);
+    return () => query.removeEventListener("change", changed);
+  }, []);
+  return phone;
+}
+
+/** Guard confines an exception of the components inside it, so that the rest of the page stands. */
+export class Guard extends Component<{ children: Node }, { error?: unknown }> {
+  state: { error?: unknown } = {};
+  componentDidCatch(error: unknown) {
+    reportError(error);
+    this.setState({ error });
+  }
+  render() {
+    if (!this.state.error) return this.props.children;
+    return <div class="frame fault whole" role="alert"><h3>This part cannot be shown</h3><p>The console has a bug; jobs are not affected. {String(this.state.error)}</p><button class="btn" onClick={() => this.setState({ error: undefined })}>Try again</button></div>;
+  }
+}
+
 export function Section({ title, aside, children, class: c = "" }: { title: Node; aside?: Node; children: Node; class?: string }) {
-  return <section class={c}><header><h2>{title}</h2>{aside}</header>{children}</section>;
+  return <section class={c}><header><h2>{title}</h2>{aside}</header><Guard>{children}</Guard></section>;
 }
 
 /** Empty says what is not there, why, and what comes next. */
@@ -82,7 +106,7 @@ export function Empty({ title, children, command }: { title: string; children?: 
 }
 
 export function Command({ text }: { text: string }) {
-  return <div class="well copy"><code class="mono cut">{text}</code><CopyButton text={text} /></div>;
+  return <div class="well copy"><code class="mono wraps">{text}</code><CopyButton text={text} /></div>;
 }
 
 export function CopyButton({ text, small = "Copy" }: { text: string; small?: string }) {
@@ -121,7 +145,9 @@ export function Failure({ error, title }: { error: Problem; title?: string }) {
 
 /* One message at a time, at the foot of the page: what came of a change. */
 let say: (text: string, bad?: boolean) => void = () => {};
-export const tell = (text: string, bad = false) => say(text, bad);
+/* A modal dialog covers that message, so the newest open dialog shows errors itself. */
+const dialogs: ((error: string) => void)[] = [];
+export const tell = (text: string, bad = false) => (bad && dialogs.length ? dialogs.at(-1)!(text) : say(text, bad));
 
 export function Message() {
   const [it, set] = useState<{ text: string; bad: boolean }>();
@@ -138,6 +164,7 @@ export function Message() {
 
 /** attempt carries out a change and says what came of it. */
 export async function attempt<T>(what: () => Promise<T>, done?: string | ((v: T) => string)): Promise<T | undefined> {
+  dialogs.at(-1)?.("");
   try {
     const v = await what();
     if (done) tell(typeof done === "string" ? done : done(v));
@@ -150,16 +177,19 @@ export async function attempt<T>(what: () => Promise<T>, done?: string | ((v: T)
 }
 
 /** Do is a button for a route: it is there for who may use it. */
-export function Do({ route, run, children, first, small, title }: { route: string; run: () => unknown; children: Node; first?: boolean; small?: boolean; title?: string }) {
+export function Do({ route, run, children, first, plain, small, title }: { route: string; run: () => unknown; children: Node; first?: boolean; plain?: boolean; small?: boolean; title?: string }) {
   const [busy, set] = useState(false);
   if (!may(route)) return null;
   const press = async (e: Event) => {
     e.stopPropagation();
     set(true);
-    await run();
-    set(false);
+    try {
+      await run();
+    } finally {
+      set(false);
+    }
   };
-  return <button class={`btn change${first ? " first" : ""}${small ? " small" : ""}`} disabled={busy} title={title} onClick={press}>{children}</button>;
+  return <button class={`btn change${first ? " first" : ""}${plain ? " plain" : ""}${small ? " small" : ""}`} disabled={busy} title={title} onClick={press}>{children}</button>;
 }
 
 /* A question before something that cannot be taken back. */
@@ -167,14 +197,14 @@ interface Question { title: string; text: Node; yes: string; no: string; answer:
 let put: (q: Question) => void = () => {};
 
 /** ask shows a question and returns whether the answer was yes. */
-export const ask = (title: string, text: Node, yes: string, no = "Keep as it is") => new Promise<boolean>((answer) => put({ title, text, yes, no, answer }));
+export const ask = (title: string, text: Node, yes: string, no = "Go back") => new Promise<boolean>((answer) => put({ title, text, yes, no, answer }));
 
 export function Ask() {
   const [q, set] = useState<Question>();
   useEffect(() => void (put = set), []);
   const end = (yes: boolean) => {
-    q!.answer(yes);
     set(undefined);
+    setTimeout(() => q?.answer(yes)); // once the dialog is gone, so that an error is not shown in it
   };
   return q ? (
     <Dialog label={q.title} close={() => end(false)}>
@@ -184,15 +214,20 @@ export function Ask() {
 }
 
 export function Dialog({ label, close, children, wide }: { label: string; close: () => void; children: Node; wide?: boolean }) {
-  const ref = useRef<HTMLDialogElement>(null);
-  useEffect(() => {
+  const ref = useRef<HTMLDialogElement>(null), [error, fail] = useState("");
+  useLayoutEffect(() => {
     const before = document.activeElement as HTMLElement | null;
-    ref.current!.showModal();
-    return () => before?.focus?.();
+    ref.current?.showModal();
+    dialogs.push(fail);
+    return () => {
+      dialogs.splice(dialogs.indexOf(fail), 1);
+      before?.focus?.();
+    };
   }, []);
   return (
-    <dialog ref={ref} aria-label={label} class={wide ? "wide" : ""} onCancel={(e) => { e.preventDefault(); close(); }} onClick={(e) => e.target === ref.current && close()}>
-      {children}
+    <dialog ref={ref} aria-label={label} class={wide ? "wide" : ""} onCancel={(e) => { e.preventDefault(); close(); }} onMouseDown={(e) => e.target === ref.current && close()}>
+      <Guard>{children}</Guard>
+      {error && <p class="banner need" role="alert">{Plain(error)}</p>}
     </dialog>
   );
 }

@@ -3,9 +3,17 @@ import { useEffect, useReducer } from "preact/hooks";
 
 const watchers = new Set<() => void>();
 
+function decoded(text: string) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text; // mistyped: the page reports that it does not exist
+  }
+}
+
 export const here = () => {
   const [page = "", id = ""] = location.pathname.replace(/^\/(ui\/?)?/, "").split("/");
-  return { page, id: decodeURIComponent(id), query: new URLSearchParams(location.search) };
+  return { page, id: decoded(id), query: new URLSearchParams(location.search) };
 };
 
 export function go(href: string, replace = false) {
@@ -35,3 +43,5 @@ addEventListener("click", (e) => {
 
 export const jobPage = (id: string) => `/ui/jobs/${encodeURIComponent(id)}`;
 export const jobsPage = (query: Record<string, string>) => `/ui/jobs?${new URLSearchParams(query)}`;
+export const workerPage = (id: string) => `/ui/workers/${encodeURIComponent(id)}`;
+export const anomalyPage = (entity: string, step: string) => `/ui/anomalies?${new URLSearchParams({ entity, step })}`;

@@ -13,25 +13,25 @@ export function Schedules() {
   const all = [...(data.schedules ?? [])].sort((a, b) => ms(a.next?.[0] ?? "9999-01-01") - ms(b.next?.[0] ?? "9999-01-01")), next = all.find((s) => s.next?.length);
   return (
     <>
-      <Top title="Schedules">{all.length ? `${count(all.length, "schedule")}. ${next ? `The next is ${next.name}, ${hm(next.next![0])}.` : "None fires now."}` : "What is submitted again and again."}</Top>
-      {may("POST /v1/schedules") && <div class="bar"><button class="btn change push" onClick={() => submit.open()}>Create a schedule</button></div>}
+      <Top title="Schedules">{all.length ? `${count(all.length, "schedule")}. ${next ? `The next is ${next.name}, ${hm(next.next![0])}.` : "None is active."}` : "Jobs that run at set times."}</Top>
+      {may("POST /v1/schedules") && <div class="bar"><button class="btn change push" onClick={() => submit.schedule()}>Create a schedule</button></div>}
       {!all.length && <Empty title="No schedules yet" command="entropy schedule create nightly --cron '0 22 * * *' -- ./train.sh">A schedule submits a job at the times of a cron expression:</Empty>}
-      {all.length > 0 && <div class="scroll"><table class="schedules"><thead><tr><th>Name</th><th>When</th><th>Next</th><th>What came of the last</th><th class="num">Times</th><th><span class="sr">Change</span></th></tr></thead><tbody>{all.map((s) => <Row key={s.name} s={s} at={s.name === name} />)}</tbody></table></div>}
+      {all.length > 0 && <div class="scroll" tabIndex={0}><table class="schedules"><thead><tr><th>Name</th><th>When</th><th>Next</th><th>Last run</th><th class="num">Runs</th><th><span class="sr">Change</span></th></tr></thead><tbody>{all.map((s) => <Row key={s.name} s={s} at={s.name === name} />)}</tbody></table></div>}
     </>
   );
 }
 
 function Row({ s, at }: { s: ScheduleInfo; at: boolean }) {
   const last = s.recent?.[0], path = `/v1/schedules/${encodeURIComponent(s.name)}/`;
-  const drop = async () => (await ask(`Delete ${s.name}?`, "Its jobs stay; it submits no more.", "Delete it")) && attempt(() => change(path + "delete", operation()), "deleted");
+  const drop = async () => (await ask(`Delete ${s.name}?`, "Its existing jobs are kept.", "Delete it")) && attempt(() => change(path + "delete", operation()), "deleted");
   return (
     <tr class={at ? "at" : ""}>
       <td><Mark of={s.paused ? "held" : "scheduled"} /> <b>{s.name}</b><br /><span class="soft mono cut">{s.job?.command?.join(" ") || (s.action ? "an action" : "")}</span></td>
       <td><code class="mono">{s.cron}</code><br /><span class="soft">{s.zone || "UTC"}</span></td>
       <td>{s.paused ? <span class="heal">paused{s.reason && `: ${s.reason}`}</span> : s.next?.[0] ? <>{hm(s.next[0])}<br /><span class="soft">in {span(Math.max(0, ms(s.next[0]) - Date.now()))}</span></> : "never"}</td>
-      <td>{last ? <><a href={jobPage(last.id)}><State of={last.state} /></a><br /><span class="soft">{list(hm(last.created_at), last.finished_at && `in ${span(ms(last.finished_at) - ms(last.created_at))}`)}</span></> : <span class="soft">it has not fired yet</span>}</td>
+      <td>{last ? <><a href={s.action ? "/ui/actions" : jobPage(last.id)}><State of={last.state} /></a><br /><span class="soft">{list(hm(last.created_at), last.finished_at && `in ${span(ms(last.finished_at) - ms(last.created_at))}`)}</span></> : <span class="soft">none yet</span>}</td>
       <td class="num">{s.fired}{s.skipped > 0 && <><br /><span class="soft">{s.skipped} skipped</span></>}</td>
-      <td><div class="btns end"><Do small route="POST /v1/schedules/{name}/fire" run={() => attempt(() => change(path + "fire", operation()), "submitted")}>Run now</Do><Do small route="POST /v1/schedules/{name}/{mode}" run={() => attempt(() => change(path + (s.paused ? "resume" : "pause"), operation()), s.paused ? "it fires again" : "paused")}>{s.paused ? "Resume" : "Pause"}</Do><Do small route="POST /v1/schedules/{name}/{mode}" run={drop}>Delete</Do></div></td>
+      <td><div class="btns end"><Do small route="POST /v1/schedules/{name}/fire" run={() => attempt(() => change(path + "fire", operation()), "submitted")}>Run now</Do><Do small route="POST /v1/schedules/{name}/{mode}" run={() => attempt(() => change(path + (s.paused ? "resume" : "pause"), operation()), s.paused ? "resumed" : "paused")}>{s.paused ? "Resume" : "Pause"}</Do><Do small route="POST /v1/schedules/{name}/{mode}" run={drop}>Delete</Do></div></td>
     </tr>
   );
 }

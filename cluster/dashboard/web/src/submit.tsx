@@ -1,14 +1,14 @@
 // Submit a job from the page: new, or as another with changes.
 import { createContext } from "preact";
 import { useContext, useState } from "preact/hooks";
-import type { JobSpec, ScheduleInfo, SubmitResult } from "./api.gen";
-import { address, change, job, may, operation, Problem, put } from "./api";
+import type { ArraySpec, JobSpec, ScheduleInfo, SubmitResult } from "./api.gen";
+import { address, change, job, may, operation, Problem, put, who } from "./api";
 import { attempt, Dialog } from "./parts";
 import { go, jobPage } from "./route";
 import { count, size, zone } from "./words";
 
-interface Submit { open: (spec?: Partial<JobSpec>, instead?: string) => void }
-export const SubmitContext = createContext<Submit>({ open() {} });
+interface Submit { open: (spec?: Partial<JobSpec>, instead?: string) => void; schedule: () => void }
+export const SubmitContext = createContext<Submit>({ open() {}, schedule() {} });
 export const useSubmit = () => useContext(SubmitContext);
 
 /** words splits a command line as a shell does, without variables and patterns. */
@@ -41,6 +41,29 @@ export function words(line: string): string[] {
 /** line writes a command so that words reads it. */
 export const line = (argv: string[]) => argv.map((a) => (/^[\w@%+=:,./-]+$/.test(a) ? a : `'${a.replaceAll("'", `'\\''`)}'`)).join(" ");
 
+const maxListed = 10_000; // indexes of an array that is not one range
+
+/** parseArray reads what entropy submit --array takes: indexes, ranges, steps and a %limit. */
+export function parseArray(text: string): ArraySpec {
+  const invalid = (why: string) => new Problem(400, `invalid array “${text}”: ${why}`, "use a range (0-99), a list (3,7,9), a step (0-99:10) or a limit (1-10%2)");
+  const [list = "", limit, ...rest] = text.split("%"), parts = list.split(","), indices = new Set<number>();
+  if (rest.length || (limit !== undefined && !(/^\s*\d+\s*$/.test(limit) && +limit > 0))) throw invalid("% must be followed by a number of at least 1");
+  const spec: ArraySpec = limit ? { max_running: +limit } : {};
+  for (const part of parts) {
+    const [, a, b = a, by = "1"] = part.match(/^\s*(\d{1,9})\s*(?:-\s*(\d{1,9})\s*(?::\s*(\d+)\s*)?)?$/) ?? [], first = Number(a), last = Number(b), step = Number(by);
+    if (!(first <= last && step > 0)) throw invalid(`“${part}” is not an index or a range`);
+    if (parts.length === 1 && step === 1) return { ...spec, first, last };
+    for (let i = first; i <= last; i += step) if (indices.add(i).size > maxListed) throw invalid(`it lists more than ${maxListed} indexes`);
+  }
+  return { ...spec, indices: [...indices].sort((x, y) => x - y) };
+}
+
+/** whole reads a field that must be a whole number. */
+function whole(label: string, text: string) {
+  if (!/^\s*-?\d+\s*$/.test(text)) throw new Problem(400, `${label} must be a whole number, not “${text}”`);
+  return Number(text);
+}
+
 const shell = (argv: string[]) => argv.length === 3 && /^(\/bin\/)?(ba)?sh$/.test(argv[0]!) && argv[1] === "-c";
 
 const hex = (b: ArrayBuffer) => [...new Uint8Array(b)].map((x) => x.toString(16).padStart(2, "0")).join("");
@@ -59,14 +82,14 @@ async function upload(f: File) {
 const amount = (r: JobSpec["resources"] | undefined, name: string) => String(r?.[name] ?? "");
 const lines = (text: string) => text.split("\n").map((l) => l.trim()).filter(Boolean);
 
-export function SubmitDialog({ from, instead, close }: { from?: Partial<JobSpec>; instead?: string; close: () => void }) {
+export function SubmitDialog({ from, instead, cron = "", close }: { from?: Partial<JobSpec>; instead?: string; cron?: string; close: () => void }) {
   const argv = from?.command ?? [], script = shell(argv);
   const [command, setCommand] = useState(script ? argv[2]! : line(argv)), [inShell, setShell] = useState(script);
   const [f, set] = useState({
     name: from?.name ?? "", queue: from?.queue ?? "", tenant: from?.tenant ?? "", priority: String(from?.priority ?? ""), image: from?.image ?? "",
     cpu: amount(from?.resources, "cpu"), mem: amount(from?.resources, "mem"), gpu: amount(from?.resources, "gpu"), model: from?.gpu ?? "",
     artifacts: (from?.artifacts ?? []).join("\n"), timeout: from?.run_timeout ?? "", attempts: String(from?.retry?.max_attempts ?? ""),
-    labels: Object.entries(from?.labels ?? {}).map((l) => l.join("=")).join("\n"), env: Object.entries(from?.env ?? {}).map((l) => l.join("=")).join("\n"), secrets: Object.entries(from?.secrets ?? {}).map((l) => l.join("=")).join("\n"), array: "", cron: "",
+    labels: Object.entries(from?.labels ?? {}).map((l) => l.join("=")).join("\n"), env: Object.entries(from?.env ?? {}).map((l) => l.join("=")).join("\n"), secrets: Object.entries(from?.secrets ?? {}).map((l) => l.join("=")).join("\n"), array: "", cron,
   });
   const [files, setFiles] = useState<File[]>([]), [busy, setBusy] = useState("");
   const field = (key: keyof typeof f, label: string, hint = "") => (
@@ -92,7 +115,7 @@ export function SubmitDialog({ from, instead, close }: { from?: Partial<JobSpec>
     for (const key of ["name", "queue", "tenant", "image"] as const) text(key, f[key]);
     text("gpu", f.model);
     text("run_timeout", f.timeout);
-    if (f.priority.trim()) s.priority = Number(f.priority);
+    if (f.priority.trim()) s.priority = whole("the priority", f.priority);
     else delete s.priority;
     const resources: Record<string, unknown> = { ...from?.resources };
     for (const key of ["cpu", "mem", "gpu"] as const)
@@ -105,7 +128,7 @@ export function SubmitDialog({ from, instead, close }: { from?: Partial<JobSpec>
     listOr("labels", pairs(f.labels));
     listOr("env", pairs(f.env));
     listOr("secrets", pairs(f.secrets));
-    if (f.attempts.trim()) s.retry = { ...from?.retry, max_attempts: Number(f.attempts) };
+    if (f.attempts.trim()) s.retry = { ...from?.retry, max_attempts: whole("the number of attempts", f.attempts) };
     if (files.length) {
       const sent: { path: string; sha256: string; size: number }[] = [];
       for (const [i, one] of files.entries()) {
@@ -120,21 +143,20 @@ export function SubmitDialog({ from, instead, close }: { from?: Partial<JobSpec>
   const submit = async (e: Event) => {
     e.preventDefault();
     setBusy("Submitting");
-    const array = f.array.match(/^\s*(\d+)\s*-\s*(\d+)\s*$/);
-    const many = array ? { array: { first: Number(array[1]), last: Number(array[2]) } } : {};
+    const many = () => (f.array.trim() ? { array: parseArray(f.array) } : {});
     if (f.cron.trim()) {
-      const made = await attempt(async () => change<ScheduleInfo>("/v1/schedules", { operation: operation(), schedule: { name: f.name.trim(), cron: f.cron.trim(), zone, job: await spec(), ...many } }), "scheduled");
+      const made = await attempt(async () => change<ScheduleInfo>("/v1/schedules", { operation: operation(), schedule: { name: f.name.trim(), cron: f.cron.trim(), zone, ...many(), job: await spec() } }), "scheduled");
       if (made) {
         close();
         go(address("/ui/schedules", { name: made.name }));
       }
     } else {
       const made = await attempt(async () => {
-        const r = await change<SubmitResult>("/v1/jobs", { id: crypto.randomUUID?.() ?? operation().operation_id, spec: await spec(), ...many });
+        const r = await change<SubmitResult>("/v1/jobs", { id: crypto.randomUUID?.() ?? operation().operation_id, spec: await spec(), ...many() });
         if (instead) await change(job(instead, "/cancel"), operation());
         return r;
       }, "submitted");
-      if (made) {
+      if (made?.id) {
         close();
         go(jobPage(made.id));
       }
@@ -145,20 +167,20 @@ export function SubmitDialog({ from, instead, close }: { from?: Partial<JobSpec>
   return (
     <Dialog label="Submit a job" close={close} wide>
       <form class="submit" onSubmit={submit}>
-        <h3>{instead ? "Submit it in place of the other" : from ? "Run it again, with changes" : "Submit a job"}</h3>
+        <h3>{instead ? "Replace the job" : from ? "Run it again, with changes" : cron ? "Create a schedule" : "Submit a job"}</h3>
         {from?.handler ? <p class="soft">It runs the Go handler {from.handler}.</p> : <label>Command<textarea class="mono" rows={3} required value={command} placeholder={inShell ? "make && ./bench > out.txt" : "python3 train.py --epochs 90"} onInput={(e) => setCommand(e.currentTarget.value)} autoFocus /></label>}
-        {!from?.handler && <label class="check"><input type="checkbox" checked={inShell} onChange={(e) => setShell(e.currentTarget.checked)} /> a shell reads it: variables, pipes, &&</label>}
+        {!from?.handler && <label class="check"><input type="checkbox" checked={inShell} onChange={(e) => setShell(e.currentTarget.checked)} /> Run in a shell (variables, pipes, &&)</label>}
         <div class="grid">
-          {field("name", "Name")}{field("queue", "Queue", "default")}{field("tenant", "Team", "default")}{field("priority", "Priority", "-100 to 100")}
+          {field("name", "Name")}{field("queue", "Queue", "default")}{field("tenant", "Tenant", who()?.tenant || "default")}{field("priority", "Priority", "-100 to 100")}
           {field("cpu", "CPUs", "any")}{field("mem", "Memory", "as in 8Gi")}{field("gpu", "GPUs", "none")}{field("model", "GPU model", "as in h100")}
-          {field("timeout", "At most", "as in 2h")}{field("attempts", "Attempts", "3")}{field("array", "As an array", "as in 0-99")}{field("cron", "Again and again", "as in 0 3 * * *")}
+          {field("timeout", "Time limit", "as in 2h")}{field("attempts", "Attempts", "3")}{field("array", "Array", "as in 0-99%10")}{field("cron", "Schedule", "as in 0 3 * * *")}
         </div>
         <details open={!!(f.artifacts || f.labels || f.env || f.secrets || f.image)}><summary>Files, labels, variables</summary>
           <div class="grid two-wide">
-            {area("artifacts", "Files to keep", "out/*.csv")}{area("labels", "Labels", "team=vision")}{area("env", "Variables", "SEED=42")}{area("secrets", "Secrets in variables", "HF_TOKEN=hf")}{field("image", "Container image", "docker.io/library/python:3.13")}
+            {area("artifacts", "Files to keep", "out/*.csv")}{area("labels", "Labels", "team=vision")}{area("env", "Environment variables", "SEED=42")}{area("secrets", "Secrets", "HF_TOKEN=hf")}{field("image", "Container image", "docker.io/library/python:3.13")}
           </div>
-          <label>Files to send<input type="file" multiple onChange={(e) => setFiles([...(e.currentTarget.files ?? [])])} /></label>
-          {(from?.inputs?.length ?? 0) > 0 && <p class="soft">It keeps {count(from!.inputs!.length, "file")} of before; one of the same name takes its place.</p>}
+          <label>Input files<input type="file" multiple onChange={(e) => setFiles([...(e.currentTarget.files ?? [])])} /></label>
+          {(from?.inputs?.length ?? 0) > 0 && <p class="soft">It keeps {count(from!.inputs!.length, "file")} of the earlier job, unless you add one of the same name.</p>}
         </details>
         <div class="btns"><button class="btn first change" type="submit" disabled={!!busy || !may("POST /v1/jobs")}>{busy || (f.cron.trim() ? "Create the schedule" : "Submit")}</button><button class="btn" type="button" onClick={close}>Close</button></div>
       </form>

@@ -1,16 +1,16 @@
 import { useState } from "preact/hooks";
-import type { Deviation, DeviationList, EntropyDueList, EntropyGraph, EntropySeries, EntropyStatus, JobPage } from "./api.gen";
+import type { Deviation, DeviationGroup, DeviationList, EntropyDueList, EntropyGraph, EntropySeries, EntropyStatus, JobPage } from "./api.gen";
 import { address, change, operation } from "./api";
 import { Top } from "./frame";
-import { lasted } from "./jobs";
+import { lasted } from "./jobfacts";
 import { useData } from "./live";
-import { attempt, Bits, Do, Empty, Failure, Loading, Section, State, step, useWidth } from "./parts";
-import { go, jobsPage, useRoute } from "./route";
-import { count, hm, hour, ms, number, Plain, span, Spelled } from "./words";
+import { useNeeds } from "./needs";
+import { attempt, Bits, Do, Empty, Failure, Guard, Loading, Section, State, step, usePhone, useWidth } from "./parts";
+import { anomalyPage, go, jobsPage, useRoute } from "./route";
+import { count, hm, hour, list, ms, number, Plain, span, Spelled } from "./words";
 
 const cell = 30 * 60_000;
 const name = (entity: string) => entity.replace(/^\w+:/, "");
-const kind = (entity: string) => entity.replace(/:.*/, "").replace(/s$/, "");
 
 interface Row { entity: string; step: string; cells: number[]; most: number }
 
@@ -28,49 +28,62 @@ function heat(all: Deviation[], from: number, n: number): Row[] {
 }
 
 export function Surprise() {
-  const { query } = useRoute(), status = useData<EntropyStatus>("/v1/entropy", 60_000);
-  const [since] = useState(() => Math.floor((Date.now() - 23 * cell) / cell) * cell), phone = matchMedia("(max-width: 900px)").matches;
-  const found = useData<DeviationList>(address("/v1/entropy/deviations", { since: new Date(since - 12 * 3_600_000).toISOString(), limit: 500 }), 60_000);
-  const all = found.data?.deviations ?? [], open = all.filter((d) => d.open), rows = heat(all, since, 24);
-  const first = rows[0], entity = query.get("entity") ?? first?.entity, one = query.get("step") ?? first?.step;
-  if (status.error && !status.data) return <><Top title="Surprise" /><Failure error={status.error} title="Nothing is learned here" /></>;
-  if (!found.data) return <><Top title="Surprise" /><Loading /></>;
-  const skip = phone ? 12 : 0, columns = [...Array(24).keys()].slice(skip), h = status.data?.health;
-  const choose = (e: string, s: string) => go(address("/ui/surprise", { entity: e, step: s }), true);
+  const { query } = useRoute(), status = useData<EntropyStatus>("/v1/entropy", 60_000), needs = useNeeds(), groups = needs.anomalies, phone = usePhone();
+  const [since] = useState(() => Math.floor((Date.now() - 23 * cell) / cell) * cell);
+  // bounded selects the alarms, as entropy surprise does
+  const all = useData<DeviationList>(status.data ? "/v1/entropy/deviations?bounded=true&recent=true&limit=1000" : null, 60_000).data?.deviations ?? [];
+  const open = groups.filter((d) => d.open).length, rows = heat(all, since, 24), first = groups[0], entity = query.get("entity") ?? first?.entity_id, one = query.get("step") ?? first?.step;
+  if (status.error && !status.data) return <><Top title="Anomalies" /><Failure error={status.error} title="Anomalies are not available" /></>;
+  if (!status.data || !needs.ready) return <><Top title="Anomalies" />{needs.error ? <Failure error={needs.error} /> : <Loading />}</>;
+  const skip = phone ? 12 : 0, columns = [...Array(24).keys()].slice(skip), h = status.data.health, kinds = status.data.kinds?.map((k) => k.kind) ?? [], of = query.get("kind") ?? kinds[0];
+  const choose = (e: string, s: string) => go(anomalyPage(e, s), true), unknown = needs.unchecked.find((why) => why.includes("anomalies"));
   return (
     <>
-      <Top title={open.length ? `${Spelled(open.length)} ${open.length === 1 ? "thing is" : "things are"} not as usual` : "Everything is as usual"}>
-        {open.slice(0, 2).map((d) => `${name(d.entity_id)}: ${d.why?.[0] ?? d.channel}`).join("; ") || (h ? `What is normal is learned of ${count(h.series, "series", "series")} from ${count(h.events, "event")}.` : "")}
+      <Top title={unknown ? "Anomalies" : open ? `${Spelled(open)} open ${open === 1 ? "anomaly" : "anomalies"}` : "No open anomalies"}>
+        {unknown ? Plain(unknown) : `Baselines are learned for ${count(h.series, "series", "series")} from ${count(h.events, "event")}.`}
       </Top>
-      {rows.length > 0 ? (
-        <Section title="The last 12 hours" aside={<div class="scale desk">{["as usual", "5 bits", "7.5", "10: 1 in 1,000", "15", "20: in a million"].map((t, i) => <span><i class={`b${i}`} />{t}</span>)}</div>}>
+      {groups.length > 0 ? <Section title="Detected"><Detected groups={groups} entity={entity} step={one} /></Section>
+        : !unknown && <Empty title="No anomalies detected">{h.tests === 0 ? "The analyzer is still learning: it compares each series with its own history." : "Series that deviate from their own history appear here. More bits mean a rarer deviation."}</Empty>}
+      {entity && one && <Guard key={entity + one}><Series entity={entity} step={one} found={[...groups, ...all].find((d) => d.entity_id === entity && d.step === one)} /></Guard>}
+      {rows.length > 0 && (
+        <Section title="The last 12 hours" aside={<div class="scale desk">{["normal", "5 bits", "7.5", "10: 1 in 1,000", "15", "20: in a million"].map((t, i) => <span><i class={`b${i}`} />{t}</span>)}</div>}>
           <table class="heat"><thead><tr><th><span class="sr">What</span></th>{columns.map((i) => <th>{(i - skip) % 4 === 0 && <span>{hour(since + i * cell)}</span>}</th>)}<th class="num">Most</th></tr></thead>
             <tbody>{rows.map((r) => (
-              <tr aria-selected={r.entity === entity && r.step === one}><th class="cut" title={r.entity}>{name(r.entity)} <span class="soft">{!phone && `${kind(r.entity)}, `}{r.step}</span></th>
-                {columns.map((i) => { const b = r.cells[i]!; return <td><button class={`b${step(b)}`} aria-label={`${name(r.entity)} ${r.step}, ${hour(since + i * cell)}: ${b ? `${b.toFixed(1)} bits` : "as usual"}`} onClick={() => choose(r.entity, r.step)}>{b >= 10 && !phone && Math.round(b)}</button></td>; })}
+              <tr class={r.entity === entity && r.step === one ? "chosen" : ""}><th class="cut" title={r.entity}>{r.entity} <span class="soft">{r.step}</span></th>
+                {columns.map((i) => { const b = r.cells[i]!; return <td><button class={`b${step(b)}`} aria-label={`${r.entity} ${r.step}, ${hour(since + i * cell)}: ${b ? `${b.toFixed(1)} bits` : "normal"}`} onClick={() => choose(r.entity, r.step)}>{b >= 10 && !phone && Math.round(b)}</button></td>; })}
                 <td class="num">{r.most.toFixed(1)}</td></tr>))}</tbody></table>
         </Section>
-      ) : <Empty title="Nothing stood out in the last 12 hours">{h && h.tests === 0 ? "It is still learning what is normal: a series is compared with its past once it has one." : "What deviates from its own past is shown here, the more bits the rarer."}</Empty>}
-      {entity && one && <Series entity={entity} step={one} found={all.filter((d) => d.entity_id === entity && d.step === one)} />}
-      <Due /><Order of={query.get("kind") ?? "jobs"} choose={(k) => go(address("/ui/surprise", { ...Object.fromEntries(query), kind: k }), true)} kinds={status.data?.kinds?.map((k) => k.kind) ?? []} />
+      )}
+      <Guard><Due /></Guard>
+      {of && kinds.includes(of) && <Guard><Order of={of} choose={(k) => go(address("/ui/anomalies", { ...Object.fromEntries(query), kind: k }), true)} kinds={kinds} /></Guard>}
     </>
   );
 }
 
-function Series({ entity, step: s, found }: { entity: string; step: string; found: Deviation[] }) {
-  const { data: x, error } = useData<EntropySeries>(`/v1/entropy/series/${encodeURIComponent(entity)}/${encodeURIComponent(s)}`, 60_000), d = found[0];
+function Detected({ groups, entity, step: chosen }: { groups: DeviationGroup[]; entity?: string; step?: string }) {
+  const [all, showAll] = useState(false), few = 6;
+  return <>
+    <ul class="rows detected">{groups.slice(0, all ? undefined : few).map((d) => (
+      <li class="two" key={d.id} data-id={d.id}><a class="cut" href={anomalyPage(d.entity_id, d.step)} aria-current={d.entity_id === entity && d.step === chosen}>{d.entity_id}, {d.step}</a><Bits of={d.bits} />
+        <p class="soft whole">{Plain(d.why?.[0] ?? d.channel)}. {Plain(list(d.open ? "open" : "ended", `detected ${hm(d.first)}`, d.count > 1 && `${count(d.count, "alarm")} with the same cause`))}.</p></li>))}</ul>
+    {!all && groups.length > few && <p class="more"><button class="btn small" onClick={() => showAll(true)}>Show {groups.length - few} more</button></p>}
+  </>;
+}
+
+function Series({ entity, step: s, found: d }: { entity: string; step: string; found?: Deviation }) {
+  const { data: x, error } = useData<EntropySeries>(`/v1/entropy/series/${encodeURIComponent(entity)}/${encodeURIComponent(s)}?optional=true`, 60_000);
   return (
-    <section class="ruled"><header><h2>{name(entity)}, {s}</h2>{d && <span><Bits of={d.bits} /> <span class="soft">bits: {d.bits < 40 ? `once in ${number(Math.round(2 ** d.bits))} windows by chance` : "never by chance"}</span></span>}</header>
+    <section class="ruled"><header><h2 class="wraps">{entity}, {s}</h2>{d && <span><Bits of={d.bits} /> <span class="soft">bits: {d.bits < 40 ? `once in ${number(Math.round(2 ** d.bits))} windows by chance` : "never by chance"}</span></span>}</header>
       {error && !x ? <p class="soft">{Plain(error.message)}.</p> : !x ? <Loading /> : (
         <div class="cols">
-          <div class="c7">{(x.buckets?.length ?? 0) > 0 && <><p class="soft">How long it takes: the newest beside what is normal</p><Distribution x={x} /></>}</div>
+          <div class="c7">{(x.buckets?.length ?? 0) > 0 && <><p class="soft">Recent durations against the baseline</p><Distribution x={x} /></>}</div>
           <div class="c5">
             <ul class="reasons">{(d?.why ?? x.why ?? []).map((w) => <li>{w}</li>)}</ul>
-            {!d && !x.open && <p class="soft">It is as usual.</p>}
-            {(x.outcomes?.length ?? 0) > 0 && <><h3>How it ends</h3><ul class="shares">{x.outcomes!.slice(0, 6).map((o) => <li><span>{o.outcome}</span><i style={{ width: `${o.baseline * 100}%` }} /><span class="num soft">{(o.baseline * 100).toFixed(o.baseline < 0.1 ? 1 : 0)} %</span></li>)}</ul></>}
-            {(x.examples?.length ?? 0) > 0 && <><h3>For example</h3><p class="mono wraps">{x.examples!.slice(0, 3).map((c) => c.startsWith("job:") ? <a href={`/ui/jobs/${encodeURIComponent(c.slice(4))}`}>{c.slice(4)} </a> : `${c} `)}</p></>}
+            {!d && !x.open && <p class="soft">{x.entity_id ? "No anomaly." : "The analyzer has no data for this series."}</p>}
+            {(x.outcomes?.length ?? 0) > 0 && <><h3>Outcomes</h3><ul class="shares">{x.outcomes!.slice(0, 6).map((o) => <li><span>{o.outcome}</span><i style={{ width: `${o.baseline * 100}%` }} /><span class="num soft">{(o.baseline * 100).toFixed(o.baseline < 0.1 ? 1 : 0)} %</span></li>)}</ul></>}
+            {(x.examples?.length ?? 0) > 0 && <><h3>Examples</h3><p class="mono wraps">{x.examples!.slice(0, 3).map((c) => c.startsWith("job:") ? <a href={`/ui/jobs/${encodeURIComponent(c.slice(4))}`}>{c.slice(4)} </a> : `${c} `)}</p></>}
             {entity.startsWith("jobs:") && <p><a href={jobsPage({ name: name(entity) })}>All jobs of this name</a></p>}
-            {x.open && <><ByHost entity={entity} /><div class="btns"><Do route="POST /v1/entropy/series/{entity}/{step}/adopt" run={() => attempt(() => change(`/v1/entropy/series/${encodeURIComponent(entity)}/${encodeURIComponent(s)}/adopt`, operation()), "it is normal as it is now")}>This is the new normal</Do></div></>}
+            {x.open && <><ByHost entity={entity} /><div class="btns"><Do route="POST /v1/entropy/series/{entity}/{step}/adopt" run={() => attempt(() => change(`/v1/entropy/series/${encodeURIComponent(entity)}/${encodeURIComponent(s)}/adopt`, operation()), "accepted as the new baseline")}>This is the new normal</Do></div></>}
           </div>
         </div>)}
     </section>
@@ -111,8 +124,8 @@ function Due() {
   const due = useData<EntropyDueList>("/v1/entropy/due", 60_000).data?.due ?? [];
   if (!due.length) return null;
   return (
-    <Section title="Due" aside={<span class="soft">learned from when it came before</span>}><div class="scroll"><table><thead><tr><th>What</th><th>Due</th><th>Came</th><th>Usually</th></tr></thead>
-      <tbody>{due.slice(0, 20).map((d) => <tr><td><a href={address("/ui/surprise", { entity: d.entity_id, step: d.step })}>{name(d.entity_id)}</a> <span class="soft">{d.step}</span></td><td>{hm(d.due_at)}</td>
+    <Section title="Expected events" aside={<span class="soft">learned from earlier occurrences</span>}><div class="scroll" tabIndex={0}><table><thead><tr><th>Event</th><th>Due</th><th>Arrived</th><th>Usually</th></tr></thead>
+      <tbody>{due.slice(0, 20).map((d) => <tr><td><a class="in-text" href={anomalyPage(d.entity_id, d.step)}>{d.entity_id}</a> <span class="soft">{d.step}</span></td><td>{hm(d.due_at)}</td>
         <td>{d.ran_at ? <State of="succeeded" word={hm(d.ran_at)} /> : d.status === "missing" || d.status === "late" ? <State of="failed" word={d.status} /> : <State of="scheduled" word="not yet" />}</td><td class="soft">between {hour(d.from)} and {hour(d.to)}, known from {count(Math.round(d.n), "time")}</td></tr>)}</tbody></table></div></Section>
   );
 }
@@ -131,7 +144,7 @@ function Order({ of, kinds, choose }: { of: string; kinds: string[]; choose: (ki
   columns.forEach((c, i) => c.forEach((n, k) => at.set(n.id, [(i + 0.5) * (W / (last + 2)), ((k + 0.5) * H) / c.length])));
   if (!nodes.length) return null;
   return (
-    <Section title="The order of steps" aside={<div class="chips">{[...new Set([...kinds, of])].slice(0, 8).map((k) => <button class="chip" aria-pressed={k === of} onClick={() => choose(k)}>{k}</button>)}</div>}>
+    <Section title="Order of steps" aside={<div class="chips">{[...new Set([...kinds, of])].slice(0, 8).map((k) => <button class="chip" aria-pressed={k === of} onClick={() => choose(k)}>{k}</button>)}</div>}>
       <div ref={ref} class="desk">{W > 0 && <svg width={W} height={H} role="img" aria-label={`Which step of ${of} follows which`}>
         {edges.map((e) => { const a = at.get(e.from), b = at.get(e.to); if (!a || !b) return null; const back = b[0] <= a[0], x1 = a[0] + (back ? 0 : bw / 2), x2 = b[0] - (back ? 0 : bw / 2), bend = back ? 0 : (x2 - x1) / 2;
           return <path d={back ? `M${x1} ${a[1] + 12}C${x1} ${Math.max(a[1], b[1]) + 40} ${x2} ${Math.max(a[1], b[1]) + 40} ${x2} ${b[1] + 12}` : `M${x1} ${a[1]}C${x1 + bend} ${a[1]} ${x2 - bend} ${b[1]} ${x2} ${b[1]}`} fill="none" stroke={`var(--${e.bits >= 5 ? "bits-3" : "thread"})`} stroke-width={Math.max(0.7, Math.min(7, e.p * 7))} stroke-opacity=".7"><title>{`${(e.p * 100).toFixed(1)} %, ${count(e.count, "time")}${e.gap_median_ms ? `, half within ${span(e.gap_median_ms)}` : ""}`}</title></path>; })}

@@ -24,7 +24,7 @@ async function learn(name: string) {
   if (!reads("/v1/entropy/series/x/attempt")) return;
   known.set(name, { at: Date.now(), value: known.get(name)?.value });
   try {
-    known.set(name, { at: Date.now(), value: usualOf(await get<EntropySeries>(`/v1/entropy/series/${encodeURIComponent("jobs:" + name)}/attempt`)) });
+    known.set(name, { at: Date.now(), value: usualOf(await get<EntropySeries>(`/v1/entropy/series/${encodeURIComponent("jobs:" + name)}/attempt?optional=true`)) });
     watchers.forEach((f) => f());
   } catch {
     // nothing is known of it yet

@@ -1,14 +1,61 @@
 import { useState } from "preact/hooks";
-import type { CreatedToken, Device, GPULoad, History, Job, JobPage, WorkerInfo, WorkerList } from "./api.gen";
-import { change, operation } from "./api";
+import type { CreatedToken, Device, GPULoad, History, Job, JobPage, WorkerHistory, WorkerInfo, WorkerList } from "./api.gen";
+import { change, may, operation, who } from "./api";
 import { Top } from "./frame";
+import { lostOn, owner } from "./jobfacts";
 import { useData } from "./live";
-import { ask, attempt, Command, Dialog, Do, Empty, Failure, Loading, Mark } from "./parts";
-import { jobPage, useRoute } from "./route";
+import { ask, attempt, Command, Dialog, Do, Empty, Failure, Guard, Loading, Mark } from "./parts";
+import { jobPage, useRoute, workerPage } from "./route";
 import { ago, count, hm, list, ms, number, Plain, size, span } from "./words";
 
 /** stateOf is how a worker is shown: being away says more than being drained. */
-const stateOf = (w: WorkerInfo) => (w.state === "lost" ? "away" : w.state === "left" ? "left" : w.quarantined ? "quarantined" : w.draining ? "draining" : "alive");
+export const stateOf = (w: WorkerInfo) => (w.state === "lost" ? "away" : w.state === "left" ? "left" : w.quarantined ? "quarantined" : w.draining || evacuating(w) ? "draining" : "alive");
+const evacuating = (w: WorkerInfo) => !!(w.evacuate_by || w.evacuating);
+export const stateWord = (w: WorkerInfo) => (w.state === "lost" ? `lost ${ago(w.lost_at)}` : w.state === "alive" && evacuating(w) ? (w.evacuation?.done ? "evacuated" : "evacuating") : stateOf(w));
+
+/** runsOn reports whether a job, or one of its members, is on a worker. */
+export function runsOn(j: Job, worker: string) {
+  const a = j.attempts?.at(-1);
+  return !!a && (j.state === "lost" ? lostOn(a) === worker : a.worker_id === worker || !!a.members?.some((m) => m.worker_id === worker));
+}
+
+const modeRoute = "POST /v1/workers/{name}/{mode}";
+const setMode = (w: WorkerInfo, mode: string, done: string, more = {}) => attempt(() => change(`/v1/workers/${encodeURIComponent(w.id)}/${mode}`, { ...operation(), ...more }), done);
+
+/** Controls are the buttons that take a worker out of service, and back. */
+export function Controls({ w, small }: { w: WorkerInfo; small?: boolean }) {
+  const [asking, askWithin] = useState(false), stopped = w.draining || w.quarantined || !!w.evacuate_by;
+  const stop = (mode: string, does: string, done: string) => async () =>
+    (await ask(`${does} ${w.id}?`, `It finishes its ${count(w.running, "job")} and gets no more until you resume it.`, `${does} it`)) && setMode(w, mode, done);
+  if (w.state !== "alive" || !may(modeRoute)) return null;
+  return <>
+    {stopped ? <Do small={small} route={modeRoute} run={() => setMode(w, "resume", "resumed")}>Resume</Do> : <Do small={small} route={modeRoute} run={stop("drain", "Drain", "draining")}>Drain</Do>}
+    {!small && !w.evacuate_by && <Do route={modeRoute} run={() => askWithin(true)}>Evacuate</Do>}
+    {!stopped && <Do small={small} route={modeRoute} run={stop("quarantine", "Quarantine", "quarantined")}>Quarantine</Do>}
+    {asking && <Evacuate w={w} close={() => askWithin(false)} />}
+  </>;
+}
+
+function Evacuate({ w, close }: { w: WorkerInfo; close: () => void }) {
+  const [within, set] = useState("5m");
+  const send = async (e: Event) => {
+    e.preventDefault();
+    if (await setMode(w, "evacuate", "evacuating", { within: within.trim() })) close();
+  };
+  return (
+    <Dialog label={`Evacuate ${w.id}`} close={close}><form class="submit" onSubmit={send}><h3>Evacuate {w.id}?</h3>
+      <p class="soft">It has {count(w.running, "job")}. Jobs with checkpoints are asked to save, and continue elsewhere. Jobs that still run at the time limit are stopped and lose their unsaved work. The worker gets no jobs until you resume it.</p>
+      <label>Time limit<input required value={within} onInput={(e) => set(e.currentTarget.value)} /></label>
+      <div class="btns"><button class="btn danger change">Evacuate it</button><button type="button" class="btn" onClick={close}>Go back</button></div></form></Dialog>
+  );
+}
+
+/** Presence shows when a worker was away, from when it joined or the history begins. */
+export function Presence({ history, past }: { history: History; past?: WorkerHistory }) {
+  const to = ms(history.to), from = Math.min(to - 1, Math.max(ms(history.from), ms(past?.joined_at))), away = past?.away ?? [];
+  const gone = away.reduce((n, a) => n + (a.to ? ms(a.to) : to) - Math.max(from, ms(a.from)), 0), period = from > ms(history.from) ? `since it joined ${span(to - from)} ago` : `in the last ${span(to - from)}`;
+  return <><Strip away={away} from={from} to={to} /><small class="soft">{away.length ? `away for ${span(Math.max(0, gone))}` : "no outage"} {period}</small></>;
+}
 
 export function Workers() {
   const { query } = useRoute(), wanted = query.get("find") ?? "";
@@ -23,14 +70,14 @@ export function Workers() {
   const shown = all.filter((w) => `${w.id} ${w.hostname}`.toLowerCase().includes(wanted.toLowerCase()) && (show !== "idle" || free(w, running).length > 0)).sort((a, b) => order(a) - order(b) || (a.id < b.id ? -1 : 1));
   return (
     <>
-      <Top title="Workers">{here.length === all.length ? (all.length === 1 ? "The one host is here" : `All ${all.length} hosts are here`) : `${number(here.length)} of ${count(all.length, "host")} are here`}. {number(busy)} of {count(slots, "slot")} {slots === 1 ? "is" : "are"} taken.{gpus.length > 0 && ` ${good.length} of ${count(gpus.length, "GPU")} work.`}</Top>
+      <Top title="Workers">{number(here.length)} of {count(all.length, "worker")} connected, {number(busy)} of {count(slots, "slot")} in use.{gpus.length > 0 && ` ${good.length} of ${count(gpus.length, "GPU")} healthy.`}</Top>
       <div class="bar">
-        <div class="chips" role="group" aria-label="Show">{([["jobs", "What runs"], ["teams", "Whose it is"], ["idle", "Idle GPUs"]] as const).map(([k, t]) => <button class="chip" aria-pressed={show === k} onClick={() => setShow(k)}>{t}</button>)}</div>
-        {gpus.length > 0 && <small class="soft desk">A GPU: as wide as its memory, filled as far as it is used; the line is how busy it is</small>}
+        <div class="chips" role="group" aria-label="Show">{([["jobs", "By job"], ["teams", "By tenant"], ["idle", "Idle GPUs"]] as const).map(([k, t]) => <button class="chip" aria-pressed={show === k} onClick={() => setShow(k)}>{t}</button>)}</div>
+        {gpus.length > 0 && <small class="soft desk">Width: GPU memory. Fill: memory in use. Line: utilization.</small>}
         <Do route="POST /v1/tokens" run={() => add(true)}>Add a worker</Do>
       </div>
       {!all.length && <Empty title="No workers yet" command="entropy worker">A worker runs the jobs. On this network it finds the control plane by itself:</Empty>}
-      <ul class="wall">{shown.map((w) => <Host key={w.id} w={w} jobs={running.filter((j) => j.worker_id === w.id)} teams={show === "teams"} away={history?.workers?.find((h) => h.id === w.id)?.away ?? []} from={ms(history?.from)} to={ms(history?.to)} />)}</ul>
+      <ul class="wall">{shown.map((w) => <li key={w.id}><Guard><Host w={w} jobs={running.filter((j) => runsOn(j, w.id))} teams={show === "teams"} history={history} /></Guard></li>)}</ul>
       {adding && <AddWorker close={() => add(false)} />}
     </>
   );
@@ -43,45 +90,40 @@ const free = (w: WorkerInfo, running: Job[]) => (w.devices ?? []).filter((d) => 
 const owners = (d: Device, jobs: Job[]) => jobs.flatMap((j) => (j.attempts?.at(-1)?.gpus ?? []).filter((s) => (s.uuid ? s.uuid === d.uuid : s.index === d.index)).map((s) => ({ j, share: Number(s.amount) || 1 })));
 
 const low = (w: WorkerInfo) => !!w.load && w.load.disk_free_bytes > 0 && w.load.disk_free_bytes < 2e9;
-const team = (j: Job) => (j.tenant !== "default" ? j.tenant : j.principal || "nobody's");
+const team = (j: Job) => (j.tenant !== "default" ? j.tenant : owner(j) || "default");
 const title = (j: Job) => j.name || j.handler || j.command?.[0] || j.id;
 
-function Host({ w, jobs, teams, away, from, to }: { w: WorkerInfo; jobs: Job[]; teams: boolean; away: { from: string; to: string | null }[]; from: number; to: number }) {
+function Host({ w, jobs, teams, history }: { w: WorkerInfo; jobs: Job[]; teams: boolean; history?: History }) {
   const s = stateOf(w), devices = w.devices ?? [], cpu = Number(w.resources?.cpu ?? 0), mem = Number(w.resources?.mem ?? 0);
-  const mode = (m: string, device?: number) => () => attempt(async () => {
-    if (m !== "resume" && !(await ask(`${m === "drain" ? "Drain" : "Quarantine"} ${w.id}?`, `It finishes the ${count(w.running, "job")} it has and gets no more until you resume it.`, m === "drain" ? "Drain it" : "Quarantine it"))) return;
-    await change(`/v1/workers/${encodeURIComponent(w.id)}/${m}`, { ...operation(), ...(device !== undefined && { device: String(device) }) });
-  });
-  const gone = away.reduce((n, a) => n + (a.to ? ms(a.to) : to) - Math.max(from, ms(a.from)), 0);
   const groups = new Map<string, { n: number; j: Job }>();
   for (const j of jobs) {
     const k = teams ? team(j) : title(j), g = groups.get(k);
     groups.set(k, { n: (g?.n ?? 0) + 1, j });
   }
   return (
-    <li>
-      <div><h2><Mark of={s} /><span class="cut">{w.id}</span></h2><small>{s === "away" ? <span class="heal">lost {ago(w.lost_at)}</span> : s !== "alive" ? <span class={s === "quarantined" ? "need" : "heal"}>{s}</span> : list(cpu && count(cpu, "CPU"), mem && size(mem))}{devices.length > 0 && <><br />{count(devices.length, "GPU")}{devices[0]!.memory_bytes ? ` of ${size(devices[0]!.memory_bytes)}` : ""}</>}</small></div>
+    <>
+      <div><h2><Mark of={s} /><a class="cut" href={workerPage(w.id)}>{w.id}</a></h2><small>{s === "away" ? <span class="heal">lost {ago(w.lost_at)}</span> : s !== "alive" ? <span class={s === "quarantined" ? "need" : "heal"}>{stateWord(w)}</span> : list(cpu && count(cpu, "CPU"), mem && size(mem))}{devices.length > 0 && <><br />{count(devices.length, "GPU")}{devices[0]?.memory_bytes ? ` of ${size(devices[0].memory_bytes)}` : ""}</>}</small></div>
       <div>
-        {devices.length > 0 && <div class="gpus">{devices.map((d) => <GPU key={d.uuid || d.index} d={d} load={w.load?.gpus?.find((g) => g.uuid === d.uuid)} has={owners(d, jobs)} away={s === "away"} teams={teams} back={mode("resume", d.index)} />)}</div>}
-        {s !== "away" && <div class="slots">{[...groups].slice(0, 12).map(([k, g]) => <a href={g.n === 1 ? jobPage(g.j.id) : `/ui/jobs?state=running&search=${encodeURIComponent(w.id)}`}>{k}{g.n > 1 && <span class="soft"> × {g.n}</span>}</a>)}{w.slots > w.running && <span class="free">{w.slots - w.running} of {w.slots} free</span>}</div>}
+        {devices.length > 0 && <div class="gpus">{devices.map((d) => <GPU key={d.uuid || d.index} d={d} load={w.load?.gpus?.find((g) => g.uuid === d.uuid)} has={owners(d, jobs)} away={s === "away"} teams={teams} back={() => setMode(w, "resume", "resumed", { device: String(d.index) })} />)}</div>}
+        {s !== "away" && <div class="slots">{[...groups].slice(0, 12).map(([k, g]) => <a href={g.n === 1 ? jobPage(g.j.id) : workerPage(w.id)}>{k}{g.n > 1 && <span class="soft"> × {g.n}</span>}</a>)}{w.slots > w.running && <span class="free">{w.slots - w.running} of {w.slots} free</span>}</div>}
         {w.spooled > 0 && <p class="soft">{count(w.spooled, "finished result")} {w.spooled === 1 ? "is" : "are"} on its disk, and {w.spooled === 1 ? "counts" : "count"} when the host is back.</p>}
-        {w.load && s !== "away" && <p class={low(w) ? "need" : "soft"}>{low(w) ? `The disk is nearly full: ${size(w.load.disk_free_bytes)} left.` : `Processors ${Math.round(w.load.cpu * 100)} % busy, ${size(w.load.memory_used_bytes)} of memory in use, ${size(w.load.disk_free_bytes)} of disk free.`}</p>}
+        {w.load && s !== "away" && <p class={low(w) ? "need" : "soft"}>{low(w) ? `The disk is nearly full: ${size(w.load.disk_free_bytes)} left.` : `CPU ${Math.round(w.load.cpu * 100)} % busy, ${size(w.load.memory_used_bytes)} of memory in use, ${size(w.load.disk_free_bytes)} of disk free.`}</p>}
         {w.reason && s !== "alive" && <p class="soft">{Plain(w.reason)}</p>}
         {w.probation > 0 && <p class="soft">It takes one job at a time until {w.probation} have succeeded.</p>}
       </div>
       <div class="seen">
-        {to > 0 && <Strip away={away} from={from} to={to} />}<small>{gone > 1000 ? `away ${span(gone)} of ${span(to - from)}` : to > 0 ? `here for all ${span(to - from)}` : ""}</small>
-        <div class="btns">{w.state === "alive" && (w.draining || w.quarantined ? <Do small route="POST /v1/workers/{name}/{mode}" run={mode("resume")}>Resume</Do> : <><Do small route="POST /v1/workers/{name}/{mode}" run={mode("drain")}>Drain</Do><Do small route="POST /v1/workers/{name}/{mode}" run={mode("quarantine")}>Quarantine</Do></>)}</div>
+        {history && <Presence history={history} past={history.workers?.find((h) => h.id === w.id)} />}
+        <div class="btns"><Controls w={w} small /></div>
       </div>
-    </li>
+    </>
   );
 }
 
 function GPU({ d, load, has, away, teams, back }: { d: Device; load?: GPULoad; has: { j: Job; share: number }[]; away: boolean; teams: boolean; back: () => unknown }) {
-  const gb = d.memory_bytes / 1e9 || 16, why = d.aside || d.fault, left = 1 - has.reduce((n, o) => n + o.share, 0);
+  const gb = (d.memory_bytes ?? 0) / 1e9 || 16, why = d.aside || d.fault, left = 1 - has.reduce((n, o) => n + o.share, 0);
   return (
     <div class="card" style={{ "--w": `${Math.min(100, (gb / 160) * 100)}%` }} title={list(`GPU ${d.index}`, d.model, why)}>
-      {away ? <div class="gpu out">cut off</div> : why ? <div class="gpu out need">{d.aside ? <Do small route="POST /v1/workers/{name}/{mode}" run={back}>Use again</Do> : "not well"}</div> : (
+      {away ? <div class="gpu out">cut off</div> : why ? <div class="gpu out need">{d.aside ? <Do small route="POST /v1/workers/{name}/{mode}" run={back}>Resume</Do> : "faulty"}</div> : (
         <>{has.map((o) => <div class={`gpu${has.length + +(left > 0.01) > 1 ? " half" : ""}`} style={load && has.length === 1 ? { "--used": `${(load.memory_used_bytes / (d.memory_bytes || 1)) * 100}%`, "--busy": `${load.busy * 100}%`, "--c": `var(--${load.busy < 0.3 ? "need" : "live"})` } : undefined}><a class="cut" href={jobPage(o.j.id)}>{teams ? team(o.j) : title(o.j)}</a>{has.length === 1 && left < 0.01 && <span class="soft cut">{teams ? title(o.j) : team(o.j)}</span>}{load && has.length === 1 && left < 0.01 && <small><span>{size(load.memory_used_bytes)}</span><span class={load.busy < 0.3 ? "need" : ""}>{Math.round(load.busy * 100)} %</span></small>}</div>)}
           {left > 0.01 && <div class={`gpu free${has.length ? " half" : ""}`}>{has.length ? `${Math.round(left * 100)} % free` : "free"}</div>}</>
       )}
@@ -91,17 +133,21 @@ function GPU({ d, load, has, away, teams, back }: { d: Device; load?: GPULoad; h
 
 function Strip({ away, from, to }: { away: { from: string; to: string | null }[]; from: number; to: number }) {
   const W = 150, x = (t: number) => ((Math.max(from, t) - from) / (to - from)) * W;
-  return <svg width={W} height="14" role="img" aria-label={away.length ? `away ${away.map((a) => hm(a.from)).join(", ")}` : "here all the time"}><path d={`M0 7H${W}`} stroke="var(--thread-2)" stroke-width="6" />{away.map((a) => { const r = x(a.to ? ms(a.to) : to); return <><path d={`M${x(ms(a.from))} 7H${r}`} stroke="var(--sheet)" stroke-width="7" /><path d={`M${x(ms(a.from))} 7H${r}`} stroke="var(--heal)" stroke-width="1.6" stroke-dasharray="2 2" /></>; })}</svg>;
+  return <svg width={W} height="14" role="img" aria-label={away.length ? `away ${away.map((a) => hm(a.from)).join(", ")}` : "no outage"}><path d={`M0 7H${W}`} stroke="var(--thread-2)" stroke-width="6" />{away.map((a) => { const r = x(a.to ? ms(a.to) : to); return <><path d={`M${x(ms(a.from))} 7H${r}`} stroke="var(--sheet)" stroke-width="7" /><path d={`M${x(ms(a.from))} 7H${r}`} stroke="var(--heal)" stroke-width="1.6" stroke-dasharray="2 2" /></>; })}</svg>;
 }
+
+const loopback = (url: string) => /^(localhost|.*\.localhost|127\.[\d.]+|\[::1\])$/.test(new URL(url).hostname);
 
 /** AddWorker makes a token for new hosts and says what to type there. */
 function AddWorker({ close }: { close: () => void }) {
-  const [token, set] = useState("");
+  // A loopback origin may be the proxy of entropy ui, or a tunnel, which no other host can use.
+  const [token, set] = useState(""), server = loopback(location.origin) ? who()?.address ?? location.origin : location.origin;
   const make = () => attempt(async () => set((await change<CreatedToken>("/v1/tokens", { role: "join", ttl: "24h", note: "made in the console to add a worker" })).token));
   return (
     <Dialog label="Add a worker" close={close} wide><div class="question"><h3>Add a worker</h3>
-      {!token ? <><p>On the new host you need the program entropy and a token. The token lets workers join for a day.</p><div class="btns"><Do first route="POST /v1/tokens" run={make}>Make a token</Do><button class="btn" onClick={close}>Close</button></div></>
-        : <><p>Save the token there in a file; it is shown only now:</p><Command text={`echo '${token}' > worker.token`} /><p>Then start the worker:</p><Command text={`entropy worker --server ${location.origin} --token-file worker.token`} /><div class="btns"><button class="btn" onClick={close}>Done</button></div></>}
+      {loopback(server) && <p class="banner heal">The control plane listens only on {new URL(server).host}, so this works only on its own machine. For other hosts, restart it with --listen 0.0.0.0:{new URL(server).port}.</p>}
+      {!token ? <><p>The new host needs the entropy program and a join token. The token lets workers join for a day.</p><div class="btns"><Do first route="POST /v1/tokens" run={make}>Create a token</Do><button class="btn" onClick={close}>Close</button></div></>
+        : <><p>Save the token on the new host. It is shown only once:</p><Command text={`(umask 077; echo '${token}' > worker.token)`} /><p>Then start the worker:</p><Command text={`entropy worker --server ${server} --token-file worker.token`} /><div class="btns"><button class="btn" onClick={close}>Done</button></div></>}
     </div></Dialog>
   );
 }

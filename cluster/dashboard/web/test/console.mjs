@@ -1,219 +1,328 @@
-// What people do most in the console, in a real browser. The Go test beside it starts
-// the fabric, and tells by its environment where: LINK signs in, ENTROPY is the program,
-// and WIRE cuts and mends the browser's connection.
+// Journeys through the console in a real browser. After signing in they only click, type and
+// scroll. TestConsole sets the environment: ENTROPY is the program, LAB an empty directory,
+// CHROMIUM the browser. With SHOTS, a screenshot of every page is saved in that directory.
+// An argument selects the journeys whose names match it.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
+import { readFileSync } from "node:fs";
 import { chromium } from "playwright-core";
+import { endless, fill, Lab, until } from "./lab.mjs";
+import { visit, walk } from "./visitor.mjs";
 
-const { LINK, ENTROPY, WIRE, CHROMIUM, PATIENCE = "20000" } = process.env;
-const base = new URL(LINK).origin;
-const run = (...args) => execFileSync(ENTROPY, args, { encoding: "utf8", timeout: 3 * Number(PATIENCE) }).trim();
-const wire = (what) => fetch(`${WIRE}/${what}`, { method: "POST" });
+const { CHROMIUM, SHOTS } = process.env, soak = process.env.SOAK === "true";
+const lab = new Lab("used"), empty = new Lab("empty", ["--tls"]);
+process.on("exit", () => [lab, empty].forEach((l) => l.stop()));
+process.on("SIGTERM", () => process.exit(1));
 
-const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox"] });
-const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, reducedMotion: "reduce", acceptDownloads: true });
-context.setDefaultTimeout(Number(PATIENCE));
-const page = await context.newPage();
-const faults = [];
-page.on("pageerror", (e) => faults.push(e.stack));
-page.on("console", (m) => m.type() === "error" && /Content Security Policy|Refused/.test(m.text()) && faults.push(m.text()));
-page.on("dialog", (d) => d.accept("7"));
+const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox", "--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"] });
+const visitors = [];
+const enter = async (link) => { visitors.push(await visit(browser, link)); return visitors.at(-1); };
+await Promise.all([lab.start().then(() => lab.wire()).then(() => fill(lab)), empty.start()]);
+const admin = await enter(await lab.link()), { page, button, link, see, open, concern } = admin;
+const pages = ["Overview", "Jobs", "Workers", "Anomalies", "Actions", "Schedules", "Events", "Fabric"];
+const lists = (query) => admin.lists(lab, query);
+const field = (label) => page.getByLabel(label, { exact: true });
 
-const button = (name, at = page) => at.getByRole("button", { name, exact: true });
-const see = (text) => page.getByText(text).first().waitFor();
-const go = async (path) => { await page.goto(base + path); await page.locator("h1").waitFor(); };
-
-const checks = {
-  async "signs in by the link, once"() {
-    await page.goto(LINK);
-    await see("Nothing needs you");
-    assert.equal(new URL(page.url()).hash, "", "the code stays in the address");
-    const other = await (await browser.newContext()).newPage();
-    await other.goto(LINK);
-    await other.getByText("This login link has already been used").or(other.getByText("this login link has already been used")).waitFor();
+const journeys = {
+  async "the overview, status and the API name the same problems"() {
+    await open("Overview");
+    for (const text of ["sweep: 5 of 30 members failed", "Worker lab-2 is lost", "stranded is stuck on lost worker lab-2", "fit failed", "wants-gpus can never run"]) await concern(text).waitFor();
+    await concern("drain_worker").getByText("rack-seven").waitFor();
+    await until(async () => {
+      const { concerns } = await lab.api("/v1/attention"), status = await lab.run("status");
+      assert.deepEqual(await page.locator(".needs li").evaluateAll((all) => all.map((li) => li.dataset.key)), concerns.map((c) => c.key));
+      for (const c of concerns) assert.ok(status.includes(c.title), `status lacks ${c.title}`);
+    });
   },
-  async "submits a job and follows its output"() {
-    await page.keyboard.press("g");
-    await page.keyboard.press("j");
-    await page.waitForURL("**/ui/jobs");
+  async "each view, sort and filter lists what the API lists"() {
+    await open("Jobs");
+    for (const [view, state] of [["Running", "running"], ["Failed", "failed"], ["Waiting", "pending,scheduled,retrying,lost"], ["Succeeded", "succeeded"], ["Canceled", "canceled"]]) {
+      await button(view).click();
+      const jobs = await lists(`state=${state}`);
+      assert.ok(jobs.length && jobs.every((j) => state.split(",").some((s) => (j.array ? j.array.states[s] : j.state === s))), view);
+    }
+    await button("All").click();
+    for (const [column, sort] of [["Name", "name"], ["Name", "-name"], ["Owner", "owner"], ["State", "state"], ["Number", "-number"], ["Number", "number"]]) {
+      await page.locator("th").getByRole("button", { name: column }).click();
+      await lists(`sort=${sort}`);
+    }
+    await field("Owner").pressSequentially("bob");
+    await field("Submitted").selectOption("Last 24 hours");
+    assert.ok((await lists("sort=number&user=bob")).every((j) => j.principal === "person:bob"));
+    await field("Filter jobs").pressSequentially("gri");
+    await lists("sort=number&user=bob&search=gri");
+    await page.keyboard.type("d-3"); // the focus has survived the pause
+    assert.equal((await lists("sort=number&user=bob&search=grid-3")).length, 1);
+    await page.reload();
+    await lists("sort=number&user=bob&search=grid-3");
+    await field("Filter jobs").fill("nothing-like-this");
+    await see("No jobs match");
+  },
+  async "the list stays still, scrolls to its end, and exports every row"() {
+    await open("Jobs");
+    await lists("limit=100");
+    admin.requests.length = 0;
+    for (const id of ["tick-1", "tick-2"]) { // two refreshes pass
+      await lab.run("submit", "--id", id, "--hold", "--", "true");
+      await page.locator(`[data-id="${id}"]`).waitFor();
+    }
+    assert.deepEqual(admin.requests.filter((u) => u.includes("/v1/jobs?") && !/limit=100$/.test(u)), [], "an untouched list fetched more");
+    await page.mouse.move(700, 500);
+    await until(async () => {
+      await page.mouse.wheel(0, 20_000);
+      assert.equal(await page.getByText("Next page").count(), 1);
+    });
+    await lists("limit=1000");
+    await page.getByText("Next page").click();
+    await lists(`limit=1000&cursor=${(await lab.api("/v1/jobs?collapse=true&limit=1000")).next}`);
+    await page.locator('[data-id="oldest"]').scrollIntoViewIfNeeded();
+    const rows = readFileSync(await admin.download(page.getByText("Export CSV")), "utf8").trim().split("\n").length - 1;
+    assert.equal(rows, Object.values((await lab.api("/v1/status")).jobs).reduce((a, b) => a + b));
+    assert.ok(rows > 50_000);
+  },
+  async "an array is one row, and its page has the causes and the results"() {
+    await open("Jobs");
+    await button("Failed").click();
+    await page.locator('[data-id="sweep"]').getByText("25 succeeded, 5 failed").waitFor();
+    await button("Members of sweep").click();
+    await until(async () => assert.deepEqual(await admin.ids("tr.member[data-id]"), [3, 7, 11, 19, 23].map((i) => `sweep.${i}`)));
+    await link("sweep").click();
+    await until(async () => assert.match((await page.locator(".causes li").allInnerTexts()).join("|"), /^3\s+CUDA out of memory[^|]*\|2\s+no such file[^|]*$/));
+    const archive = await admin.download(link("Download all results")), names = execFileSync("tar", ["-tf", archive], { encoding: "utf8" }).trim().split("\n");
+    assert.equal(names.filter((n) => n.endsWith("/score.txt")).length, 25);
+    assert.equal(execFileSync("tar", ["-xOf", archive, "29/score.txt", "MISSING.txt"], { encoding: "utf8" }), "score 29\n5 of 30 members have not succeeded, and have no results here\n");
+    await admin.job("grid-0");
+    await button("Cancel").click();
+    await see("This cancels 10,000 members; none is running");
+    await button("Keep it").click();
+  },
+  async "a failed job opens at its error, and the search finds it"() {
+    await open("Overview");
+    await link("Read the log", concern("fit failed")).click();
+    await until(async () => {
+      const [error, box] = await Promise.all([page.locator(".log .stderr", { hasText: "ValueError: the loss is NaN" }).boundingBox(), page.locator(".log").boundingBox()]);
+      assert.ok(error.y >= box.y && error.y + error.height <= Math.min(900, box.y + box.height), "the traceback is not on the screen");
+    });
+    await page.locator(".log .stdout", { hasText: "step 400" }).waitFor();
+    await field("Search the whole log").fill("valueerror");
+    await page.keyboard.press("Enter");
+    await page.locator(".log li", { hasText: "stderr:3 ValueError" }).waitFor();
+  },
+  async "the anomalies are those of the command line"() {
+    await open("Anomalies");
+    await page.locator(".detected").getByRole("link", { name: "supplier:3, process" }).first().click();
+    await page.getByRole("heading", { name: "supplier:3, process" }).waitFor();
+    await until(async () => {
+      const listed = JSON.parse(await lab.run("surprise", "--limit", "1000", "-o", "json")).map((d) => d.id);
+      for (const id of await admin.ids(".detected li")) assert.ok(listed.includes(id), `entropy surprise does not list ${id}`);
+    });
+  },
+  async "every page is accessible, light and dark, wide and narrow"() {
+    const bad = [], then = (first, name) => async () => { await open(first); await link(name).click(); };
+    const ways = { ...Object.fromEntries(pages.map((p) => [p.toLowerCase(), () => open(p)])), job: () => admin.job("fit"), array: () => admin.job("sweep"), worker: then("Workers", "lab-1"), lost: then("Workers", "lab-2"), form: async () => { await open("Jobs"); await button("Submit a job").click(); } };
+    for (const [name, reach] of Object.entries(ways)) {
+      await reach();
+      for (const [theme, width] of [["light", 1440], ["dark", 390], ...(soak || SHOTS ? [["dark", 1440], ["light", 390]] : [])]) {
+        await page.emulateMedia({ colorScheme: theme });
+        await page.setViewportSize({ width, height: 900 });
+        await page.locator(`html[data-theme=${theme}]`).waitFor();
+        await admin.quiet();
+        bad.push(...(await admin.audit()).map((text) => `${name}, ${theme}, ${width}: ${text}`));
+        if (SHOTS) await page.screenshot({ path: `${SHOTS}/${name}-${theme}-${width}.png`, fullPage: !["jobs", "events", "form"].includes(name) });
+      }
+      await page.setViewportSize({ width: 1440, height: 900 });
+      await page.keyboard.press("Escape");
+    }
+    assert.deepEqual(bad, []);
+  },
+  async "a random walk finds no crash"() {
+    const seed = soak ? Date.now() >>> 0 : 36, v = await enter(await lab.link());
+    assert.deepEqual(await v.page.evaluate(walk, { seed, clicks: soak ? 5000 : 500 }), [], `seed ${seed}`);
+  },
+  async "each role sees its pages, jobs and buttons"() {
+    for (const [user, submits, drains] of [["ann", 1, 0], ["vic", 0, 0], ["oda", 1, 1]]) {
+      const v = await enter(await lab.link(user));
+      for (const name of pages.filter((p) => user !== "ann" || p !== "Anomalies")) {
+        await v.open(name);
+        if (user === "ann") assert.doesNotMatch(await v.page.locator("main").innerText(), /\bfit\b|speech|rack-seven|supplier/, `${name} shows another tenant`);
+        if (name === "Workers") assert.equal(await v.button("Drain").count(), drains);
+      }
+      await v.open("Jobs");
+      await v.lists(lab, "", user);
+      assert.equal(await v.button("Submit a job").count(), submits);
+      await v.open("Overview");
+      for (const text of ["sweep: 5 of 30", "wants-gpus can never run"]) await v.concern(text).waitFor();
+      await v.link("See the causes").click();
+      await v.see("CUDA out of memory");
+      await v.context.close();
+    }
+  },
+  async "a broken panel leaves the page standing"() {
+    const v = await enter(await lab.link());
+    v.excused = /^exception/;
+    await v.page.route("**/v1/waiting", (r) => r.fulfill({ json: { waiting: [null] } }));
+    await v.open("Jobs");
+    await v.open("Overview");
+    await v.see("This part cannot be shown");
+    await v.concern("fit failed").waitFor();
+    await v.see("New results");
+  },
+  async "the form shows its errors, and submits arrays and schedules"() {
+    admin.excused = /^400 POST/;
+    await open("Jobs");
     await button("Submit a job").click();
-    await page.getByLabel("Command", { exact: true }).fill("echo begun; echo 'a,b\n1,2' > table.csv; echo ended");
-    await page.getByLabel("a shell reads it").check();
-    await page.getByLabel("Name", { exact: true }).fill("first");
+    await field("Command").fill("echo 'a,b\n1,{}' > table.csv");
+    await page.getByLabel("Run in a shell").check();
+    await field("Name").fill("limited");
     await page.getByText("Files, labels, variables").click();
     await page.getByLabel("Files to keep").fill("*.csv");
+    for (const [label, wrong, error] of [["Array", "1-x", "Invalid array"], ["Time limit", "soon", "soon"]]) {
+      await field(label).fill(wrong);
+      await button("Submit").click();
+      await page.locator("dialog [role=alert]", { hasText: error }).click(); // fails if something covers it
+      await field(label).fill("");
+    }
+    await field("Array").fill("1-10%2");
     await button("Submit").click();
-    await page.waitForURL("**/ui/jobs/*");
-    await page.getByText(/Succeeded .* ago|Succeeded now/).waitFor();
-    await page.locator(".log pre").getByText("ended").waitFor();
-  },
-  async "looks at a result and downloads it"() {
+    await see("An array of 10 jobs: 10 succeeded");
+    await see("at most 2 at a time");
+    await link("Member 7, succeeded").click();
     await button("table.csv").click();
-    await page.getByRole("cell", { name: "2" }).waitFor();
-    const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download table.csv" }).click()]);
-    assert.equal(readFileSync(await download.path(), "utf8"), "a,b\n1,2\n");
+    await page.getByRole("cell", { name: "7" }).waitFor();
+    assert.equal(readFileSync(await admin.download(link("Download table.csv")), "utf8"), "a,b\n1,7\n");
+    await open("Schedules");
+    await button("Create a schedule").click();
+    await field("Command").fill("true");
+    await field("Name").fill("leap");
+    await field("Schedule").fill("0 4 29 2 *");
+    await button("Create the schedule").click();
+    await button("Run now", page.getByRole("row", { name: /leap/ })).click();
+    await page.getByRole("row", { name: /leap.*succeeded/s }).waitFor();
   },
-  async "finds a job by any word, and keeps the view in the address"() {
-    await page.keyboard.press("/");
-    await page.getByRole("combobox").fill("table.csv");
-    await page.getByRole("option", { name: /first/ }).first().waitFor();
-    await page.keyboard.press("Escape");
-    await go("/ui/jobs?state=succeeded&search=table.csv");
-    await page.getByRole("row", { name: /first/ }).waitFor();
-    await page.reload();
-    await page.getByRole("row", { name: /first/ }).waitFor();
-    assert.equal(await page.getByRole("searchbox").inputValue(), "table.csv");
-  },
-  async "sees what failed, reads why, and runs it again"() {
-    run("submit", "--name", "ingest", "--max-attempts", "1", "--", "sh", "-c", "echo no such table >&2; exit 3");
-    await go("/");
-    await see("ingest failed");
-    await page.getByRole("link", { name: "Read the log" }).click();
-    await page.locator(".log pre").getByText("no such table").waitFor();
-    await page.getByLabel("Search the whole log").fill("SUCH");
-    await page.keyboard.press("Enter");
-    await page.locator(".log li").getByText("no such table").waitFor();
-    const before = page.url();
-    await button("Run again").click();
-    await page.waitForURL((u) => u.href !== before);
-    await see("run again from another");
-  },
-  async "cancels a job after a question"() {
-    const id = run("submit", "--name", "long", "--", "sleep", "3600");
-    await go(`/ui/jobs/${id}`);
-    await see("Runs on");
-    await button("Cancel").click();
-    await button("Keep it").click();
-    await button("Cancel").click();
-    await button("Cancel it").click();
-    await page.getByText(/Canceled .*ago|Canceled now/).waitFor();
-  },
-  async "cancels many, and is told the price first"() {
-    run("submit", "--name", "many", "--array", "0-29", "--", "sleep", "3600");
-    await go("/ui/jobs?name=many&state=pending,running");
-    await page.getByRole("row", { name: /many/ }).nth(20).waitFor();
-    await page.getByLabel("Choose many").first().check();
-    await button("Choose all that match").click();
-    await page.locator(".all").getByRole("button", { name: "Cancel", exact: true }).click();
-    await see("Cancel 30 jobs?");
-    await button("Cancel 30 jobs").click();
-    await see("30 canceled");
-  },
-  async "is told why a job can never run, and changes it"() {
-    run("submit", "--name", "wants-gpus", "--gpus", "4", "--", "true");
-    await go("/");
-    await see("wants-gpus can never run");
-    await page.getByRole("listitem").filter({ hasText: "wants-gpus" }).getByRole("button", { name: "Change it" }).click();
-    await page.getByLabel("GPUs", { exact: true }).fill("");
+  async "jobs are resumed, changed and canceled"() {
+    await admin.job("saver");
+    await link("Download checkpoint 1").waitFor();
+    await button("Resume from checkpoint").click();
+    await page.locator(".log").getByText("resumed at epoch 7").waitFor();
+    await open("Overview");
+    await button("Change it", concern("wants-gpus")).click();
+    await field("GPUs").fill("");
     await button("Submit").click();
-    await page.getByText(/Succeeded .* ago|Succeeded now/).waitFor();
+    await see(/Succeeded (now|.* ago)/);
+    await open("Jobs");
+    await field("Filter jobs").fill("batch=b1 tenant:speech");
+    await page.keyboard.press("Enter");
+    await lists("search=batch%3Db1&tenant=speech");
+    await page.getByRole("checkbox").first().check();
+    await button("Select all that match").click();
+    await button("Cancel", page.locator(".all")).click();
+    await button("Cancel 120 jobs").click();
+    await see("120 canceled");
   },
-  async "drains a worker and brings it back"() {
-    await go("/ui/workers");
+  async "actions are listed with their arguments"() {
+    await open("Actions");
+    await until(async () => assert.deepEqual(await admin.ids("tr[data-id]"), (await lab.api("/v1/actions")).actions.map((a) => a.id)));
+    await button("greet").click();
+    await see('{"name":"Ada"}');
+    await page.locator(".ask").getByText("rack-seven").waitFor();
+    await button("Approve").click();
+    await see("No action awaits approval");
+  },
+  async "hostile names are text"() {
+    const name = `=<img src=x onerror="document.title='owned'">`;
+    await lab.run("submit", "--id", "hostile", "--name", name, "--max-attempts", "1", "--label", "team=<b>bold</b>", "--", "sh", "-c", "echo \"</pre><script>document.title='owned'</script>\"; exit 1");
+    await open("Overview");
+    await see(name);
+    await admin.job("hostile");
+    await page.locator(".log pre").getByText("</pre><script>").waitFor();
+    assert.equal(await page.locator("img").count(), 0);
+    await page.goBack();
+    assert.match(readFileSync(await admin.download(page.getByText("Export CSV")), "utf8"), /,"'=<img/, "a spreadsheet would run the name");
+  },
+  async "no event is missed while the connection is cut"() {
+    admin.excused = /^unreachable/;
+    await open("Events");
+    await page.locator(".stream li").first().waitFor();
+    await page.mouse.move(0, 0); // the list pauses under the pointer
+    lab.setCut(true);
+    await see("No answer from the control plane");
+    const id = await lab.run("submit", "--wait", "--", "true");
+    lab.setCut(false);
+    for (const type of ["submitted", "succeeded"]) await page.locator(".stream li").filter({ hasText: id }).filter({ hasText: `job.${type}` }).waitFor();
+    const numbers = (await page.locator(".stream li button").allInnerTexts()).map((s) => Number(s.replaceAll(",", "")));
+    numbers.forEach((n, i) => assert.equal(n, numbers[0] - i, `an event is missing after ${n}`));
+    await page.locator(".banner", { hasText: "No answer" }).waitFor({ state: "detached" });
+  },
+  async "an open page survives a restart, with its counts, outages and dismissals"() {
+    await open("Overview");
+    await button("Dismiss", concern("fit failed")).click();
+    await concern("fit failed").waitFor({ state: "detached" });
+    const before = await lab.api("/v1/status"), sentence = (await page.locator(".top p").innerText()).match(/In the last hour.*/)[0];
+    admin.excused = /^(unreachable|503)/;
+    await lab.restart();
+    assert.deepEqual((await lab.api("/v1/status")).rates["1h"], before.rates["1h"]);
+    await lab.run("submit", "--name", "after-restart", "--gpus", "9", "--", "true");
+    await until(async () => { await open("Overview"); assert.equal(await concern("after-restart").count(), 1); });
+    await see(sentence);
+    assert.equal(await concern("fit failed").count(), 0);
+    await link("See the worker", concern("Worker lab-2 is lost")).click();
+    await see("still away");
+    await see(/since it joined/);
+    await page.locator(".current").getByText("stranded").waitFor();
+  },
+  async "a worker's page shows its work, and drains and evacuates it"() {
+    await lab.run("submit", "--name", "evacuee", "--", ...endless(lab));
+    await open("Workers");
+    await link("lab-1").click();
+    await page.locator(".current").getByText("evacuee").waitFor();
+    await see(/Of \d+ attempts in the last day, \d+ failed/);
     await button("Drain").click();
     await button("Drain it").click();
     await button("Resume").click();
     await button("Drain").waitFor();
+    await button("Evacuate").click();
+    await button("Evacuate it").click();
+    await see(/^Evacuation: /);
+    await lab.run("backup", "--data", `${lab.dir}/data`, "--to", `${lab.dir}/backups`);
+    await until(async () => { await open("Jobs"); await open("Fabric"); assert.match(await page.locator("main").innerText(), /Last backup\s+.*verified/); });
   },
-  async "makes a schedule, runs it now, and pauses it"() {
-    await go("/ui/schedules");
-    await button("Create a schedule").click();
-    await page.getByLabel("Command", { exact: true }).fill("true");
-    await page.getByLabel("Name", { exact: true }).fill("nightly");
-    await page.getByLabel("Again and again").fill("0 3 * * *");
-    await button("Create the schedule").click();
-    await page.getByRole("row", { name: /nightly/ }).getByRole("button", { name: "Run now" }).click();
-    await page.getByRole("row", { name: /nightly.*succeeded/s }).waitFor();
-    await button("Pause").click();
-    await see("paused");
-  },
-  async "approves an action"() {
-    const other = `${process.env.ENTROPY_TOKEN_FILE}.other`; // who asks may not approve
-    writeFileSync(other, run("token", "create", "--role", "admin"));
-    run("actions", "request", "drain_worker", "--entity", "worker:lab-1", "--approval", "--token-file", other);
-    await go("/ui/actions");
-    await see("One request waits for a yes or no");
-    await button("Approve").click();
-    await see("No request waits for you");
-    await page.getByRole("row", { name: /succeeded.*drain_worker/s }).waitFor();
-    run("worker", "resume", "lab-1");
-  },
-  async "misses no event while the connection is cut"() {
-    await go("/ui/events");
-    await page.locator(".stream li").first().waitFor();
-    await wire("cut");
-    await see("The control plane does not answer since");
-    const ids = ["a", "b", "c"].map(() => run("submit", "--wait", "--", "true"));
-    await wire("mend");
-    await page.getByText(/not connected for .*fetched after it/).waitFor();
-    for (const id of ids) for (const type of ["submitted", "succeeded"]) await page.locator(".stream li").filter({ hasText: id }).filter({ hasText: `job.${type}` }).waitFor();
-    const seqs = await page.locator(".stream li button").allInnerTexts(), numbers = seqs.map((s) => Number(s.replaceAll(",", "")));
-    for (let i = 1; i < numbers.length; i++) assert.equal(numbers[i], numbers[i - 1] - 1, `an event is missing after ${numbers[i]}`);
-  },
-  async "shows hostile names as text"() {
-    const name = `<img src=x onerror="document.title='owned'">`;
-    run("submit", "--name", name, "--max-attempts", "1", "--label", "team=<b>bold</b>", "--", "sh", "-c", "echo \"</pre><script>document.title='owned'</script>\"; exit 1");
-    for (const path of ["/ui/jobs", "/"]) {
-      await go(path);
-      await see(name);
-    }
-    await go("/ui/jobs");
-    await page.getByRole("link", { name }).first().click();
-    await page.locator(".log pre").getByText("</pre><script>").waitFor();
-    assert.equal(await page.locator("img").count(), 0);
-    assert.notEqual(await page.title(), "owned");
-    run("submit", "--name", "=cmd(1)", "--", "true");
-    await go("/ui/jobs");
-    await see("=cmd(1)");
-    const [table] = await Promise.all([page.waitForEvent("download"), button("CSV").click()]);
-    assert.match(readFileSync(await table.path(), "utf8"), /"'=cmd\(1\)"/, "a table's program would run the name");
-  },
-  async "counts what the metrics count"() {
-    await go("/ui/fabric");
-    const metrics = await page.evaluate(async () => (await fetch("/metrics")).text()), status = await page.evaluate(async () => (await fetch("/v1/status")).json());
-    for (const [state, n] of Object.entries(status.jobs)) assert.equal(Number(metrics.match(new RegExp(`^entropy_jobs\\{state="${state}"\\} (\\S+)`, "m"))?.[1] ?? 0), n, `jobs ${state}`);
-    await go("/");
-    const open = ["scheduled", "pending", "assigned", "running", "lost", "retrying"].reduce((n, s) => n + status.jobs[s], 0);
-    assert.equal(await page.locator(".rail nav a", { hasText: "Jobs" }).locator("span").innerText(), open ? String(open) : "");
-  },
-  async "is usable by everybody, light and dark, wide and narrow"() {
-    const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8"), bad = [];
-    const job = run("submit", "--name", "last", "--", "echo", "hello");
-    for (const [theme, width] of [["light", 1440], ["dark", 1440], ["light", 390]]) {
-      await page.setViewportSize({ width, height: 900 });
-      for (const path of ["/", "/ui/jobs", `/ui/jobs/${job}`, "/ui/workers", "/ui/surprise", "/ui/actions", "/ui/schedules", "/ui/events", "/ui/fabric"]) {
-        await go(`${path}?theme=${theme}`);
-        await page.locator(".wait").waitFor({ state: "detached" });
-        // the page's policy lets no foreign script in: it is run by the browser itself
-        await page.evaluate(axe);
-        const { violations } = await page.evaluate(() => window.axe.run(document, { runOnly: ["wcag2a", "wcag2aa", "wcag21aa", "wcag22aa"] }));
-        for (const v of violations) if (["serious", "critical"].includes(v.impact)) bad.push(`${path} ${theme} ${width}: ${v.help}: ${v.nodes.slice(0, 3).map((n) => `${n.html.slice(0, 160)} ${n.any[0]?.message ?? ""}`).join(" | ")}`);
-        const over = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
-        if (over > 0) bad.push(`${path} ${width}: ${over} px do not fit`);
-      }
-    }
-    await page.setViewportSize({ width: 1440, height: 900 });
-    assert.deepEqual(bad, []);
+  async "an empty lab works over TLS, and a link signs in once"() {
+    const ui = empty.spawn("ui"), address = await until(() => ui.said.match(/http\S+(?=\n)/)[0]), v = await enter(address);
+    assert.equal(new URL(v.page.url()).hash, "", "the code stays in the address");
+    await v.see("Nothing needs you");
+    for (const name of pages) await v.open(name);
+    await v.open("Workers");
+    await v.button("Add a worker").click();
+    await v.button("Create a token").click();
+    await v.see(`entropy worker --server ${empty.server} `);
+    await v.see("works only on its own machine");
+    assert.deepEqual(await v.page.evaluate(walk, { seed: 1, clicks: 60 }), []);
+    const other = await browser.newPage();
+    await other.goto(address);
+    await other.getByText(/login link has already been used/i).waitFor();
   },
 };
 
-const only = process.argv[2];
+const only = new RegExp(process.argv[2] ?? "");
 let failed = 0;
-for (const [name, check] of Object.entries(checks)) {
-  if (only && !name.includes(only) && !name.startsWith("signs in")) continue;
+console.log(`the labs took ${process.uptime().toFixed(1)} s`);
+for (const [name, journey] of Object.entries(journeys).filter(([n]) => only.test(n))) {
+  const began = Date.now();
   try {
-    await check();
-    assert.deepEqual(faults.splice(0), [], "the page has faults");
-    console.log(`ok   ${name}`);
+    await journey();
+    assert.deepEqual(visitors.flatMap((v) => v.faults), [], "the page has faults");
+    console.log(`ok   ${name} (${((Date.now() - began) / 1000).toFixed(1)} s)`);
   } catch (e) {
+    const last = visitors.findLast((v) => !v.page.isClosed()).page;
     failed++;
-    console.log(`FAIL ${name}: ${e.message}\n  at ${page.url()}: ${(await page.locator("body").innerText().catch(() => "")).replace(/\s+/g, " ").slice(0, 600)}`);
-    if (process.env.SHOT) await page.screenshot({ path: `${process.env.SHOT}/${failed}.png` });
-    await wire("mend");
-    faults.length = 0;
+    console.log(`FAIL ${name}: ${e.stack}\n  ${visitors.flatMap((v) => v.faults).join("\n  ")}\n  at ${last.url()}: ${(await last.locator("body").innerText().catch(() => "")).replace(/\s+/g, " ").slice(0, 1200)}`);
+    lab.setCut(false);
+    await page.setViewportSize({ width: 1440, height: 900 });
+    await page.reload();
   }
+  await Promise.all(visitors.splice(1).map((v) => v.context.close()));
+  admin.faults.length = 0;
+  if (!admin.excused?.test("unreachable")) admin.excused = undefined; // requests of an outage may fail late
 }
 await browser.close();
 process.exit(failed ? 1 : 0);

@@ -17,7 +17,7 @@ func statusCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status [JOB]",
 		Short: "Show the status of the cluster, or of a job",
-		Long:  "Show the status of the cluster. With JOB, show that job, as entropy job does.",
+		Long:  "Show the status of the cluster and what needs attention. With JOB, show that job, as entropy job does.",
 		Args:  cli.Argument(0, 1, "JOB"),
 	}
 	return a.Command(c, func(ctx context.Context, args []string) error {
@@ -32,11 +32,18 @@ func statusCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.One(s, func() error { return drawStatus(a, &s) })
+		report := statusReport{s, attention(ctx, service, &s)}
+		return a.One(report, func() error { return drawStatus(a, &s, &report.Attention) })
 	})
 }
 
-func drawStatus(a *cli.App, s *entropy.Status) error {
+// statusReport is the output of status.
+type statusReport struct {
+	entropy.Status
+	Attention entropy.Attention `json:"attention"`
+}
+
+func drawStatus(a *cli.App, s *entropy.Status, needs *entropy.Attention) error {
 	t := new(cli.Table)
 	t.Row("Version", cli.Dash(s.Version))
 	t.Row("Cluster", cli.Dash(s.ClusterID))
@@ -58,8 +65,8 @@ func drawStatus(a *cli.App, s *entropy.Status) error {
 	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
-	for _, alarm := range s.Alarms {
-		a.Printf("ALARM  %s\n", cli.Printable(alarm))
+	for _, line := range attentionLines(needs, len(needs.Concerns)) {
+		a.Printf("%s\n", line)
 	}
 	return nil
 }

@@ -61,6 +61,7 @@ type top struct {
 	message string
 
 	status  entropy.Status
+	needs   entropy.Attention
 	jobs    []*entropy.Job
 	workers []entropy.WorkerInfo
 	policy  entropy.Policy
@@ -159,6 +160,7 @@ func (t *top) ask(ctx context.Context) (err error) {
 	if t.status, err = t.service.Status(ctx); err != nil {
 		return err
 	}
+	t.needs = attention(ctx, t.service, &t.status)
 	switch t.view {
 	case 'j', 'l':
 		page, err := t.service.Jobs(ctx, entropy.JobFilter{Search: t.find, Limit: 200})

@@ -32,8 +32,8 @@ func (t *top) draw(rows, columns int) []string {
 	waits := n[entropy.Pending] + n[entropy.Scheduled] + n[entropy.Retrying] + n[entropy.Lost]
 	hour := t.status.Rates["1h"]
 	lines := []string{t.paint(bold, cli.Shorten(fmt.Sprintf("Entropy  %d running, %d waiting, %d workers; last hour: %d succeeded, %d failed", n[entropy.Running], waits, t.status.Workers[string(entropy.WorkerAlive)], hour.Succeeded, hour.Failed), columns))}
-	for _, alarm := range t.status.Alarms {
-		lines = append(lines, t.paint(red, cli.Shorten(cli.Printable(alarm), columns)))
+	for _, line := range attentionLines(&t.needs, max(1, rows/5)) {
+		lines = append(lines, t.paint(red, cli.Shorten(line, columns)))
 	}
 	head, body := t.body(columns)
 	lines = append(lines, "", t.paint(faint, cli.Shorten(head, columns)))

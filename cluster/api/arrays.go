@@ -1,0 +1,143 @@
+package api
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+const (
+	maxExamined = 2000 // failed members whose stderr one request reads
+	maxExamples = 20   // members listed for one cause
+	errorTail   = 1024 // bytes read from the end of a member's stderr
+)
+
+// array returns the array that the path names.
+func (s *Server) array(r *http.Request) (*entropy.Job, error) {
+	id, err := jobID(r)
+	if err := firstOf(err, noQuery(r)); err != nil {
+		return nil, err
+	}
+	j, err := s.conf.Service.Job(r.Context(), id)
+	if err == nil && j.Array == nil {
+		return nil, entropy.Errorf(entropy.CodeNotFound, "job %s is not an array", id).WithHint("use the ID of an array")
+	}
+	return j, err
+}
+
+// numbers matches what usually differs between members that fail for the same reason.
+var numbers = regexp.MustCompile(`0x[0-9a-fA-F]+|[0-9]+`)
+
+// arrayFailures groups the failed members of an array by cause.
+func (s *Server) arrayFailures(w *response, r *http.Request) error {
+	array, err := s.array(r)
+	if err != nil {
+		return err
+	}
+	out, place := entropy.ArrayFailures{Causes: []entropy.FailureCause{}}, map[string]int{}
+	failed := entropy.JobFilter{Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Failed}}
+	err = s.eachJob(r.Context(), failed, func(j *entropy.Job) (bool, error) {
+		line, err := s.lastError(r.Context(), j)
+		key := fmt.Sprintf("%s %d %s %s", j.Reason, *cmp.Or(j.ExitCode, new(0)), j.Signal, numbers.ReplaceAllString(cmp.Or(line, j.Message), "0"))
+		if _, ok := place[key]; !ok {
+			place[key], out.Causes = len(out.Causes), append(out.Causes, entropy.FailureCause{})
+		}
+		c := &out.Causes[place[key]]
+		c.Count, c.Message, c.LastLine = c.Count+1, cmp.Or(j.Message, string(j.Reason)), line
+		c.Members = append([]entropy.JobID{j.ID}, c.Members[:min(len(c.Members), maxExamples-1)]...)
+		out.Examined++
+		return out.Examined < maxExamined, err
+	})
+	if err != nil {
+		return err
+	}
+	out.Failed = max(array.Array.States[entropy.Failed], out.Examined)
+	slices.SortStableFunc(out.Causes, func(a, b entropy.FailureCause) int { return cmp.Compare(b.Count, a.Count) })
+	return answer(w, http.StatusOK, out)
+}
+
+// lastError returns the last line that a job wrote to stderr, or "".
+func (s *Server) lastError(ctx context.Context, j *entropy.Job) (string, error) {
+	if j.StartedAt == nil {
+		return "", nil
+	}
+	chunk, err := s.conf.Service.Log(ctx, entropy.LogQuery{JobID: j.ID, Stream: "stderr", Offset: -errorTail, Limit: errorTail})
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		return "", nil
+	}
+	text := strings.TrimSpace(strings.ToValidUTF8(string(chunk.Data), ""))
+	return text[strings.LastIndexAny(text, "\r\n")+1:], err
+}
+
+// missingFile names the list of results that an array's archive lacks. No member's directory
+// can have this name.
+const missingFile = "MISSING.txt"
+
+// archiveArray sends the results of all members of an array, each in a directory named by its index.
+func (s *Server) archiveArray(w *response, r *http.Request) error {
+	array, err := s.array(r)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/x-tar")
+	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": string(array.ID) + ".tar"}))
+	w.WriteHeader(http.StatusOK)
+	out, succeeded := tar.NewWriter(w), 0
+	var missing strings.Builder
+	members := entropy.JobFilter{Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Succeeded}}
+	if err := s.eachJob(r.Context(), members, func(j *entropy.Job) (bool, error) {
+		succeeded++
+		return true, s.archiveMember(r.Context(), out, j, &missing)
+	}); err != nil {
+		return err
+	}
+	if n := array.Array.Count - succeeded; n > 0 {
+		fmt.Fprintf(&missing, "%d of %d members have not succeeded, and have no results here\n", n, array.Array.Count)
+	}
+	if missing.Len() > 0 {
+		h := &tar.Header{Name: missingFile, Size: int64(missing.Len()), Mode: 0o644, ModTime: s.conf.Now()}
+		if err := addFile(out, h, strings.NewReader(missing.String())); err != nil {
+			return err
+		}
+	}
+	return out.Close()
+}
+
+// archiveMember adds the results of one member, and lists those that are no longer stored in missing.
+func (s *Server) archiveMember(ctx context.Context, out *tar.Writer, j *entropy.Job, missing *strings.Builder) error {
+	for _, a := range j.Artifacts {
+		name := fmt.Sprintf("%d/%s", j.Spec.Array.Index, a.Name)
+		content, _, err := s.conf.Service.OpenArtifact(ctx, j.ID, a.Name)
+		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+			fmt.Fprintf(missing, "%s: %s\n", name, entropy.AsError(err).Message)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		err = addFile(out, &tar.Header{Name: name, Size: a.Size, Mode: int64(a.Perm()), ModTime: *cmp.Or(j.FinishedAt, &j.CreatedAt)}, content)
+		if err := firstOf(err, content.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func addFile(out *tar.Writer, h *tar.Header, content io.Reader) error {
+	h.Typeflag, h.ModTime = tar.TypeReg, h.ModTime.Truncate(time.Second)
+	if err := out.WriteHeader(h); err != nil {
+		return err
+	}
+	_, err := io.Copy(out, content)
+	return err
+}

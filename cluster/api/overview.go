@@ -1,0 +1,83 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Overview answers questions about the whole cluster. It limits concerns to the tenant of the
+// caller in the context. It is safe for concurrent use.
+type Overview interface {
+	// Attention returns what needs a person, given the status that the caller may see.
+	Attention(ctx context.Context, status *entropy.Status) entropy.Attention
+	// Dismiss hides a concern until it happens again.
+	Dismiss(ctx context.Context, d entropy.Dismissal) error
+	// Jobs lists jobs in an order, and with collapse each array in place of its members.
+	Jobs(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (entropy.JobPage, error)
+}
+
+var errNoOverview = entropy.Errorf(entropy.CodeNotFound, "this server has no overview of the cluster").WithHint("send the request to the control plane")
+
+func (s *Server) getAttention(w *response, r *http.Request) error {
+	if err := noQuery(r); err != nil {
+		return err
+	}
+	if s.conf.Overview == nil {
+		return errNoOverview
+	}
+	status, err := s.conf.Service.Status(r.Context())
+	if err != nil {
+		return err
+	}
+	a := s.conf.Overview.Attention(r.Context(), &status)
+	for i := range a.Concerns {
+		a.Concerns[i].Job = s.shown(r.Context(), a.Concerns[i].Job)
+	}
+	return answer(w, http.StatusOK, a)
+}
+
+func (s *Server) dismissConcern(w *response, r *http.Request) error {
+	var d entropy.Dismissal
+	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &d)); err != nil {
+		return err
+	}
+	if s.conf.Overview == nil {
+		return errNoOverview
+	}
+	if err := s.conf.Overview.Dismiss(r.Context(), d); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// jobPage reads a page of jobs, from the overview if they are sorted or collapsed.
+func (s *Server) jobPage(ctx context.Context, f entropy.JobFilter, order string, collapse bool) (entropy.JobPage, error) {
+	switch {
+	case order == "" && !collapse:
+		return s.conf.Service.Jobs(ctx, f)
+	case s.conf.Overview == nil:
+		return entropy.JobPage{}, errNoOverview
+	}
+	return s.conf.Overview.Jobs(ctx, f, order, collapse)
+}
+
+// eachJob calls f with every job that a filter selects, as the caller may see it, the newest first.
+func (s *Server) eachJob(ctx context.Context, filter entropy.JobFilter, f func(*entropy.Job) (more bool, err error)) error {
+	for filter.Limit = entropy.MaxBatch; ; {
+		page, err := s.conf.Service.Jobs(ctx, filter)
+		if err != nil {
+			return err
+		}
+		for _, j := range page.Jobs {
+			if more, err := f(s.shown(ctx, j)); err != nil || !more {
+				return err
+			}
+		}
+		if filter.Cursor = page.Next; page.Next == "" {
+			return nil
+		}
+	}
+}

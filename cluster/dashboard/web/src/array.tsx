@@ -1,0 +1,49 @@
+// The page of an array: its progress, its failures by cause, and its results.
+import type { ArrayFailures, ArraySummary, Job, JobPage } from "./api.gen";
+import { address, job } from "./api";
+import { colorOf, membersIn, Progress, tally } from "./jobfacts";
+import { useData } from "./live";
+import { Failure, Loading, Section, State } from "./parts";
+import { jobPage, jobsPage } from "./route";
+import { count, number, Plain } from "./words";
+
+const drawn = 500; // members that get a square
+
+export function ArrayOf({ j, m }: { j: Job; m: ArraySummary }) {
+  const failed = membersIn(m, ["failed"]), succeeded = membersIn(m, ["succeeded"]);
+  return (
+    <>
+      <Section title="Members" aside={<a href={jobsPage({ array: j.id, sort: "number" })}>As a list</a>}>
+        <Progress of={m} />
+        <div class="legend">{tally(m).map((t) => <a key={t.state} href={jobsPage({ array: j.id, state: t.state, sort: "number" })}><State of={t.state} word={`${number(t.n)} ${t.state}`} /></a>)}{m.max_running && <span class="soft">at most {m.max_running} at a time</span>}</div>
+        <Squares id={j.id} all={m.count} />
+      </Section>
+      {failed > 0 && <Section title="Failures by cause" aside={<a href={jobsPage({ array: j.id, state: "failed", sort: "number" })}>All failed members</a>}><Causes id={j.id} /></Section>}
+      <Section title="Results">
+        {!j.spec.artifacts?.length ? <p class="soft">It keeps no files. Name them with --artifact.</p> : !succeeded ? <p class="soft">No member has succeeded yet.</p>
+          : <><p class="soft">One directory for each of the {count(succeeded, "member")} that succeeded.</p><p class="more"><a class="btn" href={job(j.id, "/results.tar")} download={`${j.name || j.id}.tar`}>Download all results</a></p></>}
+      </Section>
+    </>
+  );
+}
+
+function Squares({ id, all }: { id: string; all: number }) {
+  const members = useData<JobPage>(address("/v1/jobs", { array: id, sort: "number", limit: drawn })).data?.jobs ?? [];
+  return <>
+    <div class="members">{members.map((k) => <a key={k.id} href={jobPage(k.id)} title={`${k.spec.array?.index}: ${k.state}`} aria-label={`Member ${k.spec.array?.index}, ${k.state}`} style={{ background: colorOf(k.state) }} />)}</div>
+    {all > drawn && <p class="soft">The first {number(drawn)} of {number(all)} are drawn.</p>}
+  </>;
+}
+
+function Causes({ id }: { id: string }) {
+  const { data, error } = useData<ArrayFailures>(job(id, "/failures"));
+  if (!data) return error ? <Failure error={error} /> : <Loading />;
+  return <>
+    <ul class="rows causes">{data.causes?.map((c) => (
+      <li class="numbered"><b class="need">{number(c.count)}</b><div>
+        {c.last_line ? <><p class="mono wraps">{c.last_line}</p><p class="soft">{Plain(c.message)}</p></> : <p>{Plain(c.message)}</p>}
+        <p class="indexes"><span class="soft">{c.count === 1 ? "Member" : "Members"}</span>{c.members?.map((k) => <a key={k} href={jobPage(k)}>{k.slice(k.lastIndexOf(".") + 1)}</a>)}{c.count > (c.members?.length ?? 0) && <span class="soft">and {number(c.count - (c.members?.length ?? 0))} more</span>}</p>
+      </div></li>))}</ul>
+    {data.examined < data.failed && <p class="soft">This covers the last {number(data.examined)} of {number(data.failed)} failed members.</p>}
+  </>;
+}

@@ -1,0 +1,59 @@
+// Facts about a job that several pages show.
+import type { ArraySummary, Attempt, Job } from "./api.gen";
+import { change, job, operation } from "./api";
+import { ask, attempt } from "./parts";
+import { count, ms, number, span } from "./words";
+
+export const openStates = ["scheduled", "pending", "assigned", "running", "lost", "retrying"];
+export const ended = (s: string) => ["succeeded", "failed", "canceled"].includes(s);
+
+/** lostOn is the host that an attempt was lost with. */
+export const lostOn = (a: Attempt) => a.members?.find((m) => m.end === "lost")?.worker_id ?? a.worker_id;
+
+export const title = (j: Job) => j.name || j.handler || j.command?.join(" ") || j.id;
+export const owner = (j: Job) => (j.principal ?? "").replace(/^person:/, "");
+
+/** membersIn counts the members of an array that are in one of the states. */
+export const membersIn = (m: ArraySummary, states: string[]) => states.reduce((n, s) => n + (m.states?.[s] ?? 0), 0);
+
+/** took is the time from a job's first start to its end, in ms; undefined if it has not started.
+ * An array counts from its submission. The server sorts by the same rule. */
+export function took(j: Job): number | undefined {
+  const start = j.array ? membersIn(j.array, ["running", "succeeded", "failed"]) > 0 && j.created_at : j.started_at;
+  return start ? Math.max(0, (j.finished_at ? ms(j.finished_at) : Date.now()) - ms(start)) : undefined;
+}
+
+/** lasted is how long the newest attempt ran, in ms: what is compared with the usual duration. */
+export const lasted = (j: Job) => {
+  const a = j.attempts?.findLast((t) => t.started_at);
+  return a ? (a.ended_at ? ms(a.ended_at) : Date.now()) - ms(a.started_at) : 0;
+};
+
+const order = ["succeeded", "failed", "canceled", "running", "assigned", "retrying", "lost", "pending", "scheduled"];
+const colors: Record<string, string> = { succeeded: "thread", canceled: "thread-2", running: "live", assigned: "live", retrying: "heal", lost: "heal", failed: "need" };
+export const colorOf = (state: string) => `var(--${colors[state] ?? "line"})`;
+
+/** tally lists the states that an array has members in, the finished ones first. */
+export const tally = (m: ArraySummary) => order.flatMap((s) => (m.states?.[s] ? [{ state: s, n: m.states[s] }] : []));
+export const tallyText = (m: ArraySummary) => tally(m).map((t) => `${number(t.n)} ${t.state}`).join(", ");
+
+export function Progress({ of }: { of: ArraySummary }) {
+  return (
+    <span class="parts-bar" role="progressbar" aria-label="Members that have finished" aria-valuemin={0} aria-valuemax={of.count} aria-valuenow={membersIn(of, ["succeeded", "failed", "canceled"])}>
+      {tally(of).map((t) => <i key={t.state} style={{ flex: t.n, background: colorOf(t.state) }} title={`${number(t.n)} ${t.state}`} />)}
+    </span>
+  );
+}
+
+/** cost says what canceling a job loses. */
+function cost(j: Job) {
+  if (j.array) {
+    const running = membersIn(j.array, ["running"]);
+    return `This cancels ${count(membersIn(j.array, openStates), "member")}; ${running ? count(running, "is", "are") : "none is"} running. Finished members keep their results.`;
+  }
+  if (j.state !== "running") return "It is not running.";
+  return `It has run for ${span(lasted(j))}. ${j.checkpoints?.length ? "Its newest checkpoint is kept." : "Its work so far is lost."}`;
+}
+
+/** cancel asks, and then cancels a job or an array. */
+export const cancel = async (j: Job) => (await ask(`Cancel ${j.name || j.id}?`, cost(j), "Cancel it", "Keep it")) && attempt(() => change(job(j.id, "/cancel"), operation()), "canceled");

@@ -1,0 +1,67 @@
+package fleetcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// attention asks the control plane what needs a person. An earlier release only has the
+// alarms of its status. A failure is reported in Unchecked, so that the status is still shown.
+func attention(ctx context.Context, service entropy.Service, status *entropy.Status) entropy.Attention {
+	alarms := entropy.Attention{Concerns: []entropy.Concern{}, Anomalies: []entropy.DeviationGroup{}, Unchecked: []string{}}
+	if s, ok := service.(entropy.AttentionService); ok {
+		a, err := s.Attention(ctx)
+		if err == nil {
+			return a
+		}
+		if entropy.ErrorCode(err) != entropy.CodeNotFound {
+			alarms.Unchecked = append(alarms.Unchecked, "cannot check what needs attention: "+entropy.AsError(err).Message)
+		}
+	}
+	for _, alarm := range status.Alarms {
+		alarms.Concerns = append(alarms.Concerns, entropy.Concern{Kind: entropy.ConcernAlarm, Key: "alarm:" + alarm, Title: alarm})
+	}
+	return alarms
+}
+
+// attentionLines returns one line for each concern and each failed check. It lists at most
+// limit concerns, and counts the others.
+func attentionLines(a *entropy.Attention, limit int) []string {
+	var lines []string
+	shown := a.Concerns[:min(len(a.Concerns), limit)]
+	for i := range shown {
+		lines = append(lines, cli.Printable(concernLine(&shown[i])))
+	}
+	if n := a.Omitted + len(a.Concerns) - len(shown); n > 0 {
+		lines = append(lines, fmt.Sprintf("ATTENTION  and %d more", n))
+	}
+	for _, why := range a.Unchecked {
+		lines = append(lines, "UNKNOWN  "+cli.Printable(why))
+	}
+	return lines
+}
+
+func concernLine(c *entropy.Concern) string {
+	if c.Kind == entropy.ConcernAlarm {
+		return "ALARM  " + c.Title
+	}
+	line := "ATTENTION  " + c.Title
+	switch {
+	case c.Job != nil && c.Job.Number != 0 && (c.Job.Spec.Name != "" || c.Count > 1 && c.Job.Array == nil):
+		line += fmt.Sprintf(" (job %d)", c.Job.Number)
+	case c.Job != nil && c.Job.Number == 0:
+		line += " (" + string(c.Job.ID) + ")"
+	case c.Action != "":
+		line += " (" + c.Action + ")"
+	}
+	if c.Detail != "" {
+		return line + ": " + c.Detail
+	}
+	if c.Job != nil && c.Job.Array == nil && c.Job.Message != "" {
+		return line + ": " + c.Job.Message
+	}
+	return line
+}

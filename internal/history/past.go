@@ -1,0 +1,58 @@
+package history
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// RateSource calls f with what happened to jobs from one time until before another, in
+// intervals of the given width.
+type RateSource func(ctx context.Context, from, to time.Time, width time.Duration, f func(at time.Time, n entropy.Rates)) error
+
+// LoadRates adds the hour before the keeper was made to its rates. Once it has succeeded,
+// further calls do nothing.
+func (k *Keeper) LoadRates(ctx context.Context, source RateSource) error {
+	k.ratesMu.Lock()
+	defer k.ratesMu.Unlock()
+	if k.ratesLoaded {
+		return nil
+	}
+	var past rates
+	err := source(ctx, k.began.Add(-time.Hour), k.began, slot, func(at time.Time, n entropy.Rates) { add(past.of(at), n) })
+	if err != nil {
+		return err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.past, k.ratesLoaded = past, true
+	return nil
+}
+
+// LoadWorker takes in the events of a worker, the oldest first: when it joined, and its
+// outages before the keeper was made. Call it before [Keeper.Load].
+func (k *Keeper) LoadWorker(id entropy.WorkerID, events []entropy.Event) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	w := k.of(id)
+	for _, e := range events {
+		if e.Version == 1 {
+			w.joined = e.TS
+		}
+		if !e.TS.Before(k.began) {
+			break
+		}
+		open := len(w.away) > 0 && w.away[len(w.away)-1].To == nil
+		switch {
+		case !open && e.Type == entropy.WorkerWentLost:
+			w.away = append(w.away, entropy.Absence{From: e.TS})
+		case !open && e.Type == entropy.WorkerDeparted:
+			w.away = append(w.away, entropy.Absence{From: e.TS, Reason: "left"})
+		case open && (e.Type == entropy.WorkerRegistered || e.Type == entropy.WorkerReturned):
+			w.away[len(w.away)-1].To = &e.TS
+		}
+	}
+	w.away = slices.DeleteFunc(w.away, func(a entropy.Absence) bool { return a.To != nil && a.To.Before(k.whole) })
+}

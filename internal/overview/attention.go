@@ -1,0 +1,139 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+const (
+	// window is how long a failure needs attention if nobody retries or dismisses it.
+	window = 24 * time.Hour
+	// maxOfKind bounds the concerns of one kind in an answer.
+	maxOfKind = 50
+	// analyzerTimeout bounds the wait for an analyzer that is busy.
+	analyzerTimeout = 5 * time.Second
+)
+
+// survey collects the concerns for one caller.
+type survey struct {
+	*Overview
+	entropy.Attention
+
+	tenant    string // of a user; "" for callers who see all tenants
+	dismissed dismissals
+}
+
+// Attention returns what needs a person, as far as the caller may see it: a user gets the
+// workers, and the jobs and actions that are theirs. A source that fails is named in
+// Unchecked, and does not hide the others.
+func (o *Overview) Attention(ctx context.Context, status *entropy.Status) entropy.Attention {
+	s := &survey{Overview: o, tenant: entropy.PrincipalFrom(ctx).Within(),
+		Attention: entropy.Attention{Concerns: []entropy.Concern{}, Anomalies: []entropy.DeviationGroup{}, Unchecked: []string{}}}
+	s.dismissed, _ = o.dismissed() // without the file, dismissed concerns are shown again
+	for _, alarm := range status.Alarms {
+		s.add(entropy.Concern{Kind: entropy.ConcernAlarm, Key: "alarm:" + alarm, Title: alarm})
+	}
+	for _, source := range []struct {
+		name  string
+		check func(context.Context) error
+	}{{"workers", s.workers}, {"approvals", s.approvals}, {"lost jobs", s.stuck}, {"waiting jobs", s.never}, {"failed jobs", s.failures}, {"anomalies", s.anomalies}} {
+		if err := source.check(ctx); err != nil {
+			s.Unchecked = append(s.Unchecked, "cannot check "+source.name+": "+entropy.AsError(err).Message)
+		}
+	}
+	if n := status.DeadLetters; n > 0 && s.tenant == "" {
+		s.add(entropy.Concern{Kind: entropy.ConcernDeadLetters, Key: "dead_letters", Count: n, Title: plural(n, "dead letter"), Detail: "failed actions can be replayed or dropped"})
+	}
+	return s.Attention
+}
+
+func (s *survey) add(c entropy.Concern) {
+	if c.At == nil || !s.dismissed.hide(c.Key, *c.At) {
+		s.Concerns = append(s.Concerns, c)
+	}
+}
+
+func plural(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+func (s *survey) workers(ctx context.Context) error {
+	all, err := s.conf.Service.Workers(ctx)
+	for i := range all {
+		w := &all[i]
+		c := entropy.Concern{Kind: entropy.ConcernWorker, Key: "worker:" + string(w.ID), Worker: w.ID, Detail: w.Reason}
+		switch {
+		case w.State == entropy.WorkerLeft:
+			continue
+		case w.State == entropy.WorkerLost:
+			c.Title, c.At, c.Dismissible = "worker "+string(w.ID)+" is lost", w.LostAt, w.LostAt != nil && s.tenant == ""
+			s.add(c)
+			continue
+		case w.Quarantined:
+			c.Title = "worker " + string(w.ID) + " is quarantined"
+			s.add(c)
+		}
+		for _, d := range w.Devices {
+			if index := strconv.Itoa(d.Index); d.Aside != "" {
+				s.add(entropy.Concern{Kind: entropy.ConcernGPU, Key: "gpu:" + string(w.ID) + "/" + index, Worker: w.ID, Device: index,
+					Title: "GPU " + index + " of " + string(w.ID) + " gets no jobs", Detail: d.Aside})
+			}
+		}
+	}
+	return err
+}
+
+func (s *survey) approvals(ctx context.Context) error {
+	page, err := s.conf.Service.Actions(ctx, entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionAwaiting}, Limit: entropy.MaxBatch})
+	listed := 0
+	for _, a := range page.Actions {
+		if s.tenant != "" && a.Principal != entropy.PrincipalFrom(ctx).String() {
+			continue
+		}
+		if listed++; listed > maxOfKind {
+			s.Omitted++
+			continue
+		}
+		s.add(entropy.Concern{Kind: entropy.ConcernApproval, Key: "action:" + string(a.ID), Action: string(a.ID), At: &a.CreatedAt,
+			Title: "action " + a.Spec.Command + " awaits approval", Detail: "requested by " + a.Principal})
+	}
+	return err
+}
+
+// anomalies reports the alarms that entropy surprise lists by default.
+func (s *survey) anomalies(ctx context.Context) error {
+	if s.conf.Analyzer == nil || s.tenant != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, analyzerTimeout)
+	defer cancel()
+	all, err := s.conf.Analyzer.Deviations(ctx, entropy.DeviationFilter{Bounded: true, Recent: true, Limit: entropy.MaxBatch})
+	if err != nil {
+		return err
+	}
+	groups := entropy.GroupDeviations(all)
+	closed := map[bool]int{false: 1}
+	slices.SortStableFunc(groups, func(a, b entropy.DeviationGroup) int {
+		return cmp.Or(closed[a.Open]-closed[b.Open], cmp.Compare(b.Bits, a.Bits))
+	})
+	s.Anomalies = groups[:min(len(groups), maxOfKind)]
+	for i := range groups {
+		switch g := &groups[i]; {
+		case g.Open && i >= maxOfKind:
+			s.Omitted++
+		case g.Open:
+			s.add(entropy.Concern{Kind: entropy.ConcernAnomaly, Key: "anomaly:" + g.EntityID + "/" + g.Step, Dismissible: true, Entity: g.EntityID, Step: g.Step, At: &g.Last,
+				Title: "anomaly in " + g.EntityID + ", step " + g.Step, Detail: cmp.Or(append(slices.Clone(g.Why), g.Channel)...)})
+		}
+	}
+	return nil
+}

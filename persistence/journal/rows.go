@@ -1,0 +1,247 @@
+package journal
+
+import (
+	"cmp"
+	"context"
+	"database/sql/driver"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// arrayOf is the ID of the array that the job j would be a member of: its own ID without the index.
+const arrayOf = "substr(j.id, 1, length(rtrim(j.id, '0123456789')) - 1)"
+
+// isMember reports whether the job j belongs to an array that still exists.
+const isMember = `(instr(j.id, '.') AND EXISTS (SELECT 1 FROM job_link m JOIN entity e ON e.name = 'array:' || m.target
+	WHERE m.kind = 'array' AND m.target = ` + arrayOf + ` AND m.ordinal = j.ordinal AND e.no < j.ordinal))`
+
+// RowQuery selects one piece of a job list.
+type RowQuery struct {
+	Filter    entropy.JobFilter // Cursor is ignored; Limit must be positive
+	Collapse  bool              // an array stands for its members, and matches if one of them does
+	Ascending bool              // the oldest first
+	After     int64             // the No of the last row of the previous piece; 0 for the first piece
+}
+
+// Row is a job, or an array that stands for its members.
+type Row struct {
+	No    int64         // rises in order of submission
+	Array entropy.JobID // "" for a job
+	Job   *entropy.Job  // of an array: one member that matches; nil if the row does not match after all
+}
+
+// Rows returns the next candidates of a list. Fewer than the limit means that the list ends.
+// Rows that turn out not to match are included without a job, so that the cost of a call is
+// bounded and the caller can continue after them.
+func (r *Reader) Rows(ctx context.Context, q RowQuery) (rows []Row, err error) {
+	low, high, order := int64(0), cmp.Or(q.After, math.MaxInt64), " DESC"
+	if q.Ascending {
+		low, high, order = q.After, math.MaxInt64, ""
+	}
+	f, limit := &q.Filter, q.Filter.Limit
+	collapse := q.Collapse && f.Array == ""
+	err = r.snapshot(ctx, func(c *conn) error {
+		found := map[int64]stored{}
+		for _, s := range rowQueries(f, high) {
+			if collapse {
+				s.where += " AND NOT " + isMember
+			}
+			sql := "SELECT " + jobColumns + " FROM " + s.from + " " + jobJoins + " WHERE " + s.where + " AND j.ordinal > ? ORDER BY j.ordinal" + order + " LIMIT ?"
+			if err := c.each(ctx, sql, append(s.args, low, int64(limit)), func(row []driver.Value) error {
+				found[num(row[0])], rows = scanJob(row), append(rows, Row{No: num(row[0])})
+				return nil
+			}); err != nil {
+				return err
+			}
+		}
+		if collapse {
+			sql := "SELECT e.no, d.id FROM doc d JOIN entity e ON e.name = 'array:' || d.id WHERE d.kind = 'array' AND e.no > ? AND e.no < ? ORDER BY e.no" + order + " LIMIT ?"
+			if err := c.each(ctx, sql, []driver.Value{low, high, int64(limit)}, func(row []driver.Value) error {
+				rows = append(rows, Row{No: num(row[0]), Array: entropy.JobID(str(row[1]))})
+				return nil
+			}); err != nil {
+				return err
+			}
+		}
+		slices.SortFunc(rows, func(a, b Row) int { return cmp.Compare(a.No, b.No) })
+		if !q.Ascending {
+			slices.Reverse(rows)
+		}
+		rows = rows[:min(len(rows), limit)]
+		return loadRows(ctx, c, f, rows, found)
+	})
+	return rows, err
+}
+
+// rowQueries is listQueries with the words of a search.
+func rowQueries(f *entropy.JobFilter, before int64) []query {
+	all := listQueries(f, before)
+	for i := range all {
+		all[i].addWords(f.Search)
+	}
+	return all
+}
+
+// loadRows sets the job of each row that matches.
+func loadRows(ctx context.Context, c *conn, f *entropy.JobFilter, rows []Row, found map[int64]stored) (err error) {
+	for i := range rows {
+		row := &rows[i]
+		if row.Array != "" {
+			row.Job, err = matchingMember(ctx, c, *f, row)
+		} else {
+			row.Job, err = loadMatching(ctx, c, f, found[row.No])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func loadMatching(ctx context.Context, c *conn, f *entropy.JobFilter, s stored) (*entropy.Job, error) {
+	j, err := s.load(ctx, c)
+	if err != nil || !f.Selects(j) {
+		return nil, err
+	}
+	return j.Summary(), nil
+}
+
+// memberTries bounds the members of an array that are loaded to find one that matches. Members
+// differ only in their index or line, so if this many candidates fail, the others do too.
+const memberTries = 8
+
+// matchingMember returns a member of the row's array that the filter selects, or nil.
+func matchingMember(ctx context.Context, c *conn, f entropy.JobFilter, row *Row) (*entropy.Job, error) {
+	number, err := arrayNumber(ctx, c, row.Array, &f)
+	if err != nil || f.Number != 0 && f.Number != number {
+		return nil, err
+	}
+	f.Array, f.Number = row.Array, 0
+	q := rowQueries(&f, math.MaxInt64)[0] // with an array there is only one
+	var found []stored
+	sql := "SELECT " + jobColumns + " FROM " + q.from + " " + jobJoins + " WHERE " + q.where + " AND j.ordinal > ? LIMIT ?"
+	if err := c.each(ctx, sql, append(q.args, row.No, int64(memberTries)), func(values []driver.Value) error {
+		found = append(found, scanJob(values))
+		return nil
+	}); err != nil {
+		return nil, err
+	}
+	for _, s := range found {
+		if j, err := loadMatching(ctx, c, &f, s); j != nil || err != nil {
+			return j, err
+		}
+	}
+	return nil, nil //nolint:nilnil // no member matches
+}
+
+// arrayNumber returns the number of an array, which its members do not have, and removes it
+// from the words of the search.
+func arrayNumber(ctx context.Context, c *conn, id entropy.JobID, f *entropy.JobFilter) (uint64, error) {
+	if f.Number == 0 && !strings.ContainsAny(f.Search, "0123456789") {
+		return 0, nil
+	}
+	record, err := c.text(ctx, "SELECT record FROM doc WHERE kind = 'array' AND id = ?", string(id))
+	if err != nil {
+		return 0, err
+	}
+	var a struct{ Number json.Number }
+	if err := json.Unmarshal([]byte(record), &a); err != nil || a.Number == "" {
+		return 0, err
+	}
+	f.Search = strings.Join(slices.DeleteFunc(strings.Fields(f.Search), func(word string) bool { return word == a.Number.String() }), " ")
+	n, err := a.Number.Int64()
+	return uint64(n), err
+}
+
+// Failures are the failed members of one array, or a tenant's other failed jobs of one name.
+type Failures struct {
+	Tenant, Name string
+	Array        entropy.JobID
+	Count        int64
+	Newest       entropy.JobID // the one that failed last
+	At           time.Time     // when it failed
+}
+
+// Failures returns the jobs that failed at or after since, in groups, the newest first. It
+// leaves out the jobs and arrays in except. An empty tenant means all tenants.
+func (r *Reader) Failures(ctx context.Context, tenant string, since time.Time, except []entropy.JobID) (all []Failures, err error) {
+	ids, err := json.Marshal(append([]entropy.JobID{}, except...))
+	if err != nil {
+		return nil, err
+	}
+	const sql = `SELECT tenant, name, array, count(*), id, max(finished_ms) FROM (
+			SELECT j.tenant, j.name, j.id, j.finished_ms, CASE WHEN ` + isMember + ` THEN ` + arrayOf + ` ELSE '' END AS array FROM job j
+			WHERE j.state = 'failed' AND j.state NOT IN ('assigned', 'running') AND +j.finished_ms >= ?1 AND ?2 IN ('', j.tenant))
+		WHERE id NOT IN (SELECT value FROM json_each(?3)) AND array NOT IN (SELECT value FROM json_each(?3))
+		GROUP BY tenant, array, CASE array WHEN '' THEN name END ORDER BY 6 DESC, id`
+	err = r.with(ctx, func(c *conn) error {
+		return c.each(ctx, sql, []driver.Value{since.UnixMilli(), tenant, string(ids)}, func(row []driver.Value) error {
+			all = append(all, Failures{Tenant: str(row[0]), Name: str(row[1]), Array: entropy.JobID(str(row[2])), Count: num(row[3]),
+				Newest: entropy.JobID(str(row[4])), At: time.UnixMilli(num(row[5])).UTC()})
+			return nil
+		})
+	})
+	return all, err
+}
+
+// createdBefore selects the newest job submitted before ?1. It walks back from the newest job.
+const createdBefore = "ifnull((SELECT ordinal FROM job WHERE created_ms < ?1 ORDER BY ordinal DESC LIMIT 1), 0)"
+
+// EachRetried calls f with each job that another job retries, and the time of the retry. It
+// reads the jobs submitted after the position after, or for position 0 those submitted at or
+// after since, and returns the position to continue from.
+func (r *Reader) EachRetried(ctx context.Context, since time.Time, after int64, f func(old entropy.JobID, at time.Time)) (next int64, err error) {
+	err = r.snapshot(ctx, func(c *conn) error {
+		if next, err = c.number(ctx, "SELECT max(ordinal) FROM job"); err != nil {
+			return err
+		}
+		if after == 0 || after > next { // pruning the newest jobs frees their ordinals
+			if after, err = c.number(ctx, "SELECT "+createdBefore, since.UnixMilli()); err != nil {
+				return err
+			}
+		}
+		const sql = `SELECT s.spec, j.created_ms FROM job_spec s JOIN job j ON j.ordinal = s.ordinal WHERE s.ordinal > ? AND instr(s.spec, '"retry_of"')`
+		return c.each(ctx, sql, []driver.Value{after}, func(row []driver.Value) error {
+			var spec entropy.JobSpec
+			err := json.Unmarshal([]byte(str(row[0])), &spec)
+			if err == nil && spec.RetryOf != "" {
+				f(spec.RetryOf, time.UnixMilli(num(row[1])))
+			}
+			return err
+		})
+	})
+	return next, err
+}
+
+// EachRate calls f with what happened to jobs from one time until before another, in
+// intervals of the given width. It may report an interval several times.
+func (r *Reader) EachRate(ctx context.Context, from, to time.Time, width time.Duration, f func(at time.Time, n entropy.Rates)) error {
+	const counts = `SELECT min(created_ms), count(*), 0, 0 FROM job WHERE ordinal > ` + createdBefore + ` AND created_ms >= ?1 AND created_ms < ?2 GROUP BY created_ms / ?3
+		UNION ALL SELECT min(finished_ms), 0, sum(state = 'succeeded'), sum(state = 'failed') FROM job WHERE finished_ms >= ?1 AND finished_ms < ?2 GROUP BY finished_ms / ?3`
+	err := r.with(ctx, func(c *conn) error {
+		return c.each(ctx, counts, []driver.Value{from.UnixMilli(), to.UnixMilli(), width.Milliseconds()}, func(row []driver.Value) error {
+			f(time.UnixMilli(num(row[0])), entropy.Rates{Submitted: num(row[1]), Succeeded: num(row[2]), Failed: num(row[3])})
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+	lost := fmt.Sprintf(`SELECT %s FROM job j %s WHERE j.ordinal IN (SELECT ordinal FROM job WHERE finished_ms >= %d UNION ALL SELECT ordinal FROM lease
+			UNION ALL SELECT ordinal FROM job WHERE version > 1 AND finished_ms IS NULL AND state <> 'assigned' AND state <> 'running')
+		AND EXISTS (SELECT 1 FROM event v WHERE v.entity = j.ordinal AND v.type = '%s') AND j.ordinal > ? ORDER BY j.ordinal LIMIT ?`, jobColumns, jobJoins, from.UnixMilli(), entropy.JobLost)
+	return r.eachJob(ctx, lost, func(j *entropy.Job) error {
+		for i := range j.Attempts {
+			if a := &j.Attempts[i]; a.End == entropy.EndLost && a.EndedAt != nil && !a.EndedAt.Before(from) && a.EndedAt.Before(to) {
+				f(*a.EndedAt, entropy.Rates{Lost: 1})
+			}
+		}
+		return nil
+	})
+}
