@@ -142,10 +142,14 @@ func (s *Server) getEntropyGraph(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
 	nodes, edges := q.number("nodes", 2, entropy.MaxGraphNodes), q.number("edges", 1, entropy.MaxGraphEdges)
+	optional := q.flag("optional")
 	if err := firstOf(err, q.err()); err != nil {
 		return err
 	}
 	g, err := a.EntropyGraph(r.Context(), r.PathValue("kind"), int(nodes), int(edges))
+	if optional && entropy.ErrorCode(err) == entropy.CodeNotFound {
+		g, err = entropy.EntropyGraph{}, nil
+	}
 	if err != nil {
 		return err
 	}

@@ -155,7 +155,7 @@ var operations = map[string]operation{
 	"POST /v1/entropy/mutes":                        {summary: "Mute alarms: maintenance, or a holiday", body: entropy.EntropyMute{}, status: 201, reply: entropy.EntropyMute{}},
 	"DELETE /v1/entropy/mutes/{id}":                 {summary: "Want alarms again", status: 204},
 	"POST /v1/entropy/series/{entity}/{step}/adopt": {summary: "Say that what a step has become is normal from now on", body: entropy.Operation{}, status: 204},
-	"GET /v1/entropy/graph/{kind}": {summary: "Which step of a kind of entities follows which, the most frequent", query: []string{"nodes: integer: 2 to 1100; 100 when absent", "edges: integer: 1 to 10000; 400 when absent"},
+	"GET /v1/entropy/graph/{kind}": {summary: "Which step of a kind of entities follows which, the most frequent", query: []string{"optional: boolean: answer with an empty graph instead of 404", "nodes: integer: 2 to 1100; 100 when absent", "edges: integer: 1 to 10000; 400 when absent"},
 		status: 200, reply: entropy.EntropyGraph{}},
 	"GET /v1/entropy/cases/{entity}": {summary: "How the last cases of a kind of entities went, or of one of them: how long, by which ways, and where they waited", query: []string{"variants: integer: 1 to 1000; 20 when absent"},
 		status: 200, reply: entropy.EntropyCases{}},

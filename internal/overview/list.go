@@ -33,18 +33,15 @@ func (o *Overview) Jobs(ctx context.Context, f entropy.JobFilter, order string, 
 	q, limit := journal.RowQuery{Filter: f, Collapse: collapse}, cmp.Or(f.Limit, 100)
 	if compare == nil {
 		q.Ascending, q.After = !descending, cursor
-		return o.read(ctx, q, limit)
+		page, err := o.read(ctx, q, limit)
+		slices.SortStableFunc(page.Jobs, directed(byNumber, descending)) // a batch is not stored in the order of its numbers
+		return page, err
 	}
 	all, err := o.read(ctx, q, maxRows)
 	if err != nil {
 		return all, err
 	}
-	slices.SortStableFunc(all.Jobs, func(a, b *entropy.Job) int {
-		if descending {
-			return compare(b, a)
-		}
-		return compare(a, b)
-	})
+	slices.SortStableFunc(all.Jobs, directed(compare, descending))
 	from := int(min(cursor, int64(len(all.Jobs))))
 	to := min(from+limit, len(all.Jobs))
 	page := entropy.JobPage{Jobs: all.Jobs[from:to]}
@@ -94,6 +91,15 @@ func (o *Overview) appendRow(ctx context.Context, jobs []*entropy.Job, row journ
 		return jobs, nil
 	}
 	return append(jobs, array), err
+}
+
+func byNumber(a, b *entropy.Job) int { return cmp.Compare(a.Number, b.Number) }
+
+func directed(compare func(a, b *entropy.Job) int, descending bool) func(a, b *entropy.Job) int {
+	if descending {
+		return func(a, b *entropy.Job) int { return compare(b, a) }
+	}
+	return compare
 }
 
 // comparison returns the ascending order of a key, or nil.

@@ -140,8 +140,8 @@ func matchingMember(ctx context.Context, c *conn, f entropy.JobFilter, row *Row)
 	return nil, nil //nolint:nilnil // no member matches
 }
 
-// arrayNumber returns the number of an array, which its members do not have, and removes it
-// from the words of the search.
+// arrayNumber returns the number of an array, which no member would match, and removes it from
+// the words of the search.
 func arrayNumber(ctx context.Context, c *conn, id entropy.JobID, f *entropy.JobFilter) (uint64, error) {
 	if f.Number == 0 && !strings.ContainsAny(f.Search, "0123456789") {
 		return 0, nil

@@ -112,9 +112,9 @@ function Row({ j, at, current, states, filter, x, usual, chosen, flip }: RowProp
   return <>
     <tr data-at={at} data-id={j.id} class={current ? "at" : flip ? "" : "member"} onClick={(e) => { if (!(e.target as Element).closest("a,button,input")) go(jobPage(j.id)); }}>
       <td>{flip && <input type="checkbox" aria-label={`Select ${title(j)}`} checked={chosen} onChange={() => flip(j.id)} />}</td>
-      <td class="soft cut">{j.number ?? (j.spec.array && `[${j.spec.array.index}]`)}</td>
+      <td class="soft cut">{j.number}</td>
       <td><State of={x?.never && state === "pending" ? "never" : held ? "held" : state} word={held ? "held" : state} /></td>
-      <td><span class="named">{j.array && <button class="fold" aria-expanded={open} aria-label={`Members of ${title(j)}`} onClick={() => setOpen(!open)} />}<a class="cut" href={jobPage(j.id)} title={j.command?.join(" ")}><b>{title(j)}</b></a>{j.array && <span class="soft">×{number(j.array.count)}</span>}</span></td>
+      <td><span class="named">{j.array && <button class="fold" aria-expanded={open} aria-label={`Members of ${title(j)}`} onClick={() => setOpen(!open)} />}<a class="cut" href={jobPage(j.id)} title={j.command?.join(" ")}><b>{title(j)}</b></a>{j.array && <span class="soft">×{number(j.array.count)}</span>}{j.spec.array && <span class="soft">[{j.spec.array.index}]</span>}</span></td>
       <td class="cut"><Outcome j={j} x={x} usual={usual} /></td>
       <td class="cut">{j.principal && <button class="link soft cut" title={`Only the jobs of ${owner(j)}`} onClick={() => narrow({ user: owner(j) })}>{owner(j)}</button>}</td>
       <td class="cut wide">{j.worker_id && <a href={workerPage(j.worker_id)}>{j.worker_id}</a>}<span class="soft">{gpus ? `${j.worker_id ? ", " : ""}${count(Number(gpus), "GPU")}` : ""}</span></td>
@@ -143,7 +143,7 @@ function Outcome({ j, x, usual }: { j: Job; x?: Explanation; usual?: Usual }) {
   if (j.state === "running") return <span class="soft">{list(usual && `usually done at about ${hm(ms(j.attempts?.at(-1)?.started_at) + usual.half)}`, j.losses > 0 && `restarted after ${count(j.losses, "loss", "losses")}`) || `attempt ${j.attempt}`}</span>;
   if (j.state === "succeeded" && j.artifacts?.length) return <span class="soft">{j.artifacts.length > 2 ? `${j.artifacts.length} files` : j.artifacts.map((f) => f.name).join(", ")}</span>;
   if (j.state === "scheduled") return <span class="soft">{j.blocked ? "waits for other jobs" : j.spec.not_before ? `not before ${hm(j.spec.not_before)}` : ""}</span>;
-  return <span class="soft" title={j.message ?? ""}>{j.message || j.reason || ""}</span>;
+  return <span class="soft" title={j.message ?? ""}>{j.message || (j.reason !== "cancel" && j.reason)}</span>;
 }
 
 interface Verb { does: string; done: string; states: string[] }

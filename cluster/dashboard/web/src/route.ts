@@ -34,11 +34,12 @@ export function useRoute() {
 
 addEventListener("popstate", () => watchers.forEach((f) => f()));
 addEventListener("click", (e) => {
-  const a = (e.target as Element).closest?.("a");
-  if (!a || e.defaultPrevented || e.button || e.metaKey || e.ctrlKey || e.shiftKey || a.target || a.hasAttribute("download")) return;
-  if (a.origin !== location.origin || !(a.pathname === "/" || a.pathname.startsWith("/ui/"))) return;
+  const a = (e.target as Element).closest?.("a"); // also of an SVG, which has no URL properties
+  if (!a || e.defaultPrevented || e.button || e.metaKey || e.ctrlKey || e.shiftKey || a.hasAttribute("target") || a.hasAttribute("download")) return;
+  const to = new URL(a.getAttribute("href") ?? "", location.href);
+  if (to.origin !== location.origin || !(to.pathname === "/" || to.pathname.startsWith("/ui/"))) return;
   e.preventDefault();
-  go(a.href);
+  go(to.href);
 });
 
 export const jobPage = (id: string) => `/ui/jobs/${encodeURIComponent(id)}`;

@@ -35,7 +35,7 @@ export function Surprise() {
   const open = groups.filter((d) => d.open).length, rows = heat(all, since, 24), first = groups[0], entity = query.get("entity") ?? first?.entity_id, one = query.get("step") ?? first?.step;
   if (status.error && !status.data) return <><Top title="Anomalies" /><Failure error={status.error} title="Anomalies are not available" /></>;
   if (!status.data || !needs.ready) return <><Top title="Anomalies" />{needs.error ? <Failure error={needs.error} /> : <Loading />}</>;
-  const skip = phone ? 12 : 0, columns = [...Array(24).keys()].slice(skip), h = status.data.health, kinds = status.data.kinds?.map((k) => k.kind) ?? [], of = query.get("kind") ?? kinds[0];
+  const skip = phone ? 12 : 0, columns = [...Array(24).keys()].slice(skip), h = status.data.health, kinds = status.data.kinds?.map((k) => k.kind) ?? [], of = query.get("kind") ?? kinds.find((k) => entity?.startsWith(`${k}:`)) ?? kinds.find((k) => k === "jobs") ?? kinds[0];
   const choose = (e: string, s: string) => go(anomalyPage(e, s), true), unknown = needs.unchecked.find((why) => why.includes("anomalies"));
   return (
     <>
@@ -49,8 +49,8 @@ export function Surprise() {
         <Section title="The last 12 hours" aside={<div class="scale desk">{["normal", "5 bits", "7.5", "10: 1 in 1,000", "15", "20: in a million"].map((t, i) => <span><i class={`b${i}`} />{t}</span>)}</div>}>
           <table class="heat"><thead><tr><th><span class="sr">What</span></th>{columns.map((i) => <th>{(i - skip) % 4 === 0 && <span>{hour(since + i * cell)}</span>}</th>)}<th class="num">Most</th></tr></thead>
             <tbody>{rows.map((r) => (
-              <tr class={r.entity === entity && r.step === one ? "chosen" : ""}><th class="cut" title={r.entity}>{r.entity} <span class="soft">{r.step}</span></th>
-                {columns.map((i) => { const b = r.cells[i]!; return <td><button class={`b${step(b)}`} aria-label={`${r.entity} ${r.step}, ${hour(since + i * cell)}: ${b ? `${b.toFixed(1)} bits` : "normal"}`} onClick={() => choose(r.entity, r.step)}>{b >= 10 && !phone && Math.round(b)}</button></td>; })}
+              <tr class={r.entity === entity && r.step === one ? "chosen" : ""}><th class="cut" title={r.entity}><button class="link cut" onClick={() => choose(r.entity, r.step)}>{r.entity}, {r.step}</button></th>
+                {columns.map((i) => { const b = r.cells[i] ?? 0; return <td><span class={`cell b${step(b)}`} title={`${hour(since + i * cell)}: ${b ? `${b.toFixed(1)} bits` : "normal"}`}>{b >= 10 && !phone && Math.round(b)}</span></td>; })}
                 <td class="num">{r.most.toFixed(1)}</td></tr>))}</tbody></table>
         </Section>
       )}
@@ -132,7 +132,7 @@ function Due() {
 
 /** Order draws which step follows which, in columns by how far they are from the start. */
 function Order({ of, kinds, choose }: { of: string; kinds: string[]; choose: (kind: string) => void }) {
-  const g = useData<EntropyGraph>(`/v1/entropy/graph/${encodeURIComponent(of)}?nodes=24&edges=60`, 120_000).data, [ref, W] = useWidth();
+  const g = useData<EntropyGraph>(`/v1/entropy/graph/${encodeURIComponent(of)}?nodes=24&edges=60&optional=true`, 120_000).data, [ref, W] = useWidth();
   const nodes = g?.nodes ?? [], edges = (g?.edges ?? []).filter((e) => e.from !== e.to), depth = new Map<string, number>();
   const start = nodes.find((n) => n.role === "start");
   if (start) depth.set(start.id, 0);
@@ -142,10 +142,10 @@ function Order({ of, kinds, choose }: { of: string; kinds: string[]; choose: (ki
   const columns = [...Array(last + 2).keys()].map((d) => nodes.filter((n) => depth.get(n.id) === d).sort((a, b) => b.count - a.count)), tallest = Math.max(1, ...columns.map((c) => c.length));
   const H = tallest * 46 + 10, bw = Math.min(132, W / (last + 2) - 18), at = new Map<string, [number, number]>();
   columns.forEach((c, i) => c.forEach((n, k) => at.set(n.id, [(i + 0.5) * (W / (last + 2)), ((k + 0.5) * H) / c.length])));
-  if (!nodes.length) return null;
   return (
     <Section title="Order of steps" aside={<div class="chips">{[...new Set([...kinds, of])].slice(0, 8).map((k) => <button class="chip" aria-pressed={k === of} onClick={() => choose(k)}>{k}</button>)}</div>}>
-      <div ref={ref} class="desk">{W > 0 && <svg width={W} height={H} role="img" aria-label={`Which step of ${of} follows which`}>
+      {g && !nodes.length && <p class="soft">No sequences of steps are known for {of}.</p>}
+      <div ref={ref} class="desk">{W > 0 && nodes.length > 0 && <svg width={W} height={H} role="img" aria-label={`Which step of ${of} follows which`}>
         {edges.map((e) => { const a = at.get(e.from), b = at.get(e.to); if (!a || !b) return null; const back = b[0] <= a[0], x1 = a[0] + (back ? 0 : bw / 2), x2 = b[0] - (back ? 0 : bw / 2), bend = back ? 0 : (x2 - x1) / 2;
           return <path d={back ? `M${x1} ${a[1] + 12}C${x1} ${Math.max(a[1], b[1]) + 40} ${x2} ${Math.max(a[1], b[1]) + 40} ${x2} ${b[1] + 12}` : `M${x1} ${a[1]}C${x1 + bend} ${a[1]} ${x2 - bend} ${b[1]} ${x2} ${b[1]}`} fill="none" stroke={`var(--${e.bits >= 5 ? "bits-3" : "thread"})`} stroke-width={Math.max(0.7, Math.min(7, e.p * 7))} stroke-opacity=".7"><title>{`${(e.p * 100).toFixed(1)} %, ${count(e.count, "time")}${e.gap_median_ms ? `, half within ${span(e.gap_median_ms)}` : ""}`}</title></path>; })}
         {nodes.map((n) => { const [x, y] = at.get(n.id)!; const edge = n.role === "start" || n.role === "end"; return <g><rect x={x - bw / 2} y={y - 13} width={bw} height="26" rx={edge ? 13 : 3} fill="var(--sheet)" stroke="var(--edge)" /><text class="ink" x={x} y={y + 4} text-anchor="middle">{edge ? n.role : n.step.length * 6.2 > bw - 8 ? n.step.slice(0, Math.floor(bw / 6.2) - 2) + "…" : n.step}<title>{`${n.step}, ${count(n.count, "time")}`}</title></text></g>; })}

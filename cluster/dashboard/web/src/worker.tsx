@@ -71,7 +71,7 @@ function Earlier({ past }: { past?: WorkerHistory }) {
   if (!all.length) return <p class="soft">None in the last day.</p>;
   return <>
     <div class="scroll"><table><thead><tr><th>Outcome</th><th>Name</th><th class="num">Duration</th><th class="num">Ended</th></tr></thead>
-      <tbody>{all.slice(0, recent).map((s) => <tr key={s.id}><td><State of={s.end ?? "canceled"} /></td><td class="wraps"><a href={jobPage(s.job)}>{s.name || s.job}</a>{s.jobs > 1 && <span class="soft">, the last of {number(s.jobs)} short jobs in a row</span>}</td><td class="num">{span(ms(s.to) - ms(s.from))}</td><td class="num soft">{hm(s.to)}</td></tr>)}</tbody></table></div>
+      <tbody>{all.slice(0, recent).map((s) => <tr key={s.id}><td><State of={s.end ?? "canceled"} /></td><td class="wraps"><a class="in-text" href={jobPage(s.job)}>{s.name || s.job}</a>{s.jobs > 1 && <span class="soft">, the last of {number(s.jobs)} short jobs in a row</span>}</td><td class="num">{span(ms(s.to) - ms(s.from))}</td><td class="num soft">{hm(s.to)}</td></tr>)}</tbody></table></div>
     {all.length > recent && <p class="soft">The newest {recent} of {number(all.length)} are listed.</p>}
   </>;
 }

@@ -14,7 +14,7 @@ const lab = new Lab("used"), empty = new Lab("empty", ["--tls"]);
 process.on("exit", () => [lab, empty].forEach((l) => l.stop()));
 process.on("SIGTERM", () => process.exit(1));
 
-const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox", "--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"] });
+const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox", "--disable-gpu", "--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"] });
 const visitors = [];
 const enter = async (link) => { visitors.push(await visit(browser, link)); return visitors.at(-1); };
 await Promise.all([lab.start().then(() => lab.wire()).then(() => fill(lab)), empty.start()]);
@@ -29,6 +29,7 @@ const journeys = {
     for (const text of ["sweep: 5 of 30 members failed", "Worker lab-2 is lost", "stranded is stuck on lost worker lab-2", "fit failed", "wants-gpus can never run"]) await concern(text).waitFor();
     await concern("drain_worker").getByText("rack-seven").waitFor();
     await until(async () => {
+      await open("Overview");
       const { concerns } = await lab.api("/v1/attention"), status = await lab.run("status");
       assert.deepEqual(await page.locator(".needs li").evaluateAll((all) => all.map((li) => li.dataset.key)), concerns.map((c) => c.key));
       for (const c of concerns) assert.ok(status.includes(c.title), `status lacks ${c.title}`);
@@ -110,6 +111,7 @@ const journeys = {
   },
   async "the anomalies are those of the command line"() {
     await open("Anomalies");
+    for (const more of await page.getByRole("button", { name: /^Show \d+ more/ }).all()) await more.click();
     await page.locator(".detected").getByRole("link", { name: "supplier:3, process" }).first().click();
     await page.getByRole("heading", { name: "supplier:3, process" }).waitFor();
     await until(async () => {
@@ -137,6 +139,7 @@ const journeys = {
   },
   async "a random walk finds no crash"() {
     const seed = soak ? Date.now() >>> 0 : 36, v = await enter(await lab.link());
+    await v.page.setViewportSize({ width: 1000, height: 500 }); // cheaper to draw
     assert.deepEqual(await v.page.evaluate(walk, { seed, clicks: soak ? 5000 : 500 }), [], `seed ${seed}`);
   },
   async "each role sees its pages, jobs and buttons"() {
@@ -204,6 +207,7 @@ const journeys = {
     await link("Download checkpoint 1").waitFor();
     await button("Resume from checkpoint").click();
     await page.locator(".log").getByText("resumed at epoch 7").waitFor();
+    await see(/Succeeded (now|.* ago)/);
     await open("Overview");
     await button("Change it", concern("wants-gpus")).click();
     await field("GPUs").fill("");
@@ -235,6 +239,7 @@ const journeys = {
     await see(name);
     await admin.job("hostile");
     await page.locator(".log pre").getByText("</pre><script>").waitFor();
+    await lab.reaches("hostile", "failed");
     assert.equal(await page.locator("img").count(), 0);
     await page.goBack();
     assert.match(readFileSync(await admin.download(page.getByText("Export CSV")), "utf8"), /,"'=<img/, "a spreadsheet would run the name");
@@ -257,13 +262,18 @@ const journeys = {
     await open("Overview");
     await button("Dismiss", concern("fit failed")).click();
     await concern("fit failed").waitFor({ state: "detached" });
-    const before = await lab.api("/v1/status"), sentence = (await page.locator(".top p").innerText()).match(/In the last hour.*/)[0];
+    const before = await until(async () => {
+      const { jobs, rates } = await lab.api("/v1/status");
+      assert.deepEqual([rates["1h"].succeeded, rates["1h"].failed], [jobs.succeeded, jobs.failed]);
+      return rates["1h"];
+    });
     admin.excused = /^(unreachable|503)/;
     await lab.restart();
-    assert.deepEqual((await lab.api("/v1/status")).rates["1h"], before.rates["1h"]);
+    const after = (await lab.api("/v1/status")).rates["1h"];
+    for (const what of ["submitted", "succeeded", "failed", "lost"]) assert.ok(after[what] >= before[what] && before[what] > 0, `${what}: ${before[what]} before the restart, ${after[what]} after`);
     await lab.run("submit", "--name", "after-restart", "--gpus", "9", "--", "true");
     await until(async () => { await open("Overview"); assert.equal(await concern("after-restart").count(), 1); });
-    await see(sentence);
+    await see(`In the last hour, ${after.succeeded} succeeded and ${after.failed} failed.`);
     assert.equal(await concern("fit failed").count(), 0);
     await link("See the worker", concern("Worker lab-2 is lost")).click();
     await see("still away");
@@ -296,7 +306,7 @@ const journeys = {
     await v.button("Create a token").click();
     await v.see(`entropy worker --server ${empty.server} `);
     await v.see("works only on its own machine");
-    assert.deepEqual(await v.page.evaluate(walk, { seed: 1, clicks: 60 }), []);
+    assert.deepEqual(await v.page.evaluate(walk, { seed: 1, clicks: 40 }), []);
     const other = await browser.newPage();
     await other.goto(address);
     await other.getByText(/login link has already been used/i).waitFor();

@@ -140,7 +140,7 @@ export const endless = (lab) => ["sh", "-c", `echo started; while [ -e ${lab.dir
 
 const traceback = `seq -f 'step %g' 400; printf 'Traceback (most recent call last):\\n  File "fit.py", line 7\\nValueError: the loss is %s\\n' NaN >&2; exit 1`;
 const sweep = `case {} in 3|11|19) echo "CUDA out of memory: tried to allocate {}00 MiB" >&2; exit 1;; 7|23) echo "no such file: shard-{}.bin" >&2; exit 2;; esac; echo "score {}" > score.txt`;
-const saver = `if [ -e restored/epoch ]; then echo "resumed at epoch $(cat restored/epoch)"; exit; fi; cd "$ENTROPY_CHECKPOINT_DIR"; mkdir next; echo 7 > next/epoch; mv next ready; sleep 3600`;
+const saver = `cd "$ENTROPY_CHECKPOINT_DIR"; if [ -e restored/epoch ]; then echo "resumed at epoch $(cat restored/epoch)"; exit; fi; mkdir next; echo 7 > next/epoch; mv next ready; sleep 3600`;
 
 /** fill makes a lab used: over 50,000 jobs, several tenants, a dead worker, actions and an alarm. */
 export async function fill(lab) {
@@ -164,10 +164,10 @@ export async function fill(lab) {
   await submit("server", ...here, ...lab.as("bob"), "--", ...endless(lab));
   await submit("report", "--after", "server", ...lab.as("bob"), "--", "true");
   await submit("wants-gpus", "--gpus", "4", ...lab.as("ann"), "--", "true");
-  await lab.api("/v1/jobs", { id: "flaky", spec: { name: "flaky", command: ["false"], retry: { max_attempts: 3, backoff: "1h", max_backoff: "1h" } } });
+  await lab.api("/v1/jobs", { id: "flaky", spec: { name: "flaky", command: ["false"], retry: { max_attempts: 3, backoff: "12h", backoff_cap: "12h" } } });
   await lab.run("schedule", "create", "weekly", "--cron", "0 3 29 2 *", "--", "true");
-  await lab.run("actions", "request", "greet", "--arg", "name=Ada");
-  await lab.run("actions", "request", "drain_worker", "--arg", "worker_id=rack-seven", "--approval", ...lab.as("oda"));
+  await lab.run("actions", "request", "greet", "--arg", "name=Ada", "--ttl", "12h");
+  await lab.run("actions", "request", "drain_worker", "--arg", "worker_id=rack-seven", "--approval", "--ttl", "12h", ...lab.as("oda"));
   writeFileSync(`${lab.dir}/events.jsonl`, await lab.run("generate", "--days", "14", "--entities", "5", "--overlay", "drift,entity=3,step=process,from=12d,for=2d"));
   await lab.run("import", "events.jsonl");
   await lab.reaches("fit", "failed");

@@ -1,19 +1,20 @@
-// Takes the pictures of the pages: screenshots.mjs LINK DIR JOB
+// Takes the pictures of the pages: screenshots.mjs LINK DIR JOB ARRAY
 import { chromium } from "playwright-core";
 
-const [, , link, dir, job] = process.argv, base = new URL(link).origin;
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
+const [, , link, dir, job, array] = process.argv, base = new URL(link).origin;
+const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox", "--disable-gpu"] });
 const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, reducedMotion: "reduce" });
 const page = await context.newPage();
 await page.goto(link);
 await page.locator("h1").waitFor();
-const pages = { overview: "/", jobs: "/ui/jobs", job: `/ui/jobs/${job}`, workers: "/ui/workers", surprise: "/ui/surprise" };
+const pages = { overview: "/", jobs: "/ui/jobs", job: `/ui/jobs/${job}`, array: `/ui/jobs/${array}`, workers: "/ui/workers", worker: "/ui/workers/lab-2", surprise: "/ui/anomalies" };
 for (const [theme, width] of [["light", 1440], ["dark", 1440], ["dark", 390]])
   for (const [name, path] of Object.entries(pages)) {
     if (width < 900 && name !== "overview") continue;
     await page.setViewportSize({ width, height: 900 });
     await page.goto(`${base}${path}?theme=${theme}`);
     await page.locator("h1").waitFor();
+    await page.locator(".wait").first().waitFor({ state: "detached" });
     await page.waitForTimeout(1500); // what is learned of names comes after the list
     await page.screenshot({ path: `${dir}/${name}-${width < 900 ? "phone" : theme}.png`, fullPage: name !== "jobs" });
   }

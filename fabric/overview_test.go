@@ -1,0 +1,151 @@
+package fabric
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/await"
+)
+
+// overviewLab is a control plane without workers. Its jobs fail by their queue timeout.
+type overviewLab struct {
+	*Control
+	t *testing.T
+}
+
+func newOverviewLab(t *testing.T) overviewLab {
+	t.Helper()
+	c, err := OpenControl(t.Context(), ControlConfig{DataDir: t.TempDir(), Listen: "127.0.0.1:0", NoDiscovery: true,
+		Gossip: GossipConfig{Off: true}, Bus: BusConfig{Off: true}, Analyzer: AnalyzerConfig{Off: true}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var running sync.WaitGroup
+	running.Go(func() { _ = c.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	return overviewLab{c, t}
+}
+
+// as returns the context of a user whose tenant has their name.
+func (l overviewLab) as(user string) context.Context {
+	return entropy.WithPrincipal(l.t.Context(), entropy.Principal{Role: entropy.RolePerson, Level: entropy.RoleUser, Name: user, Tenant: user})
+}
+
+// submit submits a job, or an array if it has members. It is held, or else has failed on return.
+func (l overviewLab) submit(user string, id entropy.JobID, name string, members int, fails bool) {
+	l.t.Helper()
+	sub := entropy.Submission{ID: id, Hold: !fails, Spec: entropy.JobSpec{Name: name, Tenant: user, Command: []string{"echo", "item-{}"}}}
+	if fails {
+		sub.Spec.QueueTimeout = entropy.Duration(time.Millisecond)
+	}
+	if members > 0 {
+		sub.Array = &entropy.ArraySpec{Last: members - 1}
+	}
+	if res, err := l.Service().Submit(l.as(user), []entropy.Submission{sub}); err != nil || res[0].Error != nil {
+		l.t.Fatal(res, err)
+	}
+	if fails {
+		if done, err := l.Service().Wait(l.t.Context(), []entropy.JobID{id}, await.Within(20*time.Second)); err != nil || len(done) != 1 || done[0].State != entropy.Failed {
+			l.t.Fatalf("%s has not failed: %v %v", id, done, err)
+		}
+	}
+}
+
+// proves O-2: an array is one row, listed if a member matches, on every page and in every order
+func TestArraysAreOneRow(t *testing.T) {
+	t.Parallel()
+	l := newOverviewLab(t)
+	l.submit("bob", "a", "zeta", 0, false)
+	l.submit("ann", "grid", "Beta", 120, false)
+	l.submit("bob", "v1.2", "alpha", 0, true) // its ID only looks like a member's
+	l.submit("ann", "c", "gamma", 3, true)
+	if _, err := l.Service().Cancel(l.as("ann"), "grid.77", entropy.Operation{}); err != nil {
+		t.Fatal(err)
+	}
+	grid, err := l.Service().Job(t.Context(), "grid")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		filter      entropy.JobFilter
+		order, want string
+	}{
+		{want: "c v1.2 grid a"},
+		{order: "number", want: "a grid v1.2 c"},
+		{order: "name", want: "v1.2 grid c a"},
+		{order: "-owner", want: "v1.2 a c grid"},
+		{filter: entropy.JobFilter{States: []entropy.State{entropy.Canceled}}, want: "grid"},
+		{filter: entropy.JobFilter{States: []entropy.State{entropy.Failed, entropy.Canceled}}, want: "c v1.2 grid"},
+		{filter: entropy.JobFilter{States: []entropy.State{entropy.Running}}},
+		{filter: entropy.JobFilter{User: "ann"}, want: "c grid"},
+		{filter: entropy.JobFilter{Tenant: "bob"}, want: "v1.2 a"},
+		{filter: entropy.JobFilter{Search: "item-119"}, want: "grid"},
+		{filter: entropy.JobFilter{Number: grid.Number}, want: "grid"},
+		{filter: entropy.JobFilter{Number: grid.Number, Tenant: "bob"}},
+		{filter: entropy.JobFilter{Array: "c"}, order: "number", want: "c.0 c.1 c.2"},
+		{filter: entropy.JobFilter{Until: grid.CreatedAt.Add(-time.Hour)}},
+		{filter: entropy.JobFilter{Until: grid.CreatedAt.Add(time.Hour), Name: "Beta"}, want: "grid"},
+	} {
+		for _, limit := range []int{1, 3, 100} {
+			var got []string
+			f := c.filter
+			for f.Limit = limit; len(got) == 0 || f.Cursor != ""; {
+				page, err := l.overview().Jobs(t.Context(), f, c.order, true)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, j := range page.Jobs {
+					got = append(got, string(j.ID))
+				}
+				if f.Cursor = page.Next; page.Next == "" {
+					break
+				}
+			}
+			if strings.Join(got, " ") != c.want {
+				t.Errorf("%+v by %q in pages of %d: %v, want %s", c.filter, c.order, limit, got, c.want)
+			}
+		}
+	}
+	if _, err := l.overview().Jobs(t.Context(), entropy.JobFilter{}, "color", true); entropy.ErrorCode(err) != entropy.CodeInvalid {
+		t.Errorf("an unknown order: %v", err)
+	}
+}
+
+// proves O-2, S-1: failures need attention until they are dismissed, and only their tenant sees or dismisses them
+func TestAttentionToFailures(t *testing.T) {
+	t.Parallel()
+	l := newOverviewLab(t)
+	l.submit("ann", "sweep", "sweep", 3, true)
+	l.submit("ann", "fit-1", "fit", 0, true)
+	l.submit("bob", "fit-2", "fit", 0, true)
+	check := func(ctx context.Context, want ...string) map[string]entropy.Dismissal {
+		t.Helper()
+		a, keys := l.overview().Attention(ctx, &entropy.Status{}), map[string]entropy.Dismissal{}
+		var got []string
+		for _, c := range a.Concerns {
+			text := fmt.Sprintf("%s: %s", c.Job.TenantName(), c.Title)
+			got, keys[text] = append(got, text), entropy.Dismissal{Key: c.Key, At: *c.At}
+		}
+		if slices.Sort(got); !slices.Equal(got, want) || len(a.Unchecked) > 0 {
+			t.Fatalf("%q, want %q; unchecked: %q", got, want, a.Unchecked)
+		}
+		return keys
+	}
+	const sweep = "ann: sweep: 3 of 3 members failed"
+	keys := check(t.Context(), "ann: fit failed", sweep, "bob: fit failed")
+	check(l.as("bob"), "bob: fit failed")
+	for _, text := range []string{sweep, "bob: fit failed"} {
+		if err := l.overview().Dismiss(l.as("bob"), keys[text]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check(t.Context(), "ann: fit failed", sweep)
+	l.submit("bob", "fit-3", "fit", 0, true)
+	check(l.as("bob"), "bob: fit failed 2 times")
+}
