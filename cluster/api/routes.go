@@ -72,7 +72,7 @@ type route struct {
 
 // routes is the whole API.
 func (s *Server) routes() []route {
-	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
+	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.diskRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
 }
 
 // overviewRoutes summarize many jobs, or the whole cluster.
