@@ -13,15 +13,15 @@ const over = (s: string) => ["succeeded", "failed", "canceled"].includes(s);
 export function Actions() {
   const { query } = useRoute(), view = query.get("state") ?? "", [making, make] = useState(false);
   const { data, error } = useData<ActionPage>(address("/v1/actions", { limit: 100, state: view, cursor: query.get("cursor") ?? "" }), 10_000);
-  const waits = useData<ActionPage>("/v1/actions?state=awaiting_approval&limit=50").data?.actions ?? [];
-  const dead = useData<DeadLetterPage>("/v1/dlq?limit=50").data?.letters ?? [];
+  const pending = useData<ActionPage>("/v1/actions?state=awaiting_approval&limit=50").data, waits = pending?.actions ?? [];
+  const letters = useData<DeadLetterPage>("/v1/dlq?limit=50").data, dead = letters?.letters ?? [];
   const hints = useData<SuggestionList>("/v1/entropy/suggestions?state=open&limit=20").data?.suggestions ?? [];
   const rules = useData<RuleReport>("/v1/entropy/rules", 60_000).data, executors = useData<ExecutorList>("/v1/executors").data?.executors ?? [];
   const actions = data?.actions ?? [], busy = actions.filter((a) => !over(a.state) && a.state !== "awaiting_approval").length;
   return (
     <>
-      <Top title={waits.length ? `${Spelled(waits.length)} ${waits.length === 1 ? "action awaits" : "actions await"} approval` : "No action awaits approval"}>
-        {busy ? `${count(busy, "action is", "actions are")} in progress. ` : ""}{dead.length ? `${count(dead.length, "dead letter")} can be replayed.` : ""}
+      <Top title={!pending ? "Actions" : pending.next ? "Many actions await approval" : waits.length ? `${Spelled(waits.length)} ${waits.length === 1 ? "action awaits" : "actions await"} approval` : "No action awaits approval"}>
+        {busy ? `${count(busy, "action is", "actions are")} in progress. ` : ""}{dead.length ? `${letters?.next ? "More than " : ""}${count(dead.length, "dead letter")} can be replayed.` : ""}
       </Top>
       {waits.map((a) => <Guard key={a.id}><Request a={a} /></Guard>)}
       <Section title="Recent actions" aside={<div class="chips">{[["", "All"], ["requested,accepted,started,retrying", "In progress"], ["failed", "Failed"]].map(([s, t]) => <button class="chip" aria-pressed={view === s} onClick={() => go(address("/ui/actions", { state: s }), true)}>{t}</button>)}<Do route="POST /v1/actions" run={() => make(true)}>Request an action</Do></div>}>

@@ -112,6 +112,7 @@ class Source {
   private asked = 0;
   private cost = 0; // of the last request, in ms
   private timer = 0;
+  readonly stop = new AbortController(); // spares the server a search that nobody waits for
 
   constructor(readonly path: string) {}
 
@@ -120,9 +121,10 @@ class Source {
     this.busy = true;
     this.asked = Date.now();
     try {
-      this.data = await get(this.path);
+      this.data = await get(this.path, this.stop.signal);
       this.error = undefined;
     } catch (e) {
+      if (this.stop.signal.aborted) return;
       if (!(e instanceof Problem)) throw e;
       this.error = e;
       if (e.status === 401) signOut();
@@ -170,7 +172,9 @@ export function useData<T>(wanted: string | null, every = 30_000, keep = false):
     return () => {
       clearInterval(timer);
       s.users.delete(f);
-      if (!s.users.size) sources.delete(path);
+      if (s.users.size) return;
+      sources.delete(path);
+      s.stop.abort();
     };
   }, [path]);
   const s = path ? sources.get(path) : undefined;

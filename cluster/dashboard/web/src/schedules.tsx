@@ -7,6 +7,9 @@ import { jobPage, useRoute } from "./route";
 import { useSubmit } from "./submit";
 import { count, hm, list, ms, span } from "./words";
 
+/** nameOf includes the tenant if several tenants have a schedule of this name. */
+const nameOf = (s: ScheduleInfo) => s.qualified_name || s.name;
+
 export function Schedules() {
   const { data, error } = useData<ScheduleList>("/v1/schedules"), submit = useSubmit(), name = useRoute().query.get("name");
   if (!data) return <><Top title="Schedules" />{error ? <Failure error={error} /> : <Loading />}</>;
@@ -16,17 +19,17 @@ export function Schedules() {
       <Top title="Schedules">{all.length ? `${count(all.length, "schedule")}. ${next ? `The next is ${next.name}, ${hm(next.next![0])}.` : "None is active."}` : "Jobs that run at set times."}</Top>
       {may("POST /v1/schedules") && <div class="bar"><button class="btn change push" onClick={() => submit.schedule()}>Create a schedule</button></div>}
       {!all.length && <Empty title="No schedules yet" command="entropy schedule create nightly --cron '0 22 * * *' -- ./train.sh">A schedule submits a job at the times of a cron expression:</Empty>}
-      {all.length > 0 && <div class="scroll" tabIndex={0}><table class="schedules"><thead><tr><th>Name</th><th>When</th><th>Next</th><th>Last run</th><th class="num">Runs</th><th><span class="sr">Change</span></th></tr></thead><tbody>{all.map((s) => <Row key={s.name} s={s} at={s.name === name} />)}</tbody></table></div>}
+      {all.length > 0 && <div class="scroll" tabIndex={0}><table class="schedules"><thead><tr><th>Name</th><th>When</th><th>Next</th><th>Last run</th><th class="num">Runs</th><th><span class="sr">Change</span></th></tr></thead><tbody>{all.map((s) => <Row key={nameOf(s)} s={s} at={nameOf(s) === name || s.name === name} />)}</tbody></table></div>}
     </>
   );
 }
 
 function Row({ s, at }: { s: ScheduleInfo; at: boolean }) {
-  const last = s.recent?.[0], path = `/v1/schedules/${encodeURIComponent(s.name)}/`;
-  const drop = async () => (await ask(`Delete ${s.name}?`, "Its existing jobs are kept.", "Delete it")) && attempt(() => change(path + "delete", operation()), "deleted");
+  const last = s.recent?.[0], path = `/v1/schedules/${encodeURIComponent(nameOf(s))}/`;
+  const drop = async () => (await ask(`Delete ${nameOf(s)}?`, "Its existing jobs are kept.", "Delete it")) && attempt(() => change(path + "delete", operation()), "deleted");
   return (
     <tr class={at ? "at" : ""}>
-      <td><Mark of={s.paused ? "held" : "scheduled"} /> <b>{s.name}</b><br /><span class="soft mono cut">{s.job?.command?.join(" ") || (s.action ? "an action" : "")}</span></td>
+      <td><Mark of={s.paused ? "held" : "scheduled"} /> <b>{nameOf(s)}</b><br /><span class="soft mono cut">{s.job?.command?.join(" ") || (s.action ? "an action" : "")}</span></td>
       <td><code class="mono">{s.cron}</code><br /><span class="soft">{s.zone || "UTC"}</span></td>
       <td>{s.paused ? <span class="heal">paused{s.reason && `: ${s.reason}`}</span> : s.next?.[0] ? <>{hm(s.next[0])}<br /><span class="soft">in {span(Math.max(0, ms(s.next[0]) - Date.now()))}</span></> : "never"}</td>
       <td>{last ? <><a href={s.action ? "/ui/actions" : jobPage(last.id)}><State of={last.state} /></a><br /><span class="soft">{list(hm(last.created_at), last.finished_at && `in ${span(ms(last.finished_at) - ms(last.created_at))}`)}</span></> : <span class="soft">none yet</span>}</td>

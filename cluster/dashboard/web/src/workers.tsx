@@ -60,7 +60,7 @@ export function Presence({ history, past }: { history: History; past?: WorkerHis
 export function Workers() {
   const { query } = useRoute(), wanted = query.get("find") ?? "";
   const { data, error } = useData<WorkerList>("/v1/workers", 10_000);
-  const running = useData<JobPage>("/v1/jobs?state=running,assigned&limit=1000", 10_000).data?.jobs ?? [];
+  const page = useData<JobPage>("/v1/jobs?state=running,assigned&limit=1000", 10_000).data, running = page?.jobs ?? [];
   const history = useData<History>("/v1/history?since=12h", 60_000).data;
   const [adding, add] = useState(false), [show, setShow] = useState<"jobs" | "teams" | "idle">("jobs");
   if (!data) return <><Top title="Workers" />{error ? <Failure error={error} /> : <Loading />}</>;
@@ -78,6 +78,7 @@ export function Workers() {
       </div>
       {!all.length && <Empty title="No workers yet" command="entropy worker">A worker runs the jobs. On this network it finds the control plane by itself:</Empty>}
       <ul class="wall">{shown.map((w) => <li key={w.id}><Guard><Host w={w} jobs={running.filter((j) => runsOn(j, w.id))} teams={show === "teams"} history={history} /></Guard></li>)}</ul>
+      {page?.next && <p class="soft">Only the newest 1,000 running jobs are drawn, so a GPU that looks free may be in use.</p>}
       {adding && <AddWorker close={() => add(false)} />}
     </>
   );
