@@ -193,7 +193,7 @@ function Lens({ j }: { j: Job }) {
   const gap = again - heard, from = heard - gap * 0.25, all = gap * 1.6, x = (t: number) => 4 + ((t - from) / all) * (W - 8);
   const marks: [number, string, number, boolean?][] = [[heard, `${hms(heard).slice(5)} ${lostOn(a)} is last heard`, 0], [ended, `${hms(ended).slice(5)} its lease ends`, 1, true], [given, `${hms(given).slice(5)} given to ${b.worker_id}`, 1], [again, `${hms(again).slice(5)} runs again`, 0]];
   return (
-    <figure class="lens" ref={ref}><h3>{hour(heard)}, the {span(gap)} between two hosts</h3><p class="soft">Nobody had to do anything.</p>
+    <figure class="lens" ref={ref}><h3>{hour(heard)}, the {span(gap)} between two hosts</h3><p class="soft">The job was reassigned automatically.</p>
       {W > 0 && <svg width={W - 32} height="56" role="img" aria-label={marks.map((m) => m[1]).join(", ")}>
         <path d={`M${x(from)} 12H${x(heard)}`} stroke="var(--thread)" stroke-width="10" /><path d={`M${x(heard)} 12H${x(ended)}`} stroke="var(--heal)" stroke-width="2" stroke-dasharray="3 3" /><path d={`M${x(ended)} 12H${x(again)}`} stroke="var(--ink-2)" stroke-width="2" stroke-dasharray="1 3" /><path d={`M${x(again)} 12H${x(from + all) - 32}`} stroke="var(--live)" stroke-width="10" />
         {marks.map(([t, text, row, before]) => <><path d={`M${x(t)} 4V${22 + row * 17}`} stroke="var(--ink-2)" /><text class="ink" x={x(t) + (before ? -5 : 5)} y={30 + row * 17} text-anchor={before ? "end" : "start"}>{text}</text></>)}

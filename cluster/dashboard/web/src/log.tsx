@@ -15,8 +15,9 @@ type Stream = "stdout" | "stderr";
 const both: Stream[] = ["stdout", "stderr"];
 interface Source { id: string; attempt: number; member: number }
 
-/** Piece is a run of one stream, from the offset from until next. */
-interface Piece { stream: Stream; text: string; from: number; next: number }
+/** Piece is a run of one stream, from the offset from until next. An early one was
+ * written before the page was opened, so its order against the other stream is unknown. */
+interface Piece { stream: Stream; text: string; from: number; next: number; early?: boolean }
 
 const bytes = (data: string | null) => Uint8Array.from(atob(data ?? ""), (c) => c.charCodeAt(0));
 /** plain removes terminal escapes, and what a carriage return has overwritten. */
@@ -38,9 +39,7 @@ function append(pieces: Piece[], p: Piece) {
   return all;
 }
 
-/** useOutput reads the end of both streams, and follows them if live is set. The streams are
- * stored without times: earlier stderr is put after earlier stdout, and what is written while
- * the page is open appears in the order of its arrival. */
+/** useOutput reads the end of both streams, and follows them if live is set. */
 function useOutput(s: Source, live: boolean) {
   const [pieces, set] = useState<Piece[]>(), [error, fail] = useState<Problem>(), [pruned, setPruned] = useState(false), following = useRef(live);
   following.current = live;
@@ -67,7 +66,7 @@ function useOutput(s: Source, live: boolean) {
       }
     };
     void Promise.all(both.map((stream) => next(stream, -tail, ""))).then((first) => {
-      if (first.some(Boolean)) set(first.flatMap((p) => (p?.text ? [p] : [])));
+      if (first.some(Boolean)) set(first.flatMap((p) => (p?.text ? [{ ...p, early: true }] : [])));
       first.forEach((p) => void follow(p));
     });
     return () => stop.abort();
@@ -163,6 +162,13 @@ export function Log({ j }: { j: Job }) {
   );
 }
 
+/** ordered keeps the order of arrival, and places early stderr: last if it is the final word of an
+ * attempt that has ended, and otherwise first, where it does not interrupt stdout. */
+function ordered(pieces: Piece[], over: boolean) {
+  const errors = pieces.filter((p) => p.stream === "stderr"), early = errors.filter((p) => p.early), rest = pieces.filter((p) => !early.includes(p));
+  return over && early.length === errors.length ? [...rest, ...early] : [...early, ...rest];
+}
+
 /** runs joins neighbors of one stream, so that a line that arrived in parts is one line. */
 function runs(pieces: Piece[]) {
   const out: { first: Piece; text: string }[] = [];
@@ -175,8 +181,8 @@ function runs(pieces: Piece[]) {
 }
 
 function Output({ j, a, source, before, streams, live, drawn }: { j: Job; a: Attempt; source: Source; before?: Attempt; streams: Stream[]; live: boolean; drawn: () => void }) {
-  const { pieces, earlier, error, pruned } = useOutput(source, live), shown = runs((pieces ?? []).filter((p) => streams.includes(p.stream)));
-  useEffect(() => drawn(), [pieces?.length, pieces?.at(-1)?.next, streams.length]);
+  const { pieces, earlier, error, pruned } = useOutput(source, live), shown = runs(ordered(pieces ?? [], !!a.ended_at).filter((p) => streams.includes(p.stream)));
+  useEffect(() => drawn(), [pieces?.length, pieces?.at(-1)?.next, streams.length, a.ended_at]);
   const from = j.checkpoints?.filter((c) => c.attempt < a.number).at(-1), stopped = before?.silent_since || before?.ended_at;
   return (
     <>
@@ -185,7 +191,7 @@ function Output({ j, a, source, before, streams, live, drawn }: { j: Job; a: Att
       {shown.map(({ first, text }, i) => (
         <div class={first.stream}>
           {first.stream === "stderr" && <small class="stream-name" title="The streams are stored separately, so their order is known only for output that arrives while this page is open.">stderr</small>}
-          {i < 2 && first.from > 0 && <button class="gap" onClick={() => earlier(first)}>Show earlier {first.stream}: {size(first.from)} more</button>}
+          {i === shown.findIndex((r) => r.first.stream === first.stream) && first.from > 0 && <button class="gap" onClick={() => earlier(first)}>Show earlier {first.stream}: {size(first.from)} more</button>}
           <pre>{plain(text)}</pre>
         </div>))}
       {pieces && !shown.length && <p class="seam">{pruned ? "Retention has removed this output." : a.ended_at ? "No output." : "No output yet."}</p>}
