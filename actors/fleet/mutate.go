@@ -190,7 +190,7 @@ func (s *Session) reconcile(w *entropy.Worker, inventory []entropy.Held, reboote
 		Before: w.Incarnation, Unproven: at.unproven}
 	if rebooted {
 		end.Cause, end.Message = entropy.CauseRebooted, "the host of "+string(w.ID)+" rebooted"
-		end.Uncounted = s.cfg.Registry.Outage(w.ID, s.cfg.Listening(), at.now) || at.outage
+		s.cfg.Registry.rebooted(w.ID, at.now) // each job decides whether that is part of an outage
 	}
 	if at.moved {
 		end.Message = "worker " + string(w.ID) + " now runs on " + w.Host().String() + " and does not have the job"

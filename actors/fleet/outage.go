@@ -26,3 +26,10 @@ func (r *Registry) Down(listening, after time.Duration, now time.Time) *entropy.
 	slices.Sort(o.Down)
 	return &o
 }
+
+// rebooted records that a worker's host has booted again.
+func (r *Registry) rebooted(w entropy.WorkerID, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reboots[w] = now
+}

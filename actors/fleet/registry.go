@@ -280,7 +280,9 @@ const outageWindow = entropy.OutageWindow
 
 // Outage records that a worker's host has booted again and reports whether that
 // is part of an outage: at least half of a fleet of two or more has booted within
-// two minutes or is silent now. Losses by an outage spend no job's budget.
+// two minutes or is silent now.
+//
+// Deprecated: Use [Registry.Down]. Whether a loss is part of an outage depends on the job.
 func (r *Registry) Outage(w entropy.WorkerID, listening time.Duration, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
