@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
-	"strconv"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -96,32 +94,13 @@ func (s *session) tunnel(service entropy.TunnelWorkerService, o entropy.TunnelOr
 	}
 	defer context.AfterFunc(s.ctx, func() { conn.Close() })()
 	if o.Port != 0 {
-		err = forward(ctx, conn, o.Port)
+		err = s.n.forward(ctx, conn, &o)
 	} else {
 		err = s.n.exec.attach(ctx, conn, o.AssignmentID)
 	}
 	if err != nil {
 		tunnel.Fail(conn, err)
 	}
-}
-
-// forward connects a tunnel with a port of this machine's loopback address. An
-// error means that it could not.
-func forward(ctx context.Context, conn io.ReadWriteCloser, port int) error {
-	var d net.Dialer
-	var local net.Conn
-	var err error
-	for _, host := range []string{"127.0.0.1", "::1"} {
-		if local, err = d.DialContext(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port))); err == nil {
-			break
-		}
-	}
-	if err != nil {
-		return entropy.Errorf(entropy.CodeUnavailable, "nothing is listening on port %d of its worker", port).
-			WithHint("check that the program is running and listens on 127.0.0.1 or on all addresses")
-	}
-	_ = tunnel.Carry(conn, local) // its ends find out by themselves
-	return nil
 }
 
 // attach connects a tunnel with a job's console. An error means that it could not.

@@ -22,20 +22,21 @@ const maxFrame = 1 << 30
 
 // The operations. Each is a request with one answer.
 const (
-	opHello    = "hello"
-	opStart    = "start"
-	opStop     = "stop"
-	opSignal   = "signal"
-	opRenew    = "renew"
-	opHeld     = "held"
-	opExits    = "exits"
-	opAmend    = "amend"
-	opDecide   = "decide"
-	opShutdown = "shutdown"
-	opLonely   = "lonely"
-	opTell     = "tell"
-	opTry      = "try"
-	opAttach   = "attach" // its answer is the last message: what follows are the frames of a tunnel
+	opHello     = "hello"
+	opStart     = "start"
+	opStop      = "stop"
+	opSignal    = "signal"
+	opProcesses = "processes"
+	opRenew     = "renew"
+	opHeld      = "held"
+	opExits     = "exits"
+	opAmend     = "amend"
+	opDecide    = "decide"
+	opShutdown  = "shutdown"
+	opLonely    = "lonely"
+	opTell      = "tell"
+	opTry       = "try"
+	opAttach    = "attach" // its answer is the last message: what follows are the frames of a tunnel
 )
 
 // message is a request or its answer, which has the same ID.
@@ -59,6 +60,8 @@ type Hello struct {
 	Secrets  bool   `json:"secrets"`  // it gives jobs their secrets
 	Nodes    bool   `json:"nodes"`    // it tells the members of jobs on several hosts where the others are
 	Signals  bool   `json:"signals"`  // it signals running jobs
+
+	Processes bool `json:"processes,omitempty"` // it lists the processes of a job
 
 	// Terms are those of its runs, for an agent that takes them over. This and Ceiling are
 	// pointers so that Hello stays comparable.

@@ -143,7 +143,7 @@ func (s *server) talk(conn net.Conn) {
 func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (any, error) {
 	switch op {
 	case opHello:
-		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Signals: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
+		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Signals: true, Processes: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
 	case opStart:
 		return decode(body, func(b startBody) (any, error) {
 			errs, err := s.engine.Start(b.Items)
@@ -156,6 +156,8 @@ func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (a
 			sent, err := s.engine.Signal(b)
 			return signalReply{sent}, err
 		})
+	case opProcesses:
+		return decode(body, func(b attachBody) (any, error) { return s.engine.processes(b.AssignmentID), nil })
 	case opRenew:
 		return decode(body, func(b renewBody) (any, error) { s.engine.Renew(b.IDs, b.Trust); return nil, nil })
 	case opHeld:

@@ -1,0 +1,89 @@
+package worker
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/listeners"
+	"github.com/entropy-fabric/entropy/internal/tunnel"
+)
+
+// forward connects a tunnel with a loopback port on which the order's job listens. An error
+// means that it could not.
+func (n *Node) forward(ctx context.Context, conn io.ReadWriteCloser, o *entropy.TunnelOrder) error {
+	pids, err := n.processesOf(ctx, o.AssignmentID)
+	if err != nil {
+		return err
+	}
+	var stranger *listeners.Socket
+	for _, host := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
+		local, other, err := dialOwn(ctx, netip.AddrPortFrom(host, uint16(o.Port)), pids)
+		switch {
+		case err != nil:
+			return entropy.Errorf(entropy.CodeUnavailable, "cannot tell which process listens on port %d of its worker: %v", o.Port, err)
+		case local != nil:
+			_ = tunnel.Carry(conn, local) // its ends find out by themselves
+			return nil
+		case other != nil:
+			stranger = other
+		}
+	}
+	if stranger != nil {
+		return entropy.Errorf(entropy.CodeConflict, "port %d of its worker is held by %s, not by this job", o.Port, n.holderOf(ctx, stranger)).
+			WithHint("have the job listen on another port; its output may say which one it has chosen instead")
+	}
+	return entropy.Errorf(entropy.CodeUnavailable, "nothing is listening on port %d of its worker", o.Port).
+		WithHint("check that the program is running and listens on 127.0.0.1 or on all addresses")
+}
+
+// dialOwn connects to an address if only the given processes listen on it. Otherwise it returns
+// the socket of another process, or neither if nothing listens.
+func dialOwn(ctx context.Context, at netip.AddrPort, pids []int) (net.Conn, *listeners.Socket, error) {
+	before, err := listeners.At(at)
+	if err != nil || len(before) == 0 {
+		return nil, nil, err
+	}
+	if i := slices.IndexFunc(before, func(s listeners.Socket) bool { return !s.HeldBy(pids) }); i >= 0 {
+		return nil, &before[i], nil
+	}
+	local, err := new(net.Dialer).DialContext(ctx, "tcp", at.String())
+	if err != nil {
+		return nil, nil, nil //nolint:nilerr // it no longer listens, or not for this IP version
+	}
+	after, err := listeners.At(at) // the port may have changed hands meanwhile
+	if i := slices.IndexFunc(after, func(s listeners.Socket) bool { return !slices.Contains(before, s) && !s.HeldBy(pids) }); i >= 0 || err != nil {
+		local.Close()
+		if err != nil {
+			return nil, nil, err
+		}
+		return nil, &after[i], nil
+	}
+	return local, nil, nil
+}
+
+// processesOf returns the processes of a running assignment.
+func (n *Node) processesOf(ctx context.Context, id entropy.AssignmentID) ([]int, error) {
+	if n.hands != nil && n.slots.runningOn(n.hands)[id] != "" {
+		return []int{os.Getpid()}, nil
+	}
+	c, err := n.exec.connected(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.Processes(ctx, id)
+}
+
+// holderOf says who holds a socket. Another job is not named: it may be another tenant's.
+func (n *Node) holderOf(ctx context.Context, s *listeners.Socket) string {
+	for id := range n.slots.runningOn(n.exec) {
+		if pids, err := n.processesOf(ctx, id); err == nil && s.HeldBy(pids) {
+			return "another job"
+		}
+	}
+	return "a program of account " + s.Account()
+}

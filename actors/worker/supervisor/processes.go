@@ -1,0 +1,35 @@
+package supervisor
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/system"
+)
+
+// Processes returns the pids of a running assignment's processes.
+func (c *Client) Processes(ctx context.Context, id entropy.AssignmentID) (pids []int, err error) {
+	if c.hello.Processes {
+		err = c.call(ctx, opProcesses, attachBody{id}, &pids)
+		return pids, err
+	}
+	// A supervisor of an earlier release cannot be asked, but its jobs carry their assignment.
+	return slices.DeleteFunc(system.Processes(), func(pid int) bool { return assignmentOf(pid, c.hello.SpoolID) != id }), nil
+}
+
+func (e *Engine) processes(id entropy.AssignmentID) []int {
+	v, _ := e.runs.Load(id)
+	r, ok := v.(*run)
+	if !ok {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.tree == nil || r.ended {
+		return nil
+	}
+	all, _ := r.tree.processes()
+	return slices.Collect(maps.Keys(all))
+}
