@@ -24,7 +24,7 @@ func (s *session) claims(ctx context.Context) {
 	s.deliverFirst(ctx)
 	for seq := uint64(1); ; seq++ {
 		want := s.n.slots.awaitFree(ctx, func() bool { return !s.n.draining() })
-		if want == 0 || !s.n.awaitSpace(ctx) || !s.awaitSupervisor(ctx) {
+		if want == 0 || !s.n.awaitSpace(ctx) || !s.awaitSupervisor(ctx) || !s.n.paceUnusable(ctx) {
 			return
 		}
 		asked := time.Now()
@@ -41,6 +41,23 @@ func (s *session) claims(ctx context.Context) {
 		for _, a := range busy {
 			s.work.Go(func() { s.takeWhenFree(a) })
 		}
+	}
+}
+
+// paceUnusable delays a claim while the allowlist cannot be read, and reports false when ctx ends.
+// The worker keeps claiming, because its refusals tell users what is wrong.
+func (n *Node) paceUnusable(ctx context.Context) bool {
+	if n.allow == nil {
+		return true
+	}
+	if _, err := n.allow.Policy(); err == nil {
+		return true
+	}
+	select {
+	case <-time.After(time.Second):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 

@@ -215,7 +215,7 @@ func fieldsOf(t reflect.Type) map[string][]int {
 
 // unknown says that there is no such key, and which one may be meant.
 func (d *Decoder) unknown(key *yaml.Node, fields map[string][]int, path string) error {
-	err := d.Errorf(key, "%s has no key %.80q", path, key.Value)
+	err := d.Errorf(key, "%s has no key %.80q", cmp.Or(path, "the file"), key.Value)
 	if best := spelling.Closest(key.Value, slices.Collect(maps.Keys(fields))); best != "" {
 		return entropy.AsError(err).WithHint("did you mean %s?", best)
 	}

@@ -20,7 +20,7 @@ import (
 
 // Policy is the content of the file. What it does not name is refused.
 type Policy struct {
-	Users       []string  `json:"users"` // people, and tenants as tenant:NAME; none: everybody
+	Users       []string  `json:"users"` // people, and tenants as tenant:NAME; nil: everybody; empty: nobody
 	Commands    []Command `json:"commands"`
 	Guests      bool      `json:"guests"`      // member 0 of a job on several hosts may start anything here
 	Shipped     bool      `json:"shipped"`     // a file that comes with a job may be its command
@@ -66,6 +66,9 @@ func read(file string) (*Policy, error) {
 	}
 	if err := d.Read(docs[0], p, ""); err != nil {
 		return nil, err
+	}
+	if p.Users == nil && yamlfile.Find(docs[0], "users") != docs[0] { // the last name was removed from the list
+		p.Users = []string{}
 	}
 	return p, p.validate(file)
 }

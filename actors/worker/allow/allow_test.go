@@ -203,6 +203,10 @@ func TestFileChanges(t *testing.T) {
 	check("")
 	b.write(t, "allow.yaml", "commands: [{path: "+b.path("tools/*")+"}]\n", 0o666)
 	check(entropy.CodeUnavailable)
+	for _, nobody := range []string{"users: []", "users:"} {
+		b.write(t, "allow.yaml", "commands: [{path: "+b.path("tools/*")+"}]\n"+nobody+"\n", 0o644)
+		check(entropy.CodeInvalid)
+	}
 	b.write(t, "allow.yaml", "commandos: []\n", 0o644)
 	check(entropy.CodeUnavailable)
 	if err := os.Remove(b.path("allow.yaml")); err != nil {

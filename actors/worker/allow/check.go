@@ -58,7 +58,7 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 func (p *Policy) checkUser(a *entropy.Assignment) error {
 	tenant := cmp.Or(a.Spec.Tenant, entropy.DefaultTenant)
 	name, person := strings.CutPrefix(a.Submitter, string(entropy.RolePerson)+":")
-	if len(p.Users) == 0 || anyMatch(p.Users, "tenant:"+tenant) || person && anyMatch(p.Users, name) {
+	if p.Users == nil || anyMatch(p.Users, "tenant:"+tenant) || person && anyMatch(p.Users, name) {
 		return nil
 	}
 	if !person {
