@@ -1123,6 +1123,7 @@ const (
 	JobUnblocked         = jobs.JobUnblocked
 	JobLateFailure       = jobs.JobLateFailure
 	JobEvidence          = jobs.JobEvidence
+	JobFilesDeleted      = jobs.JobFilesDeleted
 	JobRefunded          = jobs.JobRefunded
 	JobMemberEnded       = jobs.JobMemberEnded
 	JobCheckpointed      = jobs.JobCheckpointed
@@ -1248,6 +1249,11 @@ type Cancel = jobs.Cancel
 //
 // See [jobs.Wake].
 type Wake = jobs.Wake
+
+// DeleteFiles records that a finished job gives up its files.
+//
+// See [jobs.DeleteFiles].
+type DeleteFiles = jobs.DeleteFiles
 
 // Hold keeps a job from being assigned until Unhold.
 //
@@ -2636,12 +2642,18 @@ const (
 	LabelSchedule  = schedules.LabelSchedule
 	EnvSchedule    = schedules.EnvSchedule
 	EnvScheduledAt = schedules.EnvScheduledAt
+	EnvFiredBy     = schedules.EnvFiredBy
 )
 
 // Schedule submits a job at the times of a Timetable.
 //
 // See [schedules.Schedule].
 type Schedule = schedules.Schedule
+
+// ValidateScheduleName reports whether s can refer to a schedule: NAME or TENANT/NAME.
+//
+// See [schedules.ValidateScheduleName].
+func ValidateScheduleName(s string) error { return schedules.ValidateScheduleName(s) }
 
 // ScheduleMode is what SetSchedule sets.
 //
@@ -2835,6 +2847,11 @@ type LedgerFilter = analysis.LedgerFilter
 //
 // See [analysis.LedgerEntry].
 type LedgerEntry = analysis.LedgerEntry
+
+// OriginJournal is the origin of the ledger entries that come from the control plane's own journal.
+//
+// See [analysis.OriginJournal].
+const OriginJournal = analysis.OriginJournal
 
 // LedgerPage is a part of the ledger.
 //
@@ -3249,6 +3266,26 @@ type MuteService = analysis.MuteService
 //
 // See [service.AsWorker].
 func AsWorker(w WorkerService, who Principal) WorkerService { return service.AsWorker(w, who) }
+
+// DiskService is implemented by services that let tenants see and free their disk space.
+//
+// See [service.DiskService].
+type DiskService = service.DiskService
+
+// DiskUsage is what a tenant stores, in bytes.
+//
+// See [service.DiskUsage].
+type DiskUsage = service.DiskUsage
+
+// JobDiskUsage is what one job or array stores, including files that it shares with others.
+//
+// See [service.JobDiskUsage].
+type JobDiskUsage = service.JobDiskUsage
+
+// DeletedFiles is the outcome of a deletion.
+//
+// See [service.DeletedFiles].
+type DeletedFiles = service.DeletedFiles
 
 // NewDocument returns the document of an entity before its first event, or nil when the entity is of another kind.
 //

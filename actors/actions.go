@@ -106,10 +106,33 @@ func (s *System) followAction(before, a *entropy.Action) {
 // RequestAction implements entropy.Service.
 func (s *System) RequestAction(ctx context.Context, r entropy.ActionRequest) (entropy.ActionResult, error) {
 	q, err := r.Read(s.clock.Now())
+	if err == nil {
+		q, err = s.ownRequest(ctx, q)
+	}
 	if err != nil {
 		return entropy.ActionResult{}, err
 	}
 	return s.requestAction(ctx, q)
+}
+
+// ownRequest gives a user's request the user's tenant, and refuses another.
+func (s *System) ownRequest(ctx context.Context, q *entropy.Asked) (*entropy.Asked, error) {
+	who, named := entropy.PrincipalFrom(ctx), q.Event.Tags["tenant"]
+	switch within := who.Within(); {
+	case within == "" || named == within:
+		return q, nil
+	case named != "":
+		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: you belong to tenant %s, not %s", within, named).WithHint("omit the tenant")
+	}
+	// Earlier releases recorded no tenant. A repeat of such a request must still find its action.
+	_, old, _ := s.knownAction(ctx, q) // the lookup with the tenant reports a journal that cannot be read
+	if old == nil {
+		old, _ = s.action(ctx, q.ID)
+	}
+	if old != nil && old.Tenant == "" && old.Principal == who.String() {
+		return q, nil
+	}
+	return q.ForTenant(who.Within())
 }
 
 func (s *System) requestAction(ctx context.Context, q *entropy.Asked) (entropy.ActionResult, error) {

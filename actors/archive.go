@@ -18,7 +18,7 @@ import (
 // not stored is left out, so that it costs no other: whoever asks for it by its name
 // is told why.
 func (s *System) ArchiveArtifacts(ctx context.Context, q entropy.ArtifactQuery) (io.ReadCloser, error) {
-	j, err := s.existing(ctx, q.JobID)
+	j, err := s.withFiles(ctx, q.JobID)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,11 @@ func (s *System) StageArtifacts(ctx context.Context, id entropy.JobID, a entropy
 		slots <- struct{}{}
 		work.Go(func() {
 			defer func() { <-slots }()
-			if staged, err := s.cfg.Store.Stage(ctx, a, h.Name, h.Size, 0, bytes.NewReader(content)); err != nil || staged != h.Size {
+			staged, err := int64(0), s.chargeArtifact(ctx, id, a, h.Name, h.Size)
+			if err == nil {
+				staged, err = s.cfg.Store.Stage(ctx, a, h.Name, h.Size, 0, bytes.NewReader(content))
+			}
+			if err != nil || staged != h.Size {
 				mu.Lock()
 				defer mu.Unlock()
 				missing = append(missing, h.Name)

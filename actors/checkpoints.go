@@ -90,6 +90,9 @@ func (s *System) OfferCheckpoint(ctx context.Context, o entropy.CheckpointOffer)
 	if err = s.askCheckpoint(ctx, o.JobID, o.AssignmentID, o.Size); err == nil {
 		err = store.CheckpointRoom(o.Upload)
 	}
+	if err == nil {
+		err = s.chargeCheckpoint(ctx, o.JobID, o.Upload, false)
+	}
 	switch entropy.ErrorCode(err) {
 	case entropy.CodeTooLarge, entropy.CodeDiskFull:
 		if err := s.refuseCheckpoint(ctx, store, &o, err.Error()); err != nil {
@@ -112,6 +115,7 @@ func (s *System) refuseCheckpoint(ctx context.Context, store CheckpointStore, o 
 	if err != nil {
 		return err
 	}
+	defer s.reweighCheckpoints(out.Job)
 	return store.PruneCheckpoints(o.JobID, s.manifests(out.Job))
 }
 
@@ -122,6 +126,9 @@ func (s *System) PutCheckpointPart(ctx context.Context, u entropy.CheckpointUplo
 		return err
 	}
 	if err := s.askCheckpoint(ctx, u.JobID, u.AssignmentID, 0); err != nil {
+		return err
+	}
+	if err := s.chargeCheckpoint(ctx, u.JobID, u.Size, true); err != nil {
 		return err
 	}
 	return store.PutCheckpoint(ctx, u.JobID, u.CheckpointPart, r)
@@ -162,6 +169,7 @@ func (s *System) recordCheckpoint(ctx context.Context, c *entropy.CheckpointComm
 	}
 	s.several.shardsOf(out.Job).forget(c.Seq)
 	s.releaseEvacuees(out.Job)
+	defer s.reweighCheckpoints(out.Job)
 	if err := s.cfg.Checkpoints.PruneCheckpoints(c.JobID, s.manifests(out.Job)); err != nil {
 		s.cfg.Logger.Warn("cannot remove parts of old checkpoints; retrying at the next checkpoint", "job_id", string(c.JobID), "error", err)
 	}
@@ -230,6 +238,7 @@ func (s *System) dropCheckpoints(j *entropy.Job) {
 	lock := s.saving.of(j.ID)
 	lock.Lock()
 	defer lock.Unlock()
+	defer s.reweighCheckpoints(j)
 	if err := s.cfg.Checkpoints.PruneCheckpoints(j.ID, nil); err != nil {
 		s.cfg.Logger.Warn("cannot remove a job's checkpoints; retrying at the next sweep", "job_id", string(j.ID), "error", err)
 	}

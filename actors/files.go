@@ -69,7 +69,7 @@ func (s *System) moreLog(ctx context.Context, id entropy.JobID, a entropy.Assign
 
 // readLog reads once. It fixes q.Attempt and a negative q.Offset on the way.
 func (s *System) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.LogChunk, entropy.AssignmentID, error) {
-	j, err := s.existing(ctx, q.JobID)
+	j, err := s.withFiles(ctx, q.JobID)
 	if err != nil {
 		return entropy.LogChunk{}, "", err
 	}
@@ -115,7 +115,7 @@ func startedAttempt(j *entropy.Job, number int) *entropy.Attempt {
 
 // OpenArtifact implements entropy.Service.
 func (s *System) OpenArtifact(ctx context.Context, id entropy.JobID, name string) (io.ReadCloser, entropy.Artifact, error) {
-	j, err := s.existing(ctx, id)
+	j, err := s.withFiles(ctx, id)
 	if err != nil {
 		return nil, entropy.Artifact{}, err
 	}
@@ -130,6 +130,15 @@ func (s *System) OpenArtifact(ctx context.Context, id entropy.JobID, name string
 	}
 	return nil, entropy.Artifact{}, entropy.Errorf(entropy.CodeNotFound, "job %s has no artifact %q", id, name).
 		WithHint("list its artifacts with entropy artifacts ls %s", id)
+}
+
+// withFiles returns a job whose files have not been deleted.
+func (s *System) withFiles(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	j, err := s.existing(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return j, j.CheckFiles()
 }
 
 // checkPruned returns an error if retention has removed all of the given artifacts of a job.
@@ -154,6 +163,9 @@ func (s *System) StageArtifact(ctx context.Context, u entropy.ArtifactUpload, r 
 	if err := s.mayAccept(ctx, u.JobID, u.AssignmentID); err != nil {
 		return 0, err
 	}
+	if err := s.chargeArtifact(ctx, u.JobID, u.AssignmentID, u.SHA256, u.Size); err != nil {
+		return 0, err
+	}
 	return s.cfg.Store.Stage(ctx, u.AssignmentID, u.SHA256, u.Size, u.Offset, r)
 }
 
@@ -163,6 +175,9 @@ func (s *System) AppendLog(ctx context.Context, u entropy.LogUpload, p []byte) (
 		return 0, entropy.Errorf(entropy.CodeInvalid, "invalid stream %q: must be stdout or stderr", u.Stream)
 	}
 	if err := s.mayAccept(ctx, u.JobID, u.AssignmentID); err != nil {
+		return 0, err
+	}
+	if err := s.chargeOutput(ctx, &u, len(p)); err != nil {
 		return 0, err
 	}
 	if u.Skip {
@@ -222,6 +237,9 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 		st.Workers[string(w.State)]++
 		st.Alarms = append(st.Alarms, copyAlarms(&w)...)
 		st.Alarms = append(st.Alarms, powerAlarms(&w)...)
+		if why := s.refusals.alarm(w.ID, entropy.PrincipalFrom(ctx).Within(), s.clock.Now()); why != "" && w.Schedulable() {
+			st.Alarms = append(st.Alarms, why)
+		}
 	}
 	if st.ReadOnly {
 		st.Alarms = append(st.Alarms, "the control plane's disk is full: it still serves reads and renews leases, but records nothing. Free some space and it resumes automatically")

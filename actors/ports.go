@@ -117,6 +117,9 @@ type Config struct {
 	Numbers JobNumbers
 	// Checkpoints keeps the checkpoints of jobs. Nil means that none are saved.
 	Checkpoints CheckpointStore
+	// Disk lets the system measure and free the disk space of tenants. Nil means that it cannot,
+	// and that TenantPolicy.MaxDisk is not enforced.
+	Disk DiskStore
 	// Orders issues the orders of actions to executors. Nil means that there are no
 	// executors: actions wait until they expire.
 	Orders action.Orders

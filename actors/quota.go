@@ -166,6 +166,9 @@ func (q *quotas) settle(more map[string][]entropy.JobID) {
 // admit refuses new jobs that their tenants may not have. Done is to be called when they are
 // recorded, or are not coming.
 func (s *System) admit(ctx context.Context, n int, job func(int) (entropy.JobID, *entropy.JobSpec)) (done func(), err error) {
+	if err := s.withinLimits(ctx, n, job); err != nil {
+		return nil, err
+	}
 	more := s.limited(n, job, nil)
 	if len(more) == 0 {
 		return func() {}, nil
@@ -185,6 +188,29 @@ func (s *System) admit(ctx context.Context, n int, job func(int) (entropy.JobID,
 		}
 	}
 	return func() { s.quotas.settle(more) }, nil
+}
+
+// withinLimits refuses new jobs whose priority is above their tenant's limit, or whose tenant has no
+// disk space left for them.
+func (s *System) withinLimits(ctx context.Context, n int, job func(int) (entropy.JobID, *entropy.JobSpec)) error {
+	for i := range n {
+		id, spec := job(i)
+		refused := s.specWithinLimits(ctx, spec)
+		if refused == nil {
+			continue
+		}
+		if known, err := s.cfg.Journal.States(ctx, []entropy.JobID{id}); err != nil || len(known) == 0 { // a repeat needs no room
+			return cmp.Or(err, refused)
+		}
+	}
+	return nil
+}
+
+func (s *System) specWithinLimits(ctx context.Context, spec *entropy.JobSpec) error {
+	if err := s.policy.Load().CheckPriority(tenantOf(spec), spec.Priority); err != nil {
+		return err
+	}
+	return s.chargeInputs(ctx, spec)
 }
 
 // limited returns those jobs, by tenant, whose tenants have a limit that a submission is compared with.
@@ -236,6 +262,9 @@ func (s *System) Tenants(ctx context.Context) ([]entropy.TenantInfo, error) {
 	}
 	uses, policy := v.(map[string]entropy.TenantUse), s.policy.Load()
 	s.quotas.describe(uses)
+	if err := s.describeDisks(ctx, uses); err != nil {
+		return nil, err
+	}
 	maps.DeleteFunc(uses, func(_ string, u entropy.TenantUse) bool { return u == entropy.TenantUse{} })
 	names := slices.AppendSeq(slices.Collect(maps.Keys(uses)), maps.Keys(policy.Tenants))
 	slices.Sort(names)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -58,19 +59,31 @@ var _ cron.Jobs = cronPort{}
 
 // FiringID implements cron.Jobs.
 func (p cronPort) FiringID(s *entropy.Schedule, nominal time.Time) entropy.JobID {
-	return derivedID("schedule", s.Name, strconv.FormatUint(s.Born, 10), nominal.UTC().Format(time.RFC3339))
+	return derivedID("schedule", s.EntityName(), strconv.FormatUint(s.Born, 10), nominal.UTC().Format(time.RFC3339))
 }
 
 // Submit implements cron.Jobs.
 func (p cronPort) Submit(ctx context.Context, s *entropy.Schedule, id entropy.JobID, nominal time.Time) error {
-	_, err := p.s.fire(entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.KindSchedule, Name: s.Name}), s, id, &nominal)
+	_, err := p.s.fire(entropy.WithPrincipal(ctx, schedulePrincipal(s)), s, id, &nominal)
 	return err
 }
 
-// fire submits a schedule's job, or asks for its action, under an ID.
+func schedulePrincipal(s *entropy.Schedule) entropy.Principal {
+	return entropy.Principal{Role: entropy.KindSchedule, Name: s.Name}
+}
+
+// fire submits a schedule's job, or asks for its action, under an ID. The job belongs to the
+// user who defined it, whoever fires it.
 func (s *System) fire(ctx context.Context, of *entropy.Schedule, id entropy.JobID, nominal *time.Time) (entropy.SubmitResult, error) {
 	if len(of.Action) == 0 {
-		return s.submitOne(ctx, of.Submission(id, nominal))
+		sub, owner := of.Submission(id, nominal), schedulePrincipal(of)
+		if nominal == nil {
+			sub.Spec.Env[entropy.EnvFiredBy] = entropy.PrincipalFrom(ctx).String()
+		}
+		if user, ok := strings.CutPrefix(of.Author().Principal, string(entropy.RolePerson)+":"); ok {
+			owner = entropy.Principal{Role: entropy.RolePerson, Name: user}
+		}
+		return s.submitOne(entropy.WithPrincipal(ctx, owner), sub)
 	}
 	r, err := of.Request(entropy.ActionID(id), nominal)
 	if err != nil {
@@ -135,26 +148,7 @@ func (s *System) submitOne(ctx context.Context, sub entropy.Submission) (entropy
 	return results[0], nil
 }
 
-// schedule returns a schedule as the journal has it, deleted or not; CodeNotFound.
-func (s *System) schedule(ctx context.Context, name string) (*entropy.Schedule, error) {
-	if err := entropy.ValidateID("schedule name", name); err != nil {
-		return nil, err
-	}
-	d, err := s.cfg.Journal.Document(ctx, entropy.Entity(entropy.KindSchedule, name))
-	if entropy.ErrorCode(err) == entropy.CodeNotFound {
-		return nil, noSchedule(name)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return d.(*entropy.Schedule), nil
-}
-
-func noSchedule(name string) error {
-	return entropy.Errorf(entropy.CodeNotFound, "schedule %s not found", name).WithHint("list schedules with entropy schedule ls")
-}
-
-// changeSchedule has the cron actor change a schedule, once per operation.
+// changeSchedule has the cron actor change the schedule of an entity name, once per operation.
 func (s *System) changeSchedule(ctx context.Context, name, verb string, op entropy.Operation,
 	decide func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error)) (entropy.ScheduleInfo, error) {
 	record, done, err := s.operation(ctx, op, verb, entropy.Entity(entropy.KindSchedule, name))
@@ -192,18 +186,25 @@ func (s *System) CreateSchedule(ctx context.Context, spec entropy.ScheduleSpec, 
 	if err := s.canFollow(ctx, &spec.Job); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
-	return s.changeSchedule(ctx, spec.Name, "create", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
-		return spec.Create(old, principal, op, now)
+	s.naming.Lock()
+	defer s.naming.Unlock()
+	name, err := s.freeScheduleName(ctx, &spec)
+	if err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	return s.changeSchedule(ctx, name, "create", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+		return spec.CreateAs(name, old, principal, op, now)
 	})
 }
 
 // UpdateSchedule implements entropy.ScheduleUpdater.
 func (s *System) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpec, op entropy.Operation) (entropy.ScheduleInfo, error) {
-	if err := entropy.ValidateID("schedule name", change.Name); err != nil {
+	found, _, err := s.findSchedule(ctx, change.Name)
+	if err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
 	if change.HasWork() {
-		work := entropy.ScheduleSpec{Name: change.Name, Cron: "@daily", Job: change.Job, Array: change.Array, Hold: change.Hold, Action: change.Action}
+		work := entropy.ScheduleSpec{Name: found.Name, Cron: "@daily", Job: change.Job, Array: change.Array, Hold: change.Hold, Action: change.Action}
 		if err := work.Validate(); err != nil {
 			return entropy.ScheduleInfo{}, err
 		}
@@ -211,8 +212,8 @@ func (s *System) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpec
 			return entropy.ScheduleInfo{}, err
 		}
 	}
-	return s.changeSchedule(ctx, change.Name, "update", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
-		if old == nil || old.Deleted {
+	return s.changeSchedule(ctx, found.EntityName(), "update", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+		if !unchanged(old, found) {
 			return nil, noSchedule(change.Name)
 		}
 		return old.Update(change, principal, op, now)
@@ -226,6 +227,9 @@ func (s *System) canFollow(ctx context.Context, spec *entropy.JobSpec) error {
 		return inputNotStored(missing)
 	}
 	if err := s.graceFits(spec); err != nil {
+		return err
+	}
+	if err := s.specWithinLimits(ctx, spec); err != nil {
 		return err
 	}
 	for _, d := range spec.After {
@@ -265,7 +269,7 @@ func (s *System) recent(ctx context.Context, info *entropy.ScheduleInfo, n int) 
 		}
 		return err
 	}
-	page, err := s.cfg.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{entropy.LabelSchedule: info.Name}, Limit: n})
+	page, err := s.cfg.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{entropy.LabelSchedule: info.Name}, Tenant: info.Tenant(), Limit: n})
 	for _, j := range page.Jobs {
 		if !j.CreatedAt.Before(info.CreatedAt) { // else of a deleted schedule of this name
 			info.AddRecent(j)
@@ -284,15 +288,23 @@ func (s *System) Schedules(ctx context.Context) ([]entropy.ScheduleInfo, error) 
 		}
 		return nil
 	})
+	named := make(map[string]int, len(all))
 	for i := range all {
+		named[all[i].Name]++
+	}
+	for i := range all {
+		if named[all[i].Name] > 1 && entropy.PrincipalFrom(ctx).Within() == "" {
+			all[i].QualifiedName = qualifiedName(&all[i].ScheduleSpec)
+		}
 		err = cmp.Or(err, s.recent(ctx, &all[i], 1))
 	}
+	slices.SortStableFunc(all, func(a, b entropy.ScheduleInfo) int { return cmp.Compare(a.Name, b.Name) })
 	return all, err
 }
 
 // Schedule implements entropy.Service.
 func (s *System) Schedule(ctx context.Context, name string, next int) (entropy.ScheduleInfo, error) {
-	now, err := s.schedule(ctx, name)
+	now, qualified, err := s.findSchedule(ctx, name)
 	switch {
 	case err != nil:
 		return entropy.ScheduleInfo{}, err
@@ -302,16 +314,18 @@ func (s *System) Schedule(ctx context.Context, name string, next int) (entropy.S
 		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeInvalid, "next is %d; it must be between 0 and %d", next, entropy.MaxUpcoming)
 	}
 	info := now.Info(s.clock.Now(), next)
+	info.QualifiedName = qualified
 	return info, s.recent(ctx, &info, entropy.RecentJobs)
 }
 
 // SetSchedule implements entropy.Service.
 func (s *System) SetSchedule(ctx context.Context, name string, mode entropy.ScheduleMode, op entropy.Operation) (entropy.ScheduleInfo, error) {
-	if err := entropy.ValidateID("schedule name", name); err != nil {
+	found, _, err := s.findSchedule(ctx, name)
+	if err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
-	return s.changeSchedule(ctx, name, string(mode), op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
-		if old == nil || old.Deleted {
+	return s.changeSchedule(ctx, found.EntityName(), string(mode), op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+		if !unchanged(old, found) {
 			return nil, noSchedule(name)
 		}
 		return old.Set(mode, principal, op, now)
@@ -330,14 +344,14 @@ func (s *System) FireSchedule(ctx context.Context, name string, op entropy.Opera
 		if err := entropy.ValidateID("operation id", op.ID); err != nil {
 			return entropy.SubmitResult{}, err
 		}
-		id = derivedID("fire", entropy.PrincipalFrom(ctx).String(), name, strconv.FormatUint(now.Born, 10), op.ID)
+		id = derivedID("fire", entropy.PrincipalFrom(ctx).String(), now.EntityName(), strconv.FormatUint(now.Born, 10), op.ID)
 	}
 	result, err := s.fire(ctx, &now.Schedule, id, nil)
 	if err != nil {
 		return result, err
 	}
-	_, err = s.changeSchedule(ctx, name, "fire", op, func(old *entropy.Schedule, principal string, at time.Time) ([]entropy.Event, error) {
-		if old == nil || old.Deleted {
+	_, err = s.changeSchedule(ctx, now.EntityName(), "fire", op, func(old *entropy.Schedule, principal string, at time.Time) ([]entropy.Event, error) {
+		if !unchanged(old, &now.Schedule) {
 			return nil, noSchedule(name)
 		}
 		return old.FireByHand(id, principal, op, at)

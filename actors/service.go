@@ -121,7 +121,8 @@ func (s *System) submissionID(sub *entropy.Submission, principal string) (id ent
 }
 
 func inputNotStored(path string) error {
-	return entropy.Errorf(entropy.CodeInvalid, "input %q has not been uploaded", path).WithHint("upload its content with PUT /v1/blobs/{sha256} first")
+	return entropy.Errorf(entropy.CodeInvalid, "input %q has not been uploaded, or was deleted", path).
+		WithHint("submit the job with --input, or upload the content with PUT /v1/blobs/{sha256} first")
 }
 
 // graceFits refuses a job that its worker must end before its lease can end, and
@@ -457,6 +458,9 @@ func (s *System) Events(ctx context.Context, f entropy.EventFilter) (entropy.Eve
 
 // PutBlob implements entropy.Service.
 func (s *System) PutBlob(ctx context.Context, hash string, size int64, r io.Reader) error {
+	if err := s.chargeUpload(ctx, hash, size); err != nil {
+		return err
+	}
 	return s.cfg.Store.Put(ctx, hash, size, r)
 }
 

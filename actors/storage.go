@@ -15,17 +15,19 @@ const keptOutput = 16 << 20
 // SizeOf returns the bytes that a job has left: the files of all its attempts, and their
 // output.
 func (s *System) SizeOf(j *entropy.Job) (n int64) {
-	for _, f := range j.Artifacts {
+	if j.FilesDeletedAt != nil {
+		return 0
+	}
+	for _, f := range j.AllArtifacts() {
 		n += f.Size
 	}
+	return n + s.outputSize(j)
+}
+
+func (s *System) outputSize(j *entropy.Job) (n int64) {
 	for i := range j.Attempts {
-		for _, f := range j.Attempts[i].Artifacts {
-			n += f.Size
-		}
-		for _, stream := range []string{"stdout", "stderr"} {
-			for _, id := range j.Attempts[i].Assignments() {
-				n += min(s.cfg.Store.LogSize(id, stream), keptOutput)
-			}
+		for _, id := range j.Attempts[i].Assignments() {
+			n += min(s.cfg.Store.LogSize(id, stdout), keptOutput) + min(s.cfg.Store.LogSize(id, stderr), keptOutput)
 		}
 	}
 	return n
@@ -45,6 +47,15 @@ func (q *quotas) uncounted(policy *entropy.Policy) (tenants map[string]bool) {
 		}
 	}
 	return tenants
+}
+
+// freed follows the deletion of a job's files.
+func (q *quotas) freed(tenant string, bytes int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if n, counted := q.stored[tenant]; counted {
+		q.stored[tenant] = max(0, n-bytes)
+	}
 }
 
 // countStorage adds what jobs of some tenants had left before.
@@ -73,6 +84,7 @@ func (s *System) countStorage(tenants map[string]bool) {
 // Removed says that ended jobs are gone, so many of each state. What tenants have left is
 // counted anew.
 func (s *System) Removed(jobs map[entropy.State]int64) {
+	s.disks.expire("")
 	if len(jobs) == 0 {
 		return
 	}

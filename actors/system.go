@@ -39,21 +39,24 @@ type System struct {
 	listening *fleet.Listening
 	sessions  sessions
 
-	tally   *tally
-	backlog backlog
-	retries *retries
-	quotas  quotas
-	rests   rests
-	refunds refunds
-	numbers numbering
-	awaited awaited
-	several memberLeases
-	words   words // of executors
-	policy  atomic.Pointer[entropy.Policy]
-	removal sync.RWMutex // see RemovalLock
-	bell    *bell
-	tunnels *tunnel.Broker
-	gossip  atomic.Pointer[entropy.Gossip]
+	tally    *tally
+	backlog  backlog
+	retries  *retries
+	quotas   quotas
+	rests    rests
+	refunds  refunds
+	numbers  numbering
+	awaited  awaited
+	several  memberLeases
+	words    words // of executors
+	policy   atomic.Pointer[entropy.Policy]
+	removal  sync.RWMutex // see RemovalLock
+	refusals refusals
+	disks    diskQuotas
+	naming   sync.Mutex // held while a new schedule gets its entity name
+	bell     *bell
+	tunnels  *tunnel.Broker
+	gossip   atomic.Pointer[entropy.Gossip]
 
 	saving checkpointLocks
 	saved  *savedLiveness

@@ -130,6 +130,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 func (s *System) followJob(before, j *entropy.Job) {
 	s.retries.changed(before, j)
 	s.quotas.changed(before, j, s.SizeOf)
+	s.refusals.changed(before, j)
 	s.awaited.changed(before, j)
 	s.several.changed(before, j)
 	s.judge(before, j)

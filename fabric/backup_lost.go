@@ -104,8 +104,12 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 	if len(s.absent.Logs)+len(s.absent.Blobs) == 0 {
 		return nil
 	}
-	noFiles := make(map[int64]bool)
+	noFiles, deleted := make(map[int64]bool), make(map[string]bool)
 	err := s.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
+		if j.FilesDeletedAt != nil {
+			eachContent(j, func(sum string) { deleted[sum] = true })
+			return
+		}
 		if s.expiries.cover(j, filesAge) {
 			noFiles[no] = true
 		}
@@ -118,9 +122,14 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 	if err != nil || len(s.absent.Blobs) == 0 {
 		return err
 	}
+	if len(deleted) > 0 {
+		if err := spareUsed(ctx, s.journal, deleted); err != nil {
+			return err
+		}
+	}
 	named := make(map[string]bool)
 	err = s.journal.Names(ctx, journal.Unnamed{NoFiles: noFiles}, func(sum string) {
-		if name, ok := s.absent.Blobs[sum]; ok {
+		if name, ok := s.absent.Blobs[sum]; ok && !deleted[sum] {
 			named[name] = true
 		}
 	})

@@ -221,7 +221,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if err = c.openBus(ctx, opened); err != nil {
 		return nil, err
 	}
-	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Numbers: c.journal, Orders: c.orders(), Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, LeaseTTL: cfg.LeaseTTL,
+	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Numbers: c.journal, Orders: c.orders(), Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, Disk: c.store, LeaseTTL: cfg.LeaseTTL,
 		Heartbeat: cfg.Heartbeat, Version: cfg.Version, Logger: cfg.Logger, Alarms: c.alarms, Expired: c.expired, TakenOver: c.takenOver()})
 	if err != nil {
 		return nil, err
@@ -330,7 +330,7 @@ func (c *Control) openServer() (err error) {
 		return err
 	}
 	c.server, err = api.New(api.Config{Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system, Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Ingest: c.inbox, Analytics: analytics{c}, Entropy: c.Entropy(), Rules: c.Rules(), Executors: c.executors, Commands: c.commands, Members: c.Members, Keys: c.keys, Authority: c.authority, Certificates: c.certificates(), Pairings: c.pairings(), Approvals: c.approvals, Metrics: metrics.Handler(),
-		Observe: metrics.Observe, Ready: c.ready, Find: c.journal.Find, History: c.History, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Console: dashboard.Handler(), ClusterID: c.ClusterID(), Version: c.cfg.Version, Logger: c.cfg.Logger,
+		Observe: metrics.Observe, Ready: c.ready, Find: c.journal.Find, History: c.History, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system, Console: dashboard.Handler(), ClusterID: c.ClusterID(), Version: c.cfg.Version, Logger: c.cfg.Logger,
 		Pruner: c, Standby: c.standby(), Journal: journalPort{c.journal}, Superseded: c.superseded, Fence: c.sealer.Fence})
 	return err
 }
@@ -377,6 +377,7 @@ func (c *Control) Run(ctx context.Context) error {
 	}()
 	var sweeping sync.WaitGroup
 	sweeping.Go(func() { c.sweep(ctx) })
+	sweeping.Go(func() { c.emptyTrash(ctx) })
 	sweeping.Go(func() { c.loadHistory(ctx) })
 	sweeping.Go(func() { c.keys.Run(ctx) })
 	sweeping.Go(func() { c.runRelays(ctx) })

@@ -84,3 +84,11 @@ const ReserveFile = reserveFile
 
 // StoreOf returns the artifact store.
 func StoreOf(c *Control) *artifact.Store { return c.store }
+
+// EmptyTrashAt removes deleted content as if it were that time.
+func EmptyTrashAt(ctx context.Context, c *Control, now time.Time) error {
+	return c.emptyTrashAt(ctx, now)
+}
+
+// DiskOf returns what measures and frees the disk space of tenants, without HTTP.
+func DiskOf(c *Control) entropy.DiskService { return c.system }

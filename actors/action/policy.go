@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"container/heap"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -82,7 +83,7 @@ func (l *Line) Follow(a *entropy.Action, now time.Time) {
 		return // it takes its place when it is approved
 	}
 	if e == nil {
-		e = &entry{id: a.ID, version: a.Version, command: a.Spec.Command, target: a.Target, priority: a.Priority, first: a.Compensates != "", lastFailed: ended(a)}
+		e = &entry{id: a.ID, version: a.Version, command: a.Spec.Command, target: lane(a), priority: a.Priority, first: a.Compensates != "", lastFailed: ended(a)}
 		l.all[a.ID] = e
 	}
 	e.waits = a.Live() == nil
@@ -97,6 +98,19 @@ func (l *Line) Follow(a *entropy.Action, now time.Time) {
 		l.leaves(e)
 	}
 	l.offer(e, now)
+}
+
+// lane returns what an action is ordered by: its entity. Users cannot run the commands that
+// change a job or a worker, so their actions on one are ordered within their tenant only, and
+// cannot hold up an operator or another tenant.
+func lane(a *entropy.Action) string {
+	switch kind, _ := entropy.SplitEntity(a.Target); kind {
+	case entropy.KindJob, entropy.KindArray, entropy.KindWorker:
+		if a.Tenant != "" && strings.HasPrefix(a.Principal, string(entropy.RolePerson)+":") {
+			return a.Target + " for tenant " + a.Tenant
+		}
+	}
+	return a.Target
 }
 
 // ended returns how many attempts of an action are over.

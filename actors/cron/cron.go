@@ -58,7 +58,7 @@ const (
 // Actor owns the schedules.
 type Actor struct {
 	cfg     Config
-	all     map[string]*entry // by name, deleted ones too; nil: not loaded
+	all     map[string]*entry // by entity name, deleted ones too; nil: not loaded
 	living  int
 	working bool // a round is on its way
 	timer   *time.Timer
@@ -123,7 +123,7 @@ func (a *Actor) load() {
 	all, living := make(map[string]*entry), 0
 	err := a.cfg.Journal.Documents(context.Background(), entropy.KindSchedule, func(d entropy.Document) error {
 		s := d.(*entropy.Schedule)
-		all[s.Name] = newEntry(s)
+		all[s.EntityName()] = newEntry(s)
 		if !s.Deleted {
 			living++
 		}

@@ -52,7 +52,7 @@ func (a *Actor) begin(c *es.Context) {
 	if len(r.steps) == 0 {
 		return
 	}
-	slices.SortFunc(r.steps, func(x, y *step) int { return strings.Compare(x.schedule.Name, y.schedule.Name) })
+	slices.SortFunc(r.steps, func(x, y *step) int { return strings.Compare(x.schedule.EntityName(), y.schedule.EntityName()) })
 	a.working = true
 	cfg := a.cfg
 	c.Go(func() any {
@@ -191,7 +191,7 @@ func (a *Actor) finish(r *round) {
 	var failed error
 	at := a.cfg.Now()
 	for _, s := range r.steps {
-		e := a.all[s.schedule.Name]
+		e := a.all[s.schedule.EntityName()]
 		if e == nil || e.Deleted || e.Born != s.schedule.Born || !e.Mark.Equal(s.schedule.Mark) {
 			continue // it was deleted meanwhile, or paused and resumed
 		}
@@ -208,7 +208,7 @@ func (a *Actor) finish(r *round) {
 		if err != nil {
 			panic(err) // what is decided must follow
 		}
-		changes = append(changes, a.change(s.schedule.Name, e.Schedule, next, events))
+		changes = append(changes, a.change(s.schedule.EntityName(), e.Schedule, next, events))
 	}
 	if len(changes) > 0 {
 		if err := a.append(changes); err != nil {
@@ -227,9 +227,9 @@ func (a *Actor) finish(r *round) {
 func (a *Actor) take(changes []entropy.Change) {
 	for i := range changes {
 		s := changes[i].State.(*entropy.Schedule)
-		a.all[s.Name].follow(s)
+		a.all[s.EntityName()].follow(s)
 		if s.Skipped > changes[i].Before.(*entropy.Schedule).Skipped {
-			a.cfg.Logger.Info("firings skipped", "schedule", s.Name, "skipped", s.Skipped)
+			a.cfg.Logger.Info("firings skipped", "schedule", s.EntityName(), "skipped", s.Skipped)
 		}
 	}
 }

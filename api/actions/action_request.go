@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -188,6 +189,22 @@ func (q *Asked) digest() (string, error) {
 	}
 	h := sha256.Sum256(b)
 	return hex.EncodeToString(h[:]), nil
+}
+
+// ForTenant returns the request with the tag tenant set.
+func (q *Asked) ForTenant(tenant string) (*Asked, error) {
+	tags := map[string]string{}
+	maps.Copy(tags, q.Event.Tags)
+	tags["tenant"] = tenant
+	envelope, err := plain.Reworded(q.Envelope, map[string]any{"tags": tags})
+	if err != nil {
+		return nil, err
+	}
+	tagged, err := (&ActionRequest{Envelope: envelope}).Read(q.StoredAt)
+	if err == nil && tagged.Event.Tags["tenant"] != tenant {
+		return nil, core.Errorf(core.CodeInvalid, "the request spells the field tags in more than one way")
+	}
+	return tagged, err
 }
 
 // Key returns what names the request's idempotency key among all tenants', for an

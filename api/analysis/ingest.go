@@ -78,6 +78,9 @@ type LedgerEntry struct {
 	Decoded *core.Event `json:"-"`
 }
 
+// OriginJournal is the origin of the ledger entries that come from the control plane's own journal.
+const OriginJournal = "journal"
+
 // LedgerPage is a part of the ledger.
 type LedgerPage struct {
 	Entries []LedgerEntry `json:"entries"`

@@ -207,6 +207,8 @@ type TokenInfo struct {
 	// FormerUntil is when the secret ends that the newest rotation replaced; nil
 	// when there is none that is still good.
 	FormerUntil *time.Time `json:"former_until"`
+
+	Certificates int `json:"certificates,omitempty"` // keys for which client certificates were issued
 }
 
 // TokenState says whether a token is good for anything.

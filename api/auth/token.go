@@ -189,7 +189,7 @@ func (t *Token) State(now time.Time) TokenState {
 // Info returns the token as lists show it at now.
 func (t *Token) Info(now time.Time) TokenInfo {
 	info := TokenInfo{ID: t.ID, Role: t.Role, State: t.State(now), Note: t.Note, Name: t.Name, Commands: t.Commands, Limited: t.Limited, Level: t.Level, Tenant: t.Tenant, Uses: t.Uses, MaxUses: t.MaxUses, Refused: t.Refused,
-		CreatedAt: t.CreatedAt, CreatedBy: t.CreatedBy, ExpiresAt: t.ExpiresAt}
+		CreatedAt: t.CreatedAt, CreatedBy: t.CreatedBy, ExpiresAt: t.ExpiresAt, Certificates: len(t.Devices)}
 	if t.Former != nil && !t.Revoked && now.Before(t.Former.Until) {
 		info.FormerUntil = &t.Former.Until
 	}

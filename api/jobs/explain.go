@@ -54,6 +54,7 @@ func (j *Job) Explain(now time.Time) Explanation {
 	if j.Held && !j.State.Terminal() {
 		add(HurdleHeld, "entropy release "+string(j.ID), "it is held%s", plain.Because(j.Message))
 	}
+	j.explainRefusals(add)
 	switch j.State {
 	case Scheduled:
 		j.explainScheduled(add, now)
@@ -161,8 +162,11 @@ func (x *Explanation) During(p Phase, w core.WorkerID) {
 
 func lastEnd(j *Job) string {
 	a := j.LastAttempt()
-	if a == nil {
+	switch {
+	case a == nil:
 		return "ended"
+	case a.End == EndReleased:
+		return "was refused"
 	}
 	return string(a.End) + plain.Detail(a.Message)
 }

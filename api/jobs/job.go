@@ -163,6 +163,9 @@ type Job struct {
 	Checkpoints       []Checkpoint `json:"checkpoints,omitempty"`        // the newest of those it saved, oldest first; none of a job that succeeded
 	CheckpointRefused string       `json:"checkpoint_refused,omitempty"` // why the first since the newest of Checkpoints was not saved
 
+	// FilesDeletedAt is when the job's files were deleted on request. Its lists of files stay.
+	FilesDeletedAt *time.Time `json:"files_deleted_at,omitempty"`
+
 	CreatedAt  time.Time  `json:"created_at"`
 	EligibleAt *time.Time `json:"eligible_at,omitempty"`
 	StartedAt  *time.Time `json:"started_at,omitempty"` // of the first attempt that started
@@ -372,6 +375,7 @@ type jobJSON struct {
 	Array           *ArraySummary      `json:"array"`
 	Progress        *Progress          `json:"progress"`
 	SaveSchedule    *SaveSchedule      `json:"save_schedule,omitempty"`
+	FilesDeletedAt  *time.Time         `json:"files_deleted_at,omitempty"`
 	Spec            *JobSpec           `json:"spec"`
 }
 
@@ -388,7 +392,7 @@ func (j *Job) MarshalJSON() ([]byte, error) {
 		CreatedAt: j.CreatedAt, EligibleAt: j.EligibleAt, StartedAt: j.StartedAt, FinishedAt: j.FinishedAt, RetryAt: j.RetryAt,
 		Version: j.Version, Artifacts: j.Artifacts, Result: j.Result, Attempts: j.Attempts, Excluded: j.Excluded,
 		Principal: plain.Nullable(j.Principal), Array: j.Array, Progress: j.Progress, SaveSchedule: j.SaveSchedule, Spec: &j.Spec,
-		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused),
+		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused), FilesDeletedAt: j.FilesDeletedAt,
 	}
 	if a := j.shown(); a != nil {
 		v.AssignmentID, v.WorkerID = plain.Nullable(a.AssignmentID), plain.Nullable(a.WorkerID)
@@ -408,7 +412,7 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 		Array: v.Array, Progress: v.Progress, SaveSchedule: v.SaveSchedule, Held: v.Held, Blocked: v.Blocked, CancelRequested: v.CancelRequested, Attempt: v.Attempt, Failures: v.Failures, Losses: v.Losses,
 		Excluded: v.Excluded, Attempts: v.Attempts, ExitCode: v.ExitCode, Signal: plain.Value(v.Signal), Artifacts: v.Artifacts, Result: v.Result,
 		CreatedAt: v.CreatedAt, EligibleAt: v.EligibleAt, StartedAt: v.StartedAt, FinishedAt: v.FinishedAt, RetryAt: v.RetryAt,
-		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused),
+		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused), FilesDeletedAt: v.FilesDeletedAt,
 	}
 	if v.Spec != nil {
 		j.Spec = *v.Spec

@@ -46,10 +46,11 @@ const (
 	JobHeld             = "job.held"
 	JobUnheld           = "job.unheld"
 	JobReprioritized    = "job.reprioritized"
-	JobUnblocked        = "job.unblocked"    // its dependencies are met while its time is still ahead
-	JobLateFailure      = "job.late_failure" // a lost attempt turned out to have failed
-	JobEvidence         = "job.evidence"     // a completion that was judged and not applied
-	JobRefunded         = "job.refunded"     // losses no longer count: one was part of an outage, or the job has made progress since
+	JobUnblocked        = "job.unblocked"     // its dependencies are met while its time is still ahead
+	JobLateFailure      = "job.late_failure"  // a lost attempt turned out to have failed
+	JobEvidence         = "job.evidence"      // a completion that was judged and not applied
+	JobFilesDeleted     = "job.files_deleted" // its inputs, artifacts, output and checkpoints were deleted on request
+	JobRefunded         = "job.refunded"      // losses no longer count: one was part of an outage, or the job has made progress since
 
 	JobMemberEnded = "job.member_ended" // of a job on several hosts: one of its members ended or was lost
 

@@ -144,6 +144,8 @@ func (j *Job) apply(e *JobEvent) {
 		j.applyFlag(e)
 	case JobCheckpointed, JobCheckpointRefused:
 		j.applyCheckpoint(e)
+	case JobFilesDeleted:
+		j.FilesDeletedAt, j.Checkpoints = e.at(), nil
 	case JobRefunded:
 		j.applyRefunded(a.AssignmentID)
 	case JobLateFailure:

@@ -181,6 +181,8 @@ func (c GiveBack) decide(j *Job, now time.Time) (Decision, error) {
 		Message: plain.Cut(c.Message), Exclude: c.Cause == CauseRefused})
 	if c.NobodyLeft {
 		d.Events = append(d.Events, JobEvent{JobFailed, now, JobAttrs{Reason: ReasonPolicy, Message: plain.Cut(c.Message + " (no other worker can run the job)")}})
+	} else if c.Cause == CauseTransient {
+		d.Events = append(d.Events, j.afterRefusal(now)...)
 	}
 	return d, nil
 }

@@ -22,6 +22,7 @@ var JobTransitions = []Transition{
 	{Assigned, JobLost, Lost, "the lease ended"},
 	{Running, JobLost, Lost, "the lease ended, or the worker broke"},
 	{Lost, JobRetrying, Retrying, "the policy allows another attempt"},
+	{Pending, JobRetrying, Retrying, "workers keep refusing it"},
 	{Lost, JobReattached, Running, "the old worker is back and the job never stopped"},
 	{Retrying, JobReattached, Running, ""},
 	{Pending, JobReattached, Running, ""},
@@ -92,6 +93,9 @@ var JobTransitions = []Transition{
 	{Succeeded, JobEvidence, Succeeded, ""},
 	{Failed, JobEvidence, Failed, ""},
 	{Canceled, JobEvidence, Canceled, ""},
+	{Succeeded, JobFilesDeleted, Succeeded, "a user deleted its files to free space"},
+	{Failed, JobFilesDeleted, Failed, ""},
+	{Canceled, JobFilesDeleted, Canceled, ""},
 }
 
 // JobEventTypes lists every event type of a job, in the order of the table.
@@ -99,7 +103,7 @@ var JobEventTypes = []string{
 	JobSubmitted, JobEligible, JobAssigned, JobStarted, JobReleased, JobLost, JobRetrying, JobReattached,
 	JobAttemptFailed, JobPreempted, JobRequeued, JobSucceeded, JobFailed, JobCanceled,
 	JobCancelRequested, JobPreemptRequested, JobHeld, JobUnheld, JobReprioritized, JobUnblocked, JobLateFailure, JobEvidence,
-	JobMemberEnded, JobCheckpointed, JobCheckpointRefused, JobRefunded,
+	JobMemberEnded, JobCheckpointed, JobCheckpointRefused, JobRefunded, JobFilesDeleted,
 }
 
 var jobNext = func() plain.Moves[State] {

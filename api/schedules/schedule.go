@@ -20,7 +20,7 @@ import (
 // ScheduleSpec is what a caller asks to be submitted again and again.
 // A [ScheduleUpdater] changes it.
 type ScheduleSpec struct {
-	Name string `json:"name"`           // unique among the schedules; see ValidateID
+	Name string `json:"name"`           // unique within its tenant; see ValidateID
 	Cron string `json:"cron"`           // when: five fields, as in "0 3 * * 1-5", or @daily and the like; see ParseCron
 	Zone string `json:"zone,omitempty"` // of the IANA time zone database; "" means UTC
 
@@ -73,6 +73,7 @@ const (
 	LabelSchedule  = "schedule"             // a label: the schedule's name
 	EnvSchedule    = "ENTROPY_SCHEDULE"     // a variable: the same
 	EnvScheduledAt = "ENTROPY_SCHEDULED_AT" // a variable: the nominal time, RFC 3339 in UTC; not when it was fired by hand
+	EnvFiredBy     = "ENTROPY_FIRED_BY"     // a variable: who fired it by hand, as in person:alice
 )
 
 // Schedule submits a job at the times of a [Timetable]. It is a [core.Document]: the
@@ -97,6 +98,21 @@ type Schedule struct {
 	Skipped   int64      `json:"skipped"`            // nominal times that were not fired
 	// Replaced is set once a user other than Principal has replaced the job or the action.
 	Replaced *ScheduleAuthor `json:"replaced,omitempty"`
+	// Qualified is set if another tenant had the name first; see [Schedule.EntityName].
+	Qualified string `json:"entity_name,omitempty"`
+}
+
+// EntityName returns the name under which the schedule's events are recorded: its own, or
+// TENANT/NAME if another tenant had a schedule of that name when it was created.
+func (s *Schedule) EntityName() string { return cmp.Or(s.Qualified, s.Name) }
+
+// ValidateScheduleName reports whether s can refer to a schedule: NAME or TENANT/NAME.
+func ValidateScheduleName(s string) error {
+	tenant, name, qualified := strings.Cut(s, "/")
+	if !qualified {
+		return core.ValidateID("schedule name", s)
+	}
+	return cmp.Or(core.ValidateID("tenant", tenant), core.ValidateID("schedule name", name))
 }
 
 // ScheduleMode is what SetSchedule sets.
@@ -112,6 +128,10 @@ const (
 // ScheduleInfo is a schedule and its next nominal times.
 type ScheduleInfo struct {
 	Schedule
+	// QualifiedName is TENANT/NAME if the caller can see several schedules of this name, and
+	// must therefore use it to refer to this one.
+	QualifiedName string `json:"qualified_name,omitempty"`
+
 	Next []time.Time `json:"next"` // in UTC; none while it is paused
 	// Recent are its newest jobs, the newest first; of a schedule of arrays, the newest
 	// array, and of one of actions, the newest action. In a list of schedules it is one of each.
@@ -138,11 +158,13 @@ func (s *ScheduleInfo) AddRecent(j *jobs.Job) {
 	s.Recent = append(s.Recent, ScheduledJob{j.ID, j.State, j.Reason, j.Message, j.ExitCode, j.Signal, j.CreatedAt, j.FinishedAt})
 }
 
-// ScheduleService is the part of Service that is about schedules.
+// ScheduleService is the part of Service that is about schedules. A name refers to a schedule
+// of the caller's tenant. Callers who see all tenants write TENANT/NAME if several have the
+// name, and otherwise get CodeConflict.
 type ScheduleService interface {
 	// CreateSchedule begins to submit a job at the times of a cron expression, from
 	// now on. Repeating it with the same spec is harmless. CodeInvalid;
-	// CodeConflict when there is another schedule of this name; CodeTooLarge when
+	// CodeConflict when there is another schedule of this name in the tenant; CodeTooLarge when
 	// there are MaxSchedules.
 	CreateSchedule(ctx context.Context, spec ScheduleSpec, op core.Operation) (ScheduleInfo, error)
 	// Schedules lists every schedule by name, each with its next nominal time.
@@ -210,7 +232,7 @@ func (s *ScheduleSpec) validateJob(bad plain.Report) {
 	if _, taken := s.Job.Labels[LabelSchedule]; taken {
 		bad("the label %s is set by the schedule", LabelSchedule)
 	}
-	for _, k := range []string{EnvSchedule, EnvScheduledAt} {
+	for _, k := range []string{EnvSchedule, EnvScheduledAt, EnvFiredBy} {
 		if _, taken := s.Job.Env[k]; taken {
 			bad("the environment variable %s is set by the schedule", k)
 		}

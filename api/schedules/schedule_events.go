@@ -35,8 +35,9 @@ type scheduleAttrs struct {
 	Nominal   *time.Time    `json:"nominal,omitempty"` // of a firing; absent when it was by hand
 	Job       core.JobID    `json:"job,omitempty"`
 	Missed    *Missed       `json:"missed,omitempty"`
-	Mark      *time.Time    `json:"mark,omitempty"`     // the high-water mark from now on; absent: as it was
-	Replaced  bool          `json:"replaced,omitempty"` // of an update: it has a new job or action
+	Mark      *time.Time    `json:"mark,omitempty"`        // the high-water mark from now on; absent: as it was
+	Replaced  bool          `json:"replaced,omitempty"`    // of an update: it has a new job or action
+	Qualified string        `json:"entity_name,omitempty"` // of a creation
 	Message   string        `json:"message,omitempty"`
 	Principal string        `json:"principal,omitempty"`
 	Operation string        `json:"operation_id,omitempty"`
@@ -45,6 +46,11 @@ type scheduleAttrs struct {
 // Create returns what creates a schedule; old is the one of its name before, or
 // nil. No events mean that it is there already. CodeConflict when another is.
 func (s *ScheduleSpec) Create(old *Schedule, principal string, op core.Operation, now time.Time) ([]core.Event, error) {
+	return s.CreateAs(s.Name, old, principal, op, now)
+}
+
+// CreateAs is Create under an entity name; see [Schedule.EntityName].
+func (s *ScheduleSpec) CreateAs(entityName string, old *Schedule, principal string, op core.Operation, now time.Time) ([]core.Event, error) {
 	if old != nil && !old.Deleted {
 		if same(s, &old.ScheduleSpec) {
 			return nil, nil
@@ -53,7 +59,11 @@ func (s *ScheduleSpec) Create(old *Schedule, principal string, op core.Operation
 			WithHint("choose another name, or change it with: entropy schedule update %s --cron CRON", s.Name)
 	}
 	mark := plain.Stored(now)
-	return scheduleEvent(ScheduleCreated, now, scheduleAttrs{Spec: s, Mark: &mark, Principal: principal, Operation: op.ID})
+	a := scheduleAttrs{Spec: s, Mark: &mark, Principal: principal, Operation: op.ID}
+	if entityName != s.Name {
+		a.Qualified = entityName
+	}
+	return scheduleEvent(ScheduleCreated, now, a)
 }
 
 // same reports whether two specs mean the same, as far as their JSON tells.
@@ -130,7 +140,7 @@ func (s *Schedule) Next(events []core.Event) (*Schedule, error) {
 
 // Entity implements [core.Document].
 func (s *Schedule) Entity() (id string, version uint64) {
-	return core.Entity(KindSchedule, s.Name), s.Version
+	return core.Entity(KindSchedule, s.EntityName()), s.Version
 }
 
 // Apply makes s the schedule after e. On an error s is as it was.
@@ -149,7 +159,7 @@ func (s *Schedule) Apply(e core.Event) error {
 		if a.Spec == nil {
 			return fmt.Errorf("schedule: %s has no spec", e.Type)
 		}
-		n = Schedule{ScheduleSpec: *a.Spec, Version: n.Version, Born: n.Version, CreatedAt: e.TS, Principal: a.Principal}
+		n = Schedule{ScheduleSpec: *a.Spec, Version: n.Version, Born: n.Version, CreatedAt: e.TS, Principal: a.Principal, Qualified: a.Qualified}
 	case ScheduleUpdated:
 		if a.Spec == nil {
 			return fmt.Errorf("schedule: %s has no spec", e.Type)

@@ -63,6 +63,36 @@ type TenantPolicy struct {
 	GPUHours   jobs.Amount `json:"gpu_hours,omitempty"`   // that its jobs may hold in a week, see WeekOf; 0 means no limit
 	MaxQueued  int         `json:"max_queued,omitempty"`  // jobs that wait; more are not accepted. 0 means no limit
 	MaxStorage jobs.Amount `json:"max_storage,omitempty"` // bytes of results and output; with more, no job is accepted. 0 means no limit
+
+	// MaxDisk limits the bytes of everything that the tenant stores, as it is written; see
+	// [DiskUsage]. 0 means no limit.
+	MaxDisk jobs.Amount `json:"max_disk,omitempty"`
+	// MaxSlots limits the slots that its jobs hold at once; each member of a multi-node job
+	// holds one. 0 means no limit.
+	MaxSlots int `json:"max_slots,omitempty"`
+	// MaxPriority is the highest priority that its jobs may have, from 0 up. Nil means no limit.
+	MaxPriority *int `json:"max_priority,omitempty"`
+}
+
+// CheckPriority returns CodeForbidden if a tenant's jobs may not have a priority.
+func (p *Policy) CheckPriority(tenant string, priority int) error {
+	if most := p.Tenants[tenant].MaxPriority; most != nil && priority > *most {
+		return core.Errorf(core.CodeForbidden, "priority %d is above the limit of %d for tenant %s", priority, *most, tenant).
+			WithHint("use --priority %d or lower, or ask an operator to raise the tenant's --max-priority", *most)
+	}
+	return nil
+}
+
+func (t *TenantPolicy) validate(name string, bad plain.Report) {
+	if err := core.ValidateID("tenant", name); err != nil {
+		bad("%w", err)
+	}
+	if !(t.Weight >= 0 && t.Weight <= MaxWeight) || *t == (TenantPolicy{}) {
+		bad("tenant %s: weight is %v; it must be greater than 0 and at most %v", name, t.Weight, float64(MaxWeight))
+	}
+	if min(t.MaxRunning, t.MaxQueued, t.MaxSlots, plain.Value(t.MaxPriority)) < 0 || min(t.MaxGPUs, t.GPUHours, t.MaxStorage, t.MaxDisk) < 0 {
+		bad("tenant %s: its limits must not be negative", name)
+	}
 }
 
 // QueuePolicy is the state and the limits of one queue. 0 means no limit.
@@ -138,15 +168,7 @@ func (p *Policy) Validate() error {
 		bad("preempt_priority is %d; it must be from %d to %d", *q, jobs.MinPriority, jobs.MaxPriority)
 	}
 	for name, t := range p.Tenants {
-		if err := core.ValidateID("tenant", name); err != nil {
-			bad("%w", err)
-		}
-		if !(t.Weight >= 0 && t.Weight <= MaxWeight) || t == (TenantPolicy{}) {
-			bad("tenant %s: weight is %v; it must be greater than 0 and at most %v", name, t.Weight, float64(MaxWeight))
-		}
-		if min(t.MaxRunning, t.MaxQueued) < 0 || min(t.MaxGPUs, t.GPUHours, t.MaxStorage) < 0 {
-			bad("tenant %s: its limits must not be negative", name)
-		}
+		t.validate(name, bad)
 	}
 	for name, q := range p.Queues {
 		if err := core.ValidateID("queue", name); err != nil {
@@ -212,6 +234,9 @@ type TenantUse struct {
 	// Storage is the bytes of results and output of jobs that have ended; nil of a tenant
 	// without a limit, whose are not counted.
 	Storage *jobs.Amount `json:"storage"`
+
+	Slots int          `json:"slots,omitempty"` // that its jobs hold
+	Disk  *jobs.Amount `json:"disk,omitempty"`  // bytes that count against MaxDisk; nil of a tenant without that limit
 }
 
 // TenantInfo is a tenant: its part in the fleet, its limits, and what it has.

@@ -48,6 +48,7 @@ func (s *Server) requestAction(w *response, r *http.Request) error {
 			result.Action = info
 		} // else: it is recorded, and that is the answer
 	}
+	result.Action = shownAction(r.Context(), result.Action)
 	return answer(w, http.StatusOK, result)
 }
 
@@ -121,7 +122,7 @@ func (s *Server) getAction(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, info)
+	return answer(w, http.StatusOK, shownAction(r.Context(), info))
 }
 
 // streamAction streams the events of one action from its first, or from where
@@ -166,7 +167,7 @@ func (s *Server) setAction(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, info)
+	return answer(w, http.StatusOK, shownAction(r.Context(), info))
 }
 
 func (s *Server) listDeadLetters(w *response, r *http.Request) error {
@@ -181,6 +182,9 @@ func (s *Server) listDeadLetters(w *response, r *http.Request) error {
 	}
 	if page.Letters == nil {
 		page.Letters = []*entropy.DeadLetter{}
+	}
+	for i, d := range page.Letters {
+		page.Letters[i] = shownLetter(r.Context(), d)
 	}
 	return answer(w, http.StatusOK, page)
 }
@@ -200,7 +204,7 @@ func (s *Server) getDeadLetter(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, d)
+	return answer(w, http.StatusOK, shownLetter(r.Context(), d))
 }
 
 // deadLetterOperation returns the dead letter that the path names, and what is to be
@@ -225,6 +229,7 @@ func (s *Server) replayDeadLetter(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	result.Action = shownAction(r.Context(), result.Action)
 	return answer(w, http.StatusOK, result)
 }
 
@@ -237,5 +242,5 @@ func (s *Server) dropDeadLetter(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, http.StatusOK, d)
+	return answer(w, http.StatusOK, shownLetter(r.Context(), d))
 }

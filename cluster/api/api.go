@@ -85,6 +85,8 @@ type Config struct {
 	History func(since time.Time) entropy.History
 	// Tenants says what tenants may have, and have; nil means that nobody knows.
 	Tenants func(ctx context.Context) ([]entropy.TenantInfo, error)
+	// Disk measures and frees the disk space of tenants; nil means that nobody does.
+	Disk entropy.DiskService
 	// Waiting says why jobs do not run yet; nil means that nobody knows.
 	Waiting func(ctx context.Context) ([]entropy.Waiting, error)
 	// Console is the pages for people; nil means none.

@@ -22,6 +22,9 @@ const (
 // events when that is what the client accepts.
 func (s *Server) events(w *response, r *http.Request) error {
 	f, err := eventFilter(r)
+	if err == nil {
+		f.Entity, err = s.scheduleEntity(r.Context(), f.Entity)
+	}
 	if err == nil && f.Entity != "" && entropy.PrincipalFrom(r.Context()).Within() != "" {
 		err = s.ownEntity(r.Context(), f.Entity)
 	}

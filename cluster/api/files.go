@@ -28,7 +28,7 @@ func (s *Server) listArtifacts(w *response, r *http.Request) error {
 		return err
 	}
 	artifacts, err := which.Select(j)
-	if err != nil {
+	if err := firstOf(j.CheckFiles(), err); err != nil {
 		return err
 	}
 	list := entropy.ArtifactList{Artifacts: artifacts}

@@ -73,7 +73,7 @@ func (s *Server) getLedger(w *response, r *http.Request) error {
 	if err := firstOf(err, q.err()); err != nil {
 		return err
 	}
-	page, err := in.Ledger(r.Context(), f)
+	page, err := s.readLedger(r.Context(), in, f)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/redact"
 )
 
 // A user reaches what their tenant has. Which routes a user may use is in the table of
@@ -149,27 +150,23 @@ func (s *Server) ownTimetable(ctx context.Context, x *entropy.ScheduleSpec) erro
 // readEvents returns the events that the caller may see, as they may see them.
 func (s *Server) readEvents(ctx context.Context, f entropy.EventFilter) (entropy.EventPage, error) {
 	page, err := s.conf.Service.Events(ctx, f)
-	who := entropy.PrincipalFrom(ctx)
-	if err != nil || seesAll(who) {
+	who, reader := entropy.PrincipalFrom(ctx), s.reader(ctx)
+	if err != nil || redact.SeesAll(who) {
 		return page, err
 	}
 	from := make(map[string]uint64) // by entity: the version from which on it is the caller's
 	shown := make([]entropy.Event, 0, len(page.Events))
 	for _, e := range page.Events {
-		kind, _ := entropy.SplitEntity(e.EntityID)
-		if kind == entropy.KindSecret && !ownSecret(who, e.EntityID) {
-			continue
-		}
-		if kind == entropy.KindToken || kind == entropy.KindEnrollment || kind == entropy.KindKeyring || kind == entropy.KindAuthority {
-			continue // as the routes about them
-		}
 		if who.Within() != "" {
 			if _, known := from[e.EntityID]; !known {
 				from[e.EntityID] = s.ownFrom(ctx, e.EntityID)
 			}
 		}
-		if e.Version >= from[e.EntityID] {
-			shown = append(shown, s.shownEvent(ctx, e))
+		if e.Version < from[e.EntityID] {
+			continue
+		}
+		if e, ok := reader.Event(e); ok {
+			shown = append(shown, e)
 		}
 	}
 	page.Events = shown
@@ -183,7 +180,7 @@ func (s *Server) ownFrom(ctx context.Context, entity string) uint64 {
 		return math.MaxUint64
 	}
 	if kind, name := entropy.SplitEntity(entity); kind == entropy.KindSchedule {
-		x, err := s.conf.Service.Schedule(ctx, name, 0)
+		x, err := s.scheduleOf(ctx, name)
 		if err != nil {
 			return math.MaxUint64
 		}

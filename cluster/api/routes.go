@@ -72,7 +72,7 @@ type route struct {
 
 // routes is the whole API.
 func (s *Server) routes() []route {
-	return slices.Concat(s.serviceRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
+	return slices.Concat(s.serviceRoutes(), s.diskRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
 }
 
 // ruleRoutes are about what is done about a surprise.

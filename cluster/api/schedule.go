@@ -2,8 +2,10 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
@@ -35,9 +37,10 @@ func (s *Server) updateSchedule(w *response, r *http.Request) error {
 		return err
 	}
 	change := body.Schedule
-	if change.Name = cmp.Or(change.Name, name); change.Name != name {
+	if change.Name != "" && change.Name != name && change.Name != path.Base(name) {
 		return entropy.Errorf(entropy.CodeInvalid, "a schedule cannot be renamed").WithHint("leave out the field name")
 	}
+	change.Name = name
 	if err = checkOperation(body.Operation); err == nil && change.HasWork() {
 		err = s.ownTimetable(r.Context(), &change)
 	}
@@ -76,7 +79,58 @@ func (s *Server) listSchedules(w *response, r *http.Request) error {
 // scheduleName returns the schedule that the path names.
 func scheduleName(r *http.Request) (string, error) {
 	name := r.PathValue("name")
-	return name, entropy.ValidateID("schedule name", name)
+	return name, entropy.ValidateScheduleName(name)
+}
+
+// scheduleEntity returns the entity under which the caller's schedule of a name is recorded.
+// It returns other entities, and those of deleted schedules, unchanged.
+func (s *Server) scheduleEntity(ctx context.Context, entity string) (string, error) {
+	kind, name := entropy.SplitEntity(entity)
+	if kind != entropy.KindSchedule || entropy.ValidateScheduleName(name) != nil {
+		return entity, nil
+	}
+	x, err := s.conf.Service.Schedule(ctx, name, 0)
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeNotFound:
+		return entity, nil
+	case err != nil:
+		return "", err
+	}
+	return entropy.Entity(kind, x.EntityName()), nil
+}
+
+// scheduleOf returns the schedule whose events are recorded under a name, if the caller may see it.
+func (s *Server) scheduleOf(ctx context.Context, entityName string) (entropy.ScheduleInfo, error) {
+	x, err := s.conf.Service.Schedule(ctx, entityName, 0)
+	if entropy.ErrorCode(err) == entropy.CodeConflict { // several tenants have the name
+		var all []entropy.ScheduleInfo
+		all, err = s.conf.Service.Schedules(ctx)
+		if i := slices.IndexFunc(all, func(x entropy.ScheduleInfo) bool { return x.EntityName() == entityName }); i >= 0 {
+			x = all[i]
+		}
+	}
+	if err == nil && x.EntityName() != entityName {
+		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeNotFound, "schedule %s not found", entityName)
+	}
+	return x, err
+}
+
+// pauseSchedulesOf pauses the schedules whose job or action a removed user defined.
+func (s *Server) pauseSchedulesOf(ctx context.Context, user string) error {
+	all, err := s.conf.Service.Schedules(ctx)
+	if err != nil {
+		return err
+	}
+	principal := entropy.Principal{Role: entropy.RolePerson, Name: user}.String()
+	for i := range all {
+		if x := &all[i]; x.Author().Principal == principal && !x.Paused {
+			_, err := s.conf.Service.SetSchedule(ctx, cmp.Or(x.QualifiedName, x.Name), entropy.SchedulePause, entropy.Operation{Reason: "user " + user + " was removed"})
+			if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (s *Server) getSchedule(w *response, r *http.Request) error {

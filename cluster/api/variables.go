@@ -2,9 +2,9 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/redact"
@@ -12,11 +12,6 @@ import (
 
 // The values of a job's environment variables may be secrets. A person sees those that
 // they have set, and of others the names; an admin sees all.
-
-// seesAll reports whether the caller sees what others have set.
-func seesAll(who entropy.Principal) bool {
-	return who.Role != entropy.RolePerson || who.Level == entropy.RoleAdmin
-}
 
 // maxRetries bounds how far back it is looked who set the variables of a retried job.
 const maxRetries = 100
@@ -34,29 +29,29 @@ func (s *Server) hasSet(ctx context.Context, j *entropy.Job) bool {
 		}
 		j = old
 	}
-	by := j.Principal
-	if name, ok := strings.CutPrefix(by, entropy.KindSchedule+":"); ok {
-		x, err := s.conf.Service.Schedule(ctx, name, 0)
-		if err != nil {
-			return false
-		}
-		// An earlier job may have the variables of another author of the schedule.
-		nominal, err := time.Parse(time.RFC3339, j.Spec.Env[entropy.EnvScheduledAt])
-		if err != nil || nominal.Before(x.Author().At) {
-			return false
-		}
-		by = x.Author().Principal
+	if j.Spec.RetryOf != "" {
+		return false
 	}
-	return j.Spec.RetryOf == "" && by == entropy.PrincipalFrom(ctx).String()
+	who := entropy.PrincipalFrom(ctx).String()
+	name, scheduled := j.Spec.Labels[entropy.LabelSchedule]
+	_, timed := j.Spec.Env[entropy.EnvScheduledAt]
+	_, fired := j.Spec.Env[entropy.EnvFiredBy]
+	if !scheduled || j.Spec.Env[entropy.EnvSchedule] != name || fired || timed && j.Principal == who {
+		return j.Principal == who
+	}
+	// Earlier releases recorded the schedule, or whoever fired it, in place of its author. The
+	// job may be older than the current author's definition.
+	x, err := s.conf.Service.Schedule(ctx, j.TenantName()+"/"+name, 0)
+	return err == nil && x.Author().Principal == who && !j.CreatedAt.Before(x.Author().At)
 }
 
 // shown returns a job as the caller may see it.
 func (s *Server) shown(ctx context.Context, j *entropy.Job) *entropy.Job {
-	if j == nil || len(j.Spec.Env) == 0 || seesAll(entropy.PrincipalFrom(ctx)) || s.hasSet(ctx, j) {
+	if j == nil || len(j.Spec.Env) == 0 || redact.SeesAll(entropy.PrincipalFrom(ctx)) || s.hasSet(ctx, j) {
 		return j
 	}
 	c := *j
-	c.Spec.Env = hide(j.Spec.Env)
+	c.Spec.Env, c.SpecHash = hide(j.Spec.Env), "" // the hash would confirm a guess
 	return &c
 }
 
@@ -69,10 +64,37 @@ func (s *Server) shownAll(ctx context.Context, jobs []*entropy.Job) []*entropy.J
 }
 
 func shownSchedule(ctx context.Context, x entropy.ScheduleInfo) entropy.ScheduleInfo {
-	if who := entropy.PrincipalFrom(ctx); !seesAll(who) && x.Author().Principal != who.String() {
+	if who := entropy.PrincipalFrom(ctx); !redact.SeesAll(who) && x.Author().Principal != who.String() {
 		x.Job.Env = hide(x.Job.Env)
+		x.Action, _ = redact.Requests(x.Action)
 	}
 	return x
+}
+
+// shownAction returns an action as the caller may see it.
+func shownAction(ctx context.Context, x entropy.ActionInfo) entropy.ActionInfo {
+	if who := entropy.PrincipalFrom(ctx); !redact.SeesAll(who) && !wroteAction(who, &x.Action) {
+		x.Action = *redact.Action(&x.Action)
+	}
+	return x
+}
+
+// wroteAction reports whether a caller wrote an action's arguments. Whoever replays a dead
+// letter or fires a schedule is the principal of a request that somebody else wrote; such a
+// request names its cause or its schedule.
+func wroteAction(who entropy.Principal, a *entropy.Action) bool {
+	var e entropy.Event
+	return a.Principal == who.String() && a.CausationID == "" && json.Unmarshal(a.Request, &e) == nil && e.Source.NS["schedule"] == ""
+}
+
+// shownLetter returns a dead letter as the caller may see it.
+func shownLetter(ctx context.Context, d *entropy.DeadLetter) *entropy.DeadLetter {
+	if d == nil || redact.SeesAll(entropy.PrincipalFrom(ctx)) {
+		return d
+	}
+	c := *d
+	c.Raw = redact.Message(d.Raw)
+	return &c
 }
 
 func hide(env map[string]string) map[string]string {
@@ -86,28 +108,64 @@ func hide(env map[string]string) map[string]string {
 	return masked
 }
 
-// shownEvent returns an event as the caller may see it.
-func (s *Server) shownEvent(ctx context.Context, e entropy.Event) entropy.Event {
+// reader returns the caller as a reader of events.
+func (s *Server) reader(ctx context.Context) redact.Reader {
 	who := entropy.PrincipalFrom(ctx)
-	var masked []byte
-	switch kind, id := entropy.SplitEntity(e.EntityID); kind {
-	case entropy.KindJob, entropy.KindArray:
-		if masked = redact.Mask(e.Attrs, "spec.env"); string(masked) != string(e.Attrs) {
-			if j, err := s.conf.Service.Job(ctx, entropy.JobID(id)); err == nil && s.hasSet(ctx, j) {
-				return e
-			}
+	return redact.Reader{Principal: who, Wrote: func(e *entropy.Event) bool {
+		switch kind, id := entropy.SplitEntity(e.EntityID); kind {
+		case entropy.KindJob, entropy.KindArray:
+			j, err := s.conf.Service.Job(ctx, entropy.JobID(id))
+			return err == nil && !e.TS.Before(j.CreatedAt) && s.hasSet(ctx, j) // a pruned job may have had the ID
+		case entropy.KindSchedule:
+			x, err := s.scheduleOf(ctx, id)
+			return err == nil && x.Author().Principal == who.String() && e.Version >= x.Author().Version
+		case entropy.KindAction:
+			x, err := s.conf.Service.Action(ctx, entropy.ActionID(id))
+			return err == nil && !e.TS.Before(x.CreatedAt) && wroteAction(who, &x.Action)
 		}
-	case entropy.KindSchedule:
-		if masked = redact.Mask(e.Attrs, "spec.job.env"); string(masked) != string(e.Attrs) {
-			if x, err := s.conf.Service.Schedule(ctx, id, 0); err == nil && x.Author().Principal == who.String() && e.Version >= x.Author().Version {
-				return e
-			}
-		}
-	default:
-		return e
+		return false
+	}}
+}
+
+// readLedger returns a page of the ledger as the caller may see it. It is short only at the
+// ledger's end, however many events are withheld.
+func (s *Server) readLedger(ctx context.Context, in entropy.IngestService, f entropy.LedgerFilter) (entropy.LedgerPage, error) {
+	reader := s.reader(ctx)
+	page, err := in.Ledger(ctx, f)
+	if err != nil || redact.SeesAll(reader.Principal) {
+		return page, err
 	}
-	e.Attrs = masked
-	return e
+	shown := entropy.LedgerPage{Entries: []entropy.LedgerEntry{}, Next: page.Next}
+	for want := len(page.Entries); len(page.Entries) > 0; {
+		for _, entry := range page.Entries {
+			if shownEntry(reader, &entry) {
+				shown.Entries = append(shown.Entries, entry)
+			}
+		}
+		if shown.Next = page.Next; len(shown.Entries) == want {
+			break
+		}
+		f.After, f.Limit = page.Next, want-len(shown.Entries)
+		if page, err = in.Ledger(ctx, f); err != nil {
+			return entropy.LedgerPage{}, err
+		}
+	}
+	return shown, nil
+}
+
+// shownEntry redacts an entry of the ledger, and reports whether the reader may see it.
+func shownEntry(reader redact.Reader, entry *entropy.LedgerEntry) bool {
+	if entry.Origin != entropy.OriginJournal {
+		return true
+	}
+	var e entropy.Event
+	if json.Unmarshal(entry.Event, &e) != nil {
+		return false
+	}
+	e, ok := reader.Event(e)
+	text, err := json.Marshal(&e)
+	entry.Event = text
+	return ok && err == nil
 }
 
 // noneHidden refuses a spec that was copied from what is not shown.

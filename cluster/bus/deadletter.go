@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
+	"github.com/entropy-fabric/entropy/internal/redact"
 )
 
 // DeadLetter is a message that was given up, as it came, and why.
@@ -52,6 +53,7 @@ func (b *Bus) bury(ctx context.Context, consumer string, m Message, reason strin
 // A message as large as the server takes
 // does not fit in one with its reason: its bytes are cut, and the reason says so.
 func (b *Bus) PublishDeadLetter(ctx context.Context, d DeadLetter) error {
+	d.Data = redact.Message(d.Data) // every viewer can read the subject
 	if room := int(b.nc.MaxPayload())/4*3 - 8<<10; len(d.Data) > room {
 		d.Reason += fmt.Sprintf(" (of its %d bytes the first %d are kept)", len(d.Data), room)
 		d.Data = d.Data[:room]

@@ -180,7 +180,7 @@ func (s *Sink) sort(e *entropy.Event, batches map[string][]Message) error {
 // without its attrs.
 func (s *Sink) message(e *entropy.Event, pos entropy.Position) (Message, error) {
 	fact := *e
-	fact.Attrs = exported(e)
+	fact.Attrs = redact.Attrs(e)
 	data, err := fact.Encode()
 	if err != nil {
 		return Message{}, fmt.Errorf("encode event %s: %w", e.ID, err)
@@ -277,7 +277,7 @@ func (s *Sink) Reset(ctx context.Context) error {
 // eventSubject is where every event goes.
 func eventSubject(e *entropy.Event) string {
 	kind, _ := entropy.SplitEntity(e.EntityID)
-	if _, known := exports[kind]; !known && !entityKind.MatchString(kind) {
+	if !redact.Known(kind) && !entityKind.MatchString(kind) {
 		kind = "other"
 	}
 	return subjectEvents + "." + kind

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/redact"
 )
 
 // AskerFunc returns the name of the producer that asked for an action; "" when nobody
@@ -137,7 +138,7 @@ func (s *Sink) tell(events []entropy.Event) {
 			last = "result"
 		}
 		fact := *e
-		fact.Attrs = exported(e)
+		fact.Attrs = redact.Attrs(e)
 		data, err := json.Marshal(&fact)
 		if err == nil {
 			err = s.bus.Tell(SubjectTold+"."+name+"."+last, data)

@@ -118,7 +118,7 @@ func (s *Store) RemoveOld(sum string, unlessSince time.Time) (bool, error) {
 }
 
 // touchAfter is how old the mark may be that somebody asked for content.
-const touchAfter = time.Hour
+const touchAfter = 10 * time.Second
 
 // touch notes that somebody asked for content and was told that it is there.
 func touch(path string, info os.FileInfo) {

@@ -120,7 +120,7 @@ func tail(typ string) string { return typ[strings.LastIndexByte(typ, '.')+1:] }
 var unordered = map[string]bool{
 	entropy.JobHeld: true, entropy.JobUnheld: true, entropy.JobReprioritized: true, entropy.JobCancelRequested: true, entropy.JobPreemptRequested: true,
 	entropy.JobCheckpointed: true, entropy.JobCheckpointRefused: true, entropy.JobEvidence: true, entropy.JobUnblocked: true, entropy.JobLateFailure: true,
-	entropy.JobRefunded: true,
+	entropy.JobRefunded: true, entropy.JobFilesDeleted: true,
 }
 
 func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []analyzer.Observation {

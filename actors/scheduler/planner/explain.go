@@ -63,8 +63,8 @@ func (p *Planner) Explain(id entropy.JobID, now time.Time) (hurdles []entropy.Hu
 	if len(x.hurdles) == 0 {
 		x.turn()
 	}
-	most := x.g.tenant.policy.MaxGPUs
-	return x.hurdles, most > 0 && x.g.gpus > most
+	most := &x.g.tenant.policy
+	return x.hurdles, most.MaxGPUs > 0 && x.g.gpus > most.MaxGPUs || most.MaxSlots > 0 && x.g.fewest() > most.MaxSlots
 }
 
 type explainer struct {
@@ -267,6 +267,9 @@ func (x *explainer) policies() {
 	if most := t.policy.MaxRunning; most > 0 && t.running >= most {
 		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, t.running+1), "its tenant %s has reached its limit of %s running at once", t.name, count(t.running, "job"))
 	}
+	if most, need := t.policy.MaxSlots, x.g.fewest(); most > 0 && t.slots+need > most {
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-slots %d", t.name, t.slots+need), "its tenant %s is using %d of its limit of %s, and this job needs %d", t.name, t.slots, count(most, "slot"), need)
+	}
 	if most := t.policy.MaxGPUs; most > 0 && x.g.gpus > 0 && t.gpus+x.g.gpus > most {
 		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-gpus %s", t.name, t.gpus+x.g.gpus), "its tenant %s is using %s of its limit of %s GPUs, and this job requests %s",
 			t.name, t.gpus, most, x.g.gpus)
@@ -359,6 +362,9 @@ func (x *explainer) prioritize() string {
 		if g.jobs.Len() > 0 && g.jobs.first().before(x.e) {
 			needed = max(needed, level+(x.e.key-g.jobs.first().key)/step+1)
 		}
+	}
+	if most := x.g.tenant.policy.MaxPriority; most != nil {
+		needed = min(needed, int64(*most))
 	}
 	if needed = min(needed, entropy.MaxPriority); needed <= level {
 		return ""

@@ -438,7 +438,7 @@ func (p *Planner) lets(g *group, members int) bool {
 	if members > g.fewest() {
 		gpus = g.gpusOf(members)
 	}
-	return g.queue.open() && g.tenant.open(gpus, p.now) && p.passes(g.priority, members)
+	return g.queue.open() && g.tenant.open(members, gpus, p.now) && p.passes(g.priority, members)
 }
 
 func (p *Planner) choose(n *node, e entry, alternative int, now time.Time) Choice {

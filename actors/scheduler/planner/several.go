@@ -271,5 +271,5 @@ func (p *Planner) letsGrow(l *lease, own []*lease) bool {
 	for _, o := range own {
 		tenant.gpus -= o.gpuAmount
 	}
-	return queue.open() && tenant.open(l.group.gpusOf(len(own)+1), p.now) && p.passes(l.priority, 1)
+	return queue.open() && tenant.open(1, l.group.gpusOf(len(own)+1), p.now) && p.passes(l.priority, 1)
 }

@@ -262,3 +262,25 @@ func TestSeveralAfterClockStep(t *testing.T) {
 		t.Errorf("it started after %s, %t", at.Sub(asked), ok)
 	}
 }
+
+// Each member of a job counts against its tenant's slots.
+func TestSeveralWithinTenantSlots(t *testing.T) {
+	l := newLab(t, entropy.Policy{Tenants: map[string]entropy.TenantPolicy{entropy.DefaultTenant: {MaxSlots: 3}}})
+	l.hosts(6, 1)
+	l.submit("elastic", time.Hour, onHosts(6, 2))
+	l.run(l.now.Add(time.Minute))
+	if n := len(l.jobs["elastic"].Members()); n != 3 {
+		t.Fatalf("it runs on %d hosts", n)
+	}
+	l.submit("one", time.Minute, entropy.JobSpec{})
+	l.submit("six", time.Hour, onHosts(6, 0))
+	l.run(l.now.Add(time.Minute))
+	if _, ok := l.started["one"]; ok {
+		t.Error("a job has started beyond the limit")
+	}
+	l.run(l.now.Add(2 * time.Hour))
+	why, never := l.p.Explain("six", l.now)
+	if _, ok := l.started["one"]; !ok || !never || why[0].Code != TenantLimit {
+		t.Errorf("started: %v; the job for six hosts: %+v, never %t", l.started, why, never)
+	}
+}

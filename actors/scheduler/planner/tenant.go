@@ -25,6 +25,7 @@ type tenant struct {
 	queued int
 
 	running int
+	slots   int            // one for each member of its running jobs
 	gpus    entropy.Amount // that its leases hold
 
 	hours hours // of GPUs, in this week
@@ -72,15 +73,18 @@ func (t *tenant) wake(p *Planner) {
 }
 
 // open reports whether the tenant's limits let one more job start at now that may hold so
-// much of GPUs.
-func (t *tenant) open(gpus entropy.Amount, now float64) bool {
-	return (t.policy.MaxRunning == 0 || t.running < t.policy.MaxRunning) &&
+// many slots and GPUs.
+func (t *tenant) open(slots int, gpus entropy.Amount, now float64) bool {
+	return (t.policy.MaxRunning == 0 || t.running < t.policy.MaxRunning) && (t.policy.MaxSlots == 0 || t.slots+slots <= t.policy.MaxSlots) &&
 		(gpus == 0 || (t.policy.MaxGPUs == 0 || t.gpus+gpus <= t.policy.MaxGPUs) && !t.hours.spent(t.policy.GPUHours, now))
 }
 
-func (t *tenant) limited() bool { return t.policy.MaxRunning > 0 || t.policy.MaxGPUs > 0 }
+func (t *tenant) limited() bool {
+	return t.policy.MaxRunning > 0 || t.policy.MaxSlots > 0 || t.policy.MaxGPUs > 0
+}
 
 func (t *tenant) charge(l *lease, start float64) {
+	t.slots++
 	t.gpus += l.gpuAmount
 	t.hours.begin(l.gpuAmount, start)
 	t.units += l.units
@@ -89,6 +93,7 @@ func (t *tenant) charge(l *lease, start float64) {
 
 // settle ends the charge of a lease: what it has used stays, unless it never was.
 func (t *tenant) settle(l *lease, start, now float64, used bool) {
+	t.slots--
 	t.gpus -= l.gpuAmount
 	t.hours.end(l.gpuAmount, start, now, used)
 	t.units -= l.units

@@ -1,6 +1,7 @@
 package clickhouse
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/redact"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -46,8 +48,23 @@ func values(id string, base uint64, r *ledger.Row) []any {
 	if a == nil {
 		a = new(ledger.ActionMark)
 	}
-	return []any{base + r.Row, id, e.ID, ledger.Within(e.TS), r.ReceivedAt, e.Type, e.EntityID, e.CorrelationID, e.IdempotencyKey, r.Origin, e.Source.System, m.Tenant, tags, string(r.Event),
+	return []any{base + r.Row, id, e.ID, ledger.Within(e.TS), r.ReceivedAt, e.Type, e.EntityID, e.CorrelationID, e.IdempotencyKey, r.Origin, e.Source.System, m.Tenant, tags, body(r, e),
 		m.Entity, m.Step, prev, time.Unix(m.Hour*3600, 0).UTC(), int8(m.Bucket), latency, a.ID, a.Command, string(a.State), flag(a.Terminal), int8(a.Rank), a.Reason, a.Kind, flag(a.DryRun), triggered}
+}
+
+// body returns the event as it is stored. ClickHouse has its own users, so an event of the
+// journal is redacted as on the bus.
+func body(r *ledger.Row, e entropy.Event) string {
+	if r.Origin != entropy.OriginJournal {
+		return string(r.Event)
+	}
+	attrs := redact.Attrs(&e)
+	if bytes.Equal(attrs, e.Attrs) {
+		return string(r.Event)
+	}
+	e.Attrs = attrs
+	text, _ := json.Marshal(&e) // it was decoded from JSON
+	return string(text)
 }
 
 func flag(b bool) uint8 {

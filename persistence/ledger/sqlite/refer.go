@@ -27,7 +27,7 @@ type Facts interface {
 }
 
 // Origin is that of the journal's events.
-const Origin = "journal"
+const Origin = entropy.OriginJournal
 
 // jobTypes begins the types of the events that are referred to.
 const jobTypes = entropy.KindJob + "."

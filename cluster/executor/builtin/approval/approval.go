@@ -25,6 +25,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
+	"github.com/entropy-fabric/entropy/internal/redact"
 )
 
 // Config says who is asked, and who may answer.
@@ -152,7 +153,7 @@ func (a *Asker) ask(ctx context.Context, id entropy.ActionID) error {
 		if x.State != entropy.ActionAwaiting || !a.now().Before(x.Deadline) || a.asked[string(id)+"\n"+name] {
 			continue
 		}
-		err := a.send(ctx, &x.Action, name)
+		err := a.send(ctx, redact.Action(&x.Action), name)
 		if f := executor.FailureOf(err); err != nil && !f.Final {
 			errs = append(errs, err)
 			continue
@@ -163,8 +164,6 @@ func (a *Asker) ask(ctx context.Context, id entropy.ActionID) error {
 	}
 	return errors.Join(errs...)
 }
-
-const maxArgs = 1000 // bytes of the arguments that are shown
 
 // send asks one target.
 func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) error {
@@ -181,7 +180,7 @@ func (a *Asker) send(ctx context.Context, x *entropy.Action, target string) erro
 		link := func(verb entropy.ActionVerb) string {
 			return fmt.Sprintf("%s/v1/approvals/%s/%s/%s?key=%s", strings.TrimSuffix(a.conf.URL, "/"), url.PathEscape(target), x.ID, verb, a.sign(x.ID, target))
 		}
-		args["fields"] = map[string]any{"command": x.Spec.Command, "args": x.Spec.Args, "dry_run": x.Spec.DryRun, "asked_by": who, "deadline": until,
+		args["fields"] = map[string]any{"command": x.Spec.Command, "args": x.Spec.Args, "on_failure": x.Spec.OnFailure, "dry_run": x.Spec.DryRun, "asked_by": who, "deadline": until,
 			"approve": link(entropy.ActionApprove), "reject": link(entropy.ActionReject)}
 	} else {
 		args["blocks"] = blocks(x, what, until, who)

@@ -30,12 +30,39 @@ func blocks(x *entropy.Action, what, until, who string) []any {
 	button := func(verb entropy.ActionVerb, label, style string) map[string]any {
 		return map[string]any{"type": "button", "action_id": string(verb), "value": string(x.ID), "style": style, "text": text("plain_text", label)}
 	}
-	body := fmt.Sprintf("*%s* waits for approval until %s.\n%s asked for it.", notify.Escape(what), until, notify.Escape(who))
-	if args := string(x.Spec.Args); args != "" {
-		body += "\n```" + notify.Escape(strings.ToValidUTF8(args[:min(len(args), maxArgs)], "")) + "```"
+	section := func(s string) any { return map[string]any{"type": "section", "text": text("mrkdwn", s)} }
+	all := []any{section(fmt.Sprintf("*%s* waits for approval until %s.\n%s asked for it.", literal(what), until, literal(who)))}
+	buttons := []any{button(entropy.ActionApprove, "Approve", "primary"), button(entropy.ActionReject, "Reject", "danger")}
+	switch shown := details(&x.Spec); {
+	case len(shown) > maxSection:
+		// Nobody should approve what they cannot see.
+		all = append(all, section(fmt.Sprintf("The arguments are too long to show here. Read them with `entropy actions show %[1]s`, then run `entropy actions approve %[1]s`.", x.ID)))
+		buttons = buttons[1:]
+	case shown != "":
+		all = append(all, section(shown))
 	}
-	return []any{map[string]any{"type": "section", "text": text("mrkdwn", body)},
-		map[string]any{"type": "actions", "elements": []any{button(entropy.ActionApprove, "Approve", "primary"), button(entropy.ActionReject, "Reject", "danger")}}}
+	return append(all, map[string]any{"type": "actions", "elements": buttons})
+}
+
+// maxSection is Slack's limit for the text of a section, in characters.
+const maxSection = 3000
+
+// details returns the arguments of an action and its compensation, as code blocks.
+func details(spec *entropy.ActionSpec) (shown string) {
+	if len(spec.Args) > 0 {
+		shown = "```" + literal(string(spec.Args)) + "```"
+	}
+	if spec.OnFailure != nil {
+		text, _ := json.Marshal(spec.OnFailure) // it was decoded from JSON
+		shown += "\nIf it fails:\n```" + literal(string(text)) + "```"
+	}
+	return shown
+}
+
+// literal escapes a requester's text for Slack. Slack has no escape for a backtick, which would
+// end a code block, so it is written as in JSON.
+func literal(s string) string {
+	return notify.Escape(strings.NewReplacer("`", `\u0060`, "\n", `\n`).Replace(s))
 }
 
 // signed reports whether Slack has sent a request just now.

@@ -1,8 +1,10 @@
 package authcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,8 +24,9 @@ every few years, or if ca.key has leaked. It needs no downtime and no restart.
 
   start    Create the next CA. ca.pem in the data directory now contains both CAs.
            Update every copy of it, such as those of browsers, curl and NATS clients.
+           Issue again every certificate that came from entropy ca issue.
   finish   Switch to the next CA and destroy the old key. Live workers pick up the
-           new CA within one heartbeat.
+           new CA within one heartbeat. Certificates issued before start stop working.
 
 Wait between the two steps until the copies are updated; if there are none, run both at
 once. Without an argument, the command shows the state of the rotation.
@@ -64,8 +67,36 @@ func caRotateCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.One(state, func() error { return printAuthority(a, state) })
+		if err := a.One(state, func() error { return printAuthority(a, state) }); err != nil || len(args) == 0 {
+			return err
+		}
+		return noteCertificates(ctx, a, state.Next != "")
 	})
+}
+
+// noteCertificates names the holders of client certificates. The CLI and workers renew theirs, but
+// a program that was given files cannot.
+func noteCertificates(ctx context.Context, a *cli.App, started bool) error {
+	service, err := connectTokens(a)
+	if err != nil {
+		return err
+	}
+	tokens, err := service.Tokens(ctx)
+	var holders []string
+	for i := range tokens {
+		if t := &tokens[i]; t.Certificates > 0 && t.State == entropy.TokenActive {
+			holders = append(holders, cli.Printable(cmp.Or(t.Name, "token "+t.ID)))
+		}
+	}
+	if len(holders) == 0 {
+		return err
+	}
+	when := "no longer work"
+	if started {
+		when = "stop working when the rotation finishes"
+	}
+	a.Notef("warning: certificate files that ca issue wrote before this rotation started %s, and must be issued again. These have client certificates: %s", when, strings.Join(holders, ", "))
+	return nil
 }
 
 func printAuthority(a *cli.App, s entropy.AuthorityState) error {

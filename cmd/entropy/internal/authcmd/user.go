@@ -3,6 +3,7 @@ package authcmd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -175,7 +176,8 @@ func userSetCommand(a *cli.App) *cobra.Command {
 }
 
 func userRemoveCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "rm NAME", Short: "Remove a user; their jobs keep running", Args: cli.Argument(1, 1, "a name")}
+	c := &cobra.Command{Use: "rm NAME", Short: "Remove a user and pause their schedules",
+		Long: "Remove a user and pause their schedules. Their jobs and actions continue, and are listed.", Args: cli.Argument(1, 1, "a name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		p, err := known(ctx, a, args[0])
 		if err != nil {
@@ -188,6 +190,12 @@ func userRemoveCommand(a *cli.App) *cobra.Command {
 		if p, err = service.RevokeToken(ctx, p.ID); err != nil {
 			return err
 		}
-		return a.One(p, func() error { return a.Printf("%s  %s\n", cli.Printable(p.Name), p.State) })
+		if err := a.One(p, func() error { return a.Printf("%s  %s\n", cli.Printable(p.Name), p.State) }); err != nil {
+			return err
+		}
+		if err := noteRemains(ctx, a, p.Name); err != nil {
+			return fmt.Errorf("the user was removed, but their remaining work cannot be listed: %w", err)
+		}
+		return nil
 	})
 }

@@ -13,7 +13,7 @@ func Commands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
 		statusCommand(a), topCommand(a), workersCommand(a), membersCommand(a), netCommand(a),
 		queueCommand(a), tenantCommand(a), policyCommand(a),
-		retentionCommand(a), pruneCommand(a),
+		retentionCommand(a), pruneCommand(a), filesCommand(a),
 	}
 }
 

@@ -41,15 +41,23 @@ func tenantListCommand(a *cli.App) *cobra.Command {
 
 func tenantTable(all []entropy.TenantInfo) *cli.Table {
 	t := new(cli.Table)
-	t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE")
+	t.Row("TENANT", "WEIGHT", "RUNNING", "QUEUED", "GPUS", "GPU HOURS", "STORAGE", "DISK", "SLOTS", "MAX PRIORITY")
 	for i := range all {
 		x := &all[i]
 		stored := "-"
 		if x.Use.Storage != nil {
 			stored = of(cli.Size(int64(*x.Use.Storage/entropy.Unit)), cli.Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
 		}
+		disk, priority := "-", "-"
+		if x.Use.Disk != nil {
+			disk = of(cli.Size(int64(*x.Use.Disk/entropy.Unit)), cli.Size(int64(x.MaxDisk/entropy.Unit)), true)
+		}
+		if x.MaxPriority != nil {
+			priority = strconv.Itoa(*x.MaxPriority)
+		}
 		t.Row(cli.Printable(x.Name), cli.Float(cmp.Or(x.Weight, 1)), of(strconv.Itoa(x.Use.Running), strconv.Itoa(x.MaxRunning), x.MaxRunning > 0), of(strconv.Itoa(x.Use.Queued), strconv.Itoa(x.MaxQueued), x.MaxQueued > 0),
-			of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored)
+			of(x.Use.GPUs.String(), x.MaxGPUs.String(), x.MaxGPUs > 0), of(x.Use.GPUHours.String(), x.GPUHours.String(), x.GPUHours > 0), stored,
+			disk, of(strconv.Itoa(x.Use.Slots), strconv.Itoa(x.MaxSlots), x.MaxSlots > 0), priority)
 	}
 	return t
 }
@@ -124,8 +132,8 @@ func tenants(ctx context.Context, service entropy.Service) ([]entropy.TenantInfo
 
 func tenantSetCommand(a *cli.App) *cobra.Command {
 	var w float64
-	var running, queued int
-	var gpus, hours, storage string
+	var running, queued, slots, priority int
+	var gpus, hours, storage, disk string
 	c := &cobra.Command{Use: "set NAME", Short: "Set a tenant's weight and quotas", Long: "Set a tenant's weight and quotas. Settings that you omit are unchanged.", Args: cli.Argument(1, 1, "a tenant's name"),
 		Example: "  entropy tenant set physics --weight 3\n  entropy tenant set alice --max-running 20 --max-gpus 4 --gpu-hours 200"}
 	s := c.Flags()
@@ -135,6 +143,9 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 	s.StringVar(&gpus, "max-gpus", "0", "let its jobs use at most `N` GPUs at once; 0 means no limit")
 	s.StringVar(&hours, "gpu-hours", "0", "allow `N` GPU hours per week (Monday to Sunday, UTC), after which its GPU jobs wait; 0 means no limit")
 	s.StringVar(&storage, "max-storage", "0", "reject new jobs once its artifacts and output exceed this `SIZE`, as in 500G; 0 means no limit")
+	s.StringVar(&disk, "max-disk", "0", "refuse writes once everything that it stores would exceed this `SIZE`, as in 500G; 0 means no limit")
+	s.IntVar(&slots, "max-slots", 0, "let its jobs hold at most `N` slots, counting each node of a multi-node job; 0 means no limit")
+	s.IntVar(&priority, "max-priority", entropy.MaxPriority, "reject its jobs above priority `N`; the highest priority means no limit")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.NFlag() == 0 {
 			return cli.Usagef("no setting was given").WithHint("set a weight or a quota, as in entropy tenant set %s --max-gpus 4", args[0])
@@ -143,7 +154,7 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 			return cli.Usagef("--weight must be greater than 0, not %v", w).WithHint("write a number, as in --weight 0.5")
 		}
 		amounts := map[string]entropy.Amount{}
-		for name, text := range map[string]string{"max-gpus": gpus, "gpu-hours": hours, "max-storage": storage} {
+		for name, text := range map[string]string{"max-gpus": gpus, "gpu-hours": hours, "max-storage": storage, "max-disk": disk} {
 			n, err := entropy.ParseAmount(text)
 			if err != nil {
 				return cli.Usagef("--%s: %s", name, entropy.AsError(err).Message).WithHint("write a number, as in --%s 4", name)
@@ -159,6 +170,10 @@ func tenantSetCommand(a *cli.App) *cobra.Command {
 			change(s.Changed("max-gpus"), &t.MaxGPUs, amounts["max-gpus"])
 			change(s.Changed("gpu-hours"), &t.GPUHours, amounts["gpu-hours"])
 			change(s.Changed("max-storage"), &t.MaxStorage, amounts["max-storage"])
+			change(s.Changed("max-disk"), &t.MaxDisk, amounts["max-disk"])
+			change(s.Changed("max-slots"), &t.MaxSlots, slots)
+			change(s.Changed("max-priority"), &t.MaxPriority, &priority)
+			change(s.Changed("max-priority") && priority >= entropy.MaxPriority, &t.MaxPriority, nil)
 			p.Tenants = maps.Clone(p.Tenants)
 			if p.Tenants == nil {
 				p.Tenants = make(map[string]entropy.TenantPolicy)
@@ -192,5 +207,10 @@ func tenantWords(t entropy.TenantPolicy) string {
 	add(t.MaxGPUs > 0, "uses at most "+t.MaxGPUs.String()+" GPUs")
 	add(t.GPUHours > 0, "uses at most "+t.GPUHours.String()+" GPU hours per week")
 	add(t.MaxStorage > 0, "stores at most "+cli.Size(int64(t.MaxStorage/entropy.Unit)))
+	add(t.MaxDisk > 0, "uses at most "+cli.Size(int64(t.MaxDisk/entropy.Unit))+" of disk")
+	add(t.MaxSlots > 0, "holds at most "+strconv.Itoa(t.MaxSlots)+" slots")
+	if t.MaxPriority != nil {
+		add(true, "priority at most "+strconv.Itoa(*t.MaxPriority))
+	}
 	return strings.Join(words, ", ")
 }

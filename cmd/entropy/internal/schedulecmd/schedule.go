@@ -2,6 +2,7 @@
 package schedulecmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -162,7 +163,7 @@ func scheduleListCommand(a *cli.App) *cobra.Command {
 				if len(s.Next) > 0 {
 					next = s.Next[0].Format(time.RFC3339)
 				}
-				t.Row(s.Name, s.Cron, zoneOf(s), scheduleState(&s.Schedule), next, strconv.Itoa(int(s.Fired)), strconv.Itoa(int(s.Skipped)), cli.Dash(string(s.LastJob)), lastEndOf(s))
+				t.Row(cmp.Or(s.QualifiedName, s.Name), s.Cron, zoneOf(s), scheduleState(&s.Schedule), next, strconv.Itoa(int(s.Fired)), strconv.Itoa(int(s.Skipped)), cli.Dash(string(s.LastJob)), lastEndOf(s))
 			}
 			return t
 		})
@@ -204,7 +205,7 @@ func scheduleShowCommand(a *cli.App) *cobra.Command {
 
 // schedule asks for one schedule and its next times.
 func schedule(ctx context.Context, a *cli.App, name string, next int) (entropy.ScheduleInfo, error) {
-	if err := entropy.ValidateID("schedule name", name); err != nil {
+	if err := entropy.ValidateScheduleName(name); err != nil {
 		return entropy.ScheduleInfo{}, err
 	}
 	service, err := a.Connect()
@@ -217,6 +218,7 @@ func schedule(ctx context.Context, a *cli.App, name string, next int) (entropy.S
 func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 	t := new(cli.Table)
 	t.Row("Name", s.Name)
+	t.Row("Tenant", s.Tenant())
 	t.Row("State", scheduleState(&s.Schedule))
 	t.Row("Cron", s.Cron+" in "+zoneOf(s))
 	catchUp := string(s.CatchUp)
@@ -295,7 +297,7 @@ func scheduleNextCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if info.Paused {
-			a.Notef("%s is paused; to resume it: entropy schedule resume %s", info.Name, info.Name)
+			a.Notef("%s is paused; to resume it: entropy schedule resume %s", info.Name, args[0])
 		}
 		zone := time.UTC
 		if t, err := info.Timetable(); err == nil {
@@ -320,7 +322,7 @@ func scheduleModeCommand(a *cli.App, use, short string, mode entropy.ScheduleMod
 	c := &cobra.Command{Use: use, Short: short, Args: cli.Argument(1, 1, "a schedule name")}
 	c.Flags().StringVar(&reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateID("schedule name", args[0]); err != nil {
+		if err := entropy.ValidateScheduleName(args[0]); err != nil {
 			return err
 		}
 		service, err := a.Connect()
@@ -350,7 +352,7 @@ func scheduleFireCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "fire NAME", Short: "Run a schedule's job now and print its ID", Args: cli.Argument(1, 1, "a schedule name")}
 	c.Flags().StringVar(&reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		if err := entropy.ValidateID("schedule name", args[0]); err != nil {
+		if err := entropy.ValidateScheduleName(args[0]); err != nil {
 			return err
 		}
 		service, err := a.Connect()

@@ -75,7 +75,7 @@ func changeJob(ctx context.Context, a *cli.App, job *jobcmd.Template, change *en
 }
 
 func update(ctx context.Context, a *cli.App, change entropy.ScheduleSpec, op entropy.Operation) error {
-	if err := entropy.ValidateID("schedule name", change.Name); err != nil {
+	if err := entropy.ValidateScheduleName(change.Name); err != nil {
 		return err
 	}
 	service, err := a.Connect()

@@ -161,7 +161,7 @@ func (c *contentReport) look(store *artifact.Store, j *entropy.Job, files []entr
 	for _, f := range files {
 		switch {
 		case store.Has(f.SHA256):
-		case j.FinishedAt != nil && !j.FinishedAt.After(c.goneBefore.Add(time.Millisecond)): // the journal's index has whole ones
+		case j.FilesDeletedAt != nil, j.FinishedAt != nil && !j.FinishedAt.After(c.goneBefore.Add(time.Millisecond)): // the journal's index has whole ones
 			c.Removed++
 		default:
 			c.Missing = append(c.Missing, string(j.ID)+"/"+f.Name)

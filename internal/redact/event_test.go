@@ -1,4 +1,4 @@
-package bus
+package redact
 
 import (
 	"encoding/json"
@@ -114,7 +114,7 @@ func TestNoSecretIsPublished(t *testing.T) {
 			attrs, err := json.Marshal(v.Addr().Interface())
 			must(t, err)
 			e := entropy.Event{EntityID: entropy.Entity(kind, "x"), Attrs: attrs}
-			out := string(exported(&e))
+			out := string(Attrs(&e))
 			if strings.Contains(out, canary) {
 				t.Errorf("%s %T is published as %s", kind, typ, out)
 			}
@@ -140,7 +140,7 @@ func TestExportedKeepsTheRest(t *testing.T) {
 		`{"spec":null}`:                        {"job:1", `{"spec":null}`},
 		`{"spec":{"\u0065nv":{"A":"secret"}}}`: {"job:1", `{"spec":{"env":{"A":"(hidden)"}}}`},
 	} {
-		if got := string(exported(&entropy.Event{EntityID: want.entity, Attrs: json.RawMessage(in)})); got != want.out {
+		if got := string(Attrs(&entropy.Event{EntityID: want.entity, Attrs: json.RawMessage(in)})); got != want.out {
 			t.Errorf("%s becomes %s, want %s", in, got, want.out)
 		}
 	}
@@ -176,6 +176,44 @@ func TestEveryKindHasARule(t *testing.T) {
 	for kind := range attrsOf {
 		if _, ok := exports[kind]; !ok {
 			t.Errorf("%s has attrs and no rule", kind)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRequestsHideVariablesInEverySpelling(t *testing.T) {
+	for _, request := range []string{
+		`{"command":"submit_job","args":{"spec":{"name":"plain","env":{"A":"CANARY"}}}}`,
+		`{"Command":"submit_job","ARGS":{"Spec":{"name":"plain","ENV":{"A":"CANARY"}}}}`,
+		`{"command":"submit\u005fjob","args":{"spec":{"name":"plain","\u0065nv":{"A":"CANARY"}}}}`,
+		`{"command":"submit_job","args":{"spec":{"name":"plain","env":["A=CANARY"]}}}`,
+		`{"command":"plain","on_failure":{"command":"submit_job","args":{"spec":{"env":{"A":"CANARY"}}}}}`,
+		`{"command":"for_each","args":{"entities":["plain"],"action":{"command":"submit_job","args":{"spec":{"env":{"A":"CANARY"}}}}}}`,
+	} {
+		envelope := `{"attrs":` + request + `}`
+		letter, err := json.Marshal(entropy.DeadLetter{Raw: []byte(envelope)})
+		must(t, err)
+		var shown struct{ Letter entropy.DeadLetter }
+		must(t, json.Unmarshal(Attrs(&entropy.Event{EntityID: "deadletter:d", Attrs: []byte(`{"letter":` + string(letter) + `}`)}), &shown))
+		action, err := json.Marshal(Action(&entropy.Action{Request: []byte(envelope), Digest: "CANARY", Spec: entropy.ActionSpec{Args: []byte(request)}}))
+		must(t, err)
+		for _, out := range [][]byte{
+			Attrs(&entropy.Event{EntityID: "action:a", Attrs: []byte(`{"digest":"CANARY","request":` + envelope + `}`)}),
+			Attrs(&entropy.Event{EntityID: "schedule:s", Attrs: []byte(`{"spec":{"action":` + envelope + `}}`)}),
+			shown.Letter.Raw, action,
+		} {
+			if strings.Contains(string(out), "CANARY") || !strings.Contains(string(out), "plain") {
+				t.Errorf("%s is shown as %s", request, out)
+			}
+		}
+		if cut := Message([]byte(strings.ReplaceAll(envelope[:len(envelope)-1], `\u005f`, "_"))); cut != nil {
+			t.Errorf("a truncated request is shown as %s", cut)
 		}
 	}
 }

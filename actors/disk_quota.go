@@ -1,0 +1,244 @@
+package actors
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// The disk use of a tenant with a limit is measured when it is first needed, and charged before
+// each write from then on. What goes away without notice, such as an abandoned upload, only makes
+// the count too high, so the tenant is measured again before a write is refused.
+
+// remeasureAfter is how old a measurement may be that a write is refused on.
+const remeasureAfter = 10 * time.Second
+
+// diskQuotas has the accounts of the tenants with a limit. It is safe for concurrent use.
+type diskQuotas struct {
+	mu       sync.Mutex
+	accounts map[string]*diskAccount
+}
+
+type diskAccount struct {
+	sync.Mutex
+	count      *diskCount // nil: to be measured
+	freshUntil time.Time
+	// staged has the artifacts of running attempts, which the journal does not name yet.
+	staged map[entropy.AssignmentID]map[string]int64
+}
+
+func (q *diskQuotas) account(tenant string) *diskAccount {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.accounts == nil {
+		q.accounts = make(map[string]*diskAccount)
+	}
+	if q.accounts[tenant] == nil {
+		q.accounts[tenant] = &diskAccount{staged: make(map[entropy.AssignmentID]map[string]int64)}
+	}
+	return q.accounts[tenant]
+}
+
+// expire has a tenant measured again, or all tenants if it is "".
+func (q *diskQuotas) expire(tenant string) {
+	var accounts []*diskAccount
+	q.mu.Lock()
+	for name, a := range q.accounts {
+		if tenant == "" || name == tenant {
+			accounts = append(accounts, a)
+		}
+	}
+	q.mu.Unlock()
+	for _, a := range accounts {
+		a.Lock()
+		a.count = nil
+		a.Unlock()
+	}
+}
+
+// diskLimit returns a tenant's limit in bytes, or 0.
+func (s *System) diskLimit(tenant string) int64 {
+	if s.cfg.Disk == nil {
+		return 0
+	}
+	return int64(s.policy.Load().Tenants[tenant].MaxDisk / entropy.Unit)
+}
+
+// write is something that a tenant is about to store.
+type write struct {
+	what  string                   // for the error
+	needs func(*diskCount) int64   // its bytes that are not counted yet
+	then  func(*diskAccount) error // counts it, once it is known to fit
+	// full refuses it even if it needs nothing, when no space is left.
+	full bool
+}
+
+// charge counts a write, or returns CodeTooLarge if it would exceed the tenant's limit.
+func (s *System) charge(ctx context.Context, tenant string, w write) error {
+	limit := s.diskLimit(tenant)
+	if limit == 0 {
+		return nil
+	}
+	a := s.disks.account(tenant)
+	a.Lock()
+	defer a.Unlock()
+	fits := func() bool {
+		n := w.needs(a.count)
+		return n == 0 && !w.full || a.count.total()+max(n, 1) <= limit
+	}
+	if a.count == nil || !fits() && s.cfg.Now().After(a.freshUntil) {
+		if err := s.remeasure(ctx, tenant, a); err != nil {
+			return err
+		}
+	}
+	if !fits() {
+		return entropy.Errorf(entropy.CodeTooLarge, "disk quota exceeded: tenant %s uses %d of its %d bytes, and %s needs %d more", tenant, a.count.total(), limit, w.what, max(w.needs(a.count), 1)).
+			WithHint("see what uses the space with: entropy files usage")
+	}
+	return w.then(a)
+}
+
+// remeasure replaces an account's count. The caller holds its lock.
+func (s *System) remeasure(ctx context.Context, tenant string, a *diskAccount) error {
+	began := s.cfg.Now()
+	count, err := s.measure(context.WithoutCancel(ctx), tenant, a.staged) // the next caller needs it too
+	if err != nil {
+		return err
+	}
+	now := s.cfg.Now()
+	a.count, a.freshUntil = count, now.Add(max(remeasureAfter, 10*now.Sub(began)))
+	return nil
+}
+
+// chargeJob charges a write to the tenant of a job. It reads the job only if some tenant has a limit.
+func (s *System) chargeJob(ctx context.Context, id entropy.JobID, w write) error {
+	for tenant := range s.policy.Load().Tenants {
+		if s.diskLimit(tenant) == 0 {
+			continue
+		}
+		j, err := s.cfg.Journal.Job(ctx, id)
+		if err != nil {
+			return err
+		}
+		return s.charge(ctx, j.TenantName(), w)
+	}
+	return nil
+}
+
+// chargeUpload charges a user's upload. Other callers may submit for any tenant, so their
+// uploads are charged with the job.
+func (s *System) chargeUpload(ctx context.Context, hash string, size int64) error {
+	tenant := entropy.PrincipalFrom(ctx).Within()
+	return s.charge(ctx, tenant, write{what: "the upload",
+		needs: func(c *diskCount) int64 { return c.uncounted(hash, size) },
+		then: func(a *diskAccount) error {
+			if a.count.uncounted(hash, size) == 0 {
+				return nil
+			}
+			a.count.add(&a.count.Uploads, hash, size)
+			return s.cfg.Disk.NoteUpload(tenant, hash, size)
+		}})
+}
+
+// chargeInputs charges the inputs of a new job or schedule, and refuses it if no space is left.
+func (s *System) chargeInputs(ctx context.Context, spec *entropy.JobSpec) error {
+	if s.diskLimit(tenantOf(spec)) == 0 {
+		return nil
+	}
+	sizes := s.inputSizes(spec)
+	return s.charge(ctx, tenantOf(spec), write{what: "the job", full: true,
+		needs: func(c *diskCount) (n int64) {
+			for hash, size := range sizes {
+				n += c.uncounted(hash, size)
+			}
+			return n
+		},
+		then: func(a *diskAccount) error {
+			for hash, size := range sizes {
+				a.count.add(&a.count.Inputs, hash, size)
+			}
+			return nil
+		}})
+}
+
+func (s *System) chargeArtifact(ctx context.Context, id entropy.JobID, attempt entropy.AssignmentID, hash string, size int64) error {
+	return s.chargeJob(ctx, id, write{what: "the artifact",
+		needs: func(c *diskCount) int64 { return c.uncounted(hash, size) },
+		then: func(a *diskAccount) error {
+			if a.count.uncounted(hash, size) == 0 {
+				return nil
+			}
+			if a.staged[attempt] == nil {
+				a.staged[attempt] = make(map[string]int64)
+			}
+			a.staged[attempt][hash] = size
+			a.count.add(&a.count.Artifacts, hash, size)
+			return nil
+		}})
+}
+
+func (s *System) chargeOutput(ctx context.Context, u *entropy.LogUpload, size int) error {
+	var growth int64
+	return s.chargeJob(ctx, u.JobID, write{what: "the output",
+		needs: func(*diskCount) int64 {
+			growth = max(0, min(u.Offset+int64(size), keptOutput)-s.cfg.Store.LogSize(u.AssignmentID, u.Stream))
+			return growth
+		},
+		then: func(a *diskAccount) error { a.count.Output += growth; return nil }})
+}
+
+// chargeCheckpoint checks that more bytes of a job's checkpoints fit, and with keep counts them.
+func (s *System) chargeCheckpoint(ctx context.Context, id entropy.JobID, size int64, keep bool) error {
+	return s.chargeJob(ctx, id, write{what: "the checkpoint",
+		needs: func(*diskCount) int64 { return max(size, 0) },
+		then: func(a *diskAccount) error {
+			if keep {
+				a.count.setCheckpoints(id, a.count.checkpoints[id]+max(size, 0))
+			}
+			return nil
+		}})
+}
+
+// reweighCheckpoints follows the removal of a job's old checkpoints.
+func (s *System) reweighCheckpoints(j *entropy.Job) {
+	if s.diskLimit(j.TenantName()) == 0 {
+		return
+	}
+	a := s.disks.account(j.TenantName())
+	a.Lock()
+	defer a.Unlock()
+	if size, _, err := s.cfg.Disk.WeighCheckpoints(j.ID); err == nil && a.count != nil { // else the next measurement has it
+		a.count.setCheckpoints(j.ID, size)
+	}
+}
+
+// describeDisks adds the disk use of the tenants that have a limit.
+func (s *System) describeDisks(ctx context.Context, uses map[string]entropy.TenantUse) error {
+	within := entropy.PrincipalFrom(ctx).Within()
+	for tenant := range s.policy.Load().Tenants {
+		if within != "" && tenant != within {
+			continue
+		}
+		err := s.charge(ctx, tenant, write{needs: func(*diskCount) int64 { return 0 }, then: func(a *diskAccount) error {
+			u := uses[tenant]
+			u.Disk = new(entropy.Amount(a.count.total()) * entropy.Unit)
+			uses[tenant] = u
+			return nil
+		}})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// followDiskLimits has the tenants measured that have just got a limit: their writes were not charged.
+func (s *System) followDiskLimits(before, after *entropy.Policy) {
+	for tenant, t := range after.Tenants {
+		if t.MaxDisk > 0 && before.Tenants[tenant].MaxDisk == 0 {
+			s.disks.expire(tenant)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package actors
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// refusals remembers which workers keep refusing jobs, for the status. It is safe for concurrent use.
+type refusals struct {
+	mu      sync.Mutex
+	workers map[entropy.WorkerID]refusal
+}
+
+// refusal is the last one of a worker that has started no job since.
+type refusal struct {
+	count           int
+	at              time.Time
+	tenant, message string
+}
+
+const (
+	alarmingRefusals = 3               // in a row
+	refusalsKept     = 2 * time.Minute // several times a refused job's longest backoff
+)
+
+// changed follows a commit.
+func (r *refusals) changed(before, j *entropy.Job) {
+	if before == nil || before.State != entropy.Assigned || j.State == entropy.Assigned {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch a := j.LastAttempt(); {
+	case a == nil:
+	case a.End == "":
+		delete(r.workers, a.WorkerID)
+	case a.End == entropy.EndReleased && a.Message != "" && len(a.Members) == 0 && !j.State.Terminal() && !j.Excludes(a.WorkerID):
+		if r.workers == nil {
+			r.workers = make(map[entropy.WorkerID]refusal)
+		}
+		r.workers[a.WorkerID] = refusal{r.workers[a.WorkerID].count + 1, *a.EndedAt, j.TenantName(), a.Message}
+	}
+}
+
+// alarm returns why a worker keeps refusing jobs, or "". A reason may name a job's files, so it is
+// left out for a caller who is within another tenant.
+func (r *refusals) alarm(w entropy.WorkerID, within string, now time.Time) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last := r.workers[w]
+	if last.count < alarmingRefusals || now.Sub(last.at) > refusalsKept || within != "" && within != last.tenant {
+		return ""
+	}
+	return fmt.Sprintf("worker %s keeps refusing jobs: %s", w, last.message)
+}

@@ -1,0 +1,50 @@
+package service
+
+import (
+	"context"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// DiskService is implemented by services that let tenants see and free their disk space.
+type DiskService interface {
+	// DiskUsage measures what a tenant stores on the control plane. An empty tenant means the
+	// caller's own, or the default tenant.
+	DiskUsage(ctx context.Context, tenant string) (DiskUsage, error)
+	// DeleteFiles deletes the inputs, artifacts, output and checkpoints of a finished job, or of
+	// all members of a finished array. The job's record stays. Repeating it is harmless. It
+	// returns CodeConflict if the job has not finished or is pinned.
+	DeleteFiles(ctx context.Context, id core.JobID) (DeletedFiles, error)
+	// DeleteUploads deletes the files that a tenant uploaded and no job or schedule uses.
+	DeleteUploads(ctx context.Context, tenant string) (DeletedFiles, error)
+}
+
+// DiskUsage is what a tenant stores, in bytes. Identical inputs and artifacts count once.
+type DiskUsage struct {
+	Tenant string `json:"tenant"`
+	Limit  int64  `json:"limit"` // see TenantPolicy.MaxDisk; 0 means none
+	Total  int64  `json:"total"`
+
+	Inputs      int64 `json:"inputs"`    // of jobs and schedules
+	Artifacts   int64 `json:"artifacts"` // also those that are being uploaded
+	Output      int64 `json:"output"`
+	Checkpoints int64 `json:"checkpoints"`
+	Uploads     int64 `json:"uploads"` // that no job uses; tracked only while the tenant has a limit
+
+	// Largest are the jobs and arrays that store most, the largest first.
+	Largest []JobDiskUsage `json:"largest"`
+}
+
+// JobDiskUsage is what one job or array stores, including files that it shares with others.
+type JobDiskUsage struct {
+	ID       core.JobID `json:"id"`
+	Name     string     `json:"name,omitempty"`
+	Bytes    int64      `json:"bytes"`
+	Finished bool       `json:"finished"`
+}
+
+// DeletedFiles is the outcome of a deletion.
+type DeletedFiles struct {
+	Jobs  int   `json:"jobs"`  // whose files were deleted by this call
+	Bytes int64 `json:"bytes"` // including files that other jobs still use
+}

@@ -1,0 +1,67 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// diskRoutes let tenants see and free their disk space. Each may have to read many jobs.
+func (s *Server) diskRoutes() []route {
+	return []route{
+		{"GET", "/v1/disk", person, waiting, s.diskUsage},
+		{"DELETE", "/v1/disk/uploads", user, waiting, s.deleteUploads},
+		{"DELETE", "/v1/jobs/{id}/files", user, waiting, s.deleteFiles},
+	}
+}
+
+func (s *Server) needDisk() error {
+	if s.conf.Disk == nil {
+		return entropy.Errorf(entropy.CodeNotFound, "this server cannot measure or delete files").WithHint("send the request to the control plane")
+	}
+	return nil
+}
+
+// diskTenant returns the tenant that a request is about.
+func (s *Server) diskTenant(r *http.Request) (string, error) {
+	q := newQuery(r)
+	tenant := q.text("tenant")
+	err := firstOf(q.err(), ownTenant(r.Context(), &tenant), s.needDisk())
+	return tenant, err
+}
+
+func (s *Server) diskUsage(w *response, r *http.Request) error {
+	tenant, err := s.diskTenant(r)
+	if err != nil {
+		return err
+	}
+	usage, err := s.conf.Disk.DiskUsage(r.Context(), tenant)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, usage)
+}
+
+func (s *Server) deleteUploads(w *response, r *http.Request) error {
+	tenant, err := s.diskTenant(r)
+	if err != nil {
+		return err
+	}
+	deleted, err := s.conf.Disk.DeleteUploads(r.Context(), tenant)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, deleted)
+}
+
+func (s *Server) deleteFiles(w *response, r *http.Request) error {
+	id, err := jobID(r)
+	if err := firstOf(err, noQuery(r), s.needDisk()); err != nil {
+		return err
+	}
+	deleted, err := s.conf.Disk.DeleteFiles(r.Context(), id)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, deleted)
+}

@@ -1,0 +1,57 @@
+package authcmd
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// listedJobs is how many of a removed user's jobs are named.
+const listedJobs = 20
+
+// noteRemains lists the schedules and the unfinished jobs and actions of a removed user.
+func noteRemains(ctx context.Context, a *cli.App, user string) error {
+	service, err := a.Connect()
+	if err != nil {
+		return err
+	}
+	principal := entropy.Principal{Role: entropy.RolePerson, Name: user}.String()
+	schedules, err := service.Schedules(ctx)
+	if err != nil {
+		return err
+	}
+	for i := range schedules {
+		if s := &schedules[i]; s.Author().Principal == principal {
+			a.Notef("schedule %s is %s", cmp.Or(s.QualifiedName, s.Name), map[bool]string{true: "paused", false: "still active"}[s.Paused])
+		}
+	}
+	page, err := service.Jobs(ctx, entropy.JobFilter{User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: listedJobs})
+	if err != nil {
+		return err
+	}
+	for _, j := range page.Jobs {
+		a.Notef("job %s%s is still %s", j.ID, cli.InBrackets(cli.Printable(j.Spec.Name)), j.State)
+	}
+	if page.Next != "" {
+		a.Notef("more jobs are unfinished; list them with: entropy jobs --user %s", user)
+	}
+	return noteActions(ctx, a, service, principal)
+}
+
+func noteActions(ctx context.Context, a *cli.App, service entropy.Service, principal string) error {
+	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal), Limit: entropy.MaxBatch}
+	for {
+		page, err := service.Actions(ctx, f)
+		for _, x := range page.Actions {
+			if x.Principal == principal {
+				a.Notef("action %s (%s) is still %s", x.ID, x.Spec.Command, x.State)
+			}
+		}
+		if f.Cursor = page.Next; err != nil || f.Cursor == "" {
+			return err
+		}
+	}
+}

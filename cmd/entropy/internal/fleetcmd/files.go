@@ -1,0 +1,125 @@
+package fleetcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+const filesLong = `See and free the disk space that your tenant uses on the control plane: the inputs,
+artifacts, output and checkpoints of its jobs. An operator can limit it with
+entropy tenant set --max-disk.`
+
+func filesCommand(a *cli.App) *cobra.Command {
+	return a.Group(&cobra.Command{Use: "files", Short: "Show disk usage and delete the files of finished jobs", Long: filesLong},
+		filesUsageCommand(a), filesRemoveCommand(a))
+}
+
+func connectDisk(a *cli.App) (entropy.Service, entropy.DiskService, error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, nil, err
+	}
+	disk, ok := service.(entropy.DiskService)
+	if !ok {
+		return nil, nil, entropy.Errorf(entropy.CodeNotFound, "this service cannot measure or delete files")
+	}
+	return service, disk, nil
+}
+
+func filesUsageCommand(a *cli.App) *cobra.Command {
+	var tenant string
+	c := &cobra.Command{Use: "usage", Short: "Show a tenant's disk usage and its largest jobs", Args: cli.Argument(0, 0, "")}
+	c.Flags().StringVar(&tenant, "tenant", "", "show `TENANT` instead of your own")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		_, disk, err := connectDisk(a)
+		if err != nil {
+			return err
+		}
+		u, err := disk.DiskUsage(ctx, tenant)
+		if err != nil {
+			return err
+		}
+		return a.One(u, func() error { return printUsage(a, &u) })
+	})
+}
+
+func printUsage(a *cli.App, u *entropy.DiskUsage) error {
+	t := new(cli.Table)
+	t.Row("Tenant", u.Tenant)
+	t.Row("Total", of(cli.Size(u.Total), cli.Size(u.Limit), u.Limit > 0))
+	t.Row("Inputs", cli.Size(u.Inputs))
+	t.Row("Artifacts", cli.Size(u.Artifacts))
+	t.Row("Output", cli.Size(u.Output))
+	t.Row("Checkpoints", cli.Size(u.Checkpoints))
+	t.Row("Unused uploads", cli.Size(u.Uploads))
+	if u.Uploads > 0 {
+		defer a.Notef("to delete the unused uploads: entropy files rm --unused")
+	}
+	if err := t.Write(a.Stdout); err != nil || len(u.Largest) == 0 {
+		return err
+	}
+	defer a.Notef("to delete the files of a finished job: entropy files rm JOB")
+	t = new(cli.Table)
+	t.Row("JOB", "NAME", "SIZE", "FINISHED")
+	for _, j := range u.Largest {
+		t.Row(string(j.ID), cli.Dash(cli.Printable(j.Name)), cli.Size(j.Bytes), map[bool]string{true: "yes", false: "no"}[j.Finished])
+	}
+	if err := a.Printf("\n"); err != nil {
+		return err
+	}
+	return t.Write(a.Stdout)
+}
+
+const filesRemoveLong = `Delete the inputs, artifacts, output and checkpoints of finished jobs and arrays. This
+cannot be undone. The jobs stay in the list, but one that had inputs can no longer be
+retried. A file that another job also uses is kept for that job.`
+
+func filesRemoveCommand(a *cli.App) *cobra.Command {
+	var unused bool
+	var tenant string
+	c := &cobra.Command{Use: "rm [JOB...]", Aliases: []string{"delete"}, Short: "Delete the files of finished jobs", Long: filesRemoveLong,
+		Example: "  entropy files rm 41 42\n  entropy files rm --unused"}
+	c.Flags().BoolVar(&unused, "unused", false, "delete uploads that no job uses, such as those of a refused job")
+	c.Flags().StringVar(&tenant, "tenant", "", "with --unused, delete those of `TENANT` instead of your own")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		if unused == (len(args) > 0) || tenant != "" && !unused {
+			return cli.Usagef("give either jobs or --unused; --tenant applies only to --unused")
+		}
+		service, disk, err := connectDisk(a)
+		if err != nil {
+			return err
+		}
+		if unused {
+			deleted, err := disk.DeleteUploads(ctx, tenant)
+			if err != nil {
+				return err
+			}
+			return a.One(deleted, func() error { return a.Printf("deleted %s of unused uploads\n", cli.Size(deleted.Bytes)) })
+		}
+		ids, err := a.ResolveJobs(ctx, service, args)
+		if err != nil {
+			return err
+		}
+		return deleteFiles(ctx, a, disk, ids)
+	})
+}
+
+// deleteFiles deletes the files of jobs in order, and stops at the first that is refused.
+func deleteFiles(ctx context.Context, a *cli.App, disk entropy.DiskService, ids []entropy.JobID) error {
+	var all entropy.DeletedFiles
+	for i, id := range ids {
+		deleted, err := disk.DeleteFiles(ctx, id)
+		if err != nil {
+			if i > 0 {
+				a.Notef("the files of the first %d of %d jobs were deleted", i, len(ids))
+			}
+			return err
+		}
+		all.Jobs, all.Bytes = all.Jobs+deleted.Jobs, all.Bytes+deleted.Bytes
+	}
+	return a.One(all, func() error { return a.Printf("deleted %s\n", cli.Size(all.Bytes)) })
+}

@@ -1,0 +1,114 @@
+package redact
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// This file decides what an event of the journal reveals. Every path out of the control plane
+// uses it: the API, the ledger, the bus and ClickHouse. Each kind of entity has a rule, and
+// the attrs of a kind without one are withheld.
+
+// exportRule says which attrs of an event are published. Paths have dots.
+type exportRule struct {
+	// keep names the only attrs that are published, at the top level; nil: all.
+	keep []string
+	// drop removes what lies at these paths: hashes of secrets, and what proves who
+	// somebody is.
+	drop []string
+	// mask keeps the keys of the objects at these paths, and hides the values.
+	mask []string
+	// requests is set if the attrs may contain an action request; see [Requests].
+	requests bool
+}
+
+// exports are the rules by kind. The environment of a job may hold secrets, and the
+// hash of a spec would tell a guess of them from a miss.
+var exports = map[string]exportRule{
+	entropy.KindJob:        {drop: []string{"spec_hash"}, mask: []string{"spec.env"}},
+	entropy.KindArray:      {drop: []string{"spec_hash"}, mask: []string{"spec.env"}},
+	entropy.KindSchedule:   {mask: []string{"spec.job.env"}, requests: true},
+	entropy.KindWorker:     {drop: []string{"registration.key_hash", "registration.nonce"}},
+	entropy.KindToken:      {keep: []string{"id", "role", "note", "created_at", "created_by", "expires_at", "max_uses", "worker", "reason", "principal", "name", "commands", "old_until", "level", "tenant"}},
+	entropy.KindEnrollment: {keep: []string{"id", "version", "token", "hostname", "joined_at"}},
+	entropy.KindPolicy:     {},
+	entropy.KindExecutor:   {},
+	entropy.KindAction:     {requests: true},
+	entropy.KindDeadLetter: {},
+	entropy.KindSecret:     {keep: []string{"tenant", "name", "principal"}},
+	entropy.KindKeyring:    {keep: []string{"keyring", "principal", "behind"}},
+	entropy.KindAuthority:  {},
+}
+
+// Known reports whether events of a kind of entity have a rule.
+func Known(kind string) bool {
+	_, ok := exports[kind]
+	return ok
+}
+
+// Attrs returns the attrs of a journal event as everybody may see them who may see the event.
+func Attrs(e *entropy.Event) json.RawMessage {
+	if len(e.Attrs) == 0 {
+		return nil
+	}
+	kind, _ := entropy.SplitEntity(e.EntityID)
+	rule, ok := exports[kind]
+	if !ok {
+		return Withheld("there is no rule for events of this kind", len(e.Attrs))
+	}
+	attrs := e.Attrs
+	if rule.keep != nil {
+		attrs = KeepOnly(attrs, rule.keep)
+	}
+	for _, p := range rule.drop {
+		attrs = Drop(attrs, p)
+	}
+	for _, p := range rule.mask {
+		attrs = Mask(attrs, p)
+	}
+	if rule.requests {
+		if masked, changed := Requests(attrs); changed {
+			attrs = Drop(masked, "digest") // it would confirm a guess
+		}
+	}
+	if kind == entropy.KindDeadLetter {
+		attrs = edit(attrs, "letter.raw", encodedMessage)
+	}
+	return attrs
+}
+
+// Reader is a caller of the API who reads events.
+type Reader struct {
+	entropy.Principal
+	// Wrote reports whether the caller set the environment variables in an event.
+	Wrote func(*entropy.Event) bool
+}
+
+// SeesAll reports whether a caller sees what others have set. Callers that are not users are
+// admin tokens, or can reach nothing but their own records.
+func SeesAll(who entropy.Principal) bool {
+	return who.Role != entropy.RolePerson || who.Level == entropy.RoleAdmin
+}
+
+// Event returns a journal event as the reader may see it, and false if it is withheld entirely.
+// The caller has already checked that the event's entity is within the reader's tenant.
+func (r Reader) Event(e entropy.Event) (entropy.Event, bool) {
+	if SeesAll(r.Principal) {
+		return e, true
+	}
+	switch kind, id := entropy.SplitEntity(e.EntityID); kind {
+	case entropy.KindToken, entropy.KindEnrollment, entropy.KindKeyring, entropy.KindAuthority:
+		return entropy.Event{}, false
+	case entropy.KindSecret:
+		if !strings.HasPrefix(id, r.Tenant+"/") {
+			return entropy.Event{}, false
+		}
+	}
+	if public := Attrs(&e); !bytes.Equal(public, e.Attrs) && !r.Wrote(&e) {
+		e.Attrs = public
+	}
+	return e, true
+}
