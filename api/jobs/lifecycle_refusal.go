@@ -34,6 +34,9 @@ func (j *Job) afterRefusal(now time.Time) []JobEvent {
 		return nil
 	}
 	wait := min(refusalBackoff<<min(n+1-promptRefusals, 5), refusalBackoffCap)
+	if r := &j.Spec.Retry; r.BackoffCap > 0 { // no wait of a job exceeds its own cap
+		wait = min(wait, max(r.BackoffCap.D(), r.Backoff.D()))
+	}
 	return []JobEvent{{JobRetrying, now, JobAttrs{RetryAt: new(now.Add(wait).Truncate(time.Millisecond))}}}
 }
 
