@@ -12,7 +12,7 @@ import (
 // Attention lists the problems that need a person. The control plane decides what they
 // are, so that entropy status, entropy top and the web console agree.
 type Attention struct {
-	Concerns []Concern `json:"concerns"` // those of the cluster first, then the newest first
+	Concerns []Concern `json:"concerns"` // grouped by kind, the alarms and workers first
 	Omitted  int       `json:"omitted"`  // further concerns that are not listed
 	// Anomalies are the analyzer's alarms, grouped by cause, the open ones first. Each open
 	// one is also a concern.
