@@ -14,6 +14,7 @@ import (
 type Offline struct {
 	watcher *Watcher
 	now     time.Time
+	raised  *[]entropy.Deviation // see KeepRaised; nil: they are not kept
 }
 
 // NewOffline returns an analysis that has seen nothing, as if all of its events were
@@ -62,6 +63,7 @@ func (o *Offline) settle() {
 		e.out = nil
 		for i := range out {
 			e.book.apply(&out[i])
+			o.noteRaised(&out[i])
 		}
 	}
 }

@@ -32,6 +32,29 @@ var imported = time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
 // returns the alarms that it shows afterwards.
 func Analyze(events iter.Seq[entropy.Event]) Alarms {
 	o := live.NewOffline(live.Config{}, imported)
+	analyze(o, events)
+	return Alarms{o.Alarms(entropy.DeviationFilter{Bounded: true, Recent: true}), o.Alarms(entropy.DeviationFilter{Bounded: true, Sensitive: true, Recent: true})}
+}
+
+// Raised analyzes events like [Analyze], but returns every alarm that was raised, oldest
+// first, including those that were withdrawn later. All scores count these.
+func Raised(events iter.Seq[entropy.Event]) (alarms Alarms) {
+	var all []entropy.Deviation
+	o := live.NewOffline(live.Config{}, imported)
+	o.KeepRaised(&all)
+	analyze(o, events)
+	for _, d := range all {
+		if d.Bounded {
+			alarms[Quiet] = append(alarms[Quiet], d)
+		}
+		if d.Bounded || d.Sensitive {
+			alarms[Sensitive] = append(alarms[Sensitive], d)
+		}
+	}
+	return alarms
+}
+
+func analyze(o *live.Offline, events iter.Seq[entropy.Event]) {
 	for e := range events {
 		b, err := json.Marshal(&e)
 		if err != nil {
@@ -40,7 +63,6 @@ func Analyze(events iter.Seq[entropy.Event]) Alarms {
 		o.Take(b)
 	}
 	o.Finish()
-	return Alarms{o.Alarms(entropy.DeviationFilter{Bounded: true, Recent: true}), o.Alarms(entropy.DeviationFilter{Bounded: true, Sensitive: true, Recent: true})}
 }
 
 // Event returns an event in the envelope, of a step of an entity, and of a case where there is one.
@@ -54,7 +76,7 @@ func Event(entity, step, id string, at time.Time, attrs any) entropy.Event {
 func ValueAlarms(set []score.Series, p score.Profile) (r [settings]score.NABResult) {
 	var scored [settings][]score.Series
 	for _, s := range set {
-		alarms := Analyze(func(yield func(entropy.Event) bool) {
+		alarms := Raised(func(yield func(entropy.Event) bool) {
 			for i, x := range s.Values {
 				if !yield(Event("series:"+s.Name, "value", "", s.Times[i], map[string]any{"value": x})) {
 					return
@@ -81,7 +103,7 @@ func ValueAlarms(set []score.Series, p score.Profile) (r [settings]score.NABResu
 // CaseAlarms scores the alarms about cases: one is called abnormal when an
 // alarm is about it.
 func CaseAlarms(events iter.Seq[entropy.Event], abnormal map[string]bool) (r [settings]score.Rates) {
-	for k, found := range Analyze(events) {
+	for k, found := range Raised(events) {
 		named := map[string]bool{}
 		for _, d := range found {
 			if _, ok := abnormal[d.CorrelationID]; ok {
@@ -129,7 +151,7 @@ func DriftAlarms(events []entropy.Event, truth []int) (found, matched [settings]
 			index[events[i].CorrelationID] = len(index)
 		}
 	}
-	alarms := Analyze(slices.Values(events))
+	alarms := Raised(slices.Values(events))
 	for k, list := range alarms {
 		var at []int
 		for _, d := range list {
@@ -153,7 +175,7 @@ func FalseAlarms(seed uint64) (alarms [settings]int, days float64) {
 	firm := generate.Firm{Seed: seed}
 	var first, last time.Time
 	series := map[[2]string]bool{}
-	found := Analyze(func(yield func(entropy.Event) bool) {
+	found := Raised(func(yield func(entropy.Event) bool) {
 		for e := range firm.Events() {
 			if first.IsZero() {
 				first = e.At

@@ -22,8 +22,8 @@ import (
 )
 
 const scoreAlarmsLong = `Score the anomalies that a user would see. The events take the same path as imported ones,
-and the resulting list of entropy surprise is scored twice: with the default (quiet) setting
-and with --sensitive.
+and the alarms are scored twice: with the default (quiet) setting and with --sensitive.
+Each alarm counts when it is raised, even if it is withdrawn later.
 
 DIR contains one or more published data sets: nab/, cdrift/ and hdfs/hdfs_2pct_timed.tsv.gz.
 Their sources are listed in docs/analysis/accuracy.md. Without DIR, only synthetic months
@@ -95,8 +95,14 @@ func scoreNABAlarms(dir string) (alarmScore, error) {
 		return alarmScore{}, err
 	}
 	r := trial.ValueAlarms(set, score.Profiles[0])
+	days := 0.0
+	for _, s := range set {
+		if n := len(s.Times); n > 0 {
+			days += s.Times[n-1].Sub(s.Times[score.Probation(n)]).Hours() / 24
+		}
+	}
 	return alarmScore{Set: fmt.Sprintf("NAB, %d series", len(set)), Measure: "standard profile", Quiet: r[trial.Quiet].Score, Sensitive: r[trial.Sensitive].Score,
-		Detail:    fmt.Sprintf("%d and %d of %d windows hit, %d and %d false", r[0].Hit, r[1].Hit, r[0].Windows, r[0].False, r[1].False),
+		Detail:    fmt.Sprintf("%d and %d of %d windows hit, %d and %d false in %.0f series-days", r[0].Hit, r[1].Hit, r[0].Windows, r[0].False, r[1].False, days),
 		Published: "HTM 66.6, ARTime 67.9 on 33 series"}, nil
 }
 
