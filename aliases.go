@@ -203,6 +203,16 @@ const LatencyUnit = core.LatencyUnit
 // See [core.LatencyBucket].
 func LatencyBucket(d time.Duration) int { return core.LatencyBucket(d) }
 
+// DurationBuckets is the number of buckets that the analyzer uses.
+//
+// See [core.DurationBuckets].
+const DurationBuckets = core.DurationBuckets
+
+// DurationBucket is like [LatencyBucket], but limited to 0 ...
+//
+// See [core.DurationBucket].
+func DurationBucket(d time.Duration) int { return core.DurationBucket(d) }
+
 // FindingPrefix begins the types of the events that the analyzer's findings become.
 //
 // See [core.FindingPrefix].

@@ -208,7 +208,7 @@ func (s *series) name() string { return s.label }
 func (a *Analyzer) duration(o *Observation, own, all *series) float64 {
 	bucket := sketch.Bucket(o.Latency)
 	own.trace.Add(o.At, float64(max(0, o.Latency))/float64(time.Millisecond))
-	bits := stat.Surprisal(own.base.Probability(bucket, all.base.Probability(bucket, 1.0/sketch.Buckets)))
+	bits := stat.Surprisal(own.base.Probability(bucket, all.base.Probability(bucket, 1.0/sketch.Size)))
 	a.observe(own, o.At, bucket, o.Case)
 	if own.within != all.windows+1 {
 		own.within = all.windows + 1

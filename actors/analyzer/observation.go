@@ -41,7 +41,8 @@ type Observation struct {
 // false when it is none: without an entity, or one of the analyzer's own,
 // which must not feed it. The step is the tag "step", else the type. The
 // latency is the attribute latency_ms, duration_ms or latency_sec, the value the
-// attribute "value" when it is a number, the outcome the tag or the attribute "outcome".
+// attribute "value" when it is a number, the outcome the tag or the attribute "outcome",
+// else the tag "result" if it is the verdict of a CI run.
 func FromEvent(e *entropy.Event) (Observation, bool) {
 	if e.EntityID == "" || e.Type == "" || e.Finding() {
 		return Observation{}, false
@@ -51,8 +52,18 @@ func FromEvent(e *entropy.Event) (Observation, bool) {
 	o.Latency, o.Timed = skim.Latency(e)
 	var outcome string
 	o.Value, o.Valued, outcome = stated(e.Attrs)
-	o.Outcome = cmp.Or(o.Outcome, outcome)
+	o.Outcome = cmp.Or(o.Outcome, outcome, verdict(e.Tags["result"]))
 	return o, true
+}
+
+// verdict returns the result of a GitHub or GitLab run if it says whether the run worked.
+// Canceled, skipped and unfinished runs do not.
+func verdict(result string) string {
+	switch result {
+	case "success", "failure", "failed", "timed_out", "startup_failure":
+		return result
+	}
+	return ""
 }
 
 // stated returns the attribute "value" if it is a number, and "outcome" if it is a string.

@@ -19,8 +19,8 @@ import (
 // Invariant: the words of base and now are different each, at most maxOutcomes.
 type outcomes struct {
 	base    mix
-	origin  time.Time // where the weight is 1
-	current float64   // the weight at the newest
+	decay   baseline.Decay
+	current float64 // the weight at the newest
 
 	now      mix
 	from, to time.Time
@@ -146,17 +146,11 @@ func (x *outcomes) good(kind *outcomes) string {
 
 // learn lets a window into the baseline, which decays as [baseline.Baseline] does.
 func (x *outcomes) learn(at time.Time, m mix) {
-	if x.origin.IsZero() {
-		x.origin, x.current = at, 1
+	w, scale := x.decay.Next(at, m.total())
+	for i := range x.base {
+		x.base[i].n *= scale
 	}
-	w := math.Exp2(max(0, at.Sub(x.origin).Hours()) / baseline.HalfLife.Hours())
-	if w > 1<<20 {
-		for i := range x.base {
-			x.base[i].n /= w
-		}
-		x.origin, x.current, w = at, 1, 1
-	}
-	x.current = max(x.current, w)
+	x.current = w
 	for _, c := range m {
 		x.base.add(c.word, c.n*w)
 	}

@@ -129,7 +129,7 @@ func (a *Analyzer) Steps(entity string, limit int) []string {
 // have the same. It is for tests and for support; it costs as much as a copy.
 func (a *Analyzer) Digest() string {
 	h := sha256.New()
-	counts, hours := make([]float64, sketch.Buckets), make([]float64, baseline.Hours)
+	counts, hours := make([]float64, sketch.Size), make([]float64, baseline.Hours)
 	for _, s := range a.series.NewestFirst() {
 		next, _ := s.next.Expect()
 		self, _ := s.self.Expect()

@@ -291,15 +291,15 @@ func (s *series) knows(w *window, ofWeek bool) bool {
 // input puts together a window and what is expected of it, each hour weighing
 // as it did in the window.
 func (a *Analyzer) input(s *series, w *window, base *baseline.Baseline) detect.Input {
-	in := detect.Input{Counts: make([]float64, sketch.Buckets), Expected: make([]float64, sketch.Buckets), Past: s.past}
+	in := detect.Input{Counts: make([]float64, sketch.Size), Expected: make([]float64, sketch.Size), Past: s.past}
 	var byHour [baseline.Hours]float64
 	for _, c := range w.cells {
 		in.Counts[c.bucket] += float64(c.n)
 		byHour[c.hour] += float64(c.n)
 	}
-	all := make([]float64, sketch.Buckets)
+	all := make([]float64, sketch.Size)
 	in.N = a.expected(s, all, base)
-	hour := make([]float64, sketch.Buckets)
+	hour := make([]float64, sketch.Size)
 	for h, n := range byHour {
 		if n == 0 {
 			continue

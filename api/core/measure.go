@@ -30,11 +30,18 @@ var logLatencyGrowth = math.Log(LatencyGrowth)
 
 // LatencyBucket returns the bucket of d: ceil(ln(d / LatencyUnit) / ln LatencyGrowth),
 // limited to 0 ... LatencyBuckets-1.
-func LatencyBucket(d time.Duration) int {
+func LatencyBucket(d time.Duration) int { return min(LatencyBuckets-1, DurationBucket(d)) }
+
+// DurationBuckets is the number of buckets that the analyzer uses. They continue the
+// latency buckets up to 13 years.
+const DurationBuckets = 121
+
+// DurationBucket is like [LatencyBucket], but limited to 0 ... DurationBuckets-1.
+func DurationBucket(d time.Duration) int {
 	if d <= LatencyUnit {
 		return 0
 	}
-	return min(LatencyBuckets-1, int(math.Ceil(math.Log(float64(d)/float64(LatencyUnit))/logLatencyGrowth-1e-9)))
+	return min(DurationBuckets-1, int(math.Ceil(math.Log(float64(d)/float64(LatencyUnit))/logLatencyGrowth-1e-9)))
 }
 
 // FindingPrefix begins the types of the events that the analyzer's findings become.

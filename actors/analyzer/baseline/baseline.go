@@ -1,13 +1,12 @@
 package baseline
 
 import (
-	"math"
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/sketch"
 )
 
-// HalfLife is how long it takes until an observation counts half.
+// HalfLife is the least time after which an observation counts half; see [Decay].
 const HalfLife = 7 * 24 * time.Hour
 
 // The numbers of observations of a parent that are mixed into a child: the a of
@@ -30,53 +29,33 @@ type Baseline struct {
 	all     sketch.Histogram
 	slots   map[uint8]*sketch.Histogram
 	starts  sketch.Histogram // by hour of the week
-	origin  time.Time        // where the weight is 1
 	current float64          // the weight at the newest observation
-	growth  growth
-}
-
-// growth remembers the weight of the last second, which all its observations share.
-type growth struct {
-	seconds int64
-	weight  float64
-}
-
-// since returns the weight at a time, where that at the origin and before it is 1.
-func (g *growth) since(origin, at time.Time) float64 {
-	if s := max(0, at.Unix()-origin.Unix()); s != g.seconds || g.weight == 0 {
-		*g = growth{s, math.Exp2(float64(s) / HalfLife.Seconds())}
-	}
-	return g.weight
+	decay   Decay
 }
 
 // rescaleAt is the weight at which everything is scaled back to 1.
 const rescaleAt = 1 << 20
 
-// weight returns the weight of an observation at a time, and rescales before
-// weights grow large. What is older than the origin weighs 1.
-func (b *Baseline) weight(at time.Time) float64 {
-	if b.origin.IsZero() {
-		b.origin, b.current = at, 1
-	}
-	w := b.growth.since(b.origin, at)
-	if w > rescaleAt {
-		b.all.Scale(1 / w)
-		b.starts.Scale(1 / w)
+// weight returns the weight of n observations at a time, and rescales before weights grow large.
+func (b *Baseline) weight(at time.Time, n float64) float64 {
+	w, scale := b.decay.Next(at, n)
+	if scale != 1 {
+		b.all.Scale(scale)
+		b.starts.Scale(scale)
 		for slot, h := range b.slots {
-			if h.Scale(1 / w); h.Total() == 0 {
+			if h.Scale(scale); h.Total() == 0 {
 				delete(b.slots, slot)
 			}
 		}
-		b.origin, b.current, w = at, 1, 1
 	}
-	b.current = max(b.current, w)
+	b.current = w
 	return w
 }
 
 // Learn counts n durations of a bucket that began at a time, in an hour of the
 // week.
 func (b *Baseline) Learn(at time.Time, hourOfWeek, bucket int, n float64) {
-	w := b.weight(at)
+	w := b.weight(at, n)
 	hour := uint8(hourOfWeek)
 	b.all.AddN(bucket, n, w)
 	b.starts.AddN(int(hour), n, w)
@@ -188,7 +167,7 @@ func (b *Baseline) mix(q []float64, prior float64, from ...*sketch.Histogram) {
 			continue
 		}
 		for _, c := range h.Cells() {
-			q[c.Bucket] += float64(c.Weight) / b.current / (n + prior)
+			q[min(int(c.Bucket), len(q)-1)] += float64(c.Weight) / b.current / (n + prior)
 		}
 	}
 }

@@ -28,18 +28,21 @@ func TestHourOfWeek(t *testing.T) {
 	}
 }
 
-// proves E-3: what is a half-life old counts half, whatever was rescaled
-// meanwhile.
+// proves E-3: an observation counts half once a half-life has passed and enough others have
+// arrived, whatever was rescaled meanwhile.
 func TestForwardDecay(t *testing.T) {
-	var b Baseline
+	var busy, weekly Baseline
 	for i := range 60 { // 60 half-lives: several rescalings
-		b.Learn(monday.Add(time.Duration(i)*HalfLife), 0, 10, 1)
+		busy.Learn(monday.Add(time.Duration(i)*HalfLife), 0, 10, 1000)
 	}
-	if w := b.Weight(); math.Abs(w-2) > 1e-3 {
-		t.Errorf("1 + 1/2 + 1/4 + … = %v", w)
+	if w := busy.Weight(); math.Abs(w-2000) > 1 {
+		t.Errorf("1000 + 500 + 250 + … = %v", w)
 	}
-	if n := b.N(); n > 3.01 || n < 1.99 {
-		t.Errorf("it is worth %v observations", n)
+	for i := range 2000 {
+		weekly.Learn(monday.Add(time.Duration(i)*HalfLife), 0, 10, 1)
+	}
+	if n := weekly.N(); math.Abs(n-HalfCount/math.Ln2) > 1 {
+		t.Errorf("a weekly series is worth %v observations", n)
 	}
 }
 
@@ -56,7 +59,7 @@ func TestShrinkage(t *testing.T) {
 		b        *Baseline
 		at20, at float64
 	}{{&young, 0.9, 0.1}, {&mature, 0.01, 0.99}} {
-		q := make([]float64, sketch.Buckets)
+		q := make([]float64, sketch.Size)
 		Root(q)
 		kind.Shrink(q, true)
 		tt.b.Shrink(q, false)
@@ -81,7 +84,7 @@ func TestHoursAreTold(t *testing.T) {
 		}
 		b.Learn(at, HourOfWeek(at), bucket, 1)
 	}
-	q := make([]float64, sketch.Buckets)
+	q := make([]float64, sketch.Size)
 	for hour, want := range map[int]float64{3: 40, 27: 40, 4: 20} {
 		Root(q)
 		b.Shrink(q, true)

@@ -13,7 +13,7 @@ import (
 
 // sample returns n log-normal durations by bucket.
 func sample(r *stat.Rand, n int, median, sigma float64) []float64 {
-	counts := make([]float64, sketch.Buckets)
+	counts := make([]float64, sketch.Size)
 	for range n {
 		counts[sketch.Bucket(time.Duration(median*math.Exp(sigma*r.Normal())*float64(time.Millisecond)))]++
 	}

@@ -11,15 +11,18 @@ import (
 // other bounds are another baseline.
 const Growth = entropy.LatencyGrowth
 
-// Buckets is the number of buckets of durations: 0 holds everything up to
-// Unit, the last everything from 30 days on.
+// Buckets is the number of buckets up to 28 days. Use Size for a slice that holds every bucket.
 const Buckets = entropy.LatencyBuckets
+
+// Size is the number of buckets of durations: 0 holds everything up to Unit, the last
+// everything above 11 years.
+const Size = entropy.DurationBuckets
 
 // Unit is the upper bound of bucket 0. Zero and negative durations are in it.
 const Unit = entropy.LatencyUnit
 
-// Bucket returns the bucket of d, the same in which the ledger counts it.
-func Bucket(d time.Duration) int { return entropy.LatencyBucket(d) }
+// Bucket returns the bucket of d, from 0 to Size-1.
+func Bucket(d time.Duration) int { return entropy.DurationBucket(d) }
 
 // Bounds returns the durations between which bucket b lies: more than from, at
 // most to.
@@ -40,7 +43,7 @@ func Middle(b int) time.Duration {
 }
 
 // bounds holds the upper bound of each bucket: every quantile needs two.
-var bounds = func() (all [Buckets]time.Duration) {
+var bounds = func() (all [Size]time.Duration) {
 	for b := range all {
 		all[b] = power(b)
 	}
@@ -48,7 +51,7 @@ var bounds = func() (all [Buckets]time.Duration) {
 }()
 
 func bound(b int) time.Duration {
-	if b < Buckets {
+	if b < Size {
 		return bounds[b]
 	}
 	return power(b)

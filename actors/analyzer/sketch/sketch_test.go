@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// proves E-2: buckets are a millisecond to 30 days in 97 steps, and each value
+// proves E-2: buckets are a millisecond to 13 years in 120 steps, and each value
 // lies in its own.
 func TestBuckets(t *testing.T) {
 	for _, tt := range []struct {
@@ -17,17 +17,17 @@ func TestBuckets(t *testing.T) {
 		want int
 	}{
 		{-time.Hour, 0}, {0, 0}, {time.Millisecond, 0}, {1100 * time.Microsecond, 1},
-		{1250 * time.Microsecond, 1}, {1251 * time.Microsecond, 2}, {time.Second, 31}, {365 * 24 * time.Hour, Buckets - 1},
+		{1250 * time.Microsecond, 1}, {1251 * time.Microsecond, 2}, {time.Second, 31}, {365 * 24 * time.Hour, 109}, {math.MaxInt64, Size - 1},
 	} {
 		if got := Bucket(tt.d); got != tt.want {
 			t.Errorf("Bucket(%v) = %d, want %d", tt.d, got, tt.want)
 		}
 	}
-	if _, to := Bounds(Buckets - 1); to < 28*24*time.Hour {
+	if _, to := Bounds(Size - 1); to < 10*365*24*time.Hour {
 		t.Errorf("the last bucket ends at %v", to)
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		d := time.Duration(rapid.Int64Range(int64(2*time.Millisecond), int64(27*24*time.Hour)).Draw(t, "d"))
+		d := time.Duration(rapid.Int64Range(int64(2*time.Millisecond), int64(10*365*24*time.Hour)).Draw(t, "d"))
 		b := Bucket(d)
 		from, to := Bounds(b)
 		if float64(d) <= float64(from)*(1-1e-6) || float64(d) > float64(to)*(1+1e-6) {

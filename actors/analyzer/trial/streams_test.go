@@ -181,7 +181,7 @@ func TestBuildsOnWorkdays(t *testing.T) {
 			t.Errorf("nothing was wrong: %v", told([]entropy.Deviation{d}))
 		}
 	}
-	if channels["location"] != 1 || channels[analyzer.Missing] != 1 || len(found) > 3 {
+	if channels["location"]+channels["tail"] != 1 || channels[analyzer.Missing] != 1 || len(found) > 3 {
 		t.Errorf("%v", told(found))
 	}
 }

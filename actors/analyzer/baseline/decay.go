@@ -1,0 +1,37 @@
+package baseline
+
+import (
+	"math"
+	"time"
+)
+
+// HalfCount is the least number of later observations after which an observation counts
+// half. By the clock alone, a weekly series would never be worth more than two observations.
+const HalfCount = 64
+
+// Decay weighs observations by forward decay (Cormode et al., ICDE 2009). The weight doubles
+// once both HalfLife has passed and HalfCount observations have arrived. The zero value is ready.
+type Decay struct {
+	origin   time.Time // of the first observation
+	age      float64   // half-lives since origin that have taken effect
+	rescaled float64   // half-lives that were divided out of the weights
+	weight   float64   // of the newest observation
+}
+
+// Next returns the weight of n observations at a time. Before adding them, the caller
+// multiplies all earlier weights by scale, which is 1 unless the weights have grown too large.
+func (d *Decay) Next(at time.Time, n float64) (weight, scale float64) {
+	if d.weight == 0 {
+		d.origin, d.weight = at, 1
+	}
+	byClock := float64(at.Unix()-d.origin.Unix()) / HalfLife.Seconds()
+	if age := min(byClock, d.age+n/HalfCount); age > d.age {
+		d.age, d.weight = age, math.Exp2(min(age-d.rescaled, 100))
+	}
+	if d.weight <= rescaleAt {
+		return d.weight, 1
+	}
+	scale = 1 / d.weight
+	d.rescaled, d.weight = d.age, 1
+	return 1, scale
+}
