@@ -25,17 +25,32 @@ func (a *Analyzer) Adopt(entity, step string, at time.Time) bool {
 		a.adopt(s, at)
 	}
 	if r := s.runs; r != nil {
-		if !r.opened.IsZero() {
-			a.runEnded(s, at, EndedAdopted)
-		}
+		a.runEnded(s, at, EndedAdopted)
 		*r = runs{}
 	}
 	if x := s.outcomes; x != nil && !x.opened.IsZero() {
 		a.adoptOutcomes(s, at)
 	}
+	a.adoptStreaks(s, at)
+	if w, ok := a.values.Peek(id); ok {
+		a.levelEnded(w, at, EndedAdopted)
+	}
 	a.values.Remove(id) // another is learned from the next on
 	a.adoptAbsences(s, at)
 	return true
+}
+
+// adoptStreaks ends the episodes of a series' streaks, and learns those streaks again.
+func (a *Analyzer) adoptStreaks(s *series, at time.Time) {
+	failing := s.outcomes != nil && s.outcomes.failures.isOpen()
+	a.finishStreaks(s, time.Time{}, at, EndedAdopted)
+	if failing {
+		if s.outcomes.tested {
+			a.tested--
+		}
+		*s.outcomes = outcomes{}
+	}
+	s.stalls, s.needs, s.members = nil, nil, nil
 }
 
 // adoptAbsences ends the waits of a series, or of all series of a kind, where an absence was

@@ -32,6 +32,7 @@ type Analyzer struct {
 	untold    []Untold
 	ended     []Ended
 	health    Health
+	newest    time.Time                       // of the events
 	tried     func(channel string, p float64) // told of each test, also of those that find nothing; nil: nobody is
 	muted     func(entity, step string, at time.Time) bool
 	open      int // deviations of windows
@@ -47,6 +48,8 @@ type seriesID struct {
 
 // kind is what is learned of all entities of one kind.
 type kind struct {
+	sets
+
 	model   *sequence.Model
 	drift   *sequence.Drift
 	cases   int           // that have ended
@@ -77,7 +80,7 @@ func New(c Config) *Analyzer {
 		}
 		a.absentEnded(&c.wait, c.wait.due, EndedForgotten)
 	})
-	a.values = lru.New[seriesID, *watched](a.config.Values, nil)
+	a.values = lru.New[seriesID](a.config.Values, func(w *watched) { a.levelEnded(w, w.latest, EndedForgotten) })
 	return a
 }
 
@@ -92,9 +95,7 @@ func (a *Analyzer) forget(s *series) {
 	if s.tested {
 		a.tested--
 	}
-	if s.runs != nil && !s.runs.opened.IsZero() {
-		a.runEnded(s, s.runs.opened, EndedForgotten)
-	}
+	a.finishStreaks(s, time.Time{}, a.newest, EndedForgotten)
 	a.forgetOutcomes(s)
 }
 
@@ -128,6 +129,9 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 		return r
 	}
 	o.At = o.At.In(a.config.Zone)
+	if o.At.After(a.newest) {
+		a.newest = o.At
+	}
 	class, _ := entropy.SplitEntity(o.Entity)
 	own := a.at(seriesID{entity: o.Entity, step: o.Step})
 	if own.above != nil && own.above.place != nil {
@@ -142,26 +146,38 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	if o.Valued && !o.Timed {
 		a.value(&o)
 	}
-	if o.Timed {
-		a.run(&o, own)
+	stated, cut := o.Timed, undecided[o.Outcome]
+	if stated && !cut {
+		a.run(&o, own, true)
 	}
 	switch {
 	case o.Alone:
 	case o.Case != "":
 		a.follow(&o, class, own, all, &r)
+		// Jobs state their durations in other series, and most other entities have only one case.
+		if o.Timed && !stated && !cut && o.Source != ownSource && own.within > 0 {
+			a.run(&o, own, false)
+		}
 	default:
 		a.recur(&o, own)
 	}
 	r.Start = stat.Surprisal(own.base.Start(baseline.HourOfWeek(o.At)))
-	if o.Timed {
+	if o.Timed && !cut {
 		r.Timing = a.duration(&o, own, all)
 	}
-	if o.Outcome != "" {
+	if o.Outcome != "" && !cut {
 		a.outcome(&o, own, all)
 	}
 	r.Bits = r.Order + r.Timing
 	return r
 }
+
+// ownSource is the source of Entropy's own events.
+const ownSource = "entropy"
+
+// undecided are the outcomes of runs that were cut short or never ran. They say neither
+// whether a step works nor how long it takes.
+var undecided = map[string]bool{"canceled": true, "cancelled": true, "skipped": true} //nolint:misspell // GitHub's spelling.
 
 // at returns the series of an id, and makes it when there is none.
 func (a *Analyzer) at(id seriesID) *series {
@@ -210,11 +226,12 @@ func (a *Analyzer) duration(o *Observation, own, all *series) float64 {
 	own.trace.Add(o.At, float64(max(0, o.Latency))/float64(time.Millisecond))
 	bits := stat.Surprisal(own.base.Probability(bucket, all.base.Probability(bucket, 1.0/sketch.Size)))
 	a.observe(own, o.At, bucket, o.Case)
+	own.now.tainted = own.now.tainted || own.slow() && own.now.n > 0
 	if own.within != all.windows+1 {
 		own.within = all.windows + 1
 		a.observe(all, o.At, bucket, o.Case)
 	}
-	if !all.deviating() && !own.deviating() {
+	if !all.deviating() && !own.deviating() && !own.slow() {
 		all.base.Learn(o.At, baseline.HourOfWeek(o.At), bucket, 1)
 	}
 	if all.deviating() && o.At.Sub(all.latestWindow()) >= cleanWindows*a.config.MaxSpan {

@@ -32,6 +32,11 @@ func alarms(found []Deviation) []Deviation {
 	return slices.DeleteFunc(found, func(d Deviation) bool { return !d.Bounded })
 }
 
+// ofWindows leaves out the alarms about single runs, which may precede that of their window.
+func ofWindows(found []Deviation) []Deviation {
+	return slices.DeleteFunc(found, func(d Deviation) bool { return d.Channel == Run })
+}
+
 // lognormal returns n timed observations, one every interval.
 func lognormal(r *stat.Rand, from time.Time, n int, every time.Duration, median, sigma float64) []Observation {
 	all := make([]Observation, n)
@@ -121,7 +126,7 @@ func TestDeviationsDoNotTeach(t *testing.T) {
 		t.Fatalf("%+v", found)
 	}
 	slow := lognormal(r, ends(before).Add(time.Minute), 6000, time.Minute, 3000, 0.5)
-	if found := feed(a, slow); len(found) != 1 {
+	if found := ofWindows(feed(a, slow)); len(found) != 1 {
 		t.Fatalf("%d deviations instead of the one that stays open", len(found))
 	}
 	back := lognormal(r, ends(slow).Add(time.Minute), 500, time.Minute, 1000, 0.5)
@@ -129,7 +134,7 @@ func TestDeviationsDoNotTeach(t *testing.T) {
 		t.Fatalf("the old normal was forgotten: %+v, %d open", found, a.Health().Open)
 	}
 	forever := lognormal(r, ends(back).Add(time.Minute), 26*24*60, time.Minute, 3000, 0.5)
-	if found := feed(a, forever); len(found) != 1 || a.Health().Open != 0 {
+	if found := ofWindows(feed(a, forever)); len(found) != 1 || a.Health().Open != 0 {
 		t.Errorf("after 26 days: %d deviations, %d open: %+v", len(found), a.Health().Open, found)
 	}
 }

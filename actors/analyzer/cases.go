@@ -14,21 +14,26 @@ import (
 
 // openCase is a case that may continue.
 type openCase struct {
-	id, class string
-	entity    string // of its first step
-	from, at  time.Time
-	last      *series // of its last step
-	context   sequence.Context
-	steps     []string          // the first maxSteps
-	since     []float32         // when they came, in seconds since the first
-	symbols   []sequence.Symbol // of the same
-	place     int               // among the cases that its kind's order is compared over, from 1
-	counted   bool              // among the cases of its kind
-	settled   bool              // it seems to have ended; when it goes on after all, that is taken back
-	odd       bool              // it was reported as rare
-	lacking   *Ended            // it was reported for what it had not by its end
-	retracted int               // how many such reports were taken back
-	wait      wait
+	id, class  string
+	entity     string // of its first step
+	from, at   time.Time
+	last       *series // of its last step
+	context    sequence.Context
+	steps      []string          // the first maxSteps
+	since      []float32         // when they came, in seconds since the first
+	symbols    []sequence.Symbol // of the same
+	place      int               // among the cases that its kind's order is compared over, from 1
+	counted    bool              // among the cases of its kind
+	settled    bool              // it seems to have ended; when it goes on after all, that is taken back
+	odd        bool              // it was reported as rare
+	lacking    *Ended            // it was reported for what it had not by its end
+	retracted  int               // how many such reports were taken back
+	set        uint64            // the hash of its steps, whatever their order; see mark
+	fresh      bool              // its newest step came for the first time
+	loose      bool              // the order of its two newest steps means nothing
+	overlapped bool              // a step began before the previous one ended
+	fanned     bool              // and it has had a step that comes in any order
+	wait       wait
 	surprise
 }
 
@@ -66,20 +71,7 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 		a.resume(k, c, o.At)
 	}
 	if k != nil {
-		before := c.context
-		seen := k.model.Seen(before)
-		symbol, bits := k.model.Step(before, o.Step, true)
-		r.Order = bits
-		if a.tried != nil && seen >= unseenSeen {
-			a.try(Transition, exp2(-bits))
-		}
-		c.transition(k.model, before, o.Step, bits)
-		c.context = before.Then(symbol)
-		if bits >= unseenBits && seen >= unseenSeen {
-			a.unseen(o, c, k.model.Count(before, symbol), bits, seen)
-			c.tied = c.tied || ok && o.At.Equal(c.at)
-		}
-		a.came(k, c, symbol, o.At)
+		r.Order = a.order(k, c, o, own, all)
 	}
 	if len(c.steps) < maxSteps {
 		c.steps = append(c.steps, own.step) // the series' own, which is kept anyway
@@ -101,6 +93,40 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 	a.expect(c, own, all, o.At)
 }
 
+// order learns the place of a step in its case, and returns how surprising that is.
+func (a *Analyzer) order(k *kind, c *openCase, o *Observation, own, all *series) float64 {
+	before := c.context
+	seen := k.model.Seen(before)
+	symbol, bits := k.model.Step(before, o.Step, true)
+	first, overlap := !slices.Contains(c.symbols, symbol), overlaps(o, c)
+	loose := k.unordered(c, symbol, first)
+	c.fanned = c.fanned || k.parallel[symbol] && (overlap || o.Timed && k.spans.Continued() >= fewRuns)
+	c.overlapped = c.overlapped || overlap || c.fanned
+	if c.overlapped {
+		k.spans.Learn(o.At, max(o.Latency, o.At.Sub(c.from)))
+	}
+	if first && len(c.symbols) < maxSteps {
+		level := own
+		if !own.inCase { // the entity may never come again
+			level, own.inCase = all, true
+		}
+		a.checkNeeds(k, c, o, level, symbol)
+	}
+	if a.tried != nil && seen >= unseenSeen {
+		a.try(Transition, exp2(-bits))
+	}
+	if !loose && !c.loose {
+		c.transition(k.model, before, o.Step, bits)
+		if bits >= unseenBits && seen >= unseenSeen && !c.overlapped {
+			a.unseen(o, c, k.model.Count(before, symbol), bits, seen)
+			c.tied = c.tied || len(c.steps) > 0 && o.At.Equal(c.at)
+		}
+	}
+	c.context, c.fresh, c.loose, c.set = before.Then(symbol), first, loose, c.set+mark(symbol)
+	a.came(k, c, symbol, o.At)
+	return bits
+}
+
 // arrived learns how long the step before waited for this one, unless that was
 // a deviation.
 func (a *Analyzer) arrived(c *openCase, step string, at time.Time, gap time.Duration) {
@@ -116,7 +142,11 @@ func (a *Analyzer) arrived(c *openCase, step string, at time.Time, gap time.Dura
 	if all != nil {
 		c.waited(all.gapsTo(step), gap)
 	}
-	if !a.teaches(c.last, w.stage, at) {
+	a.wentOn(c.last, w.stage >= missing, at)
+	if all != nil {
+		a.wentOn(all, w.stage >= missing, at)
+	}
+	if !a.teaches(c.last, w.stage, at) || w.stage != idle && w.level.stalling() {
 		return
 	}
 	c.last.next.Begin()
@@ -145,8 +175,12 @@ func (a *Analyzer) teaches(s *series, st stage, at time.Time) bool {
 func (a *Analyzer) expect(c *openCase, own, all *series, at time.Time) {
 	w := &c.wait
 	w.since, w.series, w.stage, w.told, w.sure = at, own, idle, idle, false
+	if c.fanned { // which step finishes next, and when, says nothing
+		a.waits.arm(w, a.setEnd(c, at))
+		return
+	}
 	for _, level := range [2]*series{own, all} {
-		if e, ok := level.next.Expect(); ok {
+		if e, ok := level.next.ExpectEarly(level.doubtful()); ok {
 			e = a.branched(c, level, all, e).WithNever(level.next.Never(&all.next))
 			if own.mayEnd {
 				e = e.WithNever(own.next.Never(&all.next))
@@ -155,6 +189,10 @@ func (a *Analyzer) expect(c *openCase, own, all *series, at time.Time) {
 			a.waits.arm(w, at.Add(a.patience(e)))
 			return
 		}
+	}
+	if c.overlapped && all.next.Continued() < baseline.Young {
+		a.waits.arm(w, a.setEnd(c, at))
+		return
 	}
 	a.waits.arm(w, at.Add(a.lifetime(all)))
 }
@@ -183,11 +221,12 @@ func (a *Analyzer) recur(o *Observation, own *series) {
 	a.absentEnded(w, o.At, EndedCame)
 	w.source = o.Source
 	if own.rhythm == nil {
-		own.rhythm = new(baseline.Rhythm)
+		own.rhythm, own.cadence = new(baseline.Rhythm), new(cadence)
 	}
 	excused := !w.excused.IsZero()
 	if !own.latest.IsZero() {
-		if !o.Timed && !excused {
+		own.cadence.came(w, o.At.Sub(own.latest), o.At)
+		if !o.Timed && !excused && (!o.Valued || o.At.After(own.latest)) { // two readings of one moment have no gap
 			o.Latency, o.Timed = o.At.Sub(own.latest), true
 		}
 		if !excused && a.teaches(own, w.stage, o.At) {
@@ -237,6 +276,11 @@ func (a *Analyzer) overdue(w *wait) {
 	case idle:
 		a.settle(w.of, w.due)
 	case patient:
+		if c := w.of; c != nil && a.kinds[c.class] != nil && a.kinds[c.class].isComplete(c) {
+			w.stage = idle
+			a.waits.arm(w, w.after(max(Least, w.expect.Missing)))
+			return
+		}
 		w.stage = late
 		if w.series.repeats++; w.series.absent.IsZero() {
 			w.series.absent = w.due
@@ -249,6 +293,7 @@ func (a *Analyzer) overdue(w *wait) {
 		fallthrough
 	case late:
 		w.stage = missing
+		a.stall(w)
 		at := a.certainAt(w)
 		a.absent(w, Missing, !at.After(w.due))
 		if at.After(w.due) {
@@ -286,6 +331,9 @@ func (a *Analyzer) chance(w *wait) float64 {
 	if w.of == nil {
 		gaps = &w.level.self
 	}
+	if w.of == nil && w.by == nil && w.series.self.Regular() {
+		return a.chanceAfter(w.expect.N, gaps.PerDay(w.since))
+	}
 	return a.chanceAt(gaps.PerDay(w.since))
 }
 
@@ -296,7 +344,11 @@ func (a *Analyzer) chanceAt(perDay float64) float64 {
 
 // certainAt returns when a missing one is certain.
 func (a *Analyzer) certainAt(w *wait) time.Time {
-	return w.after(max(w.expect.Missing, min(w.expect.Certain(a.chance(w)), maxPatience*w.expect.P99)))
+	at := w.after(max(w.expect.Missing, min(w.expect.Certain(a.chance(w)), maxPatience*w.expect.P99)))
+	if w.of == nil && w.since.Add(w.series.cadence.tolerated).After(at) {
+		return w.since.Add(w.series.cadence.tolerated)
+	}
+	return at
 }
 
 // maxPatience times the 99 % gap is when anything missing is certain.
@@ -319,7 +371,15 @@ func (a *Analyzer) absent(w *wait, channel string, certain bool) {
 	if d.Bounded {
 		w.sure, w.series.missed = true, true
 	}
-	if !w.series.crowd.tells(w.due, d.Bounded) {
+	tells := w.series.crowd.tells(w.due, d.Bounded)
+	if d.Bounded && w.of != nil && w.series.crowd.alarms > smallCrowd {
+		d.Bounded = false // one alarm stands for the crowd
+		a.jam(w, &d)
+	}
+	if w.of != nil && w.level.stalling() && w.level.stalls.faulty > 0 {
+		d.Bounded = false // the cases of this episode are slow, not lost
+	}
+	if !tells {
 		a.untold = append(a.untold, Untold{d.Entity, d.At, d.Bits})
 		return
 	}
@@ -328,23 +388,17 @@ func (a *Analyzer) absent(w *wait, channel string, certain bool) {
 	}
 	expect := w.expect
 	d.Expected = &expect
-	what := w.series.step + " again"
-	if w.of != nil {
-		what = "the step after " + w.series.step
-		d.Cases = []string{w.of.id}
-		if k := a.kinds[w.of.class]; k != nil {
-			if e := k.model.Expect(w.of.context, 1); len(e) > 0 {
-				what = fmt.Sprintf("%s (in %.0f %% of the cases the next step)", e[0].Step, 100*e[0].P)
-			}
-		}
-	}
-	if w.by != nil {
+	waited := detect.Words(w.due.Sub(w.since))
+	switch {
+	case w.by != nil:
 		d.Why = []string{dueWords(w, a.config.Zone)}
-		a.found = append(a.found, d)
-		return
+	case w.of == nil:
+		d.Why = []string{fmt.Sprintf("%s has not come again in %s, since %s; it usually comes every %s", w.series.step, waited, a.stamp(w.since), detect.Words(w.series.cadence.usual()))}
+	default:
+		d.Cases = []string{w.of.id}
+		d.Why = []string{fmt.Sprintf("%s has not come in %s, since %s; half come within %s, 99 %% within %s", a.awaited(w), waited, a.stamp(w.since),
+			detect.Words(w.expect.P50), detect.Words(w.expect.P99))}
 	}
-	d.Why = []string{fmt.Sprintf("%s has not come in %s; half come within %s, 99 %% within %s", what,
-		detect.Words(w.due.Sub(w.since)), detect.Words(w.expect.P50), detect.Words(w.expect.P99))}
 	a.found = append(a.found, d)
 }
 
@@ -371,9 +425,9 @@ func (a *Analyzer) unseen(o *Observation, c *openCase, count, bits, seen float64
 	}
 	if count > 1 {
 		d.Channel = Transition
-		d.Why = []string{fmt.Sprintf("%s came %s %.0f times in %.0f: %.1f bits", o.Step, after, count, seen+1, bits)}
+		d.Why = []string{fmt.Sprintf("%s came %s at %s, as in only %.0f of %.0f times", o.Step, after, a.stamp(o.At), count, seen+1)}
 	} else {
-		d.Why = []string{fmt.Sprintf("%s never came %s in %.0f times: %.1f bits", o.Step, after, seen, bits)}
+		d.Why = []string{fmt.Sprintf("%s came %s at %s; it never did in %.0f times before", o.Step, after, a.stamp(o.At), seen)}
 	}
 	a.found = append(a.found, d)
 }
@@ -389,36 +443,6 @@ func (a *Analyzer) kind(class string) *kind {
 		a.health.Unlearned++
 	}
 	return k
-}
-
-// Prediction says what is expected next of a case, when, and how sure that is.
-type Prediction struct {
-	Step       string               `json:"step"` // the newest of the case
-	Next       []sequence.Expected  `json:"expected_next"`
-	Since      time.Time            `json:"since"`
-	Expect     baseline.Expectation `json:"expect"`
-	Deadline   time.Time            `json:"deadline"`   // when it is late; zero: nothing is expected by then
-	Confidence float64              `json:"confidence"` // 1 - 1/sqrt(n)
-}
-
-// Predict returns what is expected next of an open case.
-func (a *Analyzer) Predict(id string) (Prediction, bool) {
-	c, ok := a.cases.Peek(id)
-	if !ok {
-		return Prediction{}, false
-	}
-	if c.settled {
-		return Prediction{}, false
-	}
-	p := Prediction{Step: c.last.step, Since: c.at}
-	if k := a.kinds[c.class]; k != nil {
-		p.Next = k.model.Expect(c.context, 3)
-	}
-	if c.wait.stage == patient || c.wait.stage == late {
-		p.Expect, p.Deadline = c.wait.expect, c.wait.since.Add(c.wait.expect.Late)
-		p.Confidence = confidence(c.wait.expect.N)
-	}
-	return p, true
 }
 
 // Rank orders deviations by their bits, the most surprising first; of equal

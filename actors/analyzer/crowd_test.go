@@ -29,12 +29,16 @@ func TestCrowd(t *testing.T) {
 	a.Ended()
 	told := a.Advance(at.Add(10 * time.Second))
 	untold := a.Untold()
+	all := len(told)
+	if told = slices.DeleteFunc(told, func(d Deviation) bool { return d.Channel == Stalled && d.Bounded }); len(told) != all-1 {
+		t.Errorf("%d alarms stand for the crowd", all-len(told))
+	}
 	if len(told)+len(untold) != 3*queued { // each was late, then missing, then surely so
 		t.Errorf("%d are told and %d are not, of %d", len(told), len(untold), 3*queued)
 	}
-	if n := len(alarms(slices.Clone(told))); n < alarmsCrowd || n > alarmsCrowd+2 {
+	if n := len(alarms(slices.Clone(told))); n != smallCrowd {
 		t.Errorf("%d alarms are told", n)
-	} else if n = len(told) - n; n < smallCrowd || n > 2*smallCrowd {
+	} else if n = len(told) - alarmsCrowd; n < smallCrowd || n > 2*smallCrowd {
 		t.Errorf("%d others are told", n)
 	}
 	waiting := make(map[string]bool)

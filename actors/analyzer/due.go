@@ -17,7 +17,10 @@ const rarely = 6
 // gaps, or by its calendar where that knows it sooner, as of what runs on working days
 // only, whose longest usual gap is a weekend.
 func (a *Analyzer) again(s *series, at time.Time) (baseline.Expectation, bool) {
-	e, ok := s.self.Expect()
+	e, ok := s.self.ExpectEarly(0)
+	if ok {
+		e = e.Scheduled(&s.self)
+	}
 	if s.self.PerDay(at) > rarely {
 		s.days = nil
 		return e, ok

@@ -24,9 +24,10 @@ type surprise struct {
 	tied     bool               // an unseen step had the same time as the one before it
 	sum      float64            // of the transitions' bits
 	n        int
-	named    string  // the step that an alarm about the whole case named
-	gaps     int     // between its steps, of those that are known
-	slow     float64 // the sum of -ln P of each of these being so long
+	named    string        // the step that an alarm about the whole case named
+	usual    time.Duration // the sum of the medians of its gaps
+	gaps     int           // between its steps, of those that are known
+	slow     float64       // the sum of -ln P of each of these being so long
 }
 
 // leastExpected is from how many bits on it is remembered what was expected
@@ -101,6 +102,12 @@ func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 	x.Events, x.Mean = len(c.steps), c.sum/float64(max(1, c.n))
 	k.model.Counted(c.steps, &x)
 	x.Time = c.slowness()
+	if c.overlapped { // its steps are a set
+		x.Order, x.Mean, x.Time = 0, 0, 0
+		if usual, _ := k.model.Usual(x.Step); usual == 0 { // one more step beside the others harms nothing
+			x.Count = 0
+		}
+	}
 	odd := false
 	if k.norm.N() >= judgeNormal && !k.odds[oddOf(&x)].normal && !c.last.mayEnd && !c.last.above.mayEnd {
 		odd = a.judged(k, c, &x, at)
@@ -172,24 +179,28 @@ func (a *Analyzer) judged(k *kind, c *openCase, x *sequence.CaseSurprise, at tim
 		Entity: c.last.name(), Step: x.To, Channel: Sequence, At: at, From: c.from, To: c.at,
 		Bits: surprisal(p), P: p, Limit: limit, Bounded: true, N: k.norm.N(), Cases: []string{c.id}, Repeats: c.retracted,
 	}
-	transition := fmt.Sprintf("%s came after %s: %.1f bits", x.To, x.From, x.Order)
+	transition := fmt.Sprintf("%s came after %s", x.To, x.From)
+	if x.To == k.model.Name(sequence.End) {
+		transition = "it ended after " + x.From
+	}
 	if c.expected != nil && c.expected.Step != "" {
 		transition += fmt.Sprintf("; %s was expected, as in %.0f %% of the cases", c.expected.Step, 100*c.expected.P)
 	}
+	begun := "in the case of " + a.stamp(c.from)
 	lacks := by != sequence.ByTime && x.To == k.model.Name(sequence.End)
 	switch by {
 	case sequence.ByOrder:
-		d.Direction, d.Why = "order", []string{transition}
+		d.Direction, d.Why = "order", []string{begun + ", " + transition}
 	case sequence.ByCount:
 		usual, share := k.model.Usual(x.Step)
 		d.Step, d.Direction, lacks = x.Step, "count", x.Times < usual
-		d.Why = []string{fmt.Sprintf("%s came %s: %.1f bits; it comes %s in %.0f %% of the cases", x.Step, times(x.Times), x.Count, times(usual), 100*share)}
+		d.Why = []string{fmt.Sprintf("%s, %s came %s; it comes %s in %.0f %% of the cases", begun, x.Step, times(x.Times), times(usual), 100*share)}
 	case sequence.ByTime:
 		d.Step, d.Direction = c.last.step, "slower"
-		d.Why = []string{fmt.Sprintf("slow as a whole: it took %s, and its %d waits are together longer than all but one case in %.2g has", detect.Words(c.at.Sub(c.from)), c.gaps, 1/p)}
+		d.Why = []string{fmt.Sprintf("slow as a whole: it took %s from %s; its waits usually add up to %s", detect.Words(c.at.Sub(c.from)), a.stamp(c.from), detect.Words(c.usual))}
 	default:
 		d.Direction = "whole"
-		d.Why = []string{fmt.Sprintf("its %d steps are %.2f bits each, together more than any one: %.1f bits beyond what is normal", x.Events, x.Mean, surprisal(p)), transition}
+		d.Why = []string{begun + ", " + transition, fmt.Sprintf("its %d steps are rarer together than any one of them", x.Events)}
 	}
 	a.found = append(a.found, d)
 	c.odd, c.named = true, d.Step
@@ -209,7 +220,7 @@ func (s *surprise) waited(gaps *baseline.Gaps, gap time.Duration) {
 	if gaps == nil || gaps.Continued() < baseline.Young {
 		return
 	}
-	s.gaps++
+	s.gaps, s.usual = s.gaps+1, s.usual+gaps.Quantile(0.5)
 	s.slow -= math.Log(gaps.AtLeast(gap))
 }
 

@@ -24,10 +24,9 @@ func (a *Analyzer) followMute(s *series, at time.Time) {
 	if !s.opened.Before(from) {
 		a.windowEnded(s, at, EndedGivenUp)
 	}
-	if r := s.runs; r != nil {
-		if r.streak = (streak{}); !r.opened.Before(from) {
-			a.runEnded(s, at, EndedGivenUp)
-		}
+	a.finishStreaks(s, from, at, EndedGivenUp)
+	if w, ok := a.values.Peek(s.seriesID); ok && (!w.each.opened.Before(from) || !w.mean.opened.Before(from)) {
+		a.levelEnded(w, at, EndedGivenUp)
 	}
 	if x := s.outcomes; x != nil {
 		if x.now, x.cases, x.lastP = nil, nil, 0; !x.opened.Before(from) {

@@ -56,11 +56,13 @@ func FromEvent(e *entropy.Event) (Observation, bool) {
 	return o, true
 }
 
-// verdict returns the result of a GitHub or GitLab run if it says whether the run worked.
-// Canceled, skipped and unfinished runs do not.
+// verdict returns the result of a GitHub or GitLab run that has finished, else "".
 func verdict(result string) string {
 	switch result {
 	case "success", "failure", "failed", "timed_out", "startup_failure":
+		return result
+	}
+	if undecided[result] {
 		return result
 	}
 	return ""
@@ -107,7 +109,7 @@ type Reading struct {
 type Deviation struct {
 	Entity    string // "<kind>:*" when no single entity was known well enough
 	Step      string
-	Channel   string // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing
+	Channel   string // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late or missing
 	Direction string
 	At        time.Time // when it was known
 	From      time.Time // the window, or since when it has been waited
@@ -123,7 +125,7 @@ type Deviation struct {
 	JSD       float64
 	Why       []string
 	Cases     []string // examples
-	Repeats   int      // of late and missing: how many before it, since the last in time; of a whole case: how many were taken back
+	Repeats   int      // of late and missing: how many before it, since the last in time; of a whole case: how many were taken back; of an episode: how often it escalated
 
 	Expected *baseline.Expectation // of late and missing
 }

@@ -34,6 +34,9 @@ type outcomes struct {
 	opened   time.Time
 	openFrom time.Time
 	clean    int
+
+	failures streak
+	tainted  bool // the window overlaps an episode of failures, and teaches nothing
 }
 
 // mix counts outcomes by word.
@@ -131,6 +134,11 @@ func (a *Analyzer) outcome(o *Observation, own, all *series) {
 	if x.now.bad(x.good(kind)) > 0 && !wellEnded[o.Outcome] && o.Case != "" && len(x.cases) < 3 {
 		x.cases = append(x.cases, o.Case)
 	}
+	if x.failures.n() == 0 && x.failures.length == 0 { // the entity may never come again
+		a.failure(o, all, kind)
+	}
+	a.failure(o, own, kind)
+	x.tainted = x.tainted || x.failures.isOpen()
 	if int(x.now.total()) >= a.config.Window && x.to.Sub(x.from) >= a.config.MinSpan {
 		a.closeOutcomes(own, kind, o.At)
 	}
@@ -180,11 +188,15 @@ func (a *Analyzer) closeOutcomes(s *series, kind *outcomes, at time.Time) {
 	x := s.outcomes
 	w, from, to, cases := x.now, x.from, x.to, x.cases
 	x.now, x.from, x.to, x.cases = nil, time.Time{}, time.Time{}, nil
-	if !x.opened.IsZero() && at.Sub(x.opened) >= a.config.Adopt {
+	if !x.opened.IsZero() && at.Sub(x.opened) >= a.config.Adopt && w.bad(x.good(kind)) < w.total() {
 		a.adoptOutcomes(s, at)
 	}
-	t := x.test(w, kind)
+	t, tainted := x.test(w, kind), x.tainted
+	x.tainted = false
 	if !x.ready() {
+		if tainted {
+			return
+		}
 		a.teachOutcomes(x, kind, to, w, t.score)
 		if x.ready() && !x.tested {
 			x.tested = true
@@ -210,10 +222,17 @@ func (a *Analyzer) closeOutcomes(s *series, kind *outcomes, at time.Time) {
 	}
 	if limit := a.discovery.Limit(a.tested); p <= limit && t.material() {
 		x.opened, x.openFrom, x.clean, x.pending = at, from, 0, nil
+		if x.failures.length = 0; x.failures.isOpen() { // the windows continue its episode
+			x.openFrom, x.failures.episode = x.failures.from, episode{}
+			return
+		}
 		a.open++
 		a.found = append(a.found, Deviation{Entity: s.name(), Step: s.step, Channel: Outcome, Direction: t.direction(), At: to, From: from, To: to,
 			Bits: surprisal(p), P: p, Limit: limit, Bounded: true, N: t.n, Entropy: t.entropy, Normal: t.normal, JSD: t.divergence,
-			Why: t.why(w), Cases: cases})
+			Why: t.why(w, a.stamp(from)), Cases: cases})
+		return
+	}
+	if tainted {
 		return
 	}
 	if x.pending != nil {
@@ -350,8 +369,8 @@ func (t *outcomeTest) direction() string {
 	return "better"
 }
 
-func (t *outcomeTest) why(w mix) []string {
-	why := []string{fmt.Sprintf("%.0f of %.0f did not end well (%.0f %%), normally %.2g %%", t.bad, t.n, 100*t.bad/t.n, 100*t.share)}
+func (t *outcomeTest) why(w mix, since string) []string {
+	why := []string{fmt.Sprintf("%.0f of %.0f did not end well (%.0f %%) since %s, normally %.2g %%", t.bad, t.n, 100*t.bad/t.n, since, 100*t.share)}
 	sorted := slices.Clone(w)
 	slices.SortFunc(sorted, func(a, b outcomeCount) int { return cmp.Or(cmp.Compare(b.n, a.n), cmp.Compare(a.word, b.word)) })
 	var parts []string

@@ -25,7 +25,10 @@ type wayID struct {
 }
 
 // way holds what was said of the cases that are that way, until that is usual.
-type way struct{ said []Ended }
+type way struct {
+	said  []Ended
+	crowd crowd
+}
 
 // maxWays bounds the ways of a kind that are remembered; maxSaid, the cases of each.
 const (
@@ -92,6 +95,10 @@ func (a *Analyzer) rare(k *kind, c *openCase, id wayID, share float64, at time.T
 		return
 	}
 	c.odd = true
+	w := k.way(id)
+	if w.crowd.tells(at, true); w.crowd.alarms > smallCrowd {
+		return // so many at once have one cause, which the first ones have shown
+	}
 	step := k.model.Name(id.step)
 	d := Deviation{Entity: c.entity, Step: step, Channel: Sequence, Direction: "more", At: at, From: c.from, To: at,
 		Bits: surprisal(share), P: share, Limit: rareShare, Sensitive: true, N: k.counts.Begun(), Cases: []string{c.id}, Repeats: c.retracted}
@@ -99,31 +106,35 @@ func (a *Analyzer) rare(k *kind, c *openCase, id wayID, share float64, at time.T
 	switch {
 	case id.fewer:
 		d.Direction = "fewer"
-		d.Why = []string{fmt.Sprintf("%s came %s, as in %.2g %% of the cases; it usually comes %s", step, times(id.times), 100*share, times(usual))}
+		d.Why = []string{fmt.Sprintf("%s came %s in the case of %s, as in %.2g %% of the cases; it usually comes %s", step, times(id.times), a.stamp(c.from), 100*share, times(usual))}
 	case most < 0.5:
-		d.Why = []string{fmt.Sprintf("%s came %s, as in %.2g %% of the cases; most have none", step, times(id.times), 100*share)}
+		d.Why = []string{fmt.Sprintf("%s came %s in the case of %s, as in %.2g %% of the cases; most have none", step, times(id.times), a.stamp(c.from), 100*share)}
 	default:
-		d.Why = []string{fmt.Sprintf("%s came %s, as in %.2g %% of the cases; it usually comes %s", step, times(id.times), 100*share, times(usual))}
+		d.Why = []string{fmt.Sprintf("%s came %s in the case of %s, as in %.2g %% of the cases; it usually comes %s", step, times(id.times), a.stamp(c.from), 100*share, times(usual))}
 	}
 	a.found = append(a.found, d)
 	said := Ended{Entity: d.Entity, Step: step, Channel: Sequence, Case: c.id, From: d.From, Repeats: d.Repeats}
 	if id.fewer {
 		c.lacking = &said
 	}
-	w := k.ways[id]
-	if w == nil {
-		if len(k.ways) >= maxWays {
-			return
-		}
-		if k.ways == nil {
-			k.ways = make(map[wayID]*way)
-		}
-		w = new(way)
-		k.ways[id] = w
-	}
 	if len(w.said) < maxSaid {
 		w.said = append(w.said, said)
 	}
+}
+
+// way returns what is remembered of a way; if there is no room, a record that is not kept.
+func (k *kind) way(id wayID) *way {
+	w := k.ways[id]
+	if w != nil {
+		return w
+	}
+	if k.ways == nil {
+		k.ways = make(map[wayID]*way)
+	}
+	if w = new(way); len(k.ways) < maxWays {
+		k.ways[id] = w
+	}
+	return w
 }
 
 func times(n int) string {

@@ -7,28 +7,32 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
+	"github.com/entropy-fabric/entropy/actors/analyzer/sketch"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
 )
 
-// Run is the channel of single runs: one took so much longer than all before it that it
-// is told from them alone, without a window of others.
+// Run is the channel of single runs: one, or a few in a row, took so much longer than all
+// before that no window of others is needed to tell.
 const Run = "run"
 
 // runs is what is known of how long single runs of a series take.
 type runs struct {
+	episode
+
 	took   baseline.Gaps
 	limit  time.Duration // what is shorter is not looked at
 	left   int           // runs until the limit is taken anew
-	streak streak
-	long   int       // runs that were too long since opened
-	opened time.Time // since when they have been too long; zero: they are not
-	usual  int       // in a row, since
+	long   tally         // of the runs that are longer
+	streak slowRuns
+	held   sketch.Histogram // the long runs of the open episode
+	worst  time.Duration    // the run that raised its last alarm
 }
 
-// streak is the long runs in a row of a series that runs rarely. They teach only once a
-// usual run follows: else the first would hide the others.
-type streak struct {
+// slowRuns is the long runs in a row. They teach only once a usual run follows: else the
+// first would hide the others.
+type slowRuns struct {
 	took    []time.Duration
+	longest time.Duration
 	counted float64   // those that count as independent
 	sum     float64   // of -ln p of these
 	at      time.Time // of the last of these
@@ -39,17 +43,27 @@ const (
 	rareRuns = 12
 	// maxStreak bounds a streak.
 	maxStreak = 16
+	// fewRuns is how many must be known before another is compared with them.
+	fewRuns = 8
+	// monthlyChance is the limit for the run of a monthly job: a third of its false alarms.
+	monthlyChance = 0.01
 )
 
 // add adds a run of the probability p, and returns that of the streak, by Fisher's method.
-// Runs within an hour share their circumstances, and count once.
-func (s *streak) add(o *Observation, e *baseline.Expectation, p float64) float64 {
-	s.took = append(s.took, o.Latency)
-	if o.At.Sub(s.at) < time.Hour {
-		return p
+// Runs less than gap apart count once. Where long runs usually come in bursts, each further
+// one is that much less evidence.
+func (r *runs) add(o *Observation, e *baseline.Expectation, p float64, gap time.Duration) float64 {
+	s := &r.streak
+	s.took, s.longest = append(s.took, o.Latency), max(s.longest, o.Latency)
+	if o.At.Sub(s.at) < gap {
+		return 1
 	}
-	s.counted, s.sum, s.at = s.counted+1, s.sum-math.Log(max(p, e.Again(o.Latency, s.counted+1))), o.At
-	return min(p, s.counted*stat.ChiSquareTail(2*s.sum, 2*s.counted))
+	evidence := -math.Log(max(p, e.Again(o.Latency, s.counted+1)))
+	if s.counted > 0 {
+		evidence *= 1 - r.long.burstiness()
+	}
+	s.counted, s.sum, s.at = s.counted+1, s.sum+evidence, o.At
+	return min(1, s.counted*stat.ChiSquareTail(2*s.sum, 2*s.counted))
 }
 
 // learn lets a run teach, and the streak before it.
@@ -57,28 +71,25 @@ func (r *runs) learn(o *Observation) {
 	for _, took := range r.streak.took {
 		r.took.Learn(o.At, took)
 	}
-	r.streak = streak{}
+	r.streak = slowRuns{took: r.streak.took[:0]}
 	r.took.Learn(o.At, o.Latency)
 }
 
-// fewRuns is how many must be known before another is compared with them.
-const fewRuns = 8
+// slow reports whether the series has an open episode of long runs.
+func (s *series) slow() bool { return s.runs != nil && s.runs.isOpen() }
 
-// run compares a run that says how long it took with those before it. One that was too
-// long teaches nothing, where runs are rare; it is over when three in a row are not, or
-// one after a single rare one.
-func (a *Analyzer) run(o *Observation, s *series) {
+// run compares a run with those before it. Its duration is either stated, or the time since
+// the previous step of its case.
+func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	if s.runs == nil {
 		s.runs = new(runs)
 	}
 	r := s.runs
-	if s.deviating() && r.opened.IsZero() {
+	if s.deviating() && !r.isOpen() {
 		return // that is said of its windows, and teaches nothing
 	}
-	rare := r.took.PerDay(o.At) <= rareRuns
-	if !r.opened.IsZero() && o.At.Sub(r.opened) >= a.config.Adopt {
-		a.runEnded(s, o.At, EndedAdopted)
-		*r = runs{}
+	if a.outlasted(&r.episode, o.At) {
+		a.adopt(s, o.At)
 	}
 	if r.left--; r.left < 0 {
 		n := r.took.Continued()
@@ -87,53 +98,115 @@ func (a *Analyzer) run(o *Observation, s *series) {
 			r.limit = r.took.Quantile(0.95)
 		}
 	}
-	if r.limit == 0 || o.Latency <= r.limit {
-		if r.limit > 0 {
+	switch long := r.limit > 0 && o.Latency > r.limit; {
+	case r.isOpen():
+		a.followRuns(o, s, long)
+	case long:
+		a.longRun(o, s, stated)
+	default:
+		if r.limit > 0 && stated {
 			a.try(Run, 1)
 		}
+		r.long.pass(o.At)
 		r.learn(o)
-		if r.usual++; !r.opened.IsZero() && (rare && r.usual >= r.long || r.usual >= cleanWindows) {
-			a.runEnded(s, o.At, EndedNormal)
+	}
+}
+
+// longRun judges a run that took longer than 95 % of those before it. A duration that is not
+// stated counts only in a streak, because the wait for that step has judged it already.
+func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
+	r := s.runs
+	e, perDay := r.took.Expectation(), r.long.perDay(o.At)
+	alone := max(e.Surprise(o.Latency), r.took.Doubt(o.Latency))
+	p, limit := 1.0, a.chanceAt(r.took.PerDay(o.At))
+	if perDay <= monthly && o.Latency >= 2*e.P50 {
+		limit = monthlyChance
+	}
+	if stated {
+		p = alone
+	}
+	if o.Latency <= e.P50+e.P50/4 || len(r.streak.took) >= maxStreak {
+		r.long.pass(o.At)
+		r.learn(o)
+	} else {
+		r.long.fail(o.At)
+		rare, gap := stated && r.took.PerDay(o.At) <= rareRuns && o.At.Sub(time.Unix(r.long.first, 0)) >= 24*time.Hour, apart
+		if rare {
+			gap = time.Hour
+		}
+		if together := r.add(o, &e, alone, gap); p > limit && (rare || r.plain(&e, stated)) {
+			p, limit = min(p, together), max(limit, a.chanceAfter(r.long.n(), perDay))
+		}
+	}
+	if stated {
+		a.try(Run, p)
+	}
+	if p > limit || a.echoes(o.Case, s, Run, &r.episode, o.At) {
+		return
+	}
+	from, n := o.At, len(r.streak.took)
+	what := fmt.Sprintf("the run of %s took %s", a.stamp(o.At), detect.Words(o.Latency))
+	if n > 1 {
+		from = r.long.since
+		what = fmt.Sprintf("%d long runs in a row since %s, the last took %s", n, a.stamp(from), detect.Words(o.Latency))
+	}
+	for _, took := range r.streak.took {
+		r.held.Add(sketch.Bucket(took), 1)
+	}
+	a.raiseRun(o, s, Deviation{From: from, P: p, Limit: limit}, what)
+	r.faulty, r.streak = n, slowRuns{}
+}
+
+// plain reports whether a streak is beyond doubt: three runs, one of them twice as far from
+// the median as the 95th percentile, by ratio. Smaller changes of a busy series are left to
+// its windows, which know the time of day.
+func (r *runs) plain(e *baseline.Expectation, stated bool) bool {
+	factor := max(1.5, float64(r.limit)/float64(e.P50))
+	return r.streak.counted >= 3 && float64(r.streak.longest) >= factor*float64(r.limit) && (stated || r.streak.longest-e.P50 >= baseline.Least)
+}
+
+// raiseRun completes an alarm about long runs, and raises it.
+func (a *Analyzer) raiseRun(o *Observation, s *series, d Deviation, what string) {
+	e := s.runs.took.Expectation()
+	d.Entity, d.Step, d.Channel, d.Direction, d.At, d.N, d.Cases = s.name(), s.step, Run, "slower", o.At, e.N, examples(o.Case)
+	d.Why = []string{fmt.Sprintf("slower: %s; usually %s, rarely over %s", what, detect.Words(e.P50), detect.Words(e.P99))}
+	s.runs.worst = max(o.Latency, s.runs.streak.longest)
+	a.raise(&s.runs.episode, d)
+}
+
+// followRuns continues, escalates or ends an episode of long runs. When it ends, it teaches if
+// it recurs, or if it was an outlier in a busy series, whose tail would otherwise never be learned.
+func (a *Analyzer) followRuns(o *Observation, s *series, long bool) {
+	r := s.runs
+	if long {
+		r.faulty, r.clean = r.faulty+1, 0
+		r.held.Add(sketch.Bucket(o.Latency), 1)
+		if e := r.took.Expectation(); o.Latency/escalation >= r.worst {
+			d := Deviation{P: e.Surprise(o.Latency), Limit: a.chanceAt(r.took.PerDay(o.At))}
+			if d.P <= d.Limit {
+				a.raiseRun(o, s, d, fmt.Sprintf("runs have been long since %s, and the last took %s", a.stamp(r.from), detect.Words(o.Latency)))
+			}
 		}
 		return
 	}
-	a.longRun(o, s, rare)
-}
-
-// longRun judges a run that took longer than 95 % of those before it.
-func (a *Analyzer) longRun(o *Observation, s *series, rare bool) {
-	r := s.runs
-	e := r.took.Expectation()
-	p, chance := max(e.Surprise(o.Latency), r.took.Doubt(o.Latency)), a.chanceAt(r.took.PerDay(o.At))
-	r.usual, r.long = 0, r.long+1
-	switch material := o.Latency > e.P50+e.P50/4; {
-	case rare && !r.opened.IsZero():
-	case rare && material && len(r.streak.took) < maxStreak:
-		p = r.streak.add(o, &e, p)
-	default:
-		r.learn(o)
-	}
-	a.try(Run, p)
-	if p > chance || !r.opened.IsZero() {
+	rare := r.took.PerDay(o.At) <= rareRuns
+	if r.clean++; r.clean < cleanWindows && (!rare || r.clean < r.faulty) {
 		return
 	}
-	r.opened, r.long, r.streak = o.At, max(1, len(r.streak.took)), streak{}
-	a.open++
-	took := "it took"
-	if r.long > 1 {
-		took = fmt.Sprintf("%d long runs in a row, the last took", r.long)
+	if r.recurs() || !rare && r.faulty <= 2 {
+		for _, c := range r.held.Cells() {
+			for range int(c.Weight) {
+				r.took.Learn(o.At, sketch.Middle(int(c.Bucket)))
+			}
+		}
+		r.long.pass(o.At)
 	}
-	d := Deviation{Entity: s.name(), Step: s.step, Channel: Run, Direction: "slower", At: o.At, From: o.At, To: o.At,
-		Bits: surprisal(p), P: p, Limit: chance, Bounded: true, N: e.N,
-		Why: []string{fmt.Sprintf("slower: %s %s; half take up to %s, 99 %% up to %s", took, detect.Words(o.Latency), detect.Words(e.P50), detect.Words(e.P99))}}
-	if o.Case != "" {
-		d.Cases = []string{o.Case}
-	}
-	a.found = append(a.found, d)
+	a.runEnded(s, o.At, EndedNormal)
+	r.learn(o)
 }
 
 func (a *Analyzer) runEnded(s *series, at time.Time, how string) {
-	a.ended = append(a.ended, Ended{Entity: s.name(), Step: s.step, Channel: Run, From: s.runs.opened, At: at, How: how})
-	s.runs.opened = time.Time{}
-	a.open--
+	r := s.runs
+	a.finish(&r.episode, s.name(), s.step, Run, at, how)
+	r.held, r.long.length, r.left = sketch.Histogram{}, 0, 0
 }

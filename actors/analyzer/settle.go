@@ -27,19 +27,25 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 	if !c.wait.sure { // what was an alarm does not teach that cases end there
 		a.never(c, 1)
 		before := c.surprise
-		c.transition(k.model, c.context, k.model.Name(sequence.End), k.model.Surprisal(c.context, sequence.End))
+		if !k.isComplete(c) {
+			c.transition(k.model, c.context, k.model.Name(sequence.End), k.model.Surprisal(c.context, sequence.End))
+		}
+		k.end(c.set, 1)
 		k.model.Learn(c.context, sequence.End)
 		a.judge(k, c, at)
 		c.surprise = before // if it goes on, this end is no part of it
 		a.seldom(k, c, at)
 	}
 	if !c.counted {
+		if !c.wait.sure && (c.overlapped || k.members[c.entity] != nil) {
+			a.checkMembers(k, c, at)
+		}
 		c.counted = true
 		k.cases++
 	}
 	switch {
 	case c.place > 0:
-		k.drift.Replace(c.place-1, c.steps)
+		k.drift.Replace(c.place-1, c.ordered())
 		if k.ordered-c.place < len(k.refs) {
 			k.refs[(c.place-1)%len(k.refs)] = c.ref()
 		}
@@ -50,7 +56,7 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 	k.refs[k.ordered%len(k.refs)] = c.ref()
 	k.ordered++
 	c.place = k.ordered
-	if change := k.drift.Observe(c.steps); change != nil {
+	if change := k.drift.Observe(c.ordered()); change != nil {
 		a.changed(k, c, change)
 	}
 }
@@ -69,6 +75,7 @@ func (a *Analyzer) resume(k *kind, c *openCase, at time.Time) {
 		return
 	}
 	a.never(c, -1)
+	k.end(c.set, -1)
 	k.model.Unlearn(c.context, sequence.End)
 	k.counts.End(c.symbols, -1)
 }
@@ -107,7 +114,11 @@ func (a *Analyzer) changed(k *kind, c *openCase, change *sequence.Change) {
 		Entity: c.class + ":*", Step: "*", Channel: Transition, Direction: "changed", At: c.at, From: first.from, To: c.at,
 		Bits: change.Bits, P: exp2(-change.Bits), Limit: exp2(-driftBits), Bounded: true, N: float64(k.cases), Cases: []string{first.id},
 	}
-	for _, s := range change.Why {
+	for i, s := range change.Why {
+		if i == 0 {
+			d.Why = append(d.Why, fmt.Sprintf("the order of steps has changed since %s: %s → %s now in %.0f %% of the times, before in %.0f %%", a.stamp(first.from), s.After, s.Then, 100*s.Is, 100*s.Was))
+			continue
+		}
 		d.Why = append(d.Why, fmt.Sprintf("%s → %s: %.0f %% → %.0f %%", s.After, s.Then, 100*s.Was, 100*s.Is))
 	}
 	a.found = append(a.found, d)

@@ -12,12 +12,15 @@ import (
 
 // watched is a series of numbers.
 type watched struct {
-	detector *numeric.Detector
-	latest   time.Time
-	records  records
-	trace    sketch.Trace
-	normal   stat.Envelope // of the bits of its values
-	quiet    int           // values after a reported one that do not teach how surprising normal is
+	id         seriesID
+	detector   *numeric.Detector
+	latest     time.Time
+	each, mean gauge   // of single numbers, and of the means of meanOf numbers
+	sum        float64 // of the numbers since the last mean
+	summed     int
+	trace      sketch.Trace
+	normal     stat.Envelope // of the bits of its values
+	quiet      int           // values after a reported one that do not teach how surprising normal is
 }
 
 // mostValue bounds the size of a number, so that no difference of two overflows.
@@ -40,7 +43,7 @@ func (a *Analyzer) value(o *Observation) {
 	id := seriesID{entity: o.Entity, step: o.Step}
 	w, ok := a.values.Get(id)
 	if !ok {
-		w = &watched{detector: numeric.New(numeric.Config{})}
+		w = &watched{id: id, detector: numeric.New(numeric.Config{})}
 		a.values.Put(id, w)
 	}
 	if o.At.Before(w.latest) {
@@ -53,10 +56,12 @@ func (a *Analyzer) value(o *Observation) {
 	r := w.detector.Observe(o.At, x)
 	p := w.normal.P(r.Bits)
 	a.numbers.Note(o.At, p)
-	before := w.records.add(o.At, x)
-	record, chance := before.surprise(o.At, x), a.chanceAt(before.perDay(o.At))
-	a.try(Value, min(p, record))
-	if !r.Alarm && record > chance {
+	a.try(Value, p)
+	if a.level(o, w, x) {
+		w.quiet = numeric.Shipped().Pause
+		return
+	}
+	if !r.Alarm {
 		if w.quiet > 0 {
 			w.quiet--
 		} else {
@@ -68,18 +73,22 @@ func (a *Analyzer) value(o *Observation) {
 	w.quiet = numeric.Shipped().Pause
 	d := Deviation{
 		Entity: o.Entity, Step: o.Step, Channel: Value, Direction: "above", At: o.At, From: o.At, To: o.At,
-		Bits: surprisal(p), P: p, Limit: limit, Bounded: p <= min(limit, valueLimit), Sensitive: true, N: float64(r.N),
-		Why: []string{fmt.Sprintf("%.6g, usually about %.6g; most surprising is its %s: %.1f bits, an alarm from %.1f", o.Value, r.Usual, r.View, r.Bits, r.Limit)},
-	}
-	if record <= chance && (record < p || !d.Bounded || !r.Alarm) {
-		d.Bits, d.P, d.Limit, d.Bounded, d.N = surprisal(record), record, chance, true, before.n
-		d.Why = []string{fmt.Sprintf("%.6g, usually about %.6g; the %.0f numbers before it lay between %.6g and %.6g", o.Value, r.Usual, before.n, before.low, before.high)}
+		Bits: surprisal(p), P: p, Limit: limit, Bounded: p <= min(limit, valueLimit) && !w.each.isOpen() && !w.mean.isOpen(), Sensitive: true, N: float64(r.N),
+		Why: []string{fmt.Sprintf("%.4g at %s, usually about %.4g; %s", o.Value, a.stamp(o.At), r.Usual, viewWords[r.View])}, Cases: examples(o.Case),
 	}
 	if x < r.Usual {
 		d.Direction = "below"
 	}
-	if o.Case != "" {
-		d.Cases = []string{o.Case}
-	}
 	a.found = append(a.found, d)
+}
+
+// viewWords says what each view of the detector finds unusual.
+var viewWords = map[string]string{
+	"level":          "it is rarely this far from its mean",
+	"relative level": "it is rarely this far from its mean",
+	"shift":          "its mean has shifted",
+	"jump":           "it rarely changes this fast",
+	"season":         "that is unusual for the time of day",
+	"habit":          "it has been unusual for the time of day for a while",
+	"unrest":         "it fluctuates much more or less than usual",
 }

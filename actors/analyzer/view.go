@@ -63,6 +63,9 @@ func (a *Analyzer) View(entity, step string) (View, bool) {
 		}
 		v.Ended = x.n()
 	}
+	if v.Deviating.IsZero() && s.outcomes != nil && s.outcomes.failures.isOpen() {
+		v.Deviating, v.Channel = s.outcomes.failures.opened, Outcome
+	}
 	if x, ok := s.next.Expect(); ok {
 		v.Next = &x
 	}

@@ -19,14 +19,15 @@ type series struct {
 	label string                        // the entity that it is reported as
 	above *series                       // of the whole kind, as last looked up
 
-	base   baseline.Baseline
-	peers  *baseline.Baseline // of a kind: each entity once a window; what its windows are compared with
-	past   *baseline.Past     // nil: no window has closed
-	next   baseline.Gaps      // until the next step of the case
-	then   *branches          // the same for each of several next steps; nil: none has come
-	self   baseline.Gaps      // until the same step again, where there are no cases
-	rhythm *baseline.Rhythm   // of what recurs by itself
-	days   *baseline.Calendar // when it ran, of what runs rarely by itself; nil: it does not
+	base    baseline.Baseline
+	peers   *baseline.Baseline // of a kind: each entity once a window; what its windows are compared with
+	past    *baseline.Past     // nil: no window has closed
+	next    baseline.Gaps      // until the next step of the case
+	then    *branches          // the same for each of several next steps; nil: none has come
+	self    baseline.Gaps      // until the same step again, where there are no cases
+	rhythm  *baseline.Rhythm   // of what recurs by itself
+	cadence *cadence           // of the same
+	days    *baseline.Calendar // when it ran, of what runs rarely by itself; nil: it does not
 
 	now     window
 	shown   *window // the newest that has closed
@@ -55,6 +56,10 @@ type series struct {
 
 	runs     *runs     // nil: none said how long it took
 	outcomes *outcomes // nil: it has none
+	stalls   *stalls   // nil: fewer than two cases went on from it
+	needs    *needs    // nil: it was in fewer than two cases
+	members  *streak   // of the cases with parallel steps that lacked it; nil: there were none
+	inCase   bool      // it has been a step of a case
 
 	windows int // that have closed
 	within  int // of the kind's windows, the one that this series is in, from 1
@@ -67,6 +72,7 @@ type window struct {
 	n        int
 	cases    [3]string // examples: of its slowest observations
 	slowest  [3]uint8
+	tainted  bool // it overlaps an episode of long runs, and teaches nothing
 }
 
 // cell counts one bucket in one hour of the week.
@@ -175,7 +181,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 	}
 	if !known || !s.ready() {
 		s.teach(&w)
-		if r.N > 0 {
+		if r.N > 0 && !w.tainted {
 			s.remember(r.Summary)
 		}
 		if s.ready() && !s.tested {
@@ -198,10 +204,13 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		a.continued(s, &r, at)
 		return
 	}
-	if limit := a.discovery.Limit(a.tested); r.Material && p <= limit {
+	if limit := a.discovery.Limit(a.tested); r.Material && p <= limit && !slightlyFaster(&r) {
 		s.opened, s.as, s.from, s.clean, s.pending = at, r.Channel, w.from, 0, nil
 		a.open++
 		a.report(s, &w, &r, p, limit)
+		return
+	}
+	if w.tainted {
 		return
 	}
 	if s.pending != nil {
@@ -209,6 +218,12 @@ func (a *Analyzer) close(s *series, at time.Time) {
 		s.remember(s.summary)
 	}
 	s.pending, s.summary = &w, r.Summary
+}
+
+// slightlyFaster reports whether a step has only become faster by less than a third. That
+// needs no attention, unlike a step that ends much too soon.
+func slightlyFaster(r *detect.Result) bool {
+	return r.Channel == detect.Location && r.Ratio < 1 && r.Ratio > 2.0/3
 }
 
 // provable returns the least p that a window can prove. If k of its n observations are not
@@ -254,17 +269,25 @@ const cleanWindows = 3
 // adopt makes what a deviation has become the new normal: the series learns
 // from the beginning.
 func (a *Analyzer) adopt(s *series, at time.Time) {
-	a.windowEnded(s, at, EndedAdopted)
+	if s.deviating() {
+		a.windowEnded(s, at, EndedAdopted)
+	}
 	*s.norm(), s.past, s.pending, s.lastP = baseline.Baseline{}, nil, nil, 0
 	if s.runs != nil {
+		a.runEnded(s, at, EndedAdopted)
 		*s.runs = runs{}
 	}
+	if s.tested {
+		a.tested--
+	}
 	s.tested, s.anew = false, true
-	a.tested--
 }
 
 // teach lets a window into the baseline.
 func (s *series) teach(w *window) {
+	if w.tainted {
+		return
+	}
 	for _, c := range w.cells {
 		s.norm().Learn(w.to, int(c.hour), int(c.bucket), float64(c.n))
 	}
@@ -330,11 +353,13 @@ func (a *Analyzer) expected(s *series, q []float64, base *baseline.Baseline) flo
 
 // report writes down a window's deviation.
 func (a *Analyzer) report(s *series, w *window, r *detect.Result, p, limit float64) {
+	why := detect.Explain(r)
+	why[0] += ", since " + a.stamp(w.from)
 	a.found = append(a.found, Deviation{
 		Entity: s.name(), Step: s.step, Channel: r.Channel, Direction: r.Direction,
 		At: w.to, From: w.from, To: w.to,
 		Bits: surprisal(p), P: p, Limit: limit, Bounded: true, N: r.N,
 		Entropy: r.Entropy, Normal: r.Normal, JSD: r.Divergence,
-		Why: detect.Explain(r), Cases: w.examples(),
+		Why: why, Cases: w.examples(),
 	})
 }

@@ -81,9 +81,10 @@ type Expectation struct {
 	Missing time.Duration `json:"missing"`
 	N       float64       `json:"n"`
 
-	never float64       // the share that never ends, by what was seen of others
-	after time.Duration // nothing is expected before; of a Due
-	mix   []component   // of Mix, when there are several parts
+	periodic bool          // see Scheduled
+	never    float64       // the share that never ends, by what was seen of others
+	after    time.Duration // nothing is expected before; of a Due
+	mix      []component   // of Mix, when there are several parts
 }
 
 // Least is how long is waited for anything: what is there within a second was not
@@ -105,6 +106,45 @@ func (g *Gaps) Expect() (Expectation, bool) {
 		return Expectation{}, false
 	}
 	return g.expectation(n), true
+}
+
+// ExpectEarly is like Expect, but needs fewer gaps: 16, or 8 if they are regular. It does not
+// count so many doubtful gaps among those that never ended.
+func (g *Gaps) ExpectEarly(doubtful float64) (Expectation, bool) {
+	n := g.Continued()
+	if n < 8 || n < 16 && !g.Regular() || g.started-g.ended-doubtful > max(1, 0.01*g.started) {
+		return Expectation{}, false
+	}
+	return g.expectation(n), true
+}
+
+// Regular reports whether nearly all gaps are within a factor of two, as those of a schedule are.
+func (g *Gaps) Regular() bool { return g.Quantile(0.99) <= 2*g.Quantile(0.05) }
+
+// Unended returns how many gaps never ended.
+func (g *Gaps) Unended() float64 { return max(0, g.started-g.ended) }
+
+// Restore forgets all but so many of the gaps that never ended.
+func (g *Gaps) Restore(unended float64) { g.started = min(g.started, g.ended+unended) }
+
+// Scheduled returns the expectation of an event that recurs with the gaps g. If they are
+// regular, every period without it is one more failure in a streak.
+func (e Expectation) Scheduled(g *Gaps) Expectation {
+	e.periodic = g.Regular()
+	return e
+}
+
+// missedPeriods is how many 99th-percentile gaps a periodic event must be absent for its
+// missed runs to count as a streak.
+const missedPeriods = 4
+
+// streak returns the probability of so many missed runs in a row, from Jeffreys' prior.
+func (e Expectation) streak() float64 {
+	p := 1.0
+	for k := range missedPeriods {
+		p *= (float64(k) + 0.5) / (e.N + float64(k) + 1)
+	}
+	return p
 }
 
 // Never returns the share of the gaps that never end. Of a kind of n gaps that all did,
@@ -153,7 +193,11 @@ func (g *Gaps) Clone() Gaps {
 // in 2 n, divided by the fourth power of how many times as long as the 99 % gap it is.
 func (e Expectation) Surprise(gap time.Duration) float64 {
 	beyond := max(1, float64(gap-e.after)/float64(max(1, e.P99-e.after)))
-	return min(1, e.never+max(e.Tail(gap), 0.5/(e.N+1)/math.Pow(beyond, beyondPower)))
+	p := max(e.Tail(gap), 0.5/(e.N+1)/math.Pow(beyond, beyondPower))
+	if e.periodic && beyond >= missedPeriods-0.01 {
+		p = min(p, e.streak())
+	}
+	return min(1, e.never+p)
 }
 
 // Again is Surprise for the k-th long gap in a row. Each makes it likelier that the n gaps
@@ -168,7 +212,11 @@ const beyondPower = 4
 // Certain returns the gap of which Surprise is p, but for those that never end.
 func (e Expectation) Certain(p float64) time.Duration {
 	beyond := math.Pow(max(1, 0.5/(e.N+1)/p), 1.0/beyondPower)
-	return max(e.Until(p), e.after+time.Duration(beyond*float64(e.P99-e.after)))
+	gap := max(e.Until(p), e.after+time.Duration(beyond*float64(e.P99-e.after)))
+	if e.periodic && e.streak() <= p {
+		return min(gap, missedPeriods*e.P99)
+	}
+	return gap
 }
 
 // Tail returns P(T > gap) by a log-normal through the 99 % gap, whose spread is

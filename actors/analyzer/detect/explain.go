@@ -72,6 +72,9 @@ func headline(r *Result) string {
 	was, is := Words(r.Was.P50), Words(r.Is.P50)
 	switch r.Channel {
 	case Location:
+		if len(r.Counts) > 0 { // the bounds of buckets are too coarse for a small change
+			was, is = Words(interpolated(r.Expectation)), Words(interpolated(r.Counts))
+		}
 		return fmt.Sprintf("%s: half now take up to %s, normally %s (× %.2f)", r.Direction, is, was, r.Ratio)
 	case Spread:
 		return fmt.Sprintf("%s: 95 %% now take up to %s, normally %s, half up to %s (was %s)", r.Direction, Words(r.Is.P95), Words(r.Was.P95), is, was)
@@ -79,8 +82,8 @@ func headline(r *Result) string {
 		return fmt.Sprintf("the slowest got slower: 95 %% now take up to %s, normally %s; %.0f of %.0f lie beyond the normal 99 %%",
 			Words(r.Is.P95), Words(r.Was.P95), r.Tests[3].Score, r.N)
 	}
-	return fmt.Sprintf("the times are distributed differently: %.2f bits apart, half up to %s (was %s), 95 %% up to %s (was %s)",
-		r.Divergence, is, was, Words(r.Is.P95), Words(r.Was.P95))
+	return fmt.Sprintf("the times are distributed differently: half now take up to %s (was %s), 95 %% up to %s (was %s)",
+		is, was, Words(r.Is.P95), Words(r.Was.P95))
 }
 
 // Words writes a duration as people say it, to two or three digits.

@@ -57,7 +57,7 @@ func (b *book) apply(e *entropy.Event) {
 		if json.Unmarshal(e.Attrs, &d.DeviationAttrs) != nil {
 			return
 		}
-		if d.Open = lasting(d.Channel); d.Open {
+		if d.Open = lasting(d.Channel) || d.Channel == analyzer.Value && d.Bounded && !d.Sensitive; d.Open {
 			if b.open == nil {
 				b.open = make(map[bookKey][]*entropy.Deviation)
 			}

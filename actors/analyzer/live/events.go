@@ -44,7 +44,7 @@ func deviationKey(entity, step, channel, id string, from time.Time, repeats int)
 	if id != "" {
 		key += "/" + id
 	}
-	if channel == analyzer.Sequence && repeats > 0 { // the ledger has the one that was taken back
+	if channel != analyzer.Late && channel != analyzer.Missing && repeats > 0 { // the ledger has the one that was taken back, or has escalated
 		key += fmt.Sprint("/", repeats)
 	}
 	return fmt.Sprintf("dev:%s:%s:%s", key, channel, from.UTC().Format(time.RFC3339Nano))

@@ -1,0 +1,111 @@
+package analyzer
+
+import "time"
+
+// episode is a lasting fault of one series in one channel. While it is open, the channel's
+// baseline learns nothing. The zero value is closed.
+type episode struct {
+	opened      time.Time // when the alarm was raised; zero: it is closed
+	from        time.Time // of the first faulty event
+	faulty      int       // events since from
+	clean       int       // normal events in a row
+	escalations int       // further alarms, because it got worse
+	ended       time.Time // of the previous episode
+}
+
+const (
+	// recurrence is how soon an episode must follow the previous one to count as a pattern,
+	// which is learned: a weekly one, with a day to spare.
+	recurrence = 8 * 24 * time.Hour
+	// escalation is the factor by which an episode must get worse to raise another alarm.
+	escalation = 3
+	// adoptEvents is how many faulty events an episode needs, besides its age, to become normal.
+	adoptEvents = 20
+)
+
+func (e *episode) isOpen() bool { return !e.opened.IsZero() }
+
+// recurs reports whether the episode began soon after the previous one.
+func (e *episode) recurs() bool { return !e.ended.IsZero() && e.from.Sub(e.ended) <= recurrence }
+
+// recovered counts a normal event, and reports whether enough have come in a row to end the
+// episode. A rare series cannot wait for many.
+func (e *episode) recovered(perDay float64) bool {
+	e.clean++
+	switch {
+	case perDay <= 2:
+		return true
+	case perDay <= rareRuns:
+		return e.clean >= 3
+	}
+	return e.clean >= 10
+}
+
+// raise reports an alarm that opens an episode or, if it is open, escalates it.
+func (a *Analyzer) raise(e *episode, d Deviation) {
+	if e.isOpen() {
+		e.escalations++
+	} else {
+		*e = episode{opened: d.At, from: d.From, ended: e.ended}
+		a.open++
+	}
+	d.From, d.To, d.Bits, d.Bounded, d.Repeats = e.from, d.At, surprisal(d.P), true, e.escalations
+	a.found = append(a.found, d)
+}
+
+// finish ends an episode, if it is open.
+func (a *Analyzer) finish(e *episode, entity, step, channel string, at time.Time, how string) {
+	if !e.isOpen() {
+		return
+	}
+	a.ended = append(a.ended, Ended{Entity: entity, Step: step, Channel: channel, From: e.from, At: at, How: how, Repeats: e.escalations})
+	*e = episode{ended: at}
+	a.open--
+}
+
+// outlasted reports whether an episode has lasted long enough to be the new normal.
+func (a *Analyzer) outlasted(e *episode, at time.Time) bool {
+	return e.isOpen() && e.faulty >= adoptEvents && at.Sub(e.opened) >= a.config.Adopt
+}
+
+// finishStreaks ends the episodes of a series that opened at or after a time, and forgets
+// the streaks that have not raised an alarm yet.
+func (a *Analyzer) finishStreaks(s *series, since, at time.Time, how string) {
+	end := func(t *streak, channel string) {
+		if t.length = 0; !t.opened.Before(since) {
+			a.finish(&t.episode, s.name(), s.step, channel, at, how)
+		}
+	}
+	if s.outcomes != nil {
+		end(&s.outcomes.failures, Outcome)
+	}
+	if s.stalls != nil {
+		end(&s.stalls.streak, Stalled)
+	}
+	if s.needs != nil {
+		for i := range s.needs.steps {
+			s.needs.steps[i].length = 0
+		}
+		if !s.needs.opened.Before(since) {
+			a.finish(&s.needs.episode, s.name(), s.step, Skipped, at, how)
+		}
+	}
+	if s.members != nil {
+		end(s.members, Absent)
+	}
+	if r := s.runs; r != nil {
+		if r.streak = (slowRuns{}); !r.opened.Before(since) {
+			a.runEnded(s, at, how)
+		}
+	}
+}
+
+// chanceAfter is the probability up to which a test is an alarm, in a series of n earlier
+// observations. A young series cannot prove much, so it may spend a fixed allowance on top of
+// its daily share: the terms 100/n² add up to ten days' worth from n = 10 on.
+func (a *Analyzer) chanceAfter(n, perDay float64) float64 {
+	return max(a.chanceAt(perDay), a.chanceAt(n*n/100))
+}
+
+// stamp writes a time for the sentence of an alarm.
+func (a *Analyzer) stamp(at time.Time) string { return at.In(a.config.Zone).Format("2 Jan 15:04") }

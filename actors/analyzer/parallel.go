@@ -1,0 +1,125 @@
+package analyzer
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
+	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
+)
+
+// sets is what a kind knows about its cases regardless of the order of their steps.
+type sets struct {
+	pairs    map[[2]sequence.Symbol]uint32 // how often two steps, both new to their case, came in this order
+	parallel map[sequence.Symbol]bool      // steps that come in either order
+	complete map[uint64]float32            // cases that ended, by openCase.set
+	members  map[string][]string           // by entity, the steps of its cases with parallel steps
+	told     map[[2]string]*episode        // by entity and channel, the newest episode in those cases
+	spans    baseline.Gaps                 // how long their steps take, or come after the first, whichever is longer
+}
+
+const (
+	// maxSets bounds each map of sets.
+	maxSets = 1 << 14
+	// Two steps are parallel once each has directly followed the other in leastSwaps cases,
+	// and in at least one for every swapRatio cases of the commoner order.
+	leastSwaps = 3
+	swapRatio  = 10
+	// A set of steps is complete once leastComplete cases, and one in a hundred, ended with it.
+	leastComplete = 5
+)
+
+// overlaps reports whether a step began before the previous step of its case ended. The
+// second allows for times that are rounded.
+func overlaps(o *Observation, c *openCase) bool {
+	return o.Timed && len(c.steps) > 0 && o.Latency-time.Second > o.At.Sub(c.at)
+}
+
+// unordered learns that a step directly followed another, and reports whether their order
+// means nothing. Repeated steps are left out, because a loop also has both orders.
+func (s *sets) unordered(c *openCase, step sequence.Symbol, first bool) bool {
+	if len(c.symbols) == 0 {
+		return false
+	}
+	last := c.context[0]
+	if s.parallel[last] && s.parallel[step] {
+		return true
+	}
+	if !first || !c.fresh {
+		return false
+	}
+	if s.pairs == nil || len(s.pairs) >= maxSets {
+		s.pairs = make(map[[2]sequence.Symbol]uint32)
+	}
+	s.pairs[[2]sequence.Symbol{last, step}]++
+	this, other := s.pairs[[2]sequence.Symbol{last, step}], s.pairs[[2]sequence.Symbol{step, last}]
+	if least := min(this, other); least < leastSwaps || least*swapRatio < max(this, other) {
+		return false
+	}
+	if s.parallel == nil {
+		s.parallel = make(map[sequence.Symbol]bool)
+	}
+	s.parallel[last], s.parallel[step] = true, true
+	return true
+}
+
+// mark returns a step's share of the hash of a set. The shares are added, so their order does
+// not matter (the finalizer of SplitMix64).
+func mark(step sequence.Symbol) uint64 {
+	x := (uint64(step) + 1) * 0x9e3779b97f4a7c15
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+// end counts a case that ended with a set of steps, by 1, or takes that back, by -1.
+func (s *sets) end(set uint64, n float32) {
+	if s.complete == nil || len(s.complete) >= maxSets {
+		s.complete = make(map[uint64]float32)
+	}
+	if s.complete[set] += n; s.complete[set] <= 0 {
+		delete(s.complete, set)
+	}
+}
+
+// isComplete reports whether cases commonly end with the steps that a case has had.
+func (k *kind) isComplete(c *openCase) bool {
+	return float64(k.complete[c.set]) >= max(leastComplete, float64(k.cases)/100)
+}
+
+// setEnd returns when a case with overlapping steps has ended, if its newest step came at a
+// time: once it has run for longer than such cases do.
+func (a *Analyzer) setEnd(c *openCase, at time.Time) time.Time {
+	span := a.config.Idle
+	if k := a.kinds[c.class]; k.spans.Continued() >= fewRuns {
+		span = time.Duration(baseline.Patience * float64(k.spans.Quantile(0.99)))
+	}
+	return at.Add(max(Least, span/2, span-at.Sub(c.from)))
+}
+
+// echoes reports whether an episode that is about to open repeats another. Parallel steps
+// share their circumstances, so the first to fail, slow down or vanish speaks for the others,
+// until it recovers or a day has passed.
+func (a *Analyzer) echoes(id string, s *series, channel string, e *episode, at time.Time) bool {
+	c, ok := a.cases.Peek(id)
+	if !ok || !c.fanned {
+		return false
+	}
+	k, key := a.kinds[c.class], [2]string{s.entity, channel}
+	if first := k.told[key]; first != nil && first.isOpen() && at.Sub(first.opened) < 24*time.Hour {
+		return true
+	}
+	if k.told == nil || len(k.told) >= maxSets {
+		k.told = make(map[[2]string]*episode)
+	}
+	k.told[key] = e
+	return false
+}
+
+// ordered returns the steps of a case as the test for a changed order sees them.
+func (c *openCase) ordered() []string {
+	if c.fanned {
+		return slices.Sorted(slices.Values(c.steps))
+	}
+	return c.steps
+}

@@ -1,0 +1,144 @@
+package analyzer
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
+)
+
+// The channels of steps that case after case lacks.
+const (
+	Skipped = "skipped" // a later step comes without it
+	Absent  = "absent"  // cases with parallel steps end without it
+)
+
+// needs follows which steps have already come when a step of the series does. Their order
+// does not matter.
+type needs struct {
+	episode
+
+	steps   []need
+	lacking sequence.Symbol // of the open episode
+}
+
+// need counts the cases that had a step.
+type need struct {
+	tally
+
+	step sequence.Symbol
+}
+
+// maxNeeds bounds the earlier steps that a series follows.
+const maxNeeds = 8
+
+// checkNeeds compares the steps that a case has had with those that usually precede its new one.
+func (a *Analyzer) checkNeeds(k *kind, c *openCase, o *Observation, s *series, step sequence.Symbol) {
+	overlaps := overlaps(o, c)
+	if s.needs == nil {
+		s.needs = new(needs)
+	}
+	x := s.needs
+	if n := len(c.symbols); n > 0 && !overlaps && len(x.steps) < maxNeeds && !x.isOpen() {
+		if last := c.symbols[n-1]; !slices.ContainsFunc(x.steps, func(n need) bool { return n.step == last }) {
+			x.steps = append(x.steps, need{step: last})
+		}
+	}
+	for i := range x.steps {
+		n := &x.steps[i]
+		had := slices.Contains(c.symbols, n.step)
+		switch {
+		case x.isOpen():
+			if n.step == x.lacking {
+				a.followSkip(s, n, had, o.At)
+			}
+		case had:
+			n.pass(o.At)
+		case c.fanned && (overlaps || k.parallel[n.step] && k.parallel[step]): // it may still be running
+		case n.length == 0 || o.At.Sub(n.since) >= time.Duration(n.length)*apart:
+			n.fail(o.At)
+			if limit, yes := a.alarming(&n.tally, 3, o.At); yes && n.bad() <= n.n()/10 && !k.normal[n.step] {
+				x.lacking = n.step
+				a.raise(&x.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Skipped, At: o.At, From: n.since, P: n.p, Limit: limit, N: n.n(), Cases: examples(c.id),
+					Why: []string{fmt.Sprintf("%d cases in a row since %s reached %s without %s; %s", n.length, a.stamp(n.since), s.step, k.model.Name(n.step), n.usually())}})
+			}
+		}
+	}
+}
+
+// followSkip ends an episode when the skipped step is back, or has been gone for good.
+func (a *Analyzer) followSkip(s *series, n *need, had bool, at time.Time) {
+	x := s.needs
+	if !had {
+		if x.faulty, x.clean = x.faulty+1, 0; a.outlasted(&x.episode, at) {
+			a.finish(&x.episode, s.name(), s.step, Skipped, at, EndedAdopted)
+			n.tally = tally{}
+		}
+		return
+	}
+	if x.recovered(n.perDay(at)) {
+		if !x.recurs() {
+			n.length = 0
+		}
+		a.finish(&x.episode, s.name(), s.step, Skipped, at, EndedNormal)
+		n.pass(at)
+	}
+}
+
+// maxMembers bounds the steps of an entity that are expected in its parallel cases.
+const maxMembers = 64
+
+// checkMembers compares a case with parallel steps that has ended with the set of steps that
+// the entity's cases usually have. Steps that vanish together raise one alarm.
+func (a *Analyzer) checkMembers(k *kind, c *openCase, at time.Time) {
+	if k.members == nil || len(k.members) >= maxSets {
+		k.members = make(map[string][]string)
+	}
+	steps := k.members[c.entity]
+	for _, step := range c.steps {
+		if len(steps) < maxMembers && !slices.Contains(steps, step) {
+			steps = append(steps, step)
+		}
+	}
+	k.members[c.entity] = steps
+	told := false
+	for _, step := range steps {
+		s, ok := a.series.Peek(seriesID{entity: c.entity, step: step})
+		if !ok {
+			continue
+		}
+		if s.members == nil {
+			s.members = new(streak)
+		}
+		if slices.Contains(c.steps, step) {
+			a.passed(s.members, s, Absent, at)
+		} else {
+			told = a.lacksMember(s, c, told, at)
+		}
+	}
+}
+
+// lacksMember counts a case that ended without a step, and reports whether the case has
+// raised an alarm, for this step or an earlier one.
+func (a *Analyzer) lacksMember(s *series, c *openCase, told bool, at time.Time) bool {
+	t := s.members
+	if !t.failed(c.from) {
+		if t.faulty++; a.outlasted(&t.episode, at) {
+			a.finish(&t.episode, s.name(), s.step, Absent, at, EndedAdopted)
+			t.tally = tally{}
+		}
+		return told
+	}
+	limit, yes := a.alarming(&t.tally, 3, at)
+	switch {
+	case !yes || t.bad() > t.n()/10:
+		return told
+	case told:
+		t.tally = tally{}
+	case !a.echoes(c.id, s, Absent, &t.episode, at):
+		a.raiseStreak(t, Deviation{Entity: s.name(), Step: s.step, Channel: Absent, At: at, Limit: limit, Cases: examples(c.id),
+			Why: []string{fmt.Sprintf("%d cases in a row since %s ended without %s; %s", t.length, a.stamp(t.since), s.step, t.usually())}})
+	}
+	return true
+}

@@ -1,0 +1,111 @@
+package analyzer
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
+)
+
+// Stalled is the channel of a step after which case after case is overdue. Unlike the alarms
+// about the single cases, it is not withdrawn when they continue.
+const Stalled = "stalled"
+
+// stalls follows whether the cases of a series continue in time.
+type stalls struct {
+	streak
+
+	counted time.Time // when the newest wait of the streak began
+	overdue int       // waits in the streak, also those that did not count
+	unended float64   // gaps that had never ended, before the streak
+}
+
+// apart is how far apart events must be to count as separate evidence. Closer ones share
+// their circumstances, like the jobs of one batch.
+const apart = 30 * time.Second
+
+// stalling reports whether the series has an open episode of overdue cases.
+func (s *series) stalling() bool { return s.stalls != nil && s.stalls.isOpen() }
+
+// doubtful returns how many of the gaps that never ended belong to the present streak.
+func (s *series) doubtful() float64 {
+	if s.stalls == nil || s.stalls.length == 0 {
+		return 0
+	}
+	return float64(s.stalls.overdue)
+}
+
+// wentOn counts that a case went on after a step of the series, late or in time.
+func (a *Analyzer) wentOn(s *series, late bool, at time.Time) {
+	if s.stalls == nil {
+		if s.next.Continued() == 0 {
+			return // most entities have only one case
+		}
+		s.stalls = new(stalls)
+	}
+	t := s.stalls
+	switch {
+	case !late:
+		if a.passed(&t.streak, s, Stalled, at) {
+			s.next.Restore(t.unended)
+		}
+	case t.isOpen():
+		if t.faulty++; a.outlasted(&t.episode, at) {
+			t.length = 0
+			a.finish(&t.episode, s.name(), s.step, Stalled, at, EndedAdopted)
+			s.next.Restore(t.unended)
+		}
+	}
+}
+
+// stall counts a case whose next step is missing. Cases of an open episode do not teach that
+// cases end there.
+func (a *Analyzer) stall(w *wait) {
+	s := w.level
+	t := s.stalls
+	if w.of == nil || t == nil || s.place == nil || w.since.Before(t.ended) {
+		return
+	}
+	if t.length == 0 {
+		t.overdue, t.unended = 0, s.next.Unended()
+	}
+	t.overdue++
+	if t.length == 0 || w.since.Sub(t.counted).Abs() >= apart {
+		t.counted = w.since
+		if !t.failed(w.since) {
+			w.sure = true
+			return
+		}
+		if limit, yes := a.alarming(&t.tally, 3, w.due); yes {
+			s.missed = true
+			a.raiseStreak(&t.streak, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled, At: w.due, Limit: limit, Cases: examples(w.of.id),
+				Why: []string{fmt.Sprintf("%d cases in a row since %s have waited over %s for %s; usually it takes %s",
+					t.overdue, a.stamp(t.since), detect.Words(w.due.Sub(w.since)), a.awaited(w), detect.Words(w.expect.P50))}})
+		}
+	}
+	w.sure = w.sure || t.isOpen()
+}
+
+// jam raises one alarm for the many cases that are overdue at once, even if others pass them.
+func (a *Analyzer) jam(w *wait, one *Deviation) {
+	s := w.level
+	if s.stalls == nil || s.stalls.isOpen() || s.place == nil || w.since.Before(s.stalls.ended) {
+		return
+	}
+	s.missed, s.stalls.unended = true, s.next.Unended()
+	a.raise(&s.stalls.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled, At: w.due, From: w.since, P: one.P, Limit: one.Limit, N: one.N, Cases: examples(w.of.id),
+		Why: []string{fmt.Sprintf("%d cases or more have waited over %s for %s, since %s; usually it takes %s",
+			w.series.crowd.alarms, detect.Words(w.due.Sub(w.since)), a.awaited(w), a.stamp(w.since), detect.Words(w.expect.P50))}})
+}
+
+// awaited names the step that a case is waiting for, if one is likelier than all others together.
+func (a *Analyzer) awaited(w *wait) string {
+	if k := a.kinds[w.of.class]; k != nil {
+		for _, e := range k.model.Expect(w.of.context, 2) {
+			if _, known := k.model.Symbol(e.Step); known && e.P >= 0.5 {
+				return e.Step
+			}
+		}
+	}
+	return "the step after " + w.series.step
+}

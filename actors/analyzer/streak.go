@@ -1,0 +1,178 @@
+package analyzer
+
+import (
+	"fmt"
+	"time"
+)
+
+// tally learns how often an event goes wrong, and how often the next one does too. It is a
+// Markov chain of two states, so a series whose faults come in bursts needs a longer streak
+// for an alarm. The zero value has seen nothing.
+type tally struct {
+	good, starts, continued float32 // events that went well; that began a streak; that continued one
+	length                  int32   // of the present streak, which is not learned yet
+	p                       float64 // of a streak that long
+	first                   int64   // the time of the oldest event that counts, in seconds since 1970
+	since                   time.Time
+}
+
+const (
+	// fewEvents is how many events a tally must have learned before it judges.
+	fewEvents = 10
+	// tallyMemory is the number of events at which all counts are halved.
+	tallyMemory = 4096
+	// burstPrior is the number of streaks that are assumed to have ended at once.
+	burstPrior = 4
+)
+
+func (t *tally) n() float64   { return float64(t.good + t.starts + t.continued) }
+func (t *tally) bad() float64 { return float64(t.starts + t.continued) }
+
+// perDay returns the mean number of events a day.
+func (t *tally) perDay(at time.Time) float64 {
+	return (t.n() + float64(t.length)) / max(1, float64(at.Unix()-t.first)/86400)
+}
+
+// pass learns an event that went well, and the streak that it ends.
+func (t *tally) pass(at time.Time) {
+	if t.n() == 0 && t.length == 0 {
+		t.first = at.Unix()
+	}
+	if t.good++; t.length > 0 {
+		t.starts, t.continued, t.length = t.starts+1, t.continued+float32(t.length-1), 0
+	}
+	if t.n() >= tallyMemory {
+		t.good, t.starts, t.continued, t.first = t.good/2, t.starts/2, t.continued/2, (t.first+at.Unix())/2
+	}
+}
+
+// fail extends the streak. Each event in it raises the estimated rate for the next, from
+// Jeffreys' prior, so that a short clean record proves little.
+func (t *tally) fail(at time.Time) {
+	if t.n() == 0 && t.length == 0 {
+		t.first = at.Unix()
+	}
+	if k := float64(t.length); k == 0 {
+		t.since, t.p = at, min(1, (float64(t.starts)+0.5)/(float64(t.good)+1))
+	} else {
+		t.p *= max((t.bad()+k+0.5)/(t.n()+k+1), t.burstiness())
+	}
+	t.length++
+}
+
+// burstiness returns the share of bad events that were followed by another.
+func (t *tally) burstiness() float64 { return float64(t.continued) / (t.bad() + burstPrior) }
+
+// usually says how often it went wrong before the streak.
+func (t *tally) usually() string {
+	if t.bad() < 0.5 {
+		return fmt.Sprintf("none of the %.0f before did", t.n())
+	}
+	return fmt.Sprintf("usually %.2g %% do", 100*t.bad()/t.n())
+}
+
+// streak is a tally with the episode that a long streak opens.
+type streak struct {
+	tally
+	episode
+
+	alarmed int32 // the length at which it opened
+}
+
+// alarming reports whether a streak of at least so many events is too long for chance, and
+// returns the limit.
+func (a *Analyzer) alarming(t *tally, least int32, at time.Time) (limit float64, yes bool) {
+	limit = a.chanceAfter(t.n(), t.perDay(at))
+	return limit, t.n() >= fewEvents && t.length >= least && t.p <= limit
+}
+
+// raiseStreak opens the episode of a streak.
+func (a *Analyzer) raiseStreak(t *streak, d Deviation) {
+	d.From, d.P, d.N = t.since, t.p, t.n()
+	a.raise(&t.episode, d)
+	t.alarmed = t.length
+}
+
+// passed counts an event that went well, and reports whether it ended an episode. An episode
+// teaches only if it recurs, and then at most twice the length that raised its alarm.
+func (a *Analyzer) passed(t *streak, s *series, channel string, at time.Time) bool {
+	if !t.isOpen() {
+		t.pass(at)
+		return false
+	}
+	if !t.recovered(t.perDay(at)) {
+		return false
+	}
+	if t.length = min(t.length, 2*t.alarmed); !t.recurs() {
+		t.length = 0
+	}
+	a.finish(&t.episode, s.name(), s.step, channel, at, EndedNormal)
+	t.pass(at)
+	return true
+}
+
+// failed counts an event that went wrong, and reports whether the streak may raise an alarm.
+func (t *streak) failed(at time.Time) bool {
+	t.fail(at)
+	t.clean = 0
+	return !t.isOpen()
+}
+
+// monthly is the rate per day below which the first failure after a clean record is an
+// alarm: a second one would take weeks.
+const monthly = 1.0 / 20
+
+// failure follows the streak of failures of a series. Failing never becomes normal by itself.
+func (a *Analyzer) failure(o *Observation, s *series, kind *outcomes) {
+	x := s.outcomes
+	t := &x.failures
+	if !x.opened.IsZero() {
+		return // its windows have raised the alarm
+	}
+	if !x.fails(o.Outcome, kind) {
+		a.passed(t, s, Outcome, o.At)
+		return
+	}
+	if !t.failed(o.At) {
+		return
+	}
+	limit, yes := a.alarming(&t.tally, 2, o.At)
+	if t.n() >= fewEvents && t.bad() == 0 && t.perDay(o.At) <= monthly {
+		limit, yes = max(limit, t.p), true
+	}
+	if !yes || a.echoes(o.Case, s, Outcome, &t.episode, o.At) {
+		return
+	}
+	what := fmt.Sprintf("%d runs in a row did not end well since %s", t.length, a.stamp(t.since))
+	if t.length == 1 {
+		what = "the run of " + a.stamp(t.since) + " did not end well"
+	}
+	usually := fmt.Sprintf("all %.0f before succeeded", t.n())
+	if t.bad() >= 0.5 {
+		usually = fmt.Sprintf("usually %.2g %% fail", 100*t.bad()/t.n())
+	}
+	test := x.test(x.now, kind)
+	a.raiseStreak(t, Deviation{Entity: s.name(), Step: s.step, Channel: Outcome, Direction: "worse", At: o.At, Limit: limit, Cases: examples(o.Case),
+		Entropy: test.entropy, Normal: test.normal, JSD: test.divergence, Why: []string{what + "; " + usually, "now: " + o.Outcome}})
+}
+
+// fails reports whether an outcome is a failure. In a vocabulary without a known word for
+// success, the commonest word stands for it.
+func (x *outcomes) fails(word string, kind *outcomes) bool {
+	if wellEnded[word] {
+		return false
+	}
+	good := x.good(kind)
+	if good == "" {
+		good = x.now.usual()
+	}
+	return word != good
+}
+
+// examples returns a case as the example of an alarm.
+func examples(id string) []string {
+	if id == "" {
+		return nil
+	}
+	return []string{id}
+}
