@@ -142,9 +142,9 @@ func (a *Analyzer) arrived(c *openCase, step string, at time.Time, gap time.Dura
 	if all != nil {
 		c.waited(all.gapsTo(step), gap)
 	}
-	a.wentOn(c.last, w.stage >= missing, at)
+	a.wentOn(c.last, w.stage >= missing, gap, at)
 	if all != nil {
-		a.wentOn(all, w.stage >= missing, at)
+		a.wentOn(all, w.stage >= missing, gap, at)
 	}
 	if !a.teaches(c.last, w.stage, at) || w.stage != idle && w.level.stalling() {
 		return

@@ -104,7 +104,8 @@ func (a *Analyzer) judge(k *kind, c *openCase, at time.Time) {
 	x.Time = c.slowness()
 	if c.overlapped { // its steps are a set
 		x.Order, x.Mean, x.Time = 0, 0, 0
-		if usual, _ := k.model.Usual(x.Step); usual == 0 { // one more step beside the others harms nothing
+		// One more step beside the others harms nothing, and one that is lacking may still be running.
+		if usual, _ := k.model.Usual(x.Step); usual == 0 || x.Times < usual && float64(k.reopened) > caseShare*float64(k.cases) {
 			x.Count = 0
 		}
 	}

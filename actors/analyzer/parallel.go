@@ -1,7 +1,6 @@
 package analyzer
 
 import (
-	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
@@ -15,6 +14,7 @@ type sets struct {
 	complete map[uint64]float32            // cases that ended, by openCase.set
 	members  map[string][]string           // by entity, the steps of its cases with parallel steps
 	told     map[[2]string]*episode        // by entity and channel, the newest episode in those cases
+	reopened int                           // cases with parallel steps that went on after they seemed to have ended
 	spans    baseline.Gaps                 // how long their steps take, or come after the first, whichever is longer
 }
 
@@ -92,7 +92,7 @@ func (k *kind) isComplete(c *openCase) bool {
 func (a *Analyzer) setEnd(c *openCase, at time.Time) time.Time {
 	span := a.config.Idle
 	if k := a.kinds[c.class]; k.spans.Continued() >= fewRuns {
-		span = time.Duration(baseline.Patience * float64(k.spans.Quantile(0.99)))
+		span = time.Duration(baseline.Patience * float64(k.spans.Quantile(0.999)))
 	}
 	return at.Add(max(Least, span/2, span-at.Sub(c.from)))
 }
@@ -114,12 +114,4 @@ func (a *Analyzer) echoes(id string, s *series, channel string, e *episode, at t
 	}
 	k.told[key] = e
 	return false
-}
-
-// ordered returns the steps of a case as the test for a changed order sees them.
-func (c *openCase) ordered() []string {
-	if c.fanned {
-		return slices.Sorted(slices.Values(c.steps))
-	}
-	return c.steps
 }

@@ -45,7 +45,7 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 	}
 	switch {
 	case c.place > 0:
-		k.drift.Replace(c.place-1, c.ordered())
+		k.drift.Replace(c.place-1, c.steps)
 		if k.ordered-c.place < len(k.refs) {
 			k.refs[(c.place-1)%len(k.refs)] = c.ref()
 		}
@@ -56,7 +56,7 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 	k.refs[k.ordered%len(k.refs)] = c.ref()
 	k.ordered++
 	c.place = k.ordered
-	if change := k.drift.Observe(c.ordered()); change != nil {
+	if change := k.drift.Observe(c.steps); change != nil && !c.fanned {
 		a.changed(k, c, change)
 	}
 }
@@ -73,6 +73,9 @@ func (a *Analyzer) resume(k *kind, c *openCase, at time.Time) {
 	}
 	if k == nil || c.wait.sure {
 		return
+	}
+	if c.fanned {
+		k.reopened++
 	}
 	a.never(c, -1)
 	k.end(c.set, -1)

@@ -15,9 +15,10 @@ const Stalled = "stalled"
 type stalls struct {
 	streak
 
-	counted time.Time // when the newest wait of the streak began
-	overdue int       // waits in the streak, also those that did not count
-	unended float64   // gaps that had never ended, before the streak
+	counted time.Time     // when the newest wait of the streak began
+	limit   time.Duration // the wait that raised the alarm of the open episode
+	overdue int           // waits in the streak, also those that did not count
+	unended float64       // gaps that had never ended, before the streak
 }
 
 // apart is how far apart events must be to count as separate evidence. Closer ones share
@@ -36,7 +37,7 @@ func (s *series) doubtful() float64 {
 }
 
 // wentOn counts that a case went on after a step of the series, late or in time.
-func (a *Analyzer) wentOn(s *series, late bool, at time.Time) {
+func (a *Analyzer) wentOn(s *series, late bool, gap time.Duration, at time.Time) {
 	if s.stalls == nil {
 		if s.next.Continued() == 0 {
 			return // most entities have only one case
@@ -45,12 +46,12 @@ func (a *Analyzer) wentOn(s *series, late bool, at time.Time) {
 	}
 	t := s.stalls
 	switch {
-	case !late:
+	case !late && (!t.isOpen() || gap < t.limit):
 		if a.passed(&t.streak, s, Stalled, at) {
 			s.next.Restore(t.unended)
 		}
 	case t.isOpen():
-		if t.faulty++; a.outlasted(&t.episode, at) {
+		if t.faulty, t.clean = t.faulty+1, 0; a.outlasted(&t.episode, at) {
 			t.length = 0
 			a.finish(&t.episode, s.name(), s.step, Stalled, at, EndedAdopted)
 			s.next.Restore(t.unended)
@@ -77,7 +78,7 @@ func (a *Analyzer) stall(w *wait) {
 			return
 		}
 		if limit, yes := a.alarming(&t.tally, 3, w.due); yes {
-			s.missed = true
+			s.missed, t.limit = true, w.due.Sub(w.since)
 			a.raiseStreak(&t.streak, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled, At: w.due, Limit: limit, Cases: examples(w.of.id),
 				Why: []string{fmt.Sprintf("%d cases in a row since %s have waited over %s for %s; usually it takes %s",
 					t.overdue, a.stamp(t.since), detect.Words(w.due.Sub(w.since)), a.awaited(w), detect.Words(w.expect.P50))}})
@@ -92,7 +93,7 @@ func (a *Analyzer) jam(w *wait, one *Deviation) {
 	if s.stalls == nil || s.stalls.isOpen() || s.place == nil || w.since.Before(s.stalls.ended) {
 		return
 	}
-	s.missed, s.stalls.unended = true, s.next.Unended()
+	s.missed, s.stalls.unended, s.stalls.limit = true, s.next.Unended(), w.expect.Missing
 	a.raise(&s.stalls.episode, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled, At: w.due, From: w.since, P: one.P, Limit: one.Limit, N: one.N, Cases: examples(w.of.id),
 		Why: []string{fmt.Sprintf("%d cases or more have waited over %s for %s, since %s; usually it takes %s",
 			w.series.crowd.alarms, detect.Words(w.due.Sub(w.since)), a.awaited(w), a.stamp(w.since), detect.Words(w.expect.P50))}})

@@ -223,7 +223,7 @@ func (a *Analyzer) close(s *series, at time.Time) {
 // slightlyFaster reports whether a step has only become faster by less than a third. That
 // needs no attention, unlike a step that ends much too soon.
 func slightlyFaster(r *detect.Result) bool {
-	return r.Channel == detect.Location && r.Ratio < 1 && r.Ratio > 2.0/3
+	return (r.Channel == detect.Location || r.Channel == detect.Shape && r.Is.P95 <= r.Was.P95) && r.Ratio < 1 && r.Ratio > 2.0/3
 }
 
 // provable returns the least p that a window can prove. If k of its n observations are not
