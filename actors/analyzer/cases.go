@@ -29,6 +29,7 @@ type openCase struct {
 	lacking    *Ended            // it was reported for what it had not by its end
 	retracted  int               // how many such reports were taken back
 	set        uint64            // the hash of its steps, whatever their order; see mark
+	resumed    bool              // it went on after it was complete
 	fresh      bool              // its newest step came for the first time
 	loose      bool              // the order of its two newest steps means nothing
 	overlapped bool              // a step began before the previous one ended
@@ -122,6 +123,7 @@ func (a *Analyzer) order(k *kind, c *openCase, o *Observation, own, all *series)
 			c.tied = c.tied || len(c.steps) > 0 && o.At.Equal(c.at)
 		}
 	}
+	c.resumed = c.resumed || k.isComplete(c)
 	c.context, c.fresh, c.loose, c.set = before.Then(symbol), first, loose, c.set+mark(symbol)
 	a.came(k, c, symbol, o.At)
 	return bits
@@ -276,7 +278,7 @@ func (a *Analyzer) overdue(w *wait) {
 	case idle:
 		a.settle(w.of, w.due)
 	case patient:
-		if c := w.of; c != nil && a.kinds[c.class] != nil && a.kinds[c.class].isComplete(c) {
+		if c := w.of; c != nil && a.kinds[c.class] != nil && a.kinds[c.class].awaitsNothing(c) {
 			w.stage = idle
 			a.waits.arm(w, w.after(max(Least, w.expect.Missing)))
 			return
@@ -376,8 +378,8 @@ func (a *Analyzer) absent(w *wait, channel string, certain bool) {
 		d.Bounded = false // one alarm stands for the crowd
 		a.jam(w, &d)
 	}
-	if w.of != nil && w.level.stalling() && w.level.stalls.faulty > 0 {
-		d.Bounded = false // the cases of this episode are slow, not lost
+	if w.of != nil && w.level.stalls.explains(w) {
+		d.Bounded = false
 	}
 	if !tells {
 		a.untold = append(a.untold, Untold{d.Entity, d.At, d.Bits})

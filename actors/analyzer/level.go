@@ -14,30 +14,80 @@ type gauge struct {
 	above bool    // its side
 }
 
-// meanOf is how many numbers make a mean. The means show a shifted level that stays within the
-// range of a series' spikes.
-const meanOf = 12
+// levels has three views of a series of numbers. While one has an open episode, the others
+// neither judge nor learn.
+type levels struct {
+	each  gauge // single numbers
+	mean  gauge // means of meanOf numbers: a shifted level within the range of the spikes
+	daily gauge // each hour's mean, less the usual one of that hour of the day
 
-// level judges a number, and the mean that it completes. It reports whether it raised an alarm.
-// While one gauge has an open episode, the other neither judges nor learns.
-func (a *Analyzer) level(o *Observation, w *watched, x float64) bool {
-	raised := !w.mean.isOpen() && a.measure(o, w, &w.each, x)
-	if w.sum, w.summed = w.sum+x, w.summed+1; w.each.isOpen() {
-		w.sum, w.summed, w.mean.filling = 0, 0, extent{}
-	}
-	if w.summed < meanOf {
-		return raised
-	}
-	x = w.sum / meanOf
-	w.sum, w.summed = 0, 0
-	return a.measure(o, w, &w.mean, x)
+	block, hour average
+	hourFrom    time.Time
+	hours       [24]average
 }
 
-// measure gives a gauge its next number, and reports whether that raised an alarm.
-func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x float64) bool {
+const (
+	// meanOf is how many numbers make a mean.
+	meanOf = 12
+	// usualDays is how many days the usual mean of an hour remembers.
+	usualDays = 14
+	// fewHours is how many hours the daily gauge must know: each hour of the day twice.
+	fewHours = 48
+)
+
+// average is a running mean.
+type average struct{ mean, n float64 }
+
+func (v *average) add(x float64) { v.n++; v.mean += (x - v.mean) / v.n }
+
+func (l *levels) gauges() [3]*gauge { return [3]*gauge{&l.each, &l.mean, &l.daily} }
+
+// openGauge returns the gauge with an open episode, or nil.
+func (l *levels) openGauge() *gauge {
+	for _, g := range l.gauges() {
+		if g.isOpen() {
+			return g
+		}
+	}
+	return nil
+}
+
+// level judges a number, and the means that it completes. It reports whether it raised an alarm.
+func (a *Analyzer) level(o *Observation, w *watched, x float64) bool {
+	raised := a.measure(o, w, &w.each, x, 0)
+	if w.block.add(x); w.block.n >= meanOf {
+		raised = a.measure(o, w, &w.mean, w.block.mean, 0) || raised
+		w.block = average{}
+	}
+	if w.hour.n > 0 && (o.At.Hour() != w.hourFrom.Hour() || o.At.Sub(w.hourFrom) >= time.Hour) {
+		usual := &w.hours[w.hourFrom.Hour()]
+		if usual.n > 0 && w.hour.n > 1 {
+			raised = a.measure(o, w, &w.daily, w.hour.mean-usual.mean, usual.mean) || raised
+		}
+		if w.openGauge() == nil && w.daily.outside == 0 {
+			usual.n = min(usual.n, usualDays)
+			usual.add(w.hour.mean)
+		}
+		w.hour = average{}
+	}
+	if w.hour.n == 0 {
+		w.hourFrom = o.At
+	}
+	w.hour.add(x)
+	return raised
+}
+
+// measure gives a gauge its next number, which is relative to a base, and reports whether that
+// raised an alarm.
+func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x, base float64) bool {
+	if other := w.openGauge(); other != nil && other != g {
+		g.filling, g.outside, g.excess = extent{}, 0, 0
+		g.held = g.held.join(single(o.At, x))
+		return false
+	}
 	e := g.known()
 	p, limit, widening := g.judge(o.At, x), a.chanceAfter(e.n, e.perDay(o.At)), e.widening(x)
-	if !g.isOpen() && p > limit {
+	if !g.isOpen() && (p > limit || g == &w.daily && e.n < fewHours) {
 		g.learn(o.At, x)
 		return false
 	}
@@ -52,11 +102,14 @@ func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x float64) bool
 	if g.worst, g.above = widening, above; above {
 		d.Direction = "above"
 	}
-	now, before := fmt.Sprintf("%.4g", x), fmt.Sprintf("the %.0f numbers before", e.n)
-	if g == &w.mean {
+	now, before := fmt.Sprintf("%.4g", base+x), fmt.Sprintf("the %.0f numbers before", e.n)
+	switch g {
+	case &w.mean:
 		now, before = now+" on average", "the averages before"
+	case &w.daily:
+		now, before = now+" on average", "at this time of day it"
 	}
-	d.Why = []string{fmt.Sprintf("%s its usual range since %s, now %s; %s lay between %.4g and %.4g", d.Direction, a.stamp(g.since), now, before, e.low, e.high)}
+	d.Why = []string{fmt.Sprintf("%s its usual range since %s, now %s; %s lay between %.4g and %.4g", d.Direction, a.stamp(g.since), now, before, base+e.low, base+e.high)}
 	a.raise(&g.episode, d)
 	g.filling, g.waiting, g.held = extent{}, extent{}, g.held.join(single(o.At, x))
 	return true
@@ -70,7 +123,7 @@ func (a *Analyzer) followLevel(w *watched, g *gauge, at time.Time, x float64) {
 		g.faulty, g.clean, g.held = g.faulty+1, 0, g.held.join(single(at, x))
 		if a.outlasted(&g.episode, at) {
 			a.levelEnded(w, at, EndedAdopted)
-			w.each, w.mean = gauge{}, gauge{}
+			w.levels = levels{}
 		}
 		return
 	}
@@ -78,14 +131,17 @@ func (a *Analyzer) followLevel(w *watched, g *gauge, at time.Time, x float64) {
 		return
 	}
 	if g.recurs() || g.from.Sub(e.since) < recordSpan {
-		w.each.now, w.mean.now = w.each.now.widen(g.held), w.mean.now.widen(g.held)
+		for _, g := range w.gauges() {
+			g.now = g.now.widen(g.held)
+		}
 	}
 	a.levelEnded(w, at, EndedNormal)
+	w.block, w.hour = average{}, average{} // they may hold numbers of the episode
 }
 
 // levelEnded ends the open episode of a series of numbers, if it has one.
 func (a *Analyzer) levelEnded(w *watched, at time.Time, how string) {
-	for _, g := range [2]*gauge{&w.each, &w.mean} {
+	for _, g := range w.gauges() {
 		a.finish(&g.episode, w.id.entity, w.id.step, Value, at, how)
 		g.held = extent{}
 	}

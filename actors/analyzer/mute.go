@@ -25,7 +25,7 @@ func (a *Analyzer) followMute(s *series, at time.Time) {
 		a.windowEnded(s, at, EndedGivenUp)
 	}
 	a.finishStreaks(s, from, at, EndedGivenUp)
-	if w, ok := a.values.Peek(s.seriesID); ok && (!w.each.opened.Before(from) || !w.mean.opened.Before(from)) {
+	if w, ok := a.values.Peek(s.seriesID); ok && w.openGauge() != nil && !w.openGauge().opened.Before(from) {
 		a.levelEnded(w, at, EndedGivenUp)
 	}
 	if x := s.outcomes; x != nil {

@@ -36,7 +36,7 @@ type outcomes struct {
 	clean    int
 
 	failures streak
-	tainted  bool // the window overlaps an episode of failures, and teaches nothing
+	tainted  bool // the window overlaps an episode of failures, so it is neither tested nor learned
 }
 
 // mix counts outcomes by word.
@@ -191,12 +191,12 @@ func (a *Analyzer) closeOutcomes(s *series, kind *outcomes, at time.Time) {
 	if !x.opened.IsZero() && at.Sub(x.opened) >= a.config.Adopt && w.bad(x.good(kind)) < w.total() {
 		a.adoptOutcomes(s, at)
 	}
-	t, tainted := x.test(w, kind), x.tainted
-	x.tainted = false
+	if x.tainted {
+		x.tainted, x.lastP = false, 0
+		return
+	}
+	t := x.test(w, kind)
 	if !x.ready() {
-		if tainted {
-			return
-		}
 		a.teachOutcomes(x, kind, to, w, t.score)
 		if x.ready() && !x.tested {
 			x.tested = true
@@ -222,17 +222,11 @@ func (a *Analyzer) closeOutcomes(s *series, kind *outcomes, at time.Time) {
 	}
 	if limit := a.discovery.Limit(a.tested); p <= limit && t.material() {
 		x.opened, x.openFrom, x.clean, x.pending = at, from, 0, nil
-		if x.failures.length = 0; x.failures.isOpen() { // the windows continue its episode
-			x.openFrom, x.failures.episode = x.failures.from, episode{}
-			return
-		}
+		x.failures.length = 0
 		a.open++
 		a.found = append(a.found, Deviation{Entity: s.name(), Step: s.step, Channel: Outcome, Direction: t.direction(), At: to, From: from, To: to,
 			Bits: surprisal(p), P: p, Limit: limit, Bounded: true, N: t.n, Entropy: t.entropy, Normal: t.normal, JSD: t.divergence,
 			Why: t.why(w, a.stamp(from)), Cases: cases})
-		return
-	}
-	if tainted {
 		return
 	}
 	if x.pending != nil {

@@ -1,6 +1,7 @@
 package analyzer
 
 import (
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
@@ -85,6 +86,24 @@ func (s *sets) end(set uint64, n float32) {
 // isComplete reports whether cases commonly end with the steps that a case has had.
 func (k *kind) isComplete(c *openCase) bool {
 	return float64(k.complete[c.set]) >= max(leastComplete, float64(k.cases)/100)
+}
+
+// awaitsNothing reports whether a case lacks no step: it is complete, or was before some optional
+// steps came, and these do not call for one that it has not had.
+func (k *kind) awaitsNothing(c *openCase) bool {
+	if k.isComplete(c) {
+		return true
+	}
+	if !c.resumed {
+		return false
+	}
+	lacking := 0.0
+	for _, e := range k.model.Likely(c.context, leastShare) {
+		if e.Symbol != sequence.End && !slices.Contains(c.symbols, e.Symbol) {
+			lacking += e.P
+		}
+	}
+	return lacking < 0.5
 }
 
 // setEnd returns when a case with overlapping steps has ended, if its newest step came at a

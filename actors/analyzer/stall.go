@@ -17,6 +17,7 @@ type stalls struct {
 
 	counted time.Time     // when the newest wait of the streak began
 	limit   time.Duration // the wait that raised the alarm of the open episode
+	adopted time.Time     // when slow cases last became normal
 	overdue int           // waits in the streak, also those that did not count
 	unended float64       // gaps that had never ended, before the streak
 }
@@ -27,6 +28,11 @@ const apart = 30 * time.Second
 
 // stalling reports whether the series has an open episode of overdue cases.
 func (s *series) stalling() bool { return s.stalls != nil && s.stalls.isOpen() }
+
+// explains reports whether a wait belongs to an episode whose cases have proved to be slow, not lost.
+func (t *stalls) explains(w *wait) bool {
+	return t != nil && (t.isOpen() && t.faulty > 0 || w.since.Before(t.adopted))
+}
 
 // doubtful returns how many of the gaps that never ended belong to the present streak.
 func (s *series) doubtful() float64 {
@@ -52,7 +58,7 @@ func (a *Analyzer) wentOn(s *series, late bool, gap time.Duration, at time.Time)
 		}
 	case t.isOpen():
 		if t.faulty, t.clean = t.faulty+1, 0; a.outlasted(&t.episode, at) {
-			t.length = 0
+			t.length, t.adopted = 0, at
 			a.finish(&t.episode, s.name(), s.step, Stalled, at, EndedAdopted)
 			s.next.Restore(t.unended)
 		}

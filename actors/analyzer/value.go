@@ -12,15 +12,13 @@ import (
 
 // watched is a series of numbers.
 type watched struct {
-	id         seriesID
-	detector   *numeric.Detector
-	latest     time.Time
-	each, mean gauge   // of single numbers, and of the means of meanOf numbers
-	sum        float64 // of the numbers since the last mean
-	summed     int
-	trace      sketch.Trace
-	normal     stat.Envelope // of the bits of its values
-	quiet      int           // values after a reported one that do not teach how surprising normal is
+	id       seriesID
+	detector *numeric.Detector
+	latest   time.Time
+	levels
+	trace  sketch.Trace
+	normal stat.Envelope // of the bits of its values
+	quiet  int           // values after a reported one that do not teach how surprising normal is
 }
 
 // mostValue bounds the size of a number, so that no difference of two overflows.
@@ -73,7 +71,7 @@ func (a *Analyzer) value(o *Observation) {
 	w.quiet = numeric.Shipped().Pause
 	d := Deviation{
 		Entity: o.Entity, Step: o.Step, Channel: Value, Direction: "above", At: o.At, From: o.At, To: o.At,
-		Bits: surprisal(p), P: p, Limit: limit, Bounded: p <= min(limit, valueLimit) && !w.each.isOpen() && !w.mean.isOpen(), Sensitive: true, N: float64(r.N),
+		Bits: surprisal(p), P: p, Limit: limit, Bounded: p <= min(limit, valueLimit) && w.openGauge() == nil, Sensitive: true, N: float64(r.N),
 		Why: []string{fmt.Sprintf("%.4g at %s, usually about %.4g; %s", o.Value, a.stamp(o.At), r.Usual, viewWords[r.View])}, Cases: examples(o.Case),
 	}
 	if x < r.Usual {
