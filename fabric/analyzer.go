@@ -11,7 +11,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/actors/reflex"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
+	"github.com/entropy-fabric/entropy/internal/recall"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
+	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 )
 
 // AnalyzerConfig configures the analyzer of a control plane. The zero value runs it.
@@ -77,8 +79,19 @@ func (c *Control) openAnalyzer(ctx context.Context) error {
 		return err
 	}
 	conf.Ledger, conf.Logger = c.ledger, c.cfg.Logger
+	if m := c.mirror.Load(); m != nil {
+		conf.Archive = historyArchive{m}
+	}
 	c.watch, err = live.Open(ctx, conf)
 	return err
+}
+
+// historyArchive gives the analyzer the history in ClickHouse. It implements [live.Archive].
+type historyArchive struct{ *clickhouse.Mirror }
+
+// History implements [live.Historian].
+func (a historyArchive) History(ctx context.Context) ([]recall.Entry, error) {
+	return a.Mirror.History(ctx, recall.Default)
 }
 
 // runAnalyzer runs the analyzer until ctx ends.

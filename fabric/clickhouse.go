@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
@@ -68,7 +69,27 @@ func (c *Control) runLedger(ctx context.Context) {
 		})
 	}
 	running.Go(func() { c.pruneLedger(ctx) })
+	if c.watch != nil {
+		running.Go(func() { c.summarizeLedger(ctx) })
+	}
 	running.Wait()
+}
+
+// The analyzer's history is updated when so many rows are not in it, because a start must read them.
+const (
+	summarizeRows     = 200_000
+	summarizeInterval = 10 * time.Second
+)
+
+// summarizeLedger keeps the analyzer's history close to the newest row, until ctx ends.
+func (c *Control) summarizeLedger(ctx context.Context) {
+	for pause := summarizeInterval; sleep.For(ctx, pause) == nil; {
+		pause = summarizeInterval
+		if err := c.ledger.Summarize(ctx, summarizeRows); err != nil && ctx.Err() == nil {
+			pause = pruneEvery
+			c.cfg.Logger.Warn("cannot update the analyzer's history; retrying in an hour", "error", err)
+		}
+	}
 }
 
 // pruneLedger removes what is old from the embedded ledger, now and once an hour.
@@ -130,9 +151,15 @@ func (c *Control) ClickHouse() (s clickhouse.Stats, ok bool) {
 
 // alarms says what is wrong with the parts around the actors.
 func (c *Control) alarms(context.Context) (all []string) {
+	analyzer, missing := "", ""
+	if c.watch != nil {
+		analyzer, missing = "; the analyzer continues without it", c.watch.MissingHistory()
+	}
 	if s, ok := c.ClickHouse(); ok && !s.Down.IsZero() {
-		all = append(all, fmt.Sprintf("ClickHouse has accepted no events since %s; %d are waiting in the embedded ledger, the oldest for %s, and nothing is lost: %s",
-			s.Down.UTC().Format(time.RFC3339), s.Behind, s.For.Round(time.Second), s.Error))
+		all = append(all, fmt.Sprintf("ClickHouse has accepted no events since %s; %d are waiting in the embedded ledger, the oldest for %s, and nothing is lost%s: %s",
+			s.Down.UTC().Format(time.RFC3339), s.Behind, s.For.Round(time.Second), analyzer, s.Error))
+	} else if missing != "" {
+		all = append(all, "the analyzer has not read its history from ClickHouse; it continues with the embedded ledger's, which may be shorter, and retries: "+missing)
 	}
 	return append(all, c.restoreAlarms()...)
 }

@@ -46,13 +46,13 @@ func (c *Control) connectLedger(ctx context.Context) error {
 	if err := c.forgetFollowers(ctx); err != nil {
 		return err
 	}
+	if err := c.openClickHouse(ctx); err != nil {
+		return err
+	}
 	if err := c.openAnalyzer(ctx); err != nil {
 		return err
 	}
 	if err := c.openRules(); err != nil {
-		return err
-	}
-	if err := c.openClickHouse(ctx); err != nil {
 		return err
 	}
 	// This relay gathers for longer, because each delivery also wakes all followers of the ledger.

@@ -283,6 +283,9 @@ func (c *Control) prunable(ctx context.Context, s *selection) (upto uint64, note
 	if err == nil && owed < upto {
 		upto, note = owed, "some events stay until every ledger consumer has read them"
 	}
+	if err == nil && c.watch != nil && upto > c.journal.Removed() {
+		_ = c.ledger.Summarize(ctx, 1) // on a full disk the events go nevertheless, and make room
+	}
 	return max(upto, c.journal.Removed()), note, err
 }
 

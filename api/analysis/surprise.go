@@ -182,6 +182,9 @@ type EntropyStatus struct {
 	Hours   []PhiPoint      `json:"hours"`            // of the last days, the newest last
 	Sources []EntropySource `json:"sources"`          //
 	Digest  string          `json:"digest,omitempty"` // of what was learned, where it was asked for
+
+	History        string `json:"history,omitempty"`         // where the baselines come from: "clickhouse" or "embedded"
+	HistoryProblem string `json:"history_problem,omitempty"` // why ClickHouse is unavailable; the analyzer works without it
 }
 
 // The states of the analyzer.

@@ -36,12 +36,14 @@ const (
 
 // Config configures a [Watcher]. Ledger is required.
 type Config struct {
-	Ledger   Ledger
+	Ledger Ledger
+	// Archive adds its history to the ledger's; nil means that there is none.
+	Archive  Archive
 	Analyzer analyzer.Config
 	// Memory bounds what is learned, in bytes, about: it sets Analyzer.Series and
 	// Analyzer.Cases where those are 0. 0 means 512 MiB.
 	Memory int64
-	// Past is how much of the ledger is read at the start; 0 means 28 days.
+	// Past is how much of the ledger is replayed in full after a start, on top of the history; 0 means 28 days.
 	Past time.Duration
 	// Rows bounds that; 0 means 10 million.
 	Rows    uint64

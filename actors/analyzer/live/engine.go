@@ -28,6 +28,12 @@ type engine struct {
 	hour    int64 // of the newest event, since 1970; 0: there was none
 	book    book
 
+	episodes  episodes
+	replaying bool            // the events were judged before, so nothing is recorded
+	recalling bool            // the event is an entry of the history
+	fragment  bool            // and the history may lack other steps of its case
+	foreign   map[string]bool // IDs in the history of replaced ledgers; true once learned
+
 	reader   skim.Reader
 	event    entropy.Event          // of the row at hand; reused
 	observed []analyzer.Observation // of that event; reused
@@ -48,6 +54,7 @@ type engine struct {
 
 func newEngine(c Config) *engine {
 	e := &engine{analyzer: analyzer.New(c.Analyzer), predict: c.Predict, skew: c.Analyzer.Skew, warn: c.Logger.Warn, sources: make(map[string]*source), phi: newPhi()}
+	e.episodes.found = make(map[episodeKey]analyzer.Deviation)
 	if e.skew <= 0 {
 		e.skew = 5 * time.Minute
 	}
@@ -70,6 +77,9 @@ func (e *engine) take(entry *entropy.LedgerEntry) {
 			e.warn("cannot parse a ledger event; skipping it", "row", entry.Row, "error", err)
 			return
 		}
+	}
+	if e.repeated(v.ID) {
+		return
 	}
 	if strings.HasPrefix(v.Type, analyzer.OwnPrefix) {
 		if entry.Origin == Origin && v.Type == entropy.EntropyStarted {
@@ -94,6 +104,7 @@ func (e *engine) take(entry *entropy.LedgerEntry) {
 		if system == ownSystem || system == "" {
 			system = "outside"
 		}
+		o.Alone = o.Alone || e.fragment
 		e.observe(&o, system, v.ID)
 	}
 	e.collect(v.ID)
@@ -142,13 +153,13 @@ func (e *engine) observe(o *analyzer.Observation, system, cause string) {
 	}
 	e.events++
 	r := e.analyzer.Observe(*o, e.received)
-	if r.Duplicate {
+	if r.Duplicate || e.recalling {
 		return
 	}
 	kind, _ := entropy.SplitEntity(o.Entity)
 	e.phi.add(kind, o.At, amount{events: 1, bits: analyzer.Finite(r.Bits)})
 	e.turn(o.At)
-	if o.Case != "" && !o.Last && !o.Alone && e.predict != PredictNone {
+	if o.Case != "" && !o.Last && !o.Alone && !e.replaying && e.predict != PredictNone {
 		e.foresee(o, cause)
 	}
 }
@@ -212,6 +223,7 @@ func (e *engine) marks(now time.Time) {
 		}
 	}
 	e.collect("")
+	e.expire(e.mark)
 }
 
 // longestPass bounds the marks that are passed between two rows.
@@ -233,6 +245,9 @@ func (e *engine) restarted(before time.Time) {
 
 // silence says that a source is silent.
 func (e *engine) silence(s *source, allowed time.Duration) {
+	if e.replaying {
+		return
+	}
 	v, err := silentEvent(s.system, s.spoke, e.mark, allowed)
 	e.say(v, err)
 	e.warn("a source has been silent for unusually long; its events are not reported as late until it resumes", "source", s.system, "since", s.spoke, "allowed", allowed)
@@ -243,10 +258,12 @@ func (e *engine) collect(cause string) {
 	found := e.analyzer.Found()
 	slices.SortStableFunc(found, func(a, b analyzer.Deviation) int { return a.At.Compare(b.At) }) // as it happened: late, then missing
 	for _, d := range found {
-		v, err := deviationEvent(&d, cause, e.book.muted(d.Entity, d.Step, d.At))
-		e.say(v, err)
+		if e.opened(&d) {
+			v, err := deviationEvent(&d, cause, e.book.muted(d.Entity, d.Step, d.At))
+			e.say(v, err)
+		}
 		e.deviations++
-		if d.Channel == analyzer.Late || d.Channel == analyzer.Missing {
+		if !e.recalling && (d.Channel == analyzer.Late || d.Channel == analyzer.Missing) {
 			kind, _ := entropy.SplitEntity(d.Entity)
 			e.phi.add(kind, d.At, amount{absent: 1, bits: analyzer.Finite(d.Bits)})
 		}
@@ -256,6 +273,7 @@ func (e *engine) collect(cause string) {
 		e.phi.add(kind, x.At, amount{absent: 1, bits: analyzer.Finite(x.Bits)})
 	}
 	for _, x := range e.analyzer.Ended() {
+		e.closed(&x)
 		v, err := recoveredEvent(&x)
 		e.say(v, err)
 	}
@@ -267,7 +285,9 @@ func (e *engine) say(v entropy.Event, err error) {
 		e.warn("cannot record a finding", "error", err)
 		return
 	}
-	e.out = append(e.out, v)
+	if !e.replaying {
+		e.out = append(e.out, v)
+	}
 }
 
 // turn writes down the system entropy of the hour before when another begins.

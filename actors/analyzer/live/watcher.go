@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -20,13 +21,19 @@ type Watcher struct {
 	ended  chan struct{} // closed when Run returns
 	log    *slog.Logger
 
-	done    uint64    // findings up to this row are recorded
 	kept    uint64    // the cursor in the ledger
 	said    time.Time // when progress was logged last
 	live    bool      // everything that was there at the start was read
 	problem string
 	offline bool // its caller owns the engine: there is no Run
 	pages   reader
+
+	pace       pace
+	learning   sync.WaitGroup
+	engines    chan rebuilt           // from learn to Run
+	replayed   atomic.Uint64          // the row that learn has reached
+	unarchived atomic.Pointer[string] // see MissingHistory
+	archived   bool                   // the engine has learned the archive's history
 
 	mu    sync.Mutex
 	stats Stats
@@ -42,7 +49,8 @@ func Open(ctx context.Context, c Config) (*Watcher, error) {
 		return nil, err
 	}
 	c = c.withDefaults()
-	w := &Watcher{conf: c, engine: newEngine(c), asks: make(chan func()), ended: make(chan struct{}), log: c.Logger}
+	w := &Watcher{conf: c, engine: newEngine(c), asks: make(chan func()), ended: make(chan struct{}), log: c.Logger,
+		pace: usualPace, engines: make(chan rebuilt, 1)}
 	w.stats.State = entropy.EntropyRebuilding
 	now := c.Now()
 	e, err := event(entropy.EntropyStarted, "system:analyzer", fmt.Sprintf("started:%s:%s", now.UTC().Format(time.RFC3339Nano), entropy.NewID()), now, nil, struct{}{})
@@ -71,7 +79,10 @@ const (
 func (w *Watcher) Run(ctx context.Context) {
 	defer close(w.ended)
 	defer w.pages.stop()
-	w.retry(ctx, "read the past", w.begin)
+	defer w.learning.Wait()
+	w.learning.Go(func() { w.learn(ctx) })
+	w.begin(ctx)
+	w.said = w.conf.Now()
 	for ctx.Err() == nil {
 		changed := w.conf.Ledger.Changed() // before looking: what comes meanwhile rings
 		var page entropy.LedgerPage
@@ -129,44 +140,9 @@ func (w *Watcher) retry(ctx context.Context, what string, f func(context.Context
 	}
 }
 
-// begin finds out from which row on it is learned, and what was said before.
-func (w *Watcher) begin(ctx context.Context) error {
-	done, err := w.conf.Ledger.Cursor(ctx, CursorName)
-	if err != nil {
-		return err
-	}
-	last, err := w.conf.Ledger.Last(ctx)
-	if err != nil {
-		return err
-	}
-	start := uint64(0)
-	if last > w.conf.Rows {
-		start = last - w.conf.Rows
-	}
-	since := w.conf.Now().Add(-w.conf.Past)
-	for low, high := start, last; low < high; { // the first row that is young enough
-		middle := low + (high-low)/2
-		page, err := w.conf.Ledger.Events(ctx, entropy.LedgerFilter{After: middle, Limit: 1})
-		if err != nil {
-			return err
-		}
-		if len(page.Entries) > 0 && page.Entries[0].ReceivedAt.Before(since) {
-			low, start = middle+1, middle+1
-		} else {
-			high = middle
-		}
-	}
-	if err := w.restorePhi(ctx, start); err != nil {
-		return err
-	}
-	w.engine.row, w.done, w.kept = start, done, done
-	w.said = w.conf.Now()
-	return nil
-}
-
 // restorePhi takes the system entropy of hours that are not learned again, and what is
 // muted, from what was written down.
-func (w *Watcher) restorePhi(ctx context.Context, before uint64) error {
+func (w *Watcher) restorePhi(ctx context.Context, e *engine, before uint64) error {
 	for after := uint64(0); after < before; {
 		page, err := w.conf.Ledger.Events(ctx, entropy.LedgerFilter{After: after, Types: []string{entropy.EntropyPhi, entropy.EntropyMuted}, Limit: pageRows})
 		if err != nil {
@@ -174,7 +150,7 @@ func (w *Watcher) restorePhi(ctx context.Context, before uint64) error {
 		}
 		for i := range page.Entries {
 			if page.Entries[i].Row <= before && page.Entries[i].Origin == Origin {
-				w.engine.restore(page.Entries[i].Event)
+				e.restore(page.Entries[i].Event)
 			}
 		}
 		if len(page.Entries) < pageRows {
@@ -218,15 +194,11 @@ func (w *Watcher) caughtUp() {
 	w.log.Info("the analyzer has read the past", "row", w.engine.row, "events", w.engine.events, "series", h.Series)
 }
 
-// flush records what was found. Findings from rows that were done before the start
-// are recorded already. The cursor costs a write to the disk, so it moves only when the
+// flush records what was found. The cursor costs a write to the disk, so it moves only when the
 // watcher is idle, or after many rows.
 func (w *Watcher) flush(ctx context.Context, idle bool) {
 	out := w.engine.out
 	w.engine.out = nil
-	if w.engine.row <= w.done && !w.live {
-		return
-	}
 	for len(out) > 0 && ctx.Err() == nil {
 		n := min(len(out), pageRows)
 		w.retry(ctx, "record what was found", func(ctx context.Context) error { return w.record(ctx, out[:n]) })
@@ -277,6 +249,9 @@ func (w *Watcher) wait(ctx context.Context, changed <-chan struct{}) {
 		select {
 		case ask := <-w.asks:
 			ask()
+		case r := <-w.engines:
+			w.takeOver(ctx, r)
+			return
 		case <-changed:
 			return
 		case <-timer.C:

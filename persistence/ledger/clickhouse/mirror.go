@@ -27,10 +27,13 @@ type Mirror struct {
 	source ledger.Mirrored
 	log    *slog.Logger
 
-	state  ledger.MirrorState
-	agreed bool      // with the server as it is now, about state
-	since  time.Time // when state's ID became known to the server
-	last   time.Time // of the last insert
+	sending  sync.Mutex // of the following
+	state    ledger.MirrorState
+	agreed   bool      // with the server as it is now, about state
+	since    time.Time // when state's ID became known to the server
+	last     time.Time // of the last insert
+	expected uint64    // events that ClickHouse should hold, at least
+	repairID string    // tells the next repair's batches from those of earlier ones
 
 	mu    sync.Mutex
 	stats Stats
@@ -56,22 +59,38 @@ func NewMirror(ctx context.Context, l *Ledger, source ledger.Mirrored) (*Mirror,
 	if err != nil {
 		return nil, err
 	}
-	return &Mirror{ledger: l, source: source, log: l.log, state: s}, nil
+	return &Mirror{ledger: l, source: source, log: l.log, state: s, repairID: entropy.NewID()}, nil
 }
 
 // Run copies until ctx ends.
 func (m *Mirror) Run(ctx context.Context) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	watching.Go(func() { m.watch(ctx) })
 	f := ledger.Follower{Source: m.source, Take: m.take} // from 0: the server is asked even when nothing is new
 	return f.Run(ctx)
 }
 
 // take sends the next batch, and returns the row that it ends with.
-func (m *Mirror) take(ctx context.Context, _, last uint64) (uint64, error) {
+func (m *Mirror) take(ctx context.Context, at, last uint64) (uint64, error) {
+	m.sending.Lock()
+	var pause time.Duration
 	if m.state.Pending <= m.state.Sent && last-m.state.Sent < uint64(m.ledger.cfg.Batch) {
-		if err := sleep.For(ctx, m.ledger.cfg.Pause-time.Since(m.last)); err != nil {
-			return m.state.Sent, err
-		}
+		pause = m.ledger.cfg.Pause - time.Since(m.last)
 	}
+	m.sending.Unlock()
+	if err := sleep.For(ctx, pause); err != nil {
+		return at, err
+	}
+	return m.attempt(ctx)
+}
+
+// attempt checks ClickHouse and sends a batch if there is one. It returns the last row sent.
+func (m *Mirror) attempt(ctx context.Context) (uint64, error) {
+	m.sending.Lock()
+	defer m.sending.Unlock()
 	err := m.send(ctx)
 	m.last = time.Now()
 	m.note(ctx, err)
@@ -80,6 +99,13 @@ func (m *Mirror) take(ctx context.Context, _, last uint64) (uint64, error) {
 		return m.state.Sent, errors.Join(err, m.ledger.Close())
 	}
 	return m.state.Sent, nil
+}
+
+// Problem returns the error of the last attempt to reach ClickHouse, or "".
+func (m *Mirror) Problem() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.stats.Error
 }
 
 // note keeps how it went, and says it when that has changed.
@@ -130,14 +156,8 @@ func (m *Mirror) send(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !m.agreed {
-		if err := m.agree(ctx, conn); err != nil {
-			return classify(err)
-		}
-		m.agreed = true
-		m.mu.Lock()
-		m.stats.Met = true
-		m.mu.Unlock()
+	if err := m.verify(ctx, conn); err != nil {
+		return classify(err)
 	}
 	rows, err := m.batch(ctx)
 	if err != nil || m.state.Pending <= m.state.Sent {
@@ -157,6 +177,7 @@ func (m *Mirror) send(ctx context.Context) error {
 			return classify(err)
 		}
 	}
+	m.expected += uint64(len(all))
 	done := m.state
 	done.Sent = through
 	if err := m.keep(ctx, done); err != nil {

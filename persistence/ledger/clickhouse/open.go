@@ -160,7 +160,7 @@ func (l *Ledger) ours(ctx context.Context, conn driver.Conn) error {
 	return nil
 }
 
-// setTTL says how long what is kept. What is there is removed by ClickHouse's merges,
+// setTTL sets how long, and how durably, each table is kept. What is there is removed by ClickHouse's merges,
 // without being rewritten now.
 func (l *Ledger) setTTL(ctx context.Context, conn driver.Conn) error {
 	const within = "toDateTime(least(greatest(%s, toDateTime64('1971-01-01', 0, 'UTC')), toDateTime64('2100-01-01', 0, 'UTC')))"
@@ -168,6 +168,10 @@ func (l *Ledger) setTTL(ctx context.Context, conn driver.Conn) error {
 		table, column string
 		keep          time.Duration
 	}{{"event", "received_at", l.cfg.Keep}, {"latency", "hour", l.cfg.KeepCounts}, {"transition", "hour", l.cfg.KeepCounts}, {"action", "seen", l.cfg.KeepCounts}, {"deviation", "ts", l.cfg.KeepCounts}} {
+		// Without fsync a power cut can lose a batch's events but keep their counts, or the reverse.
+		if err := conn.Exec(ctx, l.sql("ALTER TABLE {db}."+t.table+" MODIFY SETTING fsync_after_insert = 1, fsync_part_directory = 1, min_rows_to_fsync_after_merge = 1")); err != nil {
+			return err
+		}
 		stmt := fmt.Sprintf("ALTER TABLE {db}.%s MODIFY TTL "+within+" + INTERVAL %d SECOND SETTINGS materialize_ttl_after_modify = 0", t.table, t.column, int64(t.keep.Seconds()))
 		if t.keep < 0 {
 			var now string

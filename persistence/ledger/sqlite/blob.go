@@ -7,7 +7,7 @@ import (
 
 // Heads of packs and tallies are blobs of varints, and of texts that follow their length.
 
-var errBlob = errors.New("a pack of events or a tally cannot be read")
+var errBlob = errors.New("a pack of events, a tally or the history cannot be read")
 
 func appendText(b []byte, text string) []byte {
 	return append(binary.AppendVarint(b, int64(len(text))), text...)

@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/recall"
 	"github.com/entropy-fabric/entropy/internal/skim"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3" // registers the driver, too
 )
@@ -37,6 +38,9 @@ var schema5 string
 //go:embed schema/0006_packs.sql
 var schema6 string
 
+//go:embed schema/0007_history.sql
+var schema7 string
+
 // migrations bring a file from the format of their index to the next.
 var migrations = []func(ctx context.Context, tx *sql.Tx) error{
 	script(schema1),
@@ -50,6 +54,7 @@ var migrations = []func(ctx context.Context, tx *sql.Tx) error{
 	script(schema4),
 	script(schema5),
 	packEvents,
+	script(schema7),
 }
 
 func script(text string) func(context.Context, *sql.Tx) error {
@@ -76,6 +81,9 @@ type Ledger struct {
 	ids         ids // under mu
 	mostWaiting int // the constant; a test makes it small
 
+	summing sync.Mutex // held while the history is computed
+	limits  recall.Limits
+
 	bell    sync.Mutex // of changed
 	changed chan struct{}
 }
@@ -86,7 +94,7 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 	if path, err = filepath.Abs(path); err != nil {
 		return nil, err
 	}
-	l := &Ledger{path: path, mostWaiting: mostWaiting, changed: make(chan struct{})}
+	l := &Ledger{path: path, mostWaiting: mostWaiting, limits: recall.Default, changed: make(chan struct{})}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600) // what is in it is the owner's
 	if err != nil {
 		return nil, l.classify(fmt.Errorf("open the ledger %s: %w", path, err))

@@ -33,8 +33,8 @@ const pruneStep = 500
 //
 // The newest row always stays: the next one has to be numbered after it.
 func (l *Ledger) Prune(ctx context.Context, r Retention) (removed int, holder string, err error) {
-	// On a full disk these two may fail. Old events go nevertheless, and make room.
-	unsettled := cmp.Or(l.indexAll(ctx), l.quietly(ctx, func(tx *sql.Tx) error { return foldTallies(ctx, tx) }))
+	// On a full disk these three may fail. Old events go nevertheless, and make room.
+	unsettled := cmp.Or(l.indexAll(ctx), l.quietly(ctx, func(tx *sql.Tx) error { return foldTallies(ctx, tx) }), l.summarize(ctx, 0, r.Counts))
 	for !r.Events.IsZero() {
 		var n int
 		if n, holder, err = l.pruneEvents(ctx, r); err != nil || n == 0 {

@@ -31,10 +31,11 @@ func rowChecksum(body []byte, ts, received int64, origin string) int64 {
 	return int64(crc32.Update(crc32.Checksum(body, castagnoli), castagnoli, append(rest, origin...)))
 }
 
-// The first formats that have checksums, and packs.
+// The first formats that have checksums, packs, and a history.
 const (
 	checksumsFrom = 5
 	packsFrom     = 6
+	historyFrom   = 7
 )
 
 // Verify reads a whole ledger of any format, changes nothing, and returns the first damage that
@@ -58,6 +59,11 @@ func Verify(ctx context.Context, path string) error {
 	var format int
 	if err := db.QueryRowContext(ctx, "PRAGMA user_version").Scan(&format); err != nil || format < checksumsFrom {
 		return err
+	}
+	if format >= historyFrom {
+		if _, _, err := readHistory(ctx, db); err != nil {
+			return err
+		}
 	}
 	tx, err := db.BeginTx(ctx, nil) // one moment of a file that may be in use
 	if err != nil {

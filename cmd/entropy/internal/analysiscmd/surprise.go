@@ -120,6 +120,11 @@ func noteSilence(ctx context.Context, a *cli.App, service entropy.EntropyService
 	if st.Problem != "" {
 		a.Notef("the analyzer is stalled: %s", cli.Printable(st.Problem))
 	}
+	if st.HistoryProblem != "" && st.History == "clickhouse" {
+		a.Notef("ClickHouse is unavailable; the analyzer continues with the history that it has read: %s", cli.Printable(st.HistoryProblem))
+	} else if st.HistoryProblem != "" {
+		a.Notef("ClickHouse is unavailable; the analyzer continues with the embedded ledger's history, which may be shorter: %s", cli.Printable(st.HistoryProblem))
+	}
 	for _, s := range st.Sources {
 		if s.Silent {
 			a.Notef("source %s has been silent since %s, longer than ever before; its events are not reported as late until it resumes", cli.Printable(s.System), cli.Stamp(&s.Heard))

@@ -1,0 +1,106 @@
+package live
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer"
+)
+
+// episodeKey names a lasting fault of a series, whenever it began.
+type episodeKey struct{ entity, step, channel string }
+
+// episodes matches the detector's episodes with the alarms that an earlier engine recorded.
+// A rebuilt detector has seen less or more of the past, so it may date the same fault
+// differently, find one that was not found before, or not find one again.
+type episodes struct {
+	found     map[episodeKey]analyzer.Deviation // open in the detector, during the replay
+	inherited map[episodeKey]*inherited         // open in the ledger, after the replay
+}
+
+// inherited is an alarm that was open when an engine took over.
+type inherited struct {
+	alarm   *entropy.Deviation
+	claimed bool      // the detector has the same fault open
+	expires time.Time // when it ends if the detector does not find it again
+}
+
+// unclaimedTTL is how long an inherited alarm stays open if the detector does not find it again.
+const unclaimedTTL = 24 * time.Hour
+
+// episodic reports whether a channel's findings are episodes of a series. Late and missing
+// events are dated by the event before them, which every replay agrees on.
+func episodic(channel string) bool {
+	return lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing
+}
+
+// opened notes a finding, and reports whether it is new.
+func (e *engine) opened(d *analyzer.Deviation) bool {
+	key := episodeKey{d.Entity, d.Step, d.Channel}
+	if e.replaying {
+		if episodic(d.Channel) {
+			e.episodes.found[key] = *d
+		}
+		return false
+	}
+	h := e.episodes.inherited[key]
+	if h == nil || !h.alarm.Open {
+		delete(e.episodes.inherited, key)
+		return true
+	}
+	claimed := h.claimed
+	h.claimed, d.From = true, h.alarm.Window.From
+	return claimed // a second finding of an open episode is an escalation
+}
+
+// closed notes the end of a finding, and gives it the date under which it was recorded.
+func (e *engine) closed(x *analyzer.Ended) {
+	key := episodeKey{x.Entity, x.Step, x.Channel}
+	delete(e.episodes.found, key)
+	if h := e.episodes.inherited[key]; h != nil {
+		x.From = h.alarm.Window.From
+		delete(e.episodes.inherited, key)
+	}
+}
+
+// resume ends the replay. It inherits the open alarms, and reports the open episodes that have
+// no alarm.
+func (e *engine) resume() {
+	found := e.episodes.found
+	e.replaying, e.episodes = false, episodes{inherited: map[episodeKey]*inherited{}}
+	known := map[episodeKey]bool{}
+	for _, d := range e.book.all {
+		key := episodeKey{d.EntityID, d.Step, d.Channel}
+		again, claimed := found[key]
+		if d.Open && episodic(d.Channel) {
+			e.episodes.inherited[key] = &inherited{alarm: d, claimed: claimed}
+		}
+		known[key] = known[key] || d.Open || d.EndedAt != nil && !d.EndedAt.Before(again.From)
+	}
+	maps.DeleteFunc(found, func(key episodeKey, _ analyzer.Deviation) bool { return known[key] })
+	for _, d := range slices.SortedFunc(maps.Values(found), func(a, b analyzer.Deviation) int {
+		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Entity, b.Entity), cmp.Compare(a.Step, b.Step), cmp.Compare(a.Channel, b.Channel))
+	}) {
+		v, err := deviationEvent(&d, "", e.book.muted(d.Entity, d.Step, d.At))
+		e.say(v, err)
+	}
+}
+
+// expire ends the inherited alarms that the detector has not found again.
+func (e *engine) expire(now time.Time) {
+	for key, h := range e.episodes.inherited {
+		switch {
+		case h.claimed:
+		case h.expires.IsZero():
+			h.expires = now.Add(unclaimedTTL)
+		case now.After(h.expires):
+			if delete(e.episodes.inherited, key); h.alarm.Open {
+				v, err := recoveredEvent(&analyzer.Ended{Entity: key.entity, Step: key.step, Channel: key.channel, From: h.alarm.Window.From, At: now, How: analyzer.EndedForgotten})
+				e.say(v, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,231 @@
+package live
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/internal/recall"
+)
+
+// summarized is a ledger with a history.
+type summarized struct {
+	*memory
+
+	limits recall.Limits
+}
+
+func (s summarized) History(context.Context) ([]recall.Entry, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sum := recall.New(s.limits, nil)
+	for i := range s.rows {
+		sum.Add(&s.rows[i])
+	}
+	return sum.Entries(), nil
+}
+
+// site is a ledger, a clock, and a watcher that can be restarted.
+type site struct {
+	summarized
+
+	t       *testing.T
+	clock   atomic.Int64
+	archive Archive
+	pace    pace
+	w       *Watcher
+	stop    func()
+}
+
+func newSite(t *testing.T) *site {
+	s := &site{summarized: summarized{newMemory(), recall.Default}, t: t, pace: usualPace, stop: func() {}}
+	s.clock.Store(day0.Unix())
+	t.Cleanup(func() { s.stop() })
+	return s
+}
+
+func (s *site) now() time.Time { return time.Unix(s.clock.Load(), 0) }
+
+func (s *site) restart() {
+	s.t.Helper()
+	s.stop()
+	w, err := Open(s.t.Context(), Config{Ledger: s.summarized, Archive: s.archive, Now: s.now, Past: 24 * time.Hour})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	w.pace = s.pace
+	go func() { w.Run(ctx); close(done) }()
+	s.w, s.stop = w, func() { cancel(); <-done }
+	s.settle()
+}
+
+// settle waits until the watcher has read all rows, including its own findings.
+func (s *site) settle() {
+	s.t.Helper()
+	until(s.t, "the analyzer is idle", caughtUp(s.w, s.memory))
+	until(s.t, "its cursor is stored", func() bool {
+		done, _ := s.Cursor(s.t.Context(), CursorName)
+		last, _ := s.Last(s.t.Context())
+		return done == last
+	})
+}
+
+// runs records n runs of a job, which take about the same time.
+func (s *site) runs(n int, every, took time.Duration) {
+	for range n {
+		s.clock.Add(int64(every.Seconds()))
+		e := step("cron", "job:report", "run", "", s.now())
+		e.Attrs = fmt.Appendf(nil, `{"latency_ms":%d}`, took.Milliseconds()*int64(100+s.clock.Load()/60%11)/100)
+		s.put(s.t, s.now(), e)
+	}
+}
+
+// slow returns the alarms about single runs.
+func (s *site) slow() []entropy.Deviation {
+	s.t.Helper()
+	s.settle()
+	list, err := s.w.Deviations(s.t.Context(), entropy.DeviationFilter{Channel: analyzer.Run})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return list
+}
+
+const night = 24 * time.Hour
+
+// A restart keeps the runs and the mutes that are older than the replay, and repeats no alarm.
+func TestHistoryOutlastsRestarts(t *testing.T) {
+	s := newSite(t)
+	s.restart()
+	if _, err := s.w.Mute(t.Context(), entropy.EntropyMute{Entity: "other:", From: day0, Until: day0.Add(time.Hour), Repeat: entropy.MuteWeekly}); err != nil {
+		t.Fatal(err)
+	}
+	s.runs(30, night, time.Minute)
+	s.settle()
+	before, _ := s.w.Entropy(t.Context(), false)
+	s.restart()
+	after, _ := s.w.Entropy(t.Context(), false)
+	if mutes, _ := s.w.Mutes(t.Context()); len(mutes) != 1 || after.Health.Events != before.Health.Events || after.History != "embedded" {
+		t.Fatalf("%d mutes, %d of %d events, history %q", len(mutes), after.Health.Events, before.Health.Events, after.History)
+	}
+	for range 5 {
+		s.runs(1, night, 20*time.Minute)
+		s.settle()
+		s.restart()
+	}
+	if list := s.slow(); len(list) != 1 || !list[0].Open {
+		t.Fatalf("want one open alarm: %+v", list)
+	}
+	s.runs(6, night, time.Minute)
+	if list := s.slow(); len(list) != 1 || list[0].Open {
+		t.Fatalf("want one ended alarm: %+v", list)
+	}
+}
+
+// lateArchive answers when its channel is closed, with a replaced ledger's history.
+type lateArchive struct {
+	entries []recall.Entry
+	up      chan struct{}
+	frozen  bool
+}
+
+func (a *lateArchive) Problem() string { return "" }
+
+func (a *lateArchive) History(ctx context.Context) ([]recall.Entry, error) {
+	if a.frozen {
+		select {
+		case <-a.up:
+		case <-ctx.Done():
+		}
+	}
+	select {
+	case <-a.up:
+		return a.entries, nil
+	default:
+		return nil, errors.New("connection refused")
+	}
+}
+
+// The analyzer works while the archive is down or frozen, and says so. A fault that only the
+// archive's history shows is reported when that arrives.
+func TestLateArchive(t *testing.T) {
+	for _, frozen := range []bool{false, true} {
+		old := newSite(t)
+		old.runs(30, night, time.Minute)
+		entries, _ := old.History(t.Context())
+		for i := range entries {
+			entries[i].Row = 0
+		}
+		archive := &lateArchive{entries, make(chan struct{}), frozen}
+		s := newSite(t)
+		s.archive, s.pace.archive = archive, time.Millisecond
+		s.clock.Store(old.clock.Load() + 1)
+		s.restart()
+		s.runs(3, night, 20*time.Minute)
+		if list := s.slow(); len(list) > 0 {
+			t.Fatalf("an alarm without history: %+v", list)
+		}
+		if st, _ := s.w.Entropy(t.Context(), false); st.HistoryProblem == "" || st.History != "embedded" {
+			t.Errorf("history %q, problem %q", st.History, st.HistoryProblem)
+		}
+		close(archive.up)
+		until(t, "the fault is reported", func() bool { return len(s.slow()) == 1 })
+		if st, _ := s.w.Entropy(t.Context(), false); st.HistoryProblem != "" || st.History != "clickhouse" {
+			t.Errorf("history %q, problem %q", st.History, st.HistoryProblem)
+		}
+	}
+}
+
+// A busy ledger is first learned from its history, and then replayed in the background.
+func TestBaselinesAreRefined(t *testing.T) {
+	s := newSite(t)
+	s.limits.Most, s.pace.quick, s.pace.tail = 40, 20, 10
+	s.restart()
+	s.runs(500, time.Minute, time.Second)
+	s.settle()
+	before, _ := s.w.Entropy(t.Context(), false)
+	s.restart()
+	until(t, "all recent events are learned", func() bool {
+		after, _ := s.w.Entropy(t.Context(), false)
+		return after.Health.Events == before.Health.Events
+	})
+}
+
+// An open alarm is continued when the rebuilt detector dates its fault differently, and ends
+// when the detector does not find the fault again.
+func TestInheritedAlarms(t *testing.T) {
+	e := newEngine(Config{}.withDefaults())
+	deliver := func() {
+		for i := range e.out {
+			e.book.apply(&e.out[i])
+		}
+		e.out = nil
+	}
+	for _, entity := range []string{"job:a", "job:b"} {
+		e.say(deviationEvent(&analyzer.Deviation{Entity: entity, Step: "run", Channel: analyzer.Run, From: day0}, "", false))
+	}
+	deliver()
+	e.resume()
+	again := analyzer.Deviation{Entity: "job:a", Step: "run", Channel: analyzer.Run, From: day0.Add(time.Hour)}
+	if e.opened(&again) {
+		t.Error("the fault is reported twice")
+	}
+	e.expire(day0)
+	e.expire(day0.Add(2 * unclaimedTTL))
+	if deliver(); !e.book.all[0].Open || e.book.all[1].Ended != analyzer.EndedForgotten {
+		t.Errorf("%+v, %+v", e.book.all[0], e.book.all[1])
+	}
+	end := analyzer.Ended{Entity: "job:a", Step: "run", Channel: analyzer.Run, From: day0.Add(time.Hour), How: analyzer.EndedNormal}
+	e.closed(&end)
+	e.say(recoveredEvent(&end))
+	if deliver(); e.book.all[0].Open {
+		t.Error("the alarm did not end with its fault")
+	}
+}

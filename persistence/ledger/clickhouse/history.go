@@ -1,0 +1,86 @@
+package clickhouse
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/recall"
+)
+
+// The series of events, as package recall defines them. Only a job's name needs the body.
+const (
+	ofJob = `(origin = 'journal' AND startsWith(entity, 'job:'))`
+
+	jobName = `arrayFirst(s -> s != '', [JSONExtractString(body, 'attrs', 'spec', 'name'), JSONExtractString(body, 'attrs', 'spec', 'handler'),
+  basename(JSONExtractString(body, 'attrs', 'spec', 'command', 1)), JSONExtractString(body, 'attrs', 'spec', 'image')])`
+	submissions = `(SELECT row, entity, ` + jobName + ` AS name FROM {db}.event WHERE type = 'job.submitted' AND origin = 'journal')`
+
+	others = `(SELECT row, substringIndex(entity, ':', 1) AS kind, if(origin = 'journal' AND kind = 'action', toString(command), entity) AS name,
+  if(origin != 'journal' AND empty(correlation_id), toString(step), '') AS part
+  FROM {db}.event WHERE notEmpty(counted) AND (origin != 'journal' OR kind IN ('action', 'worker') OR type = 'schedule.fired'))`
+)
+
+// sizesQuery returns the sizes of the series that are kept. Arguments: series per kind, series.
+const sizesQuery = `SELECT kind, n FROM (
+  SELECT kind, count() AS n, max(row) AS last FROM ` + others + ` GROUP BY kind, name, part
+  UNION ALL SELECT '` + recall.Jobs + `' AS kind, count() AS n, max(row) AS last FROM ` + submissions + ` GROUP BY name
+) ORDER BY last DESC LIMIT %d BY kind LIMIT %d`
+
+// historyQuery returns the events of these series. Arguments: events of a series, series of jobs
+// and of other kinds, series per kind, jobs of a name, findings.
+const historyQuery = `SELECT row, toString(ledger), received_at, toString(origin), body FROM {db}.event PREWHERE row IN (
+  SELECT toUInt64(-arrayJoin(newest)) FROM (
+    SELECT kind, max(row) AS last, groupArraySorted(%[1]d)(-toInt64(row)) AS newest FROM ` + others + `
+    GROUP BY kind, name, part ORDER BY last DESC LIMIT %[4]d BY kind LIMIT %[3]d)
+  UNION ALL SELECT row FROM {db}.event WHERE ` + ofJob + ` AND entity IN (
+    SELECT entity FROM {db}.event WHERE row IN (SELECT toUInt64(-arrayJoin(newest)) FROM (
+      SELECT max(row) AS last, groupArraySorted(%[5]d)(-toInt64(row)) AS newest FROM ` + submissions + ` GROUP BY name ORDER BY last DESC LIMIT %[2]d)))
+  UNION ALL SELECT row FROM {db}.event WHERE origin = 'analyzer' AND type = 'entropy.muted'
+  UNION ALL (SELECT row FROM {db}.event WHERE origin = 'analyzer' AND type IN ('entropy.deviation', 'entropy.recovered', 'entropy.adopted')
+    ORDER BY row DESC LIMIT %[6]d BY type = 'entropy.adopted')
+) ORDER BY row`
+
+// History returns the aggregate that the analyzer learns from, computed in ClickHouse over all
+// the events that it holds. Entries have their rows in the embedded ledger, or 0 if another
+// embedded ledger sent them.
+func (m *Mirror) History(ctx context.Context, limits recall.Limits) ([]recall.Entry, error) {
+	var sizes []int
+	jobs := 0
+	if err := m.ledger.query(ctx, fmt.Sprintf(sizesQuery, limits.PerKind, limits.Series), nil, func(r driver.Rows) error {
+		var kind string
+		var n uint64
+		err := r.Scan(&kind, &n)
+		if sizes = append(sizes, recall.Weight(kind)*int(n)); kind == recall.Jobs {
+			jobs++
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	state, err := m.source.Mirror(ctx, MirrorName)
+	if err != nil {
+		return nil, err
+	}
+	level, s := limits.Level(sizes), recall.New(limits, nil)
+	query := fmt.Sprintf(historyQuery, level, jobs, len(sizes)-jobs, limits.PerKind, level/recall.JobEvents, limits.Findings)
+	if err := m.ledger.query(ctx, query, nil, func(r driver.Rows) error {
+		var e entropy.LedgerEntry
+		var from, body string
+		if err := r.Scan(&e.Row, &from, &e.ReceivedAt, &e.Origin, &body); err != nil {
+			return err
+		}
+		if e.Row -= uint64(state.Base); from != state.ID {
+			e.Row = 0
+		}
+		e.ReceivedAt, e.Event = e.ReceivedAt.UTC(), json.RawMessage(body)
+		s.Add(&e)
+		return nil
+	}); err != nil {
+		return nil, err
+	}
+	return s.Entries(), nil
+}

@@ -1,0 +1,150 @@
+package clickhouse_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/recall"
+	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
+	"github.com/entropy-fabric/entropy/persistence/ledger/ledgertest"
+	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+)
+
+var smallHistory = recall.Limits{Events: 400, Least: 8, Most: 100, PerKind: 20, Series: 100, Findings: 5}
+
+// mixedEvents returns rare and busy series of every sort, and the IDs that their history has.
+func mixedEvents(t *testing.T) (obs []entropy.Observation, want []string) {
+	t.Helper()
+	add := func(kept bool, origin, typ, entity, correlation, attrs string) {
+		e := entropy.Event{ID: fmt.Sprint("e", len(obs)), TS: at.Add(time.Duration(len(obs)) * time.Second), Type: typ, EntityID: entity, CorrelationID: correlation,
+			Tags: map[string]string{"customer": "SECRET"}, Attrs: json.RawMessage(attrs)}
+		if origin == "analyzer" {
+			e.Tags = nil
+		}
+		body, err := json.Marshal(&e)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if obs = append(obs, entropy.Observation{Event: e, Body: body, Origin: origin}); kept {
+			want = append(want, e.ID)
+		}
+	}
+	job := func(kept bool, spec string) {
+		id := fmt.Sprint("job:", len(obs))
+		add(kept, "journal", entropy.JobSubmitted, id, "", `{"spec":{`+spec+`,"env":{"KEY":"SECRET"}}}`)
+		add(kept, "journal", entropy.JobSucceeded, id, "", `{"result":"SECRET"}`)
+	}
+	add(true, "analyzer", entropy.EntropyMuted, "system:analyzer", "", `{"id":"m"}`)
+	add(false, "http", entropy.EntropyMuted, "system:analyzer", "", `{"id":"forged"}`)
+	for range 4 { // 52 events in rare series, counting a job as four
+		add(true, "http", "report", "service:api", "", `{"latency_ms":5,"note":"SECRET"}`)
+		add(true, "journal", entropy.ScheduleFired, "schedule:monthly", "", `{}`)
+		add(true, "journal", entropy.ActionRequestedType, fmt.Sprint("action:", len(obs)), "", `{"command":"page","args":{"to":"SECRET"}}`)
+		add(true, "journal", "worker.registered", "worker:w", "", `{}`)
+		add(false, "journal", "token.created", "token:t", "", `{}`)
+		job(true, `"name":"monthly","command":["run","SECRET"]`)
+	}
+	const n, level = 300, (400 - 32 - 20) / 4 // four busy series share what the rare ones and 20 orders leave
+	for i := range n {
+		left := n - i
+		add(left <= level, "http", "ping", "service:api", "", `{"value":1}`)
+		add(left <= level, "http", "ping", "service:db", "", `{"value":1}`)
+		add(left <= level, "http", fmt.Sprint("step", i%3), "pipeline:p", fmt.Sprint("run", i/3), `{}`)
+		add(left <= 20, "http", "placed", fmt.Sprint("order:", i), "", `{}`)
+		add(left <= 5, "analyzer", []string{entropy.EntropyDeviation, entropy.EntropyRecovered}[i%2], "service:api", "", `{}`)
+		add(false, "analyzer", entropy.EntropyPhi, "system:phi", "", `{}`)
+		job(left <= level/recall.JobEvents, fmt.Sprintf(`"command":["/opt/%d/convert","SECRET"]`, i))
+	}
+	return obs, want
+}
+
+// Both ledgers compute the same history: all of a rare series, the newest part of a busy one,
+// and no payloads. The embedded one keeps it after its events have expired.
+func TestHistoryConformance(t *testing.T) {
+	obs, want := mixedEvents(t)
+	path := filepath.Join(t.TempDir(), "ledger.db")
+	l := embedded(t, path)
+	l.LimitHistory(smallHistory)
+	for some := range slices.Chunk(obs, 500) {
+		record(t, l, some)
+		if err := l.Summarize(t.Context(), 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	own, err := l.History(t.Context())
+	check := func(t *testing.T, got []recall.Entry, err error) {
+		t.Helper()
+		var ids []string
+		for _, e := range got {
+			if ids = append(ids, e.ID); strings.Contains(fmt.Sprintf("%s %v", e.Event, e.Series), "SECRET") {
+				t.Fatalf("the history has a payload: %s", e.Event)
+			}
+		}
+		if err != nil || !slices.Equal(ids, want) {
+			t.Fatalf("%v\n got %v\nwant %v", err, ids, want)
+		}
+		for i := range got {
+			if a, b := fmt.Sprint(got[i]), fmt.Sprint(own[i]); a != b {
+				t.Fatalf("\n got %s\nwant %s", a, b)
+			}
+		}
+	}
+	check(t, own, err)
+	t.Run("ClickHouse", func(t *testing.T) {
+		got, err := mirror(t, connect(t, config(chdbtest.Start(t))), l).History(t.Context(), smallHistory)
+		check(t, got, err)
+	})
+	if n, _, err := l.Prune(t.Context(), sqlite.Retention{Events: at.Add(time.Hour)}); err != nil || n < len(obs)-1 {
+		t.Fatalf("%d events expired: %v", n, err)
+	}
+	got, err := l.History(t.Context())
+	check(t, got, err)
+	if _, _, err := l.Prune(t.Context(), sqlite.Retention{Counts: at.Add(time.Hour)}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := l.History(t.Context()); err != nil || len(got) != 1 || got[0].ID != want[0] {
+		t.Errorf("only the mute outlasts the counts, but %d entries did: %v", len(got), err)
+	}
+	if err := sqlite.Verify(t.Context(), path); err != nil {
+		t.Error(err)
+	}
+}
+
+// Rows that ClickHouse acknowledged and then lost are sent again, and counted once.
+func TestLostRowsAreSentAgain(t *testing.T) {
+	s := chdbtest.Start(t)
+	l := embedded(t, filepath.Join(t.TempDir(), "ledger.db"))
+	g := ledgertest.NewGenerator(3)
+	c := connect(t, config(s))
+	restart := func(between func() error) {
+		s.Kill()
+		if err := between(); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Restart(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	record(t, l, g.Next(600))
+	mirror(t, c, l)
+	older := filepath.Join(t.TempDir(), "older")
+	restart(func() error { return os.CopyFS(older, os.DirFS(s.Dir)) })
+	record(t, l, g.Next(600))
+	mirror(t, c, l)
+	restart(func() error {
+		if err := os.RemoveAll(s.Dir); err != nil {
+			return err
+		}
+		return os.Rename(older, s.Dir)
+	})
+	record(t, l, g.Next(10))
+	mirror(t, c, l)
+	same(t, c, l)
+}
