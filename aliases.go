@@ -3231,6 +3231,7 @@ type EntropyMute = analysis.EntropyMute
 const (
 	MuteWeekly = analysis.MuteWeekly
 	MuteYearly = analysis.MuteYearly
+	MuteRule   = analysis.MuteRule
 )
 
 // EntropyMuteList is a list of mutes.

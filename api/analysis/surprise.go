@@ -183,6 +183,7 @@ type EntropyStatus struct {
 	Sources []EntropySource `json:"sources"`          //
 	Digest  string          `json:"digest,omitempty"` // of what was learned, where it was asked for
 
+	Zone           string `json:"zone,omitempty"`            // of the hours of the week; "" means UTC
 	History        string `json:"history,omitempty"`         // where the baselines come from: "clickhouse" or "embedded"
 	HistoryProblem string `json:"history_problem,omitempty"` // why ClickHouse is unavailable; the analyzer works without it
 }

@@ -23,17 +23,24 @@ type EntropyMute struct {
 	Reason string    `json:"reason"` // for people
 	By     string    `json:"by"`     // who said so
 	Ended  bool      `json:"ended,omitempty"`
+
+	Rule   string `json:"rule,omitempty"`   // with Repeat "rule": an RRULE (RFC 5545); From and Until are its first occurrence
+	Zone   string `json:"zone,omitempty"`   // in which Rule repeats: an IANA name or an offset such as +0530; "" means UTC
+	Except string `json:"except,omitempty"` // the starts of occurrences that are left out: RFC 3339, separated by spaces
+	Event  string `json:"event,omitempty"`  // the calendar event that it came from; equal mutes from calendars are stored once
 }
 
 // The ways in which a mute repeats.
 const (
 	MuteWeekly = "weekly"
 	MuteYearly = "yearly"
+	MuteRule   = "rule" // by EntropyMute.Rule
 )
 
 // Validate returns what is wrong with a mute, or nil.
 func (m *EntropyMute) Validate() error {
-	longest := map[string]time.Duration{"": 10 * 365 * 24 * time.Hour, MuteWeekly: 7 * 24 * time.Hour, MuteYearly: 365 * 24 * time.Hour}[m.Repeat]
+	longest := map[string]time.Duration{"": 10 * 365 * 24 * time.Hour, MuteWeekly: 7 * 24 * time.Hour, MuteYearly: 365 * 24 * time.Hour,
+		MuteRule: 366 * 24 * time.Hour}[m.Repeat]
 	switch d := m.Until.Sub(m.From); {
 	case longest == 0:
 		return core.Errorf(core.CodeInvalid, "unknown repeat interval %.40q", m.Repeat).WithHint("use weekly or yearly")
@@ -43,11 +50,16 @@ func (m *EntropyMute) Validate() error {
 		return core.Errorf(core.CodeInvalid, "the mute lasts %.0f days; it must not exceed its repeat interval, or ten years", d.Hours()/24)
 	case len(m.Entity)+len(m.Step)+len(m.Reason) > 1024:
 		return core.Errorf(core.CodeInvalid, "the mute's entity, step and reason together exceed 1,024 bytes")
+	case (m.Repeat == MuteRule) != (m.Rule != ""):
+		return core.Errorf(core.CodeInvalid, "a recurrence rule and the repeat interval %q require each other", MuteRule).WithHint("repeat weekly or yearly, or load the rule from a calendar")
+	case len(m.Rule)+len(m.Zone)+len(m.Except)+len(m.Event) > 32<<10:
+		return core.Errorf(core.CodeInvalid, "the mute's rule and exceptions together exceed 32 KiB")
 	}
 	return nil
 }
 
-// Covers reports whether a mute is about a step of an entity at a time.
+// Covers reports whether a mute is about a step of an entity at a time. Of a mute that repeats
+// by a rule it knows only the first occurrence; the control plane expands the others.
 func (m *EntropyMute) Covers(entity, step string, at time.Time) bool {
 	kind := strings.HasSuffix(m.Entity, ":") && strings.HasPrefix(entity, m.Entity)
 	if m.Ended || m.Entity != "" && !kind && m.Entity != entity || m.Step != "" && m.Step != step || at.Before(m.From) {

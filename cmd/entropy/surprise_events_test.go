@@ -69,8 +69,8 @@ func TestHolidays(t *testing.T) {
 			t.Errorf("%s: exit %d, no %q: %s%s", args, code, want, b.stdout.String(), b.stderr.String())
 		}
 	}
-	write(calendar, strings.Replace(holiday, "YEARLY", "MONTHLY", 1))
-	if code := b.run("surprise", "--events", events, "--calendar", calendar); code != exitUsage || !strings.Contains(b.stderr.String(), "FREQ=MONTHLY") {
+	write(calendar, strings.Replace(holiday, "YEARLY", "SECONDLY", 1))
+	if code := b.run("surprise", "--events", events, "--calendar", calendar); code != exitUsage || !strings.Contains(b.stderr.String(), "FREQ=SECONDLY") {
 		t.Errorf("exit %d: %s", code, b.stderr.String())
 	}
 }

@@ -43,10 +43,11 @@ type Record struct {
 
 // Options say what is known of a file.
 type Options struct {
-	Name     string // of the file
-	Format   string // one of Formats; "" finds it out
-	Encoding string
-	Now      time.Time // for times that leave out the year
+	Name      string // of the file
+	Format    string // one of Formats; "" finds it out
+	Encoding  string
+	Separator string    // of a table's cells: one character, or "tab"; "" finds it out
+	Now       time.Time // for times that leave out the year
 }
 
 // Reader reads records. Next returns io.EOF at the end.
@@ -75,6 +76,15 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	if o.Format != "" && !known {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "unknown format %q", o.Format).WithHint("use csv, json, jsonl, xes or syslog")
 	}
+	if o.Separator == "tab" || o.Separator == `\t` {
+		o.Separator = "\t"
+	}
+	if len(o.Separator) > 1 {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "invalid separator %q", o.Separator).WithHint("use one ASCII character, or tab")
+	}
+	if o.Separator != "" && format == "" {
+		format = CSV
+	}
 	if text.Encoding != "UTF-8" {
 		r.about = append(r.about, text.Encoding)
 	}
@@ -85,7 +95,7 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	}
 	switch r.Format {
 	case CSV:
-		err = r.csv(l)
+		err = r.csv(l, o.Separator)
 	case JSON:
 		r.next = newObjects(l).next
 	case XES:

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -123,7 +124,7 @@ var value = regexp.MustCompile(`^[^;|\t"]*$`)
 // score says how well a dialect fits, and finds its width.
 func (d *dialect) score(sample []string) float64 {
 	widths := map[int]int{}
-	rows, clean, cells := 0, 0, 0
+	rows, clean, cells, header := 0, 0, 0, 0
 	for i := 0; i < len(sample); {
 		got, took := d.row(sample[i:min(len(sample), i+maxRow)])
 		if took == 0 {
@@ -134,6 +135,7 @@ func (d *dialect) score(sample []string) float64 {
 			continue
 		}
 		rows++
+		header = cmp.Or(header, len(got))
 		widths[len(got)]++
 		for _, c := range got {
 			cells++
@@ -150,7 +152,11 @@ func (d *dialect) score(sample []string) float64 {
 	if rows == 0 || d.width < 2 {
 		return 0
 	}
-	return float64(widths[d.width]) / float64(rows) * float64(clean) / float64(cells) * (1 - 1/float64(d.width+1))
+	score := float64(widths[d.width]) / float64(rows) * float64(clean) / float64(cells) * (1 - 1/float64(d.width+1))
+	if header < 2 { // a character that the header lacks is part of the values, as in red;large
+		score /= 10
+	}
+	return score
 }
 
 // table reads the rows of a table as objects.
@@ -166,13 +172,12 @@ type table struct {
 const maxTitles = 20 // rows before the one that names the columns
 
 // csv reads how a table is written and its header.
-func (r *Reader) csv(l *lines) error {
+func (r *Reader) csv(l *lines, sep string) error {
 	t := &table{lines: l}
 	r.next = t.next
 	first := l.peek(1)
-	sep := ""
 	if len(first) == 1 && strings.HasPrefix(strings.ToLower(first[0]), "sep=") && len(first[0]) == 5 { // as spreadsheets write it
-		sep = first[0][4:]
+		sep = cmp.Or(sep, first[0][4:])
 		if _, err := l.next(); err != nil {
 			return err
 		}
@@ -195,7 +200,7 @@ func (r *Reader) csv(l *lines) error {
 		is   bool
 		says string
 	}{
-		{t.comma != ',', "cells separated by " + map[byte]string{';': "semicolons", '\t': "tabs", '|': "bars"}[t.comma]}, {t.quote != '"', "quoted by '"}, {t.escape != 0, `quotes written as \"`},
+		{t.comma != ',', "cells separated by " + cmp.Or(map[byte]string{';': "semicolons", '\t': "tabs", '|': "bars"}[t.comma], strconv.Quote(sep))}, {t.quote != '"', "quoted by '"}, {t.escape != 0, `quotes written as \"`},
 		{t.decimals == ',', "numbers with a decimal comma"}, {titles > 0, fmt.Sprintf("%d lines before the header skipped", titles)},
 	} {
 		if s.is {

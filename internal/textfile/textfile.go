@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
@@ -137,6 +138,9 @@ func unpack(in *bufio.Reader) (_ *bufio.Reader, packed string, err error) {
 
 // decode finds the encoding and returns its name.
 func (t *Reader) decode(in *bufio.Reader, head []byte, named string) (string, error) {
+	if m := xmlEncoding.FindSubmatch(head); named == "" && m != nil && !bytes.HasPrefix(bytes.ToUpper(m[1]), []byte("UTF")) {
+		named = string(m[1])
+	}
 	utf16 := func(e unicode.Endianness) {
 		t.in = transform.NewReader(in, unicode.UTF16(e, unicode.UseBOM).NewDecoder())
 	}
@@ -170,6 +174,9 @@ func (t *Reader) decode(in *bufio.Reader, head []byte, named string) (string, er
 	}
 	return "UTF-8", nil
 }
+
+// xmlEncoding finds the encoding that an XML file declares.
+var xmlEncoding = regexp.MustCompile(`^\s*<\?xml[^>]*\sencoding\s*=\s*["']([\w.:-]+)["']`)
 
 // zeros counts the zero bytes at even and at odd places.
 func zeros(b []byte) (even, odd int) {

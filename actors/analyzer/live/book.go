@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/internal/calendar"
 )
 
 // book keeps the newest deviations and what became of them, from their events in the
@@ -17,6 +18,7 @@ type book struct {
 	all   []*entropy.Deviation // by row
 	mutes []entropy.EntropyMute
 	today today
+	rules map[string]*calendar.Recurrence // of the mutes that repeat by a rule, by ID
 	open  map[bookKey][]*entropy.Deviation
 	rare  map[bookKey]*entropy.Deviation // about one moment, and may become usual
 }

@@ -3,10 +3,12 @@ package live
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/calendar"
 )
 
 var _ entropy.MuteService = (*Watcher)(nil)
@@ -22,8 +24,17 @@ func (b *book) mute(raw json.RawMessage) {
 	}
 	b.mutes = slices.DeleteFunc(b.mutes, func(x entropy.EntropyMute) bool { return x.ID == m.ID })
 	b.today = today{}
-	if !m.Ended {
-		b.mutes = append(b.mutes, m)
+	if delete(b.rules, m.ID); m.Ended {
+		return
+	}
+	if b.mutes = append(b.mutes, m); m.Repeat != entropy.MuteRule {
+		return
+	}
+	if r, err := calendar.NewRecurrence(&m); err == nil { // it was checked before it was recorded
+		if b.rules == nil {
+			b.rules = make(map[string]*calendar.Recurrence)
+		}
+		b.rules[m.ID] = r
 	}
 }
 
@@ -39,6 +50,12 @@ func (b *book) near(at time.Time) []entropy.EntropyMute {
 	if from := at.Truncate(day); !from.Equal(b.today.from) {
 		b.today = today{from, b.today.mutes[:0]}
 		for _, m := range b.mutes {
+			if r := b.rules[m.ID]; r != nil {
+				for _, w := range r.Between(from, from.Add(day)) {
+					b.today.mutes = append(b.today.mutes, entropy.EntropyMute{Entity: m.Entity, Step: m.Step, From: w.From, Until: w.To})
+				}
+				continue
+			}
 			wide := m
 			wide.From = m.From.Add(-3 * day) // the day itself, and room for leap days and summer time
 			if wide.Covers(m.Entity, m.Step, from) {
@@ -68,14 +85,27 @@ func (w *Watcher) Mute(ctx context.Context, m entropy.EntropyMute) (entropy.Entr
 	if err := m.Validate(); err != nil {
 		return m, err
 	}
-	full := false
-	if err := w.ask(ctx, func(e *engine) { full = len(e.book.mutes) >= maxMutes }); err != nil {
+	if m.Repeat == entropy.MuteRule {
+		if _, err := calendar.NewRecurrence(&m); err != nil {
+			return m, entropy.Errorf(entropy.CodeInvalid, "%v", err)
+		}
+	}
+	if m.ID = entropy.NewID(); m.Event != "" {
+		m.ID = identifier(fmt.Sprintf("%q", []string{m.Entity, m.Step, fmt.Sprint(m.From.Unix(), m.Until.Unix()), m.Repeat, m.Rule, m.Zone, m.Except, m.Reason}))[len("ent-"):]
+	}
+	full, known := false, false
+	if err := w.ask(ctx, func(e *engine) {
+		i := slices.IndexFunc(e.book.mutes, func(x entropy.EntropyMute) bool { return x.ID == m.ID })
+		if full, known = !w.offline && len(e.book.mutes) >= maxMutes, i >= 0; known {
+			m = e.book.mutes[i]
+		}
+	}); err != nil || known {
 		return m, err
 	}
 	if full {
 		return m, entropy.Errorf(entropy.CodeInvalid, "the limit of %d mutes has been reached", maxMutes).WithHint("replace several mutes with one that repeats weekly or yearly")
 	}
-	m.ID, m.By, m.Ended = entropy.NewID(), entropy.PrincipalFrom(ctx).String(), false
+	m.By, m.Ended = entropy.PrincipalFrom(ctx).String(), false
 	return m, w.recordMute(ctx, &m)
 }
 

@@ -78,7 +78,9 @@ func (w *Watcher) Entropy(ctx context.Context, digest bool) (st entropy.EntropyS
 		if w.live {
 			st.State = entropy.EntropyLive
 		}
-		w.describeHistory(&st)
+		if w.describeHistory(&st); w.conf.Analyzer.Zone != nil {
+			st.Zone = w.conf.Analyzer.Zone.String()
+		}
 		st.Phi, st.Kinds = e.phi.now()
 		for _, s := range e.order {
 			st.Sources = append(st.Sources, entropy.EntropySource{System: s.system, Clock: s.clock(e.mark).UTC(), Heard: s.spoke.UTC(), Silent: s.silent, LagMS: s.lag.Milliseconds()})

@@ -41,6 +41,7 @@ const maxCases = 10_000_000
 // the file, each event named by its concept:name.
 func ReadXES(r io.Reader) ([]Case, error) {
 	d := xml.NewDecoder(r)
+	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // the caller has decoded it
 	if err := openLog(d); err != nil {
 		return nil, err
 	}

@@ -1,106 +1,91 @@
 package analysiscmd
 
 import (
-	"bufio"
+	"cmp"
+	"context"
 	"io"
-	"strings"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/calendar"
 )
 
-// readCalendar returns the events of a file in iCalendar (RFC 5545) as mutes like m. An
-// event that repeats otherwise than every week or year is refused.
-func readCalendar(r io.Reader, m entropy.EntropyMute) (all []entropy.EntropyMute, err error) {
-	lines, err := unfold(r)
-	if err != nil {
+// readCalendar reads an iCalendar file, and prints what was assumed. Whole days are in the named
+// zone; "" means the file's own.
+func readCalendar(a *cli.App, file, zone string) (c *calendar.Calendar, err error) {
+	var local *time.Location
+	if zone != "" {
+		if local, err = time.LoadLocation(zone); err != nil || zone == "Local" {
+			return nil, cli.Usagef("invalid --zone %q: unknown time zone", zone).WithHint("use a name such as Europe/Berlin")
+		}
+	}
+	if err := reading(file, func(r io.Reader) (err error) {
+		c, err = calendar.Read(r, local)
+		return err
+	}); err != nil {
 		return nil, err
 	}
-	var e *calendarEvent // nil: between two, or in a time zone
-	for _, line := range lines {
-		name, value, _ := strings.Cut(line, ":")
-		name, params, _ := strings.Cut(name, ";")
-		name = strings.ToUpper(name)
-		switch {
-		case name == "BEGIN" && value == "VEVENT":
-			e = &calendarEvent{EntropyMute: m}
-		case e == nil:
-		case name == "END" && value == "VEVENT":
-			if e.Until.IsZero() && e.whole {
-				e.Until = e.From.AddDate(0, 0, 1)
-			}
-			if err := e.Validate(); err != nil {
-				return nil, cli.Usagef("calendar event %q: %v", e.Reason, entropy.AsError(err).Message)
-			}
-			all, e = append(all, e.EntropyMute), nil
-		default:
-			if err := e.property(name, params, value); err != nil {
-				return nil, err
-			}
-		}
+	for _, note := range c.Notes {
+		a.Notef("%s: %s", file, cli.Printable(note))
 	}
-	if len(all) == 0 {
-		return nil, cli.Usagef("the calendar contains no events").WithHint("use an iCalendar file whose events have BEGIN:VEVENT and DTSTART")
-	}
-	return all, nil
+	return c, nil
 }
 
-// calendarEvent is an event that is being read; whole says that it begins with a day.
-type calendarEvent struct {
-	entropy.EntropyMute
-	whole bool
+// analyzerZone returns the control plane's --analyzer-zone, or "" if it is UTC or unknown.
+func analyzerZone(ctx context.Context, a *cli.App) string {
+	service, err := entropyService(a)
+	if err != nil {
+		return "" // the next call reports it
+	}
+	st, err := service.Entropy(ctx, false)
+	if err != nil || st.Zone == "UTC" || st.Zone == "Local" {
+		return ""
+	}
+	return st.Zone
 }
 
-// property takes in one property of an event.
-func (e *calendarEvent) property(name, params, value string) (err error) {
-	switch name {
-	case "DTSTART":
-		e.From, e.whole, err = calendarTime(params, value)
-	case "DTEND":
-		e.Until, _, err = calendarTime(params, value)
-	case "SUMMARY":
-		if e.Reason == "" {
-			e.Reason = strings.NewReplacer(`\,`, ",", `\;`, ";", `\n`, " ", `\\`, `\`).Replace(value)
+// muteCalendar mutes the events of a calendar for the entity and step of like. It replaces the
+// mutes that an earlier version of the file's events created.
+func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entropy.EntropyMute) error {
+	if zone == "" {
+		zone = analyzerZone(ctx, a)
+	}
+	c, err := readCalendar(a, file, zone)
+	if err != nil {
+		return err
+	}
+	service, err := muteService(a)
+	if err != nil {
+		return err
+	}
+	before, err := service.Mutes(ctx)
+	if err != nil {
+		return err
+	}
+	prefix, all := filepath.Base(file)+"#", []entropy.EntropyMute{}
+	has := func(list []entropy.EntropyMute, id string) bool {
+		return slices.ContainsFunc(list, func(m entropy.EntropyMute) bool { return m.ID == id })
+	}
+	for i, m := range c.Mutes {
+		m.Entity, m.Step, m.Reason, m.Event = like.Entity, like.Step, cmp.Or(like.Reason, m.Reason), prefix+m.Event
+		if m, err = service.Mute(ctx, m); err != nil {
+			a.Notef("%s: only %d of its %d mutes were created", file, i, len(c.Mutes))
+			return err
 		}
-	case "RRULE":
-		e.Repeat = map[string]string{"FREQ=WEEKLY": entropy.MuteWeekly, "FREQ=YEARLY": entropy.MuteYearly}[strings.ToUpper(value)]
-		if e.Repeat == "" {
-			return cli.Usagef("unsupported recurrence rule %q in the calendar", value).WithHint("use FREQ=WEEKLY or FREQ=YEARLY, or list each occurrence as a separate event")
+		if !has(all, m.ID) {
+			all = append(all, m)
 		}
 	}
-	return err
-}
-
-// unfold returns the lines of a calendar; one that begins with a space goes on with the
-// one before.
-func unfold(r io.Reader) (lines []string, err error) {
-	in := bufio.NewScanner(r)
-	for in.Scan() {
-		line := strings.TrimRight(in.Text(), "\r")
-		if n := len(lines); n > 0 && (strings.HasPrefix(line, " ") || strings.HasPrefix(line, "\t")) {
-			lines[n-1] += line[1:]
-			continue
-		}
-		lines = append(lines, line)
-	}
-	return lines, in.Err()
-}
-
-// calendarTime reads a time or a whole day, in the zone that its parameters name.
-func calendarTime(params, value string) (at time.Time, day bool, err error) {
-	zone := time.UTC
-	for _, p := range strings.Split(params, ";") {
-		if name, ok := strings.CutPrefix(p, "TZID="); ok {
-			if zone, err = time.LoadLocation(strings.Trim(name, `"`)); err != nil {
-				return at, false, cli.Usagef("unknown time zone %q in the calendar", name)
+	for _, m := range before {
+		if m.Entity == like.Entity && m.Step == like.Step && !has(all, m.ID) && slices.ContainsFunc(c.UIDs, func(uid string) bool { return uid != "" && prefix+uid == m.Event }) {
+			if err := service.Unmute(ctx, m.ID); err != nil {
+				return err
 			}
+			a.Notef("removed mute %s, whose event has changed", m.ID)
 		}
 	}
-	for layout, whole := range map[string]bool{"20060102": true, "20060102T150405": false, "20060102T150405Z": false} {
-		if at, err = time.ParseInLocation(layout, value, zone); err == nil {
-			return at, whole, nil
-		}
-	}
-	return at, false, cli.Usagef("invalid time %q in the calendar", value).WithHint("use the form 20261225 or 20261225T100000Z")
+	return cli.List(a, all, muteTable)
 }

@@ -49,6 +49,7 @@ func importCommand(a *cli.App) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.format, "format", "", "input `FORMAT`: csv, json, jsonl, xes or syslog (default: detected)")
 	f.StringVar(&o.encoding, "encoding", "", "character `ENCODING`, such as windows-1252 (default: UTF-8, or UTF-16 if detected)")
+	f.StringVar(&o.separator, "separator", "", "`CHARACTER` between the cells of a table, or tab (default: detected)")
 	f.StringVar(&o.rules, "normalize", "", "map records with the rules in this YAML `FILE`, or with a built-in set: "+strings.Join(ingest.ReadyNames(), ", "))
 	f.StringVar(&o.columns.time, "time", "", "`FIELD` with the timestamp; combine two as in \"{date} {time}\"")
 	f.StringVar(&o.columns.step, "step", "", "`FIELD` with the name of the step")
@@ -69,6 +70,8 @@ type importing struct {
 	format, encoding, rules string
 	columns                 columns
 	times                   map[string]string
+	separator               string
+	suffix                  string // of the flags that name columns
 }
 
 func importFiles(ctx context.Context, a *cli.App, o *importing, args []string) error {
@@ -178,7 +181,7 @@ func openRecords(a *cli.App, name string, o *importing) (r *records.Reader, done
 			in, done = bar.Watch(f), func() { bar.Clear(); f.Close() }
 		}
 	}
-	if r, err = records.NewReader(in, records.Options{Name: name, Format: o.format, Encoding: o.encoding, Now: a.Now()}); err != nil {
+	if r, err = records.NewReader(in, records.Options{Name: name, Format: o.format, Encoding: o.encoding, Separator: o.separator, Now: a.Now()}); err != nil {
 		done()
 		return nil, done, fileError(name, err)
 	}

@@ -1,12 +1,12 @@
 package analysiscmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
 	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,9 +29,14 @@ type looked struct {
 	Records int               `json:"records"` // that were looked at
 	Broken  []string          `json:"broken,omitempty"`
 	Fields  []field           `json:"fields"`
-	Rules   string            `json:"rules,omitempty"` // as YAML, or the name of ready ones
-	Events  []json.RawMessage `json:"events"`          // the first ones
-	Take    string            `json:"take"`            // the command that takes it in
+	Rules   string            `json:"rules,omitempty"`  // as YAML, or the name of ready ones
+	Events  []json.RawMessage `json:"events"`           // the first ones
+	Take    string            `json:"take"`             // the command that takes it in
+	Doubts  []string          `json:"doubts,omitempty"` // about the guessed fields
+
+	columns columns // as guessed; zero: rules say what the fields mean
+	beyond  bool    // the sample is complete; only the order of day and month is still open
+	first   string  // the order of day and month, if the dates showed it
 }
 
 // field is a column, or a field of an object.
@@ -42,10 +47,17 @@ type field struct {
 	Examples []string `json:"examples"`
 
 	seen         map[string]int
+	cells        []string // by record
 	filled, time int
+
+	numbers, dates, clocks        int  // values that are a number, a date alone, a time of day alone
+	slashes, dayFirst, monthFirst bool // see noteOrder
 }
 
-const sampled = 500 // records that are looked at
+const (
+	sampled = 10_000 // records from which fields are guessed
+	tried   = 500    // records on which rules are tried
+)
 
 func lookAtFiles(a *cli.App, o *importing, args []string) error {
 	if len(args) != 1 {
@@ -66,7 +78,7 @@ func lookAt(a *cli.App, o *importing, name string) (*looked, error) {
 	defer done()
 	l := &looked{File: name, Format: r.Format, About: r.About(), Fields: []field{}, Events: []json.RawMessage{}}
 	var all []json.RawMessage
-	for l.Records < sampled {
+	for l.Records < sampled || name != "-" && l.undecided() {
 		rec, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -74,13 +86,14 @@ func lookAt(a *cli.App, o *importing, name string) (*looked, error) {
 		if err != nil {
 			return nil, fileError(name, err)
 		}
-		l.Records++
 		var doc map[string]any
+		l.beyond = l.Records == sampled
+		l.Records = min(sampled, l.Records+1)
 		switch {
 		case rec.Wrong != "":
 			l.Broken = append(l.Broken, "line "+strconv.Itoa(rec.Line)+": "+rec.Wrong)
 		case json.Unmarshal(rec.Data, &doc) == nil && doc != nil:
-			all = append(all, rec.Data)
+			all = append(all, rec.Data)[:min(tried, len(all)+1)]
 			l.note("", doc)
 		}
 	}
@@ -106,11 +119,16 @@ func (l *looked) note(prefix string, doc map[string]any) {
 			}
 			l.Fields = append(l.Fields, field{Name: prefix + name, Examples: []string{}, seen: map[string]int{}})
 		}
-		l.Fields[i].add(v)
+		if s, ok := v.(string); ok {
+			l.Fields[i].noteOrder(s)
+		}
+		if !l.beyond {
+			l.Fields[i].add(v, l.Records-1)
+		}
 	}
 }
 
-func (f *field) add(v any) {
+func (f *field) add(v any, record int) {
 	var s string
 	switch v := v.(type) {
 	case string:
@@ -127,6 +145,10 @@ func (f *field) add(v any) {
 		return
 	}
 	f.filled++
+	f.cells = append(append(f.cells, make([]string, max(0, record-len(f.cells)))...), s)
+	_, notNumber := strconv.ParseFloat(s, 64)
+	f.numbers += one(notNumber == nil)
+	f.clocks += one(clockOnly.MatchString(s))
 	if f.seen[s] == 0 {
 		f.Values++
 		if len(f.Examples) < 3 {
@@ -136,74 +158,21 @@ func (f *field) add(v any) {
 	f.seen[s]++
 	if t, err := new(when.Style).Parse(s); err == nil && t.Year() > 1970 && t.Year() < 2100 || err != nil && strings.Contains(err.Error(), "ambiguous") {
 		f.time++
+		f.dates += one(!strings.Contains(s, ":") && (notNumber != nil || len(s) == len("20060102")))
 	}
-}
-
-// How fields are usually called.
-var (
-	timeNames   = regexp.MustCompile(`(?i)(^|[._ -])(ts|at|time|date|datetime|timestamp|when|begun|created)|time|date|zeit|datum`)
-	stepNames   = regexp.MustCompile(`(?i)(^|[._ -])(status|state|step|activity|event|action|stage|phase|op|operation|type|method|level|schritt)([._ -]|$)|status|activity`)
-	caseNames   = regexp.MustCompile(`(?i)(case|order|ticket|trace|session|correlation|request|run|job|batch|invoice|parcel|shipment|patient|auftrag).*|([._ -]|^)id$`)
-	entityNames = regexp.MustCompile(`(?i)(^|[._ -])(host|hostname|machine|device|sensor|server|service|supplier|vendor|customer|station|site|plant|robot|resource|worker|node|tenant|shop)`)
-)
-
-// pick returns the field that looks most like what is wanted, "" when none does.
-func (l *looked) pick(use string, names *regexp.Regexp, fits func(f *field) bool) string {
-	best := -1
-	for i := range l.Fields {
-		f := &l.Fields[i]
-		if f.Use != "" || f.filled == 0 || !fits(f) || use != "time" && !names.MatchString(f.Name) {
-			continue
-		}
-		if best < 0 || names.MatchString(f.Name) && !names.MatchString(l.Fields[best].Name) {
-			best = i
-		}
-	}
-	if best < 0 {
-		return ""
-	}
-	l.Fields[best].Use = use
-	return l.Fields[best].Name
-}
-
-// guess says what the fields mean, where the flags do not.
-func (l *looked) guess(c columns) columns {
-	for i := range l.Fields {
-		for use, name := range map[string]string{"time": c.time, "step": c.step, "case": c.of, "entity": c.entity} {
-			if name != "" && l.Fields[i].Name == strings.Trim(name, "{}") {
-				l.Fields[i].Use = use
-			}
-		}
-	}
-	few := func(f *field) bool {
-		return f.Values <= 100 && f.time < f.filled && (f.Values < f.filled || f.filled < 5)
-	}
-	if c.time == "" {
-		c.time = l.pick("time", timeNames, func(f *field) bool { return 10*f.time >= 9*f.filled && 2*f.filled > l.Records })
-	}
-	if c.entity == "" {
-		c.entity = l.pick("entity", entityNames, few)
-	}
-	if c.step == "" {
-		c.step = l.pick("step", stepNames, few)
-	}
-	if c.of == "" {
-		c.of = l.pick("case", caseNames, func(f *field) bool { return f.time < f.filled || f.Values < f.filled })
-	}
-	return c
 }
 
 // has refuses the names of fields that are not there.
-func (l *looked) has(c columns) error {
+func (l *looked) has(c columns, suffix string) error {
 	var names []string
 	for i := range l.Fields {
 		names = append(names, l.Fields[i].Name)
 	}
 	for flag, text := range map[string]string{"time": c.time, "step": c.step, "case": c.of, "entity": c.entity} {
-		if text == "" || strings.Contains(text, "{") || slices.Contains(names, text) {
+		if text == "" || text == noColumn && flag != "time" || strings.Contains(text, "{") || slices.Contains(names, text) {
 			continue
 		}
-		e := cli.Usagef("--%s: unknown field %q", flag, text)
+		e := cli.Usagef("--%s: unknown field %q", flag+suffix, text)
 		best := spelling.Closest(text, names)
 		if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(n, text) }); i >= 0 {
 			best = names[i]
@@ -251,7 +220,7 @@ func interpret(a *cli.App, l *looked, o *importing, name string, all []json.RawM
 		}
 	}
 	l.Events = l.Events[:0]
-	if err := l.has(o.columns); err != nil {
+	if err := l.has(o.columns, o.suffix); err != nil {
 		return err
 	}
 	c := l.guess(o.columns)
@@ -259,9 +228,12 @@ func interpret(a *cli.App, l *looked, o *importing, name string, all []json.RawM
 		l.Take = ""
 		return nil
 	}
-	config := ingest.Config{Times: ingest.Times{First: o.times["first"], Zone: o.times["zone"], Unit: o.times["unit"], Format: o.times["format"]}, Rules: []ingest.Rule{c.rule(name)}}
+	if l.columns = c; o.times["first"] == "" && o.times["format"] == "" {
+		l.first = l.order()
+	}
+	config := ingest.Config{Times: ingest.Times{First: cmp.Or(o.times["first"], l.first), Zone: o.times["zone"], Unit: o.times["unit"], Format: o.times["format"]}, Rules: []ingest.Rule{c.rule(name)}}
 	if understood(config) == 0 {
-		err := o.try(name, all[0], a.Now())
+		err := (&importing{columns: c, times: o.times}).try(name, all[0], a.Now())
 		return cli.Usagef("%s: %v", name, err).WithHint("describe the timestamp format with --times; see docs/analysis/importing-events.md")
 	}
 	text, err := yaml.Marshal(ruleText(&config))
@@ -316,7 +288,7 @@ func drawLook(a *cli.App, l *looked) error {
 	if err := t.Write(a.Stdout); err != nil {
 		return err
 	}
-	for _, b := range l.Broken {
+	for _, b := range slices.Concat(l.Broken, l.Doubts) {
 		if err := a.Printf("\n%s\n", cli.Printable(b)); err != nil {
 			return err
 		}

@@ -54,12 +54,12 @@ func (c columns) in(row []byte) error {
 	for name := range doc {
 		l.Fields = append(l.Fields, field{Name: name})
 	}
-	return l.has(c)
+	return l.has(c, "")
 }
 
 // kind makes the name of a kind of entities from that of a column: order_id is of an order.
 func kind(column string) string {
-	column = strings.Trim(column, "{}")
+	column = strings.TrimSuffix(strings.Trim(column, "{}"), ":concept:name")
 	for _, end := range []string{"_id", "-id", " id", "_no", ".id", "Id", "ID"} {
 		if short := strings.TrimSuffix(column, end); short != "" {
 			column = short
@@ -86,13 +86,13 @@ func (c columns) rule(file string) ingest.Rule {
 		first = first[:i]
 	}
 	r := ingest.Rule{Name: of, Match: map[string]string{first: "*"}, TS: c.time, Type: of + ".event", Entity: of + ":all", Keep: true, Drop: []string{first}}
-	if c.step != "" {
+	if c.step != "" && c.step != noColumn {
 		r.Type, r.Tags, r.Drop = of+".step", map[string]string{"step": "{" + c.step + "}"}, append(r.Drop, c.step)
 	}
-	if c.of != "" {
+	if c.of != "" && c.of != noColumn {
 		r.Correlation, r.Entity, r.Drop = kind(c.of)+":{"+c.of+"}", kind(c.of)+":all", append(r.Drop, c.of)
 	}
-	if c.entity != "" {
+	if c.entity != "" && c.entity != noColumn {
 		r.Entity, r.Drop = kind(c.entity)+":{"+c.entity+"}", append(r.Drop, c.entity)
 	}
 	slices.Sort(r.Drop)

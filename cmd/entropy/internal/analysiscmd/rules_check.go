@@ -2,11 +2,13 @@ package analysiscmd
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"time"
 
@@ -16,22 +18,26 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/records"
 )
 
 const rulesCheckLong = `Validate a rules file and show what it would do. This needs no control plane and requests
 no actions. Each action is assumed to succeed after one minute.
 
 By default the rules run against sample anomalies of every kind. With --against they run
-against your own file of JSON event envelopes, one per line and sorted by time. It can contain
+against your own file: a CSV table or an XES log, read as by entropy surprise --events, or
+JSON event envelopes, one per line and sorted by time. The file can contain
 plain events, which the analyzer first searches for anomalies, or anomalies as printed by:
 
   entropy ledger events --type entropy.deviation -o jsonl`
 
 func rulesCheckCommand(a *cli.App) *cobra.Command {
 	var against string
+	var files fileFlags
 	c := &cobra.Command{Use: "check FILE | -", Short: "Validate a rules file and show what it would do", Long: rulesCheckLong,
 		Example: "  entropy rules check rules.yaml\n  entropy rules check rules.yaml --against events.jsonl", Args: cli.Argument(1, 1, "a rules file")}
-	c.Flags().StringVar(&against, "against", "", "test against the events in a JSON Lines `FILE` (may be gzipped), or - for standard input")
+	c.Flags().StringVar(&against, "against", "", "test against the events in `FILE`: JSON Lines, CSV or XES (may be gzipped), or - for JSON Lines on standard input")
+	files.register(c.Flags(), "--against")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if args[0] == "-" && against == "-" {
 			return cli.Usagef("cannot read both the rules and the events from standard input")
@@ -42,10 +48,13 @@ func rulesCheckCommand(a *cli.App) *cobra.Command {
 		}
 		rows := sampleRows()
 		if against != "" {
-			if rows, err = deviationRows(ctx, a, against, set.Zone); err != nil {
+			if rows, err = deviationRows(ctx, a, &files, against, set.Zone); err != nil {
 				return err
 			}
 			if len(rows) == 0 {
+				if err := files.noAllClear(); err != nil {
+					return err
+				}
 				a.Notef("no anomalies found in %s", against)
 			}
 		}
@@ -136,7 +145,7 @@ func deviationRow(d *analyzer.Deviation, n int) rule.Row {
 
 // deviationRows returns the deviations of a file of events: those in it, or, when
 // there are none, those that the analyzer finds.
-func deviationRows(ctx context.Context, a *cli.App, file string, zone *time.Location) ([]rule.Row, error) {
+func deviationRows(ctx context.Context, a *cli.App, files *fileFlags, file string, zone *time.Location) ([]rule.Row, error) {
 	var given, found []rule.Row
 	an := analyzer.New(analyzer.Config{Zone: zone})
 	var now time.Time
@@ -175,7 +184,7 @@ func deviationRows(ctx context.Context, a *cli.App, file string, zone *time.Loca
 		}
 		return s.Err()
 	}
-	if err := input(a, file, read); err != nil {
+	if err := files.envelopes(a, file, read); err != nil {
 		return nil, err
 	}
 	if len(given) > 0 {
@@ -183,6 +192,42 @@ func deviationRows(ctx context.Context, a *cli.App, file string, zone *time.Loca
 		return given, nil
 	}
 	return found, nil
+}
+
+// envelopes hands the events of a file to read, as JSON Lines in order of time.
+func (f *fileFlags) envelopes(a *cli.App, file string, read func(io.Reader) error) error {
+	if !f.mapped(a, file) {
+		return input(a, file, read)
+	}
+	var events []entropy.Observation
+	if _, err := f.eachEvent(a, file, func(o *entropy.Observation) {
+		events = append(events, entropy.Observation{Event: entropy.Event{TS: o.Event.TS}, Body: o.Body})
+	}); err != nil {
+		return err
+	}
+	slices.SortStableFunc(events, func(x, y entropy.Observation) int { return x.Event.TS.Compare(y.Event.TS) })
+	var lines bytes.Buffer
+	for i := range events {
+		lines.Write(events[i].Body)
+		lines.WriteByte('\n')
+	}
+	return read(&lines)
+}
+
+// mapped reports whether the records of a file need a mapping to become envelopes.
+func (f *fileFlags) mapped(a *cli.App, file string) bool {
+	if f.how.rules != "" || f.how.columns != (columns{}) {
+		return true
+	}
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
+		return false
+	}
+	r, done, err := openRecords(a, file, &f.how)
+	if err != nil {
+		return false
+	}
+	defer done()
+	return r.Format != records.JSON
 }
 
 // readEvent reads a line: an event, or a row of the ledger that holds one; nil for

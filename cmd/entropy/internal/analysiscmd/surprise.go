@@ -67,13 +67,16 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := offline.noAllClear(); err != nil && len(all) == 0 {
+			return err
+		}
 		if a.Global.Output != cli.OutputText {
 			return cli.List(a, all, func([]entropy.Deviation) *cli.Table { return new(cli.Table) })
 		}
+		noteSilence(ctx, a, service)
 		if len(all) == 0 {
 			return quiet(ctx, a, service)
 		}
-		noteSilence(ctx, a, service)
 		return drawFound(a, all, most, each)
 	})
 }

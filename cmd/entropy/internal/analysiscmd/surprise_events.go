@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"time"
@@ -21,17 +22,36 @@ import (
 // offlineFlags name files that are analyzed in this process, in place of what a control
 // plane has seen.
 type offlineFlags struct {
+	fileFlags
+
 	files []string
-	rules string
 	zone  string
 	muted string // a calendar
 }
 
+// fileFlags say how files of events are read, and collect the reasons to distrust the result.
+type fileFlags struct {
+	how    importing
+	doubts []string
+}
+
+func (f *fileFlags) register(s *pflag.FlagSet, with string) {
+	f.how.suffix, with = "-column", "with "+with+", "
+	s.StringVar(&f.how.rules, "normalize", "", with+"map the fields with the rules in `FILE` (default: detected)")
+	s.StringVar(&f.how.columns.time, "time-column", "", with+"`FIELD` with the timestamp; combine two as in \"{date} {time}\" (default: detected)")
+	s.StringVar(&f.how.columns.step, "step-column", "", with+"`FIELD` with the name of the step, or none (default: detected)")
+	s.StringVar(&f.how.columns.of, "case-column", "", with+"`FIELD` with the case ID, or none (default: detected)")
+	s.StringVar(&f.how.columns.entity, "entity-column", "", with+"`FIELD` with the entity, or none (default: detected)")
+	s.StringToStringVar(&f.how.times, "times", nil, with+"how to parse timestamps, as `KEY=VALUE`: first=day, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
+	s.StringVar(&f.how.separator, "separator", "", with+"`CHARACTER` between the cells of a table, or tab (default: detected)")
+	s.StringVar(&f.how.encoding, "encoding", "", with+"character `ENCODING`, such as windows-1252 (default: detected)")
+}
+
 func (f *offlineFlags) register(s *pflag.FlagSet) {
 	s.StringArrayVar(&f.files, "events", nil, "analyze `FILE` locally, without a control plane: CSV, JSON, XES or a system log (repeatable)")
-	s.StringVar(&f.rules, "normalize", "", "with --events, map the fields with the rules in `FILE` (default: detected)")
+	f.fileFlags.register(s, "--events")
 	s.StringVar(&f.muted, "calendar", "", "with --events, mute anomalies during the maintenance windows and holidays in this iCalendar `FILE`")
-	s.StringVar(&f.zone, "zone", "", "with --events, time `ZONE` of the weekly pattern, such as Europe/Berlin (default UTC)")
+	s.StringVar(&f.zone, "zone", "", "with --events, time `ZONE` of the weekly pattern and of the calendar's days, such as Europe/Berlin (default UTC)")
 }
 
 // service analyzes the files that the flags name, or else connects to the control plane.
@@ -42,21 +62,28 @@ func (f *offlineFlags) service(a *cli.App) (entropy.EntropyService, error) {
 	return entropyService(a)
 }
 
-// muteOffline mutes what a calendar says in an analysis in this process.
-func (f *offlineFlags) muteOffline(service entropy.EntropyService) error {
-	var all []entropy.EntropyMute
-	if err := reading(f.muted, func(r io.Reader) (err error) {
-		all, err = readCalendar(r, entropy.EntropyMute{})
-		return err
-	}); err != nil {
+// muteOffline mutes the events of the calendar in a local analysis.
+func (f *offlineFlags) muteOffline(a *cli.App, service entropy.EntropyService) error {
+	c, err := readCalendar(a, f.muted, f.zone)
+	if err != nil {
 		return err
 	}
-	for _, m := range all {
+	for _, m := range c.Mutes {
 		if _, err := service.(entropy.MuteService).Mute(context.Background(), m); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// noAllClear returns the error that replaces an empty result when the files may have been
+// misread, or nil.
+func (f *fileFlags) noAllClear() error {
+	if len(f.doubts) == 0 {
+		return nil
+	}
+	return entropy.Errorf(entropy.CodeInternal, "the result is inconclusive: nothing was found, but %s", cli.Printable(strings.Join(f.doubts, "; "))).
+		WithHint("name the columns with --time-column, --step-column and --case-column, describe the dates with --times, or correct the skipped records")
 }
 
 // analyze learns from the files that the flags name, all their events in order of time.
@@ -67,7 +94,7 @@ func (f *offlineFlags) analyze(a *cli.App) (entropy.EntropyService, error) {
 	}
 	o := live.NewOffline(live.Config{Analyzer: analyzer.Config{Zone: zone}}, a.Now())
 	if f.muted != "" {
-		if err := f.muteOffline(o.Service()); err != nil {
+		if err := f.muteOffline(a, o.Service()); err != nil {
 			return nil, err
 		}
 	}
@@ -79,7 +106,7 @@ func (f *offlineFlags) analyze(a *cli.App) (entropy.EntropyService, error) {
 	}
 	taken := 0
 	for _, file := range f.files {
-		n, err := eachEvent(a, file, f.rules, func(e *entropy.Observation) {
+		n, err := f.eachEvent(a, file, func(e *entropy.Observation) {
 			if sorter.Add(e.Event.TS, records.Record{Data: e.Body}) {
 				drain()
 			}
@@ -94,17 +121,25 @@ func (f *offlineFlags) analyze(a *cli.App) (entropy.EntropyService, error) {
 	}
 	drain()
 	o.Finish()
+	if st, err := o.Service().Entropy(context.Background(), false); err == nil && st.Health.Skewed > 0 {
+		a.Notef("skipped %d events whose time is in the future", st.Health.Skewed)
+		f.doubts = append(f.doubts, fmt.Sprintf("%d events are in the future", st.Health.Skewed))
+	}
 	return o.Service(), nil
 }
 
 // eachEvent hands the events of a file to take, and returns how many there were.
 func eachEvent(a *cli.App, file, rulesFile string, take func(*entropy.Observation)) (taken int, err error) {
-	how := &importing{rules: rulesFile}
-	rules, err := offlineRules(a, how, file)
+	return (&fileFlags{how: importing{rules: rulesFile}}).eachEvent(a, file, take)
+}
+
+// eachEvent hands the events of a file to take, and returns how many there were.
+func (f *fileFlags) eachEvent(a *cli.App, file string, take func(*entropy.Observation)) (taken int, err error) {
+	rules, err := f.rules(a, file)
 	if err != nil {
 		return 0, err
 	}
-	r, done, err := openRecords(a, file, how)
+	r, done, err := openRecords(a, file, &f.how)
 	if err != nil {
 		return 0, err
 	}
@@ -138,30 +173,52 @@ func eachEvent(a *cli.App, file, rulesFile string, take func(*entropy.Observatio
 	}
 	if dead > 0 {
 		a.Notef("%s: skipped %d invalid records; the first: %s", file, dead, cli.Printable(first))
+		f.doubts = append(f.doubts, fmt.Sprintf("%d of %d records were skipped", dead, dead+taken))
 	}
 	return taken, nil
 }
 
-// offlineRules returns the rules that say what the fields of a file mean: those given,
-// else what entropy import --look finds.
-func offlineRules(a *cli.App, how *importing, file string) (*ingest.Normalizer, error) {
+// rules returns the rules that say what the fields of a file mean: those given, else what
+// entropy import --look finds. It prints what it has guessed.
+func (f *fileFlags) rules(a *cli.App, file string) (*ingest.Normalizer, error) {
+	how := f.how
+	if _, err := (&importing{times: how.times}).normalizer(file); err != nil {
+		return nil, err
+	}
 	if how.rules == "" && file != "-" {
-		l, err := lookAt(a, how, file)
+		l, err := lookAt(a, &how, file)
 		if err != nil {
 			return nil, err
 		}
-		if strings.Contains(l.Rules, "\n") {
+		if l.columns != (columns{}) {
+			f.noteGuess(a, l)
 			c, err := ingest.Parse(file, []byte(l.Rules))
 			if err != nil {
 				return nil, err
 			}
 			return ingest.New(c)
 		}
-		how.rules = l.Rules
+		if how.rules, how.columns = l.Rules, (columns{}); l.Rules != "" {
+			a.Notef("%s: read with the built-in rules %s", file, l.Rules)
+		}
 	}
-	c, err := ReadImportRules(how.rules)
-	if err != nil {
-		return nil, err
+	if n, err := how.normalizer(file); err != nil || n != nil {
+		return n, err
 	}
-	return ingest.New(c)
+	return ingest.New(ingest.Config{})
+}
+
+func (f *fileFlags) noteGuess(a *cli.App, l *looked) {
+	text := l.columns.String()
+	if l.first != "" {
+		text += "; dates have the " + l.first + " first"
+	}
+	if l.About != "" {
+		text += "; " + l.About
+	}
+	a.Notef("%s: %s", l.File, cli.Printable(text))
+	for _, doubt := range l.Doubts {
+		a.Notef("%s: %s; check the columns", l.File, cli.Printable(doubt))
+	}
+	f.doubts = append(f.doubts, l.Doubts...)
 }

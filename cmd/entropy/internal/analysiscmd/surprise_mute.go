@@ -1,8 +1,8 @@
 package analysiscmd
 
 import (
+	"cmp"
 	"context"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,15 +16,16 @@ that period are still stored and shown by entropy surprise --all, but rules igno
 no event is due. A fault that outlasts the mute is reported.
 
 Without ENTITY, everything is muted; KIND: mutes a whole kind. --calendar creates a mute for
-each event in an iCalendar (.ics) file, such as a list of public holidays. Weekly and yearly
-recurring events are supported.
+each event in an iCalendar (.ics) file, such as a list of public holidays. Events can repeat
+by a rule, with exceptions. Loading a file again adds nothing twice, and replaces the mutes of
+events that have changed.
 
   entropy surprise mute supplier:3 --for 2h --reason 'new scanner'
   entropy surprise mute --calendar holidays.ics`
 
 func surpriseMuteCommand(a *cli.App) *cobra.Command {
 	var m entropy.EntropyMute
-	var from, until, calendar string
+	var from, until, calendar, zone string
 	var long time.Duration
 	c := &cobra.Command{Use: "mute [ENTITY [STEP]]", Short: "Mute anomalies for a period", Long: muteLong, Args: cli.Argument(0, 2, "an entity and a step")}
 	c.Flags().StringVar(&from, "from", "", "start `TIME`, RFC 3339 (default: now)")
@@ -33,6 +34,7 @@ func surpriseMuteCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&m.Repeat, "repeat", "", "repeat at this `INTERVAL`: weekly or yearly")
 	c.Flags().StringVar(&m.Reason, "reason", "", "record `TEXT` as the reason")
 	c.Flags().StringVar(&calendar, "calendar", "", "create a mute for each event in this iCalendar `FILE`")
+	c.Flags().StringVar(&zone, "zone", "", "with --calendar, time `ZONE` of whole days (default: the analyzer's, else the calendar's, else UTC)")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if len(args) > 0 {
 			m.Entity = args[0]
@@ -40,30 +42,21 @@ func surpriseMuteCommand(a *cli.App) *cobra.Command {
 		if len(args) > 1 {
 			m.Step = args[1]
 		}
-		var all []entropy.EntropyMute
-		var err error
 		if calendar != "" {
-			err = reading(calendar, func(r io.Reader) (err error) {
-				all, err = readCalendar(r, m)
-				return err
-			})
-		} else {
-			m.From, m.Until, err = muteSpan(from, until, long, a.Now())
-			all = append(all, m)
+			return muteCalendar(ctx, a, calendar, zone, m)
 		}
-		if err != nil {
+		var err error
+		if m.From, m.Until, err = muteSpan(from, until, long, a.Now()); err != nil {
 			return err
 		}
 		service, err := muteService(a)
 		if err != nil {
 			return err
 		}
-		for i := range all {
-			if all[i], err = service.Mute(ctx, all[i]); err != nil {
-				return err
-			}
+		if m, err = service.Mute(ctx, m); err != nil {
+			return err
 		}
-		return cli.List(a, all, muteTable)
+		return cli.List(a, []entropy.EntropyMute{m}, muteTable)
 	})
 }
 
@@ -103,7 +96,7 @@ func muteTable(all []entropy.EntropyMute) *cli.Table {
 	t.Row("ID", "ENTITY", "STEP", "FROM", "UNTIL", "REPEAT", "REASON")
 	for i := range all {
 		m := &all[i]
-		t.Row(m.ID, cli.Dash(cli.Printable(m.Entity)), cli.Dash(cli.Printable(m.Step)), cli.Stamp(&m.From), cli.Stamp(&m.Until), cli.Dash(m.Repeat), cli.Printable(m.Reason))
+		t.Row(m.ID, cli.Dash(cli.Printable(m.Entity)), cli.Dash(cli.Printable(m.Step)), cli.Stamp(&m.From), cli.Stamp(&m.Until), cli.Dash(cli.Printable(cmp.Or(m.Rule, m.Repeat))), cli.Printable(m.Reason))
 	}
 	return t
 }

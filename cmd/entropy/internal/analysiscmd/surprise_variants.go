@@ -63,7 +63,7 @@ func fileCases(a *cli.App, offline *offlineFlags, entity string, most int) (entr
 	}
 	index, ids, steps := map[string]int{}, []string{}, [][]step{}
 	for _, file := range offline.files {
-		if _, err := eachEvent(a, file, offline.rules, func(o *entropy.Observation) {
+		if _, err := offline.eachEvent(a, file, func(o *entropy.Observation) {
 			e := &o.Event
 			kind, _ := entropy.SplitEntity(e.EntityID)
 			if e.CorrelationID == "" || entity != "" && entity != kind && entity != e.EntityID {

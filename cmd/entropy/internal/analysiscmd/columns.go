@@ -1,0 +1,285 @@
+package analysiscmd
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/entropy-fabric/entropy/internal/when"
+)
+
+// The standard names of columns, best first: those of XES, of process mining tools and of logs.
+// They are compared without case and punctuation.
+var (
+	standardTimes = []string{"timetimestamp", "timestamp", "ts", "eventtime", "eventtimestamp", "datetime", "completetimestamp", "occurredat", "time", "date"}
+	standardSteps = []string{"conceptname", "activity", "activityname", "step", "stepname", "event", "eventname", "eventtype"}
+	standardCases = []string{"caseconceptname", "caseid", "case", "correlationid", "traceid"}
+)
+
+// Other usual names.
+var (
+	timeNames   = regexp.MustCompile(`(?i)(^|[._: -])(ts|at|when|begun|created)|time|date|zeit|datum`)
+	stepNames   = regexp.MustCompile(`(?i)(^|[._ -])(status|state|step|activity|event|action|stage|phase|op|operation|type|method|level|schritt|task)([._ -]|$)|status|activity`)
+	caseNames   = regexp.MustCompile(`(?i)case|order|ticket|trace|session|correlation|request|run|job|batch|invoice|parcel|shipment|patient|auftrag`)
+	idNames     = regexp.MustCompile(`(?i:([._ -]|^)(id|no|nr|number))$|[a-z]I[Dd]$`)
+	entityNames = regexp.MustCompile(`(?i)(^|[._ -])(host|hostname|machine|device|sensor|server|service|supplier|vendor|customer|station|site|plant|robot|resource|worker|node|tenant|shop)`)
+)
+
+var (
+	clockOnly = regexp.MustCompile(`(?i)^\d{1,2}:\d\d(:\d\d([.,]\d+)?)? ?([ap]m)?$`)
+	slashDate = regexp.MustCompile(`^\s*(\d{1,2})[/-](\d{1,2})[/-]\d\d`)
+)
+
+// noColumn, as the value of a flag, says that no column has that meaning.
+const noColumn = "none"
+
+// rank returns 0 for a name that is not standard, and more the better it is.
+func rank(name string, standard []string) int {
+	plain := strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToLower(r)
+		}
+		return -1
+	}, name)
+	if i := slices.Index(standard, plain); i >= 0 {
+		return len(standard) - i
+	}
+	return 0
+}
+
+func one(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// noteOrder notes whether a date such as 03/14/2025 has the day or the month first.
+func (f *field) noteOrder(s string) {
+	if m := slashDate.FindStringSubmatch(s); m != nil {
+		first, _ := strconv.Atoi(m[1]) // they are digits
+		second, _ := strconv.Atoi(m[2])
+		f.slashes, f.dayFirst, f.monthFirst = true, f.dayFirst || first > 12, f.monthFirst || second > 12
+	}
+}
+
+// undecided reports whether a field has dates of which none has shown the order of day and month.
+func (l *looked) undecided() bool {
+	return slices.ContainsFunc(l.Fields, func(f field) bool { return f.slashes && f.isTime() && !f.dayFirst && !f.monthFirst })
+}
+
+// order returns the order of day and month in the time column, or "" if the values do not settle it.
+func (l *looked) order() string {
+	for i := range l.Fields {
+		switch f := &l.Fields[i]; {
+		case f.Use != "time":
+		case f.dayFirst && f.monthFirst:
+			l.doubt("the dates in %s have both the day and the month first", f.Name)
+		case f.dayFirst:
+			return when.DayFirst
+		case f.monthFirst:
+			return when.MonthFirst
+		}
+	}
+	return ""
+}
+
+func (f *field) isTime() bool { return f.filled > 0 && 10*f.time >= 9*f.filled }
+
+// repeats reports whether values occur more than once, as row numbers do not. A few rows cannot tell.
+func (f *field) repeats() bool { return f.Values < f.filled || f.filled < 5 }
+
+// varies returns 1 if a field changes within most cases of several rows, as a step or its time
+// does, and 0 if it is an attribute of the case. Without such cases it returns 1.
+func (f *field) varies(cases *field) int {
+	if cases == nil {
+		return 1
+	}
+	first, changes := map[string]string{}, map[string]bool{}
+	for row, id := range cases.cells[:min(len(cases.cells), len(f.cells))] {
+		if v, ok := first[id]; !ok {
+			first[id] = f.cells[row]
+		} else if id != "" {
+			changes[id] = changes[id] || v != f.cells[row]
+		}
+	}
+	n := 0
+	for _, changed := range changes {
+		n += one(changed)
+	}
+	return one(2*n >= len(changes))
+}
+
+func (l *looked) doubt(format string, args ...any) {
+	l.Doubts = append(l.Doubts, fmt.Sprintf(format, args...))
+}
+
+// pick gives a use to the free field with the highest score; nil means that a field does not fit.
+// Scores are compared item by item. The last item only breaks a tie, which is noted as a doubt.
+func (l *looked) pick(use string, score func(f *field) []int) string {
+	var best, rival *field
+	var most []int
+	for i := range l.Fields {
+		f := &l.Fields[i]
+		if f.Use != "" || f.filled == 0 {
+			continue
+		}
+		s := score(f)
+		switch tie := s != nil && best != nil && slices.Equal(s[:len(s)-1], most[:len(most)-1]); {
+		case s == nil:
+		case slices.Compare(s, most) > 0:
+			if rival = nil; tie {
+				rival = best
+			}
+			best, most = f, s
+		case tie:
+			rival = f
+		}
+	}
+	if best == nil {
+		return ""
+	}
+	if best.Use = use; rival != nil && use != "entity" {
+		l.doubt("the %s could also be %s", use, rival.Name)
+	}
+	return best.Name
+}
+
+// used returns the field that has a use, or nil.
+func (l *looked) used(use string) *field {
+	if i := slices.IndexFunc(l.Fields, func(f field) bool { return f.Use == use }); i >= 0 {
+		return &l.Fields[i]
+	}
+	return nil
+}
+
+// guess says what the fields mean, where the flags do not, and notes its doubts.
+func (l *looked) guess(c columns) columns {
+	for i := range l.Fields {
+		for use, name := range map[string]string{"time": c.time, "step": c.step, "case": c.of, "entity": c.entity} {
+			if f := &l.Fields[i]; f.Name == name || strings.Contains(name, "{"+f.Name+"}") {
+				f.Use = use
+			}
+		}
+	}
+	if c.entity == "" {
+		c.entity = l.pick("entity", entityScore)
+	}
+	if c.of == "" {
+		c.of = l.guessCase()
+	}
+	if c.time == "" {
+		c.time = l.guessTime()
+	}
+	if c.step == "" {
+		c.step = l.guessStep()
+	}
+	for use, name := range map[string]*string{"step": &c.step, "case": &c.of, "entity": &c.entity} {
+		if *name == noColumn && l.used(use) == nil {
+			*name = ""
+		}
+	}
+	return c
+}
+
+func entityScore(f *field) []int {
+	if f.Values > 100 || f.isTime() || !f.repeats() || !entityNames.MatchString(f.Name) || strings.HasPrefix(f.Name, "case:") {
+		return nil
+	}
+	return []int{0}
+}
+
+func (l *looked) guessCase() string {
+	name := l.pick("case", func(f *field) []int {
+		standard, named, id := rank(f.Name, standardCases), caseNames.MatchString(f.Name), idNames.MatchString(f.Name)
+		switch {
+		case standard > 0:
+		case f.isTime() && (f.numbers < f.filled || timeNames.MatchString(f.Name) && !id), !f.repeats(), f.Values == 1 && f.filled >= 5:
+			return nil
+		case !id && (stepNames.MatchString(f.Name) || rank(f.Name, standardSteps) > 0 || strings.HasPrefix(f.Name, "case:")):
+			return nil
+		case !named && !id && (f.numbers > 0 || f.clocks > 0 || f.Values < 20 || f.filled > 50*f.Values):
+			return nil
+		}
+		return []int{standard, one(named && id), one(named), one(id), f.Values}
+	})
+	if name != "" && rank(name, standardCases) == 0 && !caseNames.MatchString(name) && !idNames.MatchString(name) {
+		l.doubt("%s was taken for the case only because its values repeat", name)
+	}
+	return name
+}
+
+func (l *looked) guessTime() string {
+	cases := l.used("case")
+	clock := slices.IndexFunc(l.Fields, func(f field) bool { return f.Use == "" && f.filled > 0 && 10*f.clocks >= 9*f.filled })
+	name := l.pick("time", func(f *field) []int {
+		if !f.isTime() || 2*f.filled <= l.Records {
+			return nil
+		}
+		joined := clock >= 0 && f.dates == f.filled
+		return []int{max(f.varies(cases), one(joined)), one(f.dates < f.filled || joined), rank(f.Name, standardTimes), one(timeNames.MatchString(f.Name)), f.Values}
+	})
+	f := l.used("time")
+	switch {
+	case f == nil:
+	case clock >= 0 && f.dates == f.filled:
+		l.Fields[clock].Use = "time"
+		if slices.ContainsFunc(l.Fields, func(f field) bool { return f.Use == "" && f.filled > 0 && 10*f.clocks >= 9*f.filled }) {
+			l.doubt("several columns hold a time of day")
+		}
+		return "{" + name + "} {" + l.Fields[clock].Name + "}"
+	case f.varies(cases) == 0:
+		l.doubt("%s does not change within a case", name)
+	case f.numbers == f.filled && !timeNames.MatchString(name):
+		l.doubt("%s was taken for the time only because of the size of its numbers", name)
+	}
+	return name
+}
+
+func (l *looked) guessStep() string {
+	cases := l.used("case")
+	named := func(name string) bool { return rank(name, standardSteps) > 0 || stepNames.MatchString(name) }
+	name := l.pick("step", func(f *field) []int {
+		standard, varies := rank(f.Name, standardSteps), f.varies(cases)
+		switch {
+		case standard > 0 && f.repeats():
+		case f.Values > 100 || f.isTime() || !f.repeats():
+			return nil
+		case !named(f.Name) && (cases == nil || varies == 0 || f.numbers > 0 || f.Values < 2):
+			return nil
+		}
+		return []int{one(f.Values > 1) * varies, standard, one(named(f.Name)), one(f.numbers == 0), f.Values}
+	})
+	switch {
+	case name == "" && cases != nil:
+		l.doubt("no column looks like the step")
+	case name == "":
+	case !named(name):
+		l.doubt("%s was taken for the step only because it changes within a case", name)
+	case l.used("step").varies(cases) == 0:
+		l.doubt("%s does not change within a case", name)
+	case cases == nil && slices.ContainsFunc(l.Fields, func(f field) bool {
+		return f.Use == "" && f.numbers == f.filled && f.Values >= 20 && f.repeats() && !measure.MatchString(f.Name)
+	}):
+		l.doubt("no column looks like the case")
+	}
+	return name
+}
+
+// measure matches the names of numbers that the analyzer reads, or that are no IDs.
+var measure = regexp.MustCompile(`(?i)latency|duration|value|size|bytes|count|amount|price|_ms$|_sec$`)
+
+// String lists the columns for the user.
+func (c columns) String() string {
+	var parts []string
+	for _, p := range [][2]string{{"time", c.time}, {"step", c.step}, {"case", c.of}, {"entity", c.entity}} {
+		if p[1] == "" {
+			p[1] = noColumn
+		}
+		parts = append(parts, p[0]+" = "+p[1])
+	}
+	return strings.Join(parts, ", ")
+}

@@ -1,0 +1,112 @@
+package calendar
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teambition/rrule-go"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+const (
+	// mostPerDay bounds how often a rule may repeat.
+	mostPerDay = 24
+	// mostOccurrences bounds the expansion of one rule: 50 years of an hourly one.
+	mostOccurrences = 50 * 366 * mostPerDay
+	// lastYear ends a rule that has no end of its own.
+	lastYear = 2200
+)
+
+// Recurrence expands a mute that repeats by a rule, as far as it is asked. It is owned by one
+// goroutine.
+type Recurrence struct {
+	zone   *time.Location
+	length time.Duration // by the wall clock, so that a day stays a day when daylight saving time begins
+	except map[int64]bool
+	next   rrule.Next // nil: the rule has ended
+	starts []int64    // Unix times, ascending
+}
+
+// NewRecurrence returns the recurrence of a mute whose Repeat is [entropy.MuteRule].
+func NewRecurrence(m *entropy.EntropyMute) (*Recurrence, error) {
+	zone, err := loadZone(m.Zone)
+	if err != nil {
+		return nil, fmt.Errorf("unknown time zone %.60q", m.Zone)
+	}
+	rule, err := parseRule(m.Rule, m.From.In(zone))
+	if err != nil {
+		return nil, fmt.Errorf("unsupported recurrence rule %.100q: %w", m.Rule, err)
+	}
+	r := &Recurrence{zone: zone, length: wall(m.Until.In(zone), time.UTC).Sub(wall(m.From.In(zone), time.UTC)), except: map[int64]bool{},
+		next: rule.Iterator(), starts: []int64{m.From.Unix()}}
+	if r.length <= 0 { // within the hour that is repeated in the fall
+		r.length = m.Until.Sub(m.From)
+	}
+	for text := range strings.FieldsSeq(m.Except) {
+		at, err := time.Parse(time.RFC3339, text)
+		if err != nil {
+			return nil, fmt.Errorf("the exception %.40q is not an RFC 3339 time", text)
+		}
+		r.except[at.Unix()] = true
+	}
+	return r, nil
+}
+
+func parseRule(text string, start time.Time) (*rrule.RRule, error) {
+	var parts []string
+	for part := range strings.SplitSeq(strings.ToUpper(strings.Join(strings.Fields(text), "")), ";") {
+		switch {
+		case part == "", strings.HasPrefix(part, "X-"), part == "RSCALE=GREGORIAN":
+		case strings.HasPrefix(part, "UNTIL=") && len(part) == len("UNTIL=20060102"): // that day is included
+			parts = append(parts, part+"T235959")
+		default:
+			parts = append(parts, part)
+		}
+	}
+	o, err := rrule.StrToROptionInLocation(strings.Join(parts, ";"), start.Location())
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case o.Freq > rrule.HOURLY || max(1, len(o.Byhour))*max(1, len(o.Byminute))*max(1, len(o.Bysecond)) > mostPerDay:
+		return nil, fmt.Errorf("it repeats more than %d times a day", mostPerDay)
+	case o.Freq == rrule.HOURLY && strings.Contains(strings.Join(parts, ";"), "BY"): // the library may never return from these
+		return nil, errors.New("an hourly rule cannot have BY parts; use FREQ=DAILY with BYHOUR")
+	case len(o.Byeaster) > 0 || slices.ContainsFunc(o.Byweekday, func(d rrule.Weekday) bool {
+		return max(d.N(), -d.N()) > 5 && (o.Freq == rrule.MONTHLY || len(o.Bymonth) > 0)
+	}):
+		return nil, errors.New("it names a day that RFC 5545 does not define")
+	}
+	if o.Dtstart = start; o.Until.IsZero() {
+		o.Until = time.Date(lastYear, 1, 1, 0, 0, 0, 0, time.UTC)
+	}
+	return rrule.NewRRule(*o)
+}
+
+// wall returns the time in a zone at which its clocks show what t's do.
+func wall(t time.Time, zone *time.Location) time.Time {
+	return time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), 0, zone)
+}
+
+// Between returns the occurrences that overlap a period.
+func (r *Recurrence) Between(from, to time.Time) (all []entropy.TimeWindow) {
+	for r.next != nil && r.starts[len(r.starts)-1] < to.Unix() {
+		if at, ok := r.next(); !ok || len(r.starts) == mostOccurrences {
+			r.next = nil
+		} else if at.Unix() > r.starts[len(r.starts)-1] {
+			r.starts = append(r.starts, at.Unix())
+		}
+	}
+	i, _ := slices.BinarySearch(r.starts, from.Add(-r.length-2*time.Hour).Unix())
+	for ; i < len(r.starts) && r.starts[i] < to.Unix(); i++ {
+		start := time.Unix(r.starts[i], 0).In(r.zone)
+		if end := wall(wall(start, time.UTC).Add(r.length), r.zone); end.After(from) && !r.except[r.starts[i]] {
+			all = append(all, entropy.TimeWindow{From: start, To: end})
+		}
+	}
+	return all
+}
