@@ -182,6 +182,10 @@ type EntropyStatus struct {
 	Hours   []PhiPoint      `json:"hours"`            // of the last days, the newest last
 	Sources []EntropySource `json:"sources"`          //
 	Digest  string          `json:"digest,omitempty"` // of what was learned, where it was asked for
+
+	Zone           string `json:"zone,omitempty"`            // of the hours of the week; "" means UTC
+	History        string `json:"history,omitempty"`         // where the baselines come from: "clickhouse" or "embedded"
+	HistoryProblem string `json:"history_problem,omitempty"` // why ClickHouse is unavailable; the analyzer works without it
 }
 
 // The states of the analyzer.

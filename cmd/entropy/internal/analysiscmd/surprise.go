@@ -67,13 +67,16 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := offline.noAllClear(); err != nil && len(all) == 0 {
+			return err
+		}
 		if a.Global.Output != cli.OutputText {
 			return cli.List(a, all, func([]entropy.Deviation) *cli.Table { return new(cli.Table) })
 		}
+		noteSilence(ctx, a, service)
 		if len(all) == 0 {
 			return quiet(ctx, a, service)
 		}
-		noteSilence(ctx, a, service)
 		return drawFound(a, all, most, each)
 	})
 }
@@ -119,6 +122,11 @@ func noteSilence(ctx context.Context, a *cli.App, service entropy.EntropyService
 	}
 	if st.Problem != "" {
 		a.Notef("the analyzer is stalled: %s", cli.Printable(st.Problem))
+	}
+	if st.HistoryProblem != "" && st.History == "clickhouse" {
+		a.Notef("ClickHouse is unavailable; the analyzer continues with the history that it has read: %s", cli.Printable(st.HistoryProblem))
+	} else if st.HistoryProblem != "" {
+		a.Notef("ClickHouse is unavailable; the analyzer continues with the embedded ledger's history, which may be shorter: %s", cli.Printable(st.HistoryProblem))
 	}
 	for _, s := range st.Sources {
 		if s.Silent {
