@@ -34,12 +34,15 @@ const unclaimedTTL = 24 * time.Hour
 // episodic reports whether a channel's findings are episodes of a series. Late and missing
 // events are dated by the event before them, which every replay agrees on.
 func episodic(channel string) bool {
-	return lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing
+	return channel == analyzer.Value || lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing
 }
 
 // opened notes a finding, and reports whether it is new.
 func (e *engine) opened(d *analyzer.Deviation) bool {
 	key := episodeKey{d.Entity, d.Step, d.Channel}
+	if d.Sensitive { // it is about one moment
+		return !e.replaying
+	}
 	if e.replaying {
 		if episodic(d.Channel) {
 			e.episodes.found[key] = *d

@@ -50,6 +50,9 @@ func deviationKey(entity, step, channel, id string, from time.Time, repeats int)
 	return fmt.Sprintf("dev:%s:%s:%s", key, channel, from.UTC().Format(time.RFC3339Nano))
 }
 
+// valueEpisode tells the key of an episode from that of a finding about its first number.
+const valueEpisode = ":episode"
+
 // deviationEvent returns the event that a finding becomes; cause is the event that
 // brought it to light, "" when it was the time.
 func deviationEvent(d *analyzer.Deviation, cause string, muted bool) (entropy.Event, error) {
@@ -59,6 +62,9 @@ func deviationEvent(d *analyzer.Deviation, cause string, muted bool) (entropy.Ev
 	if d.Channel == analyzer.Missing && d.Bounded && d.Expected != nil && d.To.Sub(d.From) > d.Expected.Missing {
 		key += ":bounded" // it was said before, when it was not sure yet
 	}
+	if d.Channel == analyzer.Value && !d.Sensitive {
+		key += valueEpisode
+	}
 	e, err := event(entropy.EntropyDeviation, d.Entity, key, d.At, map[string]string{"step": d.Step, "channel": d.Channel}, &found.DeviationAttrs)
 	e.CorrelationID, e.CausationID = found.CorrelationID, cause
 	return e, err
@@ -67,6 +73,9 @@ func deviationEvent(d *analyzer.Deviation, cause string, muted bool) (entropy.Ev
 // recoveredEvent returns the event of the end of a finding.
 func recoveredEvent(x *analyzer.Ended) (entropy.Event, error) {
 	key := deviationKey(x.Entity, x.Step, x.Channel, x.Case, x.From, x.Repeats)
+	if x.Channel == analyzer.Value {
+		key += valueEpisode
+	}
 	e, err := event(entropy.EntropyRecovered, x.Entity, "rec:"+key, x.At, map[string]string{"step": x.Step, "channel": x.Channel},
 		entropy.RecoveredAttrs{Step: x.Step, Channel: x.Channel, At: x.At.UTC(), From: x.From.UTC(), How: x.How})
 	e.CorrelationID, e.CausationID = analyzer.Correlation(x.Entity, x.Step, x.Case, x.From), identifier(key)
