@@ -30,6 +30,7 @@ type openCase struct {
 	retracted  int               // how many such reports were taken back
 	set        uint64            // the hash of its steps, whatever their order; see mark
 	resumed    bool              // it went on after it was complete
+	mixed      bool              // its steps are of several kinds, whose symbols differ
 	fresh      bool              // its newest step came for the first time
 	loose      bool              // the order of its two newest steps means nothing
 	overlapped bool              // a step began before the previous one ended
@@ -71,6 +72,7 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 	if c.settled {
 		a.resume(k, c, o.At)
 	}
+	c.mixed = c.mixed || class != c.class
 	if k != nil {
 		r.Order = a.order(k, c, o, own, all)
 	}
@@ -106,7 +108,7 @@ func (a *Analyzer) order(k *kind, c *openCase, o *Observation, own, all *series)
 	if c.overlapped {
 		k.spans.Learn(o.At, max(o.Latency, o.At.Sub(c.from)))
 	}
-	if first && len(c.symbols) < maxSteps {
+	if first && len(c.symbols) < maxSteps && !c.mixed {
 		level := own
 		if !own.inCase { // the entity may never come again
 			level, own.inCase = all, true

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
@@ -134,10 +135,14 @@ func (a *Analyzer) outcome(o *Observation, own, all *series) {
 	if x.now.bad(x.good(kind)) > 0 && !wellEnded[o.Outcome] && o.Case != "" && len(x.cases) < 3 {
 		x.cases = append(x.cases, o.Case)
 	}
-	if x.failures.n() == 0 && x.failures.length == 0 { // the entity may never come again
+	switch {
+	case o.Source == ownSource && all.entity == entropy.KindWorker: // one broken batch fails in a row on any worker
+	case o.Source != ownSource && x.failures.n() == 0 && x.failures.length == 0: // the entity may never come again
 		a.failure(o, all, kind)
+		fallthrough
+	default:
+		a.failure(o, own, kind)
 	}
-	a.failure(o, own, kind)
 	x.tainted = x.tainted || x.failures.isOpen()
 	if int(x.now.total()) >= a.config.Window && x.to.Sub(x.from) >= a.config.MinSpan {
 		a.closeOutcomes(own, kind, o.At)

@@ -110,7 +110,7 @@ func (k *kind) awaitsNothing(c *openCase) bool {
 // time: once it has run for longer than such cases do.
 func (a *Analyzer) setEnd(c *openCase, at time.Time) time.Time {
 	span := a.config.Idle
-	if k := a.kinds[c.class]; k.spans.Continued() >= fewRuns {
+	if k := a.kinds[c.class]; k != nil && k.spans.Continued() >= fewRuns {
 		span = time.Duration(baseline.Patience * float64(k.spans.Quantile(0.999)))
 	}
 	return at.Add(max(Least, span/2, span-at.Sub(c.from)))
@@ -121,7 +121,7 @@ func (a *Analyzer) setEnd(c *openCase, at time.Time) time.Time {
 // until it recovers or a day has passed.
 func (a *Analyzer) echoes(id string, s *series, channel string, e *episode, at time.Time) bool {
 	c, ok := a.cases.Peek(id)
-	if !ok || !c.fanned {
+	if !ok || !c.fanned || c.mixed {
 		return false
 	}
 	k, key := a.kinds[c.class], [2]string{s.entity, channel}

@@ -36,7 +36,7 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List detected anomalies", Args: cli.Argument(0, 0, "")}
 	c.Flags().StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`, or KIND: for a whole kind")
 	c.Flags().StringVar(&f.Step, "step", "", "filter by `STEP`")
-	c.Flags().StringVar(&f.Channel, "channel", "", "filter by `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing")
+	c.Flags().StringVar(&f.Channel, "channel", "", "filter by `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late or missing")
 	c.Flags().StringVar(&since, "since", "", "only anomalies detected since `TIME`: RFC 3339, or a duration ago such as 24h")
 	c.Flags().BoolVar(&f.Open, "open", false, "only anomalies that have not ended")
 	c.Flags().BoolVar(&f.Sensitive, "sensitive", false, "include rare findings that are seldom faults: paths that fewer than 1 in 32 cases take, and outliers that occur every few days")
