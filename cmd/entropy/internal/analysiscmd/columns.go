@@ -209,6 +209,10 @@ func (l *looked) guessCase() string {
 	if name != "" && rank(name, standardCases) == 0 && !caseNames.MatchString(name) && !idNames.MatchString(name) {
 		l.doubt("%s was taken for the case only because its values repeat", name)
 	}
+	i := slices.IndexFunc(l.Fields, func(f field) bool { return f.Use == "" && caseNames.MatchString(f.Name) && idNames.MatchString(f.Name) })
+	if name == "" && i >= 0 && l.Records == sampled {
+		l.doubt("%s may be the case, but it does not repeat in the first %d records", l.Fields[i].Name, sampled)
+	}
 	return name
 }
 
@@ -261,12 +265,15 @@ func (l *looked) guessStep() string {
 		l.doubt("%s was taken for the step only because it changes within a case", name)
 	case l.used("step").varies(cases) == 0:
 		l.doubt("%s does not change within a case", name)
-	case cases == nil && slices.ContainsFunc(l.Fields, func(f field) bool {
-		return f.Use == "" && f.numbers == f.filled && f.Values >= 20 && f.repeats() && !measure.MatchString(f.Name)
-	}):
+	case cases == nil && slices.ContainsFunc(l.Fields, numberedCases):
 		l.doubt("no column looks like the case")
 	}
 	return name
+}
+
+// numberedCases reports whether an unused field may hold the numbers of cases, whatever its name.
+func numberedCases(f field) bool {
+	return f.Use == "" && f.numbers == f.filled && f.Values >= 20 && 2*f.Values <= f.filled && !measure.MatchString(f.Name)
 }
 
 // measure matches the names of numbers that the analyzer reads, or that are no IDs.
