@@ -1,6 +1,6 @@
-// Package recall defines the history, the aggregate that the analyzer builds its baselines from: the
-// newest events of every series, reduced to the fields that the analyzer reads, together with
-// its mutes and recent findings.
+// Package recall defines the history, the aggregate that the analyzer builds its baselines
+// from: the newest events of every series, reduced to the fields that the analyzer reads,
+// together with its mutes and recent findings.
 //
 // Series share a fixed budget of events. A rare series keeps all its runs, however old; the
 // busiest ones give up their oldest. The aggregate holds observations and not the detector's
@@ -66,7 +66,7 @@ type Series struct {
 
 // The origins of the rows that are not external events.
 const (
-	journalOrigin  = "journal"
+	journalOrigin  = entropy.OriginJournal
 	analyzerOrigin = "analyzer"
 )
 

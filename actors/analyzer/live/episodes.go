@@ -31,23 +31,24 @@ type inherited struct {
 // unclaimedTTL is how long an inherited alarm stays open if the detector does not find it again.
 const unclaimedTTL = 24 * time.Hour
 
-// episodic reports whether a channel's findings are episodes of a series. Late and missing
-// events are dated by the event before them, which every replay agrees on.
-func episodic(channel string) bool {
-	return lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing
+// episodic reports whether a finding is an episode of a series. Late and missing events are
+// dated by the event before them, which every replay agrees on.
+func episodic(channel string, sensitive bool) bool {
+	return lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing || channel == analyzer.Value && !sensitive
 }
 
 // opened notes a finding, and reports whether it is new.
 func (e *engine) opened(d *analyzer.Deviation) bool {
 	key := episodeKey{d.Entity, d.Step, d.Channel}
+	if !episodic(d.Channel, d.Sensitive) {
+		return !e.replaying
+	}
 	if e.replaying {
-		if episodic(d.Channel) {
-			e.episodes.found[key] = *d
-		}
+		e.episodes.found[key] = *d
 		return false
 	}
 	h := e.episodes.inherited[key]
-	if h == nil || !h.alarm.Open {
+	if h == nil || !h.claimed && !h.alarm.Open {
 		delete(e.episodes.inherited, key)
 		return true
 	}
@@ -73,9 +74,12 @@ func (e *engine) resume() {
 	e.replaying, e.episodes = false, episodes{inherited: map[episodeKey]*inherited{}}
 	known := map[episodeKey]bool{}
 	for _, d := range e.book.all {
+		if !episodic(d.Channel, d.Sensitive) {
+			continue
+		}
 		key := episodeKey{d.EntityID, d.Step, d.Channel}
 		again, claimed := found[key]
-		if d.Open && episodic(d.Channel) {
+		if d.Open {
 			e.episodes.inherited[key] = &inherited{alarm: d, claimed: claimed}
 		}
 		known[key] = known[key] || d.Open || d.EndedAt != nil && !d.EndedAt.Before(again.From)

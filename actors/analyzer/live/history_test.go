@@ -217,15 +217,23 @@ func TestInheritedAlarms(t *testing.T) {
 	if e.opened(&again) {
 		t.Error("the fault is reported twice")
 	}
+	for again.Repeats = 1; again.Repeats <= 2; again.Repeats++ {
+		worse := again
+		if !e.opened(&worse) {
+			t.Error("an escalation is not reported")
+		}
+		e.say(deviationEvent(&worse, "", false))
+		deliver()
+	}
 	e.expire(day0)
 	e.expire(day0.Add(2 * unclaimedTTL))
-	if deliver(); !e.book.all[0].Open || e.book.all[1].Ended != analyzer.EndedForgotten {
-		t.Errorf("%+v, %+v", e.book.all[0], e.book.all[1])
+	if deliver(); !e.book.all[3].Open || e.book.all[1].Ended != analyzer.EndedForgotten {
+		t.Errorf("%+v, %+v", e.book.all[3], e.book.all[1])
 	}
 	end := analyzer.Ended{Entity: "job:a", Step: "run", Channel: analyzer.Run, From: day0.Add(time.Hour), How: analyzer.EndedNormal}
 	e.closed(&end)
 	e.say(recoveredEvent(&end))
-	if deliver(); e.book.all[0].Open {
+	if deliver(); len(e.book.open) > 0 {
 		t.Error("the alarm did not end with its fault")
 	}
 }
