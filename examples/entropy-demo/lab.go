@@ -47,7 +47,7 @@ func (l *lab) start(ctx context.Context, binary, dir, rules string) error {
 		}
 		url, err1 := os.ReadFile(filepath.Join(data, "control.url"))
 		token, err2 := os.ReadFile(filepath.Join(data, "admin.token"))
-		if err1 != nil || err2 != nil {
+		if err1 != nil || err2 != nil || len(url) == 0 || len(token) == 0 {
 			return false, nil // not yet
 		}
 		client, err := entropy.NewClient(entropy.ClientConfig{Server: strings.TrimSpace(string(url)), Token: strings.TrimSpace(string(token))})
