@@ -1,6 +1,7 @@
 package analyzer
 
 import (
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -146,7 +147,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	if o.Valued && !o.Timed {
 		a.value(&o)
 	}
-	stated, cut := o.Timed, undecided[o.Outcome]
+	stated, cut := o.Timed, undecided(o.Outcome)
 	if stated && !cut {
 		a.run(&o, own, true)
 	}
@@ -175,9 +176,11 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 // ownSource is the source of Entropy's own events.
 const ownSource = "entropy"
 
-// undecided are the outcomes of runs that were cut short or never ran. They say neither
+// undecided reports whether a run was canceled, in any spelling, or never ran. It says neither
 // whether a step works nor how long it takes.
-var undecided = map[string]bool{"canceled": true, "cancelled": true, "skipped": true} //nolint:misspell // GitHub's spelling.
+func undecided(outcome string) bool {
+	return strings.HasPrefix(outcome, "cancel") || outcome == "skipped"
+}
 
 // at returns the series of an id, and makes it when there is none.
 func (a *Analyzer) at(id seriesID) *series {

@@ -62,7 +62,7 @@ func verdict(result string) string {
 	case "success", "failure", "failed", "timed_out", "startup_failure":
 		return result
 	}
-	if undecided[result] {
+	if undecided(result) {
 		return result
 	}
 	return ""

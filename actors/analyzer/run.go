@@ -145,7 +145,7 @@ func (a *Analyzer) longRun(o *Observation, s *series, stated bool) {
 		return
 	}
 	from, n := o.At, len(r.streak.took)
-	what := fmt.Sprintf("the run of %s took %s", a.stamp(o.At), detect.Words(o.Latency))
+	what := fmt.Sprintf("it took %s on %s", detect.Words(o.Latency), a.stamp(o.At))
 	if n > 1 {
 		from = r.long.since
 		what = fmt.Sprintf("%d long runs in a row since %s, the last took %s", n, a.stamp(from), detect.Words(o.Latency))
