@@ -68,7 +68,7 @@ const impure = "api/core/id.go"
 var pureElsewhere = regexp.MustCompile(`^actors/(scheduler/planner/\w+|fleet/view\w*|analyzer/([a-z]+/)*\w+|action/policy\w*)\.go$`)
 
 // runs are the files among them that run what is pure beside them.
-var runs = regexp.MustCompile(`^actors/analyzer/live/(watcher|config|query)\.go$`)
+var runs = regexp.MustCompile(`^actors/analyzer/live/(watcher|start|config|query)\.go$`)
 
 // A pure file takes time as an argument and touches nothing outside.
 var (

@@ -69,11 +69,12 @@ func (w *Watcher) askArchive(ctx context.Context, answers chan<- []recall.Entry,
 			answers <- entries
 			return
 		}
+		w.noteArchive(ctx, entropy.AsError(err).Message)
 		select {
 		case failed <- struct{}{}:
 		default:
 		}
-		if w.noteArchive(ctx, entropy.AsError(err).Message); sleep.For(ctx, pause) != nil {
+		if sleep.For(ctx, pause) != nil {
 			return
 		}
 	}
