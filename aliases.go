@@ -208,7 +208,7 @@ func LatencyBucket(d time.Duration) int { return core.LatencyBucket(d) }
 // See [core.DurationBuckets].
 const DurationBuckets = core.DurationBuckets
 
-// DurationBucket is like [LatencyBucket], but limited to 0 ...
+// DurationBucket is like LatencyBucket, but limited to 0 ...
 //
 // See [core.DurationBucket].
 func DurationBucket(d time.Duration) int { return core.DurationBucket(d) }

@@ -2,14 +2,17 @@ package live
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/actors/analyzer/own"
 	"github.com/entropy-fabric/entropy/internal/recall"
 )
 
@@ -235,5 +238,50 @@ func TestInheritedAlarms(t *testing.T) {
 	e.say(recoveredEvent(&end))
 	if deliver(); len(e.book.open) > 0 {
 		t.Error("the alarm did not end with its fault")
+	}
+}
+
+// The history keeps every field that the analyzer reads.
+func TestHistoryTeachesTheSame(t *testing.T) {
+	var rows []entropy.LedgerEntry
+	for i, e := range [][4]string{
+		{journalOrigin, entropy.JobSubmitted, "job:1", `{"state":"pending","spec":{"queue":"gpu","command":["/bin/report","x"],"env":{"A":"b"}}}`},
+		{journalOrigin, entropy.JobAssigned, "job:1", `{"worker_id":"w","assignment_id":"a"}`},
+		{journalOrigin, entropy.JobStarted, "job:1", `{}`},
+		{journalOrigin, entropy.JobFailed, "job:1", `{"reason":"exit"}`},
+		{journalOrigin, entropy.ActionAcceptedType, "action:1", `{"command":"page","executor":"x"}`},
+		{journalOrigin, entropy.ActionFailedType, "action:1", `{"command":"page","attempt_id":"t","kind":"timeout","duration_ms":5}`},
+		{journalOrigin, entropy.ScheduleFired, "schedule:s", `{}`},
+		{"http", "built", "ci:main", `{"latency_sec":2,"value":3,"nested":{"value":4}}`},
+		{"http", "built", "ci:main", `{"duration_ms":2,"outcome":"lost"}`},
+	} {
+		rows = append(rows, entropy.LedgerEntry{Origin: e[0], Event: fmt.Appendf(nil,
+			`{"id":"e%d","ts":"2026-01-05T00:00:0%[1]dZ","event_type":%q,"entity_id":%q,"attrs":%s,"correlation_id":"c","source":{"system":"s"},"tags":{"step":"b","result":"failure"}}`, i, e[1], e[2], e[3])})
+	}
+	observe := func(rows []entropy.LedgerEntry) (all []analyzer.Observation) {
+		var mapper own.Mapper
+		for _, row := range rows {
+			var e entropy.Event
+			if err := json.Unmarshal(row.Event, &e); err != nil {
+				t.Fatal(err)
+			}
+			if row.Origin == journalOrigin {
+				all = mapper.Append(all, &e)
+			} else if o, ok := analyzer.FromEvent(&e); ok {
+				all = append(all, o)
+			}
+		}
+		return all
+	}
+	sum := recall.New(recall.Default, nil)
+	for i := range rows {
+		sum.Add(&rows[i])
+	}
+	var reduced []entropy.LedgerEntry
+	for _, e := range sum.Entries() {
+		reduced = append(reduced, e.LedgerEntry)
+	}
+	if got, want := observe(reduced), observe(rows); !slices.Equal(got, want) || len(want) < len(rows) {
+		t.Errorf("\n got %+v\nwant %+v", got, want)
 	}
 }
