@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/program"
 	"github.com/entropy-fabric/entropy/internal/terminal"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // screen is a person's terminal with a program on it.
@@ -151,22 +152,12 @@ func TestRunAsIfItRanHere(t *testing.T) {
 	})
 	t.Run("port", func(t *testing.T) {
 		t.Parallel()
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		go func() {
-			for {
-				c, err := l.Accept()
-				if err != nil {
-					return
-				}
-				go func() { io.Copy(c, c); c.Close() }()
-			}
-		}()
-		_, port, _ := net.SplitHostPort(l.Addr().String())
-		job := strings.TrimSpace(b.ok(t, "submit", "--", "sleep", "600"))
+		const echo = `$|=1; $s=IO::Socket::INET->new(LocalAddr=>"127.0.0.1",Listen=>5); print $s->sockport,"\n"; while($c=$s->accept){$c->print($c->getlines); close $c}`
+		job, port := strings.TrimSpace(b.ok(t, "submit", "--", testenv.Program(t, "perl"), "-MIO::Socket::INET", "-e", echo)), ""
+		await.Until(t, "the job listens", func() bool {
+			port = strings.TrimSpace(b.ok(t, "logs", job))
+			return port != ""
+		})
 		f := exec.Command(program.Entropy(t), "forward", job, "0:"+port)
 		f.Env = env
 		stdout, _ := f.StdoutPipe()

@@ -84,7 +84,7 @@ func TestScheduleCommandsRefuse(t *testing.T) {
 		"create s --cron @daily --catch-up-max 3 -- echo": "requires catch_up all", "create s --cron @daily --catch-up all --catch-up-max -3 -- echo": "between 0 and 1000",
 		"create s --cron @daily --overlap queue -- echo": "allow or skip", "create no/slash --cron @daily -- echo": "schedule name", "create s --cron @daily --array 3-1 -- echo": "ends before it begins",
 		"create s --cron @daily --run-timeout -1s -- echo": "--run-timeout is -1s", "create s --cron @daily --label schedule=x -- echo": "set by the schedule",
-		"show": "name is required", "next s -n 0": "between 1 and 1000", "next s -n 1001": "between 1 and 1000", "pause": "name is required", "fire no/slash": "schedule name", "explode s": "unknown command",
+		"show": "name is required", "next s -n 0": "between 1 and 1000", "next s -n 1001": "between 1 and 1000", "pause": "name is required", "fire one/slash/only": "schedule name", "explode s": "unknown command",
 	} {
 		b, _ := scheduleBench(t)
 		code := b.run(append([]string{"schedule"}, strings.Fields(args)...)...)

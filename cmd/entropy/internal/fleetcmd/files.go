@@ -11,7 +11,7 @@ import (
 
 const filesLong = `See and free the disk space that your tenant uses on the control plane: the inputs,
 artifacts, output and checkpoints of its jobs. An operator can limit it with
-entropy tenant set --max-disk.`
+entropy tenant set NAME --max-disk SIZE.`
 
 func filesCommand(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "files", Short: "Show disk usage and delete the files of finished jobs", Long: filesLong},
