@@ -114,6 +114,11 @@ func (c *cloning) accept(ctx context.Context) error {
 	if c.resume && !inherits(g) {
 		return noCheckpoint(c.units[0].id(), "has no checkpoint")
 	}
+	for i := range g.Jobs {
+		if missing := c.s.missingInputs(&g.Jobs[i].Spec); missing != "" {
+			return inputNotStored(missing)
+		}
+	}
 	_, err = c.s.acceptGroup(ctx, g, nil)
 	return err
 }

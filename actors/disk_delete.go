@@ -14,12 +14,15 @@ import (
 func (s *System) DeleteUploads(ctx context.Context, tenant string) (deleted entropy.DeletedFiles, err error) {
 	tenant = callerTenant(ctx, tenant)
 	defer s.disks.expire(tenant)
-	err = s.measured(ctx, tenant, func(c *diskCount) error {
-		if err := s.cfg.Disk.Trash(c.unused); err != nil {
+	err = s.measured(ctx, tenant, func(a *diskAccount) error {
+		unused := slices.DeleteFunc(slices.Clone(a.count.unused), func(hash string) bool { return a.arriving[hash] > 0 })
+		for _, hash := range unused {
+			deleted.Bytes += a.count.content[hash]
+		}
+		if err := s.cfg.Disk.Trash(unused); err != nil {
 			return err
 		}
-		deleted.Bytes = c.Uploads
-		return s.cfg.Disk.ForgetUploads(tenant, c.unused)
+		return s.cfg.Disk.ForgetUploads(tenant, unused)
 	})
 	return deleted, err
 }
@@ -29,39 +32,55 @@ func (s *System) DeleteFiles(ctx context.Context, id entropy.JobID) (deleted ent
 	if s.cfg.Disk == nil {
 		return deleted, errNoDisk
 	}
-	s.removal.Lock() // against a new pin, and a retry that inherits checkpoints
-	defer s.removal.Unlock()
 	jobs, err := s.deletable(ctx, id)
 	if err != nil || len(jobs) == 0 {
 		return deleted, err
 	}
-	tenant := jobs[0].TenantName()
-	defer s.disks.expire(tenant)
+	defer s.disks.expire(jobs[0].TenantName())
+	for batch := range slices.Chunk(jobs, entropy.MaxBatch) {
+		n, err := s.deleteBatch(ctx, batch)
+		if err != nil {
+			return deleted, err
+		}
+		deleted.Jobs += n
+	}
+	return deleted, nil
+}
+
+// deleteBatch deletes the files of finished jobs of one tenant, and returns how many still had them.
+func (s *System) deleteBatch(ctx context.Context, jobs []*entropy.Job) (n int, err error) {
+	s.removal.Lock() // against a new pin, and a retry that inherits checkpoints
+	defer s.removal.Unlock()
+	if err := s.nonePinned(jobs); err != nil {
+		return 0, err
+	}
 	content := make(map[string]int64)
 	for _, j := range jobs {
 		if j.FilesDeletedAt == nil {
-			deleted.Jobs++
+			n++
 			maps.Copy(content, s.inputSizes(&j.Spec))
 			for _, f := range j.AllArtifacts() {
 				content[f.SHA256] = f.Size
 			}
 		}
 	}
-	freed, errs := make([]int64, len(jobs)), make([]error, len(jobs))
 	hashes := slices.Collect(maps.Keys(content))
-	if err := s.cfg.Disk.ForgetUploads(tenant, hashes); err != nil {
-		return deleted, err
-	}
 	// Trashed content stays while a job uses it, so it is trashed first for the case of a crash, and
 	// again in case it was found to be in use in between.
-	if err := s.cfg.Disk.Trash(hashes); err != nil {
-		return deleted, err
+	if err := cmp.Or(s.cfg.Disk.Trash(hashes), s.cfg.Disk.ForgetUploads(jobs[0].TenantName(), hashes)); err != nil {
+		return 0, err
 	}
-	s.parallel(len(jobs), func(i int) { freed[i], errs[i] = s.deleteFilesOf(ctx, jobs[i]) })
-	for _, n := range slices.AppendSeq(freed, maps.Values(content)) {
-		deleted.Bytes += n
+	errs := make([]error, len(jobs))
+	s.parallel(len(jobs), func(i int) { errs[i] = s.deleteFilesOf(ctx, jobs[i]) })
+	return n, cmp.Or(cmp.Or(errs...), s.cfg.Disk.Trash(hashes))
+}
+
+func (s *System) nonePinned(jobs []*entropy.Job) error {
+	keep := s.policy.Load().Retention
+	if i := slices.IndexFunc(jobs, keep.Pins); i >= 0 {
+		return entropy.Errorf(entropy.CodeConflict, "job %s is pinned, so its files are kept", jobs[i].ID).WithHint("ask an operator to unpin it")
 	}
-	return deleted, cmp.Or(cmp.Or(errs...), s.cfg.Disk.Trash(hashes))
+	return nil
 }
 
 // deletable returns a job, or the members of an array, if all have finished and none is pinned.
@@ -84,28 +103,25 @@ func (s *System) deletable(ctx context.Context, id entropy.JobID) ([]*entropy.Jo
 	case whole.Version == 0: // a member that was canceled before it was created
 		jobs = nil
 	}
-	keep := s.policy.Load().Retention
-	if i := slices.IndexFunc(jobs, keep.Pins); i >= 0 {
-		return nil, entropy.Errorf(entropy.CodeConflict, "job %s is pinned, so its files are kept", jobs[i].ID).WithHint("ask an operator to unpin it")
-	}
-	return jobs, err
+	return jobs, cmp.Or(err, s.nonePinned(jobs))
 }
 
-// deleteFilesOf records the deletion, and removes the job's output and checkpoints, whose bytes it returns.
-func (s *System) deleteFilesOf(ctx context.Context, j *entropy.Job) (bytes int64, err error) {
+// deleteFilesOf records the deletion, and removes the job's output and checkpoints.
+func (s *System) deleteFilesOf(ctx context.Context, j *entropy.Job) error {
 	stored := s.SizeOf(j)
-	if _, err := s.command(ctx, j.ID, &job.Command{Cmd: entropy.DeleteFiles{Principal: entropy.PrincipalFrom(ctx).String()}}); err != nil {
-		return 0, err
+	out, err := s.command(ctx, j.ID, &job.Command{Cmd: entropy.DeleteFiles{Principal: entropy.PrincipalFrom(ctx).String()}})
+	if err != nil {
+		return err
 	}
-	s.quotas.freed(j.TenantName(), stored)
+	if !out.Decision.Repeat {
+		s.quotas.freed(j.TenantName(), stored)
+	}
 	var attempts []entropy.AssignmentID
 	for i := range j.Attempts {
 		attempts = append(attempts, j.Attempts[i].Assignments()...)
 	}
-	bytes = s.outputSize(j)
 	if err := s.cfg.Disk.RemoveLogs(attempts); err != nil || j.Spec.Checkpoint == nil || s.cfg.Checkpoints == nil {
-		return bytes, err
+		return err
 	}
-	saved, _, err := s.cfg.Disk.WeighCheckpoints(j.ID)
-	return bytes + saved, cmp.Or(err, s.cfg.Checkpoints.PruneCheckpoints(j.ID, nil))
+	return s.cfg.Checkpoints.PruneCheckpoints(j.ID, nil)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/bytesize"
 )
 
 // The disk use of a tenant with a limit is measured when it is first needed, and charged before
@@ -27,6 +28,8 @@ type diskAccount struct {
 	freshUntil time.Time
 	// staged has the artifacts of running attempts, which the journal does not name yet.
 	staged map[entropy.AssignmentID]map[string]int64
+	// arriving counts the uploads under way, by hash.
+	arriving map[string]int
 }
 
 func (q *diskQuotas) account(tenant string) *diskAccount {
@@ -36,7 +39,7 @@ func (q *diskQuotas) account(tenant string) *diskAccount {
 		q.accounts = make(map[string]*diskAccount)
 	}
 	if q.accounts[tenant] == nil {
-		q.accounts[tenant] = &diskAccount{staged: make(map[entropy.AssignmentID]map[string]int64)}
+		q.accounts[tenant] = &diskAccount{staged: make(map[entropy.AssignmentID]map[string]int64), arriving: make(map[string]int)}
 	}
 	return q.accounts[tenant]
 }
@@ -94,7 +97,11 @@ func (s *System) charge(ctx context.Context, tenant string, w write) error {
 		}
 	}
 	if !fits() {
-		return entropy.Errorf(entropy.CodeTooLarge, "disk quota exceeded: tenant %s uses %d of its %d bytes, and %s needs %d more", tenant, a.count.total(), limit, w.what, max(w.needs(a.count), 1)).
+		more := ""
+		if n := w.needs(a.count); n > 0 {
+			more = ", and " + w.what + " needs " + bytesize.Format(n) + " more"
+		}
+		return entropy.Errorf(entropy.CodeTooLarge, "disk quota exceeded: tenant %s uses %s of its %s%s", tenant, bytesize.Format(a.count.total()), bytesize.Format(limit), more).
 			WithHint("see what uses the space with: entropy files usage")
 	}
 	return w.then(a)
@@ -128,27 +135,33 @@ func (s *System) chargeJob(ctx context.Context, id entropy.JobID, w write) error
 }
 
 // chargeUpload charges a user's upload. Other callers may submit for any tenant, so their
-// uploads are charged with the job.
-func (s *System) chargeUpload(ctx context.Context, hash string, size int64) error {
+// uploads are charged with the job. Call done when the upload has ended, whatever the error.
+func (s *System) chargeUpload(ctx context.Context, hash string, size int64) (done func(), err error) {
 	tenant := entropy.PrincipalFrom(ctx).Within()
-	return s.charge(ctx, tenant, write{what: "the upload",
+	done = func() {}
+	err = s.charge(ctx, tenant, write{what: "the upload",
 		needs: func(c *diskCount) int64 { return c.uncounted(hash, size) },
 		then: func(a *diskAccount) error {
-			if a.count.uncounted(hash, size) == 0 {
-				return nil
+			a.arriving[hash]++
+			done = func() {
+				a.Lock()
+				defer a.Unlock()
+				addTo(a.arriving, hash, -1)
 			}
 			a.count.add(&a.count.Uploads, hash, size)
 			return s.cfg.Disk.NoteUpload(tenant, hash, size)
 		}})
+	return done, err
 }
 
-// chargeInputs charges the inputs of a new job or schedule, and refuses it if no space is left.
-func (s *System) chargeInputs(ctx context.Context, spec *entropy.JobSpec) error {
+// chargeInputs charges the inputs of a new job or schedule. A job that runs is also refused if no
+// space is left for its results.
+func (s *System) chargeInputs(ctx context.Context, spec *entropy.JobSpec, runs bool) error {
 	if s.diskLimit(tenantOf(spec)) == 0 {
 		return nil
 	}
 	sizes := s.inputSizes(spec)
-	return s.charge(ctx, tenantOf(spec), write{what: "the job", full: true,
+	return s.charge(ctx, tenantOf(spec), write{what: "the job", full: runs,
 		needs: func(c *diskCount) (n int64) {
 			for hash, size := range sizes {
 				n += c.uncounted(hash, size)

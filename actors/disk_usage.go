@@ -193,7 +193,7 @@ func (m *measurement) rank() {
 var errNoDisk = entropy.Errorf(entropy.CodeNotFound, "this control plane cannot measure or delete files")
 
 // measured calls f with a new measurement of a tenant, while the tenant's writes wait.
-func (s *System) measured(ctx context.Context, tenant string, f func(*diskCount) error) error {
+func (s *System) measured(ctx context.Context, tenant string, f func(*diskAccount) error) error {
 	if s.cfg.Disk == nil {
 		return errNoDisk
 	}
@@ -205,7 +205,7 @@ func (s *System) measured(ctx context.Context, tenant string, f func(*diskCount)
 		if err != nil {
 			return err
 		}
-		return f(count)
+		return f(&diskAccount{count: count})
 	}
 	a := s.disks.account(tenant)
 	a.Lock()
@@ -213,7 +213,7 @@ func (s *System) measured(ctx context.Context, tenant string, f func(*diskCount)
 	if err := s.remeasure(ctx, tenant, a); err != nil {
 		return err
 	}
-	return f(a.count)
+	return f(a)
 }
 
 func callerTenant(ctx context.Context, named string) string {
@@ -223,9 +223,9 @@ func callerTenant(ctx context.Context, named string) string {
 // DiskUsage implements entropy.DiskService.
 func (s *System) DiskUsage(ctx context.Context, tenant string) (u entropy.DiskUsage, err error) {
 	tenant = callerTenant(ctx, tenant)
-	err = s.measured(ctx, tenant, func(c *diskCount) error {
-		u = c.DiskUsage
-		u.Tenant, u.Limit, u.Total = tenant, s.diskLimit(tenant), c.total()
+	err = s.measured(ctx, tenant, func(a *diskAccount) error {
+		u = a.count.DiskUsage
+		u.Tenant, u.Limit, u.Total = tenant, s.diskLimit(tenant), a.count.total()
 		return nil
 	})
 	return u, err

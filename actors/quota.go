@@ -195,7 +195,7 @@ func (s *System) admit(ctx context.Context, n int, job func(int) (entropy.JobID,
 func (s *System) withinLimits(ctx context.Context, n int, job func(int) (entropy.JobID, *entropy.JobSpec)) error {
 	for i := range n {
 		id, spec := job(i)
-		refused := s.specWithinLimits(ctx, spec)
+		refused := s.specWithinLimits(ctx, spec, true)
 		if refused == nil {
 			continue
 		}
@@ -206,11 +206,12 @@ func (s *System) withinLimits(ctx context.Context, n int, job func(int) (entropy
 	return nil
 }
 
-func (s *System) specWithinLimits(ctx context.Context, spec *entropy.JobSpec) error {
+// specWithinLimits checks a job, or the job of a schedule, which needs no space but for its inputs.
+func (s *System) specWithinLimits(ctx context.Context, spec *entropy.JobSpec, runs bool) error {
 	if err := s.policy.Load().CheckPriority(tenantOf(spec), spec.Priority); err != nil {
 		return err
 	}
-	return s.chargeInputs(ctx, spec)
+	return s.chargeInputs(ctx, spec, runs)
 }
 
 // limited returns those jobs, by tenant, whose tenants have a limit that a submission is compared with.

@@ -229,7 +229,7 @@ func (s *System) canFollow(ctx context.Context, spec *entropy.JobSpec) error {
 	if err := s.graceFits(spec); err != nil {
 		return err
 	}
-	if err := s.specWithinLimits(ctx, spec); err != nil {
+	if err := s.specWithinLimits(ctx, spec, false); err != nil {
 		return err
 	}
 	for _, d := range spec.After {

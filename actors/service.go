@@ -458,7 +458,9 @@ func (s *System) Events(ctx context.Context, f entropy.EventFilter) (entropy.Eve
 
 // PutBlob implements entropy.Service.
 func (s *System) PutBlob(ctx context.Context, hash string, size int64, r io.Reader) error {
-	if err := s.chargeUpload(ctx, hash, size); err != nil {
+	done, err := s.chargeUpload(ctx, hash, size)
+	defer done()
+	if err != nil {
 		return err
 	}
 	return s.cfg.Store.Put(ctx, hash, size, r)

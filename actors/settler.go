@@ -212,7 +212,7 @@ func (s *System) tie(t *ties, before, j *entropy.Job) {
 		s.graph.settled(j.ID)
 		t.settled = append(t.settled, j.ID)
 	}
-	if !j.State.Terminal() {
+	if !j.State.Terminal() || before != nil && before.State.Terminal() { // a later fact is no second end
 		return
 	}
 	look, array := s.graph.ended(j)

@@ -43,11 +43,12 @@ func (t *tally) add(ch *entropy.Change) {
 	if !ok {
 		return
 	}
-	if b, ok := ch.Before.(*entropy.Job); ok && b.State != "" {
+	b, known := ch.Before.(*entropy.Job)
+	if known && b.State != "" {
 		t.states[b.State]--
 	}
 	t.states[j.State]++
-	if j.State == entropy.Succeeded {
+	if j.State == entropy.Succeeded && (!known || b.State != j.State) {
 		if a := j.LastAttempt(); a != nil && a.Late {
 			t.late++
 		}

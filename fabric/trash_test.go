@@ -60,6 +60,9 @@ func TestDeletedFilesLeaveTheDisk(t *testing.T) {
 			t.Errorf("content %s: stored is not %t", sum, want)
 		}
 	}
+	if _, err := m.control.Service().Retry(ctx, "sweep", entropy.Operation{}); err == nil || !strings.Contains(err.Error(), "was deleted") {
+		t.Errorf("a retry without its inputs: %v", err)
+	}
 	m.wantMissing(false)
 	m.wantMissing(false, m.lose("store/blob/*/"+sumOf("shared"))...)
 }

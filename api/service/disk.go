@@ -46,5 +46,5 @@ type JobDiskUsage struct {
 // DeletedFiles is the outcome of a deletion.
 type DeletedFiles struct {
 	Jobs  int   `json:"jobs"`  // whose files were deleted by this call
-	Bytes int64 `json:"bytes"` // including files that other jobs still use
+	Bytes int64 `json:"bytes"` // of the uploads that were deleted
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/redact"
 )
 
 func (s *Server) explainAction(w *response, r *http.Request) error {
@@ -74,6 +75,12 @@ func (s *Server) listActions(w *response, r *http.Request) error {
 	}
 	if page.Actions == nil {
 		page.Actions = []*entropy.Action{}
+	}
+	if who := entropy.PrincipalFrom(r.Context()); !redact.SeesAll(who) && who.Within() == "" {
+		for i, a := range page.Actions { // a summary has no request, so any digest may be of one with variables
+			summary := *a
+			summary.Digest, page.Actions[i] = "", &summary
+		}
 	}
 	return answer(w, http.StatusOK, page)
 }

@@ -24,7 +24,7 @@ func (s *Server) hasSet(ctx context.Context, j *entropy.Job) bool {
 			break
 		}
 		old, err := s.conf.Service.Job(ctx, j.Spec.RetryOf)
-		if err != nil {
+		if err != nil || old.CreatedAt.After(j.CreatedAt) { // the original was pruned, and its ID may be in use again
 			return false
 		}
 		j = old
@@ -36,12 +36,15 @@ func (s *Server) hasSet(ctx context.Context, j *entropy.Job) bool {
 	name, scheduled := j.Spec.Labels[entropy.LabelSchedule]
 	_, timed := j.Spec.Env[entropy.EnvScheduledAt]
 	_, fired := j.Spec.Env[entropy.EnvFiredBy]
-	if !scheduled || j.Spec.Env[entropy.EnvSchedule] != name || fired || timed && j.Principal == who {
+	if !scheduled || j.Spec.Env[entropy.EnvSchedule] != name || fired || timed && strings.HasPrefix(j.Principal, string(entropy.RolePerson)+":") {
 		return j.Principal == who
 	}
 	// Earlier releases recorded the schedule, or whoever fired it, in place of its author. The
 	// job may be older than the current author's definition.
 	x, err := s.conf.Service.Schedule(ctx, j.TenantName()+"/"+name, 0)
+	if err == nil && j.Spec.Array != nil { // the members of a large array are created later
+		j, err = s.conf.Service.Job(ctx, j.Spec.Array.Of)
+	}
 	return err == nil && x.Author().Principal == who && !j.CreatedAt.Before(x.Author().At)
 }
 

@@ -24,8 +24,12 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 		return err
 	}
 	for i := range schedules {
-		if s := &schedules[i]; s.Author().Principal == principal {
-			a.Notef("schedule %s is %s", cmp.Or(s.QualifiedName, s.Name), map[bool]string{true: "paused", false: "still active"}[s.Paused])
+		if s := &schedules[i]; s.Author().Principal == principal || s.Principal == principal {
+			state := "paused"
+			if !s.Paused {
+				state = "still active; its owner is " + s.Author().Principal
+			}
+			a.Notef("schedule %s is %s", cmp.Or(s.QualifiedName, s.Name), state)
 		}
 	}
 	page, err := service.Jobs(ctx, entropy.JobFilter{User: principal, States: slices.DeleteFunc(slices.Clone(entropy.States), entropy.State.Terminal), Limit: listedJobs})

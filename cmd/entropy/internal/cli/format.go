@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/bytesize"
 )
 
 // Bar draws a share of a whole over n columns, to an eighth of one.
@@ -89,17 +91,7 @@ func Span(d time.Duration) string {
 }
 
 // Size writes a number of bytes with a binary unit.
-func Size(n int64) string {
-	const units = "KMGTPE"
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, i := float64(n)/1024, 0
-	for v >= 1024 && i < len(units)-1 {
-		v, i = v/1024, i+1
-	}
-	return fmt.Sprintf("%.1f %ciB", v, units[i])
-}
+func Size(n int64) string { return bytesize.Format(n) }
 
 // Stamp writes a time as RFC 3339 in UTC, to the millisecond; "-" for none.
 func Stamp(t *time.Time) string {

@@ -75,8 +75,8 @@ func printUsage(a *cli.App, u *entropy.DiskUsage) error {
 }
 
 const filesRemoveLong = `Delete the inputs, artifacts, output and checkpoints of finished jobs and arrays. This
-cannot be undone. The jobs stay in the list, but one that had inputs can no longer be
-retried. A file that another job also uses is kept for that job.`
+cannot be undone. The jobs stay in the list, but a retry is refused once its inputs have left
+the disk. A file that another job also uses is kept for that job.`
 
 func filesRemoveCommand(a *cli.App) *cobra.Command {
 	var unused bool
@@ -119,7 +119,7 @@ func deleteFiles(ctx context.Context, a *cli.App, disk entropy.DiskService, ids 
 			}
 			return err
 		}
-		all.Jobs, all.Bytes = all.Jobs+deleted.Jobs, all.Bytes+deleted.Bytes
+		all.Jobs += deleted.Jobs
 	}
-	return a.One(all, func() error { return a.Printf("deleted %s\n", cli.Size(all.Bytes)) })
+	return a.One(all, func() error { return a.Printf("jobs whose files were deleted: %d\n", all.Jobs) })
 }

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"slices"
@@ -54,13 +55,14 @@ type leaving struct {
 	folder  string // below the directory to write to; "" for the only job
 	attempt int    // 0: they are the job's result
 	files   []entropy.Artifact
+	deleted bool
 	chosen  bool // they are not all that it left
 }
 
 // leavingOf returns what a job left: its result, or the files of an attempt. Of a
 // job that did not succeed it is the newest attempt that left any.
 func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
-	l := leaving{job: j.ID, ref: cli.JobRef(j), attempt: attempt}
+	l := leaving{job: j.ID, ref: cli.JobRef(j), attempt: attempt, deleted: j.FilesDeletedAt != nil}
 	if attempt == 0 && j.State != entropy.Succeeded {
 		for i := range j.Attempts {
 			if len(j.Attempts[i].Artifacts) > 0 {
@@ -81,6 +83,7 @@ func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
 func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, attempt int) ([]leaving, error) {
 	if j.Array == nil {
 		l, err := leavingOf(j, attempt)
+		err = cmp.Or(j.CheckFiles(), err)
 		if err == nil && l.attempt != 0 && attempt == 0 {
 			a.Notef("job %s is %s; using the files of attempt %d", cli.JobRef(j), j.State, l.attempt)
 		}
@@ -147,6 +150,10 @@ func listArtifacts(ctx context.Context, a *cli.App, arg string, attempt int) err
 	}
 	var files []entropy.Artifact
 	for _, l := range all {
+		if l.deleted {
+			a.Notef("the files of job %s were deleted", l.ref)
+			continue
+		}
 		for _, f := range l.files {
 			f.Name = path.Join(l.folder, f.Name)
 			files = append(files, f)

@@ -131,6 +131,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 		add("Saves", j.SaveSchedule.String())
 	}
 	add("Checkpoint error", j.CheckpointRefused)
+	add("Files deleted", atWords(j.FilesDeletedAt, now))
 	add("Retry of", string(j.Spec.RetryOf))
 	add("Submitted", atWords(&j.CreatedAt, now))
 	add("Not before", atWords(j.Spec.NotBefore, now))

@@ -108,6 +108,10 @@ func (p *logPrinter) member(ctx context.Context, m *entropy.Job, prefix string) 
 	if m.Attempt < max(p.flags.attempt, 1) && (!p.flags.follow || p.flags.attempt > 0) {
 		return nil // it has no such attempt yet
 	}
+	if m.FilesDeletedAt != nil {
+		p.a.Notef("the output of job %s was deleted", m.ID)
+		return nil
+	}
 	stdout := &lineWriter{to: &mergedLines{w: p.stdout}, prefix: prefix}
 	stderr := &lineWriter{to: &mergedLines{w: p.stderr}, prefix: prefix}
 	defer stderr.end()

@@ -219,6 +219,7 @@ func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 	t := new(cli.Table)
 	t.Row("Name", s.Name)
 	t.Row("Tenant", s.Tenant())
+	t.Row("Owner", cli.Dash(s.Author().Principal))
 	t.Row("State", scheduleState(&s.Schedule))
 	t.Row("Cron", s.Cron+" in "+zoneOf(s))
 	catchUp := string(s.CatchUp)

@@ -17,7 +17,9 @@ unchanged. Only the settings that you give change. A new --cron or --zone applie
 The job flags work as in entropy clone. Arguments after "--" replace the command; a local
 script or program is uploaded again. --input adds a file, or replaces the input of the same
 name, and --array "" removes the array. For a schedule of actions, only the times and
-policies can change.`
+policies can change.
+
+Whoever changes the job becomes its owner: its jobs then run as that user.`
 
 // timing are the flags of update that do not describe the job.
 var timing = []string{"cron", "zone", "catch-up", "catch-up-max", "overlap"}
@@ -95,6 +97,9 @@ func update(ctx context.Context, a *cli.App, change entropy.ScheduleSpec, op ent
 		return err
 	}
 	if change.HasWork() {
+		if r := info.Replaced; r != nil && r.Version == info.Version {
+			a.Notef("you changed another user's job, so the schedule's jobs now run as %s", r.Principal)
+		}
 		defer warnUnfit(ctx, a, service, &info.Job)
 	}
 	return a.One(info, func() error {

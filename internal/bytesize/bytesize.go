@@ -1,0 +1,17 @@
+// Package bytesize formats sizes for people.
+package bytesize
+
+import "fmt"
+
+// Format returns a number of bytes in binary units, such as "1.5 MiB".
+func Format(n int64) string {
+	const units = "KMGTPE"
+	if n < 1024 {
+		return fmt.Sprintf("%d B", n)
+	}
+	v, i := float64(n)/1024, 0
+	for v >= 1024 && i < len(units)-1 {
+		v, i = v/1024, i+1
+	}
+	return fmt.Sprintf("%.1f %ciB", v, units[i])
+}
