@@ -9,13 +9,14 @@ jobs:
   files:
     runs-on: ubuntu-22.04 # its C library is as old as the oldest that the packages run with
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0}
-      - uses: actions/setup-go@v5
-        with: {go-version-file: go.mod}
+      - uses: actions/setup-go@v6
+        with: {go-version: 1.26.x, check-latest: true} # go.mod names the oldest release, which lacks security fixes
+      - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./cmd/entropy
       - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - run: make release VERSION=${{ github.ref_name }}
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@v4
         with: {subject-path: 'bin/release/*'}
       - run: |
           version=${GITHUB_REF_NAME#v}
@@ -24,12 +25,13 @@ jobs:
         env: {GH_TOKEN: '${{ github.token }}'}
 
   image:
+    needs: files
     runs-on: ubuntu-22.04
     steps:
-      - uses: actions/checkout@v4
-      - uses: docker/login-action@v3
+      - uses: actions/checkout@v6
+      - uses: docker/login-action@v4
         with: {registry: ghcr.io, username: '${{ github.actor }}', password: '${{ github.token }}'}
-      - uses: docker/build-push-action@v6
+      - uses: docker/build-push-action@v7
         with:
           context: .
           file: deploy/container/Containerfile

@@ -31,6 +31,8 @@ const (
 	MaxSize  = 1 << 20 // bytes
 	MaxNodes = 200_000
 	MaxDepth = 32
+
+	maxExpanded = 16 * MaxSize // bytes of text, counted as often as aliases repeat it
 )
 
 // Decoder reads YAML nodes into Go values by their JSON names, or those for YAML: each
@@ -42,6 +44,7 @@ type Decoder struct {
 	Zone *time.Location
 
 	nodes  int
+	bytes  int
 	depth  int
 	listed bool // the value that comes is one of a list or a map
 }
@@ -115,6 +118,13 @@ func (d *Decoder) enter(n *yaml.Node) (*yaml.Node, error) {
 	}
 	if d.nodes > MaxNodes || d.depth > MaxDepth {
 		return n, d.Errorf(n, "the file has more than %d values or more than %d levels of nesting", MaxNodes, MaxDepth)
+	}
+	d.bytes += len(n.Value)
+	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 { // keys are not entered
+		d.bytes += len(n.Content[i].Value)
+	}
+	if d.bytes > maxExpanded {
+		return n, d.Errorf(n, "the file has more than %d MiB of text once its aliases are expanded", maxExpanded>>20)
 	}
 	return n, nil
 }

@@ -47,7 +47,7 @@ func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error 
 		word    = `iif(ordinal > (SELECT ordinal` + pending + `1) AND (` + kind + `) = (SELECT ` + kind + pending + `1),
 			'', hex(concat_ws(char(10), priority, held, excluded, queue, tenant, demand || ' ', handler || ' ')))`
 	)
-	sql := `SELECT max(ordinal), group_concat(line, char(10)) FROM (SELECT ordinal, concat(id, ' ', ifnull(eligible_ms, 0), ' ', ` + word + `) AS line` +
+	sql := `SELECT max(ordinal), group_concat(line, char(10) ORDER BY ordinal) FROM (SELECT ordinal, concat(id, ' ', ifnull(eligible_ms, 0), ' ', ` + word + `) AS line` +
 		pending + strconv.Itoa(queueRows) + `) HAVING count(*) > 0 LIMIT ?2`
 	kinds := make(queuedKinds)
 	newFiles, err := r.queuedWithNewFileRules(ctx)

@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
 // Case is one run of a process: its steps in order.
@@ -136,7 +138,7 @@ func ReadSequences(r io.Reader) ([]Case, error) {
 		}
 		cases = append(cases, c)
 	}
-	if err := s.Err(); err != nil {
+	if err := textfile.ScanError(s, 64<<20); err != nil {
 		return nil, fmt.Errorf("sequences: %w", err)
 	}
 	return cases, nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
 // The fields of the Standard Workload Format, version 2.2, of the Parallel Workloads
@@ -73,7 +74,7 @@ func ReadSWF(r io.Reader) (Trace, error) {
 			rows = append(rows, f)
 		}
 	}
-	if err := lines.Err(); err != nil {
+	if err := textfile.ScanError(lines, swfMaxLine); err != nil {
 		return t, fmt.Errorf("read trace: %w", err)
 	}
 	if t.Odd > len(rows) {

@@ -102,6 +102,7 @@ type status struct {
 	Name   string `json:"name"`
 	Folder string `json:"folder"`
 	Server string `json:"ctm"`
+	Type   string `json:"type"`
 	Status string `json:"status"`
 	Held   flag   `json:"held"`
 	Gone   flag   `json:"deleted"`

@@ -25,6 +25,8 @@ const (
 	maxJobs  = 1000                // of a folder that are looked through: what the API lists at once
 	endedOK  = "Ended OK"
 	endedBad = "Ended Not OK"
+
+	waitCondition = "Wait Condition"
 )
 
 // order is what controlm_run asks for.
@@ -175,38 +177,68 @@ func (a *api) list(ctx context.Context, where string, query url.Values) (all []s
 	}
 }
 
-// wait returns the result when all jobs have ended well, and fails for good when one has
-// not: they are not ordered again for that. While Control-M cannot be asked it waits on.
-func (a *api) wait(ctx context.Context, t *executor.Task, result map[string]any, look func() ([]status, error)) (any, error) {
-	for seen := false; ; {
-		jobs, err := look()
-		var failed []string
-		ended := 0
-		for _, s := range jobs {
-			switch {
-			case s.Status == endedOK:
-				ended++
-			case s.Status == endedBad, bool(s.Gone):
-				ended++
-				failed = append(failed, s.Name+" ("+s.JobID+")")
-			}
-		}
-		f := executor.FailureOf(err)
+// progress is how the jobs of a run stand.
+type progress struct {
+	ended   int
+	failed  []string
+	blocked int  // wait for a condition, which a job that ends OK usually sets
+	moving  bool // some job runs, or waits for something else
+}
+
+func progressOf(jobs []status) (p progress) {
+	for _, s := range jobs {
 		switch {
-		case err != nil && f.Final:
+		case s.Status == endedOK:
+			p.ended++
+		case s.Status == endedBad, bool(s.Gone):
+			p.ended++
+			p.failed = append(p.failed, s.Name+" ("+s.JobID+")")
+		case s.Status == waitCondition:
+			p.blocked++
+		case !strings.Contains(s.Type, "Folder"): // a folder lasts as long as its jobs wait
+			p.moving = true
+		}
+	}
+	return p
+}
+
+func (p *progress) failure(jobs int) error {
+	blocked := ""
+	if p.blocked > 0 {
+		blocked = fmt.Sprintf(", and %d still wait for a condition in Control-M", p.blocked)
+	}
+	return executor.Final(fmt.Errorf("%d of %d jobs ended not OK: %.500s%s; controlm_rerun runs one again", len(p.failed), jobs, strings.Join(p.failed, ", "), blocked), "ended_not_ok")
+}
+
+// stuckLooks is how many looks in a row must find a failed run blocked before it is given up:
+// the failure itself may set the condition of a recovery job.
+const stuckLooks = 3
+
+// wait returns the result when all jobs have ended well. It fails for good when one has not and
+// the others have ended or are blocked: they are not ordered again for that. While Control-M
+// cannot be asked it waits on.
+func (a *api) wait(ctx context.Context, t *executor.Task, result map[string]any, look func() ([]status, error)) (any, error) {
+	for seen, stuck := false, 0; ; {
+		jobs, err := look()
+		p := progressOf(jobs)
+		if stuck++; len(p.failed) == 0 || p.moving {
+			stuck = 0
+		}
+		switch {
+		case err != nil && executor.FailureOf(err).Final:
 			return nil, err
 		case err != nil:
 			t.Log.Warn("cannot get the run's status from Control-M", "error", err)
 		case len(jobs) == 0 && seen:
 			return nil, executor.Final(errors.New("the ordered jobs disappeared from Control-M before they were seen to end"), builtin.KindOutcomeUnknown)
-		case len(jobs) > 0 && ended == len(jobs) && len(failed) > 0:
-			return nil, executor.Final(fmt.Errorf("%d of %d jobs ended not OK: %.500s; controlm_rerun runs one again", len(failed), len(jobs), strings.Join(failed, ", ")), "ended_not_ok")
-		case len(jobs) > 0 && ended == len(jobs):
-			result["ended"] = ended
+		case len(p.failed) > 0 && (p.ended == len(jobs) || stuck >= stuckLooks):
+			return nil, p.failure(len(jobs))
+		case len(jobs) > 0 && p.ended == len(jobs):
+			result["ended"] = p.ended
 			return result, nil
 		case len(jobs) > 0:
 			seen = true
-			t.Progress(100*float64(ended)/float64(len(jobs)), fmt.Sprintf("%d of %d jobs have ended", ended, len(jobs)))
+			t.Progress(100*float64(p.ended)/float64(len(jobs)), fmt.Sprintf("%d of %d jobs have ended, %d not OK", p.ended, len(jobs), len(p.failed)))
 		}
 		if sleep.For(ctx, time.Duration(a.Poll)) != nil {
 			return nil, fmt.Errorf("the jobs are still running in Control-M: %w", context.Cause(ctx))

@@ -278,6 +278,14 @@ func (s *store) presence(ctx context.Context, t *executor.Task, c *minio.Client)
 	}
 	info, err := c.StatObject(ctx, args.Bucket, args.Key, minio.StatObjectOptions{})
 	missing := err != nil && minio.ToErrorResponse(err).StatusCode == http.StatusNotFound
+	if missing {
+		// The answer to a HEAD has no body, so it does not say whether the bucket or the key is missing.
+		if there, err := c.BucketExists(ctx, args.Bucket); err == nil && !there {
+			return nil, executor.Final(fmt.Errorf("the S3 bucket %s does not exist", args.Bucket), builtin.KindNotFound)
+		} else if err != nil && minio.ToErrorResponse(err).StatusCode != http.StatusForbidden { // it exists, for others
+			return nil, failure("look at the bucket "+args.Bucket, err)
+		}
+	}
 	switch {
 	case missing && args.Require:
 		return nil, executor.OfKind(fmt.Errorf("%s does not exist", args.object), builtin.KindNotFound)
@@ -308,7 +316,7 @@ func failure(what string, err error) error {
 		return nil
 	}
 	res := minio.ToErrorResponse(err)
-	wrapped := fmt.Errorf("%s: %w", what, builtin.HintCA(err))
+	wrapped := fmt.Errorf("S3: %s: %w", what, builtin.HintCA(err))
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return wrapped

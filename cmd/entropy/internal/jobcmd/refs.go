@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
 // refsHelp ends the help of commands that take jobs.
@@ -78,7 +79,7 @@ func readRefs(a *cli.App, args []string) ([]string, error) {
 				add(s)
 			}
 		}
-		if err := lines.Err(); err != nil {
+		if err := textfile.ScanError(lines, bufio.MaxScanTokenSize); err != nil {
 			return nil, cli.Usagef("cannot read standard input: %v", err)
 		}
 	}

@@ -1,0 +1,31 @@
+package controlm
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/executor"
+)
+
+// A run whose remaining jobs wait behind a failed one fails and names that job, but not while
+// anything can still move.
+func TestWaitBehindFailure(t *testing.T) {
+	for successor, wantLooks := range map[string]int{
+		"Wait Condition": stuckLooks,
+		"Wait Condition,Wait Condition,Executing,Executing,Executing,Ended OK": 5 + stuckLooks,
+		"Wait Resource,Wait Resource,Wait Resource,Wait Resource,Ended OK":     4 + stuckLooks,
+	} {
+		states, looks := strings.Split(successor, ","), 0
+		_, err := (&api{Config: Config{Poll: entropy.Duration(1)}}).wait(t.Context(), &executor.Task{Log: slog.New(slog.DiscardHandler)}, map[string]any{}, func() ([]status, error) {
+			state := states[min(looks, len(states)-1)]
+			looks++
+			return []status{{Name: "Nightly", Type: "Folder", Status: "Executing"}, {Name: "Convert", JobID: "c", Status: endedBad}, {Name: "Publish", Status: state}}, nil
+		})
+		if !strings.Contains(fmt.Sprint(err), "Convert (c)") || !executor.FailureOf(err).Final || looks != wantLooks {
+			t.Errorf("%s: after %d looks: %v", successor, looks, err)
+		}
+	}
+}
