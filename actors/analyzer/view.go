@@ -63,6 +63,9 @@ func (a *Analyzer) View(entity, step string) (View, bool) {
 		}
 		v.Ended = x.n()
 	}
+	if v.Deviating.IsZero() && s.outcomes != nil && s.outcomes.failures.isOpen() {
+		v.Deviating, v.Channel = s.outcomes.failures.opened, Outcome
+	}
 	if x, ok := s.next.Expect(); ok {
 		v.Next = &x
 	}
@@ -129,7 +132,7 @@ func (a *Analyzer) Steps(entity string, limit int) []string {
 // have the same. It is for tests and for support; it costs as much as a copy.
 func (a *Analyzer) Digest() string {
 	h := sha256.New()
-	counts, hours := make([]float64, sketch.Buckets), make([]float64, baseline.Hours)
+	counts, hours := make([]float64, sketch.Size), make([]float64, baseline.Hours)
 	for _, s := range a.series.NewestFirst() {
 		next, _ := s.next.Expect()
 		self, _ := s.self.Expect()

@@ -26,7 +26,7 @@ const EntropySchema = 1
 // "win:<entity>/<step>:<from>" where there is none.
 type DeviationAttrs struct {
 	Step            string            `json:"step"`
-	Channel         string            `json:"channel"`             // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing
+	Channel         string            `json:"channel"`             // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late or missing
 	Direction       string            `json:"direction,omitempty"` // slower, faster, chaotic, stuck, worse, better, …
 	At              time.Time         `json:"at"`                  // when it was known, by the time of the source
 	Window          TimeWindow        `json:"window"`              // in which it shows; of late and missing: since when it has been waited
@@ -182,6 +182,10 @@ type EntropyStatus struct {
 	Hours   []PhiPoint      `json:"hours"`            // of the last days, the newest last
 	Sources []EntropySource `json:"sources"`          //
 	Digest  string          `json:"digest,omitempty"` // of what was learned, where it was asked for
+
+	Zone           string `json:"zone,omitempty"`            // of the hours of the week; "" means UTC
+	History        string `json:"history,omitempty"`         // where the baselines come from: "clickhouse" or "embedded"
+	HistoryProblem string `json:"history_problem,omitempty"` // why ClickHouse is unavailable; the analyzer works without it
 }
 
 // The states of the analyzer.

@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
 // Case is one run of a process: its steps in order.
@@ -41,6 +43,7 @@ const maxCases = 10_000_000
 // the file, each event named by its concept:name.
 func ReadXES(r io.Reader) ([]Case, error) {
 	d := xml.NewDecoder(r)
+	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // the caller has decoded it
 	if err := openLog(d); err != nil {
 		return nil, err
 	}
@@ -136,7 +139,7 @@ func ReadSequences(r io.Reader) ([]Case, error) {
 		}
 		cases = append(cases, c)
 	}
-	if err := s.Err(); err != nil {
+	if err := textfile.ScanError(s, 64<<20); err != nil {
 		return nil, fmt.Errorf("sequences: %w", err)
 	}
 	return cases, nil

@@ -36,7 +36,7 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List detected anomalies", Args: cli.Argument(0, 0, "")}
 	c.Flags().StringVar(&f.Entity, "entity", "", "filter by entity, given as `KIND:ID`, or KIND: for a whole kind")
 	c.Flags().StringVar(&f.Step, "step", "", "filter by `STEP`")
-	c.Flags().StringVar(&f.Channel, "channel", "", "filter by `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, late or missing")
+	c.Flags().StringVar(&f.Channel, "channel", "", "filter by `CHANNEL`: location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late or missing")
 	c.Flags().StringVar(&since, "since", "", "only anomalies detected since `TIME`: RFC 3339, or a duration ago such as 24h")
 	c.Flags().BoolVar(&f.Open, "open", false, "only anomalies that have not ended")
 	c.Flags().BoolVar(&f.Sensitive, "sensitive", false, "include rare findings that are seldom faults: paths that fewer than 1 in 32 cases take, and outliers that occur every few days")
@@ -67,13 +67,16 @@ func surpriseListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := offline.noAllClear(); err != nil && len(all) == 0 {
+			return err
+		}
 		if a.Global.Output != cli.OutputText {
 			return cli.List(a, all, func([]entropy.Deviation) *cli.Table { return new(cli.Table) })
 		}
+		noteSilence(ctx, a, service)
 		if len(all) == 0 {
 			return quiet(ctx, a, service)
 		}
-		noteSilence(ctx, a, service)
 		return drawFound(a, all, most, each)
 	})
 }
@@ -119,6 +122,11 @@ func noteSilence(ctx context.Context, a *cli.App, service entropy.EntropyService
 	}
 	if st.Problem != "" {
 		a.Notef("the analyzer is stalled: %s", cli.Printable(st.Problem))
+	}
+	if st.HistoryProblem != "" && st.History == "clickhouse" {
+		a.Notef("ClickHouse is unavailable; the analyzer continues with the history that it has read: %s", cli.Printable(st.HistoryProblem))
+	} else if st.HistoryProblem != "" {
+		a.Notef("ClickHouse is unavailable; the analyzer continues with the embedded ledger's history, which may be shorter: %s", cli.Printable(st.HistoryProblem))
 	}
 	for _, s := range st.Sources {
 		if s.Silent {
@@ -213,7 +221,7 @@ func deviationTable(all []entropy.DeviationGroup) *cli.Table {
 		if len(d.Why) > 0 {
 			why = d.Why[0]
 		}
-		t.Row(cli.Decimal(d.Bits, 1), cli.Shorten(cli.Printable(d.EntityID), 40), cli.Shorten(cli.Printable(d.Step), 30), channelWords(d), d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), cli.Shorten(cli.Printable(why), 110)+others(&all[i]))
+		t.Row(cli.Decimal(d.Bits, 1), cli.Shorten(cli.Printable(d.EntityID), 40), cli.Shorten(cli.Printable(d.Step), 30), channelWords(d), d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), cli.Shorten(cli.Printable(why), 180)+others(&all[i]))
 	}
 	return t
 }
