@@ -2,7 +2,7 @@
 // with their data under LAB.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, openSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { setTimeout as pause } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -121,8 +121,7 @@ export class Lab {
   reaches = (id, state) => until(async () => (await this.api(`/v1/jobs/${id}`)).state.match(`^${state}$`)[0]);
 
   stop() {
-    rmSync(`${this.dir}/keep`, { force: true });
-    kill([...this.orphans.filter((pid) => this.owns(pid)), ...[...this.processes].flatMap((p) => [p.pid, ...descendants(p.pid)])]);
+    kill([...this.orphans.filter((pid) => this.owns(pid)), ...[...this.processes].map((p) => p.pid)].flatMap((pid) => [pid, ...descendants(pid)]));
   }
 
   /** owns guards against a process ID that was reused since the restart. */
@@ -135,8 +134,8 @@ export class Lab {
   }
 }
 
-/** The command of a job that runs until the lab ends. */
-export const endless = (lab) => ["sh", "-c", `echo started; while [ -e ${lab.dir}/keep ]; do sleep 2; done`];
+/** The command of a job that runs until the lab ends. It reads no file, since it may run under another account. */
+export const endless = (lab) => ["sh", "-c", `echo started; sleep 86400; : ${lab.dir}`];
 
 const traceback = `seq -f 'step %g' 400; printf 'Traceback (most recent call last):\\n  File "fit.py", line 7\\nValueError: the loss is %s\\n' NaN >&2; exit 1`;
 const sweep = `case {} in 3|11|19) echo "CUDA out of memory: tried to allocate {}00 MiB" >&2; exit 1;; 7|23) echo "no such file: shard-{}.bin" >&2; exit 2;; esac; echo "score {}" > score.txt`;
@@ -145,7 +144,6 @@ const saver = `cd "$ENTROPY_CHECKPOINT_DIR"; if [ -e restored/epoch ]; then echo
 /** fill makes a lab used: over 50,000 jobs, several tenants, a dead worker, actions and an alarm. */
 export async function fill(lab) {
   const submit = (id, ...args) => lab.run("submit", "--id", id, "--name", id, ...args), sh = (script) => ["--max-attempts", "1", "--", "sh", "-c", script];
-  writeFileSync(`${lab.dir}/keep`, "");
   const doomed = lab.spawn("worker", "--name", "lab-2", "--slots", "1", "--data", `${lab.dir}/lab-2`, "--container-runtime", "none", "--server", lab.server, "--token-file", `${lab.dir}/data/worker.token`);
   await Promise.all([lab.addUser("ann", "--tenant", "vision"), lab.addUser("bob", "--tenant", "speech"), lab.addUser("oda", "--role", "operator"), lab.addUser("vic", "--role", "viewer")]);
   await submit("stranded", "--worker", "lab-2", "--reassign-after", "12h", ...lab.as("ann"), "--", ...endless(lab));
