@@ -146,6 +146,7 @@ export async function fill(lab) {
   const submit = (id, ...args) => lab.run("submit", "--id", id, "--name", id, ...args), sh = (script) => ["--max-attempts", "1", "--", "sh", "-c", script];
   const doomed = lab.spawn("worker", "--name", "lab-2", "--slots", "1", "--data", `${lab.dir}/lab-2`, "--container-runtime", "none", "--server", lab.server, "--token-file", `${lab.dir}/data/worker.token`);
   await Promise.all([lab.addUser("ann", "--tenant", "vision"), lab.addUser("bob", "--tenant", "speech"), lab.addUser("oda", "--role", "operator"), lab.addUser("vic", "--role", "viewer")]);
+  await until(async () => (await lab.run("workers")).match(/lab-2 +alive/)[0]);
   await submit("stranded", "--worker", "lab-2", "--reassign-after", "12h", ...lab.as("ann"), "--", ...endless(lab));
   await lab.reaches("stranded", "running");
   kill([doomed.pid, ...descendants(doomed.pid)]); // its lease expires while the rest is made
