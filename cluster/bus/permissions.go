@@ -81,6 +81,8 @@ func Permissions(c Credential, sources ...string) (publish, subscribe Subjects) 
 			}
 		}
 	case RoleSource:
+		// Debezium Server cannot change its inbox. Only sources listen here, for acknowledgments.
+		subscribe.Allow = append(subscribe.Allow, "_INBOX.>")
 		publish.Allow = sourceSubjects(sources)
 		publish.Deny = []string{SubjectNormalized + "." + ownToken, subjectEvents + ".>"}
 	case RoleExecutor:

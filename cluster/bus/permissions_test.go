@@ -69,7 +69,7 @@ func allowed(role Role, name string) (publish, subscribe func(string) bool) {
 	case RoleSource:
 		return func(s string) bool {
 			return s == "events.normalized" || s == "events.normalized.plc" || s == "events.normalized.line3" || s == "events.normalized.line3.a.b" // line3 is one of Sources
-		}, own
+		}, any
 	case RoleExecutor:
 		return func(s string) bool {
 				switch s {

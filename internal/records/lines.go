@@ -13,7 +13,8 @@ type lines struct {
 	n    int // the number of the line that comes next, from 1
 	back []line
 
-	fenced bool // it was copied with the marks that a chat puts around it
+	fenced bool        // it was copied with the marks that a chat puts around it
+	quiet  func() bool // see Options.Quiet
 }
 
 type line struct {
@@ -82,9 +83,17 @@ func (l *lines) read() (line, error) {
 func (l *lines) push(all ...line) { l.back = append(append([]line(nil), all...), l.back...) }
 
 // peek returns the text of the next lines without taking them, at most n and about 1 MiB.
-func (l *lines) peek(n int) (sample []string) {
+func (l *lines) peek(n int) []string { return l.sample(n, nil) }
+
+// glance is peek that does not wait for a quiet stream once it has a line.
+func (l *lines) glance(n int) []string { return l.sample(n, l.quiet) }
+
+func (l *lines) sample(n int, quiet func() bool) (sample []string) {
 	var all []line
 	for size := 0; len(all) < n && size < 1<<20; {
+		if quiet != nil && size > 0 && len(l.back)+l.in.Buffered() == 0 && quiet() {
+			break
+		}
 		next, err := l.next()
 		if err != nil {
 			break // it comes again when it is read

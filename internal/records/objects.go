@@ -28,7 +28,7 @@ type objects struct {
 func newObjects(l *lines) *objects {
 	o := &objects{lines: l}
 	whole, all := 0, 0
-	for _, s := range l.peek(20) {
+	for _, s := range l.glance(20) {
 		if s = string(trimmed([]byte(s))); s != "" {
 			all++
 			if s[0] == '{' && json.Valid([]byte(strings.TrimSuffix(s, ","))) {

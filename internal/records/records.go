@@ -48,6 +48,10 @@ type Options struct {
 	Encoding  string
 	Separator string    // of a table's cells: one character, or "tab"; "" finds it out
 	Now       time.Time // for times that leave out the year
+
+	// Quiet, if set, reports that the input is a stream with nothing more to read for now. JSON
+	// and system logs are then detected from the lines that there are.
+	Quiet func() bool
 }
 
 // Reader reads records. Next returns io.EOF at the end.
@@ -71,6 +75,7 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 		return nil, err
 	}
 	l := newLines(text)
+	l.quiet = o.Quiet
 	r := &Reader{}
 	format, known := Formats[strings.ToLower(o.Format)]
 	if o.Format != "" && !known {
@@ -108,7 +113,10 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 
 // guess tells the format from how the text begins, else from the name.
 func guess(l *lines, name string) (string, error) {
-	sample := l.peek(20)
+	sample := l.glance(20)
+	if !isSyslog(sample) && (len(sample) == 0 || !strings.HasPrefix(sample[0], "{")) {
+		sample = l.peek(20)
+	}
 	first := ""
 	for _, s := range sample {
 		if first = strings.TrimSpace(s); first != "" {

@@ -32,6 +32,8 @@ rules, flags that name the columns, a rules file, or a built-in rule set.
   entropy import --time date --step status --case order_id orders.csv
   journalctl -o json | entropy import --normalize journald -
 
+Records from a pipe that stays open are sent within a second, and on SIGINT or SIGTERM.
+
 --look imports nothing. It shows the detected format, the first events as they would be
 imported, and a rule that you can save and edit.
 
@@ -72,6 +74,8 @@ type importing struct {
 	times                   map[string]string
 	separator               string
 	suffix                  string // of the flags that name columns
+
+	follow func(io.Reader) *pipe // wraps input that may stay open; nil reads it like a file
 }
 
 func importFiles(ctx context.Context, a *cli.App, o *importing, args []string) error {
@@ -170,18 +174,24 @@ func (t *imported) count(reason, where string) {
 // openRecords opens a file as it is to be read. The caller calls done.
 func openRecords(a *cli.App, name string, o *importing) (r *records.Reader, done func(), err error) {
 	in, done := a.Stdin, func() {}
+	live := name == "-" && isPipe(in)
 	if name != "-" {
 		f, err := os.Open(name)
 		if err != nil {
 			return nil, done, cli.Usagef("%v", err).WithHint("pass a readable file, or - for standard input")
 		}
-		in, done = f, func() { f.Close() }
-		if info, err := f.Stat(); err == nil {
+		in, done, live = f, func() { f.Close() }, isPipe(f)
+		if info, err := f.Stat(); err == nil && !live {
 			bar := a.NewProgress(1, info.Size())
 			in, done = bar.Watch(f), func() { bar.Clear(); f.Close() }
 		}
 	}
-	if r, err = records.NewReader(in, records.Options{Name: name, Format: o.format, Encoding: o.encoding, Separator: o.separator, Now: a.Now()}); err != nil {
+	options := records.Options{Name: name, Format: o.format, Encoding: o.encoding, Separator: o.separator, Now: a.Now()}
+	if live && o.follow != nil {
+		p := o.follow(in)
+		in, options.Quiet = p, p.quiet
+	}
+	if r, err = records.NewReader(in, options); err != nil {
 		done()
 		return nil, done, fileError(name, err)
 	}
@@ -202,6 +212,14 @@ func importFile(ctx context.Context, a *cli.App, in entropy.IngestService, name 
 	if err != nil {
 		return err
 	}
+	b := &batch{in: in, total: total, p: a.NewPatience(cli.SendPatience), rules: rules, a: a, file: filepath.Base(name), most: firstBatch}
+	later, cancel := outlast(ctx, pipeGrace)
+	defer cancel()
+	o.follow = func(in io.Reader) *pipe {
+		signaled := ctx
+		ctx = later // the writer may not be able to repeat what was read
+		return newPipe(signaled, in, func() error { return b.send(later) }, later.Done())
+	}
 	r, done, err := openRecords(a, name, o)
 	if err != nil {
 		return err
@@ -211,7 +229,12 @@ func importFile(ctx context.Context, a *cli.App, in entropy.IngestService, name 
 		a.Notef("%s: %s", name, about)
 	}
 	r.Interleave()
-	b := &batch{in: in, total: total, p: a.NewPatience(cli.SendPatience), rules: rules, a: a, file: filepath.Base(name), most: firstBatch}
+	return b.read(ctx, r, name, o)
+}
+
+// read sends all records of a file.
+func (b *batch) read(ctx context.Context, r *records.Reader, name string, o *importing) error {
+	total := b.total
 	for {
 		rec, err := r.Next()
 		if errors.Is(err, io.EOF) {

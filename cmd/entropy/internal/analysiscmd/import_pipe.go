@@ -1,0 +1,126 @@
+package analysiscmd
+
+import (
+	"context"
+	"io"
+	"os"
+	"time"
+)
+
+const (
+	pipeDelay = 250 * time.Millisecond // how long a record from a pipe waits for others
+	pipeDrain = 2 * time.Second        // after a signal, how long the pipe is still read
+	pipeGrace = 15 * time.Second       // after a signal, how long what was read is still sent
+)
+
+// pipe reads input that may stay open, such as the output of tail -f. It calls flush from
+// within Read, so records are sent while the parser waits for more.
+type pipe struct {
+	ctx    context.Context
+	flush  func() error
+	chunks chan []byte
+	end    error // why chunks was closed
+
+	rest  []byte
+	err   error
+	due   <-chan time.Time // set while something read has not been flushed
+	first time.Time        // when the first bytes arrived
+	drain <-chan time.Time // set once ctx has ended
+}
+
+// isPipe reports whether a read of in may wait for a writer.
+func isPipe(in io.Reader) bool {
+	f, ok := in.(*os.File)
+	if !ok {
+		_, ok = in.(io.Seeker)
+		return !ok
+	}
+	info, err := f.Stat()
+	return err == nil && !info.Mode().IsRegular()
+}
+
+// newPipe starts to read in, until it ends or done is closed.
+func newPipe(ctx context.Context, in io.Reader, flush func() error, done <-chan struct{}) *pipe {
+	p := &pipe{ctx: ctx, flush: flush, chunks: make(chan []byte)}
+	go func() {
+		defer close(p.chunks)
+		for p.end == nil {
+			b := make([]byte, 32<<10)
+			n, err := in.Read(b)
+			p.end = err
+			select {
+			case p.chunks <- b[:n]:
+			case <-done:
+				return
+			}
+		}
+	}()
+	return p
+}
+
+// Read implements io.Reader. When ctx ends it returns what the writer has already written,
+// then the cause.
+func (p *pipe) Read(b []byte) (int, error) {
+	for len(p.rest) == 0 && p.err == nil {
+		p.wait()
+	}
+	if len(p.rest) == 0 {
+		return 0, p.err
+	}
+	n := copy(b, p.rest)
+	p.rest = p.rest[n:]
+	return n, nil
+}
+
+func (p *pipe) wait() {
+	stop, silent := p.ctx.Done(), (<-chan time.Time)(nil)
+	if p.drain != nil {
+		stop, silent = nil, time.After(pipeDelay)
+	}
+	select {
+	case chunk, open := <-p.chunks:
+		p.take(chunk, open)
+	case <-p.due:
+		p.due, p.err = nil, p.flush()
+	case <-stop:
+		p.drain = time.After(pipeDrain)
+	case <-silent:
+		p.err = context.Cause(p.ctx)
+	case <-p.drain:
+		p.err = context.Cause(p.ctx)
+	}
+}
+
+func (p *pipe) take(chunk []byte, open bool) {
+	if p.rest = chunk; !open {
+		p.err = p.end
+	}
+	if p.due == nil {
+		p.due = time.After(pipeDelay)
+	}
+	if p.first.IsZero() {
+		p.first = time.Now()
+	}
+}
+
+// quiet reports that the writer has nothing more for now, so the format must be detected
+// from what there is.
+func (p *pipe) quiet() bool {
+	if len(p.rest) > 0 || p.err != nil {
+		return false
+	}
+	select {
+	case chunk, open := <-p.chunks:
+		p.take(chunk, open)
+		return false
+	case <-time.After(max(time.Until(p.first.Add(pipeDelay)), pipeDelay/25)):
+		return true
+	}
+}
+
+// outlast returns a context that ends d after ctx does.
+func outlast(ctx context.Context, d time.Duration) (context.Context, func()) {
+	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(d, func() { cancel(context.Cause(ctx)) }) })
+	return later, func() { stop(); cancel(nil) }
+}
