@@ -78,3 +78,36 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 }
+
+// Rules that would overflow, or search until the year 9999, are refused.
+func TestCostlyRules(t *testing.T) {
+	for rule, want := range map[string]string{
+		"MONTHLY;INTERVAL=9223372036854775807":        "its INTERVAL",
+		"WEEKLY;INTERVAL=1317624576693539402":         "its INTERVAL",
+		"DAILY;COUNT=-1":                              "its COUNT",
+		"DAILY;BYSETPOS=2,3":                          "no date",
+		"YEARLY;BYMONTH=2;BYMONTHDAY=30":              "no date",
+		"DAILY;BYSETPOS=1" + strings.Repeat(",2", 31): "its BYSETPOS",
+		"DAILY;BYMONTH=1" + strings.Repeat(",2", 500): "more than 500",
+	} {
+		if _, err := muted(t, "{DTSTART:20250701 RRULE:FREQ="+rule+"}"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.60s: %v, want %q", rule, err, want)
+		}
+	}
+}
+
+// The most extreme values that are accepted expand without a panic.
+func TestExtremeRules(t *testing.T) {
+	for _, freq := range []string{"YEARLY", "MONTHLY", "WEEKLY", "DAILY", "HOURLY"} {
+		for _, part := range []string{"INTERVAL=10000", "COUNT=9223372036854775807;INTERVAL=99", "BYDAY=53SU,-53MO", "BYMONTH=1,12;BYDAY=5SU,-5MO",
+			"BYWEEKNO=1,53,-1,-53;WKST=SU", "BYYEARDAY=366,-366", "BYMONTHDAY=31,-31", "BYSETPOS=1,366,-366", "BYMONTH=2;BYMONTHDAY=29;BYDAY=MO"} {
+			from := time.Date(1999, 12, 31, 23, 0, 0, 0, time.UTC)
+			r, err := calendar.NewRecurrence(&entropy.EntropyMute{From: from, Until: from.Add(time.Hour), Rule: "FREQ=" + freq + ";" + part})
+			if err == nil {
+				r.Between(from.AddDate(29, 0, 0), from.AddDate(30, 0, 0))
+			} else if freq == "YEARLY" {
+				t.Error(err)
+			}
+		}
+	}
+}

@@ -19,6 +19,11 @@ const (
 	mostOccurrences = 50 * 366 * mostPerDay
 	// lastYear ends a rule that has no end of its own.
 	lastYear = 2200
+	// longestInterval keeps the library's date arithmetic from overflowing.
+	longestInterval = 10_000
+	// mostPositions and mostDays bound the lists that the library searches for every day.
+	mostPositions = 31
+	mostDays      = 500
 )
 
 // Recurrence expands a mute that repeats by a rule, as far as it is asked. It is owned by one
@@ -81,10 +86,38 @@ func parseRule(text string, start time.Time) (*rrule.RRule, error) {
 	}):
 		return nil, errors.New("it names a day that RFC 5545 does not define")
 	}
+	if err := checkWork(*o, start); err != nil {
+		return nil, err
+	}
 	if o.Dtstart = start; o.Until.IsZero() {
 		o.Until = time.Date(lastYear, 1, 1, 0, 0, 0, 0, time.UTC)
 	}
 	return rrule.NewRRule(*o)
+}
+
+// checkWork refuses a rule that would take long to expand.
+func checkWork(o rrule.ROption, start time.Time) error {
+	switch {
+	case o.Interval > longestInterval:
+		return fmt.Errorf("its INTERVAL is more than %d", longestInterval)
+	case o.Count < 0:
+		return errors.New("its COUNT is negative")
+	case len(o.Bysetpos) > mostPositions:
+		return fmt.Errorf("its BYSETPOS has more than %d values", mostPositions)
+	case len(o.Bymonth)+len(o.Byweekno)+len(o.Byyearday)+len(o.Bymonthday)+len(o.Byweekday) > mostDays:
+		return fmt.Errorf("it lists more than %d months, weeks and days", mostDays)
+	}
+	// The library searches for a match until the year 9999, whatever UNTIL says. The calendar
+	// repeats every 400 years, so a trial that starts 200 to 600 years before then is as good.
+	o.Dtstart, o.Until, o.Count = wall(start, time.UTC).AddDate((9799-start.Year())/400*400, 0, 0), time.Time{}, 0
+	trial, err := rrule.NewRRule(o)
+	if err != nil {
+		return err
+	}
+	if _, ok := trial.Iterator()(); !ok {
+		return errors.New("no date matches it")
+	}
+	return nil
 }
 
 // wall returns the time in a zone at which its clocks show what t's do.
