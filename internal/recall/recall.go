@@ -91,21 +91,20 @@ type Summary struct {
 type item struct {
 	*Entry
 
-	place   int
-	reduced bool
+	place int
 }
 
 // New returns a summary that continues from entries, which [Summary.Entries] returned.
 func New(l Limits, entries []Entry) *Summary {
 	s := &Summary{limits: l, series: map[Series][]item{}, jobs: map[string][]item{}}
 	for i := range entries {
-		s.keep(&entries[i], true)
+		s.keep(&entries[i])
 	}
 	s.since = s.added
 	return s
 }
 
-// Add takes in the next row of a ledger. The row's memory must not be reused.
+// Add takes in the next row of a ledger. It keeps a reduced copy, and none of the row's memory.
 func (s *Summary) Add(row *entropy.LedgerEntry) {
 	e := row.Decoded
 	if e == nil {
@@ -117,7 +116,12 @@ func (s *Summary) Add(row *entropy.LedgerEntry) {
 	if !ok {
 		return
 	}
-	s.keep(&Entry{LedgerEntry: *row, ID: e.ID, Series: series, Case: id}, false)
+	entry := &Entry{LedgerEntry: *row, ID: e.ID, Series: series, Case: id}
+	entry.Event, entry.Decoded = reduce(entry, e), nil
+	for _, text := range [...]*string{&entry.Origin, &entry.ID, &entry.Case, &entry.Series.Kind, &entry.Series.Name, &entry.Series.Step} {
+		*text = strings.Clone(*text)
+	}
+	s.keep(entry)
 	if s.added-s.since >= s.limits.Events {
 		s.trim()
 	}
@@ -152,9 +156,9 @@ func classify(origin string, e *entropy.Event) (s Series, id string, ok bool) {
 // mostOfJob bounds the events that are kept of a job that is retried or saved very often.
 const mostOfJob = 64
 
-func (s *Summary) keep(e *Entry, reduced bool) {
+func (s *Summary) keep(e *Entry) {
 	s.added++
-	it := item{e, s.added, reduced}
+	it := item{e, s.added}
 	if e.Series == (Series{}) {
 		if events, ok := s.jobs[e.Case]; ok {
 			s.jobs[e.Case] = append(newest(events, mostOfJob-1), it)
@@ -232,9 +236,7 @@ func (s *Summary) Entries() []Entry {
 	slices.SortFunc(items, func(a, b item) int { return cmp.Compare(a.place, b.place) })
 	all := make([]Entry, len(items))
 	for i, it := range items {
-		if all[i] = *it.Entry; !it.reduced {
-			all[i].Event, all[i].Decoded = s.reduce(it.Entry), nil
-		}
+		all[i] = *it.Entry
 	}
 	return all
 }

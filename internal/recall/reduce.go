@@ -21,13 +21,10 @@ var (
 // longestValue bounds an attribute that is kept, in bytes.
 const longestValue = 512
 
-// reduce returns an entry's event without the fields that the analyzer does not read.
-func (s *Summary) reduce(entry *Entry) json.RawMessage {
-	e := entry.Decoded
-	if e == nil {
-		if e = &s.event; entry.Series.Kind == Analyzer || s.reader.Event(entry.Event, e) != nil {
-			return entry.Event
-		}
+// reduce returns a copy of e, an entry's event, without the fields that the analyzer does not read.
+func reduce(entry *Entry, e *entropy.Event) json.RawMessage {
+	if entry.Decoded == nil && entry.Series.Kind == Analyzer {
+		return slices.Clone(entry.Event)
 	}
 	r := entropy.Event{ID: e.ID, TS: e.TS, Type: e.Type, EntityID: e.EntityID, Source: entropy.Source{System: e.Source.System}, Schema: e.Schema}
 	switch {
