@@ -19,6 +19,7 @@ type episodeKey struct{ entity, step, channel string }
 type episodes struct {
 	found     map[episodeKey]analyzer.Deviation // open in the detector, during the replay
 	inherited map[episodeKey]*inherited         // open in the ledger, after the replay
+	waits     waits
 }
 
 // inherited is an alarm that was open when an engine took over.
@@ -41,6 +42,9 @@ func episodic(channel string, sensitive bool) bool {
 func (e *engine) opened(d *analyzer.Deviation) bool {
 	key := episodeKey{d.Entity, d.Step, d.Channel}
 	if !episodic(d.Channel, d.Sensitive) {
+		if e.replaying {
+			e.episodes.waits.opened(d)
+		}
 		return !e.replaying
 	}
 	if e.replaying {
@@ -60,7 +64,9 @@ func (e *engine) opened(d *analyzer.Deviation) bool {
 // closed notes the end of a finding, and gives it the date under which it was recorded.
 func (e *engine) closed(x *analyzer.Ended) {
 	key := episodeKey{x.Entity, x.Step, x.Channel}
-	delete(e.episodes.found, key)
+	if delete(e.episodes.found, key); e.replaying {
+		e.episodes.waits.closed(x)
+	}
 	if h := e.episodes.inherited[key]; h != nil {
 		x.From = h.alarm.Window.From
 		delete(e.episodes.inherited, key)
@@ -70,8 +76,9 @@ func (e *engine) closed(x *analyzer.Ended) {
 // resume ends the replay. It inherits the open alarms, and reports the open episodes that have
 // no alarm.
 func (e *engine) resume() {
-	found := e.episodes.found
+	found, waits := e.episodes.found, e.episodes.waits
 	e.replaying, e.episodes = false, episodes{inherited: map[episodeKey]*inherited{}}
+	e.resumeWaits(waits)
 	known := map[episodeKey]bool{}
 	for _, d := range e.book.all {
 		if !episodic(d.Channel, d.Sensitive) {

@@ -186,6 +186,57 @@ func TestLateArchive(t *testing.T) {
 	}
 }
 
+// A job that only the archive knows to be overdue is reported once. Its alarm ends even if the
+// job runs while the archive is down.
+func TestLateArchiveShowsOverdueJob(t *testing.T) {
+	nights := func(s *site, n int, report bool) {
+		for range n {
+			if report {
+				s.runs(1, night, time.Minute)
+			} else {
+				s.clock.Add(int64(night.Seconds()))
+			}
+			s.put(t, s.now(), step("cron", "job:other", "run", "", s.now()))
+		}
+	}
+	old, s := newSite(t), newSite(t)
+	nights(old, 30, true)
+	entries, _ := old.History(t.Context())
+	for i := range entries {
+		entries[i].Row = 0
+	}
+	s.clock.Store(old.clock.Load())
+	missing := func() []entropy.Deviation {
+		s.settle()
+		list, err := s.w.Deviations(t.Context(), entropy.DeviationFilter{Entity: "job:report", Channel: analyzer.Missing})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return list
+	}
+	withoutArchive := func(n int, report bool) []entropy.Deviation {
+		archive := &lateArchive{entries: entries, up: make(chan struct{})}
+		s.archive = archive
+		s.restart()
+		nights(s, n, report)
+		s.settle()
+		close(archive.up)
+		until(t, "the archive is learned", func() bool {
+			st, _ := s.w.Entropy(t.Context(), false)
+			return st.History == "clickhouse"
+		})
+		return missing()
+	}
+	for _, n := range []int{5, 0} {
+		if list := withoutArchive(n, false); len(list) != 1 || !list[0].Open || !list[0].Bounded {
+			t.Fatalf("want one open alarm: %+v", list)
+		}
+	}
+	if list := withoutArchive(1, true); len(list) != 1 || list[0].Ended != analyzer.EndedCame {
+		t.Fatalf("want one ended alarm: %+v", list)
+	}
+}
+
 // A busy ledger is first learned from its history, and then replayed in the background.
 func TestBaselinesAreRefined(t *testing.T) {
 	s := newSite(t)

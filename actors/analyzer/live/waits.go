@@ -1,0 +1,79 @@
+package live
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy/actors/analyzer"
+)
+
+// waits holds what a replay found about late and missing events. The engine before may have
+// known too little to report them, or to end their alarms.
+type waits struct {
+	overdue map[bookKey]analyzer.Deviation // the newest finding about an event that has not come
+	ended   map[bookKey]analyzer.Ended
+}
+
+// staleAfter is the age from which a replay does not report an overdue event. Until then the
+// ledger knows, by default, whether it was reported; a retired job is not reported forever.
+const staleAfter = 90 * 24 * time.Hour
+
+func awaited(channel string) bool { return channel == analyzer.Late || channel == analyzer.Missing }
+
+func waitKey(entity, step, id string, from time.Time) bookKey {
+	return keyOf(entity, step, analyzer.Missing, analyzer.Correlation(entity, step, id, from), from)
+}
+
+func (w *waits) opened(d *analyzer.Deviation) {
+	if !awaited(d.Channel) {
+		return
+	}
+	if w.overdue == nil {
+		w.overdue = map[bookKey]analyzer.Deviation{}
+	}
+	key := waitKey(d.Entity, d.Step, d.Case(), d.From)
+	w.overdue[key] = *d
+	delete(w.ended, key)
+}
+
+func (w *waits) closed(x *analyzer.Ended) {
+	if !awaited(x.Channel) {
+		return
+	}
+	if w.ended == nil {
+		w.ended = map[bookKey]analyzer.Ended{}
+	}
+	key := waitKey(x.Entity, x.Step, x.Case, x.From)
+	w.ended[key] = *x
+	delete(w.overdue, key)
+}
+
+// resumeWaits records the findings and the ends that the ledger lacks.
+func (e *engine) resumeWaits(w waits) {
+	for _, d := range e.book.all {
+		if !awaited(d.Channel) {
+			continue
+		}
+		key := keyOf(d.EntityID, d.Step, d.Channel, d.CorrelationID, d.Window.From)
+		if x, ok := w.ended[key]; ok && d.Open {
+			x.Channel = d.Channel
+			v, err := recoveredEvent(&x)
+			e.say(v, err)
+		}
+		again := w.overdue[key]
+		worse := again.Channel == analyzer.Missing && (d.Channel == analyzer.Late || again.Bounded && !d.Bounded)
+		if !worse || len(e.book.open[key]) == 0 {
+			delete(w.overdue, key)
+		}
+	}
+	for _, d := range slices.SortedFunc(maps.Values(w.overdue), func(a, b analyzer.Deviation) int {
+		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Entity, b.Entity), cmp.Compare(a.Step, b.Step), cmp.Compare(a.Case(), b.Case()))
+	}) {
+		if e.mark.Sub(d.At) < staleAfter {
+			v, err := deviationEvent(&d, "", e.book.muted(d.Entity, d.Step, d.At))
+			e.say(v, err)
+		}
+	}
+}
