@@ -46,7 +46,7 @@ const historyQuery = `SELECT row, toString(ledger), received_at, toString(origin
 
 // History returns the aggregate that the analyzer learns from, computed in ClickHouse over all
 // the events that it holds. Entries have their rows in the embedded ledger, or 0 if another
-// embedded ledger sent them.
+// embedded ledger sent them, or this one did after the backup that it was restored from.
 func (m *Mirror) History(ctx context.Context, limits recall.Limits) ([]recall.Entry, error) {
 	var sizes []int
 	jobs := 0
@@ -82,5 +82,19 @@ func (m *Mirror) History(ctx context.Context, limits recall.Limits) ([]recall.En
 	}); err != nil {
 		return nil, err
 	}
-	return s.Entries(), nil
+	// Until the mirror has noticed a restore, it has the ID under which the lost rows were sent.
+	now, err := m.source.Mirror(ctx, MirrorName)
+	if err != nil {
+		return nil, err
+	}
+	if now.ID == state.ID { // it may have sent more during the query
+		state = now
+	}
+	all := s.Entries()
+	for i := range all {
+		if all[i].Row > max(state.Sent, state.Pending) {
+			all[i].Row = 0
+		}
+	}
+	return all, nil
 }

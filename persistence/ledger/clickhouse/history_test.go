@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/recall"
+	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
 	"github.com/entropy-fabric/entropy/persistence/ledger/ledgertest"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
@@ -98,8 +99,10 @@ func TestHistoryConformance(t *testing.T) {
 	}
 	check(t, own, err)
 	t.Run("ClickHouse", func(t *testing.T) {
-		got, err := mirror(t, connect(t, config(chdbtest.Start(t))), l).History(t.Context(), smallHistory)
+		m := mirror(t, connect(t, config(chdbtest.Start(t))), l)
+		got, err := m.History(t.Context(), smallHistory)
 		check(t, got, err)
+		checkRestored(t, m, l, got)
 	})
 	if n, _, err := l.Prune(t.Context(), sqlite.Retention{Events: at.Add(time.Hour)}); err != nil || n < len(obs)-1 {
 		t.Fatalf("%d events expired: %v", n, err)
@@ -114,6 +117,32 @@ func TestHistoryConformance(t *testing.T) {
 	}
 	if err := sqlite.Verify(t.Context(), path); err != nil {
 		t.Error(err)
+	}
+}
+
+// checkRestored sets a ledger's mirror state back, as a restore does. The events that it sent
+// later must have no row, even before the mirror has noticed.
+func checkRestored(t *testing.T, m *clickhouse.Mirror, l *sqlite.Ledger, before []recall.Entry) {
+	t.Helper()
+	state, err := l.Mirror(t.Context(), clickhouse.MirrorName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	state.Sent, state.Pending = 10, 20
+	if err := l.SetMirror(t.Context(), clickhouse.MirrorName, state); err != nil {
+		t.Fatal(err)
+	}
+	got, err := m.History(t.Context(), smallHistory)
+	if err != nil || len(got) != len(before) {
+		t.Fatalf("%d of %d entries: %v", len(got), len(before), err)
+	}
+	for i, e := range before {
+		if e.Row > state.Pending {
+			e.Row = 0
+		}
+		if got[i].Row != e.Row {
+			t.Fatalf("%s has row %d, want %d", e.ID, got[i].Row, e.Row)
+		}
 	}
 }
 
