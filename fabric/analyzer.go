@@ -71,6 +71,7 @@ func (c *ControlConfig) validate() error {
 
 // openAnalyzer makes the analyzer, before anything is recorded in the ledger.
 func (c *Control) openAnalyzer(ctx context.Context) error {
+	c.ledger.LogTo(c.cfg.Logger)
 	if c.cfg.Analyzer.Off {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -51,7 +52,11 @@ func (l *Ledger) summarize(ctx context.Context, least uint64, before time.Time) 
 
 // summary adds the newer rows to the stored history, and reports whether that changed it.
 func (l *Ledger) summary(ctx context.Context, before time.Time) (all []recall.Entry, through uint64, changed bool, err error) {
-	if all, through, err = readHistory(ctx, l.r); err != nil {
+	all, through, err = readHistory(ctx, l.r)
+	damaged := errors.Is(err, errBlob)
+	if damaged {
+		l.log.Warn("the analyzer's stored history is damaged; rebuilding it from the ledger's events, without the runs and mutes that have expired there", "file", l.path)
+	} else if err != nil {
 		return nil, 0, false, l.classify(err)
 	}
 	stored := len(all)
@@ -60,25 +65,57 @@ func (l *Ledger) summary(ctx context.Context, before time.Time) (all []recall.En
 		return nil, 0, false, err
 	}
 	if changed = last > through; changed {
-		s := recall.New(l.limits, all)
-		for through < last {
-			page, err := l.Events(ctx, entropy.LedgerFilter{After: through, Limit: entropy.MaxIngest, Decoded: true})
-			if err != nil {
-				return nil, 0, false, err
-			}
-			for i := range page.Entries {
-				s.Add(&page.Entries[i])
-			}
-			if through = page.Next; len(page.Entries) == 0 {
-				through = last
-			}
+		if all, through, err = l.extend(ctx, all, through, last); err != nil {
+			return nil, 0, false, err
 		}
-		all = s.Entries()
 	}
 	all = slices.DeleteFunc(all, func(e recall.Entry) bool {
 		return e.ReceivedAt.Before(before) && e.Series != recall.Series{Kind: recall.Analyzer, Name: entropy.EntropyMuted}
 	})
-	return all, through, changed || len(all) != stored, nil
+	return all, through, changed || damaged || len(all) != stored, nil
+}
+
+// extend adds the rows after through to a history, at least up to last. It returns the last row
+// that it has read.
+func (l *Ledger) extend(ctx context.Context, all []recall.Entry, through, last uint64) ([]recall.Entry, uint64, error) {
+	ahead := map[uint64]bool{} // the mutes that dropHistory left
+	for i := range all {
+		if all[i].Row > through {
+			ahead[all[i].Row] = true
+		}
+	}
+	s := recall.New(l.limits, all)
+	for through < last {
+		page, err := l.Events(ctx, entropy.LedgerFilter{After: through, Limit: entropy.MaxIngest, Decoded: true})
+		if err != nil {
+			return nil, 0, err
+		}
+		for i := range page.Entries {
+			if !ahead[page.Entries[i].Row] {
+				s.Add(&page.Entries[i])
+			}
+		}
+		if through = page.Next; len(page.Entries) == 0 {
+			through = last
+		}
+	}
+	return s.Entries(), through, nil
+}
+
+// dropHistory removes the stored history, except its mutes, which cannot be learned again. The
+// next summary starts from the oldest row.
+func (l *Ledger) dropHistory(ctx context.Context) error {
+	l.summing.Lock()
+	defer l.summing.Unlock()
+	var through uint64
+	if err := l.r.QueryRowContext(ctx, "SELECT coalesce((SELECT through FROM history), 0)").Scan(&through); err != nil || through == 0 {
+		return l.classify(err)
+	}
+	mutes, _, _, err := l.summary(ctx, time.Unix(1<<40, 0))
+	if err != nil {
+		return err
+	}
+	return l.keepHistory(ctx, mutes, 0)
 }
 
 func (l *Ledger) keepHistory(ctx context.Context, all []recall.Entry, through uint64) error {
@@ -151,3 +188,6 @@ func readHistory(ctx context.Context, db *sql.DB) (all []recall.Entry, through u
 
 // LimitHistory replaces [recall.Default] as the history's limits. Call it before the first use.
 func (l *Ledger) LimitHistory(limits recall.Limits) { l.limits = limits }
+
+// LogTo sets where the ledger warns of damage that it repairs. Call it before the first use.
+func (l *Ledger) LogTo(log *slog.Logger) { l.log = log }

@@ -8,6 +8,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -83,6 +84,7 @@ type Ledger struct {
 
 	summing sync.Mutex // held while the history is computed
 	limits  recall.Limits
+	log     *slog.Logger
 
 	bell    sync.Mutex // of changed
 	changed chan struct{}
@@ -94,7 +96,7 @@ func Open(ctx context.Context, path string) (_ *Ledger, err error) {
 	if path, err = filepath.Abs(path); err != nil {
 		return nil, err
 	}
-	l := &Ledger{path: path, mostWaiting: mostWaiting, limits: recall.Default, changed: make(chan struct{})}
+	l := &Ledger{path: path, mostWaiting: mostWaiting, limits: recall.Default, log: slog.New(slog.DiscardHandler), changed: make(chan struct{})}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600) // what is in it is the owner's
 	if err != nil {
 		return nil, l.classify(fmt.Errorf("open the ledger %s: %w", path, err))

@@ -1,0 +1,86 @@
+package sqlite_test
+
+import (
+	"database/sql"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+)
+
+// recordRuns records an event of each ID. Those that start with "mute" are mutes.
+func recordRuns(t *testing.T, l *sqlite.Ledger, received time.Time, ids ...string) {
+	t.Helper()
+	for _, id := range ids {
+		o := observation(id, "job:a", "ran", received)
+		if strings.HasPrefix(id, "mute") {
+			o = observation(id, "system:analyzer", entropy.EntropyMuted, received)
+			o.Origin = "analyzer"
+		}
+		if _, _, err := l.Record(ctx, received, []entropy.Observation{o}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func wantHistory(t *testing.T, l *sqlite.Ledger, want ...string) {
+	t.Helper()
+	all, err := l.History(ctx)
+	var got []string
+	for _, e := range all {
+		got = append(got, e.ID)
+	}
+	if err != nil || !slices.Equal(got, want) {
+		t.Fatalf("history %v, want %v: %v", got, want, err)
+	}
+}
+
+// A damaged history is rebuilt with one warning, and does not condemn the ledger.
+func TestDamagedHistoryIsRebuilt(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "ledger.db")
+	l := open(t, path)
+	var log strings.Builder
+	l.LogTo(slog.New(slog.NewTextHandler(&log, nil)))
+	recordRuns(t, l, at, "a", "b")
+	wantHistory(t, l, "a", "b")
+	db, err := sql.Open("sqlite3", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if _, err := db.ExecContext(ctx, "UPDATE history SET entries = substr(entries, 1, 30)"); err != nil {
+		t.Fatal(err)
+	}
+	wantHistory(t, l, "a", "b")
+	wantHistory(t, l, "a", "b")
+	if _, err := os.Stat(path + sqlite.BadMark); err == nil || strings.Count(log.String(), "history is damaged") != 1 {
+		t.Errorf("marked as damaged: %t; log: %s", err == nil, &log)
+	}
+	if err := sqlite.Verify(ctx, path); err != nil {
+		t.Error(err)
+	}
+}
+
+// Without the analyzer only mutes outlast the events. Afterward the history has the events that
+// are left, each once.
+func TestNoHistory(t *testing.T) {
+	t.Parallel()
+	l := open(t, filepath.Join(t.TempDir(), "ledger.db"))
+	recordRuns(t, l, at, "mute1", "a")
+	wantHistory(t, l, "mute1", "a")
+	recordRuns(t, l, at, "mute2", "b")
+	recordRuns(t, l, at.Add(2*time.Hour), "mute3", "c")
+	for range 2 {
+		if _, _, err := l.Prune(ctx, sqlite.Retention{Events: at.Add(time.Hour), NoHistory: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantHistory(t, l, "mute1", "mute2", "mute3", "c")
+}
