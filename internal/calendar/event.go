@@ -48,11 +48,11 @@ func (p *parser) event(e component) error {
 	for _, w := range excluded {
 		except = append(except, stamp(w.From))
 	}
-	m := entropy.EntropyMute{Reason: shorten(strings.Join(strings.Fields(e.value("SUMMARY")), " ")), Event: uid(e)}
+	m := entropy.EntropyMute{Reason: shorten(strings.Join(strings.Fields(e.value("SUMMARY")), " ")), Event: uid(e), Zone: start.Location().String()}
 	rules := slices.DeleteFunc(e["RRULE"], func(r *ics.BaseProperty) bool { return strings.TrimSpace(r.Value) == "" })
 	for _, rule := range rules {
 		r := m
-		r.From, r.Until, r.Repeat, r.Rule, r.Zone, r.Except = start, end, entropy.MuteRule, rule.Value, start.Location().String(), strings.Join(except, " ")
+		r.From, r.Until, r.Repeat, r.Rule, r.Except = start, end, entropy.MuteRule, rule.Value, strings.Join(except, " ")
 		if _, err := NewRecurrence(&r); err != nil {
 			return err
 		}

@@ -79,13 +79,18 @@ func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entro
 			all = append(all, m)
 		}
 	}
+	unchanged := !slices.ContainsFunc(all, func(m entropy.EntropyMute) bool { return !has(before, m.ID) })
 	for _, m := range before {
 		if m.Entity == like.Entity && m.Step == like.Step && !has(all, m.ID) && slices.ContainsFunc(c.UIDs, func(uid string) bool { return uid != "" && prefix+uid == m.Event }) {
 			if err := service.Unmute(ctx, m.ID); err != nil {
 				return err
 			}
+			unchanged = false
 			a.Notef("removed mute %s, whose event has changed", m.ID)
 		}
 	}
-	return cli.List(a, all, muteTable)
+	if unchanged {
+		a.Notef("%s: nothing changed; it has no new or changed events to mute", file)
+	}
+	return listMutes(a, all)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/calendar"
 )
 
 const muteLong = `Mute anomalies for a period, such as a maintenance window or a holiday. Anomalies found in
@@ -25,7 +26,7 @@ events that have changed.
 
 func surpriseMuteCommand(a *cli.App) *cobra.Command {
 	var m entropy.EntropyMute
-	var from, until, calendar, zone string
+	var from, until, file, zone string
 	var long time.Duration
 	c := &cobra.Command{Use: "mute [ENTITY [STEP]]", Short: "Mute anomalies for a period", Long: muteLong, Args: cli.Argument(0, 2, "an entity and a step")}
 	c.Flags().StringVar(&from, "from", "", "start `TIME`, RFC 3339 (default: now)")
@@ -33,7 +34,7 @@ func surpriseMuteCommand(a *cli.App) *cobra.Command {
 	cli.DurationVar(c.Flags(), &long, "for", 0, "length of the mute, instead of --until")
 	c.Flags().StringVar(&m.Repeat, "repeat", "", "repeat at this `INTERVAL`: weekly or yearly")
 	c.Flags().StringVar(&m.Reason, "reason", "", "record `TEXT` as the reason")
-	c.Flags().StringVar(&calendar, "calendar", "", "create a mute for each event in this iCalendar `FILE`")
+	c.Flags().StringVar(&file, "calendar", "", "create a mute for each event in this iCalendar `FILE`")
 	c.Flags().StringVar(&zone, "zone", "", "with --calendar, time `ZONE` of whole days (default: the analyzer's, else the calendar's, else UTC)")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if len(args) > 0 {
@@ -42,8 +43,8 @@ func surpriseMuteCommand(a *cli.App) *cobra.Command {
 		if len(args) > 1 {
 			m.Step = args[1]
 		}
-		if calendar != "" {
-			return muteCalendar(ctx, a, calendar, zone, m)
+		if file != "" {
+			return muteCalendar(ctx, a, file, zone, m)
 		}
 		var err error
 		if m.From, m.Until, err = muteSpan(from, until, long, a.Now()); err != nil {
@@ -56,7 +57,7 @@ func surpriseMuteCommand(a *cli.App) *cobra.Command {
 		if m, err = service.Mute(ctx, m); err != nil {
 			return err
 		}
-		return cli.List(a, []entropy.EntropyMute{m}, muteTable)
+		return listMutes(a, []entropy.EntropyMute{m})
 	})
 }
 
@@ -91,14 +92,23 @@ func muteService(a *cli.App) (entropy.MuteService, error) {
 	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane cannot mute anomalies")
 }
 
-func muteTable(all []entropy.EntropyMute) *cli.Table {
-	t := new(cli.Table)
-	t.Row("ID", "ENTITY", "STEP", "FROM", "UNTIL", "REPEAT", "REASON")
-	for i := range all {
-		m := &all[i]
-		t.Row(m.ID, cli.Dash(cli.Printable(m.Entity)), cli.Dash(cli.Printable(m.Step)), cli.Stamp(&m.From), cli.Stamp(&m.Until), cli.Dash(cli.Printable(cmp.Or(m.Rule, m.Repeat))), cli.Printable(m.Reason))
-	}
-	return t
+// listMutes prints mutes. NEXT is when one next begins, in its zone.
+func listMutes(a *cli.App, all []entropy.EntropyMute) error {
+	return cli.List(a, all, func(all []entropy.EntropyMute) *cli.Table {
+		t, now := new(cli.Table), a.Now()
+		t.Row("ID", "ENTITY", "STEP", "FROM", "UNTIL", "REPEAT", "ZONE", "NEXT", "REASON")
+		for i := range all {
+			m, next := &all[i], "-"
+			if at, ok := calendar.Next(m, now); ok && at.After(now) {
+				next = at.Format(time.RFC3339)
+			} else if ok {
+				next = "now"
+			}
+			t.Row(m.ID, cli.Dash(cli.Printable(m.Entity)), cli.Dash(cli.Printable(m.Step)), cli.Stamp(&m.From), cli.Stamp(&m.Until),
+				cli.Dash(cli.Printable(cmp.Or(m.Rule, m.Repeat))), cli.Dash(cli.Printable(m.Zone)), next, cli.Printable(m.Reason))
+		}
+		return t
+	})
 }
 
 func surpriseMutesCommand(a *cli.App) *cobra.Command {
@@ -112,7 +122,7 @@ func surpriseMutesCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return cli.List(a, all, muteTable)
+		return listMutes(a, all)
 	})
 }
 
