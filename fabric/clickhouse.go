@@ -110,7 +110,7 @@ func (c *Control) pruneOnce(ctx context.Context, now time.Time) {
 	if !c.mayRemove("events of the ledger") {
 		return
 	}
-	r := ledgerdb.Retention{NoHistory: c.cfg.Analyzer.Off}
+	var r ledgerdb.Retention
 	before := func(keep, usual time.Duration) time.Time {
 		switch {
 		case keep < 0:

@@ -78,12 +78,6 @@ func (l *Ledger) summary(ctx context.Context, before time.Time) (all []recall.En
 // extend adds the rows after through to a history, at least up to last. It returns the last row
 // that it has read.
 func (l *Ledger) extend(ctx context.Context, all []recall.Entry, through, last uint64) ([]recall.Entry, uint64, error) {
-	ahead := map[uint64]bool{} // the mutes that dropHistory left
-	for i := range all {
-		if all[i].Row > through {
-			ahead[all[i].Row] = true
-		}
-	}
 	s := recall.New(l.limits, all)
 	for through < last {
 		page, err := l.Events(ctx, entropy.LedgerFilter{After: through, Limit: entropy.MaxIngest, Decoded: true})
@@ -91,31 +85,13 @@ func (l *Ledger) extend(ctx context.Context, all []recall.Entry, through, last u
 			return nil, 0, err
 		}
 		for i := range page.Entries {
-			if !ahead[page.Entries[i].Row] {
-				s.Add(&page.Entries[i])
-			}
+			s.Add(&page.Entries[i])
 		}
 		if through = page.Next; len(page.Entries) == 0 {
 			through = last
 		}
 	}
 	return s.Entries(), through, nil
-}
-
-// dropHistory removes the stored history, except its mutes, which cannot be learned again. The
-// next summary starts from the oldest row.
-func (l *Ledger) dropHistory(ctx context.Context) error {
-	l.summing.Lock()
-	defer l.summing.Unlock()
-	var through uint64
-	if err := l.r.QueryRowContext(ctx, "SELECT coalesce((SELECT through FROM history), 0)").Scan(&through); err != nil || through == 0 {
-		return l.classify(err)
-	}
-	mutes, _, _, err := l.summary(ctx, time.Unix(1<<40, 0))
-	if err != nil {
-		return err
-	}
-	return l.keepHistory(ctx, mutes, 0)
 }
 
 func (l *Ledger) keepHistory(ctx context.Context, all []recall.Entry, through uint64) error {

@@ -14,15 +14,11 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
-// recordRuns records an event of each ID. Those that start with "mute" are mutes.
+// recordRuns records an event of each ID.
 func recordRuns(t *testing.T, l *sqlite.Ledger, received time.Time, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
 		o := observation(id, "job:a", "ran", received)
-		if strings.HasPrefix(id, "mute") {
-			o = observation(id, "system:analyzer", entropy.EntropyMuted, received)
-			o.Origin = "analyzer"
-		}
 		if _, _, err := l.Record(ctx, received, []entropy.Observation{o}, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -66,21 +62,4 @@ func TestDamagedHistoryIsRebuilt(t *testing.T) {
 	if err := sqlite.Verify(ctx, path); err != nil {
 		t.Error(err)
 	}
-}
-
-// Without the analyzer only mutes outlast the events. Afterward the history has the events that
-// are left, each once.
-func TestNoHistory(t *testing.T) {
-	t.Parallel()
-	l := open(t, filepath.Join(t.TempDir(), "ledger.db"))
-	recordRuns(t, l, at, "mute1", "a")
-	wantHistory(t, l, "mute1", "a")
-	recordRuns(t, l, at, "mute2", "b")
-	recordRuns(t, l, at.Add(2*time.Hour), "mute3", "c")
-	for range 2 {
-		if _, _, err := l.Prune(ctx, sqlite.Retention{Events: at.Add(time.Hour), NoHistory: true}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	wantHistory(t, l, "mute1", "mute2", "mute3", "c")
 }

@@ -22,8 +22,6 @@ type Retention struct {
 	// Mirrors are the copies that are kept up. What one of these, or a follower with a
 	// cursor, has not got stays, however old.
 	Mirrors []string
-	// NoHistory keeps nothing of the analyzer's history but its mutes.
-	NoHistory bool
 }
 
 // pruneStep bounds what is removed in one transaction: others want to write.
@@ -35,12 +33,8 @@ const pruneStep = 500
 //
 // The newest row always stays: the next one has to be numbered after it.
 func (l *Ledger) Prune(ctx context.Context, r Retention) (removed int, holder string, err error) {
-	history := l.dropHistory
-	if !r.NoHistory {
-		history = func(ctx context.Context) error { return l.summarize(ctx, 0, r.Counts) }
-	}
 	// On a full disk these three may fail. Old events go nevertheless, and make room.
-	unsettled := cmp.Or(l.indexAll(ctx), l.quietly(ctx, func(tx *sql.Tx) error { return foldTallies(ctx, tx) }), history(ctx))
+	unsettled := cmp.Or(l.indexAll(ctx), l.quietly(ctx, func(tx *sql.Tx) error { return foldTallies(ctx, tx) }), l.summarize(ctx, 0, r.Counts))
 	for !r.Events.IsZero() {
 		var n int
 		if n, holder, err = l.pruneEvents(ctx, r); err != nil || n == 0 {
