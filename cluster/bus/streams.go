@@ -178,6 +178,9 @@ func (b *Bus) ensureStream(ctx context.Context, s stream) (made bool, err error)
 	if b.cfg.Replicas == 0 || old.PersistMode == jetstream.AsyncPersistMode { // that cannot have several
 		want.Replicas = old.Replicas // an operator's choice, once it is there
 	}
+	if b.embedded == nil && b.cfg.Replicas > want.Replicas {
+		b.cfg.Logger.Warn("NATS cannot add replicas to this stream; delete it and restart the control plane to get them", "stream", s.name, "replicas", want.Replicas)
+	}
 	want.PersistMode = old.PersistMode // cannot be changed
 	want.AllowAtomicPublish = old.AllowAtomicPublish || want.AllowAtomicPublish && old.PersistMode == want.PersistMode
 	if _, err = b.js.UpdateStream(ctx, want); err != nil && ctx.Err() == nil && b.nc.IsConnected() {
