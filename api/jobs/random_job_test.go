@@ -133,6 +133,9 @@ func (r *randomJob) command() jobs.JobCommand {
 		}
 		return late
 	}
+	if r.job.State.Terminal() && r.pick(20) == 0 {
+		return jobs.DeleteFiles{Principal: "admin:t"}
+	}
 	switch r.pick(21) {
 	case 0:
 		return jobs.Submit{Spec: r.spec, SpecHash: oneOf(r, r.hash, r.hash, "other"), Number: 7, Principal: "admin:t", Operation: oneOf(r, "", "op"), Blocked: len(r.spec.After) > 0}
@@ -294,7 +297,7 @@ func (r *randomJob) checkEvents(t fataler, cmd jobs.JobCommand, d jobs.Decision)
 	t.Helper()
 	j := r.job.Clone()
 	for _, e := range d.Events {
-		if j.State.Terminal() && e.Type != jobs.JobEvidence {
+		if j.State.Terminal() && e.Type != jobs.JobEvidence && e.Type != jobs.JobFilesDeleted {
 			t.Fatalf("%#v: %s after the job has %s", cmd, e.Type, j.State)
 		}
 		attempt, live := j.Attempt, j.Lease
