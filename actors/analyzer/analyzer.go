@@ -133,6 +133,10 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	if o.At.After(a.newest) {
 		a.newest = o.At
 	}
+	if o.Hold {
+		a.hold(o.Case, o.At)
+		return r
+	}
 	class, _ := entropy.SplitEntity(o.Entity)
 	own := a.at(seriesID{entity: o.Entity, step: o.Step})
 	if own.above != nil && own.above.place != nil {

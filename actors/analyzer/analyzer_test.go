@@ -215,7 +215,7 @@ func TestVanishedAndUnseen(t *testing.T) {
 		t.Fatalf("missing: %+v", found)
 	}
 	at = at.Add(time.Hour)
-	certain := a.Advance(at)
+	certain := slices.DeleteFunc(a.Advance(at), func(d Deviation) bool { return d.Step == "pick" }) // no case has begun either
 	if len(certain) != 1 || certain[0].Channel != Missing || !certain[0].Bounded {
 		t.Errorf("an hour later it is not certain: %+v", certain)
 	}

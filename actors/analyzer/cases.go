@@ -25,6 +25,8 @@ type openCase struct {
 	place      int               // among the cases that its kind's order is compared over, from 1
 	counted    bool              // among the cases of its kind
 	settled    bool              // it seems to have ended; when it goes on after all, that is taken back
+	open       bool              // its source will say when it ends, and has not
+	closed     bool              // its source has said that it ended
 	odd        bool              // it was reported as rare
 	lacking    *Ended            // it was reported for what it had not by its end
 	retracted  int               // how many such reports were taken back
@@ -72,6 +74,8 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 	if c.settled {
 		a.resume(k, c, o.At)
 	}
+	a.starts(o, c, own)
+	c.open = o.Open && !o.Last
 	c.mixed = c.mixed || class != c.class
 	if k != nil {
 		r.Order = a.order(k, c, o, own, all)
@@ -87,7 +91,7 @@ func (a *Analyzer) follow(o *Observation, class string, own, all *series, r *Rea
 		}
 		a.arrived(c, o.Step, o.At, gap)
 	}
-	c.at, c.last = o.At, own
+	c.at, c.last, c.closed = o.At, own, o.Last
 	if o.Last {
 		a.closeCase(c, o.At)
 		return

@@ -69,8 +69,13 @@ func dueWords(w *wait, zone *time.Location) string {
 	if d.Pooled {
 		days = "the days it runs on"
 	}
-	return fmt.Sprintf("%s was due about %s, on %s (80 %% of %d came from %s to %s), and has not come by %s", w.series.step,
-		d.At.In(zone).Format("15:04 on Mon 2 Jan"), days, d.N, d.From.In(zone).Format("15:04"), d.To.In(zone).Format("15:04"), w.due.In(zone).Format("15:04 on Mon 2 Jan"))
+	from, to := d.From.In(zone).Format("15:04"), d.To.In(zone).Format("15:04")
+	usual := "from " + from + " to " + to
+	if from == to {
+		usual = "in that minute"
+	}
+	return fmt.Sprintf("%s was due about %s, on %s (80 %% of %d earlier runs came %s), and has not come by %s", w.series.step,
+		d.At.In(zone).Format("15:04 on Mon 2 Jan"), days, d.N, usual, w.due.In(zone).Format("15:04 on Mon 2 Jan"))
 }
 
 // Due returns, of the entity's series that have learned due times, the last one that

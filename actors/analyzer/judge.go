@@ -182,7 +182,9 @@ func (a *Analyzer) judged(k *kind, c *openCase, x *sequence.CaseSurprise, at tim
 	}
 	transition := fmt.Sprintf("%s came after %s", x.To, x.From)
 	if x.To == k.model.Name(sequence.End) {
-		transition = "it ended after " + x.From
+		if transition = "it ended after " + x.From; !c.closed {
+			transition = "nothing has come after " + x.From + ", so it hangs or stopped early"
+		}
 	}
 	if c.expected != nil && c.expected.Step != "" {
 		transition += fmt.Sprintf("; %s was expected, as in %.0f %% of the cases", c.expected.Step, 100*c.expected.P)

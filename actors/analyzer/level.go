@@ -1,7 +1,6 @@
 package analyzer
 
 import (
-	"fmt"
 	"time"
 )
 
@@ -10,8 +9,9 @@ type gauge struct {
 	episode
 	records
 
-	worst float64 // the widening of the range that raised the last alarm
-	above bool    // its side
+	worst   float64 // the widening of the range that raised the last alarm
+	above   bool    // its side
+	outlier reading // the newest number outside the range
 }
 
 // levels has three views of a series of numbers. While one has an open episode, the others
@@ -92,6 +92,9 @@ func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x, base float64
 		return false
 	}
 	above := x > e.high
+	if widening > 1 {
+		g.outlier = reading{o.At, x, base}
+	}
 	if g.isOpen() {
 		a.followLevel(w, g, o.At, x)
 		if !g.isOpen() || p > limit || above == g.above && widening < escalation*g.worst {
@@ -102,14 +105,7 @@ func (a *Analyzer) measure(o *Observation, w *watched, g *gauge, x, base float64
 	if g.worst, g.above = widening, above; above {
 		d.Direction = "above"
 	}
-	now, before := fmt.Sprintf("%.4g", base+x), fmt.Sprintf("the %.0f numbers before", e.n)
-	switch g {
-	case &w.mean:
-		now, before = now+" on average", "the averages before"
-	case &w.daily:
-		now, before = now+" on average", "at this time of day it"
-	}
-	d.Why = []string{fmt.Sprintf("%s its usual range since %s, now %s; %s lay between %.4g and %.4g", d.Direction, a.stamp(g.since), now, before, base+e.low, base+e.high)}
+	d.Why = []string{a.levelWords(w, g, g.since)}
 	a.raise(&g.episode, d)
 	g.filling, g.waiting, g.held = extent{}, extent{}, g.held.join(single(o.At, x))
 	return true

@@ -3,6 +3,7 @@ package analyzer
 import (
 	"cmp"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -22,6 +23,10 @@ type Observation struct {
 	// disagree, count as 0.
 	Latency time.Duration
 	Last    bool // the case has ended with this event
+	// Open says that the case ends only with an event that is Last: until then, silence is waiting.
+	Open bool
+	// Hold says that the event is no step: somebody has paused the case until its next step.
+	Hold bool
 	// Value is a number that the event states, when Valued. Where no latency is
 	// stated it is watched, value by value. What is not finite is no value.
 	Value  float64
@@ -52,7 +57,7 @@ func FromEvent(e *entropy.Event) (Observation, bool) {
 	o.Latency, o.Timed = skim.Latency(e)
 	var outcome string
 	o.Value, o.Valued, outcome = stated(e.Attrs)
-	o.Outcome = cmp.Or(o.Outcome, outcome, verdict(e.Tags["result"]))
+	o.Outcome = strings.ToLower(cmp.Or(o.Outcome, outcome, verdict(e.Tags["result"])))
 	return o, true
 }
 

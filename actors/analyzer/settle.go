@@ -24,6 +24,12 @@ func (a *Analyzer) settle(c *openCase, at time.Time) {
 	if k == nil {
 		return
 	}
+	if c.open { // it is only waiting, so there is nothing to judge yet
+		if !c.wait.sure {
+			a.never(c, 1)
+		}
+		return
+	}
 	if !c.wait.sure { // what was an alarm does not teach that cases end there
 		a.never(c, 1)
 		before := c.surprise
@@ -74,10 +80,12 @@ func (a *Analyzer) resume(k *kind, c *openCase, at time.Time) {
 	if k == nil || c.wait.sure {
 		return
 	}
+	if a.never(c, -1); c.open {
+		return
+	}
 	if c.fanned {
 		k.reopened++
 	}
-	a.never(c, -1)
 	k.end(c.set, -1)
 	k.model.Unlearn(c.context, sequence.End)
 	k.counts.End(c.symbols, -1)

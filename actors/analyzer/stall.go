@@ -16,7 +16,7 @@ type stalls struct {
 	streak
 
 	counted time.Time     // when the newest wait of the streak began
-	limit   time.Duration // the wait that raised the alarm of the open episode
+	limit   time.Duration // the longest usual wait, before the open episode
 	adopted time.Time     // when slow cases last became normal
 	overdue int           // waits in the streak, also those that did not count
 	unended float64       // gaps that had never ended, before the streak
@@ -84,7 +84,7 @@ func (a *Analyzer) stall(w *wait) {
 			return
 		}
 		if limit, yes := a.alarming(&t.tally, 3, w.due); yes {
-			s.missed, t.limit = true, w.due.Sub(w.since)
+			s.missed, t.limit = true, w.expect.P99
 			a.raiseStreak(&t.streak, Deviation{Entity: s.name(), Step: s.step, Channel: Stalled, At: w.due, Limit: limit, Cases: examples(w.of.id),
 				Why: []string{fmt.Sprintf("%d cases in a row since %s have waited over %s for %s; usually it takes %s",
 					t.overdue, a.stamp(t.since), detect.Words(w.due.Sub(w.since)), a.awaited(w), detect.Words(w.expect.P50))}})

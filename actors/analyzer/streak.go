@@ -77,6 +77,7 @@ type streak struct {
 	episode
 
 	alarmed int32 // the length at which it opened
+	broken  bool  // an event went well between those of the open episode
 }
 
 // alarming reports whether a streak of at least so many events is too long for chance, and
@@ -114,7 +115,7 @@ func (a *Analyzer) passed(t *streak, s *series, channel string, at time.Time) bo
 // failed counts an event that went wrong, and reports whether the streak may raise an alarm.
 func (t *streak) failed(at time.Time) bool {
 	t.fail(at)
-	t.clean = 0
+	t.broken, t.clean = t.isOpen() && (t.broken || t.clean > 0), 0
 	return !t.isOpen()
 }
 
@@ -143,17 +144,9 @@ func (a *Analyzer) failure(o *Observation, s *series, kind *outcomes) {
 	if !yes || a.echoes(o.Case, s, Outcome, &t.episode, o.At) {
 		return
 	}
-	what := fmt.Sprintf("%d runs in a row did not end well since %s", t.length, a.stamp(t.since))
-	if t.length == 1 {
-		what = "the run of " + a.stamp(t.since) + " did not end well"
-	}
-	usually := fmt.Sprintf("all %.0f before succeeded", t.n())
-	if t.bad() >= 0.5 {
-		usually = fmt.Sprintf("usually %.2g %% fail", 100*t.bad()/t.n())
-	}
 	test := x.test(x.now, kind)
 	a.raiseStreak(t, Deviation{Entity: s.name(), Step: s.step, Channel: Outcome, Direction: "worse", At: o.At, Limit: limit, Cases: examples(o.Case),
-		Entropy: test.entropy, Normal: test.normal, JSD: test.divergence, Why: []string{what + "; " + usually, "now: " + o.Outcome}})
+		Entropy: test.entropy, Normal: test.normal, JSD: test.divergence, Why: []string{a.failureWords(t), "now: " + o.Outcome}})
 }
 
 // fails reports whether an outcome is a failure. In a vocabulary without a known word for

@@ -59,6 +59,7 @@ type series struct {
 	stalls   *stalls   // nil: fewer than two cases went on from it
 	needs    *needs    // nil: it was in fewer than two cases
 	members  *streak   // of the cases with parallel steps that lacked it; nil: there were none
+	begun    uint8     // cases that it was the first step of, up to 2
 	inCase   bool      // it has been a step of a case
 
 	windows int // that have closed

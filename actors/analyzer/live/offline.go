@@ -50,6 +50,18 @@ func (o *Offline) Alarms(f entropy.DeviationFilter) []entropy.Deviation {
 	return o.watcher.engine.book.selected(f)
 }
 
+// present brings the sentences of open alarms up to date. The ledger keeps them as they were raised.
+func (e *engine) present(list []entropy.Deviation) []entropy.Deviation {
+	for i := range list {
+		if d := &list[i]; d.Open && len(d.Why) > 0 {
+			if now := e.analyzer.Present(d.EntityID, d.Step, d.Channel); now != "" {
+				d.Why = append([]string{now}, d.Why[1:]...)
+			}
+		}
+	}
+	return list
+}
+
 func (o *Offline) row(origin string, event json.RawMessage) {
 	e := o.watcher.engine
 	e.take(&entropy.LedgerEntry{Row: e.row + 1, ReceivedAt: o.now, Origin: origin, Event: event})

@@ -97,7 +97,7 @@ func (w *Watcher) Entropy(ctx context.Context, digest bool) (st entropy.EntropyS
 
 // Deviations implements [entropy.EntropyService].
 func (w *Watcher) Deviations(ctx context.Context, f entropy.DeviationFilter) (list []entropy.Deviation, err error) {
-	err = w.ask(ctx, func(e *engine) { list = e.book.list(f) })
+	err = w.ask(ctx, func(e *engine) { list = e.present(e.book.list(f)) })
 	return list, err
 }
 

@@ -137,13 +137,16 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 		j.attempt = new(attempt)
 	}
 	j.learn(&attrs, &m.last)
+	if e.Type == entropy.JobHeld && j.name != "" && !j.running {
+		return append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Hold: true, Alone: true})
+	}
 	if unordered[e.Type] {
 		return all
 	}
 	last := terminal[e.Type]
 	all = j.happened(all, e, &attrs, id)
 	if j.name != "" { // one that was forgotten, or began before the ledger: its name is not known any more
-		all = append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Last: last})
+		all = append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Last: last, Open: true})
 	}
 	if last {
 		m.jobs.remove(id)
@@ -284,7 +287,7 @@ func (m *Mapper) action(e *entropy.Event, id string) (all []analyzer.Observation
 	case entropy.ActionSucceededType, entropy.ActionFailedType, entropy.ActionRetryingType:
 		all = a.ended(e, &attrs, id)
 	}
-	all = append(all, analyzer.Observation{Entity: entropy.Entity(entropy.KindAction, attrs.Command), Step: tail(e.Type), Case: "action/" + id, Last: terminal[e.Type]})
+	all = append(all, analyzer.Observation{Entity: entropy.Entity(entropy.KindAction, attrs.Command), Step: tail(e.Type), Case: "action/" + id, Last: terminal[e.Type], Open: true})
 	if terminal[e.Type] {
 		m.actions.remove(id)
 	}
