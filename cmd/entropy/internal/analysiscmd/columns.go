@@ -142,7 +142,7 @@ func (l *looked) pick(use string, score func(f *field) []int) string {
 	if best == nil {
 		return ""
 	}
-	if best.Use = use; rival != nil && use != "entity" {
+	if best.Use = use; rival != nil && use != "entity" && use != "value" {
 		l.doubt("the %s could also be %s", use, rival.Name)
 	}
 	return best.Name
@@ -159,12 +159,14 @@ func (l *looked) used(use string) *field {
 // guess says what the fields mean, where the flags do not, and notes its doubts.
 func (l *looked) guess(c columns) columns {
 	for i := range l.Fields {
-		for use, name := range map[string]string{"time": c.time, "step": c.step, "case": c.of, "entity": c.entity} {
+		for use, name := range c.byUse() {
 			if f := &l.Fields[i]; f.Name == name || strings.Contains(name, "{"+f.Name+"}") {
 				f.Use = use
 			}
 		}
 	}
+	given := c
+	l.guessStated(&c.measures)
 	if c.entity == "" {
 		c.entity = l.pick("entity", entityScore)
 	}
@@ -177,6 +179,10 @@ func (l *looked) guess(c columns) columns {
 	if c.step == "" {
 		c.step = l.guessStep()
 	}
+	l.guessRest(&c, given)
+	if name := l.unreadable(c); name != "" {
+		l.doubt("%s does not hold numbers", name)
+	}
 	for use, name := range map[string]*string{"step": &c.step, "case": &c.of, "entity": &c.entity} {
 		if *name == noColumn && l.used(use) == nil {
 			*name = ""
@@ -186,6 +192,9 @@ func (l *looked) guess(c columns) columns {
 }
 
 func entityScore(f *field) []int {
+	if f.recurs() {
+		return []int{1}
+	}
 	if f.Values > 100 || f.isTime() || !f.repeats() || !entityNames.MatchString(f.Name) || strings.HasPrefix(f.Name, "case:") {
 		return nil
 	}
@@ -197,7 +206,7 @@ func (l *looked) guessCase() string {
 		standard, named, id := rank(f.Name, standardCases), caseNames.MatchString(f.Name), idNames.MatchString(f.Name)
 		switch {
 		case standard > 0:
-		case f.isTime() && (f.numbers < f.filled || timeNames.MatchString(f.Name) && !id), !f.repeats(), f.Values == 1 && f.filled >= 5:
+		case f.isTime() && (f.numbers < f.filled || timeNames.MatchString(f.Name) && !id), !f.repeats(), f.recurs(), f.Values == 1 && f.filled >= 5:
 			return nil
 		case !id && (stepNames.MatchString(f.Name) || rank(f.Name, standardSteps) > 0 || strings.HasPrefix(f.Name, "case:")):
 			return nil
@@ -288,5 +297,5 @@ func (c columns) String() string {
 		}
 		parts = append(parts, p[0]+" = "+p[1])
 	}
-	return strings.Join(parts, ", ")
+	return strings.Join(append(parts, c.words()...), ", ")
 }

@@ -42,7 +42,7 @@ type looked struct {
 // field is a column, or a field of an object.
 type field struct {
 	Name     string   `json:"name"`
-	Use      string   `json:"use,omitempty"` // time, step, case or entity
+	Use      string   `json:"use,omitempty"` // time, step, case, entity, outcome, duration or value
 	Values   int      `json:"values"`        // different ones
 	Examples []string `json:"examples"`
 
@@ -168,7 +168,7 @@ func (l *looked) has(c columns, suffix string) error {
 	for i := range l.Fields {
 		names = append(names, l.Fields[i].Name)
 	}
-	for flag, text := range map[string]string{"time": c.time, "step": c.step, "case": c.of, "entity": c.entity} {
+	for flag, text := range c.byUse() {
 		if text == "" || text == noColumn && flag != "time" || strings.Contains(text, "{") || slices.Contains(names, text) {
 			continue
 		}
@@ -255,6 +255,12 @@ func ruleText(c *ingest.Config) map[string]any {
 		}
 		if r.Tags != nil {
 			m["tags"] = r.Tags
+		}
+		if r.Attrs != nil {
+			m["attrs"] = r.Attrs
+		}
+		if r.Durations != nil {
+			m["durations"] = r.Durations
 		}
 		all = append(all, m)
 	}

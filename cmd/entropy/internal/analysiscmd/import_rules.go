@@ -42,7 +42,11 @@ func ReadImportRules(file string) (ingest.Config, error) {
 }
 
 // columns are what the flags say of the fields of a file.
-type columns struct{ time, step, of, entity string }
+type columns struct {
+	measures
+
+	time, step, of, entity string
+}
 
 // in refuses columns that a table does not have, by its first row.
 func (c columns) in(row []byte) error {
@@ -95,6 +99,7 @@ func (c columns) rule(file string) ingest.Rule {
 	if c.entity != "" && c.entity != noColumn {
 		r.Entity, r.Drop = kind(c.entity)+":{"+c.entity+"}", append(r.Drop, c.entity)
 	}
+	c.addTo(&r)
 	slices.Sort(r.Drop)
 	r.Drop = slices.Compact(r.Drop)
 	return r

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
@@ -109,7 +110,7 @@ func others(g *entropy.DeviationGroup) string {
 	case g.Cases > 1:
 		return fmt.Sprintf("; %d similar cases from %s to %s", g.Cases, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 	case g.Entities > 1:
-		return fmt.Sprintf("; %d similar entities from %s to %s", g.Entities, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
+		return fmt.Sprintf("; %d similar entities from %s to %s (--each names them)", g.Entities, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 	}
 	return fmt.Sprintf("; %d times from %s to %s", g.Count, g.First.UTC().Format("01-02 15:04"), g.Last.UTC().Format("01-02 15:04"))
 }
@@ -147,8 +148,10 @@ func drawDeviations(a *cli.App, all []entropy.DeviationGroup, width int) error {
 		for _, w := range d.Why[:min(1, len(d.Why))] {
 			lines = append(lines, "  "+cli.Printable(w))
 		}
-		if more := others(&all[i]); more != "" {
-			lines = append(lines, "  "+strings.TrimPrefix(more, "; "))
+		for _, more := range []string{adoption(d), others(&all[i])} {
+			if more != "" {
+				lines = append(lines, "  "+strings.TrimPrefix(more, "; "))
+			}
 		}
 		for _, l := range lines {
 			if err := a.Printf("%s\n", cli.Shorten(l, width)); err != nil {
@@ -170,7 +173,25 @@ func stateWords(d *entropy.Deviation) string {
 	if d.Open {
 		return "open"
 	}
+	if d.Ended == analyzer.EndedCame && d.Channel == analyzer.Missing && d.CaseID() == "" {
+		return "resumed" // what came may be the next run, and not the missing one
+	}
 	return cli.Dash(cli.Printable(d.Ended))
+}
+
+// adoptAfter is how long a change lasts before the analyzer adopts it.
+const adoptAfter = 21 * 24 * time.Hour
+
+// adoption says that a lasting change ended only because the analyzer got used to it.
+func adoption(d *entropy.Deviation) string {
+	if d.Open || d.Ended != analyzer.EndedAdopted || d.EndedAt == nil || d.CaseID() != "" || d.EndedAt.Sub(d.Window.From) < adoptAfter {
+		return ""
+	}
+	still := "still the case"
+	if d.Direction == "slower" || d.Channel == analyzer.Stalled {
+		still = "still slow"
+	}
+	return fmt.Sprintf("; %s on %s, when it was adopted as normal (automatic after 21 days)", still, d.EndedAt.UTC().Format("01-02"))
 }
 
 // pastTime reads a time in the past: RFC 3339, or how long ago.
@@ -221,7 +242,7 @@ func deviationTable(all []entropy.DeviationGroup) *cli.Table {
 		if len(d.Why) > 0 {
 			why = d.Why[0]
 		}
-		t.Row(cli.Decimal(d.Bits, 1), cli.Shorten(cli.Printable(d.EntityID), 40), cli.Shorten(cli.Printable(d.Step), 30), channelWords(d), d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), cli.Shorten(cli.Printable(why), 180)+others(&all[i]))
+		t.Row(cli.Decimal(d.Bits, 1), cli.Shorten(cli.Printable(d.EntityID), 40), cli.Shorten(cli.Printable(d.Step), 30), channelWords(d), d.At.UTC().Format("2006-01-02 15:04"), stateWords(d), cli.Shorten(cli.Printable(why), 180)+adoption(d)+others(&all[i]))
 	}
 	return t
 }

@@ -42,6 +42,9 @@ func (f *fileFlags) register(s *pflag.FlagSet, with string) {
 	s.StringVar(&f.how.columns.step, "step-column", "", with+"`FIELD` with the name of the step, or none (default: detected)")
 	s.StringVar(&f.how.columns.of, "case-column", "", with+"`FIELD` with the case ID, or none (default: detected)")
 	s.StringVar(&f.how.columns.entity, "entity-column", "", with+"`FIELD` with the entity, or none (default: detected)")
+	s.StringVar(&f.how.columns.outcome, "outcome-column", "", with+"`FIELD` that says whether a run succeeded, or none (default: detected)")
+	s.StringVar(&f.how.columns.duration, "duration-column", "", with+"`FIELD` with the duration in seconds (milliseconds if its name ends in _ms), or a second timestamp, or none (default: detected)")
+	s.StringVar(&f.how.columns.value, "value-column", "", with+"`FIELD` with a number to watch instead of the duration, or none (default: detected)")
 	s.StringToStringVar(&f.how.times, "times", nil, with+"how to parse timestamps, as `KEY=VALUE`: first=day, first=month, zone=Europe/Berlin, unit=ms, format=%d.%m.%Y")
 	s.StringVar(&f.how.separator, "separator", "", with+"`CHARACTER` between the cells of a table, or tab (default: detected)")
 	s.StringVar(&f.how.encoding, "encoding", "", with+"character `ENCODING`, such as windows-1252 (default: detected)")
@@ -83,7 +86,7 @@ func (f *fileFlags) noAllClear() error {
 		return nil
 	}
 	return entropy.Errorf(entropy.CodeInternal, "the result is inconclusive: nothing was found, but %s", cli.Printable(strings.Join(f.doubts, "; "))).
-		WithHint("name the columns with --time-column, --step-column and --case-column, describe the dates with --times, or correct the skipped records")
+		WithHint("name the columns with --time-column, --step-column, --case-column, --entity-column, --outcome-column, --duration-column or --value-column (all but the first accept none), describe the dates with --times, or correct the skipped records")
 }
 
 // analyze learns from the files that the flags name, all their events in order of time.
@@ -182,6 +185,9 @@ func (f *fileFlags) eachEvent(a *cli.App, file string, take func(*entropy.Observ
 // entropy import --look finds. It prints what it has guessed.
 func (f *fileFlags) rules(a *cli.App, file string) (*ingest.Normalizer, error) {
 	how := f.how
+	if isColumn(how.columns.duration) && isColumn(how.columns.value) {
+		return nil, cli.Usagef("--duration-column and --value-column cannot be analyzed together").WithHint("run the command once with each")
+	}
 	if _, err := (&importing{times: how.times}).normalizer(file); err != nil {
 		return nil, err
 	}
@@ -217,6 +223,9 @@ func (f *fileFlags) noteGuess(a *cli.App, l *looked) {
 		text += "; " + l.About
 	}
 	a.Notef("%s: %s", l.File, cli.Printable(text))
+	if names := l.unused(); len(names) > 0 {
+		a.Notef("%s: not analyzed: %s", l.File, cli.Printable(cli.Shorten(strings.Join(names, ", "), 400)))
+	}
 	for _, doubt := range l.Doubts {
 		a.Notef("%s: %s; check the columns", l.File, cli.Printable(doubt))
 	}

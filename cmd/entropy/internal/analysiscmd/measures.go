@@ -1,0 +1,261 @@
+package analysiscmd
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/entropy-fabric/entropy/cluster/ingest"
+	"github.com/entropy-fabric/entropy/internal/when"
+)
+
+// measures are the columns that say how a step went. Each is a name, noColumn or empty.
+type measures struct {
+	outcome, duration, value string
+	from, to                 string // the two times whose difference is the duration, if no column states it
+}
+
+// standardDurations are the attributes that the analyzer reads as a duration, best first.
+var standardDurations = []string{"latency_ms", "duration_ms", "latency_sec"}
+
+var (
+	outcomeNames  = regexp.MustCompile(`(?i)(^|[._ -])(outcome|result|conclusion|verdict|ergebnis)$`)
+	exitNames     = regexp.MustCompile(`(?i)(exit|return|error)[._ -]?(code|status)$|^(rc|exit)$`)
+	troubleNames  = regexp.MustCompile(`(?i)status|success|fail|error|(^|[._ -])(ok|state|passed)$`)
+	outcomeWords  = regexp.MustCompile(`(?i)^(ok|succe(ss|ssful|eded)|pass(ed)?|completed|done|fail(ed|ure)?|error|time(d)?[_ ]?out|cancell?ed|skipped|aborted|killed)$`)
+	durationNames = regexp.MustCompile(`(?i)duration|latency|elapsed|run[._ -]?time|dauer|(^|[._ (-])(took|s|secs?|seconds|ms|millis|milliseconds)\)?$`)
+	millisNames   = regexp.MustCompile(`(?i:(^|[._ (-])(ms|millis|milliseconds)\)?)$|[a-z]M(s|illis)$`)
+	otherUnits    = regexp.MustCompile(`(?i)(^|[._ (-])(ns|us|m|mins?|minutes|h|hours|d|days)\)?$|(^|[._ -])per[._ -]`)
+	jobNames      = regexp.MustCompile(`(?i)^(job|pipeline|workflow|dag|script|queue)([._ -]?name)?$`)
+)
+
+// recurs reports whether a field names jobs or the like, which come again and again, unlike
+// cases: each has many rows, or rows all over the file.
+func (f *field) recurs() bool {
+	if !jobNames.MatchString(f.Name) || !f.repeats() {
+		return false
+	}
+	first, spans := map[string]int{}, 0
+	for row, v := range f.cells {
+		if last, ok := first[v]; ok && v != "" {
+			spans += row - last
+		}
+		first[v] = row
+	}
+	return f.filled >= 20*f.Values || f.filled >= 5*f.Values && 2*spans >= f.Values*len(f.cells)
+}
+
+// verdicts returns the share of a field's values that are words for success or failure.
+func (f *field) verdicts() float64 {
+	n := 0
+	for word, count := range f.seen {
+		n += count * one(outcomeWords.MatchString(word))
+	}
+	return float64(n) / float64(max(1, f.filled))
+}
+
+func (f *field) isNumber() bool { return f.filled > 0 && 10*f.numbers >= 9*f.filled }
+
+// isMeasurement reports whether a field holds numbers that are no IDs, times or row numbers.
+func (f *field) isMeasurement() bool {
+	if !f.isNumber() || f.Values < 2 || idNames.MatchString(f.Name) || f.isTime() && timeNames.MatchString(f.Name) {
+		return false
+	}
+	counts, before := 0, 0
+	for _, s := range f.cells {
+		n, err := strconv.Atoi(s)
+		counts, before = counts+one(err == nil && n == before+1), n
+	}
+	return measure.MatchString(f.Name) || counts < f.filled-1
+}
+
+func outcomeScore(f *field) []int {
+	switch {
+	case f.Name == "outcome":
+		return []int{3, 0}
+	case f.verdicts() >= 0.9 && (outcomeNames.MatchString(f.Name) || troubleNames.MatchString(f.Name)):
+		return []int{2, 0}
+	case exitNames.MatchString(f.Name) && f.isNumber(), outcomeNames.MatchString(f.Name) && f.Values <= 8 && f.numbers == 0:
+		return []int{1, 0}
+	}
+	return nil
+}
+
+func durationScore(f *field) []int {
+	if i := slices.Index(standardDurations, f.Name); i >= 0 && f.isNumber() {
+		return []int{len(standardDurations) - i, 0}
+	}
+	if !f.isNumber() || f.isTime() || !durationNames.MatchString(f.Name) || otherUnits.MatchString(f.Name) {
+		return nil
+	}
+	return []int{0, 0}
+}
+
+// guessStated picks the columns whose names say that they are an outcome or a duration.
+func (l *looked) guessStated(m *measures) {
+	if m.outcome == "" {
+		m.outcome = l.pick("outcome", outcomeScore)
+	}
+	if m.duration == "" && !isColumn(m.value) {
+		m.duration = l.pick("duration", durationScore)
+	}
+}
+
+// isColumn reports whether a flag or a guess names a column.
+func isColumn(column string) bool { return column != "" && column != noColumn }
+
+// guessRest looks for a duration or a value among the remaining columns, and doubts the result
+// if one is left that may show a fault. A flag in given settles its kind of column.
+func (l *looked) guessRest(c *columns, given columns) {
+	cases := l.used("case")
+	changes := func(f *field) bool { return f.Use == "" && f.filled > 0 && f.Values > 1 && f.varies(cases) == 1 }
+	for i := range l.Fields {
+		f := &l.Fields[i]
+		if f.isTime() && (f.Name == given.duration || c.duration == "" && !isColumn(c.value) && changes(f)) {
+			l.span(c, f, given)
+		}
+	}
+	if c.value == "" && !isColumn(c.duration) {
+		c.value = l.pick("value", func(f *field) []int {
+			if (f.Name != "value" || !f.isNumber()) && (!changes(f) || !f.isMeasurement() || troubleNames.MatchString(f.Name)) {
+				return nil
+			}
+			return []int{one(f.Name == "value"), one(measure.MatchString(f.Name)), f.Values}
+		})
+	}
+	for i := range l.Fields {
+		switch f := &l.Fields[i]; {
+		case !changes(f):
+		case f.isTime() && (f.numbers < f.filled || timeNames.MatchString(f.Name)):
+			if given.duration == "" && (!isColumn(c.duration) || c.from != "") {
+				l.doubt("%s looks like a second time, and was not analyzed", f.Name)
+			}
+		case f.verdicts() >= 0.5 || outcomeNames.MatchString(f.Name) || troubleNames.MatchString(f.Name):
+			if given.outcome == "" && c.outcome == "" {
+				l.doubt("%s looks like an outcome, and was not analyzed", f.Name)
+			}
+		case given.value == "" && f.isMeasurement():
+			l.doubt("%s looks like a measurement, and was not analyzed", f.Name)
+		case given.duration == "" && !isColumn(c.duration) && durationNames.MatchString(f.Name):
+			l.doubt("%s looks like a duration, but is not a number", f.Name)
+		}
+	}
+}
+
+// span takes the distance between the time and a second time as the duration, if one of the two
+// is nearly always the earlier. That one becomes the time, unless a flag has named it.
+func (l *looked) span(c *columns, second *field, given columns) {
+	first := l.used("time")
+	if first == nil || first.Name != c.time {
+		return
+	}
+	style := new(when.Style)
+	before, after := 0, 0
+	for row := range min(len(first.cells), len(second.cells)) {
+		x, errX := style.Parse(first.cells[row])
+		y, errY := style.Parse(second.cells[row])
+		if errX == nil && errY == nil {
+			before, after = before+one(y.Before(x)), after+one(y.After(x))
+		}
+	}
+	if given.duration == "" && 20*min(before, after) >= max(before, after) {
+		return
+	}
+	l.Doubts = slices.DeleteFunc(l.Doubts, func(d string) bool { return d == "the time could also be "+second.Name })
+	second.Use, c.duration, c.from, c.to = "duration", second.Name, first.Name, second.Name
+	if before <= after {
+		return
+	}
+	c.from, c.to = c.to, c.from
+	if given.time == "" && given.duration == "" && second.filled >= first.filled {
+		first.Use, second.Use, c.time, c.duration = "duration", "time", second.Name, first.Name
+	}
+}
+
+// unused names the columns that are not analyzed.
+func (l *looked) unused() (names []string) {
+	for i := range l.Fields {
+		if f := &l.Fields[i]; f.Use == "" && f.filled > 0 {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
+// durationAttr returns the attribute that the duration becomes, and its unit.
+func (m measures) durationAttr() (attr, unit string) {
+	switch {
+	case m.duration == "latency_ms":
+		return m.duration, "milliseconds"
+	case m.from != "" || millisNames.MatchString(m.duration):
+		return "duration_ms", "milliseconds"
+	}
+	return "latency_sec", "seconds"
+}
+
+// addTo makes a rule write the measures where the analyzer reads them, and drop the columns
+// that the analyzer would read in their place.
+func (m measures) addTo(r *ingest.Rule) {
+	attrs := map[string]string{}
+	if isColumn(m.outcome) {
+		if r.Tags == nil {
+			r.Tags = map[string]string{}
+		}
+		r.Tags["outcome"] = "{" + m.outcome + "|''}"
+	}
+	attr := ""
+	if isColumn(m.duration) {
+		attr, _ = m.durationAttr()
+		if m.from != "" {
+			r.Durations = map[string]ingest.Span{attr: {From: m.from, To: m.to}}
+		} else if attr != m.duration {
+			attrs[attr] = m.duration
+		}
+	}
+	if isColumn(m.value) && m.value != "value" {
+		attrs["value"] = m.value
+	}
+	if len(attrs) > 0 {
+		r.Attrs = attrs
+	}
+	for name, column := range map[string]string{"outcome": m.outcome, "value": m.value} {
+		if column == noColumn {
+			r.Drop = append(r.Drop, name)
+		}
+	}
+	if m.duration != attr || isColumn(m.value) {
+		r.Drop = append(r.Drop, slices.DeleteFunc(slices.Clone(standardDurations), func(name string) bool { return name == attr })...)
+	}
+}
+
+// words lists the measures that there are.
+func (m measures) words() (parts []string) {
+	if isColumn(m.outcome) {
+		parts = append(parts, "outcome = "+m.outcome)
+	}
+	if _, unit := m.durationAttr(); m.from != "" {
+		parts = append(parts, "duration = from "+m.from+" to "+m.to)
+	} else if isColumn(m.duration) {
+		parts = append(parts, "duration = "+m.duration+" (in "+unit+")")
+	}
+	if isColumn(m.value) {
+		parts = append(parts, "value = "+m.value)
+	}
+	return parts
+}
+
+// byUse returns the columns by the names of their flags.
+func (c columns) byUse() map[string]string {
+	return map[string]string{"time": c.time, "step": c.step, "case": c.of, "entity": c.entity, "outcome": c.outcome, "duration": c.duration, "value": c.value}
+}
+
+// unreadable returns the name of a duration or value column that holds no numbers, or "".
+func (l *looked) unreadable(c columns) string {
+	for i := range l.Fields {
+		f := &l.Fields[i]
+		if !f.isNumber() && (f.Use == "value" || f.Use == "duration" && c.from == "") {
+			return f.Name
+		}
+	}
+	return ""
+}

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// runTable returns 70 nightly runs of three jobs. From the 41st on, those of the first two have
+// the cells bad, and all others good. In these, N is a small number, and END and LATE are times.
+func runTable(header, good, bad string) string {
+	text := header + "\n"
+	for i := range 210 {
+		at, cells := time.Date(2025, 3, 1+i/3, 2+i%3, 0, 0, 0, time.UTC), good
+		if i >= 120 && i%3 < 2 {
+			cells = bad
+		}
+		took := time.Duration(20+i%5) * time.Minute
+		text += []string{"backup", "report", "sync"}[i%3] + "," + at.Format(time.DateTime) + "," +
+			strings.NewReplacer("N", fmt.Sprint(i%5), "END", at.Add(took).Format(time.DateTime), "LATE", at.Add(5*took).Format(time.DateTime)).Replace(cells) + "\n"
+	}
+	return text
+}
+
+// Outcomes, durations and values are found whatever their columns are called, and one that is left
+// out gives no all-clear.
+func TestMeasureGuesses(t *testing.T) {
+	for _, tt := range []struct {
+		header, good, bad, flags, want string
+		ok                             bool
+	}{
+		{"result", "OK", "FAILED", "", `case = none, entity = job, outcome = result.* 30 runs in a row.*2 similar entities.*--each names them`, true},
+		{"exit_code", "0", "1", "", `outcome = exit_code.*did not end well`, true},
+		{"duration_s", "10N", "50N", "", `duration = duration_s \(in seconds\).*slower.*still slow on .*adopted as normal \(automatic`, true},
+		{"finished_at,status", "END,success", "LATE,success", "", `time = started_at, step = none.*outcome = status, duration = from started_at to finished_at.*slower`, true},
+		{"finished_at,status", "END,success", "END,failed", "--time-column finished_at", `did not end well`, true},
+		{"depth", "1N", "90N", "", `value = depth.*above its usual range`, true},
+		{"seconds,rows", "10N,1N", "10N,90N", "", `not analyzed: rows.*inconclusive.*rows looks like a measurement`, false},
+		{"seconds,rows", "10N,1N", "10N,90N", "--value-column rows", `not analyzed: seconds.*above its usual range`, true},
+		{"seconds,rows", "10N,1N", "10N,90N", "--value-column none", `no anomalies`, true},
+		{"success", "true", "false", "", `inconclusive.*success looks like an outcome`, false},
+		{"success", "true", "false", "--outcome-column success", `did not end well`, true},
+		{"outcome", "ok", "failed", "--outcome-column none", `not analyzed: outcome.*no anomalies`, true},
+		{"depth", "1N", "1N", "--value-column deep", `unknown field "deep"`, false},
+	} {
+		b := newBench(t)
+		b.app.Now = func() time.Time { return time.Date(2025, 6, 1, 0, 0, 0, 0, time.UTC) }
+		file := writeFile(t, "runs.csv", runTable("job,started_at,"+tt.header, tt.good, tt.bad))
+		code := b.run(append([]string{"surprise", "--events", file}, strings.Fields(tt.flags)...)...)
+		if out := b.stderr.String() + b.stdout.String(); (code == exitOK) != tt.ok || !regexp.MustCompile("(?s)"+tt.want).MatchString(out) {
+			t.Errorf("%s %s: exit %d, want %q:\n%s", tt.header, tt.flags, code, tt.want, out)
+		}
+	}
+}
+
+// A run that never happened has not come, although the next one did.
+func TestASkippedRunIsResumed(t *testing.T) {
+	b := newBench(t)
+	b.app.Now = func() time.Time { return time.Date(2025, 6, 1, 0, 0, 0, 0, time.UTC) }
+	text := strings.Replace(runTable("job,time,result", "OK", "OK"), "backup,2025-05-04 02:00:00,OK\n", "", 1)
+	b.run("surprise", "--events", writeFile(t, "runs.csv", text))
+	if out := b.stdout.String(); !regexp.MustCompile(`resumed .*earlier runs came in that minute`).MatchString(out) {
+		t.Errorf("%s%s", out, b.stderr.String())
+	}
+}
