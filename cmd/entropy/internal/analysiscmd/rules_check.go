@@ -25,7 +25,7 @@ const rulesCheckLong = `Validate a rules file and show what it would do. This ne
 no actions. Each action is assumed to succeed after one minute.
 
 By default the rules run against sample anomalies of every kind. With --against they run
-against your own file: a CSV table or an XES log, read as by entropy surprise --events, or
+against your own file: a CSV table or an XES log, whose columns are detected, or
 JSON event envelopes, one per line and sorted by time. The file can contain
 plain events, which the analyzer first searches for anomalies, or anomalies as printed by:
 
