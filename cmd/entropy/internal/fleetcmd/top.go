@@ -144,23 +144,30 @@ func readKeys(ctx context.Context, from *os.File, to chan<- string) {
 	}
 }
 
-// look asks for what the view shows.
+// topTimeout is how long top waits for the view, and then again for what needs attention.
+const topTimeout = 5 * time.Second
+
+// look asks for what the view shows. What needs attention comes last and has its own time
+// limit, because a slow answer to it does not mean that the connection is lost.
 func (t *top) look(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	err := t.ask(ctx)
-	if err != nil {
+	if err := t.ask(ctx); err != nil {
 		t.message = "not connected: " + entropy.AsError(err).Message
-	} else if strings.HasPrefix(t.message, "not connected") {
+		return
+	}
+	if strings.HasPrefix(t.message, "not connected") {
 		t.message = ""
 	}
+	ctx, cancel := context.WithTimeout(ctx, topTimeout)
+	defer cancel()
+	t.needs = attention(ctx, t.service, &t.status)
 }
 
 func (t *top) ask(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, topTimeout)
+	defer cancel()
 	if t.status, err = t.service.Status(ctx); err != nil {
 		return err
 	}
-	t.needs = attention(ctx, t.service, &t.status)
 	switch t.view {
 	case 'j', 'l':
 		page, err := t.service.Jobs(ctx, entropy.JobFilter{Search: t.find, Limit: 200})

@@ -1,0 +1,34 @@
+package fleetcmd
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// slowAttention answers at once, except about what needs attention.
+type slowAttention struct{ entropy.Service }
+
+func (slowAttention) Status(context.Context) (entropy.Status, error) { return entropy.Status{}, nil }
+
+func (slowAttention) Jobs(ctx context.Context, _ entropy.JobFilter) (entropy.JobPage, error) {
+	return entropy.JobPage{Jobs: []*entropy.Job{{ID: "a", State: entropy.Running}}}, ctx.Err()
+}
+
+func (slowAttention) Attention(ctx context.Context) (entropy.Attention, error) {
+	<-ctx.Done()
+	return entropy.Attention{}, ctx.Err()
+}
+
+// proves O-2: top shows the jobs even if the check for what needs attention times out
+func TestTopWithSlowAttention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := &top{service: slowAttention{}, view: 'j'}
+		v.look(t.Context())
+		if v.message != "" || len(v.jobs) != 1 || len(v.needs.Unchecked) != 1 {
+			t.Errorf("message %q, %d jobs, unchecked %q", v.message, len(v.jobs), v.needs.Unchecked)
+		}
+	})
+}
