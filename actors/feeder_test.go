@@ -132,3 +132,23 @@ func TestLargeArrayAndQuota(t *testing.T) {
 		l.wantPending(2000, 20_000)
 	})
 }
+
+// proves J-10: filters by the time of submission apply to unmade members too.
+func TestLargeArrayFiltered(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.large(50_000)
+		big := l.job("big")
+		for _, c := range []struct {
+			filter entropy.JobFilter
+			want   int64
+		}{
+			{entropy.JobFilter{Queue: entropy.DefaultQueue, Since: big.CreatedAt}, 50_000},
+			{entropy.JobFilter{Queue: entropy.DefaultQueue, Until: big.CreatedAt}, 0},
+		} {
+			r, err := l.sys.Bulk(l.t.Context(), entropy.BulkRequest{Verb: entropy.VerbCancel, Filter: c.filter, DryRun: true})
+			if err != nil || r.Matched != c.want {
+				t.Errorf("%+v matches %d, want %d: %v", c.filter, r.Matched, c.want, err)
+			}
+		}
+	})
+}

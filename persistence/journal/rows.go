@@ -61,8 +61,9 @@ func (r *Reader) Rows(ctx context.Context, q RowQuery) (rows []Row, err error) {
 			}
 		}
 		if collapse {
-			sql := "SELECT e.no, d.id FROM doc d JOIN entity e ON e.name = 'array:' || d.id WHERE d.kind = 'array' AND e.no > ? AND e.no < ? ORDER BY e.no" + order + " LIMIT ?"
-			if err := c.each(ctx, sql, []driver.Value{low, high, int64(limit)}, func(row []driver.Value) error {
+			s := arraysQuery(f)
+			sql := "SELECT e.no, d.id FROM " + s.from + " WHERE " + s.where + " AND e.no > ? AND e.no < ? ORDER BY e.no" + order + " LIMIT ?"
+			if err := c.each(ctx, sql, append(s.args, low, high, int64(limit)), func(row []driver.Value) error {
 				rows = append(rows, Row{No: num(row[0]), Array: entropy.JobID(str(row[1]))})
 				return nil
 			}); err != nil {
@@ -77,6 +78,34 @@ func (r *Reader) Rows(ctx context.Context, q RowQuery) (rows []Row, err error) {
 		return loadRows(ctx, c, f, rows, found)
 	})
 	return rows, err
+}
+
+// arraysQuery selects the arrays, called d, that have the filter's tenant and a member in one
+// of its states. It looks into indexes, and does not read the members one by one.
+func arraysQuery(f *entropy.JobFilter) query {
+	const (
+		members = " FROM job_link l WHERE l.kind = 'array' AND l.target = d.id AND l.ordinal > e.no"
+		first   = "(SELECT min(l.ordinal)" + members + ")"
+		member  = "x.ordinal BETWEEN " + first + " AND (SELECT max(l.ordinal)" + members + `)
+			AND EXISTS (SELECT 1 FROM job_link m WHERE m.kind = 'array' AND m.target = d.id AND m.ordinal = x.ordinal)`
+	)
+	q := query{from: "doc d JOIN entity e ON e.name = 'array:' || d.id", where: "d.kind = 'array'"}
+	if f.Tenant != "" {
+		q.where += " AND (SELECT tenant FROM job WHERE ordinal = " + first + ") = ?"
+		q.args = append(q.args, f.Tenant)
+	}
+	var states []string
+	for _, s := range uniqueStates(f.States) {
+		from := "job x INDEXED BY job_state WHERE x.state = ? AND x.state NOT IN ('assigned', 'running')"
+		if s == entropy.Assigned || s == entropy.Running {
+			from = "lease x CROSS JOIN job j ON j.ordinal = x.ordinal WHERE j.state = ?"
+		}
+		states, q.args = append(states, "EXISTS (SELECT 1 FROM "+from+" AND "+member+")"), append(q.args, string(s))
+	}
+	if len(states) > 0 {
+		q.where += " AND (" + strings.Join(states, " OR ") + ")"
+	}
+	return q
 }
 
 // rowQueries is listQueries with the words of a search.
@@ -106,10 +135,22 @@ func loadRows(ctx context.Context, c *conn, f *entropy.JobFilter, rows []Row, fo
 
 func loadMatching(ctx context.Context, c *conn, f *entropy.JobFilter, s stored) (*entropy.Job, error) {
 	j, err := s.load(ctx, c)
-	if err != nil || !f.Selects(j) {
+	if err != nil {
+		return nil, err
+	}
+	if ok, err := selects(ctx, c, *f, j); !ok {
 		return nil, err
 	}
 	return j.Summary(), nil
+}
+
+// selects is JobFilter.Selects, except that a search also finds a member by its array's number.
+func selects(ctx context.Context, c *conn, f entropy.JobFilter, j *entropy.Job) (bool, error) {
+	if ok := f.Selects(j); ok || j.Spec.Array == nil {
+		return ok, nil
+	}
+	_, err := arrayNumber(ctx, c, j.Spec.Array.Of, &f)
+	return err == nil && f.Selects(j), err
 }
 
 // memberTries bounds the members of an array that are loaded to find one that matches. Members
@@ -147,7 +188,7 @@ func arrayNumber(ctx context.Context, c *conn, id entropy.JobID, f *entropy.JobF
 		return 0, nil
 	}
 	record, err := c.text(ctx, "SELECT record FROM doc WHERE kind = 'array' AND id = ?", string(id))
-	if err != nil {
+	if err != nil || record == "" { // members can outlast their array
 		return 0, err
 	}
 	var a struct{ Number json.Number }
@@ -176,14 +217,61 @@ func (r *Reader) Failures(ctx context.Context, tenant string, since time.Time, e
 		return nil, err
 	}
 	const sql = `SELECT tenant, name, array, count(*), id, max(finished_ms) FROM (
-			SELECT j.tenant, j.name, j.id, j.finished_ms, CASE WHEN ` + isMember + ` THEN ` + arrayOf + ` ELSE '' END AS array FROM job j
-			WHERE j.state = 'failed' AND j.state NOT IN ('assigned', 'running') AND +j.finished_ms >= ?1 AND ?2 IN ('', j.tenant))
+			SELECT j.tenant, j.name, j.id, j.finished_ms, CASE WHEN ` + isMember + ` THEN ` + arrayOf + ` ELSE '' END AS array FROM job j INDEXED BY %s
+			WHERE j.state = 'failed' AND j.state NOT IN ('assigned', 'running') AND j.finished_ms >= ?1 AND ?2 IN ('', j.tenant))
 		WHERE id NOT IN (SELECT value FROM json_each(?3)) AND array NOT IN (SELECT value FROM json_each(?3))
 		GROUP BY tenant, array, CASE array WHEN '' THEN name END ORDER BY 6 DESC, id`
 	err = r.with(ctx, func(c *conn) error {
-		return c.each(ctx, sql, []driver.Value{since.UnixMilli(), tenant, string(ids)}, func(row []driver.Value) error {
+		index, err := failureIndex(ctx, c, since)
+		if err != nil {
+			return err
+		}
+		return c.each(ctx, fmt.Sprintf(sql, index), []driver.Value{since.UnixMilli(), tenant, string(ids)}, func(row []driver.Value) error {
 			all = append(all, Failures{Tenant: str(row[0]), Name: str(row[1]), Array: entropy.JobID(str(row[2])), Count: num(row[3]),
 				Newest: entropy.JobID(str(row[4])), At: time.UnixMilli(num(row[5])).UTC()})
+			return nil
+		})
+	})
+	return all, err
+}
+
+// failureIndex returns the index with fewer rows to read: that of all failed jobs, or that of
+// the jobs that ended at or after since. No index has both columns, and either can be huge,
+// so it counts only until one of them ends.
+func failureIndex(ctx context.Context, c *conn, since time.Time) (string, error) {
+	const sql = `SELECT (SELECT count(*) FROM (SELECT 1 FROM job WHERE state = 'failed' AND state NOT IN ('assigned', 'running') LIMIT ?2)),
+		(SELECT count(*) FROM (SELECT 1 FROM job WHERE finished_ms >= ?1 LIMIT ?2))`
+	for limit := int64(16); ; limit *= 4 {
+		row, err := c.one(ctx, sql, since.UnixMilli(), limit)
+		if err != nil {
+			return "", err
+		}
+		switch failed, ended := num(row[0]), num(row[1]); {
+		case failed < ended:
+			return "job_state", nil
+		case ended < limit:
+			return "job_finished", nil
+		}
+	}
+}
+
+// LikeJobs are queued jobs that the same workers can run.
+type LikeJobs struct {
+	Oldest entropy.JobID
+	Count  int64
+}
+
+// QueuedAlike returns a tenant's pending jobs that are not held, in at most limit groups, the
+// oldest first. A job that some worker may not run is a group of its own.
+func (r *Reader) QueuedAlike(ctx context.Context, tenant string, limit int) (all []LikeJobs, err error) {
+	const sql = `SELECT (SELECT id FROM job WHERE ordinal = oldest), n FROM (SELECT min(oldest) AS oldest, sum(n) AS n FROM (
+				SELECT min(ordinal) AS oldest, count(*) AS n, queue, handler, demand, excluded * ordinal AS alone FROM job INDEXED BY job_state
+				WHERE state = 'pending' AND state NOT IN ('assigned', 'running') AND held = 0 AND tenant = ? GROUP BY queue, handler, demand, alone)
+			GROUP BY queue, handler, alone, json_remove(iif(demand = '', '{}', demand), '$.priority', '$.concurrency_key', '$.array'))
+		ORDER BY oldest LIMIT ?`
+	err = r.with(ctx, func(c *conn) error {
+		return c.each(ctx, sql, []driver.Value{tenant, int64(limit)}, func(row []driver.Value) error {
+			all = append(all, LikeJobs{Oldest: entropy.JobID(str(row[0])), Count: num(row[1])})
 			return nil
 		})
 	})

@@ -66,12 +66,12 @@ func (r *Reader) search(ctx context.Context, f entropy.JobFilter, before int64, 
 // takeFound adds those jobs to the page that are really meant.
 func takeFound(ctx context.Context, c *conn, f *entropy.JobFilter, found []stored, page *entropy.JobPage) error {
 	for i := range found {
-		j, err := found[i].load(ctx, c)
+		j, err := loadMatching(ctx, c, f, found[i])
 		if err != nil {
 			return err
 		}
-		if f.Selects(j) {
-			page.Jobs = append(page.Jobs, j.Summary())
+		if j != nil {
+			page.Jobs = append(page.Jobs, j)
 		}
 	}
 	return nil
@@ -104,8 +104,14 @@ func (q *query) addWords(search string) {
 	for word := range strings.FieldsSeq(strings.ToLower(search)) {
 		q.where += ` AND (instr(lower(s.spec), ?) OR instr(lower(j.id), ?) OR instr(lower(j.queue), ?) OR instr(lower(j.tenant), ?)
 			OR j.ordinal IN (SELECT entity FROM job_number WHERE number = ?)
-			OR EXISTS (SELECT 1 FROM lease w WHERE w.ordinal = j.ordinal AND instr(lower(w.worker_id), ?)))`
+			OR EXISTS (SELECT 1 FROM lease w WHERE w.ordinal = j.ordinal AND instr(lower(w.worker_id), ?))`
 		q.args = append(q.args, inJSON(word), word, word, word, word, word)
+		if number, err := strconv.ParseInt(word, 10, 64); err == nil {
+			q.where += ` OR EXISTS (SELECT 1 FROM job_link m WHERE m.kind = 'array' AND m.ordinal = j.ordinal AND m.target =
+				(SELECT substr(e.name, 7) FROM job_number n JOIN entity e ON e.no = n.entity WHERE n.number = ? AND e.name GLOB 'array:*'))`
+			q.args = append(q.args, number)
+		}
+		q.where += ")"
 	}
 }
 

@@ -1,0 +1,39 @@
+package fabric
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// proves O-2: exports and bulk changes find the members of an array that the list finds by its number
+func TestSearchByArrayNumber(t *testing.T) {
+	t.Parallel()
+	l := newOverviewLab(t)
+	l.submit("ann", "other", "other", 1, false)
+	l.submit("ann", "plain", "plain", 0, false)
+	l.submit("ann", "grid", "grid", 2, false) // its number is higher than any index
+	grid, err := l.Service().Job(t.Context(), "grid")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for words, want := range map[string]int{"": 2, "item-1": 1, "other": 0} {
+		f := entropy.JobFilter{Search: fmt.Sprintf("%d %s", grid.Number, words)}
+		if page, err := l.Service().Jobs(t.Context(), f); err != nil || len(page.Jobs) != want {
+			t.Errorf("%q lists %d jobs, want %d: %v", f.Search, len(page.Jobs), want, err)
+		}
+		if r, err := l.Service().Bulk(t.Context(), entropy.BulkRequest{Verb: entropy.VerbCancel, Filter: f, DryRun: true}); err != nil || r.Matched != int64(want) {
+			t.Errorf("%q selects %d jobs, want %d: %v", f.Search, r.Matched, want, err)
+		}
+	}
+	l.submit("ann", "big", "big", entropy.MaxArray+1, false)
+	big, err := l.Service().Job(t.Context(), "big")
+	if err != nil {
+		t.Fatal(err)
+	}
+	unmade := entropy.JobFilter{Search: fmt.Sprintf("%d item-{}", big.Number)} // only they still have the placeholder
+	if r, err := l.Service().Bulk(t.Context(), entropy.BulkRequest{Verb: entropy.VerbCancel, Filter: unmade, DryRun: true}); err != nil || r.Matched == 0 {
+		t.Errorf("%q selects no unmade members: %v", unmade.Search, err)
+	}
+}

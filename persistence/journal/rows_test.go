@@ -1,0 +1,87 @@
+package journal
+
+import (
+	"database/sql/driver"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// proves O-2: arrays of other tenants or states are no candidates, and their members are not read
+func TestRowsSkipArrays(t *testing.T) {
+	t.Parallel()
+	j, s := open(t, Config{}), spec()
+	for _, tenant := range []string{"idle", "busy"} {
+		s.Tenant = tenant
+		changes, members := layOut(t, entropy.JobID(tenant), 3, s)
+		must(t, j, changes...)
+		if tenant == "busy" {
+			must(t, j, members[0].assign(t, "w1", 1), members[0].ack(t), members[2].change(t, entropy.Cancel{}))
+		}
+	}
+	for _, c := range []struct {
+		filter entropy.JobFilter
+		want   string
+	}{
+		{want: "busy idle"},
+		{entropy.JobFilter{Tenant: "idle"}, "idle"},
+		{entropy.JobFilter{States: []entropy.State{entropy.Running}}, "busy"},
+		{entropy.JobFilter{States: []entropy.State{entropy.Failed, entropy.Canceled}}, "busy"},
+		{entropy.JobFilter{States: []entropy.State{entropy.Assigned, entropy.Failed}}, ""},
+		{entropy.JobFilter{Tenant: "idle", States: []entropy.State{entropy.Running}}, ""},
+	} {
+		c.filter.Limit = 10
+		rows, err := j.Rows(bg, RowQuery{Filter: c.filter, Collapse: true})
+		var got []string
+		for _, row := range rows {
+			got = append(got, string(row.Array))
+		}
+		if err != nil || strings.Join(got, " ") != c.want {
+			t.Errorf("%+v: %v, %v; want %s", c.filter, got, err, c.want)
+		}
+	}
+	q, plan := arraysQuery(&entropy.JobFilter{Tenant: "idle", States: []entropy.State{entropy.Running, entropy.Failed}}), ""
+	err := j.with(bg, func(c *conn) error {
+		return c.each(bg, "EXPLAIN QUERY PLAN SELECT 1 FROM "+q.from+" WHERE "+q.where, q.args, func(row []driver.Value) error {
+			plan += str(row[3]) + "\n"
+			return nil
+		})
+	})
+	if err != nil || strings.Contains(plan, "SCAN") || strings.Count(plan, "rowid>? AND rowid<?") != 2 {
+		t.Errorf("%v, plan:\n%s", err, plan)
+	}
+}
+
+// proves O-2: recent failures are found without reading all old failures or all recent successes
+func TestFailuresReadTheShorterIndex(t *testing.T) {
+	t.Parallel()
+	j, s := open(t, Config{}), spec()
+	s.After = []entropy.Dependency{{Job: "up"}}
+	since := epoch0.Add(time.Hour)
+	end := func(prefix string, n int, at time.Time, cmd entropy.JobCommand) {
+		var changes []entropy.Change
+		for i := range n {
+			k, submit := newTracker(name("%s-%d", prefix, i)), submitCmd(s)
+			k.now, submit.Blocked = at, true
+			changes = append(changes, k.change(t, submit), k.change(t, cmd))
+		}
+		must(t, j, changes...)
+	}
+	check := func(want string) {
+		t.Helper()
+		var index string
+		if err := j.with(bg, func(c *conn) (err error) { index, err = failureIndex(bg, c, since); return err }); err != nil || index != want {
+			t.Errorf("index %s, %v; want %s", index, err, want)
+		}
+		if got, err := j.Failures(bg, "", since, nil); err != nil || len(got) != 1 || got[0].Count != 20 {
+			t.Errorf("by %s: %+v, %v", want, got, err)
+		}
+	}
+	end("old", 20, epoch0, entropy.Settle{Broken: "up failed"})
+	end("new", 20, since, entropy.Settle{Broken: "up failed"})
+	check("job_finished")
+	end("canceled", 30, since, entropy.Cancel{})
+	check("job_state")
+}
