@@ -149,3 +149,21 @@ func TestAttentionToFailures(t *testing.T) {
 	l.submit("bob", "fit-3", "fit", 0, true)
 	check(l.as("bob"), "bob: fit failed 2 times")
 }
+
+// proves O-2, S-1: users see their own jobs that can never run, and no others
+func TestAttentionToNever(t *testing.T) {
+	t.Parallel()
+	l := newOverviewLab(t)
+	for _, user := range []string{"bob", "ann"} {
+		sub := entropy.Submission{ID: entropy.JobID(user), Spec: entropy.JobSpec{Name: user, Tenant: user, Command: []string{"true"}}}
+		if res, err := l.Service().Submit(l.as(user), []entropy.Submission{sub}); err != nil || res[0].Error != nil {
+			t.Fatal(res, err)
+		}
+	}
+	for user, want := range map[string]int{"ann": 1, "bob": 1, "eve": 0} {
+		a := l.overview().Attention(l.as(user), &entropy.Status{})
+		if len(a.Unchecked) > 0 || len(a.Concerns) != want || want == 1 && a.Concerns[0].Title != user+" can never run" {
+			t.Errorf("%s sees %+v", user, a)
+		}
+	}
+}

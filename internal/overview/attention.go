@@ -16,6 +16,10 @@ const (
 	window = 24 * time.Hour
 	// maxOfKind bounds the concerns of one kind in an answer.
 	maxOfKind = 50
+	// maxPages bounds the pages of lost jobs or of actions that one answer reads.
+	maxPages = 20
+	// maxExplained bounds the questions to the scheduler for one answer.
+	maxExplained = 1000
 	// analyzerTimeout bounds the wait for an analyzer that is busy.
 	analyzerTimeout = 5 * time.Second
 )
@@ -92,21 +96,35 @@ func (s *survey) workers(ctx context.Context) error {
 	return err
 }
 
-func (s *survey) approvals(ctx context.Context) error {
-	page, err := s.conf.Service.Actions(ctx, entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionAwaiting}, Limit: entropy.MaxBatch})
-	listed := 0
-	for _, a := range page.Actions {
-		if s.tenant != "" && a.Principal != entropy.PrincipalFrom(ctx).String() {
-			continue
+// eachPage calls read with the cursor of each page, until it returns none. A list that is
+// too long is an error, so that it is named in Unchecked.
+func eachPage(read func(cursor string) (next string, err error)) (err error) {
+	cursor := ""
+	for range maxPages {
+		if cursor, err = read(cursor); err != nil || cursor == "" {
+			return err
 		}
-		if listed++; listed > maxOfKind {
-			s.Omitted++
-			continue
-		}
-		s.add(entropy.Concern{Kind: entropy.ConcernApproval, Key: "action:" + string(a.ID), Action: string(a.ID), At: &a.CreatedAt,
-			Title: "action " + a.Spec.Command + " awaits approval", Detail: "requested by " + a.Principal})
 	}
-	return err
+	return entropy.Errorf(entropy.CodeUnavailable, "there are too many, and only the newest were examined")
+}
+
+func (s *survey) approvals(ctx context.Context) error {
+	listed := 0
+	return eachPage(func(cursor string) (string, error) {
+		page, err := s.conf.Service.Actions(ctx, entropy.ActionFilter{States: []entropy.ActionState{entropy.ActionAwaiting}, Limit: entropy.MaxBatch, Cursor: cursor})
+		for _, a := range page.Actions {
+			if s.tenant != "" && a.Principal != entropy.PrincipalFrom(ctx).String() {
+				continue
+			}
+			if listed++; listed > maxOfKind {
+				s.Omitted++
+				continue
+			}
+			s.add(entropy.Concern{Kind: entropy.ConcernApproval, Key: "action:" + string(a.ID), Action: string(a.ID), At: &a.CreatedAt,
+				Title: "action " + a.Spec.Command + " awaits approval", Detail: "requested by " + a.Principal})
+		}
+		return page.Next, err
+	})
 }
 
 // anomalies reports the alarms that entropy surprise lists by default.

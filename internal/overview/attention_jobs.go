@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
 // jobTitle names a job without its command, which not every caller may see.
@@ -26,17 +25,21 @@ func jobTitle(j *entropy.Job) string {
 
 // stuck reports the jobs that wait for a lost worker, one concern for each worker.
 func (s *survey) stuck(ctx context.Context) error {
-	page, err := s.conf.Service.Jobs(ctx, entropy.JobFilter{States: []entropy.State{entropy.Lost}, Tenant: s.tenant, Limit: entropy.MaxBatch})
-	byWorker := map[entropy.WorkerID][]*entropy.Job{}
-	for _, j := range page.Jobs {
-		if a := j.LastAttempt(); a != nil {
-			byWorker[a.WorkerID] = append(byWorker[a.WorkerID], j)
+	example, count := map[entropy.WorkerID]*entropy.Job{}, map[entropy.WorkerID]int64{}
+	err := eachPage(func(cursor string) (string, error) {
+		page, err := s.conf.Service.Jobs(ctx, entropy.JobFilter{States: []entropy.State{entropy.Lost}, Tenant: s.tenant, Limit: entropy.MaxBatch, Cursor: cursor})
+		for _, j := range page.Jobs {
+			if a := j.LastAttempt(); a != nil {
+				example[a.WorkerID] = cmp.Or(example[a.WorkerID], j)
+				count[a.WorkerID]++
+			}
 		}
-	}
-	for _, w := range slices.Sorted(maps.Keys(byWorker)) {
-		jobs := byWorker[w]
-		c := entropy.Concern{Kind: entropy.ConcernStuck, Key: "stuck:" + string(w), Worker: w, Job: jobs[0], Count: int64(len(jobs)), At: jobs[0].LastAttempt().EndedAt,
-			Title: jobTitle(jobs[0]) + " is stuck on lost worker " + string(w)}
+		return page.Next, err
+	})
+	for _, w := range slices.Sorted(maps.Keys(example)) {
+		j := example[w]
+		c := entropy.Concern{Kind: entropy.ConcernStuck, Key: "stuck:" + string(w), Worker: w, Job: j, Count: count[w], At: j.LastAttempt().EndedAt,
+			Title: jobTitle(j) + " is stuck on lost worker " + string(w)}
 		if c.Count > 1 {
 			c.Title = fmt.Sprintf("%d jobs are stuck on lost worker %s", c.Count, w)
 		}
@@ -53,34 +56,65 @@ func (s *survey) never(ctx context.Context) error {
 		return err
 	}
 	if s.tenant != "" {
-		return s.neverOfTenant(ctx)
+		return s.neverOfTenant(ctx, all)
 	}
-	for _, w := range all {
-		j, err := s.conf.Service.Job(ctx, w.Job)
-		if err != nil {
-			return err
-		}
-		s.addNever(j, w.Jobs, w.Text)
-	}
-	return nil
+	return s.listNever(ctx, all)
 }
 
-// neverOfTenant explains the tenant's oldest queued jobs and arrays one by one, because the
+// neverOfTenant explains one job of each group of the tenant's like jobs, because the
 // scheduler's summary mixes tenants.
-func (s *survey) neverOfTenant(ctx context.Context) error {
-	rows, err := s.conf.Journal.Rows(ctx, journal.RowQuery{Collapse: true, Ascending: true,
-		Filter: entropy.JobFilter{States: []entropy.State{entropy.Pending}, Tenant: s.tenant, Limit: entropy.MaxBatch}})
-	rows = slices.DeleteFunc(rows, func(r journal.Row) bool { return r.Job == nil || r.Job.Held })
-	for _, row := range rows[:min(len(rows), maxOfKind)] {
-		x, err := s.conf.Service.Explain(ctx, row.Job.ID)
+func (s *survey) neverOfTenant(ctx context.Context, summary []entropy.Waiting) error {
+	groups, err := s.conf.Journal.QueuedAlike(ctx, s.tenant, maxExplained+1)
+	if err != nil {
+		return err
+	}
+	var found []entropy.Waiting // one for each reason, as in the summary
+	for _, g := range groups[:min(len(groups), maxExplained)] {
+		x, err := s.conf.Service.Explain(ctx, g.Oldest)
 		if err != nil {
 			return err
 		}
-		if x.Never {
-			s.addNever(row.Job, 1, x.Summary)
+		if !x.Never {
+			continue
+		}
+		if i := slices.IndexFunc(found, func(w entropy.Waiting) bool { return w.Text == x.Summary }); i >= 0 {
+			found[i].Jobs += g.Count
+		} else {
+			found = append(found, entropy.Waiting{Job: g.Oldest, Jobs: g.Count, Hurdle: entropy.Hurdle{Text: x.Summary}})
 		}
 	}
-	return err
+	// The summary's examples may be jobs beyond the limit, or differ from their group in
+	// what the journal does not index, such as input files.
+	for _, w := range summary {
+		if !slices.ContainsFunc(found, func(o entropy.Waiting) bool { return o.Text == w.Text || o.Job == w.Job }) {
+			w.Jobs = 1 // the others may belong to other tenants
+			found = append(found, w)
+		}
+	}
+	if err := s.listNever(ctx, found); err != nil || len(groups) <= maxExplained {
+		return err
+	}
+	return entropy.Errorf(entropy.CodeUnavailable, "they have more than %d different sets of requirements, and only the oldest were examined", maxExplained)
+}
+
+// listNever adds a concern for each reason whose example the caller may see.
+func (s *survey) listNever(ctx context.Context, reasons []entropy.Waiting) error {
+	listed := 0
+	for _, w := range reasons {
+		j, err := s.conf.Service.Job(ctx, w.Job)
+		switch {
+		case entropy.ErrorCode(err) == entropy.CodeNotFound: // pruned meanwhile, or hidden from the caller
+		case err != nil:
+			return err
+		case s.tenant != "" && j.TenantName() != s.tenant:
+		case listed == maxOfKind:
+			s.Omitted++
+		default:
+			listed++
+			s.addNever(j, w.Jobs, w.Text)
+		}
+	}
+	return nil
 }
 
 func (s *survey) addNever(j *entropy.Job, n int64, why string) {

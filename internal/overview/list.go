@@ -54,7 +54,8 @@ func (o *Overview) Jobs(ctx context.Context, f entropy.JobFilter, order string, 
 	return page, nil
 }
 
-// read returns up to limit rows that match, from at most maxRows candidates.
+// read returns up to limit rows that match, from at most maxRows candidates. An array counts
+// as one candidate, though a search for words or an owner may read all of its members.
 func (o *Overview) read(ctx context.Context, q journal.RowQuery, limit int) (entropy.JobPage, error) {
 	page := entropy.JobPage{Jobs: []*entropy.Job{}}
 	q.Filter.Limit = min(max(limit+1, 100), entropy.MaxBatch)

@@ -1,0 +1,99 @@
+package overview
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// queueLab is a journal and a scheduler for which jobs named "never..." can never run.
+type queueLab struct {
+	entropy.Service
+	journal   *journal.Journal
+	explained int
+}
+
+func (l *queueLab) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	return l.journal.Job(ctx, id)
+}
+
+func (l *queueLab) Explain(_ context.Context, id entropy.JobID) (entropy.Explanation, error) {
+	l.explained++
+	return entropy.Explanation{Never: strings.HasPrefix(string(id), "never"), Summary: "no such worker"}, nil
+}
+
+// submit stores n jobs, each as vary changes it.
+func (l *queueLab) submit(t *testing.T, tenant, name string, n int, vary func(i int, s *entropy.Submit)) {
+	t.Helper()
+	changes := make([]entropy.Change, n)
+	for i := range changes {
+		j := &entropy.Job{ID: entropy.JobID(fmt.Sprint(name, i))}
+		cmd := entropy.Submit{Spec: entropy.JobSpec{Name: name, Tenant: tenant, Command: []string{"true"}}}
+		vary(i, &cmd)
+		check := func(err error) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		var err error
+		cmd.SpecHash, err = cmd.Spec.SpecHash()
+		check(err)
+		d, err := j.Decide(cmd, time.Now())
+		check(err)
+		next, err := j.Next(d.Events)
+		check(err)
+		changes[i] = entropy.Change{Entity: entropy.Entity(entropy.KindJob, string(j.ID)), Before: j, State: next}
+		for k := range d.Events {
+			e, err := d.Events[k].Envelope()
+			check(err)
+			changes[i].Events = append(changes[i].Events, e)
+		}
+	}
+	if _, err := l.journal.Append(t.Context(), changes...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// proves O-2, S-1: a user's job that can never run is found behind held and healthy jobs
+func TestNeverBehindALongQueue(t *testing.T) {
+	j, err := journal.Open(t.Context(), journal.Config{Path: filepath.Join(t.TempDir(), "journal.db")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = j.Close() })
+	l := &queueLab{journal: j}
+	summary := []entropy.Waiting{{Never: true, Job: "never-bob0", Jobs: 9, Hurdle: entropy.Hurdle{Text: "no such worker"}}}
+	o := New(Config{Service: l, Journal: j.Reader, Waiting: func(context.Context) ([]entropy.Waiting, error) { return slices.Clone(summary), nil }})
+	check := func(cut bool, want ...string) {
+		t.Helper()
+		s := &survey{Overview: o, tenant: "ann"}
+		err := s.never(t.Context())
+		var got []string
+		for _, c := range s.Concerns {
+			got = append(got, c.Title)
+		}
+		if !slices.Equal(got, want) || cut != (err != nil) {
+			t.Errorf("%q, %v; want %q", got, err, want)
+		}
+	}
+	own := func(i int, s *entropy.Submit) { s.Spec.Require = map[string]string{"host": fmt.Sprint(s.Spec.Name, i)} }
+	l.submit(t, "bob", "never-bob", 1, own)
+	l.submit(t, "ann", "never-held", 60, func(i int, s *entropy.Submit) { own(i, s); s.Hold = true })
+	l.submit(t, "ann", "healthy", 60, func(i int, s *entropy.Submit) { s.Spec.ConcurrencyKey = fmt.Sprint("key", i) })
+	if check(false); l.explained != 1 {
+		t.Errorf("%d jobs were explained, want one for all healthy jobs", l.explained)
+	}
+	l.submit(t, "ann", "never", 2, own)
+	const both = "never and 1 other job can never run"
+	check(false, both)
+	l.submit(t, "ann", "varied", maxExplained, own)
+	summary = append(summary, entropy.Waiting{Never: true, Job: "varied999", Jobs: 9, Hurdle: entropy.Hurdle{Text: "another reason"}})
+	check(true, both, "varied can never run")
+}

@@ -1,0 +1,51 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// paged has one lost job and one action on each page. Only the last action is ann's.
+type paged struct {
+	entropy.Service
+	pages int
+}
+
+func (p paged) next(cursor string) (string, error) {
+	n, err := strconv.Atoi(cmp.Or(cursor, "1"))
+	if n == p.pages {
+		return "", err
+	}
+	return strconv.Itoa(n + 1), err
+}
+
+func (p paged) Jobs(_ context.Context, f entropy.JobFilter) (entropy.JobPage, error) {
+	next, err := p.next(f.Cursor)
+	return entropy.JobPage{Next: next, Jobs: []*entropy.Job{{Attempts: []entropy.Attempt{{WorkerID: "w1"}}}}}, err
+}
+
+func (p paged) Actions(ctx context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {
+	next, err := p.next(f.Cursor)
+	a := &entropy.Action{Principal: "person:bob"}
+	if next == "" {
+		a.Principal = entropy.PrincipalFrom(ctx).String()
+	}
+	return entropy.ActionPage{Next: next, Actions: []*entropy.Action{a}}, err
+}
+
+// proves O-2: lost jobs and approvals are found on later pages, and a list that is cut says so
+func TestAttentionFollowsCursors(t *testing.T) {
+	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RolePerson, Level: entropy.RoleUser, Name: "ann", Tenant: "ann"})
+	s := &survey{Overview: New(Config{Service: paged{pages: maxPages}}), tenant: "ann"}
+	if err := cmp.Or(s.stuck(ctx), s.approvals(ctx)); err != nil || len(s.Concerns) != 2 || s.Concerns[0].Count != maxPages {
+		t.Errorf("%+v, %v", s.Concerns, err)
+	}
+	s = &survey{Overview: New(Config{Service: paged{pages: maxPages + 1}}), tenant: "ann"}
+	if s.stuck(ctx) == nil || s.approvals(ctx) == nil || len(s.Concerns) != 1 {
+		t.Errorf("lists that were cut: %+v", s.Concerns)
+	}
+}
