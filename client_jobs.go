@@ -66,6 +66,9 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	setText(q, "search", f.Search)
 	setInt(q, "number", int64(f.Number))
 	setText(q, "user", f.User)
+	if f.Held {
+		q.Set("held", "true")
+	}
 	if !f.Until.IsZero() {
 		q.Set("until", f.Until.UTC().Format(time.RFC3339Nano))
 	}

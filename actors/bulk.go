@@ -147,6 +147,7 @@ func (s *System) selectedRests(r *entropy.BulkRequest) (arrays []*entropy.Array)
 	for _, x := range s.rests.all() {
 		member := entropy.Job{ID: x.array.ID, State: x.state(), Spec: x.array.Spec}
 		member.Spec.Array = &entropy.ArrayMember{Of: x.array.ID}
+		member.Held = x.array.Rest != nil && x.array.Rest.Held
 		if f.Selects(&member) {
 			arrays = append(arrays, x.array)
 		}

@@ -67,6 +67,9 @@ func (q Queries) Members(_ context.Context, array entropy.JobID) (entropy.ArrayT
 	for _, j := range jobs {
 		t.States[j.State]++
 		if !j.State.Terminal() {
+			if j.Held {
+				t.Held++
+			}
 			continue
 		}
 		if j.FinishedAt.After(t.FinishedAt) {

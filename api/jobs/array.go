@@ -229,6 +229,7 @@ type ArrayTally struct {
 	States     map[State]int64
 	Bad        core.JobID // the first member, by index, that ended otherwise than in success; "" if none
 	BadState   State      // how it ended
+	Held       int64      // members that are held and have not ended
 	FinishedAt time.Time  // when a member ended last; zero before that
 }
 
@@ -250,13 +251,14 @@ type ArraySummary struct {
 	Last   int             `json:"last"`
 	States map[State]int64 `json:"states"` // members by state; states without members are absent
 
-	MaxRunning int `json:"max_running,omitempty"` // see ArraySpec
+	MaxRunning int   `json:"max_running,omitempty"` // see ArraySpec
+	Held       int64 `json:"held,omitempty"`        // members that are held and have not ended; they are also counted in States
 }
 
 // Job returns the job that stands for the whole array.
 func (a *Array) Job(t *ArrayTally) *Job {
 	j := &Job{ID: a.ID, Number: a.Number, Version: a.Version, State: t.State(), Spec: a.Spec, SpecHash: a.SpecHash, Principal: a.Principal, CreatedAt: a.CreatedAt,
-		Array: &ArraySummary{Count: a.Count, First: a.First, Last: a.Last, States: t.States, MaxRunning: a.MaxRunning}}
+		Array: &ArraySummary{Count: a.Count, First: a.First, Last: a.Last, States: t.States, MaxRunning: a.MaxRunning, Held: t.Held}}
 	if t.Bad != "" {
 		j.Message = fmt.Sprintf("of %d members, %d failed and %d were canceled; the first is %s", a.Count, t.States[Failed], t.States[Canceled], t.Bad)
 	}

@@ -127,6 +127,9 @@ func (t *ArrayTally) AddRest(a *Array) {
 	if n = min(n, int64(a.Rest.Count)); n <= 0 {
 		return
 	}
+	if a.Rest.Held && a.Rest.CanceledAt == nil {
+		t.Held += n
+	}
 	switch at := a.Rest.CanceledAt; {
 	case at == nil && t.States[Scheduled] > 0: // all members wait for the same
 		t.States[Scheduled] += n

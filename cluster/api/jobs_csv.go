@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/shell"
 )
 
 var csvColumns = []string{"id", "number", "name", "state", "reason", "message", "queue", "tenant", "owner", "worker", "created_at", "started_at", "finished_at", "exit_code", "command"}
@@ -49,7 +50,7 @@ func csvRow(j *entropy.Job) []string {
 		exit = strconv.Itoa(*j.ExitCode)
 	}
 	row := []string{string(j.ID), number, j.Spec.Name, string(j.State), string(j.Reason), j.Message, j.QueueName(), j.TenantName(), j.Principal, worker,
-		csvTime(&j.CreatedAt), csvTime(j.StartedAt), csvTime(j.FinishedAt), exit, strings.Join(j.Spec.Command, " ")}
+		csvTime(&j.CreatedAt), csvTime(j.StartedAt), csvTime(j.FinishedAt), exit, shell.Words(j.Spec.Command...)}
 	for i, cell := range row {
 		if cell != exit && strings.IndexAny(cell, "=+-@\t\r") == 0 { // a spreadsheet would run it as a formula
 			row[i] = "'" + cell

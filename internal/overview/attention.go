@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -76,6 +77,9 @@ func (s *survey) workers(ctx context.Context) error {
 			continue
 		case w.State == entropy.WorkerLost:
 			c.Title, c.At, c.Dismissible = "worker "+string(w.ID)+" is lost", w.LostAt, w.LostAt != nil && s.tenant == ""
+			if silence, ok := strings.CutPrefix(w.Reason, "no heartbeat for "); ok { // the reason dates from the loss
+				c.Detail = "it was declared lost after " + silence + " without a heartbeat"
+			}
 			s.add(c)
 			continue
 		case w.Quarantined:

@@ -140,8 +140,5 @@ func duration(j *entropy.Job, now time.Time) time.Duration {
 	if a := j.Array; a != nil && a.States[entropy.Running]+a.States[entropy.Succeeded]+a.States[entropy.Failed] > 0 {
 		return now.Sub(j.CreatedAt)
 	}
-	if j.StartedAt == nil {
-		return 0
-	}
-	return now.Sub(*j.StartedAt)
+	return j.Elapsed(now)
 }

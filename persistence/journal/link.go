@@ -72,13 +72,14 @@ func (r *Reader) Members(ctx context.Context, array entropy.JobID) (entropy.Arra
 	t := entropy.ArrayTally{States: make(map[entropy.State]int64)}
 	err := r.with(ctx, func(c *conn) error {
 		var bad int64 // ordinals rise with the index
-		const sql = `SELECT j.state, count(*), min(l.ordinal), max(j.finished_ms) FROM job_link l JOIN job j ON j.ordinal = l.ordinal
+		const sql = `SELECT j.state, count(*), min(l.ordinal), max(j.finished_ms), sum(j.held) FROM job_link l JOIN job j ON j.ordinal = l.ordinal
 			WHERE l.kind = 'array' AND l.target = ?1 AND l.ordinal > ifnull((SELECT no FROM entity WHERE name = 'array:' || ?1), 0)
 			GROUP BY j.state` // older members are left over from a pruned array with the same ID
 		err := c.each(ctx, sql, []driver.Value{string(array)}, func(row []driver.Value) error {
 			s := entropy.State(str(row[0]))
 			t.States[s] = num(row[1])
 			if !s.Terminal() {
+				t.Held += num(row[4])
 				return nil
 			}
 			if at := time.UnixMilli(num(row[3])).UTC(); at.After(t.FinishedAt) {

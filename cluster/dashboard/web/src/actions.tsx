@@ -81,7 +81,7 @@ function Details({ a }: { a: Action }) {
 }
 
 const came = (a: Action) => {
-  const t = a.attempts?.at(-1), took = a.finished_at ? `in ${span(ms(a.finished_at) - ms(a.created_at))}` : "";
+  const t = a.attempts?.at(-1), took = a.finished_at ? (a.started_at ? `took ${span(ms(a.finished_at) - ms(a.started_at))}` : `ended after ${span(ms(a.finished_at) - ms(a.created_at))}`) : "";
   if (a.state === "retrying") return list(t?.error, a.retry_at && `again ${hm(a.retry_at)}`);
   return list(a.message || a.reason, took);
 };

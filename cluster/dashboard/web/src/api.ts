@@ -71,6 +71,9 @@ let session: SessionInfo | undefined;
 
 export const who = () => session;
 
+/** ownOnly reports whether the caller sees only the jobs of their tenant. Totals still cover the cluster. */
+export const ownOnly = () => session?.level === "user";
+
 export async function identify(): Promise<SessionInfo> {
   session = await get<SessionInfo>("/v1/session");
   return session;

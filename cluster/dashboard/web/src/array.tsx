@@ -15,7 +15,7 @@ export function ArrayOf({ j, m }: { j: Job; m: ArraySummary }) {
     <>
       <Section title="Members" aside={<a href={jobsPage({ array: j.id, sort: "number" })}>As a list</a>}>
         <Progress of={m} />
-        <div class="legend">{tally(m).map((t) => <a key={t.state} href={jobsPage({ array: j.id, state: t.state, sort: "number" })}><State of={t.state} word={`${number(t.n)} ${t.state}`} /></a>)}{m.max_running && <span class="soft">at most {m.max_running} at a time</span>}</div>
+        <div class="legend">{tally(m).map((t) => <a key={t.state} href={jobsPage({ array: j.id, state: t.state, sort: "number" })}><State of={t.state} word={`${number(t.n)} ${t.state}`} /></a>)}{!!m.held && <a href={jobsPage({ array: j.id, state: "held", sort: "number" })}><State of="held" word={`${number(m.held)} held`} /></a>}{m.max_running && <span class="soft">at most {m.max_running} at a time</span>}</div>
         <Squares id={j.id} all={m.count} />
       </Section>
       {failed > 0 && <Section title="Failures by cause" aside={<a href={jobsPage({ array: j.id, state: "failed", sort: "number" })}>All failed members</a>}><Causes id={j.id} /></Section>}

@@ -1,9 +1,11 @@
 import { useState } from "preact/hooks";
-import type { BackupStatus, CreatedToken, MemberList, Policy, QueuePolicy, Status, TokenInfo, TokenList } from "./api.gen";
-import { change, may, operation, who } from "./api";
+import type { BackupStatus, CreatedToken, JobPage, MemberList, Policy, QueuePolicy, Status, TenantList, TokenInfo, TokenList } from "./api.gen";
+import { address, change, may, operation, who } from "./api";
 import { Top } from "./frame";
+import { openStates } from "./jobfacts";
 import { useData } from "./live";
 import { ask, attempt, Command, Do, Empty, Failure, Guard, Loading, Section, State } from "./parts";
+import { jobsPage } from "./route";
 import { ago, count, duration, hm, list, number, Plain, size, span } from "./words";
 
 export function Fabric() {
@@ -46,15 +48,18 @@ function Backups({ b }: { b: BackupStatus | null }) {
 }
 
 function Queues({ status }: { status: Status }) {
-  const p = useData<Policy>("/v1/policy").data;
+  const p = useData<Policy>("/v1/policy").data, tenants = useData<TenantList>("/v1/tenants").data?.tenants ?? [];
+  // The policy names only the queues that have settings.
+  const open = useData<JobPage>(address("/v1/jobs", { state: openStates.join(), collapse: true, limit: 1000 }), 60_000).data;
   if (!p) return null;
-  const queues = { default: undefined, ...p.queues } as Record<string, QueuePolicy | undefined>;
+  const queues = { default: undefined, ...Object.fromEntries(open?.jobs?.map((j) => [j.queue, undefined]) ?? []), ...p.queues } as Record<string, QueuePolicy | undefined>;
   const set = (name: string, paused: boolean) => () => attempt(() => change("/v1/policy", { policy: { ...p, queues: { ...p.queues, [name]: { ...p.queues?.[name], paused } } }, operation: operation() }, "PUT"), paused ? "paused" : "resumed");
-  const tenants = Object.entries(p.tenants ?? {});
   return (
-    <Section title="Queues and tenants" aside={<span class="soft">{number(status.jobs?.pending ?? 0)} jobs are queued</span>}><table><thead><tr><th>Queue</th><th>State</th><th>Running limit</th><th><span class="sr">Change</span></th></tr></thead>
+    <Section title="Queues and tenants" aside={<span class="soft">{count(status.jobs?.pending ?? 0, "job is", "jobs are")} pending in the cluster</span>}><table><thead><tr><th>Queue</th><th>State</th><th>Running limit</th><th><span class="sr">Change</span></th></tr></thead>
       <tbody>{Object.entries(queues).map(([n, q]) => <tr><td><a href={`/ui/jobs?queue=${encodeURIComponent(n)}`}>{n}</a></td><td>{q?.paused ? <State of="held" word={`paused${q.reason ? `: ${q.reason}` : ""}`} /> : <State of="running" word="open" />}</td><td>{q?.max_running || "none"}</td><td><div class="btns end"><Do small route="PUT /v1/policy" run={set(n, !q?.paused)}>{q?.paused ? "Resume" : "Pause"}</Do></div></td></tr>)}</tbody></table>
-      {tenants.length > 0 && <p class="soft">Shares: {tenants.map(([t, x]) => `${t} ${x.weight ?? 1}`).join(", ")}.</p>}
+      {open?.next && <p class="soft">A queue without settings is listed only if one of the newest 1,000 unfinished jobs is in it.</p>}
+      {tenants.length > 0 && <table><thead><tr><th>Tenant</th><th class="num">Running</th><th class="num">Queued</th><th class="num">Share</th></tr></thead>
+        <tbody>{tenants.map((t) => <tr key={t.name}><td class="wraps"><a href={jobsPage({ tenant: t.name })}>{t.name}</a></td><td class="num">{number(t.use.running)}</td><td class="num">{number(t.use.queued)}</td><td class="num">{t.weight}</td></tr>)}</tbody></table>}
     </Section>
   );
 }

@@ -15,9 +15,13 @@ const periods = [["", "Any time"], ["1h", "Last hour"], ["24h", "Last 24 hours"]
 /** filterOf returns the parameters of a URL that select jobs. */
 export const filterOf = (query: URLSearchParams) => new URLSearchParams(fields.flatMap((f) => query.getAll(f).filter(Boolean).map((v) => [f, v])));
 
-/** resolved turns a period such as since=24h into the time that the API takes. */
+/** resolved turns a period such as since=24h into the time that the API takes, and state=held into its flag. */
 export function resolved(filter: URLSearchParams) {
   const q = new URLSearchParams(filter), ago = duration(q.get("since")?.match(/^\d+[hm]$/)?.[0]);
+  if (q.get("state") === "held") {
+    q.delete("state", "held");
+    q.set("held", "true");
+  }
   if (ago) q.set("since", new Date(Date.now() - ago).toISOString());
   return q;
 }
@@ -27,6 +31,7 @@ export function asBody(q: URLSearchParams): JobFilter {
   const f: JobFilter = {}, labels = q.getAll("label").map((l) => [l.slice(0, l.indexOf("=")), l.slice(l.indexOf("=") + 1)]);
   for (const k of ["queue", "tenant", "name", "array", "search", "user", "since", "until"] as const) if (q.has(k)) f[k] = q.get(k)!;
   if (q.has("state")) f.states = q.getAll("state").flatMap((s) => s.split(","));
+  if (q.get("held") === "true") f.held = true;
   if (labels.length) f.labels = Object.fromEntries(labels);
   return f;
 }

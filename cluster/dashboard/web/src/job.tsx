@@ -3,14 +3,14 @@ import type { Artifact, Attempt, BulkReply, EntropySeries, Explanation, History,
 import { address, change, job, may, operation, Problem } from "./api";
 import { ArrayOf } from "./array";
 import { Top, useKeys } from "./frame";
-import { cancel, ended, lasted, lostOn, membersIn, owner, tallyText, title, took } from "./jobfacts";
+import { cancel, ended, lasted, lostOn, membersIn, owner, stateOf, tallyText, title, took } from "./jobfacts";
 import { useData, usePulse } from "./live";
 import { Log } from "./log";
 import { attempt, Beside, CopyButton, Do, Failure, Guard, Loading, Mark, Section, useWidth } from "./parts";
 import { go, jobPage, jobsPage, workerPage } from "./route";
 import { useSubmit } from "./submit";
 import { usualOf } from "./usual";
-import { ago, count, duration, hm, hms, hour, ms, number, Plain, size, span } from "./words";
+import { ago, count, duration, hm, hms, hour, line, ms, number, Plain, size, span } from "./words";
 
 export function OneJob({ id }: { id: string }) {
   const { data: j, error } = useData<Job>(job(id), 10_000);
@@ -37,7 +37,7 @@ export function OneJob({ id }: { id: string }) {
           {j.number && <span>job <b>{j.number}</b></span>}
           <span class="mono wraps">{j.id} <CopyButton text={j.id} /></span>
         </div>}>
-        <Mark of={x?.never ? "never" : j.state} /> {sentence(j, x, u)}
+        <Mark of={x?.never ? "never" : stateOf(j)} /> {sentence(j, x, u)}
       </Top>
       <div class="btns acts">
         {over && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
@@ -101,8 +101,9 @@ function One({ j, series }: { j: Job; series?: EntropySeries }) {
           {u && <Section title="Usual duration"><Beside took={lasted(j)} usual={u} alive={j.state === "running"} width={260} /><p class="soft">{j.started_at && `${span(lasted(j))}${j.state === "running" ? " so far" : ""}. `}Half of its runs take {span(u.half)}, nearly all {span(u.low)} to {span(u.high)}.</p></Section>}
           {a?.usage && <Section title="Resource usage"><dl class="facts-list"><dt>CPU</dt><dd>{`${span(duration(a.usage.user_cpu) + duration(a.usage.system_cpu))} of CPU time`}</dd>{a.usage.max_memory_bytes || a.usage.max_rss_bytes ? <><dt>Memory</dt><dd>{size(a.usage.max_memory_bytes || a.usage.max_rss_bytes || 0)} at its peak</dd></> : null}</dl></Section>}
           <Section title="Specification"><dl class="facts-list">
-            {j.command && <><dt>Command</dt><dd class="mono wraps">{j.command.join(" ")}</dd></>}{j.spec.image && <><dt>Image</dt><dd class="mono wraps">{j.spec.image}</dd></>}
+            {j.command && <><dt>Command</dt><dd class="mono wraps">{line(j.command)}</dd></>}{j.spec.image && <><dt>Image</dt><dd class="mono wraps">{j.spec.image}</dd></>}
             {j.spec.secrets && <><dt>Secrets</dt><dd class="mono wraps">{Object.entries(j.spec.secrets).map((s) => s.join("=")).join(" ")}</dd></>}
+            {j.spec.require && <><dt>Requires</dt><dd class="mono wraps">{Object.entries(j.spec.require).map((s) => s.join("=")).join(" ")}</dd></>}
             {j.spec.nodes && <><dt>Hosts</dt><dd>{j.spec.nodes.least ? `${j.spec.nodes.least} to ` : ""}{j.spec.nodes.most}</dd></>}
             {j.spec.resources && <><dt>Resources</dt><dd>{Object.entries(j.spec.resources).map(([k, v]) => `${k} ${k === "mem" ? size(Number(v)) : v}`).join(", ")}{j.spec.gpu && `, ${j.spec.gpu}`}</dd></>}
             {j.spec.run_timeout && <><dt>Time limit</dt><dd>{j.spec.run_timeout}</dd></>}<dt>Submitted</dt><dd>{hm(j.created_at)}</dd></dl></Section>

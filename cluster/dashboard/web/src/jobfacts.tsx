@@ -1,8 +1,9 @@
 // Facts about a job that several pages show.
-import type { ArraySummary, Attempt, Job } from "./api.gen";
-import { change, job, operation } from "./api";
+import type { ArraySummary, Attempt, Job, JobPage } from "./api.gen";
+import { address, change, job, operation } from "./api";
+import { useData } from "./live";
 import { ask, attempt } from "./parts";
-import { count, ms, number, span } from "./words";
+import { count, line, ms, number, span } from "./words";
 
 export const openStates = ["scheduled", "pending", "assigned", "running", "lost", "retrying"];
 export const ended = (s: string) => ["succeeded", "failed", "canceled"].includes(s);
@@ -10,23 +11,34 @@ export const ended = (s: string) => ["succeeded", "failed", "canceled"].includes
 /** lostOn is the host that an attempt was lost with. */
 export const lostOn = (a: Attempt) => a.members?.find((m) => m.end === "lost")?.worker_id ?? a.worker_id;
 
-export const title = (j: Job) => j.name || j.handler || j.command?.join(" ") || j.id;
+export const title = (j: Job) => j.name || j.handler || line(j.command ?? []) || j.id;
 export const owner = (j: Job) => (j.principal ?? "").replace(/^person:/, "");
 
 /** membersIn counts the members of an array that are in one of the states. */
 export const membersIn = (m: ArraySummary, states: string[]) => states.reduce((n, s) => n + (m.states?.[s] ?? 0), 0);
 
-/** took is the time from a job's first start to its end, in ms; undefined if it has not started.
+/** stateOf is the state that a job is shown in, in every view. An array is held if all its unfinished members are. */
+export const stateOf = (j: Job) => (!ended(j.state) && (j.array ? j.array.held === membersIn(j.array, openStates) : j.held) ? "held" : j.state);
+
+/** useMember finds the member of an array that a number such as 3.7 names. */
+export function useMember(text: string): Job | undefined {
+  const [, no, index] = text.trim().match(/^([1-9]\d{0,14})\.(\d{1,9})$/) ?? [];
+  const array = useData<JobPage>(no ? address("/v1/jobs", { number: no, collapse: true }) : null).data?.jobs?.find((j) => j.array), id = `${array?.id}.${index}`;
+  return useData<JobPage>(array ? address("/v1/jobs", { array: array.id, search: id, sort: "number", limit: 20 }) : null).data?.jobs?.find((j) => j.id === id);
+}
+
+/** took is the time from a job's first start to when it last ran, in ms; undefined if it has not started.
  * An array counts from its submission. The server sorts by the same rule. */
 export function took(j: Job): number | undefined {
   const start = j.array ? membersIn(j.array, ["running", "succeeded", "failed"]) > 0 && j.created_at : j.started_at;
-  return start ? Math.max(0, (j.finished_at ? ms(j.finished_at) : Date.now()) - ms(start)) : undefined;
+  const a = j.state === "running" ? undefined : j.attempts?.at(-1), end = j.finished_at || a?.silent_since || a?.ended_at || a?.assigned_at;
+  return start ? Math.max(0, (ms(end) || Date.now()) - ms(start)) : undefined;
 }
 
 /** lasted is how long the newest attempt ran, in ms: what is compared with the usual duration. */
 export const lasted = (j: Job) => {
   const a = j.attempts?.findLast((t) => t.started_at);
-  return a ? (a.ended_at ? ms(a.ended_at) : Date.now()) - ms(a.started_at) : 0;
+  return a ? Math.max(0, (ms(a.silent_since || a.ended_at) || Date.now()) - ms(a.started_at)) : 0;
 };
 
 const order = ["succeeded", "failed", "canceled", "running", "assigned", "retrying", "lost", "pending", "scheduled"];
@@ -35,7 +47,7 @@ export const colorOf = (state: string) => `var(--${colors[state] ?? "line"})`;
 
 /** tally lists the states that an array has members in, the finished ones first. */
 export const tally = (m: ArraySummary) => order.flatMap((s) => (m.states?.[s] ? [{ state: s, n: m.states[s] }] : []));
-export const tallyText = (m: ArraySummary) => tally(m).map((t) => `${number(t.n)} ${t.state}`).join(", ");
+export const tallyText = (m: ArraySummary) => tally(m).map((t) => `${number(t.n)} ${t.state}`).join(", ") + (m.held ? ` (${number(m.held)} held)` : "");
 
 export function Progress({ of }: { of: ArraySummary }) {
   return (

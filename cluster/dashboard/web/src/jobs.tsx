@@ -1,15 +1,15 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { BulkReply, Explanation, Job, JobFilter, JobPage, Status } from "./api.gen";
-import { change, get, job, may, operation } from "./api";
+import { change, get, job, may, operation, ownOnly } from "./api";
 import { asBody, Filter, filterOf, narrow, resolved, Views } from "./filter";
 import { Top, useKeys } from "./frame";
-import { cancel, ended, lasted, membersIn, openStates, owner, Progress, tallyText, title, took } from "./jobfacts";
+import { cancel, ended, lasted, membersIn, openStates, owner, Progress, stateOf, tallyText, title, took, useMember } from "./jobfacts";
 import { useData, usePulse } from "./live";
 import { ask, attempt, Beside, Empty, Failure, Guard, Loading, Mark, State, tell, usePhone, type Usual } from "./parts";
 import { go, jobPage, jobsPage, useRoute, workerPage } from "./route";
 import { useSubmit } from "./submit";
 import { useUsual } from "./usual";
-import { ago, count, hm, list, ms, number, span } from "./words";
+import { ago, count, hm, line, list, ms, number, span } from "./words";
 
 /** The list is always the answer to one request, which grows through these sizes as it is
  * scrolled. Rows can therefore never be left over from another filter or an earlier state. */
@@ -22,7 +22,7 @@ export function Jobs() {
   const sort = query.get("sort") ?? "-number", cursor = query.get("cursor") ?? "";
   return (
     <>
-      <Top title="Jobs">{s && `${n("running")} running, ${number((s.pending ?? 0) + (s.scheduled ?? 0) + (s.retrying ?? 0) + (s.lost ?? 0))} waiting, ${n("succeeded")} succeeded, ${n("failed")} failed.`}</Top>
+      <Top title="Jobs">{s && `${ownOnly() ? "The list has the jobs of your tenant. In the whole cluster: " : ""}${n("running")} running, ${number((s.pending ?? 0) + (s.scheduled ?? 0) + (s.retrying ?? 0) + (s.lost ?? 0))} waiting, ${n("succeeded")} succeeded, ${n("failed")} failed.`}</Top>
       <Views query={query} />
       <Filter query={query} csv={`/v1/jobs.csv?${filter}`} />
       <Guard key={[filter, sort, cursor].join()}><List filter={filter} sort={sort} cursor={cursor} /></Guard>
@@ -64,6 +64,7 @@ function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: 
     addEventListener("scroll", scrolled, { passive: true });
     return () => removeEventListener("scroll", scrolled);
   }, [grows, step, jobs.length]);
+  const searched = new URLSearchParams(filter).get("search") ?? "", member = useMember(searched);
   const seen = jobs.slice(top, top + explained), why = useReasons(seen), usual = useUsual(seen.flatMap((j) => (j.started_at && j.name ? [j.name] : [])));
   const flip = (id: string) => { setAll(false); choose((c) => { const n = new Set(c); if (!n.delete(id)) n.add(id); return n; }); };
   const none = () => { choose(new Set()); setAll(false); };
@@ -75,7 +76,7 @@ function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: 
     r: { does: "run the job again, with changes", run: onCurrent((j) => j.array || submit.open(j.spec)) }, c: { does: "cancel the job (asks first)", run: onCurrent((j) => ended(j.state) || cancel(j)) },
   });
   if (!data) return error ? <Failure error={error} title="The jobs cannot be listed" /> : <Loading />;
-  const states = asBody(new URLSearchParams(filter)).states, picked = jobs.filter((j) => chosen.has(j.id));
+  const picked = jobs.filter((j) => chosen.has(j.id));
   const further = () => { const q = new URLSearchParams(location.search); q.set("cursor", data.next ?? ""); go(`/ui/jobs?${q}`); };
   const head = (key: string, text: string, c: string, first = key) => (
     <th class={c} aria-sort={sort === key ? "ascending" : sort === `-${key}` ? "descending" : undefined}><button class="sort" onClick={() => narrow({ sort: sort === key ? `-${key}` : sort === `-${key}` ? key : first })}>{text}</button></th>
@@ -83,12 +84,13 @@ function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: 
   return (
     <div ref={box} class="list" aria-busy={stale}>
       {data.sorted_among && <p class="banner heal">Only the newest {number(data.sorted_among)} rows are sorted and listed. Narrow the filter, or sort by number, to reach older ones.</p>}
-      {!jobs.length && !data.next && (filter || cursor ? <Empty title="No jobs match">Remove a part of the filter to see more.</Empty> : <Empty title="No jobs yet" command="entropy submit -- echo hello">A job is a command. This one says hello:</Empty>)}
+      {member && <p class="more">Job {searched} is <a class="in-text" href={jobPage(member.id)}>member {member.spec.array?.index} of {title(member)}</a>: <State of={stateOf(member)} /></p>}
+      {!jobs.length && !data.next && !member && (filter || cursor ? <Empty title="No jobs match">Remove a part of the filter to see more.</Empty> : <Empty title="No jobs yet" command="entropy submit -- echo hello">A job is a command. This one says hello:</Empty>)}
       {jobs.length > 0 && (phone
-        ? <ul class="rows cards">{jobs.map((j) => <li key={j.id} data-id={j.id}><Mark of={j.state} /><a class="cut" href={jobPage(j.id)}><b>{title(j)}</b></a><span class="soft">{ago(j.created_at)}</span><p class="cut">{!j.array && `${j.state}. `}<Outcome j={j} x={why[j.id]} usual={usual(j.name)} /></p></li>)}</ul>
+        ? <ul class="rows cards">{jobs.map((j) => <li key={j.id} data-id={j.id}><Mark of={stateOf(j)} /><a class="cut" href={jobPage(j.id)}><b>{title(j)}</b></a><span class="soft">{ago(j.created_at)}</span><p class="cut">{!j.array && `${stateOf(j)}. `}<Outcome j={j} x={why[j.id]} usual={usual(j.name)} /></p></li>)}</ul>
         : <table class="jobs">
           <thead><tr><th class="pick"><span class="sr">Select</span></th>{head("number", "Number", "no", "-number")}{head("state", "State", "st")}{head("name", "Name", "nm")}<th>Reason or result</th>{head("owner", "Owner", "ow")}<th class="wk wide">Worker</th><th class="us wide">Against usual</th>{head("duration", "Duration", "du num", "-duration")}<th class="su num">Submitted</th></tr></thead>
-          <tbody>{jobs.map((j, i) => <Row key={j.id} j={j} at={i} current={i === at} states={states} filter={filter} x={why[j.id]} usual={usual(j.name)} chosen={all || chosen.has(j.id)} flip={flip} />)}</tbody>
+          <tbody>{jobs.map((j, i) => <Row key={j.id} j={j} at={i} current={i === at} filter={filter} x={why[j.id]} usual={usual(j.name)} chosen={all || chosen.has(j.id)} flip={flip} />)}</tbody>
         </table>)}
       {(data.next || cursor) && <p class="btns more">
         {cursor && <button class="btn small" onClick={() => narrow({})}>Back to the start</button>}
@@ -103,18 +105,16 @@ function List({ filter, sort, cursor }: { filter: string; sort: string; cursor: 
   );
 }
 
-interface RowProps { j: Job; at?: number; current?: boolean; states?: string[]; filter: string; x?: Explanation; usual?: Usual; chosen?: boolean; flip?: (id: string) => void }
+interface RowProps { j: Job; at?: number; current?: boolean; no?: string; filter: string; x?: Explanation; usual?: Usual; chosen?: boolean; flip?: (id: string) => void }
 
-function Row({ j, at, current, states, filter, x, usual, chosen, flip }: RowProps) {
-  const [open, setOpen] = useState(false), held = j.held && !ended(j.state), time = took(j), gpus = j.spec.resources?.gpu;
-  // Under a filter, an array shows the state of the members that put it there.
-  const state = j.array && states && !states.includes(j.state) ? states.find((s) => j.array?.states?.[s]) ?? j.state : j.state;
+function Row({ j, at, current, no, filter, x, usual, chosen, flip }: RowProps) {
+  const [open, setOpen] = useState(false), state = stateOf(j), time = took(j), gpus = j.spec.resources?.gpu;
   return <>
     <tr data-at={at} data-id={j.id} class={current ? "at" : flip ? "" : "member"} onClick={(e) => { if (!(e.target as Element).closest("a,button,input")) go(jobPage(j.id)); }}>
       <td>{flip && <input type="checkbox" aria-label={`Select ${title(j)}`} checked={chosen} onChange={() => flip(j.id)} />}</td>
-      <td class="soft cut">{j.number}</td>
-      <td><State of={x?.never && state === "pending" ? "never" : held ? "held" : state} word={held ? "held" : state} /></td>
-      <td><span class="named">{j.array && <button class="fold" aria-expanded={open} aria-label={`Members of ${title(j)}`} onClick={() => setOpen(!open)} />}<a class="cut" href={jobPage(j.id)} title={j.command?.join(" ")}><b>{title(j)}</b></a>{j.array && <span class="soft">×{number(j.array.count)}</span>}{j.spec.array && <span class="soft">[{j.spec.array.index}]</span>}</span></td>
+      <td class="soft cut">{j.number ?? no}</td>
+      <td><State of={x?.never && state === "pending" ? "never" : state} word={state} /></td>
+      <td><span class="named">{j.array && <button class="fold" aria-expanded={open} aria-label={`Members of ${title(j)}`} onClick={() => setOpen(!open)} />}<a class="cut" href={jobPage(j.id)} title={line(j.command ?? [])}><b>{title(j)}</b></a>{j.array && <span class="soft">×{number(j.array.count)}</span>}{j.spec.array && <span class="soft">[{j.spec.array.index}]</span>}</span></td>
       <td class="cut"><Outcome j={j} x={x} usual={usual} /></td>
       <td class="cut">{j.principal && <button class="link soft cut" title={`Only the jobs of ${owner(j)}`} onClick={() => narrow({ user: owner(j) })}>{owner(j)}</button>}</td>
       <td class="cut wide">{j.worker_id && <a href={workerPage(j.worker_id)}>{j.worker_id}</a>}<span class="soft">{gpus ? `${j.worker_id ? ", " : ""}${count(Number(gpus), "GPU")}` : ""}</span></td>
@@ -127,11 +127,11 @@ function Row({ j, at, current, states, filter, x, usual, chosen, flip }: RowProp
 
 /** Members are the first members of an array that are in the states of the filter. */
 function Members({ array, filter }: { array: Job; filter: string }) {
-  const state = new URLSearchParams(filter).getAll("state").join(), which = { array: array.id, sort: "number", ...(state && { state }) };
+  const q = new URLSearchParams(filter), state = q.getAll("state").join(), which = { array: array.id, sort: "number", ...(state && { state }), ...(q.has("held") && { held: "true" }) };
   const { data, error } = useData<JobPage>(`/v1/jobs?${new URLSearchParams({ ...which, limit: "20" })}`);
   return <>
-    {data?.jobs?.map((m) => <Row key={m.id} j={m} filter={filter} />)}
-    {(!data || data.next) && <tr class="member"><td colSpan={3} /><td colSpan={2}>{data ? <a href={jobsPage(which)}>List all members</a> : <span class="soft">{error?.message ?? "Loading"}</span>}</td></tr>}
+    {data?.jobs?.map((m) => <Row key={m.id} j={m} no={array.number ? `${array.number}.${m.spec.array?.index}` : ""} filter={filter} />)}
+    {(!data || data.next) && <tr class="member"><td colSpan={3} /><td colSpan={2}>{data ? <a href={jobsPage({ array: array.id, sort: "number", state: q.has("held") ? "held" : state })}>List all members</a> : <span class="soft">{error?.message ?? "Loading"}</span>}</td></tr>}
   </>;
 }
 

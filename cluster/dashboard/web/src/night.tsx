@@ -1,7 +1,7 @@
 // The night: every job is a thread on the host that ran it, torn when the host was lost
 // and tied on elsewhere.
 import type { Absence, DeviationGroup, EntropyStatus, History, PhiPoint, Stint, WorkerHistory } from "./api.gen";
-import { may } from "./api";
+import { may, ownOnly } from "./api";
 import { jobPage } from "./route";
 import { useWidth } from "./parts";
 import { count, date, hour, hm, ms, span } from "./words";
@@ -26,7 +26,7 @@ export interface Story { at: number; host: string; title: string; text: string; 
 
 /** stories are what happened to the fabric itself, the newest last, at most three. */
 export function stories(h: History): Story[] {
-  const now = ms(h.to), torn = tears(h), all: Story[] = [];
+  const now = ms(h.to), torn = tears(h), all: Story[] = [], whose = ownOnly() ? " of your tenant" : "";
   for (const w of h.workers ?? [])
     for (const a of w.away ?? []) {
       const from = ms(a.from), to = end(a, now);
@@ -34,9 +34,9 @@ export function stories(h: History): Story[] {
       const lost = (w.stints ?? []).filter((s) => s.end === "lost" && Math.abs(ms(s.to) - from) < 90_000);
       const again = torn.filter((t) => t.from.host === w.id && lost.some((s) => s.id === t.from.id));
       const longest = Math.max(0, ...again.map((t) => ms(t.to.from) - ms(t.from.to)));
-      let text = lost.length === 0 ? "It had no jobs. " : again.length === lost.length
-        ? `Its ${lost.length === 1 ? "job" : `${lost.length} jobs`} restarted within ${span(Math.max(1000, longest))}. `
-        : `It had ${count(lost.length, "job")}; ${again.length} restarted${again.length ? ` within ${span(Math.max(1000, longest))}` : ""}. `;
+      let text = lost.length === 0 ? `It had no jobs${whose}. ` : again.length === lost.length
+        ? `${ownOnly() ? "Your tenant's" : "Its"} ${lost.length === 1 ? "job" : `${lost.length} jobs`} restarted within ${span(Math.max(1000, longest))}. `
+        : `It had ${count(lost.length, "job")}${whose}; ${again.length} restarted${again.length ? ` within ${span(Math.max(1000, longest))}` : ""}. `;
       text += a.to ? `It came back at ${hour(a.to)}${a.reason === "started anew" ? ", after a reboot." : "."}` : "It is still away.";
       all.push({ at: from, host: w.id, title: a.reason === "cut off" ? `${w.id} was cut off` : `${w.id} was lost`, text, weight: lost.length * 10 + (a.to ? 1 : 5) });
     }
@@ -98,7 +98,7 @@ function Weave({ h, W, odd, phi }: { h: History; W: number; odd: DeviationGroup[
   const hours = bottom + 8, base = hours + (tiny ? 58 : 48), each = [1, 2, 5, 10, 15, 30, 60, 120, 180].map((m) => m * 60_000).find((m) => (now - from) / m < (tiny ? 5 : 13)) ?? 4 * 3_600_000;
   const strange = new Set(odd.filter((d) => d.open).map((d) => d.entity_id));
   const tint = (s: Stint) =>
-    !s.to ? "live" : s.end === "failed" ? "need" : strange.has("jobs:" + s.name) ? "bits-3" : s.name.length % 2 ? "thread" : "thread-2";
+    !s.to ? "live" : s.end === "failed" ? "need" : s.end === "lost" ? "heal" : strange.has("jobs:" + s.name) ? "bits-3" : s.name.length % 2 ? "thread" : "thread-2";
   const torn = tears(h).filter((t) => place.has(t.from.host) && place.has(t.to.host)).slice(-60), told = stories(h);
 
   return (
@@ -118,7 +118,7 @@ function Weave({ h, W, odd, phi }: { h: History; W: number; odd: DeviationGroup[
           {(w.stints ?? []).map((s) => {
             const a = x(ms(s.from)), b = Math.max(a + 1, x(end(s, now)) - 1.2), v = Y(w.id, s.lane);
             const words = `${s.jobs > 1 ? `${s.jobs} jobs${s.name ? ` ${s.name}` : ""}` : s.name} on ${w.id}, ${hour(s.from)}–${s.to ? hour(s.to) : "now"}${s.end && s.end !== "succeeded" ? `, ${s.end}` : ""}`;
-            return <a key={s.id} href={jobPage(s.job)} tabIndex={-1}><path d={`M${a} ${v}H${b.toFixed(1)}`} stroke={`var(--${tint(s)})`} stroke-width={thick}><title>{words}</title></path></a>;
+            return <a key={s.id} href={jobPage(s.job)} tabIndex={-1}><path d={`M${a} ${v}H${b.toFixed(1)}`} stroke={`var(--${tint(s)})`} stroke-width={thick} stroke-dasharray={tint(s) === "bits-3" ? "2 2" : undefined}><title>{words}</title></path></a>;
           })}
         </g>
       ))}

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { Action, Concern, DeviationGroup, EntropyStatus, History, Job, JobPage, Status, WaitingList } from "./api.gen";
-import { change, job, may, operation, who } from "./api";
+import { change, job, may, operation, ownOnly } from "./api";
 import { Arguments, Decision } from "./actions";
 import { Top } from "./frame";
 import { cancel, ended } from "./jobfacts";
@@ -21,7 +21,7 @@ export function Overview() {
   const title = n.total ? `${Spelled(n.total)} ${n.total === 1 ? "thing needs" : "things need"} you` : n.error || n.unchecked.length ? "Not everything could be checked" : "Nothing needs you";
   return (
     <>
-      <Top title={title}>{s && `${count(jobs.running ?? 0, "job")} running on ${count(s.workers?.alive ?? 0, "worker")}, ${number(waits)} waiting. In the last hour, ${number(hourly?.succeeded ?? 0)} succeeded and ${number(hourly?.failed ?? 0)} failed.`}</Top>
+      <Top title={title}>{s && `${ownOnly() ? "In the whole cluster: " : ""}${count(jobs.running ?? 0, "job")} running on ${count(s.workers?.alive ?? 0, "worker")}, ${number(waits)} waiting. In the last hour, ${number(hourly?.succeeded ?? 0)} succeeded and ${number(hourly?.failed ?? 0)} failed.`}</Top>
       {n.error && !n.ready && <Failure error={n.error} title="The list of problems is not available" />}
       {n.unchecked.map((why) => <p class="banner heal" role="status">{Plain(why)}</p>)}
       {n.total > 0 && <section aria-label="What needs you">
@@ -33,7 +33,7 @@ export function Overview() {
       <div class="cols">
         {may("GET /v1/entropy") && <Section class="c4" title="Anomalies" aside={<a href="/ui/anomalies">All</a>}><Anomalies groups={n.anomalies} /></Section>}
         <Section class="c4" title="New results" aside={<a href={jobsPage({ state: "succeeded" })}>All</a>}><Results /></Section>
-        {may("GET /v1/waiting") && <Section class="c4" title={waits ? `Why ${count(waits, "job waits", "jobs wait")}` : "No job waits"} aside={waits > 0 && <a href={jobsPage({ state: "pending,scheduled,retrying,lost" })}>All</a>}><Waits /></Section>}
+        {may("GET /v1/waiting") && <Section class="c4" title={waits ? `Why ${count(waits, "job waits", "jobs wait")}` : "No job waits"} aside={waits > 0 && <a href={jobsPage({ state: "pending,scheduled,retrying,lost" })}>All</a>}><Waits lost={jobs.lost ?? 0} /></Section>}
       </div>
     </>
   );
@@ -44,7 +44,7 @@ function Timeline({ odd }: { odd: DeviationGroup[] }) {
   if (!history?.workers?.some((w) => w.stints?.length)) return null;
   const told = stories(history);
   return (
-    <Section title={ms(history.to) - since(history) < 11.5 * 3_600_000 ? `Since ${hour(since(history))}` : "The last 12 hours"} aside={<div class="key"><span><i class="t-thread" />finished</span><span><i class="t-live" />running</span><span><i class="t-heal" />lost and restarted</span><span><i class="t-odd" />anomalous</span></div>}>
+    <Section title={ms(history.to) - since(history) < 11.5 * 3_600_000 ? `Since ${hour(since(history))}` : "The last 12 hours"} aside={<div class="key"><span><i class="t-thread" />finished</span><span><i class="t-live" />running</span><span><i class="t-need" />failed</span><span><i class="t-heal" />lost</span><span><i class="t-odd" />anomalous</span></div>}>
       <Night history={history} odd={odd} phi={phi} />
       {told.length > 0 && <ol class="story">{told.map((t) => <li key={t.host + t.at}><h3>{t.title} <span class="soft">{hour(t.at)}</span></h3><p class="soft">{t.text}</p></li>)}</ol>}
     </Section>
@@ -68,16 +68,19 @@ function Result({ j }: { j: Job }) {
   return <li class="two"><div class="cut"><a href={jobPage(j.id)}>{j.name || j.command?.[0] || j.id}</a> <span class="soft">{ago(j.finished_at)}</span></div><a href={from} download={one ? one.name.split("/").pop() : `${j.name || j.id}.tar`} aria-label={`Download the results of ${j.name || j.id}`}>Download</a><p class="soft cut">{files.length > 2 ? `${files.length} files` : files.map((f) => f.name).join(", ")}</p><span class="soft num">{size(total)}</span></li>;
 }
 
-function Waits() {
-  const waiting = useData<WaitingList>("/v1/waiting").data?.waiting ?? [];
-  return <ul class="rows">{waiting.slice(0, 6).map((w) => <li class="numbered"><b class={w.never ? "need" : ""}>{number(w.jobs)}</b><div>{Plain(w.text || "waiting for the next free worker")}<p class="soft">{list(w.never && "no current worker can run this", w.oldest && `the oldest for ${span(Date.now() - ms(w.oldest))}`)}</p></div></li>)}</ul>;
+const reasons = 6; // of waiting that get a row
+
+function Waits({ lost }: { lost: number }) {
+  const waiting = useData<WaitingList>("/v1/waiting").data?.waiting ?? [], others = waiting.slice(reasons).reduce((n, w) => n + w.jobs, 0);
+  const more = (n: number, text: string) => n > 0 && <li class="numbered"><b>{number(n)}</b><div>{text}</div></li>;
+  return <ul class="rows">{waiting.slice(0, reasons).map((w) => <li class="numbered"><b class={w.never ? "need" : ""}>{number(w.jobs)}</b><div>{Plain(w.text || "waiting for the next free worker")}<p class="soft">{list(w.never && "no current worker can run this", w.oldest && `the oldest for ${span(Date.now() - ms(w.oldest))}`)}</p></div></li>)}{more(lost, "Waiting for a lost worker to return")}{more(others, "Waiting for other reasons")}</ul>;
 }
 
 const marks: Record<string, string> = { approval: "approve", never: "never", worker: "away", stuck: "lost", gpu: "quarantined", anomaly: "approve" };
 
 function Item({ c }: { c: Concern }) {
   const j = c.job, action = useData<Action>(c.action ? `/v1/actions/${encodeURIComponent(c.action)}` : null).data;
-  const detail = c.detail || (j && !j.array && (j.message || j.reason)), mine = who()?.level === "user";
+  const detail = c.detail || (j && !j.array && (j.message || j.reason)), mine = ownOnly();
   return <>
     <Mark of={marks[c.kind] ?? "failed"} />
     <div class="wraps"><h3>{j ? c.title : Plain(c.title)}<small>{list(j && !mine && j.tenant !== "default" && j.tenant, c.at && ago(c.at))}</small></h3>{detail && <p>{Plain(detail)}</p>}{action && <Arguments a={action} />}</div>

@@ -5,7 +5,7 @@ import { useData } from "./live";
 import { ask, attempt, Do, Empty, Failure, Loading, Mark, State } from "./parts";
 import { jobPage, useRoute } from "./route";
 import { useSubmit } from "./submit";
-import { count, hm, list, ms, span } from "./words";
+import { count, hm, line, list, ms, span } from "./words";
 
 /** nameOf includes the tenant if several tenants have a schedule of this name. */
 const nameOf = (s: ScheduleInfo) => s.qualified_name || s.name;
@@ -29,7 +29,7 @@ function Row({ s, at }: { s: ScheduleInfo; at: boolean }) {
   const drop = async () => (await ask(`Delete ${nameOf(s)}?`, "Its existing jobs are kept.", "Delete it")) && attempt(() => change(path + "delete", operation()), "deleted");
   return (
     <tr class={at ? "at" : ""}>
-      <td><Mark of={s.paused ? "held" : "scheduled"} /> <b>{nameOf(s)}</b><br /><span class="soft mono cut">{s.job?.command?.join(" ") || (s.action ? "an action" : "")}</span></td>
+      <td><Mark of={s.paused ? "held" : "scheduled"} /> <b>{nameOf(s)}</b><br /><span class="soft mono cut">{line(s.job?.command ?? []) || (s.action ? "an action" : "")}</span></td>
       <td><code class="mono">{s.cron}</code><br /><span class="soft">{s.zone || "UTC"}</span></td>
       <td>{s.paused ? <span class="heal">paused{s.reason && `: ${s.reason}`}</span> : s.next?.[0] ? <>{hm(s.next[0])}<br /><span class="soft">in {span(Math.max(0, ms(s.next[0]) - Date.now()))}</span></> : "never"}</td>
       <td>{last ? <><a href={s.action ? "/ui/actions" : jobPage(last.id)}><State of={last.state} /></a><br /><span class="soft">{list(hm(last.created_at), last.finished_at && `in ${span(ms(last.finished_at) - ms(last.created_at))}`)}</span></> : <span class="soft">none yet</span>}</td>

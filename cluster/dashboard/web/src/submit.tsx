@@ -1,11 +1,12 @@
 // Submit a job from the page: new, or as another with changes.
 import { createContext } from "preact";
 import { useContext, useState } from "preact/hooks";
-import type { ArraySpec, JobSpec, ScheduleInfo, SubmitResult } from "./api.gen";
-import { address, change, job, may, operation, Problem, put, who } from "./api";
+import type { ArraySpec, Explanation, JobSpec, ScheduleInfo, SubmitResult } from "./api.gen";
+import { address, change, get, job, may, operation, Problem, put, who } from "./api";
+import { useData } from "./live";
 import { attempt, Dialog } from "./parts";
 import { go, jobPage } from "./route";
-import { count, size, zone } from "./words";
+import { count, line, Plain, size, zone } from "./words";
 
 interface Submit { open: (spec?: Partial<JobSpec>, instead?: string) => void; schedule: () => void }
 export const SubmitContext = createContext<Submit>({ open() {}, schedule() {} });
@@ -37,9 +38,6 @@ export function words(line: string): string[] {
   if (open || word) out.push(word);
   return out;
 }
-
-/** line writes a command so that words reads it. */
-export const line = (argv: string[]) => argv.map((a) => (/^[\w@%+=:,./-]+$/.test(a) ? a : `'${a.replaceAll("'", `'\\''`)}'`)).join(" ");
 
 const maxListed = 10_000; // indexes of an array that is not one range
 
@@ -82,6 +80,25 @@ async function upload(f: File) {
 const amount = (r: JobSpec["resources"] | undefined, name: string) => String(r?.[name] ?? "");
 const lines = (text: string) => text.split("\n").map((l) => l.trim()).filter(Boolean);
 
+const workerLabel = "entropy.worker"; // the required label that names a worker
+const ownField = ["cpu", "mem", "gpu"]; // resources
+const written = (all: object | undefined, except: string[]) => Object.entries(all ?? {}).filter(([k]) => !except.includes(k)).map((l) => l.join("=")).join("\n");
+
+function json(label: string, text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new Problem(400, `${label} must be valid JSON, or empty`);
+  }
+}
+
+/** replace cancels a job in favor of a new one. If that can never run either, it is canceled instead. */
+async function replace(old: string, by: string) {
+  const x = await get<Explanation>(job(by, "/explain"));
+  await change(job(x.never ? by : old, "/cancel"), operation());
+  if (x.never) throw new Problem(409, `the changed job could never run either: ${x.summary}`, "it was canceled, and the original job still waits");
+}
+
 export function SubmitDialog({ from, instead, cron = "", close }: { from?: Partial<JobSpec>; instead?: string; cron?: string; close: () => void }) {
   const argv = from?.command ?? [], script = shell(argv);
   const [command, setCommand] = useState(script ? argv[2]! : line(argv)), [inShell, setShell] = useState(script);
@@ -90,8 +107,11 @@ export function SubmitDialog({ from, instead, cron = "", close }: { from?: Parti
     cpu: amount(from?.resources, "cpu"), mem: amount(from?.resources, "mem"), gpu: amount(from?.resources, "gpu"), model: from?.gpu ?? "",
     artifacts: (from?.artifacts ?? []).join("\n"), timeout: from?.run_timeout ?? "", attempts: String(from?.retry?.max_attempts ?? ""),
     labels: Object.entries(from?.labels ?? {}).map((l) => l.join("=")).join("\n"), env: Object.entries(from?.env ?? {}).map((l) => l.join("=")).join("\n"), secrets: Object.entries(from?.secrets ?? {}).map((l) => l.join("=")).join("\n"), array: "", cron,
+    worker: from?.require?.[workerLabel] ?? "", require: written(from?.require, [workerLabel]), resources: written(from?.resources, ownField), gpuMem: String(from?.gpu_mem ?? ""),
+    handler: from?.handler ?? "", anyOf: from?.any_of ? JSON.stringify(from.any_of) : "", nodes: from?.nodes ? JSON.stringify(from.nodes) : "",
   });
   const [files, setFiles] = useState<File[]>([]), [busy, setBusy] = useState("");
+  const why = useData<Explanation>(instead ? job(instead, "/explain") : null).data;
   const field = (key: keyof typeof f, label: string, hint = "") => (
     <label>{label}<input value={f[key]} placeholder={hint} onInput={(e) => set({ ...f, [key]: e.currentTarget.value })} /></label>
   );
@@ -114,18 +134,23 @@ export function SubmitDialog({ from, instead, cron = "", close }: { from?: Parti
     if (from?.handler) delete s.command;
     for (const key of ["name", "queue", "tenant", "image"] as const) text(key, f[key]);
     text("gpu", f.model);
+    text("gpu_mem", f.gpuMem);
+    text("handler", f.handler);
+    for (const [key, label, v] of [["any_of", "the alternatives", f.anyOf], ["nodes", "the hosts", f.nodes]] as const)
+      if (v.trim()) s[key] = json(label, v);
+      else delete s[key];
     text("run_timeout", f.timeout);
     if (f.priority.trim()) s.priority = whole("the priority", f.priority);
     else delete s.priority;
-    const resources: Record<string, unknown> = { ...from?.resources };
+    const resources: Record<string, unknown> = pairs(f.resources);
     for (const key of ["cpu", "mem", "gpu"] as const)
       if (f[key].trim()) resources[key] = /^[\d.]+$/.test(f[key].trim()) ? Number(f[key]) : f[key].trim();
-      else delete resources[key];
     if (Object.keys(resources).length) s.resources = resources;
     else delete s.resources;
     const listOr = (key: string, v: object) => (Object.keys(v).length ? (s[key] = v) : delete s[key]);
     listOr("artifacts", lines(f.artifacts));
     listOr("labels", pairs(f.labels));
+    listOr("require", { ...pairs(f.require), ...(f.worker.trim() && { [workerLabel]: f.worker.trim() }) });
     listOr("env", pairs(f.env));
     listOr("secrets", pairs(f.secrets));
     if (f.attempts.trim()) s.retry = { ...from?.retry, max_attempts: whole("the number of attempts", f.attempts) };
@@ -153,7 +178,7 @@ export function SubmitDialog({ from, instead, cron = "", close }: { from?: Parti
     } else {
       const made = await attempt(async () => {
         const r = await change<SubmitResult>("/v1/jobs", { id: crypto.randomUUID?.() ?? operation().operation_id, spec: await spec(), ...many() });
-        if (instead) await change(job(instead, "/cancel"), operation());
+        if (instead && r.id) await replace(instead, r.id);
         return r;
       }, "submitted");
       if (made?.id) {
@@ -168,14 +193,21 @@ export function SubmitDialog({ from, instead, cron = "", close }: { from?: Parti
     <Dialog label="Submit a job" close={close} wide>
       <form class="submit" onSubmit={submit}>
         <h3>{instead ? "Replace the job" : from ? "Run it again, with changes" : cron ? "Create a schedule" : "Submit a job"}</h3>
-        {from?.handler ? <p class="soft">It runs the Go handler {from.handler}.</p> : <label>Command<textarea class="mono" rows={3} required value={command} placeholder={inShell ? "make && ./bench > out.txt" : "python3 train.py --epochs 90"} onInput={(e) => setCommand(e.currentTarget.value)} autoFocus /></label>}
+        {why?.never && why.causes?.map((c) => <p class="need">{Plain(c.text)}.</p>)}
+        {from?.handler ? field("handler", "Go handler") : <label>Command<textarea class="mono" rows={3} required value={command} placeholder={inShell ? "make && ./bench > out.txt" : "python3 train.py --epochs 90"} onInput={(e) => setCommand(e.currentTarget.value)} autoFocus /></label>}
         {!from?.handler && <label class="check"><input type="checkbox" checked={inShell} onChange={(e) => setShell(e.currentTarget.checked)} /> Run in a shell (variables, pipes, &&)</label>}
         <div class="grid">
           {field("name", "Name")}{field("queue", "Queue", "default")}{field("tenant", "Tenant", who()?.tenant || "default")}{field("priority", "Priority", "-100 to 100")}
           {field("cpu", "CPUs", "any")}{field("mem", "Memory", "as in 8Gi")}{field("gpu", "GPUs", "none")}{field("model", "GPU model", "as in h100")}
           {field("timeout", "Time limit", "as in 2h")}{field("attempts", "Attempts", "3")}{field("array", "Array", "as in 0-99%10")}{field("cron", "Schedule", "as in 0 3 * * *")}
         </div>
-        <details open={!!(f.artifacts || f.labels || f.env || f.secrets || f.image)}><summary>Files, labels, variables</summary>
+        <details open={!!(instead || from?.require || from?.gpu_mem || from?.any_of || from?.nodes || written(from?.resources, ownField))}><summary>Where it runs</summary>
+          <div class="grid two-wide">
+            {field("worker", "Worker", "any")}{field("gpuMem", "Memory of each GPU", "as in 40Gi")}{area("require", "Worker must have", "disk=fast")}{area("resources", "Other resources", "license=1")}
+            {from?.any_of && area("anyOf", "Alternatives (JSON)", "none")}{from?.nodes && area("nodes", "Hosts (JSON)", "one host")}
+          </div>
+        </details>
+        <details open={!!(from?.artifacts || from?.labels || from?.env || from?.secrets || from?.image)}><summary>Files, labels, variables</summary>
           <div class="grid two-wide">
             {area("artifacts", "Files to keep", "out/*.csv")}{area("labels", "Labels", "team=vision")}{area("env", "Environment variables", "SEED=42")}{area("secrets", "Secrets", "HF_TOKEN=hf")}{field("image", "Container image", "docker.io/library/python:3.13")}
           </div>

@@ -65,3 +65,6 @@ export function duration(text: string | undefined): number {
   for (const [, n, u] of (text ?? "").matchAll(/([\d.]+)(ns|µs|us|ms|s|m|h)/g)) total += +n! * unit[u!]!;
   return total;
 }
+
+/** line writes a command as a shell reads it. */
+export const line = (argv: string[]) => argv.map((a) => (/^[\w@%+=:,./-]+$/.test(a) ? a : `'${a.replaceAll("'", `'\\''`)}'`)).join(" ");

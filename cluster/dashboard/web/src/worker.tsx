@@ -1,15 +1,16 @@
 // The page of one worker: its load, jobs, outages and failure rate.
 import type { History, JobPage, WorkerHistory, WorkerInfo, WorkerList } from "./api.gen";
-import { address } from "./api";
+import { address, ownOnly } from "./api";
 import { Top } from "./frame";
 import { lasted, owner, title } from "./jobfacts";
 import { useData } from "./live";
 import { Empty, Failure, Loading, Mark, Section, State } from "./parts";
 import { jobPage } from "./route";
 import { ago, count, hm, list, ms, number, Plain, size, span } from "./words";
-import { Controls, Presence, runsOn, stateOf, stateWord } from "./workers";
+import { Controls, Presence, reasonOf, runsOn, stateOf, stateWord } from "./workers";
 
 const recent = 50; // rows of earlier jobs
+const whose = () => (ownOnly() ? " of your tenant" : "");
 
 export function OneWorker({ id }: { id: string }) {
   const { data, error } = useData<WorkerList>("/v1/workers", 10_000), history = useData<History>("/v1/history?since=24h", 60_000).data;
@@ -18,7 +19,7 @@ export function OneWorker({ id }: { id: string }) {
   return (
     <>
       <Top title={w.id} facts={<div class="facts"><span>host <b>{w.hostname}</b></span><span>version <b>{w.agent_version}</b></span>{Object.entries(w.labels ?? {}).map(([k, v]) => <span class="wraps">{k}={v}</span>)}</div>}>
-        <Mark of={stateOf(w)} /> {Plain(stateWord(w))}{w.reason && stateOf(w) !== "alive" && `: ${w.reason}`}.{w.state === "alive" && ` ${w.running} of ${count(w.slots, "slot")} in use.`}
+        <Mark of={stateOf(w)} /> {Plain(stateWord(w))}{w.reason && stateOf(w) !== "alive" && `: ${reasonOf(w)}`}.{w.state === "alive" && ` ${w.running} of ${count(w.slots, "slot")} in use${ownOnly() ? ", by all tenants" : ""}.`}
       </Top>
       <div class="btns acts"><Controls w={w} /></div>
       {w.warnings?.map((text) => <p class="banner heal">{Plain(text)}</p>)}
@@ -28,8 +29,8 @@ export function OneWorker({ id }: { id: string }) {
         <Section class="c4" title="Failure rate">{history ? <FailureRate past={past} /> : <Loading />}</Section>
         <Section class="c4" title="Outages">{history ? <Outages history={history} past={past} /> : <Loading />}</Section>
       </div>
-      <Section title="Current jobs"><Current id={id} /></Section>
-      <Section title="Earlier jobs">{history && <Earlier past={past} />}</Section>
+      <Section title={`Current jobs${whose()}`}><Current id={id} /></Section>
+      <Section title={`Earlier jobs${whose()}`}>{history && <Earlier id={id} past={past} />}</Section>
     </>
   );
 }
@@ -46,8 +47,8 @@ function Load({ w }: { w: WorkerInfo }) {
 
 function FailureRate({ past }: { past?: WorkerHistory }) {
   const done = (past?.stints ?? []).filter((s) => s.to), sum = (end?: string) => done.reduce((n, s) => n + (!end || s.end === end ? s.jobs : 0), 0), all = sum();
-  if (!all) return <p class="soft">No attempt has ended here in the last day.</p>;
-  return <><p><b>{+((sum("failed") / all) * 100).toFixed(1)} %</b> failed</p><p class="soft">Of {count(all, "attempt")} in the last day, {number(sum("failed"))} failed and {count(sum("lost"), "was", "were")} lost.</p></>;
+  if (!all) return <p class="soft">No attempt{whose()} has ended here in the last day.</p>;
+  return <><p><b>{+((sum("failed") / all) * 100).toFixed(1)} %</b> failed</p><p class="soft">Of {count(all, "attempt")}{whose()} in the last day, {number(sum("failed"))} failed and {count(sum("lost"), "was", "were")} lost.</p></>;
 }
 
 function Outages({ history, past }: { history: History; past?: WorkerHistory }) {
@@ -57,8 +58,13 @@ function Outages({ history, past }: { history: History; past?: WorkerHistory }) 
   </>;
 }
 
+function useCurrent(id: string) {
+  const { data, error } = useData<JobPage>(address("/v1/jobs", { state: "assigned,running,lost", limit: 1000 }), 10_000);
+  return { data, error, jobs: (data?.jobs ?? []).filter((j) => runsOn(j, id)) };
+}
+
 function Current({ id }: { id: string }) {
-  const { data, error } = useData<JobPage>(address("/v1/jobs", { state: "assigned,running,lost", limit: 1000 }), 10_000), jobs = (data?.jobs ?? []).filter((j) => runsOn(j, id));
+  const { data, error, jobs } = useCurrent(id);
   if (!data) return error ? <Failure error={error} /> : <Loading />;
   return <>
     {jobs.length > 0 ? <div class="scroll"><table class="current"><thead><tr><th>State</th><th>Name</th><th>Owner</th><th class="num">Duration</th></tr></thead><tbody>{jobs.map((j) => <tr key={j.id}><td><State of={j.state} /></td><td class="wraps"><a href={jobPage(j.id)}>{title(j)}</a></td><td class="soft">{owner(j)}</td><td class="num">{span(lasted(j))}</td></tr>)}</tbody></table></div> : <p class="soft">None.</p>}
@@ -66,8 +72,10 @@ function Current({ id }: { id: string }) {
   </>;
 }
 
-function Earlier({ past }: { past?: WorkerHistory }) {
-  const all = (past?.stints ?? []).filter((s) => s.to).sort((a, b) => ms(b.to) - ms(a.to));
+function Earlier({ id, past }: { id: string; past?: WorkerHistory }) {
+  // A lost job that still waits for this worker is a current one.
+  const waiting = new Map(useCurrent(id).jobs.filter((j) => j.state === "lost").map((j) => [j.id, ms(j.attempts?.at(-1)?.assigned_at)]));
+  const all = (past?.stints ?? []).filter((s) => s.to && ms(s.to) < (waiting.get(s.job) ?? Infinity)).sort((a, b) => ms(b.to) - ms(a.to));
   if (!all.length) return <p class="soft">None in the last day.</p>;
   return <>
     <div class="scroll"><table><thead><tr><th>Outcome</th><th>Name</th><th class="num">Duration</th><th class="num">Ended</th></tr></thead>

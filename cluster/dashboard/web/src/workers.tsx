@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { CreatedToken, Device, GPULoad, History, Job, JobPage, WorkerHistory, WorkerInfo, WorkerList } from "./api.gen";
-import { change, may, operation, who } from "./api";
+import { change, may, operation, ownOnly, who } from "./api";
 import { Top } from "./frame";
 import { lostOn, owner } from "./jobfacts";
 import { useData } from "./live";
@@ -12,6 +12,9 @@ import { ago, count, hm, list, ms, number, Plain, size, span } from "./words";
 export const stateOf = (w: WorkerInfo) => (w.state === "lost" ? "away" : w.state === "left" ? "left" : w.quarantined ? "quarantined" : w.draining || evacuating(w) ? "draining" : "alive");
 const evacuating = (w: WorkerInfo) => !!(w.evacuate_by || w.evacuating);
 export const stateWord = (w: WorkerInfo) => (w.state === "lost" ? `lost ${ago(w.lost_at)}` : w.state === "alive" && evacuating(w) ? (w.evacuation?.done ? "evacuated" : "evacuating") : stateOf(w));
+
+/** reasonOf says why a worker is out of service. The stored reason for a loss dates from that moment. */
+export const reasonOf = (w: WorkerInfo) => w.reason.replace(/^no heartbeat for (.*)/, "it was declared lost after $1 without a heartbeat");
 
 /** runsOn reports whether a job, or one of its members, is on a worker. */
 export function runsOn(j: Job, worker: string) {
@@ -78,6 +81,7 @@ export function Workers() {
       </div>
       {!all.length && <Empty title="No workers yet" command="entropy worker">A worker runs the jobs. On this network it finds the control plane by itself:</Empty>}
       <ul class="wall">{shown.map((w) => <li key={w.id}><Guard><Host w={w} jobs={running.filter((j) => runsOn(j, w.id))} teams={show === "teams"} history={history} /></Guard></li>)}</ul>
+      {ownOnly() && all.length > 0 && <p class="soft">Only the jobs of your tenant are drawn{gpus.length > 0 && ", so a GPU that looks free may be in use"}. The counts of slots cover all tenants.</p>}
       {page?.next && <p class="soft">Only the newest 1,000 running jobs are drawn, so a GPU that looks free may be in use.</p>}
       {adding && <AddWorker close={() => add(false)} />}
     </>
@@ -109,7 +113,7 @@ function Host({ w, jobs, teams, history }: { w: WorkerInfo; jobs: Job[]; teams: 
         {s !== "away" && <div class="slots">{[...groups].slice(0, 12).map(([k, g]) => <a href={g.n === 1 ? jobPage(g.j.id) : workerPage(w.id)}>{k}{g.n > 1 && <span class="soft"> × {g.n}</span>}</a>)}{w.slots > w.running && <span class="free">{w.slots - w.running} of {w.slots} free</span>}</div>}
         {w.spooled > 0 && <p class="soft">{count(w.spooled, "finished result")} {w.spooled === 1 ? "is" : "are"} on its disk, and {w.spooled === 1 ? "counts" : "count"} when the host is back.</p>}
         {w.load && s !== "away" && <p class={low(w) ? "need" : "soft"}>{low(w) ? `The disk is nearly full: ${size(w.load.disk_free_bytes)} left.` : `CPU ${Math.round(w.load.cpu * 100)} % busy, ${size(w.load.memory_used_bytes)} of memory in use, ${size(w.load.disk_free_bytes)} of disk free.`}</p>}
-        {w.reason && s !== "alive" && <p class="soft">{Plain(w.reason)}</p>}
+        {w.reason && s !== "alive" && <p class="soft">{Plain(reasonOf(w))}</p>}
         {w.probation > 0 && <p class="soft">It takes one job at a time until {w.probation} have succeeded.</p>}
       </div>
       <div class="seen">

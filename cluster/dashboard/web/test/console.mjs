@@ -148,6 +148,8 @@ const journeys = {
       for (const name of pages.filter((p) => user !== "ann" || p !== "Anomalies")) {
         await v.open(name);
         if (user === "ann") assert.doesNotMatch(await v.page.locator("main").innerText(), /\bfit\b|speech|rack-seven|supplier/, `${name} shows another tenant`);
+        if (name === "Jobs" && user === "ann") await v.see("In the whole cluster");
+        if (name === "Fabric") await v.link("vision").waitFor();
         if (name === "Workers") assert.equal(await v.button("Drain").count(), drains);
       }
       await v.open("Jobs");
@@ -223,6 +225,33 @@ const journeys = {
     await button("Cancel 120 jobs").click();
     await see("120 canceled");
   },
+  async "a job that can never run is replaced only by one that can"() {
+    await lab.run("submit", "--id", "picky", "--name", "picky", "--require", "disk=fast", "--worker", "nowhere", "--", "sh", "-c", "echo a; true");
+    await until(async () => { await open("Overview"); assert.equal(await concern("picky").count(), 1); });
+    await button("Change it", concern("picky")).click();
+    assert.equal(await field("Worker must have").inputValue(), "disk=fast");
+    await field("Worker").fill("");
+    await button("Submit").click();
+    await page.locator("dialog [role=alert]", { hasText: "could never run either" }).waitFor();
+    assert.equal((await lab.api("/v1/jobs/picky")).state, "pending");
+    await field("Worker must have").fill("");
+    await button("Submit").click();
+    await see(/Succeeded (now|.* ago)/);
+    await see("sh -c 'echo a; true'");
+    await lab.reaches("picky", "canceled");
+  },
+  async "an array has one state, and held jobs and members are found"() {
+    await open("Jobs");
+    await button("Succeeded").click();
+    await page.locator('[data-id="sweep"] .state').getByText("failed").waitFor();
+    await field("Filter jobs").fill("state:held grid");
+    await page.keyboard.press("Enter");
+    assert.equal((await lists("held=true&search=grid")).length, 5);
+    await page.locator('[data-id="grid-0"] .state').getByText("held").waitFor();
+    assert.equal((await lab.api("/v1/jobs?held=true&name=server")).jobs.length, 0);
+    await field("Filter jobs").fill(`${(await lab.api("/v1/jobs/sweep")).number}.2`);
+    await link("member 2 of sweep").waitFor();
+  },
   async "actions are listed with their arguments"() {
     await open("Actions");
     await until(async () => assert.deepEqual(await admin.ids("tr[data-id]"), (await lab.api("/v1/actions")).actions.map((a) => a.id)));
@@ -279,6 +308,8 @@ const journeys = {
     await see("still away");
     await see(/since it joined/);
     await page.locator(".current").getByText("stranded").waitFor();
+    await admin.quiet();
+    assert.equal(await link("stranded").count(), 1, "it is also among the earlier jobs");
   },
   async "a worker's page shows its work, and drains and evacuates it"() {
     await lab.run("submit", "--name", "evacuee", "--", ...endless(lab));

@@ -219,15 +219,12 @@ func WorkerOf(j *entropy.Job) string {
 	return ""
 }
 
-// Took is the time between a job's first start and its end, or until now.
+// Took is the time between a job's first start and when it last ran.
 func Took(j *entropy.Job, now time.Time) string {
-	switch {
-	case j.StartedAt == nil:
+	if j.StartedAt == nil {
 		return "-"
-	case j.FinishedAt != nil:
-		return cli.Span(max(0, j.FinishedAt.Sub(*j.StartedAt)))
 	}
-	return cli.Span(max(0, now.Sub(*j.StartedAt)))
+	return cli.Span(j.Elapsed(now))
 }
 
 // WorkOf writes what a job runs.
