@@ -226,7 +226,7 @@ const journeys = {
     await see("120 canceled");
   },
   async "a job that can never run is replaced only by one that can"() {
-    await lab.run("submit", "--id", "picky", "--name", "picky", "--require", "disk=fast", "--worker", "nowhere", "--", "sh", "-c", "echo a; true");
+    await lab.run("submit", "--id", "picky", "--name", "picky", "--require", "disk=fast", "--require", "entropy.worker=nowhere", "--", "sh", "-c", "echo a; true");
     await until(async () => { await open("Overview"); assert.equal(await concern("picky").count(), 1); });
     await button("Change it", concern("picky")).click();
     assert.equal(await field("Worker must have").inputValue(), "disk=fast");
