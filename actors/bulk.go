@@ -150,6 +150,7 @@ func (s *System) selectedRests(r *entropy.BulkRequest) (arrays []*entropy.Array)
 			member.Number = x.array.Number
 		}
 		member.Spec.Array = &entropy.ArrayMember{Of: x.array.ID}
+		member.Held = x.array.Rest != nil && x.array.Rest.Held
 		if f.Selects(&member) {
 			arrays = append(arrays, x.array)
 		}
