@@ -97,12 +97,16 @@ var soak = flag.Bool("soak", false, "run the long variants: a longer random walk
 func TestConsole(t *testing.T) {
 	web := tools(t)
 	browser := testenv.Program(t, "chromium", "chromium-browser", "google-chrome")
+	entropy := filepath.Join(t.TempDir(), "entropy")
+	if err := program.Build(entropy, false); err != nil { // 50,000 jobs are too many for the race detector
+		t.Fatal(err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), await.Within(15*time.Minute))
 	defer cancel()
 	script := exec.CommandContext(ctx, "node", "test/console.mjs")
 	script.Dir, script.WaitDelay = web, await.Within(30*time.Second)
 	script.Cancel = func() error { return script.Process.Signal(syscall.SIGTERM) }
-	script.Env = append(os.Environ(), "CHROMIUM="+browser, "ENTROPY="+program.Entropy(t), "LAB="+t.TempDir(),
+	script.Env = append(os.Environ(), "CHROMIUM="+browser, "ENTROPY="+entropy, "LAB="+t.TempDir(),
 		"PATIENCE="+strconv.FormatInt(await.Within(time.Minute).Milliseconds(), 10), "SOAK="+strconv.FormatBool(*soak))
 	out, err := script.CombinedOutput()
 	t.Logf("%s", out)
