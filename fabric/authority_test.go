@@ -96,7 +96,7 @@ func TestRotationsUnderLoad(t *testing.T) {
 			var jobs []entropy.JobID
 			var load sync.WaitGroup
 			load.Go(func() {
-				for ctx.Err() == nil {
+				for ctx.Err() == nil || len(jobs) < 40 {
 					batch := make([]entropy.Submission, 20)
 					for i := range batch {
 						batch[i] = entropy.Submission{ID: entropy.JobID(entropy.NewID()), Spec: entropy.JobSpec{Handler: "noop"}}
