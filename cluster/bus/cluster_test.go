@@ -45,10 +45,14 @@ func startServer(t *testing.T, o *server.Options) *server.Server {
 func startCluster(t *testing.T, n int) (servers []*server.Server, urls string) {
 	t.Helper()
 	var routes []*url.URL
+	var held []net.Listener
 	for range n { // a free port each, which is given back just before it is taken
 		l, err := net.Listen("tcp", loopback)
 		must(t, err)
 		routes = append(routes, &url.URL{Scheme: "nats-route", Host: l.Addr().String()})
+		held = append(held, l)
+	}
+	for _, l := range held {
 		must(t, l.Close())
 	}
 	var all []string

@@ -79,8 +79,9 @@ func Start(tb testing.TB, accounts ...Account) *Cluster {
 		users = append(users, user{Name: a.Name, Password: a.Password, Nkey: a.PublicKey, Publish: publish, Subscribe: subscribe})
 	}
 	var routes []string
+	ports := freePorts(tb, 2*size)
 	for i := range size {
-		s := setup{Name: fmt.Sprintf("n%d", i), Dir: filepath.Join(dir, fmt.Sprintf("n%d", i)), Port: freePort(tb), ClusterPort: freePort(tb), Cert: cert, Key: key, Users: users}
+		s := setup{Name: fmt.Sprintf("n%d", i), Dir: filepath.Join(dir, fmt.Sprintf("n%d", i)), Port: ports[2*i], ClusterPort: ports[2*i+1], Cert: cert, Key: key, Users: users}
 		routes = append(routes, fmt.Sprintf("nats-route://127.0.0.1:%d", s.ClusterPort))
 		c.nodes = append(c.nodes, &node{setup: s})
 	}
@@ -228,13 +229,16 @@ func (c *Cluster) options(a Account) []nats.Option {
 	}))
 }
 
-// freePort returns one that was free just now.
-func freePort(tb testing.TB) int {
+// freePorts returns n different ports that were free just now.
+func freePorts(tb testing.TB, n int) (ports []int) {
 	tb.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(tb, err)
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		check(tb, err)
+		defer l.Close() // not earlier, or the kernel may give out the port again
+		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+	}
+	return ports
 }
 
 func check(tb testing.TB, err error) {
