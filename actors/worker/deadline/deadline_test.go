@@ -3,6 +3,7 @@ package deadline
 import (
 	"context"
 	"math/rand/v2"
+	"runtime"
 	"testing"
 	"time"
 
@@ -134,6 +135,21 @@ func TestTrustThatRanOutIsNotRenewed(t *testing.T) {
 		l := Limits{Trust: 10 * time.Second, Contract: c.contract}
 		if l.Renew(c.now, c.trust); l.Trust != c.want {
 			t.Errorf("%+v: trust until %s", c, l.Trust)
+		}
+	}
+}
+
+// The loop may set the alarm while Close closes it.
+func TestCloseDuringATurn(t *testing.T) {
+	for range 2000 {
+		w, err := NewWatch()
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.Add("a", Limits{Timeout: 1, Grace: time.Hour}, &fakeTarget{calls: make(chan string, 1)})
+		runtime.Gosched()
+		if err := w.Close(); err != nil {
+			t.Fatal(err)
 		}
 	}
 }

@@ -31,6 +31,8 @@ type Watch struct {
 	turn  uint64        // turns of the loop
 	turns chan struct{} // closed and replaced at every turn
 	done  chan struct{}
+
+	closed bool // the alarm can no longer be set
 }
 
 type watched struct {
@@ -51,6 +53,9 @@ func NewWatch() (*Watch, error) {
 
 // Close stops watching. Runs are left alone.
 func (w *Watch) Close() error {
+	w.mu.Lock()
+	w.closed = true
+	w.mu.Unlock()
 	err := w.alarm.Close()
 	<-w.done
 	return err
@@ -141,12 +146,11 @@ func (w *Watch) arm(r *watched) {
 // set sets the alarm. The caller holds mu.
 func (w *Watch) set(at time.Duration) {
 	w.armed = at
+	if w.closed {
+		return
+	}
 	if err := w.alarm.Set(at); err != nil {
-		select {
-		case <-w.done: // closed
-		default:
-			panic(fmt.Sprintf("deadline: set alarm: %v", err)) // no deadline could be kept any more
-		}
+		panic(fmt.Sprintf("deadline: set alarm: %v", err)) // no deadline could be kept any more
 	}
 }
 
