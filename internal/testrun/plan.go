@@ -19,6 +19,7 @@ var sequential = []string{
 	"./api/...", "./actors/sim/...", "./actors/explore/...", "./actors/harness/...", "./actors/analyzer/...",
 	"./actors/action", "./actors/worker/checkpoint", "./actors/scheduler/planner/...",
 	"./cmd/entropysim/...", "./deploy/...", "./internal/compat/...", "./internal/repocheck/...",
+	"./cmd/entropy/jobfile", "./internal/calendar", "./internal/records", "./internal/redact", "./internal/yamlfile",
 }
 
 // mixed are the sequential packages that also have concurrent tests, and so also run under the race detector.

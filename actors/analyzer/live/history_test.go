@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
 	"github.com/entropy-fabric/entropy/internal/recall"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // summarized is a ledger with a history.
@@ -105,6 +106,7 @@ const night = 24 * time.Hour
 
 // A restart keeps the runs and the mutes that are older than the replay, and repeats no alarm.
 func TestHistoryOutlastsRestarts(t *testing.T) {
+	testenv.SkipUnderRace(t)
 	s := newSite(t)
 	s.restart()
 	if _, err := s.w.Mute(t.Context(), entropy.EntropyMute{Entity: "other:", From: day0, Until: day0.Add(time.Hour), Repeat: entropy.MuteWeekly}); err != nil {
@@ -294,6 +296,7 @@ func TestInheritedAlarms(t *testing.T) {
 
 // The history keeps every field that the analyzer reads.
 func TestHistoryTeachesTheSame(t *testing.T) {
+	testenv.SkipUnderRace(t)
 	var rows []entropy.LedgerEntry
 	for i, e := range [][4]string{
 		{journalOrigin, entropy.JobSubmitted, "job:1", `{"state":"pending","spec":{"queue":"gpu","command":["/bin/report","x"],"env":{"A":"b"}}}`},
