@@ -86,7 +86,7 @@ func (s *site) runs(n int, every, took time.Duration) {
 	for range n {
 		s.clock.Add(int64(every.Seconds()))
 		e := step("cron", "job:report", "run", "", s.now())
-		e.Attrs = fmt.Appendf(nil, `{"latency_ms":%d}`, took.Milliseconds()*int64(100+s.clock.Load()/60%11)/100)
+		e.Attrs = fmt.Appendf(nil, `{"latency_ms":%d}`, took.Milliseconds()*(100+s.clock.Load()/60%11)/100)
 		s.put(s.t, s.now(), e)
 	}
 }

@@ -39,8 +39,8 @@ func newPlain(fault string, control bool, every time.Duration, healthy int) *pla
 			bad = 0
 		}
 		s.run(fault, bad, fmt.Sprint("run", i), due.Add(time.Duration(s.rand.Float64()*float64(2*time.Second))), min(every/30, 10*time.Minute))
-		for _, part := range []time.Duration{49, 99} { // another job keeps the source's clock going
-			s.add("host:a", "beat", "", due.Add(every/100*part), nil)
+		for _, part := range []time.Duration{every / 100 * 49, every / 100 * 99} { // another job keeps the source's clock going
+			s.add("host:a", "beat", "", due.Add(part), nil)
 		}
 	}
 	slices.SortStableFunc(s.events, func(a, b entropy.Event) int { return a.TS.Compare(b.TS) })

@@ -215,10 +215,10 @@ func importFile(ctx context.Context, a *cli.App, in entropy.IngestService, name 
 	b := &batch{in: in, total: total, p: a.NewPatience(cli.SendPatience), rules: rules, a: a, file: filepath.Base(name), most: firstBatch}
 	later, cancel := outlast(ctx, pipeGrace)
 	defer cancel()
+	live := false
 	o.follow = func(in io.Reader) *pipe {
-		signaled := ctx
-		ctx = later // the writer may not be able to repeat what was read
-		return newPipe(signaled, in, func() error { return b.send(later) }, later.Done())
+		live = true
+		return newPipe(ctx, in, func() error { return b.send(later) }, later.Done())
 	}
 	r, done, err := openRecords(a, name, o)
 	if err != nil {
@@ -229,6 +229,9 @@ func importFile(ctx context.Context, a *cli.App, in entropy.IngestService, name 
 		a.Notef("%s: %s", name, about)
 	}
 	r.Interleave()
+	if live { // the writer may not be able to repeat what was read
+		return b.read(later, r, name, o)
+	}
 	return b.read(ctx, r, name, o)
 }
 

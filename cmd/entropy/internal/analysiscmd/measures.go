@@ -123,6 +123,11 @@ func (l *looked) guessRest(c *columns, given columns) {
 			return []int{one(f.Name == "value"), one(measure.MatchString(f.Name)), f.Values}
 		})
 	}
+	l.doubtUnused(c, given, changes)
+}
+
+// doubtUnused records a doubt for each unused column that changes and may show a fault.
+func (l *looked) doubtUnused(c *columns, given columns, changes func(*field) bool) {
 	for i := range l.Fields {
 		switch f := &l.Fields[i]; {
 		case !changes(f):
