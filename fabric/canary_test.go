@@ -237,7 +237,7 @@ func (l *canaryLab) routes() (reads, changes [][2]string) {
 	return reads, changes
 }
 
-// search calls routes as somebody, and returns those whose answers have a marker.
+// search calls routes as one user, and returns those whose answers have a marker.
 func (l *canaryLab) search(who string, routes [][2]string, markers ...string) (found []string) {
 	for _, route := range routes {
 		for _, path := range l.paths(route[1]) {

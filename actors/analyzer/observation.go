@@ -25,7 +25,7 @@ type Observation struct {
 	Last    bool // the case has ended with this event
 	// Open says that the case ends only with an event that is Last: until then, silence is waiting.
 	Open bool
-	// Hold says that the event is no step: somebody has paused the case until its next step.
+	// Hold marks an event that is not a step: it pauses the case until its next step.
 	Hold bool
 	// Value is a number that the event states, when Valued. Where no latency is
 	// stated it is watched, value by value. What is not finite is no value.

@@ -83,7 +83,7 @@ func shownAction(ctx context.Context, x entropy.ActionInfo) entropy.ActionInfo {
 }
 
 // wroteAction reports whether a caller wrote an action's arguments. Whoever replays a dead
-// letter or fires a schedule is the principal of a request that somebody else wrote; such a
+// letter or fires a schedule is the principal of a request that another user wrote; such a
 // request names its cause or its schedule.
 func wroteAction(who entropy.Principal, a *entropy.Action) bool {
 	var e entropy.Event
