@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/ecdh"
 	"crypto/ed25519"
+	"encoding/json"
 	"net/url"
 	"time"
 
@@ -241,6 +242,7 @@ const (
 	RoleWorker   = core.RoleWorker
 	RoleJoin     = core.RoleJoin
 	RolePerson   = core.RolePerson
+	RoleJob      = core.RoleJob
 	RoleExecutor = core.RoleExecutor
 	RoleProducer = core.RoleProducer
 	RoleSource   = core.RoleSource
@@ -963,6 +965,7 @@ const (
 	ReasonPreempt      = jobs.ReasonPreempt
 	ReasonEvacuate     = jobs.ReasonEvacuate
 	ReasonContract     = jobs.ReasonContract
+	ReasonSnooze       = jobs.ReasonSnooze
 	ReasonSuperseded   = jobs.ReasonSuperseded
 	ReasonMember       = jobs.ReasonMember
 )
@@ -997,6 +1000,7 @@ const (
 	EndReleased  = jobs.EndReleased
 	EndPreempted = jobs.EndPreempted
 	EndCanceled  = jobs.EndCanceled
+	EndSnoozed   = jobs.EndSnoozed
 )
 
 // See [jobs.MaxAttemptsKept].
@@ -1122,6 +1126,7 @@ const (
 	JobAttemptFailed     = jobs.JobAttemptFailed
 	JobPreempted         = jobs.JobPreempted
 	JobRequeued          = jobs.JobRequeued
+	JobSnoozed           = jobs.JobSnoozed
 	JobSucceeded         = jobs.JobSucceeded
 	JobFailed            = jobs.JobFailed
 	JobCanceled          = jobs.JobCanceled
@@ -1135,6 +1140,10 @@ const (
 	JobEvidence          = jobs.JobEvidence
 	JobFilesDeleted      = jobs.JobFilesDeleted
 	JobRefunded          = jobs.JobRefunded
+	JobMessageReceived   = jobs.JobMessageReceived
+	JobMessageReplied    = jobs.JobMessageReplied
+	JobMessagesDone      = jobs.JobMessagesDone
+	JobSignalRequested   = jobs.JobSignalRequested
 	JobMemberEnded       = jobs.JobMemberEnded
 	JobCheckpointed      = jobs.JobCheckpointed
 	JobCheckpointRefused = jobs.JobCheckpointRefused
@@ -1300,6 +1309,51 @@ type EndLease = jobs.EndLease
 // See [jobs.Reattach].
 type Reattach = jobs.Reattach
 
+// MailAttrs is what the events of a mailbox carry.
+//
+// See [jobs.MailAttrs].
+type MailAttrs = jobs.MailAttrs
+
+// CompactMail returns the body of a message or a reply as it is stored, or why it is refused.
+//
+// See [jobs.CompactMail].
+func CompactMail(body json.RawMessage) (json.RawMessage, error) { return jobs.CompactMail(body) }
+
+// PutMail appends a message to a mailbox.
+//
+// See [jobs.PutMail].
+type PutMail = jobs.PutMail
+
+// ReplyToMail stores the running attempt's reply to a message.
+//
+// See [jobs.ReplyToMail].
+type ReplyToMail = jobs.ReplyToMail
+
+// FinishMail gives up the messages through a number.
+//
+// See [jobs.FinishMail].
+type FinishMail = jobs.FinishMail
+
+// ParseSignal returns the name of a signal in the form SIGUSR1.
+//
+// See [jobs.ParseSignal].
+func ParseSignal(name string) (string, error) { return jobs.ParseSignal(name) }
+
+// RequestSignal records that a signal is about to be sent to the running attempt.
+//
+// See [jobs.RequestSignal].
+type RequestSignal = jobs.RequestSignal
+
+// ExitSnooze is the exit code of a command that snoozes (EX_TEMPFAIL).
+//
+// See [jobs.ExitSnooze].
+const ExitSnooze = jobs.ExitSnooze
+
+// MaxSnooze bounds one snooze.
+//
+// See [jobs.MaxSnooze].
+const MaxSnooze = jobs.MaxSnooze
+
 // OutageWindow is how close together workers must go down to count as one outage.
 //
 // See [jobs.OutageWindow].
@@ -1376,6 +1430,66 @@ type Load = jobs.Load
 //
 // See [jobs.GPULoad].
 type GPULoad = jobs.GPULoad
+
+// Limits of a mailbox.
+//
+// See [jobs.MaxMailBody].
+const (
+	MaxMailBody     = jobs.MaxMailBody
+	MaxMailbox      = jobs.MaxMailbox
+	MaxMailboxBytes = jobs.MaxMailboxBytes
+	MaxMailKey      = jobs.MaxMailKey
+)
+
+// Mailbox summarizes the messages of an actor.
+//
+// See [jobs.Mailbox].
+type Mailbox = jobs.Mailbox
+
+// Mail is one message in a mailbox.
+//
+// See [jobs.Mail].
+type Mail = jobs.Mail
+
+// Outgoing is a message to send.
+//
+// See [jobs.Outgoing].
+type Outgoing = jobs.Outgoing
+
+// Sent is the answer to a message, which is stored by then.
+//
+// See [jobs.Sent].
+type Sent = jobs.Sent
+
+// MailQuery selects messages.
+//
+// See [jobs.MailQuery].
+type MailQuery = jobs.MailQuery
+
+// MailPage is a run of messages without gaps.
+//
+// See [jobs.MailPage].
+type MailPage = jobs.MailPage
+
+// MailReply is the reply to a message.
+//
+// See [jobs.MailReply].
+type MailReply = jobs.MailReply
+
+// MailDone gives up messages.
+//
+// See [jobs.MailDone].
+type MailDone = jobs.MailDone
+
+// SignalRequest asks for a signal to a running command.
+//
+// See [jobs.SignalRequest].
+type SignalRequest = jobs.SignalRequest
+
+// ActorService reaches the mailboxes of actors, and signals running commands.
+//
+// See [jobs.ActorService].
+type ActorService = jobs.ActorService
 
 // Nodes makes a job run on several hosts at once.
 //
@@ -1531,6 +1645,58 @@ type Submission = jobs.Submission
 //
 // See [jobs.SubmitResult].
 type SubmitResult = jobs.SubmitResult
+
+// LabelActors is the label of workers that run actors and deliver signals; its value is "yes".
+//
+// See [jobs.LabelActors].
+const LabelActors = jobs.LabelActors
+
+// Limits of a job tree.
+//
+// See [jobs.MaxDepth].
+const (
+	MaxDepth = jobs.MaxDepth
+	MaxTree  = jobs.MaxTree
+)
+
+// The variables that an actor gets beside those of every job.
+//
+// See [jobs.EnvToken].
+const (
+	EnvToken    = jobs.EnvToken
+	EnvServer   = jobs.EnvServer
+	EnvParentID = jobs.EnvParentID
+)
+
+// HeaderParent carries a Spawner with a submission, as JOB/ASSIGNMENT.
+//
+// See [jobs.HeaderParent].
+const HeaderParent = jobs.HeaderParent
+
+// HurdleDeadlock is the code of a Hurdle: the job needs what waiting parents hold.
+//
+// See [jobs.HurdleDeadlock].
+const HurdleDeadlock = jobs.HurdleDeadlock
+
+// Lineage says which job submitted a job.
+//
+// See [jobs.Lineage].
+type Lineage = jobs.Lineage
+
+// Spawner is the attempt on whose behalf jobs are submitted.
+//
+// See [jobs.Spawner].
+type Spawner = jobs.Spawner
+
+// WithSpawner returns a context whose submissions become children of a job.
+//
+// See [jobs.WithSpawner].
+func WithSpawner(ctx context.Context, s Spawner) context.Context { return jobs.WithSpawner(ctx, s) }
+
+// SpawnerFrom returns the attempt that makes a call: that of a job token, or the one given to WithSpawner.
+//
+// See [jobs.SpawnerFrom].
+func SpawnerFrom(ctx context.Context) Spawner { return jobs.SpawnerFrom(ctx) }
 
 // Console says that a client stays with the job.
 //

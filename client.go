@@ -66,6 +66,9 @@ type ClientConfig struct {
 	RequestTimeout time.Duration
 	// StallTimeout ends an upload or download that makes no progress; 0 means 2 min.
 	StallTimeout time.Duration
+	// Spawner is the attempt that this program runs in, if any. The jobs that it submits become
+	// that job's children; see [WithSpawner], which takes precedence.
+	Spawner Spawner
 	// Epoch is the highest epoch of the control plane that was ever seen: answers
 	// of a lower one are refused, since another has taken over. 0 means none.
 	Epoch uint64

@@ -39,9 +39,9 @@ type call struct {
 	repeatable   bool          // the server recognizes a repeat: the transport may repeat it on a stale connection
 }
 
-// call makes one request and decodes its answer. It sends once, except that the
+// callOnce makes one request and decodes its answer. It sends once, except that the
 // transport may repeat a repeatable one when a kept connection turns out closed.
-func (c *Client) call(ctx context.Context, q call) error {
+func (c *Client) callOnce(ctx context.Context, q call) error {
 	var body io.Reader
 	limit := c.conf.RequestTimeout + q.wait
 	if q.body != nil {

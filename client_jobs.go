@@ -32,7 +32,7 @@ func (c *Client) Submit(ctx context.Context, subs []Submission) ([]SubmitResult,
 	}
 	for _, part := range parts {
 		var reply SubmitResults
-		err := c.call(ctx, call{method: "POST", path: "/v1/jobs", body: map[string]any{"jobs": part}, out: &reply, mutates: true, repeatable: true})
+		err := c.call(ctx, call{method: "POST", path: "/v1/jobs", header: c.parentHeader(ctx), body: map[string]any{"jobs": part}, out: &reply, mutates: true, repeatable: true})
 		if err == nil && len(reply.Results) != len(part) {
 			err = c.miscount(len(part), len(reply.Results))
 		}
@@ -63,6 +63,8 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	setText(q, "tenant", f.Tenant)
 	setText(q, "name", f.Name)
 	setText(q, "array", string(f.Array))
+	setText(q, "parent", string(f.Parent))
+	setText(q, "ancestor", string(f.Ancestor))
 	setText(q, "search", f.Search)
 	setInt(q, "number", int64(f.Number))
 	setText(q, "user", f.User)

@@ -145,7 +145,7 @@ func (s *System) selectedRests(r *entropy.BulkRequest) (arrays []*entropy.Array)
 		return nil
 	}
 	for _, x := range s.rests.all() {
-		member := entropy.Job{ID: x.array.ID, State: x.state(), Spec: x.array.Spec, Principal: x.array.Principal, CreatedAt: x.array.CreatedAt}
+		member := entropy.Job{ID: x.array.ID, State: x.state(), Spec: x.array.Spec, Principal: x.array.Principal, Lineage: x.array.Lineage, CreatedAt: x.array.CreatedAt}
 		if f.Number == 0 { // only a search finds members by their array's number
 			member.Number = x.array.Number
 		}

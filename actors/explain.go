@@ -50,6 +50,7 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 		x.During(s.registry.Told(l.WorkerID, l.AssignmentID).Phase, l.WorkerID)
 	}
 	s.explainEvacuation(j, &x)
+	s.explainLoan(j, &x)
 	for i := range x.Causes {
 		if x.Causes[i].Code == entropy.HurdleRetrySlot {
 			x.Causes[i].Fix = s.retries.widen(j.QueueName())
@@ -65,6 +66,11 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	why := v.(*scheduler.Explained)
 	x.Never = why.Never
 	x.Causes = append(x.Causes, why.Hurdles...)
+	if j.Parent() != "" {
+		if err := s.explainDeadlock(ctx, j, &x); err != nil {
+			return entropy.Explanation{}, err
+		}
+	}
 	if len(x.Causes) > 0 {
 		x.Summary = x.Causes[0].Text
 	}

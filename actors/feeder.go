@@ -164,7 +164,7 @@ func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
 	if err != nil {
 		return err
 	}
-	a := f.s.newAcceptance(&entropy.Group{Jobs: members}, nil, array.Principal)
+	a := f.s.newAcceptance(&entropy.Group{Jobs: members, Lineage: array.Lineage}, nil, array.Principal)
 	switch err := a.lookAtJobs(ctx); {
 	case entropy.ErrorCode(err) == entropy.CodeConflict: // an older job has the ID of a member
 		return f.onWish(ctx, &wish{id: array.ID, cmd: entropy.Cancel{Message: entropy.AsError(err).Message}})

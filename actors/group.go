@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -12,12 +13,11 @@ import (
 // the journal in one append. The jobs' actors are not asked: a job that is new has
 // none, and one that is made at the same moment elsewhere is a conflict in the
 // journal, after which this looks again.
-func (s *System) submitGroup(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
-	principal := entropy.PrincipalFrom(ctx).String()
+func (s *System) submitGroup(ctx context.Context, by submitter, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
 	own := make([]entropy.Submission, len(subs))
 	keys := make([]string, len(subs))
 	for i := range subs {
-		id, _, err := s.submissionID(&subs[i], principal)
+		id, _, err := s.submissionID(&subs[i], by.scope)
 		if err != nil {
 			return nil, err
 		}
@@ -30,10 +30,11 @@ func (s *System) submitGroup(ctx context.Context, subs []entropy.Submission) ([]
 		own[i], keys[i] = subs[i], subs[i].IdempotencyKey
 		own[i].ID, own[i].Spec = id, cloneSpec(&subs[i].Spec)
 	}
-	g, err := entropy.NewGroup(own, principal, s.cfg.Now())
+	g, err := entropy.NewGroup(own, by.principal, s.cfg.Now())
 	if err != nil {
 		return nil, err
 	}
+	g.Principal, g.Lineage = by.principal, by.lineage
 	created, err := s.acceptGroup(ctx, g, keys)
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func (s *System) acceptGroup(ctx context.Context, g *entropy.Group, keys []strin
 		return nil, err
 	}
 	for tries := 0; ; tries++ {
-		a := s.newAcceptance(g, keys, entropy.PrincipalFrom(ctx).String())
+		a := s.newAcceptance(g, keys, cmp.Or(g.Principal, entropy.PrincipalFrom(ctx).String()))
 		if err := a.plan(ctx); err != nil {
 			return nil, err
 		}
@@ -132,6 +133,7 @@ func (a *acceptance) plan(ctx context.Context) error {
 		if arr.Number, err = a.s.numbers.next(ctx, arr.ID); err != nil {
 			return err
 		}
+		arr.Lineage = a.group.Lineage
 		ch, err := arr.Change()
 		if err != nil {
 			return err
@@ -282,7 +284,7 @@ func (a *acceptance) addJobs(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked, Hold: j.Hold, Number: number, Inherited: j.Inherited}
+		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: a.principal, Blocked: blocked, Hold: j.Hold, Number: number, Inherited: j.Inherited, Lineage: a.group.Lineage}
 		if j.From < len(a.keys) {
 			cmd.Operation = a.keys[j.From]
 		}

@@ -32,7 +32,11 @@ func waits(j *entropy.Job) bool {
 // changed follows a commit.
 func (q *quotas) changed(before, j *entropy.Job, size func(*entropy.Job) int64) {
 	had, has := waits(before), waits(j)
-	if had == has && !j.State.Terminal() {
+	mail := j.Mail().Stored
+	if before != nil {
+		mail -= before.Mail().Stored
+	}
+	if had == has && !j.State.Terminal() && mail == 0 {
 		return
 	}
 	tenant := j.TenantName()
@@ -48,7 +52,11 @@ func (q *quotas) changed(before, j *entropy.Job, size func(*entropy.Job) int64) 
 		}
 		addTo(q.waiting, tenant, n)
 	}
-	if _, counted := q.stored[tenant]; counted && j.State.Terminal() && (before == nil || !before.State.Terminal()) {
+	if _, counted := q.stored[tenant]; !counted {
+		return
+	}
+	q.stored[tenant] += mail // mail counts at once, because a running job can get any amount
+	if j.State.Terminal() && (before == nil || !before.State.Terminal()) {
 		q.stored[tenant] += size(j)
 	}
 }
@@ -91,6 +99,12 @@ func (q *quotas) room(tenant string, n int, policy *entropy.Policy) error {
 		return entropy.Errorf(entropy.CodeForbidden, "quota exceeded: tenant %s has %d queued jobs and a limit of %d; cannot add %d more", tenant, has, t.MaxQueued, n).
 			WithHint("wait until some jobs start, cancel some, or ask an operator to raise the limit: entropy tenant set %s --max-queued %d", tenant, has+n)
 	}
+	return q.storageLeft(tenant, policy)
+}
+
+// storageLeft returns an error if a tenant has used up its storage. The caller holds the lock.
+func (q *quotas) storageLeft(tenant string, policy *entropy.Policy) error {
+	t := policy.Tenants[tenant]
 	if stored := entropy.Amount(q.stored[tenant]) * entropy.Unit; t.MaxStorage > 0 && stored >= t.MaxStorage {
 		return entropy.Errorf(entropy.CodeForbidden, "quota exceeded: the artifacts and logs of tenant %s use %s bytes, and the limit is %s", tenant, stored, t.MaxStorage).
 			WithHint("ask an operator to raise the limit: entropy tenant set %s --max-storage %s", tenant, 2*stored)

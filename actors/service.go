@@ -29,10 +29,20 @@ func (s *System) Submit(ctx context.Context, subs []entropy.Submission) ([]entro
 	for i := range subs {
 		s.numbers.reserve(subs[i].ID)
 	}
-	if entropy.Grouped(subs) {
-		return s.submitGroup(ctx, subs)
+	by, err := s.submitterOf(ctx)
+	if err != nil {
+		return nil, err
 	}
-	principal := entropy.PrincipalFrom(ctx).String()
+	if by.actor != nil {
+		return s.submitChildren(ctx, by, subs)
+	}
+	return s.submit(ctx, by, subs)
+}
+
+func (s *System) submit(ctx context.Context, by submitter, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
+	if entropy.Grouped(subs) {
+		return s.submitGroup(ctx, by, subs)
+	}
 	results := make([]entropy.SubmitResult, len(subs))
 	var admitted []func()
 	defer func() {
@@ -43,7 +53,7 @@ func (s *System) Submit(ctx context.Context, subs []entropy.Submission) ([]entro
 	questions := make([]es.Question, len(subs))
 	asked := make([]bool, len(subs))
 	for i := range subs {
-		cmd, id, err := s.submission(ctx, &subs[i], principal)
+		cmd, id, err := s.submission(ctx, &subs[i], by)
 		if err == nil {
 			var done func()
 			if done, err = s.admit(ctx, 1, func(int) (entropy.JobID, *entropy.JobSpec) { return id, &subs[i].Spec }); err == nil {
@@ -72,8 +82,8 @@ func (s *System) Submit(ctx context.Context, subs []entropy.Submission) ([]entro
 }
 
 // submission checks one submission and returns the command and the job's ID.
-func (s *System) submission(ctx context.Context, sub *entropy.Submission, principal string) (*job.Command, entropy.JobID, error) {
-	id, fresh, err := s.submissionID(sub, principal)
+func (s *System) submission(ctx context.Context, sub *entropy.Submission, by submitter) (*job.Command, entropy.JobID, error) {
+	id, fresh, err := s.submissionID(sub, by.scope)
 	if err != nil {
 		return nil, "", err
 	}
@@ -102,7 +112,7 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, princi
 	if err != nil {
 		return nil, "", err
 	}
-	return &job.Command{Fresh: fresh, Cmd: entropy.Submit{Spec: cloneSpec(&sub.Spec), SpecHash: hash, Principal: principal, Operation: sub.IdempotencyKey, Hold: sub.Hold, Number: number}}, id, nil
+	return &job.Command{Fresh: fresh, Cmd: entropy.Submit{Spec: cloneSpec(&sub.Spec), SpecHash: hash, Principal: by.principal, Lineage: by.lineage, Operation: sub.IdempotencyKey, Hold: sub.Hold, Number: number}}, id, nil
 }
 
 // submissionID returns the ID of what is submitted, and whether it was made just now.

@@ -66,6 +66,9 @@ func (s *System) countStorage(tenants map[string]bool) {
 		if s.closing.Load() {
 			return errStopping()
 		}
+		if tenants[j.TenantName()] {
+			sizes[j.TenantName()] += j.Mail().Stored
+		}
 		if tenants[j.TenantName()] && j.State.Terminal() && j.FinishedAt.Before(until) {
 			sizes[j.TenantName()] += s.SizeOf(j)
 		}

@@ -29,6 +29,7 @@ type System struct {
 	waker     es.Ref
 	settler   es.Ref
 	feeder    es.Ref
+	reaper    es.Ref
 	cron      es.Ref
 	actions   *es.Shards
 	turns     es.Ref       // the dispatcher of actions
@@ -44,6 +45,7 @@ type System struct {
 	retries  *retries
 	quotas   quotas
 	rests    rests
+	trees    trees
 	refunds  refunds
 	numbers  numbering
 	awaited  awaited
@@ -170,6 +172,9 @@ func (s *System) load(ctx context.Context) error {
 	if err := s.loadRests(ctx); err != nil {
 		return fmt.Errorf("load the large arrays: %w", err)
 	}
+	if err := s.loadTrees(ctx); err != nil {
+		return fmt.Errorf("load the job trees: %w", err)
+	}
 	if err := s.loadAwaited(ctx); err != nil {
 		return fmt.Errorf("load the lost jobs: %w", err)
 	}
@@ -182,7 +187,7 @@ func (s *System) load(ctx context.Context) error {
 // spawn starts the actors of the control plane. Some have jobs commit at once, what
 // was due while nothing ran; the tap waits until all can be told of it.
 func (s *System) spawn() (err error) {
-	jobs := &job.Config{Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry, Retries: s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
+	jobs := &job.Config{Events: s.jobEvents, Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry, Retries: s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
 		TTL: s.cfg.LeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
 	s.jobs, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})
@@ -212,6 +217,9 @@ func (s *System) spawn() (err error) {
 	if s.feeder, err = s.host.Spawn("feeder", func() es.Actor { return &feeder{s: s} }); err != nil {
 		return err
 	}
+	if s.reaper, err = s.host.Spawn("reaper", func() es.Actor { return &reaper{s: s} }); err != nil {
+		return err
+	}
 	s.waker, err = s.host.Spawn("waker", func() es.Actor {
 		return &waker{log: s.cfg.Logger, now: s.clock.Now, load: func(f func(entropy.JobID, time.Time) error) error {
 			return s.cfg.Journal.EachWake(context.Background(), f)
@@ -237,9 +245,9 @@ func (s *System) loadPlan() (scheduler.Snapshot, error) {
 	if err == nil {
 		err = s.loadGPUTime(ctx, spent)
 	}
-	return scheduler.Snapshot{Policy: s.policy.Load(), Workers: workers, GPUTime: spent, Each: func(f func(*entropy.Job)) error {
+	return scheduler.Snapshot{Policy: s.policy.Load(), Workers: workers, GPUTime: spent, Lenders: s.trees.lenders(), Each: func(f func(*entropy.Job)) error {
 		each := func(j *entropy.Job) error {
-			f(j)
+			f(s.trees.withLineage(j))
 			return nil
 		}
 		if err := s.cfg.Journal.EachLeased(ctx, each); err != nil {
@@ -276,6 +284,7 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 		}
 	}
 	return s.cfg.Journal.EachLeased(ctx, func(j *entropy.Job) error {
+		s.trees.noteLeased(j)
 		revive := &job.Revive{RenewedAt: heard[j.Lease.WorkerID]}
 		if list := j.Members(); len(list) > 0 {
 			s.several.changed(nil, j)
@@ -382,6 +391,7 @@ func (s *System) Close() {
 	s.host.Stop(s.waker)
 	s.host.Stop(s.settler)
 	s.host.Stop(s.feeder)
+	s.host.Stop(s.reaper)
 	s.host.Stop(s.cron)
 	s.host.Stop(s.turns)
 	s.sessions.mu.Lock() // none is started any more

@@ -63,6 +63,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 	var plan scheduler.Commit
 	var waking []wakeItem
 	var tied ties
+	var news treeNews
 	var acts []*entropy.Action
 	hungry := false // an array may need more members
 	s.tally.addAll(batch)
@@ -95,6 +96,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 		}
 		before, _ := batch[i].Before.(*entropy.Job)
 		s.followJob(before, j)
+		s.followTree(&news, before, j)
 		s.noteLoss(before, j)
 		hungry = s.rests.jobChanged(before, j) || hungry
 		if scheduler.Concerns(before, j) {
@@ -106,7 +108,8 @@ func (s *System) onCommit(batch []entropy.Change) {
 		s.tie(&tied, before, j)
 		s.tell(before, j)
 	}
-	if len(plan.Jobs)+len(plan.Workers) > 0 || plan.Policy != nil {
+	s.checkTrees(news.check)
+	if plan.Loans = news.loans; len(plan.Jobs)+len(plan.Workers)+len(plan.Loans) > 0 || plan.Policy != nil {
 		s.scheduler.Tell(&plan)
 	}
 	if len(waking) > 0 {

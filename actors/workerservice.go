@@ -71,6 +71,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	reply.Evacuations = true
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
 	reply.SaveSchedules = true
+	reply.Held = s.trees.markHeld(r.Inventory, reply.Held)
 	if err == nil {
 		err = s.heardOnDisk(ctx, id)
 	}

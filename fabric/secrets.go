@@ -13,7 +13,7 @@ import (
 const secretsDir = "secrets"
 
 func (c *Control) openVault(ctx context.Context, sealer *identity.Sealer) (err error) {
-	c.vault, err = vault.Open(ctx, vault.Config{Dir: c.dir.Join(secretsDir), Journal: c.journal, Sealer: sealer, Logger: c.cfg.Logger,
+	c.vault, err = vault.Open(ctx, vault.Config{Dir: c.dir.Join(secretsDir), Journal: c.journal, Sealer: sealer, JobToken: c.tokens.JobToken, Logger: c.cfg.Logger,
 		Job: func(ctx context.Context, id entropy.JobID) (*entropy.Job, error) { return c.system.Job(ctx, id) }})
 	return err
 }

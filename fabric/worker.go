@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
@@ -97,6 +98,7 @@ type Worker struct {
 	control *Control              // that one, else nil
 	find    func(context.Context) // searches for a control plane that has moved; nil: it cannot
 	follow  func(context.Context) // fetches the cluster's keys when they change; nil: it has none
+	server  func() string         // returns the control plane's URL
 }
 
 // OpenWorker prepares a worker; Run runs it.
@@ -131,7 +133,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
 		Service: service, Handlers: cfg.Handlers, Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
-		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Logger: cfg.Logger})
+		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Server: w.server, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
 	}
@@ -159,6 +161,7 @@ func (w *Worker) address() string {
 // when no address is given.
 func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entropy.WorkerService, error) {
 	if cfg.Control != nil {
+		w.server = cfg.Control.URL
 		cfg.Control.keys.Exempt(cfg.Name)
 		return entropy.AsWorker(nearWorkers{cfg.Control.system, cfg.Control.vault}, entropy.Principal{Role: entropy.RoleWorker, Name: string(cfg.Name), KeyHash: identity.Hash(key)}), nil
 	}
@@ -188,11 +191,20 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entrop
 	if err != nil {
 		return nil, err
 	}
-	w.gossip.host, w.follow = m.Host, m.Follow
+	w.gossip.host, w.follow, w.server = m.Host, m.Follow, func() string { return serversFor(m.Server(), cfg.Server) }
 	if !cfg.NoDiscovery && !onLoopback(m.Host()) {
 		w.find = func(ctx context.Context) { finder.run(ctx, m.Client) }
 	}
 	return m, nil
+}
+
+// serversFor returns the control plane's URLs for a job: all of them if there are standbys, or else
+// the one in use.
+func serversFor(current, configured string) string {
+	if strings.Contains(configured, ",") {
+		return configured
+	}
+	return current
 }
 
 // Run works until ctx ends. Jobs that run then go on in the supervisor.

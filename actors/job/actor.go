@@ -39,7 +39,8 @@ type Retries interface {
 	RetrySlot(j *entropy.Job) bool
 }
 
-// Config is what all job actors share. Every field but Outage is required.
+// Config is what all job actors share. Every field is required but Outage, and Events,
+// which only mailboxes need.
 type Config struct {
 	Journal   Journal
 	Fleet     Fleet
@@ -51,6 +52,9 @@ type Config struct {
 	Policy    func() *entropy.Policy
 	Backlog   func() bool // whether so many jobs are queued that a further one is not offered soon
 	Logger    *slog.Logger
+
+	// Events reads the events of a job with the versions from first to last.
+	Events func(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
 
 	// Outage returns the workers that went down recently.
 	Outage func() *entropy.Outage
@@ -75,7 +79,8 @@ type Actor struct {
 	timer      *time.Timer
 	presumed   map[entropy.AssignmentID]entropy.EndLease // see presume
 
-	several several // of a job on several hosts
+	several several    // of a job on several hosts
+	mail    *mailIndex // nil until it is needed
 
 	unsure bool // the state could not be read or its last change is unknown: stay, and look again
 }
@@ -98,6 +103,8 @@ func (a *Actor) Receive(c *es.Context) {
 		if ack, ok := m.Cmd.(entropy.Ack); !ok || !a.onJoin(c, ack) {
 			a.onCommand(c, m)
 		}
+	case *FindMail, FindReply, entropy.PutMail, entropy.ReplyToMail, entropy.FinishMail:
+		a.onMail(c, m)
 	case *es.Resumed:
 		a.onAppended(c, m.Err)
 	case *Offer:
@@ -167,7 +174,7 @@ func (a *Actor) informed(cmd entropy.JobCommand) entropy.JobCommand {
 		m.Eligible, m.NobodyLeft = fleet.Eligible(&a.job.Spec), fleet.NobodyLeft(a.job, m.WorkerID) // a late one holds no lease
 		return m
 	case entropy.Wake:
-		m.NoRetrySlot = a.job.State == entropy.Retrying && !a.job.WakeAt().After(a.cfg.Now()) && !a.cfg.Retries.RetrySlot(a.job)
+		m.NoRetrySlot = a.job.State == entropy.Retrying && a.job.NeedsRetrySlot() && !a.job.WakeAt().After(a.cfg.Now()) && !a.cfg.Retries.RetrySlot(a.job)
 		m.Unsettled = !a.cfg.Settled()
 		if t := a.job.Awaited(); t != nil {
 			m.Silence = fleet.Silence(t.WorkerID, a.cfg.Listening())

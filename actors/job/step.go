@@ -84,6 +84,7 @@ func (a *Actor) onAppended(c *es.Context, err error) {
 
 func (a *Actor) apply(c *es.Context, s *step) {
 	a.job = s.out.Job
+	a.followMail(s.out.Decision.Events)
 	a.follow(c, &s.out.Decision)
 	a.presume(s.cmd)
 	s.then(c, s.out, nil)

@@ -26,6 +26,8 @@ type Snapshot struct {
 	Workers []*entropy.Worker
 	// GPUTime is for how long leases of tenants that have ended held GPUs in this week.
 	GPUTime map[string]time.Duration
+	// Lenders are the actors that have unfinished descendants.
+	Lenders []entropy.JobID
 	// Each calls f with every job that is queued or has a lease.
 	Each func(f func(*entropy.Job)) error
 }
@@ -47,6 +49,20 @@ type Commit struct {
 	Jobs    []*entropy.Job
 	Workers []*entropy.Worker
 	Policy  *entropy.Policy // nil: as it was
+	Loans   []Loan
+}
+
+// Loan says that an actor now has unfinished descendants, or no longer has any.
+type Loan struct {
+	Actor entropy.JobID
+	Lends bool
+}
+
+// Blockers asks which running jobs are behind one hurdle of a queued job; the answer is a
+// sorted []entropy.JobID.
+type Blockers struct {
+	ID     entropy.JobID
+	Hurdle string
 }
 
 // Concerns reports whether the scheduler must be told of a change of a job. What

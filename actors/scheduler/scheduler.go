@@ -75,6 +75,8 @@ func (a *Actor) Receive(c *es.Context) {
 	case Explain:
 		hurdles, never := a.plan.Explain(m.ID, a.cfg.Now())
 		c.Reply(&Explained{hurdles, never}, a.broken)
+	case Blockers:
+		c.Reply(a.plan.Blockers(m.ID, m.Hurdle), a.broken)
 	case Waits:
 		c.Reply(a.plan.Waits(a.cfg.Now()), a.broken)
 	case Uses:
@@ -97,6 +99,9 @@ func (a *Actor) load(c *es.Context) {
 		for tenant, d := range s.GPUTime {
 			a.plan.Spent(tenant, d)
 		}
+		for _, id := range s.Lenders {
+			a.plan.SetLending(id, true)
+		}
 		err = s.Each(func(j *entropy.Job) { a.plan.Sync(j, now) })
 	}
 	if a.broken = err; err != nil {
@@ -114,6 +119,9 @@ func (a *Actor) onCommit(c *es.Context, m *Commit) {
 	}
 	for _, w := range m.Workers {
 		a.plan.SetWorker(w)
+	}
+	for _, l := range m.Loans {
+		a.plan.SetLending(l.Actor, l.Lends)
 	}
 	for _, j := range m.Jobs {
 		a.plan.Sync(j, now)

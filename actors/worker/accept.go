@@ -118,7 +118,7 @@ func (s *session) take(as []entropy.Assignment) {
 			s.work.Go(func() { s.takeMember(own) })
 			continue
 		}
-		if len(a.Spec.Inputs) == 0 && len(a.Checkpoints) == 0 && len(a.Spec.Secrets) == 0 {
+		if len(a.Spec.Inputs) == 0 && len(a.Checkpoints) == 0 && len(a.Spec.Secrets) == 0 && !a.Spec.Actor {
 			plain = append(plain, *a)
 			continue
 		}

@@ -41,6 +41,10 @@ func (n *Node) describe() entropy.Registration {
 	if n.signals() {
 		labels[entropy.LabelSignals] = "yes"
 	}
+	delete(labels, entropy.LabelActors) // likewise
+	if n.conf.Server != nil && n.secretive() && n.signals() {
+		labels[entropy.LabelActors] = "yes"
+	}
 	delete(labels, labelSupervisor) // likewise
 	if outdated {
 		labels[labelSupervisor] = "outdated"

@@ -108,10 +108,20 @@ func RetryAfter(err error, d time.Duration) error {
 	return &e
 }
 
+// Snooze returns an error that ends the attempt without spending one. The next attempt follows
+// after d, at most a day. A job that may not be retried fails.
+func Snooze(d time.Duration) error {
+	return &exitError{error: errors.New(cannotSnooze), code: entropy.ExitSnooze, after: d, snooze: true}
+}
+
+// cannotSnooze is the message of a snooze, which is shown only if the job fails because of it.
+const cannotSnooze = "it asked to snooze, but it cannot run again"
+
 type exitError struct {
 	error
 	code      int
 	permanent bool
+	snooze    bool
 	after     time.Duration
 }
 
@@ -150,6 +160,7 @@ func fail(c *entropy.Completion, err error) {
 	code := 1
 	if e, ok := errors.AsType[*exitError](err); ok {
 		code, c.Permanent, c.RetryAfter = e.code, e.permanent, entropy.Duration(max(e.after, 0))
+		c.Snooze = e.snooze
 	}
 	c.Outcome, c.Reason, c.ExitCode, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, &code, cut(err.Error())
 }

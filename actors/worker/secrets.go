@@ -35,7 +35,7 @@ func (r *remote) secretive() bool {
 
 // checkSecrets says why a job's secrets cannot reach it here.
 func (r *remote) checkSecrets(spec *entropy.JobSpec) error {
-	if len(spec.Secrets) > 0 && !r.secretive() {
+	if (len(spec.Secrets) > 0 || spec.Actor) && !r.secretive() {
 		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot provide secrets until its running jobs finish and it is restarted")
 	}
 	for name := range spec.Secrets {
@@ -48,7 +48,7 @@ func (r *remote) checkSecrets(spec *entropy.JobSpec) error {
 
 // equip brings what an assignment needs before it can start.
 func (n *Node) equip(ctx context.Context, a *entropy.Assignment) error {
-	if err := n.prepare(ctx, a); err != nil || len(a.Spec.Secrets) == 0 {
+	if err := n.prepare(ctx, a); err != nil || len(a.Spec.Secrets) == 0 && !a.Spec.Actor {
 		return err
 	}
 	kept, err := n.keptSecrets(ctx, a)
@@ -57,6 +57,9 @@ func (n *Node) equip(ctx context.Context, a *entropy.Assignment) error {
 	}
 	values, size := make(map[string][]byte, len(a.Spec.Secrets)), 0
 	maps.Copy(values, kept)
+	if err := n.addActorVariables(a, values); err != nil {
+		return err
+	}
 	for name, ref := range a.Spec.Secrets {
 		if file, ok := strings.CutPrefix(ref, entropy.SecretFile); ok {
 			if values[name], err = n.readSecret(a, file); err != nil {
@@ -87,7 +90,7 @@ func (n *Node) revealed(id entropy.AssignmentID) map[string][]byte {
 // keptSecrets asks the control plane for those that it keeps, for as long as it cannot be
 // reached.
 func (n *Node) keptSecrets(ctx context.Context, a *entropy.Assignment) (map[string][]byte, error) {
-	kept := false
+	kept := a.Spec.Actor // its token
 	for _, ref := range a.Spec.Secrets {
 		kept = kept || !strings.HasPrefix(ref, entropy.SecretFile)
 	}

@@ -225,6 +225,7 @@ func (n *Node) registered(reg entropy.Registered) {
 	n.wanted.reset(reg.Incarnation)
 	n.out.unpark()
 	var stops []entropy.StopDirective
+	n.slots.markTrees(reg.Held)
 	for _, v := range reg.Held {
 		if v.Verdict == entropy.VerdictStop {
 			stops = append(stops, entropy.StopDirective{AssignmentID: v.AssignmentID, Reason: entropy.ReasonSuperseded})

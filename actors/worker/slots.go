@@ -15,11 +15,12 @@ import (
 type slots struct {
 	total int
 
-	mu    sync.Mutex
-	held  map[entropy.AssignmentID]*holding
-	freed chan struct{}                               // holds a token when a slot may have become free
-	had   map[entropy.AssignmentID][]entropy.GPUShare // of those that have ended lately
-	gone  chan struct{}                               // closed and made anew at each release, while somebody waits for GPUs
+	mu      sync.Mutex
+	held    map[entropy.AssignmentID]*holding
+	inTrees int                                         // how many of them belong to job trees
+	freed   chan struct{}                               // holds a token when a slot may have become free
+	had     map[entropy.AssignmentID][]entropy.GPUShare // of those that have ended lately
+	gone    chan struct{}                               // closed and made anew at each release, while somebody waits for GPUs
 }
 
 // holding is one assignment in a slot.
@@ -29,6 +30,7 @@ type holding struct {
 	port    int // kept for it, as a member of a job on several hosts
 	ex      executor
 	acked   bool             // its ACK was answered; a heartbeat must name it
+	inTree  bool             // see slots.free
 	settled bool             // its executor has it
 	trust   time.Duration    // of its lease, by the newest renewal
 	terms   supervisor.Terms // zero: unknown
@@ -68,10 +70,13 @@ func (s *slots) reserve(as []entropy.Assignment) (fresh, busy []entropy.Assignme
 		}
 		if s.gpusFree(a.GPUs) {
 			fresh = append(fresh, a)
-			s.held[a.AssignmentID] = &holding{job: a.JobID, gpus: a.GPUs, terms: supervisor.TermsOf(&a.Spec, boottime.Now())}
+			s.held[a.AssignmentID] = &holding{job: a.JobID, inTree: inTree(&a), gpus: a.GPUs, terms: supervisor.TermsOf(&a.Spec, boottime.Now())}
 		} else {
 			busy = append(busy, a)
-			s.held[a.AssignmentID] = &holding{job: a.JobID, terms: supervisor.TermsOf(&a.Spec, boottime.Now())} // until it is given back
+			s.held[a.AssignmentID] = &holding{job: a.JobID, inTree: inTree(&a), terms: supervisor.TermsOf(&a.Spec, boottime.Now())} // until it is given back
+		}
+		if inTree(&a) {
+			s.inTrees++
 		}
 	}
 	return fresh, busy
@@ -183,6 +188,9 @@ func (s *slots) release(ids ...entropy.AssignmentID) {
 			}
 			s.had[id] = h.gpus
 		}
+		if h := s.held[id]; h != nil && h.inTree {
+			s.inTrees--
+		}
 		delete(s.held, id)
 	}
 	if s.gone != nil {
@@ -274,7 +282,13 @@ func (s *slots) used() int {
 	return len(s.held)
 }
 
-func (s *slots) free() int { return max(0, s.total-s.used()) }
+// free returns how many assignments the worker should ask for. Actors and their descendants do
+// not count: they lend slots to each other, and the scheduler alone limits them.
+func (s *slots) free() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(0, s.total-len(s.held)+s.inTrees)
+}
 
 // awaitFree blocks until a slot is free and may is true, and returns how many
 // are, or 0 when ctx ends.

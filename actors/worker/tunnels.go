@@ -93,6 +93,10 @@ func (s *session) tunnel(service entropy.TunnelWorkerService, o entropy.TunnelOr
 		return
 	}
 	defer context.AfterFunc(s.ctx, func() { conn.Close() })()
+	if o.Signal != "" {
+		s.n.answerSignal(ctx, conn, &o)
+		return
+	}
 	if o.Port != 0 {
 		err = s.n.forward(ctx, conn, &o)
 	} else {

@@ -14,6 +14,7 @@ const (
 	RoleWorker Role = "worker"
 	RoleJoin   Role = "join"   // may register a worker, nothing else
 	RolePerson Role = "person" // somebody with a name; what they may do is their level
+	RoleJob    Role = "job"    // one attempt of an actor; it reaches only its own tree
 
 	// On the bus only.
 	RoleExecutor Role = "executor" // carries out the actions of its commands
@@ -39,14 +40,15 @@ type Principal struct {
 	KeyHash string // of a worker or a joining one: SHA-256 of its key, hex
 
 	// Of a person: see [TokenSpec]. Token is the id of their token.
+	// Of a job, whose ID is Name: its tenant, and the attempt's assignment as Token.
 	Level  Role
 	Tenant string
 	Token  string
 }
 
-// Within returns the tenant that the caller is kept to: that of a user, "" of others.
+// Within returns the tenant that the caller is kept to: that of a user or a job, "" of others.
 func (p Principal) Within() string {
-	if p.Role == RolePerson && p.Level == RoleUser {
+	if p.Role == RolePerson && p.Level == RoleUser || p.Role == RoleJob {
 		return p.Tenant
 	}
 	return ""

@@ -44,7 +44,7 @@ func (a *Array) MemberOfRest(index int) *Job {
 		return nil
 	}
 	r := a.Rest
-	j := &Job{State: Pending, Held: r.Held, PriorityNow: r.Priority, Principal: a.Principal, CreatedAt: a.CreatedAt}
+	j := &Job{State: Pending, Held: r.Held, PriorityNow: r.Priority, Principal: a.Principal, CreatedAt: a.CreatedAt, Lineage: a.Lineage}
 	j.ID, j.Spec = (&ArraySpec{Replace: r.Replace, MaxRunning: a.MaxRunning}).member(a.ID, &a.Spec, index)
 	if r.CanceledAt != nil {
 		j.State, j.Held, j.FinishedAt, j.Message = Canceled, false, r.CanceledAt, r.Message

@@ -87,7 +87,8 @@ type Registered struct {
 // HeldVerdict says what to do with an assignment that the worker still holds.
 type HeldVerdict struct {
 	AssignmentID core.AssignmentID `json:"assignment_id"`
-	Verdict      Verdict           `json:"verdict"` // VerdictKeep, VerdictReattached, VerdictReport or VerdictStop
+	Verdict      Verdict           `json:"verdict"`           // VerdictKeep, VerdictReattached, VerdictReport or VerdictStop
+	InTree       bool              `json:"in_tree,omitempty"` // its job is an actor, or descends from one
 }
 
 // ClaimRequest asks for work.
@@ -118,6 +119,7 @@ type Assignment struct {
 	Submitter    string            `json:"submitter,omitempty"`   // who submitted the job, as in "person:alice"
 	Rank         int               `json:"rank,omitempty"`        // of a member of a job on several hosts, from 0
 	Members      int               `json:"members,omitempty"`     // how many members it has; 0: it runs on one host
+	Ancestors    []core.JobID      `json:"ancestors,omitempty"`   // see Lineage
 	// SharedArtifacts says that any one member may leave an artifact; see Completion.Unmatched.
 	SharedArtifacts bool `json:"shared_artifacts,omitempty"`
 	// Places says where the members are, by rank. The worker learns it by its ACK.
@@ -174,6 +176,7 @@ type Completion struct {
 	Signal        string            `json:"signal,omitempty"`
 	Permanent     bool              `json:"permanent,omitempty"`  // a failure that no other attempt would cure
 	RetryAfter    core.Duration     `json:"retry_after,omitzero"` // of a failed one: how long the next attempt waits, in place of the backoff; at most a day
+	Snooze        bool              `json:"snooze,omitempty"`     // of a failed one: it spends no attempt, and the next follows after RetryAfter
 	Artifacts     []Artifact        `json:"artifacts,omitempty"`  // all staged before the completion is sent
 	Result        json.RawMessage   `json:"result,omitempty"`
 	Usage         *Usage            `json:"usage,omitempty"`

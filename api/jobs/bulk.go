@@ -70,7 +70,7 @@ func (i BulkItem) Err() error { return orNil(i.Error) }
 func (r *BulkRequest) Validate() error {
 	f := &r.Filter
 	filtered := len(f.States) > 0 || f.Queue != "" || f.Tenant != "" || f.Name != "" || f.Array != "" || len(f.Labels) > 0 || f.Search != "" ||
-		f.Number != 0 || f.User != "" || !f.Since.IsZero() || !f.Until.IsZero() || f.Held
+		f.Number != 0 || f.User != "" || !f.Since.IsZero() || !f.Until.IsZero() || f.Held || f.Parent != "" || f.Ancestor != ""
 	switch {
 	case !slices.Contains(Verbs, r.Verb):
 		return core.Errorf(core.CodeInvalid, "unknown verb %.40q", string(r.Verb)).WithHint("use one of %v", Verbs)
@@ -119,6 +119,8 @@ func (f *JobFilter) Selects(j *Job) bool {
 	}
 	switch {
 	case f.Array != "" && (j.Spec.Array == nil || j.Spec.Array.Of != f.Array), f.Held && (!j.Held || j.State.Terminal()):
+		return false
+	case f.Parent != "" && f.Parent != j.Parent(), f.Ancestor != "" && !slices.Contains(j.Ancestors(), f.Ancestor):
 		return false
 	case f.Queue != "" && f.Queue != j.QueueName(), f.Tenant != "" && f.Tenant != j.TenantName(), f.Name != "" && f.Name != j.Spec.Name:
 		return false
@@ -169,6 +171,10 @@ type JobFilter struct {
 	Since  time.Time         `json:"since,omitzero"`   // jobs submitted at or after this time
 	Until  time.Time         `json:"until,omitzero"`   // jobs submitted before this time
 	Held   bool              `json:"held,omitempty"`   // only jobs that are held and have not ended
+
+	Parent   core.JobID `json:"parent,omitempty"`   // the jobs that this job submitted
+	Ancestor core.JobID `json:"ancestor,omitempty"` // the descendants of this actor
+
 	// Search selects jobs in which each of its words is found, whatever the case of the
 	// letters: in the ID, name, command, handler, image, queue, tenant, or a label
 	// written KEY=VALUE; in the IDs of jobs that it waits for; as its whole number; or as the name of the

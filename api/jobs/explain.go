@@ -75,6 +75,10 @@ func (j *Job) Explain(now time.Time) Explanation {
 			add(HurdleRetrySlot, "entropy policy show", "its backoff is over, but it is waiting for a retry slot: the policy's limit on concurrent retries has been reached")
 			break
 		}
+		if a := j.LastAttempt(); a != nil && a.End == EndSnoozed {
+			add(HurdleBackoff, "", "attempt %d snoozed %s; the next may start in %s", j.Attempt, a.Message, plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
+			break
+		}
 		add(HurdleBackoff, "", "attempt %d %s; the next may start after the backoff, in %s", j.Attempt, lastEnd(j), plain.Value(j.RetryAt).Sub(now).Round(100*time.Millisecond))
 	case Failed:
 		fix := j.retryCommand()

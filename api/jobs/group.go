@@ -40,6 +40,9 @@ type GroupJob struct {
 
 // Group is a batch that is accepted or refused as a whole, with its arrays laid out.
 type Group struct {
+	Principal string   // of the new jobs; "" means the caller
+	Lineage   *Lineage // of the new jobs
+
 	Jobs   []GroupJob
 	Arrays []*Array                    // in the order of the submissions
 	ids    map[core.JobID]bool         // of jobs and arrays

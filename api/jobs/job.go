@@ -46,6 +46,8 @@ type JobSpec struct {
 	Checkpoint *CheckpointPolicy `json:"checkpoint,omitempty"` // nil: it saves no checkpoints
 	Console    *Console          `json:"console,omitempty"`    // nil: no client stays with it
 
+	Actor bool `json:"actor,omitempty"` // it gets a token, a mailbox, and children that end with it
+
 	Retry      RetryPolicy `json:"retry,omitzero"`
 	Disconnect Disconnect  `json:"disconnect,omitzero"`
 
@@ -117,6 +119,7 @@ const (
 	ReasonPreempt      Reason = "preempt"  // an attempt stopped to make room
 	ReasonEvacuate     Reason = "evacuate" // an attempt handed back by a worker that is being evacuated
 	ReasonContract     Reason = "contract" // an attempt stopped by its own worker before its lease could end
+	ReasonSnooze       Reason = "snooze"   // an attempt that asked to run again later
 	ReasonSuperseded   Reason = "superseded"
 	ReasonMember       Reason = "member" // a member stopped because another one of its job was lost or failed
 )
@@ -133,6 +136,9 @@ type Job struct {
 	Spec      JobSpec    `json:"-"`                 // stored once, beside the record
 	SpecHash  string     `json:"spec_hash"`         // see SpecHash
 	Principal string     `json:"principal,omitempty"`
+
+	Lineage *Lineage `json:"lineage,omitempty"` // nil unless a job submitted it
+	Mailbox *Mailbox `json:"mailbox,omitempty"` // nil before its first message
 
 	Array    *ArraySummary `json:"-"`                  // only of the job that stands for an array; see Array.Job
 	Progress *Progress     `json:"progress,omitempty"` // what a running job last said; nil: nothing. No record has it
@@ -226,6 +232,7 @@ const (
 	EndReleased  AttemptEnd = "released"
 	EndPreempted AttemptEnd = "preempted"
 	EndCanceled  AttemptEnd = "canceled"
+	EndSnoozed   AttemptEnd = "snoozed"
 )
 
 const (
@@ -281,12 +288,12 @@ func (s *JobSpec) AckTimeoutOrDefault() time.Duration {
 }
 
 // Retried reports whether the job takes up a retry slot: it is queued or runs
-// after an attempt that failed or was lost.
+// after an attempt that failed or was lost, and is not an actor.
 func (j *Job) Retried() bool {
 	if j.State != Pending && j.State != Assigned && j.State != Running {
 		return false
 	}
-	return slices.ContainsFunc(j.Attempts, func(a Attempt) bool { return a.End == EndFailed || a.End == EndLost })
+	return !j.Spec.Actor && j.hasFailed()
 }
 
 // LastAttempt returns the newest attempt, or nil.
@@ -376,6 +383,9 @@ type jobJSON struct {
 	Progress        *Progress          `json:"progress"`
 	SaveSchedule    *SaveSchedule      `json:"save_schedule,omitempty"`
 	FilesDeletedAt  *time.Time         `json:"files_deleted_at,omitempty"`
+	Parent          core.JobID         `json:"parent,omitempty"`
+	Ancestors       []core.JobID       `json:"ancestors,omitempty"`
+	Mailbox         *Mailbox           `json:"mailbox,omitempty"`
 	Spec            *JobSpec           `json:"spec"`
 }
 
@@ -393,6 +403,7 @@ func (j *Job) MarshalJSON() ([]byte, error) {
 		Version: j.Version, Artifacts: j.Artifacts, Result: j.Result, Attempts: j.Attempts, Excluded: j.Excluded,
 		Principal: plain.Nullable(j.Principal), Array: j.Array, Progress: j.Progress, SaveSchedule: j.SaveSchedule, Spec: &j.Spec,
 		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused), FilesDeletedAt: j.FilesDeletedAt,
+		Parent: j.Parent(), Ancestors: j.Ancestors(), Mailbox: j.Mailbox,
 	}
 	if a := j.shown(); a != nil {
 		v.AssignmentID, v.WorkerID = plain.Nullable(a.AssignmentID), plain.Nullable(a.WorkerID)
@@ -413,6 +424,9 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 		Excluded: v.Excluded, Attempts: v.Attempts, ExitCode: v.ExitCode, Signal: plain.Value(v.Signal), Artifacts: v.Artifacts, Result: v.Result,
 		CreatedAt: v.CreatedAt, EligibleAt: v.EligibleAt, StartedAt: v.StartedAt, FinishedAt: v.FinishedAt, RetryAt: v.RetryAt,
 		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused), FilesDeletedAt: v.FilesDeletedAt,
+	}
+	if j.Mailbox = v.Mailbox; v.Parent != "" {
+		j.Lineage = &Lineage{v.Parent, v.Ancestors}
 	}
 	if v.Spec != nil {
 		j.Spec = *v.Spec

@@ -48,8 +48,10 @@ type JobAttrs struct {
 	Checkpoint   *Checkpoint       `json:"checkpoint,omitempty"`
 	Unmatched    []string          `json:"unmatched,omitempty"` // member_ended: see Completion.Unmatched
 	Inherited    []Checkpoint      `json:"inherited,omitempty"` // submitted: those of the job that it resumes
-	Outcome      Outcome           `json:"outcome,omitempty"`   // evidence: what the worker said
-	Answer       Verdict           `json:"answer,omitempty"`    // evidence: what it was told
+	Lineage      *Lineage          `json:"lineage,omitempty"`   // submitted
+	Mail         *MailAttrs        `json:"mail,omitempty"`
+	Outcome      Outcome           `json:"outcome,omitempty"` // evidence: what the worker said
+	Answer       Verdict           `json:"answer,omitempty"`  // evidence: what it was told
 }
 
 // Cause says why a lease ended without a completion.

@@ -73,6 +73,9 @@ func (s *JobSpec) validateWork(bad plain.Report) {
 	if s.Handler != "" {
 		s.id(bad, "handler", s.Handler)
 	}
+	if s.Actor && s.Nodes != nil {
+		bad("actor and nodes are mutually exclusive")
+	}
 	s.validateSecrets(bad)
 	s.validateImage(bad)
 	s.validateConsole(bad)

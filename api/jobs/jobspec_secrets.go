@@ -66,12 +66,15 @@ func (s *JobSpec) validateSecrets(bad plain.Report) {
 
 // required returns the labels that a worker must carry for the job, whatever it asks for.
 func (s *JobSpec) required() map[string]string {
-	if len(s.Secrets) == 0 && s.Nodes == nil && !s.Checkpoint.paced() {
+	if !s.Actor && len(s.Secrets) == 0 && s.Nodes == nil && !s.Checkpoint.paced() {
 		return s.Require
 	}
 	own := make(map[string]string, 2)
 	if len(s.Secrets) > 0 {
 		own[LabelSecrets] = "yes"
+	}
+	if s.Actor {
+		own[LabelActors] = "yes"
 	}
 	if s.Nodes != nil {
 		own[LabelNodes] = "yes"

@@ -37,6 +37,7 @@ const (
 	JobAttemptFailed = "job.attempt_failed"
 	JobPreempted     = "job.preempted"
 	JobRequeued      = "job.requeued"
+	JobSnoozed       = "job.snoozed"
 	JobSucceeded     = "job.succeeded"
 	JobFailed        = "job.failed"
 	JobCanceled      = "job.canceled"
@@ -51,6 +52,11 @@ const (
 	JobEvidence         = "job.evidence"      // a completion that was judged and not applied
 	JobFilesDeleted     = "job.files_deleted" // its inputs, artifacts, output and checkpoints were deleted on request
 	JobRefunded         = "job.refunded"      // losses no longer count: one was part of an outage, or the job has made progress since
+
+	JobMessageReceived = "job.message_received" // a message was stored in its mailbox
+	JobMessageReplied  = "job.message_replied"
+	JobMessagesDone    = "job.messages_done" // it gave up the messages through a number
+	JobSignalRequested = "job.signal_requested"
 
 	JobMemberEnded = "job.member_ended" // of a job on several hosts: one of its members ended or was lost
 

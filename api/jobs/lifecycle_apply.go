@@ -75,7 +75,11 @@ func (j *Job) admits(e *JobEvent) error {
 		if m := j.LiveMember(id); m == nil || m.End != "" {
 			return fmt.Errorf("job %s: event %s names assignment %q, which is not a live member", j.ID, e.Type, id)
 		}
-	case JobStarted, JobReleased, JobLost, JobAttemptFailed, JobPreempted, JobPreemptRequested:
+	case JobMessageReceived, JobMessageReplied, JobMessagesDone:
+		if e.Attrs.Mail == nil {
+			return fmt.Errorf("job %s: event %s names no message", j.ID, e.Type)
+		}
+	case JobStarted, JobReleased, JobLost, JobAttemptFailed, JobPreempted, JobPreemptRequested, JobSnoozed:
 		if j.Lease == nil || j.Lease.AssignmentID != id {
 			return fmt.Errorf("job %s: event %s names assignment %q, which holds no lease", j.ID, e.Type, id)
 		}
@@ -103,7 +107,7 @@ func (j *Job) apply(e *JobEvent) {
 	case JobSubmitted:
 		j.Spec, j.SpecHash, j.Principal = *a.Spec, a.SpecHash, a.Principal
 		j.Number, j.CreatedAt, j.Blocked = a.Number, e.TS, a.Blocked
-		j.Checkpoints = a.Inherited
+		j.Checkpoints, j.Lineage = a.Inherited, a.Lineage
 		if a.State == Pending {
 			j.EligibleAt = e.at()
 		}
@@ -117,12 +121,7 @@ func (j *Job) apply(e *JobEvent) {
 		j.endAttempt(e, EndReleased)
 		j.exclude(a)
 	case JobLost:
-		t := j.attempt(a.AssignmentID)
-		t.Incarnation, t.SilentSince = a.Incarnation, a.SilentSince
-		j.endAttempt(e, EndLost)
-		j.count(a)
-		j.exclude(a)
-		j.RetryAt = a.RetryAt
+		j.applyLost(e)
 	case JobRetrying, JobAttemptFailed:
 		if e.Type == JobAttemptFailed {
 			j.endAttempt(e, EndFailed)
@@ -133,6 +132,11 @@ func (j *Job) apply(e *JobEvent) {
 		j.applyReattached(e)
 	case JobPreempted:
 		j.endAttempt(e, EndPreempted)
+	case JobSnoozed:
+		j.endAttempt(e, EndSnoozed)
+		j.RetryAt, j.Message = a.RetryAt, ""
+	case JobMessageReceived, JobMessageReplied, JobMessagesDone:
+		j.applyMail(e)
 	case JobRequeued:
 		j.RetryAt = nil
 	case JobCancelRequested:
@@ -196,6 +200,16 @@ func (j *Job) applyAssigned(e *JobEvent) {
 		}
 		j.Attempts = slices.Delete(j.Attempts, oldest, oldest+1)
 	}
+}
+
+func (j *Job) applyLost(e *JobEvent) {
+	a := &e.Attrs
+	t := j.attempt(a.AssignmentID)
+	t.Incarnation, t.SilentSince = a.Incarnation, a.SilentSince
+	j.endAttempt(e, EndLost)
+	j.count(a)
+	j.exclude(a)
+	j.RetryAt = a.RetryAt
 }
 
 func (j *Job) applyStarted(e *JobEvent) {

@@ -115,6 +115,8 @@ func (c *Complete) accept(j *Job, now time.Time) Decision {
 		return accepted(one(JobSucceeded, now, c.success(a)))
 	case c.Outcome == OutcomeStopped:
 		return accepted(c.stopped(j, a, now))
+	case c.snoozes(j):
+		return accepted(one(JobSnoozed, now, c.snoozed(a, now)))
 	case c.Reason == ReasonWorkerError:
 		a.Cause, a.Exclude = CauseWorkerError, true
 		return accepted(j.lose(a, true, c.fleet(), now))
@@ -181,9 +183,10 @@ func (c *Complete) acceptLate(j *Job, now time.Time) Decision {
 		}
 		return d
 	}
-	a.Counted = CountFailure
-	if !c.leavesAttempt(j) {
-		return accepted(one(JobFailed, now, a))
+	if !c.snoozes(j) { // a late snooze spends nothing either, but waits only for the backoff
+		if a.Counted = CountFailure; !c.leavesAttempt(j) {
+			return accepted(one(JobFailed, now, a))
+		}
 	}
 	d := accepted(one(JobLateFailure, now, a))
 	if j.State == Lost { // the word it waited for

@@ -56,6 +56,7 @@ type Submit struct {
 	Blocked   bool   // a job of Spec.After has not ended as it should: Settle follows
 	Hold      bool   // it begins held
 	Number    uint64 // see Job.Number; 0: none
+	Lineage   *Lineage
 
 	Inherited []Checkpoint // of the job that it resumes, oldest first; their parts are stored for this job
 }
@@ -73,7 +74,7 @@ func (c Submit) decide(j *Job, now time.Time) (Decision, error) {
 		state = Scheduled
 	}
 	d := one(JobSubmitted, now, JobAttrs{Spec: &c.Spec, SpecHash: c.SpecHash, Number: c.Number, State: state, Principal: c.Principal, Operation: c.Operation, Blocked: c.Blocked,
-		Inherited: c.Inherited})
+		Inherited: c.Inherited, Lineage: c.Lineage})
 	if c.Hold {
 		d.Events = append(d.Events, JobEvent{Type: JobHeld, TS: now})
 	}

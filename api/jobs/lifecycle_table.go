@@ -28,6 +28,7 @@ var JobTransitions = []Transition{
 	{Pending, JobReattached, Running, ""},
 	{Assigned, JobReattached, Running, "revokes the successor that was not ACKed"},
 	{Running, JobAttemptFailed, Retrying, "attempts remain"},
+	{Running, JobSnoozed, Retrying, "it asked to run again later; no attempt is spent"},
 	{Running, JobPreempted, Pending, "the process tree is confirmed gone, or the lease has ended"},
 	{Retrying, JobRequeued, Pending, "the backoff is over"},
 
@@ -84,6 +85,15 @@ var JobTransitions = []Transition{
 	{Retrying, JobRefunded, Retrying, ""},
 	{Pending, JobRefunded, Pending, ""},
 	{Assigned, JobRefunded, Assigned, ""},
+	{Scheduled, JobMessageReceived, Scheduled, "a message was stored in an actor's mailbox"},
+	{Pending, JobMessageReceived, Pending, ""},
+	{Assigned, JobMessageReceived, Assigned, ""},
+	{Running, JobMessageReceived, Running, ""},
+	{Lost, JobMessageReceived, Lost, ""},
+	{Retrying, JobMessageReceived, Retrying, ""},
+	{Running, JobMessageReplied, Running, "the current attempt replied to a message"},
+	{Running, JobMessagesDone, Running, "the current attempt gave up its oldest messages"},
+	{Running, JobSignalRequested, Running, "its worker is asked to signal it"},
 	{Scheduled, JobEvidence, Scheduled, "a completion was recorded but not applied"},
 	{Pending, JobEvidence, Pending, ""},
 	{Assigned, JobEvidence, Assigned, ""},
@@ -104,6 +114,7 @@ var JobEventTypes = []string{
 	JobAttemptFailed, JobPreempted, JobRequeued, JobSucceeded, JobFailed, JobCanceled,
 	JobCancelRequested, JobPreemptRequested, JobHeld, JobUnheld, JobReprioritized, JobUnblocked, JobLateFailure, JobEvidence,
 	JobMemberEnded, JobCheckpointed, JobCheckpointRefused, JobRefunded, JobFilesDeleted,
+	JobSnoozed, JobMessageReceived, JobMessageReplied, JobMessagesDone, JobSignalRequested,
 }
 
 var jobNext = func() plain.Moves[State] {

@@ -354,7 +354,7 @@ func (j *Job) AssignmentsOf(w core.WorkerID, claim uint64) (list []Assignment) {
 // [Job.Holds].
 func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
 	a := Assignment{JobID: j.ID, AssignmentID: id, Attempt: j.Attempt, TTL: j.Lease.TTL, AckTimeout: core.Duration(j.Spec.AckTimeoutOrDefault()),
-		Resources: j.Lease.Resources, GPUs: j.Lease.GPUs, Checkpoints: j.ResumeFrom(), Submitter: j.Principal, Spec: j.Spec}
+		Resources: j.Lease.Resources, GPUs: j.Lease.GPUs, Checkpoints: j.ResumeFrom(), Submitter: j.Principal, Ancestors: j.Ancestors(), Spec: j.Spec}
 	if members := j.Members(); len(members) > 0 {
 		a.Rank = slices.IndexFunc(members, func(m JobMember) bool { return m.AssignmentID == id })
 		m := &members[a.Rank]

@@ -70,4 +70,7 @@ type TunnelOrder struct {
 	JobID        core.JobID        `json:"job_id"`
 	AssignmentID core.AssignmentID `json:"assignment_id"`
 	Port         int               `json:"port,omitempty"` // as in TunnelRequest
+	// Signal, if set, is sent to the job's first process, and the tunnel carries only the answer:
+	// an error as JSON, or null. An order can be answered only once, so a repeat sends nothing.
+	Signal string `json:"signal,omitempty"`
 }

@@ -17,7 +17,7 @@ import (
 
 // concrete fills the wildcards of a pattern.
 func concrete(pattern string) string {
-	return strings.NewReplacer("{id}", "j1", "{name...}", "a/b.txt", "{name}", "w9", "{mode}", "drain", "{sha256}", strings.Repeat("ab", 32),
+	return strings.NewReplacer("{id}", "j1", "{number}", "1", "{name...}", "a/b.txt", "{name}", "w9", "{mode}", "drain", "{sha256}", strings.Repeat("ab", 32),
 		"{assignment}", "a1", "{stream}", "stdout").Replace(pattern)
 }
 

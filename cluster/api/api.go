@@ -44,6 +44,8 @@ type Config struct {
 	Auth *identity.Authenticator
 	// Tunnels joins clients with what they want to reach at a worker; nil means nobody does.
 	Tunnels Tunnels
+	// Actors serves mailboxes and signals; nil means 404.
+	Actors entropy.ActorService
 	// Tokens manages tokens and lets workers in; nil means that there are no such
 	// routes, and that a join token registers any worker.
 	Tokens Tokens

@@ -45,6 +45,11 @@ func (s *Server) prioritizeJob(w *response, r *http.Request) error {
 
 // mayPrioritize refuses a user a priority above the tenant's limit. An operator may exceed it.
 func (s *Server) mayPrioritize(ctx context.Context, priority int) error {
+	if caller := callingJob(ctx); caller != nil {
+		if err := caller.CheckChildPriority(priority); err != nil {
+			return err
+		}
+	}
 	within := entropy.PrincipalFrom(ctx).Within()
 	if within == "" {
 		return nil
@@ -67,7 +72,7 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 			return entropy.Errorf(entropy.CodeInvalid, "unknown state %.40q", string(state))
 		}
 	}
-	if err := firstOf(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs)); err != nil {
+	if err := firstOf(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs), s.ownBulk(r.Context(), &body)); err != nil {
 		return err
 	}
 	if body.Verb == entropy.VerbPrioritize {

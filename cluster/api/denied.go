@@ -7,6 +7,9 @@ import "strings"
 var routeActivities = []struct{ prefix, name string }{
 	{"POST /v1/jobs/{id}/cancel", "cancel jobs"},
 	{"POST /v1/jobs/{id}/retry", "retry jobs"},
+	{"POST /v1/jobs/{id}/messages", "send messages to jobs"},
+	{"GET /v1/jobs/{id}/messages", "read the messages of jobs"},
+	{"POST /v1/jobs/{id}/signal", "signal jobs"},
 	{"POST /v1/jobs/", "change jobs"},
 	{"POST /v1/jobs", "submit jobs"},
 	{"POST /v1/bulk", "change jobs"},

@@ -25,6 +25,9 @@ func (s *Server) events(w *response, r *http.Request) error {
 	if err == nil {
 		f.Entity, err = s.scheduleEntity(r.Context(), f.Entity)
 	}
+	if err == nil && f.Entity == "" && callingJob(r.Context()) != nil {
+		err = refused(entropy.PrincipalFrom(r.Context()), "read all events")
+	}
 	if err == nil && f.Entity != "" && entropy.PrincipalFrom(r.Context()).Within() != "" {
 		err = s.ownEntity(r.Context(), f.Entity)
 	}

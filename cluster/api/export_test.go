@@ -20,7 +20,7 @@ type Route struct {
 func (s *Server) Routes() []Route {
 	var out []Route
 	for _, rt := range s.table {
-		out = append(out, Route{rt.method, rt.pattern, rt.access == public, rt.access&ifOpen != 0, rt.access.admits})
+		out = append(out, Route{rt.method, rt.pattern, rt.access == public, rt.access&ifOpen != 0, rt.admits})
 	}
 	return out
 }

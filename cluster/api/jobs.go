@@ -29,6 +29,7 @@ func (s *Server) submit(w *response, r *http.Request) error {
 	if err := firstOf(noQuery(r), readJSON(w, r, largeBody, &body)); err != nil {
 		return err
 	}
+	r = withSpawner(r)
 	single := body.Spec != nil || body.ID != "" || body.IdempotencyKey != "" || body.Array != nil || body.Hold || body.Atomic
 	switch {
 	case single && body.Jobs != nil:
@@ -78,6 +79,7 @@ func (q *query) jobFilter() entropy.JobFilter {
 	f := entropy.JobFilter{Queue: q.text("queue"), Tenant: q.text("tenant"), Name: q.text("name"), Array: entropy.JobID(q.text("array")), Search: q.text("search")}
 	f.Number, f.User, f.Since, f.Until = uint64(q.number("number", 1, math.MaxInt64)), q.text("user"), q.moment("since"), q.moment("until")
 	f.Held = q.flag("held")
+	f.Parent, f.Ancestor = entropy.JobID(q.text("parent")), entropy.JobID(q.text("ancestor"))
 	for _, v := range q.all("state") {
 		for name := range strings.SplitSeq(v, ",") {
 			if state := entropy.State(name); slices.Contains(entropy.States, state) {
@@ -105,14 +107,14 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 	q := newQuery(r)
 	f, order, collapse := q.jobFilter(), q.text("sort"), q.flag("collapse")
 	f.Limit, f.Cursor = int(q.number("limit", 0, entropy.MaxBatch)), q.text("cursor")
-	if err := firstOf(q.err(), ownTenant(r.Context(), &f.Tenant)); err != nil {
+	if err := firstOf(q.err(), ownTenant(r.Context(), &f.Tenant), s.ownTree(r.Context(), &f)); err != nil {
 		return err
 	}
 	page, err := s.jobPage(r.Context(), f, order, collapse)
 	if err != nil {
 		return err
 	}
-	page.Jobs = s.shownAll(r.Context(), page.Jobs)
+	page.Jobs = s.shownAll(r.Context(), onlyDescendants(r.Context(), page.Jobs))
 	return answer(w, http.StatusOK, page)
 }
 

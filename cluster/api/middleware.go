@@ -27,6 +27,9 @@ var (
 // refused returns the error for a caller whose role does not allow an activity, such as
 // "submit jobs".
 func refused(p entropy.Principal, activity string) error {
+	if p.Role == entropy.RoleJob {
+		return entropy.Errorf(entropy.CodeForbidden, "permission denied: the token of job %s reaches only its own tree, and cannot %s", p.Name, activity)
+	}
 	if p.Role != entropy.RolePerson {
 		return errRole
 	}
@@ -140,7 +143,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 		if err != nil {
 			return s.unauthorized(r, err)
 		}
-		if !rt.access.admits(p) {
+		if !rt.admits(p) {
 			return refused(p, rt.activity())
 		}
 		if err := s.certified(w, r, p, rt); err != nil {
@@ -158,7 +161,9 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 		if !expires.IsZero() {
 			w.Header().Set("Entropy-Token-Expires", expires.UTC().Format(time.RFC3339))
 		}
-		ctx = entropy.WithPrincipal(ctx, p)
+		if ctx, err = s.withCaller(ctx, p); err != nil {
+			return err
+		}
 		if rt.pace != quick {
 			var stop func()
 			ctx, stop = s.conf.Auth.Guard(ctx, r)
@@ -173,7 +178,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 	if ctx != r.Context() {
 		r = r.WithContext(ctx)
 	}
-	if err := firstOf(s.lengthenID(r, rt.pattern), s.keepWithin(r, rt.pattern)); err != nil {
+	if err := firstOf(s.lengthenID(r, rt.pattern), s.keepWithin(r, rt)); err != nil {
 		return err
 	}
 	err := rt.handle(w, r)

@@ -17,11 +17,13 @@ import (
 // is told from what does not exist by nothing.
 
 // keepWithin refuses a path that names what is not the caller's.
-func (s *Server) keepWithin(r *http.Request, pattern string) error {
+func (s *Server) keepWithin(r *http.Request, rt route) error {
 	if entropy.PrincipalFrom(r.Context()).Within() == "" {
 		return nil
 	}
-	switch {
+	switch pattern := rt.pattern; {
+	case strings.HasPrefix(pattern, "/v1/jobs/{id}") && callingJob(r.Context()) != nil:
+		return s.inReach(r.Context(), entropy.JobID(r.PathValue("id")), jobRoutes[rt.method+" "+pattern])
 	case strings.HasPrefix(pattern, "/v1/jobs/{id}"):
 		return s.ownJob(r.Context(), entropy.JobID(r.PathValue("id")))
 	case strings.HasPrefix(pattern, "/v1/schedules/{name}"):
@@ -43,6 +45,9 @@ func (s *Server) ownJob(ctx context.Context, id entropy.JobID) error {
 	within := entropy.PrincipalFrom(ctx).Within()
 	if within == "" {
 		return nil
+	}
+	if callingJob(ctx) != nil {
+		return s.inReach(ctx, id, itself|descendants)
 	}
 	of, err := s.owners.of(ctx, id)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && of != within {
@@ -191,6 +196,9 @@ func (s *Server) ownFrom(ctx context.Context, entity string) uint64 {
 
 // ownEntity reports an error when an entity is not of the tenant that the caller is kept to.
 func (s *Server) ownEntity(ctx context.Context, entity string) error {
+	if kind, _ := entropy.SplitEntity(entity); callingJob(ctx) != nil && kind != entropy.KindJob && kind != entropy.KindArray {
+		return refused(entropy.PrincipalFrom(ctx), "read the events of this entity")
+	}
 	switch kind, id := entropy.SplitEntity(entity); kind {
 	case entropy.KindJob, entropy.KindArray:
 		return s.ownJob(ctx, entropy.JobID(id))

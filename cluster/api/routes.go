@@ -43,6 +43,14 @@ var kinds = map[entropy.Role]access{entropy.RoleAdmin: byAdmin, entropy.RoleProd
 // levels are the kinds of people.
 var levels = map[entropy.Role]access{entropy.RoleAdmin: byAdmin, entropy.RoleOperator: byOperator, entropy.RoleUser: byUser, entropy.RoleViewer: byViewer}
 
+// admits reports whether a caller may use the route.
+func (rt route) admits(p entropy.Principal) bool {
+	if p.Role == entropy.RoleJob && rt.access != public {
+		return jobRoutes[rt.method+" "+rt.pattern] != 0
+	}
+	return rt.access.admits(p)
+}
+
 // admits reports whether a caller may use a route of this access.
 func (a access) admits(p entropy.Principal) bool {
 	kind := kinds[p.Role]
@@ -72,7 +80,7 @@ type route struct {
 
 // routes is the whole API.
 func (s *Server) routes() []route {
-	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.diskRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
+	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.mailRoutes(), s.diskRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
 }
 
 // overviewRoutes summarize many jobs, or the whole cluster.

@@ -47,7 +47,7 @@ func (s *Server) getSession(w *response, r *http.Request) error {
 		info.ExpiresAt = &until
 	}
 	for _, rt := range s.table {
-		if rt.access != public && rt.access.admits(p) {
+		if rt.access != public && rt.admits(p) {
 			info.May = append(info.May, rt.method+" "+rt.pattern)
 		}
 	}

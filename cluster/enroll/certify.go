@@ -33,7 +33,16 @@ func tokenOf(who entropy.Principal) string {
 	if who.Role == entropy.RolePerson {
 		return who.Token
 	}
+	if who.Role == entropy.RoleJob {
+		return "job-" + who.Token
+	}
 	return who.Name
+}
+
+// JobToken returns the token of an actor's attempt, as it goes out.
+func (ts *Tokens) JobToken(attempt entropy.Held) (string, error) {
+	secret, err := ts.conf.Auth.JobToken(attempt.JobID, attempt.AssignmentID)
+	return ts.ticket(secret), err
 }
 
 // Certify implements [api.Certificates].
@@ -41,6 +50,10 @@ func (ts *Tokens) Certify(ctx context.Context, r entropy.CertificateRequest) (en
 	request, err := identity.ParseRequest(r.CSR)
 	if err != nil {
 		return entropy.Certificate{}, err
+	}
+	if who := entropy.PrincipalFrom(ctx); who.Role == entropy.RoleJob { // it is of no use after the attempt, so no key is recorded
+		cert, until, err := ts.conf.Authority.IssueClient(request, entropy.TokenURI(ts.conf.ClusterID, tokenOf(who)), entropy.CertificateLife, ts.conf.Now())
+		return entropy.Certificate{Certificate: cert, NotAfter: until, CA: ts.conf.Authority.Bundle()}, err
 	}
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

@@ -165,6 +165,10 @@ func (a *Authenticator) identify(r *http.Request, known bool) (entropy.Principal
 	if !ok || !a.ours(c) {
 		return entropy.Principal{}, time.Time{}, errUnauthorized
 	}
+	if c.Role == entropy.RoleJob {
+		p, err := a.jobOf(c)
+		return p, time.Time{}, err
+	}
 	if c.Role == entropy.RoleWorker {
 		err := a.validKey(c)
 		if err == nil {

@@ -48,6 +48,8 @@ type Credential struct {
 	// Cluster and CAPin are what an [entropy.Ticket] says beside the credential;
 	// "" for a bare one. They are not part of Hash.
 	Cluster, CAPin string
+
+	proof [secretBytes]byte // the secret of a job token; see JobToken
 }
 
 // New makes a credential of a role and the [entropy.Token] that the fabric
@@ -72,7 +74,7 @@ func NewWorkerKey(name entropy.WorkerID) (secret string, err error) {
 func NewSecret(role entropy.Role, id string) (secret string, err error) { return compose(role, id) }
 
 func compose(role entropy.Role, id string) (string, error) {
-	if !knownRole(role) {
+	if !knownRole(role) || role == entropy.RoleJob {
 		return "", entropy.Errorf(entropy.CodeInvalid, "unknown role %q", role).WithHint("use admin, worker or join")
 	}
 	if err := entropy.ValidateID("name", id); err != nil {
@@ -85,7 +87,7 @@ func compose(role entropy.Role, id string) (string, error) {
 }
 
 func knownRole(r entropy.Role) bool {
-	return r.OnBus() || r == entropy.RoleAdmin || r == entropy.RoleWorker || r == entropy.RoleJoin || r == entropy.RolePerson
+	return r.OnBus() || r == entropy.RoleAdmin || r == entropy.RoleWorker || r == entropy.RoleJoin || r == entropy.RolePerson || r == entropy.RoleJob
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -144,8 +146,13 @@ func Parse(text string) (Credential, error) {
 	if !knownRole(entropy.Role(role)) || entropy.ValidateID("id", id) != nil {
 		return fail("has no role and ID")
 	}
-	if _, err := base64.RawURLEncoding.Strict().DecodeString(secret[1 : 1+secretLength]); err != nil {
+	raw, err := base64.RawURLEncoding.Strict().DecodeString(secret[1 : 1+secretLength])
+	if err != nil {
 		return fail("is damaged: its secret is not base64url")
 	}
-	return Credential{Role: entropy.Role(role), ID: id, Hash: Hash(text)}, nil
+	c := Credential{Role: entropy.Role(role), ID: id, Hash: Hash(text)}
+	if c.Role == entropy.RoleJob {
+		copy(c.proof[:], raw)
+	}
+	return c, nil
 }

@@ -30,15 +30,17 @@ type Journal interface {
 	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
 }
 
-// Config of a [Vault]. All but Now is required.
+// Config of a [Vault]. All but Now and JobToken is required.
 type Config struct {
 	Dir     string // of the sealed values; made if it is not there
 	Journal Journal
 	Sealer  *identity.Sealer
 	// Job returns a job with its lease.
-	Job    func(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
-	Logger *slog.Logger
-	Now    func() time.Time // nil means time.Now
+	Job func(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
+	// JobToken returns the token of an actor's attempt. Nil means that actors get none.
+	JobToken func(entropy.Held) (string, error)
+	Logger   *slog.Logger
+	Now      func() time.Time // nil means time.Now
 }
 
 // Vault keeps secrets. It is safe for concurrent use.
@@ -91,6 +93,9 @@ func (v *Vault) discard(file string) {
 
 // reaches reports whether somebody may set and use the secrets of a tenant.
 func reaches(who entropy.Principal, tenant string) bool {
+	if who.Role == entropy.RoleJob {
+		return tenant == who.Tenant
+	}
 	if who.Role != entropy.RolePerson || who.Level == entropy.RoleAdmin {
 		return true
 	}
@@ -260,6 +265,13 @@ func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (entropy.Secr
 		return none, err
 	}
 	values := map[string][]byte{}
+	if j.Spec.Actor && v.JobToken != nil {
+		token, err := v.JobToken(held)
+		if err != nil {
+			return none, err
+		}
+		values[entropy.EnvToken] = []byte(token)
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for variable, name := range names(&j.Spec) {

@@ -60,7 +60,12 @@ func (f *Finder) Client() (entropy.ClientConfig, error) {
 		return entropy.ClientConfig{}, err
 	}
 	roots, err := f.Roots(server, token)
-	return f.Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots, Proxy: proxy}), err
+	return f.Certified(entropy.ClientConfig{Server: server, Token: token, RootCAs: roots, Proxy: proxy, Spawner: f.Spawner()}), err
+}
+
+// Spawner returns the attempt that this program runs in, or the zero value outside of a job.
+func (f *Finder) Spawner() entropy.Spawner {
+	return entropy.Spawner{JobID: entropy.JobID(f.Getenv("ENTROPY_JOB_ID")), AssignmentID: entropy.AssignmentID(f.Getenv("ENTROPY_ASSIGNMENT_ID"))}
 }
 
 // DataDir returns the data directory of a control plane that was given none:

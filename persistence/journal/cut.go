@@ -414,7 +414,7 @@ func (w *writer) forgetEntity(l *cutLife) error {
 				return err
 			}
 		}
-		for _, link := range linksOf(&l.job.Spec) {
+		for _, link := range linksOf(l.job) {
 			if err := w.exec("DELETE FROM job_link WHERE kind=? AND target=? AND ordinal=?", link.kind, link.target, l.no); err != nil {
 				return err
 			}

@@ -82,7 +82,7 @@ func (r *Reader) Labeled(ctx context.Context, labels map[string]string) (all map
 }
 
 // Needed returns the numbers of the ended jobs that others, which have not ended, wait for
-// or are of one array with.
+// or are of one array with, or are an ancestor or a descendant of.
 func (r *Reader) Needed(ctx context.Context) (map[int64]bool, error) {
 	needed := make(map[int64]bool)
 	err := r.with(ctx, func(c *conn) error {
@@ -90,6 +90,7 @@ func (r *Reader) Needed(ctx context.Context) (map[int64]bool, error) {
 			`SELECT e.no FROM job_link l JOIN job j ON j.ordinal = l.ordinal JOIN entity e ON e.name = 'job:' || l.target WHERE l.kind = 'after' AND j.finished_ms IS NULL`,
 			`SELECT m.ordinal FROM (SELECT DISTINCT l.target AS array FROM job_link l JOIN job j ON j.ordinal = l.ordinal WHERE j.finished_ms IS NULL)
 				JOIN job_link m ON m.kind = 'array' AND m.target = array`,
+			neededDescendants, neededAncestors,
 		} {
 			if err := c.each(ctx, sql, nil, func(row []driver.Value) error {
 				needed[num(row[0])] = true

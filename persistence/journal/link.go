@@ -15,17 +15,21 @@ import (
 const (
 	linkAfter = "after" // the job waits for the target
 	linkArray = "array" // the job is a member of the target
+
+	linkParent   = "parent"   // the target submitted the job
+	linkAncestor = "ancestor" // the target is an actor above the job
 )
 
 // link is a row of the table job_link, without the ordinal of the job that has it.
 type link struct{ kind, target string }
 
-// linksOf returns what a spec says about other jobs, each once.
-func linksOf(s *entropy.JobSpec) []link {
-	if len(s.After) == 0 && s.Array == nil {
+// linksOf returns what a job says about other jobs, each once.
+func linksOf(j *entropy.Job) []link {
+	s := &j.Spec
+	if len(s.After) == 0 && s.Array == nil && j.Lineage == nil {
 		return nil
 	}
-	links := make([]link, 0, len(s.After)+1)
+	links := append(make([]link, 0, len(s.After)+1), treeLinks(j)...)
 	for _, d := range s.After {
 		links = append(links, link{linkAfter, string(d.Job)})
 	}

@@ -123,6 +123,7 @@ func listQueries(f *entropy.JobFilter, before int64) []query {
 		}
 		indexed = true
 	}
+	indexed = listTree(f, indexed, &from, and)
 	if f.Number != 0 {
 		and("j.ordinal = (SELECT entity FROM job_number WHERE number = ?)", int64(f.Number))
 		indexed = true

@@ -89,7 +89,7 @@ func (r *jobRow) addSpec(j *entropy.Job) error {
 	}
 	r.name, r.queue, r.tenant, r.handler = j.Spec.Name, j.QueueName(), j.TenantName(), j.Spec.Handler
 	r.created, r.spec, r.labels = j.CreatedAt.UnixMilli(), string(spec), j.Spec.Labels
-	r.links, r.number = linksOf(&j.Spec), j.Number
+	r.links, r.number = linksOf(j), j.Number
 	return nil
 }
 
@@ -164,7 +164,7 @@ func (e *entry) planLease(j *entropy.Job) error {
 			granted, endedFirst, reattached = i, ended, false
 		case entropy.JobReattached:
 			granted, reattached = i, true
-		case entropy.JobReleased, entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted:
+		case entropy.JobReleased, entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted, entropy.JobSnoozed:
 			ended = true
 		}
 	}

@@ -121,6 +121,7 @@ var unordered = map[string]bool{
 	entropy.JobHeld: true, entropy.JobUnheld: true, entropy.JobReprioritized: true, entropy.JobCancelRequested: true, entropy.JobPreemptRequested: true,
 	entropy.JobCheckpointed: true, entropy.JobCheckpointRefused: true, entropy.JobEvidence: true, entropy.JobUnblocked: true, entropy.JobLateFailure: true,
 	entropy.JobRefunded: true, entropy.JobFilesDeleted: true,
+	entropy.JobMessageReceived: true, entropy.JobMessageReplied: true, entropy.JobMessagesDone: true, entropy.JobSignalRequested: true,
 }
 
 func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []analyzer.Observation {
@@ -203,6 +204,8 @@ func (j *job) happened(all []analyzer.Observation, e *entropy.Event, attrs *jobA
 		j.running = true
 	case entropy.JobPreempted, entropy.JobReleased:
 		j.pending, j.running = e.TS, false
+	case entropy.JobSnoozed:
+		j.running = false
 	case entropy.JobSucceeded:
 		return j.ended(all, e.TS, id, "succeeded")
 	case entropy.JobAttemptFailed, entropy.JobFailed:

@@ -14,5 +14,6 @@
 //
 // A job at the head of the order that waits too long for room reserves a worker;
 // then only jobs that do not delay it pass it there (backfill; reserve.go). Urgent
-// jobs may ask preemptible ones to make room (preempt.go).
+// jobs may ask preemptible ones to make room (preempt.go). Actors lend their slots
+// to deeper jobs (loans.go).
 package planner

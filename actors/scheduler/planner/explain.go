@@ -136,6 +136,15 @@ func (x *explainer) tooOld() {
 	}
 }
 
+// lackingFeatures explains the labels by which workers announce what their release supports.
+var lackingFeatures = map[string]string{
+	entropy.LabelConsole: "no worker's release supports attaching a client to a job; upgrade a worker, or use entropy submit",
+	entropy.LabelNodes:   "no worker's release supports multi-node jobs; upgrade the workers",
+	entropy.LabelSignals: "no worker can tell a job when to save; upgrade a worker, and let its running jobs finish",
+	entropy.LabelSecrets: "no worker's release supports secrets; upgrade a worker",
+	entropy.LabelActors:  "no worker's release supports actors; upgrade a worker, and let its running jobs finish",
+}
+
 // missing says what one alternative lacks.
 func (x *explainer) missing(n *need, all []*node) {
 	which := ""
@@ -151,20 +160,8 @@ func (x *explainer) missing(n *need, all []*node) {
 				x.add(NoLabel, "entropy workers", "%sit must run on worker %s, but no worker has that name", which, n.Require[k])
 				continue
 			}
-			if k == entropy.LabelConsole {
-				x.add(NoLabel, "", "%sno worker's release supports attaching a client to a job; upgrade a worker, or use entropy submit", which)
-				continue
-			}
-			if k == entropy.LabelNodes {
-				x.add(NoLabel, "", "%sno worker's release supports multi-node jobs; upgrade the workers", which)
-				continue
-			}
-			if k == entropy.LabelSignals {
-				x.add(NoLabel, "", "%sno worker can tell a job when to save; upgrade a worker, and let its running jobs finish", which)
-				continue
-			}
-			if k == entropy.LabelSecrets {
-				x.add(NoLabel, "", "%sno worker's release supports secrets; upgrade a worker", which)
+			if text, ok := lackingFeatures[k]; ok {
+				x.add(NoLabel, "", "%s%s", which, text)
 				continue
 			}
 			x.add(NoLabel, "entropy worker --label "+label, "%sno worker has the label %s%s%s", which, label, others(all, k), sameModel(all, k, n.Require[k]))
@@ -260,14 +257,14 @@ func (x *explainer) policies() {
 	if q.policy.Paused {
 		x.add(QueuePaused, "entropy queue resume "+name, "its queue %s is paused%s", name, bracket(q.policy.Reason))
 	}
-	if q.policy.MaxRunning > 0 && q.running >= q.policy.MaxRunning {
+	if q.policy.MaxRunning > 0 && q.running-q.loans.credit(x.g.name.level).jobs >= q.policy.MaxRunning {
 		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.running+1), "its queue %s has reached its limit of %s running at once", name, count(q.running, "job"))
 	}
-	t := x.g.tenant
-	if most := t.policy.MaxRunning; most > 0 && t.running >= most {
+	t, lent := x.g.tenant, x.g.tenant.loans.credit(x.g.name.level)
+	if most := t.policy.MaxRunning; most > 0 && t.running-lent.jobs >= most {
 		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, t.running+1), "its tenant %s has reached its limit of %s running at once", t.name, count(t.running, "job"))
 	}
-	if most, need := t.policy.MaxSlots, x.g.fewest(); most > 0 && t.slots+need > most {
+	if most, need := t.policy.MaxSlots, x.g.fewest(); most > 0 && t.slots-lent.slots+need > most {
 		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-slots %d", t.name, t.slots+need), "its tenant %s is using %d of its limit of %s, and this job needs %d", t.name, t.slots, count(most, "slot"), need)
 	}
 	if most := t.policy.MaxGPUs; most > 0 && x.g.gpus > 0 && t.gpus+x.g.gpus > most {
@@ -283,7 +280,7 @@ func (x *explainer) policies() {
 			t.name, most, x.p.origin.Add(time.Duration(x.p.nextWeek*float64(time.Second))).UTC().Round(time.Second).Format("Monday 2006-01-02 15:04 MST"))
 	}
 	for i, g := range x.p.policy.Gates {
-		if x.g.priority < g.Priority && x.p.below[i]+x.g.fewest() > x.p.slots-g.Slots {
+		if x.p.closes(i, x.g.priority, x.g.fewest(), x.g.name.level) {
 			x.add(GateClosed, "entropy policy set --gate none", "%d of the %d slots are reserved for jobs submitted with priority %d or higher, and the others are in use; its priority is %d",
 				g.Slots, x.p.slots, g.Priority, x.g.priority)
 		}
@@ -317,13 +314,13 @@ func (x *explainer) room() {
 	kept, free := "", 0
 	var soonest time.Time
 	for _, n := range x.here {
-		if i := n.fits(x.g.needs); i >= 0 {
+		if i := n.seenBy(x.g).fits(x.g.needs); i >= 0 {
 			if n.reserved == nil || n.reserved.entry.record == x.e.record || x.p.mayPass(n, x.g, &x.g.needs[i], x.now) {
 				return
 			}
 			kept = string(n.reserved.entry.id())
 		}
-		if n.slots > 0 {
+		if n.seenBy(x.g).slots > 0 {
 			free++
 		}
 		if at, _ := x.p.roomAt(n, x.g); !at.IsZero() && (soonest.IsZero() || at.Before(soonest)) {

@@ -60,19 +60,20 @@ type groupName struct {
 	handler, image, queue, tenant string
 	needs                         string
 	priority, magnitude           int
+	level                         level
 	preemptible, newFileRules     bool
 }
 
 func (n *groupName) compare(o *groupName) int {
 	c := cmp.Or(cmp.Compare(n.handler, o.handler), cmp.Compare(n.image, o.image), cmp.Compare(n.needs, o.needs), cmp.Compare(n.queue, o.queue),
-		cmp.Compare(n.tenant, o.tenant), n.priority-o.priority, n.magnitude-o.magnitude)
+		cmp.Compare(n.tenant, o.tenant), n.priority-o.priority, n.magnitude-o.magnitude, n.level.order()-o.level.order())
 	return cmp.Or(c, cmp.Compare(strconv.FormatBool(n.preemptible), strconv.FormatBool(o.preemptible)),
 		cmp.Compare(strconv.FormatBool(n.newFileRules), strconv.FormatBool(o.newFileRules)))
 }
 
 func nameOf(j *entropy.Job) groupName {
 	s := &j.Spec
-	return groupName{s.Handler, s.Image, j.QueueName(), j.TenantName(), needsOf(j), s.Priority, magnitude(s.RunTimeout.D()), s.Preemptible,
+	return groupName{s.Handler, s.Image, j.QueueName(), j.TenantName(), needsOf(j), s.Priority, magnitude(s.RunTimeout.D()), level{}, s.Preemptible,
 		len(s.Inputs)+len(s.Artifacts) > 0 && s.Demand().NewFileRules}
 }
 
@@ -97,6 +98,7 @@ func needsOf(j *entropy.Job) string {
 // group returns the group of a job, made if there is none.
 func (p *Planner) group(j *entropy.Job) *group {
 	name := nameOf(j)
+	name.level = p.levelOf(j)
 	if g := p.groups[name]; g != nil {
 		return g
 	}

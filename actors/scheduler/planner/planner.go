@@ -37,6 +37,9 @@ type Planner struct {
 	keys    map[limit]*concurrency
 	below   []int // leases below each gate of the policy
 
+	lenders   map[entropy.JobID]bool // see loans.go
+	gateLoans []*loans               // by gate
+
 	reservations map[entropy.JobID]*node
 	block        *block   // the workers that are reserved for a job on several hosts; nil: none
 	several      int      // how many such jobs wait
@@ -84,7 +87,7 @@ func (p *Planner) helped(n *node) {
 func New(policy *entropy.Policy, now time.Time) *Planner {
 	p := &Planner{origin: now, workers: make(map[entropy.WorkerID]*node), total: make(map[string]entropy.Amount),
 		leases: make(map[entropy.JobID]*lease), groups: make(map[groupName]*group), tenants: make(map[string]*tenant), queues: make(map[string]*queueState),
-		keys: make(map[limit]*concurrency), reservations: make(map[entropy.JobID]*node), resources: make(map[string]int)}
+		keys: make(map[limit]*concurrency), reservations: make(map[entropy.JobID]*node), resources: make(map[string]int), lenders: make(map[entropy.JobID]bool)}
 	p.SetPolicy(policy, now)
 	return p
 }
@@ -122,10 +125,7 @@ func (p *Planner) SetPolicy(policy *entropy.Policy, now time.Time) {
 		t.policy = policy.Tenants[t.name]
 		t.reweigh(policy.Weight(t.name), p.now)
 	}
-	p.below = make([]int, len(policy.Gates))
-	for _, l := range p.leases {
-		p.gate(l.priority, 1)
-	}
+	p.recountGates()
 	if step := policy.AgingStepOrDefault(); step != aging {
 		p.rekey(step)
 	}
@@ -145,27 +145,6 @@ func (p *Planner) rekey(step time.Duration) {
 			l.settle(g)
 		}
 	}
-}
-
-// gate counts a lease of a priority, or no longer, with the gates it is below.
-func (p *Planner) gate(priority, sign int) {
-	for i, g := range p.policy.Gates {
-		if priority < g.Priority {
-			p.below[i] += sign
-		}
-	}
-}
-
-// passes reports whether so many more slots for a priority leave every gate's slots to
-// those whom it keeps them for: of all slots, jobs below a gate hold at most all
-// but the gate's.
-func (p *Planner) passes(priority, slots int) bool {
-	for i, g := range p.policy.Gates {
-		if priority < g.Priority && p.below[i]+slots > p.slots-g.Slots {
-			return false
-		}
-	}
-	return true
 }
 
 // Len returns how many jobs are queued.
@@ -315,7 +294,7 @@ func (p *Planner) leaseOf(j *entropy.Job, rank int, m *entropy.JobMember) *lease
 	return &lease{job: j.ID, rank: rank, assignment: j.Lease.AssignmentID, version: j.Version, node: n, tenant: p.tenant(j.TenantName()), queue: p.queue(j.QueueName()),
 		key: limitOf(spec), priority: spec.Priority, preemptible: spec.Preemptible && !spec.Retry.NoRetry, asked: j.PreemptRequested,
 		units: p.units(&nd), since: j.Lease.GrantedAt, runTimeout: spec.RunTimeout.D(), amounts: nd.amounts, gpus: m.GPUs,
-		gpuAmount: m.Resources[entropy.ResourceGPU]}
+		gpuAmount: m.Resources[entropy.ResourceGPU], level: p.levelOf(j)}
 }
 
 // begin takes the room of a job's own lease and of its other members'.
@@ -338,6 +317,7 @@ func (p *Planner) hold(l *lease) {
 	l.node.hold(l, 1)
 	p.changed(l.node)
 	l.tenant.charge(l, l.start)
+	p.bookLease(l, 1)
 	p.gate(l.priority, 1)
 }
 
@@ -347,6 +327,7 @@ func (p *Planner) free(l *lease, used bool) {
 	p.changed(l.node)
 	p.helped(l.node)
 	l.tenant.settle(l, l.start, p.now, used)
+	p.bookLease(l, -1)
 	p.gate(l.priority, -1)
 }
 
@@ -404,11 +385,11 @@ func (p *Planner) Pick(w entropy.WorkerID, n int, now time.Time) []Choice {
 
 // next returns the job that goes first on a worker, and by which alternative.
 func (p *Planner) next(n *node, now time.Time) (best entry, alternative int) {
-	if n.slots < 1 {
+	if n.slots < 1 && n.loans == nil {
 		return entry{}, 0
 	}
 	if r := n.reserved; r != nil && r.group.nodes == nil {
-		if i := n.fits(r.group.needs); i >= 0 && p.allowed(r.group) && r.entry.stands() {
+		if i := n.seenBy(r.group).fits(r.group.needs); i >= 0 && p.allowed(r.group) && r.entry.stands() {
 			return r.entry, i
 		}
 	}
@@ -417,7 +398,7 @@ func (p *Planner) next(n *node, now time.Time) (best entry, alternative int) {
 			if g.jobs.Len() == 0 || g.nodes != nil || best.exists() && !g.jobs.first().before(best) || !n.able.has(g.index) || !p.allowed(g) {
 				continue
 			}
-			if i := n.fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, &g.needs[i], now)) {
+			if i := n.seenBy(g).fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, &g.needs[i], now)) {
 				best, alternative = g.jobs.first(), i
 			}
 		}
@@ -438,7 +419,8 @@ func (p *Planner) lets(g *group, members int) bool {
 	if members > g.fewest() {
 		gpus = g.gpusOf(members)
 	}
-	return g.queue.open() && g.tenant.open(members, gpus, p.now) && p.passes(g.priority, members)
+	v := g.name.level
+	return g.queue.open(v) && g.tenant.open(members, gpus, p.now, v) && p.passes(g.priority, members, v)
 }
 
 func (p *Planner) choose(n *node, e entry, alternative int, now time.Time) Choice {
@@ -460,9 +442,10 @@ func (e entry) waited(now time.Time) string {
 // place returns the lease that a job would have on a worker.
 func (p *Planner) place(n *node, e entry, nd *need, now time.Time) *lease {
 	g := e.group
-	l := &lease{job: e.id(), node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
+	id := e.id()
+	l := &lease{job: id, node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
 		preemptible: g.spec.Preemptible, units: p.units(nd), since: now, runTimeout: e.runTimeout, amounts: nd.amounts, gpus: n.pickGPUs(nd),
-		gpuAmount: nd.Resources[entropy.ResourceGPU]}
+		gpuAmount: nd.Resources[entropy.ResourceGPU], level: level{g.name.level.depth, p.lenders[id]}}
 	if e.lane != nil {
 		l.key = e.lane.key.limit
 	}

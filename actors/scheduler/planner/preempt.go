@@ -94,9 +94,10 @@ func (p *Planner) victims(g *group) (best *node, set []*lease) {
 // was asked before counts as gone.
 func (n *node) makeRoom(g *group) (set []*lease, ok bool) {
 	var may []*lease
-	m := n.imagined()
+	m := n.seenBy(g).imagined()
 	for _, l := range n.leases {
 		switch {
+		case g.name.level.ignores(l):
 		case l.asked:
 			m.hold(l, -1)
 		case l.preemptible && l.priority < g.priority && l.assignment != "":

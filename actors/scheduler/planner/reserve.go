@@ -107,8 +107,12 @@ func (p *Planner) lacksRoom(g *group) bool {
 // fitsNow reports whether some worker has room for a group's jobs, and would give
 // it to them.
 func (p *Planner) fitsNow(g *group) bool {
-	for _, n := range p.roomy {
-		if n.reserved == nil && n.worker.Schedulable() && n.able.has(g.index) && n.fits(g.needs) >= 0 {
+	nodes := p.roomy
+	if g.name.level != (level{}) { // it may borrow on a full worker
+		nodes = p.nodes
+	}
+	for _, n := range nodes {
+		if (n.reserved == nil || n.reserved.group != g && n.escapes(g)) && n.worker.Schedulable() && n.able.has(g.index) && n.seenBy(g).fits(g.needs) >= 0 {
 			return true
 		}
 	}
@@ -136,8 +140,11 @@ func (p *Planner) soonest(g *group) (best *node, start time.Time, fewest int) {
 // starts there, the zero time if nobody can tell, and how many of its jobs end
 // before that.
 func (p *Planner) roomAt(n *node, g *group) (at time.Time, ending int) {
-	leases, m := n.byEnd(), &p.scratch
-	m.worker, m.slots, m.free, m.gpus = n.worker, n.slots, append(m.free[:0], n.free...), append(m.gpus[:0], n.gpus...)
+	leases, m, seen := n.byEnd(), &p.scratch, n.seenBy(g)
+	if seen != n {
+		leases = slices.DeleteFunc(slices.Clone(leases), g.name.level.ignores)
+	}
+	m.worker, m.slots, m.free, m.gpus = n.worker, seen.slots, append(m.free[:0], seen.free...), append(m.gpus[:0], n.gpus...)
 	m.devices, m.takes = n.devices, n.takes
 	for i := 0; ; i++ {
 		if m.fits(g.needs) >= 0 {
@@ -158,7 +165,7 @@ func (p *Planner) roomAt(n *node, g *group) (at time.Time, ending int) {
 // waits for one that its queue or a gate lets not start now.
 func (p *Planner) mayPass(n *node, g *group, nd *need, now time.Time) bool {
 	r := n.reserved
-	if r.group == g && r.entry.record == g.jobs.first().record || !p.allowed(r.group) || !r.entry.stands() {
+	if r.group == g && r.entry.record == g.jobs.first().record || !p.allowed(r.group) || !r.entry.stands() || n.escapes(g) {
 		return true
 	}
 	if timeout := g.jobs.first().runTimeout; timeout > 0 && !r.start.IsZero() && !now.Add(timeout).After(r.start) {

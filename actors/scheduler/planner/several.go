@@ -115,7 +115,7 @@ func (p *Planner) gather(g *group, ready []Ready, now time.Time) []*seat {
 	var kept, others []*host
 	for _, r := range ready {
 		n := p.workers[r.Worker]
-		if n == nil || n.slots < 1 || !n.worker.Schedulable() || !n.able.has(g.index) {
+		if n == nil || n.seenBy(g).slots < 1 || !n.worker.Schedulable() || !n.able.has(g.index) {
 			continue
 		}
 		h := p.hostNow(n, g.jobs.first(), now)
@@ -132,7 +132,7 @@ func (p *Planner) gather(g *group, ready []Ready, now time.Time) []*seat {
 // reservation of another job.
 func (p *Planner) hostNow(n *node, e entry, now time.Time) *host {
 	g := e.group
-	h := &host{node: n, room: n.imagined(), most: g.perHost()}
+	h := &host{node: n, room: n.seenBy(g).imagined(), most: g.perHost()}
 	if n.reserved != nil && n.reserved.entry.record != e.record {
 		h.most, h.passes = 1, func(nd *need) bool { return g.jobs.Len() > 0 && p.mayPass(n, g, nd, now) }
 	}
@@ -271,5 +271,5 @@ func (p *Planner) letsGrow(l *lease, own []*lease) bool {
 	for _, o := range own {
 		tenant.gpus -= o.gpuAmount
 	}
-	return queue.open() && tenant.open(1, l.group.gpusOf(len(own)+1), p.now) && p.passes(l.priority, 1)
+	return queue.open(l.level) && tenant.open(1, l.group.gpusOf(len(own)+1), p.now, l.level) && p.passes(l.priority, 1, l.level)
 }

@@ -27,6 +27,7 @@ type tenant struct {
 	running int
 	slots   int            // one for each member of its running jobs
 	gpus    entropy.Amount // that its leases hold
+	loans   *loans
 
 	hours hours // of GPUs, in this week
 
@@ -74,8 +75,9 @@ func (t *tenant) wake(p *Planner) {
 
 // open reports whether the tenant's limits let one more job start at now that may hold so
 // many slots and GPUs.
-func (t *tenant) open(slots int, gpus entropy.Amount, now float64) bool {
-	return (t.policy.MaxRunning == 0 || t.running < t.policy.MaxRunning) && (t.policy.MaxSlots == 0 || t.slots+slots <= t.policy.MaxSlots) &&
+func (t *tenant) open(slots int, gpus entropy.Amount, now float64, v level) bool {
+	lent := t.loans.credit(v)
+	return (t.policy.MaxRunning == 0 || t.running-lent.jobs < t.policy.MaxRunning) && (t.policy.MaxSlots == 0 || t.slots-lent.slots+slots <= t.policy.MaxSlots) &&
 		(gpus == 0 || (t.policy.MaxGPUs == 0 || t.gpus+gpus <= t.policy.MaxGPUs) && !t.hours.spent(t.policy.GPUHours, now))
 }
 
@@ -138,11 +140,12 @@ func (p *Planner) inOrder() []*tenant {
 // queueState is what the planner knows of a queue.
 type queueState struct {
 	policy  entropy.QueuePolicy
+	loans   *loans
 	running int
 }
 
-func (q *queueState) open() bool {
-	return !q.policy.Paused && (q.policy.MaxRunning == 0 || q.running < q.policy.MaxRunning)
+func (q *queueState) open(v level) bool {
+	return !q.policy.Paused && (q.policy.MaxRunning == 0 || q.running-q.loans.credit(v).jobs < q.policy.MaxRunning)
 }
 
 func (p *Planner) queue(name string) *queueState {

@@ -37,6 +37,7 @@ type node struct {
 	takes    map[*need][]bool // which of the devices will do; see node.will
 	leases   map[holder]*lease
 	reserved *reservation
+	loans    *loans
 	fresh    bool // it has more room than when all had what there is
 
 	ending []*lease // its leases in the order of their ends, nil: to be sorted
@@ -65,6 +66,7 @@ type lease struct {
 	key         limit
 	priority    int // as submitted
 	preemptible bool
+	level       level
 	asked       bool // to make room
 	units       float64
 	since       time.Time

@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"os"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -34,19 +35,34 @@ func (r *run) report() report {
 	return at
 }
 
-// read returns what the program last said, or nil. It opens nothing that the job could have
-// put in the file's place: no link, no pipe, and no other name of somebody else's file.
-func (r report) read() *entropy.Progress {
+// read returns what the program last said, or nil.
+func (r report) read() *entropy.Progress { return entropy.ParseProgress(r.tail()) }
+
+// noteSnooze marks the end of a program that asked to snooze; see [entropy.ExitSnooze].
+func (r *run) noteSnooze(c *entropy.Completion) {
+	if c.Reason != entropy.ReasonExit || c.ExitCode == nil || *c.ExitCode != entropy.ExitSnooze {
+		return
+	}
+	text := strings.TrimSpace(r.report().tail())
+	text, asked := strings.CutPrefix(text[strings.LastIndexByte(text, '\n')+1:], "snooze ")
+	if d, err := entropy.ParseDuration(strings.TrimSpace(text)); asked && err == nil {
+		c.Snooze, c.RetryAfter, c.Message = true, entropy.Duration(d), "it asked to snooze, but it cannot run again"
+	}
+}
+
+// tail returns the end of the file. It opens nothing that the job could have put in the file's
+// place: no link, no pipe, and no other name of somebody else's file.
+func (r report) tail() string {
 	f, err := os.OpenFile(r.path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return nil
+		return ""
 	}
 	defer f.Close()
 	fi, err := f.Stat()
 	if err != nil || !fi.Mode().IsRegular() || r.user != 0 && int(fi.Sys().(*syscall.Stat_t).Uid) != r.user {
-		return nil
+		return ""
 	}
 	b := make([]byte, min(fi.Size(), maxReport))
 	n, _ := f.ReadAt(b, max(0, fi.Size()-maxReport)) // it may be written right now
-	return entropy.ParseProgress(string(b[:n]))
+	return string(b[:n])
 }

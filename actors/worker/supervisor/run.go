@@ -201,6 +201,7 @@ func (r *run) execute(x *spool.Exit) error {
 	}
 	if err == nil {
 		r.explainEnd(&x.Completion, lost)
+		r.noteSnooze(&x.Completion)
 		x.Completion.Notes = append(x.Completion.Notes, r.delayNote()...)
 	}
 	r.mu.Lock()

@@ -1,0 +1,178 @@
+package job
+
+import (
+	"context"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/es"
+)
+
+// FindMail asks where messages are stored. The answer is a [*FoundMail].
+type FindMail struct {
+	After *uint64 // nil means the mailbox's Done
+	Limit int
+}
+
+// FindReply asks where the reply to a message is stored. The answer is a [*FoundMail].
+type FindReply struct{ Number uint64 }
+
+// FoundMail names events of the job.
+type FoundMail struct {
+	Job      *entropy.Job // shared: nobody may change it
+	Versions []uint64     // ascending
+}
+
+// Repeated is the answer to an [entropy.PutMail] whose key is known.
+type Repeated struct{ Number, Version uint64 }
+
+const (
+	// mailPage is about how many bytes of messages one answer covers.
+	mailPage = 4 << 20
+	// mailPiece is how many events are read at once to rebuild the index.
+	mailPiece = 256
+)
+
+// mailIndex locates a job's newest messages among its events. It covers entropy.MaxMailbox
+// messages, and so all that are not done. It is built when it is first needed.
+type mailIndex struct {
+	version  uint64 // of the job
+	messages map[uint64]mailEntry
+	keys     map[string]uint64 // message numbers
+}
+
+type mailEntry struct {
+	version, reply uint64 // of the events; 0: there is none
+	bytes          int64
+	key            string
+}
+
+// note adds an event. A reply may be noted before its message.
+func (x *mailIndex) note(e *entropy.JobEvent, version uint64) {
+	m := e.Attrs.Mail
+	if e.Type != entropy.JobMessageReceived && e.Type != entropy.JobMessageReplied {
+		return
+	}
+	entry := x.messages[m.Number]
+	if e.Type == entropy.JobMessageReplied {
+		entry.reply = version
+	} else {
+		entry.version, entry.bytes, entry.key = version, m.Bytes, m.Key
+		if m.Key != "" {
+			x.keys[m.Key] = m.Number
+		}
+	}
+	x.messages[m.Number] = entry
+}
+
+// followMail keeps the index, if there is one, in line with a committed decision.
+func (a *Actor) followMail(events []entropy.JobEvent) {
+	x := a.mail
+	if x == nil || x.version+uint64(len(events)) != a.job.Version {
+		a.mail = nil
+		return
+	}
+	for i := range events {
+		x.version++
+		x.note(&events[i], x.version)
+		if m := events[i].Attrs.Mail; events[i].Type == entropy.JobMessageReceived && m.Number > entropy.MaxMailbox {
+			oldest := m.Number - entropy.MaxMailbox
+			delete(x.keys, x.messages[oldest].key)
+			delete(x.messages, oldest)
+		}
+	}
+}
+
+// loadMail loads the job and its index, reading its events from the newest backward.
+func (a *Actor) loadMail(c *es.Context) error {
+	if a.job != nil && a.job.State == "" {
+		a.job = nil // it may have been made in a group since, without this actor
+	}
+	if err := a.reload(c); err != nil {
+		return err
+	}
+	if err := a.job.CheckMailbox(); err != nil || a.mail != nil && a.mail.version == a.job.Version {
+		return err
+	}
+	x := &mailIndex{version: a.job.Version, messages: map[uint64]mailEntry{}, keys: map[string]uint64{}}
+	newest := a.job.Mail().Last
+	oldest := newest - min(newest, entropy.MaxMailbox) + 1
+	for last := x.version; newest > 0 && last > 0 && x.messages[oldest].version == 0; last -= min(last, mailPiece) {
+		events, err := a.cfg.Events(context.Background(), a.id, last-min(last, mailPiece)+1, last)
+		if err != nil {
+			return err
+		}
+		for _, raw := range slices.Backward(events) {
+			e, err := entropy.DecodeJobEvent(raw)
+			if err != nil {
+				return err
+			}
+			if m := e.Attrs.Mail; m != nil && m.Number >= oldest {
+				x.note(&e, raw.Version)
+			}
+		}
+	}
+	a.mail = x
+	return nil
+}
+
+// onMail handles a message that concerns the mailbox.
+func (a *Actor) onMail(c *es.Context, message any) {
+	if err := a.loadMail(c); err != nil {
+		c.Reply(nil, err)
+		return
+	}
+	var cmd entropy.JobCommand
+	switch m := message.(type) {
+	case *FindMail:
+		c.Reply(a.findMail(m))
+		return
+	case FindReply:
+		found := &FoundMail{Job: a.job}
+		if v := a.mail.messages[m.Number].reply; v != 0 {
+			found.Versions = []uint64{v}
+		}
+		c.Reply(found, nil)
+		return
+	case entropy.PutMail:
+		if number, known := a.mail.keys[m.Key]; known {
+			c.Reply(Repeated{number, a.mail.messages[number].version}, nil)
+			return
+		}
+		cmd = m
+	case entropy.ReplyToMail:
+		m.Replied = a.mail.messages[m.Number].reply != 0
+		cmd = m
+	case entropy.FinishMail:
+		box := a.job.Mail()
+		for number := box.Done + 1; number <= min(m.Through, box.Last); number++ {
+			m.Bytes += a.mail.messages[number].bytes
+		}
+		cmd = m
+	}
+	// The command depends on the index, so it must not be decided again after a conflict.
+	a.execute(c, step{cmd: cmd, again: true, then: func(c *es.Context, out *Outcome, err error) { c.Reply(out, err) }})
+}
+
+func (a *Actor) findMail(m *FindMail) (*FoundMail, error) {
+	box, found := a.job.Mail(), &FoundMail{Job: a.job}
+	after := box.Done
+	if m.After != nil {
+		after = *m.After
+	}
+	switch {
+	case after < box.Done:
+		return nil, entropy.Errorf(entropy.CodeConflict, "job %s is done with its messages through %d, so those after %d can no longer be received", a.id, box.Done, after)
+	case after > box.Last: // as with the checkpoint of another job: later messages would be skipped
+		return nil, entropy.Errorf(entropy.CodeConflict, "job %s cannot continue after message %d, because it has received only %d", a.id, after, box.Last)
+	}
+	size := int64(0)
+	for number := after + 1; number <= box.Last && len(found.Versions) < m.Limit && size < mailPage; number++ {
+		entry := a.mail.messages[number]
+		if entry.version == 0 {
+			return nil, entropy.Errorf(entropy.CodeInternal, "message %d of job %s is missing from the journal", number, a.id)
+		}
+		found.Versions, size = append(found.Versions, entry.version), size+entry.bytes
+	}
+	return found, nil
+}

@@ -1,0 +1,108 @@
+package actors
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/job"
+)
+
+// reaper cancels the descendants of actors that were canceled or have failed. It checks an actor
+// when that happens, whenever the actor gets a descendant, and at the start. So it stores
+// nothing, and a child that is committed just after the cancel does not escape.
+type reaper struct {
+	s    *System
+	busy map[entropy.JobID]bool // actors that are being checked; true: check again afterwards
+}
+
+type (
+	checkActors  []entropy.JobID
+	checkedActor struct {
+		id  entropy.JobID
+		err error
+	}
+)
+
+// Receive handles one message.
+func (r *reaper) Receive(c *es.Context) {
+	switch m := c.Message().(type) {
+	case es.Started:
+		r.busy = map[entropy.JobID]bool{}
+		r.check(c, r.s.trees.lenders())
+	case checkActors:
+		r.check(c, m)
+	case checkedActor:
+		again := r.busy[m.id]
+		delete(r.busy, m.id)
+		if m.err != nil && !r.s.closing.Load() {
+			r.s.cfg.Logger.Warn("cannot cancel the descendants of a job; retrying later", "job", m.id, "error", m.err)
+			c.After(rewake, checkActors{m.id})
+		} else if again {
+			r.check(c, checkActors{m.id})
+		}
+	}
+}
+
+func (r *reaper) check(c *es.Context, ids []entropy.JobID) {
+	for _, id := range ids {
+		_, running := r.busy[id]
+		if r.busy[id] = running; !running {
+			c.Go(func() any { return checkedActor{id, r.s.cancelDescendants(id)} })
+		}
+	}
+}
+
+// cancelDescendants cancels an actor's descendants if its state calls for that.
+func (s *System) cancelDescendants(id entropy.JobID) error {
+	actor, err := s.cfg.Journal.Job(context.Background(), id)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound { // it was pruned, or lost in a repair
+		return nil
+	}
+	if err != nil || !actor.EndsDescendants() {
+		return err
+	}
+	cancel := entropy.Cancel{Message: fmt.Sprintf("its ancestor %s was canceled", id), Principal: entropy.Entity(entropy.KindJob, string(id))}
+	if actor.State == entropy.Failed {
+		cancel.Message = fmt.Sprintf("its ancestor %s failed", id)
+	}
+	for ids := range slices.Chunk(s.trees.uncanceled(id), settleWindow) {
+		if err := s.cancelAll(ids, cancel); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *System) cancelAll(ids []entropy.JobID, cancel entropy.Cancel) (failed error) {
+	ctx, stop := context.WithTimeout(context.Background(), decideWithin)
+	defer stop()
+	questions := make([]es.Question, len(ids))
+	for i, id := range ids {
+		questions[i] = s.jobs.Ask(ctx, string(id), &job.Command{Cmd: cancel})
+	}
+	for i, q := range questions {
+		_, err := await(ctx, q)
+		if err != nil && s.trees.isUnfinished(ids[i]) {
+			failed = err
+		}
+	}
+	return failed
+}
+
+// isUnfinished reports whether a descendant has not ended.
+func (t *trees) isUnfinished(id entropy.JobID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.lineage[id] != nil
+}
+
+// checkTrees has the reaper check some actors.
+func (s *System) checkTrees(ids []entropy.JobID) {
+	if len(ids) > 0 {
+		slices.Sort(ids)
+		s.reaper.Tell(checkActors(slices.Compact(ids)))
+	}
+}

@@ -1,0 +1,222 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// An actor with unfinished descendants is a lender. One rule covers slots, CPUs, gates and the
+// limits of queues and tenants: a lender and a deeper job do not count against each other.
+// Jobs of one depth always do, so each limit still holds for every depth. The deepest
+// unfinished job is never kept out by a lender, so trees cannot deadlock on these limits.
+
+// level is a job's position in its tree. The zero level is that of an ordinary job.
+type level struct {
+	depth int
+	lends bool
+}
+
+func (p *Planner) levelOf(j *entropy.Job) level {
+	return level{min(len(j.Ancestors()), entropy.MaxDepth), p.lenders[j.ID]}
+}
+
+// ignores reports whether a lease does not count against a job of this level.
+func (v level) ignores(l *lease) bool {
+	return l.level.lends && l.level.depth < v.depth || v.lends && l.level.depth > v.depth
+}
+
+// order returns a number that differs between levels.
+func (v level) order() int {
+	if v.lends {
+		return 2*v.depth + 1
+	}
+	return 2 * v.depth
+}
+
+// share is what some leases hold of the things that can be lent.
+type share struct {
+	jobs, slots int
+	cpu         entropy.Amount
+}
+
+func (s *share) add(o share, sign int) {
+	s.jobs, s.slots, s.cpu = s.jobs+sign*o.jobs, s.slots+sign*o.slots, s.cpu+entropy.Amount(sign)*o.cpu
+}
+
+// loans sums the leases of job trees by depth, for one worker, queue, tenant or gate.
+type loans struct {
+	held, lent [entropy.MaxDepth + 1]share
+	leases     int
+	cpuIndex   int // see Planner.resource; valid if any lease holds CPUs
+}
+
+// credit returns what is held by the leases that a level ignores. A nil *loans has none.
+func (b *loans) credit(v level) (sum share) {
+	if b == nil || v == (level{}) {
+		return sum
+	}
+	for depth := range b.held {
+		if depth < v.depth {
+			sum.add(b.lent[depth], 1)
+		} else if depth > v.depth && v.lends {
+			sum.add(b.held[depth], 1)
+		}
+	}
+	return sum
+}
+
+// book adds a lease to the sums, or removes it with sign −1. Sums without a lease are nil.
+func (p *Planner) book(sums **loans, l *lease, sign int) {
+	if *sums == nil {
+		*sums = new(loans)
+	}
+	b, s := *sums, share{slots: 1}
+	if l.rank == 0 {
+		s.jobs = 1
+	}
+	if cpu, known := p.resources[entropy.ResourceCPU]; known {
+		b.cpuIndex = cpu
+		if i := slices.IndexFunc(l.amounts, func(a amount) bool { return a.resource == cpu }); i >= 0 {
+			s.cpu = l.amounts[i].n
+		}
+	}
+	b.held[l.level.depth].add(s, sign)
+	if l.level.lends {
+		b.lent[l.level.depth].add(s, sign)
+	}
+	if b.leases += sign; b.leases == 0 {
+		*sums = nil
+	}
+}
+
+// bookLease follows the start of a lease, or its end with sign −1.
+func (p *Planner) bookLease(l *lease, sign int) {
+	if l.level == (level{}) {
+		return
+	}
+	p.book(&l.node.loans, l, sign)
+	p.book(&l.queue.loans, l, sign)
+	p.book(&l.tenant.loans, l, sign)
+	p.bookGates(l, sign)
+}
+
+func (p *Planner) bookGates(l *lease, sign int) {
+	for i, g := range p.policy.Gates {
+		if l.priority < g.Priority && l.level != (level{}) {
+			p.book(&p.gateLoans[i], l, sign)
+		}
+	}
+}
+
+// recountGates counts the leases below each gate of a new policy.
+func (p *Planner) recountGates() {
+	p.below, p.gateLoans = make([]int, len(p.policy.Gates)), make([]*loans, len(p.policy.Gates))
+	for _, own := range p.leases {
+		for _, l := range append([]*lease{own}, own.others...) {
+			p.gate(l.priority, 1)
+			p.bookGates(l, 1)
+		}
+	}
+}
+
+// gate counts a lease of a priority, or no longer, with the gates it is below.
+func (p *Planner) gate(priority, sign int) {
+	for i, g := range p.policy.Gates {
+		if priority < g.Priority {
+			p.below[i] += sign
+		}
+	}
+}
+
+// passes reports whether so many more slots for a priority leave every gate's slots to
+// those whom it keeps them for: of all slots, jobs below a gate hold at most all
+// but the gate's.
+func (p *Planner) passes(priority, slots int, v level) bool {
+	for i := range p.policy.Gates {
+		if p.closes(i, priority, slots, v) {
+			return false
+		}
+	}
+	return true
+}
+
+// closes reports whether gate i keeps out a job that needs so many slots.
+func (p *Planner) closes(i, priority, slots int, v level) bool {
+	g := p.policy.Gates[i]
+	return priority < g.Priority && p.below[i]-p.gateLoans[i].credit(v).slots+slots > p.slots-g.Slots
+}
+
+// SetLending tells the planner whether an actor has unfinished descendants. A job that is
+// already queued keeps its place until the next [Planner.Sync].
+func (p *Planner) SetLending(id entropy.JobID, lends bool) {
+	if lends {
+		p.lenders[id] = true
+	} else {
+		delete(p.lenders, id)
+	}
+	if l := p.leases[id]; l != nil && l.level.lends != lends {
+		p.bookLease(l, -1)
+		l.level.lends = lends
+		p.bookLease(l, 1)
+		p.all = p.all || lends // a loan opens limits on every worker
+	}
+}
+
+// seenBy returns the worker's room for a group's jobs: the worker itself, or a copy that has the
+// borrowed slots and CPUs free.
+func (n *node) seenBy(g *group) *node {
+	c := n.loans.credit(g.name.level)
+	if c.slots == 0 {
+		return n
+	}
+	m := n.imagined()
+	if m.slots += c.slots; c.cpu != 0 {
+		m.free[n.loans.cpuIndex] += c.cpu
+	}
+	return m
+}
+
+// escapes reports whether a group's jobs ignore a worker's reservation. The reserved job may be
+// waiting for a lender, which is waiting for them.
+func (n *node) escapes(g *group) bool {
+	v, reserved := g.name.level, n.reserved.group
+	return n.loans.credit(v).slots > 0 || reserved.nodes != nil && v.depth > reserved.name.level.depth
+}
+
+// maxBlockers bounds the result of [Planner.Blockers].
+const maxBlockers = 1000
+
+// Blockers returns the running jobs that hold what a queued job lacks because of a hurdle, by
+// ID. It returns none if that is not what the hurdle is about, or if there are too many.
+func (p *Planner) Blockers(id entropy.JobID, hurdle string) (ids []entropy.JobID) {
+	e := p.queued.get(id)
+	if !e.exists() {
+		return nil
+	}
+	if hurdle == KeyHeld {
+		return slices.Sorted(maps.Keys(e.lane.key.holders))
+	}
+	for _, l := range p.leases {
+		if p.blocks(l, e.group, hurdle) {
+			if ids = append(ids, l.job); len(ids) > maxBlockers {
+				return nil
+			}
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+func (p *Planner) blocks(l *lease, g *group, hurdle string) bool {
+	switch hurdle {
+	case QueueLimit:
+		return l.queue == g.queue
+	case TenantLimit:
+		return l.tenant == g.tenant
+	case GateClosed:
+		return slices.ContainsFunc(p.policy.Gates, func(x entropy.Gate) bool { return g.priority < x.Priority && l.priority < x.Priority })
+	}
+	return hurdle == Busy && l.node.worker.Schedulable() && l.node.able.has(g.index)
+}

@@ -1,0 +1,194 @@
+package actors
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/scheduler"
+)
+
+// TreeJournal is what a [Journal] also needs to support actors.
+type TreeJournal interface {
+	// EachDescendant calls f for every unfinished job that has ancestors.
+	EachDescendant(ctx context.Context, f func(*entropy.Job) error) error
+	// JobEvents returns the events of a job with the versions from first to last, in order.
+	JobEvents(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
+}
+
+// trees knows the unfinished descendants of actors. It follows the commits, and is safe for
+// concurrent use.
+type trees struct {
+	mu      sync.Mutex
+	lineage map[entropy.JobID]*entropy.Lineage // of unfinished descendants
+	below   map[entropy.JobID]*family          // by actor; only those that have any
+	leased  map[entropy.JobID]bool             // actors with a lease
+	sizes   map[entropy.JobID]*treeSize        // by root; a cache
+}
+
+// family is the unfinished descendants of one actor.
+type family struct {
+	descendants map[entropy.JobID]bool // true: it was asked to cancel
+	children    int
+}
+
+// treeNews is what one commit has changed about trees.
+type treeNews struct {
+	loans []scheduler.Loan
+	check []entropy.JobID // actors whose descendants may have to be canceled
+}
+
+func (s *System) loadTrees(ctx context.Context) error {
+	t := &s.trees
+	t.lineage, t.below = map[entropy.JobID]*entropy.Lineage{}, map[entropy.JobID]*family{}
+	t.leased, t.sizes = map[entropy.JobID]bool{}, map[entropy.JobID]*treeSize{}
+	journal, ok := s.cfg.Journal.(TreeJournal)
+	if !ok {
+		return nil
+	}
+	return journal.EachDescendant(ctx, func(j *entropy.Job) error {
+		t.add(j, new(treeNews))
+		return nil
+	})
+}
+
+// followTree follows a committed change of a job.
+func (s *System) followTree(news *treeNews, before, j *entropy.Job) {
+	if !j.Spec.Actor && len(j.Ancestors()) == 0 {
+		return
+	}
+	if childless := s.trees.changed(news, before, j); childless {
+		s.bell.ring(mailKey(j.Parent()))
+	}
+	if j.Spec.Actor && (j.State.Terminal() || before != nil && before.Mailbox != j.Mailbox) {
+		s.bell.ring(mailKey(j.ID))
+	}
+}
+
+// changed follows a job, and reports whether it was its parent's last unfinished child.
+func (t *trees) changed(news *treeNews, before, j *entropy.Job) (childless bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if j.Spec.Actor && j.Lease != nil {
+		t.leased[j.ID] = true
+	} else {
+		delete(t.leased, j.ID)
+	}
+	if j.EndsDescendants() && t.below[j.ID] != nil && (before == nil || !before.EndsDescendants()) {
+		news.check = append(news.check, j.ID)
+	}
+	switch known := t.lineage[j.ID] != nil; {
+	case len(j.Ancestors()) == 0:
+		if size := t.sizes[j.ID]; size != nil && size.calls == 0 && j.State.Terminal() {
+			delete(t.sizes, j.ID)
+		}
+	case !known && !j.State.Terminal():
+		t.add(j, news)
+		news.check = append(news.check, j.Ancestors()...) // one may have been canceled just before
+	case known && j.State.Terminal():
+		return t.remove(j, news)
+	case known && j.CancelRequested:
+		t.add(j, news)
+	}
+	return false
+}
+
+// add notes an unfinished descendant, or updates it. The caller holds the lock.
+func (t *trees) add(j *entropy.Job, news *treeNews) {
+	for _, id := range j.Ancestors() {
+		f := t.below[id]
+		if f == nil {
+			f = &family{descendants: map[entropy.JobID]bool{}}
+			t.below[id] = f
+			news.loans = append(news.loans, scheduler.Loan{Actor: id, Lends: true})
+		}
+		f.descendants[j.ID] = j.CancelRequested
+	}
+	if t.lineage[j.ID] == nil {
+		t.lineage[j.ID] = j.Lineage
+		t.below[j.Parent()].children++
+	}
+}
+
+// remove forgets a descendant that has ended. The caller holds the lock.
+func (t *trees) remove(j *entropy.Job, news *treeNews) (childless bool) {
+	delete(t.lineage, j.ID)
+	parent := t.below[j.Parent()]
+	parent.children--
+	for _, id := range j.Ancestors() {
+		f := t.below[id]
+		if delete(f.descendants, j.ID); len(f.descendants) == 0 {
+			delete(t.below, id)
+			news.loans = append(news.loans, scheduler.Loan{Actor: id})
+		}
+	}
+	return parent.children == 0
+}
+
+// lenders returns the actors that have unfinished descendants, by ID.
+func (t *trees) lenders() []entropy.JobID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Sorted(maps.Keys(t.below))
+}
+
+// unfinished counts an actor's unfinished children and descendants.
+func (t *trees) unfinished(id entropy.JobID) (children, descendants int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.below[id]; f != nil {
+		return f.children, len(f.descendants)
+	}
+	return 0, 0
+}
+
+// uncanceled returns an actor's unfinished descendants that were not asked to cancel, by ID.
+func (t *trees) uncanceled(id entropy.JobID) (ids []entropy.JobID) {
+	t.mu.Lock()
+	if f := t.below[id]; f != nil {
+		for id, asked := range f.descendants {
+			if !asked {
+				ids = append(ids, id)
+			}
+		}
+	}
+	t.mu.Unlock()
+	slices.Sort(ids)
+	return ids
+}
+
+// withLineage gives a queued job the lineage that the journal's summary of it lacks.
+func (t *trees) withLineage(j *entropy.Job) *entropy.Job {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l := t.lineage[j.ID]; l != nil && j.Lineage == nil {
+		j.Lineage = l
+	}
+	return j
+}
+
+// markHeld tells a worker that registers which of its assignments belong to trees.
+func (t *trees) markHeld(inventory []entropy.Held, verdicts []entropy.HeldVerdict) []entropy.HeldVerdict {
+	inTree := map[entropy.AssignmentID]bool{}
+	t.mu.Lock()
+	for _, h := range inventory {
+		inTree[h.AssignmentID] = t.leased[h.JobID] || t.lineage[h.JobID] != nil
+	}
+	t.mu.Unlock()
+	verdicts = slices.Clone(verdicts) // the session keeps them for a repeat
+	for i := range verdicts {
+		verdicts[i].InTree = inTree[verdicts[i].AssignmentID]
+	}
+	return verdicts
+}
+
+// noteLeased notes a job that holds a lease when the control plane starts.
+func (t *trees) noteLeased(j *entropy.Job) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if j.Spec.Actor {
+		t.leased[j.ID] = true
+	}
+}

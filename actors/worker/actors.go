@@ -1,0 +1,53 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+)
+
+// inTree reports whether an assignment is of an actor, or of a descendant of one.
+func inTree(a *entropy.Assignment) bool { return a.Spec.Actor || len(a.Ancestors) > 0 }
+
+// markTrees notes which of an earlier agent's assignments belong to job trees.
+func (s *slots) markTrees(verdicts []entropy.HeldVerdict) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range verdicts {
+		if h := s.held[v.AssignmentID]; h != nil && v.InTree && !h.inTree {
+			h.inTree = true
+			s.inTrees++
+		}
+	}
+}
+
+// addActorVariables adds to an actor's secrets, which include its token, how to use that token.
+func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte) error {
+	switch {
+	case !a.Spec.Actor:
+		return nil
+	case n.conf.Server == nil || values[entropy.EnvToken] == nil:
+		return entropy.Errorf(entropy.CodeInvalid, "this worker cannot give the actor a token and the address of the control plane")
+	}
+	values[entropy.EnvServer], values[entropy.EnvParentID] = []byte(n.conf.Server()), []byte{}
+	if depth := len(a.Ancestors); depth > 0 {
+		values[entropy.EnvParentID] = []byte(a.Ancestors[depth-1])
+	}
+	return nil
+}
+
+// answerSignal carries out a signal order, and writes the outcome to its tunnel.
+func (n *Node) answerSignal(ctx context.Context, conn io.WriteCloser, o *entropy.TunnelOrder) {
+	defer conn.Close()
+	sent, err := n.exec.signal(ctx, supervisor.Signal{AssignmentID: o.AssignmentID, Name: o.Signal})
+	switch {
+	case err != nil && entropy.ErrorCode(err) != entropy.CodeInvalid:
+		return // the supervisor may have sent it: no answer means an unknown outcome
+	case err == nil && !sent:
+		err = entropy.Errorf(entropy.CodeConflict, "the process of job %s has not started yet, or has exited", o.JobID)
+	}
+	_ = json.NewEncoder(conn).Encode(entropy.AsError(err)) // the client may be gone
+}

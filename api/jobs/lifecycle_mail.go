@@ -1,0 +1,202 @@
+package jobs
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// MailAttrs is what the events of a mailbox carry.
+type MailAttrs struct {
+	Number uint64          `json:"number"` // of the message; of job.messages_done, the last one
+	Bytes  int64           `json:"bytes"`  // of the body; of job.messages_done, of the messages that it covers
+	Body   json.RawMessage `json:"body,omitempty"`
+	From   core.JobID      `json:"from,omitempty"`
+	Key    string          `json:"key,omitempty"` // a hash of the sender and its key
+}
+
+// CompactMail returns the body of a message or a reply as it is stored, or why it is refused.
+func CompactMail(body json.RawMessage) (json.RawMessage, error) {
+	var b bytes.Buffer
+	if err := json.Compact(&b, body); err != nil || !utf8.Valid(body) {
+		return nil, core.Errorf(core.CodeInvalid, "the body of a message must be one JSON value in UTF-8")
+	}
+	if b.Len() > MaxMailBody {
+		return nil, core.Errorf(core.CodeTooLarge, "the message has %d bytes, at most %d are allowed; pass large data as an input or an artifact", b.Len(), MaxMailBody)
+	}
+	return b.Bytes(), nil
+}
+
+// Mail returns the summary of j's mailbox, which is zero before the first message.
+func (j *Job) Mail() Mailbox {
+	if j.Mailbox == nil {
+		return Mailbox{}
+	}
+	return *j.Mailbox
+}
+
+// CheckMailbox returns nil if j exists and has a mailbox.
+func (j *Job) CheckMailbox() error {
+	switch {
+	case j.State == "":
+		return core.Errorf(core.CodeNotFound, "job %s not found", j.ID)
+	case !j.Spec.Actor:
+		return core.Errorf(core.CodeInvalid, "job %s has no mailbox, because it was not submitted as an actor (--actor)", j.ID)
+	}
+	return nil
+}
+
+// PutMail appends a message to a mailbox.
+type PutMail struct {
+	Body      json.RawMessage // see CompactMail
+	From      core.JobID
+	Principal string
+	Key       string // see MailAttrs
+}
+
+func (c PutMail) decide(j *Job, now time.Time) (Decision, error) {
+	if err := j.CheckMailbox(); err != nil {
+		return Decision{}, err
+	}
+	box, size := j.Mail(), int64(len(c.Body))
+	switch {
+	case j.State.Terminal():
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s has already finished (%s); the message was not stored", j.ID, j.State)
+	case box.Last-box.Done >= MaxMailbox || box.Bytes+size > MaxMailboxBytes:
+		return Decision{}, core.Errorf(core.CodeConflict, "the mailbox of job %s is full: it holds %d messages of %d bytes, and the limits are %d and %d; the job must mark handled messages as done",
+			j.ID, box.Last-box.Done, box.Bytes, MaxMailbox, MaxMailboxBytes)
+	}
+	return one(JobMessageReceived, now, JobAttrs{Principal: c.Principal, Mail: &MailAttrs{Number: box.Last + 1, Bytes: size, Body: c.Body, From: c.From, Key: c.Key}}), nil
+}
+
+// ReplyToMail stores the running attempt's reply to a message.
+type ReplyToMail struct {
+	AssignmentID core.AssignmentID
+	Number       uint64
+	Body         json.RawMessage // see CompactMail
+	Replied      bool            // the message has a reply already
+}
+
+func (c ReplyToMail) decide(j *Job, now time.Time) (Decision, error) {
+	if err := j.checkReader(c.AssignmentID, c.Number); err != nil {
+		return Decision{}, err
+	}
+	switch {
+	case c.Replied:
+		return Decision{Repeat: true}, nil
+	case c.Number <= j.Mail().Done:
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s is done with message %d; reply to a message before marking it as done", j.ID, c.Number)
+	}
+	return one(JobMessageReplied, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Number, Bytes: int64(len(c.Body)), Body: c.Body}}), nil
+}
+
+// FinishMail gives up the messages through a number.
+type FinishMail struct {
+	AssignmentID core.AssignmentID
+	Through      uint64
+	Bytes        int64 // of the messages after Mailbox.Done, through Through
+}
+
+func (c FinishMail) decide(j *Job, now time.Time) (Decision, error) {
+	if err := j.checkReader(c.AssignmentID, c.Through); err != nil {
+		return Decision{}, err
+	}
+	if c.Through <= j.Mail().Done {
+		return Decision{Repeat: true}, nil
+	}
+	return one(JobMessagesDone, now, JobAttrs{AssignmentID: c.AssignmentID, Mail: &MailAttrs{Number: c.Through, Bytes: c.Bytes}}), nil
+}
+
+// checkReader returns nil if an attempt may act on the message with a number.
+func (j *Job) checkReader(id core.AssignmentID, number uint64) error {
+	if err := firstError(j.CheckMailbox(), j.CheckAttempt(id)); err != nil {
+		return err
+	}
+	if j.State != Running {
+		return core.Errorf(core.CodeConflict, "job %s is %s, not running", j.ID, j.State)
+	}
+	if number > j.Mail().Last {
+		return core.Errorf(core.CodeNotFound, "job %s has no message %d; its newest is %d", j.ID, number, j.Mail().Last)
+	}
+	return nil
+}
+
+func (j *Job) applyMail(e *JobEvent) {
+	box, m := j.Mail(), e.Attrs.Mail
+	switch e.Type {
+	case JobMessageReceived:
+		box.Last, box.Bytes, box.Stored = m.Number, box.Bytes+m.Bytes, box.Stored+m.Bytes
+	case JobMessageReplied:
+		box.Stored += m.Bytes
+	case JobMessagesDone:
+		box.Done, box.Bytes = m.Number, box.Bytes-m.Bytes
+	}
+	j.Mailbox = &box
+}
+
+// signals are those that users may send. They exist on every system that a worker runs on.
+var signals = []string{"HUP", "INT", "QUIT", "ABRT", "KILL", "USR1", "USR2", "ALRM", "TERM", "CONT", "STOP", "TSTP", "URG", "WINCH"}
+
+// ParseSignal returns the name of a signal in the form SIGUSR1.
+func ParseSignal(name string) (string, error) {
+	short := strings.TrimPrefix(strings.ToUpper(strings.TrimSpace(name)), "SIG")
+	if !slices.Contains(signals, short) {
+		return "", core.Errorf(core.CodeInvalid, "unknown signal %.40q; use one of %s", name, strings.Join(signals, ", "))
+	}
+	return "SIG" + short, nil
+}
+
+// RequestSignal records that a signal is about to be sent to the running attempt.
+type RequestSignal struct {
+	Signal    string // see ParseSignal
+	Principal string
+}
+
+func (c RequestSignal) decide(j *Job, now time.Time) (Decision, error) {
+	switch {
+	case j.State == "":
+		return Decision{}, core.Errorf(core.CodeNotFound, "job %s not found", j.ID)
+	case j.Spec.Handler != "":
+		return Decision{}, core.Errorf(core.CodeInvalid, "job %s is a Go handler, which has no process to signal", j.ID)
+	case j.State != Running:
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s is %s; only a running job can be signaled", j.ID, j.State)
+	}
+	return one(JobSignalRequested, now, JobAttrs{AssignmentID: j.Lease.AssignmentID, WorkerID: j.Lease.WorkerID, Signal: c.Signal, Principal: c.Principal}), nil
+}
+
+// ExitSnooze is the exit code of a command that snoozes (EX_TEMPFAIL). The last line of its
+// ENTROPY_PROGRESS file must be "snooze" and a duration.
+const ExitSnooze = 75
+
+// MaxSnooze bounds one snooze.
+const MaxSnooze = maxRetryAfter
+
+// snoozes reports whether the completion asks for a later attempt that spends no budget, and
+// whether the job may have one.
+func (c *Complete) snoozes(j *Job) bool {
+	return c.Snooze && c.Outcome == OutcomeFailed && c.Reason == ReasonExit && !j.Spec.Retry.NoRetry
+}
+
+// snoozed returns the attrs of an attempt that snoozes.
+func (c *Complete) snoozed(a JobAttrs, now time.Time) JobAttrs {
+	d := min(max(c.RetryAfter.D(), 0), MaxSnooze)
+	a.RetryAt, a.Message, a.ExitCode = new(now.Add(d)), "for "+core.Duration(d).String(), nil
+	a.Reason = ReasonSnooze
+	return a
+}
+
+// NeedsRetrySlot reports whether a job whose backoff is over counts against the limit on
+// concurrent retries. An actor does not: it may wait for children that need such a slot.
+func (j *Job) NeedsRetrySlot() bool {
+	last := j.LastAttempt()
+	return !j.Spec.Actor && (last == nil || last.End != EndSnoozed || j.hasFailed())
+}
+
+func (j *Job) hasFailed() bool {
+	return slices.ContainsFunc(j.Attempts, func(a Attempt) bool { return a.End == EndFailed || a.End == EndLost })
+}

@@ -1,0 +1,109 @@
+package entropy
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+var _ ActorService = (*Client)(nil)
+
+// Actor returns the job whose token the client presents, or "" if it presents another kind.
+func (c *Client) Actor() JobID {
+	const suffix = 1 + 43 + 1 + 8 // _SECRET_SUM
+	id, ok := strings.CutPrefix(c.conf.Token, "ent_"+string(RoleJob)+"_")
+	if !ok || len(id) <= suffix {
+		return ""
+	}
+	return JobID(id[:len(id)-suffix])
+}
+
+// call is callOnce, except that an actor's calls wait while the control plane is away or the
+// attempt is cut off. That ends with ctx, or when the attempt is superseded.
+func (c *Client) call(ctx context.Context, q call) error {
+	for delay := repeatFirst; ; delay = min(2*delay, time.Second) {
+		err := c.callOnce(ctx, q)
+		code := ErrorCode(err)
+		passing := code == CodeUnavailable || code == CodeOverloaded || code == CodeUnknown && q.repeatable
+		if !passing || c.Actor() == "" {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(delay):
+		}
+	}
+}
+
+// parentHeader names the attempt that submits jobs, if there is one.
+func (c *Client) parentHeader(ctx context.Context) http.Header {
+	s := SpawnerFrom(ctx)
+	if s.JobID == "" {
+		s = c.conf.Spawner
+	}
+	if ValidateID("job", string(s.JobID)) != nil || ValidateID("assignment", string(s.AssignmentID)) != nil {
+		return nil
+	}
+	return http.Header{HeaderParent: {string(s.JobID) + "/" + string(s.AssignmentID)}}
+}
+
+// Send implements [ActorService]. A message without a key is given one here, so that the request
+// may be repeated without storing it twice.
+func (c *Client) Send(ctx context.Context, to JobID, m Outgoing) (Sent, error) {
+	if m.Key == "" {
+		m.Key = NewID()
+	}
+	var sent Sent
+	err := c.call(ctx, call{method: "POST", path: jobPath(to, "/messages"), body: m, out: &sent, mutates: true, repeatable: true})
+	return sent, err
+}
+
+// Receive implements [ActorService].
+func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
+	q := url.Values{}
+	if m.After != nil {
+		q.Set("after", strconv.FormatUint(*m.After, 10))
+	}
+	if m.WhileChildren {
+		q.Set("while_children", "true")
+	}
+	setInt(q, "limit", int64(m.Limit))
+	m.Wait = min(m.Wait, MaxWait)
+	setWait(q, m.Wait)
+	var page MailPage
+	err := c.call(ctx, call{method: "GET", path: jobPath(m.JobID, "/messages"), query: q, out: &page, wait: m.Wait})
+	return page, err
+}
+
+func replyPath(id JobID, number uint64) string {
+	return jobPath(id, "/messages/"+strconv.FormatUint(number, 10)+"/reply")
+}
+
+// Reply implements [ActorService].
+func (c *Client) Reply(ctx context.Context, id JobID, number uint64, r MailReply) error {
+	return c.call(ctx, call{method: "POST", path: replyPath(id, number), body: r, mutates: true, repeatable: true})
+}
+
+// AwaitReply implements [ActorService].
+func (c *Client) AwaitReply(ctx context.Context, id JobID, number uint64, wait time.Duration) (MailReply, error) {
+	q := url.Values{}
+	wait = min(wait, MaxWait)
+	setWait(q, wait)
+	var reply MailReply
+	err := c.call(ctx, call{method: "GET", path: replyPath(id, number), query: q, out: &reply, wait: wait})
+	return reply, err
+}
+
+// DoneWithMail implements [ActorService].
+func (c *Client) DoneWithMail(ctx context.Context, id JobID, d MailDone) error {
+	return c.call(ctx, call{method: "POST", path: jobPath(id, "/messages/done"), body: d, mutates: true, repeatable: true})
+}
+
+// Signal implements [ActorService].
+func (c *Client) Signal(ctx context.Context, id JobID, r SignalRequest) error {
+	return c.call(ctx, call{method: "POST", path: jobPath(id, "/signal"), body: r, mutates: true})
+}

@@ -1,0 +1,156 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// reach is the set of jobs that a job token may name on a route.
+type reach uint8
+
+const (
+	itself      reach = 1 << iota
+	descendants       // of the job
+	relatives         // all jobs of its tree
+	unnamed           // the path names no job; the handler confines what the request names
+)
+
+// jobRoutes are the only routes that a job token may use. A new route is closed to it.
+var jobRoutes = map[string]reach{
+	"POST /v1/jobs":           unnamed,
+	"GET /v1/jobs":            unnamed,
+	"POST /v1/wait":           unnamed,
+	"POST /v1/bulk":           unnamed,
+	"GET /v1/events":          unnamed,
+	"HEAD /v1/blobs/{sha256}": unnamed,
+	"PUT /v1/blobs/{sha256}":  unnamed,
+	"POST /v1/blobs/missing":  unnamed,
+	"POST /v1/certificates":   unnamed,
+
+	"GET /v1/jobs/{id}":                     itself | descendants,
+	"GET /v1/jobs/{id}/explain":             itself | descendants,
+	"GET /v1/jobs/{id}/wait":                itself | descendants,
+	"GET /v1/jobs/{id}/logs":                itself | descendants,
+	"GET /v1/jobs/{id}/artifacts":           itself | descendants,
+	"GET /v1/jobs/{id}/artifacts.tar":       itself | descendants,
+	"GET /v1/jobs/{id}/artifacts/{name...}": itself | descendants,
+	"GET /v1/jobs/{id}/failures":            descendants,
+	"GET /v1/jobs/{id}/results.tar":         descendants,
+	"POST /v1/jobs/{id}/cancel":             descendants,
+	"POST /v1/jobs/{id}/hold":               descendants,
+	"POST /v1/jobs/{id}/release":            descendants,
+	"POST /v1/jobs/{id}/prioritize":         descendants,
+	"POST /v1/jobs/{id}/signal":             descendants,
+
+	"POST /v1/jobs/{id}/messages":                itself | relatives,
+	"GET /v1/jobs/{id}/messages/{number}/reply":  itself | relatives,
+	"GET /v1/jobs/{id}/messages":                 itself,
+	"POST /v1/jobs/{id}/messages/{number}/reply": itself,
+	"POST /v1/jobs/{id}/messages/done":           itself,
+}
+
+type callingJobKey struct{}
+
+// callingJob returns the job whose token makes the call, or nil.
+func callingJob(ctx context.Context) *entropy.Job {
+	j, _ := ctx.Value(callingJobKey{}).(*entropy.Job)
+	return j
+}
+
+// withCaller returns the context of a caller's request. It refuses the token of an attempt that
+// does not hold its job's lease.
+func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.Context, error) {
+	if p.Role != entropy.RoleJob {
+		return entropy.WithPrincipal(ctx, p), nil
+	}
+	j, err := s.conf.Service.Job(ctx, entropy.JobID(p.Name))
+	if entropy.ErrorCode(err) == entropy.CodeNotFound { // it was pruned
+		j, err = &entropy.Job{ID: entropy.JobID(p.Name)}, nil
+	}
+	if err != nil {
+		return ctx, err
+	}
+	p.Tenant = j.TenantName()
+	return context.WithValue(entropy.WithPrincipal(ctx, p), callingJobKey{}, j), j.CheckAttempt(entropy.AssignmentID(p.Token))
+}
+
+// inReach refuses a job that the calling job may not name, just as if it did not exist.
+func (s *Server) inReach(ctx context.Context, id entropy.JobID, may reach) error {
+	caller := callingJob(ctx)
+	if id == caller.ID && may&itself != 0 {
+		return nil
+	}
+	j, err := s.conf.Service.Job(ctx, id)
+	if err == nil && may&descendants != 0 && j.DescendsFrom(caller) {
+		return nil
+	}
+	if err == nil && may&relatives != 0 && j.Root() == caller.Root() {
+		var root *entropy.Job // it is not pruned while the caller runs
+		if root, err = s.conf.Service.Job(ctx, caller.Root()); err == nil && (j.ID == root.ID || j.DescendsFrom(root)) {
+			return nil
+		}
+	}
+	if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound {
+		return err
+	}
+	what := "is not a descendant of"
+	if may&relatives != 0 {
+		what = "is not in the tree of"
+	} else if may == itself {
+		what = "is not"
+	}
+	return entropy.Errorf(entropy.CodeNotFound, "job %.64s %s job %s, whose token makes this request", id, what, caller.ID)
+}
+
+// ownTree expands shortened IDs in a filter, and confines a job token's filter to its descendants.
+func (s *Server) ownTree(ctx context.Context, f *entropy.JobFilter) error {
+	ids := []entropy.JobID{f.Parent, f.Ancestor}
+	if err := s.wholeJobIDs(ctx, ids); err != nil {
+		return err
+	}
+	f.Parent, f.Ancestor = ids[0], ids[1]
+	caller := callingJob(ctx)
+	switch {
+	case caller == nil:
+		return nil
+	case f.Ancestor == "":
+		f.Ancestor = caller.ID
+	}
+	return s.inReach(ctx, f.Ancestor, itself|descendants)
+}
+
+// onlyDescendants removes from a page what a job token must not see, however it was selected.
+func onlyDescendants(ctx context.Context, jobs []*entropy.Job) []*entropy.Job {
+	caller := callingJob(ctx)
+	if caller == nil {
+		return jobs
+	}
+	return slices.DeleteFunc(slices.Clone(jobs), func(j *entropy.Job) bool { return !j.DescendsFrom(caller) })
+}
+
+// ownBulk confines a job token's request to its descendants. A retry would make jobs outside of its tree.
+func (s *Server) ownBulk(ctx context.Context, r *entropy.BulkRequest) error {
+	caller := callingJob(ctx)
+	switch {
+	case caller != nil && r.Verb == entropy.VerbRetry:
+		return refused(entropy.PrincipalFrom(ctx), "retry jobs")
+	case caller != nil && slices.Contains(r.IDs, caller.ID):
+		return s.inReach(ctx, caller.ID, descendants)
+	case len(r.IDs) > 0:
+		return nil
+	}
+	return s.ownTree(ctx, &r.Filter)
+}
+
+// withSpawner notes the attempt that a submission claims to come from. The service checks the claim.
+func withSpawner(r *http.Request) *http.Request {
+	job, assignment, ok := strings.Cut(r.Header.Get(entropy.HeaderParent), "/")
+	if !ok || entropy.ValidateID("job", job) != nil {
+		return r
+	}
+	return r.WithContext(entropy.WithSpawner(r.Context(), entropy.Spawner{JobID: entropy.JobID(job), AssignmentID: entropy.AssignmentID(assignment)}))
+}

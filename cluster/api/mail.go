@@ -1,0 +1,118 @@
+package api
+
+import (
+	"math"
+	"net/http"
+	"strconv"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// mailRoutes reach the mailboxes of actors, and running commands. Only a job token may use those
+// that admit nobody here; see jobRoutes.
+func (s *Server) mailRoutes() []route {
+	return []route{
+		{"POST", "/v1/jobs/{id}/messages", user, quick, s.withActors(s.sendMail)},
+		{"GET", "/v1/jobs/{id}/messages", user, waiting, s.withActors(s.receiveMail)},
+		{"POST", "/v1/jobs/{id}/messages/done", 0, quick, s.withActors(s.finishMail)},
+		{"POST", "/v1/jobs/{id}/messages/{number}/reply", 0, quick, s.withActors(s.replyToMail)},
+		{"GET", "/v1/jobs/{id}/messages/{number}/reply", user, waiting, s.withActors(s.awaitReply)},
+		{"POST", "/v1/jobs/{id}/signal", user, quick, s.withActors(s.signalJob)},
+	}
+}
+
+// withActors passes the job that the path names to a handler that needs Config.Actors.
+func (s *Server) withActors(handle func(*response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
+	return func(w *response, r *http.Request) error {
+		id, err := jobID(r)
+		if err != nil {
+			return err
+		}
+		if s.conf.Actors == nil {
+			return entropy.Errorf(entropy.CodeNotFound, "this server does not support messages or signals")
+		}
+		return handle(w, r, id)
+	}
+}
+
+func mailNumber(r *http.Request) (uint64, error) {
+	number, err := strconv.ParseUint(r.PathValue("number"), 10, 63)
+	if err != nil || number == 0 {
+		return 0, entropy.Errorf(entropy.CodeInvalid, "invalid message number %.40q; the first message is 1", r.PathValue("number"))
+	}
+	return number, nil
+}
+
+func noContent(w *response, err error) error {
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+func (s *Server) sendMail(w *response, r *http.Request, id entropy.JobID) error {
+	var body entropy.Outgoing
+	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+		return err
+	}
+	sent, err := s.conf.Actors.Send(r.Context(), id, body)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, sent)
+}
+
+func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) error {
+	q := newQuery(r)
+	m := entropy.MailQuery{JobID: id, Limit: int(q.number("limit", 0, entropy.MaxBatch)), Wait: q.wait("wait"), WhileChildren: q.flag("while_children")}
+	if r.URL.Query().Has("after") {
+		m.After = new(uint64(q.number("after", 0, math.MaxInt64)))
+	}
+	if err := q.err(); err != nil {
+		return err
+	}
+	page, err := s.conf.Actors.Receive(r.Context(), m)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, page)
+}
+
+func (s *Server) finishMail(w *response, r *http.Request, id entropy.JobID) error {
+	var body entropy.MailDone
+	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+		return err
+	}
+	return noContent(w, s.conf.Actors.DoneWithMail(r.Context(), id, body))
+}
+
+func (s *Server) replyToMail(w *response, r *http.Request, id entropy.JobID) error {
+	var body entropy.MailReply
+	number, err := mailNumber(r)
+	if err := firstOf(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+		return err
+	}
+	return noContent(w, s.conf.Actors.Reply(r.Context(), id, number, body))
+}
+
+func (s *Server) awaitReply(w *response, r *http.Request, id entropy.JobID) error {
+	number, err := mailNumber(r)
+	q := newQuery(r)
+	wait := q.wait("wait")
+	if err := firstOf(err, q.err()); err != nil {
+		return err
+	}
+	reply, err := s.conf.Actors.AwaitReply(r.Context(), id, number, wait)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, reply)
+}
+
+func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error {
+	var body entropy.SignalRequest
+	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+		return err
+	}
+	return noContent(w, s.conf.Actors.Signal(r.Context(), id, body))
+}

@@ -1,0 +1,47 @@
+package identity
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// A job token is signed, and not stored. Its id is the job's. The first half of its secret is
+// the assignment, a UUID, and the second half is an HMAC-SHA256 of both.
+const assignmentBytes = secretBytes / 2
+
+// JobToken returns the credential of one attempt of a job. [Authenticator.Identify] accepts it
+// without looking at the job: the caller must check that the assignment holds the lease.
+func (a *Authenticator) JobToken(job entropy.JobID, assignment entropy.AssignmentID) (string, error) {
+	raw, err := hex.DecodeString(strings.ReplaceAll(string(assignment), "-", ""))
+	if err != nil || len(raw) != assignmentBytes || formatAssignment(raw) != string(assignment) {
+		return "", entropy.Errorf(entropy.CodeInternal, "assignment %.64q is not a UUID", assignment)
+	}
+	text := prefix + string(entropy.RoleJob) + "_" + string(job) + "_" + base64.RawURLEncoding.EncodeToString(append(raw, a.signJob(string(job), raw)...))
+	return text + "_" + checkSum(text), nil
+}
+
+func (a *Authenticator) signJob(job string, assignment []byte) []byte {
+	m := hmac.New(sha256.New, a.sessionKey)
+	m.Write([]byte("job token\x00" + job + "\x00")) // no session has a NUL
+	m.Write(assignment)
+	return m.Sum(nil)[:secretBytes-assignmentBytes]
+}
+
+// jobOf returns the attempt that a job token belongs to.
+func (a *Authenticator) jobOf(c Credential) (entropy.Principal, error) {
+	assignment, signature := c.proof[:assignmentBytes], c.proof[assignmentBytes:]
+	if !hmac.Equal(signature, a.signJob(c.ID, assignment)) {
+		return entropy.Principal{}, errUnauthorized
+	}
+	return entropy.Principal{Role: entropy.RoleJob, Name: c.ID, Token: formatAssignment(assignment)}, nil
+}
+
+func formatAssignment(b []byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+}

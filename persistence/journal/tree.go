@@ -1,0 +1,62 @@
+package journal
+
+import (
+	"context"
+	"database/sql/driver"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// treeLinks returns the links of a job to its parent and its ancestors.
+func treeLinks(j *entropy.Job) (links []link) {
+	if parent := j.Parent(); parent != "" {
+		links = append(links, link{linkParent, string(parent)})
+	}
+	for _, id := range j.Ancestors() {
+		links = append(links, link{linkAncestor, string(id)})
+	}
+	return links
+}
+
+// The jobs that retention must keep for a tree: the descendants of unfinished actors, whose next
+// attempts ask for them again, and the ancestors of unfinished jobs, whose cancel must descend.
+const (
+	neededDescendants = `SELECT l.ordinal FROM job_link l JOIN entity e ON e.name = 'job:' || l.target JOIN job j ON j.ordinal = e.no
+		WHERE l.kind = 'ancestor' AND j.finished_ms IS NULL AND l.ordinal > e.no`
+	neededAncestors = `SELECT DISTINCT e.no FROM job_link l JOIN job j ON j.ordinal = l.ordinal JOIN entity e ON e.name = 'job:' || l.target
+		WHERE l.kind = 'ancestor' AND j.finished_ms IS NULL`
+)
+
+// listTree narrows a list to children or descendants, and reports whether the list walks an index.
+// Links that are older than their target are left over from a pruned job with the same ID.
+func listTree(f *entropy.JobFilter, indexed bool, from *string, and func(string, ...driver.Value)) bool {
+	const linked = "t.kind = ? AND t.target = ? AND t.ordinal > ifnull((SELECT no FROM entity WHERE name = 'job:' || ?), 0)"
+	for _, l := range []link{{linkParent, string(f.Parent)}, {linkAncestor, string(f.Ancestor)}} {
+		switch {
+		case l.target == "":
+		case indexed:
+			and("EXISTS (SELECT 1 FROM job_link t WHERE "+linked+" AND t.ordinal = j.ordinal)", l.kind, l.target, l.target)
+		default:
+			*from, indexed = "job_link t CROSS JOIN job j ON j.ordinal = t.ordinal", true
+			and(linked, l.kind, l.target, l.target)
+		}
+	}
+	return indexed
+}
+
+// EachDescendant calls f for every unfinished job that has ancestors. Like [Reader.EachQueued],
+// it reads in pieces.
+func (r *Reader) EachDescendant(ctx context.Context, f func(*entropy.Job) error) error {
+	return r.eachJob(ctx, "SELECT "+jobColumns+" FROM job j "+jobJoins+` WHERE j.ordinal IN (SELECT ordinal FROM job_link WHERE kind = 'ancestor')
+		AND +j.finished_ms IS NULL AND j.ordinal > ? ORDER BY j.ordinal LIMIT ?`, f)
+}
+
+// JobEvents returns the events of a job with the versions from first to last, in order. That
+// includes events from before a cut.
+func (r *Reader) JobEvents(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error) {
+	const where = "WHERE v.entity = (SELECT no FROM entity WHERE name = ?1) AND v.version BETWEEN ?2 AND ?3"
+	const sql = "SELECT " + eventColumns + eventTables + where + " UNION ALL SELECT " + eventColumns + keptTables + where + " ORDER BY 3"
+	var page entropy.EventPage
+	err := r.readEvents(ctx, sql, []driver.Value{entropy.Entity(entropy.KindJob, string(id)), int64(first), int64(last)}, &page)
+	return page.Events, err
+}
