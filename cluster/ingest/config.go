@@ -73,6 +73,9 @@ func (t Times) style() (when.Style, error) {
 // "{host|'unknown'}" with a text for the end.
 type Rule struct {
 	Name string `yaml:"name"`
+	// Decode names a record format to unwrap before the rule applies: "debezium", or ""
+	// for none. Records in other formats do not match the rule.
+	Decode string `yaml:"decode"`
 	// Match has a pattern for the value at each path, all of which must match: text
 	// with '*' for any run of characters, alternatives apart by '|'; "" matches a
 	// field that is absent or null.
@@ -137,6 +140,9 @@ func (r *Rule) problems() (p []string) {
 	bad := func(format string, args ...any) { p = append(p, fmt.Sprintf(format, args...)) }
 	if err := entropy.ValidateID("name", r.Name); err != nil {
 		bad("%v", err)
+	}
+	if r.Decode != "" && r.Decode != decodeDebezium {
+		bad("decode is %.40q; the only format is %s", r.Decode, decodeDebezium)
 	}
 	if len(r.Match) == 0 {
 		bad("match is empty and would match everything; list at least one field")

@@ -108,16 +108,17 @@ func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o ent
 	if err != nil {
 		return o, false, err
 	}
-	for i := range n.rules {
-		if r := &n.rules[i]; r.matches(doc) {
-			if r.Discard {
-				return o, false, nil
-			}
-			if doc, err = r.apply(doc, n.key); err != nil {
-				return o, false, fmt.Errorf("rule %s: %w", r.Name, err)
-			}
-			return n.finish(doc, &r.style, item, equal)
+	if r, seen := n.ruleFor(doc, item); r != nil {
+		if r.Discard {
+			return o, false, nil
 		}
+		if doc, err = r.apply(seen, n.key); err != nil {
+			return o, false, fmt.Errorf("rule %s: %w", r.Name, err)
+		}
+		if r.Decode != "" && doc["id"] != nil && seen["kafka"] == nil {
+			doc[formerID] = nameOf(item, equal)
+		}
+		return n.finish(doc, &r.style, item, equal)
 	}
 	if doc == nil {
 		return o, false, errors.New("it is null and not a JSON object; a rule can discard it")
@@ -133,6 +134,27 @@ func (n *Normalizer) readDocument(item []byte, equal int, came time.Time) (o ent
 		return o, false, errors.New("no rule matches it, and it is not an event envelope: event_type or entity_id is missing")
 	}
 	return n.finish(doc, &n.style, item, equal)
+}
+
+// formerID is the field of an envelope with the ID that earlier releases gave the same record.
+// It travels with the event because entropy import applies rules on the client.
+const formerID = "former_id"
+
+// ruleFor returns the first rule that matches an item, and the document that it matched.
+func (n *Normalizer) ruleFor(doc map[string]any, item []byte) (*rule, map[string]any) {
+	change := sync.OnceValue(func() map[string]any { return debezium(item) })
+	for i := range n.rules {
+		r, seen := &n.rules[i], doc
+		if r.Decode != "" {
+			if seen = change(); seen == nil {
+				continue
+			}
+		}
+		if r.matches(seen) {
+			return r, seen
+		}
+	}
+	return nil, nil
 }
 
 // decode reads one JSON object, or null, and nothing else.
@@ -353,6 +375,7 @@ func (n *Normalizer) finish(doc map[string]any, style *when.Style, item []byte, 
 	for _, ours := range []string{"seq", "version"} { // places in the journal, where it is not
 		delete(doc, ours)
 	}
+	o.Formerly, _ = doc[formerID].(string)
 	if n.named && doc["id"] == nil {
 		o.Formerly = formerly(doc)
 	}

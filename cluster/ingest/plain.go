@@ -60,7 +60,7 @@ func verbatim(text []byte) bool {
 // readMember reads a member into e, and reports whether it stays in the body as it is.
 func (n *Normalizer) readMember(r *skim.Reader, e *entropy.Event, name, value []byte) bool {
 	switch string(name) {
-	case "seq", "version", "specversion":
+	case "seq", "version", "specversion", formerID:
 		return false
 	case "ts":
 		ok := n.style.Format == "" && r.Member(e, name, value)

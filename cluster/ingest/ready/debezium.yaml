@@ -1,21 +1,16 @@
-# Changes of database tables, as Debezium writes them to Kafka, with or without a schema.
+# Debezium's change events as JSON: with or without a schema, bare or as kcat -J prints them.
 rules:
-  - name: debezium-schema
-    match: {payload.op: "c|u|d|r", payload.source.table: "*"}
-    event_type: "{payload.source.table}.{payload.op}"
-    entity_id: "{payload.source.table}:{payload.after.id|payload.before.id|'row'}"
-    ts: "{payload.source.ts_ms|payload.ts_ms}"
-    source: "{payload.source.name|payload.source.connector|'debezium'}"
-    tags: {step: "{payload.op}"}
-    attrs: {after: payload.after, before: payload.before}
   - name: debezium
-    match: {op: "c|u|d|r", source.table: "*"}
-    event_type: "{source.table}.{op}"
-    entity_id: "{source.table}:{after.id|before.id|'row'}"
+    decode: debezium
+    match: {op: "c|u|d|r|t|m"}
+    id: "{change_id}"
+    event_type: "{table}.{op}"
+    entity_id: "{table}:{key}"
     ts: "{source.ts_ms|ts_ms}"
     source: "{source.name|source.connector|'debezium'}"
     tags: {step: "{op}"}
-    attrs: {after: after, before: before}
-  - name: debezium-schema-changes
-    match: {ddl: "*", databaseName: "*"}
+    attrs: {after: after, before: before, update: updateDescription, patch: patch, message: message, key_from: key_from, kafka: kafka}
+  - name: debezium-bookkeeping
+    decode: debezium
+    match: {op: "tombstone|heartbeat|transaction|schema"}
     discard: true
