@@ -18,6 +18,9 @@ import (
 // one that has no more.
 const formWait = 10 * time.Second
 
+// errStreamTooLarge means that a stream exceeds the account's limit for a single stream.
+const errStreamTooLarge = 10122
+
 // shortage is what a server lacks for a stream.
 type shortage int
 
@@ -35,7 +38,7 @@ func lacks(err error) shortage {
 		return lacksNothing
 	}
 	switch api.ErrorCode {
-	case 10002, 10023, 10028, 10047, 10122: // of the account, of the server, of one stream
+	case 10002, 10023, 10028, 10047, errStreamTooLarge: // of the account, of the server, of one stream
 		return lacksRoom
 	case 10005: // no suitable peers, for one reason or another
 		if strings.Contains(api.Description, "insufficient storage") {

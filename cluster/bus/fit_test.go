@@ -55,3 +55,19 @@ func TestClusterOfTwo(t *testing.T) {
 	must(t, relay(t.Context(), NewSink(b, epoch(1)), 20, 20))
 	wantInOrder(t, b, 20)
 }
+
+// proves I-4: on three servers of 1 GiB each, all streams are created, and together they fit.
+func TestSmallCluster(t *testing.T) {
+	t.Parallel()
+	servers, urls := startCluster(t, 3)
+	b := start(t, Config{URL: urls, User: "control", Password: "secret", Patient: true})
+	eventually(t, "the streams exist", func() bool { return b.Health(t.Context()) == nil })
+	if st := b.Status(t.Context()); len(st.Streams) != len(streamTable(nil)) || st.Streams[0].Replicas != 3 || st.MaxBytes > 1<<30 || st.MaxBytes < 1<<27 {
+		t.Errorf("status is %+v", st)
+	}
+	must(t, relay(t.Context(), NewSink(b, epoch(1)), 20, 20))
+	wantInOrder(t, b, 20)
+	for _, s := range servers {
+		eventually(t, "the probe is gone", func() bool { z, err := s.Jsz(nil); return err == nil && z.Streams == len(streamTable(nil)) })
+	}
+}

@@ -128,12 +128,18 @@ func (b *Bus) streamConfig(s stream) jetstream.StreamConfig {
 func (b *Bus) ensure(ctx context.Context) error {
 	b.ensuring.Lock()
 	defer b.ensuring.Unlock()
+	var reported time.Time // until then, a refusal may be due to the probe
+	if fits, err := b.probeRoom(ctx); err != nil {
+		return err
+	} else if fits {
+		reported = time.Now().Add(reportWait)
+	}
 	for again := true; again; {
 		again = false
 		for _, s := range streamTable(b.cfg.Sources) {
 			made, err := b.ensureStream(ctx, s)
 			b.fresh = b.fresh || made && s.facts // a request that timed out may have succeeded
-			if again = err != nil && b.askLess(err); again {
+			if again = err != nil && (awaitReport(ctx, err, reported) || b.askLess(err)); again {
 				break
 			}
 			if err != nil {

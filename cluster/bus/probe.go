@@ -1,0 +1,74 @@
+package bus
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/entropy-fabric/entropy/internal/sleep"
+)
+
+// A NATS cluster places a stream by what its servers last reported, which can be a second
+// old. Streams created in quick succession can therefore reserve more than a server has, and
+// such a server refuses every later change, even one that shrinks a stream. So the space for
+// all missing streams is first requested as one temporary stream.
+
+const (
+	probeStream = "ENTROPY_SIZE_PROBE"
+	// reportWait is how long the servers may take to report that the probe's space is free again.
+	reportWait = 15 * time.Second
+)
+
+// probeRoom reduces the size of the streams until a cluster has room for those that are missing.
+// It reports whether the cluster confirmed that it has.
+func (b *Bus) probeRoom(ctx context.Context) (fits bool, err error) {
+	if b.nc.ConnectedClusterName() == "" {
+		return false, nil
+	}
+	share, err := b.missingShare(ctx)
+	if err != nil || share == 0 {
+		return false, err
+	}
+	if err := b.deleteProbe(ctx); err != nil { // left by a control plane that was killed
+		return false, err
+	}
+	for {
+		_, err := b.js.CreateStream(ctx, jetstream.StreamConfig{Name: probeStream, Storage: jetstream.FileStorage,
+			Replicas: int(b.replicas.Load()), MaxBytes: b.room.Load() / 100 * share})
+		api, refused := errors.AsType[*jetstream.APIError](err)
+		switch {
+		case err == nil:
+			return true, b.deleteProbe(ctx)
+		case refused && api.ErrorCode == errStreamTooLarge, lacks(err) == lacksStreams:
+			return false, nil // these limits apply to the probe, and perhaps not to the streams
+		case !b.askLess(err):
+			return false, err
+		}
+	}
+}
+
+// missingShare returns the percentage of the storage that belongs to streams that do not exist.
+func (b *Bus) missingShare(ctx context.Context) (share int64, err error) {
+	for _, s := range streamTable(nil) {
+		if _, err := b.js.Stream(ctx, s.name); errors.Is(err, jetstream.ErrStreamNotFound) {
+			share += s.share
+		} else if err != nil {
+			return 0, err
+		}
+	}
+	return share, nil
+}
+
+func (b *Bus) deleteProbe(ctx context.Context) error {
+	if err := b.js.DeleteStream(ctx, probeStream); !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return err
+	}
+	return nil
+}
+
+// awaitReport pauses and reports true if err may come from a report that still counts the probe.
+func awaitReport(ctx context.Context, err error, until time.Time) bool {
+	return lacks(err) == lacksRoom && time.Now().Before(until) && sleep.For(ctx, 200*time.Millisecond) == nil
+}
