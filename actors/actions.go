@@ -139,7 +139,11 @@ func (s *System) requestAction(ctx context.Context, q *entropy.Asked) (entropy.A
 	if err := cmp.Or(s.mayAsk(ctx, &q.Spec), s.writable()); err != nil {
 		return entropy.ActionResult{}, err
 	}
-	for tries := 0; ; tries++ {
+	for asked, tries := q, 0; ; tries++ {
+		q, err := s.forSource(ctx, asked)
+		if err != nil {
+			return entropy.ActionResult{}, err
+		}
 		record, old, err := s.knownAction(ctx, q)
 		if err != nil {
 			return entropy.ActionResult{}, err
@@ -153,10 +157,13 @@ func (s *System) requestAction(ctx context.Context, q *entropy.Asked) (entropy.A
 		v, err := s.actions.Ask(ctx, string(q.ID), &action.Request{Asked: q, Principal: entropy.PrincipalFrom(ctx).String(), Operation: record}).Await(ctx)
 		if err == nil {
 			out := v.(*action.Outcome)
+			if out.Unchanged && tries == 0 && fromOtherSource(out.Action, q) {
+				continue // another source took the id in between
+			}
 			return entropy.ActionResult{Action: s.actionInfo(out.Action), Duplicate: out.Unchanged}, nil
 		}
-		// Somebody may have used the key in between: look again, once.
-		if entropy.ErrorCode(err) != entropy.CodeConflict || record == nil || tries > 0 {
+		// Somebody may have used the key or the id in between: look again, once.
+		if entropy.ErrorCode(err) != entropy.CodeConflict || tries > 0 {
 			return entropy.ActionResult{}, err
 		}
 	}

@@ -53,3 +53,29 @@ func TestCloudEventsFromTheBus(t *testing.T) {
 		return err == nil && len(page.Entries) == 2
 	}, func() string { return "the events do not arrive" })
 }
+
+// proves A-2: two sources may use one id. Each gets its own action, and a repeat finds it.
+func TestSameIDFromTwoSources(t *testing.T) {
+	t.Parallel()
+	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
+	ctx := entropy.WithPrincipal(t.Context(), entropy.Principal{Role: entropy.RoleAdmin, Name: "test"})
+	ask := func(source, slot string) (entropy.ActionResult, error) {
+		return c.Service().RequestAction(ctx, entropy.ActionRequest{Envelope: fmt.Appendf(nil,
+			`{"id":"1","event_type":"action.requested","entity_id":"slot:%s","source":{"system":%q},"attrs":{"command":"call_supplier"}}`, slot, source)})
+	}
+	ids := map[entropy.ActionID]bool{}
+	for _, r := range [][2]string{{"karma", "1"}, {"shop", "1"}, {"bank", "2"}} {
+		first, err := ask(r[0], r[1])
+		again, errAgain := ask(r[0], r[1])
+		if err != nil || errAgain != nil || first.Duplicate || !again.Duplicate || again.Action.ID != first.Action.ID || (first.Action.ID == "1") != (r[0] == "karma") {
+			t.Fatalf("%s: %+v, %v; again %+v, %v", r[0], first, err, again, errAgain)
+		}
+		ids[first.Action.ID] = true
+		if _, err := ask(r[0], "other"); entropy.ErrorCode(err) != entropy.CodeConflict {
+			t.Errorf("%s, with other content: %v", r[0], err)
+		}
+	}
+	if len(ids) != 3 {
+		t.Errorf("the actions are %v", ids)
+	}
+}
