@@ -65,6 +65,17 @@ func (c *Client) State(ctx context.Context, name string) (*State, error) {
 	return nil, nil
 }
 
+// NotRun reports whether an exit code that looks like the command's is the runtime's own.
+// nerdctl exits with 1 where podman and docker use 125 to 127. It does not always record a
+// start time, so the sign is a container that is missing or has only been created.
+func (c *Client) NotRun(ctx context.Context, name string, code int) bool {
+	if c.Runtime.Kind != Nerdctl || code != 1 {
+		return false
+	}
+	out, err := c.ask(ctx, "container", "inspect", "--format", "{{.State.Status}}", name)
+	return err == nil && (out.Code != 0 || strings.TrimSpace(out.Stdout) == "created")
+}
+
 // HasImage reports whether an image is on this machine.
 func (c *Client) HasImage(ctx context.Context, image string) (bool, error) {
 	out, err := c.ask(ctx, "image", "inspect", "--format", "{{.Id}}", image)

@@ -161,3 +161,21 @@ func TestLimitsOfImages(t *testing.T) {
 		}
 	}
 }
+
+// proves W-6: nerdctl's exit code 1 is the job's only if its container ran.
+func TestNerdctlExitCode(t *testing.T) {
+	for status, notRun := range map[string]bool{"": true, "created\n": true, "exited\n": false} {
+		c := container.Client{Runtime: &container.Runtime{Kind: container.Nerdctl}, Exec: func(context.Context, []string) (container.Output, error) {
+			if status == "" {
+				return container.Output{Code: 1, Stderr: "no such container"}, nil
+			}
+			return container.Output{Stdout: status}, nil
+		}}
+		end := container.End{Code: 1, NotRun: c.NotRun(t.Context(), "job", 1), NoImage: true,
+			Said: `level=fatal msg="failed to resolve reference: dial tcp: lookup registry: no such host"`}
+		var got entropy.Completion
+		if end.Describe(&got); (got.Reason == entropy.ReasonWorkerError) != notRun || (got.ExitCode == nil) != notRun || c.NotRun(t.Context(), "job", 2) {
+			t.Errorf("status %q: %+v", status, got)
+		}
+	}
+}

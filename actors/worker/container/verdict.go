@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// The exit codes of podman run, docker run and nerdctl run that mean something
+// The exit codes of podman run and docker run that mean something
 // of their own, as in a shell: the runtime failed, the command could not be
 // invoked, the command was not found. A command may end with them as well.
 const (
@@ -23,6 +23,7 @@ type End struct {
 	Code     int    // of the client; −1: a signal ended it
 	State    *State // of the container, asked for when Ambiguous, or killed under a limit; nil: there was none
 	Unknown  error  // why State could not be asked for
+	NotRun   bool   // see [Client.NotRun]
 	Said     string // the last line the client wrote to standard error
 	NoImage  bool   // the image is not on this machine: asked for when the container never ran
 	NotThere error  // why the runtime does not work: asked for when the container never ran
@@ -35,7 +36,7 @@ func Ambiguous(code int) bool { return code < 0 || code >= codeRuntime && code <
 // Describe fills in the outcome of a completion.
 func (e *End) Describe(c *entropy.Completion) {
 	switch {
-	case !Ambiguous(e.Code):
+	case !e.NotRun && !Ambiguous(e.Code):
 		ended(c, e.Code)
 		e.State.explain(c)
 	case e.Unknown != nil:

@@ -110,6 +110,7 @@ func (r *run) uncontain(status unix.WaitStatus) error {
 	if b.created = b.runtime.Created(&b.spec); b.created && (killed || container.Ambiguous(end.Code)) {
 		end.State, end.Unknown = r.e.boxes.client(b.runtime).State(context.Background(), b.spec.Name)
 	}
+	end.NotRun = r.e.boxes.client(b.runtime).NotRun(context.Background(), b.spec.Name, end.Code)
 	b.end = end
 	if b.created && !r.e.boxes.discard(b.runtime, r.item.Assignment.AssignmentID, r.e.closing) {
 		return errClosing
@@ -133,7 +134,7 @@ func (r *run) describeContained(c *entropy.Completion) {
 	}
 	c.ExitCode, c.Signal, c.Reason, c.Message = nil, "", "", ""
 	end, client := r.box.end, r.e.boxes.client(r.box.runtime)
-	if container.Ambiguous(end.Code) && !end.State.Started() {
+	if (end.NotRun || container.Ambiguous(end.Code)) && !end.State.Started() {
 		end.Said = container.LastLine(tail(r.dir.Log(workspace.Stderr)))
 		if end.NotThere = client.Works(context.Background()); end.NotThere == nil {
 			var there bool
