@@ -2,7 +2,6 @@ package fabric
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -170,29 +169,39 @@ type analytics struct{ *Control }
 
 // ActionStats implements [entropy.AnalyticsService].
 func (a analytics) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) ([]entropy.ActionStats, error) {
-	return ask(ctx, a, func(l ledger.Analytics) ([]entropy.ActionStats, error) { return l.ActionStats(ctx, f) })
+	return ask(ctx, a, func(ctx context.Context, l ledger.Analytics) ([]entropy.ActionStats, error) {
+		return l.ActionStats(ctx, f)
+	})
 }
 
 // Steps implements [entropy.AnalyticsService].
 func (a analytics) Steps(ctx context.Context, f entropy.StepFilter) ([]entropy.StepCounts, error) {
-	return ask(ctx, a, func(l ledger.Analytics) ([]entropy.StepCounts, error) { return l.Steps(ctx, f) })
+	return ask(ctx, a, func(ctx context.Context, l ledger.Analytics) ([]entropy.StepCounts, error) { return l.Steps(ctx, f) })
 }
 
 // Transitions implements [entropy.AnalyticsService].
 func (a analytics) Transitions(ctx context.Context, f entropy.StepFilter) ([]entropy.TransitionCount, error) {
-	return ask(ctx, a, func(l ledger.Analytics) ([]entropy.TransitionCount, error) { return l.Transitions(ctx, f) })
+	return ask(ctx, a, func(ctx context.Context, l ledger.Analytics) ([]entropy.TransitionCount, error) {
+		return l.Transitions(ctx, f)
+	})
 }
 
+// clickHouseAnswer is how long a query waits for ClickHouse. It leaves the embedded ledger time
+// to answer within the client's timeout of 30 s.
+const clickHouseAnswer = 10 * time.Second
+
 // ask asks ClickHouse, and the embedded ledger when that cannot answer.
-func ask[T any](ctx context.Context, a analytics, question func(l ledger.Analytics) ([]T, error)) ([]T, error) {
+func ask[T any](ctx context.Context, a analytics, question func(ctx context.Context, l ledger.Analytics) ([]T, error)) ([]T, error) {
 	if s, ok := a.ClickHouse(); ok && s.Error == "" && s.Met {
-		all, err := question(a.clickhouse)
-		if err == nil || entropy.ErrorCode(err) == entropy.CodeInvalid || errors.Is(err, context.Canceled) {
+		limited, cancel := context.WithTimeout(ctx, clickHouseAnswer)
+		defer cancel()
+		all, err := question(limited, a.clickhouse)
+		if err == nil || entropy.ErrorCode(err) == entropy.CodeInvalid || ctx.Err() != nil {
 			return all, err
 		}
 		a.cfg.Logger.Warn("ClickHouse is not responding; using the embedded ledger", "error", err)
 	}
-	return question(a.ledger)
+	return question(ctx, a.ledger)
 }
 
 // Analytics returns who answers questions about the ledger, without HTTP.

@@ -16,6 +16,9 @@ const statusTimeout = 2 * time.Second
 // lateAfter is how long a sink may be behind before it is an alarm.
 const lateAfter = 2 * time.Minute
 
+// refusedAfter is lateAfter for a sink that returns errors.
+const refusedAfter = 20 * time.Second
+
 // service is the fabric, with what only the wiring sees in its status: the bus, the
 // outbox and the ledger.
 type service struct {
@@ -46,7 +49,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	stuck = stuck || st.ReadOnly // what follows from it is no alarm of its own
 	for _, r := range c.Outbox() {
 		st.Relays = append(st.Relays, entropy.RelayStatus{Sink: r.Name, Lag: r.Lag, LagSeconds: r.LagFor.Seconds(), Problem: r.Problem})
-		if r.LagFor > lateAfter && !stuck {
+		if (r.LagFor > lateAfter || r.LagFor > refusedAfter && r.Problem != "") && !stuck {
 			st.Alarms = append(st.Alarms, "the "+r.Name+" is "+r.LagFor.Round(time.Second).String()+" behind the journal: "+cmp.Or(r.Problem, "events arrive faster than it can accept them"))
 		}
 	}

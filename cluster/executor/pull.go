@@ -47,8 +47,10 @@ func (r *run) pull(ctx context.Context, h *handler) {
 		switch {
 		case err != nil && ctx.Err() == nil:
 			consumer = nil // it may have been made anew
+			if pause == 0 { // once for each outage
+				r.log.Warn("cannot fetch orders", slog.String("command", h.command), slog.Any("error", err))
+			}
 			pause = min(max(2*pause, 100*time.Millisecond), 5*time.Second)
-			r.log.Warn("cannot fetch orders", slog.String("command", h.command), slog.Any("error", err))
 			for _, call := range []string{"INFO", "MSG.NEXT"} {
 				r.checkForbidden(fmt.Sprintf("$JS.API.CONSUMER.%s.%s.%s", call, ordersStream, r.conf.Consumer(h.command)))
 			}

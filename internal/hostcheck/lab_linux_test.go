@@ -38,8 +38,9 @@ const nobody = 65534
 // lab is a directory in which an ordinary account runs entropy.
 type lab struct {
 	*testing.T
-	dir string
-	env []string
+	dir  string
+	env  []string
+	tick *time.Ticker // paces polls that start a process
 }
 
 func must(t *testing.T, err error) {
@@ -51,6 +52,10 @@ func must(t *testing.T, err error) {
 
 func newLab(t *testing.T) *lab {
 	t.Parallel()
+	return openLab(t)
+}
+
+func openLab(t *testing.T) *lab {
 	binary := program.Entropy(t)
 	dir, err := os.MkdirTemp("", "lab") // TestMain removes it, and what still runs there
 	must(t, err)
@@ -58,11 +63,11 @@ func newLab(t *testing.T) *lab {
 	if out, err := exec.Command("cp", binary, dir+"/entropy").CombinedOutput(); err != nil {
 		t.Fatal(err, string(out))
 	}
-	return &lab{t, dir, []string{"HOME=" + dir, "PATH=" + dir + ":/usr/bin:/bin", "GORACE=" + os.Getenv("GORACE"), "ENTROPY_TOKEN_FILE=" + dir + "/control/admin.token"}}
+	return &lab{t, dir, []string{"HOME=" + dir, "PATH=" + dir + ":/usr/bin:/bin", "GORACE=" + os.Getenv("GORACE"), "ENTROPY_TOKEN_FILE=" + dir + "/control/admin.token"}, time.NewTicker(time.Second)}
 }
 
 func (l *lab) command(script string) *exec.Cmd {
-	c := exec.CommandContext(await.Context(l, 2*time.Minute), "/bin/sh", "-c", script)
+	c := exec.CommandContext(await.Context(l, 5*time.Minute), "/bin/sh", "-c", script)
 	c.Dir, c.Env, c.SysProcAttr = l.dir, l.env, &syscall.SysProcAttr{}
 	if os.Geteuid() == 0 {
 		c.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}

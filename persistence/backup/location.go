@@ -45,6 +45,10 @@ func Absolute(place string) string {
 
 const defaultTimeout = 5 * time.Minute
 
+// formatTimeout limits the first request, for the small format file, so that a frozen
+// location is reported soon. It leaves a sleeping disk time to spin up.
+const formatTimeout = 40 * time.Second
+
 // The formats of a location. Releases that know only plainFormat refuse an encrypted
 // location, so they cannot prune it.
 const (
@@ -211,6 +215,9 @@ func (l limited) do(ctx context.Context, call func(context.Context) error) error
 }
 
 func (l limited) get(ctx context.Context, name string) ([]byte, error) {
+	if name == formatFile {
+		l.timeout = min(l.timeout, formatTimeout)
+	}
 	return within(ctx, l, func(ctx context.Context) ([]byte, error) { return l.target.get(ctx, name) })
 }
 
