@@ -22,7 +22,7 @@ GENERATED_JOBS := ^TestLifecycleDoc$$
 GENERATED_CLI := ^TestTheReferenceIsFresh$$
 GENERATED_API := ^TestOpenAPI
 
-.PHONY: help setup build cross packages package-trial vm-arm64 release demo demo-entropy test test-integration test-tools ci bench bench-peers bench-entropy vm soak lint compat console screenshots generate verify-generated fuzz clean
+.PHONY: help setup build cross packages package-trial vm-arm64 release demo demo-entropy test test-integration test-tools ci race-cache bench bench-peers bench-entropy vm soak lint compat console screenshots generate verify-generated fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-18s %s\n", $$1, $$2}'
@@ -81,11 +81,16 @@ test-tools: setup
 
 # For .ci/run, with two jobs. The linters run at low priority beside the integration tests,
 # which leave the processors idle for about a quarter of their time.
-ci: test test-integration lint compat
+ci: test test-integration race-cache lint compat
+
+# Compiles for the race detector while the system packages are installed.
+race-cache: setup
+	@GOGC=400 go build -race ./fabric
 NICE :=
 ifeq ($(MAKECMDGOALS),ci)
 NICE := nice -n 19
-test-tools: | test
+test-tools race-cache: | test
+test-integration: | race-cache
 lint: | test-tools
 compat: | lint
 endif

@@ -34,9 +34,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
-// commandLineOnly matches the work directories of the journeys that test the command line with
-// hundreds of short processes. The race detector would make each several times slower.
-var commandLineOnly = regexp.MustCompile(`^script-(hints|help|job|config)-`)
+// integrationOnly matches the scripts that the quick tier skips.
+var integrationOnly = regexp.MustCompile(`(?m)^(release|program) `)
 
 func TestJourneys(t *testing.T) {
 	if os.Geteuid() == 0 {
@@ -50,8 +49,12 @@ func TestJourneys(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			bin := filepath.Join(env.WorkDir, "bin")
 			env.Values[testKey{}] = env.T()
-			if commandLineOnly.MatchString(filepath.Base(env.WorkDir)) {
-				testenv.SkipUnderRace(env.T().(testing.TB))
+			script, err := os.ReadFile(filepath.Join(stage, strings.TrimPrefix(filepath.Base(env.WorkDir), "script-")+".txtar"))
+			if err != nil {
+				return err
+			}
+			if !integrationOnly.Match(script) {
+				testenv.Quick(env.T().(testing.TB))
 			}
 			env.Setenv("HOME", env.WorkDir)
 			env.Setenv("PATH", bin+":/usr/bin:/bin")

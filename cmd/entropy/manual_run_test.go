@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -204,6 +205,9 @@ type reader struct {
 
 // read runs the commands of a page, in a fresh directory.
 func (l *manualLab) read(t *testing.T, page string, commands []statement) {
+	if !slices.ContainsFunc(commands, func(c statement) bool { return outsideProgram.MatchString(c.text) }) {
+		testenv.Quick(t)
+	}
 	for _, c := range commands {
 		for _, name := range outsideProgram.FindAllString(c.text, -1) {
 			testenv.Program(t, strings.Replace(name, "pkill", "pgrep", 1)) // the stand-in for pkill calls pgrep

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/await"
 	"github.com/entropy-fabric/entropy/internal/leftovers"
 	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 // demoVariable makes the test binary run the demo, which saves linking a second program.
@@ -31,6 +32,7 @@ func TestMain(m *testing.M) {
 // proves the whole of make demo on a smaller batch: W-4, W-5, P-1, J-4, L-7.
 // The program itself fails on any deviation.
 func TestTheDemonstration(t *testing.T) {
+	testenv.Quick(t)
 	if testing.Short() {
 		t.Skip("it starts four processes and a batch")
 	}

@@ -59,6 +59,6 @@ func Build(to string, race bool, packages ...string) error {
 		packages = []string{source}
 	}
 	build := exec.Command("go", append(args, packages...)...)
-	build.Stderr = os.Stderr
+	build.Stderr, build.Env = os.Stderr, append(os.Environ(), "GOGC=400") // the compiler is faster with fewer collections
 	return build.Run()
 }

@@ -26,8 +26,18 @@ func Tier() string { return os.Getenv(TierVariable) }
 // The reasons for skipping a test that the other tier runs. The runner recognizes them.
 const (
 	ReasonIntegration = "make test-integration runs it"
+	ReasonQuick       = "make test runs it"
 	ReasonSequential  = "it has no concurrency: it runs without the race detector"
 )
+
+// Quick marks a slow test that make test runs. The integration tier repeats it only under
+// the race detector.
+func Quick(t testing.TB) {
+	t.Helper()
+	if Tier() == TierIntegration && !Race {
+		t.Skip(ReasonQuick)
+	}
+}
 
 // Integration marks an integration test, which make test skips.
 func Integration(t testing.TB) {

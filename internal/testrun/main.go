@@ -23,6 +23,7 @@ import (
 func main() {
 	leftovers.Main()
 	integration := flag.Bool("integration", false, "run the integration tier instead of the quick one")
+	raceAll := flag.Bool("race-all", false, "with -integration, run the end-to-end tests under the race detector too")
 	timeout := flag.Duration("timeout", time.Hour, "fail a package whose tests still run after this time")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
@@ -33,14 +34,14 @@ func main() {
 		}
 		orphaned(errors.New("the program that started the tests is gone"))
 	}()
-	if err := runTier(ctx, *integration, *timeout); err != nil {
+	if err := runTier(ctx, *integration, *raceAll, *timeout); err != nil {
 		fmt.Fprintln(os.Stderr, "testrun:", err)
 		os.Exit(1)
 	}
 }
 
 // runTier builds the entropy binary and runs the tests of one tier.
-func runTier(ctx context.Context, integration bool, timeout time.Duration) error {
+func runTier(ctx context.Context, integration, raceAll bool, timeout time.Duration) error {
 	began := time.Now()
 	dir, err := leftovers.Guard("et")
 	if err != nil {
@@ -53,17 +54,23 @@ func runTier(ctx context.Context, integration bool, timeout time.Duration) error
 	if integration {
 		tier = testenv.TierIntegration
 	}
-	batches, err := plan(ctx, integration)
+	batches, err := plan(ctx, integration, raceAll)
 	if err != nil {
 		return err
 	}
-	binary := filepath.Join(dir, "entropy")
-	if err := program.Build(binary, integration); err != nil {
-		return fmt.Errorf("build entropy: %w", err)
+	built := make(map[string]bool)
+	for i, b := range batches {
+		binary := filepath.Join(dir, map[bool]string{true: "race", false: "plain"}[b.race], "entropy")
+		if !built[binary] {
+			if err := program.Build(binary, b.race); err != nil {
+				return fmt.Errorf("build entropy: %w", err)
+			}
+		}
+		built[binary] = true
+		batches[i].env = append(b.env, program.Variable+"="+binary)
 	}
 	r := runner{out: os.Stdout, scratch: dir, timeout: timeout, began: began, env: []string{
 		testenv.TierVariable + "=" + tier,
-		program.Variable + "=" + binary,
 		fmt.Sprintf("%s=%.2f", await.SlownessVariable, slowness),
 	}}
 	return r.run(ctx, batches)

@@ -28,6 +28,11 @@ var mixed = []string{
 	module + "/actors/action", module + "/actors/worker/checkpoint",
 }
 
+// endToEnd are the packages that drive the entropy binary, in thousands of short processes. The
+// race detector makes each several times slower, so only -race-all uses it for them. Package
+// fabric runs the real servers under the detector in any case.
+var endToEnd = []string{"./internal/hostcheck", "./cluster/dashboard", "./cmd/entropy", "./journeys", "./examples/...", "./clients/..."}
+
 // waiting are the packages that wait more than they compute. They start first, and the
 // others use the processors meanwhile.
 var waiting = []string{module + "/fabric", module + "/cmd/entropy", module + "/cluster/executor"}
@@ -42,8 +47,8 @@ type batch struct {
 
 // plan returns the batches of a tier; testenv selects the tests and their sizes. With race,
 // the packages that are not sequential run under the race detector, and a sequential package
-// runs only if it has tests that the quick tier skips.
-func plan(ctx context.Context, race bool) ([]batch, error) {
+// runs only if it has tests that the quick tier skips. See endToEnd for raceAll.
+func plan(ctx context.Context, race, raceAll bool) ([]batch, error) {
 	all, err := list(ctx, "./...")
 	if err != nil {
 		return nil, err
@@ -60,9 +65,18 @@ func plan(ctx context.Context, race bool) ([]batch, error) {
 		at, plainAt = 3, 1
 		plain = slices.DeleteFunc(plain, func(p string) bool { return !dependsOnTier(strings.TrimPrefix(p, module+"/")) })
 	}
+	rest = slices.Concat(waiting, rest)
+	if race && !raceAll {
+		driving, err := list(ctx, endToEnd...)
+		if err != nil {
+			return nil, err
+		}
+		rest = slices.DeleteFunc(rest, func(p string) bool { return slices.Contains(driving, p) })
+		plain, at, plainAt = slices.Concat(driving, plain), 2, 2
+	}
 	return []batch{
-		{packages: slices.Concat(waiting, rest), race: race, at: at},
-		{packages: plain, at: plainAt, env: []string{"GOGC=400"}}, // simulations make much garbage and keep little
+		{packages: rest, race: race, at: at},
+		{packages: plain, at: plainAt, env: []string{"GOGC=400"}}, // simulations and short processes make much garbage and keep little
 	}, nil
 }
 

@@ -161,7 +161,7 @@ func (r *report) print(took time.Duration) bool {
 	}
 	deferred := 0
 	for _, name := range slices.Sorted(maps.Keys(r.skipped)) {
-		if _, ok := r.passed[name]; ok { // one command ran what another skipped
+		if _, ok := r.passed[name]; ok || r.skipped[name] == testenv.ReasonQuick { // another command or tier ran it
 			continue
 		}
 		if r.skipped[name] == testenv.ReasonIntegration {
