@@ -211,6 +211,14 @@ func (h *Handle) Log(ctx context.Context, q LogQuery) io.ReadCloser {
 	return &logReader{handle: h, ctx: ctx, cancel: cancel, query: q}
 }
 
+// WholeLog is Log, except that reading fails with [CodeConflict] where output is missing; see
+// [LogChunk.CheckWhole].
+func (h *Handle) WholeLog(ctx context.Context, q LogQuery) io.ReadCloser {
+	r := h.Log(ctx, q).(*logReader)
+	r.whole = true
+	return r
+}
+
 // logReader follows one stream of one attempt.
 type logReader struct {
 	handle *Handle
@@ -219,6 +227,7 @@ type logReader struct {
 	query  LogQuery
 	rest   []byte
 	eof    bool
+	whole  bool
 }
 
 // Read returns the next bytes of the output; it blocks until there are some.
@@ -247,6 +256,9 @@ func (r *logReader) fill() error {
 	})
 	if err == nil && len(chunk.Data) == 0 && !chunk.EOF {
 		err = r.ctx.Err()
+	}
+	if err == nil && r.whole {
+		err = chunk.CheckWhole(r.query)
 	}
 	if err != nil {
 		return err

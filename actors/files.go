@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/internal/longlog"
 )
 
 // The streams of a job's output.
@@ -94,6 +97,7 @@ func (s *System) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.LogC
 	if err != nil {
 		return entropy.LogChunk{}, "", err
 	}
+	cut := next != q.Offset+int64(len(data)) || string(data) == longlog.Marker(int64(len(data)))
 	q.Offset = next
 	eof := t.End != "" && next >= s.cfg.Store.LogSize(t.AssignmentID, q.Stream)
 	pruned := false
@@ -101,7 +105,13 @@ func (s *System) readLog(ctx context.Context, q *entropy.LogQuery) (entropy.LogC
 		expired, _ := s.cfg.Expired(j)
 		pruned = expired && s.cfg.Store.LogSize(t.AssignmentID, stdout)+s.cfg.Store.LogSize(t.AssignmentID, stderr) == 0
 	}
-	return entropy.LogChunk{Data: data, Next: next, Attempt: t.Number, Members: members, EOF: eof, Pruned: pruned}, t.AssignmentID, nil
+	return entropy.LogChunk{Data: data, Next: next, Attempt: t.Number, Members: members, EOF: eof, Pruned: pruned, Cut: cut || eof && lostOutput(t)}, t.AssignmentID, nil
+}
+
+// lostOutput reports whether the worker said that it could not write some of an attempt's output.
+func lostOutput(t *entropy.Attempt) bool {
+	says := func(text string) bool { return strings.Contains(text, "output was lost") }
+	return says(t.Message) || slices.ContainsFunc(t.Notes, says)
 }
 
 func startedAttempt(j *entropy.Job, number int) *entropy.Attempt {

@@ -34,6 +34,7 @@ type Memory struct {
 	blobs   map[string][]byte
 	staged  map[string][]byte // assignment/hash
 	logs    map[string][]byte // assignment/stream
+	mail    map[entropy.JobID][]*storedMail
 
 	schedules map[string]*entropy.Schedule // deleted ones too
 	actions   memoryActions
@@ -50,7 +51,7 @@ const memoryEpoch = 1
 func NewMemory() *Memory {
 	return &Memory{changed: make(chan struct{}), started: time.Now().UTC(), jobs: map[entropy.JobID]*entropy.Job{},
 		arrays: map[entropy.JobID]*entropy.Array{}, keys: map[string]entropy.JobID{}, workers: map[entropy.WorkerID]*memoryWorker{},
-		blobs: map[string][]byte{}, staged: map[string][]byte{}, logs: map[string][]byte{},
+		blobs: map[string][]byte{}, staged: map[string][]byte{}, logs: map[string][]byte{}, mail: map[entropy.JobID][]*storedMail{},
 		schedules: map[string]*entropy.Schedule{}, actions: newMemoryActions()}
 }
 
@@ -131,6 +132,7 @@ func (m *Memory) decide(j *entropy.Job, cmd entropy.JobCommand) (entropy.Decisio
 	}
 	m.jobs[j.ID] = next
 	m.bell()
+	m.cancelOrphans(m.jobs[j.ID])
 	return d, nil
 }
 
@@ -181,7 +183,7 @@ func (m *Memory) submit(ctx context.Context, s entropy.Submission) entropy.Submi
 	if j == nil {
 		j = &entropy.Job{ID: s.ID}
 	}
-	d, err := m.decide(j, entropy.Submit{Spec: s.Spec, SpecHash: sum, Principal: entropy.PrincipalFrom(ctx).String(), Hold: s.Hold, Number: m.nextNumber(s.ID)})
+	d, err := m.decide(j, entropy.Submit{Spec: s.Spec, SpecHash: sum, Principal: entropy.PrincipalFrom(ctx).String(), Hold: s.Hold, Number: m.nextNumber(s.ID), Lineage: m.lineage(ctx)})
 	if err != nil {
 		return fail(err)
 	}

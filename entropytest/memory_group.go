@@ -83,6 +83,7 @@ func (m *Memory) submitGroup(ctx context.Context, subs []entropy.Submission) ([]
 	if err != nil {
 		return nil, err
 	}
+	g.Lineage = m.lineage(ctx)
 	for _, a := range g.Arrays { // all members are made at once
 		if a.Rest == nil {
 			continue
@@ -159,7 +160,7 @@ func (m *Memory) make(g *entropy.Group, created map[entropy.JobID]bool, principa
 			}
 		}
 		how := entropy.Settlement(j.Spec.After, at)
-		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: principal, Blocked: how.Open > 0 || how.Broken != "", Hold: j.Hold, Number: m.nextNumber(j.ID)}
+		cmd := entropy.Submit{Spec: j.Spec, SpecHash: j.Hash, Principal: principal, Blocked: how.Open > 0 || how.Broken != "", Hold: j.Hold, Number: m.nextNumber(j.ID), Lineage: g.Lineage}
 		if _, err := m.decide(&entropy.Job{ID: j.ID}, cmd); err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ import (
 const serveSlots = 16
 
 // Serve returns a fabric in memory in which handlers do the work that is asked for: with
-// retries, results, output and artifacts, and without a process or a port. It ends with
+// retries, results, output, artifacts and actors, and without a process or a port. It ends with
 // the test.
 //
 //	lab := entropytest.Serve(t, Render.Handle(render))
@@ -36,7 +36,7 @@ const serveSlots = 16
 func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 	t.Helper()
 	m := NewMemory()
-	s := &server{t: t, worker: m.Fabric().Worker("handlers"), handlers: map[string]job.Func{}, held: map[entropy.AssignmentID]entropy.Held{}}
+	s := &server{t: t, memory: m, worker: m.Fabric().Worker("handlers"), handlers: map[string]job.Func{}, held: map[entropy.AssignmentID]entropy.Held{}}
 	names := make([]string, 0, len(handlers))
 	for _, h := range handlers {
 		s.handlers[h.Name] = h.Do
@@ -44,7 +44,7 @@ func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	registered, err := s.worker.Register(ctx, entropy.Registration{Nonce: entropy.NewID(), KeyHash: KeyHash("handlers"), BootID: "test", SpoolID: "test",
-		Hostname: "test", Version: "test", Slots: serveSlots, Handlers: names})
+		Hostname: "test", Version: "test", Slots: serveSlots, Handlers: names, Labels: map[string]string{entropy.LabelActors: "yes"}})
 	if err != nil {
 		cancel()
 		t.Fatalf("register the worker of the handlers: %v", err)
@@ -62,6 +62,7 @@ func Serve(t testing.TB, handlers ...job.Handler) job.Lab {
 // server is the worker of [Serve].
 type server struct {
 	t           testing.TB
+	memory      *Memory
 	worker      entropy.WorkerService
 	handlers    map[string]job.Func
 	incarnation uint64
@@ -95,8 +96,14 @@ func (s *server) serve(ctx context.Context) {
 			continue
 		}
 		seq++
+		actor := reply.Assignments[0].Spec.Actor
+		if actor { // it may wait for its children
+			<-room
+		}
 		running.Go(func() {
-			defer func() { <-room }()
+			if !actor {
+				defer func() { <-room }()
+			}
 			if err := s.run(ctx, reply.Assignments[0]); err != nil && ctx.Err() == nil {
 				s.t.Errorf("job %s: %v", reply.Assignments[0].JobID, err)
 			}
@@ -130,7 +137,8 @@ func (s *server) run(ctx context.Context, a entropy.Assignment) error {
 	s.ends++
 	c := entropy.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, SpoolID: "test", CompletionSeq: s.ends, StartedAt: time.Now().UTC()}
 	s.mu.Unlock()
-	r := &job.Run{Files: f, JobID: a.JobID, Attempt: a.Attempt, Payload: a.Spec.Payload, Env: a.Spec.Env, GPUs: a.GPUs}
+	r := &job.Run{Files: f, JobID: a.JobID, Attempt: a.Attempt, Payload: a.Spec.Payload, Env: a.Spec.Env, GPUs: a.GPUs, AssignmentID: a.AssignmentID}
+	s.equipActor(r, &a)
 	if c.Result, err = call(r.With(ctx), s.handlers[a.Spec.Handler], r); err == nil {
 		c.Outcome = entropy.OutcomeSucceeded
 		c.Artifacts, err = s.stage(ctx, a, filepath.Join(dir, "artifacts"))
@@ -139,7 +147,7 @@ func (s *server) run(ctx context.Context, a entropy.Assignment) error {
 		code := 1
 		c.Outcome, c.Reason, c.ExitCode, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonExit, &code, err.Error(), nil
 		if v, ok := errors.AsType[*job.Verdict](err); ok {
-			c.Permanent, c.RetryAfter = v.Permanent, entropy.Duration(v.After)
+			c.Permanent, c.RetryAfter, c.Snooze = v.Permanent, entropy.Duration(v.After), v.Snooze
 		}
 	}
 	for stream, b := range map[string]*output{"stdout": &f.stdout, "stderr": &f.stderr} {
@@ -152,6 +160,19 @@ func (s *server) run(ctx context.Context, a entropy.Assignment) error {
 	c.FinishedAt = time.Now().UTC()
 	_, err = s.worker.Complete(ctx, entropy.CompleteRequest{Incarnation: s.incarnation, Items: []entropy.Completion{c}})
 	return err
+}
+
+// equipActor gives the run of an actor its own view of the cluster, and its parent.
+func (s *server) equipActor(r *job.Run, a *entropy.Assignment) {
+	if !a.Spec.Actor {
+		return
+	}
+	r.Own = actorLab{s.memory, entropy.Principal{Role: entropy.RoleJob, Name: string(a.JobID), Token: string(a.AssignmentID)}}
+	if depth := len(a.Ancestors); depth > 0 {
+		r.Env = map[string]string{}
+		maps.Copy(r.Env, a.Spec.Env)
+		r.Env[entropy.EnvParentID] = string(a.Ancestors[depth-1])
+	}
 }
 
 // call calls a handler. A panic is its failure.

@@ -91,12 +91,17 @@ func (c WorkerConfig) serving() (WorkerConfig, error) {
 // serve makes a worker's handler of a function.
 func serve(do job.Func) worker.Handler {
 	return func(ctx context.Context, run *worker.Run) (any, error) {
-		r := &job.Run{Files: run, JobID: run.JobID, Attempt: run.Attempt, Payload: run.Payload, Env: run.Env, GPUs: run.GPUs}
+		r := &job.Run{Files: run, JobID: run.JobID, Attempt: run.Attempt, Payload: run.Payload, Env: run.Env, GPUs: run.GPUs, AssignmentID: run.AssignmentID}
+		if client, ok := ctx.Value(actorClientKey{}).(*entropy.Client); ok {
+			r.Own = client
+		}
 		result, err := do(r.With(ctx), r)
 		if v, ok := errors.AsType[*job.Verdict](err); ok {
 			switch {
 			case v.Permanent:
 				err = worker.Permanent(err)
+			case v.Snooze:
+				err = worker.Snooze(v.After)
 			case v.After > 0:
 				err = worker.RetryAfter(err, v.After)
 			}

@@ -131,7 +131,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 		return nil, err
 	}
 	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
-		Service: service, Handlers: cfg.Handlers, Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
+		Service: service, Handlers: cfg.withActorClients(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
 		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
 		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Server: w.server, Logger: cfg.Logger})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -65,6 +66,10 @@ type Run struct {
 	Env     map[string]string
 	GPUs    []entropy.GPUShare // that are its own
 
+	AssignmentID entropy.AssignmentID
+	Own          Lab // uses an actor's token; nil in other jobs. See [Run.Lab]
+
+	received atomic.Pointer[uint64] // number of the last message that Receive yielded
 	mu       sync.Mutex
 	children map[string]int // how often equal work was asked for
 }
@@ -124,6 +129,7 @@ type Verdict struct {
 	Err       error
 	Permanent bool          // another attempt would not cure it
 	After     time.Duration // how long the next one waits; 0 leaves it to the retry policy
+	Snooze    bool          // the attempt is not spent; see [Snooze]
 }
 
 // Error returns the message of the error.
@@ -135,5 +141,6 @@ func (v *Verdict) Unwrap() error { return v.Err }
 // Permanent marks an error that another attempt would not cure: the job fails.
 func Permanent(err error) error { return &Verdict{Err: err, Permanent: true} }
 
-// RetryAfter marks an error after which the next attempt waits for d, at most a day.
+// RetryAfter marks an error after which the next attempt waits for d, at most a day. It spends an
+// attempt; [Snooze] does not.
 func RetryAfter(err error, d time.Duration) error { return &Verdict{Err: err, After: d} }

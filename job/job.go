@@ -12,6 +12,8 @@
 //
 //	err := fabric.Serve(ctx, fabric.WorkerConfig{…}, Render.Handle(render)) // whoever does it
 //
+// A job defined with [Actor] has children and a mailbox; see the example of [Receive].
+//
 // Everything here is made of package entropy, which has the rest: schedules, actions,
 // workers. Tests need no fabric: see entropytest.Serve.
 package job
@@ -20,6 +22,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/connect"
@@ -100,12 +103,31 @@ func start(ctx context.Context, lab Lab, specs []Spec, options []Option) ([]*Han
 			r.IdempotencyKey = r.unique.key(&r.Spec)
 		}
 		if r.IdempotencyKey == "" && r.ID == "" {
-			r.IdempotencyKey = Current(ctx).childKey(&r.Spec)
+			r.IdempotencyKey = attemptOf(ctx, lab).childKey(&r.Spec)
 		}
 		subs[i] = r.Submission
 	}
+	if r := Current(ctx); r != nil {
+		ctx = entropy.WithSpawner(ctx, entropy.Spawner{JobID: r.JobID, AssignmentID: r.AssignmentID})
+	}
 	return entropy.SpawnAll(ctx, lab, subs)
 }
+
+// attemptOf returns the attempt that asks for jobs: that of the handler, or that of this whole
+// program if it is an actor's command. Otherwise it returns nil.
+func attemptOf(ctx context.Context, lab Lab) *Run {
+	if r := Current(ctx); r != nil {
+		return r
+	}
+	if c, ok := lab.(*entropy.Client); ok && c.Actor() != "" {
+		r, _ := programs.LoadOrStore(c.Actor(), &Run{JobID: c.Actor()})
+		return r.(*Run)
+	}
+	return nil
+}
+
+// programs holds the *Run of a program that is an actor's command, by job ID.
+var programs sync.Map
 
 // Failed is the error of a job that did not succeed.
 type Failed struct {
@@ -132,8 +154,18 @@ func Wait(ctx context.Context, h *Handle) (*Job, error) {
 }
 
 // Output runs a job to its end and returns what it has written to its standard output.
-// After a failure it returns that too, and a [Failed].
+// After a failure it returns that too, and a [Failed]. Long output has its middle cut out;
+// to get an error instead, use [WholeOutput].
 func Output(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte, error) {
+	return output(ctx, lab, spec, options, (*Handle).Log)
+}
+
+// WholeOutput is [Output] that fails with [entropy.CodeConflict] if any output was cut or lost.
+func WholeOutput(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte, error) {
+	return output(ctx, lab, spec, options, (*Handle).WholeLog)
+}
+
+func output(ctx context.Context, lab Lab, spec Spec, options []Option, open func(*Handle, context.Context, entropy.LogQuery) io.ReadCloser) ([]byte, error) {
 	h, err := Start(ctx, lab, spec, options...)
 	if err != nil {
 		return nil, err
@@ -142,7 +174,7 @@ func Output(ctx context.Context, lab Lab, spec Spec, options ...Option) ([]byte,
 	if j == nil {
 		return nil, err
 	}
-	log := h.Logs(ctx)
+	log := open(h, ctx, entropy.LogQuery{})
 	defer log.Close()
 	out, readErr := io.ReadAll(log)
 	if err == nil {

@@ -33,6 +33,7 @@ type Run struct {
 	Payload      json.RawMessage // of the job; do not change it
 	Env          map[string]string
 	GPUs         []entropy.GPUShare // that the attempt owns, by index
+	Actor        bool               // Env has entropy.EnvToken and entropy.EnvServer
 
 	h        *handlers
 	progress *atomic.Pointer[entropy.Progress]

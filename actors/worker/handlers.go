@@ -208,7 +208,7 @@ func (r *handlerRun) main(ctx context.Context) {
 	a := &r.item.Assignment
 	began := time.Now()
 	x := spool.Exit{Completion: entropy.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, StartedAt: began.UTC()}}
-	run := &Run{JobID: a.JobID, AssignmentID: a.AssignmentID, Attempt: a.Attempt, GPUs: a.GPUs, Payload: a.Spec.Payload, Env: a.Spec.Env,
+	run := &Run{JobID: a.JobID, AssignmentID: a.AssignmentID, Attempt: a.Attempt, GPUs: a.GPUs, Payload: a.Spec.Payload, Env: a.Spec.Env, Actor: a.Spec.Actor,
 		h: r.h, progress: &r.progress, dir: r.h.root.Dir(a.AssignmentID), inputs: len(a.Spec.Inputs), maxLog: r.item.MaxLog, logger: r.h.conf.Logger, checkpoint: a.Spec.Checkpoint}
 	switch {
 	case r.item.Broken != "":

@@ -198,6 +198,7 @@ type LogChunk struct {
 	Members int    `json:"members,omitempty"` // how many the attempt has, of a job on several hosts
 	EOF     bool   `json:"eof"`               // the attempt has ended and all it wrote has been read
 	Pruned  bool   `json:"pruned,omitempty"`  // retention has removed whatever the attempt wrote
+	Cut     bool   `json:"cut,omitempty"`     // output is left out in this piece, or, with EOF, the worker lost some
 }
 
 // WorkerInfo is a worker as the fabric sees it now.

@@ -11,12 +11,23 @@ import (
 // Certified has a client prove itself by a certificate too, to a control plane that wants
 // one. The key of this account lies beside its login; each token has its certificate.
 func (f *Finder) Certified(conf entropy.ClientConfig) entropy.ClientConfig {
-	login := f.LoginFile()
-	c, err := identity.Parse(conf.Token)
-	if login == "" || err != nil {
+	beside := f.LoginFile()
+	if progress := f.Getenv("ENTROPY_PROGRESS"); progress != "" && IsJobToken(conf.Token) {
+		beside = progress // an attempt's files go with it
+	}
+	if beside == "" {
 		return conf
 	}
-	dir, plain := filepath.Dir(login), conf
+	return CertifiedIn(filepath.Dir(beside), conf)
+}
+
+// CertifiedIn is [Finder.Certified] with the directory for the key and the certificate.
+func CertifiedIn(dir string, conf entropy.ClientConfig) entropy.ClientConfig {
+	c, err := identity.Parse(conf.Token)
+	if err != nil {
+		return conf
+	}
+	plain := conf
 	conf.Certificate = (&identity.ClientCertificate{KeyFile: filepath.Join(dir, identity.ClientKeyFile), CertFile: filepath.Join(dir, "client-"+c.ID+".pem"),
 		Fetch: func(ctx context.Context, csr string) (string, error) {
 			cert, err := Certify(ctx, plain, entropy.CertificateRequest{CSR: csr})

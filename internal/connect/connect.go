@@ -259,3 +259,9 @@ func OnLoopback(server string) bool {
 	ip := net.ParseIP(u.Hostname())
 	return u.Hostname() == "localhost" || ip != nil && ip.IsLoopback()
 }
+
+// IsJobToken reports whether text is the token of an actor's attempt.
+func IsJobToken(text string) bool {
+	c, err := identity.Parse(strings.TrimSpace(text))
+	return err == nil && c.Role == entropy.RoleJob
+}

@@ -9,15 +9,18 @@
 """
 
 from .action import Action
+from .actor import Actor, Message, current, snooze
 from .array import JobArray, as_completed
 from .client import Client
 from .errors import (ActionFailed, Conflict, EntropyError, InvalidRequest, JobCanceled, JobFailed, NotAllowed, NotFound,
-                     OutcomeUnknown, Unavailable)
+                     OutcomeUnknown, OutputCut, OutputCutWarning, Unavailable, VersionMismatch)
 from .executor import Executor, Failure, Stopped, Task
 from .files import File
 from .job import Explanation, Job, Progress
+from .pool import JobPool
 
 __version__ = "0.1.0"
 
 __all__ = ["Action", "ActionFailed", "Client", "Conflict", "EntropyError", "Executor", "Explanation", "Failure", "File", "InvalidRequest", "Job",
-           "JobArray", "JobCanceled", "JobFailed", "NotAllowed", "NotFound", "OutcomeUnknown", "Progress", "Stopped", "Task", "Unavailable", "as_completed"]
+           "JobArray", "JobCanceled", "JobFailed", "NotAllowed", "NotFound", "OutcomeUnknown", "Progress", "Stopped", "Task", "Unavailable", "as_completed",
+           "Actor", "JobPool", "Message", "OutputCut", "OutputCutWarning", "VersionMismatch", "current", "snooze"]

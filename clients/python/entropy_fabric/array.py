@@ -89,6 +89,9 @@ def as_completed(jobs: Iterable[Job], timeout: Optional[Duration] = None) -> Ite
         return
     client, total = next(iter(waiting.values()))._client, len(waiting)
     end = time.monotonic() + (float("inf") if timeout is None else seconds(timeout))
+    if client.transport.actor:  # its token cannot read all events
+        yield from _as_completed_in_actor(client, waiting, end)
+        return
     position, suspects = "", list(waiting)
     while True:
         if not position:  # from here on, events tell of each end
@@ -119,3 +122,24 @@ def _ended(client: "Client", waiting: Dict[str, Job], suspects: List[str]) -> It
         answer = client.call("POST", "/v1/wait", {"ids": suspects[i:i + BATCH]}, patience=float("inf"))
         for info in answer["jobs"]:
             yield waiting.pop(info["id"]).hear(info)
+
+
+def _as_completed_in_actor(client: "Client", waiting: Dict[str, Job], end: float) -> Iterator[Job]:
+    total = len(waiting)
+    while waiting:
+        left = end - time.monotonic()
+        for info in wait_any(client, list(waiting), max(0.0, min(left, WAIT))):
+            yield waiting.pop(info["id"]).hear(info)
+        if waiting and left <= 0:
+            raise TimeoutError("%d of %d jobs have not finished" % (len(waiting), total))
+
+
+def wait_any(client: "Client", ids: List[str], wait: float) -> List[Dict[str, Any]]:
+    """Returns the records of the jobs that have ended, after waiting for the first. Of more jobs
+    than one request takes, it waits briefly for the oldest, and only checks the others."""
+    ended: List[Dict[str, Any]] = []
+    for i in reversed(range(0, len(ids), BATCH)):
+        limit = 0.0 if i or ended else wait if len(ids) <= BATCH else min(wait, 1.0)
+        body = {"ids": ids[i:i + BATCH], "any": True, "timeout": "%.3fs" % limit}
+        ended += client.call("POST", "/v1/wait", body, wait=limit, patience=float("inf"))["jobs"]
+    return ended

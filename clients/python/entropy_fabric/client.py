@@ -7,13 +7,14 @@ import json
 import os
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Mapping, Optional, Sequence, Union
 
-from . import settings
+from . import attempt, settings
 from .action import Action, envelope
 from .array import JobArray
 from .errors import error_of
 from .ids import new_id
 from .inputs import upload
-from .job import Job
+from .job import ITEMS_JSON, ITEMS_LABEL, Job
+from .pool import JobPool
 from .spec import JobKeywords, Word, submission
 from .transport import Transport, route
 from .values import Duration, Moment, plain, seconds, word
@@ -34,6 +35,11 @@ class Client:
     def __init__(self, server: Optional[str] = None, *, token: Optional[str] = None, token_file: "str | os.PathLike[str] | None" = None,
                  ca_file: "str | os.PathLike[str] | None" = None, patience: Duration = 60) -> None:
         self.transport = Transport(settings.find(server, token, token_file, ca_file), seconds(patience))
+        self._found_by = tuple(file and os.path.abspath(file) for file in (token_file, ca_file))
+
+    def __reduce__(self) -> Any:
+        """Pickles the server's address and the names of files, but no token."""
+        return _unpickled, (self.transport.servers, *self._found_by)
 
     @property
     def server(self) -> str:
@@ -45,25 +51,38 @@ class Client:
         keywords are those of a job file (docs/jobs/job-files.md); ``inputs`` lists files to upload,
         and ``artifacts`` lists files to keep."""
         keywords: Dict[str, Any] = dict(job)
-        id = keywords.pop("id", None) or new_id()
+        id = keywords.pop("id", None)
         return Job(self, {"id": self._submit(id, *submission(command, keywords))})
 
     def map(self, command: Iterable[Word], items: Iterable[Any], *, replace: str = "{}", **job: "Unpack[JobKeywords]") -> JobArray:
         """Submits one job for each item, in a single call. The item replaces ``{}`` in the command
         and in ``artifacts``: strings, numbers and paths as they are, and anything else as JSON."""
         keywords: Dict[str, Any] = dict(job)
-        id = keywords.pop("id", None) or new_id()
+        id = keywords.pop("id", None)
         of = list(items)
         body, files = submission(command, keywords, replace)
         if not of:
-            return JobArray(self, id, [])
+            return JobArray(self, id or new_id(), [])
         body["array"] = {"lines": [_line(item) for item in of], "replace": replace}
-        self._submit(id, body, files)
+        if not any(isinstance(item, (str, os.PathLike)) for item in of):
+            body["spec"].setdefault("labels", {})[ITEMS_LABEL] = ITEMS_JSON
+        id = self._submit(id, body, files)
         return JobArray(self, id, [Job(self, {"id": "%s.%d" % (id, i)}, item) for i, item in enumerate(of)])
 
-    def _submit(self, id: str, body: Dict[str, Any], files: List[Any]) -> str:
+    def pool(self, *, python: str = "python3", **job: "Unpack[JobKeywords]") -> JobPool:
+        """Returns a ``concurrent.futures.Executor`` that runs each call as a job. The keywords are
+        those of ``submit``, and apply to every call. ``python`` is the workers' interpreter."""
+        return JobPool(self, python, job)
+
+    def _name(self, id: Optional[str], body: Dict[str, Any]) -> Dict[str, str]:
+        """Returns what identifies a submission. In an actor, every attempt gets the same jobs."""
+        if id or not self.transport.actor:
+            return {"id": id or new_id()}
+        return {"idempotency_key": attempt.child_key(body)}
+
+    def _submit(self, id: Optional[str], body: Dict[str, Any], files: List[Any]) -> str:
         upload(self.transport, files)
-        result = self.call("POST", "/v1/jobs", {"jobs": [{"id": id, **body}]})["results"][0]
+        result = self.call("POST", "/v1/jobs", {"jobs": [{**self._name(id, body), **body}]})["results"][0]
         if result.get("error"):
             raise error_of(**{"hint": "", **result["error"]})
         return result["id"]
@@ -81,9 +100,10 @@ class Client:
 
     def jobs(self, *, state: Union[str, Sequence[str], None] = None, name: Optional[str] = None, search: Optional[str] = None,
              queue: Optional[str] = None, tenant: Optional[str] = None, array: Optional[str] = None, labels: Optional[Mapping[str, Word]] = None,
-             number: Optional[int] = None, user: Optional[str] = None) -> Iterator[Job]:
+             number: Optional[int] = None, user: Optional[str] = None, parent: Optional[str] = None, ancestor: Optional[str] = None) -> Iterator[Job]:
         """Yields the jobs that match the filters, newest first."""
         query: Dict[str, Any] = {"state": state, "name": name, "search": search, "queue": queue, "tenant": tenant, "array": array, "number": number, "user": user,
+                                 "parent": parent, "ancestor": ancestor,
                                  "label": ["%s=%s" % (word(k), word(v)) for k, v in (labels or {}).items()], "limit": 1000}
         while True:
             page = self.call("GET", "/v1/jobs", query=query)
@@ -127,6 +147,12 @@ class Client:
 
     def __repr__(self) -> str:
         return "<Client of %s>" % self.server
+
+
+def _unpickled(server: str, token_file: Optional[str], ca_file: Optional[str]) -> Client:
+    """Returns a client for a pickled job. Files that this host lacks give way to its own settings."""
+    token_file, ca_file = (file if file and os.path.exists(file) else None for file in (token_file, ca_file))
+    return Client(server, token_file=token_file, ca_file=ca_file)
 
 
 def _line(item: Any) -> str:

@@ -60,6 +60,18 @@ class JobCanceled(JobFailed):
     """The job was canceled."""
 
 
+class OutputCut(EntropyError):
+    """Part of a job's output is missing: it exceeded the limit, or was lost or pruned."""
+
+
+class OutputCutWarning(UserWarning):
+    """``Job.result`` returned output of which a part is missing."""
+
+
+class VersionMismatch(EntropyError):
+    """A worker's Python cannot load the calls of a pool, because it is another version."""
+
+
 class ActionFailed(EntropyError):
     """The action did not succeed. ``action`` has the details."""
 

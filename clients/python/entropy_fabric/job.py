@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import time
+import warnings
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Literal, Mapping, NamedTuple, Optional, Union, overload
 
-from . import files, logs
-from .errors import EntropyError, JobCanceled, JobFailed, NotFound, Unavailable
+from . import files, logs, mail
+from .errors import EntropyError, JobCanceled, JobFailed, NotFound, OutputCut, OutputCutWarning, Unavailable
 from .files import File
 from .transport import FIRST_CONTACT, PAUSES, route
 from .values import Duration, read_time, seconds
@@ -60,6 +62,28 @@ def explanation(x: Mapping[str, Any]) -> Explanation:
     return Explanation(x.get("state", ""), x.get("summary", ""), causes, list(x.get("notes") or ()), bool(x.get("never")))
 
 
+# The label of an array that has no strings or paths among its items, so that each line is JSON.
+ITEMS_LABEL, ITEMS_JSON = "entropy.items", "json"
+
+
+def _item_of(info: Mapping[str, Any]) -> Any:
+    """Returns the item of an array's member, as far as its record tells; otherwise None."""
+    spec = info.get("spec") or {}
+    if not spec.get("array"):
+        return None
+    line = (spec.get("env") or {}).get("ENTROPY_LINE")
+    if line is None:
+        return spec["array"].get("index", 0)
+    if line == "(hidden)":  # another user submitted it
+        return None
+    if (spec.get("labels") or {}).get(ITEMS_LABEL) != ITEMS_JSON:
+        return line
+    try:
+        return json.loads({"True": "true", "False": "false", "inf": "Infinity", "-inf": "-Infinity", "nan": "NaN"}.get(line, line))
+    except ValueError:
+        return line
+
+
 class Job:
     """A submitted job. Its properties are at most one second old.
 
@@ -69,7 +93,7 @@ class Job:
     def __init__(self, client: "Client", info: Mapping[str, Any], item: Any = None) -> None:
         """Used by the client; call ``Client.submit``, ``Client.map`` or ``Client.job`` instead."""
         self.id: str = info["id"]
-        self.item = item  # of ``Client.map``: what this job is about
+        self.item = _item_of(info) if item is None else item  # of ``Client.map``: what this job is about
         self._client, self._info = client, dict(info)
         self._heard = time.monotonic() if "state" in info else float("-inf")
         self._whole = False  # a listing leaves the attempts out
@@ -173,6 +197,16 @@ class Job:
         """When it ended, or None."""
         return read_time(self._says("finished_at"))
 
+    @property
+    def parent(self) -> Optional["Job"]:
+        """The job that submitted this one, or None."""
+        parent = self._says("parent")
+        return Job(self._client, {"id": parent}) if parent else None
+
+    def children(self) -> List["Job"]:
+        """Returns the jobs that this one has submitted, the oldest first."""
+        return list(self._client.jobs(parent=self.id))[::-1]
+
     def explain(self) -> Explanation:
         """Explains why the job is in its current state, and how to change that."""
         return explanation(self._client.call("GET", route("/v1/jobs/{}/explain", self.id)))
@@ -204,11 +238,27 @@ class Job:
 
     def result(self, timeout: Optional[Duration] = None) -> Any:
         """Waits until the job finishes, and returns its standard output, or the return value of
-        a Go handler. Raises JobFailed if it did not succeed."""
+        a Go handler. Raises JobFailed if it did not succeed. Warns if part of the output is missing."""
         self.wait(timeout)
         if self._info["state"] != "succeeded":
             raise self._failure()
-        return self.info.get("result") if self.info.get("handler") else self.logs()
+        if self.info.get("handler"):
+            return self.info.get("result")
+        data, cut = logs.read_checked(self._client.transport, self.id, "stdout", 0)
+        if cut:
+            warnings.warn("part of the output of job %s is missing; write large results to an artifact" % self.id, OutputCutWarning, stacklevel=2)
+        return data.decode("utf-8", "replace")
+
+    def output(self, timeout: Optional[Duration] = None) -> bytes:
+        """Waits until the job finishes, and returns its standard output, byte for byte. Raises
+        JobFailed if it did not succeed, and OutputCut if part of the output is missing."""
+        self.wait(timeout)
+        if self._info["state"] != "succeeded":
+            raise self._failure()
+        data, cut = logs.read_checked(self._client.transport, self.id, "stdout", 0)
+        if cut:
+            raise OutputCut("part of the output of job %s is missing" % self.id, "write large results to an artifact", "conflict")
+        return data
 
     def exception(self, timeout: Optional[Duration] = None) -> Optional[JobFailed]:
         """Waits until the job finishes, and returns the exception that ``result`` would raise, or None."""
@@ -280,12 +330,32 @@ class Job:
         """Releases a held job."""
         return self._change("release", reason)
 
+    def send(self, body: Any, *, key: Optional[str] = None) -> int:
+        """Stores a message, as JSON, in the mailbox of an actor, and returns its number. With a
+        ``key``, the actor gets the message once, however often it is sent."""
+        return mail.send(self._client, self.id, body, key)
+
+    def ask(self, body: Any, timeout: Duration, *, key: Optional[str] = None) -> Any:
+        """Sends a message, and returns the actor's reply. Raises TimeoutError, or Conflict if the
+        actor ends without a reply. The message stays in the mailbox either way."""
+        limit = seconds(timeout)
+        return mail.await_reply(self._client, self.id, self.send(body, key=key), limit)
+
+    def signal(self, signal: Union[str, int]) -> None:
+        """Sends a signal, such as "USR1" or ``signal.SIGHUP``, to the first process of a running
+        command. It is sent at most once, so the request is not retried."""
+        mail.signal(self._client, self.id, signal)
+
     def _change(self, verb: str, reason: str) -> "Job":
         return self.hear(self._client.change(self.id, verb, reason))
 
     def retry(self, reason: str = "") -> "Job":
         """Submits a copy of this finished job, and returns the new job."""
         return Job(self._client, self._client.change(self.id, "retry", reason), self.item)
+
+    def __reduce__(self) -> Any:
+        """Pickles the job's ID, its item and the server's address, but no token."""
+        return Job, (self._client, {"id": self.id}, self.item)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Job) and other.id == self.id

@@ -20,13 +20,19 @@ _line = re.compile(r"[^\r\n]*(?:\r\n|\n|\r(?=[^\n]))")
 
 def read(transport: Transport, job: str, stream: str, attempt: int, tail: int) -> str:
     """Returns what the job has written so far."""
+    return read_checked(transport, job, stream, attempt, tail)[0].decode("utf-8", "replace")
+
+
+def read_checked(transport: Transport, job: str, stream: str, attempt: int, tail: int = 0) -> Tuple[bytes, bool]:
+    """Returns what the job has written so far, and whether a part of it is missing."""
     query: Dict[str, Any] = {"stream": stream, "attempt": attempt or None, "offset": -tail if tail else None}
-    data = b""
+    data, cut = bytearray(), False
     while True:
         piece, chunk = _chunk(transport, job, query, 0)
         data += piece
+        cut = cut or bool(chunk.get("cut") or chunk.get("pruned")) or not tail and chunk.get("next", 0) != len(data)
         if chunk.get("eof") or not piece:
-            return data.decode("utf-8", "replace")
+            return bytes(data), cut
 
 
 def follow(job: "Job", transport: Transport, stream: str, attempt: int) -> Iterator[str]:

@@ -48,6 +48,7 @@ class JobKeywords(TypedDict, total=False):
     tenant: str
     priority: int
     preemptible: bool
+    actor: bool  # it gets a token, children and a mailbox
     concurrency_key: str
     labels: Mapping[str, Word]
     retry: Mapping[str, Any]
@@ -64,7 +65,7 @@ class JobKeywords(TypedDict, total=False):
     payload: Any
 
 
-_plain = "name artifacts_on queue tenant priority preemptible concurrency_key gpu image handler payload".split()
+_plain = "name artifacts_on queue tenant priority preemptible actor concurrency_key gpu image handler payload".split()
 _durations = "run_timeout queue_timeout ack_timeout grace".split()
 _moments = "not_before not_after".split()
 _shorthands = {"cpus": "cpu", "gpus": "gpu", "mem": "mem"}

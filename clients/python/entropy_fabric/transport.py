@@ -15,6 +15,7 @@ import time
 from typing import IO, Any, Callable, Dict, List, Mapping, Optional, Union
 from urllib.parse import quote, urlencode, urlsplit
 
+from . import attempt
 from .errors import EntropyError, InvalidRequest, OutcomeUnknown, Unavailable, error_of
 from .settings import Settings
 from .values import plain
@@ -56,8 +57,11 @@ class Transport:
     """Makes calls. It is safe for use by several threads, and after a fork."""
 
     def __init__(self, settings: Settings, patience: float) -> None:
-        self._servers = settings.server.split(",")
+        self.servers, self._servers = settings.server, settings.server.split(",")
         self.server, self._settings, self._patience = self._servers[0], settings, patience
+        self.actor = settings.ticket.secret.startswith("ent_job_")  # whether the token is a job's
+        if self.actor:  # its calls wait until the attempt is reattached or superseded
+            self._patience = float("inf")
         self._located = False  # whether a server was chosen, and no call has failed since
         self._lock = threading.Lock()
         self._idle: List[_Connection] = []
@@ -94,7 +98,7 @@ class Transport:
                 if isinstance(e, OutcomeUnknown):
                     unknown = e
                 limit = self._patience if patience is None else patience
-                if not self._met:
+                if not self._met and not self.actor:
                     limit = min(limit, FIRST_CONTACT)
                 now = time.monotonic()
                 if not since:
@@ -154,6 +158,8 @@ class Transport:
         if query:
             target += "?" + urlencode([(k, v) for k, v in query.items() if v not in (None, "")], doseq=True)
         head: Dict[str, str] = {"Authorization": "Bearer " + self._settings.ticket.secret, "User-Agent": "entropy-python", **(headers or {})}
+        if method == "POST" and target == "/v1/jobs" and attempt.name():
+            head["Entropy-Parent"] = attempt.name()
         if self._epoch:
             head["Entropy-Epoch"] = str(self._epoch)
         while True:

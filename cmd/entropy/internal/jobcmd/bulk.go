@@ -14,6 +14,7 @@ type selectFlags struct {
 	states, labels []string
 	filter         entropy.JobFilter
 	array          string
+	tree           string
 	yes            bool
 }
 
@@ -24,6 +25,7 @@ func (f *selectFlags) register(c *cobra.Command) {
 	s.StringVar(&f.filter.Tenant, "tenant", "", "select jobs of this `TENANT`")
 	s.StringVar(&f.filter.Name, "name", "", "select jobs with this `NAME`")
 	s.StringVar(&f.array, "array", "", "select the members of the array `JOB`")
+	s.StringVar(&f.tree, "tree", "", "select the descendants of the actor `JOB`")
 	s.StringArrayVar(&f.labels, "label", nil, "select jobs with the label `KEY=VALUE` (repeatable)")
 	s.BoolVar(&f.yes, "yes", false, "apply the change to the selected jobs; without it they are only counted")
 }
@@ -36,7 +38,7 @@ func (f *selectFlags) given() (given bool, err error) {
 	if f.filter.Labels, err = cli.KeyValues("label", f.labels); err != nil {
 		return false, err
 	}
-	given = len(f.states) > 0 || len(f.labels) > 0 || f.filter.Queue != "" || f.filter.Tenant != "" || f.filter.Name != "" || f.array != ""
+	given = len(f.states) > 0 || len(f.labels) > 0 || f.filter.Queue != "" || f.filter.Tenant != "" || f.filter.Name != "" || f.array != "" || f.tree != ""
 	return given, nil
 }
 
@@ -61,6 +63,11 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 		case selected:
 			if f.array != "" {
 				if _, f.filter.Array, err = connectJob(ctx, a, f.array); err != nil {
+					return err
+				}
+			}
+			if f.tree != "" {
+				if _, f.filter.Ancestor, err = connectJob(ctx, a, f.tree); err != nil {
 					return err
 				}
 			}

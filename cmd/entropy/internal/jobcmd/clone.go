@@ -48,6 +48,12 @@ func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return err
 	}
+	if f.id == "" && inActor(a) {
+		sub.ID = ""
+	}
+	if err := nameChild(a, &sub); err != nil {
+		return err
+	}
 	result, err := send(ctx, service, p, sub)
 	if err != nil {
 		return err
@@ -161,6 +167,7 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"gpu-mem":      func(to, from *entropy.JobSpec) { to.GPUMemory = from.GPUMemory },
 	"resource":     takeResources,
 	"checkpoint":   func(to, from *entropy.JobSpec) { to.Checkpoint = from.Checkpoint },
+	"actor":        func(to, from *entropy.JobSpec) { to.Actor = from.Actor },
 	"preemptible":  func(to, from *entropy.JobSpec) { to.Preemptible = from.Preemptible },
 	"key": func(to, from *entropy.JobSpec) {
 		to.ConcurrencyKey, to.Disconnect.Worker = from.ConcurrencyKey, from.Disconnect.Worker

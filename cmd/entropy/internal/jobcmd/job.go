@@ -40,7 +40,9 @@ func ShowJob(ctx context.Context, a *cli.App, ref string) error {
 	if err != nil {
 		return err
 	}
-	return a.One(j, func() error { return drawJob(a, j) })
+	return a.One(j, func() error {
+		return errOr(drawJob(a, j), func() error { return drawChildren(ctx, a, service, j) })
+	})
 }
 
 // drawJob writes a job for people: facts, the timeline of its attempts, artifacts.
@@ -106,6 +108,8 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Command", WorkOf(&j.Spec))
 	add("Queue", fmt.Sprintf("%s (tenant %s, priority %d)", j.QueueName(), j.TenantName(), j.Priority()))
 	add("Array", arrayOf(j))
+	add("Parent", string(j.Parent()))
+	add("Mailbox", mailboxOf(j))
 	add("Depends on", afterOf(j))
 	add("Nodes", hostsOf(j.Spec.Nodes))
 	add("Resources", j.Spec.Resources.String())

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,6 +19,7 @@ import (
 type jobsFlags struct {
 	states, labels []string
 	array, since   string
+	parent, tree   string
 	json, quiet    bool
 	filter         entropy.JobFilter
 }
@@ -31,6 +33,8 @@ func (f *jobsFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.filter.Name, "name", "", "list only jobs with this `NAME`")
 	s.StringVar(&f.filter.Search, "search", "", "list only jobs with all these `WORDS` in their ID, name, command, queue, tenant, labels (KEY=VALUE) or worker")
 	s.StringVar(&f.array, "array", "", "list only the members of the array `JOB`")
+	s.StringVar(&f.parent, "parent", "", "list only the jobs that `JOB` submitted")
+	s.StringVar(&f.tree, "tree", "", "list only the descendants of the actor `JOB`, each below its parent")
 	s.StringArrayVar(&f.labels, "label", nil, "list only jobs with the label `KEY=VALUE` (repeatable)")
 	s.IntVar(&f.filter.Limit, "limit", 100, "list at most `N` jobs, up to 1000")
 	s.StringVar(&f.filter.Cursor, "cursor", "", "continue from the `CURSOR` that the previous page printed")
@@ -108,6 +112,9 @@ func jobs(ctx context.Context, a *cli.App, f jobsFlags) error {
 	if err == nil && f.array != "" {
 		f.filter.Array, err = a.ResolveJob(ctx, service, f.array)
 	}
+	if err == nil {
+		err = resolveFamily(ctx, a, service, &f.filter, f.parent, f.tree)
+	}
 	if err != nil {
 		return err
 	}
@@ -119,7 +126,10 @@ func jobs(ctx context.Context, a *cli.App, f jobsFlags) error {
 		if f.quiet {
 			return idTable(jobs)
 		}
-		return jobTable(jobs, a.Now())
+		if f.tree != "" {
+			return treeTable(jobs, a.Now())
+		}
+		return jobTable(jobs, a.Now(), f.parent == "")
 	})
 	if err == nil && page.Next != "" {
 		a.Notef("there are more jobs; repeat the command with --cursor %s", cli.Printable(page.Next))
@@ -159,13 +169,31 @@ func idTable(jobs []*entropy.Job) *cli.Table {
 	return t
 }
 
-// jobTable lists jobs. The ID is the first column because scripts cut it out.
-func jobTable(jobs []*entropy.Job, now time.Time) *cli.Table {
-	t := new(cli.Table)
-	t.Row("ID", "NUMBER", "STATE", "NAME", "ATTEMPT", "WORKER", "AGE", "TOOK", "COMMAND")
+// jobColumns are the columns of jobRow. The ID is the first because scripts cut it out.
+var jobColumns = []string{"ID", "NUMBER", "STATE", "NAME", "ATTEMPT", "WORKER", "AGE", "TOOK", "COMMAND"}
+
+func jobRow(j *entropy.Job, now time.Time) []string {
+	return []string{string(j.ID), numberOf(j), stateOf(j), cli.Shorten(cli.Dash(cli.Printable(j.Spec.Name)), 24), attemptOf(j), cli.Dash(WorkerOf(j)),
+		cli.Age(&j.CreatedAt, now), Took(j, now), cli.Shorten(cli.Printable(WorkOf(&j.Spec)), 48)}
+}
+
+// jobTable lists jobs. With parents, it has a column for them if any job has one.
+func jobTable(jobs []*entropy.Job, now time.Time, parents bool) *cli.Table {
+	parents = parents && slices.ContainsFunc(jobs, func(j *entropy.Job) bool { return j.Parent() != "" })
+	refs := make(map[entropy.JobID]string, len(jobs))
 	for _, j := range jobs {
-		t.Row(string(j.ID), numberOf(j), stateOf(j), cli.Shorten(cli.Dash(cli.Printable(j.Spec.Name)), 24), attemptOf(j), cli.Dash(WorkerOf(j)),
-			cli.Age(&j.CreatedAt, now), Took(j, now), cli.Shorten(cli.Printable(WorkOf(&j.Spec)), 48))
+		refs[j.ID] = cli.JobRef(j)
+	}
+	t := new(cli.Table)
+	add := func(row []string, parent string) {
+		if parents {
+			row = slices.Insert(slices.Clone(row), len(row)-1, parent)
+		}
+		t.Row(row...)
+	}
+	add(jobColumns, "PARENT")
+	for _, j := range jobs {
+		add(jobRow(j, now), cli.Dash(cmp.Or(refs[j.Parent()], string(j.Parent()))))
 	}
 	return t
 }

@@ -13,6 +13,7 @@ import (
 
 type logsFlags struct {
 	follow, stderr, raw bool
+	whole               bool
 	attempt, member     int
 	tail                int64
 	lines               *int // nil: all
@@ -46,6 +47,7 @@ func logsCommand(a *cli.App) *cobra.Command {
 	s.Lookup("member").DefValue = "0" // the help names no default
 	lines := s.IntP("lines", "n", 0, "print only the last `LINES` lines")
 	s.Int64Var(&f.tail, "tail", 0, "print only the last `BYTES` bytes (for lines, use -n)")
+	s.BoolVar(&f.whole, "whole", false, "fail with exit code 5 if any of the output was cut, lost or pruned")
 	s.BoolVar(&f.raw, "raw", false, "do not escape control sequences on a terminal")
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if s.Changed("lines") {
@@ -71,6 +73,9 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 	if err != nil {
 		return err
 	}
+	if f.whole {
+		service = uncutLogs{service}
+	}
 	p := newLogPrinter(a, service, f)
 	err = p.job(ctx, id)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound { // an array has no log of its own
@@ -79,6 +84,18 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 		}
 	}
 	return err
+}
+
+// uncutLogs is a service whose logs end with an error where output is missing.
+type uncutLogs struct{ entropy.Service }
+
+// Log implements entropy.Service.
+func (s uncutLogs) Log(ctx context.Context, q entropy.LogQuery) (entropy.LogChunk, error) {
+	chunk, err := s.Service.Log(ctx, q)
+	if err == nil {
+		err = chunk.CheckWhole(q)
+	}
+	return chunk, err
 }
 
 type logReader struct {

@@ -260,6 +260,9 @@ func prepare(ctx context.Context, a *cli.App, f *submitFlags, args []string) (su
 	if sub, err = f.submission(args, a.Now()); err != nil {
 		return sub, nil, err
 	}
+	if f.id == "" && inActor(a) {
+		sub.ID = "" // see nameChild
+	}
 	if err = f.graph.apply(ctx, a, &sub); err != nil {
 		return sub, nil, err
 	}
@@ -282,6 +285,9 @@ func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inpu
 	}
 	p := a.NewPatience(cli.SendPatience)
 	if err := files.upload(ctx, a, service, p); err != nil {
+		return nil, entropy.SubmitResult{}, err
+	}
+	if err := nameChild(a, &sub); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
 	result, err := send(ctx, service, p, sub)

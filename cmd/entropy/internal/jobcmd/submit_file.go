@@ -79,7 +79,11 @@ func readJobFile(a *cli.App, name string) (jobs []jobfile.Job, dir string, err e
 // fileSubmissions completes the submissions of a job file with what lies on this
 // machine: inputs and lines.
 func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []jobfile.Job) ([]entropy.Submission, inputFiles, error) {
-	subs := jobfile.Submissions(jobs, entropy.NewID)
+	newID, err := childIDs(ctx, a, jobs)
+	if err != nil {
+		return nil, nil, err
+	}
+	subs := jobfile.Submissions(jobs, newID)
 	if err := resolveAfter(ctx, a, outsideDependencies(subs)); err != nil {
 		return nil, nil, err
 	}
@@ -119,7 +123,7 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 		}
 		all = append(all, files...)
 	}
-	_, err := entropy.NewGroup(subs, "", a.Now()) // says here what the control plane would say
+	_, err = entropy.NewGroup(subs, "", a.Now()) // says here what the control plane would say
 	return subs, all, err
 }
 

@@ -24,6 +24,7 @@ type graphFlags struct {
 	gpu, gpuMemory     string
 	resource           []string
 	preemptible, hold  bool
+	actor              bool
 	key                string
 	nodes              nodesFlags
 }
@@ -36,6 +37,7 @@ func (f *graphFlags) register(s *pflag.FlagSet) {
 	s.IntVar(&f.maxRunning, "max-running", 0, "run at most `N` members of the array at a time, like %N in --array (default: no limit)")
 	f.registerNeeds(s)
 	s.BoolVar(&f.preemptible, "preemptible", false, "allow the job to be stopped and requeued to make room for an urgent job")
+	s.BoolVar(&f.actor, "actor", false, "give the job a token, children and a mailbox; see docs/jobs/actors.md")
 	s.BoolVar(&f.hold, "hold", false, "hold the job until entropy release")
 	f.nodes.register(s)
 	s.StringVar(&f.key, "key", "", "run at most one job with this concurrency `KEY` at a time; implies --disconnect stop")
@@ -55,6 +57,7 @@ func (f *graphFlags) registerNeeds(s *pflag.FlagSet) {
 func (f *graphFlags) apply(ctx context.Context, a *cli.App, sub *entropy.Submission) (err error) {
 	spec := &sub.Spec
 	sub.Hold, spec.Preemptible, spec.ConcurrencyKey = f.hold, f.preemptible, f.key
+	spec.Actor = f.actor
 	if f.key != "" && spec.Disconnect.Worker == "" {
 		spec.Disconnect.Worker = entropy.DisconnectStop // else two of them might run while one is cut off
 	}

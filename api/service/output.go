@@ -1,0 +1,15 @@
+package service
+
+import "github.com/entropy-fabric/entropy/api/core"
+
+// CheckWhole returns CodeConflict if the answer to q shows that output is missing: it was longer
+// than the limit, the worker could not write it, or retention has removed it.
+func (c *LogChunk) CheckWhole(q LogQuery) error {
+	switch {
+	case c.Pruned:
+		return core.Errorf(core.CodeConflict, "the output of job %s was pruned", q.JobID)
+	case c.Cut, q.Offset >= 0 && c.Attempt > 0 && c.Next != q.Offset+int64(len(c.Data)): // an older control plane does not set Cut
+		return core.Errorf(core.CodeConflict, "the %s of job %s is not complete: part of it was cut or lost; write large results to an artifact", q.Stream, q.JobID)
+	}
+	return nil
+}

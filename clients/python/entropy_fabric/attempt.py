@@ -1,0 +1,31 @@
+"""The attempt of a job that this program runs in, if any."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import tempfile
+from typing import Any
+
+from .values import plain
+
+
+def name() -> str:
+    """Returns JOB/ASSIGNMENT, or "" outside of a job."""
+    job, assignment = os.environ.get("ENTROPY_JOB_ID"), os.environ.get("ENTROPY_ASSIGNMENT_ID")
+    return f"{job}/{assignment}" if job and assignment else ""
+
+
+def child_key(submission: Any) -> str:
+    """Names a submission by its content, and by how often this attempt has made it. The next
+    attempt gets the same keys. The count is in a file, which the attempt's processes share."""
+    digest = hashlib.sha256(json.dumps(submission, sort_keys=True, default=plain).encode()).hexdigest()[:24]
+    directory = os.path.dirname(os.environ.get("ENTROPY_PROGRESS", "")) or tempfile.gettempdir()
+    path = os.path.join(directory, f"entropy-{os.environ.get('ENTROPY_ASSIGNMENT_ID', '')}-python-{digest}")
+    counter = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+    try:
+        os.write(counter, b".")  # an append is atomic, and leaves the offset after its own byte
+        return f"python-{digest}/{os.lseek(counter, 0, os.SEEK_CUR)}"
+    finally:
+        os.close(counter)

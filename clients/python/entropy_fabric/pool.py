@@ -1,0 +1,254 @@
+"""Python functions as jobs."""
+
+from __future__ import annotations
+
+import importlib
+import io
+import itertools
+import os
+import pickle
+import shutil
+import tempfile
+import threading
+import time
+import types
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import Executor, Future, InvalidStateError, ThreadPoolExecutor
+from concurrent.futures import wait as wait_for
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from . import runner
+from .array import wait_any
+from .errors import Conflict, InvalidRequest, JobFailed, VersionMismatch
+from .job import Job
+from .logs import WAIT
+from .spec import _several, submission
+
+if TYPE_CHECKING:
+    from .client import Client
+
+T = TypeVar("T")
+Call = tuple[tuple[Any, ...], dict[str, Any]]
+
+RUNNER = "entropy-runner.py"
+LINGER = 0.005, 2.0  # seconds for which new calls are gathered: for each open call, and at most
+DOWNLOADS = 4  # results that are fetched at a time
+_OWN_KEYWORDS = "id", "handler", "payload", "nodes"
+
+
+class RemoteTraceback(Exception):  # noqa: N818 - as in concurrent.futures
+    """The ``__cause__`` of an exception that a call raised in its job."""
+
+
+class JobFuture(Future[T]):
+    """The future of a call. Canceling it cancels its job, even one that is running."""
+
+    job: Job
+
+    def __init__(self, chunk: bool) -> None:
+        """Used by the pool. The result of a chunk is its values, and the error after them."""
+        super().__init__()
+        self.chunk = chunk
+        self._canceling = threading.Lock()
+        self._told = False
+
+    def cancel(self) -> bool:
+        """Cancels the call's job, and reports whether the future is canceled."""
+        if not self.done():
+            with suppress(Conflict):  # it has just ended
+                self.job.cancel("its future was canceled")
+        if not super().cancel():
+            return False
+        with self._canceling:
+            if not self._told:
+                self._told = True
+                self.set_running_or_notify_cancel()  # wakes wait and as_completed
+        return True
+
+
+class JobPool(Executor):
+    """Runs each call as a job; see ``Client.pool``. It is thread-safe.
+
+    A call travels as an input, and its result or exception as an artifact. An exception is a
+    result, so the job succeeds; only a job that crashes or is lost is retried.
+    """
+
+    def __init__(self, client: Client, python: str, keywords: Mapping[str, Any]) -> None:
+        """Used by the client; call ``Client.pool`` instead."""
+        for key in _OWN_KEYWORDS:
+            if keywords.get(key) is not None:
+                raise TypeError(f"a pool does not take the keyword {key!r}")
+        self._client, self._python, self._keywords = client, python, dict(keywords)
+        self._keywords["inputs"] = [os.path.abspath(path) for path in _several(keywords.get("inputs") or ())]
+        retry = self._keywords["retry"] = dict(keywords.get("retry") or {})
+        retry["non_retryable"] = [*retry.get("non_retryable", ()), runner.MISMATCH]
+        submission([python], self._keywords)  # a bad keyword fails here
+        self._lock = threading.Lock()
+        self._open: dict[JobFuture[Any], None] = {}  # the futures that are not done, oldest first
+        self._unwatched: list[JobFuture[Any]] = []
+        self._closed = False
+        self._downloads = threading.Semaphore(DOWNLOADS)
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> JobFuture[T]:
+        """Submits a call, and returns when the control plane has stored its job."""
+        return self._start(fn, [(args, kwargs)], chunk=False)
+
+    def map(self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1,
+            buffersize: int | None = None) -> Iterator[T]:
+        """Like the built-in ``map``, with one job for each ``chunksize`` items. It submits all
+        jobs at once, or keeps at most ``buffersize`` of them ahead of the results."""
+        if chunksize < 1 or buffersize is not None and buffersize < 1:
+            raise ValueError("chunksize and buffersize must be at least 1")
+        end = None if timeout is None else time.monotonic() + timeout
+        calls: Iterator[Call] = ((args, {}) for args in zip(*iterables))
+        chunks = iter(lambda: list(itertools.islice(calls, chunksize)), [])
+        futures: deque[JobFuture[Any]] = deque()
+        try:
+            futures.extend(self._start(fn, chunk, chunk=True) for chunk in itertools.islice(chunks, buffersize))
+        except BaseException:
+            _cancel(futures)
+            raise
+
+        def results() -> Iterator[T]:
+            try:
+                while futures:
+                    values, error = futures[0].result(None if end is None else end - time.monotonic())
+                    futures.popleft()
+                    yield from values
+                    if error:
+                        raise error
+                    futures.extend(self._start(fn, chunk, chunk=True) for chunk in itertools.islice(chunks, 1))
+            finally:
+                _cancel(futures)
+
+        return results()
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Refuses further calls. With ``cancel_futures`` it cancels the jobs that have not ended."""
+        with self._lock:
+            self._closed, futures = True, list(self._open)
+        if cancel_futures:
+            _cancel(futures)
+        if wait:
+            wait_for(futures)
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self.shutdown(cancel_futures=kind is not None and issubclass(kind, KeyboardInterrupt))
+
+    def _start(self, fn: Callable[..., Any], calls: list[Call], chunk: bool) -> JobFuture[Any]:
+        """Submits one job."""
+        if self._closed:
+            raise RuntimeError("cannot submit calls after shutdown")
+        future: JobFuture[Any] = JobFuture(chunk)
+        with tempfile.TemporaryDirectory(prefix="entropy-pool-") as directory:
+            call, program = os.path.join(directory, runner.CALL), os.path.join(directory, RUNNER)
+            with open(call, "wb") as f:
+                f.write(runner.VERSION.encode() + b"\n")
+                _pickler(f).dump((fn, calls))
+            shutil.copyfile(runner.__file__, program)
+            for path in (call, program):
+                os.chmod(path, 0o644)  # the mode is part of the job, whatever the umask
+            keywords = {"name": getattr(fn, "__name__", None), **self._keywords, "inputs": [*self._keywords["inputs"], call, program]}
+            command = [self._python, RUNNER]
+            if keywords.get("cwd"):  # the inputs are elsewhere
+                command = ["sh", "-c", f'exec "$0" "$ENTROPY_INPUT_DIR/{RUNNER}"', self._python]
+            future.job = self._client.submit(command, **keywords)
+        with self._lock:
+            self._open[future] = None
+            self._unwatched.append(future)
+            first = len(self._unwatched) == 1
+        future.add_done_callback(self._forget)
+        if first:
+            threading.Thread(target=self._watch, name="entropy-pool", daemon=True).start()
+        return future
+
+    def _forget(self, future: Future[Any]) -> None:
+        with self._lock:
+            self._open.pop(future, None)  # type: ignore[call-overload]
+
+    def _watch(self) -> None:
+        """Waits for the calls that no thread watches yet. The more calls are open, the longer it
+        gathers new ones first, so that a large map needs few threads and requests."""
+        time.sleep(min(LINGER[0] * max(len(self._open) - 1, 0), LINGER[1]))
+        with self._lock:
+            futures, self._unwatched = self._unwatched, []
+        waiting: dict[str, list[JobFuture[Any]]] = {}
+        for future in futures:
+            waiting.setdefault(future.job.id, []).append(future)
+        with ThreadPoolExecutor(DOWNLOADS) as downloads:
+            try:
+                while waiting:
+                    for info in wait_any(self._client, list(waiting), WAIT):
+                        for future in waiting[info["id"]]:
+                            future.job.hear(info)
+                            downloads.submit(self._finish, future)
+                        del waiting[info["id"]]
+            except Exception as e:  # nothing more can be learned about these jobs
+                for future in itertools.chain.from_iterable(waiting.values()):
+                    with suppress(InvalidStateError):
+                        future.set_exception(e)
+
+    def _finish(self, future: JobFuture[Any]) -> None:
+        """Gives a future the outcome of its job, which has ended."""
+        if future.done():
+            return
+        try:
+            with self._downloads:
+                values, error = _outcome(future.job)
+        except Exception as e:  # it belongs to the caller
+            values, error = [], e
+        with suppress(InvalidStateError):  # it was canceled meanwhile
+            if future.chunk:
+                future.set_result((values, error))
+            elif error:
+                future.set_exception(error)
+            else:
+                future.set_result(values[0])
+
+
+def _cancel(futures: Iterable[JobFuture[Any]]) -> None:
+    for future in futures:
+        future.cancel()
+
+
+def _outcome(job: Job) -> tuple[list[Any], BaseException | None]:
+    """Returns the values that a finished job's calls returned, and the exception that ended them."""
+    failure = job.exception()
+    if failure and job.exit_code == runner.MISMATCH and "the pool runs" in failure.stderr:
+        raise VersionMismatch(f"job {job.id}: {failure.stderr.strip().splitlines()[-1]}",
+                              "choose the workers' interpreter with python=, setup= or image=", "invalid")
+    if failure:
+        raise failure
+    results, failed = pickle.loads(job.read(runner.RESULT))
+    values = [pickle.loads(results.pop()) for _ in range(len(results))][::-1]
+    if not failed:
+        return values, None
+    pickled, text = failed
+    try:
+        error = pickle.loads(pickled)
+    except Exception:  # it could not be pickled there, or its class cannot be rebuilt here
+        error = JobFailed(f"the call in job {job.id} raised {text.strip().splitlines()[-1]}", job=job, stderr=text)
+    error.__cause__ = RemoteTraceback(f"in job {job.id}:\n{text.rstrip()}")
+    return values, error
+
+
+class _ImportingPickler(pickle.Pickler):
+    """The standard pickler, which refuses what a job could not import."""
+
+    def reducer_override(self, obj: Any) -> Any:
+        """Refuses functions and classes that have no importable name."""
+        if isinstance(obj, (type, types.FunctionType)) and (obj.__module__ == "__main__" or "<" in obj.__qualname__):
+            raise InvalidRequest(f"a job cannot import {obj.__module__}.{obj.__qualname__}",
+                                 "define it at the top of a module that the job gets through inputs= or project=, or install cloudpickle here and on the workers", "invalid")
+        return NotImplemented
+
+
+def _pickler(file: io.BufferedWriter) -> pickle.Pickler:
+    """Returns cloudpickle's pickler if that is installed."""
+    try:
+        pickler: pickle.Pickler = importlib.import_module("cloudpickle").Pickler(file, runner.PROTOCOL)
+    except ImportError:
+        pickler = _ImportingPickler(file, runner.PROTOCOL)
+    return pickler

@@ -1,0 +1,107 @@
+package jobcmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/connect"
+)
+
+// An actor that is a script calls entropy many times. What those calls share, such as the
+// position in the mailbox, is in locked files that go with the attempt.
+
+// inActor reports whether the command runs in an actor's attempt.
+func inActor(a *cli.App) bool { return connect.IsJobToken(a.Env(entropy.EnvToken)) }
+
+// changeCounter replaces the attempt's counter of a name with what change returns. It holds the
+// counter's lock meanwhile. A counter that was never set is nil.
+func changeCounter(a *cli.App, name string, change func(old *uint64) (uint64, error)) (err error) {
+	dir := cmp.Or(a.Env("TMPDIR"), os.TempDir())
+	if progress := a.Env("ENTROPY_PROGRESS"); progress != "" { // it is the attempt's own, whatever TMPDIR is
+		dir = filepath.Dir(progress)
+	}
+	f, err := os.OpenFile(filepath.Join(dir, "entropy-"+a.Env("ENTROPY_ASSIGNMENT_ID")+"-"+name), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return fmt.Errorf("open the state of this attempt: %w", err)
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	if err := lockFile(f); err != nil {
+		return fmt.Errorf("lock %s: %w", f.Name(), err)
+	}
+	text, err := io.ReadAll(f)
+	if err != nil {
+		return err
+	}
+	var old *uint64
+	if len(text) > 0 {
+		n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
+		if err != nil {
+			return fmt.Errorf("read %s: %w", f.Name(), err)
+		}
+		old = &n
+	}
+	n, err := change(old)
+	if err == nil {
+		_, err = f.WriteAt(fmt.Appendf(nil, "%20d\n", n), 0)
+	}
+	return err
+}
+
+// childKey names work by its content, and by how often this attempt has asked for it. The
+// next attempt gets the same keys.
+func childKey(a *cli.App, work any) (key string, err error) {
+	b, err := json.Marshal(work)
+	if err != nil {
+		return "", err
+	}
+	sum := sha256.Sum256(b)
+	name := fmt.Sprintf("child-%x", sum[:12])
+	err = changeCounter(a, name, func(old *uint64) (uint64, error) {
+		key = fmt.Sprintf("%s/%d", name, value(old)+1)
+		return value(old) + 1, nil
+	})
+	return key, err
+}
+
+// nameChild gives a submission without an ID or a key, as an actor makes them, its key.
+func nameChild(a *cli.App, sub *entropy.Submission) (err error) {
+	if sub.ID == "" && sub.IdempotencyKey == "" {
+		sub.IdempotencyKey, err = childKey(a, sub)
+	}
+	return err
+}
+
+// childIDs returns what makes the IDs for the jobs of a file. Those refer to each other by ID,
+// so keys will not do. In an actor, every attempt gets the same IDs.
+func childIDs(ctx context.Context, a *cli.App, jobs any) (func() string, error) {
+	if !inActor(a) {
+		return entropy.NewID, nil
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	self, err := service.Job(ctx, a.Finder().Spawner().JobID)
+	if err != nil {
+		return nil, err
+	}
+	key, err := childKey(a, jobs)
+	made := 0
+	return func() string {
+		made++
+		b := sha256.Sum256(fmt.Appendln(nil, self.ID, self.Number, self.CreatedAt.UnixMilli(), key, made))
+		b[6], b[8] = b[6]&0x0f|0x80, b[8]&0x3f|0x80 // a UUIDv8
+		return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:16])
+	}, err
+}

@@ -1,0 +1,95 @@
+package jobcmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// shownChildren is how many children entropy job lists.
+const shownChildren = 20
+
+// mailboxOf describes an actor's mailbox; "" for any other job.
+func mailboxOf(j *entropy.Job) string {
+	if !j.Spec.Actor || j.Array != nil {
+		return ""
+	}
+	box := j.Mail()
+	if box.Done == 0 {
+		return counted(int(box.Last), "message")
+	}
+	return fmt.Sprintf("%s, done through %d", counted(int(box.Last), "message"), box.Done)
+}
+
+// drawChildren lists the newest jobs that a job has submitted.
+func drawChildren(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job) error {
+	if j.StartedAt == nil {
+		return nil
+	}
+	page, err := service.Jobs(ctx, entropy.JobFilter{Parent: j.ID, Limit: shownChildren})
+	if entropy.ErrorCode(err) == entropy.CodeInvalid { // an older control plane rejects the filter
+		return nil
+	}
+	if err != nil || len(page.Jobs) == 0 {
+		return err
+	}
+	if err := a.Printf("\nChildren:\n"); err != nil {
+		return err
+	}
+	if err := jobTable(page.Jobs, a.Now(), false).Write(a.Stdout); err != nil || page.Next == "" {
+		return err
+	}
+	return a.Printf("and more: entropy jobs --parent %s\n", cli.JobRef(j))
+}
+
+// resolveFamily replaces the references in a filter by IDs. Either may be "".
+func resolveFamily(ctx context.Context, a *cli.App, service entropy.Service, f *entropy.JobFilter, parent, ancestor string) error {
+	for ref, id := range map[*string]*entropy.JobID{&parent: &f.Parent, &ancestor: &f.Ancestor} {
+		if *ref == "" {
+			continue
+		}
+		resolved, err := a.ResolveJob(ctx, service, *ref)
+		if err != nil {
+			return err
+		}
+		*id = resolved
+	}
+	return nil
+}
+
+// treeTable lists jobs below their parents, the oldest first. A job whose parent is not among
+// them is indented by its depth all the same.
+func treeTable(jobs []*entropy.Job, now time.Time) *cli.Table {
+	jobs = slices.Clone(jobs)
+	slices.Reverse(jobs)
+	listed, children := map[entropy.JobID]bool{}, map[entropy.JobID][]*entropy.Job{}
+	top := entropy.MaxDepth
+	for _, j := range jobs {
+		listed[j.ID], top = true, min(top, len(j.Ancestors()))
+	}
+	for _, j := range jobs {
+		parent := j.Parent()
+		if !listed[parent] {
+			parent = ""
+		}
+		children[parent] = append(children[parent], j)
+	}
+	t := new(cli.Table)
+	t.Row(jobColumns...)
+	var add func(parent entropy.JobID)
+	add = func(parent entropy.JobID) {
+		for _, j := range children[parent] {
+			row := jobRow(j, now)
+			row[0] = strings.Repeat("  ", len(j.Ancestors())-top) + row[0]
+			t.Row(row...)
+			add(j.ID)
+		}
+	}
+	add("")
+	return t
+}

@@ -1,0 +1,320 @@
+package jobcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/textfile"
+)
+
+// receivedCounter names the attempt's counter that holds the number of the last received message.
+const receivedCounter = "received"
+
+// actorService returns the mailboxes behind a service.
+func actorService(service entropy.Service) (entropy.ActorService, error) {
+	s, ok := service.(entropy.ActorService)
+	if !ok {
+		return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not support messages or signals")
+	}
+	return s, nil
+}
+
+// ownMailbox connects an actor with its mailbox.
+func ownMailbox(a *cli.App, command string) (entropy.ActorService, entropy.JobID, error) {
+	if !inActor(a) {
+		return nil, "", cli.Usagef("entropy %s works only inside a job that was submitted with --actor", command)
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return nil, "", err
+	}
+	s, err := actorService(service)
+	return s, a.Finder().Spawner().JobID, err
+}
+
+// mailBody reads the body of a message: JSON, @FILE, or - for standard input.
+func mailBody(a *cli.App, arg string) (json.RawMessage, error) {
+	text, err := []byte(arg), error(nil)
+	if name, ok := strings.CutPrefix(arg, "@"); ok {
+		text, err = textfile.ReadFile(name, entropy.MaxRequest)
+	} else if arg == "-" {
+		in, unreadable := textfile.NewReader(a.Stdin, textfile.Options{})
+		if err = unreadable; err == nil {
+			text, err = textfile.ReadAll(in, entropy.MaxRequest)
+		}
+	}
+	if err != nil {
+		return nil, cli.Usagef("cannot read the message: %s", entropy.AsError(err).Message)
+	}
+	if !json.Valid(text) {
+		return nil, cli.Usagef("the message is not valid JSON").WithHint(`quote it for the shell, as in '{"n": 3}'; text needs both kinds of quotes, as in '"stop"'`)
+	}
+	return entropy.CompactMail(text)
+}
+
+// printBody prints the body of a message or a reply as one line.
+func printBody(a *cli.App, body json.RawMessage) error { return a.Printf("%s\n", body) }
+
+const sendLong = `Send a message to an actor, which is a job submitted with --actor. The message is JSON,
+@FILE, or - for standard input. It is stored before send returns, even if the job has not
+started yet. send prints its number.
+
+--ask waits for the job's reply, and prints that instead. If it times out, the exit code is 8
+and the message stays in the mailbox. Inside an actor, $ENTROPY_PARENT_ID names its parent.
+See docs/jobs/actors.md.` + refsHelp
+
+func sendCommand(a *cli.App) *cobra.Command {
+	var m entropy.Outgoing
+	var ask bool
+	var timeout time.Duration
+	c := &cobra.Command{Use: "send [--ask] JOB JSON", Short: "Send a message to an actor", Long: sendLong, Args: cli.Argument(2, 2, "a job and a message"),
+		Example: "  entropy send cv '[1,2,3]'\n  entropy send --ask --timeout 5m sums '[7,8]'"}
+	s := c.Flags()
+	s.SetInterspersed(false) // a message may be a negative number
+	s.StringVar(&m.Key, "idempotency-key", "", "`KEY` that makes the message safe to repeat: the job gets it once")
+	s.BoolVar(&ask, "ask", false, "wait for the reply and print it")
+	cli.DurationVar(s, &timeout, "timeout", time.Minute, "with --ask, stop waiting after `DURATION` and exit with 8")
+	return a.Command(c, func(ctx context.Context, args []string) (err error) {
+		if s.Changed("timeout") && !ask || timeout <= 0 {
+			return cli.Usagef("--timeout requires --ask, and must be greater than 0")
+		}
+		if m.Body, err = mailBody(a, args[1]); err != nil {
+			return err
+		}
+		if !ask {
+			timeout = 0
+		}
+		return sendMail(ctx, a, args[0], m, timeout)
+	})
+}
+
+// sendMail sends a message, and waits for the reply unless timeout is 0.
+func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, timeout time.Duration) error {
+	service, id, err := connectJob(ctx, a, ref)
+	if err != nil {
+		return err
+	}
+	s, err := actorService(service)
+	if err != nil {
+		return err
+	}
+	if m.Key == "" {
+		m.Key = entropy.NewID()
+	}
+	var sent entropy.Sent
+	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
+		sent, err = s.Send(ctx, id, m)
+		return err
+	})
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeUnknown:
+		return entropy.Errorf(entropy.CodeUnknown, "the message may or may not have been stored: %s", entropy.AsError(err).Message).
+			WithHint("repeat the command with --idempotency-key %s; the job cannot get it twice", cli.ShellWords([]string{m.Key}))
+	case err != nil:
+		return err
+	case timeout == 0:
+		return a.One(sent, func() error { return a.Printf("%d\n", sent.Number) })
+	}
+	var reply entropy.MailReply
+	err = poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
+		reply, err = s.AwaitReply(ctx, id, sent.Number, wait)
+		return reply.Body != nil, err
+	})
+	if errors.Is(err, errPollTimeout) {
+		return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("job %s has not replied to message %d within %s", id, sent.Number, timeout)}
+	}
+	return errOr(err, func() error { return printBody(a, reply.Body) })
+}
+
+var errPollTimeout = errors.New("timed out")
+
+// pollGrace is how long the last request of a poll may take beyond the timeout.
+const pollGrace = 5 * time.Second
+
+// poll repeats a waiting request until it reports true, at least once. A timeout of 0 means none.
+func poll(ctx context.Context, a *cli.App, timeout time.Duration, try func(ctx context.Context, wait time.Duration) (bool, error)) error {
+	end, limited := time.Now().Add(timeout), ctx
+	if timeout > 0 {
+		var cancel func()
+		limited, cancel = context.WithTimeout(ctx, timeout+pollGrace)
+		defer cancel()
+	}
+	for p := a.NewPatience(cli.WatchPatience); ; {
+		var done bool
+		err := p.Do(limited, func() (err error) {
+			wait := entropy.MaxWait / 2
+			if timeout > 0 {
+				wait = min(wait, time.Until(end))
+			}
+			done, err = try(limited, wait)
+			return err
+		})
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case limited.Err() != nil && !done, err == nil && !done && timeout > 0 && !time.Now().Before(end):
+			return errPollTimeout
+		case err != nil || done:
+			return err
+		}
+	}
+}
+
+const recvLong = `Print the next message of the actor that this command runs in, as one line of JSON. It
+waits until there is one. -o json also prints the message's number and sender.
+
+Reading removes nothing. Each attempt starts with the oldest message, and each call continues
+after the last. To resume from a checkpoint, save the number and pass it to --after.
+
+A mailbox holds 10,000 messages. --done makes room: it gives up messages for good, and
+receives nothing. See docs/jobs/actors.md.`
+
+func recvCommand(a *cli.App) *cobra.Command {
+	var q entropy.MailQuery
+	var after, done uint64
+	var timeout time.Duration
+	c := &cobra.Command{Use: "recv", Short: "Receive the next message, inside an actor", Long: recvLong, Args: cli.Argument(0, 0, "")}
+	s := c.Flags()
+	s.Uint64Var(&after, "after", 0, "continue after the message with this `NUMBER`")
+	s.Uint64Var(&done, "done", 0, "give up the messages through this `NUMBER`, instead of receiving one")
+	s.BoolVar(&q.WhileChildren, "while-children", false, "exit with 3 when all children have ended and all messages are read")
+	cli.DurationVar(s, &timeout, "timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
+	return a.Command(c, func(ctx context.Context, _ []string) error {
+		service, self, err := ownMailbox(a, "recv")
+		switch {
+		case err != nil:
+			return err
+		case timeout < 0:
+			return cli.Usagef("--timeout must not be negative")
+		case s.Changed("done") && (s.Changed("after") || s.Changed("timeout") || q.WhileChildren):
+			return cli.Usagef("--done cannot be combined with other flags")
+		case s.Changed("done"):
+			return finishMail(ctx, a, service, self, done)
+		}
+		return changeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
+			if q.JobID, q.After, q.Limit = self, last, 1; s.Changed("after") {
+				q.After = &after
+			}
+			return receiveMail(ctx, a, service, q, timeout)
+		})
+	})
+}
+
+// finishMail gives up messages, and moves the attempt's position past them.
+func finishMail(ctx context.Context, a *cli.App, s entropy.ActorService, self entropy.JobID, through uint64) error {
+	err := changeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
+		if err := s.DoneWithMail(ctx, self, entropy.MailDone{Through: through}); err != nil {
+			return 0, err
+		}
+		if last == nil { // recv starts after whatever is done
+			return 0, errUnchanged
+		}
+		return max(*last, through), nil
+	})
+	if errors.Is(err, errUnchanged) {
+		return nil
+	}
+	return err
+}
+
+var errUnchanged = errors.New("the counter stays as it is")
+
+// receiveMail prints one message, and returns its number.
+func receiveMail(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) (uint64, error) {
+	var page entropy.MailPage
+	err := poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
+		q.Wait = wait
+		page, err = s.Receive(ctx, q)
+		return err == nil && (len(page.Messages) > 0 || q.WhileChildren && page.Children == 0), err
+	})
+	switch {
+	case errors.Is(err, errPollTimeout):
+		return 0, cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("no message arrived within %s", timeout)}
+	case err != nil:
+		return 0, err
+	case len(page.Messages) == 0:
+		return 0, cli.Outcome{Code: cli.ExitNotFound}
+	}
+	m := page.Messages[0]
+	return m.Number, a.One(m, func() error { return printBody(a, m.Body) })
+}
+
+func replyCommand(a *cli.App) *cobra.Command {
+	var number uint64
+	c := &cobra.Command{Use: "reply JSON", Short: "Reply to a message, inside an actor", Args: cli.Argument(1, 1, "a reply"),
+		Long: "Reply to the message that entropy recv printed last. The reply is JSON, @FILE, or - for\nstandard input. The first reply to a message counts, and later ones are ignored."}
+	c.Flags().Uint64Var(&number, "to", 0, "reply to the message with this `NUMBER` instead")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, self, err := ownMailbox(a, "reply")
+		if err != nil {
+			return err
+		}
+		body, err := mailBody(a, args[0])
+		if err == nil && number == 0 {
+			err = changeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
+				if number = value(last); number == 0 {
+					return 0, cli.Usagef("this attempt has not received a message yet")
+				}
+				return number, nil
+			})
+		}
+		return errOr(err, func() error { return service.Reply(ctx, self, number, entropy.MailReply{Body: body}) })
+	})
+}
+
+const signalLong = `Send a signal, such as USR1 or HUP, to the first process of a running command. The job
+need not be an actor. The signal is sent at most once, and never queued: the command fails
+if the job is not running. To end a job, use entropy cancel.` + refsHelp
+
+func signalCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "signal JOB SIGNAL", Short: "Send a signal to a running job", Long: signalLong,
+		Example: "  entropy signal 17 USR1", Args: cli.Argument(2, 2, "a job and a signal")}
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		name, err := entropy.ParseSignal(args[1])
+		if err != nil {
+			return err
+		}
+		service, id, err := connectJob(ctx, a, args[0])
+		if err != nil {
+			return err
+		}
+		s, err := actorService(service)
+		return errOr(err, func() error { return s.Signal(ctx, id, entropy.SignalRequest{Signal: name}) })
+	})
+}
+
+const snoozeLong = `End the attempt that this command runs in, and run the job again after DURATION, at most
+a day. That spends no attempt, and frees the slot meanwhile.
+
+snooze exits with 75, and the job must exit with that code too, so call it with exec:
+  test -e /data/ready || exec entropy snooze 10m`
+
+func snoozeCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "snooze DURATION", Short: "Run the job again later, inside a job", Long: snoozeLong, Args: cli.Argument(1, 1, "a duration")}
+	return a.Command(c, func(_ context.Context, args []string) error {
+		d, err := entropy.ParseDuration(args[0])
+		switch {
+		case err != nil:
+			return err
+		case d < 0 || d > entropy.MaxSnooze:
+			return cli.Usagef("the duration must be between 0 and 24h, not %s", d)
+		case a.Env("ENTROPY_PROGRESS") == "":
+			return cli.Usagef("entropy snooze works only inside a job")
+		}
+		f, err := os.OpenFile(a.Env("ENTROPY_PROGRESS"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(f, "\nsnooze %s\n", d)
+		return errOr(errors.Join(err, f.Close()), func() error { return cli.Outcome{Code: entropy.ExitSnooze} })
+	})
+}

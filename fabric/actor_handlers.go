@@ -1,0 +1,43 @@
+package fabric
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker"
+	"github.com/entropy-fabric/entropy/internal/connect"
+)
+
+// actorKeys, in a worker's data directory, holds the client certificates of running handlers.
+const actorKeys = "actor-keys"
+
+type actorClientKey struct{}
+
+// withActorClients returns the worker's handlers, which find a client in their context if they
+// run an actor. It reaches the control plane as the worker does, with the attempt's token.
+func (c *WorkerConfig) withActorClients() map[string]worker.Handler {
+	all := make(map[string]worker.Handler, len(c.Handlers))
+	for name, handle := range c.Handlers {
+		if handle == nil {
+			all[name] = nil // the worker refuses it
+			continue
+		}
+		all[name] = func(ctx context.Context, run *worker.Run) (any, error) {
+			if !run.Actor {
+				return handle(ctx, run)
+			}
+			dir := filepath.Join(c.DataDir, actorKeys, string(run.AssignmentID))
+			defer os.RemoveAll(dir)
+			conf := entropy.ClientConfig{Server: run.Env[entropy.EnvServer], Token: run.Env[entropy.EnvToken], RootCAs: c.RootCAs, Proxy: c.Proxy}
+			client, err := entropy.NewClient(connect.CertifiedIn(dir, conf))
+			if err != nil {
+				return nil, err
+			}
+			defer client.CloseIdle()
+			return handle(context.WithValue(ctx, actorClientKey{}, client), run)
+		}
+	}
+	return all
+}
