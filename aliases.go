@@ -820,6 +820,7 @@ const (
 	HurdleCancel     = jobs.HurdleCancel
 	HurdlePreempt    = jobs.HurdlePreempt
 	HurdleEvacuation = jobs.HurdleEvacuation
+	HurdleStuck      = jobs.HurdleStuck
 	HurdleFailed     = jobs.HurdleFailed
 	HurdleCanceled   = jobs.HurdleCanceled
 )
@@ -1042,6 +1043,8 @@ const (
 	CauseOutage       = jobs.CauseOutage
 	CauseProgress     = jobs.CauseProgress
 	CauseWorkerError  = jobs.CauseWorkerError
+	CauseBadWorker    = jobs.CauseBadWorker
+	CauseStuck        = jobs.CauseStuck
 )
 
 // LocalPath reports whether p is a clean relative slash-separated path that stays below where it starts.
@@ -1182,6 +1185,8 @@ const (
 	WorkerProved          = jobs.WorkerProved
 	WorkerDeviceSetAside  = jobs.WorkerDeviceSetAside
 	WorkerDeviceReturned  = jobs.WorkerDeviceReturned
+	WorkerRestricted      = jobs.WorkerRestricted
+	WorkerUnrestricted    = jobs.WorkerUnrestricted
 	WorkerEvacuating      = jobs.WorkerEvacuating
 	WorkerEvacuationEnded = jobs.WorkerEvacuationEnded
 )
@@ -1298,6 +1303,37 @@ type Settle = jobs.Settle
 //
 // See [jobs.Preempt].
 type Preempt = jobs.Preempt
+
+// Limits of the remedies for one job.
+//
+// See [jobs.MaxFailureRefunds].
+const (
+	MaxFailureRefunds = jobs.MaxFailureRefunds
+	MaxStuckRestarts  = jobs.MaxStuckRestarts
+)
+
+// RefundFailure takes back a failure that its worker was quarantined for.
+//
+// See [jobs.RefundFailure].
+type RefundFailure = jobs.RefundFailure
+
+// RestartStuck stops a running attempt that is stuck, like a preemption: the job is queued again only when its processes are gone or its lease has ended, and keeps its checkpoints.
+//
+// See [jobs.RestartStuck].
+type RestartStuck = jobs.RestartStuck
+
+// Values of JobSpec.NotifyOn.
+//
+// See [jobs.NotifyOnEnd].
+const (
+	NotifyOnEnd  = jobs.NotifyOnEnd
+	NotifyOnFail = jobs.NotifyOnFail
+)
+
+// Expected is how long a job usually takes, and when it should end.
+//
+// See [jobs.Expected].
+type Expected = jobs.Expected
 
 // EndLease says that an assignment's lease has ended without a completion.
 //
@@ -1619,6 +1655,24 @@ const MaxAlternatives = jobs.MaxAlternatives
 //
 // See [jobs.Demand].
 type Demand = jobs.Demand
+
+// RestrictionKind says how a Restriction limits a worker.
+//
+// See [jobs.RestrictionKind].
+type RestrictionKind = jobs.RestrictionKind
+
+// The kinds of restrictions.
+//
+// See [jobs.RestrictQuarantined].
+const (
+	RestrictQuarantined = jobs.RestrictQuarantined
+	RestrictSlow        = jobs.RestrictSlow
+)
+
+// Restriction is a remedy that limits which jobs of one tenant a worker gets.
+//
+// See [jobs.Restriction].
+type Restriction = jobs.Restriction
 
 // RetryPolicy says how often a job may be tried again.
 //
@@ -3523,6 +3577,15 @@ func NewDocument(entity string) Document { return service.NewDocument(entity) }
 //
 // See [service.Policy].
 type Policy = service.Policy
+
+// Values of Policy.Remedies and Status.Remedies.
+//
+// See [service.RemediesOn].
+const (
+	RemediesOn      = service.RemediesOn
+	RemediesSuggest = service.RemediesSuggest
+	RemediesOff     = service.RemediesOff
+)
 
 // Gate reserves slots for urgent jobs.
 //

@@ -231,6 +231,9 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	for _, state := range entropy.States {
 		st.Jobs[state] = 0
 	}
+	for _, typ := range counted {
+		st.Counters[typ] = 0
+	}
 	s.tally.mu.Lock()
 	for state, n := range s.tally.states {
 		st.Jobs[state] = n

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -18,6 +19,10 @@ type tally struct {
 
 	backlog atomic.Bool // more than longQueue jobs are pending
 }
+
+// counted are the events whose counters exist from the start: an alert cannot compare with a missing series.
+var counted = append(slices.Clone(entropy.JobEventTypes), entropy.WorkerWentLost, entropy.WorkerWasQuarantined, entropy.WorkerRestricted, entropy.WorkerUnrestricted,
+	entropy.ActionRequestedType, entropy.ActionSucceededType, entropy.ActionFailedType)
 
 // longQueue is the length of the queue from which new jobs leave memory at once.
 const longQueue = 20_000

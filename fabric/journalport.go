@@ -25,7 +25,7 @@ func (p journalPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarna
 }
 
 // EachQueued implements actors.Journal. Only the few jobs that some worker may
-// not run are read whole.
+// not run, and retries, are read whole.
 func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error) error {
 	var one entropy.Job
 	var q journal.QueuedJob
@@ -37,7 +37,7 @@ func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error)
 		if q.Priority != j.Spec.Priority {
 			j.PriorityNow = &q.Priority
 		}
-		if q.HasExclusions {
+		if q.HasExclusions || q.Retried {
 			whole, err := p.Job(ctx, q.ID)
 			if err != nil {
 				return err

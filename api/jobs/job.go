@@ -58,6 +58,10 @@ type JobSpec struct {
 	NotBefore    *time.Time    `json:"not_before,omitempty"`
 	NotAfter     *time.Time    `json:"not_after,omitempty"` // deadline: a job not finished by then fails(deadline)
 
+	RestartStuck bool   `json:"restart_stuck,omitempty"` // may be stopped and run again if it takes far longer than usual
+	Notify       string `json:"notify,omitempty"`        // the target that is notified when the job or array ends
+	NotifyOn     string `json:"notify_on,omitempty"`     // NotifyOnEnd (default) or NotifyOnFail
+
 	RetryOf core.JobID `json:"retry_of,omitempty"` // set by Retry
 }
 
@@ -144,6 +148,7 @@ type Job struct {
 	Progress *Progress     `json:"progress,omitempty"` // what a running job last said; nil: nothing. No record has it
 
 	SaveSchedule *SaveSchedule `json:"save_schedule,omitempty"` // of a running job that is asked to save; no record has it
+	Expected     *Expected     `json:"-"`                       // nil with too little history, and once it has ended
 
 	Blocked          bool `json:"blocked,omitempty"`      // jobs of Spec.After have not all ended
 	PriorityNow      *int `json:"priority_now,omitempty"` // set by Reprioritize, in place of Spec.Priority
@@ -211,7 +216,8 @@ type Attempt struct {
 	Signal       string            `json:"signal,omitempty"`
 	Answer       Verdict           `json:"answer,omitempty"` // the answer its completion got; repeats get the same
 	Reattached   int               `json:"reattached,omitempty"`
-	Late         bool              `json:"late,omitempty"` // its completion arrived after its lease had ended
+	Late         bool              `json:"late,omitempty"`  // its completion arrived after its lease had ended
+	Stuck        bool              `json:"stuck,omitempty"` // it was asked to stop because it took far longer than usual
 	Usage        *Usage            `json:"usage,omitempty"`
 	Notes        []string          `json:"notes,omitempty"`     // what else its owner should know of how it ended, a sentence each
 	Resources    Resources         `json:"resources,omitempty"` // as its lease held them
@@ -382,6 +388,7 @@ type jobJSON struct {
 	Array           *ArraySummary      `json:"array"`
 	Progress        *Progress          `json:"progress"`
 	SaveSchedule    *SaveSchedule      `json:"save_schedule,omitempty"`
+	Expected        *Expected          `json:"expected,omitempty"`
 	FilesDeletedAt  *time.Time         `json:"files_deleted_at,omitempty"`
 	Parent          core.JobID         `json:"parent,omitempty"`
 	Ancestors       []core.JobID       `json:"ancestors,omitempty"`
@@ -402,7 +409,7 @@ func (j *Job) MarshalJSON() ([]byte, error) {
 		CreatedAt: j.CreatedAt, EligibleAt: j.EligibleAt, StartedAt: j.StartedAt, FinishedAt: j.FinishedAt, RetryAt: j.RetryAt,
 		Version: j.Version, Artifacts: j.Artifacts, Result: j.Result, Attempts: j.Attempts, Excluded: j.Excluded,
 		Principal: plain.Nullable(j.Principal), Array: j.Array, Progress: j.Progress, SaveSchedule: j.SaveSchedule, Spec: &j.Spec,
-		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused), FilesDeletedAt: j.FilesDeletedAt,
+		Checkpoints: j.Checkpoints, Refused: plain.Nullable(j.CheckpointRefused), FilesDeletedAt: j.FilesDeletedAt, Expected: j.Expected,
 		Parent: j.Parent(), Ancestors: j.Ancestors(), Mailbox: j.Mailbox,
 	}
 	if a := j.shown(); a != nil {
@@ -423,7 +430,7 @@ func (j *Job) UnmarshalJSON(b []byte) error {
 		Array: v.Array, Progress: v.Progress, SaveSchedule: v.SaveSchedule, Held: v.Held, Blocked: v.Blocked, CancelRequested: v.CancelRequested, Attempt: v.Attempt, Failures: v.Failures, Losses: v.Losses,
 		Excluded: v.Excluded, Attempts: v.Attempts, ExitCode: v.ExitCode, Signal: plain.Value(v.Signal), Artifacts: v.Artifacts, Result: v.Result,
 		CreatedAt: v.CreatedAt, EligibleAt: v.EligibleAt, StartedAt: v.StartedAt, FinishedAt: v.FinishedAt, RetryAt: v.RetryAt,
-		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused), FilesDeletedAt: v.FilesDeletedAt,
+		Checkpoints: v.Checkpoints, CheckpointRefused: plain.Value(v.Refused), FilesDeletedAt: v.FilesDeletedAt, Expected: v.Expected,
 	}
 	if j.Mailbox = v.Mailbox; v.Parent != "" {
 		j.Lineage = &Lineage{v.Parent, v.Ancestors}

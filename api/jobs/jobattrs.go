@@ -70,4 +70,6 @@ const (
 	CauseOutage       Cause = "outage"       // the control plane or half the fleet was down
 	CauseProgress     Cause = "progress"     // of a refund: the job has saved a new checkpoint
 	CauseWorkerError  Cause = "worker_error" // the worker broke under the attempt
+	CauseBadWorker    Cause = "bad_worker"   // of a refund: the worker was quarantined for failures like this one
+	CauseStuck        Cause = "stuck"        // of a request to stop: the attempt took far longer than usual
 )

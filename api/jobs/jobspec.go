@@ -36,6 +36,7 @@ func (s *JobSpec) Validate() error {
 	s.validateFiles(bad)
 	s.validateTime(bad)
 	s.validateCheckpoint(bad)
+	s.validateHealing(bad)
 	if len(problems) == 0 {
 		return nil
 	}

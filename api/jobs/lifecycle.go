@@ -51,7 +51,7 @@ const (
 	JobLateFailure      = "job.late_failure"  // a lost attempt turned out to have failed
 	JobEvidence         = "job.evidence"      // a completion that was judged and not applied
 	JobFilesDeleted     = "job.files_deleted" // its inputs, artifacts, output and checkpoints were deleted on request
-	JobRefunded         = "job.refunded"      // losses no longer count: one was part of an outage, or the job has made progress since
+	JobRefunded         = "job.refunded"      // losses no longer count: one was part of an outage, or the job has made progress since; or a failure was its worker's fault
 
 	JobMessageReceived = "job.message_received" // a message was stored in its mailbox
 	JobMessageReplied  = "job.message_replied"
@@ -93,6 +93,9 @@ const (
 	WorkerProved         = "worker.proved" // on probation, a job of its ended well
 	WorkerDeviceSetAside = "worker.device_set_aside"
 	WorkerDeviceReturned = "worker.device_returned"
+
+	WorkerRestricted   = "worker.restricted"   // a remedy limits which jobs of a tenant it gets, or its trial has advanced
+	WorkerUnrestricted = "worker.unrestricted" // that remedy has ended
 
 	WorkerEvacuating      = "worker.evacuating" // by a trigger on its own machine
 	WorkerEvacuationEnded = "worker.evacuation_ended"

@@ -169,7 +169,9 @@ func (j *Job) applyFlag(e *JobEvent) {
 	switch e.Type {
 	case JobPreemptRequested:
 		j.PreemptRequested = true
-		if t := j.attempt(e.Attrs.AssignmentID); len(t.Members) > 0 && e.Attrs.Message != "" { // its workers cannot tell growth from preemption
+		if t := j.attempt(e.Attrs.AssignmentID); e.Attrs.Cause == CauseStuck {
+			t.Stuck, t.Message = true, e.Attrs.Message
+		} else if len(t.Members) > 0 && e.Attrs.Message != "" { // its workers cannot tell growth from preemption
 			t.Message = "stopped " + e.Attrs.Message
 		}
 	case JobHeld:

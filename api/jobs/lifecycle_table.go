@@ -80,7 +80,7 @@ var JobTransitions = []Transition{
 	{Retrying, JobLateFailure, Retrying, ""},
 	{Pending, JobLateFailure, Pending, ""},
 	{Assigned, JobLateFailure, Assigned, ""},
-	{Running, JobRefunded, Running, "a loss turned out to be part of an outage, or a new checkpoint cleared all losses"},
+	{Running, JobRefunded, Running, "a loss turned out to be part of an outage, a new checkpoint cleared all losses, or a failure was its worker's fault"},
 	{Lost, JobRefunded, Lost, ""},
 	{Retrying, JobRefunded, Retrying, ""},
 	{Pending, JobRefunded, Pending, ""},

@@ -38,6 +38,12 @@ var WorkerTransitions = []WorkerTransition{
 	{WorkerAlive, WorkerDeviceReturned, WorkerAlive, "the GPU is back in service"},
 	{WorkerLost, WorkerDeviceReturned, WorkerLost, ""},
 	{WorkerLeft, WorkerDeviceReturned, WorkerLeft, ""},
+	{WorkerAlive, WorkerRestricted, WorkerAlive, "it is quarantined or marked slow for one tenant, or its trial has advanced"},
+	{WorkerLost, WorkerRestricted, WorkerLost, ""},
+	{WorkerLeft, WorkerRestricted, WorkerLeft, ""},
+	{WorkerAlive, WorkerUnrestricted, WorkerAlive, "that restriction has ended"},
+	{WorkerLost, WorkerUnrestricted, WorkerLost, ""},
+	{WorkerLeft, WorkerUnrestricted, WorkerLeft, ""},
 	{WorkerAlive, WorkerEvacuating, WorkerAlive, "hands its jobs back for a shutdown, a battery or its owner"},
 	{WorkerAlive, WorkerEvacuationEnded, WorkerAlive, "the last of those reasons has ended"},
 }
@@ -69,6 +75,7 @@ type WorkerAttrs struct {
 	Probation    int           `json:"probation,omitempty"`   // resumed: see Worker.Probation
 	Device       string        `json:"device,omitempty"`      // device_set_aside, device_returned: its UUID
 	EvacuateBy   *time.Time    `json:"evacuate_by,omitempty"` // drained: see Worker.EvacuateBy
+	Restriction  *Restriction  `json:"restriction,omitempty"` // restricted, unrestricted
 	Principal    string        `json:"principal,omitempty"`
 	Operation    string        `json:"operation_id,omitempty"`
 }
@@ -149,7 +156,9 @@ func (w *Worker) apply(e WorkerEvent) {
 		w.Evacuating = e.Attrs.Reason
 	case WorkerResumed:
 		w.Draining, w.Quarantined, w.Reason, w.Probation = false, false, "", e.Attrs.Probation
-		w.EvacuateBy = nil
+		w.EvacuateBy, w.Restrictions = nil, nil
+	case WorkerRestricted, WorkerUnrestricted:
+		w.applyRestriction(&e)
 	case WorkerWasQuarantined:
 		w.Quarantined, w.Reason, w.Probation = true, e.Attrs.Reason, 0
 	case WorkerProved:
@@ -225,7 +234,7 @@ func (w *Worker) Mark(event, reason string, op core.Operation, now time.Time) []
 	}
 	switch {
 	case event == WorkerDrained && w.Draining, event == WorkerWasQuarantined && w.Quarantined,
-		event == WorkerResumed && !w.Draining && !w.Quarantined && w.Probation == 0:
+		event == WorkerResumed && !w.Draining && !w.Quarantined && w.Probation == 0 && len(w.Restrictions) == 0:
 		return nil
 	}
 	a := WorkerAttrs{Reason: plain.Cut(reason), Operation: op.ID}

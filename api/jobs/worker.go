@@ -43,6 +43,8 @@ type Worker struct {
 	EvacuateBy *time.Time `json:"evacuate_by,omitempty"`
 	// Evacuating is the reason of an evacuation that the worker started itself, and will end itself.
 	Evacuating string `json:"evacuating,omitempty"`
+	// Restrictions are the remedies in force, each for one tenant. Resuming the worker ends them.
+	Restrictions []Restriction `json:"restrictions,omitempty"`
 }
 
 // MaxPastNonces bounds Worker.PastNonces. A registration that was delayed for

@@ -47,7 +47,17 @@ type Policy struct {
 	Commands map[string]actions.CommandPolicy `json:"commands,omitempty"`
 	// Retention says how long what has ended is kept.
 	Retention Retention `json:"retention,omitzero"`
+	// Remedies is RemediesOn or RemediesSuggest. "" means on, except in a data directory that
+	// is older than remedies; [Status] has the value in force.
+	Remedies string `json:"remedies,omitempty"`
 }
+
+// Values of Policy.Remedies and Status.Remedies.
+const (
+	RemediesOn      = "on"      // failing and slow workers and stuck jobs are treated
+	RemediesSuggest = "suggest" // a person may accept each remedy
+	RemediesOff     = "off"     // only in a status: the rules or the analyzer are disabled, or no rule has a remedy
+)
 
 // Gate reserves slots for urgent jobs.
 type Gate struct {
@@ -180,6 +190,9 @@ func (p *Policy) Validate() error {
 	}
 	for name, c := range p.Commands {
 		validateCommandPolicy(name, &c, bad)
+	}
+	if p.Remedies != "" && p.Remedies != RemediesOn && p.Remedies != RemediesSuggest {
+		bad("remedies is %.40q; it must be on or suggest", p.Remedies)
 	}
 	p.Retention.validate(bad)
 	if len(problems) == 0 {

@@ -272,6 +272,9 @@ type Status struct {
 	// "5m" and "1h".
 	Rates map[string]jobs.Rates `json:"rates"`
 
+	// Remedies is RemediesOn, RemediesSuggest or RemediesOff; "" from an earlier release.
+	Remedies string `json:"remedies,omitempty"`
+
 	Alarms   []string           `json:"alarms"`
 	Counters map[string]float64 `json:"counters"` // since start: lost, retried, replayed, refused …
 }

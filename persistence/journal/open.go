@@ -218,7 +218,7 @@ func (w *writer) migrate(ctx context.Context, now time.Time) error {
 		}
 		sql := "BEGIN IMMEDIATE;\n" + string(step) + fmt.Sprintf("\nPRAGMA application_id=%d;\nPRAGMA user_version=%d;\n", applicationID, i+1)
 		if i == 0 {
-			sql += fmt.Sprintf("INSERT INTO meta(k, v) VALUES ('cluster_id', '%s'), ('epoch', '1'), ('created', '%s');\n",
+			sql += fmt.Sprintf("INSERT INTO meta(k, v) VALUES ('cluster_id', '%s'), ('epoch', '1'), ('created', '%s'), ('remedies', 'on');\n",
 				entropy.NewID(), now.UTC().Format(time.RFC3339Nano))
 		}
 		if err := w.run(sql + "COMMIT;"); err != nil {

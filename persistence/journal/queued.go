@@ -25,6 +25,7 @@ type QueuedJob struct {
 	Tenant        string
 	Held          bool
 	HasExclusions bool // some worker may not run it: Job says which
+	Retried       bool // an attempt failed or was lost: Job says where
 }
 
 // scanRows is how many rows one read transaction of a long scan covers: a long
@@ -43,9 +44,9 @@ func (r *Reader) EachQueued(ctx context.Context, f func(QueuedJob) error) error 
 	// word, and not at all for a job that is like the first of its piece.
 	const (
 		pending = ` FROM job WHERE state='pending' AND state NOT IN ('assigned', 'running') AND ordinal > ?1 ORDER BY ordinal LIMIT `
-		kind    = `priority, held, excluded, queue, tenant, demand, handler`
+		kind    = `priority, held, excluded, retried, queue, tenant, demand, handler`
 		word    = `iif(ordinal > (SELECT ordinal` + pending + `1) AND (` + kind + `) = (SELECT ` + kind + pending + `1),
-			'', hex(concat_ws(char(10), priority, held, excluded, queue, tenant, demand || ' ', handler || ' ')))`
+			'', hex(concat_ws(char(10), priority, held, excluded + 2*retried, queue, tenant, demand || ' ', handler || ' ')))`
 	)
 	sql := `SELECT max(ordinal), group_concat(line, char(10) ORDER BY ordinal) FROM (SELECT ordinal, concat(id, ' ', ifnull(eligible_ms, 0), ' ', ` + word + `) AS line` +
 		pending + strconv.Itoa(queueRows) + `) HAVING count(*) > 0 LIMIT ?2`
@@ -103,7 +104,7 @@ func decodeQueued(word string) (q QueuedJob, err error) {
 	if err != nil || len(f) < 7 {
 		return q, fmt.Errorf("its row is damaged: %.200q", joined)
 	}
-	q = QueuedJob{Held: f[1] != "0", HasExclusions: f[2] != "0", Queue: f[3], Tenant: f[4], Demand: new(entropy.Demand), Handler: strings.TrimSuffix(f[6], " ")}
+	q = QueuedJob{Held: f[1] != "0", HasExclusions: f[2] == "1" || f[2] == "3", Retried: f[2] == "2" || f[2] == "3", Queue: f[3], Tenant: f[4], Demand: new(entropy.Demand), Handler: strings.TrimSuffix(f[6], " ")}
 	if q.Priority, err = strconv.Atoi(f[0]); err == nil && f[5] != " " {
 		err = json.Unmarshal([]byte(f[5]), q.Demand)
 	}

@@ -99,6 +99,17 @@ func (r *Reader) Removed() uint64 { return r.cut.Load() }
 // Each start draws a higher one, and a restored or promoted history goes on far above.
 func (r *Reader) Epoch() uint64 { return r.epoch }
 
+// RemediesByDefault reports whether the journal was created by a release that has remedies.
+// In an older one they are only suggested, until the policy says otherwise.
+func (r *Reader) RemediesByDefault(ctx context.Context) (on bool, err error) {
+	err = r.with(ctx, func(c *conn) error {
+		n, err := c.number(ctx, "SELECT count(*) FROM meta WHERE k='remedies' AND v='on'")
+		on = n > 0
+		return err
+	})
+	return on, err
+}
+
 func (r *Reader) readMeta(ctx context.Context, c *conn) (err error) {
 	id, err1 := c.text(ctx, "SELECT v FROM meta WHERE k='cluster_id'")
 	if err := errors.Join(err1, r.readStarts(ctx, c)); err != nil {

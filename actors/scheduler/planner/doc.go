@@ -11,6 +11,8 @@
 //  3. Within a tenant the static key: enqueued_at − priority × aging_step.
 //  4. Fit: labels, free slots and resources, GPUs by index, concurrency keys,
 //     array and queue limits.
+//  5. Preference: a retry avoids the workers that it failed on, and every job avoids
+//     those that are quarantined or slow for its tenant (avoid.go).
 //
 // A job at the head of the order that waits too long for room reserves a worker;
 // then only jobs that do not delay it pass it there (backfill; reserve.go). Urgent

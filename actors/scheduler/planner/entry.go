@@ -35,9 +35,9 @@ type extras struct {
 	name entropy.JobID // an ID that is no UUID in lower case
 	lane *lane         // of its concurrency key; nil: it has none
 
-	// Of a job on several hosts.
-	since float64 // in the queue, by the planner's seconds
-	had   int     // how many members its last attempt had
+	since float64 // of a retry or a job on several hosts: in the queue, by the planner's seconds
+	work  string  // of a retry; see workOf
+	had   int     // of a job on several hosts: how many members its last attempt had
 }
 
 var noExtras = new(extras)

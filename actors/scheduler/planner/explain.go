@@ -313,9 +313,15 @@ func (x *explainer) room() {
 	}
 	kept, free := "", 0
 	var soonest time.Time
+	before, usable := len(x.hurdles), 0
 	for _, n := range x.here {
-		if i := n.seenBy(x.g).fits(x.g.needs); i >= 0 {
+		i := n.seenBy(x.g).fits(x.g.needs)
+		if i >= 0 && x.withheld(n) {
+			continue
+		}
+		if usable++; i >= 0 {
 			if n.reserved == nil || n.reserved.entry.record == x.e.record || x.p.mayPass(n, x.g, &x.g.needs[i], x.now) {
+				x.hurdles = x.hurdles[:before]
 				return
 			}
 			kept = string(n.reserved.entry.id())
@@ -337,7 +343,7 @@ func (x *explainer) room() {
 	case kept != "":
 		x.add(Reserved, "entropy explain "+kept, "the free capacity is reserved for %s, which has waited longer", kept)
 	case free == 0:
-		x.add(Busy, x.prioritize(), "all slots are in use on the %s that could run it%s", count(len(x.here), "worker"), when)
+		x.add(Busy, x.prioritize(), "all slots are in use on the %s that could run it%s", count(usable, "worker"), when)
 	default:
 		x.add(Busy, x.prioritize(), "no matching worker has %s free%s", x.g.needs[0].String(), when)
 	}

@@ -26,6 +26,8 @@ type group struct {
 	roles    []*role        // of their members, by rank
 	gpus     entropy.Amount // the most that a job holds by one of the needs, with as few members as it may have
 	excluded []entropy.WorkerID
+	failedOn []entropy.WorkerID // its jobs prefer other workers
+	work     string             // of the job that was added last; see workOf
 	jobs     jobHeap
 	searched time.Time // until when there is no second look for a worker to reserve
 	waiting  int       // jobs, with those that wait for their concurrency key
@@ -62,19 +64,25 @@ type groupName struct {
 	priority, magnitude           int
 	level                         level
 	preemptible, newFileRules     bool
+	fragile                       bool   // its jobs allow no retry
+	retry                         string // of retries: the workers that they failed on
 }
 
 func (n *groupName) compare(o *groupName) int {
 	c := cmp.Or(cmp.Compare(n.handler, o.handler), cmp.Compare(n.image, o.image), cmp.Compare(n.needs, o.needs), cmp.Compare(n.queue, o.queue),
-		cmp.Compare(n.tenant, o.tenant), n.priority-o.priority, n.magnitude-o.magnitude, n.level.order()-o.level.order())
+		cmp.Compare(n.tenant, o.tenant), n.priority-o.priority, n.magnitude-o.magnitude, n.level.order()-o.level.order(), cmp.Compare(n.retry, o.retry))
 	return cmp.Or(c, cmp.Compare(strconv.FormatBool(n.preemptible), strconv.FormatBool(o.preemptible)),
-		cmp.Compare(strconv.FormatBool(n.newFileRules), strconv.FormatBool(o.newFileRules)))
+		cmp.Compare(strconv.FormatBool(n.newFileRules), strconv.FormatBool(o.newFileRules)), cmp.Compare(strconv.FormatBool(n.fragile), strconv.FormatBool(o.fragile)))
 }
 
 func nameOf(j *entropy.Job) groupName {
 	s := &j.Spec
+	retry := ""
+	if failedOn := j.FailedOn(); len(failedOn) > 0 {
+		retry = fmt.Sprintf("%q", failedOn)
+	}
 	return groupName{s.Handler, s.Image, j.QueueName(), j.TenantName(), needsOf(j), s.Priority, magnitude(s.RunTimeout.D()), level{}, s.Preemptible,
-		len(s.Inputs)+len(s.Artifacts) > 0 && s.Demand().NewFileRules}
+		len(s.Inputs)+len(s.Artifacts) > 0 && s.Demand().NewFileRules, s.Nodes == nil && !s.AllowsRetry(), retry}
 }
 
 // needsOf returns equal text for jobs that can run on the same workers.
@@ -104,7 +112,7 @@ func (p *Planner) group(j *entropy.Job) *group {
 	}
 	spec := j.Spec.Demand()
 	g := &group{name: name, queue: p.queue(j.QueueName()), tenant: p.tenant(j.TenantName()), spec: spec.Spec(), priority: j.Spec.Priority, nodes: j.Spec.Nodes, excluded: slices.Clone(j.Excluded)}
-	g.spec.Queue, g.jobs.index = j.QueueName(), &p.queued
+	g.spec.Queue, g.jobs.index, g.failedOn = j.QueueName(), &p.queued, j.FailedOn()
 	for _, n := range g.spec.Needs() {
 		nd := p.need(n)
 		g.needs, g.gpus = append(g.needs, nd), max(g.gpus, nd.gpu)

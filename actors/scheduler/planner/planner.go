@@ -52,6 +52,8 @@ type Planner struct {
 	fresh []*group // that have got jobs since the last Settled
 	freed []*node  // that have got room since then
 	all   bool     // since then something has changed that may help any worker
+
+	withholding bool // a worker was denied a job since the last Reserve; see avoid.go
 }
 
 // Worthwhile reports whether something has changed since [Planner.Settled] that
@@ -102,8 +104,11 @@ func (p *Planner) tick(now time.Time) time.Time {
 	if p.now = max(p.now, p.seconds(now)); p.now >= p.nextWeek {
 		p.turnWeek()
 	}
-	return p.origin.Add(time.Duration(p.now * float64(time.Second)))
+	return p.time()
 }
+
+// time returns the time of the newest call.
+func (p *Planner) time() time.Time { return p.origin.Add(time.Duration(p.now * float64(time.Second))) }
 
 // Key is the static sort key of a queued job: enqueued_at − priority ×
 // aging_step, in nanoseconds; the smallest goes first. All jobs age at the same
@@ -161,6 +166,7 @@ func (p *Planner) Sync(j *entropy.Job, now time.Time) {
 			return
 		}
 		if other := j.Lease == nil || j.Lease.AssignmentID != l.assignment && l.assignment != "" || j.Lease.WorkerID != l.node.worker.ID; other {
+			l.noteOutcome(j)
 			p.end(l, l.assignment != "")
 		}
 	}
@@ -184,6 +190,10 @@ func (p *Planner) push(j *entropy.Job) {
 	e.key = Key(*j.EligibleAt, j.Priority(), p.policy.AgingStepOrDefault())
 	if g.waiting++; g.waiting == 1 {
 		p.idle--
+	}
+	if g.work = workOf(&j.Spec); len(g.failedOn) > 0 {
+		e = p.queued.own(e)
+		e.since, e.work = p.now, g.work
 	}
 	if g.nodes != nil {
 		p.several++
@@ -250,7 +260,7 @@ func (p *Planner) sweep() {
 // durable now.
 func (p *Planner) leased(j *entropy.Job) {
 	if l := p.leases[j.ID]; l != nil {
-		l.assignment, l.version = j.Lease.AssignmentID, j.Version
+		l.assignment, l.version, l.work = j.Lease.AssignmentID, j.Version, workOf(&j.Spec)
 		for _, o := range l.others {
 			o.assignment = l.assignment
 		}
@@ -292,7 +302,7 @@ func (p *Planner) leaseOf(j *entropy.Job, rank int, m *entropy.JobMember) *lease
 	spec := &j.Spec
 	nd := p.need(entropy.Need{Resources: m.Resources})
 	return &lease{job: j.ID, rank: rank, assignment: j.Lease.AssignmentID, version: j.Version, node: n, tenant: p.tenant(j.TenantName()), queue: p.queue(j.QueueName()),
-		key: limitOf(spec), priority: spec.Priority, preemptible: spec.Preemptible && !spec.Retry.NoRetry, asked: j.PreemptRequested,
+		work: workOf(spec), key: limitOf(spec), priority: spec.Priority, preemptible: spec.Preemptible && !spec.Retry.NoRetry, asked: j.PreemptRequested,
 		units: p.units(&nd), since: j.Lease.GrantedAt, runTimeout: spec.RunTimeout.D(), amounts: nd.amounts, gpus: m.GPUs,
 		gpuAmount: m.Resources[entropy.ResourceGPU], level: p.levelOf(j)}
 }
@@ -398,7 +408,7 @@ func (p *Planner) next(n *node, now time.Time) (best entry, alternative int) {
 			if g.jobs.Len() == 0 || g.nodes != nil || best.exists() && !g.jobs.first().before(best) || !n.able.has(g.index) || !p.allowed(g) {
 				continue
 			}
-			if i := n.seenBy(g).fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, &g.needs[i], now)) {
+			if i := n.seenBy(g).fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, &g.needs[i], now)) && !p.withholds(n, g, now) {
 				best, alternative = g.jobs.first(), i
 			}
 		}
@@ -443,7 +453,7 @@ func (e entry) waited(now time.Time) string {
 func (p *Planner) place(n *node, e entry, nd *need, now time.Time) *lease {
 	g := e.group
 	id := e.id()
-	l := &lease{job: id, node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
+	l := &lease{job: id, work: g.work, node: n, tenant: g.tenant, queue: g.queue, priority: g.priority,
 		preemptible: g.spec.Preemptible, units: p.units(nd), since: now, runTimeout: e.runTimeout, amounts: nd.amounts, gpus: n.pickGPUs(nd),
 		gpuAmount: nd.Resources[entropy.ResourceGPU], level: level{g.name.level.depth, p.lenders[id]}}
 	if e.lane != nil {

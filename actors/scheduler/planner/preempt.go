@@ -79,7 +79,7 @@ func (p *Planner) urgent() (groups []*group) {
 // victims returns the worker on which the fewest must make room, and whom.
 func (p *Planner) victims(g *group) (best *node, set []*lease) {
 	for _, n := range p.nodes {
-		if n.reserved != nil || !n.worker.Schedulable() || !n.able.has(g.index) {
+		if n.reserved != nil || !n.worker.Schedulable() || !n.able.has(g.index) || p.withholds(n, g, p.time()) {
 			continue
 		}
 		if v, ok := n.makeRoom(g); ok && len(v) > 0 && (best == nil || len(v) < len(set) || len(v) == len(set) && v[0].priority < set[0].priority) {

@@ -27,6 +27,7 @@ const maxSearches = 32
 // workers: who was not looked for has a turn in the next call.
 func (p *Planner) Reserve(now time.Time) {
 	at := p.tick(now)
+	p.all, p.withholding = p.all || p.withholding, false
 	for _, id := range slices.Sorted(maps.Keys(p.reservations)) {
 		n := p.reservations[id]
 		r := n.reserved
@@ -112,7 +113,7 @@ func (p *Planner) fitsNow(g *group) bool {
 		nodes = p.nodes
 	}
 	for _, n := range nodes {
-		if (n.reserved == nil || n.reserved.group != g && n.escapes(g)) && n.worker.Schedulable() && n.able.has(g.index) && n.seenBy(g).fits(g.needs) >= 0 {
+		if (n.reserved == nil || n.reserved.group != g && n.escapes(g)) && n.worker.Schedulable() && n.able.has(g.index) && n.seenBy(g).fits(g.needs) >= 0 && !p.withholds(n, g, p.time()) {
 			return true
 		}
 	}
@@ -124,7 +125,7 @@ func (p *Planner) fitsNow(g *group) bool {
 // where it is not; among these, the one where the fewest jobs must end.
 func (p *Planner) soonest(g *group) (best *node, start time.Time, fewest int) {
 	for _, n := range p.nodes {
-		if n.reserved != nil || !n.worker.Schedulable() || !n.able.has(g.index) {
+		if n.reserved != nil || !n.worker.Schedulable() || !n.able.has(g.index) || p.withholds(n, g, p.time()) {
 			continue
 		}
 		at, ending := p.roomAt(n, g)

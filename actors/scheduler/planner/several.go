@@ -115,7 +115,7 @@ func (p *Planner) gather(g *group, ready []Ready, now time.Time) []*seat {
 	var kept, others []*host
 	for _, r := range ready {
 		n := p.workers[r.Worker]
-		if n == nil || n.seenBy(g).slots < 1 || !n.worker.Schedulable() || !n.able.has(g.index) {
+		if n == nil || n.seenBy(g).slots < 1 || !n.worker.Schedulable() || !n.able.has(g.index) || p.withholds(n, g, now) {
 			continue
 		}
 		h := p.hostNow(n, g.jobs.first(), now)

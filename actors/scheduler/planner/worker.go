@@ -40,6 +40,8 @@ type node struct {
 	loans    *loans
 	fresh    bool // it has more room than when all had what there is
 
+	failing map[string]int // by tenant: how many attempts it has failed in a row
+
 	ending []*lease // its leases in the order of their ends, nil: to be sorted
 	place  int      // in the list of those with a free slot, from 1 on; 0: not there
 }
@@ -64,7 +66,8 @@ type lease struct {
 	tenant      *tenant
 	queue       *queueState
 	key         limit
-	priority    int // as submitted
+	work        string // see workOf
+	priority    int    // as submitted
 	preemptible bool
 	level       level
 	asked       bool // to make room

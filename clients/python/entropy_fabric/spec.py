@@ -49,6 +49,9 @@ class JobKeywords(TypedDict, total=False):
     priority: int
     preemptible: bool
     actor: bool  # it gets a token, children and a mailbox
+    restart_stuck: bool
+    notify: str  # a target that an admin has defined
+    notify_on: str  # "end" or "fail"
     concurrency_key: str
     labels: Mapping[str, Word]
     retry: Mapping[str, Any]
@@ -65,7 +68,7 @@ class JobKeywords(TypedDict, total=False):
     payload: Any
 
 
-_plain = "name artifacts_on queue tenant priority preemptible actor concurrency_key gpu image handler payload".split()
+_plain = "name artifacts_on queue tenant priority preemptible actor restart_stuck notify notify_on concurrency_key gpu image handler payload".split()
 _durations = "run_timeout queue_timeout ack_timeout grace".split()
 _moments = "not_before not_after".split()
 _shorthands = {"cpus": "cpu", "gpus": "gpu", "mem": "mem"}

@@ -71,7 +71,7 @@ func runJob(ctx context.Context, a *cli.App, f *submitFlags, tty bool, args []st
 	}
 	if f.maxAttempts == 0 {
 		f.maxAttempts = 1
-		f.noRetry = f.noRetry || !f.graph.preemptible // a preemptible job may have to begin again
+		f.noRetry = f.noRetry || !f.graph.preemptible && !f.graph.restartStuck // a preemptible job may have to begin again
 	}
 	sub, files, err := prepare(ctx, a, f, args)
 	if err != nil {

@@ -26,6 +26,8 @@ type graphFlags struct {
 	preemptible, hold  bool
 	actor              bool
 	key                string
+	restartStuck       bool
+	notify, notifyOn   string
 	nodes              nodesFlags
 }
 
@@ -38,6 +40,9 @@ func (f *graphFlags) register(s *pflag.FlagSet) {
 	f.registerNeeds(s)
 	s.BoolVar(&f.preemptible, "preemptible", false, "allow the job to be stopped and requeued to make room for an urgent job")
 	s.BoolVar(&f.actor, "actor", false, "give the job a token, children and a mailbox; see docs/jobs/actors.md")
+	s.BoolVar(&f.restartStuck, "restart-stuck", false, "allow the job to be stopped and run again, from its checkpoint, if it takes far longer than usual")
+	s.StringVar(&f.notify, "notify", "", "send a message to `TARGET`, which an admin defines, when the job or array ends")
+	s.StringVar(&f.notifyOn, "notify-on", "", "send the message on this `EVENT`: end (default) or fail")
 	s.BoolVar(&f.hold, "hold", false, "hold the job until entropy release")
 	f.nodes.register(s)
 	s.StringVar(&f.key, "key", "", "run at most one job with this concurrency `KEY` at a time; implies --disconnect stop")
@@ -58,6 +63,7 @@ func (f *graphFlags) apply(ctx context.Context, a *cli.App, sub *entropy.Submiss
 	spec := &sub.Spec
 	sub.Hold, spec.Preemptible, spec.ConcurrencyKey = f.hold, f.preemptible, f.key
 	spec.Actor = f.actor
+	spec.RestartStuck, spec.Notify, spec.NotifyOn = f.restartStuck, f.notify, f.notifyOn
 	if f.key != "" && spec.Disconnect.Worker == "" {
 		spec.Disconnect.Worker = entropy.DisconnectStop // else two of them might run while one is cut off
 	}

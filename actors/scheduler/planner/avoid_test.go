@@ -1,0 +1,157 @@
+package planner_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+)
+
+// yard is a planner with workers of one slot, and real jobs.
+type yard struct {
+	*testing.T
+	*planner.Planner
+	now  time.Time
+	jobs map[entropy.JobID]*entropy.Job
+}
+
+func newYard(t *testing.T, workers ...entropy.WorkerID) *yard {
+	y := &yard{T: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), jobs: map[entropy.JobID]*entropy.Job{}}
+	y.Planner = planner.New(new(entropy.Policy), y.now)
+	for _, w := range workers {
+		y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 1})
+	}
+	return y
+}
+
+func (y *yard) restrict(w entropy.WorkerID, r entropy.Restriction) {
+	r.Tenant = entropy.DefaultTenant
+	y.SetWorker(&entropy.Worker{ID: w, State: entropy.WorkerAlive, Slots: 2, Restrictions: []entropy.Restriction{r}})
+}
+
+func (y *yard) do(j *entropy.Job, c entropy.JobCommand) {
+	y.Helper()
+	d, err := j.Decide(c, y.now)
+	if err == nil {
+		j, err = j.Next(d.Events)
+	}
+	if err != nil {
+		y.Fatal(err)
+	}
+	y.jobs[j.ID] = j
+	y.Sync(j, y.now)
+}
+
+func (y *yard) submit(n int, s entropy.JobSpec) {
+	for s.Command = []string{"x"}; n > 0; n-- {
+		y.do(&entropy.Job{ID: entropy.JobID(fmt.Sprintf("j%03d", len(y.jobs)))}, entropy.Submit{Spec: s, SpecHash: "h"})
+	}
+}
+
+// claim starts the job that the planner gives a worker, and returns its ID or "".
+func (y *yard) claim(w entropy.WorkerID) entropy.JobID {
+	for _, c := range y.Pick(w, 1, y.now) {
+		id := entropy.AssignmentID(entropy.NewID())
+		y.do(y.jobs[c.ID], entropy.Assign{AssignmentID: id, WorkerID: w, Incarnation: 1, TTL: time.Minute})
+		y.do(y.jobs[c.ID], entropy.Ack{AssignmentID: id, WorkerID: w})
+		return c.ID
+	}
+	return ""
+}
+
+// fail fails a running job, and requeues it.
+func (y *yard) fail(id entropy.JobID) {
+	l := y.jobs[id].Lease
+	y.do(y.jobs[id], entropy.Complete{WorkerID: l.WorkerID, Completion: entropy.Completion{JobID: id, AssignmentID: l.AssignmentID, Outcome: entropy.OutcomeFailed}})
+	y.now = y.now.Add(2 * time.Second)
+	y.do(y.jobs[id], entropy.Wake{})
+}
+
+func (y *yard) gets(w entropy.WorkerID, want bool, when string) {
+	y.Helper()
+	if id := y.claim(w); (id != "") != want {
+		y.Fatalf("%s: worker %s got %q", when, w, id)
+	}
+}
+
+func TestARetryPrefersAnotherWorkerForABoundedTime(t *testing.T) {
+	y := newYard(t, "a", "b")
+	y.submit(2, entropy.JobSpec{})
+	y.claim("b")
+	id := y.claim("a")
+	y.fail(id)
+	y.gets("a", false, "right after the failure")
+	if hurdles, never := y.Explain(id, y.now); never || hurdles[0].Code != planner.OtherWorker {
+		t.Fatalf("explained as %v", hurdles)
+	}
+	y.Settled()
+	y.now = y.now.Add(planner.RetryWait)
+	if y.Reserve(y.now); !y.Worthwhile("a") {
+		t.Fatal("the waiting claim is not considered again")
+	}
+	y.gets("a", true, "after the wait")
+
+	y = newYard(t, "a")
+	y.submit(1, entropy.JobSpec{})
+	y.fail(y.claim("a"))
+	y.gets("a", true, "as the only worker")
+}
+
+func TestRetriesOutwaitAWorkerThatFailsEverything(t *testing.T) {
+	for work, waits := range map[string]bool{"sweep": true, "other": false} {
+		y := newYard(t, "bad", "good")
+		y.submit(1, entropy.JobSpec{Name: work})
+		y.claim("good")
+		y.submit(3, entropy.JobSpec{Name: "sweep"})
+		for range 3 {
+			y.fail(y.claim("bad"))
+		}
+		y.now = y.now.Add(time.Hour)
+		y.gets("bad", !waits, "while the other worker runs "+work)
+		y.now = y.now.Add(planner.LongestWait)
+		y.gets("bad", waits, "after the longest wait")
+	}
+}
+
+func TestAQuarantineHoldsForOneTenantAndSparesTheLastWorker(t *testing.T) {
+	y := newYard(t, "good")
+	y.restrict("bad", entropy.Restriction{Kind: entropy.RestrictQuarantined, Until: y.now.Add(time.Minute)})
+	y.submit(3, entropy.JobSpec{})
+	y.gets("bad", false, "during the pause")
+	y.submit(1, entropy.JobSpec{Tenant: "other"})
+	y.gets("bad", true, "for another tenant")
+	y.now = y.now.Add(time.Minute)
+	y.gets("bad", true, "on probation")
+
+	y = newYard(t, "good")
+	y.restrict("bad", entropy.Restriction{Kind: entropy.RestrictQuarantined, Until: y.now})
+	y.submit(1, entropy.JobSpec{Retry: entropy.RetryPolicy{NoRetry: true}})
+	y.gets("bad", false, "a job without retries as a trial")
+	y.submit(2, entropy.JobSpec{})
+	y.gets("bad", true, "one trial")
+	y.gets("bad", false, "a second trial at once")
+	y.SetWorker(&entropy.Worker{ID: "good", State: entropy.WorkerLost, Slots: 1})
+	y.gets("bad", true, "as the last worker")
+
+	y = newYard(t, "good")
+	y.restrict("bad", entropy.Restriction{Kind: entropy.RestrictQuarantined, Until: y.now.Add(time.Hour)})
+	y.submit(1, entropy.JobSpec{Require: map[string]string{entropy.LabelWorker: "bad"}})
+	y.gets("bad", true, "a job that no other worker can run")
+}
+
+func TestASlowWorkerDoesNotGetTheLastJobs(t *testing.T) {
+	slow := func(queued int, busyWith string) *yard {
+		y := newYard(t, "fast")
+		y.restrict("slow", entropy.Restriction{Kind: entropy.RestrictSlow, Until: y.now.Add(24 * time.Hour), Slowdown: 5, Takes: entropy.Duration(time.Minute)})
+		y.submit(1, entropy.JobSpec{Name: busyWith})
+		y.claim("fast")
+		y.submit(queued, entropy.JobSpec{Name: "sweep"})
+		y.now = y.now.Add(2 * time.Minute)
+		return y
+	}
+	slow(5, "sweep").gets("slow", true, "with five rounds to go")
+	slow(4, "sweep").gets("slow", false, "with four rounds to go")
+	slow(1, "a week of training").gets("slow", true, "while the fast worker is busy for long")
+}

@@ -1,0 +1,115 @@
+package jobs
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// Limits of the remedies for one job. They guarantee that a job which always fails or always hangs comes to an end.
+const (
+	MaxFailureRefunds = 3
+	MaxStuckRestarts  = 3
+)
+
+// RefundFailure takes back a failure that its worker was quarantined for. It changes nothing if
+// the job has ended, or has had [MaxFailureRefunds].
+type RefundFailure struct{ AssignmentID core.AssignmentID }
+
+func (c RefundFailure) decide(j *Job, now time.Time) (Decision, error) {
+	t := j.attempt(c.AssignmentID)
+	refunds := j.countAttempts(func(t *Attempt) bool { return t.End == EndFailed && t.Counted == "" })
+	if t == nil || t.Counted != CountFailure || j.State.Terminal() || refunds >= MaxFailureRefunds {
+		return Decision{Repeat: true}, nil
+	}
+	return one(JobRefunded, now, JobAttrs{AssignmentID: t.AssignmentID, WorkerID: t.WorkerID, Cause: CauseBadWorker}), nil
+}
+
+// RestartStuck stops a running attempt that is stuck, like a preemption: the job is queued again
+// only when its processes are gone or its lease has ended, and keeps its checkpoints.
+type RestartStuck struct {
+	AssignmentID core.AssignmentID
+	Message      string // the evidence
+}
+
+func (c RestartStuck) decide(j *Job, now time.Time) (Decision, error) {
+	switch t := j.attempt(c.AssignmentID); {
+	case t != nil && t.Stuck:
+		return Decision{Repeat: true}, nil
+	case j.State != Running || j.Lease.AssignmentID != c.AssignmentID || j.CancelRequested || j.PreemptRequested:
+		return Decision{}, core.Errorf(core.CodeConflict, "assignment %s of job %s has ended or is being stopped", c.AssignmentID, j.ID)
+	case !j.MayRestartStuck():
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s was not submitted with --restart-stuck, or was already restarted %d times", j.ID, MaxStuckRestarts)
+	}
+	d := one(JobPreemptRequested, now, JobAttrs{AssignmentID: c.AssignmentID, Cause: CauseStuck, Message: plain.Cut("stopped because it was stuck: " + c.Message)})
+	d.Stop = ReasonPreempt
+	return d, nil
+}
+
+// StuckRestarts returns how many attempts were stopped because they were stuck.
+func (j *Job) StuckRestarts() int { return j.countAttempts(func(t *Attempt) bool { return t.Stuck }) }
+
+// MayRestartStuck reports whether the job may be restarted if it is stuck.
+func (j *Job) MayRestartStuck() bool {
+	return j.Spec.RestartStuck && !j.Spec.Retry.NoRetry && j.StuckRestarts() < MaxStuckRestarts
+}
+
+func (j *Job) countAttempts(is func(*Attempt) bool) (n int) {
+	for i := range j.Attempts {
+		if is(&j.Attempts[i]) {
+			n++
+		}
+	}
+	return n
+}
+
+// FailedOn returns the workers on which an attempt failed or was stuck, sorted. A retry prefers
+// other workers. Attempts on several hosts do not count.
+func (j *Job) FailedOn() (workers []core.WorkerID) {
+	for i := range j.Attempts {
+		if t := &j.Attempts[i]; (t.End == EndFailed || t.Stuck) && len(t.Members) == 0 {
+			workers = append(workers, t.WorkerID)
+		}
+	}
+	slices.Sort(workers)
+	return slices.Compact(workers)
+}
+
+// AllowsRetry reports whether the job may run again after its first failure.
+func (s *JobSpec) AllowsRetry() bool { return s.Retry.maxAttempts() > 1 }
+
+// Values of JobSpec.NotifyOn.
+const (
+	NotifyOnEnd  = "end"  // however the job ends
+	NotifyOnFail = "fail" // if it fails, or a member of the array does
+)
+
+func (s *JobSpec) validateHealing(bad plain.Report) {
+	if s.RestartStuck && s.Retry.NoRetry {
+		bad("restart_stuck and no_retry are mutually exclusive")
+	}
+	if len(s.Notify) > core.MaxIDLength {
+		bad("notify must be the name of a target, at most %d bytes", core.MaxIDLength)
+	}
+	switch {
+	case s.NotifyOn != "" && s.NotifyOn != NotifyOnEnd && s.NotifyOn != NotifyOnFail:
+		bad("notify_on is %.40q; it must be end or fail", s.NotifyOn)
+	case s.NotifyOn != "" && s.Notify == "":
+		bad("notify_on requires notify, the name of a target")
+	}
+}
+
+// Expected is how long a job usually takes, and when it should end. Each range is meant to hold
+// the real value in 80 % of the cases.
+type Expected struct {
+	Low    core.Duration `json:"low"` // of one job or member
+	Median core.Duration `json:"median"`
+	High   core.Duration `json:"high"`
+	Runs   int           `json:"runs"` // the successful runs that this is based on
+
+	// The end of a running job or array. Both are nil if nothing runs, or if it is overdue.
+	EndFrom *time.Time `json:"end_from,omitempty"`
+	EndTo   *time.Time `json:"end_to,omitempty"`
+}
