@@ -3108,6 +3108,29 @@ type IngestReply = analysis.IngestReply
 // See [analysis.DeadItemList].
 type DeadItemList = analysis.DeadItemList
 
+// The channels of the deviations that come from comparing workers and jobs with their peers.
+//
+// See [analysis.ChannelFailing].
+const (
+	ChannelFailing = analysis.ChannelFailing
+	ChannelSlow    = analysis.ChannelSlow
+	ChannelStuck   = analysis.ChannelStuck
+)
+
+// IsPeerChannel reports whether a channel is one of the peer comparison.
+//
+// See [analysis.IsPeerChannel].
+func IsPeerChannel(channel string) bool { return analysis.IsPeerChannel(channel) }
+
+// The commands of the remedies for those deviations.
+//
+// See [analysis.CommandQuarantineForTenant].
+const (
+	CommandQuarantineForTenant = analysis.CommandQuarantineForTenant
+	CommandMarkSlow            = analysis.CommandMarkSlow
+	CommandRestartStuck        = analysis.CommandRestartStuck
+)
+
 // RuleMode says how far a rule goes by itself.
 //
 // See [analysis.RuleMode].

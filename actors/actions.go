@@ -28,10 +28,19 @@ func (s *System) spawnActions() (err error) {
 		return err
 	}
 	s.turns, err = s.host.Spawn("action-turns", func() es.Actor {
-		return action.NewDispatcher(action.DispatcherConfig{Load: s.eachOpenAction, Recent: s.recentActions, Rule: s.commandPolicy, Now: s.clock.Now, Logger: s.cfg.Logger,
+		return action.NewDispatcher(action.DispatcherConfig{Load: s.eachIssuedAction, Recent: s.recentActions, Rule: s.commandPolicy, Now: s.clock.Now, Logger: s.cfg.Logger,
 			Turn: func(id entropy.ActionID) { s.actions.Tell(string(id), action.Turn{}) }})
 	})
 	return err
+}
+
+// eachIssuedAction is eachOpenAction for the actions whose orders go anywhere.
+func (s *System) eachIssuedAction(f func(*entropy.Action)) error {
+	return s.eachOpenAction(func(a *entropy.Action) {
+		if s.issues(a.Spec.Command) {
+			f(a)
+		}
+	})
 }
 
 func (s *System) commandPolicy(name string) entropy.CommandPolicy {

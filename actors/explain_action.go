@@ -21,7 +21,7 @@ func (s *System) ExplainAction(ctx context.Context, id entropy.ActionID) (entrop
 	var more []entropy.Hurdle
 	switch live := a.Live(); {
 	case a.State.Terminal() || a.State == entropy.ActionAwaiting:
-	case s.cfg.Orders == nil:
+	case !s.issues(a.Spec.Command):
 		more = []entropy.Hurdle{{Code: entropy.HurdleNoBus, Text: "this control plane runs without a bus (--no-bus), so it cannot send orders to executors"}}
 	case live == nil:
 		v, err := s.turns.Ask(ctx, action.Why{ID: id}).Await(ctx)

@@ -21,7 +21,7 @@ func (s *System) submitGroup(ctx context.Context, by submitter, subs []entropy.S
 		if err != nil {
 			return nil, err
 		}
-		if err := s.graceFits(&subs[i].Spec); err != nil {
+		if err := s.admissible(ctx, &subs[i].Spec); err != nil {
 			return nil, err
 		}
 		if missing := s.missingInputs(&subs[i].Spec); missing != "" {

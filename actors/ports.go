@@ -123,6 +123,10 @@ type Config struct {
 	// Orders issues the orders of actions to executors. Nil means that there are no
 	// executors: actions wait until they expire.
 	Orders action.Orders
+	// OnlyCommands limits Orders to these commands. Nil means all.
+	OnlyCommands []string
+	// CheckNotify returns why a job's target cannot be notified. Nil means that there are no targets.
+	CheckNotify func(ctx context.Context, spec *entropy.JobSpec) error
 	// Waits says for whom the order of an action will wait, for people; "" when that is
 	// plain. It is called by the action's actor. Nil: it always is.
 	Waits func(a *entropy.Action) string

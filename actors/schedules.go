@@ -226,7 +226,7 @@ func (s *System) canFollow(ctx context.Context, spec *entropy.JobSpec) error {
 	if missing := s.missingInputs(spec); missing != "" {
 		return inputNotStored(missing)
 	}
-	if err := s.graceFits(spec); err != nil {
+	if err := s.admissible(ctx, spec); err != nil {
 		return err
 	}
 	if err := s.specWithinLimits(ctx, spec, false); err != nil {

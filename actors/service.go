@@ -90,7 +90,7 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, by sub
 	if err := sub.Spec.Validate(); err != nil {
 		return nil, "", err
 	}
-	if err := s.graceFits(&sub.Spec); err != nil {
+	if err := s.admissible(ctx, &sub.Spec); err != nil {
 		return nil, "", err
 	}
 	if sub.Spec.Array != nil {
@@ -391,7 +391,7 @@ func (s *System) HasBlobs(_ context.Context, hashes []string) ([]string, error) 
 
 // Workers implements entropy.Service.
 func (s *System) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
-	return hideEvacuatedJobs(ctx, s.registry.List()), nil
+	return hideRestrictions(ctx, hideEvacuatedJobs(ctx, s.registry.List())), nil
 }
 
 // Clocks returns what the clocks of the workers say that answer.

@@ -87,7 +87,9 @@ func (s *System) onCommit(batch []entropy.Change) {
 		case *entropy.Action:
 			before, _ := batch[i].Before.(*entropy.Action)
 			s.followAction(before, state)
-			acts = append(acts, state)
+			if s.issues(state.Spec.Command) {
+				acts = append(acts, state)
+			}
 			continue
 		case *entropy.DeadLetter:
 			s.backlog.letter(state)

@@ -20,12 +20,20 @@ import (
 // [action.Orders].
 type orders struct{ *Control }
 
-// orders returns who issues orders; nil when there is no bus.
+// orders returns who issues orders.
 func (c *Control) orders() action.Orders {
 	if c.bus == nil {
-		return nil
+		return c.direct
 	}
 	return orders{c}
+}
+
+// orderedCommands returns the only commands whose orders are issued, or nil for all.
+func (c *Control) orderedCommands() []string {
+	if c.bus == nil {
+		return inProcess
+	}
+	return nil
 }
 
 // orderKept is how long an order stays on the bus after nobody may begin it any

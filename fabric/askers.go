@@ -21,6 +21,7 @@ func (c *Control) mayAsk(who entropy.Principal, command string) error {
 		return nil
 	}
 	guarded := slices.Contains(jobs.Commands, command) && command != entropy.CommandForEach // of which each action is looked at
+	guarded = guarded || slices.Contains(inProcess, command)
 	if l := c.cfg.Executors.Local; l != nil && !guarded {
 		_, guarded = l.Commands[command]
 	}

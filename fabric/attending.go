@@ -14,6 +14,9 @@ import (
 // this moment, and which commands somebody may execute: the control plane itself, or who
 // has a token for it.
 func (c *Control) attending(ctx context.Context, a *entropy.Action) (free int, commands []string, err error) {
+	if c.direct != nil {
+		return ownSlots, slices.Collect(maps.Keys(c.direct.handlers)), nil
+	}
 	queue := a.Spec.Command
 	if own, _ := c.ownOrder(ctx, queue, a.Spec.Args, a.Target); own {
 		queue = bus.OwnQueue(queue)

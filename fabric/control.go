@@ -31,7 +31,9 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
 	"github.com/entropy-fabric/entropy/cluster/vault"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/healing"
 	"github.com/entropy-fabric/entropy/internal/history"
+	"github.com/entropy-fabric/entropy/internal/notices"
 	"github.com/entropy-fabric/entropy/internal/traces"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
@@ -136,8 +138,13 @@ type Control struct {
 	inbox      *ingest.Inbox
 	watch      *live.Watcher  // the analyzer; nil: there is none
 	reflex     *reflex.Reflex // applies the rules; nil: nobody does
+	healer     *healing.Healer
+	notifier   *notices.Notifier
+	direct     *directOrders // nil: there is a bus
 	auth       *identity.Authenticator
 	server     *api.Server
+
+	healsByDefault bool // the journal is not older than remedies
 
 	disk     diskWatch
 	reserve  reserve
@@ -204,14 +211,10 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		return nil, entropy.Errorf(entropy.CodeUnavailable, "listen on %s: %v", cfg.Listen, err).
 			WithHint("is another control plane running? choose another address with --listen")
 	}
-	if err = c.openStorage(ctx); err != nil {
-		return nil, err
-	}
-	if err = c.checkSuperseded(); err != nil {
-		return nil, err
-	}
-	if err = c.openIdentity(ctx); err != nil {
-		return nil, err
+	for _, step := range []func(context.Context) error{c.openStorage, func(context.Context) error { return c.checkSuperseded() }, c.openHealing, c.openIdentity} {
+		if err = step(ctx); err != nil {
+			return nil, err
+		}
 	}
 	// A migration of the ledger may take minutes. The clock of the leases must not run meanwhile.
 	if c.ledger, err = openOrReplace(ctx, filepath.Join(c.cfg.DataDir, LedgerFile), c.cfg.Logger); err != nil {
@@ -221,13 +224,13 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if err = c.openBus(ctx, opened); err != nil {
 		return nil, err
 	}
-	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Numbers: c.journal, Orders: c.orders(), Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, Disk: c.store, LeaseTTL: cfg.LeaseTTL,
+	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Numbers: c.journal, Orders: c.orders(), OnlyCommands: c.orderedCommands(), CheckNotify: c.notifier.Check, Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, Disk: c.store, LeaseTTL: cfg.LeaseTTL,
 		Heartbeat: cfg.Heartbeat, Version: cfg.Version, Logger: cfg.Logger, Alarms: c.alarms, Expired: c.expired, TakenOver: c.takenOver()})
 	if err != nil {
 		return nil, err
 	}
 	c.running.Store(c.system)
-	for _, step := range []func(context.Context) error{c.loadPruned, c.finishTakeover, c.connectLedger} {
+	for _, step := range []func(context.Context) error{c.loadPruned, c.finishTakeover, c.connectLedger, c.connectHealing} {
 		if err = step(ctx); err != nil {
 			return nil, err
 		}
@@ -318,7 +321,7 @@ func (c *Control) pairings() api.Pairings {
 }
 
 func (c *Control) openServer() (err error) {
-	conf := telemetry.Config{Version: c.cfg.Version, Status: withBackups{c}, Journal: c.journalStats, Outbox: c.outboxStats}
+	conf := telemetry.Config{Version: c.cfg.Version, Status: withBackups{c}, Journal: c.journalStats, Outbox: c.outboxStats, Healing: c.healingStats}
 	if c.watch != nil {
 		conf.Analyzer = c.analyzerStats
 	}
@@ -333,17 +336,6 @@ func (c *Control) openServer() (err error) {
 		Observe: metrics.Observe, Ready: c.ready, Find: c.journal.Find, History: c.History, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system, Overview: c.overview(), Address: c.workerURL(), Console: dashboard.Handler(), ClusterID: c.ClusterID(), Version: c.cfg.Version, Logger: c.cfg.Logger,
 		Pruner: c, Standby: c.standby(), Journal: journalPort{c.journal}, Superseded: c.superseded, Fence: c.sealer.Fence})
 	return err
-}
-
-// journalStats gives telemetry the journal's figures in its own words. Batch
-// sizes are not kept as a histogram: their mean is events over commits.
-func (c *Control) journalStats() telemetry.JournalStats {
-	st := c.journal.Stats()
-	h := telemetry.Histogram{Count: st.Commit.Count, Sum: st.Commit.Sum, Buckets: make(map[float64]uint64, len(st.Commit.Bounds))}
-	for i, bound := range st.Commit.Bounds {
-		h.Buckets[bound] = st.Commit.Counts[i]
-	}
-	return telemetry.JournalStats{Commits: st.Batches, Events: st.Events, CommitSeconds: h, QueuedAppends: st.Queue}
 }
 
 // ready says why the control plane cannot take work now.
@@ -385,6 +377,7 @@ func (c *Control) Run(ctx context.Context) error {
 	sweeping.Go(func() { c.runAnalyzer(ctx) })
 	sweeping.Go(func() { c.publishFindings(ctx) })
 	sweeping.Go(func() { c.runRules(ctx) })
+	sweeping.Go(func() { c.runHealing(ctx) })
 	sweeping.Go(func() { c.runLedger(ctx) })
 	sweeping.Go(func() { c.runBackups(ctx) })
 	sweeping.Go(func() { c.fence(ctx) })

@@ -32,6 +32,7 @@ func (c *Control) checkExecutors() error {
 	if err := c.cfg.Executors.Register(x); err != nil {
 		return badExecutors(err)
 	}
+	c.registerInProcess(x)
 	c.serves = make(map[string]bool)
 	for _, command := range x.Commands() {
 		c.serves[command] = false
@@ -71,6 +72,7 @@ func (c *Control) newExecutor() (*executor.Executor, error) {
 	if err := c.cfg.Executors.Register(x); err != nil {
 		return x, err
 	}
+	c.registerInProcess(x)
 	return x, jobs.Register(builtin{x, c.cfg.Builtin}, jobs.Config{Service: plainJobs{c.Service()}})
 }
 

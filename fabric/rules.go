@@ -13,7 +13,7 @@ import (
 // RulesConfig says by which rules the fabric acts on what the analyzer finds.
 type RulesConfig struct {
 	// File is the file of rules, which is read again when it changes; "" means the
-	// rules that come along, which only suggest (docs/analysis/rules.md).
+	// built-in rules, which apply remedies and otherwise only suggest (docs/analysis/rules.md).
 	File string
 	// Off applies none.
 	Off bool
@@ -33,7 +33,7 @@ func (c *Control) openRules() (err error) {
 	if c.cfg.Rules.Off {
 		return nil
 	}
-	c.reflex, err = reflex.New(reflex.Config{Ledger: c.ledger, Ask: c.system.RequestAction, File: c.cfg.Rules.File, Logger: c.cfg.Logger})
+	c.reflex, err = reflex.New(reflex.Config{Ledger: c.ledger, Ask: c.system.RequestAction, File: c.cfg.Rules.File, Remedies: c.remediesOn, Logger: c.cfg.Logger})
 	return err
 }
 

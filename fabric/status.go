@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/cluster/telemetry"
 )
 
 // statusTimeout bounds how long the status waits for the bus: it is most asked for
@@ -39,6 +40,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	c := s.control
+	st.Remedies, st.Alarms = c.remedies(), append(st.Alarms, c.healingAlarms(ctx)...)
 	if st.DeadItems, err = c.ledger.CountDead(ctx); err != nil {
 		st.Alarms = append(st.Alarms, "cannot read the ledger: "+err.Error())
 	}
@@ -88,4 +90,15 @@ func (c *Control) busStatus(ctx context.Context) *entropy.BusStatus {
 		st.Streams = append(st.Streams, entropy.StreamStatus{Name: s.Name, Messages: s.Messages, Bytes: s.Bytes, MaxBytes: s.MaxBytes, Replicas: s.Replicas, Rebuilding: s.Rebuilding})
 	}
 	return st
+}
+
+// journalStats gives telemetry the journal's figures in its own words. Batch
+// sizes are not kept as a histogram: their mean is events over commits.
+func (c *Control) journalStats() telemetry.JournalStats {
+	st := c.journal.Stats()
+	h := telemetry.Histogram{Count: st.Commit.Count, Sum: st.Commit.Sum, Buckets: make(map[float64]uint64, len(st.Commit.Bounds))}
+	for i, bound := range st.Commit.Bounds {
+		h.Buckets[bound] = st.Commit.Counts[i]
+	}
+	return telemetry.JournalStats{Commits: st.Batches, Events: st.Events, CommitSeconds: h, QueuedAppends: st.Queue}
 }

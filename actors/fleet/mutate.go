@@ -47,6 +47,11 @@ func (s *Session) mutate(c *es.Context, w waiting) {
 			next, err := s.append(worker, worker.Judge(m.Good, m.Why, now), nil)
 			return &appended{worker: next, err: err}
 		})
+	case *Restrict:
+		c.Go(func() any {
+			next, err := s.append(worker, worker.Restrict(m.Restriction, m.New, now), nil)
+			return &appended{worker: next, reply: w.reply, err: err}
+		})
 	case mark:
 		c.Go(func() any { return s.lose(worker, m, now) })
 	}

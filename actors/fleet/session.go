@@ -93,6 +93,11 @@ type (
 		Good bool
 		Why  string
 	}
+	// Restrict adds, changes or lifts a restriction. The answer is an error or nil.
+	Restrict struct {
+		entropy.Restriction
+		New bool
+	}
 	// Check asks whether an incarnation is the newest. The answer is an error or nil.
 	Check struct{ Incarnation uint64 }
 )
@@ -165,7 +170,7 @@ func (s *Session) Receive(c *es.Context) {
 		s.directives.add(m.StopDirective)
 	case *Verdict:
 		s.onVerdict(m)
-	case *Register, *Leave, *SetMode, *Judge:
+	case *Register, *Leave, *SetMode, *Judge, *Restrict:
 		s.mutate(c, waiting{m, c.Defer()})
 	case *appended:
 		s.onAppended(c, m)

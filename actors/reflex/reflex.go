@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -29,9 +30,11 @@ type Config struct {
 	Ask func(ctx context.Context, r entropy.ActionRequest) (entropy.ActionResult, error)
 	// File is the file of rules; "" means the rules that come along. It is read again
 	// when it has changed.
-	File   string
-	Now    func() time.Time // nil means time.Now
-	Logger *slog.Logger     // nil discards
+	File string
+	// Remedies reports whether remedies are applied now, or only suggested. Nil means applied.
+	Remedies func() bool
+	Now      func() time.Time // nil means time.Now
+	Logger   *slog.Logger     // nil discards
 }
 
 const (
@@ -52,7 +55,8 @@ var Principal = entropy.Principal{Role: entropy.RoleProducer, Name: Name}
 
 // Reflex applies rules to a ledger.
 type Reflex struct {
-	cfg Config
+	cfg      Config
+	remedies atomic.Bool // of the set; read without the lock, which a start holds for long
 
 	mu       sync.Mutex
 	set      *rule.Set
@@ -77,7 +81,9 @@ func New(cfg Config) (*Reflex, error) {
 	}
 	r := &Reflex{cfg: cfg, loaded: cfg.Now().UTC()}
 	var err error
-	r.set, r.seen, err = Load(cfg.File)
+	if r.set, r.seen, err = Load(cfg.File); err == nil {
+		r.remedies.Store(r.set.HasRemedies())
+	}
 	return r, err
 }
 
@@ -170,6 +176,7 @@ func (r *Reflex) Handle(ctx context.Context, rows []entropy.LedgerEntry) error {
 	if !r.ready {
 		return entropy.Errorf(entropy.CodeUnavailable, "the rule engine has not started")
 	}
+	r.engine.SuggestRemedies(r.cfg.Remedies != nil && !r.cfg.Remedies())
 	for i := range rows {
 		if err := r.perform(ctx); err != nil {
 			return err
@@ -186,6 +193,9 @@ func (r *Reflex) Handle(ctx context.Context, rows []entropy.LedgerEntry) error {
 	}
 	return r.perform(ctx)
 }
+
+// HasRemedies reports whether the rules in force answer failing or slow workers or stuck jobs.
+func (r *Reflex) HasRemedies() bool { return r.remedies.Load() }
 
 // Reached says that Handle was given all rows.
 func (r *Reflex) Reached(uint64) {
@@ -315,5 +325,6 @@ func (r *Reflex) reload(ctx context.Context) {
 		return
 	}
 	r.loaded = r.cfg.Now().UTC()
+	r.remedies.Store(set.HasRemedies())
 	r.cfg.Logger.Info("the file of rules was read again", slog.String("file", r.cfg.File), slog.Int("rules", len(set.Rules)))
 }

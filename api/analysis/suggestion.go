@@ -56,7 +56,7 @@ type Suggestion struct {
 	Rule string    `json:"rule"`
 	Mode RuleMode  `json:"mode"`
 	// Wanted is the rule's own mode, when that went further than Mode; Because says
-	// why it may not: storm or harm.
+	// why it may not: storm, harm, or policy (remedies are only suggested).
 	Wanted  RuleMode `json:"wanted,omitempty"`
 	Because string   `json:"because,omitempty"`
 

@@ -26,7 +26,7 @@ const EntropySchema = 1
 // "win:<entity>/<step>:<from>" where there is none.
 type DeviationAttrs struct {
 	Step            string            `json:"step"`
-	Channel         string            `json:"channel"`             // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late or missing
+	Channel         string            `json:"channel"`             // location, shape, spread, tail, run, transition, unseen, sequence, value, outcome, schedule, stalled, skipped, absent, late, missing, failing, slow or stuck
 	Direction       string            `json:"direction,omitempty"` // slower, faster, chaotic, stuck, worse, better, …
 	At              time.Time         `json:"at"`                  // when it was known, by the time of the source
 	Window          TimeWindow        `json:"window"`              // in which it shows; of late and missing: since when it has been waited

@@ -62,6 +62,9 @@ func follows(d, before *Deviation) bool {
 
 // causes names what a deviation may have in common with others of its cause.
 func causes(d *Deviation) []string {
+	if IsPeerChannel(d.Channel) { // the comparison has already found the cause
+		return []string{"peers " + d.EntityID + "\x00" + d.Step + "\x00" + d.Channel}
+	}
 	kind, _ := core.SplitEntity(d.EntityID)
 	keys := []string{"step " + d.EntityID + "\x00" + d.Step, "way " + kind + "\x00" + d.Step + "\x00" + cmp.Or(d.Direction, d.Channel)}
 	if c := d.CaseID(); c != "" {

@@ -17,6 +17,8 @@ type Explanation struct {
 	Never   bool       `json:"never"`           // as the fabric is now, nothing could ever run it
 	Causes  []Hurdle   `json:"causes"`          // what stands in its way, the most decisive first; none: nothing does
 	Notes   []string   `json:"notes,omitempty"` // what else is known of how its last attempt ended; see [Attempt]
+
+	Expected *Expected `json:"expected,omitempty"` // see [Job]
 }
 
 // Hurdle is one thing that keeps a job from running or going on.

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -63,6 +64,19 @@ func (j *Job) countAttempts(is func(*Attempt) bool) (n int) {
 		}
 	}
 	return n
+}
+
+// Remedied returns a sentence for each attempt that was restarted or refunded by a remedy.
+func (j *Job) Remedied() (notes []string) {
+	for i := range j.Attempts {
+		switch t := &j.Attempts[i]; {
+		case t.Stuck && t.End == EndPreempted:
+			notes = append(notes, fmt.Sprintf("attempt %d was %s", t.Number, t.Message))
+		case t.End == EndFailed && t.Counted == "" && !j.State.Terminal():
+			notes = append(notes, fmt.Sprintf("attempt %d does not count as a failure, because worker %s was quarantined", t.Number, t.WorkerID))
+		}
+	}
+	return notes
 }
 
 // FailedOn returns the workers on which an attempt failed or was stuck, sorted. A retry prefers

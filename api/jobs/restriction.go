@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -35,6 +36,15 @@ type Restriction struct {
 
 	Slowdown float64       `json:"slowdown,omitempty"` // of a slow worker: how many times as long its jobs take
 	Takes    core.Duration `json:"takes,omitzero"`     // of a slow worker: how long its jobs took
+}
+
+// Describe returns the restriction in words, as in "quarantined for tenant lab: …; next trial in 30s".
+func (r *Restriction) Describe(now time.Time) string {
+	trial := fmt.Sprintf("on probation, %d more must end well", r.Probation)
+	if now.Before(r.Until) {
+		trial = "next trial in " + r.Until.Sub(now).Round(time.Second).String()
+	}
+	return fmt.Sprintf("%s for tenant %s: %s; %s", r.Kind, r.Tenant, r.Reason, trial)
 }
 
 // Restricted returns the worker's restriction of a kind for a tenant, or nil. The caller must not change it.

@@ -216,6 +216,8 @@ type WorkerInfo struct {
 	Evacuation *jobs.Evacuation `json:"evacuation,omitempty"`
 	// Warnings are those of its last heartbeat, such as a UPS that does not answer.
 	Warnings []string `json:"warnings,omitempty"`
+	// Alarms say that it is failing or slow for a tenant, while no restriction answers that.
+	Alarms []string `json:"alarms,omitempty"`
 }
 
 // DiskStatus is the file system of the control plane's data directory.

@@ -66,6 +66,8 @@ type Config struct {
 	Analyzer func() AnalyzerStats
 	// Rules gives the rules' figures at each scrape; nil leaves them out.
 	Rules func() RulesStats
+	// Healing gives the figures of the remedies at each scrape; nil leaves them out.
+	Healing func() HealingStats
 	// Outbox gives how far the journal is relayed to each sink at each scrape; nil leaves it out.
 	Outbox func() []OutboxStats
 	// Timeout bounds one reading of Status; 0 means 5 s.
@@ -118,6 +120,9 @@ func New(conf Config) (*Registry, error) {
 	}
 	if conf.Rules != nil {
 		all = append(all, newRulesCollector(conf.Rules))
+	}
+	if conf.Healing != nil {
+		all = append(all, newHealingCollector(conf.Healing))
 	}
 	if conf.Outbox != nil {
 		all = append(all, newOutboxCollector(conf.Outbox))

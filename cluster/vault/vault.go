@@ -285,6 +285,29 @@ func (v *Vault) JobSecrets(ctx context.Context, held entropy.Held) (entropy.Secr
 	return entropy.SecretValues{Values: values}, nil
 }
 
+// UsedBy returns the values of a job's secrets, so that they can be removed from its output. It
+// reports false if it does not know them all: one is a file at the worker, or has changed since the job started.
+func (v *Vault) UsedBy(j *entropy.Job) (values []string, complete bool) {
+	if j.StartedAt == nil {
+		return nil, true
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	kept := names(&j.Spec)
+	for _, name := range kept {
+		s := v.kept[j.TenantName()+"/"+name]
+		if s == nil || s.File == "" || s.SetAt.After(*j.StartedAt) {
+			return nil, false
+		}
+		value, err := v.open(s)
+		if err != nil {
+			return nil, false
+		}
+		values = append(values, string(value))
+	}
+	return values, len(kept) == len(j.Spec.Secrets)
+}
+
 // open returns the value of a secret.
 func (v *Vault) open(s *entropy.Secret) ([]byte, error) {
 	sealed, err := os.ReadFile(filepath.Join(v.Dir, s.File))

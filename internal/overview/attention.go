@@ -150,6 +150,7 @@ func (s *survey) anomalies(ctx context.Context) error {
 	s.Anomalies = groups[:min(len(groups), maxOfKind)]
 	for i := range groups {
 		switch g := &groups[i]; {
+		case entropy.IsPeerChannel(g.Channel): // among the alarms of the status
 		case g.Open && i >= maxOfKind:
 			s.Omitted++
 		case g.Open:

@@ -85,6 +85,9 @@ func (o *Overview) appendRow(ctx context.Context, jobs []*entropy.Job, row journ
 		return jobs, nil
 	}
 	if row.Array == "" {
+		if o.conf.Listed != nil {
+			row.Job = o.conf.Listed(ctx, row.Job, len(jobs))
+		}
 		return append(jobs, row.Job), nil
 	}
 	array, err := o.conf.Service.Job(ctx, row.Array)

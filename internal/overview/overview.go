@@ -12,14 +12,16 @@ import (
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
-// Config names the sources of an [Overview]. Only Analyzer may be nil.
+// Config names the sources of an [Overview]. Only Analyzer and Listed may be nil.
 type Config struct {
 	Service  entropy.Service
 	Journal  *journal.Reader
 	Analyzer entropy.EntropyService
 	Waiting  func(context.Context) ([]entropy.Waiting, error)
-	File     string // stores the dismissed concerns
-	Now      func() time.Time
+	// Listed adds to the n-th job of a list what the journal does not have.
+	Listed func(ctx context.Context, j *entropy.Job, n int) *entropy.Job
+	File   string // stores the dismissed concerns
+	Now    func() time.Time
 }
 
 // Overview is safe for concurrent use.

@@ -33,9 +33,9 @@ type inherited struct {
 const unclaimedTTL = 24 * time.Hour
 
 // episodic reports whether a finding is an episode of a series. Late and missing events are
-// dated by the event before them, which every replay agrees on.
+// dated by the event before them, which every replay agrees on. The peer comparison ends its own.
 func episodic(channel string, sensitive bool) bool {
-	return lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing || channel == analyzer.Value && !sensitive
+	return lasting(channel) && channel != analyzer.Late && channel != analyzer.Missing && !entropy.IsPeerChannel(channel) || channel == analyzer.Value && !sensitive
 }
 
 // opened notes a finding, and reports whether it is new.

@@ -36,6 +36,14 @@ func (o *Offline) Take(event json.RawMessage) {
 	o.settle()
 }
 
+// TakeOwn takes in the next event of a journal, as received when it happened.
+func (o *Offline) TakeOwn(event *entropy.Event) {
+	e := o.watcher.engine
+	o.now = event.TS
+	e.take(&entropy.LedgerEntry{Row: e.row + 1, ReceivedAt: o.now, Origin: journalOrigin, Decoded: event})
+	o.settle()
+}
+
 // Finish lets what is overdue now be found. It is called after the last event.
 func (o *Offline) Finish() {
 	o.watcher.engine.tick(o.now)

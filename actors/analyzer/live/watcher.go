@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -224,8 +226,35 @@ func (w *Watcher) record(ctx context.Context, events []entropy.Event) error {
 		}
 		obs[i] = entropy.Observation{Event: events[i], Body: body, Origin: Origin}
 	}
-	_, _, err := w.conf.Ledger.Record(ctx, w.conf.Now(), obs, nil)
+	known, _, err := w.conf.Ledger.Record(ctx, w.conf.Now(), obs, nil)
+	for i := range known {
+		if err == nil && !known[i] {
+			w.logAlarm(&events[i])
+		}
+	}
 	return err
+}
+
+// logAlarm logs an event if it is a current alarm. Those about imported history are not logged.
+func (w *Watcher) logAlarm(e *entropy.Event) {
+	var d entropy.DeviationAttrs
+	if e.Type == entropy.EntropyDeviation && w.conf.Now().Sub(e.TS) < time.Hour && json.Unmarshal(e.Attrs, &d) == nil && d.Bounded && !d.Muted {
+		w.log.Warn("alarm", "entity", e.EntityID, "step", d.Step, "channel", d.Channel, "why", strings.Join(d.Why, "; "))
+	}
+}
+
+// Raise records deviations that the peer comparison has found, and their ends, as the analyzer's
+// own. It applies the mutes, unless the watcher is too busy to answer within a second.
+func (w *Watcher) Raise(ctx context.Context, events []entropy.Event) error {
+	events = slices.Clone(events)
+	brief, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = w.ask(brief, func(e *engine) {
+		for i := range events {
+			events[i] = e.book.markMuted(events[i])
+		}
+	})
+	return w.record(ctx, events)
 }
 
 // answer answers who asks now.

@@ -100,7 +100,9 @@ func (m *Mapper) Append(all []analyzer.Observation, e *entropy.Event) []analyzer
 	case entropy.KindAction:
 		all = append(all, m.action(e, id)...)
 	case entropy.KindWorker:
-		all = append(all, analyzer.Observation{Entity: e.EntityID, Step: tail(e.Type), Case: "life/" + id})
+		if e.Type != entropy.WorkerRestricted && e.Type != entropy.WorkerUnrestricted { // a remedy is no further anomaly
+			all = append(all, analyzer.Observation{Entity: e.EntityID, Step: tail(e.Type), Case: "life/" + id})
+		}
 	case entropy.KindSchedule:
 		if e.Type == entropy.ScheduleFired {
 			all = append(all, analyzer.Observation{Entity: e.EntityID, Step: "fired"})

@@ -174,6 +174,9 @@ func (a *act) working(t time.Time, effect time.Duration) bool {
 // rule brought about: of an entity that one touches, during the action and for a
 // while after it; or of a case that one touches, or caused by one, at any time.
 func (e *Engine) ownEffect(d *deviation, t time.Time) bool {
+	if entropy.IsPeerChannel(d.Channel) {
+		return false // it has evidence of its own, and one tenant's remedy must not hide another's alarm
+	}
 	for _, a := range e.touched["e:"+d.event.EntityID] {
 		if a.own() && a.working(t, e.set.Effect) {
 			return true

@@ -37,6 +37,8 @@ type Engine struct {
 	phi        float64
 	deviations int64
 
+	suggestRemedies bool
+
 	machines *lru.Map[machineKey, *machine]
 	holding  queue
 	counts   map[string]*count
@@ -140,11 +142,18 @@ func (e *Engine) Apply(r Row, live bool) []Order {
 
 // deviate remembers a deviation and applies the rules to it, in their order.
 func (e *Engine) deviate(d *deviation, t time.Time, live bool) (orders []Order) {
+	peer := entropy.IsPeerChannel(d.Channel)
+	if peer && !e.set.HasRemedies() {
+		return nil
+	}
 	e.deviations++
 	e.remember(d, t)
 	v := e.environment(d, t)
 	stale := e.set.MaxAge > 0 && t.Sub(d.At) > e.set.MaxAge
 	for _, r := range e.set.Rules {
+		if peer && !r.remedy {
+			continue
+		}
 		yes, err := r.when.holds(v)
 		if err != nil {
 			e.counts[r.Name].failed(err)

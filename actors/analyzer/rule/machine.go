@@ -151,7 +151,10 @@ func (e *Engine) fire(r *Rule, d *deviation, v *env, m *machine, t time.Time, li
 		c.failed(err)
 		return nil
 	}
-	acting := r.Mode == entropy.RuleAsk || r.Mode == entropy.RuleAct
+	if e.suggestRemedies && entropy.IsPeerChannel(d.Channel) && s.Mode != entropy.RuleSuggest {
+		e.lower(s, entropy.RuleSuggest, "policy")
+	}
+	acting := s.Mode == entropy.RuleAsk || s.Mode == entropy.RuleAct
 	if acting && e.stormAt(t) && t.After(e.wanted) {
 		e.wanted = t
 	}
@@ -187,14 +190,13 @@ func (e *Engine) guard(r *Rule, s *entropy.Suggestion, t time.Time, live bool) (
 		e.lower(s, entropy.RuleAsk, "harm")
 	}
 	if s.Mode == entropy.RuleAsk || s.Mode == entropy.RuleAct {
-		acted := func(f *firing) bool { return f.acting }
 		here := func(f *firing) bool { return f.acting && (f.is(s.Entity) || f.is(s.Target)) }
 		switch {
-		case e.fired(e.set.EntityCooldown, t, here) > 0:
+		case !entropy.IsPeerChannel(s.Channel) && e.fired(e.set.EntityCooldown, t, here) > 0:
 			return nil, entityCause
 		case e.stormAt(t):
 			e.lower(s, entropy.RuleSuggest, "storm")
-		case e.fired(e.set.Storm.Per, t, acted) >= e.set.Storm.AtMost:
+		case s.Command != entropy.CommandRestartStuck && e.fired(e.set.Storm.Per, t, (*firing).storms) >= e.set.Storm.AtMost:
 			if live {
 				orders = append(orders, e.beginStorm(s, t))
 			}
@@ -219,7 +221,12 @@ type firing struct {
 	at                   time.Time
 	rule, entity, target string
 	acting               bool
+	command              string
 }
+
+// storms reports whether a firing counts toward a storm. A restart that the job's owner allowed
+// does not: a tenant could otherwise switch off all rules with jobs that hang.
+func (f *firing) storms() bool { return f.acting && f.command != entropy.CommandRestartStuck }
 
 func (f *firing) is(entity string) bool { return f.entity == entity || f.target == entity }
 

@@ -15,7 +15,7 @@ const maxShown = 100 // entities of a rule
 func (e *Engine) Report(t time.Time) entropy.RuleReport {
 	rep := entropy.RuleReport{Digest: e.set.Digest, Deviations: e.deviations, Rules: []entropy.RuleStatus{}, Harm: []entropy.HarmReport{}, Worth: e.worth()}
 	rep.Storm = entropy.StormReport{AtMost: e.set.Storm.AtMost, Window: entropy.Duration(e.set.Storm.Per),
-		Within: e.fired(e.set.Storm.Per, t, func(f *firing) bool { return f.acting })}
+		Within: e.fired(e.set.Storm.Per, t, (*firing).storms)}
 	if n := len(e.storms); n > 0 && e.storms[n-1].until.IsZero() {
 		since := e.storms[n-1].from
 		rep.Storm.On, rep.Storm.Since = true, &since

@@ -70,7 +70,8 @@ type Rule struct {
 	Reversible bool
 	Do         Do
 
-	when *condition
+	when   *condition
+	remedy bool // see remedy.go
 }
 
 // Do is the action of a rule, in templates.

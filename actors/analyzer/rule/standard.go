@@ -6,5 +6,5 @@ import _ "embed"
 var standard []byte
 
 // Standard returns the text of the rules that are in force when there is no file:
-// they only suggest.
+// they apply remedies, and otherwise only suggest.
 func Standard() []byte { return standard }

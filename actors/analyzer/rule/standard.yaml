@@ -1,4 +1,4 @@
-# The rules that are in force when no file is given. They only suggest:
+# The rules that are in force when no file is given. All but the remedies only suggest:
 # entropy suggestions lists what they say, entropy suggestions accept ID has it done.
 rules:
   - name: quarantine-worker
@@ -43,3 +43,36 @@ rules:
       args: {job_id: "{job != '' ? job : case_id}"}
       reason: "{case_id} has not gone on from {step}: {why}"
       benefit: "a run that hangs begins anew"
+  # The remedies. entropy policy set --remedies suggest makes them suggestions too. They need no
+  # cooldown: each alarm is raised once, and one tenant's must not delay another's.
+  - name: quarantine-failing-worker
+    when: channel == "failing"
+    mode: act
+    cooldown: 0s
+    reversible: true
+    do:
+      command: quarantine_for_tenant
+      args: {worker_id: "{id}", tenant: "{tags.tenant}"}
+      priority: high
+      reason: "{why}"
+      benefit: "the tenant's jobs go to other workers until this one passes a trial"
+  - name: mark-slow-worker
+    when: channel == "slow"
+    mode: act
+    cooldown: 0s
+    reversible: true
+    do:
+      command: mark_worker_slow
+      args: {worker_id: "{id}", tenant: "{tags.tenant}"}
+      reason: "{why}"
+      benefit: "the last jobs of a batch go to faster workers"
+  - name: restart-stuck-job
+    when: channel == "stuck" && tags.restart == "true"
+    mode: act
+    cooldown: 0s
+    reversible: true
+    do:
+      command: restart_stuck_job
+      args: {job_id: "{id}", assignment_id: "{tags.assignment}"}
+      reason: "{why}"
+      benefit: "it continues on another worker, from its checkpoint if it has one"

@@ -114,7 +114,7 @@ func (e *Engine) recallSuggestion(ev *entropy.Event) {
 	if acting {
 		e.decided(s, s.At)
 	}
-	e.note(firing{s.At, s.Rule, s.Entity, s.Target, acting})
+	e.note(firing{s.At, s.Rule, s.Entity, s.Target, acting, s.Command})
 }
 
 // answer is the attrs of what became of a suggestion by a person, or because its
@@ -139,7 +139,7 @@ func (e *Engine) recallAnswer(ev *entropy.Event) {
 	switch ev.Type {
 	case entropy.SuggestionAcceptedType:
 		s.State = entropy.SuggestionRequested
-		e.note(firing{a.At, s.Rule, s.Entity, s.Target, true})
+		e.note(firing{a.At, s.Rule, s.Entity, s.Target, true, s.Command})
 		e.decided(s, a.At)
 	case entropy.SuggestionDismissedType:
 		s.State = entropy.SuggestionDismissed

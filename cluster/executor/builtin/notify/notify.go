@@ -1,6 +1,6 @@
 // Package notify executes notify_supplier: a message to a target that the settings
-// name, over a Slack incoming webhook, Slack's chat.postMessage, or any webhook
-// that takes JSON.
+// name, over a Slack incoming webhook, Slack's chat.postMessage, any webhook
+// that takes JSON, or e-mail.
 //
 // Slack's shapes are those of its published documentation: "Sending messages using
 // incoming webhooks", "chat.postMessage" and "Rate limits".
@@ -27,6 +27,7 @@ const (
 	SlackWebhook = "slack_webhook"
 	Slack        = "slack" // chat.postMessage
 	Webhook      = "webhook"
+	Email        = "email"
 )
 
 // Config says who may be notified.
@@ -47,6 +48,16 @@ type Target struct {
 	Token   builtin.Secret           `json:"token"`   // of slack: xoxb-…
 	Channel string                   `json:"channel"` // of slack
 	Headers map[string]builtin.Value `json:"headers"` // of webhook
+
+	// Of email.
+	Server   string         `json:"server"` // HOST:PORT of an SMTP server
+	From     string         `json:"from"`
+	To       []string       `json:"to"`
+	User     string         `json:"user"`
+	Password builtin.Secret `json:"password"`
+
+	Tenants []string `json:"tenants"` // that may use it; none means all
+	Alarms  bool     `json:"alarms"`  // it gets the alarms of those tenants, or all alarms
 }
 
 type args struct {
@@ -71,6 +82,16 @@ type notifier struct {
 
 // Register gives notify_supplier to an executor.
 func Register(to executor.Registry, conf Config) error {
+	n, err := newNotifier(conf)
+	if err != nil {
+		return err
+	}
+	to.Handle("notify_supplier", n.notify, executor.DryRun(), builtin.Args("sends a message to a configured target",
+		"to string the target (optional if there is only one)", "supplier string an alias of to", "text string the message", "blocks array Slack blocks", "thread string the ts of the Slack message to reply to", "fields object extra fields for a webhook"))
+	return nil
+}
+
+func newNotifier(conf Config) (*notifier, error) {
 	if conf.Timeout == 0 {
 		conf.Timeout = entropy.Duration(15 * time.Second)
 	}
@@ -84,16 +105,13 @@ func Register(to executor.Registry, conf Config) error {
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return err
+		return nil, err
 	}
 	client, err := builtin.NewClient(conf.Private, conf.CA)
 	if err != nil {
-		return fmt.Errorf("notify_supplier: %w", err)
+		return nil, fmt.Errorf("notify_supplier: %w", err)
 	}
-	n := &notifier{Config: conf, client: client}
-	to.Handle("notify_supplier", n.notify, executor.DryRun(), builtin.Args("sends a message to a configured target",
-		"to string the target (optional if there is only one)", "supplier string an alias of to", "text string the message", "blocks array Slack blocks", "thread string the ts of the Slack message to reply to", "fields object extra fields for a webhook"))
-	return nil
+	return &notifier{Config: conf, client: client}, nil
 }
 
 func (t Target) validate() error {
@@ -105,6 +123,8 @@ func (t Target) validate() error {
 			return errors.New("the channel is missing")
 		}
 		return t.Token.Validate()
+	case Email:
+		return t.validateEmail()
 	case Webhook:
 		errs := []error{t.URL.Validate()}
 		for name, v := range t.Headers {
@@ -114,7 +134,7 @@ func (t Target) validate() error {
 		}
 		return errors.Join(errs...)
 	}
-	return fmt.Errorf("the kind %q must be %s, %s or %s", t.Kind, SlackWebhook, Slack, Webhook)
+	return fmt.Errorf("the kind %q must be %s, %s, %s or %s", t.Kind, SlackWebhook, Slack, Webhook, Email)
 }
 
 func (n *notifier) target(a *args) (string, *Target, error) {
@@ -139,6 +159,14 @@ func (n *notifier) notify(ctx context.Context, t *executor.Task) (any, error) {
 		return nil, err
 	}
 	name, target, err := n.target(&a)
+	if tenant := t.Event.Tags["tenant"]; err == nil && tenant != "" && !target.Serves(tenant) {
+		return nil, builtin.NotAllowedf("unknown target %q", name)
+	}
+	return n.send(ctx, t, &a)
+}
+
+func (n *notifier) send(ctx context.Context, t *executor.Task, a *args) (any, error) {
+	name, target, err := n.target(a)
 	switch {
 	case err != nil:
 		return nil, err
@@ -146,7 +174,7 @@ func (n *notifier) notify(ctx context.Context, t *executor.Task) (any, error) {
 		return nil, executor.Invalidf("the text is missing")
 	case len([]rune(a.Text)) > maxText:
 		return nil, executor.Invalidf("the text has more than %d characters", maxText)
-	case target.Kind == Webhook && (len(a.Blocks) > 0 || a.Thread != ""), target.Kind != Webhook && a.Fields != nil,
+	case (target.Kind == Webhook || target.Kind == Email) && (len(a.Blocks) > 0 || a.Thread != ""), target.Kind != Webhook && a.Fields != nil,
 		target.Kind == SlackWebhook && a.Thread != "":
 		return nil, executor.Invalidf("blocks, thread or fields cannot be used with a %s target", target.Kind)
 	}
@@ -159,11 +187,13 @@ func (n *notifier) notify(ctx context.Context, t *executor.Task) (any, error) {
 		defer done()
 		switch target.Kind {
 		case SlackWebhook:
-			result, err = n.slackWebhook(ctx, target, &a)
+			result, err = n.slackWebhook(ctx, target, a)
 		case Slack:
-			result, err = n.slack(ctx, t, target, &a)
+			result, err = n.slack(ctx, t, target, a)
+		case Email:
+			result, err = n.email(ctx, t, target, a)
 		default:
-			result, err = n.webhook(ctx, t, target, &a)
+			result, err = n.webhook(ctx, t, target, a)
 		}
 		return err
 	})

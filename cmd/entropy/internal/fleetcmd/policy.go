@@ -50,6 +50,9 @@ func policyTable(p *entropy.Policy) *cli.Table {
 	t.Row("preempt", preempt)
 	t.Row("retries at once", limit(p.MaxRetrying))
 	t.Row("reassign after", cmp.Or(shownDuration(p.ReassignAfter), "lease expiry"))
+	if p.Remedies != "" {
+		t.Row("remedies", p.Remedies)
+	}
 	for _, g := range p.Gates {
 		t.Row("gate", strconv.Itoa(g.Slots)+" slots for priority "+strconv.Itoa(g.Priority)+" and higher")
 	}
@@ -134,12 +137,12 @@ func changePolicy(ctx context.Context, a *cli.App, reason string, edit func(*ent
 
 // policyFlags are the flags of policy set; what is not given stays as it is.
 type policyFlags struct {
-	aging, reserve time.Duration
-	reassign       time.Duration
-	preempt        string
-	retrying       int
-	gates          []string
-	reason         string
+	aging, reserve    time.Duration
+	reassign          time.Duration
+	preempt, remedies string
+	retrying          int
+	gates             []string
+	reason            string
 }
 
 func policySetCommand(a *cli.App) *cobra.Command {
@@ -154,6 +157,7 @@ func policySetCommand(a *cli.App) *cobra.Command {
 	s.IntVar(&f.retrying, "max-retrying", 0, "allow at most `N` retried jobs to be queued or running at once; 0 means no limit")
 	cli.DurationVar(s, &f.reassign, "reassign-after", 0, "reassign an unresponsive worker's jobs after this `DURATION`, unless the job or its queue sets one; 0 means when the leases expire")
 	s.StringArrayVar(&f.gates, "gate", nil, "reserve slots for jobs of at least a priority, as `SLOTS@PRIORITY`; replaces all existing gates, and none removes them (repeatable)")
+	s.StringVar(&f.remedies, "remedies", "", "`MODE` of the remedies for failing and slow workers and stuck jobs: on, or suggest to only suggest them")
 	s.StringVar(&f.reason, "reason", "", "reason to record in the event log")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if s.NFlag() == 0 {
@@ -176,6 +180,9 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 	}
 	if given("reassign-after") {
 		p.ReassignAfter = entropy.Duration(f.reassign)
+	}
+	if given("remedies") {
+		p.Remedies = f.remedies
 	}
 	if given("max-retrying") {
 		p.MaxRetrying = f.retrying

@@ -51,6 +51,9 @@ func drawStatus(a *cli.App, s *entropy.Status, needs *entropy.Attention) error {
 	t.Row("Up", cli.Age(&s.StartedAt, a.Now()))
 	t.Row("Jobs", JobCounts(s.Jobs))
 	t.Row("Workers", cli.Counts(s.Workers))
+	if row := remedyRows[s.Remedies]; row != "" {
+		t.Row("Remedies", row)
+	}
 	t.Row("Disk", diskRow(s.Disk))
 	t.Row("Backup", backupRow(s.Backup, a.Now()))
 	t.Row("Bus", busRow(s.Bus, a.Now()))
@@ -69,6 +72,12 @@ func drawStatus(a *cli.App, s *entropy.Status, needs *entropy.Attention) error {
 		a.Printf("%s\n", line)
 	}
 	return nil
+}
+
+var remedyRows = map[string]string{
+	entropy.RemediesOn:      "on",
+	entropy.RemediesSuggest: "only suggested (entropy suggestions); to apply them automatically: entropy policy set --remedies on",
+	entropy.RemediesOff:     "off: the analyzer or the rules are disabled, or the rule file has no remedies",
 }
 
 // diskRow says in one line how full the disk is.

@@ -47,6 +47,8 @@ const topEvery = 2 * time.Second
 
 // top is what is on the screen. One goroutine owns it.
 type top struct {
+	arrays []*entropy.Job // that run and have an expected end
+
 	a       *cli.App
 	service entropy.Service
 	color   bool
@@ -174,7 +176,7 @@ func (t *top) ask(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		t.jobs = page.Jobs
+		t.jobs, t.arrays = page.Jobs, runningArrays(ctx, t.service, page.Jobs)
 		slices.SortStableFunc(t.jobs, func(a, b *entropy.Job) int { return urgency(a) - urgency(b) })
 		if i := slices.IndexFunc(t.jobs, func(j *entropy.Job) bool { return j.ID == t.chosen }); i >= 0 && t.view == 'j' {
 			t.at = i
@@ -300,3 +302,19 @@ func (t *top) change(k string, j *entropy.Job) {
 }
 
 func orName(j *entropy.Job) string { return cmp.Or(cli.Printable(j.Spec.Name), string(j.ID)) }
+
+// runningArrays returns the first few arrays that have running members among jobs, and an expected end.
+func runningArrays(ctx context.Context, service entropy.Service, jobs []*entropy.Job) (arrays []*entropy.Job) {
+	const most = 3
+	var asked []entropy.JobID
+	for _, j := range jobs {
+		if j.Spec.Array == nil || j.Expected == nil || len(asked) == most || slices.Contains(asked, j.Spec.Array.Of) {
+			continue
+		}
+		asked = append(asked, j.Spec.Array.Of)
+		if a, err := service.Job(ctx, j.Spec.Array.Of); err == nil && a.Array != nil && a.Expected != nil && a.Expected.EndTo != nil {
+			arrays = append(arrays, a)
+		}
+	}
+	return arrays
+}

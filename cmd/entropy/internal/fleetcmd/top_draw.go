@@ -35,6 +35,10 @@ func (t *top) draw(rows, columns int) []string {
 	for _, line := range attentionLines(&t.needs, max(1, rows/5)) {
 		lines = append(lines, t.paint(red, cli.Shorten(line, columns)))
 	}
+	for _, a := range t.arrays {
+		lines = append(lines, cli.Shorten(cli.Printable(fmt.Sprintf("array %s %s: %d of %d done; a member %s", numberOr(a, ""), a.Spec.Name,
+			a.Array.States[entropy.Succeeded], a.Array.Count, strings.Replace(jobcmd.ExpectedOf(a.Expected, t.a.Now()), ", should", "; the array should", 1))), columns))
+	}
 	head, body := t.body(columns)
 	lines = append(lines, "", t.paint(faint, cli.Shorten(head, columns)))
 	room := max(1, rows-len(lines)-2)
@@ -93,6 +97,9 @@ func (t *top) body(columns int) (head string, lines []topLine) {
 	head = fmt.Sprintf(format, digits, "JOB", "STATE", wide, "NAME", "WORKER", "TIME", "DETAILS")
 	for _, j := range t.jobs {
 		why := cmp.Or(t.why[j.ID], j.Message, jobcmd.WorkOf(&j.Spec))
+		if x := jobcmd.ExpectedOf(j.Expected, t.a.Now()); x != "" && j.State == entropy.Running {
+			why = x + "; " + why
+		}
 		color := map[entropy.State]int{entropy.Running: blue, entropy.Failed: red, entropy.Lost: yellow, entropy.Retrying: yellow}[j.State]
 		lines = append(lines, topLine{fmt.Sprintf(format, digits, numberOr(j, "-"), j.State, wide, cli.Shorten(orName(j), wide), cli.Shorten(cli.Dash(jobcmd.WorkerOf(j)), 14), jobcmd.Took(j, t.a.Now()), cli.Printable(why)), color})
 	}
@@ -107,7 +114,7 @@ func (t *top) workerLines() (string, []topLine) {
 		if l := w.Load; l != nil {
 			load = fmt.Sprintf("%3.0f %%  %s  %s free", 100*l.CPU, cli.Size(l.MemoryUsed), cli.Size(l.DiskFree))
 		}
-		if w.State != entropy.WorkerAlive || !w.Schedulable() {
+		if w.State != entropy.WorkerAlive || !w.Schedulable() || len(w.Restrictions)+len(w.Alarms) > 0 {
 			color = yellow
 		}
 		lines = append(lines, topLine{fmt.Sprintf("%-20s %-12s %3d of %-3d  %s", cli.Shorten(string(w.ID), 20), cli.Shorten(WorkerState(&w.Worker), 12), w.Running, w.Slots, load), color})

@@ -129,6 +129,12 @@ func workerFacts(w *entropy.WorkerInfo, now time.Time) *cli.Table {
 	for _, warning := range w.Warnings {
 		add("Warning", cli.Printable(warning))
 	}
+	for _, r := range w.Restrictions {
+		add("Remedy", cli.Printable(r.Describe(now)))
+	}
+	for _, alarm := range w.Alarms {
+		add("Alarm", cli.Printable(alarm))
+	}
 	add("Host", w.Hostname)
 	add("Version", w.AgentVersion)
 	add("Registered", cli.Stamp(&w.RegisteredAt))

@@ -57,7 +57,7 @@ func workerTable(workers []entropy.WorkerInfo, now time.Time) *cli.Table {
 		if w.LastHeartbeat != nil {
 			beat = cli.Age(w.LastHeartbeat, now) + " ago"
 		}
-		cells := []string{string(w.ID), WorkerState(&w.Worker), strconv.Itoa(w.Slots), strconv.Itoa(w.Running), strconv.Itoa(w.Spooled), beat,
+		cells := []string{string(w.ID), WorkerState(&w.Worker) + alarmWords(w), strconv.Itoa(w.Slots), strconv.Itoa(w.Running), strconv.Itoa(w.Spooled), beat,
 			cli.Dash(w.Hostname), cli.Dash(w.AgentVersion), cli.Shorten(cli.Printable(cli.Dash(cli.Pairs(w.Labels))), 60)}
 		if gpus {
 			cells = slices.Insert(cells, 3, usableGPUs(&w.Worker))
@@ -81,11 +81,23 @@ func WorkerState(w *entropy.Worker) string {
 	if w.Probation > 0 {
 		words = append(words, "on probation for "+strconv.Itoa(w.Probation)+" jobs")
 	}
+	for _, r := range w.Restrictions {
+		words = append(words, string(r.Kind)+" for "+r.Tenant)
+	}
 	s := strings.Join(words, ",")
 	if reason := cmp.Or(w.EvacuationReason(), w.Reason); reason != "" {
 		s += " (" + cli.Shorten(cli.Printable(reason), 40) + ")"
 	}
 	return s
+}
+
+// alarmWords names the alarms of a worker without their evidence, as in ",failing for tenant lab".
+func alarmWords(w *entropy.WorkerInfo) (words string) {
+	for _, alarm := range w.Alarms {
+		what, _, _ := strings.Cut(alarm, ":")
+		words += "," + cli.Printable(what)
+	}
+	return words
 }
 
 // WorkerCommands makes the commands below entropy worker that ask the control plane:

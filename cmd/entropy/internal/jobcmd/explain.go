@@ -42,7 +42,7 @@ func explain(ctx context.Context, a *cli.App, service entropy.Service, id entrop
 	x, err := service.Explain(ctx, id)
 	if err == nil {
 		improveFixes(ctx, a, service, &x)
-		return a.One(x, func() error { return a.Printf("%s", explained(&x)) })
+		return a.One(x, func() error { return a.Printf("%s%s", explained(&x), expectedLine(x.Expected, a.Now())) })
 	}
 	if entropy.ErrorCode(err) != entropy.CodeNotFound {
 		return err
@@ -76,6 +76,9 @@ func explainArray(ctx context.Context, a *cli.App, service entropy.Service, arra
 		}
 	}
 	a.Notef("job %s is an array; explaining one of its %s", cli.JobRef(array), counted(array.Array.Count, "member"))
+	if end := expectedEnd(array.Expected, a.Now()); end != "" {
+		a.Notef("the array should end %s", end)
+	}
 	return explain(ctx, a, service, member)
 }
 

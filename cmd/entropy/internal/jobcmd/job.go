@@ -147,6 +147,9 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	}
 	add("Finished", atWords(j.FinishedAt, now))
 	add("Took", Took(j, now))
+	add("Usually takes", usualFact(j))
+	add("Expected end", expectedEnd(j.Expected, now))
+	add("Notifies", j.Spec.Notify)
 	return facts
 }
 

@@ -185,15 +185,19 @@ func jobTable(jobs []*entropy.Job, now time.Time, parents bool) *cli.Table {
 		refs[j.ID] = cli.JobRef(j)
 	}
 	t := new(cli.Table)
-	add := func(row []string, parent string) {
+	expected := slices.ContainsFunc(jobs, func(j *entropy.Job) bool { return j.Expected != nil })
+	add := func(row []string, usual, end, parent string) {
+		if expected {
+			row = slices.Insert(slices.Clone(row), len(row)-1, cli.Dash(usual), cli.Dash(end))
+		}
 		if parents {
 			row = slices.Insert(slices.Clone(row), len(row)-1, parent)
 		}
 		t.Row(row...)
 	}
-	add(jobColumns, "PARENT")
+	add(jobColumns, "USUAL", "ENDS", "PARENT")
 	for _, j := range jobs {
-		add(jobRow(j, now), cli.Dash(cmp.Or(refs[j.Parent()], string(j.Parent()))))
+		add(jobRow(j, now), usualOf(j.Expected), expectedEnd(j.Expected, now), cli.Dash(cmp.Or(refs[j.Parent()], string(j.Parent()))))
 	}
 	return t
 }

@@ -15,19 +15,25 @@ type tally struct {
 	drawn bool
 }
 
-// newTally returns nil unless a person is looking and there are several.
+// newTally returns nil unless a person is looking.
 func newTally(a *cli.App, all int) *tally {
-	if all < 2 || !cli.IsTerminal(a.Stderr) {
+	if !cli.IsTerminal(a.Stderr) {
 		return nil
 	}
 	return &tally{to: a.Stderr, all: all}
 }
 
 func (t *tally) note(done int) {
-	if t != nil {
+	if t != nil && t.all > 1 {
 		t.drawn = true
 		fmt.Fprintf(t.to, "\r\x1b[K%-20s %d of %d finished", cli.Bar(float64(done), float64(t.all), 20), done, t.all)
 	}
+}
+
+// say shows a text instead of the count.
+func (t *tally) say(text string) {
+	t.drawn = true
+	fmt.Fprintf(t.to, "\r\x1b[K%s", text)
 }
 
 func (t *tally) clear() {

@@ -97,6 +97,8 @@ type waiter struct {
 	patience *cli.Patience
 	bad      []*entropy.Job // ended otherwise than in success
 	bar      *tally
+	rounds   int
+	foretold bool // the expected end was printed
 }
 
 // left returns d, or the time to the deadline when that is shorter.
@@ -114,6 +116,12 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 	batch, limit := open[:n], waitRound
 	if len(open) > 1 {
 		limit = manyRound
+	}
+	if w.rounds++; len(open) == 1 && w.rounds > 1 && (w.bar == nil || w.bar.all == 1) {
+		w.noteExpected(ctx, open[0])
+	}
+	if len(open) == 1 && (!w.foretold || w.bar != nil) { // a short job ends within the first round, and costs no question
+		limit = min(limit, time.Duration(w.rounds)*time.Second)
 	}
 	jobs, err := w.service.Wait(ctx, batch, max(0, w.left(limit)))
 	if err != nil {

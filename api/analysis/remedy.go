@@ -1,0 +1,20 @@
+package analysis
+
+// The channels of the deviations that come from comparing workers and jobs with their peers.
+const (
+	ChannelFailing = "failing" // jobs fail on a worker and succeed on others
+	ChannelSlow    = "slow"    // a worker takes much longer than others for the same work
+	ChannelStuck   = "stuck"   // a job has run far longer than usual
+)
+
+// IsPeerChannel reports whether a channel is one of the peer comparison.
+func IsPeerChannel(channel string) bool {
+	return channel == ChannelFailing || channel == ChannelSlow || channel == ChannelStuck
+}
+
+// The commands of the remedies for those deviations.
+const (
+	CommandQuarantineForTenant = "quarantine_for_tenant"
+	CommandMarkSlow            = "mark_worker_slow"
+	CommandRestartStuck        = "restart_stuck_job"
+)

@@ -1,0 +1,159 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"mime"
+	"mime/quotedprintable"
+	"net"
+	"net/http"
+	"net/mail"
+	"net/smtp"
+	"net/textproto"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
+)
+
+// implicitTLS is the port on which TLS begins at once, without STARTTLS (RFC 8314).
+const implicitTLS = "465"
+
+// maxSubject is how many characters of the text's first line become the subject.
+const maxSubject = 120
+
+func (t *Target) validateEmail() error {
+	var errs []error
+	if _, _, err := net.SplitHostPort(t.Server); err != nil {
+		errs = append(errs, errors.New("server must be HOST:PORT, as in smtp.example.org:587"))
+	}
+	if len(t.To) == 0 {
+		errs = append(errs, errors.New("to must list at least one address"))
+	}
+	for _, address := range append([]string{t.From}, t.To...) {
+		if _, err := mail.ParseAddress(address); err != nil {
+			errs = append(errs, fmt.Errorf("from and to must be e-mail addresses, not %.80q", address))
+		}
+	}
+	if (t.User == "") != (t.Password == "") {
+		errs = append(errs, errors.New("user and password must be given together"))
+	} else if t.Password != "" {
+		errs = append(errs, t.Password.Validate())
+	}
+	return errors.Join(errs...)
+}
+
+// email sends the text over SMTP. Its errors name neither the server nor the password.
+func (n *notifier) email(ctx context.Context, t *executor.Task, target *Target, a *args) (map[string]any, error) {
+	password := ""
+	if target.Password != "" {
+		var err error
+		if password, err = target.Password.Read(); err != nil {
+			return nil, err
+		}
+	}
+	err := n.deliver(ctx, target, password, compose(target, t.ActionID(), a.Text, time.Now()))
+	if err == nil {
+		return map[string]any{"sent": true, "recipients": len(target.To)}, nil
+	}
+	if f, ok := errors.AsType[*executor.Failure](err); ok {
+		return nil, f
+	}
+	if answer, ok := errors.AsType[*textproto.Error](err); ok {
+		said := fmt.Errorf("the mail server answered %d", answer.Code) // its words may quote the credentials in any encoding
+		switch {
+		case answer.Code == 530 || answer.Code == 534 || answer.Code == 535:
+			return nil, executor.Final(fmt.Errorf("%w: it requires or rejects the user and password", said), builtin.KindUnauthorized)
+		case answer.Code >= 500:
+			return nil, executor.Final(fmt.Errorf("%w: it rejects the sender, a recipient or the message", said), builtin.KindForbidden)
+		}
+		return nil, executor.OfKind(said, builtin.KindUnavailable)
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		err = op.Err
+	}
+	host, _, _ := net.SplitHostPort(target.Server)
+	return nil, executor.OfKind(errors.New("cannot reach the mail server: "+builtin.Redact(err.Error(), password, host)), builtin.KindUnavailable)
+}
+
+func (n *notifier) deliver(ctx context.Context, target *Target, password string, message []byte) error {
+	transport := n.client.Transport.(*http.Transport) // has the rules for addresses and certificates
+	conn, err := transport.DialContext(ctx, "tcp", target.Server)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
+	host, port, _ := net.SplitHostPort(target.Server)
+	secure, line := &tls.Config{ServerName: host, RootCAs: transport.TLSClientConfig.RootCAs, MinVersion: tls.VersionTLS12}, conn
+	if port == implicitTLS {
+		line = tls.Client(conn, secure)
+	}
+	c, err := smtp.NewClient(line, host)
+	if err != nil {
+		return err
+	}
+	if offered, _ := c.Extension("STARTTLS"); offered && port != implicitTLS {
+		err = c.StartTLS(secure)
+	} else if port != implicitTLS && !n.Private {
+		err = builtin.NotAllowedf("the mail server does not offer STARTTLS")
+	}
+	if err == nil && password != "" {
+		err = c.Auth(smtp.PlainAuth("", target.User, password, host)) // refuses to send it unencrypted, except to localhost
+	}
+	if err != nil {
+		return err
+	}
+	return submit(c, target, message)
+}
+
+func submit(c *smtp.Client, target *Target, message []byte) error {
+	if err := c.Mail(address(target.From).Address); err != nil {
+		return err
+	}
+	for _, to := range target.To {
+		if err := c.Rcpt(address(to).Address); err != nil {
+			return err
+		}
+	}
+	w, err := c.Data()
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(message); err != nil {
+		return err
+	}
+	if err := w.Close(); err != nil {
+		return err
+	}
+	_ = c.Quit() // the server has accepted the message
+	return nil
+}
+
+// address parses an address that was validated.
+func address(text string) *mail.Address {
+	a, _ := mail.ParseAddress(text)
+	return a
+}
+
+// compose returns the message. Its ID is the action's, so that a mail reader drops a repeat.
+func compose(target *Target, actionID, text string, now time.Time) []byte {
+	first, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	subject := []rune(strings.TrimSpace(first))
+	to := make([]string, len(target.To))
+	for i := range to {
+		to[i] = address(target.To[i]).String()
+	}
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "From: %s\r\nTo: %s\r\nSubject: %s\r\nDate: %s\r\nMessage-ID: <%s@entropy.invalid>\r\n", address(target.From), strings.Join(to, ",\r\n "),
+		strings.ReplaceAll(mime.QEncoding.Encode("utf-8", string(subject[:min(len(subject), maxSubject)])), "?= =?", "?=\r\n =?"), now.Format(time.RFC1123Z), actionID)
+	b.WriteString("Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
+	w := quotedprintable.NewWriter(&b)
+	_, _ = w.Write([]byte(text + "\n")) // a buffer takes everything
+	_ = w.Close()
+	return b.Bytes()
+}

@@ -1,0 +1,102 @@
+package jobcmd
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// spanRange writes a range of durations, as in "2.9s-3.4s", or one duration if both ends read alike.
+func spanRange(low, high time.Duration) string {
+	text := func(d time.Duration) string {
+		if d >= time.Second && d < 10*time.Second {
+			return strconv.FormatFloat(d.Round(100*time.Millisecond).Seconds(), 'f', -1, 64) + "s"
+		}
+		return cli.Span(d)
+	}
+	if text(low) == text(high) {
+		return text(low)
+	}
+	return text(low) + "-" + text(high)
+}
+
+// usualOf returns the usual duration of a job or of an array's members, or "".
+func usualOf(x *entropy.Expected) string {
+	if x == nil {
+		return ""
+	}
+	return spanRange(x.Low.D(), x.High.D())
+}
+
+// expectedEnd returns when a job or array should end, as in "in 40s-55s", or "".
+func expectedEnd(x *entropy.Expected, now time.Time) string {
+	if x == nil || x.EndFrom == nil || x.EndTo == nil {
+		return ""
+	}
+	low, high := x.EndFrom.Sub(now).Round(time.Second), max(x.EndTo.Sub(now).Round(time.Second), time.Second)
+	if low <= 0 {
+		return "within " + cli.Span(high)
+	}
+	return "in " + spanRange(low, high)
+}
+
+// ExpectedOf returns the expected times in a few words, as in "usually takes 3s-4s, should end in 40s-55s", or "".
+func ExpectedOf(x *entropy.Expected, now time.Time) string {
+	if x == nil {
+		return ""
+	}
+	text := "usually takes " + usualOf(x)
+	if end := expectedEnd(x, now); end != "" {
+		text += ", should end " + end
+	}
+	return text
+}
+
+// usualFact returns the usual duration with what it rests on, or "".
+func usualFact(j *entropy.Job) string {
+	if j.Expected == nil {
+		return ""
+	}
+	each := ""
+	if j.Array != nil {
+		each = " for each member"
+	}
+	return fmt.Sprintf("%s%s (80 %% range, from %d runs)", usualOf(j.Expected), each, j.Expected.Runs)
+}
+
+// noteExpected tells the expected times of the job or array that is waited for. It looks again in
+// each round until an end is known, and on a terminal it keeps the line up to date.
+func (w *waiter) noteExpected(ctx context.Context, id entropy.JobID) {
+	if w.foretold && w.bar == nil {
+		return
+	}
+	j, err := w.service.Job(ctx, id)
+	if err != nil || j.Expected == nil { // the wait itself reports errors
+		return
+	}
+	text := ExpectedOf(j.Expected, w.a.Now())
+	if j.Array != nil {
+		text = "a member " + text
+		text = strings.Replace(text, ", should", "; the array should", 1)
+	}
+	switch {
+	case w.bar != nil:
+		w.bar.say(fmt.Sprintf("job %s: %s", cli.JobRef(j), text))
+	case j.Expected.EndTo != nil:
+		w.a.Notef("job %s: %s", cli.JobRef(j), text)
+		w.foretold = true
+	}
+}
+
+// expectedLine returns the line of an explanation about the expected times, or "".
+func expectedLine(x *entropy.Expected, now time.Time) string {
+	if x == nil {
+		return ""
+	}
+	return "  it " + ExpectedOf(x, now) + "\n"
+}

@@ -1,0 +1,178 @@
+// Package notices tells people that a job has ended or an alarm was raised. Each message is an
+// ordinary action whose ID derives from its cause, so it is requested once and survives restarts.
+// A job's output is read only when the message is sent: no action or event contains it.
+package notices
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+	"github.com/entropy-fabric/entropy/persistence/ledger"
+)
+
+// The commands of the messages.
+const (
+	CommandJob   = "notify_job"
+	CommandAlarm = "notify_alarm"
+)
+
+// Commands lists them.
+var Commands = []string{CommandAlarm, CommandJob}
+
+// principal requests the messages. It is no producer, so no token can have its name.
+var principal = entropy.Principal{Role: entropy.RoleAdmin, Name: "notifier"}
+
+// Ledger is what a [Notifier] needs of the ledger.
+type Ledger interface {
+	ledger.Source
+	Forget(ctx context.Context, cursor string) error
+}
+
+// Config connects a [Notifier] to its control plane.
+type Config struct {
+	Service entropy.Service
+	Ledger  Ledger
+	// Secrets returns the values of the secrets that a job was given, and false if some are unknown.
+	Secrets func(j *entropy.Job) (values []string, complete bool)
+	Logger  *slog.Logger
+}
+
+// Notifier is safe for concurrent use.
+type Notifier struct {
+	conf    Config
+	journal *journal.Journal
+	targets map[string]notify.Target
+	sender  *notify.Sender // nil without targets
+	file    string
+	wake    chan struct{}
+
+	mu     sync.Mutex
+	due    map[entropy.JobID]bool // jobs and arrays that may have ended
+	moved  bool                   // a job has ended since the file was written
+	recent map[string][]time.Time // by target: its alarms of the last hour
+}
+
+// Open returns a notifier that follows a journal; settings may be nil. The file keeps its progress.
+// Call it before anything is appended, and then [Notifier.Connect].
+func Open(j *journal.Journal, settings *notify.Config, file string) (n *Notifier, err error) {
+	n = &Notifier{journal: j, file: file, wake: make(chan struct{}, 1), due: make(map[entropy.JobID]bool), recent: make(map[string][]time.Time)}
+	if settings != nil && len(settings.Targets) > 0 {
+		n.targets = settings.Targets
+		if n.sender, err = notify.NewSender(*settings); err != nil {
+			return nil, err
+		}
+	}
+	j.Tap(n.follow)
+	return n, nil
+}
+
+// Connect completes the notifier before it runs.
+func (n *Notifier) Connect(ctx context.Context, conf Config) error {
+	n.conf = conf
+	return n.placeCursor(ctx)
+}
+
+// Register gives the commands to an executor, if there are targets.
+func (n *Notifier) Register(to executor.Registry) {
+	if n.sender == nil {
+		return
+	}
+	to.Handle(CommandJob, n.sendJob, executor.DryRun(), executor.Repeatable(), builtin.Args("reports a job or array that has ended to the target that it names", "job_id* string"))
+	to.Handle(CommandAlarm, n.sendAlarm, executor.DryRun(), executor.Repeatable(), builtin.Args("sends an alarm to a target", "to* string the target", "text* string"))
+}
+
+// Check returns CodeInvalid if a spec names a target that does not exist or that its tenant may not use.
+func (n *Notifier) Check(ctx context.Context, spec *entropy.JobSpec) error {
+	tenant := cmp.Or(spec.Tenant, entropy.PrincipalFrom(ctx).Within(), entropy.DefaultTenant)
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(n.targets)), func(name string) bool {
+		t := n.targets[name]
+		return !t.Serves(tenant)
+	})
+	if slices.Contains(names, spec.Notify) {
+		return nil
+	}
+	// The name is not quoted: it may be a webhook's URL, given by mistake.
+	if len(names) == 0 {
+		return entropy.Errorf(entropy.CodeInvalid, "there is no notification target for tenant %s; an admin defines them, see docs/jobs/notifications.md", tenant)
+	}
+	return entropy.Errorf(entropy.CodeInvalid, "notify must be the name of a notification target: %s", strings.Join(names, ", "))
+}
+
+// Run requests messages until ctx ends.
+func (n *Notifier) Run(ctx context.Context) {
+	ctx = entropy.WithPrincipal(ctx, principal)
+	var all sync.WaitGroup
+	defer all.Wait()
+	if n.wantsAlarms() {
+		all.Go(func() { n.followAlarms(ctx) })
+		all.Go(func() { n.pollAlarms(ctx) })
+	}
+	n.reportJobs(ctx)
+}
+
+// A message is tried for about eight hours, and waits a day for its turn.
+var delivery = entropy.ActionSpec{TTL: 24 * 3600, Timeout: 120, Retry: entropy.ActionRetry{Max: 20, Initial: entropy.Duration(2 * time.Second), Cap: entropy.Duration(time.Hour)}}
+
+// message is the request for one message.
+type message struct {
+	command, cause string // together they identify it
+	entity, tenant string
+	args           map[string]any
+}
+
+func (m *message) id() entropy.ActionID {
+	sum := sha256.Sum256([]byte(m.command + "\x00" + m.cause))
+	return entropy.ActionID("ntf-" + hex.EncodeToString(sum[:16]))
+}
+
+// requested reports whether a message has its action.
+func (n *Notifier) requested(ctx context.Context, m *message) bool {
+	_, err := n.conf.Service.Action(ctx, m.id())
+	return err == nil
+}
+
+// request asks for a message, unless that was done before. After an error it may be repeated.
+func (n *Notifier) request(ctx context.Context, m *message) (err error) {
+	if n.requested(ctx, m) {
+		return nil
+	}
+	spec := delivery
+	spec.Command = m.command
+	e := entropy.Event{ID: string(m.id()), TS: time.Now().UTC(), Type: entropy.ActionRequestedType, EntityID: m.entity, Source: entropy.Source{System: "entropy"}}
+	if m.tenant != "" {
+		e.Tags = map[string]string{"tenant": m.tenant}
+	}
+	var r entropy.ActionRequest
+	if spec.Args, err = json.Marshal(m.args); err != nil {
+		return err
+	}
+	if e.Attrs, err = json.Marshal(&spec); err != nil {
+		return err
+	}
+	if r.Envelope, err = json.Marshal(&e); err != nil {
+		return err
+	}
+	switch _, err = n.conf.Service.RequestAction(ctx, r); entropy.ErrorCode(err) {
+	case "", entropy.CodeConflict:
+		return nil
+	case entropy.CodeInvalid, entropy.CodeTooLarge, entropy.CodeForbidden:
+		n.conf.Logger.Error("a notification was rejected", "entity", m.entity, "error", err)
+		return nil
+	}
+	return fmt.Errorf("request a notification: %w", err)
+}

@@ -1,0 +1,170 @@
+package notices
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
+)
+
+// A message has the last tailLines of each stream, at most tailRunes of them, out of tailBytes.
+const (
+	tailLines = 10
+	tailRunes = 1200
+	tailBytes = 8 << 10
+	maxCause  = 500 // characters
+)
+
+// sendJob reports a job. The target is the job's own, so no request can send its output elsewhere.
+func (n *Notifier) sendJob(ctx context.Context, t *executor.Task) (any, error) {
+	var args struct {
+		Job entropy.JobID `json:"job_id"`
+	}
+	if err := t.Args(&args); err != nil {
+		return nil, err
+	}
+	j, err := n.conf.Service.Job(ctx, args.Job)
+	if err != nil {
+		return nil, err
+	}
+	if j.Spec.Notify == "" || !j.State.Terminal() {
+		return nil, executor.Invalidf("job %s has not ended, or names no target", j.ID)
+	}
+	if err := n.Check(ctx, &j.Spec); err != nil {
+		return nil, err
+	}
+	fields := map[string]any{"job_id": j.ID, "number": j.Number, "name": j.Spec.Name, "tenant": j.TenantName(), "state": j.State}
+	lines, example := []string{headline(j)}, j
+	if schedule := j.Spec.Labels[entropy.LabelSchedule]; schedule != "" {
+		lines, fields["schedule"] = append(lines, "Schedule: "+oneLine(schedule, maxCause)), schedule
+	}
+	if j.Array != nil {
+		fields["members"] = j.Array.States
+		page, err := n.conf.Service.Jobs(ctx, entropy.JobFilter{Array: j.ID, States: []entropy.State{entropy.Failed}, Limit: 1})
+		if err != nil {
+			return nil, err
+		}
+		if example = nil; len(page.Jobs) > 0 {
+			example = page.Jobs[0]
+			lines = append(lines, "One failed member: "+string(example.ID))
+		}
+	}
+	if example != nil {
+		lines = append(lines, n.details(ctx, example, fields)...)
+	}
+	lines = append(lines, "", "More: entropy job "+string(j.ID))
+	return n.sender.Send(ctx, t, j.Spec.Notify, strings.Join(lines, "\n"), fields)
+}
+
+func headline(j *entropy.Job) string {
+	name := string(j.ID)
+	if j.Number != 0 {
+		name = fmt.Sprint(j.Number)
+	}
+	if j.Spec.Name != "" {
+		name += " (" + oneLine(j.Spec.Name, maxCause) + ")"
+	}
+	verb := string(j.State)
+	if j.State == entropy.Canceled {
+		verb = "was canceled"
+	}
+	if a := j.Array; a != nil {
+		return fmt.Sprintf("Array %s %s: %d of %d members succeeded, %d failed, %d were canceled", name, verb,
+			a.States[entropy.Succeeded], a.Count, a.States[entropy.Failed], a.States[entropy.Canceled])
+	}
+	if j.StartedAt != nil && j.FinishedAt != nil {
+		verb += " after " + j.FinishedAt.Sub(*j.StartedAt).Round(time.Second).String()
+	}
+	return "Job " + name + " " + verb
+}
+
+// details returns the cause and the last output of a job, and adds them to fields.
+func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[string]any) (lines []string) {
+	secrets, complete := n.secretsOf(j)
+	if j.State != entropy.Succeeded {
+		cause := cmp.Or(string(j.Reason), string(j.State))
+		if complete && j.Message != "" { // a handler's error may quote anything
+			cause = oneLine(builtin.Redact(j.Message, secrets...), maxCause)
+		}
+		lines, fields["reason"], fields["cause"] = append(lines, "Cause: "+cause), j.Reason, cause
+	}
+	a := j.LastAttempt()
+	if fields["exit_code"] = j.ExitCode; a == nil || j.StartedAt == nil {
+		return lines
+	}
+	lines, fields["worker"] = append(lines, fmt.Sprintf("Worker: %s (attempt %d)", a.WorkerID, a.Number)), a.WorkerID
+	if !complete {
+		return append(lines, "The output is left out: it may contain a secret that the control plane cannot recognize.")
+	}
+	for _, stream := range []string{"stdout", "stderr"} {
+		chunk, err := n.conf.Service.Log(ctx, entropy.LogQuery{JobID: j.ID, Stream: stream, Offset: -tailBytes, Limit: tailBytes})
+		if err != nil {
+			lines = append(lines, "Its "+stream+" cannot be read.")
+		} else if text := tail(string(chunk.Data), secrets); text != "" {
+			lines, fields[stream] = append(lines, "", "Last lines of "+stream+":", text), text
+		}
+	}
+	return lines
+}
+
+var secretName = regexp.MustCompile(`(?i)secret|token|passw|credential|key`)
+
+// secretsOf returns what must not appear in a message, the longest first: the job's secrets, each of
+// their lines, and the values of variables that are named like secrets.
+func (n *Notifier) secretsOf(j *entropy.Job) (hidden []string, complete bool) {
+	values, complete := n.conf.Secrets(j)
+	for _, v := range values {
+		complete = complete && len(strings.TrimSpace(v)) >= 4 // Redact skips shorter ones
+	}
+	for name, v := range j.Spec.Env {
+		if secretName.MatchString(name) {
+			values = append(values, v)
+		}
+	}
+	for _, v := range values {
+		for line := range strings.Lines(v) {
+			hidden = append(hidden, strings.TrimSpace(line))
+		}
+	}
+	slices.SortFunc(hidden, func(a, b string) int { return len(b) - len(a) })
+	return hidden, complete
+}
+
+var terminalCodes = regexp.MustCompile(`\x1b\[[0-9;?]*[ -/]*[@-~]`)
+
+// tail returns the last lines of some output as plain text, without secrets.
+func tail(output string, secrets []string) string {
+	output = builtin.Redact(output, secrets...) // before and after the cleaning, which may split or join one
+	output = strings.Map(func(r rune) rune {
+		switch {
+		case r == '\r':
+			return '\n'
+		case unicode.IsControl(r) && r != '\n' && r != '\t':
+			return -1
+		}
+		return r
+	}, terminalCodes.ReplaceAllString(strings.ReplaceAll(strings.ToValidUTF8(output, "?"), "\r\n", "\n"), ""))
+	lines := strings.Split(strings.TrimRight(builtin.Redact(output, secrets...), "\n"), "\n")
+	text := []rune(strings.Join(lines[max(0, len(lines)-tailLines):], "\n"))
+	if len(text) > tailRunes {
+		return "…" + string(text[len(text)-tailRunes:])
+	}
+	return string(text)
+}
+
+// oneLine returns a text without line breaks and control characters, cut to n characters.
+func oneLine(text string, n int) string {
+	runes := []rune(strings.Join(strings.FieldsFunc(text, unicode.IsControl), " "))
+	if len(runes) > n {
+		return string(runes[:n]) + "…"
+	}
+	return string(runes)
+}

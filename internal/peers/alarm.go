@@ -1,0 +1,141 @@
+package peers
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Model is the tag detected_by of this package's events.
+const Model = "peers.v1"
+
+// How an alarm ends; see [entropy.RecoveredAttrs].
+const (
+	endedNormal    = "normal"
+	endedForgotten = "forgotten"
+)
+
+// alarm is an open alarm with its evidence.
+type alarm struct {
+	Alarm
+	from, raised time.Time
+	times        int // how often it was raised
+	p, limit     float64
+	n            int
+	examples     []string
+
+	remedy     entropy.Restriction  // of a worker: what would help
+	assignment entropy.AssignmentID // of a stuck job
+	restart    bool                 // that job may be restarted
+}
+
+// event returns an event about the alarm, without attrs. Its ID is the same for the same finding.
+func (a *alarm) event(typ string, now time.Time) entropy.Event {
+	e := entropy.Event{TS: now.UTC(), Type: typ, Schema: entropy.EntropySchema, Source: entropy.Source{System: "entropy", NS: map[string]string{"component": "analyzer"}},
+		Tags: map[string]string{"detected_by": Model, "step": a.step(), "channel": a.Channel, "tenant": a.Tenant, "worker": string(a.Worker)}}
+	if a.Channel == entropy.ChannelStuck {
+		e.EntityID, e.CorrelationID = entropy.Entity(entropy.KindJob, string(a.Job)), "job/"+string(a.Job)
+		e.Tags["assignment"], e.Tags["restart"] = string(a.assignment), strconv.FormatBool(a.restart)
+	} else {
+		e.EntityID = entropy.Entity(entropy.KindWorker, string(a.Worker))
+		e.CorrelationID = fmt.Sprintf("win:%s/%s:%s", e.EntityID, a.step(), a.from.Format(time.RFC3339Nano))
+	}
+	e.IdempotencyKey = fmt.Sprintf("%s:%s:%s:%s:%d", typ, a.Channel, e.CorrelationID, a.assignment, a.times)
+	sum := sha256.Sum256([]byte(e.IdempotencyKey))
+	e.ID = "ent-" + hex.EncodeToString(sum[:16])
+	return e
+}
+
+// step keeps the alarms of different tenants about one worker apart.
+func (a *alarm) step() string {
+	if a.Channel == entropy.ChannelStuck || a.Tenant == entropy.DefaultTenant {
+		return "attempt"
+	}
+	return "attempt@" + a.Tenant
+}
+
+// commands are the remedies by channel.
+var commands = map[string]string{entropy.ChannelFailing: entropy.CommandQuarantineForTenant, entropy.ChannelSlow: entropy.CommandMarkSlow}
+
+// raise records an alarm, or records it again.
+func (m *Monitor) raise(a *alarm, now time.Time) {
+	a.raised, a.from, a.p = now, a.from.UTC(), max(a.p, 1e-300)
+	a.times++
+	d := entropy.DeviationAttrs{Step: a.step(), Channel: a.Channel, Direction: "slower", At: now.UTC(), Window: entropy.TimeWindow{From: a.from, To: now.UTC()},
+		Bits: -math.Log2(a.p), P: a.p, Limit: a.limit, Bounded: true, N: float64(a.n), Why: []string{a.Why}, Examples: append([]string{}, a.examples...),
+		Repeats: a.times - 1, Suggested: []entropy.SuggestedAction{}, Model: Model}
+	e := a.event(entropy.EntropyDeviation, now)
+	if command := commands[a.Channel]; command != "" {
+		d.Suggested = append(d.Suggested, entropy.SuggestedAction{Command: command, Reversible: true,
+			Args: encode(map[string]any{"worker_id": a.Worker, "tenant": a.Tenant})})
+		e.Tags["remedy"] = string(encode(a.remedy)) // for Restore
+	}
+	if a.Channel == entropy.ChannelFailing {
+		d.Direction = "worse"
+	}
+	e.Attrs = encode(d)
+	m.out.Events = append(m.out.Events, e)
+}
+
+// end ends an alarm, if there is one.
+func (m *Monitor) end(open **alarm, how string, now time.Time) {
+	a := *open
+	if a == nil {
+		return
+	}
+	*open = nil
+	e := a.event(entropy.EntropyRecovered, now)
+	e.CausationID = a.event(entropy.EntropyDeviation, now).ID
+	e.Attrs = encode(entropy.RecoveredAttrs{Step: a.step(), Channel: a.Channel, At: now.UTC(), From: a.from, How: how})
+	m.out.Events = append(m.out.Events, e)
+}
+
+func encode(v any) json.RawMessage {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(fmt.Sprintf("peers: encode %T: %v", v, err)) // its numbers are finite
+	}
+	return b
+}
+
+// Restore takes back the alarms that were open before a restart, given this package's events in
+// their order. Call it after the workers and running jobs are known. It ends the alarms of jobs
+// that have ended since.
+func (m *Monitor) Restore(events []entropy.Event, now time.Time) {
+	key := func(e *entropy.Event) string { return e.Tags["channel"] + e.CorrelationID + e.Tags["assignment"] }
+	last := make(map[string]int)
+	for i := range events {
+		last[key(&events[i])] = i
+	}
+	for i := range events {
+		e := &events[i]
+		var d entropy.DeviationAttrs
+		if last[key(e)] != i || e.Type != entropy.EntropyDeviation || json.Unmarshal(e.Attrs, &d) != nil || len(d.Why) == 0 {
+			continue
+		}
+		a := &alarm{Alarm: Alarm{Channel: d.Channel, Tenant: e.Tags["tenant"], Worker: entropy.WorkerID(e.Tags["worker"]), Why: d.Why[0]},
+			from: d.Window.From, raised: d.At, times: d.Repeats + 1, p: d.P, limit: d.Limit, n: int(d.N), examples: d.Examples,
+			assignment: entropy.AssignmentID(e.Tags["assignment"]), restart: e.Tags["restart"] == "true"}
+		var place **alarm
+		if d.Channel == entropy.ChannelStuck {
+			_, id := entropy.SplitEntity(e.EntityID)
+			a.Job = entropy.JobID(id)
+			if r := m.running[a.Job]; r != nil && r.id == a.assignment {
+				place = &r.stuck
+			}
+		} else if json.Unmarshal([]byte(e.Tags["remedy"]), &a.remedy) == nil {
+			place = m.seat(a.Tenant, a.Worker, now).alarm(a.remedy.Kind)
+		}
+		if place != nil && *place == nil {
+			*place = a
+			continue
+		}
+		m.end(&a, endedForgotten, now)
+	}
+}

@@ -1,0 +1,8 @@
+// Package peers compares workers with each other on the same work, and running jobs with their
+// earlier runs. It finds workers that fail or are slow and jobs that are stuck, follows the
+// trials of restricted workers, and estimates how long jobs take.
+//
+// All evidence belongs to one tenant. The package is pure: it is told every change of a job or
+// worker, and its [Output] says what to record and to do. Its alarms are ordinary deviations,
+// which the rules turn into actions. docs/operations/self-healing.md describes the tests.
+package peers

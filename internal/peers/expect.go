@@ -1,0 +1,125 @@
+package peers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// LeastRunsExpected is how many runs an 80 % range needs: the next run lies between the shortest
+// and the longest of nine with that probability.
+const LeastRunsExpected = 9
+
+// Forecast is what is known about the duration of one job or array. It shares nothing with the monitor.
+type Forecast struct {
+	runs    []time.Duration // sorted
+	elapsed []time.Duration // of the attempts that run
+	waiting int             // members that have not started
+}
+
+// Forecast returns what is known about a job or array that has not ended.
+func (m *Monitor) Forecast(j *entropy.Job, now time.Time) Forecast {
+	f := Forecast{runs: m.works.recall(keyOf(j)).durations(arrayOf(j), LeastRunsExpected)}
+	if len(f.runs) < LeastRunsExpected {
+		return Forecast{}
+	}
+	if j.Array == nil {
+		if a := m.running[j.ID]; a != nil {
+			f.elapsed = append(f.elapsed, now.Sub(a.started))
+		}
+		return f
+	}
+	for _, a := range m.members(j.ID) {
+		f.elapsed = append(f.elapsed, now.Sub(a.started))
+	}
+	for state, n := range j.Array.States {
+		if !state.Terminal() {
+			f.waiting += int(n)
+		}
+	}
+	for range min(int(j.Array.States[entropy.Assigned]), f.waiting-len(f.elapsed)) { // each has a slot already
+		f.elapsed = append(f.elapsed, 0)
+	}
+	if f.waiting = max(0, f.waiting-len(f.elapsed)); j.Array.Held > 0 {
+		f.elapsed = nil
+	}
+	slices.Sort(f.elapsed)
+	return f
+}
+
+// Range returns the 80 % range of the next duration, given at least [LeastRunsExpected] sorted
+// earlier ones. The next of n exchangeable values lies below the k-th with probability k/(n+1).
+func Range(sorted []time.Duration) (low, high time.Duration) {
+	at := func(p float64) time.Duration {
+		rank := min(max(p*float64(len(sorted)+1)-1, 0), float64(len(sorted)-1))
+		i := min(int(rank), len(sorted)-2)
+		return sorted[i] + time.Duration((rank-float64(i))*float64(sorted[i+1]-sorted[i]))
+	}
+	return at(0.1), at(0.9)
+}
+
+// Expected returns the estimate, or nil with too little history.
+func (f *Forecast) Expected(now time.Time) *entropy.Expected {
+	if len(f.runs) == 0 {
+		return nil
+	}
+	low, high := Range(f.runs)
+	x := &entropy.Expected{Low: entropy.Duration(low.Round(time.Millisecond)), Median: entropy.Duration(f.runs[len(f.runs)/2]), High: entropy.Duration(high.Round(time.Millisecond)), Runs: len(f.runs)}
+	longest := f.runs[len(f.runs)-1]
+	if n := len(f.elapsed); n == 0 || f.elapsed[n-1] > 2*longest+time.Second {
+		return x
+	}
+	ends := make([]time.Duration, replays)
+	random := splitMix(1)
+	for i := range ends {
+		ends[i] = f.replay(&random)
+	}
+	slices.Sort(ends)
+	low, high = Range(ends)
+	from, to := now.Add(low).UTC().Truncate(time.Second), now.Add(high).UTC().Truncate(time.Second).Add(time.Second)
+	x.EndFrom, x.EndTo = &from, &to
+	return x
+}
+
+const (
+	replays = 59
+	// A replay follows at most maxSlots slots, and the last lastRounds jobs of each. Earlier jobs take the mean duration.
+	maxSlots   = 128
+	lastRounds = 8
+)
+
+// replay plays the rest of the work once, on as many slots as it has now, and returns how long
+// that takes. It draws from a resample of the runs, which allows for how few they are.
+func (f *Forecast) replay(random *splitMix) time.Duration {
+	runs, mean := make([]time.Duration, len(f.runs)), 0.0
+	for i := range runs {
+		runs[i] = f.runs[random.below(len(runs))]
+		mean += float64(runs[i]) / float64(len(runs))
+	}
+	free := make([]time.Duration, min(len(f.elapsed), maxSlots))
+	for i := range free {
+		elapsed := f.elapsed[i*len(f.elapsed)/len(free)]
+		if shorter, _ := slices.BinarySearch(f.runs, elapsed); shorter < len(f.runs) {
+			free[i] = f.runs[shorter+random.below(len(f.runs)-shorter)] - elapsed
+		}
+	}
+	waiting := (f.waiting*len(free) + len(f.elapsed) - 1) / len(f.elapsed)
+	rounds := max(0, waiting/len(free)-lastRounds)
+	for range waiting - rounds*len(free) {
+		free[slices.Index(free, slices.Min(free))] += runs[random.below(len(runs))]
+	}
+	const century = 100 * 365 * 24 * float64(time.Hour)
+	return slices.Max(free) + time.Duration(min(float64(rounds)*mean, century))
+}
+
+// splitMix is the SplitMix64 generator. Its fixed seed keeps an estimate steady between calls.
+type splitMix uint64
+
+func (s *splitMix) below(n int) int {
+	*s += 0x9e3779b97f4a7c15
+	z := uint64(*s)
+	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
+	z = (z ^ z>>27) * 0x94d049bb133111eb
+	return int((z ^ z>>31) % uint64(n))
+}

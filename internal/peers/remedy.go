@@ -1,0 +1,113 @@
+package peers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// The pauses between the trials of a restricted worker double up to a limit.
+const (
+	firstPause       = 30 * time.Second
+	longestPause     = time.Hour
+	longestSlowPause = 7 * 24 * time.Hour
+	// relapseWithin is how long after a quarantine the next one continues its pauses.
+	relapseWithin = 24 * time.Hour
+)
+
+// Remedy returns the restriction that answers an open alarm about a worker. It returns
+// CodeConflict if there is no such alarm or a guard forbids the remedy.
+func (m *Monitor) Remedy(w entropy.WorkerID, tenantName string, kind entropy.RestrictionKind, now time.Time) (entropy.Restriction, error) {
+	refuse := func(format string, args ...any) (entropy.Restriction, error) {
+		return entropy.Restriction{}, entropy.Errorf(entropy.CodeConflict, format, args...)
+	}
+	t := m.tenants[tenantName]
+	if t == nil || t.seats[w] == nil || *t.seats[w].alarm(kind) == nil || m.workers[w] == nil {
+		return refuse("no open alarm of tenant %.64s calls for that remedy on worker %.64s", tenantName, w)
+	}
+	if kind == entropy.RestrictQuarantined {
+		quarantined, limit, usable := m.quarantines(tenantName)
+		switch {
+		case !slices.ContainsFunc(usable, func(o entropy.WorkerID) bool { return o != w }):
+			return refuse("worker %s is not quarantined, because it is the last one that takes jobs of tenant %s", w, tenantName)
+		case len(quarantined) >= limit:
+			return refuse("worker %s is not quarantined, because the limit for tenant %s is reached: %d at a time, a third of the fleet", w, tenantName, limit)
+		}
+	}
+	r := (*t.seats[w].alarm(kind)).remedy
+	r.Since = now.UTC().Truncate(time.Millisecond)
+	r.Until, r.Probation = r.Since.Add(r.Pause.D()), r.Trials
+	return r, nil
+}
+
+// quarantines returns a tenant's quarantines of workers that would otherwise take jobs, how many
+// there may be, and the workers that take its jobs.
+func (m *Monitor) quarantines(tenantName string) (quarantined []Change, limit int, usable []entropy.WorkerID) {
+	for id, w := range m.workers {
+		switch r := w.Restricted(entropy.RestrictQuarantined, tenantName); {
+		case !w.Schedulable():
+		case r != nil:
+			quarantined = append(quarantined, Change{id, *r})
+		default:
+			usable = append(usable, id)
+		}
+	}
+	return quarantined, max(1, (len(quarantined)+len(usable))/3), usable
+}
+
+// keepWithinLimit lifts the oldest quarantines that a fleet which has shrunk can no longer afford.
+func (m *Monitor) keepWithinLimit(t *tenant) {
+	n := 0
+	for _, s := range t.seats {
+		if m.restriction(s, entropy.RestrictQuarantined) != nil {
+			n++
+		}
+	}
+	if n < 2 {
+		return
+	}
+	quarantined, limit, _ := m.quarantines(t.name)
+	slices.SortFunc(quarantined, func(a, b Change) int { return a.Restriction.Since.Compare(b.Restriction.Since) })
+	for _, c := range quarantined[:max(0, len(quarantined)-limit)] {
+		c.Restriction.Probation, c.Restriction.Reason = 0, "more than a third of the fleet was quarantined"
+		m.out.Changes = append(m.out.Changes, c)
+	}
+}
+
+func (m *Monitor) restriction(s *seat, kind entropy.RestrictionKind) *entropy.Restriction {
+	if w := m.workers[s.worker]; w != nil {
+		return w.Restricted(kind, s.tenant.name)
+	}
+	return nil
+}
+
+// change asks for a changed restriction, and goes by it until the worker is seen again.
+func (m *Monitor) change(s *seat, r entropy.Restriction) {
+	if r.Probation == 0 {
+		r.Reason = "its trial jobs ended well"
+	}
+	m.out.Changes = append(m.out.Changes, Change{s.worker, r})
+	w := *m.workers[s.worker]
+	w.Restrictions = slices.Clone(w.Restrictions)
+	*w.Restricted(r.Kind, r.Tenant) = r
+	m.workers[s.worker] = &w
+}
+
+// passed notes a trial job that ended well. The next one may start at once.
+func (m *Monitor) passed(s *seat, r entropy.Restriction, now time.Time) {
+	if r.Probation == 0 {
+		return
+	}
+	if r.Probation--; now.Before(r.Until) {
+		r.Until = now.UTC().Truncate(time.Millisecond)
+	}
+	m.change(s, r)
+}
+
+// relapsed notes a trial job that did not end well.
+func (m *Monitor) relapsed(s *seat, r entropy.Restriction, longest time.Duration, now time.Time) {
+	r.Pause = entropy.Duration(min(2*r.Pause.D(), longest))
+	r.Until, r.Probation = now.UTC().Truncate(time.Millisecond).Add(r.Pause.D()), r.Trials
+	m.change(s, r)
+}

@@ -1,0 +1,152 @@
+package peers
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// timing is a successful run, as evidence about its worker's speed.
+type timing struct {
+	work *work
+	sample
+	job entropy.JobID
+}
+
+const (
+	maxTimings = 32
+	// An alarm needs leastSlowRuns in a row that each took slowFactor times the peers' median, and leastExcess more.
+	leastSlowRuns = 4
+	slowFactor    = 2
+	leastExcess   = 250 * time.Millisecond
+	// margin is the factor within which two durations count as alike.
+	margin     = 1.5
+	leastPeers = 3
+	// slowPause is the first pause before a slow worker's trial, in durations of its own jobs. It
+	// bounds the share of time that trials can cost.
+	slowPause = 20
+)
+
+// timed takes in the duration of a run.
+func (m *Monitor) timed(s *seat, x timing, now time.Time) {
+	if s.slow != nil || m.restriction(s, entropy.RestrictSlow) != nil {
+		m.retimed(s, &x, now)
+		return
+	}
+	if q := x.work.lowerQuartile(); x.took < slowFactor*q || x.took < q+leastExcess {
+		if len(x.work.samples) > leastPeers {
+			s.timings = s.timings[:0]
+		}
+		return
+	}
+	if s.timings = append(s.timings, x); len(s.timings) > maxTimings {
+		s.timings = s.timings[1:]
+	}
+	if len(s.timings) >= leastSlowRuns {
+		if s.slow = s.slowAlarm(); s.slow != nil {
+			s.timings = nil
+			m.raise(s.slow, now)
+		}
+	}
+}
+
+// retimed judges a run of a worker that is known to be slow.
+func (m *Monitor) retimed(s *seat, x *timing, now time.Time) {
+	peers := s.peerDurations(x, 0)
+	if len(peers) < leastPeers {
+		return
+	}
+	ratio := float64(x.took) / float64(peers[len(peers)/2])
+	switch r := m.restriction(s, entropy.RestrictSlow); {
+	case r != nil && ratio < margin:
+		m.passed(s, *r, now)
+	case r != nil && (r.Probation < r.Trials || now.After(r.Until.Add(-r.Pause.D()/2))): // an ordinary job saves a trial
+		next := *r
+		next.Slowdown, next.Takes = round(math.Sqrt(r.Slowdown*ratio)), entropy.Duration(x.took)
+		m.relapsed(s, next, longestSlowPause, now)
+	case r != nil:
+	case ratio < margin:
+		if s.timings = append(s.timings, *x); len(s.timings) >= entropy.ProbationJobs {
+			m.forgive(s, entropy.RestrictSlow, endedNormal, now)
+		}
+	default:
+		if s.timings = nil; now.Sub(s.slow.raised) >= repeatInterval {
+			m.raise(s.slow, now)
+		}
+	}
+}
+
+// peerDurations returns the sorted durations of the same work on the other workers that are not
+// known to be slow, of runs that ended after since. An array's members are compared with each other.
+func (s *seat) peerDurations(x *timing, since int64) (all []time.Duration) {
+	var others []time.Duration
+	for i := range x.work.samples {
+		o := &x.work.samples[i]
+		switch p := s.tenant.seats[o.worker]; {
+		case o.worker == s.worker || o.end() < since || p != nil && p.slow != nil:
+		case o.array == x.array:
+			all = append(all, o.took)
+		default:
+			others = append(others, o.took)
+		}
+	}
+	if len(all) < leastPeers {
+		all = append(all, others...)
+	}
+	slices.Sort(all)
+	return all
+}
+
+// slowAlarm tests whether a worker's newest runs are the longest of their work by more than
+// chance. If each of k runs is longer than all but a share q of n peers' runs, the probability
+// is the product of (qn+i)/(n+i) for i from 1 to k. The runs must not all have overlapped,
+// because neighbors in an array are often alike and start together. The limit falls with the
+// tenant's jobs so far, so that the false alarms of all tests add up to little.
+func (s *seat) slowAlarm() *alarm {
+	limit := max(1e-11, 0.05/(s.tenant.successes*s.tenant.successes))
+	var ratios []float64
+	var peers []int
+	share, firstEnd, lastStart := 0.0, int64(math.MaxInt64), int64(0)
+	for i := range slices.Backward(s.timings) {
+		x := &s.timings[i]
+		all := s.peerDurations(x, 0)
+		if len(all) < leastPeers || x.took < slowFactor*all[len(all)/2] {
+			return nil
+		}
+		shorter, _ := slices.BinarySearch(all, time.Duration(float64(x.took)/margin))
+		share = max(share, 1-float64(shorter)/float64(len(all)))
+		ratios, peers = append(ratios, float64(x.took)/float64(all[len(all)/2])), append(peers, len(all))
+		firstEnd, lastStart = min(firstEnd, x.end()), max(lastStart, x.start)
+		p := 1.0
+		for k, n := range peers {
+			p *= (share*float64(n) + float64(k+1)) / float64(n+k+1)
+		}
+		if len(ratios) < leastSlowRuns || firstEnd > lastStart || p > limit {
+			continue
+		}
+		newest := &s.timings[len(s.timings)-1]
+		if recent := s.peerDurations(newest, x.start); len(recent) < leastPeers || newest.took < slowFactor*recent[len(recent)/2] {
+			continue // the work itself may have become slower
+		}
+		slices.Sort(ratios)
+		return s.newSlowAlarm(s.timings[i:], round(ratios[len(ratios)/2]), p, limit)
+	}
+	return nil
+}
+
+func (s *seat) newSlowAlarm(runs []timing, slowdown, p, limit float64) *alarm {
+	a := &alarm{Alarm: Alarm{Channel: entropy.ChannelSlow, Tenant: s.tenant.name, Worker: s.worker}, from: time.Unix(0, runs[0].start), p: p, limit: limit, n: len(runs)}
+	a.Why = fmt.Sprintf("its last %d jobs took %.1f times as long as the same work on other workers", len(runs), slowdown)
+	for i := range runs[:min(len(runs), maxExamples)] {
+		a.examples = append(a.examples, "job/"+string(runs[i].job))
+	}
+	takes := runs[len(runs)-1].took
+	a.remedy = entropy.Restriction{Kind: entropy.RestrictSlow, Tenant: a.Tenant, Reason: a.Why, Trials: entropy.ProbationJobs, Slowdown: slowdown,
+		Takes: entropy.Duration(takes), Pause: entropy.Duration(min(max(slowPause*takes, firstPause), longestSlowPause).Round(time.Second))}
+	return a
+}
+
+func round(x float64) float64 { return math.Round(10*x) / 10 }

@@ -1,0 +1,175 @@
+package peers
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// attempt is a running attempt.
+type attempt struct {
+	job     *entropy.Job
+	id      entropy.AssignmentID
+	worker  entropy.WorkerID
+	started time.Time
+	key     Work
+	stuck   *alarm
+}
+
+const (
+	// A job is stuck after stuckFactor times the median of at least leastRuns runs, and never before leastStuck.
+	leastRuns   = 5
+	stuckFactor = 3
+	leastStuck  = 10 * time.Second
+	// stuckZ is the normal quantile of stuckP, the chance that a sound run passes the limit.
+	stuckZ = 5.6
+	stuckP = 1e-8
+	// crowd is how many members of a new array must be overdue together to suggest that it simply takes longer.
+	crowd = 3
+)
+
+// batch is the members of one array, or the other jobs of a work.
+type batch struct {
+	Work
+	array entropy.JobID
+}
+
+// norm is how long the runs of a batch take.
+type norm struct {
+	usual, limit time.Duration // limit is 0 with too few runs
+	runs         int
+	lastEnd      int64 // of the batch's own runs
+	overdue      []*attempt
+	alarmed      int
+}
+
+// normOf fits a log-normal distribution to the durations, and puts the limit at Student's
+// quantile of stuckP (by Bailey's approximation, 1980), which is far out while runs are few.
+func normOf(w *work, array entropy.JobID) *norm {
+	all := w.durations(array, leastRuns)
+	x := &norm{runs: len(all)}
+	if len(all) < leastRuns {
+		return x
+	}
+	for i := range w.samples {
+		if w.samples[i].array == array {
+			x.lastEnd = max(x.lastEnd, w.samples[i].end())
+		}
+	}
+	if x.usual = all[len(all)/2]; len(all) >= 20 {
+		all = all[:len(all)-1] // one run that hung and finished must not hide the next
+	}
+	// Runs that ended early say nothing about long ones, so the spread is measured above the median.
+	var squares float64
+	upper := all[len(all)/2:]
+	for _, d := range upper {
+		squares += math.Pow(math.Log(float64(d)/float64(x.usual)), 2)
+	}
+	n := float64(len(all))
+	if len(all) < 20 { // but a few runs may all lie close above it by chance
+		squares = max(squares, math.Pow(math.Log(float64(all[len(all)/4])/float64(x.usual)), 2)*float64(len(upper)))
+	}
+	student := math.Sqrt(n * (math.Exp(stuckZ*stuckZ*(n-1.5)/((n-1)*(n-1))) - 1))
+	factor := math.Exp(min(student*math.Sqrt(squares/float64(len(upper))), math.Log(1000)))
+	limit := min(max(factor, stuckFactor)*float64(x.usual), float64(entropy.MaxTTL))
+	x.limit = max(time.Duration(limit), time.Duration(margin*float64(all[len(all)-1])), leastStuck)
+	return x
+}
+
+// active returns when the attempt last showed progress: its start, or its newest checkpoint.
+func (a *attempt) active() time.Time {
+	if c := a.job.Checkpoints; len(c) > 0 && c[len(c)-1].At.After(a.started) {
+		return c[len(c)-1].At
+	}
+	return a.started
+}
+
+// findStuck raises an alarm for each attempt that has passed its limit.
+func (m *Monitor) findStuck(now time.Time) {
+	norms := make(map[batch]*norm)
+	for _, a := range m.running {
+		if now.Sub(a.started) < leastStuck/2 || a.job.Spec.Console != nil {
+			continue
+		}
+		b := batch{a.key, arrayOf(a.job)}
+		x := norms[b]
+		if x == nil {
+			x = normOf(m.works.recall(a.key), b.array)
+			norms[b] = x
+		}
+		late := x.limit > 0 && float64(now.Sub(a.active())) > float64(x.limit)*m.patience(a)
+		switch {
+		case a.stuck != nil && a.active().After(a.stuck.raised):
+			m.end(&a.stuck, endedNormal, now)
+		case a.stuck != nil:
+			x.alarmed++
+		case late && !a.job.CancelRequested && !a.job.PreemptRequested:
+			x.overdue = append(x.overdue, a)
+		}
+	}
+	for b, x := range norms {
+		if len(x.overdue) > 0 {
+			m.raiseStuck(x, b.array, now)
+		}
+	}
+}
+
+// patience returns the factor by which an attempt's limit is longer: it doubles with each
+// restart, so that a job which is merely long still finishes, and allows for a slow worker.
+func (m *Monitor) patience(a *attempt) float64 {
+	factor := float64(int(1) << a.job.StuckRestarts())
+	if t := m.tenants[a.key.Tenant]; t != nil && t.seats[a.worker] != nil && t.seats[a.worker].slow != nil {
+		factor *= t.seats[a.worker].slow.remedy.Slowdown
+	}
+	return factor
+}
+
+// raiseStuck raises the alarms of a batch. If an array has not finished anything since its
+// overdue members started, and several of them run, it may just be heavier than earlier arrays
+// of its name. It then gets one alarm and no restart.
+func (m *Monitor) raiseStuck(x *norm, array entropy.JobID, now time.Time) {
+	slices.SortFunc(x.overdue, func(a, b *attempt) int { return cmp.Or(a.started.Compare(b.started), cmp.Compare(a.job.ID, b.job.ID)) })
+	heavier := array != "" && x.lastEnd == 0 && len(m.members(array)) >= crowd
+	for _, a := range x.overdue {
+		if heavier && x.alarmed > 0 {
+			return
+		}
+		x.alarmed++
+		why := fmt.Sprintf("it has run for %s on worker %s; it usually takes %s (%d runs)", rounded(now.Sub(a.started)), a.worker, rounded(x.usual), x.runs)
+		if heavier {
+			why += "; no member of its array has finished yet"
+		}
+		a.stuck = &alarm{Alarm: Alarm{Channel: entropy.ChannelStuck, Tenant: a.key.Tenant, Worker: a.worker, Job: a.job.ID, Why: why}, from: a.active(),
+			p: stuckP, limit: stuckP, n: x.runs, examples: []string{"job/" + string(a.job.ID)}, assignment: a.id, restart: a.job.MayRestartStuck() && !heavier}
+		m.raise(a.stuck, now)
+	}
+}
+
+// members returns the running members of an array.
+func (m *Monitor) members(array entropy.JobID) (running []*attempt) {
+	for _, a := range m.running {
+		if arrayOf(a.job) == array {
+			running = append(running, a)
+		}
+	}
+	return running
+}
+
+// Stuck returns the evidence that a running job is stuck, or "".
+func (m *Monitor) Stuck(id entropy.JobID) string {
+	if a := m.running[id]; a != nil && a.stuck != nil {
+		return a.stuck.Why
+	}
+	return ""
+}
+
+func rounded(d time.Duration) time.Duration {
+	if d < 10*time.Second {
+		return d.Round(10 * time.Millisecond)
+	}
+	return d.Round(time.Second)
+}

@@ -1,0 +1,177 @@
+package peers
+
+import (
+	"hash/fnv"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Work identifies the jobs whose durations are compared: those of a tenant with the same name,
+// else of the same array, else with the same command.
+type Work struct {
+	Tenant, Name string
+	Array        entropy.JobID
+	command      uint64
+}
+
+func keyOf(j *entropy.Job) Work {
+	k := Work{Tenant: j.TenantName(), Name: j.Spec.Name}
+	if k.Name != "" {
+		return k
+	}
+	if k.Array = arrayOf(j); k.Array != "" {
+		return k
+	}
+	h := fnv.New64a()
+	for _, words := range [][]string{j.Spec.Command, {j.Spec.Handler, j.Spec.Image, j.Spec.Cwd, string(j.Spec.Payload)}} {
+		for _, w := range words {
+			h.Write([]byte(w))
+			h.Write([]byte{0})
+		}
+	}
+	k.command = h.Sum64()
+	return k
+}
+
+// arrayOf returns the array that a job is a member of or stands for, or "".
+func arrayOf(j *entropy.Job) entropy.JobID {
+	switch {
+	case j.Array != nil:
+		return j.ID
+	case j.Spec.Array != nil:
+		return j.Spec.Array.Of
+	}
+	return ""
+}
+
+// sample is a successful run.
+type sample struct {
+	start  int64 // Unix nanoseconds
+	took   time.Duration
+	worker entropy.WorkerID
+	array  entropy.JobID
+}
+
+func (x *sample) end() int64 { return x.start + int64(x.took) }
+
+// sampleOf returns an attempt as a sample, if it succeeded and its duration is that of a whole, undisturbed run.
+func sampleOf(j *entropy.Job, t *entropy.Attempt) (sample, bool) {
+	resumed := j.Spec.Checkpoint != nil && (j.Attempt > 1 || j.Spec.RetryOf != "")
+	if t.End != entropy.EndSucceeded || t.StartedAt == nil || t.EndedAt == nil || t.Late || t.Reattached > 0 || resumed || j.Spec.Console != nil {
+		return sample{}, false
+	}
+	return sample{t.StartedAt.UnixNano(), max(t.EndedAt.Sub(*t.StartedAt), time.Millisecond), t.WorkerID, arrayOf(j)}, true
+}
+
+// MaxRuns is how many runs of each work are remembered.
+const MaxRuns = 100
+
+// work holds the newest runs of one [Work].
+type work struct {
+	samples  []sample // oldest first
+	quartile time.Duration
+	stale    int  // samples added since the quartile was computed
+	recalled bool // its earlier runs were asked for
+}
+
+func (w *work) add(x sample) {
+	if w.samples = append(w.samples, x); len(w.samples) > MaxRuns {
+		w.samples = w.samples[1:]
+	}
+	w.stale++
+}
+
+// lowerQuartile returns a recent lower quartile of the durations.
+func (w *work) lowerQuartile() time.Duration {
+	if w.stale > len(w.samples)/4 {
+		all := w.durations("", 0)
+		w.quartile, w.stale = all[len(all)/4], 0
+	}
+	return w.quartile
+}
+
+// durations returns the sorted durations of an array's own runs if there are at least so many, else of all runs.
+func (w *work) durations(array entropy.JobID, least int) []time.Duration {
+	all := make([]time.Duration, 0, len(w.samples))
+	for i := range w.samples {
+		if array == "" || w.samples[i].array == array {
+			all = append(all, w.samples[i].took)
+		}
+	}
+	if array != "" && len(all) < least {
+		return w.durations("", 0)
+	}
+	slices.Sort(all)
+	return all
+}
+
+// works holds two generations of at most maxWorks each, and forgets what was not used for a whole one.
+type works struct {
+	now, old map[Work]*work
+	wanted   []Work
+}
+
+const maxWorks = 2048
+
+func (ws *works) get(k Work) *work {
+	w := ws.now[k]
+	if w != nil {
+		return w
+	}
+	if w = ws.old[k]; w == nil {
+		w = new(work)
+	}
+	if ws.now == nil || len(ws.now) >= maxWorks {
+		ws.now, ws.old = make(map[Work]*work), ws.now
+	}
+	ws.now[k] = w
+	return w
+}
+
+// recall is get for a caller that needs the runs from before the monitor's time too.
+func (ws *works) recall(k Work) *work {
+	w := ws.get(k)
+	if len(ws.wanted) < maxWorks && w.lacks(k) {
+		ws.wanted = append(ws.wanted, k)
+	}
+	return w
+}
+
+// lacks reports, once, whether a work may have earlier runs that can be looked up.
+func (w *work) lacks(k Work) bool {
+	first := !w.recalled
+	w.recalled = true
+	return first && k.command == 0 && len(w.samples) < MaxRuns
+}
+
+// Lacks is [Monitor.Wanted] for the work of one job.
+func (m *Monitor) Lacks(j *entropy.Job) (Work, bool) {
+	k := keyOf(j)
+	return k, m.works.get(k).lacks(k)
+}
+
+// Wanted returns up to n works whose earlier runs the monitor needs, each once. Pass those to [Monitor.Learn].
+func (m *Monitor) Wanted(n int) []Work {
+	n = min(n, len(m.works.wanted))
+	wanted := slices.Clone(m.works.wanted[:n])
+	m.works.wanted = m.works.wanted[n:]
+	return wanted
+}
+
+// Learn takes in earlier jobs of a work, in any order. It skips the runs that it knows.
+func (m *Monitor) Learn(k Work, jobs []*entropy.Job) {
+	w := m.works.get(k)
+	var earlier []sample
+	for _, j := range jobs {
+		if t := j.LastAttempt(); t != nil {
+			if x, ok := sampleOf(j, t); ok && (len(w.samples) == 0 || x.end() < w.samples[0].end()) {
+				earlier = append(earlier, x)
+			}
+		}
+	}
+	slices.SortFunc(earlier, func(a, b sample) int { return time.Unix(0, a.end()).Compare(time.Unix(0, b.end())) })
+	all := slices.Concat(earlier, w.samples)
+	w.samples, w.stale = all[max(0, len(all)-MaxRuns):], MaxRuns
+}
