@@ -22,7 +22,7 @@ GENERATED_JOBS := ^TestLifecycleDoc$$
 GENERATED_CLI := ^TestTheReferenceIsFresh$$
 GENERATED_API := ^TestOpenAPI
 
-.PHONY: help setup build cross packages package-trial vm-arm64 release demo demo-entropy test test-integration test-tools ci race-cache bench bench-peers bench-entropy vm soak lint compat console screenshots generate verify-generated fuzz clean
+.PHONY: help setup build cross packages package-trial vm-arm64 release demo demo-entropy test test-integration test-tools ci race-cache bench bench-peers bench-entropy bench-healing vm soak lint compat console screenshots generate verify-generated fuzz clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-18s %s\n", $$1, $$2}'
@@ -65,8 +65,9 @@ demo: setup bin/entropy ## kill a worker and the control plane in mid-batch, and
 	go build -o bin/prove ./examples/kill-a-worker/prove
 	./bin/entropy-demo -entropy ./bin/entropy
 
-demo-entropy: setup bin/entropy ## slow down a service, and watch Entropy detect the anomaly and fix it with an action
+demo-entropy: setup bin/entropy ## break a worker and slow down a service, and watch Entropy detect and fix both
 	go build -o bin/demo-entropy ./examples/entropy-demo
+	./bin/demo-entropy -entropy ./bin/entropy -story worker
 	./bin/demo-entropy -entropy ./bin/entropy $(if $(wildcard $(DATA)/nab),-data $(DATA))
 
 # The runner's parent must be make: the runner stops when its parent is gone.
@@ -111,6 +112,11 @@ bench-peers: setup ## run River, asynq, Slurm and others beside it, and write th
 bench-entropy: build ## score anomaly detection on published data sets below DATA (default ../shared/data), and time both ledgers over EVENTS events
 	GOMAXPROCS=1 ./scripts/bench-entropy $(DATA) ./bin/entropy
 	go test -count 1 -timeout 55m -run '^TestMeasure$$' -v ./persistence/ledger/clickhouse -args -events $(EVENTS) | grep -v '^ *=== \|level='
+
+bench-healing: setup bin/entropy ## measure the remedies for faulty workers and stuck jobs, on and off, with real processes and simulated
+	go build -o bin/demo-entropy ./examples/entropy-demo
+	./bin/demo-entropy -entropy ./bin/entropy -story bench -timeout 30m
+	go run ./cmd/entropysim heal
 
 vm: bin/entropy ## boot a small machine under qemu, and have jobs break each of their limits there
 	./scripts/vm bin/entropy

@@ -24,6 +24,7 @@ func (c *Control) openHealing(ctx context.Context) (err error) {
 	if c.healsByDefault, err = c.journal.RemediesByDefault(ctx); err != nil {
 		return err
 	}
+	c.healsByDefault = c.healsByDefault && c.cfg.Builtin == nil // an admin who limits the built-in commands opts in
 	if c.healer, err = healing.Open(ctx, c.journal); err != nil {
 		return err
 	}

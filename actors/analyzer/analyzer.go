@@ -152,6 +152,9 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 		a.value(&o)
 	}
 	stated, cut := o.Timed, undecided(o.Outcome)
+	if o.Least > 0 {
+		o.Latency = max(o.Latency, o.Least)
+	}
 	if stated && !cut {
 		a.run(&o, own, true)
 	}
@@ -168,6 +171,7 @@ func (a *Analyzer) Observe(o Observation, now time.Time) Reading {
 	}
 	r.Start = stat.Surprisal(own.base.Start(baseline.HourOfWeek(o.At)))
 	if o.Timed && !cut {
+		o.Latency = max(o.Latency, o.Least) // follow may have measured it
 		r.Timing = a.duration(&o, own, all)
 	}
 	if o.Outcome != "" && !cut {

@@ -22,7 +22,9 @@ type Observation struct {
 	// Latency is how long the step took. Negative ones, of clocks that
 	// disagree, count as 0.
 	Latency time.Duration
-	Last    bool // the case has ended with this event
+	// Least is the shortest duration that is told apart: shorter ones count as this long.
+	Least time.Duration
+	Last  bool // the case has ended with this event
 	// Open says that the case ends only with an event that is Last: until then, silence is waiting.
 	Open bool
 	// Hold marks an event that is not a step: it pauses the case until its next step.

@@ -32,6 +32,8 @@ const usage = `entropysim simulates Entropy's scheduler in virtual time.
   entropysim explore               visit every state of one job on two workers
   entropysim study                 run a workload through a scheduling policy
   entropysim saves                 compare learned and fixed checkpoint intervals
+  entropysim heal                  compare remedies for faulty workers and stuck jobs with none
+  entropysim expected              check the 80 % range of expected times on a workload log
   entropysim scale                 estimate the load on several control planes
 
 Add -h for the flags of a command. See docs/development/simulator.md.
@@ -45,6 +47,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 			return studyCommand(args[1:], stdout, stderr)
 		case "saves":
 			return savesCommand(args[1:], stdout, stderr)
+		case "heal":
+			return healCommand(args[1:], stdout, stderr)
+		case "expected":
+			return expectedCommand(args[1:], stdout, stderr)
 		case "scale":
 			return scaleCommand(args[1:], stdout, stderr)
 		case "explore":

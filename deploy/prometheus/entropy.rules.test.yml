@@ -40,6 +40,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations: {summary: There is no recent verified backup, description: "Two scheduled backups in a row are missing, or none has succeeded yet. Run entropy status to see the cause."}
+  - name: a failing worker and a stuck job
+    interval: 1m
+    input_series:
+      - {series: 'entropy_healing_alarms{channel="failing"}', values: '0x9 1x20'}
+      - {series: 'entropy_healing_alarms{channel="slow"}', values: '0x30'}
+      - {series: 'entropy_healing_alarms{channel="stuck"}', values: '0x9 2x20'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname=~"EntropyWorkerIsUnwell|EntropyJobIsStuck"})', eval_time: 9m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname=~"EntropyWorkerIsUnwell|EntropyJobIsStuck",alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{}', value: 2}]}
   - name: a busy fabric raises nothing
     interval: 1m
     input_series:

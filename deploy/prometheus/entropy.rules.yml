@@ -60,6 +60,20 @@ groups:
         annotations:
           summary: More jobs are failing than succeeding
           description: "Run entropy jobs --state failed to list them with their reasons."
+      - alert: EntropyWorkerIsUnwell
+        expr: entropy_healing_alarms{channel=~"failing|slow"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Workers are {{ $labels.channel }} compared with their peers"
+          description: Run entropy status to see the workers, the evidence and the remedies. A quarantined worker returns by itself once it is repaired.
+      - alert: EntropyJobIsStuck
+        expr: entropy_healing_alarms{channel="stuck"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} jobs have run far longer than usual"
+          description: Run entropy status to list them, and entropy explain JOB for the next step.
       - alert: EntropyCommitsAreSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(entropy_journal_commit_duration_seconds_bucket[10m]))) > 1
         for: 10m

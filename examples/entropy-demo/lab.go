@@ -102,6 +102,11 @@ func (l *lab) stop() (left []string) {
 	case <-time.After(30 * time.Second):
 		l.up.Process.Kill()
 	}
+	return reap()
+}
+
+// reap ends the orphans, and returns those that live on.
+func reap() (left []string) {
 	for i := range 200 {
 		if left = orphans(); len(left) == 0 {
 			return nil

@@ -1,6 +1,7 @@
 // Command entropy-demo is what "make demo-entropy" runs: a service becomes slow, the
 // entropy layer notices and says why, a rule has the service restarted, and the
-// entropy comes back down.
+// entropy comes back down. With -story worker, a worker breaks, is quarantined, and returns when
+// it is repaired. With -story bench it measures the remedies, for "make bench-healing".
 //
 // It ends with a table, and fails, with a status other than zero, when any of it did
 // not happen.
@@ -21,6 +22,7 @@ import (
 // config is what the flags say.
 type config struct {
 	entropy string        // path of the binary of the fabric
+	story   string        // service, worker or bench
 	data    string        // folder of published sets
 	slower  float64       // how many times as long everything takes while the service is slow
 	verdict bool          // wait until the action was judged, a minute
@@ -32,6 +34,7 @@ func main() {
 	var c config
 	here, _ := os.Executable()
 	flag.StringVar(&c.entropy, "entropy", filepath.Join(filepath.Dir(here), "entropy"), "the `BINARY` of the fabric")
+	flag.StringVar(&c.story, "story", "service", "what to show: a slow `service`, a broken worker, or bench for the benchmark of the remedies")
 	flag.StringVar(&c.data, "data", "", "`FOLDER` with nab/ in it, real latencies (default: generated ones)")
 	flag.Float64Var(&c.slower, "slower", 3, "how many `TIMES` as long everything takes while the service is slow; with 1 nothing happens, and it fails")
 	flag.BoolVar(&c.verdict, "verdict", true, "wait a minute for the verdict on the action")
@@ -69,11 +72,21 @@ func run(ctx context.Context, c config) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout, fmt.Errorf("not done after %s", c.timeout))
 	defer cancel()
 	s := &story{config: c, dir: dir}
-	err = s.play(ctx)
+	switch c.story {
+	case "service":
+		err = s.play(ctx)
+	case "worker":
+		err = playHealing(ctx, c, dir)
+	case "bench":
+		err = bench(ctx, c, dir)
+	default:
+		err = fmt.Errorf("-story is %q; it must be service, worker or bench", c.story)
+	}
 	if ctx.Err() != nil && err != nil {
 		err = errors.Join(err, context.Cause(ctx))
 	}
-	left := s.lab.stop()
+	s.lab.stop()
+	left := reap()
 	if len(left) > 0 {
 		err = errors.Join(err, fmt.Errorf("%d processes were left running: %v", len(left), left))
 	}

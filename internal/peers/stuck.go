@@ -42,7 +42,10 @@ type batch struct {
 type norm struct {
 	usual, limit time.Duration // limit is 0 with too few runs
 	runs         int
-	lastEnd      int64 // of the batch's own runs
+	own          int // of those, the batch's own
+	longest      time.Duration
+	beyond       int // running attempts that are older than longest
+	running      []*attempt
 	overdue      []*attempt
 	alarmed      int
 }
@@ -55,28 +58,32 @@ func normOf(w *work, array entropy.JobID) *norm {
 	if len(all) < leastRuns {
 		return x
 	}
+	var own []time.Duration
 	for i := range w.samples {
 		if w.samples[i].array == array {
-			x.lastEnd = max(x.lastEnd, w.samples[i].end())
+			own = append(own, w.samples[i].took)
 		}
 	}
+	x.own = len(own)
 	if x.usual = all[len(all)/2]; len(all) >= 20 {
 		all = all[:len(all)-1] // one run that hung and finished must not hide the next
 	}
-	// Runs that ended early say nothing about long ones, so the spread is measured above the median.
+	// A few runs that ended early say nothing about long ones, so the spread is measured above the
+	// median, and by the lower quartile, which lies 0.674 standard deviations below it.
 	var squares float64
 	upper := all[len(all)/2:]
 	for _, d := range upper {
 		squares += math.Pow(math.Log(float64(d)/float64(x.usual)), 2)
 	}
+	spread := max(math.Sqrt(squares/float64(len(upper))), math.Log(float64(x.usual)/float64(all[len(all)/4]))/0.674)
 	n := float64(len(all))
-	if len(all) < 20 { // but a few runs may all lie close above it by chance
-		squares = max(squares, math.Pow(math.Log(float64(all[len(all)/4])/float64(x.usual)), 2)*float64(len(upper)))
-	}
 	student := math.Sqrt(n * (math.Exp(stuckZ*stuckZ*(n-1.5)/((n-1)*(n-1))) - 1))
-	factor := math.Exp(min(student*math.Sqrt(squares/float64(len(upper))), math.Log(1000)))
+	factor := math.Exp(min(student*spread, math.Log(1000)))
 	limit := min(max(factor, stuckFactor)*float64(x.usual), float64(entropy.MaxTTL))
 	x.limit = max(time.Duration(limit), time.Duration(margin*float64(all[len(all)-1])), leastStuck)
+	if x.longest = all[len(all)-1]; x.own > 0 && x.own < leastRuns { // the array may be heavier than earlier ones
+		x.limit = max(x.limit, stuckFactor*slices.Min(own))
+	}
 	return x
 }
 
@@ -101,7 +108,26 @@ func (m *Monitor) findStuck(now time.Time) {
 			x = normOf(m.works.recall(a.key), b.array)
 			norms[b] = x
 		}
-		late := x.limit > 0 && float64(now.Sub(a.active())) > float64(x.limit)*m.patience(a)
+		if x.running = append(x.running, a); now.Sub(a.started) > x.longest {
+			x.beyond++
+		}
+	}
+	for b, x := range norms {
+		m.review(x, now)
+		if len(x.overdue) > 0 {
+			m.raiseStuck(x, b.array, now)
+		}
+	}
+}
+
+// review finds the overdue attempts of a batch, and ends the alarms of those that have made progress.
+func (m *Monitor) review(x *norm, now time.Time) {
+	limit := float64(x.limit)
+	if x.beyond >= 2 && 4*x.beyond > x.runs { // short runs end first, so these few say little about the rest
+		limit *= 10
+	}
+	for _, a := range x.running {
+		late := limit > 0 && float64(now.Sub(a.active())) > limit*m.patience(a)
 		switch {
 		case a.stuck != nil && a.active().After(a.stuck.raised):
 			m.end(&a.stuck, endedNormal, now)
@@ -109,11 +135,6 @@ func (m *Monitor) findStuck(now time.Time) {
 			x.alarmed++
 		case late && !a.job.CancelRequested && !a.job.PreemptRequested:
 			x.overdue = append(x.overdue, a)
-		}
-	}
-	for b, x := range norms {
-		if len(x.overdue) > 0 {
-			m.raiseStuck(x, b.array, now)
 		}
 	}
 }
@@ -133,7 +154,7 @@ func (m *Monitor) patience(a *attempt) float64 {
 // of its name. It then gets one alarm and no restart.
 func (m *Monitor) raiseStuck(x *norm, array entropy.JobID, now time.Time) {
 	slices.SortFunc(x.overdue, func(a, b *attempt) int { return cmp.Or(a.started.Compare(b.started), cmp.Compare(a.job.ID, b.job.ID)) })
-	heavier := array != "" && x.lastEnd == 0 && len(m.members(array)) >= crowd
+	heavier := array != "" && x.own == 0 && len(m.members(array)) >= crowd
 	for _, a := range x.overdue {
 		if heavier && x.alarmed > 0 {
 			return

@@ -5,7 +5,7 @@
 //
 //	jobs:<name>        what happens to the jobs of a name, in order, and how long each step took;
 //	                   step "attempt": how attempts end
-//	queue:<name>       step "wait": how long jobs wait for a worker
+//	queue:<name>       step "wait": how long jobs wait for a worker, unless they wait for other jobs
 //	worker:<name>      step "attempt": how attempts end there; step "ack": how long it takes to begin;
 //	                   and its own life: registered, lost, returned, …
 //	action:<command>   what happens to the actions of a command, in order
@@ -44,7 +44,8 @@ type Mapper struct {
 
 	jobs    remembered[*job]
 	actions remembered[*action]
-	last    names // the names of the jobs before, whose memory the next ones share
+	freed   time.Time // when an attempt last gave up its slot
+	last    names     // the names of the jobs before, whose memory the next ones share
 }
 
 // job is what is remembered of an open job.
@@ -147,15 +148,32 @@ func (m *Mapper) job(all []analyzer.Observation, e *entropy.Event, id string) []
 		return all
 	}
 	last := terminal[e.Type]
+	if e.Type == entropy.JobAssigned && m.freed.After(j.pending) {
+		j.pending = time.Time{} // it waited for a slot, which says how much was submitted and nothing of a fault
+	}
+	if j.attempt != nil && j.running && (last || leavesSlot[e.Type]) {
+		m.freed = e.TS
+	}
 	all = j.happened(all, e, &attrs, id)
 	if j.name != "" { // one that was forgotten, or began before the ledger: its name is not known any more
 		all = append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Last: last, Open: true})
+		if e.Type == entropy.JobAssigned || e.Type == entropy.JobStarted {
+			all[len(all)-1].Least = prompt
+		}
+		if j.pending.Equal(e.TS) && e.Type != entropy.JobAssigned && e.Type != entropy.JobStarted && !last && len(m.jobs.now)+len(m.jobs.old) > 1 { // it is not late behind other jobs
+			all = append(all, analyzer.Observation{Entity: j.name, Step: tail(e.Type), Case: j.caseID, Hold: true, Alone: true})
+		}
 	}
 	if last {
 		m.jobs.remove(id)
 	}
 	return all
 }
+
+// prompt is the shortest wait for a worker that can be an anomaly. Shorter ones vary with the load.
+const prompt = time.Second
+
+var leavesSlot = map[string]bool{entropy.JobAttemptFailed: true, entropy.JobPreempted: true, entropy.JobLost: true}
 
 var terminal = map[string]bool{entropy.JobSucceeded: true, entropy.JobFailed: true, entropy.JobCanceled: true,
 	entropy.ActionSucceededType: true, entropy.ActionFailedType: true, entropy.ActionCanceledType: true}
@@ -179,7 +197,7 @@ func (j *job) learn(attrs *jobAttrs, last *names) {
 // happened moves a job on and appends what its event says of others.
 func (j *job) happened(all []analyzer.Observation, e *entropy.Event, attrs *jobAttrs, id string) []analyzer.Observation {
 	one := func(entity, step string, from time.Time) {
-		o := analyzer.Observation{Entity: entity, Step: step, Case: entity + "/" + step + "/" + id + "/" + j.assignment, Alone: true}
+		o := analyzer.Observation{Entity: entity, Step: step, Case: entity + "/" + step + "/" + id + "/" + j.assignment, Alone: true, Least: prompt}
 		if !from.IsZero() {
 			o.Timed, o.Latency = true, e.TS.Sub(from)
 			all = append(all, o)

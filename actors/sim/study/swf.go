@@ -27,6 +27,7 @@ const (
 	swfEstimate   = 8
 	swfStatus     = 10
 	swfUser       = 11
+	swfProgram    = 13
 	swfQueue      = 14
 	swfPreceding  = 16
 	swfThink      = 17
@@ -125,6 +126,9 @@ func swfJob(f [swfFields]float64) Job {
 		CPUs: entropy.Amount(max(cpus, 1)) * entropy.Unit, Think: seconds(swfThink)}
 	if f[swfUser] >= 0 {
 		j.Tenant = "u" + strconv.Itoa(int(f[swfUser]))
+	}
+	if f[swfProgram] >= 0 {
+		j.Name = "p" + strconv.Itoa(int(f[swfProgram]))
 	}
 	if f[swfQueue] >= 0 {
 		j.Queue = "q" + strconv.Itoa(int(f[swfQueue]))

@@ -22,6 +22,7 @@ type Job struct {
 	Priority int            // as entropy.JobSpec.Priority
 	Tenant   string         // "" means "default"
 	Queue    string         // "" means "default"
+	Name     string         // of the program, where a trace has it; it does not affect a run
 	After    int            // number of the job, from 1, that must end first; 0: none
 	Think    time.Duration  // how long after that it is submitted at the earliest
 }

@@ -3,7 +3,7 @@ import type { Artifact, Attempt, BulkReply, EntropySeries, Explanation, History,
 import { address, change, job, may, operation, Problem } from "./api";
 import { ArrayOf } from "./array";
 import { Top, useKeys } from "./frame";
-import { cancel, ended, lasted, lostOn, membersIn, owner, stateOf, tallyText, title, took } from "./jobfacts";
+import { cancel, ended, expected, lasted, lostOn, membersIn, owner, stateOf, tallyText, title, took } from "./jobfacts";
 import { useData, usePulse } from "./live";
 import { Log } from "./log";
 import { attempt, Beside, CopyButton, Do, Failure, Guard, Loading, Mark, Section, useWidth } from "./parts";
@@ -71,10 +71,11 @@ function hostsOf(a?: Attempt) {
 
 function sentence(j: Job, x?: Explanation, u?: { half: number }) {
   const a = j.attempts?.at(-1), lost = j.losses ? ` It was lost ${j.losses === 1 ? "once" : `${j.losses} times`} and restarted.` : "";
-  if (j.array) return `An array of ${count(j.array.count, "job")}: ${tallyText(j.array)}.`;
+  const times = j.expected ? ` ${Plain(expected(j))}.` : "";
+  if (j.array) return `An array of ${count(j.array.count, "job")}: ${tallyText(j.array)}.${times}`;
   switch (j.state) {
     case "running":
-      return `Running on ${hostsOf(a) ?? j.worker_id} since ${hm(a?.started_at)}${u ? `, usually done at about ${hm(ms(a?.started_at) + u.half)}` : ""}.${far(j)}${lost}`;
+      return `Running on ${hostsOf(a) ?? j.worker_id} since ${hm(a?.started_at)}${u && !times ? `, usually done at about ${hm(ms(a?.started_at) + u.half)}` : ""}.${times}${far(j)}${lost}`;
     case "succeeded":
       return `Succeeded ${ago(j.finished_at)}, in ${span(took(j) ?? 0)}${j.worker_id ? ` on ${hostsOf(a) ?? j.worker_id}` : ""}.${lost}`;
     case "failed":

@@ -3,7 +3,7 @@ import type { ArraySummary, Attempt, Job, JobPage } from "./api.gen";
 import { address, change, job, operation } from "./api";
 import { useData } from "./live";
 import { ask, attempt } from "./parts";
-import { count, line, ms, number, span } from "./words";
+import { count, duration, hm, line, ms, number, span } from "./words";
 
 export const openStates = ["scheduled", "pending", "assigned", "running", "lost", "retrying"];
 export const ended = (s: string) => ["succeeded", "failed", "canceled"].includes(s);
@@ -40,6 +40,16 @@ export const lasted = (j: Job) => {
   const a = j.attempts?.findLast((t) => t.started_at);
   return a ? Math.max(0, (ms(a.silent_since || a.ended_at) || Date.now()) - ms(a.started_at)) : 0;
 };
+
+const between = (from: string, to: string, word: string) => (from === to ? from : `${from} ${word} ${to}`);
+
+/** expected says how long a job or an array's member usually takes, and when all should end; "" with too little history. */
+export function expected(j: Job): string {
+  const x = j.expected;
+  if (!x) return "";
+  const usual = `${j.array ? "a member " : ""}usually takes ${between(span(duration(x.low)), span(duration(x.high)), "to")}`;
+  return x.end_from && x.end_to ? `${usual}; expected end ${between(hm(x.end_from), hm(x.end_to), "to")}` : usual;
+}
 
 const order = ["succeeded", "failed", "canceled", "running", "assigned", "retrying", "lost", "pending", "scheduled"];
 const colors: Record<string, string> = { succeeded: "thread", canceled: "thread-2", running: "live", assigned: "live", retrying: "heal", lost: "heal", failed: "need" };

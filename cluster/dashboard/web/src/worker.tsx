@@ -7,7 +7,7 @@ import { useData } from "./live";
 import { Empty, Failure, Loading, Mark, Section, State } from "./parts";
 import { jobPage } from "./route";
 import { ago, count, hm, list, ms, number, Plain, size, span } from "./words";
-import { Controls, Presence, reasonOf, runsOn, stateOf, stateWord } from "./workers";
+import { Controls, Presence, reasonOf, remediesOf, runsOn, stateOf, stateWord } from "./workers";
 
 const recent = 50; // rows of earlier jobs
 const whose = () => (ownOnly() ? " of your tenant" : "");
@@ -22,7 +22,7 @@ export function OneWorker({ id }: { id: string }) {
         <Mark of={stateOf(w)} /> {Plain(stateWord(w))}{w.reason && stateOf(w) !== "alive" && `: ${reasonOf(w)}`}.{w.state === "alive" && ` ${w.running} of ${count(w.slots, "slot")} in use${ownOnly() ? ", by all tenants" : ""}.`}
       </Top>
       <div class="btns acts"><Controls w={w} /></div>
-      {w.warnings?.map((text) => <p class="banner heal">{Plain(text)}</p>)}
+      {[...remediesOf(w), ...(w.warnings ?? [])].map((text) => <p class="banner heal">{Plain(text)}</p>)}
       {w.evacuation && <Section title={w.evacuation.done ? "Evacuation: done" : "Evacuation: in progress"}><ul class="rows">{w.evacuation.jobs?.map((e) => <li class="two"><a class="cut" href={jobPage(e.job_id)}>{e.job_id}</a><span>{e.state}</span><p class="soft whole">{e.detail}</p></li>)}</ul></Section>}
       <div class="cols">
         <Section class="c4" title="Load"><Load w={w} /></Section>

@@ -13,6 +13,12 @@ export const stateOf = (w: WorkerInfo) => (w.state === "lost" ? "away" : w.state
 const evacuating = (w: WorkerInfo) => !!(w.evacuate_by || w.evacuating);
 export const stateWord = (w: WorkerInfo) => (w.state === "lost" ? `lost ${ago(w.lost_at)}` : w.state === "alive" && evacuating(w) ? (w.evacuation?.done ? "evacuated" : "evacuating") : stateOf(w));
 
+/** remediesOf describes a worker's restrictions, and its alarms that have none. */
+export const remediesOf = (w: WorkerInfo) => [
+  ...(w.restrictions ?? []).map((r) => `${r.kind} for tenant ${r.tenant}: ${r.reason}; ${ms(r.until) > Date.now() ? `next trial at ${hm(r.until)}` : "on probation"}`),
+  ...(w.alarms ?? []),
+];
+
 /** reasonOf says why a worker is out of service. The stored reason for a loss dates from that moment. */
 export const reasonOf = (w: WorkerInfo) => w.reason.replace(/^no heartbeat for (.*)/, "it was declared lost after $1 without a heartbeat");
 
@@ -33,6 +39,7 @@ export function Controls({ w, small }: { w: WorkerInfo; small?: boolean }) {
   if (w.state !== "alive" || !may(modeRoute)) return null;
   return <>
     {stopped ? <Do small={small} route={modeRoute} run={() => setMode(w, "resume", "resumed")}>Resume</Do> : <Do small={small} route={modeRoute} run={stop("drain", "Drain", "draining")}>Drain</Do>}
+    {!stopped && !!w.restrictions?.length && <Do small={small} route={modeRoute} run={() => setMode(w, "resume", "resumed")}>Resume</Do>}
     {!small && !w.evacuate_by && <Do route={modeRoute} run={() => askWithin(true)}>Evacuate</Do>}
     {!stopped && <Do small={small} route={modeRoute} run={stop("quarantine", "Quarantine", "quarantined")}>Quarantine</Do>}
     {asking && <Evacuate w={w} close={() => askWithin(false)} />}
@@ -113,6 +120,7 @@ function Host({ w, jobs, teams, history }: { w: WorkerInfo; jobs: Job[]; teams: 
         {s !== "away" && <div class="slots">{[...groups].slice(0, 12).map(([k, g]) => <a href={g.n === 1 ? jobPage(g.j.id) : workerPage(w.id)}>{k}{g.n > 1 && <span class="soft"> × {g.n}</span>}</a>)}{w.slots > w.running && <span class="free">{w.slots - w.running} of {w.slots} free</span>}</div>}
         {w.spooled > 0 && <p class="soft">{count(w.spooled, "finished result")} {w.spooled === 1 ? "is" : "are"} on its disk, and {w.spooled === 1 ? "counts" : "count"} when the host is back.</p>}
         {w.load && s !== "away" && <p class={low(w) ? "need" : "soft"}>{low(w) ? `The disk is nearly full: ${size(w.load.disk_free_bytes)} left.` : `CPU ${Math.round(w.load.cpu * 100)} % busy, ${size(w.load.memory_used_bytes)} of memory in use, ${size(w.load.disk_free_bytes)} of disk free.`}</p>}
+        {remediesOf(w).map((text) => <p key={text} class="heal">{Plain(text)}</p>)}
         {w.reason && s !== "alive" && <p class="soft">{Plain(reasonOf(w))}</p>}
         {w.probation > 0 && <p class="soft">It takes one job at a time until {w.probation} have succeeded.</p>}
       </div>
