@@ -87,9 +87,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 		case *entropy.Action:
 			before, _ := batch[i].Before.(*entropy.Action)
 			s.followAction(before, state)
-			if s.issues(state.Spec.Command) {
-				acts = append(acts, state)
-			}
+			acts = append(acts, state)
 			continue
 		case *entropy.DeadLetter:
 			s.backlog.letter(state)
@@ -128,13 +126,19 @@ func (s *System) onCommit(batch []entropy.Change) {
 	if hungry {
 		s.feeder.Tell(feed{})
 	}
+	s.tellTurns(acts, plan.Policy != nil)
+	s.bell.ring(anyEvent)
+}
+
+// tellTurns tells the dispatcher of changed actions whose orders go anywhere, or of a changed policy.
+func (s *System) tellTurns(acts []*entropy.Action, policy bool) {
+	acts = slices.DeleteFunc(acts, func(a *entropy.Action) bool { return !s.issues(a.Spec.Command) })
 	switch {
 	case len(acts) > 0:
 		s.turns.Tell(&action.Commit{Actions: acts})
-	case plan.Policy != nil:
+	case policy:
 		s.turns.Tell(action.Look{})
 	}
-	s.bell.ring(anyEvent)
 }
 
 // followJob keeps the counts and indexes that a committed change of a job concerns.

@@ -148,7 +148,7 @@ type Job struct {
 	Progress *Progress     `json:"progress,omitempty"` // what a running job last said; nil: nothing. No record has it
 
 	SaveSchedule *SaveSchedule `json:"save_schedule,omitempty"` // of a running job that is asked to save; no record has it
-	Expected     *Expected     `json:"-"`                       // nil with too little history, and once it has ended
+	Expected     *Expected     `json:"expected,omitempty"`      // nil with too little history, and once it has ended; no record has it
 
 	Blocked          bool `json:"blocked,omitempty"`      // jobs of Spec.After have not all ended
 	PriorityNow      *int `json:"priority_now,omitempty"` // set by Reprioritize, in place of Spec.Priority

@@ -46,7 +46,7 @@ func (r *run) pull(ctx context.Context, h *handler) {
 		}
 		switch {
 		case err != nil && ctx.Err() == nil:
-			consumer = nil // it may have been made anew
+			consumer = nil  // it may have been made anew
 			if pause == 0 { // once for each outage
 				r.log.Warn("cannot fetch orders", slog.String("command", h.command), slog.Any("error", err))
 			}

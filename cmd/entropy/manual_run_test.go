@@ -41,6 +41,7 @@ var elsewhere = map[string]string{
 	"entropy forward $JOB":                  "TestRunAsIfItRanHere, which has a free port",
 	"--listen 0.0.0.0":                      "examples/two-hosts",
 	"entropy worker --token-file":           "examples/two-hosts",
+	" --notify ops ": "TestJobsArraysAndSchedulesAreReportedOnce of fabric, which has a target",
 	"power.md: entropy worker ":             "the journey evacuate",
 	"docs/jobs/multi-node.md: ":             "examples/several-hosts, and TestRingShrinksAndGrows and TestMPILosesHost of fabric",
 }

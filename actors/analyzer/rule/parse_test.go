@@ -137,7 +137,7 @@ rules:
 	}
 }
 
-// proves E-5: the rules that come along only suggest, and know the four commands.
+// proves E-5: the rules that come along only suggest, except for the remedies.
 func TestStandard(t *testing.T) {
 	s, err := Parse(Standard())
 	if err != nil {
@@ -145,12 +145,12 @@ func TestStandard(t *testing.T) {
 	}
 	var commands []string
 	for _, r := range s.Rules {
-		if r.Mode != entropy.RuleSuggest {
+		if r.Mode != entropy.RuleSuggest && !r.remedy {
 			t.Errorf("rule %s does more than suggest", r.Name)
 		}
 		commands = append(commands, r.Do.Command)
 	}
-	if got := strings.Join(commands, " "); got != "quarantine_worker retry_step notify_supplier restart_job" {
+	if got := strings.Join(commands, " "); got != "quarantine_worker retry_step notify_supplier restart_job quarantine_for_tenant mark_worker_slow restart_stuck_job" {
 		t.Error(got)
 	}
 	w := newWorld(t, string(Standard()))

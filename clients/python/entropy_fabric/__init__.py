@@ -16,11 +16,11 @@ from .errors import (ActionFailed, Conflict, EntropyError, InvalidRequest, JobCa
                      OutcomeUnknown, OutputCut, OutputCutWarning, Unavailable, VersionMismatch)
 from .executor import Executor, Failure, Stopped, Task
 from .files import File
-from .job import Explanation, Job, Progress
+from .job import Expected, Explanation, Job, Progress
 from .pool import JobPool
 
 __version__ = "0.1.0"
 
 __all__ = ["Action", "ActionFailed", "Client", "Conflict", "EntropyError", "Executor", "Explanation", "Failure", "File", "InvalidRequest", "Job",
            "JobArray", "JobCanceled", "JobFailed", "NotAllowed", "NotFound", "OutcomeUnknown", "Progress", "Stopped", "Task", "Unavailable", "as_completed",
-           "Actor", "JobPool", "Message", "OutputCut", "OutputCutWarning", "VersionMismatch", "current", "snooze"]
+           "Actor", "Expected", "JobPool", "Message", "OutputCut", "OutputCutWarning", "VersionMismatch", "current", "snooze"]

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional, Sequence, Union, overload
 
 from .errors import Conflict
-from .job import Job
+from .job import Expected, Job
 from .logs import WAIT
 from .values import Duration, seconds
 
@@ -47,6 +47,10 @@ class JobArray(Sequence[Job]):
         if not self._jobs:
             return {}
         return dict(Job(self._client, {"id": self.id}).refresh().info["array"]["states"])
+
+    def expected(self) -> Optional[Expected]:
+        """Returns the usual duration of a member and the expected end of all; None with too little history or after the end."""
+        return Job(self._client, {"id": self.id}).expected if self._jobs else None
 
     def wait(self, timeout: Optional[Duration] = None) -> "JobArray":
         """Waits until all jobs finish, successfully or not. Raises TimeoutError."""

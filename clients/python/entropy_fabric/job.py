@@ -40,6 +40,24 @@ class Progress(NamedTuple):
     note: str = ""
 
 
+class Expected(NamedTuple):
+    """How long a job usually takes, in seconds, and when it should end. Both are 80 % ranges."""
+
+    low: float
+    median: float
+    high: float
+    runs: int  # the successful runs that this is based on
+    end_from: Optional[datetime] = None  # None unless it runs and is not overdue
+    end_to: Optional[datetime] = None
+
+    @classmethod
+    def of(cls, info: Optional[Mapping[str, Any]]) -> Optional[Expected]:
+        """Reads the API's object, which may be absent."""
+        if not info:
+            return None
+        return cls(seconds(info["low"]), seconds(info["median"]), seconds(info["high"]), info["runs"], read_time(info.get("end_from")), read_time(info.get("end_to")))
+
+
 class Explanation(NamedTuple):
     """Why a job is in its current state, and how to change that. ``str`` formats it for display."""
 
@@ -170,6 +188,11 @@ class Job:
         """The last reported progress; None if there is none or the job has finished."""
         says = self._says("progress")
         return None if says is None else Progress(says.get("done", 0), says.get("total", 0), says.get("note", ""))
+
+    @property
+    def expected(self) -> Optional[Expected]:
+        """The usual duration and the expected end; None with too little history or if the job has finished."""
+        return Expected.of(self._says("expected"))
 
     @property
     def worker(self) -> str:

@@ -76,6 +76,16 @@ class TestJobs(Case):
         self.here.joinpath("done").touch()
         self.assertEqual((job.wait(PATIENCE).state, job.progress), ("succeeded", None))
 
+    def test_expected(self):
+        self.assertIsNone(client.map(["true", "{}"], range(9), name="usual").wait(PATIENCE).expected())
+        job = client.submit(["true"], name="usual", hold=True, restart_stuck=True)
+        expected = job.expected
+        self.assertEqual((expected.runs, expected.end_to, job.info["spec"]["restart_stuck"]), (9, None, True))
+        self.assertTrue(0 < expected.low <= expected.median <= expected.high, expected)
+        job.cancel()
+        with self.assertRaisesRegex(InvalidRequest, "no notification target"):
+            client.submit(["true"], notify="ops", notify_on="fail")
+
     def test_text_stays_text(self):
         text = "žluťoučký 🐎\t'\"\\ $HOME\u2028日本"
         self.assertEqual(client.submit(["printf", "%s", text]).result(PATIENCE), text)

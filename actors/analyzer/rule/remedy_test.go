@@ -1,0 +1,53 @@
+package rule
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+func tagged(tags map[string]string) func(*entropy.Event, map[string]any) {
+	return func(e *entropy.Event, _ map[string]any) { e.Tags = tags }
+}
+
+func TestAnOlderRuleFileDoesNotSeeThePeerComparison(t *testing.T) {
+	w := newWorld(t, `
+rules:
+  - {name: any, when: 'kind == "worker" || step == "slow"', mode: act, reversible: true, do: {command: drain_worker}}`)
+	w.deviate("worker:w1", "attempt", entropy.ChannelFailing)
+	w.deviate("worker:w2", "attempt", "outcome")
+	w.pass(time.Minute)
+	w.want("any act worker:w2")
+}
+
+func TestOneTenantsRemedyDoesNotDelayAnothers(t *testing.T) {
+	w := newWorld(t, string(Standard()))
+	for i := range 2 * DefaultStorm {
+		w.deviate(fmt.Sprint("job:", i), "attempt", entropy.ChannelStuck, tagged(map[string]string{"restart": "true"}))
+	}
+	w.pass(time.Second)
+	for _, tenant := range []string{"a", "b"} {
+		w.deviate("worker:w1", "attempt@"+tenant, entropy.ChannelFailing, tagged(map[string]string{"tenant": tenant}))
+		w.pass(time.Second)
+	}
+	acted := 0
+	for _, s := range w.engine.Suggestions(entropy.SuggestionFilter{}, w.now) {
+		if s.Mode == entropy.RuleAct {
+			acted++
+		}
+	}
+	if acted != 2*DefaultStorm+2 {
+		t.Errorf("%d actions: %v", acted, w.decided())
+	}
+}
+
+func TestRemediesCanBeLoweredToSuggestions(t *testing.T) {
+	w := newWorld(t, string(Standard()))
+	w.engine.SuggestRemedies(true)
+	w.deviate("worker:w1", "attempt", entropy.ChannelSlow)
+	w.deviate("job:1", "attempt", entropy.ChannelStuck, tagged(map[string]string{"restart": "false"}))
+	w.pass(time.Minute)
+	w.want("mark-slow-worker suggest worker:w1")
+}

@@ -1,0 +1,105 @@
+package notify_test
+
+import (
+	"io"
+	"mime"
+	"mime/quotedprintable"
+	"net"
+	"net/mail"
+	"net/textproto"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
+)
+
+// mailServer serves one SMTP session, and answers a login with the given line.
+func mailServer(t *testing.T, login string) (address string, messages <-chan string) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	got := make(chan string, 1)
+	go func() {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		c := textproto.NewConn(conn)
+		defer c.Close()
+		for answer := "220 ready"; c.PrintfLine("%s", answer) == nil; {
+			line, _ := c.ReadLine()
+			switch verb, _, _ := strings.Cut(line, " "); verb {
+			case "EHLO":
+				answer = "250-hello\r\n250 AUTH PLAIN"
+			case "AUTH":
+				answer = login
+			case "DATA":
+				_ = c.PrintfLine("354 go on")
+				data, _ := c.ReadDotBytes()
+				got <- string(data)
+				answer = "250 queued"
+			case "MAIL", "RCPT":
+				answer = "250 ok"
+			default:
+				return
+			}
+		}
+	}()
+	return l.Addr().String(), got
+}
+
+func sendMail(t *testing.T, server string, private bool, text string) error {
+	t.Setenv("MAIL_PASSWORD", "hunter22")
+	s, err := notify.NewSender(notify.Config{Private: private, Targets: map[string]notify.Target{"me": {Kind: notify.Email, Server: server,
+		From: "Entropy <entropy@example.org>", To: []string{"a@example.org", "Jörg <b@example.org>"}, User: "entropy", Password: "env:MAIL_PASSWORD"}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.Send(t.Context(), &executor.Task{Order: entropy.ActionOrder{ActionID: "ntf-1"}}, "me", text, nil)
+	return err
+}
+
+func TestEmailKeepsTextAsText(t *testing.T) {
+	server, messages := mailServer(t, "235 welcome")
+	const subject = "Job 7 (größe\rBcc: x@example.org) failed"
+	if err := sendMail(t, server, true, subject+"\n.\nlast line ✓"); err != nil {
+		t.Fatal(err)
+	}
+	m, err := mail.ReadMessage(strings.NewReader(<-messages))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, _ := new(mime.WordDecoder).DecodeHeader(m.Header.Get("Subject"))
+	body, _ := io.ReadAll(quotedprintable.NewReader(m.Body))
+	to, _ := m.Header.AddressList("To")
+	if got != subject || m.Header.Get("Bcc") != "" || len(to) != 2 || !strings.HasSuffix(string(body), "\n.\nlast line ✓\n") {
+		t.Errorf("subject %q, headers %v, body %q", got, m.Header, body)
+	}
+}
+
+func TestEmailFailuresNameNoSecret(t *testing.T) {
+	for _, c := range []struct {
+		login, kind    string
+		private, final bool
+	}{{"535 hunter22 is wrong", builtin.KindUnauthorized, true, true}, {"454 try hunter22 later", builtin.KindUnavailable, true, false}, {"", builtin.KindNotAllowed, false, true}} {
+		server, _ := mailServer(t, c.login)
+		err := sendMail(t, server, c.private, "hello")
+		if f := executor.FailureOf(err); err == nil || f.Kind != c.kind || f.Final != c.final || strings.Contains(err.Error(), "hunter22") || strings.Contains(err.Error(), server) {
+			t.Errorf("%+v: %v (%s)", c, err, f.Kind)
+		}
+	}
+}
+
+func TestEmailSettingsAreChecked(t *testing.T) {
+	_, err := notify.NewSender(notify.Config{Targets: map[string]notify.Target{"me": {Kind: notify.Email, Server: "smtp", From: "nobody", User: "u", Password: "hunter22"}}})
+	for _, want := range []string{"HOST:PORT", "at least one address", "e-mail addresses", "env:NAME"} {
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter22") {
+			t.Errorf("want %q: %v", want, err)
+		}
+	}
+}
