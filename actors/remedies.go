@@ -50,6 +50,9 @@ func (s *System) admissible(ctx context.Context, spec *entropy.JobSpec) error {
 	if err := s.graceFits(spec); err != nil || spec.Notify == "" {
 		return err
 	}
+	if spec.Env[entropy.EnvSchedule] != "" {
+		return nil // a schedule keeps running when its target is removed; the notification then fails
+	}
 	if s.cfg.CheckNotify == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "this control plane sends no notifications")
 	}

@@ -121,7 +121,10 @@ func (n *Notifier) reportDue(ctx context.Context, save bool) (err error) {
 		}
 		delete(due, id)
 	}
-	if err == nil && save && moved {
+	if err == nil && save && (moved || !n.resave.IsZero() && began.After(n.resave)) {
+		if n.resave = (time.Time{}); moved {
+			n.resave = began.Add(overlap)
+		}
 		err = atomicfile.Write(n.file, []byte(began.UTC().Format(time.RFC3339Nano)+"\n"), 0o600)
 	}
 	if err != nil {

@@ -61,6 +61,8 @@ type Notifier struct {
 	file    string
 	wake    chan struct{}
 
+	resave time.Time // when the file is written once more, so that a start looks at no job again; owned by Run
+
 	mu     sync.Mutex
 	due    map[entropy.JobID]bool // jobs and arrays that may have ended
 	moved  bool                   // a job has ended since the file was written

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -70,39 +71,58 @@ func (f *Forecast) Expected(now time.Time) *entropy.Expected {
 	if n := len(f.elapsed); n == 0 || f.elapsed[n-1] > 2*longest+time.Second {
 		return x
 	}
-	ends := make([]time.Duration, replays)
-	random := splitMix(1)
-	for i := range ends {
-		ends[i] = f.replay(&random)
-	}
-	slices.Sort(ends)
-	low, high = Range(ends)
+	low, high = Range(f.remaining())
 	from, to := now.Add(low).UTC().Truncate(time.Second), now.Add(high).UTC().Truncate(time.Second).Add(time.Second)
 	x.EndFrom, x.EndTo = &from, &to
 	return x
 }
 
+// remaining returns at least two equally likely times until the end, sorted.
+func (f *Forecast) remaining() (ends []time.Duration) {
+	if f.waiting == 0 && len(f.elapsed) == 1 {
+		for _, d := range f.runs {
+			if d >= f.elapsed[0] {
+				ends = append(ends, d-f.elapsed[0])
+			}
+		}
+		for len(ends) < 2 {
+			ends = slices.Insert(ends, 0, 0)
+		}
+		return ends
+	}
+	random := splitMix(1)
+	for range replays {
+		ends = append(ends, f.replay(&random))
+	}
+	slices.Sort(ends)
+	return ends
+}
+
 const (
-	replays = 59
+	replays = 199
 	// A replay follows at most maxSlots slots, and the last lastRounds jobs of each. Earlier jobs take the mean duration.
-	maxSlots   = 128
+	maxSlots   = 32
 	lastRounds = 8
 )
 
 // replay plays the rest of the work once, on as many slots as it has now, and returns how long
 // that takes. It draws from a resample of the runs, which allows for how few they are.
 func (f *Forecast) replay(random *splitMix) time.Duration {
-	runs, mean := make([]time.Duration, len(f.runs)), 0.0
-	for i := range runs {
-		runs[i] = f.runs[random.below(len(runs))]
-		mean += float64(runs[i]) / float64(len(runs))
-	}
+	pool := slices.Clip(f.runs)
 	free := make([]time.Duration, min(len(f.elapsed), maxSlots))
 	for i := range free {
 		elapsed := f.elapsed[i*len(f.elapsed)/len(free)]
 		if shorter, _ := slices.BinarySearch(f.runs, elapsed); shorter < len(f.runs) {
 			free[i] = f.runs[shorter+random.below(len(f.runs)-shorter)] - elapsed
 		}
+		if len(f.runs) < MaxRuns && elapsed > 0 { // short runs end first, so the first to have ended are too short by themselves
+			pool = append(pool, elapsed+free[i])
+		}
+	}
+	runs, mean := make([]time.Duration, len(f.runs)), 0.0
+	for i := range runs {
+		runs[i] = pool[random.below(len(pool))]
+		mean += float64(runs[i]) / float64(len(runs))
 	}
 	waiting := (f.waiting*len(free) + len(f.elapsed) - 1) / len(f.elapsed)
 	rounds := max(0, waiting/len(free)-lastRounds)
@@ -110,7 +130,13 @@ func (f *Forecast) replay(random *splitMix) time.Duration {
 		free[slices.Index(free, slices.Min(free))] += runs[random.below(len(runs))]
 	}
 	const century = 100 * 365 * 24 * float64(time.Hour)
-	return slices.Max(free) + time.Duration(min(float64(rounds)*mean, century))
+	// The mean of the jobs that are skipped varies too: as that of one resample, scaled to their number.
+	other := 0.0
+	for range runs {
+		other += float64(runs[random.below(len(runs))]) / float64(len(runs))
+	}
+	skipped := float64(rounds)*mean + (other-mean)*math.Sqrt(float64(rounds*len(runs))/float64(len(f.elapsed)))
+	return slices.Max(free) + time.Duration(min(max(skipped, 0), century))
 }
 
 // splitMix is the SplitMix64 generator. Its fixed seed keeps an estimate steady between calls.

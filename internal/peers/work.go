@@ -9,7 +9,7 @@ import (
 )
 
 // Work identifies the jobs whose durations are compared: those of a tenant with the same name,
-// else of the same array, else with the same command.
+// else of the same array, else with the same command, inputs and variables.
 type Work struct {
 	Tenant, Name string
 	Array        entropy.JobID
@@ -31,7 +31,18 @@ func keyOf(j *entropy.Job) Work {
 			h.Write([]byte{0})
 		}
 	}
+	for i := range j.Spec.Inputs {
+		h.Write([]byte(j.Spec.Inputs[i].SHA256))
+	}
 	k.command = h.Sum64()
+	if j.Spec.Labels[entropy.LabelSchedule] != "" { // its variables name the time of the run
+		return k
+	}
+	for name, value := range j.Spec.Env {
+		h.Reset()
+		h.Write([]byte(name + "=" + value))
+		k.command += h.Sum64() // in any order
+	}
 	return k
 }
 
