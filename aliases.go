@@ -381,6 +381,28 @@ func ParseArray(s string) (*ArraySpec, error) { return jobs.ParseArray(s) }
 // See [jobs.ArrayRest].
 type ArrayRest = jobs.ArrayRest
 
+// LabelRetryOf is the label of every retry of an array or of one of its members.
+//
+// See [jobs.LabelRetryOf].
+const LabelRetryOf = jobs.LabelRetryOf
+
+// ArrayRetries is how an array stands when each member that did not succeed is replaced by its retry.
+//
+// See [jobs.ArrayRetries].
+type ArrayRetries = jobs.ArrayRetries
+
+// RetryChanges are what the new jobs of a retry have in place of the old.
+//
+// See [jobs.RetryChanges].
+type RetryChanges = jobs.RetryChanges
+
+// SubmittedDependencies returns a job's dependencies as they were submitted, before the control plane made them follow the retries of arrays; see Dependency.RetryOf.
+//
+// See [jobs.SubmittedDependencies].
+func SubmittedDependencies(followed []Dependency) (submitted []Dependency) {
+	return jobs.SubmittedDependencies(followed)
+}
+
 // Artifact is one file a job left, addressed by its content.
 //
 // See [jobs.Artifact].
@@ -1591,6 +1613,51 @@ const MaxProgressNote = jobs.MaxProgressNote
 //
 // See [jobs.ParseProgress].
 func ParseProgress(text string) *Progress { return jobs.ParseProgress(text) }
+
+// Tree is a directory that is shipped with a job.
+//
+// See [jobs.Tree].
+type Tree = jobs.Tree
+
+// Setup builds a job's software environment, once per worker and tenant.
+//
+// See [jobs.Setup].
+type Setup = jobs.Setup
+
+// Limits of trees and setups.
+//
+// See [jobs.MaxTreeEntries].
+const (
+	MaxTreeEntries = jobs.MaxTreeEntries
+	MaxInputTrees  = jobs.MaxInputTrees
+	MaxSetupFiles  = jobs.MaxSetupFiles
+	MaxSetupSize   = jobs.MaxSetupSize
+)
+
+// LabelTrees is the label of workers that support projects, input trees, setups and the results of other jobs as inputs; its value is "yes".
+//
+// See [jobs.LabelTrees].
+const LabelTrees = jobs.LabelTrees
+
+// JobResults are the artifacts of the jobs that an assignment takes as inputs.
+//
+// See [jobs.JobResults].
+type JobResults = jobs.JobResults
+
+// ResultWorkerService gives a worker the inputs that come from other jobs.
+//
+// See [jobs.ResultWorkerService].
+type ResultWorkerService = jobs.ResultWorkerService
+
+// BlobResumer continues transfers of large inputs that broke off.
+//
+// See [jobs.BlobResumer].
+type BlobResumer = jobs.BlobResumer
+
+// ParseInputFrom reads "DIR=JOB:end".
+//
+// See [jobs.ParseInputFrom].
+func ParseInputFrom(s string) (Dependency, error) { return jobs.ParseInputFrom(s) }
 
 // Amount is a quantity of a counted resource, in thousandths: 1500 is one and a half CPUs.
 //

@@ -176,8 +176,12 @@ func (c *Client) open(ctx context.Context, path string) (*http.Response, error) 
 }
 
 func (c *Client) openQuery(ctx context.Context, path string, query url.Values) (*http.Response, error) {
+	return c.download(ctx, call{method: "GET", path: path, query: query})
+}
+
+func (c *Client) download(ctx context.Context, q call) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	req, err := c.newRequest(ctx, call{method: "GET", path: path, query: query}, nil)
+	req, err := c.newRequest(ctx, q, nil)
 	if err != nil {
 		cancel(nil)
 		return nil, err

@@ -191,6 +191,7 @@ func (s *System) retryArray(ctx context.Context, id entropy.JobID, op entropy.Op
 func retried(old *entropy.Job) entropy.JobSpec {
 	spec := old.Spec
 	spec.RetryOf = old.ID
+	labelRetry(&spec, old.OriginalArray())
 	spec.NotBefore, spec.NotAfter = nil, nil // they belong to the old job's time
 	spec.Array = nil                         // the array is complete without it
 	spec.Console = nil                       // no client stays with this one

@@ -109,7 +109,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 	if err := s.writable(); err != nil {
 		return entropy.BulkReply{}, err
 	}
-	if r.Dependents {
+	if r.Dependents || r.Changes != nil {
 		return s.retryDependents(ctx, &r)
 	}
 	ids, next := r.IDs, ""

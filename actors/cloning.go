@@ -14,7 +14,8 @@ type cloning struct {
 	s         *System
 	principal string
 	op        entropy.Operation
-	resume    bool // the new jobs inherit the checkpoints of the old
+	resume    bool                  // the new jobs inherit the checkpoints of the old
+	changes   *entropy.RetryChanges // of the jobs that were named; nil means none
 	units     []unit
 	to        map[entropy.JobID]entropy.JobID // what stands for an old job or array
 }
@@ -23,7 +24,8 @@ type cloning struct {
 type unit struct {
 	job     *entropy.Job
 	array   *entropy.Array
-	members []*entropy.Job
+	members []member
+	changes *entropy.RetryChanges
 	pruned  []entropy.JobID // dependencies that were met and no longer exist
 }
 
@@ -52,7 +54,7 @@ func (c *cloning) addJob(old *entropy.Job) error {
 	if !old.State.Terminal() {
 		return notEnded(old)
 	}
-	c.units = append(c.units, unit{job: old})
+	c.units = append(c.units, unit{job: old, changes: c.changes})
 	c.to[old.ID] = c.newID(old.ID)
 	return nil
 }
@@ -84,14 +86,15 @@ func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 	case n == 0 && a.Rest == nil:
 		return entropy.Errorf(entropy.CodeNotFound, "the members of array %s were removed by the retention policy", id).WithHint("submit the array again")
 	}
-	members, err := c.s.members(ctx, id, states)
+	members, err := c.s.toRetry(ctx, whole, c.newID(id), states)
 	if err != nil {
 		return err
 	}
-	c.units = append(c.units, unit{array: a, members: members})
+	c.units = append(c.units, unit{array: a, members: members, changes: c.changes})
 	c.to[id] = c.newID(id)
 	for _, m := range members {
-		c.to[m.ID] = entropy.MemberID(c.to[id], m.Spec.Array.Index)
+		c.to[m.original.ID] = entropy.MemberID(c.to[id], m.index)
+		c.to[m.current.ID] = c.to[m.original.ID]
 	}
 	return nil
 }
@@ -104,19 +107,24 @@ func (c *cloning) accept(ctx context.Context) error {
 	}
 	for i := range c.units {
 		u := &c.units[i]
-		if u.pruned, err = c.s.prunedDependencies(ctx, append([]*entropy.Job{u.job}, u.members...)...); err != nil {
+		jobs := []*entropy.Job{u.job}
+		for _, m := range u.members {
+			jobs = append(jobs, m.original)
+		}
+		if u.pruned, err = c.s.prunedDependencies(ctx, jobs...); err != nil {
 			return err
 		}
-		if err := c.make(g, u); err != nil {
+		if err := c.make(ctx, g, u); err != nil {
 			return err
 		}
 	}
 	if c.resume && !inherits(g) {
 		return noCheckpoint(c.units[0].id(), "has no checkpoint")
 	}
+	content := c.s.newContentCheck()
 	for i := range g.Jobs {
-		if missing := c.s.missingInputs(&g.Jobs[i].Spec); missing != "" {
-			return inputNotStored(missing)
+		if err := content.check(ctx, &g.Jobs[i].Spec); err != nil {
+			return err
 		}
 	}
 	_, err = c.s.acceptGroup(ctx, g, nil)
@@ -151,6 +159,11 @@ func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) (
 			return nil, err
 		}
 	}
+	for _, d := range jobs[i].Spec.After {
+		if d.Into != "" && slices.Contains(pruned, d.Job) {
+			return nil, resultsGone(d.Job)
+		}
+	}
 	return pruned, nil
 }
 
@@ -159,9 +172,20 @@ func omitDependencies(after []entropy.Dependency, ids []entropy.JobID) []entropy
 	return slices.DeleteFunc(slices.Clone(after), func(d entropy.Dependency) bool { return slices.Contains(ids, d.Job) })
 }
 
-func (c *cloning) make(g *entropy.Group, u *unit) error {
+// dependencies returns what the new job or array of a unit waits for.
+func (c *cloning) dependencies(ctx context.Context, u *unit, old []entropy.Dependency) ([]entropy.Dependency, error) {
+	sub := entropy.Submission{ID: c.to[u.id()], Spec: entropy.JobSpec{After: c.rewire(entropy.SubmittedDependencies(old), u.pruned)}}
+	err := c.s.followDependencies(ctx, &sub, make(map[entropy.JobID][]entropy.Dependency))
+	return sub.Spec.After, err
+}
+
+func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err error) {
 	if u.array == nil {
-		j, err := c.groupJob(u.job, c.rewire(u.job.Spec.After, u.pruned), nil)
+		after, err := c.dependencies(ctx, u, u.job.Spec.After)
+		if err != nil {
+			return err
+		}
+		j, err := c.groupJob(u, u.job, after, nil)
 		if err != nil {
 			return err
 		}
@@ -171,26 +195,36 @@ func (c *cloning) make(g *entropy.Group, u *unit) error {
 	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(derivedID("retry", old.SpecHash, string(old.ID))), Spec: old.Spec, Count: len(u.members),
 		First: old.FirstOfRest(), MaxRunning: old.MaxRunning, Principal: c.principal, CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
 	if n := len(u.members); n > 0 {
-		next.First, next.Last = u.members[0].Spec.Array.Index, u.members[n-1].Spec.Array.Index
+		next.First, next.Last = u.members[0].index, u.members[n-1].index
+		last := &newest(u.members).current.Spec // it has the changes of earlier retries
+		next.Spec.Project, next.Spec.Setup, next.Spec.Resources, next.Spec.RunTimeout = last.Project, last.Setup, last.Resources, last.RunTimeout
 	}
 	if r := old.Rest; r != nil { // it was canceled
 		next.Rest, next.Count, next.Last = &entropy.ArrayRest{Count: r.Count, Replace: r.Replace}, next.Count+r.Count, old.Last
 	}
 	next.Spec.RetryOf, next.Spec.NotBefore, next.Spec.NotAfter = old.ID, nil, nil
-	next.Spec.After = c.rewire(old.Spec.After, u.pruned)
+	labelRetry(&next.Spec, old.Job(new(entropy.ArrayTally)).OriginalArray())
+	u.changes.Apply(&next.Spec)
+	if next.Spec.After, err = c.dependencies(ctx, u, old.Spec.After); err != nil {
+		return err
+	}
 	jobs := make([]entropy.GroupJob, len(u.members))
 	for i, m := range u.members {
-		var err error
-		if jobs[i], err = c.groupJob(m, next.Spec.After, &entropy.ArrayMember{Of: id, Index: m.Spec.Array.Index, MaxRunning: old.MaxRunning}); err != nil {
+		if jobs[i], err = c.groupJob(u, m.current, next.Spec.After, &entropy.ArrayMember{Of: id, Index: m.index, MaxRunning: old.MaxRunning}); err != nil {
 			return err
 		}
 	}
 	return g.AddArray(next, jobs)
 }
 
-func (c *cloning) groupJob(old *entropy.Job, after []entropy.Dependency, member *entropy.ArrayMember) (entropy.GroupJob, error) {
+func (c *cloning) groupJob(u *unit, old *entropy.Job, after []entropy.Dependency, member *entropy.ArrayMember) (entropy.GroupJob, error) {
 	spec := retried(old)
 	spec.After, spec.Array = after, member
+	if u.changes.Apply(&spec); u.changes != nil {
+		if err := spec.Validate(); err != nil {
+			return entropy.GroupJob{}, err
+		}
+	}
 	hash, err := spec.SpecHash()
 	j := entropy.GroupJob{ID: c.to[old.ID], Hash: hash, Spec: spec}
 	if c.resume {

@@ -11,13 +11,14 @@ import (
 // other as the old did. All are accepted, or none.
 func (s *System) retryDependents(ctx context.Context, r *entropy.BulkRequest) (entropy.BulkReply, error) {
 	c := s.newCloning(ctx, r.Operation)
-	c.resume = r.Resume
+	c.resume, c.changes = r.Resume, r.Changes
 	for _, id := range r.IDs {
-		if err := c.root(ctx, id); err != nil {
+		if err := c.root(ctx, id, r.Dependents); err != nil {
 			return entropy.BulkReply{}, err
 		}
 	}
-	for i := 0; i < len(c.units); i++ { // it grows as it goes: breadth first
+	c.changes = nil                                     // dependents stay as they were
+	for i := 0; i < len(c.units) && r.Dependents; i++ { // it grows as it goes: breadth first
 		if err := c.addDependents(ctx, c.units[i]); err != nil {
 			return entropy.BulkReply{}, err
 		}
@@ -34,7 +35,7 @@ func (s *System) retryDependents(ctx context.Context, r *entropy.BulkRequest) (e
 }
 
 // root adds a job or an array that somebody named.
-func (c *cloning) root(ctx context.Context, id entropy.JobID) error {
+func (c *cloning) root(ctx context.Context, id entropy.JobID, dependents bool) error {
 	if c.to[id] != "" {
 		return nil
 	}
@@ -45,7 +46,7 @@ func (c *cloning) root(ctx context.Context, id entropy.JobID) error {
 	if old.Array != nil {
 		return c.addArray(ctx, id)
 	}
-	if err := c.addJob(old); err != nil || old.Spec.Array == nil {
+	if err := c.addJob(old); err != nil || old.Spec.Array == nil || !dependents {
 		return err
 	}
 	return c.standFor(ctx, old)
@@ -79,7 +80,7 @@ func (c *cloning) standFor(ctx context.Context, old *entropy.Job) error {
 func (c *cloning) addDependents(ctx context.Context, u unit) error {
 	sources := []entropy.JobID{u.id()}
 	for _, m := range u.members { // some may wait for one member alone
-		sources = append(sources, m.ID)
+		sources = append(sources, m.original.ID)
 	}
 	if u.job != nil && u.job.Spec.Array != nil && c.to[u.job.Spec.Array.Of] == c.to[u.job.ID] {
 		sources = append(sources, u.job.Spec.Array.Of)

@@ -64,9 +64,9 @@ func (c *diskCount) setCheckpoints(id entropy.JobID, size int64) {
 // inputSizes returns the sizes of a spec's stored inputs by hash. It does not trust those in the spec.
 func (s *System) inputSizes(spec *entropy.JobSpec) map[string]int64 {
 	sizes := make(map[string]int64, len(spec.Inputs))
-	for i := range spec.Inputs {
-		if size, ok := s.cfg.Disk.Size(spec.Inputs[i].SHA256); ok {
-			sizes[spec.Inputs[i].SHA256] = size
+	for _, hash := range s.inputHashes(spec) {
+		if size, ok := s.cfg.Disk.Size(hash); ok {
+			sizes[hash] = size
 		}
 	}
 	return sizes
@@ -115,8 +115,7 @@ func (s *System) measure(ctx context.Context, tenant string, staged map[entropy.
 }
 
 func (m *measurement) inputs(spec *entropy.JobSpec) (bytes int64) {
-	for i := range spec.Inputs {
-		hash := spec.Inputs[i].SHA256
+	for _, hash := range m.s.inputHashes(spec) {
 		size, known := m.content[hash]
 		if !known {
 			size, _ = m.s.cfg.Disk.Size(hash)

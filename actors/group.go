@@ -16,6 +16,7 @@ import (
 func (s *System) submitGroup(ctx context.Context, by submitter, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
 	own := make([]entropy.Submission, len(subs))
 	keys := make([]string, len(subs))
+	content, standIns := s.newContentCheck(), make(map[entropy.JobID][]entropy.Dependency)
 	for i := range subs {
 		id, _, err := s.submissionID(&subs[i], by.scope)
 		if err != nil {
@@ -24,11 +25,14 @@ func (s *System) submitGroup(ctx context.Context, by submitter, subs []entropy.S
 		if err := s.admissible(ctx, &subs[i].Spec); err != nil {
 			return nil, err
 		}
-		if missing := s.missingInputs(&subs[i].Spec); missing != "" {
-			return nil, inputNotStored(missing)
+		if err := content.check(ctx, &subs[i].Spec); err != nil {
+			return nil, err
 		}
 		own[i], keys[i] = subs[i], subs[i].IdempotencyKey
 		own[i].ID, own[i].Spec = id, cloneSpec(&subs[i].Spec)
+		if err := s.followDependencies(ctx, &own[i], standIns); err != nil {
+			return nil, err
+		}
 	}
 	g, err := entropy.NewGroup(own, by.principal, s.cfg.Now())
 	if err != nil {

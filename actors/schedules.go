@@ -223,8 +223,8 @@ func (s *System) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpec
 // canFollow refuses a schedule whose every job would be refused: for a missing input, for a grace
 // that no lease has room for, or because what it waits for does not exist or can no longer succeed.
 func (s *System) canFollow(ctx context.Context, spec *entropy.JobSpec) error {
-	if missing := s.missingInputs(spec); missing != "" {
-		return inputNotStored(missing)
+	if err := s.newContentCheck().check(ctx, spec); err != nil {
+		return err
 	}
 	if err := s.admissible(ctx, spec); err != nil {
 		return err

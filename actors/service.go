@@ -51,9 +51,9 @@ func (s *System) submit(ctx context.Context, by submitter, subs []entropy.Submis
 		}
 	}()
 	questions := make([]es.Question, len(subs))
-	asked := make([]bool, len(subs))
+	asked, content := make([]bool, len(subs)), s.newContentCheck()
 	for i := range subs {
-		cmd, id, err := s.submission(ctx, &subs[i], by)
+		cmd, id, err := s.submission(ctx, &subs[i], by, content)
 		if err == nil {
 			var done func()
 			if done, err = s.admit(ctx, 1, func(int) (entropy.JobID, *entropy.JobSpec) { return id, &subs[i].Spec }); err == nil {
@@ -82,7 +82,7 @@ func (s *System) submit(ctx context.Context, by submitter, subs []entropy.Submis
 }
 
 // submission checks one submission and returns the command and the job's ID.
-func (s *System) submission(ctx context.Context, sub *entropy.Submission, by submitter) (*job.Command, entropy.JobID, error) {
+func (s *System) submission(ctx context.Context, sub *entropy.Submission, by submitter, content *contentCheck) (*job.Command, entropy.JobID, error) {
 	id, fresh, err := s.submissionID(sub, by.scope)
 	if err != nil {
 		return nil, "", err
@@ -101,8 +101,8 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, by sub
 			return nil, "", err
 		}
 	}
-	if missing := s.missingInputs(&sub.Spec); missing != "" {
-		return nil, "", inputNotStored(missing)
+	if err := content.check(ctx, &sub.Spec); err != nil {
+		return nil, "", err
 	}
 	hash, err := sub.Spec.SpecHash()
 	if err != nil {
@@ -161,6 +161,13 @@ func cloneSpec(s *entropy.JobSpec) entropy.JobSpec {
 	c.Env, c.Secrets, c.Labels, c.Require = maps.Clone(s.Env), maps.Clone(s.Secrets), maps.Clone(s.Labels), maps.Clone(s.Require)
 	c.Payload, c.Retry.NonRetryable = slices.Clone(s.Payload), slices.Clone(s.Retry.NonRetryable)
 	c.Resources, c.After, c.AnyOf = maps.Clone(s.Resources), slices.Clone(s.After), cloneNeeds(s.AnyOf)
+	c.InputTrees = slices.Clone(s.InputTrees)
+	if s.Project != nil {
+		c.Project = new(*s.Project)
+	}
+	if s.Setup != nil {
+		c.Setup = &entropy.Setup{Command: s.Setup.Command, Files: slices.Clone(s.Setup.Files)}
+	}
 	if s.Nodes != nil {
 		n := *s.Nodes
 		n.Members, c.Nodes = cloneNeeds(n.Members), &n
@@ -190,24 +197,6 @@ func madeJustNow(id string, now time.Time) bool {
 	ms, err := strconv.ParseInt(id[:8]+id[9:13], 16, 64)
 	age := now.UnixMilli() - ms
 	return err == nil && -1000 < age && age < 1000
-}
-
-func (s *System) missingInputs(spec *entropy.JobSpec) string {
-	if len(spec.Inputs) == 0 {
-		return ""
-	}
-	hashes := make([]string, 0, len(spec.Inputs))
-	for _, in := range spec.Inputs {
-		if !in.Dir {
-			hashes = append(hashes, in.SHA256)
-		}
-	}
-	missing := s.cfg.Store.Missing(hashes)
-	if len(missing) == 0 {
-		return ""
-	}
-	i := slices.IndexFunc(spec.Inputs, func(in entropy.Input) bool { return in.SHA256 == missing[0] })
-	return spec.Inputs[i].Path
 }
 
 // derivedID returns the ID that belongs to a key: the same key of the same
@@ -242,7 +231,7 @@ func (s *System) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error
 	if err != nil {
 		return nil, err
 	}
-	return s.progressing(j), nil
+	return s.progressing(j), s.addRetries(ctx, j)
 }
 
 // Jobs implements entropy.Service.
@@ -328,7 +317,7 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 		return nil, err
 	}
 	sub := entropy.Submission{Spec: retried(old)}
-	sub.Spec.After = omitDependencies(old.Spec.After, pruned)
+	sub.Spec.After = omitDependencies(entropy.SubmittedDependencies(old.Spec.After), pruned)
 	if op.ID != "" {
 		sub.ID = derivedID("retry", entropy.PrincipalFrom(ctx).String(), op.ID)
 	}
@@ -376,17 +365,17 @@ func (s *System) PutBlob(ctx context.Context, hash string, size int64, r io.Read
 	if err != nil {
 		return err
 	}
-	return s.cfg.Store.Put(ctx, hash, size, r)
+	return s.putOwned(ctx, hash, size, r)
 }
 
 // HasBlobs implements entropy.Service.
-func (s *System) HasBlobs(_ context.Context, hashes []string) ([]string, error) {
+func (s *System) HasBlobs(ctx context.Context, hashes []string) ([]string, error) {
 	for _, h := range hashes {
 		if !entropy.ValidSHA256(h) {
 			return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256 in lower-case hex", h)
 		}
 	}
-	return s.cfg.Store.Missing(hashes), nil
+	return s.missingFor(ctx, hashes), nil
 }
 
 // Workers implements entropy.Service.

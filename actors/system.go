@@ -54,6 +54,7 @@ type System struct {
 	policy   atomic.Pointer[entropy.Policy]
 	removal  sync.RWMutex // see RemovalLock
 	refusals refusals
+	trees    knownTrees
 	disks    diskQuotas
 	naming   sync.Mutex // held while a new schedule gets its entity name
 	bell     *bell

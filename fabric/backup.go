@@ -54,7 +54,7 @@ const BackupFile = "backup.json"
 
 // notBackedUp is made anew at a start, or belongs to this machine.
 var notBackedUp = []string{busDir, BackupFile, diskFile, leapFile, SupersededFile, URLFile, followedFile, promoteFile, promotedFile, "lock", "lost+found", "worker/" + workerState,
-	"store/tmp", "store/stage", "store/upload", "store/trash", "store/lock", spoolDir + "/lock", reserveFile}
+	"store/tmp", "store/stage", "store/upload", "store/partial", "store/owner", "store/trash", "store/lock", spoolDir + "/lock", reserveFile}
 
 // Backup backs up a data directory, whose control plane may be at work, and notes there
 // what became of it. Place is a directory or s3://BUCKET/PREFIX; progress, which may be

@@ -105,9 +105,11 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 		return nil
 	}
 	noFiles, deleted := make(map[int64]bool), make(map[string]bool)
+	trees, deletedTrees := treeSet{}, treeSet{}
+	markDeleted := func(sum string) { deleted[sum] = true }
 	err := s.journal.EachJob(ctx, func(no int64, j *entropy.Job) {
 		if j.FilesDeletedAt != nil {
-			eachContent(j, func(sum string) { deleted[sum] = true })
+			deletedTrees.addContent(j, markDeleted)
 			return
 		}
 		if s.expiries.cover(j, filesAge) {
@@ -123,16 +125,17 @@ func (s *lossSearch) logsAndBlobs(ctx context.Context) error {
 		return err
 	}
 	if len(deleted) > 0 {
-		if err := spareUsed(ctx, s.journal, deleted); err != nil {
+		if err := errors.Join(deletedTrees.eachBlob(s.absent, markDeleted), spareUsed(ctx, s.journal, s.absent, deleted)); err != nil {
 			return err
 		}
 	}
 	named := make(map[string]bool)
-	err = s.journal.Names(ctx, journal.Unnamed{NoFiles: noFiles}, func(sum string) {
+	note := func(sum string) {
 		if name, ok := s.absent.Blobs[sum]; ok && !deleted[sum] {
 			named[name] = true
 		}
-	})
+	}
+	err = errors.Join(s.journal.NamesAndTrees(ctx, journal.Unnamed{NoFiles: noFiles}, note, trees.add), trees.eachBlob(s.absent, note))
 	s.lost = slices.AppendSeq(s.lost, maps.Keys(named))
 	return err
 }

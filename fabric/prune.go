@@ -365,7 +365,11 @@ func (c *Control) dropUnnamed(ctx context.Context, but journal.Unnamed, cut jour
 	if err := c.store.Old(began, func(sum string, size int64) { unnamed[sum] = size }); err != nil || len(unnamed) == 0 {
 		return err
 	}
-	if err := c.journal.Names(ctx, but, func(sum string) { delete(unnamed, sum) }); err != nil {
+	trees, spare := treeSet{}, func(sum string) { delete(unnamed, sum) }
+	if err := c.journal.NamesAndTrees(ctx, but, spare, trees.add); err != nil {
+		return err
+	}
+	if err := trees.eachBlob(c.store, spare); err != nil {
 		return err
 	}
 	for sum, size := range unnamed {

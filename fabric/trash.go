@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/tree"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -32,15 +33,15 @@ func (c *Control) emptyTrashAt(ctx context.Context, now time.Time) error {
 	if err := c.store.TrashUploads(now.Add(-unnamedKept)); err != nil {
 		return err
 	}
-	return c.store.EmptyTrash(now.Add(-trashKept), func(unused map[string]bool) error { return spareUsed(ctx, c.journal.Reader, unused) })
+	return c.store.EmptyTrash(now.Add(-trashKept), func(unused map[string]bool) error { return spareUsed(ctx, c.journal.Reader, c.store, unused) })
 }
 
 // spareUsed deletes from a set of hashes those that a job, a schedule or an array still uses.
-func spareUsed(ctx context.Context, r *journal.Reader, unused map[string]bool) error {
-	spare := func(sum string) { delete(unused, sum) }
+func spareUsed(ctx context.Context, r *journal.Reader, store tree.Store, unused map[string]bool) error {
+	trees, spare := treeSet{}, func(sum string) { delete(unused, sum) }
 	// Schedules and arrays come first: a job that one of them creates meanwhile is seen below.
 	err := r.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
-		eachContent(&entropy.Job{Spec: d.(*entropy.Schedule).Job}, spare)
+		trees.addContent(&entropy.Job{Spec: d.(*entropy.Schedule).Job}, spare)
 		return nil
 	})
 	if err != nil {
@@ -51,21 +52,15 @@ func spareUsed(ctx context.Context, r *journal.Reader, unused map[string]bool) e
 		return err
 	}
 	for _, a := range arrays {
-		eachContent(&entropy.Job{Spec: a.Spec}, spare)
+		trees.addContent(&entropy.Job{Spec: a.Spec}, spare)
 	}
-	return r.EachJob(ctx, func(_ int64, j *entropy.Job) {
+	err = r.EachJob(ctx, func(_ int64, j *entropy.Job) {
 		if j.FilesDeletedAt == nil {
-			eachContent(j, spare)
+			trees.addContent(j, spare)
 		}
 	})
-}
-
-// eachContent calls f with the hashes of a job's inputs and artifacts.
-func eachContent(j *entropy.Job, f func(sum string)) {
-	for i := range j.Spec.Inputs {
-		f(j.Spec.Inputs[i].SHA256)
+	if err != nil {
+		return err
 	}
-	for _, a := range j.AllArtifacts() {
-		f(a.SHA256)
-	}
+	return trees.eachBlob(store, spare)
 }

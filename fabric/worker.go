@@ -59,6 +59,9 @@ type WorkerConfig struct {
 	// ContainerArgs are added to its command for every container.
 	ContainerRuntime string
 	ContainerArgs    []string
+	// CacheSize bounds the cache of inputs, projects and environments, in bytes; 0 means a tenth
+	// of the disk, and at least 4 GiB.
+	CacheSize int64
 	// ShowGPUs says whether jobs that asked for no GPU see the worker's: "never",
 	// "always", or "auto", the default: if there is only one.
 	ShowGPUs string
@@ -132,7 +135,7 @@ func OpenWorker(ctx context.Context, cfg WorkerConfig) (*Worker, error) {
 	}
 	w.node, err = worker.New(worker.Config{DataDir: filepath.Join(cfg.DataDir, workerState), Home: cfg.DataDir, Name: cfg.Name, Slots: cfg.Slots, Labels: cfg.Labels, Resources: cfg.Resources,
 		Service: service, Handlers: cfg.withActorClients(), Exec: !cfg.NoCommands, SupervisorCommand: cfg.SupervisorCommand,
-		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
+		ContainerRuntime: cfg.ContainerRuntime, ContainerArgs: cfg.ContainerArgs, ShowGPUs: cfg.ShowGPUs, CacheSize: cfg.CacheSize, Allow: cfg.Allow, RunAs: cfg.RunAs, Limits: cfg.Limits, Power: cfg.Power,
 		KeyHash: identity.Hash(key), Version: cfg.Version, Address: w.address, Server: w.server, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err

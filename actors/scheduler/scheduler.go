@@ -161,6 +161,7 @@ func (a *Actor) onClaim(c *es.Context, m *Claim) {
 // changed for, one claim after the other.
 func (a *Actor) match(c *es.Context) {
 	a.offerSeveral(c)
+	a.preferCached()
 	rest := a.waiting[:0]
 	for _, cl := range a.waiting {
 		switch {
@@ -173,6 +174,18 @@ func (a *Actor) match(c *es.Context) {
 	clear(a.waiting[len(rest):])
 	a.waiting = rest
 	a.plan.Settled()
+}
+
+// preferCached moves the claims of workers that have the new jobs' data to the front.
+func (a *Actor) preferCached() {
+	if !a.plan.WantsData() {
+		return
+	}
+	cached := make(map[*claim]int, len(a.waiting))
+	for _, cl := range a.waiting {
+		cached[cl] = a.plan.Cached(cl.Worker)
+	}
+	slices.SortStableFunc(a.waiting, func(x, y *claim) int { return cached[y] - cached[x] })
 }
 
 // offer offers jobs to a claim and reports whether any fitted.

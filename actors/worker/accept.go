@@ -118,7 +118,7 @@ func (s *session) take(as []entropy.Assignment) {
 			s.work.Go(func() { s.takeMember(own) })
 			continue
 		}
-		if len(a.Spec.Inputs) == 0 && len(a.Checkpoints) == 0 && len(a.Spec.Secrets) == 0 && !a.Spec.Actor {
+		if len(a.Spec.Inputs) == 0 && !a.Spec.NeedsTrees() && len(a.Checkpoints) == 0 && len(a.Spec.Secrets) == 0 && !a.Spec.Actor {
 			plain = append(plain, *a)
 			continue
 		}
@@ -188,6 +188,9 @@ func (n *Node) preflight(a *entropy.Assignment, space bool) error {
 func (n *Node) allowed(a *entropy.Assignment) (run exact.Run, err error) {
 	if n.allow == nil {
 		return run, nil
+	}
+	if err := n.allowSetup(a); err != nil {
+		return run, err
 	}
 	program := ""
 	if a.Spec.Image == "" && a.Spec.Handler == "" && !a.Guest() {

@@ -86,7 +86,8 @@ type Config struct {
 	// MaxLog is how much of each stream of a job's output is kept, in bytes;
 	// 0 means 16 MiB.
 	MaxLog int64
-	// CacheSize bounds the cache of job inputs, in bytes; 0 means 4 GiB.
+	// CacheSize bounds the cache of job inputs, projects and environments, in bytes; 0 means a
+	// tenth of the data directory's file system, and at least 4 GiB.
 	CacheSize int64
 	// MinFree is the free space on the data directory's file system, in bytes,
 	// below which the node takes no more work; 0 means 16 MiB, negative none.
@@ -108,9 +109,6 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.MaxLog == 0 {
 		c.MaxLog = supervisor.DefaultMaxLog
-	}
-	if c.CacheSize == 0 {
-		c.CacheSize = 4 << 30
 	}
 	if c.MinFree == 0 {
 		c.MinFree = 16 << 20

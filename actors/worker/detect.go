@@ -45,6 +45,10 @@ func (n *Node) describe() entropy.Registration {
 	if n.conf.Server != nil && n.secretive() && n.signals() {
 		labels[entropy.LabelActors] = "yes"
 	}
+	delete(labels, entropy.LabelTrees) // likewise
+	if n.trees() {
+		labels[entropy.LabelTrees] = "yes"
+	}
 	delete(labels, labelSupervisor) // likewise
 	if outdated {
 		labels[labelSupervisor] = "outdated"

@@ -96,7 +96,7 @@ func (n *Node) fetchInput(ctx context.Context, places []inputPlace, in *entropy.
 		}
 		return nil
 	}
-	cached, release, err := n.cache.Get(ctx, in.SHA256, in.Size, n.conf.Service.OpenBlob)
+	cached, release, err := n.cache.File(ctx, in.SHA256, in.Size, n.openBlob)
 	if err != nil {
 		return err
 	}

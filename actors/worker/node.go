@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -150,6 +149,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	wg.Go(func() { n.paceSaves(life) })
 	wg.Go(func() { n.evacuate(life) })
+	wg.Go(func() { n.tendCache(life) })
 	for _, supply := range n.supplies {
 		wg.Go(func() { n.watchPower(life, supply) })
 	}
@@ -166,9 +166,6 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 func (n *Node) open(ctx context.Context) (err error) {
-	if n.cache, err = cache.Open(filepath.Join(n.conf.DataDir, "cache"), n.conf.CacheSize); err != nil {
-		return err
-	}
 	if len(n.conf.Handlers) > 0 {
 		if n.hands, err = openHandlers(n.conf); err != nil {
 			return err
@@ -186,6 +183,9 @@ func (n *Node) open(ctx context.Context) (err error) {
 		if err := n.adopt(ctx, ex); err != nil {
 			return err
 		}
+	}
+	if err := n.openCache(); err != nil {
+		return err
 	}
 	n.firstGPUs(ctx) // after adopt, which tells whose GPUs are whose
 	n.openRequests()

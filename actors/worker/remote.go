@@ -166,6 +166,9 @@ func (r *remote) check(a *entropy.Assignment) error {
 	if a.Spec.Checkpoint.SignalName() != "" && !r.signals() {
 		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot signal jobs until its supervisor has been replaced")
 	}
+	if a.Spec.NeedsTrees() && !r.trees() {
+		return entropy.Errorf(entropy.CodeUnavailable, "this worker cannot run projects until its supervisor has been replaced")
+	}
 	as := r.accounts.like(a)
 	return as.Do(func() error { return supervisor.CheckAssignment(a) })
 }

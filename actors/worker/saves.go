@@ -145,7 +145,11 @@ func (s *saves) done(v *saving, over bool, err error) {
 // prepare brings what an assignment needs into its workspace: its inputs, and the
 // checkpoint that it resumes from. Errors are as fetchInputs has them.
 func (n *Node) prepare(ctx context.Context, a *entropy.Assignment) error {
-	if len(a.Spec.Inputs) > 0 {
+	if a.Spec.NeedsTrees() || n.mounts(&a.Spec) {
+		if err := n.fetchLayers(ctx, a); err != nil {
+			return err
+		}
+	} else if len(a.Spec.Inputs) > 0 {
 		if err := n.fetchInputs(ctx, a); err != nil {
 			return err
 		}

@@ -255,6 +255,9 @@ type ArraySummary struct {
 
 	MaxRunning int   `json:"max_running,omitempty"` // see ArraySpec
 	Held       int64 `json:"held,omitempty"`        // members that are held and have not ended; they are also counted in States
+
+	// Retries is set, by a request for this one array, if members that did not succeed were retried.
+	Retries *ArrayRetries `json:"retries,omitempty"`
 }
 
 // Job returns the job that stands for the whole array.

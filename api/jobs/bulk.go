@@ -44,6 +44,8 @@ type BulkRequest struct {
 	// Resume makes the new jobs of retry start from the checkpoints of the old. A job without a
 	// checkpoint is refused, unless it is an array member or a dependent beside one that has.
 	Resume bool `json:"resume,omitempty"`
+	// Changes are what the new jobs of a retry of IDs have in place of the old; nil means nothing.
+	Changes *RetryChanges `json:"changes,omitempty"`
 	// Operation makes repeating the request harmless: each job has its own part in it.
 	Operation core.Operation `json:"operation,omitzero"`
 }
@@ -84,6 +86,8 @@ func (r *BulkRequest) Validate() error {
 		return core.Errorf(core.CodeInvalid, "limit must not be negative")
 	case r.Dependents && (r.Verb != VerbRetry || len(r.IDs) == 0):
 		return core.Errorf(core.CodeInvalid, "dependents is valid only when retrying jobs by id")
+	case r.Changes != nil && (r.Verb != VerbRetry || len(r.IDs) == 0):
+		return core.Errorf(core.CodeInvalid, "changes are valid only when retrying jobs by id")
 	case r.Resume && r.Verb != VerbRetry:
 		return core.Errorf(core.CodeInvalid, "resume is valid only when retrying jobs")
 	case r.Verb == VerbPrioritize && (r.Priority < MinPriority || r.Priority > MaxPriority):

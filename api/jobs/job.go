@@ -41,6 +41,10 @@ type JobSpec struct {
 	Inputs    []Input  `json:"inputs,omitempty"`    // files present in the fresh working directory and in ENTROPY_INPUT_DIR before the process starts
 	Artifacts []string `json:"artifacts,omitempty"` // globs, relative to the working directory or the artifact directory; see ArtifactPatterns
 
+	Project    *Tree  `json:"project,omitempty"`     // the content of the working directory; inputs are added to it
+	InputTrees []Tree `json:"input_trees,omitempty"` // directories that are placed like Inputs
+	Setup      *Setup `json:"setup,omitempty"`       // nil: the job uses the worker's software
+
 	ArtifactsOn string `json:"artifacts_on,omitempty"` // ArtifactsAlways (default), or ArtifactsOnSuccess: an attempt that fails leaves none
 
 	Checkpoint *CheckpointPolicy `json:"checkpoint,omitempty"` // nil: it saves no checkpoints
@@ -69,6 +73,13 @@ type JobSpec struct {
 type Dependency struct {
 	Job core.JobID `json:"job"`
 	On  string     `json:"on,omitempty"` // OnSuccess (default) or OnEnd
+
+	// Into makes the job's artifacts inputs, in a directory of this name. Each member of an array
+	// has a subdirectory named by its index.
+	Into string `json:"into,omitempty"`
+	// RetryOf is set by the control plane on a dependency that it added, because Job decides
+	// whether this array succeeds through its retries.
+	RetryOf core.JobID `json:"retry_of,omitempty"`
 }
 
 // Values of Dependency.On.

@@ -34,6 +34,7 @@ func (s *JobSpec) Validate() error {
 	s.validatePlace(bad)
 	s.validateNodes(bad)
 	s.validateFiles(bad)
+	s.validateTrees(bad)
 	s.validateTime(bad)
 	s.validateCheckpoint(bad)
 	s.validateHealing(bad)

@@ -94,6 +94,14 @@ func (l asWorker) JobSecrets(ctx context.Context, assignment jobs.Held) (auth.Se
 	return auth.SecretValues{}, core.Errorf(core.CodeNotFound, "this control plane does not support secrets")
 }
 
+// JobResults implements [jobs.ResultWorkerService], where the fabric behind it does.
+func (l asWorker) JobResults(ctx context.Context, assignment jobs.Held) (jobs.JobResults, error) {
+	if s, ok := l.inner.(jobs.ResultWorkerService); ok {
+		return s.JobResults(l.as(ctx), assignment)
+	}
+	return jobs.JobResults{}, core.Errorf(core.CodeInvalid, "this control plane does not support results as inputs")
+}
+
 func errNoTunnels() error {
 	return core.Errorf(core.CodeNotFound, "this control plane does not support tunnels")
 }

@@ -89,6 +89,8 @@ type Config struct {
 	Tenants func(ctx context.Context) ([]entropy.TenantInfo, error)
 	// Disk measures and frees the disk space of tenants; nil means that nobody does.
 	Disk entropy.DiskService
+	// Transfers resumes uploads and lists results for workers; nil means 404.
+	Transfers Transfers
 	// Waiting says why jobs do not run yet; nil means that nobody knows.
 	Waiting func(ctx context.Context) ([]entropy.Waiting, error)
 	// Overview reports what needs attention, and sorts job lists; nil means 404.

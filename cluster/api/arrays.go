@@ -95,10 +95,14 @@ func (s *Server) archiveArray(w *response, r *http.Request) error {
 	out, succeeded := tar.NewWriter(w), 0
 	var missing strings.Builder
 	members := entropy.JobFilter{Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Succeeded}}
-	if err := s.eachJob(r.Context(), members, func(j *entropy.Job) (bool, error) {
+	add := func(j *entropy.Job, index int) error {
 		succeeded++
-		return true, s.archiveMember(r.Context(), out, j, &missing)
-	}); err != nil {
+		return s.archiveMember(r.Context(), out, j, index, &missing)
+	}
+	if err := s.eachJob(r.Context(), members, func(j *entropy.Job) (bool, error) { return true, add(j, j.Spec.Array.Index) }); err != nil {
+		return err
+	}
+	if err := s.eachRetriedSuccess(r.Context(), array, add); err != nil {
 		return err
 	}
 	if n := array.Array.Count - succeeded; n > 0 {
@@ -113,10 +117,29 @@ func (s *Server) archiveArray(w *response, r *http.Request) error {
 	return out.Close()
 }
 
+// eachRetriedSuccess calls f with each retry that has succeeded in place of a member, and that member's index.
+func (s *Server) eachRetriedSuccess(ctx context.Context, array *entropy.Job, f func(j *entropy.Job, index int) error) error {
+	if array.Array.Retries == nil {
+		return nil
+	}
+	var members, retries []*entropy.Job
+	collect := func(list *[]*entropy.Job, filter entropy.JobFilter) error {
+		return s.eachJob(ctx, filter, func(j *entropy.Job) (bool, error) { *list = append(*list, j); return true, nil })
+	}
+	err := firstOf(collect(&retries, array.RetriesFilter()),
+		collect(&members, entropy.JobFilter{Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Failed, entropy.Canceled}}))
+	for i, j := range array.FollowRetries(members, retries) {
+		if err == nil && j.State == entropy.Succeeded {
+			err = f(j, members[i].Spec.Array.Index)
+		}
+	}
+	return err
+}
+
 // archiveMember adds the results of one member, and lists those that are no longer stored in missing.
-func (s *Server) archiveMember(ctx context.Context, out *tar.Writer, j *entropy.Job, missing *strings.Builder) error {
+func (s *Server) archiveMember(ctx context.Context, out *tar.Writer, j *entropy.Job, index int, missing *strings.Builder) error {
 	for _, a := range j.Artifacts {
-		name := fmt.Sprintf("%d/%s", j.Spec.Array.Index, a.Name)
+		name := fmt.Sprintf("%d/%s", index, a.Name)
 		content, _, err := s.conf.Service.OpenArtifact(ctx, j.ID, a.Name)
 		if entropy.ErrorCode(err) == entropy.CodeNotFound {
 			fmt.Fprintf(missing, "%s: %s\n", name, entropy.AsError(err).Message)

@@ -16,6 +16,7 @@ var routeActivities = []struct{ prefix, name string }{
 	{"GET /v1/jobs/{id}/tunnel", "connect to jobs"},
 	{"HEAD /v1/blobs/", "upload job inputs"},
 	{"PUT /v1/blobs/", "upload job inputs"},
+	{"PUT /v1/uploads/", "upload job inputs"},
 	{"POST /v1/blobs/", "upload job inputs"},
 	{"POST /v1/workers/{name}/revoke", "revoke workers"},
 	{"POST /v1/workers/{name}/remove", "remove workers"},

@@ -222,8 +222,9 @@ func (s *Server) appendLog(w *response, r *http.Request) error {
 }
 
 func (s *Server) openBlob(w *response, r *http.Request) error {
-	sum := r.PathValue("sha256")
-	if err := firstOf(checkHash(sum), noQuery(r)); err != nil {
+	q, sum := newQuery(r), r.PathValue("sha256")
+	offset := q.number("offset", 0, s.conf.MaxFile)
+	if err := firstOf(checkHash(sum), q.err()); err != nil {
 		return err
 	}
 	content, err := s.conf.Worker.OpenBlob(r.Context(), sum)
@@ -231,6 +232,9 @@ func (s *Server) openBlob(w *response, r *http.Request) error {
 		return err
 	}
 	defer content.Close()
+	if err := skipTo(content, offset); err != nil {
+		return err
+	}
 	w.rc.SetWriteDeadline(time.Now().Add(w.idle))
 	return copyOut(r.Context(), w, content)
 }

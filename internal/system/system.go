@@ -110,6 +110,19 @@ func pathByName(f *os.File) (string, error) {
 // could still get; 0 for what is not known.
 func Memory() (all, available int64) { return memory() }
 
+// StartWriteback asks the system to begin writing n bytes of f to the disk. It does not wait.
+func StartWriteback(f *os.File, from, n int64) { startWriteback(f, from, n) }
+
+// SyncFileSystem is [SyncAll] for the file system of a directory.
+func SyncFileSystem(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return syncAll(f)
+}
+
 // SyncAll makes everything durable that was written to the file system of an open file.
 func SyncAll(f *os.File) error { return syncAll(f) }
 

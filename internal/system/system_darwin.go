@@ -30,3 +30,5 @@ func memory() (all, available int64) {
 func syncAll(f *os.File) error { return errors.Join(unix.Sync(), f.Sync()) }
 
 func synchronized() bool { return false } // nobody tells
+
+func startWriteback(*os.File, int64, int64) {}

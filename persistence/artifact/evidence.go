@@ -91,6 +91,9 @@ func (s *Store) Sweep(olderThan time.Time) (removed int, err error) {
 	if err := s.removeEvidence(old); err != nil {
 		return 0, s.fault("sweep evidence", err)
 	}
+	if err := s.dropOwners(olderThan); err != nil {
+		return len(old), err
+	}
 	staged, err := os.ReadDir(s.path(stageDir))
 	if err != nil {
 		return len(old), s.fault("sweep staged files", err)

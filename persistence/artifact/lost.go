@@ -3,6 +3,7 @@ package artifact
 import (
 	"database/sql"
 	"errors"
+	"io"
 	"net/url"
 	"os"
 	"path"
@@ -83,4 +84,9 @@ func (a *Absent) OfCheckpoints(j *entropy.Job) []string {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(a.Checkpoints[j.ID]), func(name string) bool { return !needed[path.Base(name)] })
+}
+
+// Open returns content that the store still has, like [Store.Open].
+func (a *Absent) Open(sum string) (io.ReadSeekCloser, int64, error) {
+	return (&Store{conf: Config{Dir: a.dir}}).Open(sum)
 }

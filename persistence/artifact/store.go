@@ -43,6 +43,8 @@ type Store struct {
 	settling map[string]int // blobs renamed into place whose directory is not yet synced
 	staging  map[entropy.AssignmentID]*staging
 
+	partials sync.Map // by path: a channel that is closed when the request that writes the upload ends
+
 	logs     logLocks
 	packed   packed
 	evidence evidence

@@ -104,6 +104,9 @@ func (s *Store) ForgetUploads(tenant string, hashes []string) error {
 
 // TrashUploads moves the uploads of all tenants that were recorded before a time to the trash.
 func (s *Store) TrashUploads(before time.Time) error {
+	if err := s.dropPartials(before); err != nil {
+		return err
+	}
 	return s.eachMark(s.path(uploadDir), func(tenant string, _ time.Time) (bool, error) {
 		return false, s.eachMark(s.path(uploadDir, tenant), func(name string, made time.Time) (bool, error) {
 			if sum, _, _ := strings.Cut(name, "."); made.Before(before) {

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"bytes"
 	"context"
 	"database/sql/driver"
 	"encoding/json"
@@ -122,6 +123,11 @@ func lastEvent(ctx context.Context, c *conn, no int64) (uint64, error) {
 // Names calls f with each SHA-256 that the journal names: in specs, and in what jobs and
 // actions have left.
 func (r *Reader) Names(ctx context.Context, but Unnamed, f func(sum string)) error {
+	return r.NamesAndTrees(ctx, but, f, func(string) {})
+}
+
+// NamesAndTrees is Names that also calls tree with the hashes that may be those of trees.
+func (r *Reader) NamesAndTrees(ctx context.Context, but Unnamed, f, tree func(sum string)) error {
 	var text []byte
 	return r.with(ctx, func(c *conn) error {
 		for _, t := range []struct {
@@ -140,6 +146,7 @@ func (r *Reader) Names(ctx context.Context, but Unnamed, f func(sum string)) err
 						return fmt.Errorf("entity %d: %w", no, err)
 					}
 					eachSum(string(text), f)
+					eachTree(text, tree)
 				}
 				return nil
 			}); err != nil {
@@ -188,6 +195,15 @@ type Unnamed struct {
 	NoFiles map[int64]bool // jobs whose files are not kept; what they were given is
 	Gone    map[int64]bool // jobs and actions that are about to go
 	Events  uint64         // those up to there are
+}
+
+// eachTree calls f with the hash of every [entropy.Tree] in JSON text.
+func eachTree(text []byte, f func(string)) {
+	for found := true; found; {
+		if _, text, found = bytes.Cut(text, []byte(`"tree":"`)); len(text) > 64 && text[64] == '"' {
+			f(string(text[:64]))
+		}
+	}
 }
 
 // eachSum calls f with every run of 64 hexadecimal digits.

@@ -138,6 +138,7 @@ func (x *explainer) tooOld() {
 
 // lackingFeatures explains the labels by which workers announce what their release supports.
 var lackingFeatures = map[string]string{
+	entropy.LabelTrees:   "no worker's release supports projects, large input directories, --setup or --input-from; upgrade a worker, and let its running jobs finish",
 	entropy.LabelConsole: "no worker's release supports attaching a client to a job; upgrade a worker, or use entropy submit",
 	entropy.LabelNodes:   "no worker's release supports multi-node jobs; upgrade the workers",
 	entropy.LabelSignals: "no worker can tell a job when to save; upgrade a worker, and let its running jobs finish",

@@ -49,6 +49,8 @@ type Planner struct {
 	lastIndex    int
 	idle         int // groups without jobs
 
+	wanted []string // keys of the data of the jobs that were queued since the last Settled
+
 	fresh []*group // that have got jobs since the last Settled
 	freed []*node  // that have got room since then
 	all   bool     // since then something has changed that may help any worker
@@ -74,7 +76,7 @@ func (p *Planner) Settled() {
 	for _, n := range p.freed {
 		n.fresh = false
 	}
-	p.fresh, p.freed, p.all = p.fresh[:0], p.freed[:0], false
+	p.fresh, p.freed, p.all, p.wanted = p.fresh[:0], p.freed[:0], false, p.wanted[:0]
 }
 
 // helped notes that a worker has more room.
@@ -170,6 +172,7 @@ func (p *Planner) Sync(j *entropy.Job, now time.Time) {
 			p.end(l, l.assignment != "")
 		}
 	}
+	p.noteData(j)
 	switch {
 	case j.Lease != nil:
 		p.remove(j.ID)

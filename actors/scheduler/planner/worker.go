@@ -42,6 +42,8 @@ type node struct {
 
 	failing map[string]int // by tenant: how many attempts it has failed in a row
 
+	cached []string // keys of the data of its recent jobs, the newest last
+
 	ending []*lease // its leases in the order of their ends, nil: to be sorted
 	place  int      // in the list of those with a free slot, from 1 on; 0: not there
 }

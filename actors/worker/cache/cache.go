@@ -1,68 +1,129 @@
-// Package cache keeps the inputs of jobs at a worker, by content.
+// Package cache keeps the inputs of jobs at a worker, by content: files, unpacked trees, and the
+// environments that setups have built.
 //
-// A file is in the cache only whole, verified against its SHA-256 and on disk.
-// The least recently used are removed when the limit is passed, but none that
-// is being used, so the limit may be exceeded for as long as that takes.
+// An entry is in the cache only whole and verified. The least recently used are removed when the
+// limit is passed, but none that is being used, so the limit may be exceeded for as long as that takes.
+//
+// Jobs do not wait for new entries to reach the disk. [Cache.Flush] marks those that have, and
+// after a reboot the others are dropped.
 package cache
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
+
+// Names in the cache's directory, beside the files that are named by their hash.
+const (
+	treePrefix    = "tree-"
+	partSuffix    = ".part"    // of a download that can be continued
+	flushedSuffix = ".flushed" // of an empty file: the entry is on disk
+	bootFile      = "boot"     // the boot in which entries without that mark were made
+)
+
+// partKept is how old an unfinished download may be to survive a restart.
+const partKept = 24 * time.Hour
+
+// Config configures a [Cache].
+type Config struct {
+	Dir   string // made if it does not exist
+	Limit int64  // bytes
+	// BootID identifies this boot of the host. Without it every entry is flushed before it is used.
+	BootID string
+	// Jobs has the workspaces that use entries, and the environments; nil means none.
+	Jobs *workspace.Root
+}
 
 // Cache is a directory of inputs. Its methods may be called from any goroutine.
 // One process at a time may use a directory.
 type Cache struct {
-	dir   string
-	limit int64
+	conf Config
 
 	mu      sync.Mutex
 	size    int64
-	entries map[string]*entry
+	entries map[string]*entry // by name
+	packs   map[string]string // by the hash of a pack: the newest tree that has its files
 }
 
 type entry struct {
-	size   int64
-	used   time.Time
-	users  int
-	loaded chan struct{} // closed when the content is there, or err is set
-	err    error
+	size    int64
+	used    time.Time
+	users   int
+	flushed bool
+	loaded  chan struct{} // closed when the content is there, or err is set
+	err     error
 }
 
 // Open opens the cache in dir, which it makes. Limit is in bytes.
-func Open(dir string, limit int64) (*Cache, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+func Open(dir string, limit int64) (*Cache, error) { return OpenConfig(Config{Dir: dir, Limit: limit}) }
+
+// OpenConfig opens a cache.
+func OpenConfig(conf Config) (*Cache, error) {
+	if err := os.MkdirAll(conf.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make input cache: %w", err)
 	}
-	list, err := os.ReadDir(dir)
-	if err != nil {
+	c := &Cache{conf: conf, entries: map[string]*entry{}, packs: map[string]string{}}
+	if err := c.recover(); err != nil {
 		return nil, fmt.Errorf("open input cache: %w", err)
 	}
-	c := &Cache{dir: dir, limit: limit, entries: map[string]*entry{}}
+	c.Trim()
+	return c, nil
+}
+
+// recover finds the entries, and removes what is incomplete or may be.
+func (c *Cache) recover() error {
+	list, err := os.ReadDir(c.conf.Dir)
+	if err != nil {
+		return err
+	}
+	boot, err := os.ReadFile(c.path(bootFile))
+	trusted := errors.Is(err, os.ErrNotExist) || string(boot) == c.conf.BootID // without the file, all were flushed
 	loaded := make(chan struct{})
 	close(loaded)
-	for _, e := range list {
-		fi, err := e.Info()
-		if err != nil || !entropy.ValidSHA256(e.Name()) || !fi.Mode().IsRegular() {
-			_ = os.RemoveAll(filepath.Join(dir, e.Name())) // half a download of an earlier process
-			continue
+	for _, d := range list { // sorted, so an entry comes before its mark
+		name := d.Name()
+		info, err := d.Info()
+		marked, isMark := strings.CutSuffix(name, flushedSuffix)
+		_, unflushed := os.Lstat(c.path(name + flushedSuffix))
+		e := &entry{loaded: loaded, flushed: unflushed == nil}
+		switch {
+		case err != nil, name == bootFile, isMark && c.entries[marked] != nil, strings.HasSuffix(name, partSuffix) && time.Since(info.ModTime()) < partKept:
+		case (e.flushed || trusted) && c.measure(name, info, e):
+			c.entries[name], e.used = e, info.ModTime()
+			c.size += e.size
+		default:
+			_ = os.RemoveAll(c.path(name))
 		}
-		c.entries[e.Name()] = &entry{size: fi.Size(), used: fi.ModTime(), loaded: loaded}
-		c.size += fi.Size()
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.evict()
-	return c, nil
+	if c.conf.BootID == "" || string(boot) == c.conf.BootID {
+		return nil
+	}
+	if err := c.Flush(); err != nil {
+		return err
+	}
+	return atomicfile.Write(c.path(bootFile), []byte(c.conf.BootID), 0o600)
+}
+
+// measure sets the size of an entry on disk, and reports whether it is one.
+func (c *Cache) measure(name string, info os.FileInfo, e *entry) bool {
+	if hash, ok := strings.CutPrefix(name, treePrefix); ok && entropy.ValidSHA256(hash) {
+		return c.readSummary(name, e)
+	}
+	e.size = info.Size()
+	return entropy.ValidSHA256(name) && info.Mode().IsRegular()
 }
 
 // Source opens content by its hash, as [entropy.WorkerService] OpenBlob does.
@@ -72,99 +133,185 @@ type Source func(ctx context.Context, sha256 string) (io.ReadCloser, error)
 // It stays until release is called, and must not be changed. Content that has
 // another hash or size is refused with [entropy.CodeInvalid].
 func (c *Cache) Get(ctx context.Context, hash string, size int64, from Source) (path string, release func(), err error) {
-	if !entropy.ValidSHA256(hash) { // it becomes a file name
-		return "", nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
-	}
-	c.mu.Lock()
-	e, load := c.entries[hash], false
-	if e == nil {
-		e, load = &entry{loaded: make(chan struct{})}, true
-		c.entries[hash] = e
-	}
-	e.users++
-	c.mu.Unlock()
-	if load {
-		c.load(ctx, e, hash, size, from)
-	}
-	select {
-	case <-e.loaded:
-		err = e.err
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
-	if err != nil {
-		c.release(e)
-		return "", nil, err
-	}
-	return c.path(hash), func() { c.release(e) }, nil
+	return c.File(ctx, hash, size, from.At)
 }
 
-func (c *Cache) path(hash string) string { return filepath.Join(c.dir, hash) }
+// File is Get with a source that can continue a download.
+func (c *Cache) File(ctx context.Context, hash string, size int64, from RangeSource) (path string, release func(), err error) {
+	e, err := c.acquireFile(ctx, hash, size, from)
+	if err != nil {
+		return "", nil, err
+	}
+	return c.path(hash), func() { c.release(e); c.Trim() }, nil
+}
+
+func (c *Cache) acquireFile(ctx context.Context, hash string, size int64, from RangeSource) (*entry, error) {
+	if !entropy.ValidSHA256(hash) { // it becomes a file name
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
+	}
+	return c.acquire(ctx, hash, func() (int64, error) { return size, c.fetch(ctx, hash, size, from) })
+}
+
+// acquire returns an entry, which the caller releases. Of the callers that miss it, one calls load.
+func (c *Cache) acquire(ctx context.Context, name string, load func() (size int64, err error)) (*entry, error) {
+	for {
+		c.mu.Lock()
+		e, mine := c.entries[name], false
+		if e == nil {
+			e, mine = &entry{loaded: make(chan struct{}), flushed: c.conf.BootID == ""}, true
+			c.entries[name] = e
+		}
+		e.users++
+		c.mu.Unlock()
+		if mine {
+			size, err := load()
+			c.finishLoad(name, e, size, err)
+		}
+		var err error
+		select {
+		case <-e.loaded:
+			err = e.err
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+		if err == nil {
+			return e, nil
+		}
+		if c.release(e); mine || ctx.Err() != nil { // else try it: the job that loaded it may have been canceled
+			return nil, err
+		}
+	}
+}
+
+func (c *Cache) finishLoad(name string, e *entry, size int64, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e.size, e.err = size, err; err != nil {
+		delete(c.entries, name)
+	} else {
+		c.size += size
+	}
+	close(e.loaded)
+}
+
+func (e *entry) ready() bool {
+	select {
+	case <-e.loaded:
+		return e.err == nil
+	default:
+		return false
+	}
+}
+
+func (c *Cache) path(name string) string { return filepath.Join(c.conf.Dir, name) }
 
 func (c *Cache) release(e *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e.users--
 	e.used = time.Now()
-	c.evict()
 }
 
-// load fetches the content of a new entry. If it fails the entry goes, with the
-// error for all who wait for it.
-func (c *Cache) load(ctx context.Context, e *entry, hash string, size int64, from Source) {
-	n, err := c.fetch(ctx, hash, size, from)
+// Flush writes new entries to the disk, so that they survive a reboot.
+func (c *Cache) Flush() error {
+	fresh := make(map[string]*entry)
+	c.mu.Lock()
+	for name, e := range c.entries {
+		if !e.flushed && e.ready() {
+			fresh[name] = e
+		}
+	}
+	c.mu.Unlock()
+	if len(fresh) == 0 {
+		return nil
+	}
+	err := system.SyncFileSystem(c.conf.Dir)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e.size, e.err = n, err
-	if err != nil {
-		delete(c.entries, hash)
-	} else {
-		c.size += n
-		c.evict()
+	for name, e := range fresh {
+		if err == nil && c.entries[name] == e {
+			err = os.WriteFile(c.path(name+flushedSuffix), nil, 0o600)
+			e.flushed = err == nil
+		}
 	}
-	close(e.loaded)
+	return err
 }
 
-func (c *Cache) fetch(ctx context.Context, hash string, size int64, from Source) (int64, error) {
-	r, err := from(ctx, hash)
-	if err != nil {
-		return 0, fmt.Errorf("fetch input %s: %w", hash, err)
-	}
-	defer r.Close()
-	f, err := os.CreateTemp(c.dir, "fetch-*")
-	if err != nil {
-		return 0, err
-	}
-	defer os.Remove(f.Name()) // fails once it is renamed
-	defer f.Close()
-	h := sha256.New()
-	n, err := io.Copy(io.MultiWriter(f, h), io.LimitReader(r, size+1))
-	if err != nil {
-		return 0, fmt.Errorf("fetch input %s: %w", hash, err)
-	}
-	if got := hex.EncodeToString(h.Sum(nil)); got != hash || n != size {
-		return 0, entropy.Errorf(entropy.CodeInvalid, "input %s of %d bytes arrived as %s of %d bytes", hash, size, got, n)
-	}
-	if err := f.Sync(); err != nil { // its name will be taken for its content after a power cut
-		return 0, err
-	}
-	return n, os.Rename(f.Name(), c.path(hash))
+// candidate is an entry or an environment that could be evicted.
+type candidate struct {
+	name string // of an entry; "" for an environment
+	workspace.Cached
 }
 
-// evict removes the least recently used content until the limit holds. The
-// caller holds mu.
-func (c *Cache) evict() {
-	for c.size > c.limit {
-		var oldest string
-		for hash, e := range c.entries {
-			if e.users == 0 && (oldest == "" || e.used.Before(c.entries[oldest].used)) {
-				oldest = hash
+// Trim removes the least recently used content until the limit holds.
+func (c *Cache) Trim() {
+	for dir := c.evict(); dir != ""; dir = c.evict() {
+		_ = workspace.RemoveAll(dir) // what stays is removed at the next start
+	}
+}
+
+// evict removes files until the limit holds or it is a directory's turn. It renames that
+// directory, and returns the new name for the caller to remove.
+func (c *Cache) evict() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	over := c.size - c.conf.Limit
+	var list []candidate
+	for _, env := range c.conf.Jobs.Environments() {
+		over, list = over+env.Size, append(list, candidate{Cached: env})
+	}
+	if over <= 0 {
+		return ""
+	}
+	inUse, err := c.conf.Jobs.InUse()
+	if err != nil {
+		return "" // anything may be in use
+	}
+	for name, e := range c.entries {
+		if e.users == 0 {
+			list = append(list, candidate{name, workspace.Cached{Path: c.path(name), Size: e.size, Used: e.used}})
+		}
+	}
+	slices.SortFunc(list, func(x, y candidate) int { return x.Used.Compare(y.Used) })
+	for _, x := range list {
+		if over <= 0 {
+			break
+		}
+		if inUse[x.Path] {
+			continue
+		}
+		if moved, ok := c.remove(x); ok {
+			if over -= x.Size; moved != "" {
+				return moved
 			}
 		}
-		if oldest == "" || os.Remove(c.path(oldest)) != nil {
-			return
-		}
-		c.size -= c.entries[oldest].size
-		delete(c.entries, oldest)
 	}
+	return ""
+}
+
+// remove removes a file, or renames a directory and returns its new name. The caller holds mu.
+func (c *Cache) remove(x candidate) (moved string, ok bool) {
+	isFile := entropy.ValidSHA256(x.name)
+	if isFile && linked(x.Path) { // removing it would free nothing
+		return "", false
+	}
+	if err := os.Remove(x.Path + flushedSuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return "", false
+	}
+	var err error
+	if isFile {
+		err = os.Remove(x.Path)
+	} else {
+		moved = x.Path + ".old-" + entropy.NewID()
+		err = os.Rename(x.Path, moved)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return "", false
+	}
+	if x.name != "" {
+		c.size -= x.Size
+		delete(c.entries, x.name)
+		c.forgetPacks(x.name)
+	}
+	return moved, true
 }

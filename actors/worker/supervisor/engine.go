@@ -72,6 +72,10 @@ type Engine struct {
 	groups   *cgroups // nil: none on this machine
 	children *children
 	parent   *parent
+
+	builds    builds
+	noOverlay sync.Once // logs why overlays fail
+
 	suspects *suspects
 	boxes    *boxes
 	consoles *consoles

@@ -76,6 +76,9 @@ func lookup(spec *entropy.JobSpec) (string, error) {
 	if strings.Contains(name, "/") {
 		return lookupPath(name, spec)
 	}
+	if spec.Setup != nil { // it may be in the environment, which is not built yet
+		return name, nil
+	}
 	path := searchPath(spec)
 	var denied error
 	for _, dir := range filepath.SplitList(path) {
@@ -128,6 +131,9 @@ func lookupInput(name string, spec *entropy.JobSpec) (string, error) {
 		default:
 			return name, nil // from the working directory, which the process begins in
 		}
+	}
+	if spec.Project != nil || spec.CountInputs() > len(spec.Inputs) { // their files are not listed here
+		return name, nil
 	}
 	return "", entropy.Errorf(entropy.CodeInvalid, "command %q is relative to the working directory, which is new and contains only the job's inputs", name).
 		WithHint("upload it with --input, use its absolute path on the worker, or set its directory with --cwd")

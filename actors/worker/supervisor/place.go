@@ -23,7 +23,7 @@ func (r *run) makePlace(x *spool.Exit) (err error) {
 	steps := []func() error{
 		func() error { _, err := r.e.root.Make(id); return err },
 		func() (err error) { r.temp, err = r.e.root.MakeTemp(id); return err },
-		r.makeCheckpointDir, r.writeHosts, r.enter, r.makePass,
+		r.makeCheckpointDir, r.writeHosts, r.readPlan, r.enter, r.admitToEnvironment, r.mountLayers, r.makePass,
 	}
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = r.patiently(steps[i])

@@ -63,6 +63,8 @@ type Hello struct {
 
 	Processes bool `json:"processes,omitempty"` // it lists the processes of a job
 
+	Trees bool `json:"trees,omitempty"` // it follows the plan in a workspace
+
 	// Terms are those of its runs, for an agent that takes them over. This and Ceiling are
 	// pointers so that Hello stays comparable.
 	Terms *map[entropy.AssignmentID]Terms `json:"terms,omitempty"`
@@ -74,8 +76,8 @@ type Hello struct {
 
 // Complete reports whether the supervisor has every feature of this release. An older one
 // would ignore the parts of a job that it does not know. A change that the agent relies on
-// must add a field to Hello and to this check. Signals is exempt: a label keeps away the few
-// jobs that need it.
+// must add a field to Hello and to this check. Signals and Trees are exempt: labels keep away the
+// jobs that need them.
 func (h Hello) Complete() bool { return h.Images && h.Consoles && h.Secrets && h.Nodes }
 
 type startBody struct {

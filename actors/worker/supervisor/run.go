@@ -33,6 +33,9 @@ type run struct {
 
 	console *console // nil: no client stays with it
 
+	plan    workspace.Plan
+	builder *run // runs its setup; guarded by mu
+
 	mu     sync.Mutex
 	tree   *tree      // nil before the process exists
 	box    *box       // nil: it runs in no container
@@ -67,6 +70,9 @@ func (r *run) Term(reason entropy.Reason) {
 	}
 	r.reason = reason
 	close(r.halted)
+	if r.builder != nil {
+		r.builder.Term(reason)
+	}
 	if r.tree != nil {
 		r.tree.term()
 	}
@@ -78,6 +84,9 @@ func (r *run) Kill() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.killed = true
+	if r.builder != nil {
+		r.builder.Kill()
+	}
 	if r.tree != nil && !r.over {
 		r.tree.kill()
 		if r.box != nil {
@@ -95,9 +104,10 @@ func (r *run) main() {
 	if errors.Is(err, errClosing) {
 		return // the start is in the spool: the next supervisor reports it
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errSetupFailed) {
 		r.broken(&x.Completion, err)
 	}
+	r.unmountLayers(&x)
 	x.Checkpoint = r.item.Assignment.Spec.Checkpoint != nil && resumable(&x.Completion)
 	r.e.sealCheckpoint(&x)
 	ended := time.Now()
@@ -188,6 +198,9 @@ func (r *run) execute(x *spool.Exit) error {
 	}
 	b.err.attach(stderr, r.console.tap(1))
 	if err = r.console.await(r.halted, r.e.closing); err == nil {
+		err = r.setUp(&x.Completion, stderr)
+	}
+	if err == nil {
 		defer r.e.suspects.enter(r.item.Assignment.JobID, r.halted)()
 		err = r.patiently(func() error { return r.spawn(b) })
 	}
@@ -265,7 +278,7 @@ type program struct {
 // program returns the job's command, or the client that runs its image. An error says why
 // it could not be begun, as [Check] does.
 func (r *run) program() (program, error) {
-	spec := &r.item.Assignment.Spec
+	spec := r.withEnvironment()
 	if spec.Cwd != "" {
 		if err := r.item.As.Do(func() error { return checkDir(spec.Cwd) }); err != nil {
 			return program{}, err
@@ -399,11 +412,14 @@ func describe(c *entropy.Completion, status unix.WaitStatus, usage unix.Rusage, 
 func (r *run) collect(x *spool.Exit) {
 	spec := &r.item.Assignment.Spec
 	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts}
-	if len(spec.Inputs) > 0 {
+	if spec.HasInputs() {
 		w.Inputs = r.dir.Inputs()
 	}
 	if spec.Cwd == "" {
 		w.Given = spec.Inputs
+	}
+	if r.plan.InWorkdir && len(spec.Artifacts) > 0 {
+		w.Given, _ = r.plan.Given() // without the list, wildcards take the unchanged files too
 	}
 	if r.box != nil {
 		w.Names = map[string]string{boxWork: r.dir.Scratch(), boxRoot + "artifact": w.Artifacts, boxRoot + "input": r.dir.Inputs()}
@@ -442,10 +458,10 @@ func (r *run) workdir() string {
 
 // environment is clean: a job sees what is named here, and what it asked for.
 func (r *run) environment() []string {
-	a := &r.item.Assignment
-	env := make([]string, 0, len(a.Spec.Env)+16)
+	spec := r.withEnvironment()
+	env := make([]string, 0, len(spec.Env)+16)
 	for _, v := range append([]variable{{"HOME", r.home()}, {"TMPDIR", r.temp}}, r.login()...) {
-		if _, own := a.Spec.Env[v.name]; !own {
+		if _, own := spec.Env[v.name]; !own {
 			env = append(env, v.name+"="+v.value)
 		}
 	}
@@ -456,12 +472,12 @@ func (r *run) environment() []string {
 // container or not.
 func (r *run) variables(env []string) []string {
 	a := &r.item.Assignment
-	for k, v := range a.Spec.Env {
+	for k, v := range r.withEnvironment().Env {
 		if !ownVariables[k] && !r.item.GPUs.Sets(k) {
 			env = append(env, k+"="+v)
 		}
 	}
-	env = append(env, r.item.GPUs.Environ...)
+	env = append(r.projectDefaults(env), r.item.GPUs.Environ...)
 	env = append(append(env, r.members()...), r.launching()...)
 	if a.Spec.Checkpoint != nil {
 		env = append(env, envCheckpointDir+"="+checkpoint.At(r.dir.Path()).Job())
@@ -472,7 +488,7 @@ func (r *run) variables(env []string) []string {
 		envAssignment+"="+string(a.AssignmentID),
 		envSpool+"="+r.e.spool.ID(),
 		fmt.Sprintf("ENTROPY_ATTEMPT=%d", a.Attempt),
-		"ENTROPY_INPUT_DIR="+r.dir.InputsOrEmpty(len(a.Spec.Inputs)),
+		"ENTROPY_INPUT_DIR="+r.dir.InputsOrEmpty(a.Spec.CountInputs()),
 		"ENTROPY_ARTIFACT_DIR="+r.dir.Artifacts())
 }
 

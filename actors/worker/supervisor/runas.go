@@ -68,7 +68,7 @@ func (r *run) enter() (err error) {
 		as.GID, as.Name, as.Shell = as.UID, "job"+strconv.Itoa(as.UID), "/bin/sh"
 	}
 	spec := &r.item.Assignment.Spec
-	if err := r.dir.Give(as.UID, as.GID, len(spec.Inputs) > 0 || spec.Checkpoint != nil); err != nil {
+	if err := r.dir.Give(as.UID, as.GID, spec.HasInputs() || spec.Project != nil || spec.Checkpoint != nil); err != nil {
 		return err
 	}
 	return r.e.root.GiveTemp(r.e.root.Temp(r.item.Assignment.AssignmentID), as.UID, as.GID)

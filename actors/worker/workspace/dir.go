@@ -243,6 +243,9 @@ func (d Dir) Remove() error {
 	if err := unix.Rmdir(d.path); err == nil || errors.Is(err, unix.ENOENT) {
 		return nil
 	}
+	if err := d.Unmount(); err != nil {
+		return err
+	}
 	return removeAll(d.path)
 }
 

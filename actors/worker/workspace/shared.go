@@ -117,7 +117,7 @@ func (r *Root) leave() {
 		_ = removeAll(r.shared)
 		return
 	}
-	for _, dir := range []string{r.path, r.temps.dir, r.emptyInputs()} {
+	for _, dir := range []string{r.path, r.temps.dir, r.emptyInputs(), filepath.Join(r.shared, "overlay")} {
 		_ = unix.Rmdir(dir)
 	}
 	if list, err := os.ReadDir(r.shared); err == nil && !slices.ContainsFunc(list, func(e fs.DirEntry) bool { return e.Name() != ownerFile && e.Name() != programFile }) {

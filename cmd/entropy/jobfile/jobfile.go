@@ -43,9 +43,14 @@ type Job struct {
 	After    []After       `json:"after"`
 	Nodes    Nodes         `json:"nodes"` // 4, "2-4", or a map
 
+	Project   string   `json:"project"`    // a directory, relative to the job file
+	Links     Links    `json:"links"`      // about links that point outside the project
+	Setup     Setup    `json:"setup"`      // a command, or a map
+	InputFrom []Source `json:"input_from"` // jobs whose artifacts are inputs
+
 	MaxRunning int `json:"max_running"` // most members of the array that run at a time, like %N in Array
 
-	entropy.JobSpec // its Inputs, After, Array and Nodes stay empty
+	entropy.JobSpec // its Inputs, After, Array, Nodes, Project and Setup stay empty
 
 	Line int `json:"-"` // where the job begins in its file
 }
@@ -233,7 +238,7 @@ func quoteAfter(job *yaml.Node) {
 		}
 	}
 	for i := 0; job != nil && i+1 < len(job.Content); i += 2 {
-		if job.Content[i].Value == "after" {
+		if job.Content[i].Value == "after" || job.Content[i].Value == "input_from" {
 			quote(job.Content[i+1])
 		}
 	}
@@ -286,6 +291,7 @@ func Submissions(jobs []Job, newID func() string) []entropy.Submission {
 			ids[entropy.JobID(j.Name)] = id
 		}
 		subs[i] = entropy.Submission{ID: id, Spec: j.JobSpec, Hold: j.Hold, Atomic: true}
+		subs[i].Spec.Setup = j.Setup.Spec
 		if spec := &subs[i].Spec; j.Nodes.Spec != nil {
 			if spec.Nodes = j.Nodes.Spec; spec.Disconnect.Worker == "" {
 				spec.Disconnect.Worker = entropy.DisconnectStop
@@ -303,6 +309,9 @@ func Submissions(jobs []Job, newID func() string) []entropy.Submission {
 				a.Job = id
 			}
 			subs[i].Spec.After = append(slices.Clip(subs[i].Spec.After), a.Dependency)
+		}
+		for _, s := range jobs[i].InputFrom {
+			subs[i].Spec.After = append(slices.Clip(subs[i].Spec.After), s.resolve(ids))
 		}
 	}
 	return subs

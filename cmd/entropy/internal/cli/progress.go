@@ -3,9 +3,12 @@ package cli
 import (
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"time"
 )
+
+const barWidth = 20
 
 // Progress shows on a terminal how far a transfer is. The nil progress shows nothing.
 type Progress struct {
@@ -42,7 +45,8 @@ func (p *Progress) Add(files, bytes int64) {
 			fmt.Fprintf(p.to, "\r\x1b[K%s", Size(p.bytes))
 			return
 		}
-		fmt.Fprintf(p.to, "\r\x1b[K%d of %d files, %s of %s", p.files, p.allFiles, Size(p.bytes), Size(p.allBytes))
+		fmt.Fprintf(p.to, "\r\x1b[K%d of %d files, %s of %s [%-*s]", p.files, p.allFiles, Size(p.bytes), Size(p.allBytes),
+			barWidth, strings.Repeat("=", int(min(barWidth*p.bytes/max(p.allBytes, 1), barWidth))))
 	}
 }
 

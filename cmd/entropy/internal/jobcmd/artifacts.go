@@ -19,13 +19,17 @@ name only when it is complete and correct.
 
 If the job did not succeed, the files come from its latest attempt that produced any;
 --attempt selects another. Each member of an array gets a directory named after its
-index. With several jobs, each gets a directory named after its ID, and each NAME is
+index, with the files of its retry if it has one; a warning names the members whose results
+are missing. An interrupted download of a large file continues where it stopped.
+
+With several jobs, each gets a directory named after its ID, and each NAME is
 looked up in all of them.` + refsHelp
 
 func artifactsCommand(a *cli.App) *cobra.Command {
-	var attempt int
+	var which attemptFlags
 	attemptFlag := func(c *cobra.Command) *cobra.Command {
-		c.Flags().IntVar(&attempt, "attempt", 0, "use the files of the unsuccessful attempt with this `NUMBER`")
+		c.Flags().IntVar(&which.attempt, "attempt", 0, "use the files of the unsuccessful attempt with this `NUMBER`")
+		registerOriginal(c.Flags(), &which.original)
 		return c
 	}
 	ls := a.Command(attemptFlag(&cobra.Command{
@@ -33,7 +37,7 @@ func artifactsCommand(a *cli.App) *cobra.Command {
 		Aliases: []string{"list"},
 		Short:   "List a job's artifacts",
 		Args:    cli.Argument(1, 1, "a job ID"),
-	}), func(ctx context.Context, args []string) error { return listArtifacts(ctx, a, args[0], attempt) })
+	}), func(ctx context.Context, args []string) error { return listArtifacts(ctx, a, args[0], which) })
 
 	var dir string
 	get := attemptFlag(&cobra.Command{
@@ -44,8 +48,14 @@ func artifactsCommand(a *cli.App) *cobra.Command {
 		Args:    cli.Argument(1, -1, "a job ID"),
 	})
 	get.Flags().StringVarP(&dir, "output-dir", "O", ".", "write the files to `DIR`, creating it if necessary")
-	a.Command(get, func(ctx context.Context, args []string) error { return getArtifacts(ctx, a, dir, args, attempt) })
+	a.Command(get, func(ctx context.Context, args []string) error { return getArtifacts(ctx, a, dir, args, which) })
 	return a.Group(&cobra.Command{Use: "artifacts", Short: "List and download the files that jobs produced"}, ls, get)
+}
+
+// attemptFlags select the runs whose files are wanted.
+type attemptFlags struct {
+	attempt  int
+	original bool
 }
 
 // leaving is what one job left.
@@ -80,7 +90,8 @@ func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
 }
 
 // leavings returns what the jobs left, for an array what each of its members did.
-func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, attempt int) ([]leaving, error) {
+func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, which attemptFlags) ([]leaving, error) {
+	attempt := which.attempt
 	if j.Array == nil {
 		l, err := leavingOf(j, attempt)
 		err = cmp.Or(j.CheckFiles(), err)
@@ -93,9 +104,15 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 	if err != nil {
 		return nil, err
 	}
+	current := members
+	if !which.original && attempt == 0 {
+		if current, err = followMembers(ctx, service, j, members); err != nil {
+			return nil, err
+		}
+	}
 	list := make([]leaving, len(members))
 	failed := 0
-	for i, m := range members {
+	for i, m := range current {
 		if m.State != entropy.Succeeded && m.Attempt > 0 || attempt != 0 { // a listing names no attempts
 			if m, err = service.Job(ctx, m.ID); err != nil {
 				return nil, err
@@ -111,6 +128,12 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 	}
 	if failed > 0 && attempt == 0 {
 		a.Notef("%d of %d members did not succeed; using the files of their latest attempts", failed, len(members))
+	}
+	if attempt == 0 {
+		noteMissing(a, j, list, current)
+	}
+	if first := j.OriginalArray(); first != j.ID {
+		a.Notef("job %s retries part of an array; all results are those of job %s", cli.JobRef(j), refOf(ctx, service, first))
 	}
 	return list, nil
 }
@@ -135,7 +158,7 @@ func arrayMembers(ctx context.Context, service entropy.Service, array entropy.Jo
 	return members, nil
 }
 
-func listArtifacts(ctx context.Context, a *cli.App, arg string, attempt int) error {
+func listArtifacts(ctx context.Context, a *cli.App, arg string, which attemptFlags) error {
 	service, err := a.Connect()
 	if err != nil {
 		return err
@@ -144,7 +167,7 @@ func listArtifacts(ctx context.Context, a *cli.App, arg string, attempt int) err
 	if err != nil {
 		return err
 	}
-	all, err := leavings(ctx, a, service, j, attempt)
+	all, err := leavings(ctx, a, service, j, which)
 	if err != nil {
 		return err
 	}
@@ -171,7 +194,7 @@ func artifactTable(artifacts []entropy.Artifact) *cli.Table {
 	return t
 }
 
-func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, attempt int) error {
+func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, which attemptFlags) error {
 	service, err := a.Connect()
 	if err != nil {
 		return err
@@ -182,7 +205,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, at
 	}
 	var all []leaving
 	for _, j := range jobs {
-		ls, err := leavings(ctx, a, service, j, attempt)
+		ls, err := leavings(ctx, a, service, j, which)
 		if err != nil {
 			return err
 		}

@@ -32,7 +32,10 @@ func cancelCommand(a *cli.App) *cobra.Command {
 }
 
 const retryLong = `Submit a new job with the specification of a finished one, and print the new job's ID.
-Retrying an array creates a new array of the members that did not succeed.
+Retrying an array creates a new array of the members that have not succeeded, in the array or
+in an earlier retry. entropy job, wait and artifacts count those retries as part of the array.
+
+Flags such as --mem and --project change the new jobs, and later retries keep the changes.
 
 The new job starts from the beginning. With --resume, it starts from the old job's last
 checkpoint; members of an array that have none start from the beginning.
@@ -45,23 +48,36 @@ func retryCommand(a *cli.App) *cobra.Command {
 		Use:     "retry JOB… | - | --queue Q --yes",
 		Short:   "Run finished jobs again as new jobs",
 		Long:    retryLong,
-		Example: "  entropy retry --queue night --state failed --yes",
+		Example: "  entropy retry 17 --project . --mem 8G\n  entropy retry --queue night --state failed --yes",
 	}
+	var f retryFlags
+	f.register(c.Flags())
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	c.Flags().BoolVar(&r.Dependents, "dependents", false, "also retry the jobs that failed because they depend on these, all in one transaction")
 	c.Flags().BoolVar(&r.Resume, "resume", false, "start from the job's last checkpoint instead of from the beginning")
+	c.PreRunE = func(_ *cobra.Command, args []string) error {
+		if name := f.given(); name != "" && len(args) == 0 {
+			return cli.Usagef("--%s applies only to jobs or arrays that are given as arguments", name)
+		}
+		return nil
+	}
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
-		if r.Dependents || r.Resume {
-			return retryInBulk(ctx, a, r, args)
+		if r.Dependents || r.Resume || f.given() != "" {
+			return retryInBulk(ctx, a, r, &f, args)
 		}
 		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Retry, func(j *entropy.Job) string { return string(j.ID) })
 	})
 }
 
 // retryInBulk retries the named jobs with options that only a bulk request has.
-func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, args []string) (err error) {
+func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, f *retryFlags, args []string) (err error) {
 	if _, r.IDs, err = connectJobs(ctx, a, args); err != nil || len(r.IDs) == 0 {
 		return err
+	}
+	if f.given() != "" {
+		if r.Changes, err = f.changes(ctx, a); err != nil {
+			return err
+		}
 	}
 	return bulk(ctx, a, r, true)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -91,13 +92,16 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	if old.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
 		sub.Array.MaxRunning = old.Array.MaxRunning
 	}
-	files, err := gatherInputs(ctx, f.input)
+	files, err := f.gatherAll(ctx, a)
 	if err != nil {
 		return sub, nil, err
 	}
-	sub.Spec.Inputs = files.inputs()
+	if err := files.describe(&sub.Spec); err != nil {
+		return sub, nil, err
+	}
 	spec := old.Spec
-	spec.RetryOf, spec.Array, spec.Console = "", nil, nil
+	spec.RetryOf, spec.Array, spec.Console, spec.After = "", nil, nil, entropy.SubmittedDependencies(spec.After)
+	spec.Labels = lacking(spec.Labels, map[string]string{entropy.LabelRetryOf: ""})
 	given.VisitAll(func(fl *pflag.Flag) {
 		if take := specOf[fl.Name]; take != nil && fl.Changed {
 			take(&spec, &sub.Spec)
@@ -151,7 +155,10 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"secret": func(to, from *entropy.JobSpec) {
 		to.Env, to.Secrets = lacking(to.Env, from.Secrets), joined(to.Secrets, from.Secrets)
 	},
-	"input":         func(to, from *entropy.JobSpec) { to.Inputs = from.Inputs },
+	"input":         func(to, from *entropy.JobSpec) { to.Inputs, to.InputTrees = from.Inputs, from.InputTrees },
+	"project":       func(to, from *entropy.JobSpec) { to.Project = from.Project },
+	"setup":         func(to, from *entropy.JobSpec) { to.Setup = from.Setup },
+	"input-from":    takeDependencies(true),
 	"artifact":      func(to, from *entropy.JobSpec) { to.Artifacts = from.Artifacts },
 	"artifacts-on":  func(to, from *entropy.JobSpec) { to.ArtifactsOn = from.ArtifactsOn },
 	"cwd":           func(to, from *entropy.JobSpec) { to.Cwd = from.Cwd },
@@ -159,7 +166,7 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"image":         func(to, from *entropy.JobSpec) { to.Image = from.Image },
 	"handler":       func(to, from *entropy.JobSpec) { to.Handler = from.Handler },
 	"payload":       func(to, from *entropy.JobSpec) { to.Payload = from.Payload },
-	"after":         func(to, from *entropy.JobSpec) { to.After = from.After },
+	"after":         takeDependencies(false),
 	"cpus":          takeResources,
 	"mem":           takeResources,
 	"gpus":          takeResources,
@@ -188,6 +195,14 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"checkpoint-signal":   takeCheckpoint(func(to, from *entropy.CheckpointPolicy) { to.Signal = from.Signal }),
 	"checkpoint-interval": takeCheckpoint(func(to, from *entropy.CheckpointPolicy) { to.Interval = from.Interval }),
 	"reassign-after":      func(to, from *entropy.JobSpec) { to.Disconnect.ReassignAfter = from.Disconnect.ReassignAfter },
+}
+
+// takeDependencies replaces the dependencies whose results are inputs, or the others.
+func takeDependencies(results bool) func(to, from *entropy.JobSpec) {
+	return func(to, from *entropy.JobSpec) {
+		kept := slices.DeleteFunc(slices.Clone(to.After), func(d entropy.Dependency) bool { return d.Into != "" == results })
+		to.After = append(kept, slices.DeleteFunc(slices.Clone(from.After), func(d entropy.Dependency) bool { return d.Into != "" != results })...)
+	}
 }
 
 // takeWorker moves a job to another worker; --worker "" lets it run on any.

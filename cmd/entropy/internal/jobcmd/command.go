@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/runnable"
+	"github.com/entropy-fabric/entropy/internal/tree"
 )
 
 // placeCommand completes a job with its inputs and makes sure that its command will
@@ -23,6 +24,9 @@ import (
 // lies below dir here; a job that could never run is refused.
 func placeCommand(ctx context.Context, sub *entropy.Submission, files *inputFiles, dir string) error {
 	spec := &sub.Spec
+	if err := files.placeSetup(ctx, spec.Setup, dir); err != nil {
+		return err
+	}
 	if len(spec.Command) > 0 && spec.Cwd == "" && !filepath.IsAbs(spec.Command[0]) && (sub.Array == nil || !strings.Contains(spec.Command[0], placeholder(sub.Array))) {
 		place := files.shipCommand
 		if !strings.Contains(spec.Command[0], "/") {
@@ -32,7 +36,9 @@ func placeCommand(ctx context.Context, sub *entropy.Submission, files *inputFile
 			return err
 		}
 	}
-	spec.Inputs = files.inputs()
+	if err := files.describe(spec); err != nil {
+		return err
+	}
 	return spec.Validate()
 }
 
@@ -51,14 +57,27 @@ func (files inputFiles) find(name string) *inputFile {
 			return &files[i]
 		}
 	}
-	return nil
+	return files.inTree(name)
+}
+
+// providedElsewhere reports whether a name may be among files that are not on this machine: the
+// results of other jobs, or a project that was uploaded earlier.
+func providedElsewhere(spec *entropy.JobSpec, name string) bool {
+	top, _, _ := strings.Cut(path.Clean(name), "/")
+	return spec.Project != nil || slices.ContainsFunc(spec.After, func(d entropy.Dependency) bool { return d.Into == top })
 }
 
 // shipCommand ships the file that a job's command names by a relative path.
 func (files *inputFiles) shipCommand(ctx context.Context, spec *entropy.JobSpec, dir string) error {
 	name := spec.Command[0]
 	in := files.find(path.Clean(name))
+	if in == nil && providedElsewhere(spec, name) || in != nil && in.entry != nil && in.entry.Kind == tree.Link {
+		return nil
+	}
 	if in == nil {
+		if err := files.checkExcluded(name); err != nil {
+			return err
+		}
 		local := below(dir, name)
 		info, err := os.Stat(local)
 		switch {
@@ -83,7 +102,7 @@ func (files *inputFiles) shipCommand(ctx context.Context, spec *entropy.JobSpec,
 		in = &(*files)[len(*files)-1]
 		spec.Command[0] = "./" + in.Path
 	}
-	in.Mode |= 0o500
+	in.makeExecutable()
 	p, err := runnable.Read(in.local)
 	if err != nil {
 		return err
@@ -101,8 +120,11 @@ func (files *inputFiles) checkScript(_ context.Context, spec *entropy.JobSpec, d
 		return nil
 	}
 	name := spec.Command[1]
-	if name == "" || name[0] == '-' || filepath.IsAbs(name) || files.find(path.Clean(name)) != nil {
+	if name == "" || name[0] == '-' || filepath.IsAbs(name) || files.find(path.Clean(name)) != nil || providedElsewhere(spec, name) {
 		return nil
+	}
+	if err := files.checkExcluded(name); err != nil {
+		return err
 	}
 	if info, err := os.Stat(below(dir, name)); err != nil || !info.Mode().IsRegular() {
 		return nil // whatever the worker makes of it

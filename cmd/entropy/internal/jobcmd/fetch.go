@@ -37,9 +37,10 @@ type fetcher struct {
 	bar     *cli.Progress
 	shared  bool // the paths are printed on a terminal, as the progress is
 
-	slots   chan struct{} // one for each file that is being written
-	written chan *arrival // in the order of their arrival
-	made    sync.Map      // directories that exist
+	slots   chan struct{}     // one for each file that is being written
+	written chan *arrival     // in the order of their arrival
+	made    sync.Map          // directories that exist
+	fresh   *entropy.Artifact // a file that cannot be resumed
 }
 
 // arrival is a file that has arrived and will be written, or has been.
@@ -130,6 +131,9 @@ func (f *fetcher) job(ctx context.Context, l *leaving) error {
 	many := true
 	for at := 0; at < len(l.files); {
 		err := f.retry.Do(ctx, func() error {
+			if f.mayResume(l, at) {
+				return f.resume(ctx, l, &at)
+			}
 			if many {
 				return f.many(ctx, l, &at)
 			}
@@ -163,7 +167,7 @@ func (f *fetcher) many(ctx context.Context, l *leaving, at *int) error {
 		return err
 	}
 	defer body.Close()
-	for r := tar.NewReader(body); *at < end; {
+	for r := tar.NewReader(body); *at < end && !f.mayResume(l, *at); {
 		h, err := r.Next()
 		if err != nil && err != io.EOF {
 			return broken(l.files[*at].Name, err)
@@ -223,7 +227,7 @@ func (f *fetcher) receive(l *leaving, at int, content io.Reader) error {
 	file := &l.files[at]
 	if file.Size > smallFile {
 		from := &source{r: content, bar: f.bar}
-		err := f.write(l.folder, file, from)
+		err := f.write(l.folder, file, from, "")
 		if from.err != nil {
 			return broken(file.Name, from.err)
 		}
@@ -239,7 +243,7 @@ func (f *fetcher) receive(l *leaving, at int, content io.Reader) error {
 	w := f.deliver(l, at)
 	go func() {
 		defer func() { <-f.slots }()
-		w.done <- f.write(l.folder, file, bytes.NewReader(b))
+		w.done <- f.write(l.folder, file, bytes.NewReader(b), "")
 		f.bar.Add(1, int64(len(b)))
 	}()
 	return nil
@@ -263,8 +267,8 @@ func (s *source) Read(p []byte) (int, error) {
 }
 
 // write writes one file. It appears when all of it is there and has the hash that
-// was published; before that it has another name.
-func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader) error {
+// was published; before that it has another name. Content continues the kept part, if one is named.
+func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader, kept string) error {
 	name := filepath.Join(folder, filepath.FromSlash(file.Name))
 	if !filepath.IsLocal(name) || !entropy.LocalPath(file.Name) {
 		return entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", file.Name)
@@ -278,10 +282,20 @@ func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader
 		}
 	}
 	part := filepath.Join(filepath.Dir(name), ".part-"+entropy.NewID())
-	err := writeChecked(f.root, part, content, file)
+	if kept != "" {
+		if err := f.root.Rename(kept, part); err != nil { // another command has taken it
+			return err
+		}
+	}
+	err := writeChecked(f.root, part, content, file, kept != "")
 	if err == nil {
 		if err = f.root.Rename(part, name); err != nil {
 			err = fmt.Errorf("write %s: %w", file.Name, err)
+		}
+	}
+	if from, ok := content.(*source); ok && from.err != nil {
+		if info, statErr := f.root.Lstat(part); statErr == nil && info.Size() >= resumableFile && entropy.ValidSHA256(file.SHA256) {
+			f.fresh, _ = nil, f.root.Rename(part, keptPart(name, file))
 		}
 	}
 	if err != nil {
@@ -290,16 +304,25 @@ func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader
 	return err
 }
 
-// writeChecked copies content into a new file and compares what it wrote.
-func writeChecked(root *os.Root, part string, content io.Reader, want *entropy.Artifact) error {
-	file, err := root.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+// writeChecked copies content into a new file, or to the end of a resumed one, and checks the whole file.
+func writeChecked(root *os.Root, part string, content io.Reader, want *entropy.Artifact, resumed bool) error {
+	flags := os.O_WRONLY | os.O_CREATE | os.O_EXCL
+	if resumed {
+		flags = os.O_RDWR
+	}
+	file, err := root.OpenFile(part, flags, 0o644)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", want.Name, err)
 	}
 	defer file.Close()
-	h := sha256.New()
-	n, err := io.Copy(io.MultiWriter(file, h), io.LimitReader(content, want.Size+1))
-	if err != nil {
+	h, have := sha256.New(), int64(0)
+	if resumed {
+		if have, err = io.Copy(h, file); err != nil {
+			return fmt.Errorf("read %s: %w", part, err)
+		}
+	}
+	n, err := io.CopyBuffer(io.MultiWriter(file, h), io.LimitReader(content, want.Size+1-have), make([]byte, min(want.Size+1, smallFile)))
+	if n += have; err != nil {
 		return fmt.Errorf("write %s: %w", want.Name, err)
 	}
 	if got := hex.EncodeToString(h.Sum(nil)); n != want.Size || got != want.SHA256 {

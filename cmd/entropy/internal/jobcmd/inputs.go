@@ -2,12 +2,7 @@ package jobcmd
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
-	"io"
-	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,25 +10,43 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/snapshot"
+	"github.com/entropy-fabric/entropy/internal/tree"
 )
 
-// inputFile is a file on this machine that a job will find in ENTROPY_INPUT_DIR.
+// inputFile is a file or a directory on this machine that is shipped with a job.
 type inputFile struct {
 	local string
 	entropy.Input
+
+	dir     *snapshot.Snapshot // of a directory that is shipped as a tree; Input then has only a path
+	project bool               // the tree is the job's project, and has no path
+	blobs   []snapshot.Blob    // of the tree, once a spec names it
+	entry   *tree.Entry        // of a file in a tree; see inputFiles.inTree
 }
 
 type inputFiles []inputFile
 
-func (files inputFiles) inputs() []entropy.Input {
-	if len(files) == 0 {
-		return nil
-	}
-	out := make([]entropy.Input, len(files))
+// describe sets the inputs of a spec, and its project if there is one.
+func (files inputFiles) describe(spec *entropy.JobSpec) (err error) {
+	spec.Inputs, spec.InputTrees = nil, nil
 	for i := range files {
-		out[i] = files[i].Input
+		f := &files[i]
+		if f.dir == nil {
+			spec.Inputs = append(spec.Inputs, f.Input)
+			continue
+		}
+		var t entropy.Tree
+		if t, f.blobs, err = f.dir.Tree(); err != nil {
+			return err
+		}
+		if f.project {
+			spec.Project = &t
+		} else {
+			spec.InputTrees = append(spec.InputTrees, t)
+		}
 	}
-	return out
+	return nil
 }
 
 // makeExecutable lets the job run the file of this path, whatever its mode is here.
@@ -41,10 +54,20 @@ func (files inputFiles) makeExecutable(path string) {
 	abs, err := filepath.Abs(path)
 	for i := range files {
 		if err == nil && path != "" && files[i].local == abs {
-			files[i].Mode |= 0o500
+			files[i].makeExecutable()
 		}
 	}
 }
+
+func (f *inputFile) makeExecutable() {
+	if f.Mode |= 0o500; f.entry != nil {
+		f.entry.Mode |= 0o500
+	}
+}
+
+// maxListed is how many entries of an input directory a spec lists one by one, which every worker
+// understands. A larger directory is a tree.
+const maxListed = 32
 
 // gatherInputs finds and hashes the files that the paths name. A file keeps its
 // base name; a directory comes with everything below it, empty directories too, under its own name.
@@ -54,123 +77,108 @@ func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
 	}
 	var files inputFiles
 	for _, p := range paths {
-		abs, err := filepath.Abs(p)
+		more, err := gatherInput(ctx, p)
 		if err != nil {
-			return nil, cli.Usagef("--input %s: %v", p, err)
+			return nil, localError(ctx, "--input", p, err)
 		}
-		parent := filepath.Dir(abs)
-		err = filepath.WalkDir(abs, func(file string, entry fs.DirEntry, err error) error {
-			if err == nil {
-				err = ctx.Err()
-			}
-			if err != nil || entry.IsDir() && !isEmpty(file) {
-				return err
-			}
-			name, err := filepath.Rel(parent, file)
-			if err != nil {
-				return err
-			}
-			if !utf8.ValidString(name) {
-				return cli.Usagef("cannot upload %s: its name is not valid UTF-8 (it may be Latin-1)", file).
-					WithHint("rename it (convmv -f latin1 -t utf8 -r --notest PATH converts all names below PATH), or pack it into a tar archive")
-			}
-			if len(files) == entropy.MaxInputs {
-				return cli.Usagef("too many input files: the limit is %d", entropy.MaxInputs).WithHint("pack them into an archive and upload that")
-			}
-			if entry.IsDir() {
-				files = append(files, inputFile{local: file, Input: entropy.Input{Path: filepath.ToSlash(name), Dir: true}})
-				return nil
-			}
-			in, err := hashInput(file, filepath.ToSlash(name))
-			files = append(files, in)
-			return err
-		})
-		if err != nil {
-			if _, own := errors.AsType[*entropy.Error](err); own || ctx.Err() != nil {
-				return nil, err
-			}
-			return nil, cli.Usagef("--input %s: %v", p, err).WithHint("give a readable file or directory on this machine")
+		if files = append(files, more...); len(files) > entropy.MaxInputs {
+			return nil, cli.Usagef("too many input files: the limit is %d", entropy.MaxInputs).WithHint("pack them into an archive and upload that")
 		}
 	}
 	return files, nil
 }
 
-// isEmpty reports whether nothing is in a directory. One that cannot be read is not:
-// the walk says why.
-func isEmpty(dir string) bool {
-	entries, err := os.ReadDir(dir)
-	return err == nil && len(entries) == 0
+// localError explains why a path on this machine cannot be shipped.
+func localError(ctx context.Context, flag, path string, err error) error {
+	if e, own := errors.AsType[*entropy.Error](err); own {
+		usage := cli.Usagef("%s: %s", flag, e.Message)
+		usage.Hint = e.Hint
+		return usage
+	}
+	if ctx.Err() != nil {
+		return err
+	}
+	return cli.Usagef("%s %s: %v", flag, path, err).WithHint("give a readable file or directory on this machine")
 }
 
-// hashInput describes one file. A symbolic link is shipped as the file it leads
-// to; anything that is not a file in the end cannot be shipped.
-func hashInput(file, name string) (inputFile, error) {
-	info, err := os.Stat(file)
+func gatherInput(ctx context.Context, path string) (inputFiles, error) {
+	abs, err := filepath.Abs(path)
 	if err != nil {
-		return inputFile{}, err
+		return nil, err
 	}
-	if !info.Mode().IsRegular() {
-		return inputFile{}, cli.Usagef("--input: %s is not a regular file or a directory", file).WithHint("if it is a link to a directory, give --input the directory's own path")
+	name := filepath.Base(abs)
+	info, err := os.Stat(abs)
+	switch {
+	case err != nil:
+		return nil, err
+	case !utf8.ValidString(name):
+		return nil, snapshot.NotUTF8(abs)
+	case info.IsDir():
+		return gatherDir(ctx, abs, name)
+	case !info.Mode().IsRegular():
+		return nil, cli.Usagef("%s is not a regular file or a directory", abs)
 	}
-	f, err := os.Open(file)
+	sum, err := snapshot.HashFile(ctx, abs, info, snapshot.DefaultCacheDir())
+	return inputFiles{{local: abs, Input: entropy.Input{Path: name, SHA256: sum, Size: info.Size(), Mode: uint32(info.Mode().Perm())}}}, err
+}
+
+func gatherDir(ctx context.Context, abs, name string) (files inputFiles, err error) {
+	s, err := snapshot.Input(ctx, abs, snapshot.Options{CacheDir: snapshot.DefaultCacheDir()})
+	if err == nil {
+		err = s.Hash(ctx)
+	}
 	if err != nil {
-		return inputFile{}, err
+		return nil, err
 	}
-	defer f.Close()
-	h := sha256.New()
-	n, err := io.Copy(h, f)
-	if err != nil {
-		return inputFile{}, err
+	entries := s.Entries()
+	if len(entries) > maxListed || slices.ContainsFunc(entries, func(e tree.Entry) bool { return e.Kind == tree.Link }) {
+		return inputFiles{{local: abs, dir: s, Input: entropy.Input{Path: name}}}, nil
 	}
-	in := entropy.Input{Path: name, SHA256: hex.EncodeToString(h.Sum(nil)), Size: n, Mode: uint32(info.Mode().Perm())}
-	return inputFile{local: file, Input: in}, nil
+	if len(entries) == 0 {
+		return inputFiles{{local: abs, Input: entropy.Input{Path: name, Dir: true}}}, nil
+	}
+	for i, e := range entries {
+		in := entropy.Input{Path: name + "/" + e.Path, SHA256: e.SHA256, Size: e.Size, Mode: e.Mode, Dir: e.Kind == tree.Dir}
+		if hasChild := i+1 < len(entries) && filepath.Dir(entries[i+1].Path) == filepath.Clean(e.Path); !hasChild {
+			files = append(files, inputFile{local: filepath.Join(abs, filepath.FromSlash(e.Path)), Input: in})
+		}
+	}
+	return files, nil
 }
 
 // upload ships the contents that the control plane does not have yet, each once.
 func (files inputFiles) upload(ctx context.Context, a *cli.App, service entropy.Service, p *cli.Patience) error {
-	byHash := make(map[string]inputFile, len(files))
-	for _, f := range files {
-		if !f.Dir {
-			byHash[f.SHA256] = f
+	var blobs []snapshot.Blob
+	for i := range files {
+		if f := &files[i]; f.dir == nil && !f.Dir {
+			blobs = append(blobs, snapshot.Blob{SHA256: f.SHA256, Size: f.Size, Files: 1, Local: f.local})
+		} else {
+			blobs = append(blobs, f.blobs...)
 		}
 	}
-	hashes := slices.Sorted(maps.Keys(byHash))
-	for len(hashes) > 0 {
-		n := min(len(hashes), entropy.MaxBatch)
-		var missing []string
-		err := p.Do(ctx, func() (err error) {
-			missing, err = service.HasBlobs(ctx, hashes[:n])
-			return err
-		})
-		if err != nil {
+	if len(blobs) == 0 {
+		return nil
+	}
+	announce := slices.ContainsFunc(files, func(f inputFile) bool { return f.project })
+	return p.Do(ctx, func() (err error) {
+		missing, err := snapshot.Missing(ctx, service, blobs)
+		if err != nil || len(missing) == 0 {
 			return err
 		}
-		total := int64(0)
-		for _, sum := range missing {
-			total += byHash[sum].Size
+		if len(missing) < len(blobs) { // the last try got somewhere
+			p.OK()
 		}
-		bar := a.NewProgress(len(missing), total)
+		blobs = missing
+		count, size := 0, int64(0)
+		for i := range missing {
+			count, size = count+missing[i].Files, size+missing[i].Size
+		}
+		if announce {
+			announce = false
+			a.Notef("uploading %s that the control plane does not have yet", cli.Size(size))
+		}
+		bar := a.NewProgress(count, size)
 		defer bar.Clear()
-		for _, sum := range missing {
-			if err := p.Do(ctx, func() error { return putFile(ctx, service, byHash[sum], bar) }); err != nil {
-				return err
-			}
-			bar.Add(1, 0)
-		}
-		hashes = hashes[n:]
-	}
-	return nil
-}
-
-func putFile(ctx context.Context, service entropy.Service, in inputFile, bar *cli.Progress) error {
-	f, err := os.Open(in.local)
-	if err != nil {
-		return cli.Usagef("--input: %v", err)
-	}
-	defer f.Close()
-	err = service.PutBlob(ctx, in.SHA256, in.Size, bar.Watch(f))
-	if entropy.ErrorCode(err) == entropy.CodeInvalid {
-		return cli.Usagef("--input: %s changed during the upload", in.local).WithHint("submit again when nothing is writing to the file")
-	}
-	return err
+		return snapshot.Upload(ctx, service, missing, bar.Add)
+	})
 }

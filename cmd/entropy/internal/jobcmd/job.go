@@ -21,8 +21,10 @@ func jobCommand(a *cli.App) *cobra.Command {
 		Long:  "Show a job's details, attempts and artifacts." + refsHelp,
 		Args:  cli.Argument(1, 1, "a job ID"),
 	}
+	var original bool
+	registerOriginal(c.Flags(), &original)
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		err := ShowJob(ctx, a, args[0])
+		err := showJob(ctx, a, args[0], original)
 		if (args[0] == "ls" || args[0] == "list") && entropy.ErrorCode(err) == entropy.CodeNotFound {
 			return entropy.Errorf(entropy.CodeNotFound, "job %s not found", args[0]).WithHint("to list jobs, run: entropy jobs")
 		}
@@ -31,7 +33,9 @@ func jobCommand(a *cli.App) *cobra.Command {
 }
 
 // ShowJob prints the job that ref names, as entropy job does.
-func ShowJob(ctx context.Context, a *cli.App, ref string) error {
+func ShowJob(ctx context.Context, a *cli.App, ref string) error { return showJob(ctx, a, ref, false) }
+
+func showJob(ctx context.Context, a *cli.App, ref string, original bool) error {
 	service, err := a.Connect()
 	if err != nil {
 		return err
@@ -39,6 +43,9 @@ func ShowJob(ctx context.Context, a *cli.App, ref string) error {
 	j, err := findJob(ctx, a, service, ref)
 	if err != nil {
 		return err
+	}
+	if !original {
+		j = withRetries(j)
 	}
 	return a.One(j, func() error {
 		return errOr(drawJob(a, j), func() error { return drawChildren(ctx, a, service, j) })
@@ -110,6 +117,8 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Array", arrayOf(j))
 	add("Parent", string(j.Parent()))
 	add("Mailbox", mailboxOf(j))
+	add("Retried by", retriesOf(j))
+	ContentFacts(&j.Spec, add)
 	add("Depends on", afterOf(j))
 	add("Nodes", hostsOf(j.Spec.Nodes))
 	add("Resources", j.Spec.Resources.String())

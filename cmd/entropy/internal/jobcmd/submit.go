@@ -32,6 +32,7 @@ type submitFlags struct {
 	handler, payload, image      string
 	worker                       string
 	graph                        graphFlags
+	project                      projectFlags
 	file, script                 string
 	wait, checkpoint             bool
 	checkpointSignal             string
@@ -48,7 +49,8 @@ before sending the request, so a request that is repeated after a network error 
 creates a second job. --wait waits for the job to finish.
 
 The job starts in a new directory that contains only its inputs. If the command is a
-local file, such as ./train, it is uploaded too.
+local file, such as ./train, it is uploaded too. With --project, the job starts in a copy of
+that directory; see docs/jobs/projects.md.
 
 Without "--", the first argument can be a local script that starts with "#!". Header lines
 such as "#ENTROPY --gpus 1 --run-timeout 2h" set flags, and the command line overrides
@@ -60,6 +62,7 @@ See docs/jobs/job-files.md.`
 
 const submitExample = `  entropy submit -- echo hello
   entropy submit --wait --artifact 'out/*.csv' --input crunch.py --input data.json -- python3 crunch.py
+  entropy submit --project . --setup requirements.txt -- python train.py
   entropy submit --name nightly --max-attempts 5 --run-timeout 2h -- sh -c 'make && ./bench'
   entropy submit --image docker.io/library/python:3.13 -- python3 -c 'print(1)'
   entropy submit --array 0-99 --after prepare -- ./train --fold {}
@@ -121,6 +124,7 @@ func errOr(err error, do func() error) error {
 // register adds the flags that say what a job is.
 func (f *submitFlags) register(s *pflag.FlagSet) {
 	f.graph.register(s)
+	f.project.register(s)
 	s.StringVar(&f.id, "id", "", "use this job `ID`; repeating the submission does not create a second job")
 	s.StringVar(&f.key, "idempotency-key", "", "`KEY` that makes the submission safe to repeat, as an alternative to --id")
 	s.StringVar(&f.name, "name", "", "job `NAME`; if it is unique, commands accept it in place of the ID")
@@ -212,6 +216,9 @@ func (f *submitFlags) maps(spec *entropy.JobSpec, now time.Time) (err error) {
 	if spec.NotBefore, err = cli.Moment("not-before", f.notBefore, now); err != nil {
 		return err
 	}
+	if spec.Setup, err = f.project.check(); err != nil {
+		return err
+	}
 	spec.Payload, err = payload(f.payload)
 	return err
 }
@@ -269,7 +276,7 @@ func prepare(ctx context.Context, a *cli.App, f *submitFlags, args []string) (su
 	if err = f.checkWorker(ctx, a, &sub.Spec); err != nil {
 		return sub, nil, err
 	}
-	if files, err = gatherInputs(ctx, f.input); err != nil {
+	if files, err = f.gatherAll(ctx, a); err != nil {
 		return sub, nil, err
 	}
 	files.makeExecutable(f.script)

@@ -88,6 +88,7 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 		return nil, nil, err
 	}
 	var all inputFiles
+	projects := fileProjects{}
 	for i := range jobs {
 		j, sub := &jobs[i], &subs[i]
 		bad := func(err error) error {
@@ -110,11 +111,7 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 		case j.MaxRunning != 0 && sub.Array == nil:
 			return nil, nil, bad(cli.Usagef("max_running requires array or each_line"))
 		}
-		paths := make([]string, len(j.Inputs))
-		for k, p := range j.Inputs {
-			paths[k] = below(dir, p)
-		}
-		files, err := gatherInputs(ctx, paths)
+		files, err := projects.gather(ctx, a, dir, j, &sub.Spec)
 		if err != nil {
 			return nil, nil, bad(err)
 		}
@@ -125,6 +122,29 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 	}
 	_, err = entropy.NewGroup(subs, "", a.Now()) // says here what the control plane would say
 	return subs, all, err
+}
+
+// fileProjects has the projects of a job file, so that each is read once.
+type fileProjects map[string]inputFiles
+
+// gather returns the inputs and the project of a job, and names the directories of the results that it takes.
+func (p fileProjects) gather(ctx context.Context, a *cli.App, dir string, j *jobfile.Job, spec *entropy.JobSpec) (inputFiles, error) {
+	if err := nameResultDirs(ctx, a, spec.After); err != nil {
+		return nil, err
+	}
+	paths := make([]string, len(j.Inputs))
+	for k, path := range j.Inputs {
+		paths[k] = below(dir, path)
+	}
+	files, err := gatherInputs(ctx, paths)
+	if err != nil || j.Project == "" {
+		return files, err
+	}
+	key := strings.Join(append([]string{j.Project}, j.Links...), "\x00")
+	if p[key] == nil {
+		p[key], err = gatherProject(ctx, a, below(dir, j.Project), j.Links)
+	}
+	return append(files, p[key]...), err
 }
 
 // outsideDependencies returns the dependencies on jobs that the file does not define.

@@ -16,7 +16,7 @@ import (
 
 // graphFlags are the flags of submit about other jobs, arrays and resources.
 type graphFlags struct {
-	after              []string
+	after, inputFrom   []string
 	array, eachLine    string
 	replace            string
 	maxRunning         int
@@ -33,8 +33,9 @@ type graphFlags struct {
 
 func (f *graphFlags) register(s *pflag.FlagSet) {
 	s.StringSliceVar(&f.after, "after", nil, "start after `JOB` succeeds, or with JOB:end after it finishes in any state; an array means all its members (comma-separated or repeatable)")
+	s.StringArrayVar(&f.inputFrom, "input-from", nil, "start after `JOB` succeeds, with its artifacts in a directory named after it (\"results\" if it has no name), or in DIR with DIR=JOB; each member of an array gets a subdirectory (repeatable)")
 	s.StringVar(&f.array, "array", "", "submit an array with one job for each of the `INDEXES`: a range (0-99), a list (3,7,9) or a step (0-99:10), with %N to run at most N at a time (1-10%2); the index replaces {} in ARGV and is in ENTROPY_INDEX")
-	s.StringVar(&f.eachLine, "each-line", "", "submit an array with one job for each line of `FILE` (- for standard input); the line replaces {} in ARGV and is in ENTROPY_LINE")
+	s.StringVar(&f.eachLine, "each-line", "", "submit an array with one job for each non-blank line of `FILE` (- for standard input); the line replaces {} in ARGV and is in ENTROPY_LINE")
 	s.StringVar(&f.replace, "replace", "", "use `TEXT` as the placeholder in ARGV instead of {}")
 	s.IntVar(&f.maxRunning, "max-running", 0, "run at most `N` members of the array at a time, like %N in --array (default: no limit)")
 	f.registerNeeds(s)
@@ -94,11 +95,21 @@ func (f *graphFlags) dependencies(ctx context.Context, a *cli.App) (after []entr
 		}
 		after = append(after, entropy.Dependency{Job: entropy.JobID(ref), On: on})
 	}
+	for _, s := range f.inputFrom {
+		d, err := entropy.ParseInputFrom(s)
+		if err != nil {
+			return nil, cli.Usagef("--input-from: %s", entropy.AsError(err).Message)
+		}
+		after = append(after, d)
+	}
 	refs := make([]*entropy.Dependency, len(after))
 	for i := range after {
 		refs[i] = &after[i]
 	}
-	return after, resolveAfter(ctx, a, refs)
+	if err := resolveAfter(ctx, a, refs); err != nil {
+		return nil, err
+	}
+	return after, nameResultDirs(ctx, a, after)
 }
 
 // need returns what the flags of registerNeeds say.
@@ -155,9 +166,8 @@ func (f *graphFlags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) 
 	return spec, err
 }
 
-// readLines reads the lines of a file as an array; "-" is standard input. Lines
-// count as they are, empty ones too, but the last line break ends a line and
-// begins none.
+// readLines reads the lines of a file as an array; "-" is standard input. It skips
+// blank lines, which would turn rm -r results/{} into rm -r results/.
 func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 	raw := a.Stdin
 	if name != "-" {
@@ -174,8 +184,12 @@ func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 	}
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, entropy.MaxCommandSize)
-	spec, size := new(entropy.ArraySpec), 0
+	spec, size, blank := new(entropy.ArraySpec), 0, 0
 	for lines.Scan() {
+		if strings.TrimSpace(lines.Text()) == "" {
+			blank++
+			continue
+		}
 		if size += len(lines.Bytes()); size > entropy.MaxRequest/2 {
 			return nil, cli.Usagef("--each-line: %s is larger than %d bytes", name, entropy.MaxRequest/2).WithHint("upload the file with --input and use --array for its line numbers")
 		}
@@ -191,6 +205,8 @@ func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
 		return nil, cli.Usagef("--each-line: %s: %v", name, err).WithHint("a line can be at most %d bytes long", entropy.MaxCommandSize)
 	case len(spec.Lines) == 0:
 		return nil, cli.Usagef("--each-line: %s has no lines", name).WithHint("an array needs at least one member")
+	case blank > 0:
+		a.Notef("skipped %s in %s", counted(blank, "blank line"), cli.Printable(name))
 	}
 	return spec, spec.Validate()
 }

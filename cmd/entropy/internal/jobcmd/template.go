@@ -3,6 +3,7 @@ package jobcmd
 import (
 	"context"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,14 +74,23 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 	}
 	files.makeExecutable(f.script)
 	if len(argv) > 0 {
+		if f.project.dir != "" {
+			sub.Spec.Project = nil // so that the command is looked for in the new one
+		}
+		setup := sub.Spec.Setup
+		sub.Spec.Setup = nil // its files may be among the old inputs
 		if err := placeCommand(ctx, &sub, &files, "."); err != nil {
 			return err
 		}
+		sub.Spec.Setup = setup
 	} else if len(old.Command) > 0 {
-		files.keepExecutable(old.Inputs)
+		files.keepExecutable(&old)
 	}
 	spec.Job = sub.Spec
-	spec.Job.Inputs = append(files.unreplaced(old.Inputs), files.inputs()...)
+	if err := files.describe(&spec.Job); err != nil {
+		return err
+	}
+	files.keepUnreplaced(&spec.Job, &old)
 	if sub.Array != nil {
 		if spec.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
 			sub.Array.MaxRunning = spec.Array.MaxRunning
@@ -111,24 +121,28 @@ func (t *Template) changeArray(spec *entropy.ScheduleSpec) {
 	}
 }
 
-// unreplaced returns the old inputs for which files has no file or directory of the same name.
-func (files inputFiles) unreplaced(old []entropy.Input) []entropy.Input {
+// keepUnreplaced adds to spec the old inputs for which files has no file or directory of the same name.
+func (files inputFiles) keepUnreplaced(spec, old *entropy.JobSpec) {
 	top := func(path string) string { name, _, _ := strings.Cut(path, "/"); return name }
 	given := make(map[string]bool)
 	for i := range files {
 		given[top(files[i].Path)] = true
 	}
-	return slices.DeleteFunc(slices.Clone(old), func(in entropy.Input) bool { return given[top(in.Path)] })
+	spec.Inputs = append(slices.DeleteFunc(slices.Clone(old.Inputs), func(in entropy.Input) bool { return given[top(in.Path)] }), spec.Inputs...)
+	spec.InputTrees = append(slices.DeleteFunc(slices.Clone(old.InputTrees), func(t entropy.Tree) bool { return given[t.Path] }), spec.InputTrees...)
 }
 
 // keepExecutable makes the files executable that replace executable inputs, such as the command.
-func (files inputFiles) keepExecutable(old []entropy.Input) {
-	for _, in := range old {
+func (files inputFiles) keepExecutable(old *entropy.JobSpec) {
+	if f := files.inTree(path.Clean(old.Command[0])); f != nil && strings.Contains(old.Command[0], "/") {
+		f.makeExecutable()
+	}
+	for _, in := range old.Inputs {
 		if in.Mode&0o100 == 0 {
 			continue
 		}
 		if f := files.find(in.Path); f != nil && !f.Dir {
-			f.Mode |= 0o500
+			f.makeExecutable()
 		}
 	}
 }

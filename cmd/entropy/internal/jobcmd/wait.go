@@ -17,7 +17,8 @@ import (
 const maxWaited = 100_000
 
 const waitLong = `Wait for jobs to finish, and print one line for each as it finishes. "-" reads jobs from
-standard input, one per line. If the control plane restarts, wait reconnects.
+standard input, one per line. If the control plane restarts, wait reconnects. For an
+array, it also waits for the retries of its members that have been submitted.
 
 Exit codes: 0 if all jobs succeeded, 7 if any failed or was canceled, 8 on timeout.
 Ctrl-C exits with 130 and does not affect the jobs.` + refsHelp
@@ -32,6 +33,7 @@ func waitCommand(a *cli.App) *cobra.Command {
 		Args:    cli.Argument(1, -1, "a job ID"),
 	}
 	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
+	registerOriginal(c.Flags(), &o.original)
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := cli.NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
@@ -45,8 +47,9 @@ func waitCommand(a *cli.App) *cobra.Command {
 }
 
 type waitOptions struct {
-	timeout time.Duration // 0: none
-	quiet   bool          // say nothing on stdout
+	timeout  time.Duration // 0: none
+	quiet    bool          // say nothing on stdout
+	original bool          // ignore the retries of arrays
 }
 
 const (
@@ -62,7 +65,7 @@ const (
 
 // waitFor waits until every job has ended. Its error carries the exit code.
 func waitFor(ctx context.Context, a *cli.App, service entropy.Service, ids []entropy.JobID, o waitOptions) error {
-	w := &waiter{a: a, service: service, quiet: o.quiet, patience: a.NewPatience(cli.SendPatience)}
+	w := &waiter{a: a, service: service, quiet: o.quiet, original: o.original, patience: a.NewPatience(cli.SendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.Now().Add(o.timeout)
 		var cancel context.CancelFunc
@@ -93,6 +96,7 @@ type waiter struct {
 	a        *cli.App
 	service  entropy.Service
 	quiet    bool
+	original bool
 	deadline time.Time // zero: none
 	patience *cli.Patience
 	bad      []*entropy.Job // ended otherwise than in success
@@ -131,8 +135,17 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 	w.patience.Limit = cli.WatchPatience // it was there once: a restart is worth waiting for
 	ended := make(map[entropy.JobID]bool, len(jobs))
 	for _, j := range jobs {
+		if j, err = w.followRetries(ctx, j, max(0, w.left(limit))); err != nil {
+			err = w.patience.Failed(ctx, err)
+		}
+		if err != nil {
+			return open, err
+		}
+		if j == nil {
+			continue
+		}
 		ended[j.ID] = true
-		if err := w.end(j); err != nil {
+		if err := w.end(withRetries(j)); err != nil {
 			return open, err
 		}
 	}

@@ -252,6 +252,7 @@ func scheduleTable(s *entropy.ScheduleInfo) *cli.Table {
 	if s.Array != nil {
 		t.Row("Array", strconv.Itoa(s.Array.Len())+" members")
 	}
+	jobcmd.ContentFacts(&s.Job, func(label, value string) { t.Row(label, value) })
 	if n := len(s.Job.Inputs); n > 0 {
 		t.Row("Inputs", s.Job.Inputs[0].Path+cli.InBrackets(strconv.Itoa(n)+" in all"))
 	}

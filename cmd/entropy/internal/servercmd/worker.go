@@ -38,6 +38,7 @@ type workerFlags struct {
 	labels []string
 
 	resources []string
+	cacheSize string
 
 	containerRuntime string
 	containerArgs    []string
@@ -59,6 +60,7 @@ func (f *workerFlags) register(s *pflag.FlagSet) {
 	s.StringVar(&f.showGPUs, "show-gpus", "auto", "`WHEN` to show the GPUs to jobs that request none: always, never or auto (if the worker has only one GPU)")
 	s.StringVar(&f.allow, "allow", "", "allowlist `FILE` of the programs, directories, environment variables and images that jobs may use (default: no restrictions)")
 	s.StringVar(&f.runAs, "run-as", worker.RunAsAuto, "`ACCOUNT` that runs jobs: job (one per job), submitter, worker or an account name, optionally with groups, as in job:video (default: job if the worker is root and has never run jobs as root, otherwise worker)")
+	s.StringVar(&f.cacheSize, "cache-size", "", "most disk space for cached inputs, projects and environments, a `SIZE` such as 200G (default: a tenth of the disk, at least 4Gi)")
 	f.limits.register(s)
 	s.StringVar(&f.power.UPS, "ups", "", "evacuate the worker while the UPS `NAME@HOST` of Network UPS Tools is on battery")
 	s.BoolVar(&f.power.Battery, "battery", false, "evacuate the worker while this laptop runs on its battery")
@@ -97,7 +99,16 @@ func (f *workerFlags) config(version string, logger *slog.Logger) (fabric.Worker
 	if err != nil {
 		return none, err
 	}
-	return fabric.WorkerConfig{Name: entropy.WorkerID(f.name), Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
+	var cacheSize entropy.Amount
+	if f.cacheSize != "" {
+		if cacheSize, err = cli.Amount("--cache-size ", f.cacheSize); err != nil {
+			return none, err
+		}
+		if cacheSize < 1<<20*entropy.Unit {
+			return none, cli.Usagef("--cache-size %s is less than 1Mi; add a unit, as in 200G", f.cacheSize)
+		}
+	}
+	return fabric.WorkerConfig{CacheSize: int64(cacheSize / entropy.Unit), Name: entropy.WorkerID(f.name), Slots: f.slots, Labels: labels, Resources: resources, Version: version, Logger: logger,
 		ContainerRuntime: f.containerRuntime, ContainerArgs: f.containerArgs, ShowGPUs: f.showGPUs, Allow: f.allow, RunAs: f.runAs, Limits: limits, Power: f.power}, nil
 }
 

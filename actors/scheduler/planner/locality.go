@@ -1,0 +1,65 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// A worker that has run a job probably still has the job's data in its cache. When several workers
+// wait for work, those that have the data of the new jobs are served first. No job waits for one.
+
+const (
+	maxCached = 256     // keys remembered for each worker
+	maxWanted = 64      // keys of the jobs that have arrived since the last Settled
+	largeData = 1 << 20 // bytes from which an input file counts
+)
+
+// dataKeys calls f with a key for each part of a job that a worker caches.
+func dataKeys(j *entropy.Job, f func(key string)) {
+	s := &j.Spec
+	for i := range s.Inputs {
+		if s.Inputs[i].Size >= largeData {
+			f(s.Inputs[i].SHA256)
+		}
+	}
+	for _, t := range s.Trees() {
+		f(t.SHA256)
+		f(j.TenantName() + "\x00tree\x00" + t.Path) // another version shares most of its files
+	}
+	if s.Setup != nil {
+		f(j.TenantName() + "\x00setup\x00" + s.Setup.Command)
+	}
+}
+
+// noteData follows a job that is queued or has a lease.
+func (p *Planner) noteData(j *entropy.Job) {
+	if s := &j.Spec; len(s.Inputs)+len(s.InputTrees) == 0 && s.Project == nil && s.Setup == nil {
+		return
+	}
+	dataKeys(j, func(key string) {
+		switch {
+		case j.Lease != nil && p.workers[j.Lease.WorkerID] != nil:
+			n := p.workers[j.Lease.WorkerID]
+			n.cached = append(slices.DeleteFunc(n.cached, func(k string) bool { return k == key }), key)
+			n.cached = n.cached[max(0, len(n.cached)-maxCached):]
+		case j.State == entropy.Pending && !j.Held && len(p.wanted) < maxWanted && !slices.Contains(p.wanted, key):
+			p.wanted = append(p.wanted, key)
+		}
+	})
+}
+
+// WantsData reports whether jobs with cacheable data have been queued since [Planner.Settled].
+func (p *Planner) WantsData() bool { return len(p.wanted) > 0 }
+
+// Cached returns how many parts of those jobs' data a worker probably has.
+func (p *Planner) Cached(w entropy.WorkerID) (parts int) {
+	if n := p.workers[w]; n != nil {
+		for _, key := range n.cached {
+			if slices.Contains(p.wanted, key) {
+				parts++
+			}
+		}
+	}
+	return parts
+}

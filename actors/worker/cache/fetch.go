@@ -1,0 +1,118 @@
+package cache
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/hashcopy"
+	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// RangeSource opens content by its hash, from an offset on.
+type RangeSource func(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error)
+
+// At makes a RangeSource of s. It seeks if it can, and otherwise discards what precedes the offset.
+func (s Source) At(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error) {
+	r, err := s(ctx, sha256)
+	if err != nil || offset == 0 {
+		return r, err
+	}
+	if seeker, ok := r.(io.Seeker); ok {
+		_, err = seeker.Seek(offset, io.SeekStart)
+	} else {
+		_, err = io.CopyN(io.Discard, r, offset)
+	}
+	if err != nil {
+		r.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// fetch downloads a file into the cache. A large download that breaks off is kept, and the next
+// one continues it.
+func (c *Cache) fetch(ctx context.Context, hash string, size int64, from RangeSource) error {
+	part := c.path(hash + partSuffix)
+	f, err := os.OpenFile(part, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	resumed, err := download(ctx, f, hash, size, from)
+	if resumed && entropy.ErrorCode(err) == entropy.CodeInvalid { // a power cut may have damaged the part
+		if err = f.Truncate(0); err == nil {
+			_, err = download(ctx, f, hash, size, from)
+		}
+	}
+	if err == nil && c.conf.BootID == "" {
+		err = f.Sync()
+	}
+	if err == nil {
+		return os.Rename(part, c.path(hash))
+	}
+	if have, _ := f.Seek(0, io.SeekEnd); have < tree.LargeFile || entropy.ErrorCode(err) == entropy.CodeInvalid || system.Shortage(err) {
+		_ = os.Remove(part)
+	}
+	return err
+}
+
+// download completes f and verifies it. It reports whether f had content before.
+func download(ctx context.Context, f *os.File, hash string, size int64, from RangeSource) (resumed bool, err error) {
+	h := sha256.New()
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return false, err
+	}
+	have, err := hashcopy.Copy(io.Discard, h, f)
+	if err != nil {
+		return false, err
+	}
+	resumed = have > 0
+	for n := int64(0); have < size || have == 0; have += n {
+		var r io.ReadCloser
+		if r, err = from(ctx, hash, have); err != nil {
+			return resumed, fmt.Errorf("fetch input %s: %w", hash, err)
+		}
+		n, err = hashcopy.Copy(f, h, io.LimitReader(r, size+1-have))
+		r.Close()
+		if err == nil {
+			have += n
+			break
+		}
+		if n < tree.LargeFile || ctx.Err() != nil || system.Shortage(err) { // else the connection is worth another try
+			return resumed, fmt.Errorf("fetch input %s: %w", hash, err)
+		}
+	}
+	if got := hex.EncodeToString(h.Sum(nil)); got != hash || have != size {
+		return resumed, entropy.Errorf(entropy.CodeInvalid, "input %s of %d bytes arrived as %s of %d bytes", hash, size, got, have)
+	}
+	return resumed, nil
+}
+
+// readPack downloads a pack into memory and verifies it.
+func readPack(ctx context.Context, blob tree.Blob, from RangeSource) ([]byte, error) {
+	r, err := from(ctx, blob.SHA256, 0)
+	if err != nil {
+		return nil, fmt.Errorf("fetch input %s: %w", blob.SHA256, err)
+	}
+	defer r.Close()
+	content := make([]byte, blob.Size)
+	n := 0
+	for n < len(content) && err == nil {
+		var k int
+		k, err = r.Read(content[n:])
+		n += k
+	}
+	if err != nil && err != io.EOF {
+		return nil, fmt.Errorf("fetch input %s: %w", blob.SHA256, err)
+	}
+	if got := tree.Sum(content[:n]); got != blob.SHA256 || n < len(content) {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "input %s of %d bytes arrived as %s of %d bytes", blob.SHA256, blob.Size, got, n)
+	}
+	return content, nil
+}

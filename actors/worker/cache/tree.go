@@ -1,0 +1,290 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// A cached tree is a directory that no job can write to. Trees share their unchanged files by hard
+// links, so a new version of a project costs the download of the changed packs only.
+
+// summaryFile in a tree's directory has its size, and then the hashes of its packs, one per line.
+const summaryFile = "summary"
+
+const (
+	fetchers  = 6    // downloads of one tree at a time
+	blockSize = 4096 // what a small file is assumed to take on disk at least
+)
+
+// Tree returns the unpacked tree that a hash stands for. If it is not here, manifest is called for
+// its verified text. The tree stays until release is called, and for as long as a workspace names it.
+func (c *Cache) Tree(ctx context.Context, hash string, manifest func() ([]byte, error), from RangeSource) (layer workspace.Layer, release func(), err error) {
+	if !entropy.ValidSHA256(hash) { // it becomes a file name
+		return "", nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256", hash)
+	}
+	name := treePrefix + hash
+	e, err := c.acquire(ctx, name, func() (int64, error) {
+		text, err := manifest()
+		if err != nil {
+			return 0, err
+		}
+		return c.unpack(ctx, name, text, from)
+	})
+	if err != nil {
+		return "", nil, err
+	}
+	return workspace.Layer(c.path(name)), func() { c.release(e) }, nil
+}
+
+// unpacking is one tree on its way into the cache.
+type unpacking struct {
+	c    *Cache
+	from RangeSource
+	dir  string // of the files
+	size atomic.Int64
+
+	mu     sync.Mutex
+	donors map[string]func() map[packed]string // by the name of a tree: where its packed files are
+}
+
+// packed identifies the content and mode of a file in a pack.
+type packed struct {
+	pack         string
+	offset, size int64
+	mode         uint32
+}
+
+func (c *Cache) unpack(ctx context.Context, name string, text []byte, from RangeSource) (size int64, err error) {
+	m, err := tree.Parse(text)
+	if err != nil {
+		return 0, err
+	}
+	temp, err := os.MkdirTemp(c.conf.Dir, "unpack-*")
+	if err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(temp) // gone once it is renamed
+	layer := workspace.Layer(temp)
+	u := &unpacking{c: c, from: from, dir: layer.Files(), donors: map[string]func() map[packed]string{}}
+	if err := errors.Join(os.MkdirAll(u.dir, 0o700), os.WriteFile(layer.ManifestFile(), text, 0o600)); err != nil {
+		return 0, err
+	}
+	packs, err := u.write(ctx, m)
+	if errors.Is(err, fs.ErrExist) || errors.Is(err, unix.ENAMETOOLONG) {
+		err = entropy.Errorf(entropy.CodeInvalid, "this worker's file system cannot hold the job's files under their names: %v", err)
+	}
+	if err != nil {
+		return 0, err
+	}
+	size = u.size.Load() + int64(len(text))
+	err = os.WriteFile(temp+"/"+summaryFile, fmt.Appendf(nil, "%d\n%s", size, strings.Join(packs, "\n")), 0o600)
+	if err == nil && c.conf.BootID == "" {
+		err = system.SyncFileSystem(temp)
+	}
+	if err == nil {
+		err = os.Rename(temp, c.path(name))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := 0; i < len(packs) && err == nil; i++ {
+		c.packs[strings.Clone(packs[i])] = name
+	}
+	return size, err
+}
+
+// write creates the directories, then the files, and last the links, so that nothing is written
+// through a link even where names are case-insensitive. It returns the hashes of the packs.
+func (u *unpacking) write(ctx context.Context, m *tree.Manifest) (packs []string, err error) {
+	members := make([][]*tree.Entry, len(m.Blobs))
+	for i := 0; i < len(m.Entries) && err == nil; i++ {
+		switch e := &m.Entries[i]; {
+		case e.Kind == tree.Dir:
+			u.size.Add(blockSize)
+			err = os.Mkdir(u.dir+"/"+e.Path, 0o755)
+		case e.Kind == tree.File && e.Blob < 0:
+			err = u.writeFile(e, nil)
+		case e.Kind == tree.File:
+			members[e.Blob] = append(members[e.Blob], e)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	isPack := func(i int) bool {
+		return m.Blobs[i].Size < tree.LargeFile || m.Blobs[i].Size <= tree.MaxPack && members[i][0].Size < m.Blobs[i].Size
+	}
+	var used []int
+	for i := range members {
+		if len(members[i]) == 0 {
+			continue
+		}
+		if used = append(used, i); isPack(i) {
+			packs = append(packs, m.Blobs[i].SHA256)
+		}
+	}
+	err = tree.Parallel(ctx, len(used), fetchers, func(ctx context.Context, k int) error {
+		if i := used[k]; !isPack(i) {
+			return u.writeLarge(ctx, m.Blobs[i], members[i])
+		}
+		return u.writePack(ctx, m.Blobs[used[k]], members[used[k]])
+	})
+	for i := 0; i < len(m.Entries) && err == nil; i++ {
+		if e := &m.Entries[i]; e.Kind == tree.Link {
+			err = os.Symlink(e.Target, u.dir+"/"+e.Path)
+		}
+	}
+	return packs, err
+}
+
+// cachedMode returns the mode of a file in the cache: a job may write to its copy.
+func cachedMode(e *tree.Entry) uint32 { return e.Mode | 0o600 }
+
+// writePack links the files of a pack from another tree, or downloads them.
+func (u *unpacking) writePack(ctx context.Context, blob tree.Blob, files []*tree.Entry) (err error) {
+	var content []byte
+	donor := u.donor(blob.SHA256)
+	for _, e := range files {
+		u.size.Add(max(e.Size, blockSize))
+		if old := donor[packed{blob.SHA256, e.Offset, e.Size, cachedMode(e)}]; old != "" && unix.Link(old, u.dir+"/"+e.Path) == nil {
+			continue
+		}
+		if content == nil {
+			if content, err = readPack(ctx, blob, u.from); err != nil {
+				return err
+			}
+		}
+		if err := u.writeFile(e, content[e.Offset:e.Offset+e.Size]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// donor returns the packed files of a cached tree that has a pack, or nil. The tree may be evicted
+// meanwhile; linking to its files then fails.
+func (u *unpacking) donor(pack string) map[packed]string {
+	u.c.mu.Lock()
+	name := u.c.packs[pack]
+	u.c.mu.Unlock()
+	if name == "" {
+		return nil
+	}
+	u.mu.Lock()
+	if u.donors[name] == nil {
+		u.donors[name] = sync.OnceValue(func() map[packed]string { return packedFiles(workspace.Layer(u.c.path(name))) })
+	}
+	files := u.donors[name]
+	u.mu.Unlock()
+	return files()
+}
+
+func packedFiles(layer workspace.Layer) map[packed]string {
+	m, err := layer.Manifest()
+	if err != nil {
+		return nil
+	}
+	files, dir := make(map[packed]string, len(m.Entries)), layer.Files()
+	for i := range m.Entries {
+		if e := &m.Entries[i]; e.Kind == tree.File && e.Blob >= 0 {
+			files[packed{m.Blobs[e.Blob].SHA256, e.Offset, e.Size, cachedMode(e)}] = dir + "/" + e.Path
+		}
+	}
+	return files
+}
+
+// writeFile creates a small file. Package os would need twice as many system calls.
+func (u *unpacking) writeFile(e *tree.Entry, content []byte) error {
+	var fd int
+	err := error(unix.EINTR)
+	for err == unix.EINTR {
+		fd, err = unix.Open(u.dir+"/"+e.Path, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, cachedMode(e))
+	}
+	if err != nil {
+		return &fs.PathError{Op: "create", Path: e.Path, Err: err}
+	}
+	for n := 0; len(content) > 0 && (err == nil || err == unix.EINTR); content = content[max(n, 0):] {
+		n, err = unix.Write(fd, content)
+	}
+	if err = errors.Join(err, unix.Fchmod(fd, cachedMode(e)), unix.Close(fd)); err != nil {
+		return &fs.PathError{Op: "write", Path: e.Path, Err: err}
+	}
+	return nil
+}
+
+// writeLarge links a cached file into the tree. It copies the file if another tree needs it with another mode.
+func (u *unpacking) writeLarge(ctx context.Context, blob tree.Blob, files []*tree.Entry) error {
+	held, err := u.c.acquireFile(ctx, blob.SHA256, blob.Size, u.from)
+	if err != nil {
+		return err
+	}
+	defer u.c.release(held)
+	for _, e := range files {
+		if e.Size != blob.Size {
+			return entropy.Errorf(entropy.CodeInvalid, "invalid tree: %s is a part of another file", e.Path)
+		}
+		if from, to := u.c.path(blob.SHA256), u.dir+"/"+e.Path; !u.c.link(from, to, cachedMode(e)) {
+			u.size.Add(e.Size)
+			if err := tree.CopyFile(from, to, cachedMode(e)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *Cache) link(from, to string, mode uint32) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	info, err := os.Lstat(from)
+	if err == nil && uint32(info.Mode().Perm()) != mode {
+		if linked(from) {
+			return false
+		}
+		err = unix.Chmod(from, mode)
+	}
+	return err == nil && unix.Link(from, to) == nil
+}
+
+// linked reports whether a file has other names.
+func linked(name string) bool {
+	var st unix.Stat_t
+	return unix.Lstat(name, &st) == nil && st.Nlink > 1
+}
+
+// readSummary sets the size of a tree's entry, notes its packs, and reports whether it could.
+func (c *Cache) readSummary(name string, e *entry) bool {
+	text, err := os.ReadFile(c.path(name) + "/" + summaryFile)
+	lines := strings.Fields(string(text))
+	if err != nil || len(lines) == 0 {
+		return false
+	}
+	if e.size, err = strconv.ParseInt(lines[0], 10, 64); err != nil {
+		return false
+	}
+	for _, pack := range lines[1:] {
+		c.packs[pack] = name
+	}
+	return true
+}
+
+// forgetPacks follows the removal of an entry. The caller holds mu.
+func (c *Cache) forgetPacks(name string) {
+	if strings.HasPrefix(name, treePrefix) {
+		maps.DeleteFunc(c.packs, func(_, in string) bool { return in == name })
+	}
+}

@@ -1,0 +1,178 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/cache"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// A job's project is one layer in the cache, and all its inputs together are another.
+
+// From these sizes on, mounting a job's files is faster than copying them.
+const (
+	mountFiles = 200
+	mountBytes = 8 << 20
+)
+
+// trees reports whether the node can run jobs that need [entropy.LabelTrees].
+func (n *Node) trees() bool { return n.exec == nil || n.exec.trees() }
+
+func (r *remote) trees() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.client != nil && r.client.Hello().Trees
+}
+
+// mounts reports whether the supervisor is to mount the job's files. A container runtime may not see its mounts.
+func (n *Node) mounts(spec *entropy.JobSpec) bool {
+	files, size := len(spec.Inputs), int64(0)
+	for i := range spec.Inputs {
+		size += spec.Inputs[i].Size
+	}
+	for _, t := range spec.Trees() {
+		files, size = files+t.Files, size+t.Size
+	}
+	large := files >= mountFiles || size >= mountBytes || spec.TakesResults()
+	return large && spec.Image == "" && spec.Handler == "" && workspace.CanMount() && n.trees()
+}
+
+// openBlob is the source of the cache.
+func (n *Node) openBlob(ctx context.Context, hash string, offset int64) (io.ReadCloser, error) {
+	type resumer interface {
+		OpenBlobAt(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error)
+	}
+	if s, ok := n.conf.Service.(resumer); ok && offset > 0 {
+		if r, err := s.OpenBlobAt(ctx, hash, offset); entropy.ErrorCode(err) != entropy.CodeInvalid { // else it is an older control plane
+			return r, err
+		}
+	}
+	return cache.Source(n.conf.Service.OpenBlob).At(ctx, hash, offset)
+}
+
+// fetchLayers brings a job's project and inputs into the cache and plans its workspace. It copies
+// what the supervisor will not mount. Errors are as fetchInputs has them.
+func (n *Node) fetchLayers(ctx context.Context, a *entropy.Assignment) error {
+	d, err := n.makeDir(a)
+	if err != nil {
+		return err
+	}
+	spec, mount := &a.Spec, n.mounts(&a.Spec)
+	plan := workspace.Plan{InWorkdir: spec.Handler == "" && spec.Cwd == ""}
+	// The agent works in the checkpoint directory while the job runs, and needs its flushes.
+	plan.MountWorkdir, plan.MountInputs = mount && plan.InWorkdir && spec.Checkpoint == nil, mount && spec.HasInputs()
+	defer n.cache.Trim() // after the plan is saved, which also orders it with an eviction under way
+	var release func()
+	if p := spec.Project; p != nil {
+		if plan.Project, release, err = n.cache.Tree(ctx, p.SHA256, func() ([]byte, error) { return n.readManifest(ctx, p.SHA256) }, n.openBlob); err != nil {
+			return fmt.Errorf("project: %w", err)
+		}
+		defer release()
+	}
+	if spec.HasInputs() {
+		if plan.Inputs, release, err = n.fetchInputLayer(ctx, a); err != nil {
+			return fmt.Errorf("inputs: %w", err)
+		}
+		defer release()
+		if err := tree.MakeDir(d.Inputs()); err != nil {
+			return fmt.Errorf("make input directory: %w", err)
+		}
+	}
+	if spec.Setup != nil {
+		if plan.Setup, err = n.planSetup(a, &plan); err != nil {
+			return err
+		}
+	}
+	if err := d.SavePlan(&plan); err != nil {
+		return err
+	}
+	return d.Fill(ctx, &plan, plan.InWorkdir && !plan.MountWorkdir, !plan.MountInputs)
+}
+
+// readManifest returns the text of a tree's manifest.
+func (n *Node) readManifest(ctx context.Context, hash string) ([]byte, error) {
+	r, err := n.conf.Service.OpenBlob(ctx, hash)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	text, err := io.ReadAll(io.LimitReader(r, tree.MaxManifest+1))
+	if err == nil && tree.Sum(text) != hash {
+		err = entropy.Errorf(entropy.CodeInvalid, "the manifest of tree %s is damaged", hash)
+	}
+	return text, err
+}
+
+// fetchInputLayer returns one layer with a job's input files, input trees and the results that it takes.
+func (n *Node) fetchInputLayer(ctx context.Context, a *entropy.Assignment) (workspace.Layer, func(), error) {
+	var m tree.Manifest
+	m.AddInputs(a.Spec.Inputs)
+	if a.Spec.TakesResults() {
+		service, ok := n.conf.Service.(entropy.ResultWorkerService)
+		if !ok {
+			return "", nil, entropy.Errorf(entropy.CodeInvalid, "this worker's connection does not support results as inputs")
+		}
+		results, err := service.JobResults(ctx, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
+		if err != nil {
+			return "", nil, err
+		}
+		m.AddInputs(results.Inputs)
+	}
+	key := m.Encode() // it names the layer without a download of the trees' manifests
+	for _, t := range a.Spec.InputTrees {
+		key = fmt.Appendf(key, "t %s %s\n", t.SHA256, t.Path)
+	}
+	return n.cache.Tree(ctx, tree.Sum(append(key, "inputs"...)), func() ([]byte, error) {
+		for _, t := range a.Spec.InputTrees {
+			text, err := n.readManifest(ctx, t.SHA256)
+			if err != nil {
+				return nil, err
+			}
+			dir, err := tree.Parse(text)
+			if err != nil {
+				return nil, err
+			}
+			m.AddTree(t.Path, dir)
+		}
+		return m.Encode(), nil
+	}, n.openBlob)
+}
+
+// tendInterval is how often the cache is flushed and trimmed.
+const tendInterval = 30 * time.Second
+
+// tendCache flushes and trims the cache until ctx ends.
+func (n *Node) tendCache(ctx context.Context) {
+	for sleep.For(ctx, tendInterval) == nil {
+		n.cache.Trim()
+		if err := n.cache.Flush(); err != nil {
+			n.log.Warn("cannot flush the input cache", slog.Any("error", err))
+		}
+	}
+}
+
+// openCache opens the cache, after the executors have removed the workspaces that nobody holds.
+func (n *Node) openCache() (err error) {
+	conf := cache.Config{Dir: filepath.Join(n.conf.DataDir, "cache"), Limit: n.conf.CacheSize, BootID: n.conf.bootID}
+	if conf.Limit == 0 {
+		_, disk, _ := system.Disk(n.conf.DataDir)
+		conf.Limit = max(disk/10, 4<<30)
+	}
+	if n.exec != nil {
+		conf.Jobs = n.exec.root
+		if err := conf.Jobs.SweepEnvironments(); err != nil {
+			n.log.Warn("cannot remove an unfinished environment", slog.Any("error", err))
+		}
+	}
+	n.cache, err = cache.OpenConfig(conf)
+	return err
+}

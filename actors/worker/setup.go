@@ -1,0 +1,95 @@
+package worker
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/recipe"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// maxRequirements is the size in bytes up to which a file is searched for the files that it includes.
+const maxRequirements = 4 << 20
+
+// setupFiles collects the paths that a setup depends on.
+type setupFiles struct {
+	layers    []workspace.Layer
+	manifests []*tree.Manifest
+	paths     []string
+}
+
+// planSetup finds the files that a job's setup depends on, and from them its environment.
+func (n *Node) planSetup(a *entropy.Assignment, plan *workspace.Plan) (*workspace.SetupPlan, error) {
+	r, files := recipe.For(a.Spec.Setup), setupFiles{layers: plan.Layers()}
+	for _, l := range files.layers {
+		m, err := l.Manifest()
+		if err != nil {
+			return nil, err
+		}
+		files.manifests = append(files.manifests, m)
+	}
+	for _, p := range r.Required {
+		if !files.add(p, slices.Contains(r.Requirements, p)) {
+			return nil, entropy.Errorf(entropy.CodeInvalid, "the setup needs %s, which is neither in the project nor an input", p)
+		}
+	}
+	for _, p := range r.Optional {
+		files.add(p, slices.Contains(r.Requirements, p))
+	}
+	as := n.accounts.of(a)
+	key := fmt.Appendf(nil, "%q %d %t\n", r.Script, as.UID, as.Own)
+	for _, m := range files.manifests {
+		for _, e := range workspace.SetupEntries(m, files.paths) {
+			key = fmt.Appendf(key, "%c %q %t %s %q\n", e.Kind, e.Path, e.Mode&0o100 != 0, e.SHA256, e.Target)
+		}
+	}
+	env := n.exec.root.Environment(cmp.Or(a.Spec.Tenant, entropy.DefaultTenant), key)
+	return &workspace.SetupPlan{Environment: env, Script: r.Script, Paths: files.paths}, nil
+}
+
+// add adds a path, the target of a link, and what a requirements file includes. It reports whether
+// the job has the path.
+func (f *setupFiles) add(name string, requirements bool) bool {
+	if slices.Contains(f.paths, name) {
+		return true
+	}
+	for i, m := range f.manifests {
+		at := slices.IndexFunc(m.Entries, func(e tree.Entry) bool { return e.Path == name })
+		if at < 0 {
+			continue
+		}
+		f.paths = append(f.paths, name)
+		switch e := &m.Entries[at]; {
+		case len(f.paths) > 4*entropy.MaxSetupFiles:
+		case e.Kind == tree.Link && !path.IsAbs(e.Target):
+			f.add(path.Join(path.Dir(name), e.Target), requirements)
+		case e.Kind == tree.File && requirements && e.Size <= maxRequirements:
+			content, _ := os.ReadFile(f.layers[i].Files() + "/" + name) // the build reports an unreadable file
+			for _, included := range recipe.Included(name, content) {
+				f.add(included, true)
+			}
+		}
+		return true
+	}
+	return false
+}
+
+// allowSetup checks the shell command of a job's setup against the allowlist.
+func (n *Node) allowSetup(a *entropy.Assignment) error {
+	if a.Spec.Setup == nil {
+		return nil
+	}
+	build := *a
+	build.Spec.Command, build.Spec.Cwd, build.Spec.Nodes = supervisor.SetupCommand(recipe.For(a.Spec.Setup).Script), "", nil
+	build.Rank, build.Members = 0, 0
+	if _, err := n.allow.Check(&build, build.Spec.Command[0]); err != nil {
+		return entropy.Errorf(entropy.CodeInvalid, "the job's setup cannot run: %s", entropy.AsError(err).Message)
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+package supervisor
+
+import (
+	"context"
+	"log/slog"
+	"os"
+
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+)
+
+// readPlan reads what the run takes from the worker's cache.
+func (r *run) readPlan() (err error) {
+	if spec := &r.item.Assignment.Spec; spec.HasInputs() || spec.NeedsTrees() {
+		r.plan, err = r.dir.Plan()
+	}
+	return err
+}
+
+// mountLayers mounts the layers that the agent has not copied. Where that fails, it copies them.
+func (r *run) mountLayers() error {
+	p, as := &r.plan, &r.item.As
+	if !p.MountWorkdir && !p.MountInputs {
+		return nil
+	}
+	var userns *os.File
+	var err error
+	if as.UID != 0 {
+		if userns, err = r.e.children.mapOwner(as.UID, as.GID); err == nil {
+			defer userns.Close()
+		}
+	}
+	if err == nil {
+		err = r.dir.Mount(p, as.UID, as.GID, userns)
+	}
+	if err == nil {
+		return nil
+	}
+	r.e.noOverlay.Do(func() {
+		r.e.log.Warn("cannot mount cached inputs; jobs get copies instead", slog.Any("error", err))
+	})
+	if err := r.dir.Fill(context.Background(), p, p.MountWorkdir, p.MountInputs); err != nil {
+		return err
+	}
+	if p.MountWorkdir, p.MountInputs = false, false; as.UID == 0 {
+		return nil
+	}
+	return r.dir.Give(as.UID, as.GID, true)
+}
+
+// unmountLayers ends the run's mounts, and keeps the files that it has left in them.
+func (r *run) unmountLayers(x *spool.Exit) {
+	if !r.plan.MountWorkdir && !r.plan.MountInputs {
+		return
+	}
+	if err := r.dir.Retain(&r.plan, x.Files); err != nil {
+		r.e.log.Warn("cannot copy artifacts out of an overlay; it stays mounted until they are uploaded", slog.Any("error", err))
+		return
+	}
+	if err := r.dir.Unmount(); err != nil {
+		r.e.log.Warn("cannot remove an overlay yet", slog.Any("error", err))
+	}
+}

@@ -1,0 +1,225 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/exact"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+)
+
+const shellPath = "/bin/sh"
+
+// SetupCommand returns the command that runs a setup's script.
+func SetupCommand(script string) []string { return []string{shellPath, "-c", script} }
+
+// builds lets one run at a time build an environment. It is safe for concurrent use.
+type builds struct {
+	mu      sync.Mutex
+	running map[workspace.Environment]chan struct{} // closed when the build ends
+}
+
+// begin returns what ends the caller's turn or, if another run is building, a channel to wait on.
+func (b *builds) begin(env workspace.Environment) (end func(), busy <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if other := b.running[env]; other != nil {
+		return nil, other
+	}
+	if b.running == nil {
+		b.running = make(map[workspace.Environment]chan struct{})
+	}
+	done := make(chan struct{})
+	b.running[env] = done
+	return func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		delete(b.running, env)
+		close(done)
+	}, nil
+}
+
+// admitToEnvironment gives the run's account the group that may read its tenant's environments.
+func (r *run) admitToEnvironment() error {
+	if r.plan.Setup == nil {
+		if r.item.Assignment.Spec.Setup != nil {
+			return errors.New("the plan of the job's setup is missing from its workspace")
+		}
+		return nil
+	}
+	r.e.builds.mu.Lock()
+	defer r.e.builds.mu.Unlock()
+	gid, err := r.plan.Setup.Environment.Admit(r.item.As.UID != 0)
+	if gid != 0 {
+		r.item.As.Groups = append(slices.Clip(r.item.As.Groups), gid)
+	}
+	return err
+}
+
+// errSetupFailed ends a run whose completion already says how its setup ended.
+var errSetupFailed = errors.New("the setup failed")
+
+// setUp builds the run's environment unless it exists, or waits for the run that is building it.
+func (r *run) setUp(c *entropy.Completion, log *workspace.Log) error {
+	if r.plan.Setup == nil {
+		return nil
+	}
+	env := r.plan.Setup.Environment
+	for !env.Use() {
+		end, busy := r.e.builds.begin(env)
+		if end != nil {
+			defer end()
+			if env.Use() {
+				return nil
+			}
+			return r.build(c, log)
+		}
+		r.tell(log, "waiting for another job to build the environment")
+		select {
+		case <-busy:
+		case <-r.halted:
+			return errors.New("stopped before it started")
+		case <-r.e.closing:
+			return errClosing
+		}
+	}
+	return nil
+}
+
+// tell adds a line to the job's standard error.
+func (r *run) tell(log *workspace.Log, format string, args ...any) {
+	line := "[entropy: " + fmt.Sprintf(format, args...) + "]\n"
+	_, _ = io.WriteString(log, line) // never fails
+	r.console.say(line)
+}
+
+// build builds the environment. If that fails, nothing of it is left.
+func (r *run) build(c *entropy.Completion, log *workspace.Log) (err error) {
+	env, as, began := r.plan.Setup.Environment, &r.item.As, time.Now()
+	defer func() {
+		if err != nil {
+			_ = env.Remove() // without its ready file, what stays is never used
+		}
+	}()
+	r.tell(log, "building the environment: %s", strings.Join(strings.Fields(cut(r.item.Assignment.Spec.Setup.Command)), " "))
+	if err := env.Begin(context.Background(), &r.plan, as.UID, as.GID); err != nil {
+		return ours(fmt.Errorf("prepare the environment: %w", err))
+	}
+	result := *c
+	if err := r.runSetup(&result, log); err != nil {
+		return err
+	}
+	if result.Outcome != entropy.OutcomeSucceeded {
+		*c = result
+		c.Message = cut("its setup did not finish: " + result.Message + "; the job's standard error has the setup's output")
+		return errSetupFailed
+	}
+	if list, _ := os.ReadDir(env.Dir()); len(list) == 0 {
+		r.tell(log, "the setup installed nothing into $ENTROPY_ENV_DIR; the job does not see the setup's working directory")
+	}
+	var size int64
+	if as.Own {
+		size, err = env.Seal(as.UID)
+	} else { // other processes of the account may swap files for links meanwhile
+		err = as.Do(func() (err error) { size, err = env.Seal(0); return err })
+	}
+	if err == nil {
+		err = env.Publish(size)
+	}
+	if err != nil {
+		return ours(fmt.Errorf("save the environment: %w", err))
+	}
+	r.tell(log, "built the environment in %s", time.Since(began).Round(100*time.Millisecond))
+	return nil
+}
+
+// runSetup runs the script as a run of its own, with the job's account, limits and variables.
+// All its output goes to the job's standard error.
+func (r *run) runSetup(c *entropy.Completion, log *workspace.Log) error {
+	child := &run{e: r.e, item: r.item, dir: r.dir, temp: r.temp, began: r.began, plan: r.plan, halted: make(chan struct{})}
+	spec := &child.item.Assignment.Spec
+	spec.Command, spec.Cwd, spec.Checkpoint, spec.Console, spec.Nodes = SetupCommand(r.plan.Setup.Script), r.plan.Setup.Environment.Source(), nil, nil, nil
+	child.item.Program, child.item.Same = shellPath, exact.Run{}
+	child.item.Assignment.Rank, child.item.Assignment.Members, child.item.Assignment.Places = 0, 0, nil
+	var b *slot
+	if err := r.patiently(func() (err error) { b, err = r.e.slots.get(); return err }); err != nil {
+		return ours(fmt.Errorf("prepare the setup: %w", err))
+	}
+	defer r.e.slots.put(b)
+	b.err.attach(log, r.console.tap(1))
+	defer b.err.detach()
+	r.mu.Lock()
+	r.builder, child.reason = child, r.reason
+	r.mu.Unlock()
+	defer func() {
+		child.mu.Lock()
+		defer child.mu.Unlock()
+		child.over = true
+	}()
+	merged := &slot{out: b.err, err: b.err, cgroup: b.cgroup}
+	err := r.patiently(func() error { return child.spawn(merged) })
+	if b.cgroup = merged.cgroup; err != nil {
+		return err
+	}
+	return child.wait(c)
+}
+
+// threadVariables limit the thread pools of numerical libraries.
+var threadVariables = []string{"OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "NUMEXPR_NUM_THREADS", "VECLIB_MAXIMUM_THREADS",
+	"NUMBA_NUM_THREADS", "RAYON_NUM_THREADS", "POLARS_MAX_THREADS"}
+
+// projectDefaults appends the variables that a job with a project or a setup gets unless it sets them.
+func (r *run) projectDefaults(env []string) []string {
+	a := &r.item.Assignment
+	if a.Spec.Project == nil && a.Spec.Setup == nil {
+		return env
+	}
+	defaults := map[string]string{"PYTHONUNBUFFERED": "1"}
+	// The other variables would override a job's own OMP_NUM_THREADS.
+	if _, own := a.Spec.Env[threadVariables[0]]; !own && a.Resources[entropy.ResourceCPU] > 0 {
+		for _, name := range threadVariables {
+			defaults[name] = strconv.FormatInt(int64((a.Resources[entropy.ResourceCPU]+entropy.Unit-1)/entropy.Unit), 10)
+		}
+	}
+	if p := r.plan.Setup; p != nil {
+		dir := p.Environment.Dir()
+		for marker, name := range map[string]string{"pyvenv.cfg": "VIRTUAL_ENV", "conda-meta": "CONDA_PREFIX"} {
+			if _, err := os.Lstat(dir + "/" + marker); err == nil {
+				defaults[name] = dir
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(defaults)) {
+		if _, own := a.Spec.Env[name]; !own {
+			env = append(env, name+"="+defaults[name])
+		}
+	}
+	return env
+}
+
+// envEnvironment is set for jobs with a setup.
+const envEnvironment = "ENTROPY_ENV_DIR"
+
+// withEnvironment returns the job's spec, with the programs of its environment first in its PATH.
+func (r *run) withEnvironment() *entropy.JobSpec {
+	spec := &r.item.Assignment.Spec
+	if r.plan.Setup == nil {
+		return spec
+	}
+	changed := *spec
+	changed.Setup, changed.Env = nil, make(map[string]string, len(spec.Env)+1)
+	maps.Copy(changed.Env, spec.Env)
+	changed.Env[envEnvironment] = r.plan.Setup.Environment.Dir()
+	changed.Env["PATH"] = r.plan.Setup.Environment.Dir() + "/bin:" + searchPath(spec)
+	return &changed
+}

@@ -1,0 +1,229 @@
+package workspace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// Environment is the directory in which a setup builds. Installed programs record their own
+// paths, so it is built in place, and counts only once its ready file is there.
+//
+//	env/<tenant>/<key>/build/src   the working directory of the setup, with its files
+//	env/<tenant>/<key>/build/env   ENTROPY_ENV_DIR
+//	env/<tenant>/<key>/ready       its size; the file's time is that of the last use
+type Environment string
+
+// nameLength is how many digits of a hash name a directory: the first line of a script is short.
+const nameLength = 20
+
+func (r *Root) environments() string { return filepath.Join(filepath.Dir(r.path), "env") }
+
+// Environment returns where a tenant's environment with the given key is, or will be.
+func (r *Root) Environment(tenant string, key []byte) Environment {
+	return Environment(filepath.Join(r.environments(), tree.Sum([]byte(tenant))[:nameLength], tree.Sum(key)[:nameLength]))
+}
+
+func (e Environment) build() string { return string(e) + "/build" }
+func (e Environment) ready() string { return string(e) + "/ready" }
+
+// Source returns the working directory of the setup.
+func (e Environment) Source() string { return e.build() + "/src" }
+
+// Dir returns the directory that the setup installs into.
+func (e Environment) Dir() string { return e.build() + "/env" }
+
+// Use reports whether the environment is built, and notes that it is used.
+func (e Environment) Use() bool {
+	now := time.Now()
+	return os.Chtimes(e.ready(), now, now) == nil
+}
+
+// Groups that no account has, from the ranges that https://systemd.io/UIDS-GIDS lists as unused.
+// The second is for containers, which have only 65,536 IDs.
+var tenantGroups = []struct{ first, count int }{{0x70000000, 0x0f000000}, {60706, 478}}
+
+// Admit makes the directory of the environment's tenant. With accounts it returns the group that
+// may enter it, which only this tenant's jobs get. The caller serializes the calls.
+func (e Environment) Admit(accounts bool) (gid int, err error) {
+	dir := filepath.Dir(string(e))
+	if err := makePassable(filepath.Dir(dir)); err != nil {
+		return 0, err
+	}
+	if err := os.Mkdir(dir, 0o700); !accounts || err != nil && !errors.Is(err, fs.ErrExist) {
+		return 0, unlessExists(err)
+	}
+	taken := make(map[int]bool)
+	tenants, err := os.ReadDir(filepath.Dir(dir))
+	for _, t := range tenants {
+		var st unix.Stat_t
+		if err := unix.Lstat(filepath.Join(filepath.Dir(dir), t.Name()), &st); err != nil {
+			return 0, err
+		}
+		if t.Name() == filepath.Base(dir) && st.Mode&0o010 != 0 {
+			return int(st.Gid), nil
+		}
+		taken[int(st.Gid)] = true
+	}
+	if err != nil {
+		return 0, err
+	}
+	seed, _ := strconv.ParseInt(filepath.Base(dir)[:7], 16, 32) // so that two workers on a host agree
+	for _, groups := range tenantGroups {
+		for i := 0; i < groups.count && (i == 0 || taken[gid]); i++ {
+			gid = groups.first + (int(seed)+i)%groups.count
+		}
+		if err = unix.Lchown(dir, -1, gid); err == nil && !taken[gid] {
+			return gid, unix.Chmod(dir, 0o710)
+		}
+	}
+	return 0, errors.Join(errors.New("no group ID is free for the tenant's environments"), err)
+}
+
+func unlessExists(err error) error {
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	return err
+}
+
+// SetupEntries returns the entries at or below some paths, and the directories that lead to them.
+func SetupEntries(m *tree.Manifest, paths []string) (entries []tree.Entry) {
+	parents := make(map[string]bool)
+	for _, p := range paths {
+		for p = path.Dir(p); p != "." && p != "/"; p = path.Dir(p) {
+			parents[p] = true
+		}
+	}
+	for _, e := range m.Entries {
+		if parents[e.Path] || slices.ContainsFunc(paths, func(p string) bool { return e.Path == p || strings.HasPrefix(e.Path, p) && e.Path[len(p)] == '/' }) {
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}
+
+// Begin removes what an interrupted build left, and prepares a new one for a user; 0 means the worker's own.
+func (e Environment) Begin(ctx context.Context, p *Plan, uid, gid int) error {
+	if err := e.Remove(); err != nil {
+		return err
+	}
+	if err := errors.Join(makePassable(string(e)), os.MkdirAll(e.Source(), 0o755), os.Mkdir(e.Dir(), 0o755)); err != nil {
+		return err
+	}
+	for _, l := range p.Layers() {
+		m, err := l.Manifest()
+		if err == nil {
+			err = tree.Copy(ctx, SetupEntries(m, p.Setup.Paths), l.Files(), e.Source(), 0o600)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if uid == 0 {
+		return nil
+	}
+	return giveAll(e.build(), uid, gid)
+}
+
+// Remove removes the environment.
+func (e Environment) Remove() error { return removeAll(string(e)) }
+
+// Seal makes a finished build read-only, and returns its size. Files of the lent user, if that is
+// not 0, become the worker's, because the user ID will be another job's. The build's processes are gone.
+func (e Environment) Seal(lent int) (size int64, err error) {
+	err = filepath.WalkDir(e.build(), func(name string, d fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil {
+			info, err = d.Info()
+		}
+		if err != nil {
+			return err
+		}
+		st := info.Sys().(*syscall.Stat_t)
+		size += st.Blocks * 512
+		switch {
+		case lent != 0 && int(st.Uid) == lent:
+			err = unix.Lchown(name, os.Geteuid(), os.Getegid())
+		case !d.IsDir() && st.Nlink > 1: // also a file of the account's package cache
+			return nil
+		}
+		if err != nil || d.Type()&fs.ModeSymlink != 0 {
+			return err
+		}
+		if d.IsDir() || info.Mode()&0o100 != 0 {
+			return unix.Chmod(name, 0o555)
+		}
+		return unix.Chmod(name, 0o444)
+	})
+	return size, err
+}
+
+// Publish makes a sealed build durable, and then marks it as ready.
+func (e Environment) Publish(size int64) error {
+	if err := system.SyncFileSystem(string(e)); err != nil {
+		return fmt.Errorf("flush the environment: %w", err)
+	}
+	return atomicfile.Write(e.ready(), strconv.AppendInt(nil, size, 10), 0o600)
+}
+
+// Cached is something that takes up space in the worker's cache.
+type Cached struct {
+	Path string
+	Size int64
+	Used time.Time
+}
+
+// Environments returns the built environments. R may be nil.
+func (r *Root) Environments() (list []Cached) {
+	r.eachEnvironment(func(e Environment) {
+		text, _ := os.ReadFile(e.ready())
+		size, _ := strconv.ParseInt(string(text), 10, 64)
+		if info, err := os.Stat(e.ready()); err == nil && len(filepath.Base(string(e))) == nameLength {
+			list = append(list, Cached{string(e), size, info.ModTime()})
+		}
+	})
+	return list
+}
+
+// SweepEnvironments removes what interrupted builds and evictions left. No assignment may be on its way.
+func (r *Root) SweepEnvironments() error {
+	used, err := r.InUse()
+	if err != nil {
+		return err
+	}
+	r.eachEnvironment(func(e Environment) {
+		if _, unready := os.Stat(e.ready()); !used[string(e)] && (errors.Is(unready, fs.ErrNotExist) || len(filepath.Base(string(e))) != nameLength) {
+			err = errors.Join(err, e.Remove())
+		}
+	})
+	return err
+}
+
+func (r *Root) eachEnvironment(f func(Environment)) {
+	if r == nil {
+		return
+	}
+	tenants, _ := os.ReadDir(r.environments()) // most workers have none
+	for _, t := range tenants {
+		list, _ := os.ReadDir(filepath.Join(r.environments(), t.Name()))
+		for _, e := range list {
+			f(Environment(filepath.Join(r.environments(), t.Name(), e.Name())))
+		}
+	}
+}

@@ -1,0 +1,153 @@
+package workspace
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// Layer is the directory of an unpacked tree in the worker's cache. "" means none.
+type Layer string
+
+// lower returns the directory that an overlay of a whole workspace takes as a lower layer.
+func (l Layer) lower() string { return string(l) + "/workspace" }
+
+// Files returns the directory that has the tree's files.
+func (l Layer) Files() string { return l.lower() + "/" + scratchDir }
+
+// ManifestFile returns the file that lists them.
+func (l Layer) ManifestFile() string { return string(l) + "/manifest" }
+
+// Manifest reads that file.
+func (l Layer) Manifest() (*tree.Manifest, error) {
+	text, err := os.ReadFile(l.ManifestFile())
+	if err != nil {
+		return nil, err
+	}
+	return tree.Parse(text)
+}
+
+// Plan is what a workspace takes from the cache. The agent saves it in the workspace, where the
+// supervisor reads it. It keeps what it names from being evicted, also across a restart of the agent.
+type Plan struct {
+	Project Layer `json:"project,omitempty"`
+	Inputs  Layer `json:"inputs,omitempty"`
+	// InWorkdir says that the layers also appear in the working directory, with Inputs on top.
+	InWorkdir bool `json:"in_workdir,omitempty"`
+	// MountWorkdir and MountInputs say which directories are left to the supervisor to mount. The
+	// agent has filled the others.
+	MountWorkdir bool `json:"mount_workdir,omitempty"`
+	MountInputs  bool `json:"mount_inputs,omitempty"`
+
+	Setup *SetupPlan `json:"setup,omitempty"`
+}
+
+// SetupPlan is how a job's environment is built, unless it exists.
+type SetupPlan struct {
+	Environment Environment `json:"environment"`
+	Script      string      `json:"script"`
+	Paths       []string    `json:"paths,omitempty"` // the files and directories of the layers that it sees
+}
+
+const planFile = "plan"
+
+// SavePlan saves the plan of a workspace.
+func (d Dir) SavePlan(p *Plan) error {
+	text, err := json.Marshal(p)
+	if err == nil {
+		err = os.WriteFile(d.path+"/"+planFile+".new", text, 0o600)
+	}
+	if err != nil {
+		return err
+	}
+	return os.Rename(d.path+"/"+planFile+".new", d.path+"/"+planFile)
+}
+
+// Plan returns the saved plan, or an empty one.
+func (d Dir) Plan() (p Plan, err error) {
+	text, err := os.ReadFile(d.path + "/" + planFile)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(text) == 0 { // empty after a power cut
+		return p, nil
+	}
+	if err != nil {
+		return p, err
+	}
+	return p, json.Unmarshal(text, &p)
+}
+
+// InUse returns the paths of the layers and environments that workspaces name. R may be nil.
+func (r *Root) InUse() (map[string]bool, error) {
+	if r == nil {
+		return map[string]bool{}, nil
+	}
+	list, err := os.ReadDir(r.path)
+	if err != nil {
+		return nil, err
+	}
+	used := make(map[string]bool)
+	for _, e := range list {
+		if !e.IsDir() {
+			continue
+		}
+		p, err := Dir{path: filepath.Join(r.path, e.Name())}.Plan()
+		if err != nil {
+			return nil, err
+		}
+		if used[string(p.Project)], used[string(p.Inputs)] = true, true; p.Setup != nil {
+			used[string(p.Setup.Environment)] = true
+		}
+	}
+	return used, nil
+}
+
+// Layers returns the plan's layers, the topmost first.
+func (p *Plan) Layers() (layers []Layer) {
+	for _, l := range []Layer{p.Inputs, p.Project} {
+		if l != "" {
+			layers = append(layers, l)
+		}
+	}
+	return layers
+}
+
+// Given returns the files that the layers put into the working directory.
+func (p *Plan) Given() (files []entropy.Input, err error) {
+	for _, l := range p.Layers() {
+		m, err := l.Manifest()
+		if err != nil {
+			return nil, err
+		}
+		files = append(m.Inputs(), files...) // the later of two counts
+	}
+	return files, nil
+}
+
+// Fill copies the layers into the working directory, the input directory, or both.
+func (d Dir) Fill(ctx context.Context, p *Plan, workdir, inputs bool) error {
+	for _, l := range p.Layers() {
+		if inputs = inputs && l == p.Inputs; !workdir && !inputs {
+			continue
+		}
+		m, err := l.Manifest()
+		if err == nil && workdir {
+			err = tree.Copy(ctx, m.Entries, l.Files(), d.Scratch(), 0o600)
+		}
+		if err == nil && inputs {
+			err = tree.Copy(ctx, m.Entries, l.Files(), d.Inputs(), 0o400)
+		}
+		if err != nil {
+			return fmt.Errorf("copy the job's files: %w", err)
+		}
+	}
+	return nil
+}
+
+// RemoveAll removes a directory and everything in it, including read-only directories.
+func RemoveAll(path string) error { return removeAll(path) }

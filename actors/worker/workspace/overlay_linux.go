@@ -1,0 +1,150 @@
+package workspace
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// A job sees cached layers through an overlay, which copies a file only when the job writes to it.
+// The workspace is both the upper layer and the mount point. It is one mount, so a job can rename
+// files from its working directory into its artifact directory, and once it is unmounted the
+// workspace has just what the job wrote. The input directory is a second overlay.
+
+// CanMount reports whether this process may mount file systems.
+func CanMount() bool {
+	var data [2]unix.CapUserData
+	err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &data[0])
+	return err == nil && os.Geteuid() == 0 && data[0].Effective&(1<<unix.CAP_SYS_ADMIN) != 0
+}
+
+// overlayDir has what the overlays need outside the workspace.
+func (d Dir) overlayDir() string {
+	return filepath.Join(filepath.Dir(filepath.Dir(d.path)), "overlay", filepath.Base(d.path))
+}
+
+// Mount mounts the directories that the plan leaves to it, for a user. Userns, unless nil, is a
+// user namespace that maps the worker's IDs to that user's, who then owns the layers' files. After
+// an error nothing is mounted.
+func (d Dir) Mount(p *Plan, uid, gid int, userns *os.File) (err error) {
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, d.Unmount())
+		}
+	}()
+	state := d.overlayDir()
+	if err := os.MkdirAll(state, 0o700); err != nil {
+		return err
+	}
+	if p.MountWorkdir {
+		var lowers []string
+		for _, l := range p.Layers() {
+			lowers = append(lowers, l.lower())
+		}
+		if err := mountOverlay(d.path, d.path, state+"/workspace", lowers, userns); err != nil {
+			return err
+		}
+	}
+	if !p.MountInputs {
+		return nil
+	}
+	upper := state + "/written"
+	if err := os.Mkdir(upper, 0o700); err != nil {
+		return err
+	}
+	if uid != 0 {
+		if err := unix.Lchown(upper, uid, gid); err != nil {
+			return err
+		}
+	}
+	return mountOverlay(d.Inputs(), upper, state+"/inputs", []string{p.Inputs.Files()}, userns)
+}
+
+// optionEscaper quotes a path in the options of an overlay.
+var optionEscaper = strings.NewReplacer(`\`, `\\`, `,`, `\,`, `:`, `\:`)
+
+// mountOverlay mounts an overlay. It makes the directory work, and others whose names begin so.
+func mountOverlay(target, upper, work string, lowers []string, userns *os.File) error {
+	if err := os.Mkdir(work, 0o700); err != nil {
+		return err
+	}
+	names := make([]string, len(lowers))
+	for i, lower := range lowers {
+		if userns != nil {
+			mapped := work + "-lower" + strconv.Itoa(i)
+			if err := mountMapped(lower, mapped, userns); err != nil {
+				return fmt.Errorf("make an ID-mapped mount: %w", err)
+			}
+			defer detach(mapped) // the overlay keeps its own reference
+			lower = mapped
+		}
+		names[i] = optionEscaper.Replace(lower)
+	}
+	// Without "volatile", unmounting would flush the whole file system.
+	options := "lowerdir=" + strings.Join(names, ":") + ",upperdir=" + optionEscaper.Replace(upper) + ",workdir=" + optionEscaper.Replace(work) +
+		",redirect_dir=on,metacopy=off,index=off,volatile"
+	if err := unix.Mount("entropy", target, "overlay", unix.MS_NODEV|unix.MS_NOSUID, options); err != nil {
+		return fmt.Errorf("mount an overlay: %w", err)
+	}
+	return nil
+}
+
+// mountMapped mounts a directory read-only at another place, with its owners mapped.
+func mountMapped(dir, at string, userns *os.File) error {
+	if err := os.Mkdir(at, 0o700); err != nil {
+		return err
+	}
+	fd, err := unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP | unix.MOUNT_ATTR_RDONLY, Userns_fd: uint64(userns.Fd())}); err != nil {
+		return err
+	}
+	return unix.MoveMount(fd, "", unix.AT_FDCWD, at, unix.MOVE_MOUNT_F_EMPTY_PATH)
+}
+
+// detach unmounts what is mounted at a path, if anything is.
+func detach(path string) { _ = unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) }
+
+// Unmount undoes [Dir.Mount], also that of a supervisor that was killed.
+func (d Dir) Unmount() error {
+	state := d.overlayDir()
+	list, err := os.ReadDir(state)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	detach(d.Inputs())
+	detach(d.path)
+	for _, e := range list {
+		detach(state + "/" + e.Name())
+	}
+	return removeAll(state)
+}
+
+// Retain makes collected files outlast the mounts: it copies those that are still in a layer, or
+// in the input directory, into the workspace. The job's processes are gone.
+func (d Dir) Retain(p *Plan, files []spool.File) error {
+	own, err := filepath.EvalSymlinks(d.path)
+	for i := 0; i < len(files) && err == nil; i++ {
+		switch f := &files[i]; {
+		case p.MountInputs && f.Root == own+"/inputs":
+			name := "retained-" + strconv.Itoa(i)
+			err = tree.CopyFile(f.Root+"/"+f.Name, own+"/"+name, 0o600)
+			f.Root, f.Name = own, name
+		case p.MountWorkdir && f.Root == own+"/"+scratchDir:
+			err = unix.Lchown(f.Root+"/"+f.Name, os.Geteuid(), -1) // any change copies a file up
+		}
+	}
+	return err
+}

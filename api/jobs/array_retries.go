@@ -1,0 +1,133 @@
+package jobs
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// LabelRetryOf is the label of every retry of an array or of one of its members. Its value is the
+// ID of the array as it was first submitted.
+const LabelRetryOf = "entropy.retry-of"
+
+// ArrayRetries is how an array stands when each member that did not succeed is replaced by its retry.
+type ArrayRetries struct {
+	State  State           `json:"state"`
+	States map[State]int64 `json:"states"` // members by state
+	Jobs   []core.JobID    `json:"jobs"`   // the arrays and single jobs that retry members, oldest first
+}
+
+// StateWithRetries returns the job's state. For an array it takes the retries of its members into account.
+func (j *Job) StateWithRetries() State {
+	if j.Array != nil && j.Array.Retries != nil {
+		return j.Array.Retries.State
+	}
+	return j.State
+}
+
+// OriginalArray returns the first array of a chain of retries that the job belongs to, or "".
+func (j *Job) OriginalArray() core.JobID {
+	switch first := j.Spec.Labels[LabelRetryOf]; {
+	case first != "" && j.Spec.RetryOf != "":
+		return core.JobID(first)
+	case j.Spec.Array != nil:
+		return j.Spec.Array.Of
+	case j.Array != nil:
+		return j.ID
+	}
+	return ""
+}
+
+// RetriesFilter selects the retries that [Job.FollowRetries] needs for an array.
+func (j *Job) RetriesFilter() JobFilter {
+	return JobFilter{Tenant: j.TenantName(), Labels: map[string]string{LabelRetryOf: string(j.OriginalArray())}, Limit: core.MaxBatch}
+}
+
+// FollowRetries returns the job that stands for each of some members of the array j: the member if
+// it succeeded or was not retried, and otherwise its retry. Of several retries one that succeeded
+// is preferred, then one that has not ended, then the newest.
+func (j *Job) FollowRetries(members, retries []*Job) []*Job {
+	latest := latestRetries(slices.DeleteFunc(slices.Clone(retries), func(r *Job) bool { return r.Spec.Array != nil && r.Spec.Array.Of == j.ID }))
+	current := slices.Clone(members)
+	for i, m := range members {
+		if retry := latest[m.ID]; retry != nil && m.State != Succeeded {
+			current[i] = retry
+		}
+	}
+	return current
+}
+
+// latestRetries returns the best retry by the ID of the job that its chain of retries began with.
+func latestRetries(retries []*Job) map[core.JobID]*Job {
+	from := make(map[core.JobID]core.JobID, len(retries))
+	for _, j := range retries {
+		from[j.ID] = j.Spec.RetryOf
+	}
+	latest, depths := make(map[core.JobID]*Job), make(map[*Job]int)
+	for _, j := range retries {
+		first := j.Spec.RetryOf
+		for from[first] != "" && depths[j] < len(retries) { // submitted jobs can form a cycle
+			first = from[first]
+			depths[j]++
+		}
+		best := latest[first]
+		if best == nil || cmp.Or(promise(j)-promise(best), j.CreatedAt.Compare(best.CreatedAt), depths[j]-depths[best], cmp.Compare(j.ID, best.ID)) > 0 {
+			latest[first] = j
+		}
+	}
+	delete(latest, "")
+	return latest
+}
+
+func promise(j *Job) int {
+	switch {
+	case j.State == Succeeded:
+		return 2
+	case !j.State.Terminal():
+		return 1
+	}
+	return 0
+}
+
+// RetryChanges are what the new jobs of a retry have in place of the old. Zero fields change nothing.
+type RetryChanges struct {
+	Resources  Resources         `json:"resources,omitempty"` // only the named ones change
+	GPU        string            `json:"gpu,omitempty"`
+	GPUMemory  Amount            `json:"gpu_mem,omitempty"`
+	RunTimeout core.Duration     `json:"run_timeout,omitzero"`
+	Env        map[string]string `json:"env,omitempty"` // only the named variables change
+	Project    *Tree             `json:"project,omitempty"`
+	Setup      *Setup            `json:"setup,omitempty"`
+}
+
+// Apply changes a spec, without modifying the maps that it shares with others. A nil c changes nothing.
+func (c *RetryChanges) Apply(s *JobSpec) {
+	if c == nil {
+		return
+	}
+	s.Resources, s.Env = overlay(s.Resources, c.Resources), overlay(s.Env, c.Env)
+	if slices.Contains(slices.Collect(maps.Values(c.Resources)), 0) {
+		maps.DeleteFunc(s.Resources, func(_ string, n Amount) bool { return n == 0 })
+	}
+	s.GPU, s.GPUMemory, s.RunTimeout = cmp.Or(c.GPU, s.GPU), cmp.Or(c.GPUMemory, s.GPUMemory), cmp.Or(c.RunTimeout, s.RunTimeout)
+	s.Project, s.Setup = cmp.Or(c.Project, s.Project), cmp.Or(c.Setup, s.Setup)
+}
+
+// SubmittedDependencies returns a job's dependencies as they were submitted, before the control
+// plane made them follow the retries of arrays; see [Dependency.RetryOf].
+func SubmittedDependencies(followed []Dependency) (submitted []Dependency) {
+	for _, d := range followed {
+		if d.RetryOf == "" {
+			submitted = append(submitted, d)
+			continue
+		}
+		for i := range submitted {
+			if submitted[i].Job == d.RetryOf {
+				submitted[i].On = d.On
+			}
+		}
+	}
+	return submitted
+}

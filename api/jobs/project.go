@@ -1,0 +1,184 @@
+package jobs
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// Tree is a directory that is shipped with a job. One hash names all its files, directories
+// and links. Package project creates and uploads trees.
+type Tree struct {
+	// Path is the name of an input directory in the job. For a project it is only shown to users.
+	Path   string `json:"path,omitempty"`
+	SHA256 string `json:"tree"`            // of the tree's manifest
+	Files  int    `json:"files,omitempty"` // for display; quotas use the stored content
+	Size   int64  `json:"size,omitempty"`  // bytes of all files, for display
+}
+
+// Setup builds a job's software environment, once per worker and tenant.
+type Setup struct {
+	// Command is a shell command that installs into $ENTROPY_ENV_DIR, or the path of a
+	// requirements.txt, uv.lock or environment.yml, for which workers have a recipe.
+	Command string `json:"command"`
+	// Files are paths in the project or the inputs, in addition to those that Command names. The
+	// command sees only these files, and runs again when one of them changes.
+	Files []string `json:"files,omitempty"`
+}
+
+// Limits of trees and setups.
+const (
+	MaxTreeEntries = 250_000 // files, directories and links of one tree
+	MaxInputTrees  = 256
+	MaxSetupFiles  = 256
+	MaxSetupSize   = 16 << 10 // bytes of Setup.Command
+)
+
+// LabelTrees is the label of workers that support projects, input trees, setups and the
+// results of other jobs as inputs; its value is "yes".
+const LabelTrees = "trees"
+
+// Trees returns the project, if there is one, and the input trees.
+func (s *JobSpec) Trees() []Tree {
+	if s.Project == nil {
+		return s.InputTrees
+	}
+	return append([]Tree{*s.Project}, s.InputTrees...)
+}
+
+// TakesResults reports whether the artifacts of other jobs are inputs of this one.
+func (s *JobSpec) TakesResults() bool {
+	return slices.ContainsFunc(s.After, func(d Dependency) bool { return d.Into != "" })
+}
+
+// HasInputs reports whether the job has anything in ENTROPY_INPUT_DIR.
+func (s *JobSpec) HasInputs() bool { return s.CountInputs() > 0 }
+
+// CountInputs returns the number of input files, input trees, and jobs whose results are inputs.
+func (s *JobSpec) CountInputs() int {
+	n := len(s.Inputs) + len(s.InputTrees)
+	for i := range s.After {
+		if s.After[i].Into != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// NeedsTrees reports whether only a worker with [LabelTrees] can run the job.
+func (s *JobSpec) NeedsTrees() bool {
+	return s.Project != nil || s.Setup != nil || len(s.InputTrees) > 0 || s.TakesResults()
+}
+
+func (s *JobSpec) validateTrees(bad plain.Report) {
+	if !s.NeedsTrees() {
+		return
+	}
+	for _, t := range s.Trees() {
+		if !core.ValidSHA256(t.SHA256) || t.Files < 0 || t.Size < 0 || len(t.Path) > 4096 || !utf8.ValidString(t.Path) {
+			bad("tree %q has an invalid hash, path or size", plain.Cut(t.Path))
+		}
+	}
+	switch {
+	case s.Project != nil && s.Cwd != "":
+		bad("project and cwd are mutually exclusive: the project is the job's working directory")
+	case s.Project != nil && s.Handler != "":
+		bad("project and handler are mutually exclusive; give the handler the directory as an input")
+	case len(s.InputTrees) > MaxInputTrees:
+		bad("the job has %d input directories, at most %d are allowed; put them into one directory", len(s.InputTrees), MaxInputTrees)
+	}
+	s.validateInputDirs(bad)
+	s.validateSetup(bad)
+}
+
+// validateInputDirs checks that each input tree, and each job's results, has a directory of its own.
+func (s *JobSpec) validateInputDirs(bad plain.Report) {
+	taken := make(map[string]bool)
+	for i := range s.Inputs {
+		top, _, _ := strings.Cut(s.Inputs[i].Path, "/")
+		taken[top] = true
+	}
+	claim := func(dir string) {
+		switch fault := pathFault(dir); {
+		case fault != "":
+			bad("input directory %q %s", plain.Cut(dir), fault)
+		case strings.Contains(dir, "/"):
+			bad("input directory %q must be a name without a slash", plain.Cut(dir))
+		case taken[dir]:
+			bad("two inputs are named %q", plain.Cut(dir))
+		}
+		taken[dir] = true
+	}
+	for _, t := range s.InputTrees {
+		claim(t.Path)
+	}
+	for _, d := range s.After {
+		if d.Into != "" {
+			claim(d.Into)
+		}
+	}
+}
+
+func (s *JobSpec) validateSetup(bad plain.Report) {
+	switch u := s.Setup; {
+	case u == nil:
+		return
+	case strings.TrimSpace(u.Command) == "":
+		bad("setup needs a command, or a file such as requirements.txt")
+	case len(u.Command) > MaxSetupSize || strings.IndexByte(u.Command, 0) >= 0 || !utf8.ValidString(u.Command):
+		bad("the setup command must be UTF-8 text of at most %d bytes; put a longer one into a script", MaxSetupSize)
+	case len(u.Files) > MaxSetupFiles:
+		bad("setup lists %d files, at most %d are allowed; list their directory", len(u.Files), MaxSetupFiles)
+	case s.Image != "" || s.Handler != "":
+		bad("setup cannot be combined with an image or a handler, which bring their own software")
+	}
+	for _, f := range s.Setup.Files {
+		if fault := pathFault(f); fault != "" {
+			bad("setup file %q %s", plain.Cut(f), fault)
+		}
+	}
+}
+
+// JobResults are the artifacts of the jobs that an assignment takes as inputs.
+type JobResults struct {
+	Inputs []Input `json:"inputs"`
+}
+
+// ResultWorkerService gives a worker the inputs that come from other jobs. A Client implements it.
+type ResultWorkerService interface {
+	// JobResults lists the files of the dependencies that have [Dependency.Into] set. CodeInvalid
+	// when some of them no longer exist; CodeSuperseded when the worker does not hold the assignment.
+	JobResults(ctx context.Context, assignment Held) (JobResults, error)
+}
+
+// BlobResumer continues transfers of large inputs that broke off. A Client implements it.
+type BlobResumer interface {
+	// ResumeBlob continues an upload with the content from an offset on, and returns how many bytes have
+	// arrived. With offset equal to size it only reports that. The blob is stored once all have. CodeInvalid when the
+	// content has another hash.
+	ResumeBlob(ctx context.Context, sha256 string, size, offset int64, r io.Reader) (int64, error)
+}
+
+// ParseInputFrom reads "[DIR=]JOB[:end]". Without DIR, Into is ".", and the caller chooses a directory.
+func ParseInputFrom(s string) (Dependency, error) {
+	d := Dependency{Into: "."}
+	if dir, job, ok := strings.Cut(s, "="); ok {
+		d.Into, s = strings.TrimSuffix(dir, "/"), job
+		if !LocalPath(d.Into) || strings.Contains(d.Into, "/") {
+			return d, core.Errorf(core.CodeInvalid, "invalid directory %.80q for results: it must be a name without a slash", dir)
+		}
+	}
+	job, on, _ := strings.Cut(s, ":")
+	if d.Job = core.JobID(job); on == OnEnd {
+		d.On = on
+	}
+	if job == "" || on != "" && on != OnEnd && on != OnSuccess {
+		return d, core.Errorf(core.CodeInvalid, "invalid source of results %.80q: write JOB, DIR=JOB or JOB:end", s)
+	}
+	return d, nil
+}

@@ -1,0 +1,53 @@
+package entropy
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+)
+
+var (
+	_ BlobResumer         = (*Client)(nil)
+	_ ResultWorkerService = (*Client)(nil)
+)
+
+// ResumeBlob implements [BlobResumer].
+func (c *Client) ResumeBlob(ctx context.Context, sha256 string, size, offset int64, r io.Reader) (int64, error) {
+	var stored Stored
+	query := url.Values{"size": {strconv.FormatInt(size, 10)}, "offset": {strconv.FormatInt(offset, 10)}}
+	err := c.upload(ctx, "/v1/uploads/"+url.PathEscape(sha256), query, size-offset, r, &stored)
+	return stored.Size, err
+}
+
+// OpenBlobAt is [Client.OpenBlob] from an offset on.
+func (c *Client) OpenBlobAt(ctx context.Context, sha256 string, offset int64) (io.ReadCloser, error) {
+	resp, err := c.openQuery(ctx, "/v1/worker/blobs/"+url.PathEscape(sha256), url.Values{"offset": {strconv.FormatInt(offset, 10)}})
+	if err != nil {
+		return nil, err
+	}
+	return resp.Body, nil
+}
+
+// OpenArtifactAt returns the content of a file of a job's result from an offset on. The caller closes it.
+func (c *Client) OpenArtifactAt(ctx context.Context, id JobID, name string, offset int64) (io.ReadCloser, error) {
+	header := http.Header{"Range": {"bytes=" + strconv.FormatInt(offset, 10) + "-"}}
+	resp, err := c.download(ctx, call{method: "GET", path: jobPath(id, "/artifacts/"+escapeName(name)), header: header})
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusPartialContent { // a proxy has dropped the header
+		if _, err := io.CopyN(io.Discard, resp.Body, offset); err != nil {
+			resp.Body.Close()
+			return nil, err
+		}
+	}
+	return resp.Body, nil
+}
+
+// JobResults implements [ResultWorkerService].
+func (c *Client) JobResults(ctx context.Context, assignment Held) (results JobResults, err error) {
+	err = c.call(ctx, call{method: "POST", path: "/v1/worker/results", body: assignment, out: &results, repeatable: true})
+	return results, err
+}

@@ -1,0 +1,74 @@
+package api
+
+import (
+	"io"
+	"math"
+	"net/http"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Transfers resumes uploads, and lists the results that a job takes as inputs.
+type Transfers interface {
+	entropy.BlobResumer
+	entropy.ResultWorkerService
+}
+
+func (s *Server) transferRoutes() []route {
+	return []route{
+		{"PUT", "/v1/uploads/{sha256}", user, transfer, s.resumeBlob},
+		{"POST", "/v1/worker/results", worker, quick, s.jobResults},
+	}
+}
+
+func (s *Server) needTransfers() error {
+	if s.conf.Transfers == nil {
+		return entropy.Errorf(entropy.CodeNotFound, "this server does not support resumable uploads or results as inputs")
+	}
+	return nil
+}
+
+func (s *Server) resumeBlob(w *response, r *http.Request) error {
+	q, sum := newQuery(r), r.PathValue("sha256")
+	size, offset := q.number("size", 0, math.MaxInt64), q.number("offset", 0, math.MaxInt64)
+	if offset > size {
+		q.bad("offset %d is past the size %d", offset, size)
+	}
+	if size > s.conf.MaxFile {
+		return tooLarge(s.conf.MaxFile)
+	}
+	if err := firstOf(q.err(), checkHash(sum), s.needTransfers()); err != nil {
+		return err
+	}
+	body, err := s.upload(w, r, size-offset)
+	if err != nil {
+		return err
+	}
+	arrived, err := s.conf.Transfers.ResumeBlob(r.Context(), sum, size, offset, body)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, entropy.Stored{Size: arrived})
+}
+
+func (s *Server) jobResults(w *response, r *http.Request) error {
+	var held entropy.Held
+	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &held), s.needTransfers()); err != nil {
+		return err
+	}
+	results, err := s.conf.Transfers.JobResults(r.Context(), held)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, results)
+}
+
+// skipTo moves to an offset of content that is at its beginning.
+func skipTo(content io.Reader, offset int64) (err error) {
+	if seeker, ok := content.(io.Seeker); ok {
+		_, err = seeker.Seek(offset, io.SeekStart)
+	} else {
+		_, err = io.CopyN(io.Discard, content, offset)
+	}
+	return err
+}

@@ -1,0 +1,242 @@
+package jobcmd
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/recipe"
+	"github.com/entropy-fabric/entropy/internal/snapshot"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// projectFlags describe a job's project and its environment.
+type projectFlags struct {
+	dir, setup        string
+	links, setupFiles []string
+	set               *pflag.FlagSet
+}
+
+func (f *projectFlags) register(s *pflag.FlagSet) {
+	f.set = s
+	s.StringVar(&f.dir, "project", "", "upload `DIR` and run the job in it, without what .gitignore and .entropyignore exclude")
+	s.StringArrayVar(&f.links, "links", nil, "`CHOICE` for links that point outside the project: ship (upload the target), keep (workers have the path), or PATH=CHOICE for one link (repeatable)")
+	s.StringVar(&f.setup, "setup", "", "build the job's environment once per worker from requirements.txt, uv.lock or environment.yml, or with a shell `COMMAND` that installs into $ENTROPY_ENV_DIR")
+	s.StringArrayVar(&f.setupFiles, "setup-file", nil, "also give the setup the project's file or directory `PATH`, and rebuild when it changes (repeatable)")
+}
+
+// check refuses flags that make no sense, and returns the setup.
+func (f *projectFlags) check() (*entropy.Setup, error) {
+	given := func(name string) bool { return f.set != nil && f.set.Changed(name) }
+	switch {
+	case f.dir == "" && given("project"):
+		return nil, cli.Usagef("--project needs a directory, but it is empty; use . for the current directory")
+	case f.dir == "" && len(f.links) > 0:
+		return nil, cli.Usagef("--links requires --project")
+	case f.setup == "" && len(f.setupFiles) > 0:
+		return nil, cli.Usagef("--setup-file requires --setup")
+	case f.setup == "":
+		return nil, nil //nolint:nilnil // no setup
+	}
+	setup := &entropy.Setup{Command: f.setup}
+	for _, name := range f.setupFiles {
+		setup.Files = append(setup.Files, path.Clean(filepath.ToSlash(name)))
+	}
+	return setup, nil
+}
+
+// From these sizes on a project gets a warning.
+const (
+	surprisingBytes = 500 << 20
+	surprisingFiles = 50_000
+)
+
+// gatherProject lists and hashes a project, and says what it has. For dir "" it returns nothing.
+func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) (inputFiles, error) {
+	if dir == "" {
+		return nil, nil
+	}
+	o := snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), Links: make(map[string]string)}
+	for _, choice := range links {
+		name := ""
+		if at := strings.LastIndexByte(choice, '='); at >= 0 {
+			name, choice = path.Clean(filepath.ToSlash(choice[:at])), choice[at+1:]
+		}
+		if o.Links[name] = choice; choice != snapshot.Ship && choice != snapshot.Keep {
+			return nil, cli.Usagef("invalid choice %.40q for links: use ship or keep", choice)
+		}
+	}
+	s, err := snapshot.Project(ctx, dir, o)
+	if err == nil {
+		describeProject(a, s)
+		err = s.Hash(ctx)
+	}
+	if err != nil {
+		return nil, localError(ctx, "--project", dir, err)
+	}
+	return inputFiles{{local: s.Dir, dir: s, project: true}}, nil
+}
+
+func describeProject(a *cli.App, s *snapshot.Snapshot) {
+	files, size := s.Totals()
+	ignored := ""
+	if s.Ignored > 0 {
+		ignored = "; " + counted(s.Ignored, "path") + " ignored"
+	}
+	a.Notef("project %s: %s, %s%s", cli.Printable(s.Dir), counted(files, "file"), cli.Size(size), ignored)
+	for _, note := range s.Notes {
+		a.Notef("%s", cli.Printable(note))
+	}
+	if size < surprisingBytes && files < surprisingFiles {
+		return
+	}
+	bytes, counts := make(map[string]int64), make(map[string]int64)
+	for _, e := range s.Entries() {
+		if top, _, _ := strings.Cut(e.Path, "/"); e.Kind == tree.File {
+			bytes[top], counts[top] = bytes[top]+e.Size, counts[top]+1
+		}
+	}
+	weight := bytes
+	if size < surprisingBytes {
+		weight = counts
+	}
+	tops := slices.SortedFunc(maps.Keys(weight), func(x, y string) int { return cmp.Or(cmp.Compare(weight[y], weight[x]), cmp.Compare(x, y)) })
+	tops = tops[:min(len(tops), 3)]
+	for i, top := range tops {
+		tops[i] = cli.Printable(top) + " (" + counted(counts[top], "file") + ", " + cli.Size(bytes[top]) + ")"
+	}
+	a.Notef("warning: the project is large, mostly because of %s; list what the job does not need in .entropyignore", strings.Join(tops, ", "))
+}
+
+// gatherAll returns a job's inputs and its project.
+func (f *submitFlags) gatherAll(ctx context.Context, a *cli.App) (inputFiles, error) {
+	files, err := gatherInputs(ctx, f.input)
+	if err != nil {
+		return nil, err
+	}
+	project, err := gatherProject(ctx, a, f.project.dir, f.project.links)
+	return append(files, project...), err
+}
+
+// inTree returns the file, directory or link that a job sees under a name, if a tree has it. A
+// name below a link stands for that link.
+func (files inputFiles) inTree(name string) *inputFile {
+	for i := range files {
+		f := &files[i]
+		below, ok := strings.CutPrefix(name, f.Path+"/")
+		if f.project {
+			below, ok = name, true
+		}
+		if f.dir == nil || !ok {
+			continue
+		}
+		entries := f.dir.Entries()
+		for k := range entries {
+			if e := &entries[k]; e.Path == below || e.Kind == tree.Link && strings.HasPrefix(below, e.Path+"/") {
+				return &inputFile{local: filepath.Join(f.local, filepath.FromSlash(below)), entry: e, Input: entropy.Input{Path: name}}
+			}
+		}
+	}
+	return nil
+}
+
+// checkExcluded refuses a name that the project has here, but does not ship.
+func (files inputFiles) checkExcluded(name string) error {
+	i := slices.IndexFunc(files, func(f inputFile) bool { return f.project })
+	if i < 0 || !entropy.LocalPath(path.Clean(name)) {
+		return nil
+	}
+	if _, err := os.Lstat(filepath.Join(files[i].local, name)); err == nil {
+		return cli.Usagef("the job needs %s, but the project does not ship it; use a setup for an installed environment, or include the path with a line that starts with ! in .entropyignore", name)
+	}
+	return nil
+}
+
+// placeSetup makes sure that the job has the files of its setup. Without a project, those in dir become inputs.
+func (files *inputFiles) placeSetup(ctx context.Context, setup *entropy.Setup, dir string) error {
+	if setup == nil {
+		return nil
+	}
+	r, hasProject := recipe.For(setup), slices.ContainsFunc(*files, func(f inputFile) bool { return f.project })
+	for i, name := range append(r.Required, r.Optional...) {
+		if files.has(name) {
+			continue
+		}
+		required := i < len(r.Required)
+		info, err := os.Stat(below(dir, name))
+		if err == nil && !hasProject && !strings.Contains(name, "/") && (required || info.Mode().IsRegular()) {
+			more, err := gatherInputs(ctx, []string{below(dir, name)})
+			if *files = append(*files, more...); err != nil {
+				return err
+			}
+		} else if required {
+			return cmp.Or(files.checkExcluded(name), error(cli.Usagef("the setup needs %s, which is neither in the project nor an input", name)))
+		}
+	}
+	return nil
+}
+
+// has reports whether the job has a file or directory of this name.
+func (files inputFiles) has(name string) bool {
+	return files.find(name) != nil || slices.ContainsFunc(files, func(f inputFile) bool { return strings.HasPrefix(f.Path, name+"/") })
+}
+
+// defaultResults is where a job finds the results of one that has no name.
+const defaultResults = "results"
+
+// nameResultDirs names the directories of results for which the user chose none.
+func nameResultDirs(ctx context.Context, a *cli.App, after []entropy.Dependency) error {
+	for i := range after {
+		d := &after[i]
+		if d.Into != "." {
+			continue
+		}
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		j, err := service.Job(ctx, d.Job)
+		if err != nil {
+			return err
+		}
+		if d.Into = j.Spec.Name; !entropy.LocalPath(d.Into) || strings.Contains(d.Into, "/") {
+			d.Into = defaultResults
+		}
+		where := d.Into + "/"
+		if j.Array != nil {
+			where += "INDEX/"
+		}
+		a.Notef("the job finds the results of %s in %s", cli.JobRef(j), cli.Printable(where))
+	}
+	return nil
+}
+
+// ContentFacts calls add with the lines that describe a job's project, setup and input directories.
+func ContentFacts(spec *entropy.JobSpec, add func(label, value string)) {
+	describe := func(t entropy.Tree) string {
+		return t.Path + " (" + counted(t.Files, "file") + ", " + cli.Size(t.Size) + ", " + t.SHA256[:min(12, len(t.SHA256))] + ")"
+	}
+	if spec.Project != nil {
+		add("Project", describe(*spec.Project))
+	}
+	if spec.Setup != nil {
+		add("Setup", spec.Setup.Command)
+	}
+	for _, t := range spec.InputTrees {
+		add("Input", describe(t))
+	}
+	for _, d := range spec.After {
+		if d.Into != "" {
+			add("Input", d.Into+" (results of "+string(d.Job)+")")
+		}
+	}
+}

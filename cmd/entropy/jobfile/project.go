@@ -1,0 +1,77 @@
+package jobfile
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Setup builds a job's environment; nil Spec means that there is none.
+type Setup struct{ Spec *entropy.Setup }
+
+// UnmarshalJSON reads a command, or the fields of [entropy.Setup].
+func (s *Setup) UnmarshalJSON(b []byte) error {
+	if s.Spec = new(entropy.Setup); json.Unmarshal(b, &s.Spec.Command) == nil {
+		if s.Spec.Command == "" { // it overrides a default
+			s.Spec = nil
+		}
+		return nil
+	}
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	if d.Decode(s.Spec) != nil {
+		return errors.New("write it as a command, or as {command: COMMAND, files: [PATH]}")
+	}
+	return nil
+}
+
+// Links has the choices about links that point outside a project: "ship", "keep" or "PATH=CHOICE".
+type Links []string
+
+// UnmarshalJSON reads one choice, a list of them, or a map of choices by path.
+func (l *Links) UnmarshalJSON(b []byte) error {
+	var one string
+	var list []string
+	var byPath map[string]string
+	switch {
+	case json.Unmarshal(b, &list) == nil:
+	case json.Unmarshal(b, &one) == nil:
+		list = []string{one}
+	case json.Unmarshal(b, &byPath) == nil:
+		for _, path := range slices.Sorted(maps.Keys(byPath)) {
+			list = append(list, path+"="+byPath[path])
+		}
+	default:
+		return errors.New("write it as ship, keep, or {PATH: ship}")
+	}
+	*l = list
+	return nil
+}
+
+// Source is a job whose artifacts are inputs, named as in [After].
+type Source struct{ entropy.Dependency }
+
+// UnmarshalJSON reads the forms of [entropy.ParseInputFrom].
+func (s *Source) UnmarshalJSON(b []byte) (err error) {
+	var text string
+	if json.Unmarshal(b, &text) != nil {
+		return errors.New(`write it as "NAME", "DIR=NAME" or "NAME:end"`)
+	}
+	s.Dependency, err = entropy.ParseInputFrom(text)
+	return err
+}
+
+// resolve replaces the name of a job in the file by its ID. That name is the default directory.
+func (s Source) resolve(ids map[entropy.JobID]entropy.JobID) entropy.Dependency {
+	if id, own := ids[s.Job]; own {
+		if s.Into == "." {
+			s.Into = string(s.Job)
+		}
+		s.Job = id
+	}
+	return s.Dependency
+}

@@ -1,0 +1,5 @@
+package snapshot
+
+import "io/fs"
+
+func identify(s *stamp, local string, _ fs.FileInfo) { s.name = local }

@@ -1,0 +1,120 @@
+package artifact
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/hashcopy"
+	"github.com/entropy-fabric/entropy/internal/system"
+)
+
+// partialDir has the large inputs that have partly arrived, as <sha256>.<tenant>. Each tenant has
+// its own, so that finishing one proves that the tenant has all of the content.
+const partialDir = "partial"
+
+// Resume continues a tenant's upload with the content from an offset on, and returns how many
+// bytes have arrived. From beyond those bytes it reads nothing. When it returns size, the blob is
+// durable. Unlike [Store.Put] it takes the whole content even if that is stored already.
+// The tenant is "" for callers who are not kept to one.
+func (s *Store) Resume(ctx context.Context, tenant, sum string, size, offset int64, r io.Reader) (int64, error) {
+	if err := s.checkContent(sum, size); err != nil {
+		return 0, err
+	}
+	if tenant != "" && entropy.ValidateID("tenant", tenant) != nil || offset < 0 || offset > size {
+		return 0, entropy.Errorf(entropy.CodeInvalid, "invalid tenant, size or offset of an upload")
+	}
+	name := s.path(partialDir, sum+"."+tenant)
+	unlock, err := s.lockPartial(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	defer unlock()
+	if err := os.MkdirAll(s.path(partialDir), 0o700); err != nil {
+		return 0, s.fault("store blob", err)
+	}
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return 0, s.fault("store blob", err)
+	}
+	defer f.Close()
+	have, err := f.Seek(0, io.SeekEnd)
+	if err != nil || offset > have {
+		return have, err
+	}
+	if have, err = s.finishPartial(f, sum, size, offset, r); entropy.ErrorCode(err) == entropy.CodeInvalid && have == size || entropy.ErrorCode(err) == entropy.CodeDiskFull {
+		return 0, errors.Join(err, removeIfThere(name))
+	}
+	return have, err
+}
+
+// finishPartial replaces what follows offset by r, and keeps the file if it is whole then.
+func (s *Store) finishPartial(f *os.File, sum string, size, offset int64, r io.Reader) (int64, error) {
+	h := sha256.New()
+	if _, err := hashcopy.Copy(io.Discard, h, io.NewSectionReader(f, 0, offset)); err != nil {
+		return 0, s.fault("store blob", err)
+	}
+	if err := f.Truncate(offset); err != nil {
+		return 0, s.fault("store blob", err)
+	}
+	w := &partialWriter{s: s, f: f, at: offset, flushed: offset}
+	if _, err := hashcopy.Copy(w, h, io.LimitReader(r, size-offset)); err != nil || w.at < size {
+		return w.at, err
+	}
+	if err := matches(h, sum); err != nil {
+		return size, err
+	}
+	if err := s.keep(f, sum); err != nil {
+		return 0, errors.Join(err, removeIfThere(f.Name())) // a second fsync may hide what the first lost
+	}
+	return size, nil
+}
+
+// writebackStep is after how many bytes the disk is told to start writing.
+const writebackStep = 8 << 20
+
+// partialWriter appends to a file and keeps the disk busy, so that the final fsync has little to do.
+type partialWriter struct {
+	s           *Store
+	f           *os.File
+	at, flushed int64
+}
+
+// Write implements [io.Writer].
+func (w *partialWriter) Write(p []byte) (int, error) {
+	n, err := w.s.disk.write(w.f, p, w.at)
+	if w.at += int64(n); err != nil {
+		return n, w.s.fault("store blob", err)
+	}
+	if w.at-w.flushed >= writebackStep {
+		system.StartWriteback(w.f, w.flushed, w.at-w.flushed)
+		w.flushed = w.at
+	}
+	return n, nil
+}
+
+// lockPartial waits until no other request writes to a partial upload.
+func (s *Store) lockPartial(ctx context.Context, name string) (unlock func(), err error) {
+	mine := make(chan struct{})
+	for {
+		other, busy := s.partials.LoadOrStore(name, mine)
+		if !busy {
+			return func() { s.partials.Delete(name); close(mine) }, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("receive blob: %w", context.Cause(ctx))
+		}
+	}
+}
+
+// dropPartials removes the uploads that nobody has continued since a time.
+func (s *Store) dropPartials(before time.Time) error {
+	return s.eachMark(s.path(partialDir), func(_ string, written time.Time) (bool, error) { return written.Before(before), nil })
+}

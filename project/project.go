@@ -1,0 +1,65 @@
+// Package project uploads a local directory, so that jobs can run in it or take it as an input.
+//
+//	tree, _, err := project.Upload(ctx, client, ".", project.Options{})
+//	spec := entropy.JobSpec{Project: tree, Setup: &entropy.Setup{Command: "requirements.txt"},
+//		Command: []string{"python", "train.py"}}
+//
+// Only content that the control plane lacks is sent, so an upload that failed continues when it
+// is called again.
+package project
+
+import (
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/snapshot"
+)
+
+// What to do with a link that points outside the project.
+const (
+	Ship = snapshot.Ship // upload its target in its place
+	Keep = snapshot.Keep // keep the link, for workers that have the same path
+)
+
+// Options are the choices about an upload. The zero value works.
+type Options struct {
+	// Links has Ship or Keep by the link's path in the project, and under "" for all other links
+	// that point outside. A project with such a link and no choice is refused.
+	Links map[string]string
+	// Progress is called from several goroutines with the files and bytes that have just been sent.
+	Progress func(files, bytes int64)
+}
+
+// Upload stores a directory for [entropy.JobSpec.Project]. It honors .gitignore and .entropyignore,
+// and leaves out .git and installed Python environments. The notes tell users what else was left out.
+func Upload(ctx context.Context, service entropy.Service, dir string, o Options) (tree *entropy.Tree, notes []string, err error) {
+	return upload(ctx, service, dir, o, snapshot.Project)
+}
+
+// UploadInput stores everything in a directory, for [entropy.JobSpec.InputTrees].
+func UploadInput(ctx context.Context, service entropy.Service, dir string, o Options) (tree *entropy.Tree, notes []string, err error) {
+	return upload(ctx, service, dir, o, snapshot.Input)
+}
+
+type lister func(context.Context, string, snapshot.Options) (*snapshot.Snapshot, error)
+
+func upload(ctx context.Context, service entropy.Service, dir string, o Options, list lister) (*entropy.Tree, []string, error) {
+	s, err := list(ctx, dir, snapshot.Options{Links: o.Links, CacheDir: snapshot.DefaultCacheDir()})
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := s.Hash(ctx); err != nil {
+		return nil, nil, err
+	}
+	tree, blobs, err := s.Tree()
+	if err == nil {
+		blobs, err = snapshot.Missing(ctx, service, blobs)
+	}
+	if err == nil {
+		err = snapshot.Upload(ctx, service, blobs, o.Progress)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return &tree, s.Notes, nil
+}
