@@ -166,7 +166,7 @@ type knownTrees struct {
 
 // treeBlobs returns the blobs that a stored tree lists. CodeInvalid, CodeNotFound.
 func (s *System) treeBlobs(hash string) ([]tree.Blob, error) {
-	k := &s.trees
+	k := &s.treeCache
 	k.mu.Lock()
 	blobs, ok := k.blobs[hash]
 	k.mu.Unlock()

@@ -40,26 +40,26 @@ type System struct {
 	listening *fleet.Listening
 	sessions  sessions
 
-	tally    *tally
-	backlog  backlog
-	retries  *retries
-	quotas   quotas
-	rests    rests
-	trees    trees
-	refunds  refunds
-	numbers  numbering
-	awaited  awaited
-	several  memberLeases
-	words    words // of executors
-	policy   atomic.Pointer[entropy.Policy]
-	removal  sync.RWMutex // see RemovalLock
-	refusals refusals
-	trees    knownTrees
-	disks    diskQuotas
-	naming   sync.Mutex // held while a new schedule gets its entity name
-	bell     *bell
-	tunnels  *tunnel.Broker
-	gossip   atomic.Pointer[entropy.Gossip]
+	tally     *tally
+	backlog   backlog
+	retries   *retries
+	quotas    quotas
+	rests     rests
+	trees     trees
+	refunds   refunds
+	numbers   numbering
+	awaited   awaited
+	several   memberLeases
+	words     words // of executors
+	policy    atomic.Pointer[entropy.Policy]
+	removal   sync.RWMutex // see RemovalLock
+	refusals  refusals
+	treeCache knownTrees
+	disks     diskQuotas
+	naming    sync.Mutex // held while a new schedule gets its entity name
+	bell      *bell
+	tunnels   *tunnel.Broker
+	gossip    atomic.Pointer[entropy.Gossip]
 
 	saving checkpointLocks
 	saved  *savedLiveness

@@ -21,15 +21,16 @@ const (
 
 // jobRoutes are the only routes that a job token may use. A new route is closed to it.
 var jobRoutes = map[string]reach{
-	"POST /v1/jobs":           unnamed,
-	"GET /v1/jobs":            unnamed,
-	"POST /v1/wait":           unnamed,
-	"POST /v1/bulk":           unnamed,
-	"GET /v1/events":          unnamed,
-	"HEAD /v1/blobs/{sha256}": unnamed,
-	"PUT /v1/blobs/{sha256}":  unnamed,
-	"POST /v1/blobs/missing":  unnamed,
-	"POST /v1/certificates":   unnamed,
+	"POST /v1/jobs":            unnamed,
+	"GET /v1/jobs":             unnamed,
+	"POST /v1/wait":            unnamed,
+	"POST /v1/bulk":            unnamed,
+	"GET /v1/events":           unnamed,
+	"HEAD /v1/blobs/{sha256}":  unnamed,
+	"PUT /v1/blobs/{sha256}":   unnamed,
+	"POST /v1/blobs/missing":   unnamed,
+	"PUT /v1/uploads/{sha256}": unnamed,
+	"POST /v1/certificates":    unnamed,
 
 	"GET /v1/jobs/{id}":                     itself | descendants,
 	"GET /v1/jobs/{id}/explain":             itself | descendants,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Optional, Sequence, Union, overload
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
     from .client import Client
 
 BATCH = 1000  # jobs of one call
+RETRY_OF = "entropy.retry-of"  # the label of retries of an array
+
+log = logging.getLogger("entropy_fabric")
 
 
 class JobArray(Sequence[Job]):
@@ -26,6 +30,7 @@ class JobArray(Sequence[Job]):
     def __init__(self, client: "Client", id: str, jobs: Sequence[Job]) -> None:
         """Used by the client; call ``Client.map`` or ``Client.array`` instead."""
         self.id, self._client, self._jobs = id, client, list(jobs)
+        self._indexes = [job.id.rpartition(".")[2] for job in self._jobs]
 
     @overload
     def __getitem__(self, i: int) -> Job: ...
@@ -46,7 +51,9 @@ class JobArray(Sequence[Job]):
         """Returns how many of the jobs are in each state."""
         if not self._jobs:
             return {}
-        return dict(Job(self._client, {"id": self.id}).refresh().info["array"]["states"])
+        summary = Job(self._client, {"id": self.id}).refresh().info["array"]
+        followed = any(job.id.rpartition(".")[0] != self.id for job in self._jobs)
+        return dict(summary.get("retries", summary)["states"] if followed else summary["states"])
 
     def expected(self) -> Optional[Expected]:
         """Returns the usual duration of a member and the expected end of all; None with too little history or after the end."""
@@ -55,7 +62,11 @@ class JobArray(Sequence[Job]):
     def wait(self, timeout: Optional[Duration] = None) -> "JobArray":
         """Waits until all jobs finish, successfully or not. Raises TimeoutError."""
         if self._jobs:
+            end = None if timeout is None else time.monotonic() + seconds(timeout)
             Job(self._client, {"id": self.id}).wait(timeout)
+            for job in self._jobs:
+                if job.id.rpartition(".")[0] != self.id:  # a retry; see with_retries
+                    job.wait(None if end is None else max(0, end - time.monotonic()))
         return self
 
     def result(self, timeout: Optional[Duration] = None) -> List[Any]:
@@ -65,9 +76,36 @@ class JobArray(Sequence[Job]):
         return [job.result() for job in self._jobs]
 
     def download(self, directory: "str | os.PathLike[str]", names: Optional[Iterable[str]] = None) -> List[Path]:
-        """Downloads each job's artifacts into a subdirectory named after its index."""
+        """Downloads each job's artifacts into a subdirectory named after its index. They come from
+        its retry if it has one, and a warning is logged if results are missing."""
         names = None if names is None else [names] if isinstance(names, str) else list(names)
-        return [path for job in self._jobs for path in job.download(Path(directory, job.id.rpartition(".")[2]), names)]
+        jobs = self.with_retries()
+        missing = [index for index, job in zip(self._indexes, jobs) if job.state != "succeeded"]
+        if missing:
+            log.warning("the results of %d of %d members of array %s are missing: %s", len(missing), len(jobs), self.id, ", ".join(missing[:10]))
+        return [path for index, job in zip(self._indexes, jobs) for path in job.download(Path(directory, index), names)]
+
+    def with_retries(self) -> "JobArray":
+        """Returns the array with each job that did not succeed replaced by its retry, if it has one."""
+        whole = Job(self._client, {"id": self.id}).refresh().info if self._jobs else {}
+        if not whole.get("array", {}).get("retries"):
+            return self
+        first = whole["labels"][RETRY_OF] if whole.get("retry_of") else self.id
+        children: Dict[str, List[Job]] = {}
+        for retry in self._client.jobs(tenant=whole["tenant"], labels={RETRY_OF: first}):  # the newest first
+            children.setdefault(retry.info.get("retry_of") or "", []).append(retry)
+        jobs = []
+        for job in self._jobs:
+            chain = children.pop(job.id, [])
+            for retry in chain:  # it grows
+                chain += children.pop(retry.id, [])
+            if chain and job.state != "succeeded":
+                best = max(reversed(chain), key=lambda j: (j.state == "succeeded", not j.ended, j.created_at))
+                best.item, job = job.item, best
+            jobs.append(job)
+        followed = JobArray(self._client, self.id, jobs)
+        followed._indexes = self._indexes
+        return followed
 
     def cancel(self, reason: str = "") -> "JobArray":
         """Requests cancellation of all unfinished jobs."""
@@ -75,10 +113,11 @@ class JobArray(Sequence[Job]):
             self._client.change(self.id, "cancel", reason)
         return self
 
-    def retry(self, reason: str = "") -> "JobArray":
-        """Resubmits the jobs that did not succeed, and returns them."""
-        items = {job.id.rpartition(".")[2]: job.item for job in self._jobs}
-        again = self._client.array(self._client.change(self.id, "retry", reason)["id"])
+    def retry(self, reason: str = "", **changes: Any) -> "JobArray":
+        """Resubmits the jobs that have not succeeded, here or in an earlier retry, and returns them.
+        Keywords such as ``mem`` and ``project`` change them."""
+        items = {index: job.item for index, job in zip(self._indexes, self._jobs)}
+        again = self._client.array(self._client.retry(self.id, reason, **changes))
         for job in again:
             job.item = items.get(job.id.rpartition(".")[2])
         return again

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Mapping, 
 from . import attempt, settings
 from .action import Action, envelope
 from .array import JobArray
+from .content import upload
 from .errors import error_of
 from .ids import new_id
-from .inputs import upload
 from .job import ITEMS_JSON, ITEMS_LABEL, Job
 from .pool import JobPool
-from .spec import JobKeywords, Word, submission
+from .spec import JobKeywords, Word, changes, submission
 from .transport import Transport, route
 from .values import Duration, Moment, plain, seconds, word
 
@@ -59,7 +59,7 @@ class Client:
         and in ``artifacts``: strings, numbers and paths as they are, and anything else as JSON."""
         keywords: Dict[str, Any] = dict(job)
         id = keywords.pop("id", None)
-        of = list(items)
+        of = [item for item in items if not (isinstance(item, str) and item.endswith("\n") and item.isspace())]  # the blank lines of a file
         body, files = submission(command, keywords, replace)
         if not of:
             return JobArray(self, id or new_id(), [])
@@ -81,6 +81,10 @@ class Client:
         return {"idempotency_key": attempt.child_key(body)}
 
     def _submit(self, id: Optional[str], body: Dict[str, Any], files: List[Any]) -> str:
+        for source in body["spec"].get("after", ()):
+            if source.get("into") == ".":
+                name = self.job(source["job"]).name
+                source["into"] = name if name not in ("", ".", "..") and "/" not in name else "results"
         upload(self.transport, files)
         result = self.call("POST", "/v1/jobs", {"jobs": [{**self._name(id, body), **body}]})["results"][0]
         if result.get("error"):
@@ -128,6 +132,18 @@ class Client:
     def change(self, id: str, verb: str, reason: str = "") -> Dict[str, Any]:
         """Applies a verb to a job or an array. It takes effect once, even if the request is retried."""
         return self.call("POST", route("/v1/jobs/{}/{}", id, verb), {"operation_id": new_id(), "reason": reason})
+
+    def retry(self, id: str, reason: str = "", **changed: Any) -> str:
+        """Retries a job or an array, with other resources, variables, project or setup if those
+        keywords are given. Returns the new ID."""
+        if not changed:
+            return str(self.change(id, "retry", reason)["id"])
+        body, blobs = changes(changed)
+        upload(self.transport, blobs)
+        item = self.call("POST", "/v1/bulk", {"verb": "retry", "ids": [id], "changes": body, "operation": {"operation_id": new_id(), "reason": reason}})["items"][0]
+        if item.get("error"):
+            raise error_of(**{"hint": "", **item["error"]})
+        return str(item["new"])
 
     def call(self, method: str, path: str, body: Any = None, *, query: Optional[Mapping[str, Any]] = None, wait: float = 0, patience: Optional[float] = None) -> Any:
         """Calls the HTTP API directly, as in ``client.call("GET", "/v1/workers")``. The call is

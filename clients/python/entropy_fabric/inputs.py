@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
-import threading
-import time
-from typing import Any, Dict, Iterable, List, NamedTuple, Tuple
+import stat
+from typing import Any, Dict, Iterable, List, NamedTuple, Optional
 
+from .content import Blob, Hashes
 from .errors import InvalidRequest
-from .transport import Transport, route
+from .trees import LARGE_FILE, Links, Tree
 
 MAX_INPUTS = 10_000
-BATCH = 1000  # items of one call
+MAX_LISTED = 32  # entries of an input directory that a job lists one by one; a larger one is a tree
 
 
 class InputFile(NamedTuple):
@@ -31,85 +30,80 @@ class InputFile(NamedTuple):
         return {"path": self.path, "sha256": self.sha256, "size": self.size, "mode": self.mode}
 
 
-def gather(paths: Iterable["str | os.PathLike[str]"]) -> List[InputFile]:
-    """Finds and hashes what the paths name. A file keeps its own name; a directory comes
-    with all that is below it, under its own name."""
-    files: List[InputFile] = []
-    for path in paths:
+class Shipment:
+    """The project and the inputs of a job."""
+
+    def __init__(self, inputs: Iterable["str | os.PathLike[str]"], project: "str | os.PathLike[str] | None", links: Optional[Links]) -> None:
+        self.files: List[InputFile] = []
+        self.trees: List[Tree] = []
+        for path in inputs:
+            self.add(path)
+        self.project = None if project is None else Tree(project, True, links)
+
+    def add(self, path: "str | os.PathLike[str]") -> None:
+        """Adds an input under its own name. A directory comes with all that is below it."""
         local = os.path.abspath(os.fspath(path))
         try:
-            _walk(local, os.path.basename(local), files)
+            info = os.stat(local)
         except OSError as e:
             raise InvalidRequest("the input %s cannot be read: %s" % (path, e.strerror or e), "specify a readable local file or directory", "invalid") from None
-    return files
+        if stat.S_ISDIR(info.st_mode):
+            self._add_directory(Tree(local, False))
+        elif stat.S_ISREG(info.st_mode):
+            self._add_file(local, os.path.basename(local), info)
+        else:
+            raise InvalidRequest("the input %s is neither a file nor a directory" % local, "specify a readable local file or directory", "invalid")
+        if len(self.files) > MAX_INPUTS:
+            raise InvalidRequest("there are more than %d input files" % MAX_INPUTS, "pass their directory instead", "invalid")
 
+    def _add_file(self, local: str, name: str, info: os.stat_result) -> None:
+        with Hashes(local if info.st_size >= LARGE_FILE else "") as hashes:
+            self.files.append(InputFile(local, name, hashes.of_file(local, info), info.st_size, info.st_mode & 0o777))
 
-def _walk(local: str, name: str, files: List[InputFile]) -> None:
-    if len(files) >= MAX_INPUTS:
-        raise InvalidRequest("there are more than %d input files" % MAX_INPUTS, "pack them into an archive", "invalid")
-    if os.path.isfile(local):
-        files.append(_hash(local, name))
-    elif not os.path.isdir(local):
-        os.stat(local)  # says what is wrong with it, if it is not there
-        raise InvalidRequest("the input %s is neither a file nor a directory" % local, "pass the path of the link's target instead", "invalid")
-    else:
-        entries = sorted(os.listdir(local))
-        if not entries:
-            files.append(InputFile(local, name))
-        for entry in entries:
-            below = os.path.join(local, entry)
-            if os.path.islink(below) and os.path.isdir(below):  # it may lead back here
-                raise InvalidRequest("the input %s is a link to a directory" % below, "pass the path of the link's target instead", "invalid")
-            _walk(below, name + "/" + entry, files)
+    def _add_directory(self, tree: Tree) -> None:
+        if len(tree.entries) > MAX_LISTED or any(e.kind == "l" for e in tree.entries):
+            self.trees.append(tree)
+            return
+        if not tree.entries:
+            self.files.append(InputFile(tree.local, tree.name))
+        parents = {e.path.rpartition("/")[0] for e in tree.entries}
+        for e in tree.entries:
+            if e.info:
+                self._add_file(e.local, tree.name + "/" + e.path, e.info)
+            elif e.path not in parents:
+                self.files.append(InputFile(tree.local, tree.name + "/" + e.path))
 
+    def has(self, name: str, executable: bool = False) -> bool:
+        """Reports whether the job has a file or directory of this name, and optionally lets the job run it."""
+        for i, f in enumerate(self.files):
+            if (f.path + "/").startswith(name + "/"):
+                if executable:
+                    self.files[i] = f._replace(mode=f.mode | 0o500)
+                return True
+        for tree in self.trees + ([self.project] if self.project else []):
+            at = tree.find(name)
+            if at is not None and executable:
+                tree.entries[at] = tree.entries[at]._replace(mode=tree.entries[at].mode | 0o500)
+            if at is not None or not tree.project and name == tree.name:
+                return True
+        return False
 
-# A sweep submits hundreds of jobs with the same inputs: each file is read once for as
-# long as its state on disk is the same. One that has just changed is not remembered, since
-# it might change again within the same tick of the file system's clock.
-_known: Dict[Tuple[int, ...], str] = {}
-_lock = threading.Lock()
+    def refuse_excluded(self, name: str) -> None:
+        """Refuses a name that the project has here, but does not ship."""
+        if self.project and not name.startswith("..") and os.path.lexists(os.path.join(self.project.local, name)):
+            raise InvalidRequest("the job needs %s, but the project does not ship it" % name,
+                                 "use setup= for an installed environment, or include the path with a line that starts with ! in .entropyignore", "invalid")
 
-
-def _hash(local: str, name: str) -> InputFile:
-    with open(local, "rb") as f:
-        info = os.fstat(f.fileno())
-        state = info.st_dev, info.st_ino, info.st_size, info.st_mtime_ns, info.st_ctime_ns
-        with _lock:
-            known = _known.get(state)
-        if known is None:
-            digest = hashlib.sha256()
-            for piece in iter(lambda: f.read(1 << 20), b""):
-                digest.update(piece)
-            known = digest.hexdigest()
-            if time.time() - max(info.st_mtime, info.st_ctime) > 2:
-                with _lock:
-                    if len(_known) >= MAX_INPUTS:
-                        _known.clear()
-                    _known[state] = known
-    return InputFile(local, name, known, info.st_size, info.st_mode & 0o777)
-
-
-def upload(transport: Transport, files: Iterable[InputFile]) -> None:
-    """Ships the contents that the control plane does not have yet, each once."""
-    contents = {f.sha256: f for f in files if f.sha256}
-    hashes = sorted(contents)
-    for i in range(0, len(hashes), BATCH):
-        missing = transport.call("POST", "/v1/blobs/missing", {"sha256": hashes[i:i + BATCH]})["sha256"]
-        for sha256 in missing or ():
-            transport.repeat(lambda f=contents[sha256]: _put(transport, f))
-
-
-def _put(transport: Transport, file: InputFile) -> None:
-    head = {"Content-Type": "application/octet-stream", "Content-Length": str(file.size)}
-    try:
-        with open(file.local, "rb") as f:
-            if os.fstat(f.fileno()).st_size != file.size:
-                raise InvalidRequest("its size changed")
-            with transport.open("PUT", route("/v1/blobs/{}", file.sha256), f, headers=head) as answer:
-                answer.read()
-    except InvalidRequest as e:
-        if e.code == "too_large":
-            raise
-        raise InvalidRequest("the input %s changed during the upload" % file.local, "submit again when nothing is writing to it", "invalid") from None
-    except OSError as e:
-        raise InvalidRequest("the input %s cannot be read: %s" % (file.local, e), "submit again when the file is readable", "invalid") from None
+    def describe(self, spec: Dict[str, Any]) -> List[Blob]:
+        """Adds the project and the inputs to a specification, and returns their content."""
+        blobs = [Blob(f.sha256, f.size, f.local) for f in self.files if f.sha256]
+        if self.files:
+            spec["inputs"] = [f.spec() for f in self.files]
+        for tree in self.trees:
+            named, content = tree.seal()
+            spec.setdefault("input_trees", []).append(named)
+            blobs += content
+        if self.project:
+            spec["project"], content = self.project.seal()
+            blobs += content
+        return blobs

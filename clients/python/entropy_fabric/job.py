@@ -372,9 +372,10 @@ class Job:
     def _change(self, verb: str, reason: str) -> "Job":
         return self.hear(self._client.change(self.id, verb, reason))
 
-    def retry(self, reason: str = "") -> "Job":
-        """Submits a copy of this finished job, and returns the new job."""
-        return Job(self._client, self._client.change(self.id, "retry", reason), self.item)
+    def retry(self, reason: str = "", **changes: Any) -> "Job":
+        """Submits a copy of this finished job, and returns the new job. Keywords such as ``mem``
+        and ``project`` change it."""
+        return Job(self._client, {"id": self._client.retry(self.id, reason, **changes)}, self.item)
 
     def __reduce__(self) -> Any:
         """Pickles the job's ID, its item and the server's address, but no token."""

@@ -9,8 +9,9 @@ import re
 import shlex
 from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Mapping, Optional, Sequence, Tuple, TypedDict, Union
 
+from .content import Blob
 from .errors import InvalidRequest
-from .inputs import InputFile, gather
+from .inputs import Shipment
 from .values import Amount, Duration, Moment, amount, memory, moment, seconds, word
 
 if TYPE_CHECKING:
@@ -28,6 +29,10 @@ class JobKeywords(TypedDict, total=False):
     id: str  # without it one is made; the same ID never makes a second job
     name: str
     inputs: Union[Path, Iterable[Path]]  # files and directories to ship
+    project: Path  # a directory to ship and run in
+    links: Union[str, Mapping[str, str]]  # "ship" or "keep" for links that leave the project, or either by path
+    setup: Union[Path, Mapping[str, Any]]  # requirements.txt, uv.lock, environment.yml, a shell command, or {"command": …, "files": […]}
+    input_from: Union[Dependency, Iterable[Dependency], Mapping[str, Dependency]]  # jobs whose artifacts are inputs, optionally by directory
     artifacts: Union[str, Iterable[str]]  # patterns of files to keep
     artifacts_on: str  # "always" or "success"
     env: Mapping[str, Word]
@@ -74,7 +79,7 @@ _moments = "not_before not_after".split()
 _shorthands = {"cpus": "cpu", "gpus": "gpu", "mem": "mem"}
 
 
-def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeholder: Optional[str] = None) -> Tuple[Dict[str, Any], List[InputFile]]:
+def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeholder: Optional[str] = None) -> Tuple[Dict[str, Any], List[Blob]]:
     """Returns the submission of a job, and the files that it ships. Placeholder is what
     stands for an array's items in its command."""
     for key in job:
@@ -108,16 +113,20 @@ def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeh
         spec.setdefault("disconnect", {}).setdefault("worker", "stop")
     if "after" in job:
         spec["after"] = [_dependency(d) for d in _several(job["after"])]
-    files = gather(_several(job.get("inputs", ())))
+    if "input_from" in job:
+        spec["after"] = spec.get("after", []) + _sources(job["input_from"])
+    files = Shipment(_several(job.get("inputs", ())), job.get("project"), job.get("links"))
+    if "setup" in job:
+        spec["setup"] = setup_of(job["setup"])
+        _ship_setup(spec["setup"], files)
     if command is not None:
         spec["command"] = _words(command)
         _ship_command(spec, files, placeholder)
-    if files:
-        spec["inputs"] = [f.spec() for f in files]
+    blobs = files.describe(spec)
     body: Dict[str, Any] = {"spec": spec}
     if job.get("hold"):
         body["hold"] = True
-    return body, files
+    return body, blobs
 
 
 def _several(value: Any) -> Iterable[Any]:
@@ -153,6 +162,54 @@ def _dependency(d: Any) -> Dict[str, str]:
     return {"job": job, "on": on} if on else {"job": job}
 
 
+def _sources(sources: Any) -> List[Dict[str, str]]:
+    """Reads the jobs whose results are inputs. Without a directory, "into" is ".", and the client looks up the job's name."""
+    if isinstance(sources, Mapping):
+        return [{**_dependency(job), "into": word(directory)} for directory, job in sources.items()]
+    found = []
+    for source in _several(sources):
+        directory, _, job = source.rpartition("=") if isinstance(source, str) else ("", "", source)
+        found.append({"into": directory or ".", **_dependency(job)})
+    return found
+
+
+def setup_of(setup: Any) -> Dict[str, Any]:
+    """Reads a setup: a command, a file that has a recipe, or a map."""
+    if not isinstance(setup, Mapping):
+        return {"command": word(setup)}
+    return {k: [posixpath.normpath(word(f)) for f in _several(v)] if k == "files" else word(v) for k, v in setup.items()}
+
+
+def _ship_setup(setup: Dict[str, Any], files: Shipment) -> None:
+    """Makes sure that the job has the files of its setup. Without a project, those of the current directory become inputs."""
+    command = setup.get("command", "").strip()
+    required = list(setup.get("files", ()))
+    if re.fullmatch(r"(\S*/)?([\w.-]*requirements[\w.-]*\.txt|uv\.lock|environment[\w.-]*\.ya?ml)", command):
+        required.append(posixpath.normpath(command))
+        if posixpath.basename(command) == "uv.lock":
+            required.append(posixpath.normpath(posixpath.join(command, "..", "pyproject.toml")))
+    for name in required + [posixpath.normpath(w) for w in re.findall(r"[^\s\"';&|<>()=]+", command)]:
+        if files.has(name):
+            continue
+        if not files.project and "/" not in name and (os.path.isfile(name) or name in required and os.path.isdir(name)):
+            files.add(name)
+        elif name in required:
+            files.refuse_excluded(name)
+            raise InvalidRequest("the setup needs %s, which is neither in the project nor an input" % name, "correct the path", "invalid")
+
+
+def changes(changed: Mapping[str, Any]) -> Tuple[Dict[str, Any], List[Blob]]:
+    """Returns the changes of a retry, and the content that it ships."""
+    allowed = ("cpus", "gpus", "mem", "resources", "gpu", "gpu_mem", "run_timeout", "env", "project", "links", "setup")
+    for key in changed:
+        if key not in allowed:
+            raise TypeError("a retry cannot change %r, only %s" % (key, ", ".join(allowed)))
+    body, blobs = submission(None, {k: v for k, v in changed.items() if k != "setup"})
+    if changed.get("setup"):
+        body["spec"]["setup"] = setup_of(changed["setup"])
+    return body["spec"], blobs
+
+
 def _words(command: Iterable[Word]) -> List[str]:
     if isinstance(command, (str, bytes)):
         text = command if isinstance(command, str) else command.decode("utf-8", "replace")
@@ -168,36 +225,40 @@ def _words(command: Iterable[Word]) -> List[str]:
 _interpreters = re.compile(r"(sh|bash|dash|zsh|ksh|python[0-9.]*|perl|ruby|Rscript|julia|node|lua|php)")
 
 
-def _ship_command(spec: Dict[str, Any], files: List[InputFile], placeholder: Optional[str]) -> None:
+def _ship_command(spec: Dict[str, Any], files: Shipment, placeholder: Optional[str]) -> None:
     """Sees to it that the job finds its program. It begins in a fresh directory, so a program
     of this machine, as in ./train, is shipped; a script that was forgotten is named."""
     command = spec["command"]
     if not command or spec.get("cwd") or os.path.isabs(command[0]) or placeholder and placeholder in command[0]:
         return
-    shipped = {f.path: i for i, f in enumerate(files)}
+    results = {d.get("into") for d in spec.get("after", ())}
     if "/" in command[0]:
-        at = shipped.get(posixpath.normpath(command[0]))
-        if at is None:
-            if not os.path.isfile(command[0]):
-                if spec.get("image"):
-                    return  # a program of the image
-                raise InvalidRequest("the command %s is neither a local file nor an input, and a job starts in an empty directory" % command[0],
-                                     "correct the path, use its absolute path on the workers, or set cwd", "invalid")
-            program = gather([command[0]])[0]
-            if program.path in shipped:
-                raise InvalidRequest("the command %s and the input %s would have the same path in the job" % (command[0], files[shipped[program.path]].local), "rename one of them", "invalid")
-            at = len(files)
-            files.append(program)
-            command[0] = "./" + program.path
-        files[at] = files[at]._replace(mode=files[at].mode | 0o500)
+        name = posixpath.normpath(command[0])
+        if files.has(name, executable=True) or name.split("/")[0] in results:
+            return
+        files.refuse_excluded(name)
+        if not os.path.isfile(command[0]):
+            if spec.get("image") or "." in results:
+                return  # a program of the image, or among the results of another job
+            raise InvalidRequest("the command %s is neither a local file nor an input, and a job starts in an empty directory" % command[0],
+                                 "correct the path, use its absolute path on the workers, or set cwd", "invalid")
+        name = posixpath.basename(name)
+        if files.has(name):
+            raise InvalidRequest("the command %s and the input %s would have the same path in the job" % (command[0], name), "rename one of them", "invalid")
+        files.add(command[0])
+        files.has(name, executable=True)
+        command[0] = "./" + name
         return
     if len(command) < 2 or spec.get("image") or not _interpreters.fullmatch(command[0]):
         return
     script = command[1]
-    if not script or script[0] == "-" or os.path.isabs(script) or posixpath.normpath(script) in shipped or not os.path.isfile(script):
+    if not script or script[0] == "-" or os.path.isabs(script) or files.has(posixpath.normpath(script)):
+        return
+    files.refuse_excluded(script)
+    if not os.path.isfile(script):
         return
     name = posixpath.basename(script)
-    if name in shipped:
+    if files.has(name):
         raise InvalidRequest("the job sees the input %s as %s, in its working directory" % (script, name), "write [%r, %r, …]" % (command[0], name), "invalid")
     raise InvalidRequest("%s is not an input, and a job starts in an empty directory, so %s would not find it" % (script, command[0]),
                          "ship it: inputs=[%r]" % script, "invalid")

@@ -1,0 +1,164 @@
+"""Hashing and uploading the content of local files."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import io
+import json
+import os
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import IO, Callable, Dict, Iterable, NamedTuple, Optional
+
+from .errors import InvalidRequest, NotFound, Unavailable
+from .transport import Transport, route
+
+BATCH = 1000  # items of one call
+UPLOADERS = 4  # requests at a time
+RESUMABLE = 8 << 20  # bytes from which an upload continues where it broke off
+
+
+class Blob(NamedTuple):
+    """Content to upload."""
+
+    sha256: str
+    size: int
+    local: str  # its file, or the directory that it was made from
+    content: Optional[Callable[[], bytes]] = None  # None: that of the file
+
+
+def _changed(local: str) -> InvalidRequest:
+    return InvalidRequest("the input %s changed during the upload" % local, "submit again when nothing is writing to it", "invalid")
+
+
+def _unreadable(local: str, e: OSError) -> InvalidRequest:
+    return InvalidRequest("the input %s cannot be read: %s" % (local, e.strerror or e), "submit again when the file is readable", "invalid")
+
+
+def read_small(files: Iterable[Blob]) -> bytes:
+    """Returns the contents of files, joined, if they still have their hashes."""
+    parts = []
+    for file in files:
+        try:
+            with open(file.local, "rb") as f:
+                parts.append(f.read(file.size + 1))
+        except OSError as e:
+            raise _unreadable(file.local, e) from None
+        if hashlib.sha256(parts[-1]).hexdigest() != file.sha256:
+            raise _changed(file.local)
+    return b"".join(parts)
+
+
+def _cache_directory() -> str:
+    """Returns where the command line keeps its hashes."""
+    if sys.platform == "darwin":
+        base = os.path.expanduser("~/Library/Caches")
+    else:
+        base = os.environ.get("LocalAppData" if os.name == "nt" else "XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    return os.path.join(base, "entropy", "hashes")
+
+
+def _stamp(info: os.stat_result) -> str:
+    return "%x %x %x %x %x " % (info.st_dev, info.st_ino, info.st_size, info.st_mtime_ns, info.st_ctime_ns)
+
+
+class Hashes:
+    """Remembers the hashes below one path between runs. Losing them costs only time. Without a
+    path it remembers nothing."""
+
+    def __init__(self, path: str = "") -> None:
+        self._file = path and os.path.join(_cache_directory(), hashlib.sha256(os.fsencode(path)).hexdigest()[:32])
+        self._began = time.time_ns()
+        self._old: Dict[str, str] = {}
+        self._used: Dict[str, str] = {}
+
+    def __enter__(self) -> "Hashes":
+        with contextlib.suppress(OSError, ValueError), open(self._file, encoding="utf-8") as f:
+            self._old = {line[65:-1]: line[:64] for line in f if line[64:65] == " " and line[-1] == "\n"}
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if not self._file or self._used.keys() <= self._old.keys():
+            return
+        with contextlib.suppress(OSError):
+            os.makedirs(os.path.dirname(self._file), 0o700, exist_ok=True)
+            handle, name = tempfile.mkstemp(prefix="new-", dir=os.path.dirname(self._file))
+            with os.fdopen(handle, "w", encoding="utf-8", newline="\n") as f:
+                f.writelines("%s %s\n" % (sha256, key) for key, sha256 in self._used.items())
+            os.replace(name, self._file)
+
+    def of(self, key: str, compute: Callable[[], str]) -> str:
+        """Returns the hash that is remembered under a key, or computes it."""
+        self._used[key] = self._old.get(key) or compute()
+        return self._used[key]
+
+    def of_file(self, local: str, info: os.stat_result) -> str:
+        """Returns the hash of a file. One that has just changed is not remembered, since it might
+        change again within the same tick of the file system's clock."""
+        def compute() -> str:
+            digest = hashlib.sha256()
+            try:
+                with open(local, "rb", buffering=0) as f:
+                    while piece := f.read(min(info.st_size + 1, 1 << 20)):
+                        digest.update(piece)
+                if _stamp(os.stat(local)) != _stamp(info):
+                    raise _changed(local)
+            except OSError as e:
+                raise _unreadable(local, e) from None
+            return digest.hexdigest()
+
+        last = max(info.st_mtime_ns, info.st_ctime_ns)
+        settled = self._began - last > (50_000_000 if last % 1_000_000_000 else 2_000_000_000)
+        return self.of(_stamp(info), compute) if settled else compute()
+
+
+def upload(transport: Transport, blobs: Iterable[Blob]) -> None:
+    """Ships the contents that the control plane does not have yet, each once."""
+    contents = {b.sha256: b for b in blobs}
+    hashes = sorted(contents)
+    for i in range(0, len(hashes), BATCH):
+        missing = transport.call("POST", "/v1/blobs/missing", {"sha256": hashes[i:i + BATCH]})["sha256"] or ()
+        pool = ThreadPoolExecutor(UPLOADERS)
+        try:
+            list(pool.map(lambda sha256: transport.repeat(lambda: _put(transport, contents[sha256])), missing))
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+
+
+def _put(transport: Transport, blob: Blob) -> None:
+    generated = blob.content and blob.content()
+    try:
+        with open(blob.local, "rb") if generated is None else io.BytesIO(generated) as f:
+            if f.seek(0, os.SEEK_END) != blob.size:
+                raise _changed(blob.local)
+            if blob.size < RESUMABLE or not _resume(transport, blob, f):
+                _send(transport, route("/v1/blobs/{}", blob.sha256), blob, f, 0, None)
+    except InvalidRequest as e:
+        raise e if e.code == "too_large" else _changed(blob.local) from None
+    except OSError as e:
+        raise _unreadable(blob.local, e) from None
+
+
+def _resume(transport: Transport, blob: Blob, f: IO[bytes]) -> bool:
+    """Uploads what has not arrived yet. Returns False if the control plane is too old for that."""
+    def send(offset: int) -> int:
+        answer = _send(transport, route("/v1/uploads/{}", blob.sha256), blob, f, offset, {"size": blob.size, "offset": offset})
+        return int(json.loads(answer)["size"])
+
+    try:
+        arrived = send(blob.size)
+    except NotFound:
+        return False
+    if arrived < blob.size and send(arrived) < blob.size:
+        raise Unavailable("the upload of %s was interrupted" % blob.local, "repeat it", "unavailable")
+    return True
+
+
+def _send(transport: Transport, path: str, blob: Blob, f: IO[bytes], offset: int, query: Optional[Dict[str, int]]) -> bytes:
+    f.seek(offset)
+    head = {"Content-Type": "application/octet-stream", "Content-Length": str(blob.size - offset)}
+    with transport.open("PUT", path, f, query, head) as answer:
+        return answer.read()

@@ -1,0 +1,204 @@
+"""A directory as a content-addressed tree: a manifest, packs of small files, and large files.
+
+The format and the rules are those of the command line, so both upload the same content."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import logging
+import os
+import posixpath
+import stat
+from typing import Any, Dict, List, Mapping, NamedTuple, Optional, Tuple, Union
+
+from . import ignore
+from .content import Blob, Hashes, read_small
+from .errors import InvalidRequest
+
+log = logging.getLogger("entropy_fabric")
+
+MAX_ENTRIES = 250_000
+MAX_MANIFEST = 64 << 20
+LARGE_FILE = 1 << 20  # a file of at least this size is not packed
+MAX_PACK = 4 << 20
+PACK_WEIGHT, FILE_WEIGHT = 512 << 10, 2 << 10
+SURPRISING_BYTES, SURPRISING_FILES = 500 << 20, 50_000
+
+Links = Union[str, Mapping[str, str]]
+
+
+class Entry(NamedTuple):
+    """A directory ("d"), a file ("f") or a link ("l")."""
+
+    kind: str
+    path: str
+    local: str = ""  # of a file; of a link, its target
+    info: Optional[os.stat_result] = None
+    mode: int = 0
+
+
+class _Place(NamedTuple):
+    local: str  # without links
+    path: str  # with a final slash unless it is ""
+    rules: List[ignore.Rule]
+    root: str  # the directory that links may point into
+    root_path: str
+    above: Tuple[str, ...]
+
+
+def _invalid(message: str, hint: str = "") -> InvalidRequest:
+    return InvalidRequest(message, hint, "invalid")
+
+
+class Tree:
+    """A listed project or input directory."""
+
+    def __init__(self, directory: "str | os.PathLike[str]", project: bool, links: Optional[Links] = None) -> None:
+        if not os.fspath(directory):
+            raise _invalid("the path of the project is empty", 'use "." for the current directory')
+        self.local, self.project = os.path.abspath(directory), project
+        self.name = os.path.basename(self.local)
+        self.entries: List[Entry] = []
+        self._links = {"": links} if isinstance(links, str) else {posixpath.normpath(k) if k else "": v for k, v in (links or {}).items()}
+        self._undecided: List[str] = []
+        if set(self._links.values()) - {"ship", "keep"}:
+            raise _invalid("invalid choice for links: %r" % (links,), 'use "ship", "keep" or {path: choice}')
+        self._root = os.path.realpath(self.local)
+        try:
+            rules, self._prefix = ignore.inherited(self._root) if project else ([], "")
+            self._walk(_Place(self._root, "", rules, self._root, "", ()))
+        except OSError as e:
+            raise _invalid("%s cannot be read: %s" % (e.filename or directory, e.strerror or e), "specify a readable local directory") from None
+        if self._undecided:
+            raise _invalid("the project has links that point outside it: " + ", ".join(self._undecided[:10]),
+                           'add links="ship" to upload their targets, links="keep" if the workers have the same paths, or links={path: choice}')
+
+    def _walk(self, at: _Place) -> None:
+        if at.local in at.above:
+            raise _invalid("the link %s leads to a directory that contains it" % at.path.rstrip("/"))
+        with os.scandir(at.local) as listing:
+            found = sorted(listing, key=lambda d: d.name)
+        at = at._replace(above=at.above + (at.local,))
+        if self.project and any(d.name in ignore.IGNORE_FILES for d in found):
+            at = at._replace(rules=at.rules + ignore.of_directory(at.local, self._prefix + at.path))
+        for d in found:
+            name = at.path + d.name
+            if self.project and self._excluded(at, d, name):
+                continue
+            if any(c in "\n\r" or "\ud800" <= c <= "\udfff" for c in d.name):
+                raise _invalid("cannot upload %r: its name has a line break or is not valid UTF-8" % d.path, "rename it, or pack it into an archive")
+            if len(self.entries) == MAX_ENTRIES:
+                raise _invalid("%s has more than %d files and directories" % (self.local, MAX_ENTRIES), "pack some into an archive, or exclude them from a project in .entropyignore")
+            if d.is_symlink():
+                self._visit_link(at, d.path, name)
+            elif d.is_dir():
+                self.entries.append(Entry("d", name))
+                self._walk(at._replace(local=d.path, path=name + "/"))
+            else:
+                self._add_file(d.path, name)
+
+    def _excluded(self, at: _Place, d: "os.DirEntry[str]", name: str) -> bool:
+        is_directory = os.path.isdir(d.path) if d.is_symlink() else d.is_dir()
+        rule = ignore.match(at.rules, self._prefix + name, is_directory)
+        if rule:
+            return not rule.negated
+        if is_directory and any(os.path.lexists(os.path.join(d.path, mark)) for mark in ("pyvenv.cfg", "conda-meta")):
+            log.warning("%s is not shipped: an installed environment works only where it was built; use setup= to build it on the workers", name)
+            return True
+        return d.name == ".git"
+
+    def _add_file(self, local: str, name: str) -> None:
+        info = os.stat(local)
+        if stat.S_ISREG(info.st_mode):
+            self.entries.append(Entry("f", name, local, info, info.st_mode & 0o777))
+        elif self.project:
+            log.warning("%s is not shipped: it is a socket, a pipe or a device", name)
+        else:
+            raise _invalid("the input %s is neither a file nor a directory" % local)
+
+    def _add_link(self, name: str, target: str) -> None:
+        if "\n" in target:
+            raise _invalid("cannot upload the link %s: its target contains a line break" % name)
+        self.entries.append(Entry("l", name, target.replace(os.sep, "/")))
+
+    def _visit_link(self, at: _Place, local: str, name: str) -> None:
+        target, resolved, exists = os.readlink(local), os.path.realpath(local), os.path.exists(local)
+        if not self.project and exists and not os.path.isdir(resolved):
+            return self._add_file(resolved, name)
+        if not os.path.isabs(target) and posixpath.normpath(at.path[len(at.root_path):] + target).split("/")[0] != "..":
+            return self._add_link(name, target)
+        if exists and (resolved + os.sep).startswith(at.root.rstrip(os.sep) + os.sep):
+            return self._add_link(name, os.path.relpath(resolved, at.local))
+        choice = self._links.get(name) or self._links.get("") or ("ship" if at.root_path else "")
+        if not self.project:
+            choice = "ship" if exists else "keep"
+        if choice == "keep":
+            self._add_link(name, target if os.path.isabs(target) else os.path.normpath(os.path.join(at.local, target)))
+        elif not choice:
+            self._undecided.append("%s -> %s" % (name, target))
+        elif not os.path.isdir(resolved):
+            self._add_file(resolved, name)
+        else:
+            self.entries.append(Entry("d", name))
+            self._walk(_Place(resolved, name + "/", at.rules, resolved, name + "/", at.above))
+        return None
+
+    def find(self, name: str) -> Optional[int]:
+        """Returns the index of the entry that a job sees under a name. A name below a link stands for that link."""
+        if not self.project:
+            top, _, name = name.partition("/")
+            if top != self.name:
+                return None
+        return next((i for i, e in enumerate(self.entries) if e.path == name or e.kind == "l" and name.startswith(e.path + "/")), None)
+
+    def seal(self) -> Tuple[Dict[str, Any], List[Blob]]:
+        """Hashes the files. Returns how a job names the tree, and the blobs that it consists of."""
+        files = [(e, e.info) for e in self.entries if e.info]
+        size = sum(info.st_size for _, info in files)
+        if self.project:
+            large = size >= SURPRISING_BYTES or len(files) >= SURPRISING_FILES
+            log.log(logging.WARNING if large else logging.INFO, "project %s: %d files, %.1f MiB%s", self.local, len(files), size / (1 << 20),
+                    "; list what the job does not need in .entropyignore" if large else "")
+        with Hashes(self._root) as hashes:
+            lines, packs = self._pack(hashes)
+            blobs = [_blob(self.local, pack, hashes) for pack in packs]
+        text = "".join(["entropy-tree 1\n", *("b %s %d\n" % (b.sha256, b.size) for b in blobs), *lines]).encode("utf-8", "surrogateescape")
+        if len(text) > MAX_MANIFEST:
+            raise _invalid("the list of files in %s is larger than %d MiB" % (self.local, MAX_MANIFEST >> 20), "pack some into an archive")
+        manifest = Blob(hashlib.sha256(text).hexdigest(), len(text), self.local, lambda: text)
+        return {"path": self.name, "tree": manifest.sha256, "files": len(files), "size": size}, [manifest, *blobs]
+
+    def _pack(self, hashes: Hashes) -> Tuple[List[str], List[List[Blob]]]:
+        """Returns the manifest's entries, and the files of each blob. A pack ends where a file's
+        hash says so, so an edit changes one pack only."""
+        lines: List[str] = []
+        packs: List[List[Blob]] = []
+        current, filled = -1, 0
+        for e in self.entries:
+            if e.info is None:
+                lines.append("d %s\n" % e.path if e.kind == "d" else "l %s\0%s\n" % (e.path, e.local))
+                continue
+            file = Blob(hashes.of_file(e.local, e.info), e.info.st_size, e.local)
+            blob, offset = -1, 0
+            if file.size >= LARGE_FILE:
+                blob = len(packs)
+                packs.append([file])
+            elif file.size:
+                if current < 0 or filled + file.size > MAX_PACK:
+                    current, filled = len(packs), 0
+                    packs.append([])
+                blob, offset, filled = current, filled, filled + file.size
+                packs[blob].append(file)
+                if int(file.sha256[:8], 16) % PACK_WEIGHT < file.size + FILE_WEIGHT:
+                    current = -1
+            lines.append("f %o %d %s %d %d %s\n" % (e.mode, file.size, file.sha256, blob, offset, e.path))
+        return lines, packs
+
+
+def _blob(directory: str, files: List[Blob], hashes: Hashes) -> Blob:
+    if len(files) == 1:
+        return files[0]
+    content = functools.partial(read_small, files)
+    key = hashlib.sha256("".join(f.sha256 for f in files).encode()).hexdigest()
+    return Blob(hashes.of(key, lambda: hashlib.sha256(content()).hexdigest()), sum(f.size for f in files), directory, content)

@@ -1,0 +1,64 @@
+"""Projects, setups, results as inputs and retries, against a real cluster."""
+
+import json
+import os
+import pathlib
+import tempfile
+import unittest
+from unittest import mock
+
+from fabric import PATIENCE, Fabric
+from entropy_fabric import Client, InvalidRequest
+
+lab: Fabric
+client: Client
+
+
+def setUpModule() -> None:
+    global lab, client
+    lab = Fabric()
+    unittest.addModuleCleanup(lab.stop)
+    client = lab.client()
+
+
+class TestProjects(unittest.TestCase):
+    def setUp(self) -> None:
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.outside = pathlib.Path(directory.name).resolve()
+        self.project = self.outside / "lab"
+        cache = mock.patch.dict(os.environ, XDG_CACHE_HOME=str(self.outside / "cache"))
+        cache.start()
+        self.addCleanup(cache.stop)
+
+    def write(self, files: "dict[str, str]") -> None:
+        for name, text in files.items():
+            (self.project / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.project / name).write_text(text, encoding="utf-8")
+
+    def test_it_ships_the_same_tree_as_the_command_line(self) -> None:
+        self.write({".gitignore": "\ufeff*.log\r\n!keep.log\r\n/build/\r\ndocs/**/*.tmp\r\n[!a]x\r\n", "a.log": "", "keep.log": "1", "build/x": "", "src/build/y": "y",
+                    "docs/a/b/c.tmp": "", "ax": "", "bx": "", "src/.entropyignore": "z*", "src/zoo": "", ".git/HEAD": "", "env/pyvenv.cfg": "", "é ü.txt": "x",
+                    "large": "x" * (9 << 20), "../sets/a": "a", **{"many/%d" % i: str(i) * 999 for i in range(400)}})
+        (self.project / "inner").symlink_to(self.project / "src")
+        (self.project / "data").symlink_to("../sets")
+        with self.assertRaisesRegex(InvalidRequest, "data -> ../sets"):
+            client.submit(["true"], project=self.project)
+        with self.assertLogs("entropy_fabric", "WARNING"):
+            job = client.submit(["sh", "-c", "cat data/a inner/build/y; LC_ALL=C ls -A"], project=self.project, links="ship")
+        self.assertEqual(job.result(PATIENCE).split("\n"), ["ay.gitignore", "ax", "data", "docs", "inner", "keep.log", "large", "many", "src", "é ü.txt", ""])
+        other = lab.entropy("submit", "--hold", "--project", str(self.project), "--links", "ship", "--", "true").strip()
+        self.assertEqual(job.refresh().info["spec"]["project"], json.loads(lab.entropy("job", other, "-o", "json"))["spec"]["project"])
+
+    def test_a_sweep_is_fixed_retried_and_read(self) -> None:
+        self.write({"train.sh": "test $1 != 1 && tool $1 > out", "install.sh": "mkdir $ENTROPY_ENV_DIR/bin && ln -s /bin/echo $ENTROPY_ENV_DIR/bin/tool"})
+        sweep = client.map(["sh", "train.sh", "{}"], range(3), project=self.project, setup="sh install.sh", artifacts="out", name="sweep", retry={"max_attempts": 1})
+        self.assertEqual(sweep.wait(PATIENCE).states(), {"succeeded": 2, "failed": 1})
+        with self.assertLogs("entropy_fabric", "WARNING") as logged:
+            sweep.download(self.outside / "early")
+        self.assertIn("1 of 3 members", logged.output[0])
+        self.write({"train.sh": "tool $1 > out"})
+        self.assertEqual([job.item for job in sweep.retry(project=self.project, mem="64MiB")], [1])
+        self.assertEqual(client.submit(["sh", "-c", "cat sweep/*/out"], input_from=sweep).result(PATIENCE), "0\n1\n2\n")
+        self.assertEqual(sweep.with_retries().wait(PATIENCE).states(), {"succeeded": 3})
+        self.assertEqual([p.read_text() for p in sweep.download(self.outside / "late")], ["0\n", "1\n", "2\n"])
