@@ -56,6 +56,11 @@ func (files inputFiles) makeExecutable(path string) {
 		if err == nil && path != "" && files[i].local == abs {
 			files[i].makeExecutable()
 		}
+		if name := pathBelow(files[i].local, path); files[i].project && name != "" {
+			if f := files[i : i+1].inTree(name); f != nil {
+				f.makeExecutable()
+			}
+		}
 	}
 }
 

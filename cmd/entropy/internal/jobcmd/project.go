@@ -149,6 +149,17 @@ func (files inputFiles) inTree(name string) *inputFile {
 	return nil
 }
 
+// pathBelow returns the slash-separated path of a file in a directory, or "" if it is not in it.
+func pathBelow(dir, file string) string {
+	absDir, dirErr := filepath.Abs(dir)
+	absFile, fileErr := filepath.Abs(file)
+	name, err := filepath.Rel(absDir, absFile)
+	if dir == "" || file == "" || cmp.Or(dirErr, fileErr, err) != nil || !filepath.IsLocal(name) {
+		return ""
+	}
+	return filepath.ToSlash(name)
+}
+
 // checkExcluded refuses a name that the project has here, but does not ship.
 func (files inputFiles) checkExcluded(name string) error {
 	i := slices.IndexFunc(files, func(f inputFile) bool { return f.project })

@@ -25,6 +25,8 @@ import (
 // script is a file that is submitted as a job: it is shipped, and its header may
 // hold flags.
 type script struct {
+	inProject string // its path in the job's project, where it runs; "" if it is shipped as an input
+
 	path       string
 	shipped    string // the file that is shipped: path, or a copy without its byte-order mark
 	directives []directive
@@ -257,7 +259,9 @@ func (s *script) flags(given *pflag.FlagSet, line *submitFlags) (*submitFlags, e
 	if err := override(header, given); err != nil {
 		return nil, err
 	}
-	merged.input = append(slices.DeleteFunc(merged.input, func(p string) bool { return filepath.Clean(p) == filepath.Clean(s.path) }), s.shipped)
+	if s.inProject = pathBelow(merged.project.dir, s.shipped); s.inProject == "" {
+		merged.input = append(slices.DeleteFunc(merged.input, func(p string) bool { return filepath.Clean(p) == filepath.Clean(s.path) }), s.shipped)
+	}
 	merged.script, merged.header = s.shipped, header
 	merged.wait, merged.waitTimeout = line.wait, line.waitTimeout
 	return merged, nil
@@ -284,6 +288,12 @@ func override(dst, src *pflag.FlagSet) (err error) {
 // argv returns the command line that runs the shipped script: by its own first
 // line, in the job's directory.
 func (s *script) argv(args []string) []string {
+	switch {
+	case s.inProject != "" && s.variables == "":
+		return append([]string{"./" + s.inProject}, args...)
+	case s.inProject != "":
+		return append([]string{"sh", "-c", s.variables + `exec "./$0" "$@"`, s.inProject}, args...)
+	}
 	base := filepath.Base(s.path)
 	return append([]string{"sh", "-c", s.variables + `exec "$ENTROPY_INPUT_DIR/$0" "$@"`, base}, args...)
 }

@@ -1,0 +1,50 @@
+package supervisor
+
+import (
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+)
+
+// collect takes the files that a run left.
+func (r *run) collect(x *spool.Exit) {
+	spec := &r.item.Assignment.Spec
+	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts}
+	if spec.HasInputs() {
+		w.Inputs = r.dir.Inputs()
+	}
+	if spec.Cwd == "" {
+		w.Given = spec.Inputs
+	}
+	if r.plan.InWorkdir && len(spec.Artifacts) > 0 {
+		w.Given, _ = r.plan.Given() // without the list, wildcards take the unchanged files too
+	}
+	if r.box != nil {
+		w.Names = map[string]string{boxWork: r.dir.Scratch(), boxRoot + "artifact": w.Artifacts, boxRoot + "input": r.dir.Inputs()}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	r.interruptible(cancel)
+	r.e.reading.Store(r.item.Assignment.AssignmentID, nil)
+	defer r.e.reading.Delete(r.item.Assignment.AssignmentID)
+	err := r.item.As.Do(func() error { return workspace.Gather(ctx, x, spec, w) })
+	r.noteReader(x)
+	if err != nil && ctx.Err() == nil {
+		r.broken(&x.Completion, err)
+	} else if err != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeStopped, r.unwanted, "it was stopped while its artifacts were being collected"
+	}
+}
+
+// interruptible lets a cancel interrupt the reading of the files that a run left.
+func (r *run) interruptible(interrupt context.CancelFunc) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.interrupt = interrupt; r.unwanted != "" {
+		interrupt()
+	}
+}
