@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -152,9 +153,11 @@ func jobByNumber(ctx context.Context, s entropy.Service, ref string) (entropy.Jo
 	return "", nil
 }
 
-// jobByName returns the only job or array with a name, or "" if there is none.
+// jobByName returns the only job or array with a name, or "" if there is none. The retries of an
+// array count as that array.
 func (a *App) jobByName(ctx context.Context, s entropy.Service, name string) (entropy.JobID, error) {
 	var found []entropy.JobID
+	oldest := make(map[entropy.JobID]entropy.JobID) // of an array and its retries: retention may have removed the array
 	filter := entropy.JobFilter{Name: name, Limit: 50}
 	for {
 		page, err := s.Jobs(ctx, filter)
@@ -166,9 +169,14 @@ func (a *App) jobByName(ctx context.Context, s entropy.Service, name string) (en
 			if j.Spec.Array != nil { // members share the name of their array
 				id = j.Spec.Array.Of
 			}
-			if j.Spec.Name == name && !slices.Contains(found, id) {
-				found = append(found, id)
+			first := cmp.Or(j.OriginalArray(), id)
+			if j.Spec.Name != name {
+				continue
 			}
+			if oldest[first] == "" {
+				found = append(found, first)
+			}
+			oldest[first] = id
 		}
 		switch {
 		case len(found) > 1:
@@ -176,7 +184,7 @@ func (a *App) jobByName(ctx context.Context, s entropy.Service, name string) (en
 		case page.Next != "":
 			filter.Cursor, filter.Limit = page.Next, entropy.MaxBatch
 		case len(found) == 1:
-			return found[0], nil
+			return oldest[found[0]], nil
 		default:
 			return "", nil
 		}

@@ -10,7 +10,7 @@ import (
 // proves that clone knows every flag of submit: each is in the table, or says
 // nothing about the specification.
 func TestCloneKnowsEveryFlag(t *testing.T) {
-	other := []string{"id", "idempotency-key", "array", "each-line", "replace", "max-running", "hold"}
+	other := []string{"id", "idempotency-key", "array", "each-line", "replace", "max-running", "hold", "links", "setup-file"}
 	s := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(submitFlags).register(s)
 	s.VisitAll(func(f *pflag.Flag) {
