@@ -372,6 +372,9 @@ func missingCommand(s *jobs.JobSpec) string {
 	if len(s.Command) == 0 || s.Cwd != "" || s.Image != "" || path.IsAbs(s.Command[0]) || !strings.Contains(s.Command[0], "/") {
 		return ""
 	}
+	if s.Project != nil || s.CountInputs() > len(s.Inputs) { // the spec does not list their files
+		return ""
+	}
 	for i := range s.Inputs {
 		if s.Inputs[i].Path == path.Clean(s.Command[0]) {
 			return ""
