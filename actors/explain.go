@@ -53,7 +53,7 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	s.explainLoan(j, &x)
 	for i := range x.Causes {
 		if x.Causes[i].Code == entropy.HurdleRetrySlot {
-			x.Causes[i].Fix = s.retries.widen(j.QueueName())
+			x.Causes[i].Fix = s.retries.of(j).widen(j.QueueName())
 		}
 	}
 	if j.State != entropy.Pending || j.Held {

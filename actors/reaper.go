@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
 // reaper cancels the descendants of actors that were canceled or have failed. It checks an actor
@@ -99,10 +100,11 @@ func (t *trees) isUnfinished(id entropy.JobID) bool {
 	return t.lineage[id] != nil
 }
 
-// checkTrees has the reaper check some actors.
-func (s *System) checkTrees(ids []entropy.JobID) {
-	if len(ids) > 0 {
+// checkTrees has the reaper check the actors that a commit concerns, and returns its loans.
+func (s *System) checkTrees(news *treeNews) []scheduler.Loan {
+	if ids := news.check; len(ids) > 0 {
 		slices.Sort(ids)
 		s.reaper.Tell(checkActors(slices.Compact(ids)))
 	}
+	return news.loans
 }

@@ -2,6 +2,7 @@ package actors
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
@@ -172,5 +173,41 @@ func (r *retries) setPolicy(p *entropy.Policy) {
 	r.mu.Unlock()
 	for _, id := range next {
 		r.wake(id)
+	}
+}
+
+// retryLevels has the retry slots of each depth in a job tree; ordinary jobs have depth 0. With
+// shared slots, a queued retry could wait for an actor whose child waits for its retry slot.
+type retryLevels [entropy.MaxDepth + 1]*retries
+
+func newRetryLevels(wake func(entropy.JobID)) (l retryLevels) {
+	for i := range l {
+		l[i] = newRetries(wake)
+	}
+	return l
+}
+
+func (l *retryLevels) of(j *entropy.Job) *retries {
+	return l[min(len(j.Ancestors()), entropy.MaxDepth)]
+}
+
+// RetrySlot asks for a slot at the job's depth.
+func (l *retryLevels) RetrySlot(j *entropy.Job) bool { return l.of(j).RetrySlot(j) }
+
+func (l *retryLevels) waits(id entropy.JobID) bool {
+	return slices.ContainsFunc(l[:], func(r *retries) bool { return r.waits(id) })
+}
+
+// startDescendant moves a job's slot to its depth. At the start, all are counted at depth 0.
+func (l *retryLevels) startDescendant(j *entropy.Job) {
+	if j.Retried() {
+		l[0].add(j.QueueName(), -1)
+		l.of(j).add(j.QueueName(), 1)
+	}
+}
+
+func (l *retryLevels) setPolicy(p *entropy.Policy) {
+	for _, r := range l {
+		r.setPolicy(p)
 	}
 }

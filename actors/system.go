@@ -42,7 +42,7 @@ type System struct {
 
 	tally     *tally
 	backlog   backlog
-	retries   *retries
+	retries   retryLevels
 	quotas    quotas
 	rests     rests
 	trees     trees
@@ -149,7 +149,7 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 
 // load reads what the journal holds beside jobs and workers.
 func (s *System) load(ctx context.Context) error {
-	s.retries = newRetries(s.wakeJob)
+	s.retries = newRetryLevels(s.wakeJob)
 	if err := s.loadPolicy(ctx); err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (s *System) load(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("count retried jobs: %w", err)
 	}
-	s.retries.start(retried)
+	s.retries[0].start(retried)
 	waiting, err := s.cfg.Journal.Waiting(ctx)
 	if err != nil {
 		return fmt.Errorf("count waiting jobs: %w", err)
@@ -188,7 +188,7 @@ func (s *System) load(ctx context.Context) error {
 // spawn starts the actors of the control plane. Some have jobs commit at once, what
 // was due while nothing ran; the tap waits until all can be told of it.
 func (s *System) spawn() (err error) {
-	jobs := &job.Config{Events: s.jobEvents, Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry, Retries: s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
+	jobs := &job.Config{Events: s.jobEvents, Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry, Retries: &s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
 		TTL: s.cfg.LeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
 	s.jobs, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})

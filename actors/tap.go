@@ -113,8 +113,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 		s.tie(&tied, before, j)
 		s.tell(before, j)
 	}
-	s.checkTrees(news.check)
-	if plan.Loans = news.loans; len(plan.Jobs)+len(plan.Workers)+len(plan.Loans) > 0 || plan.Policy != nil {
+	if plan.Loans = s.checkTrees(&news); len(plan.Jobs)+len(plan.Workers)+len(plan.Loans) > 0 || plan.Policy != nil {
 		s.scheduler.Tell(&plan)
 	}
 	if len(waking) > 0 {
@@ -143,7 +142,7 @@ func (s *System) tellTurns(acts []*entropy.Action, policy bool) {
 
 // followJob keeps the counts and indexes that a committed change of a job concerns.
 func (s *System) followJob(before, j *entropy.Job) {
-	s.retries.changed(before, j)
+	s.retries.of(j).changed(before, j)
 	s.quotas.changed(before, j, s.SizeOf)
 	s.refusals.changed(before, j)
 	s.awaited.changed(before, j)

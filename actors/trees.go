@@ -50,6 +50,7 @@ func (s *System) loadTrees(ctx context.Context) error {
 	}
 	return journal.EachDescendant(ctx, func(j *entropy.Job) error {
 		t.add(j, new(treeNews))
+		s.retries.startDescendant(j)
 		return nil
 	})
 }

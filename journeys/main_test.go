@@ -95,10 +95,10 @@ func fillStage(dir string) error {
 	for _, name := range scripts {
 		files[name] = name
 	}
-	if err := addReleases(files); err != nil {
+	if err := errors.Join(addReleases(files), addExamples(dir)); err != nil {
 		return err
 	}
-	if err := os.Mkdir(filepath.Join(dir, "bin"), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, "bin"), 0o755); err != nil {
 		return err
 	}
 	for name, from := range files {
@@ -128,4 +128,17 @@ func addReleases(files map[string]string) error {
 		}
 	}
 	return nil
+}
+
+// addExamples copies the actor examples and the Python client to dir, and builds the Go example.
+// Only integration tests use them.
+func addExamples(dir string) error {
+	if testenv.Tier() == testenv.TierQuick {
+		return nil
+	}
+	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", filepath.Join(dir, "examples", "tune", "tune"), "../examples/actors/tune")
+	build.Stderr = os.Stderr
+	return errors.Join(os.CopyFS(filepath.Join(dir, "examples"), os.DirFS("../examples/actors")),
+		os.CopyFS(filepath.Join(dir, "python", "entropy_fabric"), os.DirFS("../clients/python/entropy_fabric")),
+		build.Run(), exec.Command("chmod", "-R", "a+rX", filepath.Join(dir, "examples"), filepath.Join(dir, "python")).Run())
 }

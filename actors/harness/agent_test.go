@@ -171,7 +171,7 @@ func (a *agent) obey(d entropy.Directives) {
 
 // claim asks for as much work as there is room for.
 func (a *agent) claim() {
-	want := a.h.slots - len(a.h.runs) - len(a.claimed)
+	want := a.h.slots - a.h.taken() - len(a.claimed)
 	if a.inc == 0 || a.claiming || a.drain || want <= 0 {
 		return
 	}

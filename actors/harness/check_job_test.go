@@ -16,6 +16,12 @@ func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, d entropy
 	k.w.note("  %d %s v%d %s %s %s %s%s", at.Seq, at.Entity, at.Version, d.Type, k.w.trace.short(string(a.AssignmentID)), a.WorkerID, a.Counted, a.Cause)
 	notes.moved = k.w.now()
 	k.reached(j, &d)
+	if d.Type == entropy.JobSubmitted {
+		notes.submitted = k.w.now()
+	}
+	if k.w.forest != nil {
+		k.w.forest.event(j, &d)
+	}
 	live := j.Live != nil && j.Live.ID == a.AssignmentID
 	switch d.Type {
 	case entropy.JobAssigned:

@@ -27,7 +27,8 @@ type span struct{ from, until time.Duration }
 
 // jobNotes is what the harness knows about a job besides its model.
 type jobNotes struct {
-	givenAway []string      // operations that ended a wait for its silent worker
+	givenAway []string // operations that ended a wait for its silent worker
+	submitted time.Duration
 	moved     time.Duration // when it last changed
 	ticked    time.Duration // when its actor last looked at its lease
 }

@@ -220,6 +220,9 @@ func (k *checker) progress() {
 		return // after a step the wall clock may be mistrusted for a minute
 	}
 	bound := 2*s.ttl + 3*s.heartbeat + 10*time.Second // beside the fabric's own: pauses of 5 s after a refused write
+	if k.w.forest != nil {
+		k.w.forest.checkDescendants(bound)
+	}
 	for _, j := range k.Jobs() {
 		if j.Submitted && j.Ended == "" && !k.waits(j) && k.w.now()-k.due(j) > bound {
 			k.w.fail("LIV-1", "%s is %s and has not moved since %s; it could since %s (version %d)", j.ID, j.Fold.State, k.notesOf(j.ID).moved, k.due(j), j.Version)
@@ -232,7 +235,7 @@ func (k *checker) stuck() {
 	var jobs, spools []string
 	for _, j := range k.Jobs() {
 		if j.Submitted && j.Ended == "" {
-			jobs = append(jobs, fmt.Sprintf("%s (%s, blocked %t, held %t, excluded %v)", j.ID, j.Fold.State, j.Fold.Blocked, j.Fold.Held, j.Fold.Excluded))
+			jobs = append(jobs, fmt.Sprintf("%s (%s, blocked %t, held %t, excluded %v, parent %q)", j.ID, j.Fold.State, j.Fold.Blocked, j.Fold.Held, j.Fold.Excluded, j.Fold.Parent()))
 		}
 	}
 	for _, h := range k.w.hosts {
@@ -299,5 +302,8 @@ func (w *world) patience() time.Duration {
 		slots += h.slots
 	}
 	attempts := 6*(w.shape.jobs+4)/slots + 6
+	if w.forest != nil { // its limits may let only one job run
+		attempts = 6 * len(w.check.Jobs())
+	}
 	return 5*time.Minute + time.Duration(attempts)*(max(w.shape.longestRun, longest*w.shape.ttl)+10*time.Second)
 }

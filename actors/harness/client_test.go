@@ -52,6 +52,9 @@ func (cl *client) start() {
 			cl.after(sub, at)
 		}
 	}
+	if w.forest != nil {
+		w.forest.limit()
+	}
 	for range w.shape.drains {
 		cl.begin(w.between(0, w.shape.horizon), cl.drain)
 	}
@@ -71,6 +74,9 @@ func (cl *client) submission(n int, at time.Duration) entropy.Submission {
 		sub.ID = uuid(w.began.Add(at), uint64(n))
 	default:
 		sub.IdempotencyKey = fmt.Sprintf("key-%d", n)
+	}
+	if w.forest != nil {
+		w.forest.plant(&sub, at)
 	}
 	return sub
 }

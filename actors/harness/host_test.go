@@ -59,6 +59,7 @@ func (w *world) buildHosts() {
 			cpu:    entropy.Amount(2+w.rng.IntN(3)) * entropy.Unit,
 			labels: map[string]string{"zone": []string{"a", "b"}[i%2]}, plane: &plane{name: string(id), dead: true}, spoolID: w.name("spool"),
 			started: make(map[entropy.AssignmentID]bool), decided: make(map[entropy.AssignmentID]entropy.Verdict)}
+		h.labels[entropy.LabelActors] = "yes"
 		w.hosts = append(w.hosts, h)
 	}
 }
@@ -143,6 +144,16 @@ func (h *host) inventory() []entropy.Held {
 	return held
 }
 
+// taken counts the runs that take a slot as far as the worker is concerned.
+func (h *host) taken() (n int) {
+	for _, r := range h.runs {
+		if !h.w.check.Job(r.held.JobID).InTree() {
+			n++
+		}
+	}
+	return n
+}
+
 func (h *host) running(id entropy.AssignmentID) *run {
 	i := slices.IndexFunc(h.runs, func(r *run) bool { return r.held.AssignmentID == id })
 	if i < 0 {
@@ -171,7 +182,11 @@ func (h *host) start(a *entropy.Assignment, trust time.Duration) {
 	if long := w.isolate(h); long > 0 {
 		took = long
 	}
-	w.after(h.plane, took, func() { h.exit(r) })
+	if exit := func() { w.after(h.plane, took, func() { h.exit(r) }) }; w.forest != nil {
+		w.forest.start(h, r, exit)
+	} else {
+		exit()
+	}
 	if a.Spec.Disconnect.Worker == entropy.DisconnectStop {
 		h.guard(r)
 	}

@@ -17,6 +17,10 @@ const (
 	ReportBeforeSync  mutant = "report-before-sync"  // a result is reported before it is on disk
 	StartBeforeAck    mutant = "start-before-ack"    // a claimed assignment starts without waiting for its ACK
 	ContractIgnored   mutant = "contract-ignored"    // a job that must stop runs on when its lease cannot be trusted
+
+	// Those of job trees.
+	MailReordered  mutant = "mail-reordered"  // the journal returns messages newest first
+	LinksForgotten mutant = "links-forgotten" // a restart forgets which jobs have ancestors
 )
 
 var mutants = []mutant{ReplyBeforeCommit, ClaimAgain, ClaimForgotten, StaleHeartbeat, NoFencing, TornRecovery, LivenessStale,

@@ -128,7 +128,7 @@ func (k *checker) hasCPUs(j *invariant.Job, w entropy.WorkerID) {
 	}
 	used := j.Spec.Resources["cpu"]
 	for _, o := range k.Jobs() {
-		if o != j && o.Live != nil && o.Live.Worker == w {
+		if o != j && o.Live != nil && o.Live.Worker == w && !j.MayShare(o) {
 			used += o.Spec.Resources["cpu"]
 		}
 	}
@@ -159,5 +159,5 @@ func (k *checker) settled() bool {
 // waits reports whether a job may have to wait for others, for longer than
 // anybody can tell.
 func (k *checker) waits(j *invariant.Job) bool {
-	return len(j.Spec.After) > 0 || j.Spec.ConcurrencyKey != "" || j.Spec.Resources != nil || j.Fold.Held || k.policy.MaxRetrying > 0
+	return len(j.Spec.After) > 0 || j.Spec.ConcurrencyKey != "" || j.Spec.Resources != nil || j.Fold.Held || k.policy.MaxRetrying > 0 || k.w.forest != nil
 }

@@ -31,6 +31,7 @@ type world struct {
 	ctl    *control // nil while it is down; starting or serving otherwise
 	hosts  []*host
 	client *client
+	forest *forest // nil: no job is an actor
 	check  *checker
 	tally  tally.Counts[hard]
 
@@ -107,6 +108,7 @@ type report struct {
 type options struct {
 	seed    uint64
 	mutant  mutant
+	trees   bool // jobs are actors
 	verbose bool // keep the whole trace
 }
 
@@ -131,6 +133,12 @@ func newWorld(o options) *world {
 	w.shape = drawShape(rng)
 	if o.mutant == ContractIgnored { // it lives where jobs must stop and hosts are cut off
 		w.shape.stop, w.shape.isolating, w.shape.hosts = 1, .5, max(w.shape.hosts, 2)
+	}
+	if o.trees {
+		w.forest = newForest(w)
+	}
+	if o.mutant == LinksForgotten {
+		w.shape.crashes = 4
 	}
 	w.net = simnet.Network{Slowest: 3 * time.Millisecond, Now: w.now, Chance: w.chance, Between: w.between,
 		Faults: simnet.Faults{Drop: w.shape.drop, Duplicate: w.shape.dup, Late: w.shape.late, Latest: w.shape.latest}}

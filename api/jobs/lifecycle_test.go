@@ -103,7 +103,7 @@ func eventFor(typ string, j *jobs.Job) jobs.JobEvent {
 		e.Attrs.AssignmentID = "a1"
 	case jobs.JobAssigned:
 		e.Attrs = jobs.JobAttrs{AssignmentID: "a9", WorkerID: "w9", Attempt: j.Attempt + 1}
-	case jobs.JobStarted, jobs.JobReleased, jobs.JobLost, jobs.JobAttemptFailed, jobs.JobPreempted, jobs.JobPreemptRequested:
+	case jobs.JobStarted, jobs.JobReleased, jobs.JobLost, jobs.JobAttemptFailed, jobs.JobPreempted, jobs.JobPreemptRequested, jobs.JobSnoozed:
 		if j.Lease != nil {
 			e.Attrs.AssignmentID = j.Lease.AssignmentID
 		}
@@ -118,6 +118,8 @@ func eventFor(typ string, j *jobs.Job) jobs.JobEvent {
 		e.Attrs.Late = typ == jobs.JobSucceeded && j.State != jobs.Running
 	case jobs.JobRetrying:
 		e.Attrs.RetryAt = &at
+	case jobs.JobMessageReceived, jobs.JobMessageReplied, jobs.JobMessagesDone:
+		e.Attrs.Mail = &jobs.MailAttrs{Number: 1}
 	}
 	return e
 }

@@ -83,6 +83,7 @@ func (r *randomJob) drawSpec() jobs.JobSpec {
 	if r.pick(2) == 0 {
 		s.Resources = jobs.Resources{jobs.ResourceCPU: 1500, jobs.ResourceGPU: jobs.Unit / 2}
 	}
+	s.Actor = r.pick(3) == 0
 	s.Disconnect.LateResult = oneOf(r, "", jobs.LateAccept, jobs.LateDiscard)
 	s.Disconnect.ReassignAfter = core.Duration(oneOf(r, 0, 0, 7*time.Second))
 	s.QueueTimeout = core.Duration(oneOf(r, 0, 0, 3*time.Second+1))
@@ -136,9 +137,13 @@ func (r *randomJob) command() jobs.JobCommand {
 	if r.job.State.Terminal() && r.pick(20) == 0 {
 		return jobs.DeleteFiles{Principal: "admin:t"}
 	}
+	if r.spec.Actor && r.job.State == jobs.Running && r.pick(3) == 0 {
+		return r.mail(id)
+	}
 	switch r.pick(21) {
 	case 0:
-		return jobs.Submit{Spec: r.spec, SpecHash: oneOf(r, r.hash, r.hash, "other"), Number: 7, Principal: "admin:t", Operation: oneOf(r, "", "op"), Blocked: len(r.spec.After) > 0}
+		return jobs.Submit{Spec: r.spec, SpecHash: oneOf(r, r.hash, r.hash, "other"), Number: 7, Principal: "admin:t", Operation: oneOf(r, "", "op"), Blocked: len(r.spec.After) > 0,
+			Lineage: oneOf(r, nil, &jobs.Lineage{Parent: "p", Ancestors: []core.JobID{"p"}})}
 	case 14, 15, 16:
 		return r.wish(id, message)
 	case 20:
@@ -174,32 +179,6 @@ func (r *randomJob) command() jobs.JobCommand {
 		r.now = at
 	}
 	return jobs.Wake{}
-}
-
-// wish is one of the commands by which people and the scheduler steer a job.
-func (r *randomJob) wish(id core.AssignmentID, message string) jobs.JobCommand {
-	switch r.pick(6) {
-	case 5:
-		return jobs.Reassign{Operation: oneOf(r, "", "op")}
-	case 0:
-		return jobs.Hold{Message: message, Operation: oneOf(r, "", "op")}
-	case 1:
-		return jobs.Unhold{}
-	case 2:
-		return jobs.Reprioritize{Priority: oneOf(r, 0, 7, -100, 101)}
-	case 3:
-		return jobs.Settle{Open: r.pick(2), Broken: oneOf(r, "", "", "", "job up failed"+message)}
-	}
-	return jobs.Preempt{AssignmentID: id, Message: message}
-}
-
-// checkpoint is what a worker says about a checkpoint.
-func (r *randomJob) checkpoint(id core.AssignmentID, message string) jobs.JobCommand {
-	if r.pick(2) == 0 {
-		return jobs.SaveCheckpoint{AssignmentID: id, WorkerID: r.owner[id], Seq: uint64(r.pick(9)), Manifest: jobs.CheckpointPart{SHA256: strings.Repeat(oneOf(r, "a", "b"), 64), Size: 7},
-			Size: oneOf[int64](r, 9, 90), Files: 2, Uploaded: 3}
-	}
-	return jobs.RefuseCheckpoint{AssignmentID: id, WorkerID: r.owner[id], Message: message}
 }
 
 // patientCommand keeps a job going round.
@@ -247,6 +226,9 @@ func (r *randomJob) completion(id core.AssignmentID, w core.WorkerID, message st
 		c.Artifacts = []jobs.Artifact{{Name: "out/a<b", SHA256: strings.Repeat("0", 64), Size: 3}}
 		c.Result = json.RawMessage(`{ "sum" : 1 , "s" : "<>" }`)
 		c.Usage = &jobs.Usage{UserCPU: core.Duration(time.Second), MaxRSS: 1}
+	}
+	if r.pick(12) == 0 {
+		c.Outcome, c.Reason, c.Snooze, c.RetryAfter = jobs.OutcomeFailed, jobs.ReasonExit, true, core.Duration(time.Second)
 	}
 	return jobs.Complete{Completion: c, WorkerID: w, Eligible: r.pick(4), NobodyLeft: r.pick(8) == 0}
 }

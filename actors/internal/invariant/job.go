@@ -65,7 +65,7 @@ func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
 		j.Live = nil
 	case entropy.JobMemberEnded:
 		k.memberEnded(j, a)
-	case entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted:
+	case entropy.JobLost, entropy.JobAttemptFailed, entropy.JobPreempted, entropy.JobSnoozed:
 		k.ended(j, d)
 	case entropy.JobReattached:
 		if m := k.mayReturn(j, a.AssignmentID, "reattached"); m != nil {
@@ -120,11 +120,11 @@ func (k *Checker) assigned(j *Job, a *entropy.JobAttrs) {
 	j.Live = &Assignment{ID: a.AssignmentID, Worker: a.WorkerID, resources: a.Resources, gpus: a.GPUs}
 	j.Assignments = append(j.Assignments, j.Live)
 	k.together(j, a)
-	k.fits(j.Live)
+	k.fits(j, j.Live)
 	k.keyed(j, "assigned")
 	k.given(claimKey{a.WorkerID, a.Incarnation, a.ClaimSeq}, a.AssignmentID)
 	for i, m := range j.Live.others {
-		k.fits(m)
+		k.fits(j, m)
 		k.given(claimKey{m.Worker, a.Members[i+1].Incarnation, a.Members[i+1].ClaimSeq}, m.ID)
 	}
 	k.eligible(j, a.WorkerID)
@@ -142,7 +142,7 @@ func (k *Checker) eligible(j *Job, w entropy.WorkerID) {
 
 // fits checks that a worker's leases are within what it has. One that came back
 // was not chosen: the worker never let go of what it holds.
-func (k *Checker) fits(of *Assignment) {
+func (k *Checker) fits(job *Job, of *Assignment) {
 	w := k.Worker(of.Worker).Fold
 	slots, used := 0, make(entropy.Resources)
 	gpus := make(map[int]entropy.Amount)
@@ -161,7 +161,7 @@ func (k *Checker) fits(of *Assignment) {
 		}
 	}
 	for _, j := range k.order {
-		if j.Live == nil || j.Live.reattached {
+		if j.Live == nil || j.Live.reattached || job.MayShare(j) {
 			continue
 		}
 		add(j.Live)
@@ -211,7 +211,7 @@ func (k *Checker) ended(j *Job, d *entropy.JobEvent) {
 		return
 	}
 	k.concludes(j, a)
-	if d.Type == entropy.JobPreempted && a.Counted != "" || a.Cause == entropy.CauseContract && a.Counted != "" {
+	if (d.Type == entropy.JobPreempted || d.Type == entropy.JobSnoozed) && a.Counted != "" || a.Cause == entropy.CauseContract && a.Counted != "" {
 		k.fail(budgets, "%s: %s (%s) spends the budget of its %s", j.ID, d.Type, a.Cause, a.Counted)
 	}
 	j.Live.counted = a.Counted

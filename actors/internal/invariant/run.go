@@ -37,7 +37,7 @@ func (k *Checker) Started(r *Run, slots int) {
 	k.runs = slices.DeleteFunc(k.runs, func(o *Run) bool { return o.Over() })
 	taken := 0
 	for _, o := range k.runs {
-		if o.Worker == r.Worker {
+		if o.Worker == r.Worker && !k.Job(o.Assignment.JobID).InTree() {
 			taken++
 		}
 	}

@@ -38,7 +38,7 @@ DOWNLOADS = 4  # results that are fetched at a time
 _OWN_KEYWORDS = "id", "handler", "payload", "nodes"
 
 
-class RemoteTraceback(Exception):  # noqa: N818 - as in concurrent.futures
+class RemoteTraceback(Exception):  # as in concurrent.futures
     """The ``__cause__`` of an exception that a call raised in its job."""
 
 

@@ -23,7 +23,7 @@ def dumps(value: object) -> bytes:
 
 def failure(error: BaseException) -> tuple[bytes | None, str]:
     """Returns an exception, if it can be pickled, and its traceback."""
-    import traceback  # noqa: PLC0415 - most jobs need not load it
+    import traceback  # most jobs need not load it
 
     frames = error.__traceback__
     text = "".join(traceback.format_exception(type(error), error, frames.tb_next if frames else None))
@@ -48,9 +48,9 @@ def main() -> None:
         try:
             function, calls = pickle.load(f)
             for args, keywords in calls:
-                results.append(dumps(function(*args, **keywords)))  # noqa: PERF401 - those before an error count
+                results.append(dumps(function(*args, **keywords)))  # those before an error count
         except SystemExit as e:
-            if e.code == 75:  # noqa: PLR2004 - entropy_fabric.snooze
+            if e.code == 75:  # entropy_fabric.snooze
                 raise
             failed = failure(e)
         except Exception as e:  # it belongs to the caller

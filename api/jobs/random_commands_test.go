@@ -1,0 +1,49 @@
+package jobs_test
+
+import (
+	"encoding/json"
+	"strings"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/jobs"
+)
+
+// wish is one of the commands by which people and the scheduler steer a job.
+func (r *randomJob) wish(id core.AssignmentID, message string) jobs.JobCommand {
+	switch r.pick(6) {
+	case 5:
+		return jobs.Reassign{Operation: oneOf(r, "", "op")}
+	case 0:
+		return jobs.Hold{Message: message, Operation: oneOf(r, "", "op")}
+	case 1:
+		return jobs.Unhold{}
+	case 2:
+		return jobs.Reprioritize{Priority: oneOf(r, 0, 7, -100, 101)}
+	case 3:
+		return jobs.Settle{Open: r.pick(2), Broken: oneOf(r, "", "", "", "job up failed"+message)}
+	}
+	return jobs.Preempt{AssignmentID: id, Message: message}
+}
+
+// mail is a command about an actor's mailbox, or a signal.
+func (r *randomJob) mail(id core.AssignmentID) jobs.JobCommand {
+	body, box := json.RawMessage(`{"a":1}`), r.job.Mail()
+	switch r.pick(5) {
+	case 0:
+		return jobs.ReplyToMail{AssignmentID: id, Number: box.Last + uint64(r.pick(2)), Body: body, Replied: r.pick(4) == 0}
+	case 1:
+		return jobs.FinishMail{AssignmentID: id, Through: box.Last, Bytes: box.Bytes}
+	case 2:
+		return jobs.RequestSignal{Signal: "SIGUSR1", Principal: "admin:t"}
+	}
+	return jobs.PutMail{Body: body, Principal: "admin:t", From: oneOf[core.JobID](r, "", "j2"), Key: oneOf(r, "", "k")}
+}
+
+// checkpoint is what a worker says about a checkpoint.
+func (r *randomJob) checkpoint(id core.AssignmentID, message string) jobs.JobCommand {
+	if r.pick(2) == 0 {
+		return jobs.SaveCheckpoint{AssignmentID: id, WorkerID: r.owner[id], Seq: uint64(r.pick(9)), Manifest: jobs.CheckpointPart{SHA256: strings.Repeat(oneOf(r, "a", "b"), 64), Size: 7},
+			Size: oneOf[int64](r, 9, 90), Files: 2, Uploaded: 3}
+	}
+	return jobs.RefuseCheckpoint{AssignmentID: id, WorkerID: r.owner[id], Message: message}
+}
