@@ -142,9 +142,17 @@ func (a *Actor) Idle() (idle, now bool) {
 	return a.job.Lease == nil && !a.unsure, a.job.State.Terminal() || a.cfg.Backlog()
 }
 
+// forgetAbsence has a job that was not found read again. It may have been made in a group
+// since, without this actor.
+func (a *Actor) forgetAbsence() {
+	if a.job != nil && a.job.State == "" {
+		a.job = nil
+	}
+}
+
 func (a *Actor) onCommand(c *es.Context, m *Command) {
-	if !m.Fresh && a.job != nil && a.job.State == "" {
-		a.job = nil // it may have been made in a group since, without this actor
+	if !m.Fresh {
+		a.forgetAbsence()
 	}
 	if m.Fresh && a.job == nil {
 		a.job = &entropy.Job{ID: a.id}

@@ -71,6 +71,7 @@ func (a *Actor) postpone(c *es.Context, err error) {
 }
 
 func (a *Actor) onOffer(c *es.Context, m *Offer) {
+	a.forgetAbsence()
 	a.execute(c, step{cmd: m.Assign, then: func(_ *es.Context, _ *Outcome, err error) { m.ReplyTo.Tell(m.Answer(a.id, a.job, err)) }})
 }
 

@@ -85,9 +85,7 @@ func (a *Actor) followMail(events []entropy.JobEvent) {
 
 // loadMail loads the job and its index, reading its events from the newest backward.
 func (a *Actor) loadMail(c *es.Context) error {
-	if a.job != nil && a.job.State == "" {
-		a.job = nil // it may have been made in a group since, without this actor
-	}
+	a.forgetAbsence()
 	if err := a.reload(c); err != nil {
 		return err
 	}

@@ -56,12 +56,12 @@ func limits(p *entropy.RetryPolicy) (failures, losses int) {
 // (J-7).
 func (k *Checker) retries(j *Job) {
 	limit := k.conf.RetryLimit()
-	if limit == 0 || j.Spec.Actor {
+	if limit == 0 || !j.Fold.Retried() {
 		return
 	}
 	n := 0
 	for _, o := range k.order {
-		if o == j || o.Fold.Retried() && len(o.Fold.Ancestors()) == len(j.Fold.Ancestors()) {
+		if o.Fold.Retried() && o.Depth() == j.Depth() {
 			n++
 		}
 	}

@@ -35,6 +35,7 @@ type Checker struct {
 	jobs    map[entropy.JobID]*Job
 	order   []*Job
 	open    int
+	trees   bool // an actor has been assigned
 	workers map[entropy.WorkerID]*Worker
 	docs    map[string]entropy.Document
 

@@ -140,9 +140,9 @@ func (k *Checker) eligible(j *Job, w entropy.WorkerID) {
 	}
 }
 
-// fits checks that a worker's leases are within what it has. One that came back
+// fitsAmong checks that some jobs' leases on a worker are within what it has. One that came back
 // was not chosen: the worker never let go of what it holds.
-func (k *Checker) fits(job *Job, of *Assignment) {
+func (k *Checker) fitsAmong(of *Assignment, counts func(*Job) bool) {
 	w := k.Worker(of.Worker).Fold
 	slots, used := 0, make(entropy.Resources)
 	gpus := make(map[int]entropy.Amount)
@@ -161,7 +161,7 @@ func (k *Checker) fits(job *Job, of *Assignment) {
 		}
 	}
 	for _, j := range k.order {
-		if j.Live == nil || j.Live.reattached || job.MayShare(j) {
+		if j.Live == nil || j.Live.reattached || !counts(j) {
 			continue
 		}
 		add(j.Live)

@@ -7,7 +7,7 @@ import { go, here } from "./route";
 import { useSubmit } from "./submit";
 import { duration } from "./words";
 
-const chipFields = ["state", "queue", "tenant", "name", "array", "label"];
+const chipFields = ["state", "queue", "tenant", "name", "array", "parent", "ancestor", "label"];
 const fields = [...chipFields, "search", "user", "since", "until"];
 const views = [["All", ""], ["Unfinished", openStates.join()], ["Running", "running"], ["Waiting", "pending,scheduled,retrying,lost"], ["Failed", "failed"], ["Succeeded", "succeeded"], ["Canceled", "canceled"]] as const;
 const periods = [["", "Any time"], ["1h", "Last hour"], ["24h", "Last 24 hours"], ["168h", "Last 7 days"]] as const;
@@ -29,7 +29,7 @@ export function resolved(filter: URLSearchParams) {
 /** asBody writes a resolved filter as POST /v1/bulk takes it. */
 export function asBody(q: URLSearchParams): JobFilter {
   const f: JobFilter = {}, labels = q.getAll("label").map((l) => [l.slice(0, l.indexOf("=")), l.slice(l.indexOf("=") + 1)]);
-  for (const k of ["queue", "tenant", "name", "array", "search", "user", "since", "until"] as const) if (q.has(k)) f[k] = q.get(k)!;
+  for (const k of ["queue", "tenant", "name", "array", "parent", "ancestor", "search", "user", "since", "until"] as const) if (q.has(k)) f[k] = q.get(k)!;
   if (q.has("state")) f.states = q.getAll("state").flatMap((s) => s.split(","));
   if (q.get("held") === "true") f.held = true;
   if (labels.length) f.labels = Object.fromEntries(labels);
@@ -73,7 +73,7 @@ export function Views({ query }: { query: URLSearchParams }) {
   );
 }
 
-const exact = /^(queue|team|tenant|name|array|state|owner):(.*)$/;
+const exact = /^(queue|team|tenant|name|array|parent|ancestor|state|owner):(.*)$/;
 const alias: Record<string, string> = { team: "tenant", owner: "user" };
 const wordsOf = (text: string) => text.split(/\s+/).filter(Boolean);
 

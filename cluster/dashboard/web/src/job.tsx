@@ -9,6 +9,7 @@ import { Log } from "./log";
 import { attempt, Beside, CopyButton, Do, Failure, Guard, Loading, Mark, Section, useWidth } from "./parts";
 import { go, jobPage, jobsPage, workerPage } from "./route";
 import { useSubmit } from "./submit";
+import { Contact, Tree } from "./tree";
 import { usualOf } from "./usual";
 import { ago, count, duration, hm, hms, hour, line, ms, number, Plain, size, span } from "./words";
 
@@ -34,6 +35,7 @@ export function OneJob({ id }: { id: string }) {
           {Object.entries(j.labels ?? {}).map(([k, v]) => (k === "schedule" ? <a href={`/ui/schedules?name=${encodeURIComponent(v)}`}>schedule {v}</a> : <a href={jobsPage({ label: `${k}=${v}` })}>{k}={v}</a>))}
           {j.retry_of && <a href={jobPage(j.retry_of)}>retry of an earlier job</a>}{j.spec.array && <a href={jobPage(j.spec.array.of)}>member {j.spec.array.index} of an array</a>}
           {j.worker_id && <a href={workerPage(j.worker_id)}>worker {j.worker_id}</a>}{j.principal && <a href={jobsPage({ user: owner(j) })}>by {owner(j)}</a>}
+          {j.spec.actor && <span>actor</span>}{j.parent && <a href={jobPage(j.parent)}>child of another job</a>}
           {j.number && <span>job <b>{j.number}</b></span>}
           <span class="mono wraps">{j.id} <CopyButton text={j.id} /></span>
         </div>}>
@@ -46,10 +48,12 @@ export function OneJob({ id }: { id: string }) {
         {!over && <><Do route="POST /v1/jobs/{id}/prioritize" run={priority}>Priority</Do>
           {(j.held || many) && <Do route="POST /v1/jobs/{id}/release" run={() => attempt(() => change(job(id, "/release"), operation()), "released")}>Release</Do>}
           {!j.held && <Do route="POST /v1/jobs/{id}/hold" run={() => attempt(() => change(job(id, "/hold"), operation()), "held")}>Hold</Do>}
+          <Contact j={j} />
           <Do route="POST /v1/jobs/{id}/cancel" run={() => cancel(j)}>Cancel</Do></>}
       </div>
       {x && (x.causes?.length ?? 0) > 0 && j.state !== "running" && <section aria-label="Why it does not run"><ul class="rows why">{x.causes!.map((c) => <li>{Plain(c.text)}.{c.fix && <> <code class="mono soft">{c.fix}</code></>}</li>)}</ul></section>}
       <Guard>{many ? <ArrayOf j={j} m={many} /> : <One j={j} series={series} />}</Guard>
+      <Guard><Tree j={j} /></Guard>
       <Guard><Around j={j} /></Guard>
     </>
   );

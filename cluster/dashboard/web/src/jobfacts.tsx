@@ -78,4 +78,4 @@ function cost(j: Job) {
 }
 
 /** cancel asks, and then cancels a job or an array. */
-export const cancel = async (j: Job) => (await ask(`Cancel ${j.name || j.id}?`, cost(j), "Cancel it", "Keep it")) && attempt(() => change(job(j.id, "/cancel"), operation()), "canceled");
+export const cancel = async (j: Job) => (await ask(`Cancel ${j.name || j.id}?`, cost(j) + (j.spec.actor ? " Its unfinished descendants are canceled too." : ""), "Cancel it", "Keep it")) && attempt(() => change(job(j.id, "/cancel"), operation()), "canceled");

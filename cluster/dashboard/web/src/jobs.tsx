@@ -114,7 +114,7 @@ function Row({ j, at, current, no, filter, x, usual, chosen, flip }: RowProps) {
       <td>{flip && <input type="checkbox" aria-label={`Select ${title(j)}`} checked={chosen} onChange={() => flip(j.id)} />}</td>
       <td class="soft cut">{j.number ?? no}</td>
       <td><State of={x?.never && state === "pending" ? "never" : state} word={state} /></td>
-      <td><span class="named">{j.array && <button class="fold" aria-expanded={open} aria-label={`Members of ${title(j)}`} onClick={() => setOpen(!open)} />}<a class="cut" href={jobPage(j.id)} title={line(j.command ?? [])}><b>{title(j)}</b></a>{j.array && <span class="soft">×{number(j.array.count)}</span>}{j.spec.array && <span class="soft">[{j.spec.array.index}]</span>}</span></td>
+      <td><span class="named">{j.array && <button class="fold" aria-expanded={open} aria-label={`Members of ${title(j)}`} onClick={() => setOpen(!open)} />}<a class="cut" href={jobPage(j.id)} title={line(j.command ?? [])}><b>{title(j)}</b></a>{j.array && <span class="soft">×{number(j.array.count)}</span>}{j.spec.array && <span class="soft">[{j.spec.array.index}]</span>}{j.parent && <button class="link soft" title="Only the children of its parent" onClick={() => narrow({ parent: j.parent! })}>child</button>}</span></td>
       <td class="cut"><Outcome j={j} x={x} usual={usual} /></td>
       <td class="cut">{j.principal && <button class="link soft cut" title={`Only the jobs of ${owner(j)}`} onClick={() => narrow({ user: owner(j) })}>{owner(j)}</button>}</td>
       <td class="cut wide">{j.worker_id && <a href={workerPage(j.worker_id)}>{j.worker_id}</a>}<span class="soft">{gpus ? `${j.worker_id ? ", " : ""}${count(Number(gpus), "GPU")}` : ""}</span></td>
