@@ -173,7 +173,7 @@ func (m *Memory) assign(w *memoryWorker, c entropy.ClaimRequest) []claimed {
 func (m *Memory) assignment(a claimed) entropy.Assignment {
 	j := m.jobs[a.job]
 	out := entropy.Assignment{JobID: a.job, AssignmentID: a.assignment, TTL: entropy.Duration(memoryTTL),
-		AckTimeout: cmp.Or(j.Spec.AckTimeout, entropy.Duration(10*time.Second)), Checkpoints: j.ResumeFrom(), Spec: j.Spec}
+		AckTimeout: cmp.Or(j.Spec.AckTimeout, entropy.Duration(10*time.Second)), Checkpoints: j.ResumeFrom(), Ancestors: j.Ancestors(), Spec: j.Spec}
 	out.Revoked = j.Lease == nil || j.Lease.AssignmentID != a.assignment
 	for _, t := range j.Attempts {
 		if t.AssignmentID == a.assignment {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy/entropytest"
 	"github.com/entropy-fabric/entropy/job"
@@ -65,4 +66,19 @@ func ExampleReceive() {
 	loss, err := Tune.Run(context.Background(), lab, []float64{0.1, 0.01, 1.1})
 	fmt.Printf("%.4f %v\n", loss, err)
 	// Output: 0.0133 <nil>
+}
+
+// A snooze spends no attempt, so this job runs three times although it may fail only once.
+func ExampleSnooze() {
+	poll := job.Define[string, int]("poll", job.With(func(s *job.Spec) { s.Retry.MaxAttempts = 1 }))
+	lab := entropytest.Serve(new(testing.T), poll.Handle(func(ctx context.Context, _ string) (int, error) {
+		attempt := job.Current(ctx).Attempt
+		if attempt < 3 {
+			return 0, job.Snooze(time.Millisecond)
+		}
+		return attempt, nil
+	}))
+
+	fmt.Println(poll.Run(context.Background(), lab, "report.pdf"))
+	// Output: 3 <nil>
 }

@@ -484,6 +484,9 @@ func (d *document) object(name string, t reflect.Type) string {
 		if key == "spec" && name == "Job" {
 			schema = out.typ(reflect.TypeFor[entropy.JobSpec]())
 		}
+		if key == "ancestors" && name == "Job" {
+			schema = out.typ(reflect.TypeFor[[]entropy.JobID]())
+		}
 		if key == "array" && name == "Job" {
 			schema = out.typ(reflect.TypeFor[entropy.ArraySummary]())
 		}

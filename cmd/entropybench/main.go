@@ -7,6 +7,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -25,6 +26,7 @@ var benches = []struct {
 	run  func(ctx context.Context, b *bench) error
 }{
 	{"inprocess", inProcess}, {"http", overHTTP}, {"exec", execs}, {"latency", latency}, {"idle", idle}, {"queued", queued}, {"array", array}, {"import", imports}, {"actions", actions},
+	{"mail", mail}, {"pool", pool},
 }
 
 // bench is one run of the program.
@@ -36,6 +38,7 @@ type bench struct {
 	slots  int // of the worker of no-op jobs
 
 	workers int // that are idle
+	python  string
 }
 
 func main() {
@@ -62,7 +65,8 @@ func main() {
 
 func run(ctx context.Context) error {
 	var b bench
-	only := flag.String("only", "", "run these, comma separated: inprocess, http, exec, latency, idle, queued, array, import, actions")
+	only := flag.String("only", "", "run these, comma separated: inprocess, http, exec, latency, idle, queued, array, import, actions, mail, pool")
+	flag.StringVar(&b.python, "python", "python3", "the Python of the pool benchmark; Dask is measured if it has the package distributed")
 	flag.IntVar(&b.jobs, "jobs", 100_000, "no-op jobs per throughput run")
 	flag.IntVar(&b.queued, "queued", 1_000_000, "jobs to queue")
 	flag.IntVar(&b.events, "events", 1_000_000, "events to import")
@@ -140,8 +144,10 @@ func workerMain(dir, server, slots string) int {
 	defer stop()
 	var n int
 	fmt.Sscan(slots, &n)
+	all, _ := fabric.Handlers(echo.Handle(handleEcho)) // it fails only for two of one name
+	maps.Copy(all, handlers)
 	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"), Server: server,
-		TokenFile: filepath.Join(dir, fabric.WorkerTokenFile), Name: "bench", Slots: n, Handlers: handlers})
+		TokenFile: filepath.Join(dir, fabric.WorkerTokenFile), Name: "bench", Slots: n, Handlers: all})
 	if err == nil {
 		err = w.Run(ctx)
 	}

@@ -58,7 +58,7 @@ func newLab(tb testing.TB, policy entropy.Policy) *lab {
 }
 
 func (l *lab) worker(id string, slots int, r entropy.Resources) *entropy.Worker {
-	w := &entropy.Worker{ID: entropy.WorkerID(id), State: entropy.WorkerAlive, Slots: slots, Resources: r, Labels: map[string]string{"host": id}}
+	w := &entropy.Worker{ID: entropy.WorkerID(id), State: entropy.WorkerAlive, Slots: slots, Resources: r, Labels: map[string]string{"host": id, entropy.LabelActors: "yes"}}
 	l.p.SetWorker(w)
 	return w
 }

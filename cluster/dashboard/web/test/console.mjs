@@ -35,6 +35,20 @@ const journeys = {
       for (const c of concerns) assert.ok(status.includes(c.title), `status lacks ${c.title}`);
     });
   },
+  async "a job's page shows its tree, and sends to an actor"() {
+    const spawn = `"${process.env.ENTROPY}" submit --id tree-child --name twig --hold -- true && exec "${process.env.ENTROPY}" recv`;
+    await lab.run("submit", "--id", "tree-root", "--name", "trunk", "--actor", "--priority", "100", "--", "sh", "-c", spawn);
+    await page.goto(new URL("/ui/jobs/tree-root", page.url()).href);
+    await page.locator(".tree a", { hasText: "twig" }).click();
+    await page.locator(".tree a", { hasText: "trunk" }).click();
+    await page.evaluate(() => { window.prompt = () => '{"go": true}'; });
+    await button("Send a message").click();
+    await lab.run("wait", "tree-root");
+    assert.equal((await lab.run("logs", "tree-root")).split("\n").find((l) => l.startsWith("{")), '{"go":true}');
+    await link("List all descendants").click();
+    assert.deepEqual((await lists("ancestor=tree-root")).map((j) => j.id), ["tree-child"]);
+    await lab.run("cancel", "tree-child");
+  },
   async "each view, sort and filter lists what the API lists"() {
     await open("Jobs");
     for (const [view, state] of [["Running", "running"], ["Failed", "failed"], ["Waiting", "pending,scheduled,retrying,lost"], ["Succeeded", "succeeded"], ["Canceled", "canceled"]]) {

@@ -1,0 +1,169 @@
+"""Actors, the pool, snoozing, cut output and pickling, against a real cluster."""
+
+import concurrent.futures
+import hashlib
+import operator
+import os
+import pathlib
+import pickle
+import random
+import signal
+import sys
+import tempfile
+import unittest
+from unittest import mock
+
+from fabric import PATIENCE, Fabric
+import entropy_fabric
+from entropy_fabric import Conflict, InvalidRequest, JobFailed, OutputCut, OutputCutWarning, VersionMismatch, runner
+
+PACKAGE = os.path.dirname(entropy_fabric.__file__)
+WORK = """
+import os, random, time
+
+class Odd(Exception):
+    def __init__(self, a, b):
+        super().__init__(a)
+
+def noise(n): return random.Random(1).randbytes(n)
+def invert(n): return 1 / n
+def odd(): raise Odd(1, 2)
+def crash(): os._exit(3)
+def hang(): time.sleep(1000)
+"""
+
+
+def setUpModule():
+    global lab, client, work
+    lab = Fabric("--tls", slots=2)
+    unittest.addModuleCleanup(lab.stop)
+    client = lab.client()
+    (lab.home / "work.py").write_text(WORK)
+    sys.path.insert(0, str(lab.home))
+    import work
+
+
+def start(program, **keywords):
+    return client.submit([sys.executable, "-c", "import entropy_fabric, os, signal\n" + program], inputs=[PACKAGE], **keywords)
+
+
+class TestPool(unittest.TestCase):
+    def pool(self, **keywords):
+        pool = client.pool(python=sys.executable, inputs=[lab.home / "work.py"], **keywords)
+        self.addCleanup(pool.shutdown, cancel_futures=True)
+        return pool
+
+    def test_map_keeps_the_order_and_makes_a_job_for_each_chunk(self):
+        pool = self.pool(name="chunks")
+        self.assertIsInstance(pool, concurrent.futures.Executor)
+        self.assertEqual(list(pool.map(operator.mul, range(25), range(99), chunksize=10)), [n * n for n in range(25)])
+        self.assertEqual(list(pool.map(abs, [])), [])
+        self.assertEqual(len(list(client.jobs(name="chunks"))), 3)
+
+    def test_a_result_of_100_mb_is_whole(self):
+        got = self.pool().submit(work.noise, 100_000_000).result(PATIENCE)
+        self.assertEqual(hashlib.sha256(got).digest(), hashlib.sha256(random.Random(1).randbytes(100_000_000)).digest())
+
+    def test_exceptions(self):
+        pool = self.pool(retry={"max_attempts": 1})
+        results = pool.map(work.invert, [1, 2, 0, 4], chunksize=4)
+        self.assertEqual([next(results), next(results)], [1, 0.5])
+        with self.assertRaises(ZeroDivisionError) as raised:
+            next(results)
+        self.assertRegex(str(raised.exception.__cause__), r'work\.py", line \d+, in invert')
+        with self.assertRaisesRegex(JobFailed, "work.Odd: 1"):  # it cannot be unpickled
+            pool.submit(work.odd).result(PATIENCE)
+        with self.assertRaises(JobFailed):
+            pool.submit(work.crash).result(PATIENCE)
+
+    def test_a_version_mismatch_is_named_and_not_retried(self):
+        with mock.patch.object(runner, "VERSION", "cpython 2.7"):
+            future = self.pool().submit(abs, 1)
+        with self.assertRaisesRegex(VersionMismatch, "cpython 2.7, but .* " + runner.VERSION):
+            future.result(PATIENCE)
+        self.assertEqual(future.job.info["attempt"], 1)
+
+    def test_cancel_ends_the_job(self):
+        future = self.pool().submit(work.hang)
+        self.assertTrue(future.cancel())
+        self.assertEqual(future.job.wait(PATIENCE).state, "canceled")
+
+    def test_a_lambda_needs_cloudpickle(self):
+        with mock.patch.dict(sys.modules, cloudpickle=None), self.assertRaisesRegex(InvalidRequest, "cannot import"):
+            self.pool().submit(lambda: 1)
+
+
+class TestActors(unittest.TestCase):
+    def test_a_killed_parent_gets_the_same_children(self):
+        parent = start("""
+me = entropy_fabric.current()
+children = [me.client.submit(["echo", "same"]) for _ in range(2)] + list(me.client.map(["echo", "{}"], ["a", "b"]))
+me.client.job(me.id).send([child.id for child in children])
+if me.attempt == 1:
+    os.kill(os.getpid(), signal.SIGKILL)
+first, second = me.receive(while_children=True)
+assert first.body == second.body and first.sender.id == me.id
+print(*(child.result().strip() for child in children))
+""", actor=True, retry={"backoff": "1ms"})
+        self.assertEqual(parent.result(PATIENCE), "same same a b\n")
+        self.assertEqual([child.parent.id for child in parent.children()], [parent.id] * 4)
+
+    def test_an_older_checkpoint_gives_the_right_total(self):
+        job = start("""
+import json
+me, directory = entropy_fabric.current(), os.environ["ENTROPY_CHECKPOINT_DIR"]
+seen, total = json.load(open(directory + "/restored/state")) if os.path.exists(directory + "/restored/state") else (0, 0)
+for message in me.receive(after=seen):
+    total += message.body
+    if message.number == 1:
+        with open(directory + "/state", "w") as f:
+            json.dump([1, total], f)
+        os.rename(directory + "/state", directory + "/ready/state")
+        while not me.client.job(me.id).info["checkpoints"]:
+            pass
+        me.done(1)
+    if message.number == 3 and me.attempt == 1:
+        os.kill(os.getpid(), signal.SIGKILL)
+    message.reply([me.attempt, total])
+""", actor=True, checkpoint={}, retry={"backoff": "1ms"})
+        self.addCleanup(job.cancel)
+        self.assertEqual([job.send(1), job.send(20, key="k"), job.send(20, key="k")], [1, 2, 2])
+        self.assertEqual(job.ask(300, PATIENCE), [2, 321])
+
+    def test_signal(self):
+        job = start("signal.signal(signal.SIGUSR1, lambda *_: os._exit(0)); print('ready', flush=True)\nwhile True: signal.pause()")
+        self.assertEqual(next(iter(job.logs(follow=True))), "ready\n")
+        job.signal(signal.SIGUSR1)
+        self.assertEqual(job.wait(PATIENCE).state, "succeeded")
+        self.assertRaises(Conflict, job.signal, "HUP")
+        self.assertRaises(InvalidRequest, job.send, 1)
+
+    def test_a_snooze_spends_no_attempt(self):
+        job = start("if int(os.environ['ENTROPY_ATTEMPT']) < 3: entropy_fabric.snooze(0)", retry={"max_attempts": 1})
+        job.result(PATIENCE)
+        self.assertEqual([a["end"] for a in job.info["attempts"]], ["snoozed", "snoozed", "succeeded"])
+        self.assertRaises(JobFailed, client.submit(["sh", "-c", "exit 75"], retry={"max_attempts": 1}).result, PATIENCE)
+
+
+class TestJobs(unittest.TestCase):
+    def test_output_that_was_cut(self):
+        job = client.submit(["head", "-c", "40000000", "/dev/zero"])
+        self.assertRaises(OutputCut, job.output, PATIENCE)
+        self.assertWarns(OutputCutWarning, job.result)
+        self.assertEqual(client.submit(["printf", r"\377"]).output(PATIENCE), b"\xff")
+
+    def test_members_keep_their_items(self):
+        for items in (["a b", "{}", "1"], [{"lr": 0.1}, [1], 2]):
+            array = client.map(["true", "{}"], items)
+            self.assertEqual([member.item for member in client.array(array.id)], items)
+
+    def test_a_pickled_job_has_no_token(self):
+        job = client.submit(["echo", "hello"])
+        pickled = pickle.dumps(job)
+        self.assertNotIn((lab.data / "admin.token").read_bytes().strip(), pickled)
+        with tempfile.TemporaryDirectory() as home, mock.patch.dict(os.environ, HOME=home, ENTROPY_TOKEN_FILE=str(pathlib.Path(lab.data, "admin.token"))):
+            self.assertEqual(pickle.loads(pickled).result(PATIENCE), "hello\n")
+
+
+if __name__ == "__main__":
+    unittest.main()
