@@ -31,12 +31,14 @@ func handleEcho(ctx context.Context, none struct{}) (struct{}, error) {
 // The baseline is a submission, which is one request and one commit.
 func mail(ctx context.Context, b *bench) error {
 	return withProcesses(ctx, filepath.Join(b.dir, "mail"), 4, func(c *entropy.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+		defer cancel()
 		call, err := echo.Start(ctx, c, struct{}{})
 		if err != nil {
 			return err
 		}
 		actor := entropy.Attach(c, call.ID())
-		ask := func() error { return actor.Ask(ctx, true, new(uint64), time.Minute) }
+		ask := func() error { return actor.Ask(ctx, true, new(uint64)) }
 		submit := func() error {
 			_, err := c.Submit(ctx, []entropy.Submission{{ID: entropy.JobID(entropy.NewID()), Spec: entropy.JobSpec{Handler: "nobody"}}})
 			return err
