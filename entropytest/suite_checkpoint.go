@@ -122,6 +122,8 @@ func testCheckpointFence(s *suite) {
 	_, err = thief.OpenCheckpointPart(s.ctx, id, a.AssignmentID, m.SHA256)
 	s.wantCode(err, entropy.CodeForbidden)
 	s.wantCode(thief.OfferCheckpoint(s.ctx, entropy.CheckpointOffer{JobID: id, AssignmentID: a.AssignmentID, Refused: "no"}), entropy.CodeForbidden)
+	_, err = s.Service.SetWorker(s.ctx, "w2", entropy.WorkerDrain, entropy.Operation{}) // else the retry waits for it
+	s.must(err)
 	w.accept(w.exit(a, 1))
 	second := w.start()
 	s.wantCode(w.put(a, []byte("late")), entropy.CodeSuperseded)

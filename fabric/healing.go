@@ -158,6 +158,13 @@ func (s service) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 		x.Causes = slices.Insert(x.Causes, 0, entropy.Hurdle{Code: entropy.HurdleStuck, Text: x.Summary, Fix: fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", id)})
 	}
 	x.Notes = append(slices.Clip(x.Notes), j.Remedied()...)
+	if a := j.LastAttempt(); a != nil {
+		for _, alarm := range s.control.healer.Alarms(j.TenantName()) {
+			if alarm.Worker == a.WorkerID && alarm.Channel != entropy.ChannelStuck {
+				x.Notes = append(x.Notes, fmt.Sprintf("worker %s, which has or had it, is %s: %s", a.WorkerID, alarm.Channel, alarm.Why))
+			}
+		}
+	}
 	return x, nil
 }
 

@@ -16,6 +16,12 @@ type timing struct {
 	job entropy.JobID
 }
 
+// batchID identifies the runs that are ranked together.
+type batchID struct {
+	work  *work
+	array entropy.JobID
+}
+
 const (
 	maxTimings = 32
 	// An alarm needs leastSlowRuns in a row that each took slowFactor times the peers' median, and leastExcess more.
@@ -102,13 +108,14 @@ func (s *seat) peerDurations(x *timing, since int64) (all []time.Duration) {
 
 // slowAlarm tests whether a worker's newest runs are the longest of their work by more than
 // chance. If each of k runs is longer than all but a share q of n peers' runs, the probability
-// is the product of (qn+i)/(n+i) for i from 1 to k. The runs must not all have overlapped,
+// is the product of (qn+i)/(n+i) for i from 1 to k, within each array. The runs must not all have overlapped,
 // because neighbors in an array are often alike and start together. The limit falls with the
 // tenant's jobs so far, so that the false alarms of all tests add up to little.
 func (s *seat) slowAlarm() *alarm {
 	limit := max(1e-11, 0.05/(s.tenant.successes*s.tenant.successes))
 	var ratios []float64
-	var peers []int
+	var peers [][2]int // for each run: how many peers it has, and which it is among the worker's runs with those peers
+	ordinals := make(map[batchID]int)
 	share, firstEnd, lastStart := 0.0, int64(math.MaxInt64), int64(0)
 	for i := range slices.Backward(s.timings) {
 		x := &s.timings[i]
@@ -118,11 +125,13 @@ func (s *seat) slowAlarm() *alarm {
 		}
 		shorter, _ := slices.BinarySearch(all, time.Duration(float64(x.took)/margin))
 		share = max(share, 1-float64(shorter)/float64(len(all)))
-		ratios, peers = append(ratios, float64(x.took)/float64(all[len(all)/2])), append(peers, len(all))
+		id := batchID{x.work, x.array}
+		ordinals[id]++
+		ratios, peers = append(ratios, float64(x.took)/float64(all[len(all)/2])), append(peers, [2]int{len(all), ordinals[id]})
 		firstEnd, lastStart = min(firstEnd, x.end()), max(lastStart, x.start)
 		p := 1.0
-		for k, n := range peers {
-			p *= (share*float64(n) + float64(k+1)) / float64(n+k+1)
+		for _, n := range peers {
+			p *= (share*float64(n[0]) + float64(n[1])) / float64(n[0]+n[1])
 		}
 		if len(ratios) < leastSlowRuns || firstEnd > lastStart || p > limit {
 			continue

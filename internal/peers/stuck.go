@@ -139,10 +139,10 @@ func (m *Monitor) review(x *norm, now time.Time) {
 	}
 }
 
-// patience returns the factor by which an attempt's limit is longer: it doubles with each
-// restart, so that a job which is merely long still finishes, and allows for a slow worker.
+// patience returns the factor by which an attempt's limit is longer: it grows from the second
+// restart on, so that a job which is merely long still finishes, and allows for a slow worker.
 func (m *Monitor) patience(a *attempt) float64 {
-	factor := float64(int(1) << a.job.StuckRestarts())
+	factor := math.Pow(4, float64(max(0, a.job.StuckRestarts()-1)))
 	if t := m.tenants[a.key.Tenant]; t != nil && t.seats[a.worker] != nil && t.seats[a.worker].slow != nil {
 		factor *= t.seats[a.worker].slow.remedy.Slowdown
 	}

@@ -9,15 +9,9 @@ import (
 
 // The deviations of the peer comparison rest on one tenant's jobs, so a rule that was written for
 // any anomaly of a worker must not act on them. Only a remedy sees them: a rule whose condition
-// names one of their channels.
+// names one of their channels, as in channel == "slow" or channel in ["slow"].
 
-var peerChannel = regexp.MustCompile("[\"'`](" + entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + ")[\"'`]")
-
-func isRemedy(when string) bool {
-	return peerChannel.MatchString(when) && channelField.MatchString(when)
-}
-
-var channelField = regexp.MustCompile(`\bchannel\b`)
+var namesPeerChannel = regexp.MustCompile(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` + entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + `)["']`)
 
 // HasRemedies reports whether a rule sees the deviations of the peer comparison.
 func (s *Set) HasRemedies() bool {

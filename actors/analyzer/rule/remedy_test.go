@@ -15,7 +15,7 @@ func tagged(tags map[string]string) func(*entropy.Event, map[string]any) {
 func TestAnOlderRuleFileDoesNotSeeThePeerComparison(t *testing.T) {
 	w := newWorld(t, `
 rules:
-  - {name: any, when: 'kind == "worker" || step == "slow"', mode: act, reversible: true, do: {command: drain_worker}}`)
+  - {name: any, when: 'kind == "worker" || channel == "spread" && direction == "stuck"', mode: act, reversible: true, do: {command: drain_worker}}`)
 	w.deviate("worker:w1", "attempt", entropy.ChannelFailing)
 	w.deviate("worker:w2", "attempt", "outcome")
 	w.pass(time.Minute)

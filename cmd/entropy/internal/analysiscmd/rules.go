@@ -22,7 +22,7 @@ const rulesLong = `List the rules that respond to anomalies. Each rule has a mod
   act       request an action
 
 Load a rules file with entropy control --rules FILE. Without one, the built-in rules apply,
-which only suggest. See docs/analysis/rules.md.`
+which apply remedies and otherwise only suggest. See docs/analysis/rules.md.`
 
 func rulesCommand(a *cli.App) *cobra.Command {
 	c := rulesListCommand(a)
