@@ -74,7 +74,7 @@ func documentedRoutes(t *testing.T) (routes []string) {
 
 // openToJobs are the routes that name no job, and do not refuse a job token outright.
 var openToJobs = []string{"POST /v1/jobs", "GET /v1/jobs", "POST /v1/wait", "POST /v1/bulk", "GET /v1/events", "HEAD /v1/blobs/{sha256}",
-	"PUT /v1/blobs/{sha256}", "POST /v1/blobs/missing", "POST /v1/certificates"}
+	"PUT /v1/blobs/{sha256}", "PUT /v1/uploads/{sha256}", "POST /v1/blobs/missing", "POST /v1/certificates"}
 
 // A job token reaches its own tree and nothing else, by any route. It survives a restart, is
 // stored nowhere, and ends with its attempt.
@@ -109,6 +109,7 @@ func TestJobToken(t *testing.T) {
 			{"GET", "/v1/jobs/ID/messages"}, {"POST", "/v1/jobs/ID/cancel", "{}"}, {"POST", "/v1/wait", `{"ids":["ID"]}`},
 			{"POST", "/v1/bulk", `{"verb":"cancel","ids":["ID"]}`}, {"POST", "/v1/bulk", `{"verb":"cancel","filter":{"tenant":"blue"}}`},
 			{"POST", "/v1/jobs", `{"spec":{"command":["true"],"after":[{"job":"ID"}]}}`}, {"POST", "/v1/jobs", `{"spec":{"command":["true"],"retry_of":"ID"}}`},
+			{"POST", "/v1/jobs", `{"spec":{"command":["true"],"after":[{"job":"ID","into":"results"}]}}`},
 		} {
 			named := strings.NewReplacer("ID", string(id))
 			if status, body := l.askWith(token, r[0], named.Replace(r[1]), named.Replace(r[2])); status < 400 && (strings.Contains(body, "sleep 1000") || status == http.StatusCreated) {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import json
 import os
-from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Mapping, Optional, Sequence, Union
+from typing import TYPE_CHECKING, Any, Dict, Iterable, Iterator, List, Mapping, Optional, Sequence, Tuple, Union
 
 from . import attempt, settings
 from .action import Action, envelope
@@ -81,15 +81,19 @@ class Client:
         return {"idempotency_key": attempt.child_key(body)}
 
     def _submit(self, id: Optional[str], body: Dict[str, Any], files: List[Any]) -> str:
-        for source in body["spec"].get("after", ()):
+        result = self._submit_all([(id, body)], files)[0]
+        if result.get("error"):
+            raise error_of(**{"hint": "", **result["error"]})
+        return result["id"]
+
+    def _submit_all(self, jobs: List[Tuple[Optional[str], Dict[str, Any]]], files: List[Any]) -> List[Dict[str, Any]]:
+        """Submits jobs, each an ID and a body, in one request. Each result has an ID or an error."""
+        for source in (source for _, body in jobs for source in body["spec"].get("after", ())):
             if source.get("into") == ".":
                 name = self.job(source["job"]).name
                 source["into"] = name if name not in ("", ".", "..") and "/" not in name else "results"
         upload(self.transport, files)
-        result = self.call("POST", "/v1/jobs", {"jobs": [{**self._name(id, body), **body}]})["results"][0]
-        if result.get("error"):
-            raise error_of(**{"hint": "", **result["error"]})
-        return result["id"]
+        return self.call("POST", "/v1/jobs", {"jobs": [{**self._name(id, body), **body} for id, body in jobs]})["results"]
 
     def job(self, id: str) -> Job:
         """Returns an existing job. The first eight characters of a generated ID are enough."""

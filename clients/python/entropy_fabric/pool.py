@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
 import importlib
 import io
 import itertools
-import os
 import pickle
-import shutil
-import tempfile
 import threading
 import time
 import types
@@ -17,14 +15,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Executor, Future, InvalidStateError, ThreadPoolExecutor
 from concurrent.futures import wait as wait_for
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import runner
 from .array import wait_any
-from .errors import Conflict, InvalidRequest, JobFailed, VersionMismatch
+from .content import Blob, upload
+from .errors import Conflict, InvalidRequest, JobFailed, VersionMismatch, error_of
 from .job import Job
 from .logs import WAIT
-from .spec import _several, submission
+from .spec import submission
 
 if TYPE_CHECKING:
     from .client import Client
@@ -34,6 +34,7 @@ Call = tuple[tuple[Any, ...], dict[str, Any]]
 
 RUNNER = "entropy-runner.py"
 LINGER = 0.005, 2.0  # seconds for which new calls are gathered: for each open call, and at most
+BATCH_INPUTS, BATCH_BYTES = 200, 16 << 20  # a request is sent when its jobs have so many inputs, or their calls this size
 DOWNLOADS = 4  # results that are fetched at a time
 _OWN_KEYWORDS = "id", "handler", "payload", "nodes"
 
@@ -45,12 +46,10 @@ class RemoteTraceback(Exception):  # as in concurrent.futures
 class JobFuture(Future[T]):
     """The future of a call. Canceling it cancels its job, even one that is running."""
 
-    job: Job
-
-    def __init__(self, chunk: bool) -> None:
+    def __init__(self, job: Job, chunk: bool) -> None:
         """Used by the pool. The result of a chunk is its values, and the error after them."""
         super().__init__()
-        self.chunk = chunk
+        self.job, self.chunk = job, chunk
         self._canceling = threading.Lock()
         self._told = False
 
@@ -80,11 +79,18 @@ class JobPool(Executor):
         for key in _OWN_KEYWORDS:
             if keywords.get(key) is not None:
                 raise TypeError(f"a pool does not take the keyword {key!r}")
-        self._client, self._python, self._keywords = client, python, dict(keywords)
-        self._keywords["inputs"] = [os.path.abspath(path) for path in _several(keywords.get("inputs") or ())]
-        retry = self._keywords["retry"] = dict(keywords.get("retry") or {})
+        retry = dict(keywords.get("retry") or {})
         retry["non_retryable"] = [*retry.get("non_retryable", ()), runner.MISMATCH]
-        submission([python], self._keywords)  # a bad keyword fails here
+        # Every call gets the project and the inputs as they are now.
+        self._client, (self._body, self._blobs) = client, submission([python], {**keywords, "retry": retry})
+        spec = self._body["spec"]
+        spec["command"].append(RUNNER)
+        if spec.get("cwd"):  # the inputs are elsewhere
+            spec["command"] = ["sh", "-c", f'exec "$0" "$ENTROPY_INPUT_DIR/{RUNNER}"', python]
+        program, blob = _input(RUNNER, Path(runner.__file__).read_bytes())
+        spec["inputs"] = [*spec.get("inputs", ()), program]
+        self._blobs.append(blob)
+        upload(client.transport, self._blobs)
         self._lock = threading.Lock()
         self._open: dict[JobFuture[Any], None] = {}  # the futures that are not done, oldest first
         self._unwatched: list[JobFuture[Any]] = []
@@ -93,7 +99,7 @@ class JobPool(Executor):
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> JobFuture[T]:
         """Submits a call, and returns when the control plane has stored its job."""
-        return self._start(fn, [(args, kwargs)], chunk=False)
+        return next(self._start(fn, [[(args, kwargs)]], chunk=False))
 
     def map(self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1,
             buffersize: int | None = None) -> Iterator[T]:
@@ -106,7 +112,7 @@ class JobPool(Executor):
         chunks = iter(lambda: list(itertools.islice(calls, chunksize)), [])
         futures: deque[JobFuture[Any]] = deque()
         try:
-            futures.extend(self._start(fn, chunk, chunk=True) for chunk in itertools.islice(chunks, buffersize))
+            futures.extend(self._start(fn, itertools.islice(chunks, buffersize), chunk=True))
         except BaseException:
             _cancel(futures)
             raise
@@ -119,7 +125,7 @@ class JobPool(Executor):
                     yield from values
                     if error:
                         raise error
-                    futures.extend(self._start(fn, chunk, chunk=True) for chunk in itertools.islice(chunks, 1))
+                    futures.extend(self._start(fn, itertools.islice(chunks, 1), chunk=True))
             finally:
                 _cancel(futures)
 
@@ -137,24 +143,36 @@ class JobPool(Executor):
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self.shutdown(cancel_futures=kind is not None and issubclass(kind, KeyboardInterrupt))
 
-    def _start(self, fn: Callable[..., Any], calls: list[Call], chunk: bool) -> JobFuture[Any]:
-        """Submits one job."""
-        if self._closed:
-            raise RuntimeError("cannot submit calls after shutdown")
-        future: JobFuture[Any] = JobFuture(chunk)
-        with tempfile.TemporaryDirectory(prefix="entropy-pool-") as directory:
-            call, program = os.path.join(directory, runner.CALL), os.path.join(directory, RUNNER)
-            with open(call, "wb") as f:
-                f.write(runner.VERSION.encode() + b"\n")
-                _pickler(f).dump((fn, calls))
-            shutil.copyfile(runner.__file__, program)
-            for path in (call, program):
-                os.chmod(path, 0o644)  # the mode is part of the job, whatever the umask
-            keywords = {"name": getattr(fn, "__name__", None), **self._keywords, "inputs": [*self._keywords["inputs"], call, program]}
-            command = [self._python, RUNNER]
-            if keywords.get("cwd"):  # the inputs are elsewhere
-                command = ["sh", "-c", f'exec "$0" "$ENTROPY_INPUT_DIR/{RUNNER}"', self._python]
-            future.job = self._client.submit(command, **keywords)
+    def _start(self, fn: Callable[..., Any], jobs: Iterable[list[Call]], chunk: bool) -> Iterator[JobFuture[Any]]:
+        """Submits a job for each list of calls, many in one request, and yields their futures."""
+        bodies: list[dict[str, Any]] = []
+        blobs: list[Blob] = []
+        spec = {"name": getattr(fn, "__name__", ""), **self._body["spec"]}
+        for calls in jobs:
+            if self._closed:
+                raise RuntimeError("cannot submit calls after shutdown")
+            pickled = io.BytesIO()
+            pickled.write(runner.VERSION.encode() + b"\n")
+            _pickler(pickled).dump((fn, calls))
+            call, blob = _input(runner.CALL, pickled.getvalue())
+            bodies.append({**self._body, "spec": {**spec, "inputs": [*spec["inputs"], call]}})
+            blobs.append(blob)
+            if len(blobs) * len(spec["inputs"]) >= BATCH_INPUTS or sum(b.size for b in blobs) >= BATCH_BYTES:
+                yield from self._submit(bodies, blobs, chunk)
+                bodies, blobs = [], []
+        if bodies:
+            yield from self._submit(bodies, blobs, chunk)
+
+    def _submit(self, bodies: list[dict[str, Any]], blobs: list[Blob], chunk: bool) -> Iterator[JobFuture[Any]]:
+        """Yields the futures of the jobs that were accepted, and then raises the first refusal."""
+        results = self._client._submit_all([(None, body) for body in bodies], self._blobs + blobs)
+        yield from [self._follow(Job(self._client, {"id": r["id"]}), chunk) for r in results if not r.get("error")]
+        for result in results:
+            if result.get("error"):
+                raise error_of(**{"hint": "", **result["error"]})
+
+    def _follow(self, job: Job, chunk: bool) -> JobFuture[Any]:
+        future: JobFuture[Any] = JobFuture(job, chunk)
         with self._lock:
             self._open[future] = None
             self._unwatched.append(future)
@@ -208,6 +226,12 @@ class JobPool(Executor):
                 future.set_result(values[0])
 
 
+def _input(name: str, content: bytes) -> tuple[dict[str, Any], Blob]:
+    """Returns how a job names an input, and what is uploaded for it."""
+    blob = Blob(hashlib.sha256(content).hexdigest(), len(content), name, lambda: content)
+    return {"path": name, "sha256": blob.sha256, "size": blob.size, "mode": 0o644}, blob
+
+
 def _cancel(futures: Iterable[JobFuture[Any]]) -> None:
     for future in futures:
         future.cancel()
@@ -245,7 +269,7 @@ class _ImportingPickler(pickle.Pickler):
         return NotImplemented
 
 
-def _pickler(file: io.BufferedWriter) -> pickle.Pickler:
+def _pickler(file: io.BytesIO) -> pickle.Pickler:
     """Returns cloudpickle's pickler if that is installed."""
     try:
         pickler: pickle.Pickler = importlib.import_module("cloudpickle").Pickler(file, runner.PROTOCOL)

@@ -60,6 +60,21 @@ class TestPool(unittest.TestCase):
         self.assertEqual(list(pool.map(abs, [])), [])
         self.assertEqual(len(list(client.jobs(name="chunks"))), 3)
 
+    def test_a_project_with_a_setup(self):
+        project = lab.home / "project"
+        (project / "lib").mkdir(parents=True)
+        (project / "lib" / "data").write_text("shipped")
+        (project / "reader.py").write_text("import os\ndef read(): return open('lib/data').read(), open(os.environ['ENTROPY_ENV_DIR'] + '/made').read()")
+        with mock.patch.object(sys, "path", [str(project), *sys.path]):
+            import reader
+        pool = self.pool(project=project, setup="printf built > $ENTROPY_ENV_DIR/made")
+        (project / "lib" / "data").write_text("edited later")
+        self.assertEqual(pool.submit(reader.read).result(PATIENCE), ("shipped", "built"))
+
+    def test_a_large_argument_and_a_working_directory(self):
+        self.assertEqual(self.pool().submit(len, bytes(20_000_000)).result(PATIENCE), 20_000_000)
+        self.assertEqual(self.pool(cwd="/usr").submit(os.getcwd).result(PATIENCE), "/usr")
+
     def test_a_result_of_100_mb_is_whole(self):
         got = self.pool().submit(work.noise, 100_000_000).result(PATIENCE)
         self.assertEqual(hashlib.sha256(got).digest(), hashlib.sha256(random.Random(1).randbytes(100_000_000)).digest())
