@@ -1,7 +1,8 @@
 """An actor that keeps a running total. It computes each message's numbers as child jobs."""
 
-import entropy_fabric
 from model import load, save, simulate
+
+import entropy_fabric
 
 me = entropy_fabric.current()
 seen, total = load() or (0, 0)

@@ -265,7 +265,8 @@ class _ImportingPickler(pickle.Pickler):
         """Refuses functions and classes that have no importable name."""
         if isinstance(obj, (type, types.FunctionType)) and (obj.__module__ == "__main__" or "<" in obj.__qualname__):
             raise InvalidRequest(f"a job cannot import {obj.__module__}.{obj.__qualname__}",
-                                 "define it at the top of a module that the job gets through inputs= or project=, or install cloudpickle here and on the workers", "invalid")
+                                 "define it at the top of a module that the job gets through inputs= or project=, "
+                                 "or install cloudpickle here and on the workers", "invalid")
         return NotImplemented
 
 

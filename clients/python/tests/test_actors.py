@@ -4,7 +4,6 @@ import concurrent.futures
 import hashlib
 import operator
 import os
-import pathlib
 import pickle
 import random
 import signal
@@ -14,6 +13,7 @@ import unittest
 from unittest import mock
 
 from fabric import PATIENCE, Fabric
+
 import entropy_fabric
 from entropy_fabric import Conflict, InvalidRequest, JobFailed, OutputCut, OutputCutWarning, VersionMismatch, runner
 
@@ -64,7 +64,8 @@ class TestPool(unittest.TestCase):
         project = lab.home / "project"
         (project / "lib").mkdir(parents=True)
         (project / "lib" / "data").write_text("shipped")
-        (project / "reader.py").write_text("import os\ndef read(): return open('lib/data').read(), open(os.environ['ENTROPY_ENV_DIR'] + '/made').read()")
+        (project / "reader.py").write_text(
+            "import os\ndef read(): return open('lib/data').read(), open(os.environ['ENTROPY_ENV_DIR'] + '/made').read()")
         with mock.patch.object(sys, "path", [str(project), *sys.path]):
             import reader
         pool = self.pool(project=project, setup="printf built > $ENTROPY_ENV_DIR/made")
@@ -176,7 +177,7 @@ class TestJobs(unittest.TestCase):
         job = client.submit(["echo", "hello"])
         pickled = pickle.dumps(job)
         self.assertNotIn((lab.data / "admin.token").read_bytes().strip(), pickled)
-        with tempfile.TemporaryDirectory() as home, mock.patch.dict(os.environ, HOME=home, ENTROPY_TOKEN_FILE=str(pathlib.Path(lab.data, "admin.token"))):
+        with tempfile.TemporaryDirectory() as home, mock.patch.dict(os.environ, HOME=home):
             self.assertEqual(pickle.loads(pickled).result(PATIENCE), "hello\n")
 
 
