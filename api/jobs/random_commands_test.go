@@ -28,9 +28,9 @@ func (r *randomJob) wish(id core.AssignmentID, message string) jobs.JobCommand {
 // mail is a command about an actor's mailbox, or a signal.
 func (r *randomJob) mail(id core.AssignmentID) jobs.JobCommand {
 	body, box := json.RawMessage(`{"a":1}`), r.job.Mail()
-	switch r.pick(5) {
-	case 0:
-		return jobs.ReplyToMail{AssignmentID: id, Number: box.Last + uint64(r.pick(2)), Body: body, Replied: r.pick(4) == 0}
+	switch r.pick(6) {
+	case 0, 3:
+		return jobs.ReplyToMail{AssignmentID: id, Number: box.Last + uint64(r.pick(5)/4), Body: body, Replied: r.pick(4) == 0}
 	case 1:
 		return jobs.FinishMail{AssignmentID: id, Through: box.Last, Bytes: box.Bytes}
 	case 2:

@@ -137,7 +137,7 @@ func (r *randomJob) command() jobs.JobCommand {
 	if r.job.State.Terminal() && r.pick(20) == 0 {
 		return jobs.DeleteFiles{Principal: "admin:t"}
 	}
-	if r.spec.Actor && r.job.State == jobs.Running && r.pick(3) == 0 {
+	if r.spec.Actor && (r.job.State == jobs.Running && r.pick(3) == 0 || r.pick(10) == 0) {
 		return r.mail(id)
 	}
 	switch r.pick(21) {
@@ -226,6 +226,9 @@ func (r *randomJob) completion(id core.AssignmentID, w core.WorkerID, message st
 		c.Artifacts = []jobs.Artifact{{Name: "out/a<b", SHA256: strings.Repeat("0", 64), Size: 3}}
 		c.Result = json.RawMessage(`{ "sum" : 1 , "s" : "<>" }`)
 		c.Usage = &jobs.Usage{UserCPU: core.Duration(time.Second), MaxRSS: 1}
+	}
+	if r.job.PreemptRequested && r.pick(2) == 0 {
+		c.Outcome, c.Reason = jobs.OutcomeStopped, jobs.ReasonPreempt
 	}
 	if r.pick(12) == 0 {
 		c.Outcome, c.Reason, c.Snooze, c.RetryAfter = jobs.OutcomeFailed, jobs.ReasonExit, true, core.Duration(time.Second)

@@ -117,11 +117,27 @@ func (s *Server) ownTree(ctx context.Context, f *entropy.JobFilter) error {
 	caller := callingJob(ctx)
 	switch {
 	case caller == nil:
-		return nil
+		return s.notArrays(ctx, ids)
 	case f.Ancestor == "":
 		f.Ancestor = caller.ID
 	}
-	return s.inReach(ctx, f.Ancestor, itself|descendants)
+	return firstOf(s.inReach(ctx, f.Ancestor, itself|descendants), s.notArrays(ctx, ids))
+}
+
+// notArrays refuses an array as a parent or an ancestor. Its members have the children, so the
+// filter would silently match nothing.
+func (s *Server) notArrays(ctx context.Context, ids []entropy.JobID) error {
+	caller, tenant := callingJob(ctx), entropy.PrincipalFrom(ctx).Within()
+	for _, id := range ids {
+		if id == "" {
+			continue
+		}
+		j, err := s.conf.Service.Job(ctx, id)
+		if err == nil && j.Array != nil && (tenant == "" || tenant == j.TenantName()) && (caller == nil || j.DescendsFrom(caller)) {
+			return entropy.Errorf(entropy.CodeInvalid, "%s is an array, and each of its members has its own tree; specify one member", id)
+		}
+	}
+	return nil
 }
 
 // onlyDescendants removes from a page what a job token must not see, however it was selected.

@@ -308,7 +308,7 @@ func snoozeCommand(a *cli.App) *cobra.Command {
 		case d < 0 || d > entropy.MaxSnooze:
 			return cli.Usagef("the duration must be between 0 and 24h, not %s", d)
 		case a.Env("ENTROPY_PROGRESS") == "":
-			return cli.Usagef("entropy snooze works only inside a job")
+			return cli.Usagef("snooze works only inside a job")
 		}
 		f, err := os.OpenFile(a.Env("ENTROPY_PROGRESS"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 		if err != nil {
