@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/job"
 )
 
 // actor starts an actor that only waits, and returns it with its token and a client that has it.
@@ -211,5 +212,18 @@ func TestRetentionKeepsTrees(t *testing.T) {
 	l.untilState(asRoot, child, entropy.Succeeded)
 	if page, err := asRoot.Receive(t.Context(), entropy.MailQuery{JobID: root}); err != nil || len(page.Messages) != 1 {
 		t.Errorf("the actor receives %+v, %v", page, err)
+	}
+}
+
+func TestWholeOutput(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, time.Minute)
+	l.worker("w1", 1)
+	zeros := func(n string) job.Spec { return job.Spec{Command: []string{"head", "-c", n, "/dev/zero"}} }
+	if out, err := job.WholeOutput(t.Context(), l.client(), zeros("3000000")); len(out) != 3_000_000 || err != nil {
+		t.Errorf("%d bytes, %v", len(out), err)
+	}
+	if out, err := job.WholeOutput(t.Context(), l.client(), zeros("40000000")); entropy.ErrorCode(err) != entropy.CodeConflict {
+		t.Errorf("output beyond the log limit: %d bytes, %v", len(out), err)
 	}
 }

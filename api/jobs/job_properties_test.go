@@ -30,8 +30,11 @@ func TestJobProperties(t *testing.T) {
 func TestJobPropertiesSeeded(t *testing.T) {
 	testenv.SkipUnderRace(t)
 	seen := make(map[string]int)
-	for seed := range uint64(800) {
+	for seed := range uint64(1100) {
 		r := newRandomJob(seededChooser{rand.New(rand.NewPCG(seed, 2))})
+		if seed >= 800 {
+			r.asActor()
+		}
 		r.seen = func(e jobs.JobEvent) { seen[e.Type]++ }
 		for range 60 {
 			r.step(t)
@@ -43,7 +46,7 @@ func TestJobPropertiesSeeded(t *testing.T) {
 	}
 	for _, typ := range jobs.JobEventTypes {
 		if seen[typ] < 5 && typ != jobs.JobMemberEnded { // TestMembersProperties has that one
-			t.Errorf("%s happened %d times in 800 lives", typ, seen[typ])
+			t.Errorf("%s happened %d times in 1,100 lives", typ, seen[typ])
 		}
 	}
 }

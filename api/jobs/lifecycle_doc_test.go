@@ -140,8 +140,11 @@ func writeActionDiagram(b *strings.Builder) {
 func seenAttrs() map[string]string {
 	count := make(map[string]int)
 	keys := make(map[string]map[string]int)
-	for seed := range uint64(2000) {
+	for seed := range uint64(2400) {
 		r := newRandomJob(seededChooser{rand.New(rand.NewPCG(seed, 3))})
+		if seed >= 2000 {
+			r.asActor()
+		}
 		r.seen = func(e jobs.JobEvent) {
 			var m map[string]json.RawMessage
 			if err := json.Unmarshal(must(json.Marshal(&e.Attrs)), &m); err != nil {

@@ -25,6 +25,12 @@ func (r *randomJob) wish(id core.AssignmentID, message string) jobs.JobCommand {
 	return jobs.Preempt{AssignmentID: id, Message: message}
 }
 
+// asActor makes a new job an actor with a parent, which also gets messages and snoozes.
+func (r *randomJob) asActor() {
+	r.spec.Actor, r.lineage = true, &jobs.Lineage{Parent: "p", Ancestors: []core.JobID{"p"}}
+	r.hash = must(r.spec.SpecHash())
+}
+
 // mail is a command about an actor's mailbox, or a signal.
 func (r *randomJob) mail(id core.AssignmentID) jobs.JobCommand {
 	body, box := json.RawMessage(`{"a":1}`), r.job.Mail()

@@ -36,11 +36,12 @@ func oneOf[T any](c chooser, choices ...T) T { return choices[c.pick(len(choices
 // checks after each what must always hold.
 type randomJob struct {
 	chooser
-	now  time.Time
-	spec jobs.JobSpec
-	hash string
-	job  *jobs.Job
-	log  [][]byte // its events, in their envelopes
+	now     time.Time
+	spec    jobs.JobSpec
+	hash    string
+	lineage *jobs.Lineage
+	job     *jobs.Job
+	log     [][]byte // its events, in their envelopes
 
 	assignments []core.AssignmentID
 	owner       map[core.AssignmentID]core.WorkerID
@@ -83,7 +84,6 @@ func (r *randomJob) drawSpec() jobs.JobSpec {
 	if r.pick(2) == 0 {
 		s.Resources = jobs.Resources{jobs.ResourceCPU: 1500, jobs.ResourceGPU: jobs.Unit / 2}
 	}
-	s.Actor = r.pick(3) == 0
 	s.Disconnect.LateResult = oneOf(r, "", jobs.LateAccept, jobs.LateDiscard)
 	s.Disconnect.ReassignAfter = core.Duration(oneOf(r, 0, 0, 7*time.Second))
 	s.QueueTimeout = core.Duration(oneOf(r, 0, 0, 3*time.Second+1))
@@ -137,13 +137,13 @@ func (r *randomJob) command() jobs.JobCommand {
 	if r.job.State.Terminal() && r.pick(20) == 0 {
 		return jobs.DeleteFiles{Principal: "admin:t"}
 	}
-	if r.spec.Actor && (r.job.State == jobs.Running && r.pick(3) == 0 || r.pick(10) == 0) {
+	if r.spec.Actor && (r.job.State == jobs.Running && r.pick(4) > 0 || r.pick(10) == 0) {
 		return r.mail(id)
 	}
 	switch r.pick(21) {
 	case 0:
 		return jobs.Submit{Spec: r.spec, SpecHash: oneOf(r, r.hash, r.hash, "other"), Number: 7, Principal: "admin:t", Operation: oneOf(r, "", "op"), Blocked: len(r.spec.After) > 0,
-			Lineage: oneOf(r, nil, &jobs.Lineage{Parent: "p", Ancestors: []core.JobID{"p"}})}
+			Lineage: r.lineage}
 	case 14, 15, 16:
 		return r.wish(id, message)
 	case 20:
@@ -227,10 +227,7 @@ func (r *randomJob) completion(id core.AssignmentID, w core.WorkerID, message st
 		c.Result = json.RawMessage(`{ "sum" : 1 , "s" : "<>" }`)
 		c.Usage = &jobs.Usage{UserCPU: core.Duration(time.Second), MaxRSS: 1}
 	}
-	if r.job.PreemptRequested && r.pick(2) == 0 {
-		c.Outcome, c.Reason = jobs.OutcomeStopped, jobs.ReasonPreempt
-	}
-	if r.pick(12) == 0 {
+	if r.spec.Actor && r.pick(2) == 0 {
 		c.Outcome, c.Reason, c.Snooze, c.RetryAfter = jobs.OutcomeFailed, jobs.ReasonExit, true, core.Duration(time.Second)
 	}
 	return jobs.Complete{Completion: c, WorkerID: w, Eligible: r.pick(4), NobodyLeft: r.pick(8) == 0}
