@@ -19,6 +19,7 @@ const Run = "run"
 type runs struct {
 	episode
 
+	began  time.Time // of the first
 	took   baseline.Gaps
 	limit  time.Duration // what is shorter is not looked at
 	left   int           // runs until the limit is taken anew
@@ -82,7 +83,7 @@ func (s *series) slow() bool { return s.runs != nil && s.runs.isOpen() }
 // the previous step of its case.
 func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 	if s.runs == nil {
-		s.runs = new(runs)
+		s.runs = &runs{began: o.At}
 	}
 	r := s.runs
 	if s.deviating() && !r.isOpen() {
@@ -98,7 +99,9 @@ func (a *Analyzer) run(o *Observation, s *series, stated bool) {
 			r.limit = r.took.Quantile(0.95)
 		}
 	}
-	switch long := r.limit > 0 && o.Latency > r.limit; {
+	// Of jobs that run side by side the short ones end first, so a series cannot know durations near its own age.
+	unknowable := o.Source == ownSource && o.At.Sub(r.began) < 3*o.Latency
+	switch long := r.limit > 0 && o.Latency > r.limit && !unknowable; {
 	case r.isOpen():
 		a.followRuns(o, s, long)
 	case long:

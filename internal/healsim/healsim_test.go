@@ -82,6 +82,7 @@ func TestASlowWorkerIsNamedAndSparedTheLastJobs(t *testing.T) {
 		if a := w.Named(entropy.ChannelSlow); a == nil || a.Attempts > 10 {
 			t.Fatalf("alarms %v", w.Alarms)
 		}
+		w.Rest(remedyDelay)
 		for range 5 {
 			if took, _ := w.Batch(Sweep, Members); took > without*11/10 {
 				t.Fatalf("a batch took %s against %s", took, without)
