@@ -74,7 +74,7 @@ func (s *System) archiveOne(w *tar.Writer, a *entropy.Artifact, at time.Time) er
 
 // stagers is how many small artifacts of one call are staged at a time: the disk
 // makes them durable together.
-const stagers = 32
+const stagers = 128
 
 // maxStaged bounds each of them, in bytes: they are held in memory.
 const maxStaged = 1 << 20

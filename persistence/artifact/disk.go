@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/flush"
 	"github.com/entropy-fabric/entropy/internal/system"
 )
 
@@ -20,9 +22,15 @@ type disk struct {
 }
 
 func realDisk() *disk {
+	staged := new(flush.Group) // a job may leave thousands of files
 	return &disk{
-		write:  func(f *os.File, p []byte, at int64) (int, error) { return f.WriteAt(p, at) },
-		sync:   (*os.File).Sync,
+		write: func(f *os.File, p []byte, at int64) (int, error) { return f.WriteAt(p, at) },
+		sync: func(f *os.File) error {
+			if strings.HasSuffix(f.Name(), partSuffix) {
+				return staged.Sync(f)
+			}
+			return f.Sync()
+		},
 		rename: os.Rename,
 	}
 }

@@ -3,7 +3,7 @@ import type { Artifact, Attempt, BulkReply, EntropySeries, Explanation, History,
 import { address, change, job, may, operation, Problem } from "./api";
 import { ArrayOf } from "./array";
 import { Top, useKeys } from "./frame";
-import { cancel, ended, expected, lasted, lostOn, membersIn, owner, stateOf, tallyText, title, took } from "./jobfacts";
+import { cancel, ended, expected, lasted, lostOn, membersIn, owner, stateOf, tallyText, title, took, withRetries } from "./jobfacts";
 import { useData, usePulse } from "./live";
 import { Log } from "./log";
 import { attempt, Beside, CopyButton, Do, Failure, Guard, Loading, Mark, Section, useWidth } from "./parts";
@@ -14,15 +14,15 @@ import { usualOf } from "./usual";
 import { ago, count, duration, hm, hms, hour, line, ms, number, Plain, size, span } from "./words";
 
 export function OneJob({ id }: { id: string }) {
-  const { data: j, error } = useData<Job>(job(id), 10_000);
+  const { data, error } = useData<Job>(job(id), 10_000), j = data && withRetries(data);
   const x = useData<Explanation>(j && !j.array && !ended(j.state) ? job(id, "/explain") : null, 10_000).data;
   const series = useData<EntropySeries>(j?.name ? `/v1/entropy/series/${encodeURIComponent("jobs:" + j.name)}/attempt?optional=true` : null, 300_000).data;
   const submit = useSubmit();
   usePulse(5000);
-  useKeys({ r: { does: "run it again, with changes", run: () => j && !j.array && submit.open(j.spec) }, c: { does: "cancel it (asks first)", run: () => void (j && !ended(j.state) && cancel(j)) } });
+  useKeys({ r: { does: "run it again, with changes", run: () => j && !j.array && submit.open(j.spec) }, c: { does: "cancel it (asks first)", run: () => void (data && !ended(data.state) && cancel(data)) } });
   if (error && !j) return <><Top title="A job" /><Failure error={error} title="This job cannot be shown" /></>;
   if (!j) return <><Top title="A job" /><Loading /></>;
-  const many = j.array, u = series && usualOf(series), name = title(j), over = ended(j.state);
+  const many = j.array, u = series && usualOf(series), name = title(j), over = ended(j.state), retrying = !over && ended(data?.state ?? "");
   const priority = async () => {
     const p = prompt("Priority, from -100 to 100; higher is sooner", String(j.priority));
     if (p !== null && p.trim() !== "") await attempt(() => change(job(id, "/prioritize"), { ...operation(), priority: Number(p) }), "priority changed");
@@ -42,10 +42,10 @@ export function OneJob({ id }: { id: string }) {
         <Mark of={x?.never ? "never" : stateOf(j)} /> {sentence(j, x, u)}
       </Top>
       <div class="btns acts">
-        {over && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
+        {over && !(many?.retries && j.state === "succeeded") && <Do first={j.state === "failed"} route="POST /v1/jobs/{id}/retry" run={() => attempt(async () => go(jobPage((await change<Job>(job(id, "/retry"), operation())).id)))}>{many && j.state !== "succeeded" ? `Retry ${count(membersIn(many, ["failed", "canceled"]), "member")}` : "Run again"}</Do>}
         {over && !!j.checkpoints?.length && <Do route="POST /v1/bulk" run={() => resume(j)}>Resume from checkpoint</Do>}
         {may("POST /v1/jobs") && !many && <button class="btn change" onClick={() => submit.open(j.spec)}>Run again with changes</button>}
-        {!over && <><Do route="POST /v1/jobs/{id}/prioritize" run={priority}>Priority</Do>
+        {!over && !retrying && <><Do route="POST /v1/jobs/{id}/prioritize" run={priority}>Priority</Do>
           {(j.held || many) && <Do route="POST /v1/jobs/{id}/release" run={() => attempt(() => change(job(id, "/release"), operation()), "released")}>Release</Do>}
           {!j.held && <Do route="POST /v1/jobs/{id}/hold" run={() => attempt(() => change(job(id, "/hold"), operation()), "held")}>Hold</Do>}
           <Contact j={j} />
@@ -76,7 +76,7 @@ function hostsOf(a?: Attempt) {
 function sentence(j: Job, x?: Explanation, u?: { half: number }) {
   const a = j.attempts?.at(-1), lost = j.losses ? ` It was lost ${j.losses === 1 ? "once" : `${j.losses} times`} and restarted.` : "";
   const times = j.expected ? ` ${Plain(expected(j))}.` : "";
-  if (j.array) return `An array of ${count(j.array.count, "job")}: ${tallyText(j.array)}.${times}`;
+  if (j.array) return `An array of ${count(j.array.count, "job")}: ${tallyText(j.array)}${j.array.retries ? ", counting retries" : ""}.${times}`;
   switch (j.state) {
     case "running":
       return `Running on ${hostsOf(a) ?? j.worker_id} since ${hm(a?.started_at)}${u && !times ? `, usually done at about ${hm(ms(a?.started_at) + u.half)}` : ""}.${times}${far(j)}${lost}`;
@@ -107,6 +107,10 @@ function One({ j, series }: { j: Job; series?: EntropySeries }) {
           {a?.usage && <Section title="Resource usage"><dl class="facts-list"><dt>CPU</dt><dd>{`${span(duration(a.usage.user_cpu) + duration(a.usage.system_cpu))} of CPU time`}</dd>{a.usage.max_memory_bytes || a.usage.max_rss_bytes ? <><dt>Memory</dt><dd>{size(a.usage.max_memory_bytes || a.usage.max_rss_bytes || 0)} at its peak</dd></> : null}</dl></Section>}
           <Section title="Specification"><dl class="facts-list">
             {j.command && <><dt>Command</dt><dd class="mono wraps">{line(j.command)}</dd></>}{j.spec.image && <><dt>Image</dt><dd class="mono wraps">{j.spec.image}</dd></>}
+            {j.spec.project && <><dt>Project</dt><dd class="wraps">{j.spec.project.path}, {count(j.spec.project.files ?? 0, "file")}, {size(j.spec.project.size ?? 0)}</dd></>}
+            {j.spec.setup && <><dt>Setup</dt><dd class="mono wraps">{j.spec.setup.command}</dd></>}
+            {j.spec.input_trees?.map((t) => <><dt>Input</dt><dd class="wraps">{t.path}, {count(t.files ?? 0, "file")}, {size(t.size ?? 0)}</dd></>)}
+            {j.spec.after?.map((d) => d.into && <><dt>Input</dt><dd class="wraps">{d.into}, the <a href={jobPage(d.job)}>results of another job</a></dd></>)}
             {j.spec.secrets && <><dt>Secrets</dt><dd class="mono wraps">{Object.entries(j.spec.secrets).map((s) => s.join("=")).join(" ")}</dd></>}
             {j.spec.require && <><dt>Requires</dt><dd class="mono wraps">{Object.entries(j.spec.require).map((s) => s.join("=")).join(" ")}</dd></>}
             {j.spec.nodes && <><dt>Hosts</dt><dd>{j.spec.nodes.least ? `${j.spec.nodes.least} to ` : ""}{j.spec.nodes.most}</dd></>}

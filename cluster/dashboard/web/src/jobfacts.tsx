@@ -20,6 +20,12 @@ export const membersIn = (m: ArraySummary, states: string[]) => states.reduce((n
 /** stateOf is the state that a job is shown in, in every view. An array is held if all its unfinished members are. */
 export const stateOf = (j: Job) => (!ended(j.state) && (j.array ? j.array.held === membersIn(j.array, openStates) : j.held) ? "held" : j.state);
 
+/** withRetries is an array as it stands when its retried members have the states of their retries. */
+export function withRetries(j: Job): Job {
+  const r = j.array?.retries;
+  return r && j.array ? { ...j, state: r.state, array: { ...j.array, states: r.states } } : j;
+}
+
 /** useMember finds the member of an array that a number such as 3.7 names. */
 export function useMember(text: string): Job | undefined {
   const [, no, index] = text.trim().match(/^([1-9]\d{0,14})\.(\d{1,9})$/) ?? [];

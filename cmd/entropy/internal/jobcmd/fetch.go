@@ -16,12 +16,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/flush"
 )
 
 const (
 	// writers is how many small files are written at a time: the disk makes what
 	// they sync durable together.
-	writers = 32
+	writers = 128
 	// smallFile is the size in bytes up to which a file is held in memory until it
 	// is written.
 	smallFile = 256 << 10
@@ -37,6 +38,7 @@ type fetcher struct {
 	bar     *cli.Progress
 	shared  bool // the paths are printed on a terminal, as the progress is
 
+	disk    flush.Group
 	slots   chan struct{}     // one for each file that is being written
 	written chan *arrival     // in the order of their arrival
 	made    sync.Map          // directories that exist
@@ -287,7 +289,7 @@ func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader
 			return err
 		}
 	}
-	err := writeChecked(f.root, part, content, file, kept != "")
+	err := f.writeChecked(part, content, file, kept != "")
 	if err == nil {
 		if err = f.root.Rename(part, name); err != nil {
 			err = fmt.Errorf("write %s: %w", file.Name, err)
@@ -305,12 +307,12 @@ func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader
 }
 
 // writeChecked copies content into a new file, or to the end of a resumed one, and checks the whole file.
-func writeChecked(root *os.Root, part string, content io.Reader, want *entropy.Artifact, resumed bool) error {
+func (f *fetcher) writeChecked(part string, content io.Reader, want *entropy.Artifact, resumed bool) error {
 	flags := os.O_WRONLY | os.O_CREATE | os.O_EXCL
 	if resumed {
 		flags = os.O_RDWR
 	}
-	file, err := root.OpenFile(part, flags, 0o644)
+	file, err := f.root.OpenFile(part, flags, 0o644)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", want.Name, err)
 	}
@@ -332,7 +334,7 @@ func writeChecked(root *os.Root, part string, content io.Reader, want *entropy.A
 	if want.Mode != 0 {
 		err = file.Chmod(os.FileMode(want.Mode).Perm())
 	}
-	if err = errors.Join(err, file.Sync()); err != nil {
+	if err = errors.Join(err, f.disk.Sync(file)); err != nil {
 		return fmt.Errorf("write %s: %w", want.Name, err)
 	}
 	return file.Close()

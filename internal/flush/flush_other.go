@@ -1,0 +1,14 @@
+//go:build !linux
+
+package flush
+
+import (
+	"errors"
+	"os"
+)
+
+const canShare = false
+
+func syncFileSystem(*os.File) error { return errors.ErrUnsupported }
+
+func writeError(*os.File) error { return nil }
