@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/flush"
 )
 
 // ArchiveArtifacts implements [entropy.Service]. A file whose content is
@@ -72,11 +74,7 @@ func (s *System) archiveOne(w *tar.Writer, a *entropy.Artifact, at time.Time) er
 	return err
 }
 
-// stagers is how many small artifacts of one call are staged at a time: the disk
-// makes them durable together.
-const stagers = 128
-
-// maxStaged bounds each of them, in bytes: they are held in memory.
+// maxStaged bounds each of the artifacts that are staged together, in bytes: they are held in memory.
 const maxStaged = 1 << 20
 
 // StageArtifacts implements [entropy.WorkerService].
@@ -84,14 +82,14 @@ func (s *System) StageArtifacts(ctx context.Context, id entropy.JobID, a entropy
 	if err := s.mayAccept(ctx, id, a); err != nil {
 		return nil, err
 	}
-	var work sync.WaitGroup
-	var mu sync.Mutex
-	defer work.Wait()
-	slots := make(chan struct{}, stagers)
+	batch := make(map[string][]byte)
 	for r, n := tar.NewReader(archive), 0; ; n++ {
 		h, err := r.Next()
+		if err == io.EOF || len(batch) == flush.Batch {
+			missing = append(missing, s.stageBatch(ctx, a, batch)...)
+			clear(batch)
+		}
 		if err == io.EOF {
-			work.Wait()
 			return missing, nil
 		}
 		if err != nil || !entropy.ValidSHA256(h.Name) || h.Size > maxStaged || n == entropy.MaxBatch {
@@ -101,18 +99,29 @@ func (s *System) StageArtifacts(ctx context.Context, id entropy.JobID, a entropy
 		if _, err := io.ReadFull(r, content); err != nil {
 			return nil, fmt.Errorf("receive artifacts: %w", err)
 		}
-		slots <- struct{}{}
-		work.Go(func() {
-			defer func() { <-slots }()
-			staged, err := int64(0), s.chargeArtifact(ctx, id, a, h.Name, h.Size)
-			if err == nil {
-				staged, err = s.cfg.Store.Stage(ctx, a, h.Name, h.Size, 0, bytes.NewReader(content))
-			}
-			if err != nil || staged != h.Size {
-				mu.Lock()
-				defer mu.Unlock()
-				missing = append(missing, h.Name)
-			}
-		})
+		if s.chargeArtifact(ctx, id, a, h.Name, h.Size) == nil {
+			batch[h.Name] = content
+		} else {
+			missing = append(missing, h.Name)
+		}
 	}
+}
+
+// stageBatch stages contents by their hashes, and returns those that are not staged.
+func (s *System) stageBatch(ctx context.Context, a entropy.AssignmentID, batch map[string][]byte) (missing []string) {
+	type batcher interface {
+		StageMany(a entropy.AssignmentID, contents map[string][]byte) (missing []string, err error)
+	}
+	if store, ok := s.cfg.Store.(batcher); ok {
+		if missing, err := store.StageMany(a, batch); err == nil {
+			return missing
+		}
+	}
+	for _, hash := range slices.Sorted(maps.Keys(batch)) {
+		size := int64(len(batch[hash]))
+		if staged, err := s.cfg.Store.Stage(ctx, a, hash, size, 0, bytes.NewReader(batch[hash])); err != nil || staged != size {
+			missing = append(missing, hash)
+		}
+	}
+	return missing
 }

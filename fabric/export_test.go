@@ -92,3 +92,6 @@ func EmptyTrashAt(ctx context.Context, c *Control, now time.Time) error {
 
 // DiskOf returns what measures and frees the disk space of tenants, without HTTP.
 func DiskOf(c *Control) entropy.DiskService { return c.system }
+
+// ResumerOf returns what continues uploads.
+func ResumerOf(c *Control) entropy.BlobResumer { return c.system }

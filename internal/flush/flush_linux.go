@@ -6,8 +6,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const canShare = true
-
 func syncFileSystem(f *os.File) error { return unix.Syncfs(int(f.Fd())) }
 
 // writeError returns the error of writing f to the disk, which syncfs does not report for each file.

@@ -7,8 +7,6 @@ import (
 	"os"
 )
 
-const canShare = false
-
 func syncFileSystem(*os.File) error { return errors.ErrUnsupported }
 
 func writeError(*os.File) error { return nil }

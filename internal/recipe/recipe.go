@@ -32,8 +32,8 @@ const (
 		`else echo "this worker has no micromamba, mamba or conda in its PATH" >&2; exit 127; fi && CONDA_ALWAYS_YES=true MAMBA_ALWAYS_YES=true "$@" --prefix "$ENTROPY_ENV_DIR" --file `
 )
 
-// recipeFile is one path, or a path with spaces in its directory that starts with "./".
-var recipeFile = regexp.MustCompile(`^(?:\./[^;&|<>$]*/|\S*/)?(?:([\w.-]*requirements[\w.-]*\.txt)|(uv\.lock)|(environment[\w.-]*\.ya?ml))$`)
+// recipeFile matches a command that is only the path of a file with a recipe.
+var recipeFile = regexp.MustCompile(`^(?:[^\s;&|<>$]*/)?(?:([\w.-]*requirements[\w.-]*\.txt)|(uv\.lock)|(environment[\w.-]*\.ya?ml))$`)
 
 // For returns the recipe of a setup.
 func For(setup *entropy.Setup) Recipe {

@@ -4,12 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"sync"
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/flush"
 	"github.com/entropy-fabric/entropy/internal/system"
 )
 
@@ -22,15 +20,9 @@ type disk struct {
 }
 
 func realDisk() *disk {
-	staged := new(flush.Group) // a job may leave thousands of files
 	return &disk{
-		write: func(f *os.File, p []byte, at int64) (int, error) { return f.WriteAt(p, at) },
-		sync: func(f *os.File) error {
-			if strings.HasSuffix(f.Name(), partSuffix) {
-				return staged.Sync(f)
-			}
-			return f.Sync()
-		},
+		write:  func(f *os.File, p []byte, at int64) (int, error) { return f.WriteAt(p, at) },
+		sync:   (*os.File).Sync,
 		rename: os.Rename,
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"sync"
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
@@ -19,14 +18,8 @@ import (
 	"github.com/entropy-fabric/entropy/internal/flush"
 )
 
-const (
-	// writers is how many small files are written at a time: the disk makes what
-	// they sync durable together.
-	writers = 128
-	// smallFile is the size in bytes up to which a file is held in memory until it
-	// is written.
-	smallFile = 256 << 10
-)
+// smallFile is the size in bytes up to which files are flushed together.
+const smallFile = 256 << 10
 
 // fetcher downloads files below one directory.
 type fetcher struct {
@@ -38,11 +31,10 @@ type fetcher struct {
 	bar     *cli.Progress
 	shared  bool // the paths are printed on a terminal, as the progress is
 
-	disk    flush.Group
-	slots   chan struct{}     // one for each file that is being written
-	written chan *arrival     // in the order of their arrival
-	made    sync.Map          // directories that exist
-	fresh   *entropy.Artifact // a file that cannot be resumed
+	unflushed []draft           // small files that wait for the next flush
+	written   chan *arrival     // in the order of their arrival
+	made      map[string]bool   // directories that exist
+	fresh     *entropy.Artifact // a file that cannot be resumed
 }
 
 // arrival is a file that has arrived and will be written, or has been.
@@ -64,7 +56,7 @@ func fetch(ctx context.Context, a *cli.App, service entropy.Service, dir string,
 	}
 	defer root.Close()
 	f := &fetcher{a: a, service: service, root: root, dir: dir, retry: a.NewPatience(cli.SendPatience), bar: a.NewProgress(total(all)), shared: cli.IsTerminal(a.Stdout),
-		slots: make(chan struct{}, writers), written: make(chan *arrival, 4*writers)}
+		made: make(map[string]bool), written: make(chan *arrival, 2*flush.Batch)}
 	defer f.bar.Clear()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -75,6 +67,7 @@ func fetch(ctx context.Context, a *cli.App, service entropy.Service, dir string,
 			break
 		}
 	}
+	f.flush()
 	close(f.written)
 	if late := <-told; late != nil && (err == nil || errors.Is(context.Cause(ctx), late)) {
 		return late
@@ -219,7 +212,12 @@ func broken(name string, err error) error {
 func (f *fetcher) deliver(l *leaving, at int) *arrival {
 	file := l.files[at]
 	w := &arrival{file: file, path: filepath.Join(l.folder, filepath.FromSlash(file.Name)), done: make(chan error, 1)}
-	f.written <- w
+	select {
+	case f.written <- w:
+	default: // tell may be waiting for an unflushed file
+		f.flush()
+		f.written <- w
+	}
 	return w
 }
 
@@ -228,6 +226,7 @@ func (f *fetcher) deliver(l *leaving, at int) *arrival {
 func (f *fetcher) receive(l *leaving, at int, content io.Reader) error {
 	file := &l.files[at]
 	if file.Size > smallFile {
+		f.flush()
 		from := &source{r: content, bar: f.bar}
 		err := f.write(l.folder, file, from, "")
 		if from.err != nil {
@@ -241,13 +240,48 @@ func (f *fetcher) receive(l *leaving, at int, content io.Reader) error {
 	if err != nil {
 		return broken(file.Name, err)
 	}
-	f.slots <- struct{}{}
 	w := f.deliver(l, at)
-	go func() {
-		defer func() { <-f.slots }()
-		w.done <- f.write(l.folder, file, bytes.NewReader(b), "")
-		f.bar.Add(1, int64(len(b)))
-	}()
+	f.bar.Add(1, int64(len(b)))
+	d, err := f.writeDraft(l.folder, file, bytes.NewReader(b), "")
+	if err != nil {
+		w.done <- err
+		return nil
+	}
+	d.done = w.done
+	if f.unflushed = append(f.unflushed, d); len(f.unflushed) == flush.Batch {
+		f.flush()
+	}
+	return nil
+}
+
+// draft is a file that is whole and correct, but still open and under a temporary name.
+type draft struct {
+	file       *os.File
+	part, name string
+	done       chan<- error
+}
+
+// flush flushes the small files that have arrived, and gives them their names.
+func (f *fetcher) flush() {
+	files := make([]*os.File, len(f.unflushed))
+	for i := range files {
+		files[i] = f.unflushed[i].file
+	}
+	for i, err := range flush.Files(files) {
+		f.unflushed[i].done <- f.publish(f.unflushed[i], err)
+	}
+	f.unflushed = f.unflushed[:0]
+}
+
+// publish gives a draft its name, unless flushing it has failed.
+func (f *fetcher) publish(d draft, err error) error {
+	if err = errors.Join(err, d.file.Close()); err == nil {
+		err = f.root.Rename(d.part, d.name)
+	}
+	if err != nil {
+		f.root.Remove(d.part)
+		return fmt.Errorf("write %s: %w", filepath.ToSlash(d.name), err)
+	}
 	return nil
 }
 
@@ -271,71 +305,66 @@ func (s *source) Read(p []byte) (int, error) {
 // write writes one file. It appears when all of it is there and has the hash that
 // was published; before that it has another name. Content continues the kept part, if one is named.
 func (f *fetcher) write(folder string, file *entropy.Artifact, content io.Reader, kept string) error {
-	name := filepath.Join(folder, filepath.FromSlash(file.Name))
-	if !filepath.IsLocal(name) || !entropy.LocalPath(file.Name) {
-		return entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", file.Name)
-	}
-	if parent := filepath.Dir(name); parent != "." {
-		if _, made := f.made.Load(parent); !made {
-			if err := f.root.MkdirAll(parent, 0o755); err != nil {
-				return fmt.Errorf("write %s: %w", file.Name, err)
-			}
-			f.made.Store(parent, true)
-		}
-	}
-	part := filepath.Join(filepath.Dir(name), ".part-"+entropy.NewID())
-	if kept != "" {
-		if err := f.root.Rename(kept, part); err != nil { // another command has taken it
-			return err
-		}
-	}
-	err := f.writeChecked(part, content, file, kept != "")
-	if err == nil {
-		if err = f.root.Rename(part, name); err != nil {
-			err = fmt.Errorf("write %s: %w", file.Name, err)
-		}
-	}
-	if from, ok := content.(*source); ok && from.err != nil {
-		if info, statErr := f.root.Lstat(part); statErr == nil && info.Size() >= resumableFile && entropy.ValidSHA256(file.SHA256) {
-			f.fresh, _ = nil, f.root.Rename(part, keptPart(name, file))
-		}
-	}
+	d, err := f.writeDraft(folder, file, content, kept)
 	if err != nil {
-		f.root.Remove(part)
+		return err
 	}
-	return err
+	return f.publish(d, d.file.Sync())
 }
 
-// writeChecked copies content into a new file, or to the end of a resumed one, and checks the whole file.
-func (f *fetcher) writeChecked(part string, content io.Reader, want *entropy.Artifact, resumed bool) error {
-	flags := os.O_WRONLY | os.O_CREATE | os.O_EXCL
-	if resumed {
-		flags = os.O_RDWR
+func (f *fetcher) writeDraft(folder string, file *entropy.Artifact, content io.Reader, kept string) (d draft, err error) {
+	d.name = filepath.Join(folder, filepath.FromSlash(file.Name))
+	if !filepath.IsLocal(d.name) || !entropy.LocalPath(file.Name) {
+		return d, entropy.Errorf(entropy.CodeInvalid, "artifact %q would be written outside the output directory", file.Name)
 	}
-	file, err := f.root.OpenFile(part, flags, 0o644)
+	parent, flags := filepath.Dir(d.name), os.O_WRONLY|os.O_CREATE|os.O_EXCL
+	if parent != "." && !f.made[parent] {
+		err = f.root.MkdirAll(parent, 0o755)
+		f.made[parent] = err == nil
+	}
+	d.part = filepath.Join(parent, ".part-"+entropy.NewID())
+	if kept != "" && err == nil {
+		flags, err = os.O_RDWR, f.root.Rename(kept, d.part) // only one command continues it
+	}
+	if err == nil {
+		d.file, err = f.root.OpenFile(d.part, flags, 0o644)
+	}
 	if err != nil {
-		return fmt.Errorf("write %s: %w", want.Name, err)
+		return d, fmt.Errorf("write %s: %w", file.Name, err)
 	}
-	defer file.Close()
-	h, have := sha256.New(), int64(0)
+	size, err := writeChecked(d.file, content, file, kept != "")
+	if err == nil {
+		return d, nil
+	}
+	d.file.Close()
+	if from, ok := content.(*source); ok && from.err != nil && size >= resumableFile && entropy.ValidSHA256(file.SHA256) {
+		f.fresh, _ = nil, f.root.Rename(d.part, keptPart(d.name, file))
+	}
+	f.root.Remove(d.part)
+	return d, err
+}
+
+// writeChecked copies content into a new file, or to the end of a resumed one, and checks the
+// whole file. It returns the file's size.
+func writeChecked(file *os.File, content io.Reader, want *entropy.Artifact, resumed bool) (size int64, err error) {
+	h := sha256.New()
 	if resumed {
-		if have, err = io.Copy(h, file); err != nil {
-			return fmt.Errorf("read %s: %w", part, err)
-		}
+		size, err = io.Copy(h, file)
 	}
-	n, err := io.CopyBuffer(io.MultiWriter(file, h), io.LimitReader(content, want.Size+1-have), make([]byte, min(want.Size+1, smallFile)))
-	if n += have; err != nil {
-		return fmt.Errorf("write %s: %w", want.Name, err)
+	if err == nil {
+		var n int64
+		n, err = io.CopyBuffer(io.MultiWriter(file, h), io.LimitReader(content, want.Size+1-size), make([]byte, min(max(want.Size, 0)+1, smallFile)))
+		size += n
 	}
-	if got := hex.EncodeToString(h.Sum(nil)); n != want.Size || got != want.SHA256 {
-		return entropy.Errorf(entropy.CodeInternal, "%s is corrupt: received %d bytes with SHA-256 %s, expected %d bytes with %s", want.Name, n, got, want.Size, want.SHA256).
-			WithHint("restore it on the control plane's host with entropy backup --repair")
-	}
-	if want.Mode != 0 {
+	if err == nil && want.Mode != 0 {
 		err = file.Chmod(os.FileMode(want.Mode).Perm())
 	}
-	if err = errors.Join(err, f.disk.Sync(file)); err != nil {
-		return fmt.Errorf("write %s: %w", want.Name, err)
+	if err != nil {
+		return size, fmt.Errorf("write %s: %w", want.Name, err)
 	}
-	return file.Close()
+	if got := hex.EncodeToString(h.Sum(nil)); size != want.Size || got != want.SHA256 {
+		return size, entropy.Errorf(entropy.CodeInternal, "%s is corrupt: received %d bytes with SHA-256 %s, expected %d bytes with %s", want.Name, size, got, want.Size, want.SHA256).
+			WithHint("restore it on the control plane's host with entropy backup --repair")
+	}
+	return size, nil
 }

@@ -1,0 +1,94 @@
+package artifact
+
+import (
+	"crypto/sha256"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/flush"
+)
+
+// StageMany stages small artifacts, given by their hashes, with one flush for all. It returns those
+// that are not staged; [Store.Stage] tells why.
+func (s *Store) StageMany(a entropy.AssignmentID, contents map[string][]byte) (missing []string, err error) {
+	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
+		return nil, err
+	}
+	if err := s.enter(); err != nil {
+		return nil, err
+	}
+	defer s.leave()
+	st, err := s.acquire(a)
+	if err != nil {
+		return nil, s.fault("stage artifacts", err)
+	}
+	defer s.release(a, st)
+	st.publishing.Lock() // against a discard, and a repeat of this call
+	defer st.publishing.Unlock()
+	if !st.addFiles(0) {
+		return nil, discarded(a)
+	}
+	dir := s.path(stageDir, string(a))
+	temp, err := os.MkdirTemp(s.path(tempDir), "many-*")
+	if err = errors.Join(err, os.MkdirAll(dir, 0o700)); err != nil {
+		return nil, s.fault("stage artifacts", err)
+	}
+	defer os.RemoveAll(temp)
+	var files []*os.File
+	for sum, content := range contents {
+		if f, ok := s.writeSmall(st, temp, dir, sum, content); f != nil {
+			files = append(files, f)
+		} else if !ok {
+			missing = append(missing, sum)
+		}
+	}
+	for i, err := range flush.Files(files) {
+		sum := filepath.Base(files[i].Name())
+		if errors.Join(err, files[i].Close()) != nil || s.disk.rename(files[i].Name(), dir+"/"+sum) != nil {
+			st.free(int64(len(contents[sum])))
+			st.addFiles(-1)
+			missing = append(missing, sum)
+		}
+	}
+	return missing, nil
+}
+
+// writeSmall writes an artifact into temp and returns the open file. Without a file, it reports
+// whether the artifact is there already.
+func (s *Store) writeSmall(st *staging, temp, dir, sum string, content []byte) (f *os.File, there bool) {
+	size, h := int64(len(content)), sha256.New()
+	if h.Write(content); s.checkContent(sum, size) != nil || matches(h, sum) != nil {
+		return nil, false
+	}
+	if ok, err := s.stored(sum, size); ok || err != nil || exists(dir+"/"+sum) {
+		return nil, err == nil
+	}
+	if !st.reserve(size, s.conf.MaxStaged) {
+		return nil, false
+	}
+	if st.addFiles(1) {
+		f, err := os.OpenFile(temp+"/"+sum, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err == nil {
+			if _, err = s.disk.write(f, content, 0); err == nil {
+				return f, false
+			}
+			f.Close()
+		}
+		st.addFiles(-1)
+	}
+	st.free(size)
+	return nil, false
+}
+
+// addFiles counts more files on disk, unless the staging was discarded or would have too many.
+func (st *staging) addFiles(n int) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.gone || n > 0 && st.count+n > entropy.MaxJobArtifacts {
+		return false
+	}
+	st.count += n
+	return true
+}
