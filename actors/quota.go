@@ -207,10 +207,15 @@ func (s *System) admit(ctx context.Context, n int, job func(int) (entropy.JobID,
 // withinLimits refuses new jobs whose priority is above their tenant's limit, or whose tenant has no
 // disk space left for them.
 func (s *System) withinLimits(ctx context.Context, n int, job func(int) (entropy.JobID, *entropy.JobSpec)) error {
+	var passed *entropy.JobSpec
 	for i := range n {
 		id, spec := job(i)
+		if passed != nil && passed.Array != nil && spec.Array != nil && passed.Array.Of == spec.Array.Of && passed.Project == spec.Project {
+			continue // members share their files, which may be many
+		}
 		refused := s.specWithinLimits(ctx, spec, true)
 		if refused == nil {
+			passed = spec
 			continue
 		}
 		if known, err := s.cfg.Journal.States(ctx, []entropy.JobID{id}); err != nil || len(known) == 0 { // a repeat needs no room

@@ -15,6 +15,8 @@
 // $PRIVATE holds the flags that keep entropy up off the default ports and off the network.
 // In integration tests, $STAGE/examples is examples/actors, and $STAGE/python has the Python client.
 //
+// The scripts in soak/ download software, and run only with ENTROPY_TEST_SOAK=1, as in make soak.
+//
 // To run one: go test ./journeys -run TestJourneys/NAME -v.
 package journeys
 
@@ -61,6 +63,7 @@ func TestJourneys(t *testing.T) {
 			env.Setenv("PATH", bin+":/usr/bin:/bin")
 			env.Setenv("PRIVATE", "--listen 127.0.0.1:0 --nats-listen 127.0.0.1:0 --gossip-listen 127.0.0.1:0 --no-discovery")
 			env.Setenv("STAGE", stage)
+			env.Setenv("HOST_PATH", os.Getenv("PATH"))
 			env.Setenv("GORACE", os.Getenv("GORACE"))
 			for _, name := range []string{"CONTAINERS_CONF", "DOCKER_HOST", "CONTAINERD_ADDRESS"} {
 				env.Setenv(name, os.Getenv(name)) // leftovers.Run has pointed them away from the machine's engines

@@ -95,6 +95,12 @@ func fillStage(dir string) error {
 	for _, name := range scripts {
 		files[name] = name
 	}
+	if os.Getenv("ENTROPY_TEST_SOAK") != "" {
+		slow, _ := filepath.Glob("soak/*.txtar") // the pattern is valid
+		for _, name := range slow {
+			files[filepath.Base(name)] = name
+		}
+	}
 	if err := errors.Join(addReleases(files), addExamples(dir)); err != nil {
 		return err
 	}

@@ -83,9 +83,10 @@ func (r *Retention) Remove(rule RetentionRule) {
 	r.Rules = slices.DeleteFunc(slices.Clone(r.Rules), func(o RetentionRule) bool { return o.SameJobs(&rule) })
 }
 
-// Pins reports whether a job is pinned, itself or through its array.
+// Pins reports whether a job is pinned, itself, through its array, or through the array that it retries.
 func (r *Retention) Pins(j *jobs.Job) bool {
-	return slices.Contains(r.Pinned, j.ID) || j.Spec.Array != nil && slices.Contains(r.Pinned, j.Spec.Array.Of)
+	return slices.Contains(r.Pinned, j.ID) || j.Spec.Array != nil && slices.Contains(r.Pinned, j.Spec.Array.Of) ||
+		j.Spec.RetryOf != "" && slices.Contains(r.Pinned, j.OriginalArray())
 }
 
 func (r *Retention) validate(bad func(format string, args ...any)) {

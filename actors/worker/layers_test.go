@@ -1,0 +1,99 @@
+package worker
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/tree"
+)
+
+// storeProject stores a project with enough files to be mounted. Each has the content "old".
+func (f *fabric) storeProject() *entropy.Tree {
+	var m tree.Manifest
+	var files []entropy.Input
+	for i := range mountFiles {
+		files = append(files, entropy.Input{Path: fmt.Sprint("d/", i), SHA256: digest([]byte("old")), Size: 3})
+	}
+	m.AddInputs(files)
+	f.do(func() { f.blobs[files[0].SHA256], f.blobs[digest(m.Encode())] = []byte("old"), m.Encode() })
+	return &entropy.Tree{Path: "in", SHA256: digest(m.Encode()), Files: len(files)}
+}
+
+func (f *fabric) mustSucceed(t *testing.T, id string, spec entropy.JobSpec) *entropy.Completion {
+	t.Helper()
+	j := f.submit(id, spec)
+	if f.awaitDone(t, j); j.completion == nil || j.completion.Outcome != entropy.OutcomeSucceeded {
+		t.Fatalf("%s: %+v, refusal %+v", id, j.completion, j.refusal)
+	}
+	return j.completion
+}
+
+func TestJobsCannotChangeCachedTrees(t *testing.T) {
+	for _, runAs := range []string{RunAsWorker, RunAsJob} {
+		t.Run(runAs, func(t *testing.T) {
+			if runAs == RunAsJob {
+				testenv.Root(t, "run jobs under their own accounts")
+			}
+			f := newFabric(t)
+			startNode(t, Config{Service: f, Exec: true, RunAs: runAs})
+			spec := script(`set -e; test "$(cat d/1 d/2 d/3 in/d/1 $ENTROPY_INPUT_DIR/in/d/1)" = oldoldoldoldold; test ! -x d/3
+				echo new > d/1; rm d/2; chmod +x d/3; echo new > in/d/1; echo new > $ENTROPY_INPUT_DIR/in/d/1; mv d e
+				echo made > made; ln made $ENTROPY_ARTIFACT_DIR/linked; ln -s $ENTROPY_INPUT_DIR/in/d/5 input`)
+			spec.Project, spec.Artifacts = f.storeProject(), []string{"e/4", "input"}
+			spec.InputTrees = []entropy.Tree{*spec.Project}
+			for _, id := range []string{"first", "second"} {
+				if c := f.mustSucceed(t, id, spec); len(c.Artifacts) != 3 || len(c.Notes) > 0 {
+					t.Errorf("%s: artifacts %+v, notes %q", id, c.Artifacts, c.Notes)
+				}
+			}
+		})
+	}
+}
+
+func TestRootMountsLargeTrees(t *testing.T) {
+	if testenv.Root(t, "mount an overlay"); !workspace.CanMount() {
+		testenv.Missing(t, "root may not mount file systems here")
+	}
+	f := newFabric(t)
+	startNode(t, Config{Service: f, Exec: true, RunAs: RunAsJob})
+	spec := script(`test "$(stat -f -c %T .)" = overlayfs && test -O d/1`)
+	spec.Project = f.storeProject()
+	id := f.mustSucceed(t, "mounted", spec).AssignmentID
+	if mounts, _ := os.ReadFile("/proc/self/mounts"); strings.Contains(string(mounts), "/work/"+string(id)) {
+		t.Error("the overlay outlasts the job")
+	}
+}
+
+func TestTenantsCannotReadEachOthersEnvironments(t *testing.T) {
+	testenv.Root(t, "run jobs under their own accounts")
+	f := newFabric(t)
+	startNode(t, Config{Service: f, Exec: true, RunAs: RunAsJob})
+	as := func(tenant, command string) entropy.JobSpec {
+		spec := script(command)
+		spec.Tenant, spec.Setup = tenant, &entropy.Setup{Command: `umask 077; id -u > $ENTROPY_ENV_DIR/builder`}
+		return spec
+	}
+	f.mustSucceed(t, "builds", as("alice", `! touch $ENTROPY_ENV_DIR/builder`))
+	f.mustSucceed(t, "reuses", as("alice", `builder=$(cat $ENTROPY_ENV_DIR/builder) && test $builder != $(id -u)`))
+	key := `key=${ENTROPY_ENV_DIR#*/env/*/}; hers=${ENTROPY_ENV_DIR%/*/$key}/` + tree.Sum([]byte("alice"))[:20] + "; "
+	f.mustSucceed(t, "other", as("bob", key+`test $(cat $ENTROPY_ENV_DIR/builder) = $(id -u) && test -d $hers && ! cat $hers/$key/builder`))
+}
+
+func TestTheAllowlistCoversSetups(t *testing.T) {
+	list := filepath.Join(t.TempDir(), "allow.yaml")
+	if err := os.WriteFile(list, []byte("commands:\n  - path: /bin/true\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f := newFabric(t)
+	startNode(t, Config{Service: f, Exec: true, Allow: list})
+	j := f.submit("setup", entropy.JobSpec{Command: []string{"/bin/true"}, Setup: &entropy.Setup{Command: "true"}})
+	if f.await(t, "the refusal", func() bool { return j.refusal != nil }); !strings.Contains(j.refusal.Message, "setup cannot run") {
+		t.Errorf("refused with %q", j.refusal.Message)
+	}
+}
