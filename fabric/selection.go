@@ -47,9 +47,9 @@ func (c *Control) choose(ctx context.Context, keep *entropy.Retention, now, sinc
 	if err != nil {
 		return nil, err
 	}
-	pinned := make(map[entropy.JobID]bool, len(keep.Pinned))
-	for _, id := range keep.Pinned {
-		pinned[id] = true
+	pinned, err := c.pinnedWithRetries(ctx, keep)
+	if err != nil {
+		return nil, err
 	}
 	err = c.journal.EachArray(ctx, func(a journal.StoredArray) {
 		if !pinned[a.ID] {
@@ -85,6 +85,30 @@ func (c *Control) choose(ctx context.Context, keep *entropy.Retention, now, sinc
 		return s, err
 	}
 	return s, c.journal.EndedActions(ctx, now.Add(-keep.Actions.D()), s.take)
+}
+
+// pinnedWithRetries returns the pinned jobs and arrays, and the retries of those arrays, which have
+// some of their results.
+func (c *Control) pinnedWithRetries(ctx context.Context, keep *entropy.Retention) (map[entropy.JobID]bool, error) {
+	pinned := make(map[entropy.JobID]bool, len(keep.Pinned))
+	for _, id := range keep.Pinned {
+		pinned[id] = true
+		for f := (entropy.JobFilter{Labels: map[string]string{entropy.LabelRetryOf: string(id)}, Limit: entropy.MaxBatch}); ; {
+			page, err := c.journal.Jobs(ctx, f)
+			if err != nil {
+				return nil, err
+			}
+			for _, j := range page.Jobs {
+				if pinned[j.ID] = true; j.Spec.Array != nil {
+					pinned[j.Spec.Array.Of] = true
+				}
+			}
+			if f.Cursor = page.Next; f.Cursor == "" {
+				break
+			}
+		}
+	}
+	return pinned, nil
 }
 
 // judgeJob selects what all of a job's rules let go. Jobs must come newest first.
