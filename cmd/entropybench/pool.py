@@ -50,13 +50,13 @@ def measure_dask() -> None:
 
 def main() -> None:
     """Measures all three. None of the times includes the start of its pool or cluster."""
-    with entropy_fabric.Client().pool(python=sys.executable) as jobs:
-        measure(f"JobPool, chunks of {CHUNK}", lambda: jobs.map(math.sqrt, ITEMS, chunksize=CHUNK))
-        measure("JobPool", lambda: jobs.map(math.sqrt, ITEMS), times=1)
     with ProcessPoolExecutor() as processes:
         measure(f"processes, chunks of {CHUNK}", lambda: processes.map(math.sqrt, ITEMS, chunksize=CHUNK))
         measure("processes", lambda: processes.map(math.sqrt, ITEMS))
     measure_dask()
+    with entropy_fabric.Client().pool(python=sys.executable) as jobs:
+        measure(f"JobPool, chunks of {CHUNK}", lambda: jobs.map(math.sqrt, ITEMS, chunksize=CHUNK))
+        measure("JobPool", lambda: jobs.map(math.sqrt, ITEMS), times=1)
 
 
 if __name__ == "__main__":
