@@ -65,7 +65,7 @@ func TestRootMountsLargeTrees(t *testing.T) {
 	spec := script(`test "$(stat -f -c %T .)" = overlayfs && test -O d/1`)
 	spec.Project = f.storeProject()
 	id := f.mustSucceed(t, "mounted", spec).AssignmentID
-	if mounts, _ := os.ReadFile("/proc/self/mounts"); strings.Contains(string(mounts), "/work/"+string(id)) {
+	if mounts, _ := os.ReadFile("/proc/self/mounts"); strings.Contains(string(mounts), "/"+string(id)+" ") {
 		t.Error("the overlay outlasts the job")
 	}
 }

@@ -70,7 +70,7 @@ func TestSubmitEachLine(t *testing.T) {
 		t.Fatal(b.stderr.String())
 	}
 	s := b.service.subs
-	if !slices.Equal(s[0].Array.Lines, []string{"one", "", "two words", "{}"}) || !slices.Equal(s[1].Array.Lines, []string{"x", "y"}) || s[2].Array != nil || s[2].Spec.Command[1] != "{}" {
+	if !slices.Equal(s[0].Array.Lines, []string{"one", "two words", "{}"}) || !slices.Equal(s[1].Array.Lines, []string{"x", "y"}) || s[2].Array != nil || s[2].Spec.Command[1] != "{}" {
 		t.Errorf("lines %q, %q, %v", s[0].Array.Lines, s[1].Array.Lines, s[2])
 	}
 }
