@@ -38,10 +38,11 @@ var elsewhere = map[string]string{
 	"entropy verify --data":                 "TestVerifyAsAPersonDoes, and those of persistence/journal",
 	"entropy repair":                        "TestRepair of persistence/journal",
 	"run --gpus 1 --pty":                    "TestRunAsIfItRanHere, which has a terminal",
+	"--setup environment.yml":               "TestJourneys, which has conda-forge in make soak",
 	"entropy forward $JOB":                  "TestRunAsIfItRanHere, which has a free port",
 	"--listen 0.0.0.0":                      "examples/two-hosts",
 	"entropy worker --token-file":           "examples/two-hosts",
-	" --notify ops ": "TestJobsArraysAndSchedulesAreReportedOnce of fabric, which has a target",
+	" --notify ops ":                        "TestJobsArraysAndSchedulesAreReportedOnce of fabric, which has a target",
 	"power.md: entropy worker ":             "the journey evacuate",
 	"docs/jobs/multi-node.md: ":             "examples/several-hosts, and TestRingShrinksAndGrows and TestMPILosesHost of fabric",
 }
