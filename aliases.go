@@ -139,6 +139,31 @@ type Change = core.Change
 // See [core.OperationRecord].
 type OperationRecord = core.OperationRecord
 
+// FailoverStatus says whether another host could take over from the control plane.
+//
+// See [core.FailoverStatus].
+type FailoverStatus = core.FailoverStatus
+
+// StandbyJoin is the body of POST /v1/standby/join: a new standby asks to join a synchronous pair.
+//
+// See [core.StandbyJoin].
+type StandbyJoin = core.StandbyJoin
+
+// StandbyInvitation answers a StandbyJoin.
+//
+// See [core.StandbyInvitation].
+type StandbyInvitation = core.StandbyInvitation
+
+// WitnessOrder tells a worker to be the witness of a pair of control planes.
+//
+// See [core.WitnessOrder].
+type WitnessOrder = core.WitnessOrder
+
+// StandbyReport is the body of POST /v1/standby/report: an asynchronous standby is alive.
+//
+// See [core.StandbyReport].
+type StandbyReport = core.StandbyReport
+
 // Gossip says how the control plane gossips, so that its workers can.
 //
 // See [core.Gossip].

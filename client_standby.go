@@ -118,3 +118,24 @@ type Fence struct {
 func (c *Client) Fence(ctx context.Context, f Fence) error {
 	return c.call(ctx, call{method: "POST", path: "/v1/fence", body: f, mutates: true, repeatable: true})
 }
+
+// JoinAsStandby asks the control plane to take a new data directory as its synchronous standby.
+func (c *Client) JoinAsStandby(ctx context.Context, r StandbyJoin) (in StandbyInvitation, err error) {
+	err = c.call(ctx, call{method: "POST", path: "/v1/standby/join", body: r, out: &in, mutates: true, repeatable: true})
+	return in, err
+}
+
+// ReportStandby tells the control plane that its asynchronous standby is up to date.
+func (c *Client) ReportStandby(ctx context.Context, r StandbyReport) error {
+	return c.call(ctx, call{method: "POST", path: "/v1/standby/report", body: r, mutates: true, repeatable: true})
+}
+
+// Saw tells the client of a journal position that was seen elsewhere. The client then refuses a
+// control plane whose history lacks it, and one that an administrator calls stops.
+func (c *Client) Saw(pos Position) {
+	c.seeing.Lock()
+	defer c.seeing.Unlock()
+	if pos.Epoch > c.seen.Epoch || pos.Epoch == c.seen.Epoch && pos.Seq > c.seen.Seq {
+		c.seen = pos
+	}
+}

@@ -173,6 +173,9 @@ type Config struct {
 	// TakenOver has the assignments that were running in the data of the last restore or
 	// promotion. They may have ended in the history that was lost.
 	TakenOver map[entropy.AssignmentID]bool
+	// Deaf reports that workers get no answers for now, so that their silence does not count.
+	// It must be quick. Nil means never.
+	Deaf func() bool
 }
 
 // DefaultLeaseTTL is the lease TTL when none is configured.

@@ -128,6 +128,9 @@ func (c *Control) publishFindings(ctx context.Context) {
 	}
 	f := ledger.Follower{Source: c.ledger, Name: busFollower, Types: []string{analyzer.OwnPrefix}, Batch: 256, Logger: c.cfg.Logger,
 		Handle: func(ctx context.Context, rows []entropy.LedgerEntry) error {
+			if err := c.barrier(ctx); err != nil {
+				return err
+			}
 			return c.bus.PublishFindings(ctx, ownFindings(rows))
 		}}
 	if err := f.Run(ctx); err != nil {

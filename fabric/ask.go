@@ -35,6 +35,9 @@ func (c *Control) takeAsk(ctx context.Context, m bus.Message) []byte {
 	}
 	who := c.producer(m.Subject)
 	r, err := c.system.RequestAction(entropy.WithPrincipal(ctx, who), entropy.ActionRequest{Envelope: m.Data})
+	if unconfirmed := c.barrier(ctx); unconfirmed != nil {
+		err = entropy.Errorf(entropy.CodeUnknown, "the request was not confirmed: %v", unconfirmed)
+	}
 	switch {
 	case err == nil:
 		a = askAnswer{ActionID: r.Action.ID, State: r.Action.State, Duplicate: r.Duplicate}

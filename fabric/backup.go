@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/failover/plane"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -53,7 +54,7 @@ func (b *BackupConfig) Validate() error {
 const BackupFile = "backup.json"
 
 // notBackedUp is made anew at a start, or belongs to this machine.
-var notBackedUp = []string{busDir, BackupFile, diskFile, leapFile, SupersededFile, URLFile, followedFile, promoteFile, promotedFile, "lock", "lost+found", "worker/" + workerState,
+var notBackedUp = []string{busDir, BackupFile, diskFile, leapFile, SupersededFile, URLFile, followedFile, promoteFile, promotedFile, tookOverFile, followerFile, plane.RecordFile, replacedBus, "lock", "lost+found", "worker/" + workerState,
 	"store/tmp", "store/stage", "store/upload", "store/partial", "store/owner", "store/trash", "store/lock", spoolDir + "/lock", reserveFile}
 
 // Backup backs up a data directory, whose control plane may be at work, and notes there

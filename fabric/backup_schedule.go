@@ -174,5 +174,6 @@ func (w withBackups) Status(ctx context.Context) (entropy.Status, error) {
 	var alarms []string
 	st.Backup, alarms = w.control.backupStatus()
 	st.Alarms = append(st.Alarms, alarms...)
+	w.control.addFailover(&st)
 	return st, err
 }

@@ -96,7 +96,7 @@ func (c *Control) openBus(ctx context.Context, opened <-chan struct{}) error {
 	c.ensureCommands(ctx, c.tokens.Commands())
 	c.facts = bus.NewSink(c.bus, c.journal)
 	c.facts.TellAskers(c.askerOf)
-	return c.addRelay(outbox.Config{Name: "bus", Sink: c.facts, Gather: relayGathers})
+	return c.addRelay(outbox.Config{Name: "bus", Sink: c.facts, Barrier: c.barrier, Gather: relayGathers})
 }
 
 // ensureCommands makes the queues of commands: executors bind to what is there.

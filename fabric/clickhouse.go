@@ -49,7 +49,7 @@ func (c *Control) openClickHouse(ctx context.Context) (err error) {
 	if c.clickhouse, err = clickhouse.New(cfg, c.journal.ClusterID(), c.cfg.Logger); err != nil {
 		return err
 	}
-	m, err := clickhouse.NewMirror(ctx, c.clickhouse, c.ledger)
+	m, err := clickhouse.NewMirror(ctx, c.clickhouse, confirmedRows{c.ledger, c})
 	if err != nil {
 		return err
 	}

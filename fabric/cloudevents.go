@@ -21,7 +21,7 @@ func openRequest(m *bus.Message) bool {
 // takeEvent takes an event from outside into the ledger.
 func (c *Control) takeEvent(ctx context.Context, m bus.Message) bus.Disposition {
 	doc := cloudevent.Document(m.Header, m.Data)
-	if _, err := c.inbox.Take(ctx, "nats:"+m.Subject, []json.RawMessage{doc}); err != nil {
+	if _, err := c.inbox.Take(ctx, "nats:"+m.Subject, []json.RawMessage{doc}); err != nil || c.barrier(ctx) != nil {
 		return bus.Later(0)
 	}
 	return bus.Ack()

@@ -93,6 +93,9 @@ type ControlConfig struct {
 	// AllowStandby lets administrators keep a copy of the data directory, with all keys; see
 	// [RunStandby].
 	AllowStandby bool
+	// Witness names the worker that decides which plane of a synchronous pair continues alone;
+	// see [RunControl]. "" leaves the choice to the partner, or has none.
+	Witness string
 	// Executors says what the control plane executes itself, beside commands about
 	// its own jobs and workers.
 	Executors all.Config
@@ -104,6 +107,28 @@ type ControlConfig struct {
 	Logger  *slog.Logger // nil discards
 	// CommitMark is the journal's test hook; nil in production.
 	CommitMark func(inFlight bool)
+
+	pair *pairHost // set by RunControl, which then owns the lock and the port
+}
+
+func (c ControlConfig) withDefaults() ControlConfig {
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	c.Listen = cmp.Or(c.Listen, DefaultListen)
+	return c
+}
+
+func (c *ControlConfig) listen(ctx context.Context) (net.Listener, error) {
+	if c.pair != nil {
+		return c.pair.api, nil
+	}
+	l, err := listen(ctx, c.Listen)
+	if err != nil {
+		return nil, entropy.Errorf(entropy.CodeUnavailable, "listen on %s: %v", c.Listen, err).
+			WithHint("is another control plane running? choose another address with --listen")
+	}
+	return l, nil
 }
 
 // DefaultListen is where the control plane listens when nothing else is said.
@@ -127,6 +152,7 @@ type Control struct {
 	system  *actors.System
 	running atomic.Pointer[actors.System] // as system, for those who may come before it
 
+	follower   follower                     // the asynchronous standby
 	lastBackup atomic.Pointer[backupRecord] // of the schedule
 
 	relaying sync.RWMutex
@@ -183,12 +209,7 @@ type Control struct {
 // listens. When it returns, the control plane is ready to serve; Run serves. At
 // the first start it writes admin.token and worker.token.
 func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Listen == "" {
-		cfg.Listen = DefaultListen
-	}
+	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -207,9 +228,8 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	}()
 	// Listen first: a port that is taken is the commonest mistake, and found out
 	// before anything is touched.
-	if c.listener, err = listen(ctx, cfg.Listen); err != nil {
-		return nil, entropy.Errorf(entropy.CodeUnavailable, "listen on %s: %v", cfg.Listen, err).
-			WithHint("is another control plane running? choose another address with --listen")
+	if c.listener, err = cfg.listen(ctx); err != nil {
+		return nil, err
 	}
 	for _, step := range []func(context.Context) error{c.openStorage, func(context.Context) error { return c.checkSuperseded() }, c.openHealing, c.openIdentity} {
 		if err = step(ctx); err != nil {
@@ -225,7 +245,7 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 		return nil, err
 	}
 	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Numbers: c.journal, Orders: c.orders(), OnlyCommands: c.orderedCommands(), CheckNotify: c.notifier.Check, Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, Disk: c.store, LeaseTTL: cfg.LeaseTTL,
-		Heartbeat: cfg.Heartbeat, Version: cfg.Version, Logger: cfg.Logger, Alarms: c.alarms, Expired: c.expired, TakenOver: c.takenOver()})
+		Heartbeat: cfg.Heartbeat, Version: cfg.Version, Logger: cfg.Logger, Alarms: c.alarms, Expired: c.expired, Deaf: c.deaf(), TakenOver: c.takenOver()})
 	if err != nil {
 		return nil, err
 	}
@@ -264,8 +284,7 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 
 func (c *Control) openStorage(ctx context.Context) (err error) {
 	c.reserve.dir, c.reserve.log = c.cfg.DataDir, c.cfg.Logger
-	c.reserve.release(forStart) // even the lock needs space
-	if c.dir, err = persistence.OpenDir(c.cfg.DataDir); err != nil {
+	if err := c.lock(); err != nil {
 		return err
 	}
 	if err := backup.CheckRestored(c.cfg.DataDir); err != nil {
@@ -275,9 +294,12 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		return cmp.Or[error](err, entropy.Errorf(entropy.CodeConflict, "the data directory %s belongs to a standby", c.cfg.DataDir).
 			WithHint("to fail over to it, run: entropy promote --old-is-dead --data %s", c.cfg.DataDir))
 	}
-	c.journal, err = journal.Open(ctx, journal.Config{Path: filepath.Join(c.cfg.DataDir, JournalFile), Logger: c.cfg.Logger, CommitMark: c.cfg.CommitMark})
+	c.journal, err = journal.Open(ctx, journal.Config{Path: filepath.Join(c.cfg.DataDir, JournalFile), Logger: c.cfg.Logger, CommitMark: c.cfg.CommitMark, Barrier: c.commitBarrier()})
 	if err != nil {
 		return err
+	}
+	if c.cfg.pair != nil {
+		c.cfg.pair.journal.Store(c.journal)
 	}
 	if c.age, err = c.newAgeGuard(ctx); err != nil {
 		return err
@@ -291,7 +313,7 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		c.journal.Tap(c.traces.Follow)
 	}
 	c.journal.Tap(func([]entropy.Change) { c.eachRelay((*outbox.Relay).Wake) })
-	c.store, err = artifact.Open(artifact.Config{Dir: filepath.Join(c.cfg.DataDir, "store"), Logger: c.cfg.Logger})
+	c.store, err = artifact.Open(artifact.Config{Dir: filepath.Join(c.cfg.DataDir, "store"), Logger: c.cfg.Logger, BeforeRename: c.sendAhead()})
 	return err
 }
 
@@ -334,7 +356,7 @@ func (c *Control) openServer() (err error) {
 	}
 	c.server, err = api.New(api.Config{Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system, Actors: c.system, Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Ingest: c.inbox, Analytics: analytics{c}, Entropy: c.Entropy(), Rules: c.Rules(), Executors: c.executors, Commands: c.commands, Members: c.Members, Keys: c.keys, Authority: c.authority, Certificates: c.certificates(), Pairings: c.pairings(), Approvals: c.approvals, Metrics: metrics.Handler(),
 		Observe: metrics.Observe, Ready: c.ready, Find: c.journal.Find, History: c.History, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system, Transfers: c.system, Overview: c.overview(), Address: c.workerURL(), Console: dashboard.Handler(), ClusterID: c.ClusterID(), Version: c.cfg.Version, Logger: c.cfg.Logger,
-		Pruner: c, Standby: c.standby(), Journal: journalPort{c.journal}, Superseded: c.superseded, Fence: c.sealer.Fence})
+		Pruner: c, Standby: c.standby(), StandbyReport: c.standbyReport(), Pair: c.pair(), Journal: journalPort{c.journal}, Superseded: c.superseded, Fence: c.sealer.Fence})
 	return err
 }
 
@@ -345,6 +367,9 @@ func (c *Control) ready() error {
 	}
 	if c.journal.ReadOnly() {
 		return entropy.Errorf(entropy.CodeDiskFull, "the disk is full")
+	}
+	if c.cfg.pair != nil {
+		return c.cfg.pair.plane.Blocked()
 	}
 	return nil
 }
@@ -445,7 +470,7 @@ func (c *Control) Close() {
 			c.cfg.Logger.Error("cannot close the journal", "error", err)
 		}
 	}
-	if c.dir != nil {
+	if c.dir != nil && c.cfg.pair == nil {
 		_ = c.dir.Close() // the lock goes with the process anyway
 	}
 }

@@ -22,6 +22,7 @@ const (
 	promoteFile  = "standby.promote"  // asks the running standby to take over
 	promotedFile = "standby.promoted" // its answer: from which position it goes on
 	followedFile = "standby.followed"
+	tookOverFile = "standby.took-over" // the directory is a control plane's now
 )
 
 // followed names the control plane that a standby has followed.
@@ -52,20 +53,37 @@ func Promote(ctx context.Context, dir string) (pos entropy.Position, err error) 
 	if _, err := os.Stat(filepath.Join(dir, JournalFile)); err != nil { // else it would be made
 		return pos, entropy.Errorf(entropy.CodeNotFound, "no journal found in %s", dir).WithHint("set --data to a control plane's data directory")
 	}
+	paired, err := IsPaired(dir)
+	if err != nil {
+		return pos, err
+	}
 	d, err := persistence.OpenDir(dir)
-	if standby != nil && entropy.ErrorCode(err) == entropy.CodeConflict {
+	if (standby != nil || paired) && entropy.ErrorCode(err) == entropy.CodeConflict {
 		return promoteRunning(ctx, dir)
 	}
 	if err != nil {
 		return pos, err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
+	if paired {
+		return promotePair(ctx, dir)
+	}
 	return promoteLocked(ctx, dir)
+}
+
+// HasTakenOver reports whether a directory was a standby's and has been promoted.
+func HasTakenOver(dir string) bool {
+	exists := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	}
+	return exists(JournalFile) && !exists(backup.StandbyFile) && (exists(tookOverFile) || exists(followedFile))
 }
 
 // promoteLocked promotes a directory whose lock the caller holds.
 func promoteLocked(ctx context.Context, dir string) (pos entropy.Position, err error) {
-	if _, err := backup.Settle(dir); err != nil {
+	was, err := backup.Settle(dir)
+	if err != nil {
 		return pos, err
 	}
 	seen, _ := readSuperseded(dir) // a damaged file is removed below
@@ -76,12 +94,15 @@ func promoteLocked(ctx context.Context, dir string) (pos entropy.Position, err e
 	if pos, err = journal.PromoteAbove(ctx, path, seen.Epoch); err != nil {
 		return pos, err
 	}
-	return pos, removeNote(dir, SupersededFile)
+	if was != nil {
+		err = os.WriteFile(filepath.Join(dir, tookOverFile), nil, 0o644)
+	}
+	return pos, errors.Join(err, removeNote(dir, SupersededFile))
 }
 
 // promoteRunning asks the standby that holds a directory to take over, and waits until it has.
 func promoteRunning(ctx context.Context, dir string) (entropy.Position, error) {
-	if err := writeNote(dir, promoteFile, struct{}{}); err != nil {
+	if err := errors.Join(removeNote(dir, promotedFile), writeNote(dir, promoteFile, struct{}{})); err != nil {
 		return entropy.Position{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, promoteTimeout)

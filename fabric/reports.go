@@ -61,6 +61,9 @@ func (c *Control) takeReport(ctx context.Context, m bus.Message) bus.Disposition
 	} else {
 		v, err = c.system.TakeActionReport(ctx, m.Subject, executor, m.Data, read)
 	}
+	if err == nil && c.barrier(ctx) != nil { // a verdict lets the executor start
+		return bus.Later(0)
+	}
 	if err != nil {
 		return unless(err)
 	}

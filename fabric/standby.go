@@ -2,15 +2,18 @@ package fabric
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/api"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
@@ -31,8 +34,10 @@ func (c *Control) ship(ctx context.Context, have io.Reader, w io.Writer, flush f
 		return entropy.Errorf(entropy.CodeInvalid, "the standby's file list is not valid: %v", err)
 	}
 	c.cfg.Logger.Info("a standby follows", "files", len(s.Have))
+	c.countFollower(1)
+	defer c.countFollower(-1)
 	err := s.To(ctx, w)
-	c.cfg.Logger.Info("the standby is gone", "error", err)
+	c.cfg.Logger.Warn("the standby is gone", "error", err)
 	return err
 }
 
@@ -44,21 +49,11 @@ const standbySilence = time.Minute
 // getting any further; err is nil with a commit. [Promote] has the copy take over:
 // RunStandby then returns [ErrPromoted], and its caller opens a control plane on the directory.
 func RunStandby(ctx context.Context, client *entropy.Client, dir string, told func(c backup.Commit, err error)) (err error) {
-	d, err := persistence.OpenDir(dir)
+	d, err := openStandby(dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	if err := backup.CheckRestored(dir); err != nil {
-		return err
-	}
-	if state, err := backup.ReadState(dir); err != nil {
-		return err
-	} else if state == nil {
-		if left, err := backup.Stamps(dir); err != nil || len(left) > 0 {
-			return errors.Join(err, entropy.Errorf(entropy.CodeConflict, "%s is not empty and is not a standby's data directory", dir).WithHint("set --data to a new directory; if this one was promoted, start it with: entropy control --data %s", dir))
-		}
-	}
 	if err := removeNote(dir, promoteFile); err != nil { // whoever left it waits no more
 		return err
 	}
@@ -77,6 +72,35 @@ func RunStandby(ctx context.Context, client *entropy.Client, dir string, told fu
 		return err
 	}
 	return errors.Join(ErrPromoted, removeNote(dir, promoteFile), writeNote(dir, promotedFile, pos))
+}
+
+// openStandby locks a directory that is new or an asynchronous standby's. It returns
+// [ErrPromoted] for one that has taken over.
+func openStandby(dir string) (*persistence.Dir, error) {
+	d, err := persistence.OpenDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkStandby(dir); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+func checkStandby(dir string) error {
+	if err := cmp.Or(backup.CheckRestored(dir), refusePaired(dir)); err != nil {
+		return err
+	}
+	if state, err := backup.ReadState(dir); err != nil || state != nil {
+		return err
+	}
+	if HasTakenOver(dir) {
+		return ErrPromoted
+	}
+	if left, err := backup.Stamps(dir); err != nil || len(left) > 0 {
+		return errors.Join(err, entropy.Errorf(entropy.CodeConflict, "%s is not empty and is not a standby's data directory", dir).WithHint("set --data to a new directory; if this one was promoted, start it with: entropy control --data %s", dir))
+	}
+	return nil
 }
 
 // keepFollowing connects again and again, until ctx ends or that cannot help.
@@ -104,6 +128,14 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 	if err != nil {
 		return err
 	}
+	state, err := backup.Recover(dir)
+	if err != nil {
+		return err
+	}
+	if state != nil && state.Whole { // a control plane that came back from an older snapshot must not overwrite this copy
+		pos, _ := entropy.ParsePosition(state.Position) // an invalid one is the zero position
+		client.Saw(pos)
+	}
 	list, err := json.Marshal(append([]backup.Stamp{}, have...))
 	if err != nil {
 		return err
@@ -120,11 +152,35 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 	if err := writeNote(dir, followedFile, followed{Server: client.Server()}); err != nil {
 		return err
 	}
-	err = backup.Receive(ctx, dir, heard{stream, silence}, func(c backup.Commit) { told(c, nil) })
+	stored := make(chan struct{}, 1)
+	go reportStandby(ctx, client, stored)
+	err = backup.Receive(ctx, dir, heard{stream, silence}, func(c backup.Commit) {
+		select {
+		case stored <- struct{}{}:
+		default:
+		}
+		told(c, nil)
+	})
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
 	return err
+}
+
+// reportStandby tells the control plane that rounds are being stored, every two seconds at most.
+func reportStandby(ctx context.Context, client *entropy.Client, stored <-chan struct{}) {
+	host, _ := os.Hostname() // for people only
+	for {
+		select {
+		case <-stored:
+		case <-ctx.Done():
+			return
+		}
+		// An older control plane has no such route. After another error, the next report counts.
+		if err := client.ReportStandby(ctx, entropy.StandbyReport{Host: host}); entropy.ErrorCode(err) == entropy.CodeNotFound || sleep.For(ctx, 2*time.Second) != nil {
+			return
+		}
+	}
 }
 
 // heard puts off the silence with all that comes.

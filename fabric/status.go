@@ -72,6 +72,7 @@ func (s service) Status(ctx context.Context) (entropy.Status, error) {
 	var backupAlarms []string
 	st.Backup, backupAlarms = c.backupStatus()
 	st.Alarms = append(st.Alarms, backupAlarms...)
+	c.addFailover(&st)
 	if c.bus != nil {
 		st.Bus = c.busStatus(ctx)
 		if st.Bus.Problem != "" && !(stuck && st.Bus.Embedded) {

@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/failover/link"
 )
 
 // WorkerConfig configures a [Worker]. DataDir is required, and
@@ -101,6 +102,7 @@ type Worker struct {
 	control *Control              // that one, else nil
 	find    func(context.Context) // searches for a control plane that has moved; nil: it cannot
 	follow  func(context.Context) // fetches the cluster's keys when they change; nil: it has none
+	witness func(context.Context) // answers a pair of control planes, if told to; nil: it cannot
 	server  func() string         // returns the control plane's URL
 }
 
@@ -183,14 +185,19 @@ func (w *Worker) dial(ctx context.Context, cfg WorkerConfig, key string) (entrop
 		}
 	}
 	w.gossip = &workerGossip{cfg: cfg, id: identity.Hash(key)[:16]}
+	witness, err := link.OpenWitness(filepath.Join(cfg.DataDir, link.WitnessFile), string(cfg.Name), cfg.Logger)
+	if err != nil {
+		return nil, err
+	}
+	w.witness = witness.Run
 	conf := enroll.MemberConfig{Dir: cfg.DataDir, Server: cfg.Server, Key: key, TokenFile: cfg.TokenFile, RootCAs: cfg.RootCAs, Logger: cfg.Logger,
-		Gossip: w.gossip.heard, Rekeyed: w.gossip.rekeyed, Missed: finder.missed, Proxy: cfg.Proxy}
+		Gossip: w.gossip.heard, Witness: witness.Order, Rekeyed: w.gossip.rekeyed, Missed: finder.missed, Proxy: cfg.Proxy}
 	var m *enroll.Member
 	conf.Registered = func(r entropy.Registration, reply entropy.Registered) {
 		finder.remember(m.Server())
 		w.gossip.registered(r, reply)
 	}
-	m, err := enroll.NewMember(conf)
+	m, err = enroll.NewMember(conf)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +221,7 @@ func serversFor(current, configured string) string {
 func (w *Worker) Run(ctx context.Context) error {
 	searching, stop := context.WithCancel(ctx)
 	var search sync.WaitGroup
-	for _, beside := range []func(context.Context){w.find, w.follow} {
+	for _, beside := range []func(context.Context){w.find, w.follow, w.witness} {
 		if beside != nil {
 			search.Go(func() { beside(searching) })
 		}

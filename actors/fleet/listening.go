@@ -18,6 +18,9 @@ type Listening struct {
 	last time.Time
 
 	begun atomic.Bool // Tick was called
+
+	// Paused, if set before the first Tick, stops the clock while it returns true.
+	Paused func() bool
 }
 
 // NewListening returns a clock that continues at sum. It must be told that it is alive
@@ -38,7 +41,9 @@ func (l *Listening) Tick(now time.Time) {
 	if d > l.gap {
 		d = min(d, l.tick)
 	}
-	l.sum += d
+	if l.Paused == nil || !l.Paused() {
+		l.sum += d
+	}
 	l.last = now
 }
 

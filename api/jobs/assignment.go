@@ -288,6 +288,9 @@ type HeartbeatReply struct {
 	// for silent so much longer than it was, because that it was heard is not on
 	// disk: the disk is full. Otherwise it is 0.
 	Deduct core.Duration `json:"deduct,omitempty"`
+
+	// Witness is set for the worker that is the witness of a pair of control planes.
+	Witness *core.WitnessOrder `json:"witness,omitempty"`
 }
 
 // DirectivesRequest waits for directives to change.

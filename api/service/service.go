@@ -270,6 +270,8 @@ type Status struct {
 	Bus    *BusStatus    `json:"bus"`    // nil: there is none
 	Relays []RelayStatus `json:"relays"` // of the journal, one for each sink
 
+	Failover *core.FailoverStatus `json:"failover,omitempty"` // nil: there is no standby
+
 	// Rates is what became of jobs in the last minute, five minutes and hour: by "1m",
 	// "5m" and "1h".
 	Rates map[string]jobs.Rates `json:"rates"`

@@ -105,6 +105,10 @@ type Config struct {
 	Ready func() error
 	// Standby keeps a standby up to date; nil: there may be none.
 	Standby Standby
+	// StandbyReport is told that an asynchronous standby is alive; nil: there may be none.
+	StandbyReport func(entropy.StandbyReport)
+	// Pair is this control plane's half of a synchronous pair; nil: it cannot have a partner.
+	Pair Pair
 	// Pruner applies the retention; nil: nobody does.
 	Pruner Pruner
 	// Journal says on every answer how far it is; nil means that there is none.

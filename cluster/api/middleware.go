@@ -49,15 +49,17 @@ type response struct {
 	idle   time.Duration // see Config.IdleTimeout
 
 	journal Journal // said on the answer; nil: to nobody without a credential
+	pair    Pair    // confirms the answer; nil: nobody has to
 }
 
 // WriteHeader remembers the status.
 func (w *response) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {
-		w.status = status
 		if w.journal != nil {
 			w.Header()[entropy.HeaderPosition] = []string{w.journal.Position().String()}
 		}
+		w.confirm()
+		w.status = status
 		w.extend()
 	}
 	w.ResponseWriter.WriteHeader(status)
@@ -68,6 +70,9 @@ func (w *response) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
 	} else {
+		if w.pace == waiting { // a stream: each piece is a new answer
+			w.confirm()
+		}
 		w.extend()
 	}
 	return w.ResponseWriter.Write(p)
@@ -90,6 +95,9 @@ func (s *Server) wrap(rt route) http.Handler {
 		start := time.Now()
 		w := &response{ResponseWriter: rw, rc: http.NewResponseController(rw), pace: rt.pace, idle: s.conf.IdleTimeout}
 		setHeaders(w.Header())
+		if s.guarded(rt) {
+			w.pair = s.conf.Pair
+		}
 		if s.epoch != nil {
 			w.Header()[entropy.HeaderEpoch] = s.epoch
 		}
@@ -149,7 +157,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 		if err := s.certified(w, r, p, rt); err != nil {
 			return err
 		}
-		if err := s.meetEpoch(r, p); err != nil {
+		if err := firstOf(s.meetEpoch(r, p), w.refuseIfBlocked()); err != nil {
 			return err
 		}
 		w.journal = s.conf.Journal

@@ -107,6 +107,8 @@ var operations = map[string]operation{
 	"POST /v1/certificates":            {summary: "Have a certificate issued that names the caller, where clients need one", body: entropy.CertificateRequest{}, status: 200, reply: entropy.Certificate{}},
 	"GET /v1/authority":                {summary: "By which authority the control plane proves itself, and how far a rotation of it is", status: 200, reply: entropy.AuthorityState{}},
 	"POST /v1/standby":                 {summary: "Keep a copy of the data directory up to date; its format is that of entropy standby", body: []map[string]any{}, status: 200, reply: file},
+	"POST /v1/standby/join":            {summary: "A new data directory becomes the synchronous standby, and gets the pair's secret", body: entropy.StandbyJoin{}, status: 200, reply: entropy.StandbyInvitation{}},
+	"POST /v1/standby/report":          {summary: "An asynchronous standby reports that it is up to date", body: entropy.StandbyReport{}, status: 204},
 	"POST /v1/fence":                   {summary: "A promoted standby proves that it has taken over; a control plane that stops for it answers 503", body: entropy.Fence{}, status: 204},
 	"GET /v1/prune":                    {summary: "What the retention removed last", status: 200, reply: entropy.PruneReport{}},
 	"POST /v1/prune":                   {summary: "Apply the retention now, or say what it would remove", body: entropy.PruneRequest{}, status: 200, reply: entropy.PruneReport{}},

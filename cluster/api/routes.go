@@ -185,6 +185,8 @@ func (s *Server) accessRoutes() []route {
 		{"PUT", "/v1/secrets/{name}", user, quick, s.setSecret},
 		{"DELETE", "/v1/secrets/{name}", user, quick, s.removeSecret},
 		{"POST", "/v1/standby", admin, transfer, s.followStandby},
+		{"POST", "/v1/standby/report", admin, quick, s.reportStandby},
+		{"POST", "/v1/standby/join", admin, quick, s.joinPair},
 		{"POST", "/v1/fence", public, quick, s.fence},
 		{"GET", "/v1/prune", admin, quick, s.getPruned},
 		{"POST", "/v1/prune", admin, quick, s.prune},

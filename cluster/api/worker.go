@@ -115,6 +115,9 @@ func (s *Server) heartbeat(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if s.conf.Pair != nil {
+		reply.Witness = s.conf.Pair.WitnessOrder(entropy.PrincipalFrom(r.Context()).Name)
+	}
 	return answer(w, http.StatusOK, reply)
 }
 

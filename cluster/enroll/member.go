@@ -33,6 +33,7 @@ type MemberConfig struct {
 	// The rest is told what is heard, quickly; nil means that nobody is.
 	Registered func(entropy.Registration, entropy.Registered) // of every registration
 	Gossip     func(*entropy.Gossip)                          // of every heartbeat that was answered
+	Witness    func(*entropy.WitnessOrder)                    // likewise
 	Missed     func(error)                                    // of a call that may have reached nobody
 	Rekeyed    func(identity.Keyring) error                   // of every keyring that is not the one it had
 }
@@ -46,6 +47,9 @@ func (c MemberConfig) withDefaults() MemberConfig {
 	}
 	if c.Gossip == nil {
 		c.Gossip = func(*entropy.Gossip) {}
+	}
+	if c.Witness == nil {
+		c.Witness = func(*entropy.WitnessOrder) {}
 	}
 	if c.Missed == nil {
 		c.Missed = func(error) {}
@@ -174,6 +178,7 @@ func (m *Member) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.He
 	m.conf.Missed(err)
 	if err == nil {
 		m.conf.Gossip(reply.Gossip)
+		m.conf.Witness(reply.Witness)
 	}
 	m.compare(reply.Keyring, reply.Authority)
 	return reply, err

@@ -26,6 +26,8 @@ type statusCollector struct {
 	jobs, workers, seq, epoch, started, readOnly, alarms, counters, failures *prometheus.Desc
 
 	backupVerified, backupScrubbed, backupInterval, backupFailed, backupDamaged *prometheus.Desc
+
+	standby, failoverReady *prometheus.Desc
 }
 
 func newStatusCollector(source StatusSource, timeout time.Duration) *statusCollector {
@@ -46,13 +48,16 @@ func newStatusCollector(source StatusSource, timeout time.Duration) *statusColle
 		backupInterval: describe("entropy_backup_interval_seconds", "Interval between scheduled backups; 0 if none are scheduled."),
 		backupFailed:   describe("entropy_backup_failed", "1 if the last backup failed."),
 		backupDamaged:  describe("entropy_backup_damaged", "1 if stored backups are damaged or could not be checked."),
+
+		standby:       describe("entropy_standby_configured", "1 if the control plane has a standby."),
+		failoverReady: describe("entropy_failover_ready", "1 if a failover to the standby would work now."),
 	}
 }
 
 // Describe implements prometheus.Collector.
 func (c *statusCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{c.jobs, c.workers, c.seq, c.epoch, c.started, c.readOnly, c.alarms, c.counters, c.failures,
-		c.backupVerified, c.backupScrubbed, c.backupInterval, c.backupFailed, c.backupDamaged} {
+		c.backupVerified, c.backupScrubbed, c.backupInterval, c.backupFailed, c.backupDamaged, c.standby, c.failoverReady} {
 		ch <- d
 	}
 }
@@ -93,6 +98,8 @@ func (c *statusCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.backupInterval, b.Interval.D().Seconds())
 	gauge(c.backupFailed, map[bool]float64{true: 1}[b.Problem != ""])
 	gauge(c.backupDamaged, map[bool]float64{true: 1}[b.Damage != ""])
+	gauge(c.standby, map[bool]float64{true: 1}[st.Failover != nil])
+	gauge(c.failoverReady, map[bool]float64{true: 1}[st.Failover != nil && st.Failover.Ready])
 	kinds := slices.Sorted(maps.Keys(st.Counters))
 	for _, kind := range kinds[:min(len(kinds), maxKinds)] {
 		ch <- prometheus.MustNewConstMetric(c.counters, prometheus.CounterValue, st.Counters[kind], kind)

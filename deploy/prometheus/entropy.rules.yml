@@ -25,6 +25,13 @@ groups:
         annotations:
           summary: "{{ $value }} alarms are active"
           description: "Run entropy status to see the alarms and how to resolve them."
+      - alert: EntropyFailoverNotReady
+        expr: entropy_standby_configured == 1 and entropy_failover_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A failover to the standby would not work
+          description: Run entropy status to see which host is missing.
       - alert: EntropyBackupIsOld
         expr: time() - entropy_backup_verified_time_seconds > 2 * entropy_backup_interval_seconds and entropy_backup_interval_seconds > 0
         for: 1h

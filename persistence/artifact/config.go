@@ -30,6 +30,8 @@ type Config struct {
 	// store's file system, the journal above all, in bytes. 0 means 1 GiB; a negative
 	// value reserves nothing.
 	Reserve int64
+	// BeforeRename, if set, is called before a complete file gets its name in the store. It may block.
+	BeforeRename func(from, to string)
 }
 
 func (c Config) withDefaults() Config {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -53,7 +54,18 @@ type Store struct {
 // Open opens the store in conf.Dir, or makes one. It removes only what a Put was
 // receiving when the last process ended. CodeConflict when another process has
 // the store open.
-func Open(conf Config) (*Store, error) { return open(conf, realDisk()) }
+func Open(conf Config) (*Store, error) {
+	d := realDisk()
+	if conf.BeforeRename != nil {
+		d.rename = func(from, to string) error {
+			if rel, _ := filepath.Rel(conf.Dir, to); strings.HasPrefix(rel, blobDir+"/") || strings.HasPrefix(rel, checkpointDir+"/") {
+				conf.BeforeRename(from, to)
+			}
+			return os.Rename(from, to)
+		}
+	}
+	return open(conf, d)
+}
 
 func open(conf Config, d *disk) (*Store, error) {
 	conf = conf.withDefaults()

@@ -47,13 +47,13 @@ const (
 
 // openDatabase begins to read a database; the caller closes it.
 func openDatabase(ctx context.Context, path string) (*database, error) {
-	return openAfter(ctx, path, nil)
+	return openAfter(ctx, path, nil, nil)
 }
 
 // openAfter begins to read a database of which an earlier moment is known, and still held:
-// pages has what has changed since.
-func openAfter(ctx context.Context, path string, before *database) (_ *database, err error) {
-	d := &database{after: before}
+// pages has what has changed since. It takes over conn, an idle connection, unless that is nil.
+func openAfter(ctx context.Context, path string, before *database, conn driver.Conn) (_ *database, err error) {
+	d := &database{after: before, conn: conn}
 	defer func() {
 		if err != nil {
 			err = errors.Join(fmt.Errorf("read %s: %w", path, err), d.close())
@@ -63,8 +63,10 @@ func openAfter(ctx context.Context, path string, before *database) (_ *database,
 		return nil, err
 	}
 	u := url.URL{Scheme: "file", OmitHost: true, Path: path, RawQuery: "mode=ro&_query_only=1&_mutex=no&_busy_timeout=5000"}
-	if d.conn, err = new(sqlite3.SQLiteDriver).Open(u.String()); err != nil {
-		return nil, err
+	if d.conn == nil {
+		if d.conn, err = new(sqlite3.SQLiteDriver).Open(u.String()); err != nil {
+			return nil, err
+		}
 	}
 	ask := d.conn.(driver.QueryerContext)
 	if _, err = d.conn.(driver.ExecerContext).ExecContext(ctx, "BEGIN", nil); err != nil {

@@ -5,16 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"hash/maphash"
 	"io"
-	"io/fs"
-	"maps"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
+	"sync"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/dirwatch"
+	"github.com/entropy-fabric/entropy/internal/sleep"
 )
 
 // A standby is sent records: a line of JSON each, followed by as many bytes as it says.
@@ -30,17 +26,20 @@ type record struct {
 	Changed int64   `json:"changed,omitempty"` // the modification time of a plain file, in ns
 	Anew    bool    `json:"anew,omitempty"`    // of a database: all of it follows
 	Pages   bool    `json:"pages,omitempty"`   // of a database: some of it follows
+	Ahead   bool    `json:"ahead,omitempty"`   // a piece of a large file that spans several rounds
 	Gone    bool    `json:"gone,omitempty"`
 	Commit  *Commit `json:"commit,omitempty"`
+	CRC     uint32  `json:"crc,omitempty"` // in the standby's log: of the bytes since the previous commit
 }
 
 // Commit says what a standby has.
 type Commit struct {
 	Position string    `json:"position"` // at least all up to there
 	At       time.Time `json:"at"`       // by the clock of the control plane
-	// FilesAt is the same for the files that the journal names. It is before At where there
-	// are too many to look through for each commit.
+	// FilesAt equals At. Earlier releases sent files later than the journal that names them.
 	FilesAt time.Time `json:"files_at,omitzero"`
+	// Note is the argument of [Ship.Round]. It is not stored.
+	Note string `json:"note,omitempty"`
 }
 
 // Stamp is how a plain file is known again.
@@ -53,31 +52,52 @@ type Stamp struct {
 // Ship says what a standby is sent, and when.
 type Ship struct {
 	Dir      string
-	Journal  string           // the name of the journal in it
-	Without  []string         // as in [Config]
-	Have     []Stamp          // what the standby has already
-	Position func() string    // of the journal, now
-	Every    time.Duration    // between two looks at the databases; 0 means half a second
-	LogLimit int64            // of a write-ahead log, in bytes, after which it may begin anew; 0 means 32 MiB
-	Files    time.Duration    // between two looks at the files while the journal rests; 0 means 10 s
-	Now      func() time.Time // nil means time.Now
-	Flush    func() error     // sends what was written
-	have     map[string]Stamp // what it has now
-	tails    map[string]*tail // by path
-	w        *bufio.Writer
-	last     Commit
-	lookedAt string    // the journal's position at the last look at the files
-	mayLook  time.Time // from when the files may be looked at again
+	Journal  string            // the name of the journal in it
+	Without  []string          // as in [Config]
+	Have     []Stamp           // what the standby has already
+	Pages    map[string][]byte // of the standby's databases, from [PageSums]; those it lacks are sent whole
+	Position func() string     // of the journal, now
+	Every    time.Duration     // between two rounds of To; 0 means half a second
+	LogLimit int64             // of a write-ahead log, in bytes, after which it is reset; 0 means 32 MiB
+	// Files is ignored.
+	//
+	// Deprecated: Every round includes the files that its journal names.
+	Files time.Duration
+	Now   func() time.Time // nil means time.Now
+	Flush func() error     // sends what was written; nil if the writer has no buffer
+
+	w       *bufio.Writer
+	have    map[string]Stamp  // the plain files that the standby has now
+	tails   map[string]*tail  // by path
+	watcher *dirwatch.Watcher // nil: each round lists the directory
+	scanned bool              // the directory was listed once
+	changed map[string]bool   // files to look at; true: written, whatever their stamp says
+	walk    time.Duration     // how long the last listing took, if there is no watcher
+
+	mu     sync.Mutex
+	ahead  []*transfer
+	closed bool
 }
 
 // To writes the whole data directory, and then each change, until ctx ends or w fails. Who
 // works on the directory never waits for it.
 func (s *Ship) To(ctx context.Context, w io.Writer) (err error) {
+	s.Open(w)
+	defer func() { err = errors.Join(err, s.Close()) }()
+	for {
+		if err := s.Round(ctx, ""); err != nil {
+			return err
+		}
+		if err := sleep.For(ctx, max(s.Every, 9*s.walk)); err != nil {
+			return err
+		}
+	}
+}
+
+// Open prepares for a caller that paces the rounds itself. It must call Close.
+func (s *Ship) Open(w io.Writer) {
 	if s.Every == 0 {
 		s.Every = time.Second / 2
-	}
-	if s.Files == 0 {
-		s.Files = 10 * time.Second
 	}
 	if s.LogLimit == 0 {
 		s.LogLimit = 32 << 20
@@ -85,59 +105,60 @@ func (s *Ship) To(ctx context.Context, w io.Writer) (err error) {
 	if s.Now == nil {
 		s.Now = time.Now
 	}
-	s.w, s.have, s.tails = bufio.NewWriterSize(w, 1<<16), make(map[string]Stamp), make(map[string]*tail)
+	s.w, s.have, s.tails, s.changed = bufio.NewWriterSize(w, 1<<16), make(map[string]Stamp), make(map[string]*tail), make(map[string]bool)
 	for _, h := range s.Have {
-		s.have[h.File] = h
-	}
-	defer func() {
-		for _, d := range s.tails {
-			err = errors.Join(err, d.close())
-		}
-	}()
-	for {
-		commit, err := s.round(ctx)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(s.write(record{Commit: &commit}, nil), s.w.Flush(), s.Flush()); err != nil {
-			return err
-		}
-		t := time.NewTimer(s.Every)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
-			return ctx.Err()
+		if !s.withoutParents(h.File) {
+			s.have[h.File] = h
 		}
 	}
 }
 
-// round sends the changes of one commit, in the order of a backup: the ledger, the journal,
-// and then the files that the journal names.
-func (s *Ship) round(ctx context.Context) (Commit, error) {
+// Close releases the databases, and the callers of Ahead.
+func (s *Ship) Close() (err error) {
+	for _, t := range s.tails {
+		err = errors.Join(err, t.close())
+	}
+	if s.watcher != nil {
+		err = errors.Join(err, s.watcher.Close())
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.ahead {
+		t.end()
+	}
+	s.ahead, s.closed = nil, true
+	return err
+}
+
+// Round sends every change made before the call, and a commit. It reads in the order of a
+// backup: the ledger, the journal, and then the files that the journal may name.
+func (s *Ship) Round(ctx context.Context, note string) error {
+	now := s.Now().UTC()
+	commit := Commit{Position: s.Position(), At: now, FilesAt: now, Note: note}
+	gone, err := s.removed() // first: the journal of this round no longer names them
+	if err != nil {
+		return err
+	}
 	conf := &Config{Dir: s.Dir, Journal: s.Journal, Without: s.Without}
 	databases, err := conf.mainFiles()
-	if err != nil {
-		return s.last, err
-	}
-	if t := s.tails[s.Journal]; t != nil && t.rests(s.Now()) {
-		return s.last, nil // the ledger must not get ahead of the journal
-	}
-	s.last.Position, s.last.At = s.Position(), s.Now().UTC()
 	for _, rel := range databases {
-		if err := s.database(ctx, rel); err != nil {
-			return s.last, err
+		if err == nil {
+			err = s.database(ctx, rel)
 		}
 	}
-	due := s.mayLook
-	if s.Position() == s.lookedAt {
-		s.last.FilesAt, due = s.last.At, due.Add(s.Files)
+	if err == nil {
+		err = s.files(ctx, conf, gone)
 	}
-	if time.Now().Before(due) {
-		return s.last, nil
+	if err == nil {
+		err = s.sendAhead()
 	}
-	s.lookedAt, s.last.FilesAt = s.last.Position, s.last.At
-	return s.last, s.others(ctx, conf)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(s.write(record{Commit: &commit}, nil), s.w.Flush()); err != nil || s.Flush == nil {
+		return err
+	}
+	return s.Flush()
 }
 
 func (s *Ship) write(r record, content []byte) error {
@@ -150,201 +171,4 @@ func (s *Ship) write(r record, content []byte) error {
 		_, err = s.w.Write(content)
 	}
 	return err
-}
-
-// others sends the changes of all but the main files. Looking for changes takes a tenth of
-// the time at most; sending them does not count.
-func (s *Ship) others(ctx context.Context, conf *Config) error {
-	began := time.Now()
-	files, err := conf.otherFiles()
-	if err != nil {
-		return err
-	}
-	gone := maps.Clone(s.have)
-	files = slices.DeleteFunc(files, func(rel string) bool {
-		delete(gone, rel)
-		info, err := os.Stat(filepath.Join(s.Dir, rel))
-		return err == nil && s.have[rel] == Stamp{rel, info.Size(), info.ModTime().UnixNano()}
-	})
-	s.mayLook = began.Add(10 * time.Since(began))
-	for _, rel := range files {
-		send := s.file
-		if is, err := isDatabase(filepath.Join(s.Dir, rel)); err != nil {
-			return err
-		} else if is {
-			send = s.database
-		}
-		if err := send(ctx, rel); err != nil {
-			return err
-		}
-	}
-	for name := range gone {
-		delete(s.have, name)
-		if err := s.write(record{File: name, Gone: true}, nil); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// file sends what of a file the standby lacks: output only grows, others are sent whole.
-func (s *Ship) file(ctx context.Context, rel string) error {
-	f, err := os.Open(filepath.Join(s.Dir, rel))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it has gone meanwhile
-	}
-	if err != nil {
-		return unreadable(err)
-	}
-	defer f.Close() //nolint:errcheck // it was only read
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	now := Stamp{filepath.ToSlash(rel), info.Size(), info.ModTime().UnixNano()}
-	old, there := s.have[now.File]
-	r := record{File: now.File, Size: now.Size, Mode: uint32(info.Mode().Perm()), Changed: now.Changed}
-	if strings.HasPrefix(now.File, "store/log/") && there && old.Size < now.Size {
-		r.Off = old.Size
-	}
-	buf := make([]byte, min(databasePiece, max(1, now.Size-r.Off)))
-	for first := true; first || r.Off < now.Size; first = false {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		n, err := f.ReadAt(buf[:min(int64(len(buf)), now.Size-r.Off)], r.Off)
-		if err != nil && !errors.Is(err, io.EOF) {
-			return fmt.Errorf("read %s: %w", rel, err)
-		}
-		if n == 0 && r.Off < now.Size {
-			return nil // it was cut meanwhile, and is sent at the next look
-		}
-		r.Len = int64(n)
-		if err := s.write(r, buf[:n]); err != nil {
-			return err
-		}
-		r.Off += int64(n)
-	}
-	s.have[now.File] = now
-	return nil
-}
-
-// tail is a database that a standby has.
-type tail struct {
-	*database          // the moment that was sent; nil while its log may begin anew
-	sums      []uint64 // of the pages, as they were sent
-	again     time.Time
-}
-
-// rests reports whether the log of the database is given time to begin anew.
-func (t *tail) rests(now time.Time) bool { return t.database == nil && now.Before(t.again) }
-
-func (t *tail) close() error {
-	if t.database == nil {
-		return nil
-	}
-	return t.database.close()
-}
-
-// database sends all of a database, or what has changed in it since the last time.
-func (s *Ship) database(ctx context.Context, rel string) error {
-	path, name := filepath.Join(s.Dir, rel), filepath.ToSlash(rel)
-	t := s.tails[rel]
-	switch {
-	case t == nil:
-		t = new(tail)
-		s.tails[rel] = t
-		return s.compare(ctx, t, path, record{File: name, Mode: 0o600, Anew: true})
-	case t.rests(s.Now()):
-		return nil
-	case t.database == nil:
-		return s.compare(ctx, t, path, record{File: name, Pages: true})
-	case !t.moved(path):
-		return nil
-	}
-	if err := s.changes(ctx, t, path, name); err != nil || t.end < s.LogLimit {
-		return err
-	}
-	// As long as somebody reads, the write-ahead log cannot begin anew, and grows.
-	err := t.close()
-	t.database, t.again = nil, s.Now().Add(4*s.Every)
-	return err
-}
-
-// compare reads the whole database and sends the pages that are not as they were sent.
-func (s *Ship) compare(ctx context.Context, t *tail, path string, r record) (err error) {
-	if t.database, err = openDatabase(ctx, path); err != nil {
-		return err
-	}
-	r.Size = t.size
-	t.shorten()
-	buf := make([]byte, databasePiece)
-	for off := int64(0); off < t.size; off += int64(len(buf)) {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		n, err := t.ReadAt(buf, off)
-		if err != nil {
-			return err
-		}
-		for at := int64(0); at < int64(n); at += t.page {
-			if t.note((off+at)/t.page, buf[at:at+t.page]) && r.Pages {
-				r.Off, r.Len = off+at, t.page
-				if err := s.write(r, buf[at:at+t.page]); err != nil {
-					return err
-				}
-			}
-		}
-		if r.Anew {
-			r.Off, r.Len = off, int64(n)
-			if err := s.write(r, buf[:n]); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// shorten forgets pages behind the end: the standby has them no more.
-func (t *tail) shorten() { t.sums = t.sums[:min(int64(len(t.sums)), t.size/t.page)] }
-
-// note remembers a page as it is sent, and reports whether it has changed.
-func (t *tail) note(no int64, page []byte) bool {
-	for int64(len(t.sums)) <= no {
-		t.sums = append(t.sums, 0)
-	}
-	sum := maphash.Bytes(seed, page)
-	changed := t.sums[no] != sum
-	t.sums[no] = sum
-	return changed
-}
-
-var seed = maphash.MakeSeed()
-
-// changes sends the pages that were committed since the last time.
-func (s *Ship) changes(ctx context.Context, t *tail, path, name string) error {
-	before := t.database
-	d, err := openAfter(ctx, path, before)
-	if err != nil {
-		return err
-	}
-	t.database, d.after = d, nil
-	t.shorten()
-	page := make([]byte, d.page)
-	for _, no := range slices.Sorted(maps.Keys(d.pages)) {
-		if _, err = d.wal.ReadAt(page, d.pages[no]); err != nil {
-			break
-		}
-		t.note(int64(no-1), page)
-		if err = s.write(record{File: name, Off: int64(no-1) * d.page, Len: d.page, Size: d.size, Pages: true}, page); err != nil {
-			break
-		}
-	}
-	if err == nil {
-		var anew bool
-		if anew, err = d.begunAnew(); anew {
-			err = errors.New("the write-ahead log was reset while it was being read")
-		}
-	}
-	return errors.Join(err, before.close())
 }

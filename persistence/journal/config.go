@@ -26,6 +26,9 @@ type Config struct {
 	// MaxBatch bounds the events of one transaction. A single append that has more
 	// is still written in one. 0 means 2,048.
 	MaxBatch int
+	// Barrier, if set, is called after each commit and before anybody is told of it. After an
+	// error, the commit's outcome is reported as unknown and the journal accepts nothing more.
+	Barrier func() error
 	// CommitMark, for tests, is called by the writer just before each COMMIT (true)
 	// and after it (false). nil in production.
 	CommitMark func(inFlight bool)

@@ -30,6 +30,7 @@ type Journal struct {
 	buffers  sync.Pool // see prepare
 
 	chores chan *chore
+	cutOff error // of Config.Barrier; the committer's alone
 
 	fatal chan struct{} // closed when the journal can no longer be trusted
 	mu    sync.Mutex
@@ -223,6 +224,10 @@ func (j *Journal) commitBatch(batch []*request) {
 		release(batch, unavailable(err))
 		return
 	}
+	if j.cutOff != nil {
+		release(batch, j.cutOff)
+		return
+	}
 	start := time.Now()
 	wrote, err := j.w.write(batch)
 	if err != nil {
@@ -234,6 +239,13 @@ func (j *Journal) commitBatch(batch []*request) {
 		j.checkpoints.wrote(j.stats.committed(batch, time.Since(start)))
 		j.setReadOnly(false)
 		j.seq.Store(j.w.seq)
+		if j.cfg.Barrier != nil {
+			if j.cutOff = j.cfg.Barrier(); j.cutOff != nil {
+				release(batch, entropy.Errorf(entropy.CodeUnknown, "the change was not confirmed: %v", j.cutOff).
+					WithHint("repeat it with the same identifiers to find out whether it was recorded"))
+				return
+			}
+		}
 		j.inform(batch)
 	}
 	release(batch, nil)

@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
@@ -38,4 +39,14 @@ func (r *Reader) LoadLiveness(ctx context.Context) (l Liveness, err error) {
 		return json.Unmarshal([]byte(str(row[1])), &l)
 	})
 	return l, err
+}
+
+// ForgetHeard makes the next start of the journal at path, which nobody has open, count every
+// worker as just heard. Each lease then lasts a whole TTL from that start.
+func ForgetHeard(path string) error {
+	c, err := connect(path, modeWrite, synchronous)
+	if err != nil {
+		return openError(path, err)
+	}
+	return errors.Join(c.run("UPDATE liveness SET record = json_remove(record, '$.heard')"), c.Close())
 }

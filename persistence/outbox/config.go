@@ -46,6 +46,8 @@ type Config struct {
 	Sink   Sink
 	// Cursor is the file that holds how far the relay came. Its directory is made.
 	Cursor string
+	// Barrier, if set, is called between reading events and delivering them. An error withholds them.
+	Barrier func(context.Context) error
 	// Batch is how many events are delivered at a time. 0 means 256.
 	Batch int
 	// GiveWay throttles the relay in favor of the journal's writers. While it delivers full

@@ -142,6 +142,11 @@ func (r *Relay) relay(ctx context.Context) error {
 		if first := page.Events[0].Seq; pos.Seq != 0 && first != pos.Seq+1 {
 			return entropy.Errorf(entropy.CodeInternal, "the journal has event %d after %d", first, pos.Seq)
 		}
+		if r.cfg.Barrier != nil {
+			if err := r.cfg.Barrier(ctx); err != nil {
+				return err
+			}
+		}
 		began := time.Now()
 		if err := r.cfg.Sink.Deliver(ctx, page.Events); err != nil {
 			return err

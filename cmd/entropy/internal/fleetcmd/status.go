@@ -56,6 +56,9 @@ func drawStatus(a *cli.App, s *entropy.Status, needs *entropy.Attention) error {
 	}
 	t.Row("Disk", diskRow(s.Disk))
 	t.Row("Backup", backupRow(s.Backup, a.Now()))
+	if s.Failover != nil {
+		t.Row("Failover", cli.FailoverText(s.Failover))
+	}
 	t.Row("Bus", busRow(s.Bus, a.Now()))
 	for _, r := range s.Relays {
 		t.Row("Outbox", relayRow(&r))

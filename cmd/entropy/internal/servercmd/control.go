@@ -40,6 +40,7 @@ type controlFlags struct {
 	ledger              fabric.LedgerConfig
 	backup              fabric.BackupConfig
 	allowStandby        bool
+	witness             string
 }
 
 func (f *controlFlags) register(s *pflag.FlagSet, dataDir string) {
@@ -85,6 +86,7 @@ func (f *controlFlags) registerBackup(s *pflag.FlagSet) {
 	s.StringVar(&f.backup.To, "backup-to", "", "`LOCATION` for automatic backups: a directory on another disk, or s3://BUCKET/PREFIX (docs/operations/backup.md)")
 	cli.DurationVar(s, &f.backup.Every, "backup-every", 0, "interval between automatic backups, at least 1m (default 24h)")
 	s.BoolVar(&f.allowStandby, "allow-standby", false, "let administrators replicate the data directory, including all keys, with entropy standby")
+	s.StringVar(&f.witness, "witness", "", "`WORKER` on a third host that makes failover to a synchronous standby automatic (docs/operations/failover.md)")
 	s.IntVar(&f.backup.Keep, "backup-keep", 0, "number of automatic backups to keep; -1 keeps all (default 30)")
 	cli.DurationVar(s, &f.backup.ScrubEvery, "backup-scrub-every", 0, "interval between checks and repairs of all stored backups (default 7d)")
 	cli.HideDefault(s, "backup-scrub-every")
@@ -110,6 +112,9 @@ func (f *controlFlags) config(a *cli.App) (fabric.ControlConfig, error) {
 		e := entropy.AsError(err)
 		return none, cli.Usagef("%s", e.Message).WithHint("%s", e.Hint)
 	}
+	if err := entropy.ValidateID("--witness", cmp.Or(f.witness, "none")); err != nil {
+		return none, cli.Usagef("%s", entropy.AsError(err).Message)
+	}
 	rules, err := analysiscmd.ReadImportRules(f.normalize)
 	if err != nil {
 		return none, err
@@ -127,7 +132,7 @@ func (f *controlFlags) config(a *cli.App) (fabric.ControlConfig, error) {
 	}
 	logger, err := logger(a, f.logLevel)
 	return fabric.ControlConfig{
-		Analyzer: analyzer, Bus: f.bus.BusConfig, Ledger: f.ledger, Backup: f.backup, AllowStandby: f.allowStandby, Executors: executors, Builtin: f.builtin, Normalize: rules, Rules: f.rules, Gossip: f.gossip, NoDiscovery: f.noDiscovery, Traces: tracesWanted(a),
+		Analyzer: analyzer, Bus: f.bus.BusConfig, Ledger: f.ledger, Backup: f.backup, AllowStandby: f.allowStandby, Witness: f.witness, Executors: executors, Builtin: f.builtin, Normalize: rules, Rules: f.rules, Gossip: f.gossip, NoDiscovery: f.noDiscovery, Traces: tracesWanted(a),
 		DataDir: f.data, Listen: f.listen, Insecure: f.insecure, TLS: f.tls, MTLS: f.mtls, SignedWorkers: f.signedWorkers, TrustLAN: f.trustLAN,
 		LeaseTTL: f.leaseTTL, Heartbeat: f.heartbeat, Version: a.Version, Logger: logger,
 	}, err
@@ -164,25 +169,28 @@ func controlCommand(a *cli.App) *cobra.Command {
 
 // runControl runs a control plane until ctx ends.
 func runControl(ctx context.Context, a *cli.App, conf fabric.ControlConfig) error {
-	control, err := openControl(ctx, conf)
-	if err != nil {
-		return err
-	}
-	a.Printf("control plane at %s\n", control.URL()) // scripts read the URL from this line
-	if url := control.BusURL(); url != "" {
-		a.Printf("NATS at %s\n", url)
-	}
-	a.Printf("data in %s\njoin workers with a copy of %s\n", control.DataDir(), workerTokenOf(control))
-	return control.Run(ctx)
+	prepareControl(ctx, &conf)
+	return fabric.RunControl(ctx, conf, func(control *fabric.Control) {
+		a.Printf("control plane at %s\n", control.URL()) // scripts read the URL from this line
+		if url := control.BusURL(); url != "" {
+			a.Printf("NATS at %s\n", url)
+		}
+		a.Printf("data in %s\njoin workers with a copy of %s\n", control.DataDir(), workerTokenOf(control))
+	})
 }
 
 // openControl opens the control plane of this process.
 func openControl(ctx context.Context, conf fabric.ControlConfig) (*fabric.Control, error) {
+	prepareControl(ctx, &conf)
+	return fabric.OpenControl(ctx, conf)
+}
+
+// prepareControl sets this process up for a control plane.
+func prepareControl(ctx context.Context, conf *fabric.ControlConfig) {
 	system.PaceCollector(os.Getenv)
 	system.CloseOnExec()
 	system.ReserveThreads()
-	avoidTakenBusPort(ctx, &conf, defaultBusPort)
-	return fabric.OpenControl(ctx, conf)
+	avoidTakenBusPort(ctx, conf, defaultBusPort)
 }
 
 // tracesWanted reports whether the environment names a collector, as OpenTelemetry says.

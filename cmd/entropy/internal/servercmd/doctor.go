@@ -137,6 +137,9 @@ func examineStatus(s *entropy.Status) []finding {
 		}
 	}
 	all := []finding{disk, clock, examineBus(s), examineBackup(s.Backup, time.Now())}
+	if s.Failover != nil {
+		all = append(all, examineFailover(s.Failover))
+	}
 	for _, alarm := range s.Alarms {
 		if strings.HasPrefix(alarm, "ClickHouse") {
 			all = append(all, finding{"ClickHouse", levelWarn, alarm, "start ClickHouse or fix --clickhouse; pending events are sent automatically (see docs/analysis/ledger.md)"})

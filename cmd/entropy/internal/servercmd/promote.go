@@ -10,6 +10,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/failover/plane"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -23,7 +25,10 @@ only the old control plane recorded are lost.
 
 A standby that is running in --data becomes the control plane immediately. Without
 --old-is-dead, the command only reports how far behind the standby is. If a control plane
-is running in --data, stop it first and start it again afterwards.`
+is running in --data, stop it first and start it again afterwards.
+
+Either plane of a synchronous pair can be promoted while it runs. It asks the witness first.
+If it cannot be sure that it has all acknowledged work, the promotion dissolves the pair.`
 
 // promotion is what promote did.
 type promotion struct {
@@ -46,9 +51,12 @@ func promoteCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&dead, "old-is-dead", false, "confirm that the old control plane is stopped and will not be restarted")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		next := "Start the control plane with"
-		if s, err := backup.ReadState(data); err == nil && s != nil && s.Whole { // Promote says what is wrong
+		if r, _ := plane.ReadRecord(data); r != nil { // Promote says what is wrong
+			a.Notef("%s", promotionRisk(r))
+			next = "If it is running, it is now the control plane. Otherwise, start it with its usual command, or with"
+		} else if s, err := backup.ReadState(data); err == nil && s != nil && s.Whole {
 			a.Notef("the standby is %s; later changes on the old control plane will be lost", lagOf(s.Commit, a.Now()))
-			next = "If the standby is running, it is now the control plane. Otherwise, and for later starts, use"
+			next = "If the standby is running, it is now the control plane. Otherwise, start it with its usual command, or with"
 		}
 		if !dead {
 			return entropy.Errorf(entropy.CodeInvalid, "--old-is-dead is required: two active control planes would both assign the same jobs").
@@ -58,6 +66,13 @@ func promoteCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if r, _ := plane.ReadRecord(data); r != nil && r.Role == failover.Left { // Promote has read it
+			a.Notef("the pair is dissolved, and the control plane at %s is fenced; whatever it acknowledged alone is only in its data directory", r.Address)
+		} else if r != nil {
+			return a.One(promotion{Position: pos.String()}, func() error {
+				return a.Printf("Promoted at position %s; nothing was lost. %s: entropy control --data %s\n", pos, next, cli.ShellWords([]string{data}))
+			})
+		}
 		held, err := fabric.HeldByTakeover(data)
 		if err != nil {
 			return err
@@ -66,4 +81,18 @@ func promoteCommand(a *cli.App) *cobra.Command {
 			return a.Printf("Promoted at position %s. %s: entropy control --data %s\n%s", pos, next, cli.ShellWords([]string{data}), heldText(held))
 		})
 	})
+}
+
+// promotionRisk says what promoting a plane of a pair may lose.
+func promotionRisk(r *plane.Record) string {
+	other := "the control plane at " + r.Address
+	switch {
+	case r.Role == failover.Alone || r.Role == failover.Left:
+		return "this plane already serves alone"
+	case r.Paired() && r.Witness == "":
+		return "this plane has everything that the pair acknowledged"
+	case r.Paired():
+		return "unless the witness " + r.WitnessName + " confirms the promotion, " + other + " may have continued alone, and what it acknowledged since will be lost"
+	}
+	return "this plane is behind; what " + other + " acknowledged alone will be lost"
 }

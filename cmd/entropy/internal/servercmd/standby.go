@@ -5,6 +5,7 @@ package servercmd
 import (
 	"context"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,31 +14,38 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
-const standbyLong = `Replicate a control plane's data directory to this host, for failover. The copy is updated
-every second until you stop the command. The control plane must run with --allow-standby,
-and you need an administrator's token. The copy contains all keys, so protect it like the
-original.
+const standbyLong = `Replicate a control plane's data directory to this host, for failover. The control plane
+must run with --allow-standby, and you need an administrator's token. The copy contains all
+keys, so protect it like the original.
 
-If the control plane fails permanently, run this on the standby's host:
+By default the copy is about a second behind. With --sync, the control plane acknowledges
+nothing until this host has it, so a failover loses nothing. With --witness as well, failover
+is automatic. Otherwise, if the control plane fails permanently, run this on the standby's host:
 
   entropy promote --old-is-dead --data DIR
 
 The standby process then becomes the control plane. It therefore accepts all flags of
-entropy control; set at least --listen. Clients and workers fail over if their --server
-lists both addresses, separated by a comma. If the old control plane comes back, it is
-stopped. See docs/operations/failover.md.`
+entropy control; set at least --listen. Keep starting each host with its usual command: the
+data directory records its role. Clients and workers fail over if their --server lists both
+addresses, separated by a comma. See docs/operations/failover.md.`
 
 func standbyCommand(a *cli.App) *cobra.Command {
 	var f controlFlags
+	var sync bool
 	c := &cobra.Command{Use: "standby", Short: "Run a standby control plane for failover", Long: standbyLong + configLong, Args: cli.Argument(0, 0, ""),
-		Example: "  entropy standby --server https://lab-1:7600 --data /var/lib/entropy-standby --listen :7600"}
+		Example: "  entropy standby --server https://lab-1:7600 --data /var/lib/entropy-standby --listen :7600\n" +
+			"  entropy standby --server https://lab-1:7600 --data /var/lib/entropy-standby --listen :7600 --sync --witness lab-3"}
 	f.register(c.Flags(), "")
-	c.Flags().VisitAll(func(flag *pflag.Flag) { flag.Hidden = flag.Name != "data" && flag.Name != "listen" })
+	c.Flags().VisitAll(func(flag *pflag.Flag) {
+		flag.Hidden = flag.Name != "data" && flag.Name != "listen" && flag.Name != "witness"
+	})
+	c.Flags().BoolVar(&sync, "sync", false, "form a synchronous pair: the control plane acknowledges nothing until this host has it")
 	c.Flags().Lookup("data").Usage = "`DIR` for the copy: a new directory, or the one that this standby used before (required)"
-	c.Flags().Lookup("listen").Usage = "`HOST:PORT` to serve the API on after promotion"
+	c.Flags().Lookup("listen").Usage = "`HOST:PORT` to serve the API on after promotion; with --sync, the control plane and the witness must reach it"
 	a.Command(c, func(ctx context.Context, _ []string) error {
 		if f.data == "" {
 			return cli.Usagef("--data is required").WithHint("name a separate directory for the copy, as in --data /var/lib/entropy-standby")
@@ -45,6 +53,14 @@ func standbyCommand(a *cli.App) *cobra.Command {
 		conf, err := f.config(a)
 		if err != nil {
 			return err
+		}
+		if f.witness != "" && !sync {
+			return cli.Usagef("--witness needs --sync: an automatic failover to an asynchronous standby would lose jobs")
+		}
+		if paired, err := fabric.IsPaired(f.data); err != nil {
+			return err
+		} else if paired || fabric.HasTakenOver(f.data) {
+			return runControl(ctx, a, conf)
 		}
 		service, err := a.Connect()
 		if err != nil {
@@ -54,25 +70,48 @@ func standbyCommand(a *cli.App) *cobra.Command {
 		if !ok {
 			return entropy.Errorf(entropy.CodeUnavailable, "this connection does not support replication")
 		}
-		said, failing := time.Time{}, ""
-		err = fabric.RunStandby(ctx, client, f.data, func(c backup.Commit, err error) {
-			now := a.Now()
-			switch {
-			case err != nil && err.Error() != failing:
-				failing = err.Error()
-				a.Printf("%s  not connected: %s\n", now.Format(time.TimeOnly), cli.Printable(failing))
-			case err == nil && (failing != "" || now.Sub(said) >= time.Minute):
-				said, failing = now, ""
-				a.Printf("%s  the copy is %s\n", now.Format(time.TimeOnly), lagOf(c, now))
-			}
-		})
-		if !errors.Is(err, fabric.ErrPromoted) {
+		if sync {
+			err = joinPair(ctx, a, client, conf)
+		} else {
+			err = replicate(ctx, a, client, f.data)
+		}
+		if !errors.Is(err, fabric.ErrPromoted) && (err != nil || !sync) {
 			return err
 		}
 		client.CloseIdle()
 		return runControl(ctx, a, conf)
 	})
 	return withConfig(a, c, c, clientOverrides)
+}
+
+// joinPair makes a new directory the other half of a control plane's pair.
+func joinPair(ctx context.Context, a *cli.App, client *entropy.Client, conf fabric.ControlConfig) error {
+	if _, port, _ := net.SplitHostPort(conf.Listen); port == "0" { // config has checked it
+		return cli.Usagef("--sync needs a fixed port in --listen: the control plane and the witness remember it")
+	}
+	if connect.OnLoopback("http://"+conf.Listen) && !connect.OnLoopback(client.Server()) {
+		return cli.Usagef("--listen %s cannot be reached from the control plane's host; use an address such as :7600", conf.Listen)
+	}
+	if err := fabric.JoinPair(ctx, client, conf.DataDir); err != nil {
+		return err
+	}
+	return a.Printf("copying from %s; entropy status shows when failover is ready\n", client.Server())
+}
+
+// replicate runs an asynchronous standby.
+func replicate(ctx context.Context, a *cli.App, client *entropy.Client, dir string) error {
+	said, failing := time.Time{}, ""
+	return fabric.RunStandby(ctx, client, dir, func(c backup.Commit, err error) {
+		now := a.Now()
+		switch {
+		case err != nil && err.Error() != failing:
+			failing = err.Error()
+			a.Printf("%s  not connected: %s\n", now.Format(time.TimeOnly), cli.Printable(failing))
+		case err == nil && (failing != "" || now.Sub(said) >= time.Minute):
+			said, failing = now, ""
+			a.Printf("%s  the copy is %s\n", now.Format(time.TimeOnly), lagOf(c, now))
+		}
+	})
 }
 
 // lagOf says how far a copy is. It compares the clocks of two hosts.

@@ -1,0 +1,38 @@
+package core
+
+import "time"
+
+// FailoverStatus says whether another host could take over from the control plane.
+type FailoverStatus struct {
+	Synchronous bool   `json:"synchronous"`       // the two planes are a pair: acknowledgments wait for both
+	Standby     string `json:"standby"`           // the address of the other plane
+	Witness     string `json:"witness,omitempty"` // the worker that makes failover automatic
+	// Ready means that a failover would work now: by itself if there is a witness, else with
+	// entropy promote.
+	Ready   bool       `json:"ready"`
+	Problem string     `json:"problem,omitempty"` // why it is not ready, naming the host
+	SeenAt  *time.Time `json:"seen_at,omitempty"` // when the standby last stored a round
+}
+
+// StandbyJoin is the body of POST /v1/standby/join: a new standby asks to join a synchronous pair.
+type StandbyJoin struct {
+	ID string `json:"id"` // random; it names the standby's data directory
+}
+
+// StandbyInvitation answers a [StandbyJoin].
+type StandbyInvitation struct {
+	ID     string `json:"id"`     // of the control plane's data directory
+	Secret []byte `json:"secret"` // the two planes authenticate each other with it
+}
+
+// WitnessOrder tells a worker to be the witness of a pair of control planes.
+type WitnessOrder struct {
+	Planes   []string `json:"planes"`    // as HOST:PORT
+	PlaneKey []byte   `json:"plane_key"` // their Ed25519 public key
+	Key      []byte   `json:"key"`       // the seed of the witness's own key
+}
+
+// StandbyReport is the body of POST /v1/standby/report: an asynchronous standby is alive.
+type StandbyReport struct {
+	Host string `json:"host"` // for people
+}

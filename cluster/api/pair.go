@@ -1,0 +1,83 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Pair is a control plane's half of a synchronous pair.
+type Pair interface {
+	// Barrier returns once the standby has all that was written before the call.
+	Barrier(ctx context.Context) error
+	// Blocked says why requests are refused for now; nil if they are not.
+	Blocked() error
+	// Invite takes a new standby.
+	Invite(entropy.StandbyJoin) (entropy.StandbyInvitation, error)
+	// WitnessOrder returns a worker's order; nil if it is not the witness.
+	WitnessOrder(worker string) *entropy.WitnessOrder
+}
+
+// barrierTimeout is how long an answer waits for the standby. It outlasts the wait for a witness.
+const barrierTimeout = 5 * time.Second
+
+// guarded reports whether a route's answers wait for the standby. Probes and metrics do not.
+func (s *Server) guarded(rt route) bool {
+	return s.conf.Pair != nil && strings.HasPrefix(rt.pattern, "/v1/") && rt.pattern != "/v1/fence"
+}
+
+// confirm holds an answer until the standby has what it is based on. Failing that it closes the
+// connection, so that the client treats the outcome as unknown.
+func (w *response) confirm() {
+	if w.pair == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), barrierTimeout)
+	defer cancel()
+	if w.pair.Barrier(ctx) != nil {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// refuseIfBlocked answers at once while the standby is missing. Nothing has been read or changed yet.
+func (w *response) refuseIfBlocked() error {
+	if w.pair == nil {
+		return nil
+	}
+	err := w.pair.Blocked()
+	if err != nil {
+		w.pair = nil
+	}
+	return err
+}
+
+func (s *Server) joinPair(w *response, r *http.Request) error {
+	var body entropy.StandbyJoin
+	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+		return err
+	}
+	if s.conf.Pair == nil {
+		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow a synchronous standby").WithHint("run it as entropy control with --allow-standby")
+	}
+	invitation, err := s.conf.Pair.Invite(body)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, invitation)
+}
+
+func (s *Server) reportStandby(w *response, r *http.Request) error {
+	var body entropy.StandbyReport
+	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+		return err
+	}
+	if s.conf.StandbyReport == nil {
+		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow standbys").WithHint("start it with --allow-standby")
+	}
+	s.conf.StandbyReport(body)
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}

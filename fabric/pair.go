@@ -1,0 +1,251 @@
+package fabric
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/failover/plane"
+	"github.com/entropy-fabric/entropy/persistence"
+	"github.com/entropy-fabric/entropy/persistence/backup"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// RunControl runs the control plane of a data directory until ctx ends. If the directory is
+// half of a synchronous pair (see [JoinPair]), it serves and follows its partner in turn, as
+// its role demands. Opened, which may be nil, is called each time it starts to serve.
+func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) error {
+	cfg = cfg.withDefaults()
+	h := &pairHost{cfg: cfg, opened: opened}
+	if paired, err := IsPaired(cfg.DataDir); err != nil {
+		return err
+	} else if !paired && !cfg.AllowStandby {
+		return h.run(ctx, cfg)
+	}
+	secure, err := cfg.servesTLS()
+	if err = cmp.Or(cfg.validate(), err); err != nil {
+		return err
+	}
+	listener, err := cfg.listen(ctx)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	(&reserve{dir: cfg.DataDir, log: cfg.Logger}).release(forStart) // even the lock needs space
+	if h.dir, err = persistence.OpenDir(cfg.DataDir); err != nil {
+		return cmp.Or(persistence.Check(cfg.DataDir), err)
+	}
+	defer h.dir.Close()
+	h.plane, err = plane.New(plane.Config{Dir: cfg.DataDir, Journal: JournalFile, Without: notReplicated(), Witness: cfg.Witness, Secure: secure,
+		LeaseTTL: cmp.Or(cfg.LeaseTTL, actors.DefaultLeaseTTL), Version: cfg.Version, Logger: cfg.Logger}, h, listener)
+	if err = cmp.Or(err, removeNote(cfg.DataDir, promoteFile)); err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	go h.obeyPromote(ctx)
+	return h.plane.Run(ctx)
+}
+
+// IsPaired reports whether a data directory is half of a synchronous pair.
+func IsPaired(dir string) (bool, error) {
+	r, err := plane.ReadRecord(dir)
+	return r != nil, err
+}
+
+// JoinPair makes a directory the synchronous standby of the control plane that a client speaks
+// to; [RunControl] then runs it. The directory must be new, or that of an asynchronous standby.
+// JoinPair returns [ErrPromoted] for a standby that has taken over.
+func JoinPair(ctx context.Context, client *entropy.Client, dir string) (err error) {
+	d, err := openStandby(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	id := rand.Text()
+	invitation, err := client.JoinAsStandby(ctx, entropy.StandbyJoin{ID: id})
+	if err != nil {
+		return err
+	}
+	server, err := url.Parse(client.Server())
+	if err != nil {
+		return err
+	}
+	port := cmp.Or(server.Port(), map[string]string{"http": "80", "https": "443"}[server.Scheme])
+	return plane.Joined(id, net.JoinHostPort(server.Hostname(), port), server.Scheme == "https", invitation).Write(dir)
+}
+
+// notReplicated are the files that each plane of a pair has for itself. Unlike a backup, the
+// standby needs to know who has uploaded what. The sinks know their own positions.
+func notReplicated() []string {
+	return append(slices.DeleteFunc(slices.Clone(notBackedUp), func(name string) bool { return name == "store/upload" || name == "store/owner" }), cursorDir)
+}
+
+// pairHost implements [plane.Host].
+type pairHost struct {
+	cfg     ControlConfig
+	opened  func(*Control)
+	dir     *persistence.Dir
+	plane   *plane.Plane
+	journal atomic.Pointer[journal.Journal] // of the running control plane
+	api     net.Listener                    // for the control plane that is being opened
+}
+
+func (h *pairHost) run(ctx context.Context, cfg ControlConfig) error {
+	c, err := OpenControl(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	if h.opened != nil {
+		h.opened(c)
+	}
+	return c.Run(ctx)
+}
+
+// Serve implements [plane.Host].
+func (h *pairHost) Serve(ctx context.Context, api net.Listener) error {
+	cfg := h.cfg
+	cfg.pair, h.api = h, api
+	defer h.journal.Store(nil)
+	err := h.run(ctx, cfg)
+	if seen, _ := readSuperseded(cfg.DataDir); entropy.ErrorCode(err) == entropy.CodeConflict && seen.Epoch > 0 {
+		return supersededError{err}
+	}
+	return err
+}
+
+// supersededError keeps an error's text, and matches [plane.ErrSuperseded].
+type supersededError struct{ error }
+
+func (e supersededError) Unwrap() []error { return []error{e.error, plane.ErrSuperseded} }
+
+// Position implements [plane.Host].
+func (h *pairHost) Position() string {
+	if j := h.journal.Load(); j != nil {
+		return journalPort{j}.Position().String()
+	}
+	return ""
+}
+
+// Covers implements [plane.Host].
+func (h *pairHost) Covers(ctx context.Context, theirs string) (position string, covers bool, err error) {
+	r, err := journal.OpenReader(ctx, h.dir.Join(JournalFile))
+	if err != nil {
+		return "", false, err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	page, err := r.Events(ctx, entropy.EventFilter{Latest: true})
+	if err != nil || theirs == "" {
+		return page.Next.String(), true, err
+	}
+	pos, err := entropy.ParsePosition(theirs)
+	return page.Next.String(), r.Contains(pos) || entropy.Generation(pos.Epoch) < entropy.Generation(r.Epoch()), err
+}
+
+// replacedBus is where a plane that stops serving keeps its embedded bus's files.
+const replacedBus = busDir + ".replaced"
+
+// Demote implements [plane.Host].
+func (h *pairHost) Demote(ctx context.Context) error {
+	dir := h.cfg.DataDir
+	if state, err := backup.ReadState(dir); state != nil || err != nil {
+		return err
+	}
+	if _, err := os.Stat(h.dir.Join(JournalFile)); errors.Is(err, os.ErrNotExist) {
+		return nil // it has yet to get its first copy
+	}
+	position, _, err := h.Covers(ctx, "")
+	if err != nil {
+		return err
+	}
+	// Requests in the embedded bus must not run when this plane serves again, perhaps months later.
+	if _, err := os.Stat(h.dir.Join(busDir)); err == nil {
+		if err := errors.Join(os.RemoveAll(h.dir.Join(replacedBus)), os.Rename(h.dir.Join(busDir), h.dir.Join(replacedBus))); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(os.RemoveAll(h.dir.Join(cursorDir)), removeNote(dir, SupersededFile), removeNote(dir, URLFile), removeNote(dir, followedFile)); err != nil {
+		return err
+	}
+	return backup.Demote(ctx, dir, position)
+}
+
+// TakeOver implements [plane.Host].
+func (h *pairHost) TakeOver(ctx context.Context, r plane.Record) error {
+	_, err := takeOver(ctx, h.cfg.DataDir, r)
+	if err == nil {
+		h.cfg.Logger.Warn("this control plane has taken over", "from", r.Address, "forced", r.Role == failover.Left)
+	}
+	return err
+}
+
+// takeOver prepares a pair's directory, whose lock the caller holds, for serving.
+func takeOver(ctx context.Context, dir string, r plane.Record) (pos entropy.Position, err error) {
+	path := filepath.Join(dir, JournalFile)
+	if _, err := backup.Settle(dir); err != nil {
+		return pos, err
+	}
+	if err := journal.ForgetHeard(path); err != nil {
+		return pos, err
+	}
+	if pos, err = journal.Promote(ctx, path); err != nil || r.Role != failover.Left {
+		return pos, cmp.Or(err, removeNote(dir, SupersededFile))
+	}
+	// The partner may have taken the next generation, and may have run jobs in it.
+	scheme := map[bool]string{false: "http", true: "https"}[r.Secure]
+	if err := writeNote(dir, followedFile, followed{Server: fmt.Sprintf("%s://%s", scheme, r.Address)}); err != nil {
+		return pos, err
+	}
+	return promoteLocked(ctx, dir)
+}
+
+// promotePair forces the promotion of a pair's directory, whose lock the caller holds.
+func promotePair(ctx context.Context, dir string) (pos entropy.Position, err error) {
+	r, err := plane.ReadRecord(dir)
+	if err != nil {
+		return pos, err
+	}
+	r.State = r.Force()
+	r.Takeover = true // also of a plane that was alone: a client may have seen a newer history
+	if err := r.Write(dir); err != nil {
+		return pos, err
+	}
+	if pos, err = takeOver(ctx, dir, *r); err != nil {
+		return pos, err
+	}
+	r.Takeover = false
+	return pos, r.Write(dir)
+}
+
+// obeyPromote carries out entropy promote for the running plane.
+func (h *pairHost) obeyPromote(ctx context.Context) {
+	dir := h.cfg.DataDir
+	for awaitNote(ctx, dir, promoteFile) == nil {
+		err := removeNote(dir, promoteFile)
+		if err == nil {
+			err = h.plane.Force(ctx)
+		}
+		var position string
+		if err == nil {
+			position, _, err = h.Covers(ctx, "")
+		}
+		if pos, _ := entropy.ParsePosition(position); err == nil { // Covers has formatted it
+			err = writeNote(dir, promotedFile, pos)
+		}
+		if err != nil {
+			h.cfg.Logger.Error("the promotion failed", "error", err)
+			return
+		}
+	}
+}

@@ -1,0 +1,247 @@
+package failover
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testenv"
+)
+
+// The explorer visits every state of two planes and a witness, by the rules of this package.
+// Any state that a plane or the witness ever had may be delivered at any later time, any number
+// of times, or never. That covers loss, delay, partitions, frozen hosts and every timeout. Each
+// step flushes one thing, so a crash between two steps is covered too.
+
+// host is a plane with its journal, a set of commits.
+type host struct {
+	State
+	log     uint8
+	pending uint8 // the commit that waits for its answer
+	stale   bool  // it arrived after the other plane took over
+	ready   bool  // it has passed the barrier
+}
+
+// message is a state that a plane has had, with its journal then.
+type message struct {
+	State
+	log uint8
+}
+
+type world struct {
+	hosts   [2]host
+	witness Grant
+	sent    [2]string // sets of interned messages, by sender
+	grants  string    // likewise
+	acked   uint8
+	commits int
+	owner   int // the plane that went alone last
+	wiped   bool
+}
+
+// rules lets a test break one rule.
+type rules struct {
+	hear    func(s, p State) State
+	granted func(s State, g Grant) State
+	decide  func(g Grant, c Claim) Grant
+	confirm func(s, p State) bool
+}
+
+var design = rules{State.Hear, State.Granted, Grant.Decide, State.Confirmed}
+
+type explorer struct {
+	rules
+	pairings uint64
+	commits  int
+	messages []message
+	grants   []Grant
+	seen     map[world]bool
+	todo     []world
+}
+
+func intern[T comparable](table *[]T, set string, v T) string {
+	i := slices.Index(*table, v)
+	if i < 0 {
+		i, *table = len(*table), append(*table, v)
+	}
+	all := []rune(set)
+	if at, found := slices.BinarySearch(all, rune(i)); !found {
+		all = slices.Insert(all, at, rune(i))
+	}
+	return string(all)
+}
+
+// visit sends the current states, and queues the world if it is new.
+func (e *explorer) visit(w world) {
+	for x, h := range w.hosts {
+		sent := []rune(intern(&e.messages, w.sent[x], message{h.State, h.log}))
+		// Pairing numbers only rise, so a message two pairings old stays as stale as one a pairing old.
+		w.sent[x] = string(slices.DeleteFunc(sent, func(i rune) bool { return e.messages[i].N+1 < min(w.hosts[0].N, w.hosts[1].N) }))
+	}
+	w.grants = intern(&e.grants, w.grants, w.witness)
+	if !e.seen[w] {
+		e.seen[w], e.todo = true, append(e.todo, w)
+	}
+}
+
+func (e *explorer) set(w world, x int, s State) {
+	h := &w.hosts[x]
+	if s.Role == Alone && h.Role != Alone {
+		w.owner = x
+	}
+	if h.State = s; !s.Leads() && !h.ready {
+		h.pending, h.stale = 0, false
+	}
+	h.Takeover = false
+	e.visit(w)
+}
+
+func (e *explorer) explore() error {
+	a := State{ID: "a", Role: Alone, Partner: "b"}.Pair("w0")
+	b := State{ID: "b", Role: Behind, Partner: "a"}.Stored(a)
+	e.seen = make(map[world]bool)
+	e.visit(world{hosts: [2]host{{State: a}, {State: b}}, witness: Grant{Witness: "w0"}})
+	for len(e.todo) > 0 {
+		w := e.todo[0]
+		e.todo = e.todo[1:]
+		for x, h := range w.hosts {
+			switch {
+			case h.Role == Fenced:
+				return fmt.Errorf("a plane is fenced without a forced promotion: %+v", w.hosts)
+			case h.Role == Alone && w.hosts[1-x].Role == Alone:
+				return fmt.Errorf("both planes are alone: %+v", w.hosts)
+			case h.Role == Alone && w.acked&^h.log != 0:
+				return fmt.Errorf("a plane serves without an acknowledged commit: %+v", w.hosts)
+			case h.ready && h.stale:
+				return fmt.Errorf("a plane answers a request that came after the takeover: %+v", w.hosts)
+			}
+			e.serve(w, x)
+			e.operate(w, x)
+			e.deliver(w, x)
+		}
+		if w.witness.Witness == "w0" { // it loses its disk, or another worker replaces it
+			w.witness = Grant{Witness: "w1"}
+			e.visit(w)
+		}
+	}
+	return nil
+}
+
+// serve takes the next step of a request.
+func (e *explorer) serve(w world, x int) {
+	switch h := &w.hosts[x]; {
+	case h.ready:
+		w.acked |= h.pending
+		h.pending, h.ready = 0, false
+	case h.pending != 0 && h.Role == Alone:
+		h.ready = true
+	case h.pending == 0 && h.Leads() && w.commits < e.commits:
+		h.pending, h.stale = 1<<w.commits, w.owner != x
+		h.log |= h.pending
+		w.commits++
+	default:
+		return
+	}
+	e.visit(w)
+}
+
+// operate does what a plane or its operator may do at any time.
+func (e *explorer) operate(w world, x int) {
+	h, other := w.hosts[x], w.hosts[1-x]
+	if h.Role == Alone && h.N < e.pairings {
+		s := h.Pair(w.witness.Witness)
+		s.Partner = other.ID
+		e.set(w, x, s)
+	}
+	if h.Paired() {
+		e.set(w, x, h.StepOut())
+	}
+	if !w.wiped && other.Role == Alone { // it gets a new disk, and is invited
+		w.hosts[x], w.wiped = host{State: State{ID: "c", Role: Behind, Partner: other.ID}}, true
+		w.hosts[1-x].Partner = "c"
+		e.visit(w)
+	}
+}
+
+func (e *explorer) deliver(w world, x int) {
+	h := w.hosts[x]
+	for _, i := range w.grants {
+		e.set(w, x, e.granted(h.State, e.grants[i]))
+	}
+	for _, i := range w.sent[1-x] {
+		m, next := e.messages[i], w
+		next.witness = e.decide(w.witness, m.Claim())
+		e.visit(next)
+		next = w
+		switch heard := e.hear(h.State, m.State); {
+		case heard != h.State:
+			e.set(w, x, heard)
+		case h.Follows(m.State) && h.log != m.log && (h.Role == Behind || h.log&^m.log == 0): // rounds of a pairing arrive in order
+			next.hosts[x].log = m.log
+			e.visit(next)
+		case h.Follows(m.State):
+			e.set(w, x, h.Stored(m.State))
+		case e.confirm(h.State, m.State) && m.log&h.pending != 0:
+			next.hosts[x].ready = true
+			e.visit(next)
+		}
+	}
+}
+
+// proves H-8: whatever is lost, late or repeated, nothing acknowledged is lost, the planes are
+// never both alone, and a replaced primary answers no later request.
+func TestEveryState(t *testing.T) {
+	e := explorer{rules: design, pairings: testenv.Count[uint64](2, 3), commits: testenv.Count(1, 2)}
+	if err := e.explore(); err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("%d states", len(e.seen))
+}
+
+// The explorer finds the fault when a rule is broken.
+func TestBrokenRules(t *testing.T) {
+	for name, breakRule := range map[string]func(*rules){
+		"the witness grants a pairing twice": func(r *rules) {
+			r.decide = func(g Grant, c Claim) Grant { g.N = min(g.N, max(c.N, 1)-1); return g.Decide(c) }
+		},
+		"any witness counts": func(r *rules) {
+			r.decide = func(g Grant, c Claim) Grant { c.Witness = g.Witness; return g.Decide(c) }
+			r.granted = func(s State, g Grant) State { g.Witness = s.Witness; return s.Granted(g) }
+		},
+		"an old grant counts": func(r *rules) {
+			r.granted = func(s State, g Grant) State { g.N = max(g.N, s.N); return s.Granted(g) }
+		},
+		"an old notice of being behind counts": func(r *rules) {
+			r.hear = func(s, p State) State {
+				if p.Role == Behind {
+					p.N = s.N
+				}
+				return s.Hear(p)
+			}
+		},
+		"a partner in any role confirms": func(r *rules) {
+			r.confirm = func(s, _ State) bool { return s.Role == Primary }
+		},
+	} {
+		e := explorer{rules: design, pairings: 2, commits: 1}
+		breakRule(&e.rules)
+		if e.explore() == nil {
+			t.Errorf("no fault is found when %s", name)
+		}
+	}
+}
+
+func TestForce(t *testing.T) {
+	standby := State{ID: "b", N: 1, Role: Standby, Partner: "a"}
+	primary := State{ID: "a", N: 1, Role: Primary, Partner: "b"}
+	if got := standby.Force(); got.Role != Alone || !got.Takeover || primary.Hear(got).Role != Behind {
+		t.Errorf("without a witness: %+v, and the old primary becomes %+v", got, primary.Hear(got))
+	}
+	if a, b := primary.Force(), standby.Force(); a.Hear(b).Role != Fenced || b.Hear(a).Role != Fenced {
+		t.Errorf("both were forced, and become %+v and %+v", a.Hear(b), b.Hear(a))
+	}
+	standby.Witness = "w"
+	if got := standby.Force(); got.Role != Left || !got.Takeover || primary.Hear(got).Role != Fenced || primary.alone().Hear(got).Role != Fenced {
+		t.Errorf("without the witness's grant: %+v", got)
+	}
+}

@@ -1,0 +1,104 @@
+//go:build unix
+
+package link
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/sleep"
+)
+
+// Listener shares a port between links and the API.
+type Listener struct {
+	net.Listener
+	mu  sync.Mutex
+	api *apiListener // nil: connections to the API are closed at once
+}
+
+// Serve calls handle with each link, in a goroutine of its own, until the listener is closed.
+func (l *Listener) Serve(handle func(net.Conn)) {
+	for {
+		conn, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil { // out of file descriptors
+			_ = sleep.For(context.Background(), 100*time.Millisecond)
+			continue
+		}
+		go func() {
+			switch first, err := peek(conn); {
+			case err != nil:
+				conn.Close()
+			case first == marker:
+				handle(conn)
+			default:
+				l.pass(conn)
+			}
+		}()
+	}
+}
+
+// peek returns the first byte without consuming it.
+func peek(conn net.Conn) (byte, error) {
+	raw, err := conn.(syscall.Conn).SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	first := []byte{marker + 1} // at the end of the input, the API closes it
+	err = errors.Join(conn.SetReadDeadline(time.Now().Add(time.Minute)), raw.Read(func(fd uintptr) bool {
+		_, _, err := syscall.Recvfrom(int(fd), first, syscall.MSG_PEEK)
+		return !errors.Is(err, syscall.EAGAIN) && !errors.Is(err, syscall.EINTR)
+	}), conn.SetReadDeadline(time.Time{}))
+	return first[0], err
+}
+
+func (l *Listener) pass(conn net.Conn) {
+	l.mu.Lock()
+	api := l.api
+	l.mu.Unlock()
+	if api != nil {
+		select {
+		case api.conns <- conn:
+			return
+		case <-api.closed:
+		}
+	}
+	conn.Close()
+}
+
+// API returns a listener for all connections that are not links. Closing it keeps the port.
+func (l *Listener) API() net.Listener {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.api = &apiListener{addr: l.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
+	return l.api
+}
+
+type apiListener struct {
+	addr   net.Addr
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (a *apiListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-a.conns:
+		return conn, nil
+	case <-a.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (a *apiListener) Close() error {
+	a.once.Do(func() { close(a.closed) })
+	return nil
+}
+
+func (a *apiListener) Addr() net.Addr { return a.addr }

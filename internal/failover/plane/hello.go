@@ -1,0 +1,140 @@
+//go:build unix
+
+package plane
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/failover/link"
+)
+
+// hello is what the planes tell each other: when a link opens, with each round, and in each confirmation.
+type hello struct {
+	link.WitnessHello                // set only by a witness, which sends nothing else
+	State             failover.State `json:"state"`
+
+	Port     int           `json:"port,omitempty"`   // of the sender's API
+	Host     string        `json:"host,omitempty"`   // likewise, if it listens on one address only
+	Dialed   string        `json:"dialed,omitempty"` // the address at which the sender reached the receiver
+	Secure   bool          `json:"secure,omitempty"`
+	Version  string        `json:"version,omitempty"`
+	LeaseTTL time.Duration `json:"lease_ttl,omitempty"`
+	Wants    string        `json:"wants,omitempty"`   // the witness that the sender's flag names
+	Named    string        `json:"named,omitempty"`   // the worker that is State.Witness
+	Reaches  bool          `json:"reaches,omitempty"` // that witness answers the sender
+
+	Follow   bool   `json:"follow,omitempty"`   // the sender asks for rounds; in the reply: they follow
+	Position string `json:"position,omitempty"` // of the sender's copy
+	StepOut  bool   `json:"step_out,omitempty"` // the primary asks the standby to end the pairing
+	Stopping bool   `json:"stopping,omitempty"` // the sender's process is ending
+	Refusal  string `json:"refusal,omitempty"`  // why no rounds follow
+}
+
+// hello returns the plane's state and settings.
+func (p *Plane) hello() hello {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r, at := p.current(), p.listener.Addr().(*net.TCPAddr)
+	h := hello{State: r.State, Port: at.Port, Secure: p.cfg.Secure, Version: p.cfg.Version, LeaseTTL: p.cfg.LeaseTTL, Wants: p.cfg.Witness,
+		Stopping: p.stopping, Named: r.WitnessName, Reaches: r.Witness != "" && p.witnessID(r.WitnessName) == r.Witness}
+	if !at.IP.IsUnspecified() {
+		h.Host = at.IP.String()
+	}
+	return h
+}
+
+// met applies what the other plane has said.
+func (p *Plane) met(h hello) error {
+	return p.change(func(r *Record) {
+		if r.State = r.Hear(h.State); h.State.ID == r.Partner {
+			p.partner, r.Secure = h, h.Secure
+		}
+	})
+}
+
+// greet opens a link to the partner and exchanges hellos. The caller closes the link.
+func (p *Plane) greet(ctx context.Context, mine hello) (*link.Conn, hello, error) {
+	var theirs hello
+	r := p.snapshot()
+	key := link.PlaneKey(r.secret())
+	c, err := link.Dial(ctx, r.Address, key, key.Public().(ed25519.PublicKey))
+	if err != nil {
+		return nil, theirs, err
+	}
+	mine.Dialed = r.Address
+	if err = c.Send(mine); err == nil {
+		c.Within(streamTimeout / 10) // it may have to end an older stream first
+		err = c.Receive(&theirs)
+	}
+	if err == nil {
+		err = p.met(theirs)
+	}
+	if err != nil {
+		return nil, theirs, errors.Join(err, c.Close())
+	}
+	return c, theirs, nil
+}
+
+// accept serves a link that the partner or the witness has opened.
+func (p *Plane) accept(ctx context.Context, conn net.Conn) {
+	r := p.snapshot()
+	if r.ID == "" {
+		conn.Close()
+		return
+	}
+	key := link.PlaneKey(r.secret())
+	c, err := link.Accept(ctx, conn, key)
+	if err != nil {
+		return
+	}
+	defer c.Close()
+	var theirs hello
+	switch err = c.Receive(&theirs); {
+	case err != nil:
+	case theirs.Witness != "" && c.Is(link.WitnessKey(r.secret(), theirs.Witness)):
+		err = p.askWitness(ctx, c, theirs.Witness)
+	case c.Is(key):
+		err = p.answer(c, theirs)
+	}
+	p.cfg.Logger.Debug("a link of the pair has ended", "from", conn.RemoteAddr().String(), "error", err)
+}
+
+func (p *Plane) answer(c *link.Conn, theirs hello) error {
+	host := theirs.Host
+	if host == "" {
+		host, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // it is a TCP address
+	}
+	if err := errors.Join(p.met(theirs), p.change(func(r *Record) {
+		if theirs.State.ID == r.Partner && theirs.Follow {
+			r.Address, r.Self = net.JoinHostPort(host, strconv.Itoa(theirs.Port)), theirs.Dialed
+		}
+	})); err != nil {
+		return err
+	}
+	mine, t := p.hello(), p.startStream(theirs)
+	switch {
+	case t != nil:
+		defer t.streams.Done()
+		return p.serveStream(t, c, theirs)
+	case theirs.Follow && mine.State.Leads() && mine.State.Partner != theirs.State.ID:
+		mine.Refusal = "it has another standby now; to pair again, stop that one, and use a new --data directory here"
+	case theirs.Follow && mine.State.Role == failover.Behind && theirs.State.Role == failover.Behind:
+		mine.Refusal = "neither is known to have all acknowledged work; choose one, and run entropy promote --old-is-dead on its host"
+	}
+	return c.Send(mine)
+}
+
+// mismatch says why the planes must not pair, or returns "".
+func (p *Plane) mismatch(theirs hello) string {
+	if theirs.LeaseTTL == p.cfg.LeaseTTL {
+		return ""
+	}
+	return fmt.Sprintf("the control planes have different --lease-ttl values, %s and %s", p.cfg.LeaseTTL, theirs.LeaseTTL)
+}

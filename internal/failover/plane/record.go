@@ -1,0 +1,99 @@
+//go:build unix
+
+package plane
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/system"
+)
+
+// RecordFile holds a plane's [Record]. It is neither replicated nor backed up.
+const RecordFile = "pair.json"
+
+// Record is what a plane of a pair keeps on disk.
+type Record struct {
+	failover.State
+	Secret      string `json:"secret"`                 // in hex; it identifies the pair
+	Address     string `json:"address,omitempty"`      // of the partner, as HOST:PORT
+	Self        string `json:"self,omitempty"`         // the address at which the partner reaches this plane
+	Secure      bool   `json:"secure,omitempty"`       // the partner's API uses TLS
+	WitnessName string `json:"witness_name,omitempty"` // the worker that is State.Witness
+}
+
+func (r Record) secret() []byte {
+	b, _ := hex.DecodeString(r.Secret) // ReadRecord has checked it
+	return b
+}
+
+const secretBytes = 32
+
+// ReadRecord returns the record in a data directory; nil if it belongs to no pair.
+func ReadRecord(dir string) (*Record, error) {
+	path := filepath.Join(dir, RecordFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil //nolint:nilnil // there is none, and nothing is wrong
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := new(Record)
+	if json.Unmarshal(b, r) != nil || r.ID == "" || r.Role == "" || len(r.secret()) != secretBytes {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "%s is damaged, so this control plane's role in its pair is unknown", path).
+			WithHint("let the other control plane take over, and run entropy standby --sync here with a new --data directory")
+	}
+	return r, nil
+}
+
+// Write replaces the record in a data directory, durably.
+func (r Record) Write(dir string) error {
+	b, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	owner, err := os.Stat(dir)
+	if err == nil {
+		err = atomicfile.Write(filepath.Join(dir, RecordFile), append(b, '\n'), 0o600)
+	}
+	if err != nil {
+		return err
+	}
+	return system.GiveTo(filepath.Join(dir, RecordFile), owner) // root may promote a service's directory
+}
+
+// Joined returns the first record of a standby that was invited by the plane at an address.
+func Joined(id, address string, secure bool, in entropy.StandbyInvitation) Record {
+	return Record{State: failover.State{ID: id, Role: failover.Behind, Partner: in.ID}, Secret: hex.EncodeToString(in.Secret), Address: address, Secure: secure}
+}
+
+// Invite makes a new directory this plane's partner, in place of any earlier one.
+func (p *Plane) Invite(q entropy.StandbyJoin) (in entropy.StandbyInvitation, err error) {
+	if err := entropy.ValidateID("id", q.ID); err != nil {
+		return in, err
+	}
+	if failed := p.change(func(r *Record) {
+		switch {
+		case r.Role == failover.Left || r.ID == "": // the old pair is over
+			secret := make([]byte, secretBytes)
+			_, _ = rand.Read(secret) // it never fails
+			*r = Record{State: failover.State{ID: rand.Text(), Role: failover.Alone}, Secret: hex.EncodeToString(secret)}
+		case r.Role != failover.Alone || p.stream != nil && r.Partner != q.ID:
+			err = entropy.Errorf(entropy.CodeConflict, "this control plane already has a synchronous standby, at %s", r.Address).WithHint("stop that standby first")
+			return
+		}
+		r.Partner, in = q.ID, entropy.StandbyInvitation{ID: r.ID, Secret: r.secret()}
+	}); failed != nil {
+		return in, failed
+	}
+	return in, err
+}

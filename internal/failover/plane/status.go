@@ -1,0 +1,94 @@
+//go:build unix
+
+package plane
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/failover"
+	"github.com/entropy-fabric/entropy/internal/sleep"
+)
+
+// Status says whether a failover would work now; nil if the plane has no partner.
+func (p *Plane) Status() *entropy.FailoverStatus {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := p.current()
+	if r.ID == "" {
+		return nil
+	}
+	s := &entropy.FailoverStatus{Synchronous: true, Standby: r.Address, Witness: p.wantedWitness(), Problem: p.problem()}
+	if s.Ready = s.Problem == ""; !p.heard.IsZero() {
+		s.SeenAt = new(p.heard.UTC())
+	}
+	return s
+}
+
+// problem says what prevents a failover, or returns "".
+func (p *Plane) problem() string {
+	r := p.current()
+	if !r.Leads() {
+		return p.followerProblem(r)
+	}
+	name := p.wantedWitness()
+	standby, witness := "the standby at "+r.Address, "the witness "+name
+	switch {
+	case r.Role == failover.Left:
+		return "this control plane was promoted by force and has no standby; start one with entropy standby --sync and a new --data directory"
+	case r.Address == "":
+		return "the standby has not connected yet"
+	case p.trouble != "":
+		return standby + " cannot follow: " + p.trouble
+	case (p.stream == nil || p.overdue(refuseAfter)) && r.Role == failover.Primary && r.Witness != "" && p.witnessID(r.WitnessName) != r.Witness:
+		return "it waits for " + standby + " or the witness " + r.WitnessName + ", and neither answers"
+	case p.stream == nil, p.overdue(primaryClaims):
+		return standby + " does not answer"
+	case name != "" && p.witnessID(name) == "":
+		return witness + " does not answer; it must be a running worker that can reach both control planes"
+	case r.Role == failover.Alone || p.partner.State.Role != failover.Standby || p.witnessChanged():
+		return standby + " is catching up"
+	case name != "" && !p.partner.Reaches:
+		return witness + " cannot reach " + standby
+	case p.partner.Version != p.cfg.Version:
+		return fmt.Sprintf("%s runs version %s, and this control plane %s; an older one may be unable to open the journal", standby, p.partner.Version, p.cfg.Version)
+	}
+	return ""
+}
+
+func (p *Plane) followerProblem(r Record) string {
+	other := "the control plane at " + r.Address
+	switch {
+	case p.trouble != "":
+		return "it cannot follow " + other + ": " + p.trouble
+	case p.stream != nil && r.Role == failover.Standby:
+		return ""
+	case p.stream != nil:
+		return "it follows " + other + ", and is not paired yet"
+	case r.Role == failover.Behind:
+		return "it waits for " + other + ", which may have acknowledged work that this copy lacks"
+	case r.Witness == "":
+		return "it waits for " + other + "; if that host is gone for good, run: entropy promote --old-is-dead --data " + p.cfg.Dir
+	}
+	return "it waits for " + other + ", or for the witness " + r.WitnessName + " to let it take over"
+}
+
+// report logs each change of what prevents a failover. A plane that does not serve has no other way to say it.
+func (p *Plane) report(ctx context.Context) {
+	if p.await(ctx, func() bool { return p.record != nil }) != nil {
+		return
+	}
+	for said := "?"; sleep.For(ctx, time.Second) == nil; {
+		switch s := p.Status(); {
+		case s.Problem == said:
+		case s.Problem == "":
+			p.cfg.Logger.Info("failover is ready", "partner", s.Standby, "witness", s.Witness)
+			said = ""
+		default:
+			p.cfg.Logger.Warn("failover is not ready", "why", s.Problem)
+			said = s.Problem
+		}
+	}
+}

@@ -1,0 +1,297 @@
+package backup
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Receive keeps a copy of a data directory up to date with what is read from r, until it
+// ends. Told is called with each commit that is on disk. Stopped at any moment, the
+// directory is that of one commit.
+func Receive(ctx context.Context, dir string, r io.Reader, told func(Commit)) error {
+	return (&Receiver{Dir: dir, Stored: func(c Commit) error { told(c); return nil }}).From(ctx, r)
+}
+
+// Receiver is [Receive] for a standby that confirms commits. An error of a callback ends it.
+type Receiver struct {
+	Dir    string
+	Accept func(Commit) error // is asked before a commit is stored; may be nil
+	Stored func(Commit) error // is called when a commit survives a power cut
+	// Lazy leaves commits in the standby's log for up to a second, which saves most of their
+	// flushes. [Recover] and [Settle] apply the log.
+	Lazy bool
+
+	state   State
+	noted   time.Time // when state was last written
+	log     *pageLog
+	partial string            // the plain file that is being sent whole
+	whole   map[string]string // files that wait for their name: the temporary path by the final one
+	anew    map[string]string // likewise databases, which get it with the commit
+	grown   map[string]record // files that were appended to
+	gone    []string
+	waiting int64 // bytes of whole files
+}
+
+// From reads records until r or ctx ends.
+func (s *Receiver) From(ctx context.Context, r io.Reader) (err error) {
+	state, err := Recover(s.Dir)
+	if err != nil {
+		return err
+	}
+	if state != nil {
+		s.state = *state
+	}
+	s.whole, s.anew, s.grown = make(map[string]string), make(map[string]string), make(map[string]record)
+	if s.log, err = createLog(s.Dir); err != nil {
+		return directory(s.Dir).fault(err)
+	}
+	defer func() {
+		_ = s.flushFiles() // it only saves sending them again
+		err = errors.Join(err, s.log.file.Close())
+	}()
+	if err := errors.Join(s.removeUnfinished(), writeState(s.Dir, s.state)); err != nil {
+		return err
+	}
+	in := bufio.NewReaderSize(r, 1<<20)
+	for ctx.Err() == nil {
+		rec, err := readRecord(in)
+		if err != nil {
+			return err
+		}
+		if rec.Commit == nil {
+			err = s.take(rec, in)
+		} else {
+			err = s.commit(*rec.Commit)
+		}
+		if err != nil {
+			return directory(s.Dir).fault(err)
+		}
+	}
+	return ctx.Err()
+}
+
+func readRecord(in *bufio.Reader) (r record, err error) {
+	line, err := in.ReadSlice('\n')
+	if err != nil {
+		return r, err
+	}
+	if err = json.Unmarshal(line, &r); err == nil && (r.File != "" && !filepath.IsLocal(filepath.FromSlash(r.File)) || r.Len < 0 || r.Len > filePiece || r.Off < 0) {
+		err = errors.New("a file path or byte range is out of bounds")
+	}
+	if err != nil {
+		return r, entropy.Errorf(entropy.CodeInvalid, "invalid data from the control plane: %v", err)
+	}
+	return r, nil
+}
+
+func (s *Receiver) removeUnfinished() error {
+	return filepath.WalkDir(s.Dir+string(filepath.Separator), func(name string, e fs.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() && unfinished(name) {
+			return os.Remove(name)
+		}
+		return nil // a directory that cannot be read, such as lost+found, has none
+	})
+}
+
+// Whole files get their names early once there are so many, so that a first copy can resume.
+const (
+	mostWaitingFiles = 4096
+	mostWaitingBytes = 256 << 20
+)
+
+// take stores one record. Nothing but an append is visible before it is flushed.
+func (s *Receiver) take(r record, in io.Reader) error {
+	path := filepath.Join(s.Dir, filepath.FromSlash(r.File))
+	if r.Off == 0 && !r.Pages && !r.Ahead {
+		s.partial = r.File
+	}
+	temp := path + anewSuffix
+	switch {
+	case r.Gone:
+		s.gone = append(s.gone, path)
+		return nil
+	case r.Pages:
+		return s.log.add(r, in)
+	case r.Ahead:
+		temp = path + aheadSuffix
+	case s.partial != r.File:
+		s.grown[path] = r
+		return writePart(path, r, in)
+	}
+	if err := writePart(temp, r, in); err != nil || r.Off+r.Len < r.Size {
+		return err
+	}
+	if s.partial = ""; r.Anew {
+		s.anew[path] = temp
+		return nil
+	}
+	s.whole[path], s.waiting = temp, s.waiting+r.Size
+	if err := setTime(temp, r); err != nil || len(s.whole) < mostWaitingFiles && s.waiting < mostWaitingBytes {
+		return err
+	}
+	return s.flushFiles()
+}
+
+// writePart writes a part of a file. The last part gives the file its size.
+func writePart(path string, r record, in io.Reader) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, fs.FileMode(r.Mode).Perm()|0o200)
+	if err != nil {
+		return err
+	}
+	_, err = io.CopyN(io.NewOffsetWriter(f, r.Off), in, r.Len)
+	if err == nil && r.Off+r.Len == r.Size {
+		err = f.Truncate(r.Size)
+	}
+	if err == nil && r.Ahead { // or the last round would wait for all of it
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+func setTime(path string, r record) error {
+	if r.Changed == 0 {
+		return nil
+	}
+	return os.Chtimes(path, time.Unix(0, r.Changed), time.Unix(0, r.Changed))
+}
+
+// flushFiles makes the plain files durable.
+func (s *Receiver) flushFiles() error {
+	if err := s.publish(s.whole, slices.Collect(maps.Keys(s.grown))); err != nil {
+		return err
+	}
+	for path, r := range s.grown {
+		if err := setTime(path, r); err != nil {
+			return err
+		}
+	}
+	clear(s.grown)
+	s.waiting = 0
+	return nil
+}
+
+// publish flushes temporary files and others, and then gives the former their names durably.
+func (s *Receiver) publish(temps map[string]string, others []string) error {
+	if err := s.sync(slices.AppendSeq(others, maps.Values(temps))); err != nil {
+		return err
+	}
+	dirs := make(map[string]bool)
+	for path, temp := range temps {
+		if err := os.Rename(temp, path); err != nil {
+			return err
+		}
+		delete(temps, path)
+		for dir := path; dir != filepath.Clean(s.Dir) && dir != filepath.Dir(dir); { // they may be new
+			dir = filepath.Dir(dir)
+			dirs[dir] = true
+		}
+	}
+	return s.sync(slices.Collect(maps.Keys(dirs)))
+}
+
+// sync flushes a few files at the same time, or the whole file system if they are many.
+func (s *Receiver) sync(paths []string) error {
+	if len(paths) > 64 {
+		return directory(s.Dir).settle(context.Background())
+	}
+	errs := make([]error, len(paths))
+	var all sync.WaitGroup
+	for i, path := range paths {
+		all.Go(func() {
+			f, err := os.Open(path)
+			if errs[i] = err; err == nil {
+				errs[i] = errors.Join(f.Sync(), f.Close())
+			}
+		})
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// noteInterval is how often a standby notes the time while nothing changes.
+const noteInterval = 2 * time.Second
+
+// lazyBytes bounds the log of a lazy standby, and so the pause in which it is applied.
+const lazyBytes = 8 << 20
+
+// commit stores a round: files, then databases, then deletions.
+func (s *Receiver) commit(c Commit) error {
+	if s.Accept != nil {
+		if err := s.Accept(c); err != nil {
+			return err
+		}
+	}
+	replaced := len(s.anew) > 0 || slices.ContainsFunc(s.gone, func(path string) bool { return filepath.Ext(path) == ".db" })
+	if err := s.flushFiles(); err != nil {
+		return err
+	}
+	if err := s.log.commit(c); err != nil {
+		return err
+	}
+	if !s.Lazy || !s.state.Whole || replaced {
+		if err := s.apply(c); err != nil {
+			return err
+		}
+	}
+	if err := s.deleteGone(); err != nil {
+		return err
+	}
+	if err := s.Stored(c); err != nil {
+		return err
+	}
+	if s.log.size > lazyBytes || time.Since(s.noted) > time.Second {
+		return s.apply(c)
+	}
+	return nil
+}
+
+// apply writes the log into the databases, and the state file.
+func (s *Receiver) apply(c Commit) error {
+	logged := s.log.size > 0
+	if logged {
+		if _, err := redo(s.Dir); err != nil {
+			return err
+		}
+	}
+	if len(s.anew) > 0 { // the log must never be applied to these
+		if err := errors.Join(s.log.reset(), s.publish(s.anew, nil)); err != nil {
+			return err
+		}
+	}
+	if s.state.Whole && !logged && c.Position == s.state.Position && time.Since(s.noted) < noteInterval {
+		return nil
+	}
+	s.state, s.noted = State{true, c}, time.Now()
+	if err := writeState(s.Dir, s.state); err != nil {
+		return err
+	}
+	return s.log.reset()
+}
+
+func (s *Receiver) deleteGone() error {
+	dirs := make(map[string]bool)
+	for _, path := range s.gone {
+		if err := os.Remove(path); err == nil {
+			dirs[filepath.Dir(path)] = true
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	s.gone = nil
+	return s.sync(slices.Collect(maps.Keys(dirs)))
+}

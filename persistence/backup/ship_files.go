@@ -1,0 +1,278 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/dirwatch"
+)
+
+// without reports whether a file or directory is not sent.
+func (s *Ship) without(rel string) bool {
+	return slices.Contains(s.Without, rel) || strings.HasPrefix(rel, scratchPrefix) || strings.HasSuffix(rel, "-wal") || strings.HasSuffix(rel, "-shm")
+}
+
+func (s *Ship) withoutParents(rel string) bool {
+	for ; rel != "." && rel != "/"; rel = path.Dir(rel) {
+		if s.without(rel) {
+			return true
+		}
+	}
+	return false
+}
+
+// look adds the files that may have changed to s.changed.
+func (s *Ship) look() error {
+	watch := !s.scanned
+	if s.watcher != nil {
+		if s.watcher.Changed(s.changed) == nil {
+			return nil
+		}
+		_ = s.watcher.Close() // it is replaced below
+		s.watcher, watch = nil, true
+	}
+	s.scanned = true
+	found := make(map[string]bool, len(s.have))
+	if watch {
+		s.watcher, _ = dirwatch.New(s.Dir, s.without, found) // without one, rounds are slower and still complete
+	}
+	if s.watcher == nil {
+		began := time.Now()
+		files, err := (&Config{Dir: s.Dir, Journal: s.Journal, Without: s.Without}).otherFiles()
+		if err != nil {
+			return err
+		}
+		for _, rel := range files {
+			found[rel] = true
+		}
+		s.walk = time.Since(began)
+	}
+	for rel := range s.have {
+		found[rel] = true
+	}
+	for rel := range s.Pages {
+		found[rel] = true
+	}
+	for rel := range found {
+		if !s.changed[rel] {
+			s.changed[rel] = false
+		}
+	}
+	return nil
+}
+
+// removed returns the files that the standby has and the directory no longer does.
+func (s *Ship) removed() (gone []string, err error) {
+	if err := s.look(); err != nil {
+		return nil, err
+	}
+	for rel := range s.changed {
+		if strings.HasSuffix(rel, "/") {
+			s.expand(rel)
+		}
+	}
+	for rel := range s.changed {
+		if _, err := os.Lstat(filepath.Join(s.Dir, rel)); !errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if _, has := s.have[rel]; has || s.Pages[rel] != nil || s.tails[rel] != nil {
+			gone = append(gone, rel)
+		}
+		if t := s.tails[rel]; t != nil {
+			err = errors.Join(err, t.close())
+		}
+		delete(s.changed, rel)
+		delete(s.have, rel)
+		delete(s.Pages, rel)
+		delete(s.tails, rel)
+	}
+	return gone, err
+}
+
+// expand replaces a directory that was moved away by the files that it had.
+func (s *Ship) expand(dir string) {
+	delete(s.changed, dir)
+	for rel := range s.have {
+		if strings.HasPrefix(rel, dir) {
+			s.changed[rel] = true
+		}
+	}
+}
+
+// files sends the changes of all but the main databases. A file that is missing stays in
+// s.changed: this round's journal may still name it.
+func (s *Ship) files(ctx context.Context, conf *Config, gone []string) error {
+	if err := s.look(); err != nil {
+		return err
+	}
+	for rel, written := range s.changed {
+		info, err := os.Lstat(filepath.Join(s.Dir, rel))
+		if errors.Is(err, fs.ErrNotExist) || strings.HasSuffix(rel, "/") {
+			continue
+		}
+		if err != nil {
+			return unreadable(err)
+		}
+		delete(s.changed, rel)
+		if !info.Mode().IsRegular() || conf.isMain(rel) {
+			continue
+		}
+		if strings.HasSuffix(rel, ".db") {
+			if s.tails[rel] == nil {
+				s.tails[rel] = new(tail)
+			}
+		} else if err := s.file(ctx, rel, info, written); err != nil {
+			return err
+		}
+	}
+	// Small output moves from files into a database, so the databases are read last.
+	for rel := range s.tails {
+		if conf.isMain(rel) {
+			continue
+		}
+		if err := s.database(ctx, rel); err != nil {
+			return err
+		}
+	}
+	for _, rel := range gone {
+		if _, back := s.have[rel]; !back && s.tails[rel] == nil {
+			if err := s.write(record{File: rel, Gone: true}, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func stampOf(rel string, info fs.FileInfo) Stamp {
+	return Stamp{rel, info.Size(), info.ModTime().UnixNano()}
+}
+
+// file sends what the standby lacks of a file. Output only grows, and a file named after its
+// content never changes. Others are sent whole.
+func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written bool) error {
+	old, there := s.have[rel]
+	immutable := strings.HasPrefix(rel, "store/blob/") || strings.HasPrefix(rel, "store/checkpoint/")
+	if old == stampOf(rel, info) && (immutable || !written) {
+		return nil
+	}
+	f, err := os.Open(filepath.Join(s.Dir, rel))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // it has gone meanwhile
+	}
+	if err != nil {
+		return unreadable(err)
+	}
+	defer f.Close() //nolint:errcheck // it was only read
+	if info, err = f.Stat(); err != nil {
+		return err
+	}
+	now := stampOf(rel, info)
+	r := record{File: rel, Size: now.Size, Mode: uint32(info.Mode().Perm()), Changed: now.Changed}
+	if there && (immutable && old.Size == now.Size || strings.HasPrefix(rel, "store/log/") && old.Size <= now.Size) {
+		r.Off = old.Size
+	}
+	for first := true; first || r.Off < now.Size; first = false {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if whole, err := s.piece(f, &r); err != nil || !whole {
+			return err // it was truncated, and its next change sends it
+		}
+	}
+	s.have[rel] = now
+	return nil
+}
+
+// piece sends the next piece of a file, and reports whether the file still has it.
+func (s *Ship) piece(f *os.File, r *record) (bool, error) {
+	buf := make([]byte, min(databasePiece, r.Size-r.Off))
+	if _, err := f.ReadAt(buf, r.Off); errors.Is(err, io.EOF) {
+		return false, nil
+	} else if err != nil {
+		return false, fmt.Errorf("read %s: %w", r.File, err)
+	}
+	r.Len = int64(len(buf))
+	err := s.write(*r, buf)
+	r.Off += r.Len
+	return true, err
+}
+
+// transfer is a large file that is sent a few pieces in each round.
+type transfer struct {
+	file *os.File
+	next record
+	done chan struct{}
+}
+
+func (t *transfer) end() {
+	t.file.Close()
+	close(t.done)
+}
+
+// aheadBytes is how much of a large file one round carries.
+const aheadBytes = 4 << 20
+
+// Ahead sends the file at from, which is about to be renamed to rel, spread over the next
+// rounds, so that no round waits for all of it. The channel is closed when the file is sent, or
+// cannot be; a round then sends it under its new name. Any goroutine may call Ahead.
+func (s *Ship) Ahead(from, rel string) (<-chan struct{}, error) {
+	f, err := os.Open(from)
+	if err != nil {
+		return nil, err
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	t := &transfer{file: f, done: make(chan struct{}),
+		next: record{File: rel, Ahead: true, Size: info.Size(), Mode: uint32(info.Mode().Perm()), Changed: info.ModTime().UnixNano()}}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		t.end()
+	} else {
+		s.ahead = append(s.ahead, t)
+	}
+	return t.done, nil
+}
+
+// Busy reports whether a file of Ahead waits for further rounds.
+func (s *Ship) Busy() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.ahead) > 0
+}
+
+func (s *Ship) sendAhead() (err error) {
+	if !s.Busy() {
+		return nil
+	}
+	s.mu.Lock()
+	t := s.ahead[0]
+	s.mu.Unlock()
+	r, whole := &t.next, true
+	for end := min(r.Size, r.Off+aheadBytes); whole && err == nil && r.Off < end; {
+		whole, err = s.piece(t.file, r)
+	}
+	if err != nil || whole && r.Off < r.Size {
+		return err
+	}
+	if whole {
+		s.have[r.File] = Stamp{r.File, r.Size, r.Changed}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ahead = s.ahead[1:]
+	t.end()
+	return nil
+}
