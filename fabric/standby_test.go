@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -162,5 +163,49 @@ func TestFenceCarriesNoCredential(t *testing.T) {
 	}
 	if _, err := cl.Status(t.Context()); entropy.ErrorCode(err) != entropy.CodeUnauthorized {
 		t.Errorf("the proof as a token: %v", err)
+	}
+}
+
+// proves P-7, H-8: a restarted standby keeps its copy when the control plane has come back from
+// an older snapshot, and that control plane stops.
+func TestStandbyRefusesAnOlderSnapshot(t *testing.T) {
+	t.Parallel()
+	dir, snapshot, copied := t.TempDir(), filepath.Join(t.TempDir(), "snapshot"), t.TempDir()
+	// run starts a control plane, and a standby with a new client. Stop returns the control plane's error.
+	run := func(dir string, told func(backup.Commit, error)) (client *entropy.Client, stop func() error) {
+		c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: dir, Listen: "127.0.0.1:0", NoDiscovery: true, Bus: fabric.BusConfig{Off: true}, Gossip: fabric.GossipConfig{Off: true}, AllowStandby: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		client = dialTo(t, c.URL(), entropy.ClientConfig{Token: secret(t, c, fabric.AdminTokenFile)})
+		ctx, cancel := context.WithCancel(t.Context())
+		served, followed := make(chan error, 1), make(chan error, 1)
+		go func() { served <- c.Run(ctx) }()
+		go func() { followed <- fabric.RunStandby(ctx, client, copied, told) }()
+		return client, func() error { cancel(); <-followed; return <-served }
+	}
+	_, stop := run(dir, func(backup.Commit, error) {})
+	if err := errors.Join(stop(), os.CopyFS(snapshot, os.DirFS(dir)), exec.Command("chmod", "-R", "go=", snapshot).Run()); err != nil {
+		t.Fatal(err)
+	}
+	client, stop := run(dir, func(backup.Commit, error) {})
+	if _, err := client.Submit(t.Context(), []entropy.Submission{{ID: "newer", Spec: entropy.JobSpec{Command: []string{"true"}}}}); err != nil {
+		t.Fatal(err)
+	}
+	hasJob := func() bool {
+		journal, _ := os.ReadFile(filepath.Join(copied, fabric.JournalFile))
+		return strings.Contains(string(journal), "job:newer")
+	}
+	await.Until(t, "the standby to have the job", hasJob)
+	stop()
+
+	outcome := make(chan error, 100)
+	_, stop = run(snapshot, func(_ backup.Commit, err error) { outcome <- err })
+	if await.Value(t, "the standby to connect", outcome) == nil {
+		t.Error("the standby follows the older snapshot")
+	}
+	stop()
+	if _, err := os.Stat(filepath.Join(snapshot, fabric.SupersededFile)); err != nil || !hasJob() {
+		t.Errorf("the control plane is not stopped (%v), or the job is lost (%v)", err, !hasJob())
 	}
 }

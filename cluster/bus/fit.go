@@ -87,8 +87,12 @@ func (b *Bus) askLess(err error) bool {
 func (b *Bus) shortageError(err error) error {
 	switch lacks(err) {
 	case lacksRoom:
+		hint := "raise the JetStream limit of the server or account"
+		if b.room.Load()/2 >= minMaxStore {
+			hint = "give entropy control a smaller --nats-max-bytes, or " + hint
+		}
 		return entropy.Errorf(entropy.CodeDiskFull, "the NATS server has too little storage for the streams, which need %s on %d of its servers: %v", gib(b.room.Load()), b.replicas.Load(), err).
-			WithHint("lower the size with entropy control --nats-max-bytes 1Gi, or raise the JetStream limit of the server or account")
+			WithHint("%s", hint)
 	case lacksServers:
 		return entropy.Errorf(entropy.CodeUnavailable, "the NATS cluster has too few servers for %d replicas of each stream: %v", b.replicas.Load(), err).
 			WithHint("start all servers, or run entropy control with a smaller --nats-replicas; the setup is retried automatically")
@@ -100,4 +104,9 @@ func (b *Bus) shortageError(err error) error {
 }
 
 // gib writes a size for people.
-func gib(bytes int64) string { return fmt.Sprintf("%.3g GiB", float64(bytes)/(1<<30)) }
+func gib(bytes int64) string {
+	if bytes < 1<<30 {
+		return fmt.Sprintf("%d MiB", bytes>>20)
+	}
+	return fmt.Sprintf("%.3g GiB", float64(bytes)/(1<<30))
+}

@@ -24,7 +24,7 @@ type change struct {
 }
 
 // debezium returns the document that rules see for a Debezium record, or nil if item is
-// something else. It has the record's own fields, and table, key, key_from, change_id and kafka.
+// something else. It has the record's own fields, and table, key, key_from, time, change_id and kafka.
 // A record that is not a change has only op: tombstone, heartbeat, transaction or schema.
 func debezium(item []byte) map[string]any {
 	c := unwrapKcat(item)
@@ -61,6 +61,9 @@ func debezium(item []byte) map[string]any {
 		}
 	}
 	doc["table"], doc["key"], doc["key_from"], doc["change_id"] = table, key, from, "change-"+id
+	if doc["time"] = source["ts_ms"]; doc["time"] == nil || doc["time"] == json.Number("0") { // older MySQL snapshots have 0
+		doc["time"] = doc["ts_ms"]
+	}
 	if c.kafka != nil {
 		doc["kafka"] = c.kafka
 	}
@@ -105,7 +108,7 @@ func notAChange(doc map[string]any) string {
 		return ""
 	case has("ts_ms") && len(doc) == 1:
 		return "heartbeat"
-	case has("id") && (doc["status"] == "BEGIN" || doc["status"] == "END"):
+	case has("id") && has("event_count") && (doc["status"] == "BEGIN" || doc["status"] == "END"):
 		return "transaction"
 	case has("databaseName") && (has("ddl") || has("tableChanges")):
 		return "schema"
@@ -188,7 +191,9 @@ func keyText(text []byte) string {
 	if fields := ordered(text); len(fields) > 0 {
 		parts := make([]string, len(fields))
 		for i, f := range fields {
-			parts[i] = keyText(f.value)
+			if parts[i] = keyText(f.value); len(fields) > 1 {
+				parts[i] = keyEscapes.Replace(parts[i])
+			}
 		}
 		return strings.Join(parts, ",")
 	}
@@ -201,6 +206,8 @@ func keyText(text []byte) string {
 	}
 	return string(inner)
 }
+
+var keyEscapes = strings.NewReplacer("%", "%25", ",", "%2C")
 
 // unquoted returns the content of a JSON string, and any other text unchanged.
 func unquoted(text []byte) []byte {

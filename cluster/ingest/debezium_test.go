@@ -48,6 +48,8 @@ func TestDebeziumRecords(t *testing.T) {
 		{"Categories.r Categories:3 CategoryID", row("Categories", "r", "null", `{"Name":"x","CategoryID":3}`)},
 		{"stock.u stock:ü-1 sku", row("stock", "u", "null", `{"sku":"ü-1","count":3}`)},
 		{"stock.u stock:b,9007199254740993 kafka", kcat(5, `{"site":"b","n":9007199254740993}`, row("stock", "u", "null", `{"id":1}`))},
+		{"stock.u stock:x%2Cy,z kafka", kcat(5, `{"a":"x,y","b":"z"}`, row("stock", "u", "null", `{"id":1}`))},
+		{"orders.r orders:1 id", strings.Replace(row("orders", "r", "null", `{"id":1}`), "1767189906000", "0", 1)},
 		{"stock.u stock:plain kafka", kcat(5, `plain`, row("stock", "u", "null", `{"id":1}`))},
 		{"stock.u stock:1 id", kcat(5, "", row("stock", "u", "null", `{"id":1}`))},
 		{"stock.u stock:4 kafka", kcat(5, withSchema(`{"n":4}`), withSchema(row("stock", "u", "null", `{"id":1}`)))},
@@ -76,7 +78,7 @@ func TestDebeziumRecords(t *testing.T) {
 			t.Errorf("%s:\ngot %q, kept %v, %v; want %q", c.item, got, kept, err, c.want)
 		}
 	}
-	for _, item := range []string{`{}`, `{"status":"END"}`, kcat(1, "", "\x00\x00avro"), row("orders", "x", "null", "null")} {
+	for _, item := range []string{`{}`, `{"id":6,"status":"END"}`, kcat(1, "", "\x00\x00avro"), row("orders", "x", "null", "null")} {
 		if _, _, err := n.Normalize([]byte(item), came); err == nil {
 			t.Errorf("%s is not refused", item)
 		}

@@ -18,5 +18,5 @@ fi
 systemctl daemon-reload
 # Jobs run on: a worker that restarts finds them with its supervisor.
 if [ -n "$upgrade" ]; then
-	systemctl try-restart entropy-control.service entropy-worker.service
+	systemctl try-restart entropy-control.service entropy-standby.service entropy-worker.service
 fi

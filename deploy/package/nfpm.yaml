@@ -34,6 +34,7 @@ contents:
   - {src: deploy/package/sysusers.conf, dst: /usr/lib/sysusers.d/entropy.conf, file_info: {mode: 0644}}
   - {dst: /etc/entropy, type: dir, file_info: {mode: 0755}}
   - {src: deploy/package/control.env, dst: /etc/entropy/control.env, type: config|noreplace, file_info: {mode: 0644}}
+  - {src: deploy/package/standby.env, dst: /etc/entropy/standby.env, type: config|noreplace, file_info: {mode: 0644}}
   - {src: deploy/package/worker.env, dst: /etc/entropy/worker.env, type: config|noreplace, file_info: {mode: 0644}}
   - {src: bin/package/man/*.gz, dst: /usr/share/man/man1/, file_info: {mode: 0644}}
   - {src: bin/package/completion/bash, dst: /usr/share/bash-completion/completions/entropy, file_info: {mode: 0644}}

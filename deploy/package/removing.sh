@@ -7,4 +7,4 @@ remove | 0) ;;
 *) exit 0 ;;
 esac
 [ -d /run/systemd/system ] || exit 0
-systemctl disable --now entropy-worker.service entropy-control.service
+systemctl disable --now entropy-worker.service entropy-standby.service entropy-control.service

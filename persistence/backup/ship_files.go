@@ -162,7 +162,8 @@ func stampOf(rel string, info fs.FileInfo) Stamp {
 func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written bool) error {
 	old, there := s.have[rel]
 	immutable := strings.HasPrefix(rel, "store/blob/") || strings.HasPrefix(rel, "store/checkpoint/")
-	if old == stampOf(rel, info) && (immutable || !written) {
+	grows := strings.HasPrefix(rel, "store/log/")
+	if old == stampOf(rel, info) && (immutable || grows || !written) {
 		return nil
 	}
 	f, err := os.Open(filepath.Join(s.Dir, rel))
@@ -178,7 +179,7 @@ func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written b
 	}
 	now := stampOf(rel, info)
 	r := record{File: rel, Size: now.Size, Mode: uint32(info.Mode().Perm()), Changed: now.Changed}
-	if there && (immutable && old.Size == now.Size || strings.HasPrefix(rel, "store/log/") && old.Size <= now.Size) {
+	if there && (immutable && old.Size == now.Size || grows && old.Size < now.Size) {
 		r.Off = old.Size
 	}
 	for first := true; first || r.Off < now.Size; first = false {

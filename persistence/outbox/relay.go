@@ -259,7 +259,7 @@ func (r *Relay) failed(err error, pause time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stats.Failures++
-	r.idle = false
+	r.idle = r.idle && r.cfg.Source.Seq() <= r.stats.Position.Seq // then the lag counts from the next event
 	if text := err.Error(); text != r.stats.Problem {
 		r.stats.Problem = text
 		r.cfg.Logger.Warn("the outbox is waiting for its sink", "sink", r.cfg.Name, "error", err, "again_in", pause)

@@ -6,10 +6,10 @@ rules:
     id: "{change_id}"
     event_type: "{table}.{op}"
     entity_id: "{table}:{key}"
-    ts: "{source.ts_ms|ts_ms}"
+    ts: time
     source: "{source.name|source.connector|'debezium'}"
     tags: {step: "{op}"}
-    attrs: {after: after, before: before, update: updateDescription, patch: patch, message: message, key_from: key_from, kafka: kafka}
+    attrs: {after: after, before: before, update: updateDescription, patch: patch, message: message, db: source.db, schema: source.schema, key_from: key_from, kafka: kafka}
   - name: debezium-bookkeeping
     decode: debezium
     match: {op: "tombstone|heartbeat|transaction|schema"}

@@ -15,7 +15,7 @@ import (
 
 const ledgerOffsetLong = `Print the Kafka offset at which to resume importing a partition.
 
-It is the offset after the partition's newest record in the ledger, or "beginning" if the
+It is the offset after the partition's last imported record, or "beginning" if the
 ledger has none. Pass it to kcat -o. The ledger knows the offsets of records that kcat -J
 printed and the debezium rules imported. See docs/analysis/change-data-capture.md.`
 

@@ -125,7 +125,10 @@ func busRow(b *entropy.BusStatus, now time.Time) string {
 	if !b.Connected {
 		state = "NOT connected"
 	}
-	line := fmt.Sprintf("%s, %s for %s at %s, %s of %s stored", kind, state, cli.Age(&b.Since, now), cli.Dash(cli.Printable(b.Address)), cli.Size(int64(b.Bytes)), cli.Size(b.MaxBytes))
+	line := fmt.Sprintf("%s, %s for %s at %s", kind, state, cli.Age(&b.Since, now), cli.Dash(cli.Printable(b.Address)))
+	if b.MaxBytes > 0 && (len(b.Streams) > 0 || b.Problem == "") {
+		line += fmt.Sprintf(", %s of %s stored", cli.Size(int64(b.Bytes)), cli.Size(b.MaxBytes))
+	}
 	for _, s := range b.Streams {
 		if s.Rebuilding {
 			line += ", " + s.Name + " is being rebuilt"

@@ -156,6 +156,9 @@ func examineBus(s *entropy.Status) finding {
 		return finding{subject, levelOK, "disabled: actions can be requested only through the API", ""}
 	}
 	where, advice := "the NATS server at "+b.Address, "start the NATS server, or fix --nats and its credentials"
+	if b.Connected {
+		advice = "check the NATS server's log, its free disk space and its JetStream limits"
+	}
 	if b.Embedded {
 		where, advice = "the embedded NATS server", "check the control plane's log, its free disk space, and that nats/ in its data directory is writable; the server restarts automatically"
 	}
