@@ -101,7 +101,6 @@ endif
 bench: build ## measure, beside a baseline in the same run
 	go build -o bin/entropybench ./cmd/entropybench
 	./bin/entropybench -python $(or $(PYTHON),python3)
-	./bin/entropybench
 	go test -count 1 -timeout 15m -run '^TestPairCost$$' -v ./internal/hostcheck -args -cost | grep -v '^=== '
 	for labs in 'fast -labs 4' 'lan -labs 4' 'wan -labs 10'; do \
 		go test -count 1 -timeout 15m -parallel 10 -run '^TestKillIsWitnessed$$' -v ./fabric -args -deaths 20 -profile $$labs | grep -v '^ *=== '; \
