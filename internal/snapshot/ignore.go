@@ -13,8 +13,10 @@ import (
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
-// ignoreFiles are read in every directory of a project. The later one takes precedence.
-var ignoreFiles = []string{".gitignore", ".entropyignore"}
+const ownIgnoreFile = ".entropyignore"
+
+// ignoreFiles are read in every directory of a project.
+var ignoreFiles = []string{".gitignore", ownIgnoreFile}
 
 // rule is one line of an ignore file; see gitignore(5).
 type rule struct {
@@ -23,24 +25,28 @@ type rule struct {
 	anchored bool   // it matches the path below base, and not just the name
 	dirOnly  bool
 	negated  bool
+	own      bool // it is from an .entropyignore, so it takes precedence over all of Git's
 }
 
-// rules are ordered by rising precedence. Their paths start at the top of the Git checkout.
+// rules are ordered by rising precedence within each kind of file. Their paths start at the top of the Git checkout.
 type rules []rule
 
 // match returns the rule that decides about a path, or nil.
-func (rs rules) match(path string, dir bool) *rule {
+func (rs rules) match(path string, dir bool) (git *rule) {
 	name := path[strings.LastIndexByte(path, '/')+1:]
 	for i := len(rs) - 1; i >= 0; i-- {
 		r, text := &rs[i], name
 		if r.anchored {
 			text = path[len(r.base):]
 		}
-		if (dir || !r.dirOnly) && r.pattern.MatchString(text) {
-			return r
+		if (r.own || git == nil) && (dir || !r.dirOnly) && r.pattern.MatchString(text) {
+			if r.own {
+				return r
+			}
+			git = r
 		}
 	}
-	return nil
+	return git
 }
 
 // withFile returns rs and the rules of a file, which need not exist.
@@ -58,7 +64,7 @@ func (rs rules) withFile(file, base string) (rules, error) {
 	rs = slices.Clip(rs)
 	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
 		if r, ok := parseRule(strings.ToValidUTF8(strings.TrimRight(line, "\r\n"), "\ufffd")); ok {
-			r.base = base
+			r.base, r.own = base, filepath.Base(file) == ownIgnoreFile
 			rs = append(rs, r)
 		}
 	}

@@ -140,3 +140,17 @@ func TestAnEditHashesAndShipsLittle(t *testing.T) {
 		t.Errorf("after an edit: %d hashes, %d new blobs", hashed, blobs)
 	}
 }
+
+func TestEntropyignoreOutranksGit(t *testing.T) {
+	dir := t.TempDir()
+	write(t, dir, map[string]string{".entropyignore": "*.key\n!data/**\n!wanted/\n.*ignore\n", ".gitignore": ".*\n!.git*\n!*/\n",
+		"sub/.gitignore": "!a.key\n", "sub/a.key": "", "sub/b.key": "", "sub/.entropyignore": "!b.key\n", "data/.gitignore": "*\n", "data/set": "",
+		".git/config": "", ".venv/pyvenv.cfg": "", "wanted/pyvenv.cfg": ""})
+	s, err := Project(t.Context(), dir, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := strings.Join(listed(s), " "), "data/set sub/b.key wanted/pyvenv.cfg"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -90,9 +90,10 @@ func isDir(local string) bool {
 }
 
 // excluded reports whether a project leaves something out. A link to a directory counts as a
-// directory, unlike in Git: "data/" is meant for a linked data set too.
+// directory, unlike in Git: "data/" is meant for a linked data set too. Only an .entropyignore
+// can bring back .git or an environment.
 func (w *walker) excluded(at *place, local, name string, dir bool) bool {
-	if r := at.rules.match(w.prefix+name, dir); r != nil {
+	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own || !r.negated) {
 		if !r.negated {
 			w.Ignored++
 		}

@@ -8,7 +8,8 @@ import re
 import warnings
 from typing import List, NamedTuple, Optional, Pattern, Tuple
 
-IGNORE_FILES = (".gitignore", ".entropyignore")  # the later one takes precedence
+_OWN_FILE = ".entropyignore"
+IGNORE_FILES = (".gitignore", _OWN_FILE)
 
 
 class Rule(NamedTuple):
@@ -19,15 +20,19 @@ class Rule(NamedTuple):
     anchored: bool  # it matches the path below base, and not just the name
     directory_only: bool
     negated: bool
+    own: bool = False  # it is from an .entropyignore, so it takes precedence over all of Git's
 
 
 def match(rules: List[Rule], path: str, is_directory: bool) -> Optional[Rule]:
     """Returns the rule that decides about a path."""
     name = path.rpartition("/")[2]
+    git: Optional[Rule] = None
     for rule in reversed(rules):
-        if (is_directory or not rule.directory_only) and rule.pattern.fullmatch(path[len(rule.base):] if rule.anchored else name):
-            return rule
-    return None
+        if (rule.own or not git) and (is_directory or not rule.directory_only) and rule.pattern.fullmatch(path[len(rule.base):] if rule.anchored else name):
+            if rule.own:
+                return rule
+            git = rule
+    return git
 
 
 def of_directory(directory: str, base: str) -> List[Rule]:
@@ -61,7 +66,7 @@ def _of_file(file: str, base: str) -> List[Rule]:
         return []
     text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig", "replace")
     rules = (_parse(line.rstrip("\r"), base) for line in text.split("\n"))
-    return [rule for rule in rules if rule]
+    return [rule._replace(own=os.path.basename(file) == _OWN_FILE) for rule in rules if rule]
 
 
 def _parse(line: str, base: str) -> Optional[Rule]:

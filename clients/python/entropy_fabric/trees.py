@@ -101,7 +101,7 @@ class Tree:
     def _excluded(self, at: _Place, d: "os.DirEntry[str]", name: str) -> bool:
         is_directory = os.path.isdir(d.path) if d.is_symlink() else d.is_dir()
         rule = ignore.match(at.rules, self._prefix + name, is_directory)
-        if rule:
+        if rule and (rule.own or not rule.negated):  # only an .entropyignore can bring back .git or an environment
             return not rule.negated
         if is_directory and any(os.path.lexists(os.path.join(d.path, mark)) for mark in ("pyvenv.cfg", "conda-meta")):
             log.warning("%s is not shipped: an installed environment works only where it was built; use setup= to build it on the workers", name)

@@ -50,6 +50,13 @@ class TestProjects(unittest.TestCase):
         other = lab.entropy("submit", "--hold", "--project", str(self.project), "--links", "ship", "--", "true").strip()
         self.assertEqual(job.refresh().info["spec"]["project"], json.loads(lab.entropy("job", other, "-o", "json"))["spec"]["project"])
 
+    def test_entropyignore_outranks_git(self) -> None:
+        self.write({".entropyignore": "*.key\n!data/**\n!wanted/\n.*ignore\n", ".gitignore": ".*\n!.git*\n!*/\n", "sub/.gitignore": "!a.key\n", "sub/a.key": "",
+                    "data/.gitignore": "*\n", "data/set": "", ".git/config": "", ".venv/pyvenv.cfg": "", "wanted/pyvenv.cfg": ""})
+        with self.assertLogs("entropy_fabric", "WARNING"):
+            job = client.submit(["find", ".", "-type", "f"], project=self.project)
+        self.assertEqual(sorted(job.result(PATIENCE).split()), ["./data/set", "./wanted/pyvenv.cfg"])
+
     def test_a_sweep_is_fixed_retried_and_read(self) -> None:
         self.write({"train.sh": "test $1 != 1 && tool $1 > out", "install.sh": "mkdir $ENTROPY_ENV_DIR/bin && ln -s /bin/echo $ENTROPY_ENV_DIR/bin/tool"})
         sweep = client.map(["sh", "train.sh", "{}"], range(3), project=self.project, setup="sh install.sh", artifacts="out", name="sweep", retry={"max_attempts": 1})
