@@ -56,6 +56,8 @@ type Cache struct {
 	size    int64
 	entries map[string]*entry // by name
 	packs   map[string]string // by the hash of a pack: the newest tree that has its files
+	// parts are the broken downloads that nobody is continuing, by name. They are not in size.
+	parts map[string]workspace.Cached
 }
 
 type entry struct {
@@ -75,7 +77,7 @@ func OpenConfig(conf Config) (*Cache, error) {
 	if err := os.MkdirAll(conf.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make input cache: %w", err)
 	}
-	c := &Cache{conf: conf, entries: map[string]*entry{}, packs: map[string]string{}}
+	c := &Cache{conf: conf, entries: map[string]*entry{}, packs: map[string]string{}, parts: map[string]workspace.Cached{}}
 	if err := c.recover(); err != nil {
 		return nil, fmt.Errorf("open input cache: %w", err)
 	}
@@ -100,7 +102,9 @@ func (c *Cache) recover() error {
 		_, unflushed := os.Lstat(c.path(name + flushedSuffix))
 		e := &entry{loaded: loaded, flushed: unflushed == nil}
 		switch {
-		case err != nil, name == bootFile, isMark && c.entries[marked] != nil, strings.HasSuffix(name, partSuffix) && time.Since(info.ModTime()) < partKept:
+		case err != nil, name == bootFile, isMark && c.entries[marked] != nil:
+		case strings.HasSuffix(name, partSuffix) && time.Since(info.ModTime()) < partKept:
+			c.parts[name] = workspace.Cached{Path: c.path(name), Size: info.Size(), Used: info.ModTime()}
 		case (e.flushed || trusted) && c.measure(name, info, e):
 			c.entries[name], e.used = e, info.ModTime()
 			c.size += e.size
@@ -237,9 +241,9 @@ func (c *Cache) Flush() error {
 	return err
 }
 
-// candidate is an entry or an environment that could be evicted.
+// candidate is an entry, a part or an environment that could be evicted.
 type candidate struct {
-	name string // of an entry; "" for an environment
+	name string // of an entry or a part; "" for an environment
 	workspace.Cached
 }
 
@@ -259,6 +263,9 @@ func (c *Cache) evict() string {
 	var list []candidate
 	for _, env := range c.conf.Jobs.Environments() {
 		over, list = over+env.Size, append(list, candidate{Cached: env})
+	}
+	for name, part := range c.parts {
+		over, list = over+part.Size, append(list, candidate{name, part})
 	}
 	if over <= 0 {
 		return ""
@@ -291,6 +298,10 @@ func (c *Cache) evict() string {
 
 // remove removes a file, or renames a directory and returns its new name. The caller holds mu.
 func (c *Cache) remove(x candidate) (moved string, ok bool) {
+	if _, isPart := c.parts[x.name]; isPart {
+		delete(c.parts, x.name)
+		return "", os.Remove(x.Path) == nil
+	}
 	isFile := entropy.ValidSHA256(x.name)
 	if isFile && linked(x.Path) { // removing it would free nothing
 		return "", false

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/hashcopy"
 	"github.com/entropy-fabric/entropy/internal/system"
 	"github.com/entropy-fabric/entropy/internal/tree"
@@ -38,7 +40,8 @@ func (s Source) At(ctx context.Context, sha256 string, offset int64) (io.ReadClo
 // fetch downloads a file into the cache. A large download that breaks off is kept, and the next
 // one continues it.
 func (c *Cache) fetch(ctx context.Context, hash string, size int64, from RangeSource) error {
-	part := c.path(hash + partSuffix)
+	part := c.claimPart(hash + partSuffix)
+	defer c.releasePart(hash + partSuffix)
 	f, err := os.OpenFile(part, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
@@ -60,6 +63,30 @@ func (c *Cache) fetch(ctx context.Context, hash string, size int64, from RangeSo
 		_ = os.Remove(part)
 	}
 	return err
+}
+
+// claimPart protects a part from eviction, and returns its path. Other parts may have to go now:
+// a worker whose downloads all break has no other occasion to trim.
+func (c *Cache) claimPart(name string) string {
+	c.mu.Lock()
+	delete(c.parts, name)
+	others := len(c.parts) > 0
+	c.mu.Unlock()
+	if others {
+		c.Trim()
+	}
+	return c.path(name)
+}
+
+// releasePart makes a part count toward the limit, if the download left one.
+func (c *Cache) releasePart(name string) {
+	info, err := os.Stat(c.path(name))
+	if err != nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.parts[name] = workspace.Cached{Path: c.path(name), Size: info.Size(), Used: time.Now()}
 }
 
 // download completes f and verifies it. It reports whether f had content before.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -130,4 +131,32 @@ func TestDownloadsContinue(t *testing.T) {
 	if got, _ := os.ReadFile(path); err != nil || !bytes.Equal(got, content) || !slices.Equal(o.offsets, []int64{0, mib, 2 * mib}) {
 		t.Errorf("got %d bytes, %v, from the offsets %d", len(got), err, o.offsets)
 	}
+}
+
+func TestBrokenDownloadsCountTowardTheLimit(t *testing.T) {
+	conf := Config{Dir: t.TempDir(), Limit: 2 * tree.LargeFile, BootID: "one"}
+	broken := func(_ context.Context, _ string, offset int64) (io.ReadCloser, error) {
+		if offset > 0 {
+			return nil, errors.New("unreachable")
+		}
+		return io.NopCloser(io.MultiReader(bytes.NewReader(make([]byte, tree.LargeFile)), iotest.ErrReader(io.ErrUnexpectedEOF))), nil
+	}
+	wantParts := func(want int) {
+		t.Helper()
+		if parts, _ := filepath.Glob(conf.Dir + "/*" + partSuffix); len(parts) != want {
+			t.Errorf("%d parts are left, want %d", len(parts), want)
+		}
+	}
+	c := openWith(t, conf)
+	for i := range 5 {
+		if _, _, err := c.File(t.Context(), tree.Sum([]byte{byte(i)}), 2*tree.LargeFile, broken); err == nil {
+			t.Fatal("half of the file was accepted")
+		}
+	}
+	wantParts(3) // the last one may be continued at once
+	c.Trim()
+	wantParts(2)
+	conf.Limit /= 2
+	openWith(t, conf)
+	wantParts(1)
 }
