@@ -23,6 +23,14 @@ func labelRetry(spec *entropy.JobSpec, original entropy.JobID) {
 	spec.Labels = labels
 }
 
+// unlabelRetry makes a spec the first of a new chain of retries.
+func unlabelRetry(spec *entropy.JobSpec) {
+	spec.Labels = maps.Clone(spec.Labels)
+	if delete(spec.Labels, entropy.LabelRetryOf); len(spec.Labels) == 0 {
+		spec.Labels = nil
+	}
+}
+
 // retriesOf returns all jobs that retry members of an array, or of the array that it retries.
 func (s *System) retriesOf(ctx context.Context, whole *entropy.Job) (all []*entropy.Job, err error) {
 	for f := whole.RetriesFilter(); ; {
@@ -125,8 +133,11 @@ func (s *System) followDependencies(ctx context.Context, sub *entropy.Submission
 				known[d.Job] = instead
 			}
 		}
-		if len(instead) == 0 || len(spec.After)+len(instead) > entropy.MaxAfter {
+		if len(instead) == 0 {
 			continue
+		}
+		if n := len(spec.After) + len(instead); n > entropy.MaxAfter {
+			return entropy.Errorf(entropy.CodeTooLarge, "following the retries of array %s takes %d dependencies, at most %d are allowed; submit the job after the array and its retries have ended", d.Job, n, entropy.MaxAfter)
 		}
 		spec.After[i].On = entropy.OnEnd
 		for _, x := range instead {
@@ -163,6 +174,9 @@ func (s *System) standIns(ctx context.Context, id entropy.JobID, partial bool) (
 		replaced[submittedAs(m.current)]--
 	}
 	for _, m := range members {
+		if m.current.State == entropy.Succeeded && len(deps) > 0 { // nothing to wait for
+			continue
+		}
 		d := entropy.Dependency{Job: m.current.ID}
 		if whole := submittedAs(m.current); replaced[whole] == 0 {
 			d.Job = whole

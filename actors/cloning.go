@@ -25,6 +25,7 @@ type unit struct {
 	job     *entropy.Job
 	array   *entropy.Array
 	members []member
+	rerun   bool // the array succeeded and is no retry, so the new one replaces nothing
 	changes *entropy.RetryChanges
 	pruned  []entropy.JobID // dependencies that were met and no longer exist
 }
@@ -90,7 +91,7 @@ func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 	if err != nil {
 		return err
 	}
-	c.units = append(c.units, unit{array: a, members: members, changes: c.changes})
+	c.units = append(c.units, unit{array: a, members: members, rerun: states == nil && whole.OriginalArray() == id, changes: c.changes})
 	c.to[id] = c.newID(id)
 	for _, m := range members {
 		c.to[m.original.ID] = entropy.MemberID(c.to[id], m.index)
@@ -204,6 +205,9 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 	}
 	next.Spec.RetryOf, next.Spec.NotBefore, next.Spec.NotAfter = old.ID, nil, nil
 	labelRetry(&next.Spec, old.Job(new(entropy.ArrayTally)).OriginalArray())
+	if u.rerun {
+		unlabelRetry(&next.Spec)
+	}
 	u.changes.Apply(&next.Spec)
 	if next.Spec.After, err = c.dependencies(ctx, u, old.Spec.After); err != nil {
 		return err
@@ -220,6 +224,9 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 func (c *cloning) groupJob(u *unit, old *entropy.Job, after []entropy.Dependency, member *entropy.ArrayMember) (entropy.GroupJob, error) {
 	spec := retried(old)
 	spec.After, spec.Array = after, member
+	if u.rerun {
+		unlabelRetry(&spec)
+	}
 	if u.changes.Apply(&spec); u.changes != nil {
 		if err := spec.Validate(); err != nil {
 			return entropy.GroupJob{}, err

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 
@@ -24,7 +25,7 @@ func (s *System) JobResults(ctx context.Context, held entropy.Held) (results ent
 			continue
 		}
 		results.Inputs = append(results.Inputs, entropy.Input{Path: d.Into, Dir: true})
-		if results.Inputs, err = s.appendResults(ctx, results.Inputs, d); entropy.ErrorCode(err) == entropy.CodeNotFound {
+		if results.Inputs, err = s.appendResults(ctx, results.Inputs, j.TenantName(), d); entropy.ErrorCode(err) == entropy.CodeNotFound {
 			err = resultsGone(d.Job)
 		}
 		if err != nil {
@@ -39,17 +40,19 @@ func resultsGone(id entropy.JobID) error {
 }
 
 // appendResults appends the artifacts of a dependency. Those of an array are the results of all
-// its members, whichever retry produced them.
-func (s *System) appendResults(ctx context.Context, inputs []entropy.Input, d entropy.Dependency) ([]entropy.Input, error) {
+// its members, whichever retry produced them. Another tenant's job counts as missing.
+func (s *System) appendResults(ctx context.Context, inputs []entropy.Input, tenant string, d entropy.Dependency) ([]entropy.Input, error) {
 	source, err := s.seen(ctx, d.Job)
 	if err != nil {
 		return nil, err
+	}
+	if source.TenantName() != tenant {
+		return nil, resultsGone(d.Job)
 	}
 	if source.Array == nil {
 		return s.appendArtifacts(inputs, source, d.Into)
 	}
 	if original := source.OriginalArray(); original != source.ID {
-		tenant := source.TenantName()
 		if source, err = s.seen(ctx, original); err != nil {
 			return nil, err
 		}
@@ -62,6 +65,7 @@ func (s *System) appendResults(ctx context.Context, inputs []entropy.Input, d en
 		return nil, err
 	}
 	members, err := s.followedMembers(ctx, source, retries, nil)
+	preferRetry(members, retries, d.Job)
 	if err == nil && d.On != entropy.OnEnd && len(members) < source.Array.Count {
 		err = resultsGone(source.ID)
 	}
@@ -74,6 +78,19 @@ func (s *System) appendResults(ctx context.Context, inputs []entropy.Input, d en
 		}
 	}
 	return inputs, err
+}
+
+// preferRetry lets the succeeded members of one retry stand for their indices, whatever ran later.
+func preferRetry(members []member, retries []*entropy.Job, array entropy.JobID) {
+	own := make(map[int]*entropy.Job)
+	for _, j := range retries {
+		if j.Spec.Array != nil && j.Spec.Array.Of == array && j.State == entropy.Succeeded {
+			own[j.Spec.Array.Index] = j
+		}
+	}
+	for i, m := range members {
+		members[i].current = cmp.Or(own[m.index], m.current)
+	}
 }
 
 func (s *System) appendArtifacts(inputs []entropy.Input, j *entropy.Job, dir string) ([]entropy.Input, error) {
