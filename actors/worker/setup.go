@@ -17,6 +17,9 @@ import (
 // maxRequirements is the size in bytes up to which a file is searched for the files that it includes.
 const maxRequirements = 4 << 20
 
+// maxSetupPaths bounds the paths that a setup names, includes and reaches through links.
+const maxSetupPaths = 4 * entropy.MaxSetupFiles
+
 // setupFiles collects the paths that a setup depends on.
 type setupFiles struct {
 	layers    []workspace.Layer
@@ -42,6 +45,9 @@ func (n *Node) planSetup(a *entropy.Assignment, plan *workspace.Plan) (*workspac
 	for _, p := range r.Optional {
 		files.add(p, slices.Contains(r.Requirements, p))
 	}
+	if len(files.paths) > maxSetupPaths {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the setup depends on more than %d paths, or its links form a loop; name one directory that has its files and the targets of its links", maxSetupPaths)
+	}
 	as := n.accounts.of(a)
 	key := fmt.Appendf(nil, "%q %d %t\n", r.Script, as.UID, as.Own)
 	for _, m := range files.manifests {
@@ -53,22 +59,23 @@ func (n *Node) planSetup(a *entropy.Assignment, plan *workspace.Plan) (*workspac
 	return &workspace.SetupPlan{Environment: env, Script: r.Script, Paths: files.paths}, nil
 }
 
-// add adds a path, the target of a link, and what a requirements file includes. It reports whether
-// the job has the path.
+// add adds a path, the targets of the links on the way to it and below it, and what a requirements
+// file includes. It reports whether the job has the path.
 func (f *setupFiles) add(name string, requirements bool) bool {
-	if slices.Contains(f.paths, name) {
+	if slices.Contains(f.paths, name) || len(f.paths) > maxSetupPaths {
 		return true
 	}
 	for i, m := range f.manifests {
-		at := slices.IndexFunc(m.Entries, func(e tree.Entry) bool { return e.Path == name })
+		at := slices.IndexFunc(m.Entries, func(e tree.Entry) bool { return e.Path == name || e.Kind == tree.Link && below(name, e.Path) })
 		if at < 0 {
 			continue
 		}
 		f.paths = append(f.paths, name)
 		switch e := &m.Entries[at]; {
-		case len(f.paths) > 4*entropy.MaxSetupFiles:
 		case e.Kind == tree.Link && !path.IsAbs(e.Target):
-			f.add(path.Join(path.Dir(name), e.Target), requirements)
+			return f.add(path.Join(path.Dir(e.Path), e.Target, name[len(e.Path):]), requirements) || e.Path == name
+		case e.Kind == tree.Dir:
+			f.addTargets(name)
 		case e.Kind == tree.File && requirements && e.Size <= maxRequirements:
 			content, _ := os.ReadFile(f.layers[i].Files() + "/" + name) // the build reports an unreadable file
 			for _, included := range recipe.Included(name, content) {
@@ -78,6 +85,24 @@ func (f *setupFiles) add(name string, requirements bool) bool {
 		return true
 	}
 	return false
+}
+
+// addTargets adds the targets of the links that lead out of a directory.
+func (f *setupFiles) addTargets(dir string) {
+	for _, m := range f.manifests {
+		for _, e := range m.Entries {
+			if e.Kind != tree.Link || !below(e.Path, dir) || path.IsAbs(e.Target) {
+				continue
+			}
+			if target := path.Join(path.Dir(e.Path), e.Target); !below(target, dir) {
+				f.add(target, false)
+			}
+		}
+	}
+}
+
+func below(name, dir string) bool {
+	return len(name) > len(dir) && name[len(dir)] == '/' && name[:len(dir)] == dir
 }
 
 // allowSetup checks the shell command of a job's setup against the allowlist.

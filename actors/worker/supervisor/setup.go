@@ -26,27 +26,41 @@ func SetupCommand(script string) []string { return []string{shellPath, "-c", scr
 // builds lets one run at a time build an environment. It is safe for concurrent use.
 type builds struct {
 	mu      sync.Mutex
-	running map[workspace.Environment]chan struct{} // closed when the build ends
+	running map[workspace.Environment]*build
 }
 
-// begin returns what ends the caller's turn or, if another run is building, a channel to wait on.
-func (b *builds) begin(env workspace.Environment) (end func(), busy <-chan struct{}) {
+// build is one run's turn to build an environment.
+type build struct {
+	spec *entropy.JobSpec // of the job that builds
+	done chan struct{}    // closed when the turn ends
+	// failure is set before that if the script exited with an error. It stays nil if the builder was
+	// stopped or met its own limits.
+	failure *entropy.Completion
+}
+
+// begin returns the running build, and what ends it if it is the caller's.
+func (b *builds) begin(env workspace.Environment, spec *entropy.JobSpec) (turn *build, end func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if other := b.running[env]; other != nil {
-		return nil, other
+		return other, nil
 	}
 	if b.running == nil {
-		b.running = make(map[workspace.Environment]chan struct{})
+		b.running = make(map[workspace.Environment]*build)
 	}
-	done := make(chan struct{})
-	b.running[env] = done
-	return func() {
+	turn = &build{spec: spec, done: make(chan struct{})}
+	b.running[env] = turn
+	return turn, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		delete(b.running, env)
-		close(done)
-	}, nil
+		close(turn.done)
+	}
+}
+
+// failsFor reports whether an ended build failed, and would have for another job too.
+func (b *build) failsFor(spec *entropy.JobSpec) bool {
+	return b.failure != nil && maps.Equal(b.spec.Env, spec.Env) && maps.Equal(b.spec.Secrets, spec.Secrets)
 }
 
 // admitToEnvironment gives the run's account the group that may read its tenant's environments.
@@ -74,23 +88,33 @@ func (r *run) setUp(c *entropy.Completion, log *workspace.Log) error {
 	if r.plan.Setup == nil {
 		return nil
 	}
-	env := r.plan.Setup.Environment
+	env, spec := r.plan.Setup.Environment, &r.item.Assignment.Spec
 	for !env.Use() {
-		end, busy := r.e.builds.begin(env)
+		turn, end := r.e.builds.begin(env, spec)
 		if end != nil {
 			defer end()
 			if env.Use() {
 				return nil
 			}
-			return r.build(c, log)
+			err := r.build(c, log)
+			if errors.Is(err, errSetupFailed) && c.Outcome == entropy.OutcomeFailed && c.Reason == entropy.ReasonExit && c.ExitCode != nil {
+				turn.failure = new(*c)
+			}
+			return err
 		}
 		r.tell(log, "waiting for another job to build the environment")
 		select {
-		case <-busy:
+		case <-turn.done:
 		case <-r.halted:
 			return errors.New("stopped before it started")
 		case <-r.e.closing:
 			return errClosing
+		}
+		if f := turn.failure; turn.failsFor(spec) {
+			c.Outcome, c.Reason, c.ExitCode, c.Permanent = f.Outcome, f.Reason, f.ExitCode, f.Permanent
+			c.Message = fmt.Sprintf("its setup did not finish: exited with code %d in job %s, whose standard error has the setup's output", *f.ExitCode, f.JobID)
+			r.tell(log, "%s", c.Message)
+			return errSetupFailed
 		}
 	}
 	return nil
