@@ -97,3 +97,21 @@ func TestTheAllowlistCoversSetups(t *testing.T) {
 		t.Errorf("refused with %q", j.refusal.Message)
 	}
 }
+
+func TestArtifactsOfAMountedProject(t *testing.T) {
+	f := newFabric(t)
+	startNode(t, Config{Service: f, Exec: true})
+	for id, c := range map[string]struct {
+		command, glob string
+		want          int
+	}{
+		"moved":      {`mv d $ENTROPY_ARTIFACT_DIR/`, "", mountFiles},
+		"reproduced": {`printf old > d/1; cp -p d/3 d/2; touch -t 200001010000 d/2`, "d/*", 2},
+	} {
+		spec := script(c.command)
+		spec.Project, spec.Artifacts = f.storeProject(), strings.Fields(c.glob)
+		if got := f.mustSucceed(t, id, spec); len(got.Artifacts) != c.want || len(got.Notes) > 0 {
+			t.Errorf("%s: %d artifacts, want %d; notes %q", id, len(got.Artifacts), c.want, got.Notes)
+		}
+	}
+}

@@ -2,16 +2,29 @@ package supervisor
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
+// stampProject notes when the project's files were in place. A project often has the results of an
+// earlier run, and a job that reproduces them has still produced them.
+func (r *run) stampProject() (err error) {
+	if r.plan.Project == "" || len(r.item.Assignment.Spec.Artifacts) == 0 {
+		return nil
+	}
+	if r.placed, err = r.dir.Stamp(); err != nil {
+		return ours(fmt.Errorf("read the file system's clock: %w", err))
+	}
+	return nil
+}
+
 // collect takes the files that a run left.
 func (r *run) collect(x *spool.Exit) {
 	spec := &r.item.Assignment.Spec
-	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts}
+	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts, Placed: r.placed}
 	if spec.HasInputs() {
 		w.Inputs = r.dir.Inputs()
 	}

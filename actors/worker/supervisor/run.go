@@ -34,7 +34,8 @@ type run struct {
 	console *console // nil: no client stays with it
 
 	plan    workspace.Plan
-	builder *run // runs its setup; guarded by mu
+	placed  time.Time // see workspace.Wanted.Placed
+	builder *run      // runs its setup; guarded by mu
 
 	mu     sync.Mutex
 	tree   *tree      // nil before the process exists
@@ -199,6 +200,9 @@ func (r *run) execute(x *spool.Exit) error {
 	b.err.attach(stderr, r.console.tap(1))
 	if err = r.console.await(r.halted, r.e.closing); err == nil {
 		err = r.setUp(&x.Completion, stderr)
+	}
+	if err == nil {
+		err = r.stampProject()
 	}
 	if err == nil {
 		defer r.e.suspects.enter(r.item.Assignment.JobID, r.halted)()

@@ -29,6 +29,9 @@ type Wanted struct {
 	// Given are the inputs that lay in the working directory when the run began. A
 	// wildcard does not take one that has its content still.
 	Given []entropy.Input
+	// Placed is from [Dir.Stamp]. A wildcard takes a given file that was written after it,
+	// whatever its content. Zero means that only the content counts.
+	Placed time.Time
 
 	// Since is when the run began, for a working directory that others use as well:
 	// a file that did not change after it is pointed out. Zero points out none.

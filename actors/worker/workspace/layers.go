@@ -8,6 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/tree"
@@ -127,6 +130,29 @@ func (p *Plan) Given() (files []entropy.Input, err error) {
 		files = append(m.Inputs(), files...) // the later of two counts
 	}
 	return files, nil
+}
+
+// Stamp returns a time by the file system's clock: no file of the workspace is newer, and every
+// file written after the call is. It waits for that clock to tick. The workspace has a saved plan.
+func (d Dir) Stamp() (first time.Time, err error) {
+	name := d.path + "/" + planFile
+	for range 2000 { // the coarsest clocks tick every two seconds
+		if err := unix.Utimes(name, nil); err != nil {
+			return first, err
+		}
+		info, err := os.Stat(name)
+		switch {
+		case err != nil:
+			return first, err
+		case first.IsZero():
+			first = info.ModTime()
+		case info.ModTime().After(first):
+			return first, nil
+		default:
+			time.Sleep(time.Millisecond)
+		}
+	}
+	return first, nil
 }
 
 // Fill copies the layers into the working directory, the input directory, or both.

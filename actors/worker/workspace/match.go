@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
@@ -224,11 +225,18 @@ func (c *collector) isGiven(rel string) bool {
 	if in == nil {
 		return c.inputs[pythonSource(rel)] != nil
 	}
-	if fi, err := c.workdir.root.Lstat(rel); err != nil || fi.Size() != in.Size {
+	if fi, err := c.workdir.root.Lstat(rel); err != nil || fi.Size() != in.Size || c.written(fi) {
 		return false
 	}
 	a, _, err := c.digest(c.workdir, rel, spool.File{Root: c.workdir.dir, Name: rel})
 	return err == nil && a.SHA256 == in.SHA256
+}
+
+// written reports whether the run wrote a file. The inode's time catches "cp -p" and tar, but it
+// also changes when the cache makes another link to a layer's file.
+func (c *collector) written(fi fs.FileInfo) bool {
+	placed := c.want.Placed
+	return !placed.IsZero() && (fi.ModTime().After(placed) || fi.Sys().(*syscall.Stat_t).Nlink == 1 && changedAt(fi).After(placed))
 }
 
 // tree takes every file in a directory and below it, and returns how many. It

@@ -142,7 +142,7 @@ func (d Dir) Retain(p *Plan, files []spool.File) error {
 			name := "retained-" + strconv.Itoa(i)
 			err = tree.CopyFile(f.Root+"/"+f.Name, own+"/"+name, 0o600)
 			f.Root, f.Name = own, name
-		case p.MountWorkdir && f.Root == own+"/"+scratchDir:
+		case p.MountWorkdir && strings.HasPrefix(f.Root, own+"/"): // a directory that the job moved leaves its files in the layer
 			err = unix.Lchown(f.Root+"/"+f.Name, os.Geteuid(), -1) // any change copies a file up
 		}
 	}
