@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
@@ -44,6 +45,9 @@ func (n *Node) planSetup(a *entropy.Assignment, plan *workspace.Plan) (*workspac
 	}
 	for _, p := range r.Optional {
 		files.add(p, slices.Contains(r.Requirements, p))
+	}
+	for _, pattern := range r.Patterns {
+		files.addMatches(pattern)
 	}
 	if len(files.paths) > maxSetupPaths {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the setup depends on more than %d paths, or its links form a loop; name one directory that has its files and the targets of its links", maxSetupPaths)
@@ -85,6 +89,29 @@ func (f *setupFiles) add(name string, requirements bool) bool {
 		return true
 	}
 	return false
+}
+
+// addMatches adds the paths that a wildcard matches.
+func (f *setupFiles) addMatches(pattern string) {
+	for _, m := range f.manifests {
+		for _, e := range m.Entries {
+			if ok, _ := path.Match(pattern, e.Path); ok { // the shell too takes a malformed pattern literally
+				f.add(e.Path, path.Ext(e.Path) == ".txt")
+			}
+		}
+	}
+	if at := strings.IndexAny(pattern, "*?["); at >= 0 {
+		f.addLinked(path.Dir(pattern[:at+1]))
+	}
+}
+
+// addLinked adds a directory if it is a link or lies below one, where no pattern matches its files.
+func (f *setupFiles) addLinked(dir string) {
+	for _, m := range f.manifests {
+		if slices.ContainsFunc(m.Entries, func(e tree.Entry) bool { return e.Kind == tree.Link && (e.Path == dir || below(dir, e.Path)) }) {
+			f.add(dir, false)
+		}
+	}
 }
 
 // addTargets adds the targets of the links that lead out of a directory.

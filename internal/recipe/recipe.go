@@ -16,6 +16,7 @@ type Recipe struct {
 	Script   string   // for sh -c
 	Required []string // paths in the job's working directory
 	Optional []string // paths that count if the job has them
+	Patterns []string // for [path.Match]; the paths that they match count too
 	// Requirements are files that may include others with -r or -c; see [Included].
 	Requirements []string
 }
@@ -41,7 +42,7 @@ func For(setup *entropy.Setup) Recipe {
 	command := strings.TrimSpace(setup.Command)
 	kind, file := recipeFile.FindStringSubmatch(command), path.Clean(command)
 	if kind == nil {
-		r.Optional = namedPaths(command)
+		r.Optional, r.Patterns = namedPaths(command)
 		r.Requirements = slices.DeleteFunc(slices.Clone(r.Optional), func(p string) bool { return path.Ext(p) != ".txt" })
 		return r
 	}
@@ -60,14 +61,18 @@ func For(setup *entropy.Setup) Recipe {
 
 var word = regexp.MustCompile(`"([^"]*)"|'([^']*)'|([^\s"';&|<>()=]+)`)
 
-// namedPaths returns the words of a command that could be paths in the working directory.
-func namedPaths(command string) (paths []string) {
+// namedPaths returns the words of a command that could be paths in the working directory, and
+// those that the shell expands. A lone "*" is left out: it would make every edit a rebuild.
+func namedPaths(command string) (paths, patterns []string) {
 	for _, m := range word.FindAllStringSubmatch(command, -1) {
 		if p := path.Clean(m[1] + m[2] + m[3]); entropy.LocalPath(p) {
 			paths = append(paths, p)
+			if strings.ContainsAny(m[3], "*?[") && strings.Trim(p, "*") != "" {
+				patterns = append(patterns, strings.ReplaceAll(p, "[!", "[^"))
+			}
 		}
 	}
-	return paths
+	return paths, patterns
 }
 
 var include = regexp.MustCompile(`(?m)^[\x{FEFF} \t]*(?:- +)?(?:-r|-c|--requirement|--constraint)[ =]*(?:file:)?(\S+)`)

@@ -60,7 +60,14 @@ func (b *builds) begin(env workspace.Environment, spec *entropy.JobSpec) (turn *
 
 // failsFor reports whether an ended build failed, and would have for another job too.
 func (b *build) failsFor(spec *entropy.JobSpec) bool {
-	return b.failure != nil && maps.Equal(b.spec.Env, spec.Env) && maps.Equal(b.spec.Secrets, spec.Secrets)
+	return b.failure != nil && maps.Equal(userVariables(b.spec), userVariables(spec)) && maps.Equal(b.spec.Secrets, spec.Secrets)
+}
+
+// userVariables returns a job's variables without those that tell the members of an array apart.
+func userVariables(spec *entropy.JobSpec) map[string]string {
+	env := maps.Clone(spec.Env)
+	maps.DeleteFunc(env, func(name, _ string) bool { return strings.HasPrefix(name, "ENTROPY_") })
+	return env
 }
 
 // admitToEnvironment gives the run's account the group that may read its tenant's environments.
@@ -146,6 +153,9 @@ func (r *run) build(c *entropy.Completion, log *workspace.Log) (err error) {
 	if result.Outcome != entropy.OutcomeSucceeded {
 		*c = result
 		c.Message = cut("its setup did not finish: " + result.Message + "; the job's standard error has the setup's output")
+		if c.Reason == entropy.ReasonExit {
+			r.tell(log, "the setup failed: %s; it has only the files that its command names, and those of --setup-file", result.Message)
+		}
 		return errSetupFailed
 	}
 	if list, _ := os.ReadDir(env.Dir()); len(list) == 0 {
