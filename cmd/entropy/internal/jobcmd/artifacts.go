@@ -66,6 +66,7 @@ type leaving struct {
 	attempt int    // 0: they are the job's result
 	files   []entropy.Artifact
 	deleted bool
+	retried bool // it is a member of an array that ran more than once
 	chosen  bool // they are not all that it left
 }
 
@@ -89,15 +90,31 @@ func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
 	return l, err
 }
 
+// singleLeaving returns what a job left that is no array, for a retried member what its retry did.
+func singleLeaving(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, which attemptFlags) (leaving, error) {
+	if !which.original && which.attempt == 0 {
+		retry, err := followMember(ctx, service, j)
+		if err != nil {
+			return leaving{}, err
+		}
+		if retry != j {
+			a.Notef("job %s was retried; using the files of job %s (%s)", j.ID, retry.ID, retry.State)
+			j = retry
+		}
+	}
+	l, err := leavingOf(j, which.attempt)
+	err = cmp.Or(j.CheckFiles(), err)
+	if err == nil && l.attempt != 0 && which.attempt == 0 {
+		a.Notef("job %s is %s; using the files of attempt %d", cli.JobRef(j), j.State, l.attempt)
+	}
+	return l, err
+}
+
 // leavings returns what the jobs left, for an array what each of its members did.
 func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, which attemptFlags) ([]leaving, error) {
 	attempt := which.attempt
 	if j.Array == nil {
-		l, err := leavingOf(j, attempt)
-		err = cmp.Or(j.CheckFiles(), err)
-		if err == nil && l.attempt != 0 && attempt == 0 {
-			a.Notef("job %s is %s; using the files of attempt %d", cli.JobRef(j), j.State, l.attempt)
-		}
+		l, err := singleLeaving(ctx, a, service, j, which)
 		return []leaving{l}, err
 	}
 	members, err := arrayMembers(ctx, service, j.ID)
@@ -121,7 +138,7 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 		if list[i], err = leavingOf(m, attempt); err != nil {
 			return nil, err
 		}
-		list[i].folder = strconv.Itoa(members[i].Spec.Array.Index)
+		list[i].folder, list[i].retried = strconv.Itoa(members[i].Spec.Array.Index), m.ID != members[i].ID || m.Attempt > 1
 		if list[i].attempt != 0 {
 			failed++
 		}
@@ -215,6 +232,9 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, wh
 			}
 			all = append(all, l)
 		}
+	}
+	if len(names) == 0 {
+		defer noteLeftovers(a, dir, slices.Clone(all))
 	}
 	if err := choose(all, names); err != nil {
 		return err

@@ -75,7 +75,7 @@ func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, f *ret
 		return err
 	}
 	if f.given() != "" {
-		if r.Changes, err = f.changes(ctx, a); err != nil {
+		if r.Changes, err = f.changes(ctx, a, r.IDs); err != nil {
 			return err
 		}
 	}

@@ -43,6 +43,9 @@ func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags
 		return err
 	}
 	sub, files, err := changed(ctx, a, given, f, old, args[1:])
+	if err == nil {
+		err = files.checkHidden(a, &sub.Spec, &old.Spec)
+	}
 	if err != nil {
 		return err
 	}
@@ -95,6 +98,9 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	files, err := f.gatherAll(ctx, a)
 	if err != nil {
 		return sub, nil, err
+	}
+	if len(argv) == 0 {
+		files.keepExecutable(&old.Spec)
 	}
 	if err := files.describe(&sub.Spec); err != nil {
 		return sub, nil, err

@@ -160,6 +160,11 @@ func (files inputFiles) upload(ctx context.Context, a *cli.App, service entropy.
 		} else {
 			blobs = append(blobs, f.blobs...)
 		}
+		if f := &files[i]; f.dir != nil && !f.project {
+			for _, note := range f.dir.Notes {
+				a.Notef("input %s: %s", cli.Printable(f.Path), cli.Printable(note))
+			}
+		}
 	}
 	if len(blobs) == 0 {
 		return nil

@@ -3,10 +3,12 @@ package jobcmd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -172,12 +174,64 @@ func (files inputFiles) checkExcluded(name string) error {
 	return nil
 }
 
+// dataFile matches a setup that is only the name of a file which no shell can run.
+var dataFile = regexp.MustCompile(`^\s*[\w./-]+\.(txt|lock|ya?ml|toml)\s*$`)
+
+// checkHidden looks for inputs of an earlier job that hide another version in the new project. It
+// only warns if that job had a project too, because the input was then meant to override it.
+func (files inputFiles) checkHidden(a *cli.App, spec, old *entropy.JobSpec) error {
+	i := slices.IndexFunc(files, func(f inputFile) bool { return f.project })
+	if i < 0 {
+		return nil
+	}
+	given := func(name string) bool {
+		return slices.ContainsFunc(files, func(f inputFile) bool { return f.Path == name })
+	}
+	var kept, hiding []string
+	for _, in := range spec.Inputs {
+		if in.Dir || given(in.Path) {
+			continue
+		}
+		kept = append(kept, in.Path)
+		if f := files[i : i+1].inTree(in.Path); f != nil && f.entry.Kind == tree.File && f.entry.SHA256 != in.SHA256 {
+			hiding = append(hiding, in.Path)
+		}
+	}
+	for _, t := range spec.InputTrees {
+		if !given(t.Path) {
+			kept = append(kept, t.Path+"/")
+		}
+	}
+	switch {
+	case len(hiding) > 0 && old.Project == nil:
+		return cli.Usagef("the earlier input %s would hide the project's newer version; replace it with --input (with clone or schedule update), or submit the job again with --project", someOf(hiding))
+	case len(hiding) > 0:
+		a.Notef("warning: the earlier input %s hides the project's version", someOf(hiding))
+	case len(kept) > 0:
+		a.Notef("the job keeps its earlier inputs, which take precedence over the project: %s", someOf(kept))
+	}
+	return nil
+}
+
+// someOf lists the first few of some names.
+func someOf(names []string) string {
+	const most = 5
+	text := cli.Printable(strings.Join(names[:min(len(names), most)], ", "))
+	if len(names) > most {
+		text += fmt.Sprintf(" and %d more", len(names)-most)
+	}
+	return text
+}
+
 // placeSetup makes sure that the job has the files of its setup. Without a project, those in dir become inputs.
 func (files *inputFiles) placeSetup(ctx context.Context, setup *entropy.Setup, dir string) error {
 	if setup == nil {
 		return nil
 	}
 	r, hasProject := recipe.For(setup), slices.ContainsFunc(*files, func(f inputFile) bool { return f.project })
+	if r.Script == setup.Command && dataFile.MatchString(setup.Command) {
+		return cli.Usagef("the setup %s is neither a command nor a known file: use requirements.txt, uv.lock, environment.yml, or a command that installs from it", strings.TrimSpace(setup.Command))
+	}
 	for i, name := range append(r.Required, r.Optional...) {
 		if files.has(name) {
 			continue
@@ -226,7 +280,7 @@ func nameResultDirs(ctx context.Context, a *cli.App, after []entropy.Dependency)
 		if j.Array != nil {
 			where += "INDEX/"
 		}
-		a.Notef("the job finds the results of %s in %s", cli.JobRef(j), cli.Printable(where))
+		a.Notef("the job finds the results of job %s in %s", cli.JobRef(j), cli.Printable(where))
 	}
 	return nil
 }

@@ -3,6 +3,10 @@ package jobcmd
 import (
 	"context"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,13 +47,20 @@ func (f *retryFlags) given() string {
 }
 
 // changes returns what the flags change, and uploads the project.
-func (f *retryFlags) changes(ctx context.Context, a *cli.App) (*entropy.RetryChanges, error) {
+func (f *retryFlags) changes(ctx context.Context, a *cli.App, ids []entropy.JobID) (*entropy.RetryChanges, error) {
 	need, err := f.needs.need()
 	if err != nil {
 		return nil, err
 	}
 	c := &entropy.RetryChanges{Resources: need.Resources, GPU: need.GPU, GPUMemory: need.GPUMemory, RunTimeout: entropy.Duration(f.runTimeout)}
 	if c.Env, err = cli.KeyValues("env", f.env); err != nil {
+		return nil, err
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	if err := f.keepSetup(ctx, service, ids); err != nil {
 		return nil, err
 	}
 	if c.Setup, err = f.project.check(); err != nil {
@@ -59,16 +70,39 @@ func (f *retryFlags) changes(ctx context.Context, a *cli.App) (*entropy.RetryCha
 	if err != nil || files == nil {
 		return c, err
 	}
+	for _, id := range ids {
+		old, err := service.Job(ctx, id)
+		if err == nil {
+			files.keepExecutable(&old.Spec)
+			err = files.checkHidden(a, &old.Spec, &old.Spec)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	var spec entropy.JobSpec
 	if err := files.describe(&spec); err != nil {
 		return nil, err
 	}
 	c.Project = spec.Project
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
 	return c, files.upload(ctx, a, service, a.NewPatience(cli.SendPatience))
+}
+
+// keepSetup lets --setup-file add to the setup of one job, or of an array's newest retry.
+func (f *retryFlags) keepSetup(ctx context.Context, service entropy.Service, ids []entropy.JobID) error {
+	p := &f.project
+	if p.setup != "" || len(p.setupFiles) == 0 || len(ids) != 1 {
+		return nil
+	}
+	old, err := service.Job(ctx, ids[0])
+	if err == nil && old.Array != nil && old.Array.Retries != nil {
+		retries := old.Array.Retries.Jobs
+		old, err = service.Job(ctx, retries[len(retries)-1])
+	}
+	if err == nil && old.Spec.Setup != nil {
+		p.setup, p.setupFiles = old.Spec.Setup.Command, slices.Concat(old.Spec.Setup.Files, p.setupFiles)
+	}
+	return err
 }
 
 // registerOriginal adds the flag that turns off the following of retries.
@@ -144,6 +178,73 @@ func followMembers(ctx context.Context, service entropy.Service, array *entropy.
 		if f.Cursor = page.Next; f.Cursor == "" {
 			return array.FollowRetries(members, retries), nil
 		}
+	}
+}
+
+// followMember returns the retry that stands for a member of an array, or else the job itself.
+func followMember(ctx context.Context, service entropy.Service, j *entropy.Job) (*entropy.Job, error) {
+	if j.Spec.Array == nil || !j.State.Terminal() || j.State == entropy.Succeeded {
+		return j, nil
+	}
+	array, err := service.Job(ctx, j.Spec.Array.Of)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && array.Array == nil {
+		return j, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	current, err := followMembers(ctx, service, array, []*entropy.Job{j})
+	if err != nil || current[0] == j {
+		return j, err
+	}
+	return service.Job(ctx, current[0].ID) // a listing names no attempts
+}
+
+// noteRetried names the retry of a member that did not succeed, or the jobs that keep a retried
+// array from succeeding. It is only a help, so it ignores errors.
+func (w *waiter) noteRetried(ctx context.Context, j *entropy.Job) {
+	if w.original {
+		return
+	}
+	if j.Array == nil || j.Array.Retries == nil {
+		if retry, err := followMember(ctx, w.service, j); err == nil && retry != j {
+			w.a.Notef("job %s was retried as job %s (%s)", j.ID, retry.ID, retry.State)
+		}
+		return
+	}
+	members, _ := arrayMembers(ctx, w.service, j.ID)
+	current, _ := followMembers(ctx, w.service, j, members)
+	var bad []string
+	for i, m := range current {
+		if m.State != entropy.Succeeded {
+			bad = append(bad, fmt.Sprintf("%d (job %s)", members[i].Spec.Array.Index, m.ID))
+		}
+	}
+	if len(bad) > 0 {
+		w.a.Notef("members that have not succeeded: %s", someOf(bad))
+	}
+}
+
+// noteLeftovers warns of files in the directories of retried members that are not their results.
+func noteLeftovers(a *cli.App, dir string, all []leaving) {
+	var extra []string
+	for _, l := range all {
+		if !l.retried {
+			continue
+		}
+		own, folder := make(map[string]bool), filepath.Join(dir, l.folder)
+		for _, f := range l.files {
+			own[f.Name] = true
+		}
+		_ = fs.WalkDir(os.DirFS(folder), ".", func(name string, d fs.DirEntry, err error) error { // it need not exist
+			if err == nil && !d.IsDir() && !own[name] {
+				extra = append(extra, filepath.Join(folder, name))
+			}
+			return nil
+		})
+	}
+	if len(extra) > 0 {
+		a.Notef("warning: these files are not results, and may be from a failed attempt: %s", someOf(extra))
 	}
 }
 

@@ -285,6 +285,9 @@ func override(dst, src *pflag.FlagSet) (err error) {
 	return err
 }
 
+// execInProject ends the shell command that runs a script of the project.
+const execInProject = `exec "./$0" "$@"`
+
 // argv returns the command line that runs the shipped script: by its own first
 // line, in the job's directory.
 func (s *script) argv(args []string) []string {
@@ -292,7 +295,7 @@ func (s *script) argv(args []string) []string {
 	case s.inProject != "" && s.variables == "":
 		return append([]string{"./" + s.inProject}, args...)
 	case s.inProject != "":
-		return append([]string{"sh", "-c", s.variables + `exec "./$0" "$@"`, s.inProject}, args...)
+		return append([]string{"sh", "-c", s.variables + execInProject, s.inProject}, args...)
 	}
 	base := filepath.Base(s.path)
 	return append([]string{"sh", "-c", s.variables + `exec "$ENTROPY_INPUT_DIR/$0" "$@"`, base}, args...)

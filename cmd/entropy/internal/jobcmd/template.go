@@ -83,14 +83,15 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 			return err
 		}
 		sub.Spec.Setup = setup
-	} else if len(old.Command) > 0 {
-		files.keepExecutable(&old)
 	}
 	spec.Job = sub.Spec
 	if err := files.describe(&spec.Job); err != nil {
 		return err
 	}
 	files.keepUnreplaced(&spec.Job, &old)
+	if err := files.checkHidden(a, &spec.Job, &old); err != nil {
+		return err
+	}
 	if sub.Array != nil {
 		if spec.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
 			sub.Array.MaxRunning = spec.Array.MaxRunning
@@ -134,7 +135,14 @@ func (files inputFiles) keepUnreplaced(spec, old *entropy.JobSpec) {
 
 // keepExecutable makes the files executable that replace executable inputs, such as the command.
 func (files inputFiles) keepExecutable(old *entropy.JobSpec) {
-	if f := files.inTree(path.Clean(old.Command[0])); f != nil && strings.Contains(old.Command[0], "/") {
+	if len(old.Command) == 0 {
+		return
+	}
+	program := old.Command[0]
+	if len(old.Command) > 3 && strings.HasSuffix(old.Command[2], execInProject) {
+		program = "./" + old.Command[3]
+	}
+	if f := files.inTree(path.Clean(program)); f != nil && strings.Contains(program, "/") {
 		f.makeExecutable()
 	}
 	for _, in := range old.Inputs {

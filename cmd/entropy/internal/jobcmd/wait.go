@@ -148,6 +148,10 @@ func (w *waiter) round(ctx context.Context, open []entropy.JobID) ([]entropy.Job
 		if err := w.end(withRetries(j)); err != nil {
 			return open, err
 		}
+		if len(w.bad) == 1 && w.bad[0].ID == j.ID { // the one that the verdict names
+			w.bar.clear()
+			w.noteRetried(ctx, j)
+		}
 	}
 	rest := append([]entropy.JobID(nil), open[n:]...)
 	for _, id := range batch {
@@ -224,7 +228,7 @@ func (w *waiter) verdict(total int) string {
 func diagnosis(j *entropy.Job) string {
 	ref := cli.JobRef(j)
 	switch {
-	case j.Array != nil:
+	case j.Array != nil && j.Array.Retries == nil:
 		return "entropy jobs --array " + ref + " --state failed,canceled"
 	case j.Reason == entropy.ReasonExit || j.Reason == entropy.ReasonTimeout:
 		return "entropy logs " + ref
