@@ -63,7 +63,7 @@ func callingJob(ctx context.Context) *entropy.Job {
 }
 
 // withCaller returns the context of a caller's request. It refuses the token of an attempt that
-// does not hold its job's lease.
+// does not hold its job's lease, or whose owner has lost access.
 func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.Context, error) {
 	if p.Role != entropy.RoleJob {
 		return entropy.WithPrincipal(ctx, p), nil
@@ -73,6 +73,9 @@ func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.C
 		j, err = &entropy.Job{ID: entropy.JobID(p.Name)}, nil
 	}
 	if err != nil {
+		return ctx, err
+	}
+	if ctx, err = s.conf.Auth.AdmitJob(ctx, j); err != nil {
 		return ctx, err
 	}
 	p.Tenant = j.TenantName()

@@ -109,12 +109,9 @@ func (s *Server) ownWork(ctx context.Context, subs []entropy.Submission) error {
 	if entropy.PrincipalFrom(ctx).Within() == "" {
 		return s.ownSecrets(ctx, subs)
 	}
-	made := make(map[entropy.JobID]bool, len(subs))
+	made := make(map[entropy.JobID]*entropy.Submission, len(subs))
 	for i := range subs {
-		made[subs[i].ID] = true
-	}
-	ours := func(id entropy.JobID) bool { // also a member of an array, as in prep.1
-		return made[id] || made[id[:max(strings.LastIndexByte(string(id), '.'), 0)]] && strings.Contains(string(id), ".")
+		made[subs[i].ID] = &subs[i]
 	}
 	for i := range subs {
 		spec := &subs[i].Spec
@@ -127,14 +124,24 @@ func (s *Server) ownWork(ctx context.Context, subs []entropy.Submission) error {
 			}
 		}
 		for _, d := range spec.After {
-			if !ours(d.Job) {
-				if err := s.ownJob(ctx, d.Job); err != nil {
-					return err
-				}
+			if err := s.ownDependency(ctx, d.Job, made); err != nil {
+				return err
 			}
 		}
 	}
 	return s.ownSecrets(ctx, subs)
+}
+
+// ownDependency accepts a job of the caller's, or one that the call is about to create, which
+// may be a member of an array, as in prep.1. An existing job is never the caller's by name alone.
+func (s *Server) ownDependency(ctx context.Context, id entropy.JobID, made map[entropy.JobID]*entropy.Submission) error {
+	dot := strings.LastIndexByte(string(id), '.')
+	if made[id] != nil || dot > 0 && made[id[:dot]] != nil && made[id[:dot]].Array != nil {
+		if _, err := s.conf.Service.Job(ctx, id); entropy.ErrorCode(err) == entropy.CodeNotFound {
+			return nil
+		}
+	}
+	return s.ownJob(ctx, id)
 }
 
 // ownTimetable does the same for a schedule. A user's starts jobs alone: who it asks for

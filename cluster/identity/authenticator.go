@@ -321,6 +321,7 @@ func (a *Authenticator) TokenID(r *http.Request) string {
 type guard struct {
 	request *http.Request
 	worker  entropy.WorkerID // whose key it shows; "": it shows a token or a session
+	job     *entropy.Job     // whose token it shows, if any
 	cancel  context.CancelCauseFunc
 
 	mu    sync.Mutex
@@ -333,6 +334,9 @@ type guard struct {
 // that it ends when the credential will: a rotation sets a time where there was none.
 func (g *guard) check(a *Authenticator) {
 	who, expires, err := a.identify(g.request, true)
+	if err == nil && g.job != nil {
+		err = a.checkOwner(g.job)
+	}
 	if err != nil {
 		g.cancel(err)
 		return
@@ -370,6 +374,7 @@ func (g *guard) end() {
 func (a *Authenticator) Guard(ctx context.Context, r *http.Request) (guarded context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	g := &guard{request: r, cancel: cancel}
+	g.job, _ = ctx.Value(jobKey{}).(*entropy.Job)
 	if c, ok := bearer(r); ok && c.Role == entropy.RoleWorker {
 		g.worker = entropy.WorkerID(c.ID)
 	}

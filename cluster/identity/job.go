@@ -1,12 +1,14 @@
 package identity
 
 import (
+	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -44,4 +46,32 @@ func (a *Authenticator) jobOf(c Credential) (entropy.Principal, error) {
 
 func formatAssignment(b []byte) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+}
+
+type jobKey struct{}
+
+// AdmitJob refuses the token of a job whose owner has lost access. With the context that it
+// returns, [Authenticator.Guard] ends the request when that happens later.
+func (a *Authenticator) AdmitJob(ctx context.Context, j *entropy.Job) (context.Context, error) {
+	return context.WithValue(ctx, jobKey{}, j), a.checkOwner(j)
+}
+
+// checkOwner returns an error if the user who submitted j was removed, or may no longer submit
+// to its tenant. A user who was added later under the same name is not its owner.
+func (a *Authenticator) checkOwner(j *entropy.Job) error {
+	name, ok := strings.CutPrefix(j.Principal, string(entropy.RolePerson)+":")
+	if !ok {
+		return nil
+	}
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	for _, t := range a.tokens {
+		if t.Role != entropy.RolePerson || t.Name != name || t.Revoked || t.CreatedAt.Truncate(time.Millisecond).After(j.CreatedAt) {
+			continue
+		}
+		if t.Level != entropy.RoleViewer && (t.Level != entropy.RoleUser || t.Tenant == j.TenantName()) {
+			return nil
+		}
+	}
+	return entropy.Errorf(entropy.CodeUnauthorized, "the token of job %s is no longer valid: its owner %s was removed, or can no longer submit to tenant %s", j.ID, name, j.TenantName())
 }
