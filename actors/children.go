@@ -74,7 +74,7 @@ func (s *System) submitChildren(ctx context.Context, by submitter, subs []entrop
 	if err != nil {
 		return nil, err
 	}
-	results, err := s.submit(ctx, by, subs)
+	results, err := s.submitUnknown(ctx, by, subs)
 	created, sure := 0, entropy.ErrorCode(err) != entropy.CodeUnknown
 	for i, r := range results {
 		if sure = sure && entropy.ErrorCode(r.Err()) != entropy.CodeUnknown; r.Created {
@@ -83,6 +83,63 @@ func (s *System) submitChildren(ctx context.Context, by submitter, subs []entrop
 	}
 	s.trees.settleSize(parent.Root(), size, created, sure)
 	return results, err
+}
+
+// submitUnknown submits the children whose keys are new. A known key names its child whatever
+// the spec is now, because a spec may vary between attempts.
+func (s *System) submitUnknown(ctx context.Context, by submitter, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
+	known, err := s.knownChildren(ctx, by, subs)
+	if err != nil {
+		return nil, err
+	}
+	var rest []entropy.Submission
+	for i := range subs {
+		if known[i] == "" {
+			rest = append(rest, subs[i])
+		}
+	}
+	var made []entropy.SubmitResult
+	if len(rest) > 0 {
+		rest[0].Atomic = entropy.Grouped(subs)
+		if made, err = s.submit(ctx, by, rest); err != nil {
+			return nil, err
+		}
+	}
+	results := make([]entropy.SubmitResult, len(subs))
+	for i, id := range known {
+		if results[i].ID = id; id == "" {
+			results[i], made = made[0], made[1:]
+		}
+	}
+	return results, nil
+}
+
+// knownChildren returns, for each submission, the existing child with its key, or "".
+func (s *System) knownChildren(ctx context.Context, by submitter, subs []entropy.Submission) ([]entropy.JobID, error) {
+	ids := make([]entropy.JobID, len(subs))
+	for i := range subs {
+		if subs[i].IdempotencyKey != "" {
+			ids[i], _, _ = s.submissionID(&subs[i], by.scope) // submit reports an invalid key
+		}
+	}
+	states, err := s.cfg.Journal.States(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	for i, id := range ids {
+		_, exists := states[id]
+		if id != "" && subs[i].Array != nil {
+			array, err := s.array(ctx, id)
+			if err != nil {
+				return nil, err
+			}
+			exists = array != nil
+		}
+		if !exists {
+			ids[i] = ""
+		}
+	}
+	return ids, nil
 }
 
 // jobsIn returns how many jobs a submission makes. Its array, if any, is valid.

@@ -10,11 +10,13 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 )
 
-// explainLoan says that a running actor lends its slot.
+// explainLoan says that a running actor lends its slot, or that a finished one has left jobs running.
 func (s *System) explainLoan(j *entropy.Job, x *entropy.Explanation) {
 	if children, all := s.trees.unfinished(j.ID); all > 0 && j.State == entropy.Running {
 		note := fmt.Sprintf("it lends its slot and CPUs to deeper jobs while it has unfinished descendants (%d, of which %d are its children)", all, children)
 		x.Notes = append(slices.Clip(x.Notes), note)
+	} else if all > 0 && j.State == entropy.Succeeded {
+		x.Notes = append(slices.Clip(x.Notes), fmt.Sprintf("it has unfinished descendants (%d), which keep running", all))
 	}
 }
 

@@ -5,9 +5,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -71,7 +73,8 @@ type Run struct {
 
 	received atomic.Pointer[uint64] // number of the last message that Receive yielded
 	mu       sync.Mutex
-	children map[string]int // how often equal work was asked for
+	children map[string]int64 // how often equal work was asked for
+	counters string           // of a command: the prefix of the files that count instead, for all its processes
 }
 
 type runKey struct{}
@@ -96,18 +99,40 @@ func Progress(ctx context.Context, done, total int64, note string) {
 
 // childKey names a job that a handler asks for, so that the next attempt gets the same one.
 // Outside of a handler there is none.
-func (r *Run) childKey(spec *Spec) string {
+func (r *Run) childKey(spec *Spec) (string, error) {
 	if r == nil {
-		return ""
+		return "", nil
 	}
 	sum := hashOf(spec)
+	n, err := r.count(sum)
+	return fmt.Sprintf("%s/%s/%d", r.JobID, sum, n), err
+}
+
+// count returns how often the attempt has asked for the work with a hash, including this time.
+func (r *Run) count(sum string) (int64, error) {
+	if r.counters != "" {
+		return countInFile(r.counters + sum)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.children == nil {
-		r.children = map[string]int{}
+		r.children = map[string]int64{}
 	}
 	r.children[sum]++
-	return fmt.Sprintf("%s/%s/%d", r.JobID, sum, r.children[sum])
+	return r.children[sum], nil
+}
+
+// countInFile adds one to a counter that several processes share. An append is atomic, and
+// leaves the offset after its own byte.
+func countInFile(path string) (n int64, err error) {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return 0, fmt.Errorf("open the state of this attempt: %w", err)
+	}
+	if _, err = f.WriteString("."); err == nil {
+		n, err = f.Seek(0, io.SeekCurrent)
+	}
+	return n, errors.Join(err, f.Close())
 }
 
 // TraceParent returns the attempt as W3C Trace Context has it, for spans of one's own to

@@ -22,6 +22,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
@@ -103,7 +105,10 @@ func start(ctx context.Context, lab Lab, specs []Spec, options []Option) ([]*Han
 			r.IdempotencyKey = r.unique.key(&r.Spec)
 		}
 		if r.IdempotencyKey == "" && r.ID == "" {
-			r.IdempotencyKey = attemptOf(ctx, lab).childKey(&r.Spec)
+			var err error
+			if r.IdempotencyKey, err = attemptOf(ctx, lab).childKey(&r.Spec); err != nil {
+				return make([]*Handle, len(specs)), err
+			}
 		}
 		subs[i] = r.Submission
 	}
@@ -120,7 +125,11 @@ func attemptOf(ctx context.Context, lab Lab) *Run {
 		return r
 	}
 	if c, ok := lab.(*entropy.Client); ok && c.Actor() != "" {
-		r, _ := programs.LoadOrStore(c.Actor(), &Run{JobID: c.Actor()})
+		program := &Run{JobID: c.Actor()}
+		if progress := os.Getenv("ENTROPY_PROGRESS"); progress != "" {
+			program.counters = filepath.Join(filepath.Dir(progress), "entropy-"+os.Getenv("ENTROPY_ASSIGNMENT_ID")+"-go-")
+		}
+		r, _ := programs.LoadOrStore(c.Actor(), program)
 		return r.(*Run)
 	}
 	return nil

@@ -26,11 +26,16 @@ func CompactMail(body json.RawMessage) (json.RawMessage, error) {
 	if err := json.Compact(&b, body); err != nil || !utf8.Valid(body) {
 		return nil, core.Errorf(core.CodeInvalid, "the body of a message must be one JSON value in UTF-8")
 	}
-	if b.Len() > MaxMailBody {
-		return nil, core.Errorf(core.CodeTooLarge, "the message has %d bytes, at most %d are allowed; pass large data as an input or an artifact", b.Len(), MaxMailBody)
+	text := htmlEscapes.Replace(b.String())
+	if len(text) > MaxMailBody {
+		return nil, core.Errorf(core.CodeTooLarge, "the message has %d bytes, at most %d are allowed; pass large data as an input or an artifact", len(text), MaxMailBody)
 	}
-	return b.Bytes(), nil
+	return json.RawMessage(text), nil
 }
+
+// htmlEscapes undoes the escapes that encoding/json adds to a body, which must not count as its
+// size. The first pair skips an escaped backslash.
+var htmlEscapes = strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&", `\u2028`, "\u2028", `\u2029`, "\u2029")
 
 // Mail returns the summary of j's mailbox, which is zero before the first message.
 func (j *Job) Mail() Mailbox {

@@ -221,7 +221,7 @@ func (r *run) explainMemory(c *entropy.Completion) {
 	case c.ExitCode != nil && unix.SignalName(unix.Signal(*c.ExitCode-128)) != "":
 		said = "a shell uses this exit code when its command was killed by " + unix.SignalName(unix.Signal(*c.ExitCode-128))
 	case c.Signal != "":
-		said = "the worker did not send that signal; it came from the job itself or from another process on this host"
+		said = "the worker did not stop the job; the signal came from entropy signal, the job itself or another process on this host"
 	}
 	if said == "" {
 		return

@@ -16,7 +16,7 @@ func TestEndsAreExplained(t *testing.T) {
 	everyWay(t, func(t *testing.T, e *Engine) {
 		var seq uint64
 		for id, c := range map[string]struct{ script, message, note string }{
-			"killed": {"kill -9 $$", "the worker did not send that signal", ""},
+			"killed": {"kill -9 $$", "the signal came from entropy signal, the job itself", ""},
 			"inner":  {`sh -c 'kill -9 $$'; exit $?`, "was killed by SIGKILL", ""},
 			"crash":  {"kill -SEGV $$", "it crashed", ""},
 			"enospc": {"echo 'cp: x: No space left on device' >&2; exit 1", "it reported running out of disk space: cp: x", ""},

@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
@@ -47,6 +48,8 @@ func (r *run) noteSnooze(c *entropy.Completion) {
 	text, asked := strings.CutPrefix(text[strings.LastIndexByte(text, '\n')+1:], "snooze ")
 	if d, err := entropy.ParseDuration(strings.TrimSpace(text)); asked && err == nil {
 		c.Snooze, c.RetryAfter, c.Message = true, entropy.Duration(d), "it asked to snooze, but it cannot run again"
+	} else if asked {
+		c.Message = fmt.Sprintf("it asked to snooze for %.40q, which is not a duration such as 10m", text)
 	}
 }
 

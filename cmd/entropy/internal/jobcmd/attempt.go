@@ -75,10 +75,18 @@ func childKey(a *cli.App, work any) (key string, err error) {
 }
 
 // nameChild gives a submission without an ID or a key, as an actor makes them, its key.
-func nameChild(a *cli.App, sub *entropy.Submission) (err error) {
-	if sub.ID == "" && sub.IdempotencyKey == "" {
-		sub.IdempotencyKey, err = childKey(a, sub)
+// NotBefore is the flag as typed: a duration gives another time in each attempt.
+func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error) {
+	if sub.ID != "" || sub.IdempotencyKey != "" {
+		return nil
 	}
+	var work any = sub
+	if notBefore != "" {
+		timeless := *sub
+		timeless.Spec.NotBefore = nil
+		work = []any{&timeless, notBefore}
+	}
+	sub.IdempotencyKey, err = childKey(a, work)
 	return err
 }
 

@@ -67,7 +67,7 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 				}
 			}
 			if f.tree != "" {
-				if _, f.filter.Ancestor, err = connectJob(ctx, a, f.tree); err != nil {
+				if f.filter.Ancestor, err = connectTree(ctx, a, f.tree); err != nil {
 					return err
 				}
 			}
@@ -160,6 +160,8 @@ func sayItem(a *cli.App, verb entropy.Verb, it *entropy.BulkItem) error {
 		return nil
 	case verb == entropy.VerbRetry:
 		return a.Printf("%s\n", it.New)
+	case verb == entropy.VerbCancel && !it.State.Terminal():
+		return a.Printf("%s  cancel requested\n", it.ID)
 	}
 	return a.Printf("%s  %s\n", it.ID, it.State)
 }

@@ -55,7 +55,7 @@ func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags
 	if f.id == "" && inActor(a) {
 		sub.ID = ""
 	}
-	if err := nameChild(a, &sub); err != nil {
+	if err := nameChild(a, &sub, f.notBefore); err != nil {
 		return err
 	}
 	result, err := send(ctx, service, p, sub)

@@ -53,13 +53,31 @@ func resolveFamily(ctx context.Context, a *cli.App, service entropy.Service, f *
 		if *ref == "" {
 			continue
 		}
-		resolved, err := a.ResolveJob(ctx, service, *ref)
+		resolved, err := existingJob(ctx, a, service, *ref)
 		if err != nil {
 			return err
 		}
 		*id = resolved
 	}
 	return nil
+}
+
+// existingJob resolves a reference for a filter, where a mistyped job would only match nothing.
+func existingJob(ctx context.Context, a *cli.App, service entropy.Service, ref string) (entropy.JobID, error) {
+	id, err := a.ResolveJob(ctx, service, ref)
+	if err == nil {
+		_, err = service.Job(ctx, id)
+	}
+	return id, err
+}
+
+// connectTree connects, and returns the existing job that --tree names.
+func connectTree(ctx context.Context, a *cli.App, ref string) (entropy.JobID, error) {
+	service, id, err := connectJob(ctx, a, ref)
+	if err == nil {
+		_, err = service.Job(ctx, id)
+	}
+	return id, err
 }
 
 // treeTable lists jobs below their parents, the oldest first. A job whose parent is not among

@@ -62,7 +62,12 @@ func mailBody(a *cli.App, arg string) (json.RawMessage, error) {
 }
 
 // printBody prints the body of a message or a reply as one line.
-func printBody(a *cli.App, body json.RawMessage) error { return a.Printf("%s\n", body) }
+func printBody(a *cli.App, body json.RawMessage) error {
+	if plain, err := entropy.CompactMail(body); err == nil { // without the escapes that it got on its way
+		body = plain
+	}
+	return a.Printf("%s\n", body)
+}
 
 const sendLong = `Send a message to an actor, which is a job submitted with --actor. The message is JSON,
 @FILE, or - for standard input. It is stored before send returns, even if the job has not
@@ -200,12 +205,10 @@ func recvCommand(a *cli.App) *cobra.Command {
 		case s.Changed("done"):
 			return finishMail(ctx, a, service, self, done)
 		}
-		return changeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
-			if q.JobID, q.After, q.Limit = self, last, 1; s.Changed("after") {
-				q.After = &after
-			}
-			return receiveMail(ctx, a, service, q, timeout)
-		})
+		if q.JobID, q.Limit = self, 1; s.Changed("after") {
+			q.After = &after
+		}
+		return receiveNext(ctx, a, service, q, timeout)
 	})
 }
 
@@ -228,24 +231,57 @@ func finishMail(ctx context.Context, a *cli.App, s entropy.ActorService, self en
 
 var errUnchanged = errors.New("the counter stays as it is")
 
-// receiveMail prints one message, and returns its number.
-func receiveMail(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) (uint64, error) {
-	var page entropy.MailPage
+// receiveNext prints one message, and moves the attempt's position to it. It waits without the
+// position's lock, which reply needs, and so starts over if another command has moved the position.
+func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entropy.MailQuery, timeout time.Duration) error {
+	chosen := q.After != nil
 	err := poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
-		q.Wait = wait
-		page, err = s.Receive(ctx, q)
-		return err == nil && (len(page.Messages) > 0 || q.WhileChildren && page.Children == 0), err
+		for q.Wait = wait; ; q.Wait = 0 {
+			if !chosen {
+				if q.After, err = position(a); err != nil {
+					return false, err
+				}
+			}
+			page, err := s.Receive(ctx, q)
+			if err != nil || len(page.Messages) == 0 {
+				if err == nil && q.WhileChildren && page.Children == 0 {
+					err = errNoMoreMail
+				}
+				return false, err
+			}
+			m := page.Messages[0]
+			err = changeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
+				if !chosen && value(last) != value(q.After) {
+					return 0, errUnchanged
+				}
+				return m.Number, a.One(m, func() error { return printBody(a, m.Body) })
+			})
+			if !errors.Is(err, errUnchanged) {
+				return true, err
+			}
+		}
 	})
 	switch {
 	case errors.Is(err, errPollTimeout):
-		return 0, cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("no message arrived within %s", timeout)}
-	case err != nil:
-		return 0, err
-	case len(page.Messages) == 0:
-		return 0, cli.Outcome{Code: cli.ExitNotFound}
+		return cli.Outcome{Code: cli.ExitTimedOut, Message: fmt.Sprintf("no message arrived within %s", timeout)}
+	case errors.Is(err, errNoMoreMail):
+		return cli.Outcome{Code: cli.ExitNotFound}
 	}
-	m := page.Messages[0]
-	return m.Number, a.One(m, func() error { return printBody(a, m.Body) })
+	return err
+}
+
+var errNoMoreMail = errors.New("all children have ended, and all messages are read")
+
+// position returns the number of the attempt's last received message, or nil.
+func position(a *cli.App) (last *uint64, err error) {
+	err = changeCounter(a, receivedCounter, func(old *uint64) (uint64, error) {
+		last = old
+		return 0, errUnchanged
+	})
+	if errors.Is(err, errUnchanged) {
+		err = nil
+	}
+	return last, err
 }
 
 func replyCommand(a *cli.App) *cobra.Command {

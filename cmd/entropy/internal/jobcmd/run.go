@@ -80,7 +80,7 @@ func runJob(ctx context.Context, a *cli.App, f *submitFlags, tty bool, args []st
 	if err := addConsole(a, &sub.Spec, tty); err != nil {
 		return err
 	}
-	service, result, err := deliver(ctx, a, sub, files)
+	service, result, err := deliver(ctx, a, sub, files, f.notBefore)
 	if err != nil {
 		if ctx.Err() != nil && service != nil { // it may have been accepted all the same
 			(&runner{a: a, service: service, id: sub.ID}).abandon()

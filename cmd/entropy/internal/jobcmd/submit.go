@@ -247,7 +247,7 @@ func submit(ctx context.Context, a *cli.App, f *submitFlags, args []string) erro
 	if err != nil {
 		return err
 	}
-	service, result, err := deliver(ctx, a, sub, files)
+	service, result, err := deliver(ctx, a, sub, files, f.notBefore)
 	if err != nil {
 		return err
 	}
@@ -284,8 +284,8 @@ func prepare(ctx context.Context, a *cli.App, f *submitFlags, args []string) (su
 	return sub, files, err
 }
 
-// deliver ships a job's inputs and submits it.
-func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inputFiles) (entropy.Service, entropy.SubmitResult, error) {
+// deliver ships a job's inputs and submits it. For notBefore, see nameChild.
+func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inputFiles, notBefore string) (entropy.Service, entropy.SubmitResult, error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, entropy.SubmitResult{}, err
@@ -294,7 +294,7 @@ func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inpu
 	if err := files.upload(ctx, a, service, p); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
-	if err := nameChild(a, &sub); err != nil {
+	if err := nameChild(a, &sub, notBefore); err != nil {
 		return nil, entropy.SubmitResult{}, err
 	}
 	result, err := send(ctx, service, p, sub)
