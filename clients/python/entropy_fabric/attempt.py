@@ -10,6 +10,10 @@ from typing import Any
 
 from .values import plain
 
+# A submission may have this key, which is not sent. Its value replaces, in the child's name, the
+# fields of the spec that differ between attempts.
+STABLE = "stable"
+
 
 def name() -> str:
     """Returns JOB/ASSIGNMENT, or "" outside of a job."""
@@ -20,6 +24,8 @@ def name() -> str:
 def child_key(submission: Any) -> str:
     """Names a submission by its content, and by how often this attempt has made it. The next
     attempt gets the same keys. The count is in a file, which the attempt's processes share."""
+    submission = dict(submission)
+    submission["spec"] = {**submission["spec"], **submission.pop(STABLE, {})}
     digest = hashlib.sha256(json.dumps(submission, sort_keys=True, default=plain).encode()).hexdigest()[:24]
     directory = os.path.dirname(os.environ.get("ENTROPY_PROGRESS", "")) or tempfile.gettempdir()
     path = os.path.join(directory, f"entropy-{os.environ.get('ENTROPY_ASSIGNMENT_ID', '')}-python-{digest}")

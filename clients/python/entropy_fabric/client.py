@@ -74,11 +74,14 @@ class Client:
         those of ``submit``, and apply to every call. ``python`` is the workers' interpreter."""
         return JobPool(self, python, job)
 
-    def _name(self, id: Optional[str], body: Dict[str, Any]) -> Dict[str, str]:
-        """Returns what identifies a submission. In an actor, every attempt gets the same jobs."""
-        if id or not self.transport.actor:
-            return {"id": id or new_id()}
-        return {"idempotency_key": attempt.child_key(body)}
+    def _named(self, id: Optional[str], body: Dict[str, Any]) -> Dict[str, Any]:
+        """Returns a submission with its ID or key. In an actor, every attempt gets the same jobs."""
+        sent = {k: v for k, v in body.items() if k != attempt.STABLE}
+        if id:
+            sent["id"] = id
+        elif not sent.get("idempotency_key"):
+            sent.update({"idempotency_key": attempt.child_key(body)} if self.transport.actor else {"id": new_id()})
+        return sent
 
     def _submit(self, id: Optional[str], body: Dict[str, Any], files: List[Any]) -> str:
         result = self._submit_all([(id, body)], files)[0]
@@ -93,7 +96,7 @@ class Client:
                 name = self.job(source["job"]).name
                 source["into"] = name if name not in ("", ".", "..") and "/" not in name else "results"
         upload(self.transport, files)
-        return self.call("POST", "/v1/jobs", {"jobs": [{**self._name(id, body), **body} for id, body in jobs]})["results"]
+        return self.call("POST", "/v1/jobs", {"jobs": [self._named(id, body) for id, body in jobs]})["results"]
 
     def job(self, id: str) -> Job:
         """Returns an existing job. The first eight characters of a generated ID are enough."""

@@ -20,8 +20,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import runner
 from .array import wait_any
+from .attempt import STABLE
 from .content import Blob, upload
-from .errors import Conflict, InvalidRequest, JobFailed, VersionMismatch, error_of
+from .errors import Conflict, InvalidRequest, JobFailed, NotFound, VersionMismatch, error_of
+from .fingerprint import fingerprint
 from .job import Job
 from .logs import WAIT
 from .spec import submission
@@ -53,6 +55,13 @@ class JobFuture(Future[T]):
         self._canceling = threading.Lock()
         self._told = False
 
+    def result(self, timeout: float | None = None) -> T:
+        """Returns the call's value or raises its exception, even one that is false, which ``Future`` ignores."""
+        error = self.exception(timeout)
+        if error is not None:
+            raise error
+        return super().result()
+
     def cancel(self) -> bool:
         """Cancels the call's job, and reports whether the future is canceled."""
         if not self.done():
@@ -72,6 +81,8 @@ class JobPool(Executor):
 
     A call travels as an input, and its result or exception as an artifact. An exception is a
     result, so the job succeeds; only a job that crashes or is lost is retried.
+
+    In an actor, the pool cancels jobs only on request: the next attempt needs the same ones.
     """
 
     def __init__(self, client: Client, python: str, keywords: Mapping[str, Any]) -> None:
@@ -79,10 +90,13 @@ class JobPool(Executor):
         for key in _OWN_KEYWORDS:
             if keywords.get(key) is not None:
                 raise TypeError(f"a pool does not take the keyword {key!r}")
+        if keywords.get("idempotency_key") is not None and not client.transport.actor:
+            raise TypeError("a pool takes the keyword 'idempotency_key' only in an actor")
         retry = dict(keywords.get("retry") or {})
         retry["non_retryable"] = [*retry.get("non_retryable", ()), runner.MISMATCH]
         # Every call gets the project and the inputs as they are now.
         self._client, (self._body, self._blobs) = client, submission([python], {**keywords, "retry": retry})
+        self._key = self._body.pop("idempotency_key", "")
         spec = self._body["spec"]
         spec["command"].append(RUNNER)
         if spec.get("cwd"):  # the inputs are elsewhere
@@ -114,7 +128,7 @@ class JobPool(Executor):
         try:
             futures.extend(self._start(fn, itertools.islice(chunks, buffersize), chunk=True))
         except BaseException:
-            _cancel(futures)
+            self._abandon(futures)
             raise
 
         def results() -> Iterator[T]:
@@ -123,11 +137,11 @@ class JobPool(Executor):
                     values, error = futures[0].result(None if end is None else end - time.monotonic())
                     futures.popleft()
                     yield from values
-                    if error:
+                    if error is not None:
                         raise error
                     futures.extend(self._start(fn, itertools.islice(chunks, 1), chunk=True))
             finally:
-                _cancel(futures)
+                self._abandon(futures)
 
         return results()
 
@@ -141,21 +155,33 @@ class JobPool(Executor):
             wait_for(futures)
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self.shutdown(cancel_futures=kind is not None and issubclass(kind, KeyboardInterrupt))
+        if self._client.transport.actor:
+            self.shutdown(wait=kind is None)
+        else:
+            self.shutdown(cancel_futures=kind is not None and issubclass(kind, KeyboardInterrupt))
+
+    def _abandon(self, futures: Iterable[JobFuture[Any]]) -> None:
+        """Cancels the calls whose results nobody will read. An actor's next attempt may read them."""
+        if not self._client.transport.actor:
+            _cancel(futures)
 
     def _start(self, fn: Callable[..., Any], jobs: Iterable[list[Call]], chunk: bool) -> Iterator[JobFuture[Any]]:
         """Submits a job for each list of calls, many in one request, and yields their futures."""
         bodies: list[dict[str, Any]] = []
         blobs: list[Blob] = []
         spec = {"name": getattr(fn, "__name__", ""), **self._body["spec"]}
+        pickler = _pickler()
         for calls in jobs:
             if self._closed:
                 raise RuntimeError("cannot submit calls after shutdown")
             pickled = io.BytesIO()
             pickled.write(runner.VERSION.encode() + b"\n")
-            _pickler(pickled).dump((fn, calls))
+            pickler(pickled, runner.PROTOCOL).dump((fn, calls))
             call, blob = _input(runner.CALL, pickled.getvalue())
             bodies.append({**self._body, "spec": {**spec, "inputs": [*spec["inputs"], call]}})
+            if self._client.transport.actor:
+                inputs = [*spec["inputs"], self._key, fingerprint((fn, calls), pickler)]
+                bodies[-1][STABLE] = {**self._body.get(STABLE, {}), "inputs": inputs}
             blobs.append(blob)
             if len(blobs) * len(spec["inputs"]) >= BATCH_INPUTS or sum(b.size for b in blobs) >= BATCH_BYTES:
                 yield from self._submit(bodies, blobs, chunk)
@@ -220,7 +246,7 @@ class JobPool(Executor):
         with suppress(InvalidStateError):  # it was canceled meanwhile
             if future.chunk:
                 future.set_result((values, error))
-            elif error:
+            elif error is not None:
                 future.set_exception(error)
             else:
                 future.set_result(values[0])
@@ -245,7 +271,11 @@ def _outcome(job: Job) -> tuple[list[Any], BaseException | None]:
                               "choose the workers' interpreter with python=, setup= or image=", "invalid")
     if failure:
         raise failure
-    results, failed = pickle.loads(job.read(runner.RESULT))
+    try:
+        outcome = job.read(runner.RESULT)
+    except NotFound as e:
+        raise JobFailed(f"job {job.id} has no result: its function exited without returning, or its files were deleted", job=job) from e
+    results, failed = pickle.loads(outcome)
     values = [pickle.loads(results.pop()) for _ in range(len(results))][::-1]
     if not failed:
         return values, None
@@ -270,10 +300,10 @@ class _ImportingPickler(pickle.Pickler):
         return NotImplemented
 
 
-def _pickler(file: io.BytesIO) -> pickle.Pickler:
+def _pickler() -> type[pickle.Pickler]:
     """Returns cloudpickle's pickler if that is installed."""
     try:
-        pickler: pickle.Pickler = importlib.import_module("cloudpickle").Pickler(file, runner.PROTOCOL)
+        pickler: type[pickle.Pickler] = importlib.import_module("cloudpickle").Pickler
     except ImportError:
-        pickler = _ImportingPickler(file, runner.PROTOCOL)
+        pickler = _ImportingPickler
     return pickler

@@ -9,6 +9,7 @@ import re
 import shlex
 from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Mapping, Optional, Sequence, Tuple, TypedDict, Union
 
+from .attempt import STABLE
 from .content import Blob
 from .errors import InvalidRequest
 from .inputs import Shipment
@@ -27,6 +28,7 @@ class JobKeywords(TypedDict, total=False):
     ``cpus``, ``gpus`` and ``mem`` for the resources that nearly every job names."""
 
     id: str  # without it one is made; the same ID never makes a second job
+    idempotency_key: str  # instead of an ID: it is private to the submitter, or in an actor to that job
     name: str
     inputs: Union[Path, Iterable[Path]]  # files and directories to ship
     project: Path  # a directory to ship and run in
@@ -126,6 +128,10 @@ def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeh
     body: Dict[str, Any] = {"spec": spec}
     if job.get("hold"):
         body["hold"] = True
+    if "idempotency_key" in job:
+        body["idempotency_key"] = word(job["idempotency_key"])
+    if any(k in job for k in _moments):  # a duration gives another time in each attempt
+        body[STABLE] = {k: str(job[k]) for k in _moments if k in job}
     return body, blobs
 
 

@@ -25,6 +25,13 @@ class Odd(Exception):
     def __init__(self, a, b):
         super().__init__(a)
 
+class Empty(Exception):
+    def __len__(self): return 0
+
+def empty(n):
+    if n == 2: raise Empty()
+    return n
+def leave(): os._exit(0)
 def noise(n): return random.Random(1).randbytes(n)
 def invert(n): return 1 / n
 def odd(): raise Odd(1, 2)
@@ -92,6 +99,13 @@ class TestPool(unittest.TestCase):
         with self.assertRaises(JobFailed):
             pool.submit(work.crash).result(PATIENCE)
 
+    def test_a_false_exception_and_an_early_exit_are_errors(self):
+        pool = self.pool()
+        self.assertRaises(work.Empty, list, pool.map(work.empty, range(8), chunksize=4))
+        self.assertRaises(work.Empty, pool.submit(work.empty, 2).result, PATIENCE)
+        with self.assertRaisesRegex(JobFailed, "exited without returning"):
+            pool.submit(work.leave).result(PATIENCE)
+
     def test_a_version_mismatch_is_named_and_not_retried(self):
         with mock.patch.object(runner, "VERSION", "cpython 2.7"):
             future = self.pool().submit(abs, 1)
@@ -123,6 +137,43 @@ print(*(child.result().strip() for child in children))
 """, actor=True, retry={"backoff": "1ms"})
         self.assertEqual(parent.result(PATIENCE), "same same a b\n")
         self.assertEqual([child.parent.id for child in parent.children()], [parent.id] * 4)
+
+    def test_a_pool_keeps_its_children_when_an_attempt_ends(self):
+        parent = start("""
+import sys, time
+me = entropy_fabric.current()
+if me.attempt == 4:
+    print(*(job.info["state"] == "canceled" or job.info.get("cancel_requested", False) for job in me.client.jobs(parent=me.id)))
+    sys.exit()
+with me.client.pool(python=sys.executable) as pool:
+    for _ in pool.map(time.sleep, [0, 1000]):
+        if me.attempt == 1: raise OSError("flaky")
+        if me.attempt == 2: raise KeyboardInterrupt
+        entropy_fabric.snooze(0)
+""", actor=True, retry={"backoff": "1ms"})
+        self.addCleanup(lambda: [child.cancel() for child in parent.children() if child.state != "succeeded"])
+        self.assertEqual(parent.result(PATIENCE), "False False\n")
+
+    def test_children_that_vary_between_attempts_are_the_same(self):
+        (lab.home / "varying.py").write_text("""
+import entropy_fabric, importlib.util, sys
+class Point: x = 3
+def square(p): return p.x * p.x
+me = entropy_fabric.current()
+me.client.submit(["true"], not_before="1ms")
+me.client.submit(["echo", me.attempt], idempotency_key="job")
+me.client.map(["echo", "{}"], [me.attempt], idempotency_key="array")
+with me.client.pool(python=sys.executable) as pool:
+    assert pool.submit(len, {*"abcdefgh", frozenset("ijklmn")}).result() == 9
+    assert pool.submit(*((square, Point()) if importlib.util.find_spec("cloudpickle") else (abs, 9))).result() == 9
+with me.client.pool(python=sys.executable, idempotency_key=me.attempt) as pool:
+    pool.submit(abs, 1)
+if me.attempt == 1:
+    entropy_fabric.snooze(0)
+""")
+        parent = client.submit([sys.executable, "varying.py"], inputs=[PACKAGE, lab.home / "varying.py"], actor=True, retry={"max_attempts": 1})
+        parent.result(PATIENCE)
+        self.assertEqual(len(list(parent.children())), 5 + 2)
 
     def test_an_older_checkpoint_gives_the_right_total(self):
         job = start("""

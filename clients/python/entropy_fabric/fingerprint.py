@@ -1,0 +1,43 @@
+"""Names a pool's call by its content, so that each attempt of an actor finds the same job."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import pickle
+import types
+from typing import Any
+
+from .runner import PROTOCOL
+
+
+def fingerprint(value: Any, pickler: type[pickle.Pickler]) -> str:
+    """Returns a hash of a value's pickle, without what differs from one attempt to the next: the
+    order of sets, the attempt's directory, and the random IDs that cloudpickle gives to classes."""
+    inputs = os.environ.get("ENTROPY_INPUT_DIR")
+    roots = (inputs + os.sep, os.path.realpath(inputs) + os.sep) if inputs else ()
+    entered: list[int] = []  # the sets that are being hashed; a member may refer to its set
+
+    def stable(_: pickle.Pickler, obj: Any) -> str | None:
+        kind = type(obj)
+        if kind is str:
+            return next(("path " + obj[len(root):] for root in roots if obj.startswith(root)), None) if obj.startswith(roots) else None
+        if kind is set or kind is frozenset:
+            if id(obj) in entered:
+                return f"enclosing set {entered.index(id(obj))}"
+            entered.append(id(obj))
+            members = sorted(repr(member) if type(member) in (str, int) else digest(member) for member in obj)
+            entered.pop()
+            return f"{kind.__name__} {members}"
+        if isinstance(obj, type) and obj.__module__ == "__main__" and "<" not in obj.__qualname__:
+            return "class " + obj.__qualname__
+        return None
+
+    canonical = type("CanonicalPickler", (pickler,), {"persistent_id": stable})
+
+    def digest(obj: Any) -> str:
+        hashed = hashlib.sha256()
+        canonical(types.SimpleNamespace(write=hashed.update), PROTOCOL).dump(obj)
+        return hashed.hexdigest()
+
+    return digest(value)
