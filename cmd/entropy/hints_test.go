@@ -28,6 +28,7 @@ var notFollowed = map[string]string{
 	"retention":       "names only its --help, when the disk is nearly full",
 	"retention set":   "needs a full disk",
 	"rules reset":     "needs a rule whose actions were judged harmful over hours of events",
+	"signal":          "is named as the possible source of a signal, not as advice",
 	"standby":         "needs a standby that is stopped in the middle of its first copy or of a promotion",
 }
 

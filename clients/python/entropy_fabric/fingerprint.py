@@ -14,14 +14,13 @@ from .runner import PROTOCOL
 def fingerprint(value: Any, pickler: type[pickle.Pickler]) -> str:
     """Returns a hash of a value's pickle, without what differs from one attempt to the next: the
     order of sets, the attempt's directory, and the random IDs that cloudpickle gives to classes."""
-    inputs = os.environ.get("ENTROPY_INPUT_DIR")
-    roots = (inputs + os.sep, os.path.realpath(inputs) + os.sep) if inputs else ()
+    directory = f"/{os.environ.get('ENTROPY_ASSIGNMENT_ID')}/"  # the attempt's files are below it
     entered: list[int] = []  # the sets that are being hashed; a member may refer to its set
 
     def stable(_: pickle.Pickler, obj: Any) -> str | None:
         kind = type(obj)
         if kind is str:
-            return next(("path " + obj[len(root):] for root in roots if obj.startswith(root)), None) if obj.startswith(roots) else None
+            return f"path {obj.partition(directory)[2]}" if obj.startswith("/") and directory in obj else None
         if kind is set or kind is frozenset:
             if id(obj) in entered:
                 return f"enclosing set {entered.index(id(obj))}"

@@ -31,6 +31,7 @@ class JobKeywords(TypedDict, total=False):
     idempotency_key: str  # instead of an ID: it is private to the submitter, or in an actor to that job
     name: str
     inputs: Union[Path, Iterable[Path]]  # files and directories to ship
+    input_trees: Sequence[Mapping[str, Any]]  # directories that are stored already, as another job's spec has them
     project: Path  # a directory to ship and run in
     links: Union[str, Mapping[str, str]]  # "ship" or "keep" for links that leave the project, or either by path
     setup: Union[Path, Mapping[str, Any]]  # requirements.txt, uv.lock, environment.yml, a shell command, or {"command": …, "files": […]}
@@ -113,6 +114,8 @@ def submission(command: Optional[Iterable[Word]], job: Mapping[str, Any], placeh
     if "nodes" in job:
         spec["nodes"] = dict(job["nodes"]) if isinstance(job["nodes"], Mapping) else job["nodes"]
         spec.setdefault("disconnect", {}).setdefault("worker", "stop")
+    if "input_trees" in job:
+        spec["input_trees"] = [dict(tree) for tree in job["input_trees"]]
     if "after" in job:
         spec["after"] = [_dependency(d) for d in _several(job["after"])]
     if "input_from" in job:

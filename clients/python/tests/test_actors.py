@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import hashlib
+import importlib.util
 import operator
 import os
 import pickle
@@ -173,7 +174,8 @@ if me.attempt == 1:
 """)
         parent = client.submit([sys.executable, "varying.py"], inputs=[PACKAGE, lab.home / "varying.py"], actor=True, retry={"max_attempts": 1})
         parent.result(PATIENCE)
-        self.assertEqual(len(list(parent.children())), 5 + 2)
+        self.assertEqual([child.info["spec"].get("name") or child.info["spec"]["command"][0] for child in parent.children()],
+                         ["true", "echo", "echo", "len", "square" if importlib.util.find_spec("cloudpickle") else "abs", "abs", "abs"])
 
     def test_an_older_checkpoint_gives_the_right_total(self):
         job = start("""

@@ -115,7 +115,7 @@ class TestSpec(unittest.TestCase):
         self.assertEqual([(i["path"], i.get("dir", False)) for i in body["spec"]["inputs"]], [("data/deep/empty", True), ("data/ž.txt", False), ("run", False)])
         self.assertTrue(body["spec"]["inputs"][2]["mode"] & 0o100, "the command can be run")
         os.symlink("..", "data/up")
-        with self.assertRaisesRegex(InvalidRequest, "link to a directory"):
+        with self.assertRaisesRegex(InvalidRequest, "leads to a directory that contains it"):
             spec.submission(["x"], {"inputs": "data"})
 
 
