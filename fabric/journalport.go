@@ -27,6 +27,10 @@ func (p journalPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarna
 // EachQueued implements actors.Journal. Only the few jobs that some worker may
 // not run, and retries, are read whole.
 func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error) error {
+	traits, err := p.QueuedTraits(ctx)
+	if err != nil {
+		return err
+	}
 	var one entropy.Job
 	var q journal.QueuedJob
 	return p.Journal.EachQueued(ctx, func(next journal.QueuedJob) error {
@@ -34,6 +38,13 @@ func (p journalPort) EachQueued(ctx context.Context, f func(*entropy.Job) error)
 		q = next
 		one = entropy.Job{ID: q.ID, State: entropy.Pending, EligibleAt: &q.EligibleAt, Spec: q.Demand.Spec()}
 		j.Spec.Handler, j.Spec.Queue, j.Spec.Tenant = q.Handler, q.Queue, q.Tenant
+		t := traits[q.ID]
+		if j.Spec.Name = t.Name; t.Array != "" && j.Spec.Array == nil {
+			j.Spec.Array = &entropy.ArrayMember{Of: t.Array}
+		}
+		if !t.AllowsRetry { // also if its traits were not read: it is then spared a worker's trial
+			j.Spec.Retry.MaxAttempts = 1
+		}
 		if q.Priority != j.Spec.Priority {
 			j.PriorityNow = &q.Priority
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
@@ -93,5 +94,24 @@ func TestUnmadeArrays(t *testing.T) {
 	}
 	if report, err := j.Verify(bg, nil); err != nil || len(report.Problems) > 0 {
 		t.Errorf("%+v, %v", report, err)
+	}
+}
+
+func TestQueuedTraits(t *testing.T) {
+	t.Parallel()
+	j := open(t, Config{})
+	want := map[entropy.JobID]QueuedTraits{}
+	for i, retry := range []entropy.RetryPolicy{{}, {MaxAttempts: 1}, {MaxAttempts: 2}, {NoRetry: true}} {
+		s, id := spec(), fmt.Sprint("j", i)
+		s.Name, s.Retry = strings.Repeat("ö", i), retry
+		traits := QueuedTraits{Name: s.Name, AllowsRetry: s.AllowsRetry()}
+		if i == 0 {
+			s.Array, traits.Array = &entropy.ArrayMember{Of: "a"}, "a"
+		}
+		must(t, j, newTracker(id).submit(t, s))
+		want[entropy.JobID(id)] = traits
+	}
+	if got, err := j.QueuedTraits(bg); err != nil || !maps.Equal(got, want) {
+		t.Errorf("%v, %v; want %v", got, err, want)
 	}
 }

@@ -1,0 +1,32 @@
+package journal
+
+import (
+	"context"
+	"database/sql/driver"
+	"strconv"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// QueuedTraits is what decides, beside its demand, whether a job goes to a quarantined or slow worker.
+type QueuedTraits struct {
+	Name        string
+	Array       entropy.JobID
+	AllowsRetry bool
+}
+
+// QueuedTraits returns the traits of the oldest pending jobs, at most maxExamined.
+func (r *Reader) QueuedTraits(ctx context.Context) (map[entropy.JobID]QueuedTraits, error) {
+	sql := `SELECT j.id, ifnull(j.name, ''), ifnull(json_extract(s.spec, '$.array.of'), ''),
+			json_extract(s.spec, '$.retry.no_retry') IS NOT 1 AND json_extract(s.spec, '$.retry.max_attempts') IS NOT 1
+		FROM job j CROSS JOIN job_spec s ON s.ordinal = j.ordinal
+		WHERE state='pending' AND state NOT IN ('assigned', 'running') ORDER BY j.ordinal LIMIT ` + strconv.Itoa(maxExamined)
+	all := make(map[entropy.JobID]QueuedTraits)
+	err := r.with(ctx, func(c *conn) error {
+		return c.each(ctx, sql, nil, func(row []driver.Value) error {
+			all[entropy.JobID(str(row[0]))] = QueuedTraits{str(row[1]), entropy.JobID(str(row[2])), num(row[3]) == 1}
+			return nil
+		})
+	})
+	return all, err
+}
