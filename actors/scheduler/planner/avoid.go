@@ -177,7 +177,12 @@ func (x *explainer) withheld(n *node) bool {
 	}
 	switch resume := "entropy worker resume " + string(w.ID); code {
 	case Quarantined:
-		x.add(code, resume, "worker %s has room but is quarantined for this tenant: %s", w.ID, w.Restricted(entropy.RestrictQuarantined, x.g.tenant.name).Reason)
+		r, trial := w.Restricted(entropy.RestrictQuarantined, x.g.tenant.name), "it is on probation"
+		if x.now.Before(r.Until) {
+			trial = "its next trial is in " + r.Until.Sub(x.now).Round(time.Second).String()
+		}
+		x.add(code, resume, "worker %s has room but is quarantined for this tenant: %s; %s, and it returns by itself once repaired; "+
+			"resume it only after a repair, because that ends its remedies for all tenants", w.ID, r.Reason, trial)
 	case SlowWorker:
 		x.add(code, resume, "worker %s has room but is slow, so a faster worker will finish it sooner: %s", w.ID, w.Restricted(entropy.RestrictSlow, x.g.tenant.name).Reason)
 	default:

@@ -115,6 +115,22 @@ func TestRetriesOutwaitAWorkerThatFailsEverything(t *testing.T) {
 	}
 }
 
+func TestALongWaitDoesNotBlockTheRetriesOfOtherWork(t *testing.T) {
+	y := newYard(t, "bad", "good")
+	y.submit(4, entropy.JobSpec{Name: "sweep"})
+	y.claim("good")
+	for range 3 {
+		y.fail(y.claim("bad"))
+	}
+	y.submit(1, entropy.JobSpec{Name: "other"})
+	other := y.claim("bad")
+	y.fail(other)
+	y.now = y.now.Add(planner.RetryWait)
+	if got := y.claim("bad"); got != other {
+		t.Fatalf("the idle worker got %q, want %s", got, other)
+	}
+}
+
 func TestAQuarantineHoldsForOneTenantAndSparesTheLastWorker(t *testing.T) {
 	y := newYard(t, "good")
 	y.restrict("bad", entropy.Restriction{Kind: entropy.RestrictQuarantined, Until: y.now.Add(time.Minute)})

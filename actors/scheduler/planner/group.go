@@ -65,7 +65,7 @@ type groupName struct {
 	level                         level
 	preemptible, newFileRules     bool
 	fragile                       bool   // its jobs allow no retry
-	retry                         string // of retries: the workers that they failed on
+	retry                         string // of retries: the workers that they failed on, and their work, which decides how long they wait
 }
 
 func (n *groupName) compare(o *groupName) int {
@@ -79,7 +79,7 @@ func nameOf(j *entropy.Job) groupName {
 	s := &j.Spec
 	retry := ""
 	if failedOn := j.FailedOn(); len(failedOn) > 0 {
-		retry = fmt.Sprintf("%q", failedOn)
+		retry = fmt.Sprintf("%q%s", failedOn, workOf(s))
 	}
 	return groupName{s.Handler, s.Image, j.QueueName(), j.TenantName(), needsOf(j), s.Priority, magnitude(s.RunTimeout.D()), level{}, s.Preemptible,
 		len(s.Inputs)+len(s.Artifacts) > 0 && s.Demand().NewFileRules, s.Nodes == nil && !s.AllowsRetry(), retry}
