@@ -155,7 +155,7 @@ func (e *Engine) fire(r *Rule, d *deviation, v *env, m *machine, t time.Time, li
 		e.lower(s, entropy.RuleSuggest, "policy")
 	}
 	acting := s.Mode == entropy.RuleAsk || s.Mode == entropy.RuleAct
-	if acting && e.stormAt(t) && t.After(e.wanted) {
+	if acting && !isRemedy(s.Command) && e.stormAt(t) && t.After(e.wanted) {
 		e.wanted = t
 	}
 	if _, known := e.suggestions.Peek(s.ID); known {
@@ -196,7 +196,7 @@ func (e *Engine) guard(r *Rule, s *entropy.Suggestion, t time.Time, live bool) (
 			return nil, entityCause
 		case e.stormAt(t):
 			e.lower(s, entropy.RuleSuggest, "storm")
-		case s.Command != entropy.CommandRestartStuck && e.fired(e.set.Storm.Per, t, (*firing).storms) >= e.set.Storm.AtMost:
+		case !isRemedy(s.Command) && e.fired(e.set.Storm.Per, t, (*firing).storms) >= e.set.Storm.AtMost:
 			if live {
 				orders = append(orders, e.beginStorm(s, t))
 			}
@@ -224,9 +224,13 @@ type firing struct {
 	command              string
 }
 
-// storms reports whether a firing counts toward a storm. A restart that the job's owner allowed
-// does not: a tenant could otherwise switch off all rules with jobs that hang.
-func (f *firing) storms() bool { return f.acting && f.command != entropy.CommandRestartStuck }
+// storms reports whether a firing counts toward a storm. A remedy does not: it has its own
+// guards, and a tenant could otherwise switch off all rules with jobs that fail or hang.
+func (f *firing) storms() bool { return f.acting && !isRemedy(f.command) }
+
+func isRemedy(command string) bool {
+	return command == entropy.CommandRestartStuck || command == entropy.CommandQuarantineForTenant || command == entropy.CommandMarkSlow
+}
 
 func (f *firing) is(entity string) bool { return f.entity == entity || f.target == entity }
 

@@ -51,3 +51,15 @@ func TestRemediesCanBeLoweredToSuggestions(t *testing.T) {
 	w.pass(time.Minute)
 	w.want("mark-slow-worker suggest worker:w1")
 }
+
+func TestRemediesStartNoStorm(t *testing.T) {
+	for _, channel := range []string{entropy.ChannelFailing, entropy.ChannelSlow} {
+		w := newWorld(t, string(Standard()))
+		for i := range 2 * DefaultStorm {
+			w.deviate(fmt.Sprint("worker:w", i), "attempt", channel, tagged(map[string]string{"tenant": "a"}))
+		}
+		if w.pass(time.Second); w.engine.Storming(w.now) || len(w.acted) != 2*DefaultStorm {
+			t.Errorf("%s: %v", channel, w.decided())
+		}
+	}
+}
