@@ -45,12 +45,15 @@ func (s *System) issues(command string) bool {
 	return s.cfg.Orders != nil && (s.cfg.OnlyCommands == nil || slices.Contains(s.cfg.OnlyCommands, command))
 }
 
+// firingKey marks the context in which a schedule submits its job.
+type firingKey struct{}
+
 // admissible returns why the control plane cannot honor a spec.
 func (s *System) admissible(ctx context.Context, spec *entropy.JobSpec) error {
 	if err := s.graceFits(spec); err != nil || spec.Notify == "" {
 		return err
 	}
-	if spec.Env[entropy.EnvSchedule] != "" {
+	if ctx.Value(firingKey{}) != nil {
 		return nil // a schedule keeps running when its target is removed; the notification then fails
 	}
 	if s.cfg.CheckNotify == nil {

@@ -83,7 +83,7 @@ func (s *System) fire(ctx context.Context, of *entropy.Schedule, id entropy.JobI
 		if user, ok := strings.CutPrefix(of.Author().Principal, string(entropy.RolePerson)+":"); ok {
 			owner = entropy.Principal{Role: entropy.RolePerson, Name: user}
 		}
-		return s.submitOne(entropy.WithPrincipal(ctx, owner), sub)
+		return s.submitOne(entropy.WithPrincipal(context.WithValue(ctx, firingKey{}, true), owner), sub)
 	}
 	r, err := of.Request(entropy.ActionID(id), nominal)
 	if err != nil {

@@ -140,6 +140,15 @@ func TestATargetMustExistForTheTenant(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
+	if l.submit(entropy.Submission{Spec: entropy.JobSpec{Command: []string{"true"}, Env: map[string]string{entropy.EnvSchedule: "x"}, Notify: "nosuch"}}) == nil {
+		t.Error("the variable of a schedule skips the check")
+	}
+
+	l.must(l.c.Service().CreateSchedule(t.Context(), entropy.ScheduleSpec{Name: "nightly", Cron: "@yearly", Job: entropy.JobSpec{Command: []string{"true"}, Notify: "ops"}}, entropy.Operation{}))
+	l.stop()
+	l.cfg.Executors.Notify = nil
+	l.c, l.stop = runBusControl(t, l.cfg)
+	l.must(l.c.Service().FireSchedule(t.Context(), "nightly", entropy.Operation{})) // a schedule outlives its target
 }
 
 func TestANotificationSurvivesAnOutageAndARestart(t *testing.T) {
