@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -48,6 +49,7 @@ type Healer struct {
 
 	inherited  bool            // jobs were running at the start
 	unrecorded []entropy.Event // owned by Run
+	unwritten  []peers.Change  // likewise
 }
 
 const (
@@ -95,7 +97,11 @@ func (h *Healer) follow(batch []entropy.Change) {
 				h.monitor.Job(state, now)
 			}
 		case *entropy.Worker:
-			h.monitor.Worker(state, now)
+			if slices.ContainsFunc(batch[i].Events, func(e entropy.Event) bool { return e.Type == entropy.WorkerResumed }) {
+				h.monitor.Resumed(state, now)
+			} else {
+				h.monitor.Worker(state, now)
+			}
 		case *entropy.Policy:
 			if before, ok := batch[i].Before.(*entropy.Policy); ok && state.Remedies == entropy.RemediesOn && before.Remedies != state.Remedies {
 				h.monitor.Repeat(now)
@@ -132,9 +138,7 @@ func (h *Healer) Run(ctx context.Context) {
 		h.mu.Lock()
 		out := h.monitor.Take()
 		h.mu.Unlock()
-		for _, c := range out.Changes {
-			h.change(ctx, &c)
-		}
+		h.write(ctx, out.Changes)
 		for _, r := range out.Refunds {
 			h.conf.System.RefundFailure(r.Job, r.Assignment)
 		}
@@ -190,17 +194,37 @@ func (h *Healer) learn(ctx context.Context, w peers.Work) {
 	h.monitor.Learn(w, page.Jobs)
 }
 
-func (h *Healer) change(ctx context.Context, c *peers.Change) {
+// write records changed restrictions. It keeps those that fail for the next call, because the
+// monitor already goes by them.
+func (h *Healer) write(ctx context.Context, changes []peers.Change) {
+	pending := h.unwritten
+	h.unwritten = nil
+	for i, c := range slices.Concat(pending, changes) {
+		h.unwritten = slices.DeleteFunc(h.unwritten, func(o peers.Change) bool {
+			return o.Worker == c.Worker && o.Restriction.Kind == c.Restriction.Kind && o.Restriction.Tenant == c.Restriction.Tenant
+		})
+		err := h.change(ctx, &c)
+		if err == nil || entropy.ErrorCode(err) == entropy.CodeNotFound {
+			continue
+		}
+		if h.unwritten = append(h.unwritten, c); i >= len(pending) {
+			h.conf.Logger.Warn("cannot record the result of a worker's trial; retrying", "worker", c.Worker, "tenant", c.Restriction.Tenant, "error", err)
+		}
+	}
+}
+
+func (h *Healer) change(ctx context.Context, c *peers.Change) error {
 	r := &c.Restriction
-	err := h.conf.System.Restrict(ctx, c.Worker, *r, false)
+	if err := h.conf.System.Restrict(ctx, c.Worker, *r, false); err != nil {
+		return err
+	}
 	switch log := h.conf.Logger.With("worker", c.Worker, "tenant", r.Tenant, "restriction", r.Kind); {
-	case err != nil:
-		log.Warn("cannot record the result of a worker's trial", "error", err)
 	case r.Probation == 0:
 		log.Info("a worker is back in service", "why", r.Reason)
 	case r.Until.After(time.Now()):
 		log.Warn("a worker is still unwell; it is tried again later", "in", r.Pause)
 	}
+	return nil
 }
 
 // record writes alarms to the ledger. It keeps those that the ledger does not take for the next call.

@@ -83,14 +83,17 @@ func (m *Monitor) raise(a *alarm, now time.Time) {
 	m.out.Events = append(m.out.Events, e)
 }
 
-// end ends an alarm, if there is one.
-func (m *Monitor) end(open **alarm, how string, now time.Time) {
+// end ends an alarm, if there is one. The outcome, if any, is for those who were told of the alarm.
+func (m *Monitor) end(open **alarm, how, outcome string, now time.Time) {
 	a := *open
 	if a == nil {
 		return
 	}
 	*open = nil
 	e := a.event(entropy.EntropyRecovered, now)
+	if outcome != "" {
+		e.Tags["outcome"] = outcome
+	}
 	e.CausationID = a.event(entropy.EntropyDeviation, now).ID
 	e.Attrs = encode(entropy.RecoveredAttrs{Step: a.step(), Channel: a.Channel, At: now.UTC(), From: a.from, How: how})
 	m.out.Events = append(m.out.Events, e)
@@ -136,6 +139,6 @@ func (m *Monitor) Restore(events []entropy.Event, now time.Time) {
 			*place = a
 			continue
 		}
-		m.end(&a, endedForgotten, now)
+		m.end(&a, endedForgotten, "it ended while the control plane was down", now)
 	}
 }

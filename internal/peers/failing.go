@@ -47,6 +47,13 @@ func failure(t *entropy.Attempt) bool {
 		t.End == entropy.EndFailed && (t.Reason == entropy.ReasonExit || t.Reason == entropy.ReasonTimeout || t.Reason == entropy.ReasonArtifact)
 }
 
+// unable reports whether a worker refused an attempt for good, as for a missing program, or could
+// not supervise it. Such an attempt spends no failure, and may never have run.
+func unable(j *entropy.Job, t *entropy.Attempt) bool {
+	refused := t.End == entropy.EndReleased && t.Message != "" && j.Excludes(t.WorkerID)
+	return (refused || t.Reason == entropy.ReasonWorkerError) && t.EndedAt != nil && len(t.Members) == 0
+}
+
 func workName(j *entropy.Job) string {
 	if j.Spec.Name == "" && j.Spec.Array != nil {
 		return string(j.Spec.Array.Of)
@@ -92,7 +99,7 @@ func (m *Monitor) succeeded(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	case r != nil && !t.AssignedAt.Before(r.Until):
 		m.passed(s, *r, now)
 	case r == nil && s.failing != nil && len(s.open) == 0 && s.clean() >= 2*s.failing.remedy.Trials:
-		m.forgive(s, entropy.RestrictQuarantined, endedNormal, now)
+		m.forgive(s, entropy.RestrictQuarantined, endedNormal, "its recent jobs ended well", now)
 	}
 	if len(j.Attempts) == 1 {
 		return
@@ -101,7 +108,7 @@ func (m *Monitor) succeeded(j *entropy.Job, t *entropy.Attempt, now time.Time) {
 	var seen []entropy.WorkerID // one job is one witness against each worker
 	for i := range j.Attempts {
 		f := &j.Attempts[i]
-		if !failure(f) || slices.Contains(seen, f.WorkerID) {
+		if !failure(f) && !unable(j, f) || slices.Contains(seen, f.WorkerID) {
 			continue
 		}
 		if seen = append(seen, f.WorkerID); f.WorkerID == t.WorkerID {
@@ -264,7 +271,7 @@ func (s *seat) peerTallies() map[string][2]int {
 
 func (s *seat) failingAlarm(c *record, now time.Time) *alarm {
 	a := &alarm{Alarm: Alarm{Channel: entropy.ChannelFailing, Tenant: s.tenant.name, Worker: s.worker}, from: s.outcomes[c.from].at, p: c.p, limit: c.limit, n: c.attempts}
-	a.Why = fmt.Sprintf("%d of %d recent attempts failed on it, against %d of %d on other workers", c.failed, c.attempts, c.peersFailed, c.peers)
+	a.Why = fmt.Sprintf("%d of %d recent attempts failed on it before the alarm, against %d of %d on other workers", c.failed, c.attempts, c.peersFailed, c.peers)
 	if c.blamed > 0 {
 		a.Why += fmt.Sprintf("; %d of those jobs then succeeded elsewhere", c.blamed)
 	}

@@ -145,23 +145,24 @@ func attemptOf(j *entropy.Job, id entropy.AssignmentID) *entropy.Attempt {
 
 // ended takes in the end of a running attempt.
 func (m *Monitor) ended(a *attempt, j *entropy.Job, now time.Time) {
-	m.end(&a.stuck, endedNormal, now)
 	t := attemptOf(j, a.id)
+	if a.stuck != nil {
+		m.end(&a.stuck, endedNormal, stuckOutcome(j, t), now)
+	}
 	if t == nil {
 		return
 	}
 	if x, ok := sampleOf(j, t); ok {
-		w := m.works.get(a.key)
-		w.add(x)
+		w := m.works.add(a.key, x, j.Spec.Labels[entropy.LabelSchedule] != "")
 		if hasPeers(j, t) {
 			m.timed(m.seat(j.TenantName(), t.WorkerID, now), timing{w, x, j.ID}, now)
 		}
 	}
 	switch {
-	case len(t.Members) > 0:
+	case !hasPeers(j, t):
 	case t.End == entropy.EndSucceeded:
 		m.succeeded(j, t, now)
-	case failure(t) && hasPeers(j, t):
+	case failure(t):
 		m.failed(j, t, now)
 	}
 }
@@ -173,7 +174,12 @@ func hasPeers(j *entropy.Job, t *entropy.Attempt) bool {
 }
 
 // Worker follows a change of a worker, which must not change afterward.
-func (m *Monitor) Worker(w *entropy.Worker, now time.Time) {
+func (m *Monitor) Worker(w *entropy.Worker, now time.Time) { m.worker(w, false, now) }
+
+// Resumed is [Monitor.Worker] for a worker that a person has just resumed.
+func (m *Monitor) Resumed(w *entropy.Worker, now time.Time) { m.worker(w, true, now) }
+
+func (m *Monitor) worker(w *entropy.Worker, resumed bool, now time.Time) {
 	old := cmp.Or(m.workers[w.ID], new(entropy.Worker))
 	m.workers[w.ID] = w
 	for _, r := range w.Restrictions {
@@ -187,17 +193,20 @@ func (m *Monitor) Worker(w *entropy.Worker, now time.Time) {
 		if w.Restricted(r.Kind, r.Tenant) != nil {
 			continue
 		}
-		s := m.seat(r.Tenant, w.ID, now)
+		s, outcome := m.seat(r.Tenant, w.ID, now), "" // the event that lifts a restriction has its own reason
+		if resumed {
+			r.Pause, outcome = 0, "it was resumed, and is no longer "+string(r.Kind)
+		}
 		if r.Kind == entropy.RestrictQuarantined {
 			s.lastPause, s.released = r.Pause.D(), now
 		}
-		m.forgive(s, r.Kind, endedNormal, now)
+		m.forgive(s, r.Kind, endedNormal, outcome, now)
 	}
 }
 
 // forgive ends an alarm about a worker, and forgets the evidence for it.
-func (m *Monitor) forgive(s *seat, kind entropy.RestrictionKind, how string, now time.Time) {
-	m.end(s.alarm(kind), how, now)
+func (m *Monitor) forgive(s *seat, kind entropy.RestrictionKind, how, outcome string, now time.Time) {
+	m.end(s.alarm(kind), how, outcome, now)
 	if kind == entropy.RestrictSlow {
 		s.timings = nil
 		return
@@ -236,7 +245,7 @@ func (m *Monitor) expire(s *seat, now time.Time) {
 	w := m.workers[s.worker]
 	for _, kind := range []entropy.RestrictionKind{entropy.RestrictQuarantined, entropy.RestrictSlow} {
 		if *s.alarm(kind) != nil && m.restriction(s, kind) == nil && (w == nil || w.State == entropy.WorkerLeft || now.Sub(s.used) > staleAfter) {
-			m.forgive(s, kind, endedForgotten, now)
+			m.forgive(s, kind, endedForgotten, "the worker has left or is no longer used", now)
 		}
 	}
 }

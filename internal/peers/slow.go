@@ -76,7 +76,7 @@ func (m *Monitor) retimed(s *seat, x *timing, now time.Time) {
 	case r != nil:
 	case ratio < margin:
 		if s.timings = append(s.timings, *x); len(s.timings) >= entropy.ProbationJobs {
-			m.forgive(s, entropy.RestrictSlow, endedNormal, now)
+			m.forgive(s, entropy.RestrictSlow, endedNormal, "its recent jobs took a normal time", now)
 		}
 	default:
 		if s.timings = nil; now.Sub(s.slow.raised) >= repeatInterval {

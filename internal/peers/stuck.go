@@ -48,6 +48,7 @@ type norm struct {
 	running      []*attempt
 	overdue      []*attempt
 	alarmed      int
+	heavier      bool // several members of an array run, and none has finished
 }
 
 // normOf fits a log-normal distribution to the durations, and puts the limit at Student's
@@ -113,9 +114,10 @@ func (m *Monitor) findStuck(now time.Time) {
 		}
 	}
 	for b, x := range norms {
+		x.heavier = b.array != "" && x.own == 0 && x.limit > 0 && len(m.members(b.array)) >= crowd
 		m.review(x, now)
 		if len(x.overdue) > 0 {
-			m.raiseStuck(x, b.array, now)
+			m.raiseStuck(x, now)
 		}
 	}
 }
@@ -128,15 +130,51 @@ func (m *Monitor) review(x *norm, now time.Time) {
 	}
 	for _, a := range x.running {
 		late := limit > 0 && float64(now.Sub(a.active())) > limit*m.patience(a)
+		due := late && !a.job.CancelRequested && !a.job.PreemptRequested
 		switch {
 		case a.stuck != nil && a.active().After(a.stuck.raised):
-			m.end(&a.stuck, endedNormal, now)
+			m.end(&a.stuck, endedNormal, "it saved a checkpoint", now)
 		case a.stuck != nil:
 			x.alarmed++
-		case late && !a.job.CancelRequested && !a.job.PreemptRequested:
+			if x.limit > 0 {
+				a.stuck.Why = x.why(a, now)
+			}
+			if due {
+				m.repeatStuck(x, a, now)
+			}
+		case due:
 			x.overdue = append(x.overdue, a)
 		}
 	}
+}
+
+// repeatStuck raises the alarm of a job again if it may be restarted and was not, as during a storm
+// or a mute. The pauses double from the job's limit up to repeatInterval.
+func (m *Monitor) repeatStuck(x *norm, a *attempt, now time.Time) {
+	pause := min(min(x.limit, repeatInterval)<<min(a.stuck.times-1, 10), repeatInterval)
+	if a.job.MayRestartStuck() && !x.heavier && (!a.stuck.restart || now.Sub(a.stuck.raised) >= pause) {
+		a.stuck.restart = true
+		m.raise(a.stuck, now)
+	}
+}
+
+func (x *norm) why(a *attempt, now time.Time) string {
+	why := fmt.Sprintf("it has run for %s on worker %s; it usually takes %s (%d runs)", rounded(now.Sub(a.started)), a.worker, rounded(x.usual), x.runs)
+	if x.heavier {
+		why += "; no member of its array has finished yet"
+	}
+	return why
+}
+
+// stuckOutcome says what became of a stuck attempt, which may be nil.
+func stuckOutcome(j *entropy.Job, t *entropy.Attempt) string {
+	switch {
+	case j.State.Terminal():
+		return "it has ended as " + string(j.State)
+	case t != nil && t.Stuck:
+		return "it was stopped, and is being restarted"
+	}
+	return "the attempt has ended"
 }
 
 // patience returns the factor by which an attempt's limit is longer: it grows from the second
@@ -152,20 +190,15 @@ func (m *Monitor) patience(a *attempt) float64 {
 // raiseStuck raises the alarms of a batch. If an array has not finished anything since its
 // overdue members started, and several of them run, it may just be heavier than earlier arrays
 // of its name. It then gets one alarm and no restart.
-func (m *Monitor) raiseStuck(x *norm, array entropy.JobID, now time.Time) {
+func (m *Monitor) raiseStuck(x *norm, now time.Time) {
 	slices.SortFunc(x.overdue, func(a, b *attempt) int { return cmp.Or(a.started.Compare(b.started), cmp.Compare(a.job.ID, b.job.ID)) })
-	heavier := array != "" && x.own == 0 && len(m.members(array)) >= crowd
 	for _, a := range x.overdue {
-		if heavier && x.alarmed > 0 {
+		if x.heavier && x.alarmed > 0 {
 			return
 		}
 		x.alarmed++
-		why := fmt.Sprintf("it has run for %s on worker %s; it usually takes %s (%d runs)", rounded(now.Sub(a.started)), a.worker, rounded(x.usual), x.runs)
-		if heavier {
-			why += "; no member of its array has finished yet"
-		}
-		a.stuck = &alarm{Alarm: Alarm{Channel: entropy.ChannelStuck, Tenant: a.key.Tenant, Worker: a.worker, Job: a.job.ID, Why: why}, from: a.active(),
-			p: stuckP, limit: stuckP, n: x.runs, examples: []string{"job/" + string(a.job.ID)}, assignment: a.id, restart: a.job.MayRestartStuck() && !heavier}
+		a.stuck = &alarm{Alarm: Alarm{Channel: entropy.ChannelStuck, Tenant: a.key.Tenant, Worker: a.worker, Job: a.job.ID, Why: x.why(a, now)}, from: a.active(),
+			p: stuckP, limit: stuckP, n: x.runs, examples: []string{"job/" + string(a.job.ID)}, assignment: a.id, restart: a.job.MayRestartStuck() && !x.heavier}
 		m.raise(a.stuck, now)
 	}
 }

@@ -118,26 +118,60 @@ func (w *work) durations(array entropy.JobID, least int) []time.Duration {
 	return all
 }
 
-// works holds two generations of at most maxWorks each, and forgets what was not used for a whole one.
-type works struct {
-	now, old map[Work]*work
-	wanted   []Work
-}
+// cache holds two generations of at most maxWorks each, and forgets what was not used for a whole one.
+type cache struct{ now, old map[Work]*work }
 
 const maxWorks = 2048
 
+// find returns a work, or nil.
+func (c *cache) find(k Work) *work {
+	w := c.now[k]
+	if w == nil {
+		if w = c.old[k]; w != nil {
+			c.put(k, w)
+		}
+	}
+	return w
+}
+
+func (c *cache) put(k Work, w *work) {
+	if c.now == nil || len(c.now) >= maxWorks {
+		c.now, c.old = make(map[Work]*work), c.now
+	}
+	c.now[k] = w
+}
+
+// works holds the runs of all tenants. Those of unnamed commands cannot be looked up again, so
+// the commands that recur have a cache of their own, which other jobs do not displace.
+type works struct {
+	recurring, other cache
+	wanted           []Work
+}
+
+// get returns a work. An unnamed command without a run is not stored.
 func (ws *works) get(k Work) *work {
-	w := ws.now[k]
-	if w != nil {
-		return w
+	w := ws.recurring.find(k)
+	if w == nil {
+		w = ws.other.find(k)
 	}
-	if w = ws.old[k]; w == nil {
-		w = new(work)
+	if w == nil {
+		if w = new(work); k.command == 0 {
+			ws.other.put(k, w)
+		}
 	}
-	if ws.now == nil || len(ws.now) >= maxWorks {
-		ws.now, ws.old = make(map[Work]*work), ws.now
+	return w
+}
+
+// add adds a run to its work, and returns that.
+func (ws *works) add(k Work, x sample, scheduled bool) *work {
+	w := ws.get(k)
+	switch w.add(x); {
+	case k.command == 0:
+	case scheduled || len(w.samples) > 1:
+		ws.recurring.put(k, w)
+	default:
+		ws.other.put(k, w)
 	}
-	ws.now[k] = w
 	return w
 }
 
