@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,7 +19,7 @@ import (
 const (
 	cursor       = "notices" // in the ledger
 	pollInterval = 15 * time.Second
-	// alarmsPerHour bounds the alarms that one target gets; one more message says that the limit was reached.
+	// alarmsPerHour bounds the alarms of one budget that a target gets; one more message says that the limit was reached.
 	alarmsPerHour = 30
 	// maxAlarmAge keeps imported history from being sent.
 	maxAlarmAge = 24 * time.Hour
@@ -51,15 +52,16 @@ func (n *Notifier) placeCursor(ctx context.Context) error {
 
 // followAlarms sends the analyzer's alarms, and the remedies and returns of workers.
 func (n *Notifier) followAlarms(ctx context.Context) {
-	f := ledger.Follower{Source: n.conf.Ledger, Name: cursor, Types: []string{entropy.EntropyDeviation, entropy.WorkerUnrestricted, entropy.WorkerRestricted}, Logger: n.conf.Logger,
+	f := ledger.Follower{Source: n.conf.Ledger, Name: cursor, Logger: n.conf.Logger,
+		Types: []string{entropy.EntropyDeviation, entropy.EntropyRecovered, entropy.WorkerUnrestricted, entropy.WorkerRestricted},
 		Handle: func(ctx context.Context, rows []entropy.LedgerEntry) error {
 			for i := range rows {
 				var e entropy.Event
 				if json.Unmarshal(rows[i].Event, &e) != nil || e.Source.System != "entropy" || time.Since(e.TS) > maxAlarmAge {
 					continue
 				}
-				if cause, tenant, text := describe(&e); text != "" {
-					if err := n.alarm(ctx, cause, tenant, text); err != nil {
+				if a := describe(&e); a != nil {
+					if err := n.alarm(ctx, a); err != nil {
 						return err
 					}
 				}
@@ -71,30 +73,82 @@ func (n *Notifier) followAlarms(ctx context.Context) {
 	}
 }
 
-// describe returns the message about an event, or no text if it is not worth one.
-func describe(e *entropy.Event) (cause, tenant, text string) {
-	if e.Type == entropy.EntropyDeviation {
-		var d entropy.DeviationAttrs
-		if json.Unmarshal(e.Attrs, &d) != nil || !d.Bounded || d.Muted {
-			return "", "", ""
-		}
-		if entropy.IsPeerChannel(d.Channel) { // it is raised again while it has no remedy
-			return e.CorrelationID + d.Channel + e.Tags["assignment"], e.Tags["tenant"],
-				fmt.Sprintf("Alarm: %s is %s (tenant %s): %s", strings.Replace(e.EntityID, ":", " ", 1), d.Channel, e.Tags["tenant"], strings.Join(d.Why, "; "))
-		}
-		return e.ID, "", fmt.Sprintf("Alarm: anomaly in %s, step %s (%s): %s", e.EntityID, d.Step, d.Channel, strings.Join(d.Why, "; "))
+// alarm is a message for the targets that take alarms.
+type alarm struct {
+	kind   string // the field of that name
+	cause  string // identifies it
+	after  string // of an end: the cause of the alarm, without which it is not sent
+	tenant string // "" for the whole cluster
+	text   string
+	fields map[string]any // further ones
+}
+
+// budget returns which hourly limit an alarm counts against, so that many of one sort hide no other.
+func (a *alarm) budget() string {
+	switch {
+	case a.kind == "anomaly":
+		return "anomalies"
+	case a.fields["job_id"] != nil:
+		return "stuck jobs"
 	}
+	return "workers and the cluster"
+}
+
+// describe returns the message about an event, or nil if it is not worth one.
+func describe(e *entropy.Event) *alarm {
+	switch {
+	case e.Type == entropy.WorkerRestricted || e.Type == entropy.WorkerUnrestricted:
+		return describeRemedy(e)
+	case e.Type == entropy.EntropyRecovered && (!entropy.IsPeerChannel(e.Tags["channel"]) || e.Tags["outcome"] == ""):
+		return nil
+	case e.Type == entropy.EntropyRecovered:
+		a := peerAlarm(e, "resolved")
+		a.after, a.cause = a.cause, "end "+a.cause
+		a.text = fmt.Sprintf("Resolved: %s was %s (tenant %s): %s", subject(e), e.Tags["channel"], a.tenant, e.Tags["outcome"])
+		return a
+	}
+	var d entropy.DeviationAttrs
+	if json.Unmarshal(e.Attrs, &d) != nil || !d.Bounded || d.Muted {
+		return nil
+	}
+	why := strings.Join(d.Why, "; ")
+	if entropy.IsPeerChannel(d.Channel) {
+		a := peerAlarm(e, d.Channel)
+		a.text = fmt.Sprintf("Alarm: %s is %s (tenant %s): %s", subject(e), d.Channel, a.tenant, why)
+		return a
+	}
+	if strings.HasPrefix(e.EntityID, "jobs:") && d.Step == "succeeded" && d.Channel == "sequence" {
+		return nil // a success where a failure was expected
+	}
+	return &alarm{kind: "anomaly", cause: fmt.Sprintf("%q %q %s %d", e.EntityID, d.Step, d.Channel, e.TS.Truncate(time.Hour).Unix()),
+		text:   fmt.Sprintf("Alarm: anomaly in %s, step %s (%s): %s", e.EntityID, d.Step, d.Channel, why),
+		fields: map[string]any{"entity": e.EntityID, "step": d.Step, "channel": d.Channel}}
+}
+
+func subject(e *entropy.Event) string { return strings.Replace(e.EntityID, ":", " ", 1) }
+
+// peerAlarm returns an alarm of the peer comparison without its text. Its cause stays the same when it is raised again.
+func peerAlarm(e *entropy.Event, kind string) *alarm {
+	a := &alarm{kind: kind, cause: e.CorrelationID + e.Tags["channel"] + e.Tags["assignment"], tenant: e.Tags["tenant"], fields: map[string]any{"worker": e.Tags["worker"]}}
+	if of, id := entropy.SplitEntity(e.EntityID); of == entropy.KindJob {
+		a.fields["job_id"] = id
+	}
+	return a
+}
+
+func describeRemedy(e *entropy.Event) *alarm {
 	w, err := entropy.DecodeWorkerEvent(*e)
 	r := w.Attrs.Restriction
 	if err != nil || r == nil {
-		return "", "", ""
+		return nil
 	}
 	_, name := entropy.SplitEntity(e.EntityID)
-	cause = fmt.Sprint(e.Type, name, r.Kind, r.Tenant, r.Since.UnixMilli()) // the same for all its trials
+	a := &alarm{kind: "remedy", tenant: r.Tenant, fields: map[string]any{"worker": name}, text: fmt.Sprintf("Remedy: worker %s is %s", name, r.Describe(e.TS))}
+	a.cause = fmt.Sprint(e.Type, name, r.Kind, r.Tenant, r.Since.UnixMilli()) // the same for all its trials
 	if e.Type == entropy.WorkerUnrestricted {
-		return cause, r.Tenant, fmt.Sprintf("Worker %s is no longer %s for tenant %s: %s", name, r.Kind, r.Tenant, r.Reason)
+		a.kind, a.text = "resolved", fmt.Sprintf("Worker %s is no longer %s for tenant %s: %s", name, r.Kind, r.Tenant, r.Reason)
 	}
-	return cause, r.Tenant, fmt.Sprintf("Remedy: worker %s is %s", name, r.Describe(e.TS))
+	return a
 }
 
 var (
@@ -118,11 +172,12 @@ func (n *Notifier) pollAlarms(ctx context.Context) {
 		workers, _ := n.conf.Service.Workers(ctx)
 		var err error
 		for _, text := range slices.DeleteFunc(status.Alarms, followed.MatchString) {
-			err = errors.Join(err, n.alarm(ctx, time.Now().UTC().Format(time.DateOnly)+amounts.ReplaceAllString(text, " "), "", "Alarm: "+text))
+			err = errors.Join(err, n.alarm(ctx, &alarm{kind: "status", cause: time.Now().UTC().Format(time.DateOnly) + amounts.ReplaceAllString(text, " "), text: "Alarm: " + text}))
 		}
 		for i := range workers {
 			if w := &workers[i]; w.State == entropy.WorkerLost && w.LostAt != nil && time.Since(*w.LostAt) < maxAlarmAge {
-				err = errors.Join(err, n.alarm(ctx, fmt.Sprint(w.ID, " lost ", w.LostAt.UnixMilli()), "", fmt.Sprintf("Alarm: worker %s is lost: %s", w.ID, w.Reason)))
+				err = errors.Join(err, n.alarm(ctx, &alarm{kind: "lost", cause: fmt.Sprint(w.ID, " lost ", w.LostAt.UnixMilli()),
+					text: fmt.Sprintf("Alarm: worker %s is lost: %s", w.ID, w.Reason), fields: map[string]any{"worker": w.ID}}))
 			}
 		}
 		if err != nil && ctx.Err() == nil {
@@ -133,15 +188,20 @@ func (n *Notifier) pollAlarms(ctx context.Context) {
 
 // alarm requests a message for each target that takes the alarms of a tenant. A target that is
 // limited to some tenants gets no alarm about the whole cluster, which may name others' jobs.
-func (n *Notifier) alarm(ctx context.Context, cause, tenant, text string) error {
+func (n *Notifier) alarm(ctx context.Context, a *alarm) error {
+	fields := map[string]any{"kind": a.kind}
+	if maps.Copy(fields, a.fields); a.tenant != "" {
+		fields["tenant"] = a.tenant
+	}
 	for name, t := range n.targets {
-		m := &message{command: CommandAlarm, cause: name + "\x00" + cause, args: map[string]any{"to": name, "text": oneLine(text, maxAlarm)}}
-		if !t.Alarms || !t.Serves(tenant) || n.requested(ctx, m) {
+		m := &message{command: CommandAlarm, cause: name + "\x00" + a.cause, args: map[string]any{"to": name, "text": oneLine(a.text, maxAlarm), "fields": fields}}
+		if !t.Alarms || !t.Serves(a.tenant) || n.requested(ctx, m) || a.after != "" && !n.requested(ctx, &message{command: CommandAlarm, cause: name + "\x00" + a.after}) {
 			continue
 		}
-		if now := time.Now(); !n.admit(name, now) {
-			m.cause = name + "\x00limit " + now.UTC().Truncate(time.Hour).String()
-			m.args["text"] = fmt.Sprintf("More than %d alarms were raised within an hour; further ones are not sent. See entropy status and entropy surprise.", alarmsPerHour)
+		if now := time.Now(); a.after == "" && !n.admit(name+"\x00"+a.budget(), now) {
+			m.cause = name + "\x00limit " + a.budget() + now.UTC().Truncate(time.Hour).String()
+			m.args["text"] = fmt.Sprintf("More than %d alarms about %s were raised within an hour; further ones are not sent. See entropy status and entropy surprise.", alarmsPerHour, a.budget())
+			m.args["fields"] = map[string]any{"kind": "limit"}
 		}
 		if err := n.request(ctx, m); err != nil {
 			return err
@@ -150,24 +210,25 @@ func (n *Notifier) alarm(ctx context.Context, cause, tenant, text string) error 
 	return nil
 }
 
-func (n *Notifier) admit(target string, now time.Time) bool {
+func (n *Notifier) admit(budget string, now time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.recent[target] = slices.DeleteFunc(n.recent[target], func(at time.Time) bool { return now.Sub(at) > time.Hour })
-	if len(n.recent[target]) >= alarmsPerHour {
+	n.recent[budget] = slices.DeleteFunc(n.recent[budget], func(at time.Time) bool { return now.Sub(at) > time.Hour })
+	if len(n.recent[budget]) >= alarmsPerHour {
 		return false
 	}
-	n.recent[target] = append(n.recent[target], now)
+	n.recent[budget] = append(n.recent[budget], now)
 	return true
 }
 
 func (n *Notifier) sendAlarm(ctx context.Context, t *executor.Task) (any, error) {
 	var args struct {
-		To   string `json:"to"`
-		Text string `json:"text"`
+		To     string         `json:"to"`
+		Text   string         `json:"text"`
+		Fields map[string]any `json:"fields"`
 	}
 	if err := t.Args(&args); err != nil {
 		return nil, err
 	}
-	return n.sender.Send(ctx, t, args.To, args.Text, nil)
+	return n.sender.Send(ctx, t, args.To, args.Text, args.Fields)
 }

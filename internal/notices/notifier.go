@@ -66,7 +66,7 @@ type Notifier struct {
 	mu     sync.Mutex
 	due    map[entropy.JobID]bool // jobs and arrays that may have ended
 	moved  bool                   // a job has ended since the file was written
-	recent map[string][]time.Time // by target: its alarms of the last hour
+	recent map[string][]time.Time // by target and budget: the alarms of the last hour
 }
 
 // Open returns a notifier that follows a journal; settings may be nil. The file keeps its progress.
@@ -95,7 +95,7 @@ func (n *Notifier) Register(to executor.Registry) {
 		return
 	}
 	to.Handle(CommandJob, n.sendJob, executor.DryRun(), executor.Repeatable(), builtin.Args("reports a job or array that has ended to the target that it names", "job_id* string"))
-	to.Handle(CommandAlarm, n.sendAlarm, executor.DryRun(), executor.Repeatable(), builtin.Args("sends an alarm to a target", "to* string the target", "text* string"))
+	to.Handle(CommandAlarm, n.sendAlarm, executor.DryRun(), executor.Repeatable(), builtin.Args("sends an alarm to a target", "to* string the target", "text* string", "fields object for a webhook"))
 }
 
 // Check returns CodeInvalid if a spec names a target that does not exist or that its tenant may not use.

@@ -111,14 +111,27 @@ func (n *notifier) deliver(ctx context.Context, target *Target, password string,
 	return submit(c, target, message)
 }
 
+// submit sends the message to the recipients that the server accepts, and fails if it rejects any.
 func submit(c *smtp.Client, target *Target, message []byte) error {
 	if err := c.Mail(address(target.From).Address); err != nil {
 		return err
 	}
+	var rejected []string
 	for _, to := range target.To {
-		if err := c.Rcpt(address(to).Address); err != nil {
+		err := c.Rcpt(address(to).Address)
+		if answer, ok := errors.AsType[*textproto.Error](err); ok && answer.Code >= 550 {
+			rejected = append(rejected, fmt.Sprintf("%s (%d)", address(to).Address, answer.Code))
+		} else if err != nil {
 			return err
 		}
+	}
+	var partial error
+	if len(rejected) > 0 {
+		partial = executor.Final(fmt.Errorf("the mail server rejected %s; the message was sent to %d of %d recipients",
+			strings.Join(rejected, ", "), len(target.To)-len(rejected), len(target.To)), builtin.KindForbidden)
+	}
+	if len(rejected) == len(target.To) {
+		return partial
 	}
 	w, err := c.Data()
 	if err != nil {
@@ -131,7 +144,7 @@ func submit(c *smtp.Client, target *Target, message []byte) error {
 		return err
 	}
 	_ = c.Quit() // the server has accepted the message
-	return nil
+	return partial
 }
 
 // address parses an address that was validated.

@@ -44,7 +44,9 @@ func mailServer(t *testing.T, login string) (address string, messages <-chan str
 				got <- string(data)
 				answer = "250 queued"
 			case "MAIL", "RCPT":
-				answer = "250 ok"
+				if answer = "250 ok"; strings.Contains(line, "gone@") {
+					answer = "550 no such user"
+				}
 			default:
 				return
 			}
@@ -92,6 +94,19 @@ func TestEmailFailuresNameNoSecret(t *testing.T) {
 		if f := executor.FailureOf(err); err == nil || f.Kind != c.kind || f.Final != c.final || strings.Contains(err.Error(), "hunter22") || strings.Contains(err.Error(), server) {
 			t.Errorf("%+v: %v (%s)", c, err, f.Kind)
 		}
+	}
+}
+
+func TestARejectedRecipientIsNamedAndStopsNoOther(t *testing.T) {
+	server, messages := mailServer(t, "")
+	s, err := notify.NewSender(notify.Config{Private: true, Targets: map[string]notify.Target{"me": {Kind: notify.Email, Server: server,
+		From: "entropy@example.org", To: []string{"gone@example.org", "a@example.org"}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.Send(t.Context(), &executor.Task{Order: entropy.ActionOrder{ActionID: "ntf-1"}}, "me", "hello", nil)
+	if err == nil || !executor.FailureOf(err).Final || !strings.Contains(err.Error(), "gone@example.org (550); the message was sent to 1 of 2") || len(messages) != 1 {
+		t.Errorf("%d messages, %v", len(messages), err)
 	}
 }
 
