@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testenv"
 )
 
 func eachFleet(t *testing.T, f func(t *testing.T, fl Fleet, seed uint64, without time.Duration)) {
 	t.Parallel()
 	for _, fl := range Fleets {
-		for seed := range uint64(5) {
+		for seed := range testenv.Count[uint64](1, 5) {
 			without, _ := Fleet{fl.Workers - 1, fl.Usual}.World(true, seed, nil).Batch(Sweep, Members)
 			t.Run("", func(t *testing.T) { f(t, fl, seed, without) })
 		}
@@ -46,8 +47,8 @@ func TestOnlySuggestedRemediesChangeNothing(t *testing.T) {
 func TestAWorkerThatFailsAThirdIsNamed(t *testing.T) {
 	t.Parallel()
 	for _, fl := range Fleets {
-		early := 0
-		for seed := range uint64(20) {
+		early, runs := 0, testenv.Count(6, 20)
+		for seed := range uint64(runs) {
 			w := fl.World(true, seed, Failing(1.0/3))
 			for w.Attempts[Bad] < 30 && w.Named(entropy.ChannelFailing) == nil {
 				w.Batch(Sweep, Members)
@@ -56,8 +57,8 @@ func TestAWorkerThatFailsAThirdIsNamed(t *testing.T) {
 				early++
 			}
 		}
-		if early < 19 {
-			t.Errorf("%v: named within 30 attempts in %d of 20 runs", fl, early)
+		if early < runs-1 {
+			t.Errorf("%v: named within 30 attempts in %d of %d runs", fl, early, runs)
 		}
 	}
 }
@@ -173,7 +174,7 @@ func TestSoundWorkersAreNotBlamed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := Fleet{3, 10 * time.Minute}.World(true, 1, fault)
-			if w.RunFor(Sweep, 10*24*time.Hour); len(w.Alarms) > 0 {
+			if w.RunFor(Sweep, time.Duration(testenv.Count(2, 10))*24*time.Hour); len(w.Alarms) > 0 {
 				t.Fatalf("alarms %v", w.Alarms)
 			}
 		})
@@ -187,7 +188,7 @@ func TestAHealthyFirstHourHasNoAlarm(t *testing.T) {
 			conf := Fleets[0].Config(true, 1, fault)
 			conf.Analyzer = true
 			w := New(conf)
-			for w.Elapsed() < time.Hour { // batches of any size, so that the waits in the queue vary
+			for w.Elapsed() < time.Duration(testenv.Count(20, 60))*time.Minute { // batches of any size, so that the waits in the queue vary
 				w.Batch(Sweep, 1+w.Rand.IntN(1<<(3+w.Rand.IntN(7))))
 				w.Rest(time.Duration(w.Rand.IntN(20)) * time.Second)
 			}

@@ -20,6 +20,7 @@ var sequential = []string{
 	"./actors/action", "./actors/worker/checkpoint", "./actors/scheduler/planner/...",
 	"./cmd/entropysim/...", "./deploy/...", "./internal/compat/...", "./internal/repocheck/...",
 	"./cmd/entropy/jobfile", "./internal/calendar", "./internal/records", "./internal/redact", "./internal/yamlfile",
+	"./internal/healsim", "./internal/peers", "./internal/recall", "./internal/recipe",
 }
 
 // mixed are the sequential packages that also have concurrent tests, and so also run under the race detector.
