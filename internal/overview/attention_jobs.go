@@ -167,7 +167,7 @@ func failureTitle(j *entropy.Job, n int64) string {
 	case n == 1:
 		return jobTitle(j) + " failed"
 	case j.Spec.Name == "":
-		return fmt.Sprintf("%d jobs without a name failed", n)
+		return fmt.Sprintf("%d jobs without a name failed; the newest is shown", n)
 	}
 	return fmt.Sprintf("%s failed %d times", jobTitle(j), n)
 }

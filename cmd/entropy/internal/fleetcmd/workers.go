@@ -78,7 +78,9 @@ func WorkerState(w *entropy.Worker) string {
 	if w.Quarantined {
 		words = append(words, "quarantined")
 	}
-	if w.Probation > 0 {
+	if w.Probation == 1 {
+		words = append(words, "on probation for 1 job")
+	} else if w.Probation > 0 {
 		words = append(words, "on probation for "+strconv.Itoa(w.Probation)+" jobs")
 	}
 	for _, r := range w.Restrictions {

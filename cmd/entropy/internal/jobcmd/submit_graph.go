@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"strings"
 
@@ -42,11 +43,25 @@ func (f *graphFlags) register(s *pflag.FlagSet) {
 	s.BoolVar(&f.preemptible, "preemptible", false, "allow the job to be stopped and requeued to make room for an urgent job")
 	s.BoolVar(&f.actor, "actor", false, "give the job a token, children and a mailbox; see docs/jobs/actors.md")
 	s.BoolVar(&f.restartStuck, "restart-stuck", false, "allow the job to be stopped and run again, from its checkpoint, if it takes far longer than usual")
-	s.StringVar(&f.notify, "notify", "", "send a message to `TARGET`, which an admin defines, when the job or array ends")
+	s.Var((*notifyFlag)(&f.notify), "notify", "send a message to `TARGET`, which an admin defines, when the job or array ends")
 	s.StringVar(&f.notifyOn, "notify-on", "", "send the message on this `EVENT`: end (default) or fail")
 	s.BoolVar(&f.hold, "hold", false, "hold the job until entropy release")
 	f.nodes.register(s)
 	s.StringVar(&f.key, "key", "", "run at most one job with this concurrency `KEY` at a time; implies --disconnect stop")
+}
+
+// notifyFlag refuses a second target, which would silently replace the first.
+type notifyFlag string
+
+func (f *notifyFlag) String() string { return string(*f) }
+func (f *notifyFlag) Type() string   { return "string" }
+
+func (f *notifyFlag) Set(target string) error {
+	if *f != "" && string(*f) != target {
+		return errors.New("a job has only one notification target")
+	}
+	*f = notifyFlag(target)
+	return nil
 }
 
 // registerNeeds adds the flags that say what a job, or one of its members, holds.
