@@ -28,5 +28,5 @@ func (c *Control) openApprovals() error {
 		return badExecutors(err)
 	}
 	c.approvals = asker
-	return c.addRelay(outbox.Config{Name: "approvals", Sink: asker, Gather: relayGathers})
+	return c.addRelay(outbox.Config{Barrier: c.barrier, Name: "approvals", Sink: asker, Gather: relayGathers})
 }

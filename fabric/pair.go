@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
@@ -73,6 +74,9 @@ func JoinPair(ctx context.Context, client *entropy.Client, dir string) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
+	if _, err := sameCluster(ctx, client, dir); err != nil {
+		return err
+	}
 	id := rand.Text()
 	invitation, err := client.JoinAsStandby(ctx, entropy.StandbyJoin{ID: id})
 	if err != nil {
@@ -216,7 +220,7 @@ func promotePair(ctx context.Context, dir string) (pos entropy.Position, err err
 	if err != nil {
 		return pos, err
 	}
-	r.State = r.Force()
+	r.State = r.Force(time.Now().UnixMilli())
 	r.Takeover = true // also of a plane that was alone: a client may have seen a newer history
 	if err := r.Write(dir); err != nil {
 		return pos, err

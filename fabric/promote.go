@@ -27,7 +27,8 @@ const (
 
 // followed names the control plane that a standby has followed.
 type followed struct {
-	Server string `json:"server"`
+	Server  string `json:"server"`
+	Cluster string `json:"cluster,omitempty"`
 }
 
 const (

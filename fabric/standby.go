@@ -9,10 +9,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/api"
+	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/internal/sleep"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
@@ -128,6 +131,10 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 	if err != nil {
 		return err
 	}
+	cluster, err := sameCluster(ctx, client, dir)
+	if err != nil {
+		return err
+	}
 	state, err := backup.Recover(dir)
 	if err != nil {
 		return err
@@ -149,7 +156,7 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 		return err
 	}
 	defer stream.Close() //nolint:errcheck // it was only read
-	if err := writeNote(dir, followedFile, followed{Server: client.Server()}); err != nil {
+	if err := writeNote(dir, followedFile, followed{Server: client.Server(), Cluster: cluster}); err != nil {
 		return err
 	}
 	stored := make(chan struct{}, 1)
@@ -165,6 +172,26 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 		return cause
 	}
 	return err
+}
+
+// sameCluster returns the control plane's cluster, or refuses a copy that is of another.
+func sameCluster(ctx context.Context, client *entropy.Client, dir string) (string, error) {
+	status, err := client.Status(ctx)
+	if err != nil {
+		return "", err
+	}
+	var mine string
+	if note, _ := readNote[followed](dir, followedFile); note != nil { // a damaged one names none
+		mine = note.Cluster
+	}
+	if token, err := os.ReadFile(filepath.Join(dir, WorkerTokenFile)); err == nil && mine == "" { // earlier releases noted none
+		credential, _ := identity.Parse(strings.TrimSpace(string(token))) // likewise
+		mine = credential.Cluster
+	}
+	if mine != "" && mine != status.ClusterID {
+		return "", entropy.Errorf(entropy.CodeInvalid, "%s is a copy of cluster %s, but %s serves cluster %s; use a new --data directory", dir, mine, client.Server(), status.ClusterID)
+	}
+	return status.ClusterID, nil
 }
 
 // reportStandby tells the control plane that rounds are being stored, every two seconds at most.

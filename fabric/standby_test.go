@@ -199,6 +199,14 @@ func TestStandbyRefusesAnOlderSnapshot(t *testing.T) {
 	await.Until(t, "the standby to have the job", hasJob)
 	stop()
 
+	stranger, _ := startControl(t, fabric.ControlConfig{AllowStandby: true})
+	other := dialTo(t, stranger.URL(), entropy.ClientConfig{Token: secret(t, stranger, fabric.AdminTokenFile)})
+	for _, err := range []error{fabric.RunStandby(t.Context(), other, copied, nil), fabric.JoinPair(t.Context(), other, copied)} {
+		if entropy.ErrorCode(err) != entropy.CodeInvalid || !strings.Contains(err.Error(), "is a copy of cluster") {
+			t.Errorf("following another cluster: %v", err)
+		}
+	}
+
 	outcome := make(chan error, 100)
 	_, stop = run(snapshot, func(_ backup.Commit, err error) { outcome <- err })
 	if await.Value(t, "the standby to connect", outcome) == nil {

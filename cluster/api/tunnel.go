@@ -84,6 +84,7 @@ func (s *Server) answerTunnel(w *response, r *http.Request) error {
 // side ends, the server stops or the credential is revoked.
 func (s *Server) connect(w *response, r *http.Request, other io.ReadWriteCloser) error {
 	defer other.Close()
+	w.confirm()
 	conn, buffered, err := w.rc.Hijack()
 	if err != nil {
 		return entropy.Errorf(entropy.CodeInvalid, "cannot upgrade this connection to a tunnel: %v", err).WithHint("use HTTP/1.1")

@@ -25,9 +25,9 @@ type Watcher struct {
 
 const events = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_MOVED_TO | unix.IN_ATTRIB | unix.IN_ONLYDIR
 
-// New watches root and its subdirectories, except the paths for which skip is true. It adds
-// every file to found. Files directly in root count as changed when a writer closes them, and
-// not with each write: the databases there are written all the time.
+// New watches root and its subdirectories, except the paths for which skip is true. It follows
+// the symbolic links that exist at that time, and adds every file to found. Files directly in root
+// count as changed when a writer closes them, and not with each write: the databases there are written all the time.
 func New(root string, skip func(rel string) bool, found map[string]bool) (*Watcher, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
@@ -48,6 +48,9 @@ func (w *Watcher) add(dir string, found map[string]bool) error {
 	}
 	wd, err := unix.InotifyAddWatch(w.fd, filepath.Join(w.root, dir), mask)
 	var entries []fs.DirEntry
+	if other, watched := w.dirs[wd]; watched && strings.HasPrefix(dir, strings.TrimPrefix(other+"/", "./")) && other != dir {
+		return nil // a link to one of its own parents
+	}
 	if err == nil {
 		w.dirs[wd] = dir
 		entries, err = os.ReadDir(filepath.Join(w.root, dir))
@@ -58,13 +61,18 @@ func (w *Watcher) add(dir string, found map[string]bool) error {
 	for _, e := range entries {
 		switch rel := path.Join(dir, e.Name()); {
 		case err != nil, w.skip(rel):
-		case e.IsDir():
+		case e.IsDir() || e.Type() == fs.ModeSymlink && w.leadsToDirectory(rel):
 			err = w.add(rel, found)
 		default:
 			found[rel] = true
 		}
 	}
 	return err
+}
+
+func (w *Watcher) leadsToDirectory(rel string) bool {
+	info, err := os.Stat(filepath.Join(w.root, rel))
+	return err == nil && info.IsDir()
 }
 
 // Changed adds to found the files that were created, written or removed since the last call.

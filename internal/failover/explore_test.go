@@ -234,14 +234,14 @@ func TestBrokenRules(t *testing.T) {
 func TestForce(t *testing.T) {
 	standby := State{ID: "b", N: 1, Role: Standby, Partner: "a"}
 	primary := State{ID: "a", N: 1, Role: Primary, Partner: "b"}
-	if got := standby.Force(); got.Role != Alone || !got.Takeover || primary.Hear(got).Role != Behind {
+	if got := standby.Force(1); got.Role != Alone || !got.Takeover || primary.Hear(got).Role != Behind {
 		t.Errorf("without a witness: %+v, and the old primary becomes %+v", got, primary.Hear(got))
 	}
-	if a, b := primary.Force(), standby.Force(); a.Hear(b).Role != Fenced || b.Hear(a).Role != Fenced {
+	if a, b := primary.Force(1), standby.Force(2); a.Hear(b).Role != Fenced || b.Hear(a).Role != Alone {
 		t.Errorf("both were forced, and become %+v and %+v", a.Hear(b), b.Hear(a))
 	}
 	standby.Witness = "w"
-	if got := standby.Force(); got.Role != Left || !got.Takeover || primary.Hear(got).Role != Fenced || primary.alone().Hear(got).Role != Fenced {
+	if got := standby.Force(1); got.Role != Left || !got.Takeover || primary.Hear(got).Role != Fenced || primary.alone().Hear(got).Role != Fenced {
 		t.Errorf("without the witness's grant: %+v", got)
 	}
 }

@@ -27,6 +27,7 @@ type State struct {
 	Partner  string `json:"partner,omitempty"`  // the partner's ID
 	Witness  string `json:"witness,omitempty"`  // the witness's ID for pairing N; "" if there is none
 	Takeover bool   `json:"takeover,omitempty"` // it must raise the generation before it serves
+	Forced   int64  `json:"forced,omitempty"`   // when an operator made it go on alone, in Unix milliseconds
 }
 
 // Paired reports whether the plane is in a pairing, and so may claim it.
@@ -49,9 +50,9 @@ func (s State) alone() State {
 func (s State) Hear(p State) State {
 	switch {
 	case s.Role == Left || s.Role == Fenced:
-	case p.Role == Left && p.ID == s.Partner, s.Role == Alone && p.Role == Alone && p.N >= s.N:
+	case p.Role == Left && p.ID == s.Partner, s.Role == Alone && p.Role == Alone && (p.N > s.N || p.N == s.N && p.Forced >= s.Forced):
 		return s.in(Fenced) // only a forced promotion leads here, and either history may matter
-	case p.Role == Alone && p.N >= s.N, p.Paired() && p.N > s.N:
+	case p.Role == Alone && p.N >= s.N && s.Role != Alone, p.Paired() && p.N > s.N:
 		return s.in(Behind)
 	case s.Paired() && p.Role == Behind && p.N == s.N && p.ID == s.Partner:
 		return s.alone()
@@ -84,7 +85,7 @@ func (s State) Confirmed(p State) bool {
 // Pair starts the next pairing, with a witness or none. The plane then waits for its partner.
 func (s State) Pair(witness string) State {
 	if s.Role == Alone && !s.Takeover {
-		s.N, s.Role, s.Witness = s.N+1, Primary, witness
+		s.N, s.Role, s.Witness, s.Forced = s.N+1, Primary, witness, 0
 	}
 	return s
 }
@@ -99,12 +100,14 @@ func (s State) StepOut() State {
 }
 
 // Force returns the state after a forced promotion. Without a witness, the partner of a paired
-// plane cannot have gone on alone by itself, so nothing is lost and the pair lasts.
-func (s State) Force() State {
+// plane cannot have gone on alone by itself, so the pair lasts. If both are forced, the later
+// promotion wins.
+func (s State) Force(now int64) State {
 	switch {
 	case s.Role == Alone || s.Role == Left:
 		return s
 	case s.Paired() && s.Witness == "":
+		s.Forced = now
 		return s.alone()
 	}
 	s.Takeover = true
@@ -148,6 +151,8 @@ func (s State) Granted(g Grant) State {
 		return s
 	case g.N == s.N && g.Plane == s.ID:
 		return s.alone()
+	case s.Role == Standby:
+		return s.in(Behind)
 	}
-	return s.in(Behind)
+	return s // the standby may yet step out without having heard of its grant
 }

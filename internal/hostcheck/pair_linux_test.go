@@ -122,6 +122,7 @@ func powerCuts(t *testing.T) {
 	p.up(standby)
 	p.awaitRole(standby, "behind")
 	p.says(standby, "it waits for the control plane at "+addresses[primary])
+	p.until("entropy doctor --data %s | grep 'this plane is behind' && entropy backup --to backups --data %[1]s 2>&1 | grep 'may be out of date'", standby)
 	p.up(primary)
 	p.paired()
 	p.has("alone")
@@ -193,7 +194,7 @@ func noWitness(t *testing.T) {
 	p := newPairLab(t, false, "")
 	p.note("first")
 	p.kill("a")
-	if out, err := p.on("b", "entropy promote --old-is-dead --data b").CombinedOutput(); err != nil || !strings.Contains(string(out), "nothing was lost") {
+	if out, err := p.on("b", "entropy promote --old-is-dead --data b").CombinedOutput(); err != nil || !strings.Contains(string(out), "all that the pair acknowledged") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	p.has("first")

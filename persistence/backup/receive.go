@@ -133,6 +133,7 @@ func (s *Receiver) take(r record, in io.Reader) error {
 	if err := writePart(temp, r, in); err != nil || r.Off+r.Len < r.Size {
 		return err
 	}
+	s.gone = slices.DeleteFunc(s.gone, func(gone string) bool { return gone == path }) // it is back
 	if s.partial = ""; r.Anew {
 		s.anew[path] = temp
 		return nil

@@ -96,9 +96,11 @@ func (r *replica) newest(dir string) (n int) {
 func TestRoundHasItsFiles(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t)
+	r.must(errors.Join(os.Symlink(t.TempDir(), r.dir+"/store"), os.Symlink(".", r.dir+"/loop"), r.ship.Close())) // the store is on another disk
 	write(t, r.copied, "own/note", "the standby's")
-	r.round()
+	r.ship = nil
 	r.connect()
+	r.round()
 	for i := range 50 {
 		name := fmt.Sprintf("store/checkpoint/job%d/part", i)
 		write(t, r.dir, name, "content")
@@ -156,6 +158,14 @@ func TestRoundsStaySmall(t *testing.T) {
 		t.Errorf("the file was sent again: %d bytes", size)
 	}
 	r.has("store/blob/large", large)
+
+	// It is removed and uploaded again between two rounds.
+	r.must(os.Remove(r.dir + "/store/blob/large"))
+	write(t, r.dir, "own/upload", "again")
+	_, err = r.ship.Ahead(r.dir+"/own/upload", "store/blob/large")
+	r.must(err)
+	r.round()
+	r.has("store/blob/large", "again")
 }
 
 // proves P-7: whatever a power cut leaves of an unflushed round, the standby has all confirmed

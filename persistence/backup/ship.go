@@ -70,6 +70,7 @@ type Ship struct {
 	have    map[string]Stamp  // the plain files that the standby has now
 	tails   map[string]*tail  // by path
 	watcher *dirwatch.Watcher // nil: each round lists the directory
+	resumed bool              // the first round is over: a power cut may have damaged the output that the standby had before
 	scanned bool              // the directory was listed once
 	changed map[string]bool   // files to look at; true: written, whatever their stamp says
 	walk    time.Duration     // how long the last listing took, if there is no watcher
@@ -155,6 +156,7 @@ func (s *Ship) Round(ctx context.Context, note string) error {
 	if err != nil {
 		return err
 	}
+	s.resumed = true
 	if err := errors.Join(s.write(record{Commit: &commit}, nil), s.w.Flush()); err != nil || s.Flush == nil {
 		return err
 	}

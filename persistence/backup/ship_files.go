@@ -47,6 +47,9 @@ func (s *Ship) look() error {
 	}
 	if s.watcher == nil {
 		began := time.Now()
+		if _, err := os.Readlink(filepath.Join(s.Dir, "store")); err == nil {
+			return errors.New("store is a symbolic link, which cannot be replicated without inotify; raise fs.inotify.max_user_watches")
+		}
 		files, err := (&Config{Dir: s.Dir, Journal: s.Journal, Without: s.Without}).otherFiles()
 		if err != nil {
 			return err
@@ -81,7 +84,7 @@ func (s *Ship) removed() (gone []string, err error) {
 		}
 	}
 	for rel := range s.changed {
-		if _, err := os.Lstat(filepath.Join(s.Dir, rel)); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(s.Dir, rel)); !errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if _, has := s.have[rel]; has || s.Pages[rel] != nil || s.tails[rel] != nil {
@@ -115,7 +118,7 @@ func (s *Ship) files(ctx context.Context, conf *Config, gone []string) error {
 		return err
 	}
 	for rel, written := range s.changed {
-		info, err := os.Lstat(filepath.Join(s.Dir, rel))
+		info, err := os.Stat(filepath.Join(s.Dir, rel))
 		if errors.Is(err, fs.ErrNotExist) || strings.HasSuffix(rel, "/") {
 			continue
 		}
@@ -179,7 +182,7 @@ func (s *Ship) file(ctx context.Context, rel string, info fs.FileInfo, written b
 	}
 	now := stampOf(rel, info)
 	r := record{File: rel, Size: now.Size, Mode: uint32(info.Mode().Perm()), Changed: now.Changed}
-	if there && (immutable && old.Size == now.Size || grows && old.Size < now.Size) {
+	if there && (immutable && old.Size == now.Size || grows && s.resumed && old.Size < now.Size) {
 		r.Off = old.Size
 	}
 	for first := true; first || r.Off < now.Size; first = false {

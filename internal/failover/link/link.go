@@ -15,6 +15,7 @@ import (
 	"io"
 	"math/big"
 	"net"
+	"os"
 	"time"
 
 	"github.com/entropy-fabric/entropy/cluster/identity"
@@ -58,10 +59,16 @@ func Dial(ctx context.Context, address string, key ed25519.PrivateKey, peer ed25
 	}
 	c, err := handshake(ctx, raw, key, tls.Client)
 	if err == nil && !c.peer.Equal(peer) {
-		return nil, errors.Join(errors.New("it belongs to another pair"), c.Close())
+		return nil, errors.Join(ErrStranger, c.Close())
+	}
+	if err != nil && ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil, errors.Join(ErrStranger, err)
 	}
 	return c, err
 }
+
+// ErrStranger means that the address accepts connections, but not as a member of this pair.
+var ErrStranger = errors.New("not a member of this pair")
 
 // Accept answers a connection that [Listener] took for a link. The caller must check Is.
 func Accept(ctx context.Context, raw net.Conn, key ed25519.PrivateKey) (*Conn, error) {

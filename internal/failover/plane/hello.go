@@ -65,6 +65,9 @@ func (p *Plane) greet(ctx context.Context, mine hello) (*link.Conn, hello, error
 	r := p.snapshot()
 	key := link.PlaneKey(r.secret())
 	c, err := link.Dial(ctx, r.Address, key, key.Public().(ed25519.PublicKey))
+	p.mu.Lock()
+	p.stranger = errors.Is(err, link.ErrStranger)
+	p.mu.Unlock()
 	if err != nil {
 		return nil, theirs, err
 	}

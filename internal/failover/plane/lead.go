@@ -26,6 +26,11 @@ func (p *Plane) lead(ctx context.Context, t *term) error {
 	defer context.AfterFunc(t.ctx, stop)()
 	// An orderly stop still commits. It must not wait long for a standby that is gone.
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(refuseAfter, func() { p.update(func() { t.closed = true }) }) })()
+	if p.snapshot().Forced != 0 { // the partner may have been promoted since
+		if c, _, err := p.greet(serving, p.hello()); err == nil {
+			c.Close()
+		}
+	}
 	if p.Barrier(serving) != nil { // the partner may have taken over while this host was down
 		return nil
 	}

@@ -76,6 +76,7 @@ type Plane struct {
 	partner          hello  // as last heard
 	trouble          string // why the planes do not replicate
 	broken           bool   // the last round could not be stored
+	stranger         bool   // something else answers at the partner's address
 	forcing          bool   // an operator wants it to claim now
 	stopping         bool   // the process is ending
 	witnesses        map[string]sighting
@@ -235,7 +236,7 @@ func (p *Plane) Force(ctx context.Context) error {
 	asking, cancel := context.WithTimeout(ctx, claimWait)
 	defer cancel()
 	_ = p.await(asking, func() bool { return p.current().Claim().Witness == "" }) // without a grant it goes on below
-	if err := p.change(func(r *Record) { r.State = r.Force() }); err != nil {
+	if err := p.change(func(r *Record) { r.State = r.Force(time.Now().UnixMilli()) }); err != nil {
 		return err
 	}
 	return p.await(ctx, func() bool { return !p.current().Takeover })

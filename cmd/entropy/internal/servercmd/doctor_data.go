@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/system"
 	"github.com/entropy-fabric/entropy/persistence"
+	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -44,6 +45,10 @@ func examineData(ctx context.Context, dir string) []finding {
 	out := []finding{own, examineRoom(dir)}
 	if err := persistence.Check(dir); err != nil {
 		out = append(out, failure(subject, err))
+	}
+	out = append(out, examineRole(dir)...)
+	if standby, _ := backup.ReadState(dir); standby != nil { // its journal is written without SQLite's locks
+		return out
 	}
 	return append(out, examineJournal(ctx, dir)...)
 }

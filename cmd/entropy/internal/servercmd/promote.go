@@ -60,7 +60,7 @@ func promoteCommand(a *cli.App) *cobra.Command {
 		}
 		if !dead {
 			return entropy.Errorf(entropy.CodeInvalid, "--old-is-dead is required: two active control planes would both assign the same jobs").
-				WithHint("stop the old control plane permanently, then add --old-is-dead")
+				WithHint("stop the old control plane, permanently unless it is in a synchronous pair, then add --old-is-dead")
 		}
 		pos, err := fabric.Promote(ctx, data)
 		if err != nil {
@@ -70,7 +70,7 @@ func promoteCommand(a *cli.App) *cobra.Command {
 			a.Notef("the pair is dissolved, and the control plane at %s is fenced; whatever it acknowledged alone is only in its data directory", r.Address)
 		} else if r != nil {
 			return a.One(promotion{Position: pos.String()}, func() error {
-				return a.Printf("Promoted at position %s; nothing was lost. %s: entropy control --data %s\n", pos, next, cli.ShellWords([]string{data}))
+				return a.Printf("Promoted at position %s, with all that the pair acknowledged. %s: entropy control --data %s\n", pos, next, cli.ShellWords([]string{data}))
 			})
 		}
 		held, err := fabric.HeldByTakeover(data)
@@ -90,9 +90,27 @@ func promotionRisk(r *plane.Record) string {
 	case r.Role == failover.Alone || r.Role == failover.Left:
 		return "this plane already serves alone"
 	case r.Paired() && r.Witness == "":
-		return "this plane has everything that the pair acknowledged"
+		return "this plane has everything that the pair acknowledged, unless " + other + " was promoted too"
 	case r.Paired():
 		return "unless the witness " + r.WitnessName + " confirms the promotion, " + other + " may have continued alone, and what it acknowledged since will be lost"
 	}
 	return "this plane is behind; what " + other + " acknowledged alone will be lost"
+}
+
+// examineRole reports the role of a pair's data directory. It is all that doctor can say while no plane serves.
+func examineRole(dir string) []finding {
+	r, err := plane.ReadRecord(dir)
+	switch {
+	case err != nil:
+		return []finding{failure("pair", err)}
+	case r == nil:
+		return nil
+	case r.Role == failover.Fenced:
+		return []finding{{"pair", levelFail, "the control plane at " + r.Address + " was promoted by force, so this one must not serve", "run entropy standby --sync with a new --data directory"}}
+	}
+	f := finding{"pair", levelOK, "this plane is " + string(r.Role) + "; its partner is at " + r.Address, ""}
+	if !r.Leads() {
+		f.Finding += "; if no plane serves, start the partner, or see what this would lose: entropy promote --data " + cli.ShellWords([]string{dir})
+	}
+	return []finding{f}
 }

@@ -60,6 +60,9 @@ func standbyCommand(a *cli.App) *cobra.Command {
 		if paired, err := fabric.IsPaired(f.data); err != nil {
 			return err
 		} else if paired || fabric.HasTakenOver(f.data) {
+			if paired && !sync {
+				a.Notef("%s stays half of a synchronous pair without --sync; to end the pair, see docs/operations/failover.md", f.data)
+			}
 			return runControl(ctx, a, conf)
 		}
 		service, err := a.Connect()
