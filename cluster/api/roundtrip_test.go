@@ -40,7 +40,11 @@ func (r *recorder) Submit(_ context.Context, s []entropy.Submission) (out []entr
 
 func (r *recorder) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 	r.got = []any{id}
-	return r.job(), nil
+	j := r.job()
+	if id != "j1" { // the parent or ancestor in a filter, which cannot be an array
+		j.Array = nil
+	}
+	return j, nil
 }
 
 // job returns a job with every field of its public form set.
