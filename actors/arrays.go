@@ -140,8 +140,11 @@ func (s *System) wishAll(ctx context.Context, w *wish, whole *entropy.Job) (*ent
 		if w.verb == "cancel" && whole.State == entropy.Canceled {
 			return whole, nil
 		}
-		return nil, entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", whole.ID).
-			WithHint("rerun the members that did not succeed with entropy retry %s", whole.ID)
+		ended := entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", whole.ID)
+		if s.addRetries(ctx, whole) == nil && whole.Array.Retries != nil && !slices.Contains(unsuccessful, whole.Array.Retries.State) {
+			return nil, ended // a retry would be refused
+		}
+		return nil, ended.WithHint("rerun the members that did not succeed with entropy retry %s", whole.ID)
 	}
 	if whole.Array.Last >= entropy.MaxArray { // its rest comes first: members that are made meanwhile then have the wish
 		if _, err := s.feeder.Ask(ctx, w).Await(ctx); err != nil {
