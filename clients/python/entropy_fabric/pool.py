@@ -22,7 +22,7 @@ from . import runner
 from .array import wait_any
 from .attempt import STABLE
 from .content import Blob, upload
-from .errors import Conflict, InvalidRequest, JobFailed, NotFound, VersionMismatch, error_of
+from .errors import Conflict, InvalidRequest, JobCanceled, JobFailed, NotFound, VersionMismatch, error_of
 from .fingerprint import fingerprint
 from .job import Job
 from .logs import WAIT
@@ -54,6 +54,7 @@ class JobFuture(Future[T]):
         self.job, self.chunk = job, chunk
         self._canceling = threading.Lock()
         self._told = False
+        self.cancel_requested = False
 
     def result(self, timeout: float | None = None) -> T:
         """Returns the call's value or raises its exception, even one that is false, which ``Future`` ignores."""
@@ -65,8 +66,13 @@ class JobFuture(Future[T]):
     def cancel(self) -> bool:
         """Cancels the call's job, and reports whether the future is canceled."""
         if not self.done():
+            self.cancel_requested = True
             with suppress(Conflict):  # it has just ended
                 self.job.cancel("its future was canceled")
+        return self.set_canceled()
+
+    def set_canceled(self) -> bool:
+        """Used by the pool. Marks the future as canceled, unless it has a result."""
         if not super().cancel():
             return False
         with self._canceling:
@@ -244,7 +250,9 @@ class JobPool(Executor):
         except Exception as e:  # it belongs to the caller
             values, error = [], e
         with suppress(InvalidStateError):  # it was canceled meanwhile
-            if future.chunk:
+            if future.cancel_requested and isinstance(error, JobCanceled):  # the job ended before cancel returned
+                future.set_canceled()
+            elif future.chunk:
                 future.set_result((values, error))
             elif error is not None:
                 future.set_exception(error)

@@ -119,6 +119,16 @@ class TestPool(unittest.TestCase):
         self.assertTrue(future.cancel())
         self.assertEqual(future.job.wait(PATIENCE).state, "canceled")
 
+    def test_cancel_counts_if_the_pool_sees_the_job_end_first(self):
+        future, cancel = self.pool().submit(work.hang), entropy_fabric.Job.cancel
+
+        def slow_cancel(job, reason):
+            cancel(job, reason)
+            concurrent.futures.wait([future], PATIENCE)
+
+        with mock.patch.object(entropy_fabric.Job, "cancel", slow_cancel):
+            self.assertTrue(future.cancel())
+
     def test_a_lambda_needs_cloudpickle(self):
         with mock.patch.dict(sys.modules, cloudpickle=None), self.assertRaisesRegex(InvalidRequest, "cannot import"):
             self.pool().submit(lambda: 1)
