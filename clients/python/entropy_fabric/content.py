@@ -10,8 +10,9 @@ import os
 import sys
 import tempfile
 import time
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from typing import IO, Callable, Dict, Iterable, NamedTuple, Optional
+from typing import IO, Callable, NamedTuple
 
 from .errors import InvalidRequest, NotFound, Unavailable
 from .transport import Transport, route
@@ -27,15 +28,15 @@ class Blob(NamedTuple):
     sha256: str
     size: int
     local: str  # its file, or the directory that it was made from
-    content: Optional[Callable[[], bytes]] = None  # None: that of the file
+    content: Callable[[], bytes] | None = None  # None: that of the file
 
 
 def _changed(local: str) -> InvalidRequest:
-    return InvalidRequest("the input %s changed during the upload" % local, "submit again when nothing is writing to it", "invalid")
+    return InvalidRequest(f"the input {local} changed during the upload", "submit again when nothing is writing to it", "invalid")
 
 
 def _unreadable(local: str, e: OSError) -> InvalidRequest:
-    return InvalidRequest("the input %s cannot be read: %s" % (local, e.strerror or e), "submit again when the file is readable", "invalid")
+    return InvalidRequest(f"the input {local} cannot be read: {e.strerror or e}", "submit again when the file is readable", "invalid")
 
 
 def read_small(files: Iterable[Blob]) -> bytes:
@@ -62,7 +63,7 @@ def _cache_directory() -> str:
 
 
 def _stamp(info: os.stat_result) -> str:
-    return "%x %x %x %x %x " % (info.st_dev, info.st_ino, info.st_size, info.st_mtime_ns, info.st_ctime_ns)
+    return f"{info.st_dev:x} {info.st_ino:x} {info.st_size:x} {info.st_mtime_ns:x} {info.st_ctime_ns:x} "
 
 
 class Hashes:
@@ -72,10 +73,10 @@ class Hashes:
     def __init__(self, path: str = "") -> None:
         self._file = path and os.path.join(_cache_directory(), hashlib.sha256(os.fsencode(path)).hexdigest()[:32])
         self._began = time.time_ns()
-        self._old: Dict[str, str] = {}
-        self._used: Dict[str, str] = {}
+        self._old: dict[str, str] = {}
+        self._used: dict[str, str] = {}
 
-    def __enter__(self) -> "Hashes":
+    def __enter__(self) -> Hashes:
         with contextlib.suppress(OSError, ValueError), open(self._file, encoding="utf-8") as f:
             self._old = {line[65:-1]: line[:64] for line in f if line[64:65] == " " and line[-1] == "\n"}
         return self
@@ -87,7 +88,7 @@ class Hashes:
             os.makedirs(os.path.dirname(self._file), 0o700, exist_ok=True)
             handle, name = tempfile.mkstemp(prefix="new-", dir=os.path.dirname(self._file))
             with os.fdopen(handle, "w", encoding="utf-8", newline="\n") as f:
-                f.writelines("%s %s\n" % (sha256, key) for key, sha256 in self._used.items())
+                f.writelines(f"{sha256} {key}\n" for key, sha256 in self._used.items())
             os.replace(name, self._file)
 
     def of(self, key: str, compute: Callable[[], str]) -> str:
@@ -153,11 +154,11 @@ def _resume(transport: Transport, blob: Blob, f: IO[bytes]) -> bool:
     except NotFound:
         return False
     if arrived < blob.size and send(arrived) < blob.size:
-        raise Unavailable("the upload of %s was interrupted" % blob.local, "repeat it", "unavailable")
+        raise Unavailable(f"the upload of {blob.local} was interrupted", "repeat it", "unavailable")
     return True
 
 
-def _send(transport: Transport, path: str, blob: Blob, f: IO[bytes], offset: int, query: Optional[Dict[str, int]]) -> bytes:
+def _send(transport: Transport, path: str, blob: Blob, f: IO[bytes], offset: int, query: dict[str, int] | None) -> bytes:
     f.seek(offset)
     head = {"Content-Type": "application/octet-stream", "Content-Length": str(blob.size - offset)}
     with transport.open("PUT", path, f, query, head) as answer:

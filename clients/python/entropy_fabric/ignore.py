@@ -6,7 +6,8 @@ import codecs
 import os
 import re
 import warnings
-from typing import List, NamedTuple, Optional, Pattern, Tuple
+from re import Pattern
+from typing import NamedTuple
 
 _OWN_FILE = ".entropyignore"
 IGNORE_FILES = (".gitignore", _OWN_FILE)
@@ -23,24 +24,28 @@ class Rule(NamedTuple):
     own: bool = False  # it is from an .entropyignore, so it takes precedence over all of Git's
 
 
-def match(rules: List[Rule], path: str, is_directory: bool) -> Optional[Rule]:
+def match(rules: list[Rule], path: str, is_directory: bool) -> Rule | None:
     """Returns the rule that decides about a path."""
     name = path.rpartition("/")[2]
-    git: Optional[Rule] = None
+    git: Rule | None = None
     for rule in reversed(rules):
-        if (rule.own or not git) and (is_directory or not rule.directory_only) and rule.pattern.fullmatch(path[len(rule.base):] if rule.anchored else name):
+        if (
+            (rule.own or not git)
+            and (is_directory or not rule.directory_only)
+            and rule.pattern.fullmatch(path[len(rule.base) :] if rule.anchored else name)
+        ):
             if rule.own:
                 return rule
             git = rule
     return git
 
 
-def of_directory(directory: str, base: str) -> List[Rule]:
+def of_directory(directory: str, base: str) -> list[Rule]:
     """Returns the rules of a directory's ignore files."""
     return [rule for name in IGNORE_FILES for rule in _of_file(os.path.join(directory, name), base)]
 
 
-def inherited(directory: str) -> Tuple[List[Rule], str]:
+def inherited(directory: str) -> tuple[list[Rule], str]:
     """Returns the rules that a directory gets from the Git checkout that it is in, and its path
     there with a final slash. A directory that is itself ignored inherits none."""
     top = directory
@@ -58,7 +63,7 @@ def inherited(directory: str) -> Tuple[List[Rule], str]:
     return rules, prefix
 
 
-def _of_file(file: str, base: str) -> List[Rule]:
+def _of_file(file: str, base: str) -> list[Rule]:
     try:
         with open(file, "rb") as f:
             data = f.read()
@@ -69,7 +74,7 @@ def _of_file(file: str, base: str) -> List[Rule]:
     return [rule._replace(own=os.path.basename(file) == _OWN_FILE) for rule in rules if rule]
 
 
-def _parse(line: str, base: str) -> Optional[Rule]:
+def _parse(line: str, base: str) -> Rule | None:
     while line.endswith(" ") and not line.endswith("\\ "):
         line = line[:-1]
     if not line or line[0] == "#":
@@ -89,11 +94,23 @@ def _parse(line: str, base: str) -> Optional[Rule]:
 
 # An escaped character, a bracket expression, a run of stars, or any one character.
 _TOKEN = re.compile(r"\\.|\[[!^]?\]?(?:\[:[a-z]+:\]|\\.|[^\]])*\]|\*+|.", re.DOTALL)
-_CLASSES = {"alnum": "a-zA-Z0-9", "alpha": "a-zA-Z", "blank": " \\t", "digit": "0-9", "lower": "a-z", "upper": "A-Z", "space": "\\s",
-            "xdigit": "0-9a-fA-F", "punct": "!-/:-@\\[-`{-~", "print": " -~", "graph": "!-~", "cntrl": "\\x00-\\x1f\\x7f"}
+_CLASSES = {
+    "alnum": "a-zA-Z0-9",
+    "alpha": "a-zA-Z",
+    "blank": " \\t",
+    "digit": "0-9",
+    "lower": "a-z",
+    "upper": "A-Z",
+    "space": "\\s",
+    "xdigit": "0-9a-fA-F",
+    "punct": "!-/:-@\\[-`{-~",
+    "print": " -~",
+    "graph": "!-~",
+    "cntrl": "\\x00-\\x1f\\x7f",
+}
 
 
-def _translate(found: "re.Match[str]") -> str:
+def _translate(found: re.Match[str]) -> str:
     token = found.group()
     if token[0] == "*":
         return "[^/]*"

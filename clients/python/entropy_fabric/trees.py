@@ -10,7 +10,8 @@ import logging
 import os
 import posixpath
 import stat
-from typing import Any, Dict, List, Mapping, NamedTuple, Optional, Tuple, Union
+from collections.abc import Mapping
+from typing import Any, NamedTuple, Union
 
 from . import ignore
 from .content import Blob, Hashes, read_small
@@ -34,17 +35,17 @@ class Entry(NamedTuple):
     kind: str
     path: str
     local: str = ""  # of a file; of a link, its target
-    info: Optional[os.stat_result] = None
+    info: os.stat_result | None = None
     mode: int = 0
 
 
 class _Place(NamedTuple):
     local: str  # without links
     path: str  # with a final slash unless it is ""
-    rules: List[ignore.Rule]
+    rules: list[ignore.Rule]
     root: str  # the directory that links may point into
     root_path: str
-    above: Tuple[str, ...]
+    above: tuple[str, ...]
 
 
 def _invalid(message: str, hint: str = "") -> InvalidRequest:
@@ -54,29 +55,31 @@ def _invalid(message: str, hint: str = "") -> InvalidRequest:
 class Tree:
     """A listed project or input directory."""
 
-    def __init__(self, directory: "str | os.PathLike[str]", project: bool, links: Optional[Links] = None) -> None:
+    def __init__(self, directory: str | os.PathLike[str], project: bool, links: Links | None = None) -> None:
         if not os.fspath(directory):
             raise _invalid("the path of the project is empty", 'use "." for the current directory')
         self.local, self.project = os.path.abspath(directory), project
         self.name = os.path.basename(self.local)
-        self.entries: List[Entry] = []
+        self.entries: list[Entry] = []
         self._links = {"": links} if isinstance(links, str) else {posixpath.normpath(k) if k else "": v for k, v in (links or {}).items()}
-        self._undecided: List[str] = []
+        self._undecided: list[str] = []
         if set(self._links.values()) - {"ship", "keep"}:
-            raise _invalid("invalid choice for links: %r" % (links,), 'use "ship", "keep" or {path: choice}')
+            raise _invalid(f"invalid choice for links: {links!r}", 'use "ship", "keep" or {path: choice}')
         self._root = os.path.realpath(self.local)
         try:
             rules, self._prefix = ignore.inherited(self._root) if project else ([], "")
             self._walk(_Place(self._root, "", rules, self._root, "", ()))
         except OSError as e:
-            raise _invalid("%s cannot be read: %s" % (e.filename or directory, e.strerror or e), "specify a readable local directory") from None
+            raise _invalid(f"{e.filename or directory} cannot be read: {e.strerror or e}", "specify a readable local directory") from None
         if self._undecided:
-            raise _invalid("the project has links that point outside it: " + ", ".join(self._undecided[:10]),
-                           'add links="ship" to upload their targets, links="keep" if the workers have the same paths, or links={path: choice}')
+            raise _invalid(
+                "the project has links that point outside it: " + ", ".join(self._undecided[:10]),
+                'add links="ship" to upload their targets, links="keep" if the workers have the same paths, or links={path: choice}',
+            )
 
     def _walk(self, at: _Place) -> None:
         if at.local in at.above:
-            raise _invalid("the link %s leads to a directory that contains it" % at.path.rstrip("/"))
+            raise _invalid("the link {} leads to a directory that contains it".format(at.path.rstrip("/")))
         with os.scandir(at.local) as listing:
             found = sorted(listing, key=lambda d: d.name)
         at = at._replace(above=at.above + (at.local,))
@@ -87,9 +90,14 @@ class Tree:
             if self.project and self._excluded(at, d, name):
                 continue
             if any(c in "\n\r" or "\ud800" <= c <= "\udfff" for c in d.name):
-                raise _invalid("cannot upload %r: its name has a line break or is not valid UTF-8" % d.path, "rename it, or pack it into an archive")
+                raise _invalid(
+                    f"cannot upload {d.path!r}: its name has a line break or is not valid UTF-8", "rename it, or pack it into an archive"
+                )
             if len(self.entries) == MAX_ENTRIES:
-                raise _invalid("%s has more than %d files and directories" % (self.local, MAX_ENTRIES), "pack some into an archive, or exclude them from a project in .entropyignore")
+                raise _invalid(
+                    f"{self.local} has more than {MAX_ENTRIES} files and directories",
+                    "pack some into an archive, or exclude them from a project in .entropyignore",
+                )
             if d.is_symlink():
                 self._visit_link(at, d.path, name)
             elif d.is_dir():
@@ -98,13 +106,15 @@ class Tree:
             else:
                 self._add_file(d.path, name)
 
-    def _excluded(self, at: _Place, d: "os.DirEntry[str]", name: str) -> bool:
+    def _excluded(self, at: _Place, d: os.DirEntry[str], name: str) -> bool:
         is_directory = os.path.isdir(d.path) if d.is_symlink() else d.is_dir()
         rule = ignore.match(at.rules, self._prefix + name, is_directory)
         if rule and (rule.own or not rule.negated):  # only an .entropyignore can bring back .git or an environment
             return not rule.negated
         if is_directory and any(os.path.lexists(os.path.join(d.path, mark)) for mark in ("pyvenv.cfg", "conda-meta")):
-            log.warning("%s is not shipped: an installed environment works only where it was built; use setup= to build it on the workers", name)
+            log.warning(
+                "%s is not shipped: an installed environment works only where it was built; use setup= to build it on the workers", name
+            )
             return True
         return d.name == ".git"
 
@@ -115,18 +125,18 @@ class Tree:
         elif self.project:
             log.warning("%s is not shipped: it is a socket, a pipe or a device", name)
         else:
-            raise _invalid("the input %s is neither a file nor a directory" % local)
+            raise _invalid(f"the input {local} is neither a file nor a directory")
 
     def _add_link(self, name: str, target: str) -> None:
         if "\n" in target:
-            raise _invalid("cannot upload the link %s: its target contains a line break" % name)
+            raise _invalid(f"cannot upload the link {name}: its target contains a line break")
         self.entries.append(Entry("l", name, target.replace(os.sep, "/")))
 
     def _visit_link(self, at: _Place, local: str, name: str) -> None:
         target, resolved, exists = os.readlink(local), os.path.realpath(local), os.path.exists(local)
         if not self.project and exists and not os.path.isdir(resolved):
             return self._add_file(resolved, name)
-        if not os.path.isabs(target) and posixpath.normpath(at.path[len(at.root_path):] + target).split("/")[0] != "..":
+        if not os.path.isabs(target) and posixpath.normpath(at.path[len(at.root_path) :] + target).split("/")[0] != "..":
             return self._add_link(name, target)
         if exists and (resolved + os.sep).startswith(at.root.rstrip(os.sep) + os.sep):
             return self._add_link(name, os.path.relpath(resolved, at.local))
@@ -136,7 +146,7 @@ class Tree:
         if choice == "keep":
             self._add_link(name, target if os.path.isabs(target) else os.path.normpath(os.path.join(at.local, target)))
         elif not choice:
-            self._undecided.append("%s -> %s" % (name, target))
+            self._undecided.append(f"{name} -> {target}")
         elif not os.path.isdir(resolved):
             self._add_file(resolved, name)
         else:
@@ -144,7 +154,7 @@ class Tree:
             self._walk(_Place(resolved, name + "/", at.rules, resolved, name + "/", at.above))
         return None
 
-    def find(self, name: str) -> Optional[int]:
+    def find(self, name: str) -> int | None:
         """Returns the index of the entry that a job sees under a name. A name below a link stands for that link."""
         if not self.project:
             top, _, name = name.partition("/")
@@ -152,32 +162,38 @@ class Tree:
                 return None
         return next((i for i, e in enumerate(self.entries) if e.path == name or e.kind == "l" and name.startswith(e.path + "/")), None)
 
-    def seal(self) -> Tuple[Dict[str, Any], List[Blob]]:
+    def seal(self) -> tuple[dict[str, Any], list[Blob]]:
         """Hashes the files. Returns how a job names the tree, and the blobs that it consists of."""
         files = [(e, e.info) for e in self.entries if e.info]
         size = sum(info.st_size for _, info in files)
         if self.project:
             large = size >= SURPRISING_BYTES or len(files) >= SURPRISING_FILES
-            log.log(logging.WARNING if large else logging.INFO, "project %s: %d files, %.1f MiB%s", self.local, len(files), size / (1 << 20),
-                    "; list what the job does not need in .entropyignore" if large else "")
+            log.log(
+                logging.WARNING if large else logging.INFO,
+                "project %s: %d files, %.1f MiB%s",
+                self.local,
+                len(files),
+                size / (1 << 20),
+                "; list what the job does not need in .entropyignore" if large else "",
+            )
         with Hashes(self._root) as hashes:
             lines, packs = self._pack(hashes)
             blobs = [_blob(self.local, pack, hashes) for pack in packs]
-        text = "".join(["entropy-tree 1\n", *("b %s %d\n" % (b.sha256, b.size) for b in blobs), *lines]).encode("utf-8", "surrogateescape")
+        text = "".join(["entropy-tree 1\n", *(f"b {b.sha256} {b.size}\n" for b in blobs), *lines]).encode("utf-8", "surrogateescape")
         if len(text) > MAX_MANIFEST:
-            raise _invalid("the list of files in %s is larger than %d MiB" % (self.local, MAX_MANIFEST >> 20), "pack some into an archive")
+            raise _invalid(f"the list of files in {self.local} is larger than {MAX_MANIFEST >> 20} MiB", "pack some into an archive")
         manifest = Blob(hashlib.sha256(text).hexdigest(), len(text), self.local, lambda: text)
         return {"path": self.name, "tree": manifest.sha256, "files": len(files), "size": size}, [manifest, *blobs]
 
-    def _pack(self, hashes: Hashes) -> Tuple[List[str], List[List[Blob]]]:
+    def _pack(self, hashes: Hashes) -> tuple[list[str], list[list[Blob]]]:
         """Returns the manifest's entries, and the files of each blob. A pack ends where a file's
         hash says so, so an edit changes one pack only."""
-        lines: List[str] = []
-        packs: List[List[Blob]] = []
+        lines: list[str] = []
+        packs: list[list[Blob]] = []
         current, filled = -1, 0
         for e in self.entries:
             if e.info is None:
-                lines.append("d %s\n" % e.path if e.kind == "d" else "l %s\0%s\n" % (e.path, e.local))
+                lines.append(f"d {e.path}\n" if e.kind == "d" else f"l {e.path}\0{e.local}\n")
                 continue
             file = Blob(hashes.of_file(e.local, e.info), e.info.st_size, e.local)
             blob, offset = -1, 0
@@ -192,11 +208,11 @@ class Tree:
                 packs[blob].append(file)
                 if int(file.sha256[:8], 16) % PACK_WEIGHT < file.size + FILE_WEIGHT:
                     current = -1
-            lines.append("f %o %d %s %d %d %s\n" % (e.mode, file.size, file.sha256, blob, offset, e.path))
+            lines.append(f"f {e.mode:o} {file.size} {file.sha256} {blob} {offset} {e.path}\n")
         return lines, packs
 
 
-def _blob(directory: str, files: List[Blob], hashes: Hashes) -> Blob:
+def _blob(directory: str, files: list[Blob], hashes: Hashes) -> Blob:
     if len(files) == 1:
         return files[0]
     content = functools.partial(read_small, files)

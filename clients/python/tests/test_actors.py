@@ -182,7 +182,8 @@ with me.client.pool(python=sys.executable, idempotency_key=me.attempt) as pool:
 if me.attempt == 1:
     entropy_fabric.snooze(0)
 """)
-        parent = client.submit([sys.executable, "varying.py"], inputs=[PACKAGE, lab.home / "varying.py"], actor=True, retry={"max_attempts": 1})
+        parent = client.submit([sys.executable, "varying.py"], inputs=[PACKAGE, lab.home / "varying.py"],
+                               actor=True, retry={"max_attempts": 1})
         parent.result(PATIENCE)
         self.assertEqual([child.info["spec"].get("name") or child.info["spec"]["command"][0] for child in parent.children()],
                          ["true", "echo", "echo", "len", "square" if importlib.util.find_spec("cloudpickle") else "abs", "abs", "abs"])

@@ -8,6 +8,7 @@ import unittest
 from unittest import mock
 
 from fabric import PATIENCE, Fabric
+
 from entropy_fabric import Client, InvalidRequest
 
 lab: Fabric
@@ -37,29 +38,73 @@ class TestProjects(unittest.TestCase):
             (self.project / name).write_text(text, encoding="utf-8")
 
     def test_it_ships_the_same_tree_as_the_command_line(self) -> None:
-        self.write({".gitignore": "\ufeff*.log\r\n!keep.log\r\n/build/\r\ndocs/**/*.tmp\r\n[!a]x\r\n", "a.log": "", "keep.log": "1", "build/x": "", "src/build/y": "y",
-                    "docs/a/b/c.tmp": "", "ax": "", "bx": "", "src/.entropyignore": "z*", "src/zoo": "", ".git/HEAD": "", "env/pyvenv.cfg": "", "é ü.txt": "x",
-                    "large": "x" * (9 << 20), "../sets/a": "a", **{"many/%d" % i: str(i) * 999 for i in range(400)}})
+        self.write(
+            {
+                ".gitignore": "\ufeff*.log\r\n!keep.log\r\n/build/\r\ndocs/**/*.tmp\r\n[!a]x\r\n",
+                "a.log": "",
+                "keep.log": "1",
+                "build/x": "",
+                "src/build/y": "y",
+                "docs/a/b/c.tmp": "",
+                "ax": "",
+                "bx": "",
+                "src/.entropyignore": "z*",
+                "src/zoo": "",
+                ".git/HEAD": "",
+                "env/pyvenv.cfg": "",
+                "é ü.txt": "x",
+                "large": "x" * (9 << 20),
+                "../sets/a": "a",
+                **{f"many/{i}": str(i) * 999 for i in range(400)},
+            }
+        )
         (self.project / "inner").symlink_to(self.project / "src")
         (self.project / "data").symlink_to("../sets")
         with self.assertRaisesRegex(InvalidRequest, "data -> ../sets"):
             client.submit(["true"], project=self.project)
         with self.assertLogs("entropy_fabric", "WARNING"):
             job = client.submit(["sh", "-c", "cat data/a inner/build/y; LC_ALL=C ls -A"], project=self.project, links="ship")
-        self.assertEqual(job.result(PATIENCE).split("\n"), ["ay.gitignore", "ax", "data", "docs", "inner", "keep.log", "large", "many", "src", "é ü.txt", ""])
+        self.assertEqual(
+            job.result(PATIENCE).split("\n"),
+            ["ay.gitignore", "ax", "data", "docs", "inner", "keep.log", "large", "many", "src", "é ü.txt", ""],
+        )
         other = lab.entropy("submit", "--hold", "--project", str(self.project), "--links", "ship", "--", "true").strip()
         self.assertEqual(job.refresh().info["spec"]["project"], json.loads(lab.entropy("job", other, "-o", "json"))["spec"]["project"])
 
     def test_entropyignore_outranks_git(self) -> None:
-        self.write({".entropyignore": "*.key\n!data/**\n!wanted/\n.*ignore\n", ".gitignore": ".*\n!.git*\n!*/\n", "sub/.gitignore": "!a.key\n", "sub/a.key": "",
-                    "data/.gitignore": "*\n", "data/set": "", ".git/config": "", ".venv/pyvenv.cfg": "", "wanted/pyvenv.cfg": ""})
+        self.write(
+            {
+                ".entropyignore": "*.key\n!data/**\n!wanted/\n.*ignore\n",
+                ".gitignore": ".*\n!.git*\n!*/\n",
+                "sub/.gitignore": "!a.key\n",
+                "sub/a.key": "",
+                "data/.gitignore": "*\n",
+                "data/set": "",
+                ".git/config": "",
+                ".venv/pyvenv.cfg": "",
+                "wanted/pyvenv.cfg": "",
+            }
+        )
         with self.assertLogs("entropy_fabric", "WARNING"):
             job = client.submit(["find", ".", "-type", "f"], project=self.project)
         self.assertEqual(sorted(job.result(PATIENCE).split()), ["./data/set", "./wanted/pyvenv.cfg"])
 
     def test_a_sweep_is_fixed_retried_and_read(self) -> None:
-        self.write({"train.sh": "test $1 != 1 && tool $1 > out", "install.sh": "mkdir $ENTROPY_ENV_DIR/bin && ln -s /bin/echo $ENTROPY_ENV_DIR/bin/tool"})
-        sweep = client.map(["sh", "train.sh", "{}"], range(3), project=self.project, setup="sh install.sh", artifacts="out", name="sweep", retry={"max_attempts": 1})
+        self.write(
+            {
+                "train.sh": "test $1 != 1 && tool $1 > out",
+                "install.sh": "mkdir $ENTROPY_ENV_DIR/bin && ln -s /bin/echo $ENTROPY_ENV_DIR/bin/tool",
+            }
+        )
+        sweep = client.map(
+            ["sh", "train.sh", "{}"],
+            range(3),
+            project=self.project,
+            setup="sh install.sh",
+            artifacts="out",
+            name="sweep",
+            retry={"max_attempts": 1},
+        )
         self.assertEqual(sweep.wait(PATIENCE).states(), {"succeeded": 2, "failed": 1})
         with self.assertLogs("entropy_fabric", "WARNING") as logged:
             sweep.download(self.outside / "early")
