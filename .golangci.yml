@@ -53,7 +53,7 @@ linters:
           files: ["${config-path}/*.go", "${config-path}/api/**/*.go", "!$test"]
           allow: [$gostd, github.com/entropy-fabric/entropy/api]
         actors:
-          files: ["**/actors/**/*.go"]
+          files: ["**/actors/**/*.go", "!**/examples/**"]
           deny:
             - pkg: github.com/entropy-fabric/entropy/fabric
               desc: only cmd, examples and tests see the wiring

@@ -109,7 +109,7 @@ func TestChildrenHaveNoMoreThanTheirParent(t *testing.T) {
 			if j := l.job(l.child(token, entropy.JobSpec{Actor: true})); j.TenantName() != "blue" {
 				t.Fatalf("the child's tenant is %s", j.TenantName())
 			}
-			token = tokenOf(w.run())
+			token = tokenOf(w.run()) //nolint:fatcontext // it is a new context, not a nested one
 		}
 		_, err := l.spawn(token, entropy.JobSpec{})
 		l.wantCode(err, entropy.CodeTooLarge)

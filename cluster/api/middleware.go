@@ -143,21 +143,8 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 		return errSuperseded
 	}
 	if rt.access != public && (rt.access&ifOpen == 0 || !s.conf.OpenMetrics) {
-		p, expires, err := s.conf.Auth.Identify(r)
-		if errors.Is(err, identity.ErrStale) {
-			w.Header().Set(entropy.HeaderSignFor, s.conf.Auth.Run().String())
-			return err
-		}
+		p, expires, err := s.identify(w, r, rt)
 		if err != nil {
-			return s.unauthorized(r, err)
-		}
-		if !rt.admits(p) {
-			return refused(p, rt.activity())
-		}
-		if err := s.certified(w, r, p, rt); err != nil {
-			return err
-		}
-		if err := firstOf(s.meetEpoch(r, p), w.refuseIfBlocked()); err != nil {
 			return err
 		}
 		w.journal = s.conf.Journal
@@ -196,6 +183,24 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 		}
 	}
 	return err
+}
+
+// identify returns the caller and the end of its credential, or why it is not served.
+func (s *Server) identify(w *response, r *http.Request, rt route) (p entropy.Principal, expires time.Time, err error) {
+	p, expires, err = s.conf.Auth.Identify(r)
+	switch {
+	case errors.Is(err, identity.ErrStale):
+		w.Header().Set(entropy.HeaderSignFor, s.conf.Auth.Run().String())
+	case err != nil:
+		err = s.unauthorized(r, err)
+	case !rt.admits(p):
+		err = refused(p, rt.activity())
+	default:
+		if err = s.certified(w, r, p, rt); err == nil {
+			err = firstOf(s.meetEpoch(r, p), w.refuseIfBlocked())
+		}
+	}
+	return p, expires, err
 }
 
 // lengthen replaces the server's deadlines for a route that may take long. The

@@ -77,7 +77,7 @@ func rateOf(name string, callers int, call, last func() error) error {
 		})
 	}
 	running.Wait()
-	if err := errors.Join(append(errs, last())...); err != nil {
+	if err := errors.Join(errors.Join(errs...), last()); err != nil {
 		return err
 	}
 	fmt.Printf("%-52s %9.0f /s\n", name, calls/time.Since(began).Seconds())

@@ -15,8 +15,8 @@ import (
 // healRun is one fleet of the healing benchmark, with remedies on or off.
 type healRun struct {
 	healsim.Fleet
-	remedies    bool
-	seeds, days int
+	remedies bool
+	seeds    int
 }
 
 func healCommand(args []string, stdout, stderr io.Writer) int {

@@ -8,11 +8,11 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// Bad is the faulty worker, and Members the size of a batch.
-const (
-	Bad     entropy.WorkerID = "w0"
-	Members                  = 40
-)
+// Bad is the faulty worker.
+const Bad entropy.WorkerID = "w0"
+
+// Members is the size of a batch.
+const Members = 40
 
 // Fleet is a number of workers and the usual duration of their jobs.
 type Fleet struct {

@@ -131,8 +131,8 @@ func TestAJobThatIsMerelyLongFinishes(t *testing.T) {
 }
 
 func TestAHeavierArrayOfTheSameNameIsNotRestarted(t *testing.T) {
-	factor := time.Duration(1)
-	w := Fleets[0].World(true, 1, func(_ *World, _ *entropy.Job, _ entropy.WorkerID, f *Fate) { f.Takes *= factor })
+	factor := 1
+	w := Fleets[0].World(true, 1, func(_ *World, _ *entropy.Job, _ entropy.WorkerID, f *Fate) { f.Takes *= time.Duration(factor) })
 	spec := entropy.JobSpec{Name: "sweep", RestartStuck: true}
 	w.Batch(spec, Members)
 	factor = 20

@@ -131,7 +131,7 @@ func powerCuts(t *testing.T) {
 // The pair serves without its witness, and failover works again with a wiped or another one.
 func witnessFails(t *testing.T) {
 	p := newPairLab(t, true, "")
-	primary, standby := p.paired()
+	_, standby := p.paired()
 	p.kill("w1")
 	p.missing("w1")
 	p.note("without")
@@ -148,7 +148,7 @@ func witnessFails(t *testing.T) {
 	p.end(syscall.SIGTERM, "b")
 	p.up("b", "w2")
 	p.failover("the new witness", func(f *entropy.FailoverStatus) bool { return f.Ready && f.Witness == "w2" })
-	primary, _ = p.paired()
+	primary, _ := p.paired()
 	p.kill(primary)
 	p.note("after")
 	p.has("without", "granted")

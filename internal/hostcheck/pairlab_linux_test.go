@@ -132,7 +132,9 @@ func (p *pairLab) up(names ...string) {
 	}
 }
 
-func (p *pairLab) signal(name string, sig syscall.Signal) { must(p.T, p.running[name].Process.Signal(sig)) }
+func (p *pairLab) signal(name string, sig syscall.Signal) {
+	must(p.T, p.running[name].Process.Signal(sig))
+}
 
 // end sends processes a signal, all at once, and waits for them.
 func (p *pairLab) end(sig syscall.Signal, names ...string) {

@@ -85,9 +85,9 @@ func (p *Plane) report(ctx context.Context) {
 		return
 	}
 	for said := "?"; sleep.For(ctx, time.Second) == nil; {
-		switch s := p.Status(); {
-		case s.Problem == said:
-		case s.Problem == "":
+		switch s := p.Status(); s.Problem {
+		case said:
+		case "":
 			p.cfg.Logger.Info("failover is ready", "partner", s.Standby, "witness", s.Witness)
 			said = ""
 		default:
