@@ -130,12 +130,10 @@ func (c *Client) ReportStandby(ctx context.Context, r StandbyReport) error {
 	return c.call(ctx, call{method: "POST", path: "/v1/standby/report", body: r, mutates: true, repeatable: true})
 }
 
-// Saw tells the client of a journal position that was seen elsewhere. The client then refuses a
-// control plane whose history lacks it, and one that an administrator calls stops.
+// Saw replaces the newest journal position that the client has seen, and sends with each call.
+// A control plane whose history lacks it refuses the call, and stops if the caller is an administrator.
 func (c *Client) Saw(pos Position) {
 	c.seeing.Lock()
 	defer c.seeing.Unlock()
-	if pos.Epoch > c.seen.Epoch || pos.Epoch == c.seen.Epoch && pos.Seq > c.seen.Seq {
-		c.seen = pos
-	}
+	c.seen = pos
 }

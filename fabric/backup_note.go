@@ -69,7 +69,7 @@ func (r *backupRecord) save(dir string) error {
 func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Result, error) {
 	conf.Journal, conf.Without, conf.LocationID, conf.Lost = JournalFile, notBackedUp, r.LocationID, lostFiles
 	if pair, _ := plane.ReadRecord(conf.Dir); pair != nil && !pair.Leads() { // a damaged record is no reason to have no backup
-		return backup.Result{}, entropy.Errorf(entropy.CodeConflict, "%s is the standby of a pair and may be out of date; back up the control plane that serves, at %s, or give both --backup-to", conf.Dir, pair.Address)
+		return backup.Result{Findings: new(backup.Findings)}, entropy.Errorf(entropy.CodeConflict, "%s is the standby of a pair and may be out of date; back up the control plane that serves, at %s, or give both --backup-to", conf.Dir, pair.Address)
 	}
 	res, err := backup.Take(ctx, conf)
 	if errors.Is(err, context.Canceled) {
