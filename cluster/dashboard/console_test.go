@@ -97,7 +97,15 @@ var soak = flag.Bool("soak", false, "run the long variants: a longer random walk
 func TestConsole(t *testing.T) {
 	web := tools(t)
 	browser := testenv.Program(t, "chromium", "chromium-browser", "google-chrome")
-	entropy := filepath.Join(t.TempDir(), "entropy")
+	bin, err := os.MkdirTemp("/tmp", "entropy-console-") // jobs run it too, under root with accounts of their own
+	if err == nil {
+		err = os.Chmod(bin, 0o755)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(bin) })
+	entropy := filepath.Join(bin, "entropy")
 	if err := program.Build(entropy, false); err != nil { // 50,000 jobs are too many for the race detector
 		t.Fatal(err)
 	}
