@@ -106,7 +106,8 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 		registry:  fleet.NewRegistry(cfg.Heartbeat + time.Second),
 		listening: fleet.NewListening(liveness.Listening, listeningTick, cfg.Heartbeat/2, time.Now()),
 	}
-	s.saved, s.listening.Paused = newSavedLiveness(liveness), cfg.Deaf
+	s.saved = newSavedLiveness(liveness)
+	s.listening.PauseWhile(cfg.Deaf)
 	s.away = absences(&liveness, s.started)
 	if s.clock, err = newClock(ctx, &cfg); err != nil {
 		return nil, err

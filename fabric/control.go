@@ -313,7 +313,7 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		c.journal.Tap(c.traces.Follow)
 	}
 	c.journal.Tap(func([]entropy.Change) { c.eachRelay((*outbox.Relay).Wake) })
-	c.store, err = artifact.Open(artifact.Config{Dir: filepath.Join(c.cfg.DataDir, "store"), Logger: c.cfg.Logger, BeforeRename: c.sendAhead()})
+	c.store, err = artifact.Open(artifact.Config{Dir: filepath.Join(c.cfg.DataDir, "store"), Logger: c.cfg.Logger, Replica: c.replica()})
 	return err
 }
 

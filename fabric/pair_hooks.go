@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/persistence"
+	"github.com/entropy-fabric/entropy/persistence/artifact"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -48,11 +49,11 @@ func (c *Control) deaf() func() bool {
 	return c.cfg.pair.plane.Overdue
 }
 
-func (c *Control) sendAhead() func(from, to string) {
+func (c *Control) replica() artifact.Replica {
 	if c.cfg.pair == nil {
 		return nil
 	}
-	return c.cfg.pair.plane.SendAhead
+	return c.cfg.pair.plane
 }
 
 func (c *Control) commitBarrier() func() error {

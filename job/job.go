@@ -126,8 +126,8 @@ func attemptOf(ctx context.Context, lab Lab) *Run {
 	}
 	if c, ok := lab.(*entropy.Client); ok && c.Actor() != "" {
 		program := &Run{JobID: c.Actor()}
-		if progress := os.Getenv("ENTROPY_PROGRESS"); progress != "" {
-			program.counters = filepath.Join(filepath.Dir(progress), "entropy-"+os.Getenv("ENTROPY_ASSIGNMENT_ID")+"-go-")
+		if progress := os.Getenv("ENTROPY_PROGRESS"); progress != "" { //nolint:forbidigo // the worker sets it for this program
+			program.counters = filepath.Join(filepath.Dir(progress), "entropy-"+os.Getenv("ENTROPY_ASSIGNMENT_ID")+"-go-") //nolint:forbidigo // likewise
 		}
 		r, _ := programs.LoadOrStore(c.Actor(), program)
 		return r.(*Run)

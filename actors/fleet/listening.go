@@ -17,10 +17,15 @@ type Listening struct {
 	sum  time.Duration
 	last time.Time
 
-	begun atomic.Bool // Tick was called
+	begun  atomic.Bool  // Tick was called
+	paused *func() bool // nil: never
+}
 
-	// Paused, if set before the first Tick, stops the clock while it returns true.
-	Paused func() bool
+// PauseWhile stops the clock whenever paused, which may be nil, returns true. Call it before the first Tick.
+func (l *Listening) PauseWhile(paused func() bool) {
+	if paused != nil {
+		l.paused = &paused
+	}
 }
 
 // NewListening returns a clock that continues at sum. It must be told that it is alive
@@ -41,7 +46,7 @@ func (l *Listening) Tick(now time.Time) {
 	if d > l.gap {
 		d = min(d, l.tick)
 	}
-	if l.Paused == nil || !l.Paused() {
+	if l.paused == nil || !(*l.paused)() {
 		l.sum += d
 	}
 	l.last = now

@@ -32,8 +32,8 @@ func (s *Store) LinkCheckpoints(from, to entropy.JobID, manifests []entropy.Chec
 		return s.fault("link checkpoints", err)
 	}
 	for sum := range parts {
-		if s.conf.BeforeRename != nil && !exists(s.partPath(to, sum)) {
-			s.conf.BeforeRename(s.partPath(from, sum), s.partPath(to, sum))
+		if s.conf.Replica != nil && !exists(s.partPath(to, sum)) {
+			s.conf.Replica.SendAhead(s.partPath(from, sum), s.partPath(to, sum))
 		}
 		err := os.Link(s.partPath(from, sum), s.partPath(to, sum))
 		if err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist) {

@@ -30,8 +30,14 @@ type Config struct {
 	// store's file system, the journal above all, in bytes. 0 means 1 GiB; a negative
 	// value reserves nothing.
 	Reserve int64
-	// BeforeRename, if set, is called before a complete file gets its name in the store. It may block.
-	BeforeRename func(from, to string)
+	// Replica, if set, is told of each complete file before it gets its name in the store.
+	Replica Replica
+}
+
+// Replica is a copy of the store that gets large files ahead of time.
+type Replica interface {
+	// SendAhead is called before the file at from becomes the file at to. It may block.
+	SendAhead(from, to string)
 }
 
 func (c Config) withDefaults() Config {

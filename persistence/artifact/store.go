@@ -56,10 +56,10 @@ type Store struct {
 // the store open.
 func Open(conf Config) (*Store, error) {
 	d := realDisk()
-	if conf.BeforeRename != nil {
+	if conf.Replica != nil {
 		d.rename = func(from, to string) error {
 			if rel, _ := filepath.Rel(conf.Dir, to); strings.HasPrefix(rel, blobDir+"/") || strings.HasPrefix(rel, checkpointDir+"/") {
-				conf.BeforeRename(from, to)
+				conf.Replica.SendAhead(from, to)
 			}
 			return os.Rename(from, to)
 		}
