@@ -630,6 +630,41 @@ type SaveDirective = jobs.SaveDirective
 // See [jobs.StopDirective].
 type StopDirective = jobs.StopDirective
 
+// Batch makes a job behave like a Slurm batch job: it runs in the submitter's directory, writes its output to files there, and gets srun and the SLURM_ environment variables.
+//
+// See [jobs.Batch].
+type Batch = jobs.Batch
+
+// Directory identifies a directory, so that another host can tell it from one with the same path.
+//
+// See [jobs.Directory].
+type Directory = jobs.Directory
+
+// LabelBatch is the label of workers that run jobs with Batch; its value is "yes".
+//
+// See [jobs.LabelBatch].
+const LabelBatch = jobs.LabelBatch
+
+// BatchService prepares the submission of a job with Batch.
+//
+// See [jobs.BatchService].
+type BatchService = jobs.BatchService
+
+// DirectoryProbe asks whether a job can run in a directory.
+//
+// See [jobs.DirectoryProbe].
+type DirectoryProbe = jobs.DirectoryProbe
+
+// DirectoryReport is the answer to a DirectoryProbe.
+//
+// See [jobs.DirectoryReport].
+type DirectoryReport = jobs.DirectoryReport
+
+// DirectoryAccess is one worker's answer to a DirectoryProbe.
+//
+// See [jobs.DirectoryAccess].
+type DirectoryAccess = jobs.DirectoryAccess
+
 // Verb is what a BulkRequest does to each job.
 //
 // See [jobs.Verb].

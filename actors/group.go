@@ -144,8 +144,25 @@ func (a *acceptance) plan(ctx context.Context) error {
 		}
 		a.changes = append(a.changes, ch)
 		a.created[arr.ID] = true
+		if err := a.numberMembers(arr); err != nil {
+			return err
+		}
 	}
 	return a.addJobs(ctx)
+}
+
+// numberMembers gives the members of a batch array its number, for SLURM_ARRAY_JOB_ID.
+func (a *acceptance) numberMembers(arr *entropy.Array) (err error) {
+	if arr.Spec.Batch == nil {
+		return nil
+	}
+	for i := 0; i < len(a.group.Jobs) && err == nil; i++ {
+		if j := &a.group.Jobs[i]; j.Spec.Array != nil && j.Spec.Array.Of == arr.ID {
+			j.Spec.Array.Number = arr.Number
+			j.Hash, err = j.Spec.SpecHash()
+		}
+	}
+	return err
 }
 
 // lookAtArrays finds out which arrays are repeats.

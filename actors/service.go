@@ -165,6 +165,10 @@ func cloneSpec(s *entropy.JobSpec) entropy.JobSpec {
 	if s.Project != nil {
 		c.Project = new(*s.Project)
 	}
+	if s.Batch != nil {
+		c.Batch = new(*s.Batch)
+		c.Batch.Variables, c.Batch.Exclude = maps.Clone(s.Batch.Variables), slices.Clone(s.Batch.Exclude)
+	}
 	if s.Setup != nil {
 		c.Setup = &entropy.Setup{Command: s.Setup.Command, Files: slices.Clone(s.Setup.Files)}
 	}

@@ -296,4 +296,6 @@ type ArrayMember struct {
 	Index int        `json:"index"` // also ENTROPY_INDEX
 
 	MaxRunning int `json:"max_running,omitempty"` // the array's limit; see ArraySpec
+
+	Number uint64 `json:"number,omitempty"` // the array's; set by the control plane, only for jobs with Batch
 }

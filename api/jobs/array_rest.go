@@ -46,6 +46,9 @@ func (a *Array) MemberOfRest(index int) *Job {
 	r := a.Rest
 	j := &Job{State: Pending, Held: r.Held, PriorityNow: r.Priority, Principal: a.Principal, CreatedAt: a.CreatedAt, Lineage: a.Lineage}
 	j.ID, j.Spec = (&ArraySpec{Replace: r.Replace, MaxRunning: a.MaxRunning}).member(a.ID, &a.Spec, index)
+	if j.Spec.Batch != nil {
+		j.Spec.Array.Number = a.Number
+	}
 	if r.CanceledAt != nil {
 		j.State, j.Held, j.FinishedAt, j.Message = Canceled, false, r.CanceledAt, r.Message
 	}

@@ -49,6 +49,7 @@ type JobSpec struct {
 
 	Checkpoint *CheckpointPolicy `json:"checkpoint,omitempty"` // nil: it saves no checkpoints
 	Console    *Console          `json:"console,omitempty"`    // nil: no client stays with it
+	Batch      *Batch            `json:"batch,omitempty"`      // nil: it was not submitted with sbatch
 
 	Actor bool `json:"actor,omitempty"` // it gets a token, a mailbox, and children that end with it
 

@@ -38,6 +38,7 @@ func (s *JobSpec) Validate() error {
 	s.validateTime(bad)
 	s.validateCheckpoint(bad)
 	s.validateHealing(bad)
+	s.validateBatch(bad)
 	if len(problems) == 0 {
 		return nil
 	}

@@ -66,7 +66,7 @@ func (s *JobSpec) validateSecrets(bad plain.Report) {
 
 // required returns the labels that a worker must carry for the job, whatever it asks for.
 func (s *JobSpec) required() map[string]string {
-	if !s.Actor && len(s.Secrets) == 0 && s.Nodes == nil && !s.Checkpoint.paced() && !s.NeedsTrees() {
+	if !s.Actor && s.Batch == nil && len(s.Secrets) == 0 && s.Nodes == nil && !s.Checkpoint.paced() && !s.NeedsTrees() {
 		return s.Require
 	}
 	own := make(map[string]string, 2)
@@ -75,6 +75,9 @@ func (s *JobSpec) required() map[string]string {
 	}
 	if s.Actor {
 		own[LabelActors] = "yes"
+	}
+	if s.Batch != nil {
+		own[LabelBatch] = "yes"
 	}
 	if s.NeedsTrees() {
 		own[LabelTrees] = "yes"

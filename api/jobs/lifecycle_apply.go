@@ -108,6 +108,9 @@ func (j *Job) apply(e *JobEvent) {
 		j.Spec, j.SpecHash, j.Principal = *a.Spec, a.SpecHash, a.Principal
 		j.Number, j.CreatedAt, j.Blocked = a.Number, e.TS, a.Blocked
 		j.Checkpoints, j.Lineage = a.Inherited, a.Lineage
+		if b := j.Spec.Batch; b != nil {
+			j.Excluded = slices.Clone(b.Exclude)
+		}
 		if a.State == Pending {
 			j.EligibleAt = e.at()
 		}

@@ -79,6 +79,8 @@ type MailDone struct {
 // SignalRequest asks for a signal to a running command.
 type SignalRequest struct {
 	Signal string `json:"signal"` // such as USR1 or SIGUSR1
+	// Steps sends the signal to the tasks that srun runs in a job with [Batch], instead of the script.
+	Steps bool `json:"steps,omitempty"`
 }
 
 // ActorService reaches the mailboxes of actors, and signals running commands. A Client and the

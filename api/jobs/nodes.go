@@ -155,6 +155,8 @@ type MemberPlace struct {
 	Port    int    `json:"port,omitempty"`     // kept for the member as long as it runs
 	Key     string `json:"identity,omitempty"` // public key of what carries out member 0's wishes, base64; see LaunchFirst
 
+	Worker core.WorkerID `json:"worker,omitempty"` // only of a job with Batch
+
 	CPUs     Amount `json:"cpus,omitempty"`     // that it holds: mpirun starts a process for each
 	Restored string `json:"restored,omitempty"` // the checkpoint that it goes on from; members start only if they all name the same
 }
@@ -355,6 +357,9 @@ func (j *Job) AssignmentsOf(w core.WorkerID, claim uint64) (list []Assignment) {
 func (j *Job) AssignmentOf(id core.AssignmentID) Assignment {
 	a := Assignment{JobID: j.ID, AssignmentID: id, Attempt: j.Attempt, TTL: j.Lease.TTL, AckTimeout: core.Duration(j.Spec.AckTimeoutOrDefault()),
 		Resources: j.Lease.Resources, GPUs: j.Lease.GPUs, Checkpoints: j.ResumeFrom(), Submitter: j.Principal, Ancestors: j.Ancestors(), Spec: j.Spec}
+	if j.Spec.Batch != nil {
+		a.Number, a.Restarts = j.Number, j.restarts()
+	}
 	if members := j.Members(); len(members) > 0 {
 		a.Rank = slices.IndexFunc(members, func(m JobMember) bool { return m.AssignmentID == id })
 		m := &members[a.Rank]

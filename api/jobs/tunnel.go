@@ -73,4 +73,8 @@ type TunnelOrder struct {
 	// Signal, if set, is sent to the job's first process, and the tunnel carries only the answer:
 	// an error as JSON, or null. An order can be answered only once, so a repeat sends nothing.
 	Signal string `json:"signal,omitempty"`
+	Steps  bool   `json:"steps,omitempty"` // see SignalRequest
+	// Probe, if set, is answered with a JSON string: why no job can run in the directory, or "".
+	// The order then names no job.
+	Probe *DirectoryProbe `json:"probe,omitempty"`
 }

@@ -50,6 +50,8 @@ type Policy struct {
 	// Remedies is RemediesOn or RemediesSuggest. "" means on, except in a data directory that
 	// is older than remedies; [Status] has the value in force.
 	Remedies string `json:"remedies,omitempty"`
+	// NoRequeue makes --no-requeue the default of sbatch.
+	NoRequeue bool `json:"no_requeue,omitempty"`
 }
 
 // Values of Policy.Remedies and Status.Remedies.

@@ -1,0 +1,138 @@
+package jobs
+
+import (
+	"context"
+	"path"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
+)
+
+// Batch makes a job behave like a Slurm batch job: it runs in the submitter's directory, writes
+// its output to files there, and gets srun and the SLURM_ environment variables.
+//
+// A worker that sees Dir runs the job in it. Any other worker runs the job in a copy of the
+// spec's Project and keeps the files that it writes as artifacts, or refuses it if there is none.
+type Batch struct {
+	Dir  Directory `json:"dir"`
+	User string    `json:"user,omitempty"` // the submitter's login name, for display and %u
+
+	Output string `json:"output"`           // file name pattern for standard output, as in slurm-%j.out
+	Error  string `json:"error,omitempty"`  // likewise for standard error; "" means the same file
+	Append bool   `json:"append,omitempty"` // do not truncate these files at the first start
+
+	Signal       string        `json:"signal,omitempty"` // sent SignalBefore the run timeout
+	SignalBefore core.Duration `json:"signal_before,omitzero"`
+	SignalShell  bool          `json:"signal_shell,omitempty"` // send it to the script instead of srun's tasks
+
+	// Variables are the SLURM_ variables that are known at submission. The worker adds the others.
+	Variables map[string]string `json:"variables,omitempty"`
+	Exclude   []core.WorkerID   `json:"exclude,omitempty"` // workers that must not run the job
+	Comment   string            `json:"comment,omitempty"`
+}
+
+// Directory identifies a directory, so that another host can tell it from one with the same path.
+type Directory struct {
+	Path string `json:"path"` // absolute
+
+	// Inode is 0 if any directory with this path will do. The remaining fields are then unused.
+	Inode   uint64 `json:"inode,omitempty,string"`
+	Device  uint64 `json:"device,omitempty,string"`
+	BootID  string `json:"boot_id,omitempty"`     // of the kernel in which Device is valid
+	Host    string `json:"host,omitempty"`        // identifies the machine across reboots
+	Born    int64  `json:"born,omitempty,string"` // creation time in Unix nanoseconds; 0 if unknown
+	Network bool   `json:"network,omitempty"`     // it is on a network file system
+}
+
+// LabelBatch is the label of workers that run jobs with [Batch]; its value is "yes".
+const LabelBatch = "batch"
+
+const (
+	maxBatchText     = 4096 // bytes of a path, a comment or a variable
+	maxBatchExcluded = 10_000
+)
+
+func batchText(s string) bool {
+	return len(s) <= maxBatchText && utf8.ValidString(s) && strings.IndexByte(s, 0) < 0
+}
+
+// Validate reports what is wrong with d, as a [core.Error].
+func (d *Directory) Validate() error {
+	if !path.IsAbs(d.Path) || !batchText(d.Path) || !batchText(d.BootID) || !batchText(d.Host) {
+		return core.Errorf(core.CodeInvalid, "the directory %q must be an absolute path in UTF-8", plain.Cut(d.Path))
+	}
+	return nil
+}
+
+func (s *JobSpec) validateBatch(bad plain.Report) {
+	b := s.Batch
+	if b == nil {
+		return
+	}
+	if err := b.Dir.Validate(); err != nil {
+		bad("batch: %w", err)
+	}
+	switch {
+	case s.Handler != "" || s.Image != "" || s.Console != nil || s.Cwd != "":
+		bad("batch cannot be combined with handler, image, console or cwd")
+	case b.Output == "" || !batchText(b.Output) || !batchText(b.Error) || !batchText(b.User) || !batchText(b.Comment):
+		bad("batch needs an output file, and its texts must be UTF-8 of at most %d bytes", maxBatchText)
+	case len(b.Variables) > MaxLabels || len(b.Exclude) > maxBatchExcluded:
+		bad("batch allows at most %d variables and %d excluded workers", MaxLabels, maxBatchExcluded)
+	case b.SignalBefore < 0:
+		bad("batch.signal_before must not be negative")
+	}
+	if _, err := ParseSignal(b.Signal); b.Signal != "" && err != nil {
+		bad("batch: %w", err)
+	}
+	for name, value := range b.Variables {
+		if !strings.HasPrefix(name, "SLURM_") || strings.Contains(name, "=") || !batchText(name) || !batchText(value) {
+			bad("batch.variables: %q is not a valid SLURM_ variable", plain.Cut(name))
+		}
+	}
+	for _, w := range b.Exclude {
+		s.id(bad, "excluded worker", string(w))
+	}
+}
+
+// restarts returns how many attempts started and have ended. Attempts that are no longer on record count.
+func (j *Job) restarts() int {
+	n := j.Attempt - len(j.Attempts)
+	for i := range j.Attempts {
+		if t := &j.Attempts[i]; t.StartedAt != nil && t.End != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// BatchService prepares the submission of a job with [Batch]. A Client and the control plane
+// implement it.
+type BatchService interface {
+	// ProbeDirectory asks the workers that are alive whether the caller's jobs can run in a directory.
+	ProbeDirectory(ctx context.Context, p DirectoryProbe) (DirectoryReport, error)
+}
+
+// DirectoryProbe asks whether a job can run in a directory.
+type DirectoryProbe struct {
+	Dir Directory `json:"dir"`
+	// Needs has the job's requirements: its labels, resources and GPUs.
+	Needs []Need `json:"needs,omitempty"`
+	// Submitter is set by the control plane; see [Assignment].
+	Submitter string `json:"submitter,omitempty"`
+}
+
+// DirectoryReport is the answer to a [DirectoryProbe].
+type DirectoryReport struct {
+	Workers   []DirectoryAccess `json:"workers"`              // those that answered in time, by ID
+	NoRequeue bool              `json:"no_requeue,omitempty"` // the policy makes --no-requeue the default of sbatch
+}
+
+// DirectoryAccess is one worker's answer to a [DirectoryProbe].
+type DirectoryAccess struct {
+	Worker  core.WorkerID `json:"worker"`
+	Suits   bool          `json:"suits"`             // it meets the job's requirements
+	Problem string        `json:"problem,omitempty"` // why the job cannot run in the directory there; "" if it can
+}
