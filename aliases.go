@@ -540,6 +540,11 @@ type CompleteRequest = jobs.CompleteRequest
 // See [jobs.Completion].
 type Completion = jobs.Completion
 
+// Attachment is the whole output and the artifacts of a completion.
+//
+// See [jobs.Attachment].
+type Attachment = jobs.Attachment
+
 // Outcome is the worker's word on how an assignment ended.
 //
 // See [jobs.Outcome].

@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/fleet"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
+	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 )
 
 // jobPort connects the scheduler and the sessions with the jobs' actors, so that
@@ -97,15 +98,44 @@ func (p *jobPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarnatio
 
 // Claim implements fleet.Claims.
 func (p *jobPort) Claim(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, error) {
+	r.Ahead = 0
+	jobs, _, err := p.ClaimAhead(ctx, w, r)
+	return jobs, err
+}
+
+// ClaimAhead is Claim that also returns the jobs that the worker claims ahead.
+func (p *jobPort) ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, []entropy.Assignment, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Wait.D()+decideWithin)
 	defer cancel()
 	q := p.s.scheduler.Ask(ctx, &scheduler.Claim{Worker: w.ID,
-		Incarnation: r.Incarnation, Seq: r.ClaimSeq, Want: r.Want, Wait: r.Wait.D(), Idle: !w.Schedulable()})
+		Incarnation: r.Incarnation, Seq: r.ClaimSeq, Want: r.Want, Ahead: r.Ahead, Wait: r.Wait.D(), Idle: !w.Schedulable()})
 	v, err := q.Await(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return v.(*scheduler.Granted).Jobs, nil
+	granted := v.(*scheduler.Granted)
+	return granted.Jobs, p.preview(ctx, w.ID, granted.Ahead), nil
+}
+
+// preview returns the assignments that earmarked jobs would have. If one of them cannot be
+// claimed ahead it returns none, because the others would pass that job.
+func (p *jobPort) preview(ctx context.Context, w entropy.WorkerID, marks []planner.Earmark) (ahead []entropy.Assignment) {
+	questions := make([]es.Question, len(marks))
+	for i, m := range marks {
+		questions[i] = p.s.jobs.Ask(ctx, string(m.ID), &job.Preview{Assign: entropy.Assign{AssignmentID: m.Assignment, WorkerID: w, TTL: p.s.cfg.LeaseTTL, Resources: m.Resources}})
+	}
+	for _, q := range questions {
+		v, _ := q.Await(ctx) // whatever is wrong with a job shows when it is assigned
+		if a, ok := v.(*entropy.Assignment); ok {
+			a.AckTimeout = entropy.Duration(planner.EarmarkTTL)
+			ahead = append(ahead, *a)
+		}
+	}
+	if len(ahead) < len(marks) {
+		p.s.scheduler.Tell(scheduler.Unsuited{Worker: w})
+		return nil
+	}
+	return ahead
 }
 
 // Withdraw implements fleet.Claims.

@@ -28,7 +28,7 @@ const (
 
 // changed follows a commit.
 func (r *refusals) changed(before, j *entropy.Job) {
-	if before == nil || before.State != entropy.Assigned || j.State == entropy.Assigned {
+	if before == nil || before.State != entropy.Assigned && (before.State != entropy.Pending || j.State != entropy.Running) || j.State == entropy.Assigned {
 		return
 	}
 	r.mu.Lock()

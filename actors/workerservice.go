@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"bytes"
 	"context"
 	"sync"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/fleet"
 	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
 // caller returns the worker that makes a call, by its credential, and its actor.
@@ -70,7 +72,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, m))
 	reply.Evacuations = true
 	reply.Gossip, reply.Loads, reply.Progress, reply.Clocks, reply.Rests = s.gossip.Load(), true, true, true, true
-	reply.SaveSchedules = true
+	reply.SaveSchedules, reply.Ahead, reply.Attachments = true, true, true
 	reply.Held = s.trees.markHeld(r.Inventory, reply.Held)
 	if err == nil {
 		err = s.heardOnDisk(ctx, id)
@@ -138,6 +140,11 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 	if err != nil {
 		return nil, err
 	}
+	if len(r.Ended) > 0 && len(r.Items) <= entropy.MaxBatch { // the ACKs below then queue behind the starts, and learn their outcome
+		if _, err := s.scheduler.Ask(ctx, &scheduler.Confirm{Worker: w, AckRequest: r}).Await(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return s.each(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
 		h := r.Items[i]
 		ack := entropy.Ack{AssignmentID: h.AssignmentID, WorkerID: w}
@@ -204,6 +211,7 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 	replies := make([]entropy.CompletionReply, len(r.Items))
 	questions := make([]es.Question, len(r.Items))
 	var files sync.WaitGroup
+	var plain []func(unpublished bool) // asked together, so that they share a commit
 	for i := range r.Items {
 		c := &r.Items[i]
 		replies[i].AssignmentID = c.AssignmentID
@@ -212,17 +220,27 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 			continue
 		}
 		ask := func(unpublished bool) {
-			questions[i] = s.jobs.Ask(ctx, string(c.JobID), &job.Command{Cmd: entropy.Complete{Completion: *c, WorkerID: w, Unpublished: unpublished}})
+			cmd := entropy.Complete{Completion: *c, WorkerID: w, Unpublished: unpublished}
+			cmd.Attached = nil
+			questions[i] = s.jobs.Ask(ctx, string(c.JobID), &job.Command{Cmd: cmd})
 		}
 		if len(c.Artifacts) == 0 {
-			ask(false)
+			if s.storeAttached(ctx, c, &replies[i]) {
+				plain = append(plain, ask)
+			}
 			continue
 		}
 		files.Go(func() {
+			if !s.storeAttached(ctx, c, &replies[i]) {
+				return
+			}
 			if published := s.publish(ctx, c, &replies[i]); replies[i].Verdict == "" {
 				ask(!published)
 			}
 		})
+	}
+	for _, ask := range plain {
+		ask(false)
 	}
 	files.Wait()
 	for i := range r.Items {
@@ -254,6 +272,29 @@ func checkCompletion(c *entropy.Completion) error {
 		}
 	}
 	return nil
+}
+
+// storeAttached stores what a completion carries, as its uploads would have, and reports whether
+// the completion may be decided. If not, the worker uploads it, and so learns what is wrong.
+func (s *System) storeAttached(ctx context.Context, c *entropy.Completion, reply *entropy.CompletionReply) bool {
+	a := c.Attached
+	if a == nil {
+		return true
+	}
+	var err error
+	for i, output := range [][]byte{a.Stdout, a.Stderr} {
+		if err == nil && len(output) > 0 {
+			_, err = s.AppendLog(ctx, entropy.LogUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, Stream: [...]string{stdout, stderr}[i]}, output)
+		}
+	}
+	for i := 0; err == nil && i < min(len(a.Files), len(c.Artifacts)); i++ {
+		u := entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: c.Artifacts[i].SHA256, Size: c.Artifacts[i].Size}
+		_, err = s.StageArtifact(ctx, u, bytes.NewReader(a.Files[i]))
+	}
+	if err != nil {
+		reply.Verdict, reply.Message = entropy.VerdictReupload, err.Error()
+	}
+	return err == nil
 }
 
 // publish makes a completion's artifacts permanent before it is decided, and

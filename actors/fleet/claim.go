@@ -25,6 +25,7 @@ type claimed struct {
 	incarnation uint64
 	reply       es.Reply // of a repeat; the others wait in the open claim
 	assignments []entropy.Assignment
+	ahead       []entropy.Assignment // not repeated: they expire
 	err         error
 }
 
@@ -33,7 +34,9 @@ func (s *Session) onClaim(c *es.Context, m *Claim) {
 	switch err := s.check(m.Incarnation); {
 	case err != nil:
 		reply.Send(nil, err)
-	case m.Want < 1 || m.Want > entropy.MaxBatch || m.ClaimSeq == 0:
+	case m.Ahead < 0 || m.Ahead > entropy.MaxBatch:
+		reply.Send(nil, entropy.Errorf(entropy.CodeInvalid, "invalid claim: ahead is %d (must be 0 to %d)", m.Ahead, entropy.MaxBatch))
+	case m.Want < 0 || m.Want+m.Ahead < 1 || m.Want > entropy.MaxBatch || m.ClaimSeq == 0:
 		reply.Send(nil, entropy.Errorf(entropy.CodeInvalid, "invalid claim: want is %d (must be 1 to %d) and claim_seq is %d (must be at least 1)", m.Want, entropy.MaxBatch, m.ClaimSeq))
 	case !s.met:
 		// Its inventory gates its own claims.
@@ -80,13 +83,22 @@ func (s *Session) openClaim(c *es.Context, m *Claim, reply es.Reply) {
 				return &claimed{seq: r.ClaimSeq, incarnation: r.Incarnation, err: olderClaim(r.ClaimSeq, seq)}
 			}
 		}
-		jobs, err := s.cfg.Claims.Claim(context.Background(), worker, r)
-		out := &claimed{seq: r.ClaimSeq, incarnation: r.Incarnation, err: err, assignments: make([]entropy.Assignment, 0, len(jobs))}
+		jobs, ahead, err := s.askScheduler(worker, r)
+		out := &claimed{seq: r.ClaimSeq, incarnation: r.Incarnation, err: err, ahead: ahead, assignments: make([]entropy.Assignment, 0, len(jobs))}
 		for _, j := range jobs {
 			out.assignments = append(out.assignments, j.AssignmentsOf(worker.ID, r.ClaimSeq)...)
 		}
 		return out
 	})
+}
+
+// askScheduler passes a claim on. It runs outside the actor's turn.
+func (s *Session) askScheduler(w *entropy.Worker, r entropy.ClaimRequest) (jobs []*entropy.Job, ahead []entropy.Assignment, err error) {
+	if c, ok := s.cfg.Claims.(claimsAhead); ok {
+		return c.ClaimAhead(context.Background(), w, r)
+	}
+	jobs, err = s.cfg.Claims.Claim(context.Background(), w, r)
+	return jobs, nil, err
 }
 
 // replay answers a repeated claim with the set it was first answered with, each
@@ -120,7 +132,7 @@ func (s *Session) dropClaim() {
 }
 
 func (s *Session) onClaimed(m *claimed) {
-	answer := &entropy.ClaimReply{Assignments: m.assignments, Epoch: s.cfg.Epoch}
+	answer := &entropy.ClaimReply{Assignments: m.assignments, Ahead: m.ahead, Epoch: s.cfg.Epoch}
 	m.reply.Send(answer, m.err)
 	cl := s.claim
 	if cl == nil || cl.seq != m.seq || cl.done || m.incarnation != s.worker.Incarnation {

@@ -41,6 +41,11 @@ type Claims interface {
 	Withdraw(w entropy.WorkerID)
 }
 
+// claimsAhead is a [Claims] that also returns the jobs that are claimed ahead.
+type claimsAhead interface {
+	ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.ClaimRequest) ([]*entropy.Job, []entropy.Assignment, error)
+}
+
 // Config is what all sessions share. Every field is required.
 type Config struct {
 	Registry  *Registry

@@ -109,6 +109,8 @@ func (a *Actor) Receive(c *es.Context) {
 		a.onAppended(c, m.Err)
 	case *Offer:
 		a.onOffer(c, m)
+	case *Preview:
+		c.Reply(a.onPreview(c, m))
 	case *Renew:
 		a.onRenew(c, m)
 	case *MayAccept:

@@ -75,6 +75,17 @@ func (a *Actor) onOffer(c *es.Context, m *Offer) {
 	a.execute(c, step{cmd: m.Assign, then: func(_ *es.Context, _ *Outcome, err error) { m.ReplyTo.Tell(m.Answer(a.id, a.job, err)) }})
 }
 
+func (a *Actor) onPreview(c *es.Context, m *Preview) (any, error) {
+	a.forgetAbsence()
+	if err := a.reload(c); err != nil {
+		return nil, err
+	}
+	if assignment, ok := a.job.Preview(m.Assign, a.cfg.Now()); ok {
+		return &assignment, nil
+	}
+	return nil, nil
+}
+
 // onRenew renews the live lease, or decides what an unexpected assignment is.
 func (a *Actor) onRenew(c *es.Context, m *Renew) {
 	if a.assignment != "" && strings.HasPrefix(string(m.AssignmentID), string(a.assignment)) && a.reload(c) != nil {

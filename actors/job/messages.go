@@ -29,6 +29,10 @@ type Offer struct {
 	Answer  func(id entropy.JobID, j *entropy.Job, err error) any
 }
 
+// Preview asks what assignment the job would have. The answer is an *[entropy.Assignment], or nil
+// if the job cannot be claimed ahead.
+type Preview struct{ entropy.Assign }
+
 // Renew says that a worker's heartbeat named an assignment. It is told; ReplyTo
 // is told what Answer makes of the outcome, unless all is as it should be.
 type Renew struct {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 )
 
 // Jobs is how the scheduler reaches the jobs' actors. Offer and Preempt must not
@@ -97,12 +98,26 @@ type Claim struct {
 	Incarnation uint64
 	Seq         uint64
 	Want        int
+	Ahead       int // how many jobs to earmark for it as well
 	Wait        time.Duration
 	Idle        bool // the worker may get nothing now: only wait
 }
 
 // Granted is the answer to a [Claim].
-type Granted struct{ Jobs []*entropy.Job }
+type Granted struct {
+	Jobs  []*entropy.Job
+	Ahead []planner.Earmark
+}
+
+// Confirm asks that earmarked jobs be assigned and started in the room of assignments that have
+// ended. It is answered when the jobs have been told; they know what came of it.
+type Confirm struct {
+	Worker entropy.WorkerID
+	entropy.AckRequest
+}
+
+// Unsuited says that a job that was earmarked for a worker cannot be claimed ahead.
+type Unsuited struct{ Worker entropy.WorkerID }
 
 // Withdraw ends the waiting claims of a worker with what they have.
 type Withdraw struct{ Worker entropy.WorkerID }

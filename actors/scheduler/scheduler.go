@@ -19,6 +19,7 @@ type claim struct {
 	offered map[entropy.JobID]bool // offers without an answer yet
 	rank    map[entropy.JobID]int  // the order in which jobs were chosen
 	got     []*entropy.Job
+	ahead   []planner.Earmark
 	closed  bool // takes no more offers
 }
 
@@ -30,13 +31,15 @@ type Actor struct {
 	waiting []*claim            // in order of arrival; they have room and no offer pending
 	joint   map[uint64][]uint64 // offers of jobs on several hosts: the claims they are for
 	last    uint64
-	broken  error // why the plan is not loaded
+	noClaim uint64 // stands for the claim in offers to earmarked jobs
+	broken  error  // why the plan is not loaded
 }
 
 // New returns the actor. It numbers its claims from a random start, so that an
 // answer to an offer of before a crash is not taken for one of after it.
 func New(cfg Config) *Actor {
-	return &Actor{cfg: cfg, claims: make(map[uint64]*claim), joint: make(map[uint64][]uint64), last: rand.Uint64(), plan: planner.New(new(entropy.Policy), cfg.Now())}
+	start := rand.Uint64()
+	return &Actor{cfg: cfg, claims: make(map[uint64]*claim), joint: make(map[uint64][]uint64), last: start, noClaim: start, plan: planner.New(new(entropy.Policy), cfg.Now())}
 }
 
 // Receive handles one message.
@@ -53,6 +56,11 @@ func (a *Actor) Receive(c *es.Context) {
 		a.onClaim(c, m)
 	case *Answer:
 		a.onAnswers(c, m)
+	case *Confirm:
+		a.onConfirm(c, m)
+	case Unsuited:
+		a.plan.Unsuited(m.Worker, a.cfg.Now())
+		a.match(c)
 	case closeClaim:
 		if cl := a.claims[m.number]; cl != nil {
 			a.close(c, cl)
@@ -150,11 +158,35 @@ func (a *Actor) onClaim(c *es.Context, m *Claim) {
 	a.last++
 	cl := &claim{Claim: *m, number: a.last, reply: c.Defer(), offered: make(map[entropy.JobID]bool), rank: make(map[entropy.JobID]int)}
 	a.claims[cl.number] = cl
+	offered := !m.Idle && a.offer(c, cl)
+	if !m.Idle && m.Ahead > 0 {
+		cl.ahead = a.plan.Earmark(m.Worker, m.Ahead, newAssignment, a.cfg.Now())
+	}
+	if !offered && (len(cl.ahead) > 0 || m.Want == 0) {
+		a.finish(cl)
+		return
+	}
 	c.After(m.Wait, closeClaim{cl.number})
-	if !m.Idle && !a.offer(c, cl) {
+	if !m.Idle && !offered {
 		a.waiting = append(a.waiting, cl)
 		a.offerSeveral(c)
 	}
+}
+
+func newAssignment() entropy.AssignmentID { return entropy.AssignmentID(entropy.NewID()) }
+
+// onConfirm starts earmarked jobs. Their leases belong to no claim, so no repeated claim gets them.
+func (a *Actor) onConfirm(c *es.Context, m *Confirm) {
+	now := a.cfg.Now()
+	a.plan.Vacate(m.Worker, m.Ended)
+	for _, h := range m.Items {
+		if x, ok := a.plan.Confirm(m.Worker, h, now); ok {
+			a.cfg.Jobs.Offer(x.ID, entropy.Assign{AssignmentID: h.AssignmentID, WorkerID: m.Worker, Incarnation: m.Incarnation,
+				TTL: a.cfg.LeaseTTL, Resources: x.Resources, Waited: x.Waited, Acked: true}, a.noClaim, c.Self())
+		}
+	}
+	c.Reply(nil, nil)
+	a.match(c)
 }
 
 // match offers queued jobs to those waiting claims whose workers something has
@@ -193,13 +225,17 @@ func (a *Actor) offer(c *es.Context, cl *claim) bool {
 	chosen := a.plan.Pick(cl.Worker, cl.Want-len(cl.got), a.cfg.Now())
 	for _, x := range chosen {
 		cl.offered[x.ID], cl.rank[x.ID] = true, len(cl.rank)
-		a.cfg.Jobs.Offer(x.ID, entropy.Assign{AssignmentID: entropy.AssignmentID(entropy.NewID()), WorkerID: cl.Worker, Incarnation: cl.Incarnation,
+		a.cfg.Jobs.Offer(x.ID, entropy.Assign{AssignmentID: newAssignment(), WorkerID: cl.Worker, Incarnation: cl.Incarnation,
 			ClaimSeq: cl.Seq, TTL: a.cfg.LeaseTTL, Resources: x.Resources, GPUs: x.GPUs, Waited: x.Waited}, cl.number, c.Self())
 	}
 	return len(chosen) > 0
 }
 
 func (a *Actor) onAnswer(c *es.Context, m *Answer) {
+	if m.Claim == a.noClaim && m.Err != nil { // of a success it learns by the commit
+		a.refused(c, m)
+		a.match(c)
+	}
 	cl := a.claims[m.Claim]
 	if cl == nil || !cl.offered[m.ID] {
 		return // asked before a crash of this actor, or given up: the worker's silence releases it
@@ -214,7 +250,7 @@ func (a *Actor) onAnswer(c *es.Context, m *Answer) {
 	if len(cl.offered) > 0 {
 		return
 	}
-	if len(cl.got) > 0 || cl.closed {
+	if len(cl.got)+len(cl.ahead) > 0 || cl.closed {
 		a.finish(cl)
 		return
 	}
@@ -254,7 +290,7 @@ func (a *Actor) onLooked(c *es.Context, m *looked) {
 func (a *Actor) finish(cl *claim) {
 	delete(a.claims, cl.number)
 	slices.SortFunc(cl.got, func(x, y *entropy.Job) int { return cl.rank[x.ID] - cl.rank[y.ID] })
-	cl.reply.Send(&Granted{Jobs: cl.got}, nil)
+	cl.reply.Send(&Granted{Jobs: cl.got, Ahead: cl.ahead}, nil)
 }
 
 func (a *Actor) onWithdraw(c *es.Context, m Withdraw) {

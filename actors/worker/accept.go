@@ -21,19 +21,22 @@ func (s *session) claims(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
+	defer s.n.slots.dropAhead()
+	s.work.Go(func() { s.startSuccessors(ctx) })
 	s.deliverFirst(ctx)
 	for seq := uint64(1); ; seq++ {
-		want := s.n.slots.awaitFree(ctx, func() bool { return !s.n.draining() })
-		if want == 0 || !s.n.awaitSpace(ctx) || !s.awaitSupervisor(ctx) || !s.n.paceUnusable(ctx) {
+		want, ahead := s.awaitNeed(ctx)
+		if want+ahead == 0 || !s.n.awaitSpace(ctx) || !s.awaitSupervisor(ctx) || !s.n.paceUnusable(ctx) {
 			return
 		}
 		asked := time.Now()
-		reply, ok := s.claim(ctx, seq, min(want, entropy.MaxBatch))
+		reply, ok := s.claim(ctx, seq, min(want, entropy.MaxBatch), ahead)
 		if !ok {
 			return
 		}
 		s.n.counters.claimed.Add(int64(len(reply.Assignments)))
 		fresh, busy := s.n.slots.reserve(reply.Assignments)
+		s.n.slots.stock(&reply, ahead, time.Now())
 		s.take(fresh)
 		if len(reply.Assignments) > 0 || time.Since(asked) < longPoll-time.Second { // two clocks may differ a little
 			s.polls.wake()
@@ -42,6 +45,21 @@ func (s *session) claims(ctx context.Context) {
 			s.work.Go(func() { s.takeWhenFree(a) })
 		}
 	}
+}
+
+// awaitNeed blocks until the worker has free slots or wants jobs ahead, and returns how many of
+// each. Both are 0 when ctx ends.
+func (s *session) awaitNeed(ctx context.Context) (want, ahead int) {
+	for ctx.Err() == nil {
+		if ahead, want = s.aheadWanted(), s.n.slots.free(); want+ahead > 0 && !s.n.draining() {
+			return want, ahead
+		}
+		select {
+		case <-s.n.slots.freed:
+		case <-ctx.Done():
+		}
+	}
+	return 0, 0
 }
 
 // paceUnusable delays a claim while the allowlist cannot be read, and reports false when ctx ends.
@@ -75,8 +93,8 @@ func (s *session) deliverFirst(ctx context.Context) {
 
 // claim makes one claim. If its answer is lost it is repeated as it was, so that
 // the set that was meant for it is not lost with it.
-func (s *session) claim(ctx context.Context, seq uint64, want int) (entropy.ClaimReply, bool) {
-	req := entropy.ClaimRequest{Incarnation: s.reg.Incarnation, ClaimSeq: seq, Want: want, Wait: entropy.Duration(longPoll)}
+func (s *session) claim(ctx context.Context, seq uint64, want, ahead int) (entropy.ClaimReply, bool) {
+	req := entropy.ClaimRequest{Incarnation: s.reg.Incarnation, ClaimSeq: seq, Want: want, Ahead: ahead, Wait: entropy.Duration(longPoll)}
 	wait := newBackoff()
 	for ctx.Err() == nil {
 		cctx, cancel := context.WithTimeout(ctx, longPoll+pollSlack)
@@ -118,7 +136,7 @@ func (s *session) take(as []entropy.Assignment) {
 			s.work.Go(func() { s.takeMember(own) })
 			continue
 		}
-		if len(a.Spec.Inputs) == 0 && !a.Spec.NeedsTrees() && len(a.Checkpoints) == 0 && len(a.Spec.Secrets) == 0 && !a.Spec.Actor {
+		if !a.NeedsFetch() {
 			plain = append(plain, *a)
 			continue
 		}
@@ -233,18 +251,24 @@ func (s *session) begin(as []entropy.Assignment) {
 
 // ack accepts assignments and returns those that the fabric agreed to. The
 // trust in their leases counts from before the first try. It overwrites as.
-func (s *session) ack(as []entropy.Assignment) []entropy.Assignment {
+func (s *session) ack(as []entropy.Assignment) []entropy.Assignment { return s.ackInPlaceOf(as, nil) }
+
+// ackInPlaceOf is ack for assignments that were claimed ahead, and take the slots of ended ones.
+func (s *session) ackInPlaceOf(as []entropy.Assignment, ended []entropy.Held) []entropy.Assignment {
 	items := make([]entropy.Held, len(as))
 	for i := range as {
 		items[i] = entropy.Held{JobID: as[i].JobID, AssignmentID: as[i].AssignmentID}
 	}
 	sent := boottime.Now()
-	results := s.sendAck(items)
+	results := s.sendAck(items, ended)
 	agreed := as[:0]
 	for i := range as {
 		a := &as[i]
 		switch {
 		case results == nil:
+			s.n.slots.release(a.AssignmentID)
+		case results[i].Error != nil && len(ended) > 0: // as is usual when another worker was free
+			s.n.log.Debug("a job that was claimed ahead is not started here", slog.String("job_id", string(a.JobID)), slog.String("why", results[i].Error.Message))
 			s.n.slots.release(a.AssignmentID)
 		case results[i].Error != nil:
 			s.n.log.Info("assignment was taken back before it began", slog.String("job_id", string(a.JobID)), slog.String("why", results[i].Error.Message))
@@ -266,11 +290,11 @@ func (s *session) ttl(a *entropy.Assignment) time.Duration {
 
 // sendAck repeats an ACK until it is answered. Nil means that it was not, and
 // that nothing may start.
-func (s *session) sendAck(items []entropy.Held) []entropy.ItemResult {
+func (s *session) sendAck(items, ended []entropy.Held) []entropy.ItemResult {
 	wait := newBackoff()
 	for s.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(s.ctx, callTimeout)
-		results, err := s.n.conf.Service.Ack(ctx, entropy.AckRequest{Incarnation: s.reg.Incarnation, Items: items})
+		results, err := s.n.conf.Service.Ack(ctx, entropy.AckRequest{Incarnation: s.reg.Incarnation, Items: items, Ended: ended})
 		cancel()
 		if err == nil && len(results) == len(items) {
 			s.n.touched()

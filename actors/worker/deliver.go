@@ -34,6 +34,9 @@ type result struct {
 	losses    []string // notes about output and checkpoints that its last upload could not store
 	wait      *backoff // between tries that were answered with "retry"
 
+	attaches bool                // what it left travels with its completion
+	attached *entropy.Attachment // that, while it is being reported
+
 	// Guarded by outbox.mu.
 	withdrawn entropy.Reason     // why nobody wants it any more; "" while somebody does
 	interrupt context.CancelFunc // ends its upload; nil before that begins
@@ -125,6 +128,9 @@ func (o *outbox) route(r *result) {
 	switch left := len(r.exit.Files) > 0 || r.exit.Stdout > 0 || r.exit.Stderr > 0 || r.exit.Checkpoint; {
 	case left && over(&r.exit):
 		o.stopped.put(r)
+	case left && r.reuploads == 0 && attachable(&r.exit):
+		r.attaches = true
+		o.ready.put(r)
 	case left:
 		o.uploads.put(r)
 	default:
@@ -192,7 +198,7 @@ func (o *outbox) counts() (tracked, parked int) {
 func (n *Node) pump(ctx context.Context, ex executor) {
 	after, wait := uint64(0), newBackoff()
 	for ctx.Err() == nil {
-		exits, err := ex.exits(ctx, after, 500)
+		exits, err := ex.exits(ctx, after, 500, n.slots.resultDelay())
 		if err != nil {
 			if ctx.Err() == nil {
 				n.log.Warn("cannot read results from the executor", slog.Any("error", err))
@@ -206,6 +212,7 @@ func (n *Node) pump(ctx context.Context, ex executor) {
 			ids[i] = exits[i].ID()
 		}
 		n.blameGPUs(ctx, exits)
+		n.slots.vacate(ids, time.Now())
 		n.slots.release(ids...)
 		for i := range exits {
 			r := &result{ex: ex, exit: exits[i]}
@@ -244,7 +251,7 @@ func (s *session) send(take func(context.Context, int) []*result) {
 			return
 		}
 		batch = slices.DeleteFunc(batch, func(r *result) bool { return !s.n.out.current(r) })
-		if rest := s.complete(batch); len(rest) > 0 {
+		if rest := s.complete(s.attach(batch)); len(rest) > 0 {
 			wait.pause(s.ctx)
 			s.n.out.ready.put(rest...)
 			continue
@@ -263,6 +270,7 @@ func (s *session) complete(batch []*result) (again []*result) {
 	byID := make(map[entropy.AssignmentID]*result, len(batch))
 	for i, r := range batch {
 		items[i] = r.exit.Completion
+		items[i].Attached = r.attached
 		if items[i].Reason == entropy.ReasonEvacuate && !s.reg.Evacuations { // an older control plane would count a loss
 			items[i].Reason = entropy.ReasonPreempt
 		}
@@ -316,6 +324,10 @@ func (s *session) incomplete(rest []*result, err error) []*result {
 	case entropy.CodeInvalid, entropy.CodeTooLarge:
 	default:
 		return rest
+	}
+	if len(rest) == 1 && rest[0].attaches {
+		s.n.out.detach(rest[0])
+		return nil
 	}
 	if len(rest) == 1 {
 		c := &rest[0].exit.Completion
@@ -397,6 +409,10 @@ func (s *session) undecided(r *result, reply entropy.CompletionReply) {
 // reupload sends artifacts again, or gives the attempt up when that has not
 // helped often enough.
 func (s *session) reupload(r *result, missing []string, why string) {
+	if r.attaches {
+		s.n.out.detach(r)
+		return
+	}
 	if r.reuploads++; r.reuploads > maxReuploads {
 		s.giveUp(r, "its artifacts could not be stored: "+why)
 		return

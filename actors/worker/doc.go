@@ -14,7 +14,8 @@
 //     it; the jobs go on, and the node registers again.
 //   - acceptance (accept.go) takes assignments from claim to start: preflight,
 //     inputs, ACK, and only then the executor.
-//   - delivery (deliver.go, upload.go) takes results from the spool to a
+//   - claiming ahead (ahead.go) keeps the slots busy when jobs are short.
+//   - delivery (deliver.go, attach.go, upload.go) takes results from the spool to a
 //     decision: artifacts, logs, completion.
 //   - an executor (executor.go) holds the runs: remote.go speaks to the
 //     supervisor, handlers.go runs Go handlers.

@@ -334,8 +334,13 @@ func (h *handlers) held(ctx context.Context) ([]entropy.Held, error) {
 	return held, err
 }
 
-func (h *handlers) exits(ctx context.Context, after uint64, limit int) ([]spool.Exit, error) {
+func (h *handlers) exits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
+	h.spool.Gather(ctx, after, limit, delay)
 	return h.spool.Exits(ctx, after, limit)
+}
+
+func (h *handlers) ends(ctx context.Context, after uint64) ([]entropy.AssignmentID, uint64, error) {
+	return h.spool.Ends(ctx, after)
 }
 
 func (h *handlers) amend(_ context.Context, x spool.Exit) error { return h.spool.Amend(x) }

@@ -146,6 +146,7 @@ func (n *Node) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for _, ex := range n.executors() {
 		wg.Go(func() { n.pump(life, ex) })
+		wg.Go(func() { n.watchEnds(life, ex) })
 	}
 	wg.Go(func() { n.paceSaves(life) })
 	wg.Go(func() { n.evacuate(life) })

@@ -230,12 +230,20 @@ func (r *remote) held(ctx context.Context) ([]entropy.Held, error) {
 	return c.Held(ctx)
 }
 
-func (r *remote) exits(ctx context.Context, after uint64, limit int) ([]spool.Exit, error) {
+func (r *remote) exits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
 	c, err := r.connected(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return c.Exits(ctx, after, limit)
+	return c.GatherExits(ctx, after, limit, delay)
+}
+
+func (r *remote) ends(ctx context.Context, after uint64) ([]entropy.AssignmentID, uint64, error) {
+	c, err := r.connected(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	return c.Ends(ctx, after)
 }
 
 func (r *remote) amend(ctx context.Context, x spool.Exit) error {

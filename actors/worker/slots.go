@@ -21,6 +21,8 @@ type slots struct {
 	freed   chan struct{}                               // holds a token when a slot may have become free
 	had     map[entropy.AssignmentID][]entropy.GPUShare // of those that have ended lately
 	gone    chan struct{}                               // closed and made anew at each release, while somebody waits for GPUs
+
+	ahead ahead
 }
 
 // holding is one assignment in a slot.
@@ -31,24 +33,26 @@ type holding struct {
 	ex      executor
 	acked   bool             // its ACK was answered; a heartbeat must name it
 	inTree  bool             // see slots.free
+	simple  bool             // see the function
 	settled bool             // its executor has it
 	trust   time.Duration    // of its lease, by the newest renewal
 	terms   supervisor.Terms // zero: unknown
+}
+
+func newHolding(a *entropy.Assignment) *holding {
+	return &holding{job: a.JobID, inTree: inTree(a), simple: simple(a), terms: supervisor.TermsOf(&a.Spec, boottime.Now())}
 }
 
 // maxHad bounds slots.had.
 const maxHad = 1000
 
 func newSlots(total int) *slots {
-	return &slots{total: total, held: map[entropy.AssignmentID]*holding{}, had: map[entropy.AssignmentID][]entropy.GPUShare{}, freed: make(chan struct{}, 1)}
+	return &slots{total: total, held: map[entropy.AssignmentID]*holding{}, had: map[entropy.AssignmentID][]entropy.GPUShare{}, freed: make(chan struct{}, 1),
+		ahead: ahead{due: make(chan struct{}, 1), stocked: make(chan struct{})}}
 }
 
-func (s *slots) signal() {
-	select {
-	case s.freed <- struct{}{}:
-	default:
-	}
-}
+func (s *slots) signal() { notify(s.freed) }
+
 
 // adopt takes a slot for an assignment that runs already.
 func (s *slots) adopt(h entropy.Held, ex executor) {
@@ -68,13 +72,13 @@ func (s *slots) reserve(as []entropy.Assignment) (fresh, busy []entropy.Assignme
 		if a.Revoked || s.held[a.AssignmentID] != nil {
 			continue
 		}
+		h := newHolding(&a)
 		if s.gpusFree(a.GPUs) {
-			fresh = append(fresh, a)
-			s.held[a.AssignmentID] = &holding{job: a.JobID, inTree: inTree(&a), gpus: a.GPUs, terms: supervisor.TermsOf(&a.Spec, boottime.Now())}
+			fresh, h.gpus = append(fresh, a), a.GPUs
 		} else {
-			busy = append(busy, a)
-			s.held[a.AssignmentID] = &holding{job: a.JobID, inTree: inTree(&a), terms: supervisor.TermsOf(&a.Spec, boottime.Now())} // until it is given back
+			busy = append(busy, a) // it has the slot until it is given back
 		}
+		s.held[a.AssignmentID] = h
 		if inTree(&a) {
 			s.inTrees++
 		}
@@ -197,6 +201,7 @@ func (s *slots) release(ids ...entropy.AssignmentID) {
 		close(s.gone)
 		s.gone = nil
 	}
+	s.setWaiting(s.ahead.waiting)
 	s.mu.Unlock()
 	s.signal()
 }
@@ -287,20 +292,8 @@ func (s *slots) used() int {
 func (s *slots) free() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return max(0, s.total-len(s.held)+s.inTrees)
+	return s.unheld() - s.successors()
 }
 
-// awaitFree blocks until a slot is free and may is true, and returns how many
-// are, or 0 when ctx ends.
-func (s *slots) awaitFree(ctx context.Context, may func() bool) int {
-	for {
-		if n := s.free(); n > 0 && may() {
-			return n
-		}
-		select {
-		case <-s.freed:
-		case <-ctx.Done():
-			return 0
-		}
-	}
-}
+// unheld returns how many slots are free. The caller holds mu.
+func (s *slots) unheld() int { return max(0, s.total-len(s.held)+s.inTrees) }

@@ -4,11 +4,9 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
-	"io"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
 const (
@@ -69,12 +67,7 @@ func pack(r *result, small []int) (archive []byte, packed, left []int) {
 			break
 		}
 		a := &r.exit.Completion.Artifacts[i]
-		content := make([]byte, a.Size)
-		f, err := r.exit.Open(i, workspace.Open)
-		if err == nil {
-			_, err = io.ReadFull(f, content)
-			f.Close()
-		}
+		content, err := readArtifact(&r.exit, i)
 		if err == nil {
 			err = w.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: a.SHA256, Size: a.Size, Mode: 0o600})
 		}

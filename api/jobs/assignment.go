@@ -82,6 +82,10 @@ type Registered struct {
 	Rests bool `json:"rests,omitempty"`
 	// SaveSchedules says that heartbeats may report how often jobs are asked to save.
 	SaveSchedules bool `json:"save_schedules,omitempty"`
+	// Ahead says that claims may ask for jobs ahead of free slots; see ClaimReply.Ahead.
+	Ahead bool `json:"ahead,omitempty"`
+	// Attachments says that completions may carry an [Attachment].
+	Attachments bool `json:"attachments,omitempty"`
 }
 
 // HeldVerdict says what to do with an assignment that the worker still holds.
@@ -97,12 +101,19 @@ type ClaimRequest struct {
 	ClaimSeq    uint64        `json:"claim_seq"` // rises by one per new claim of an incarnation, from 1
 	Want        int           `json:"want"`      // at most MaxBatch
 	Wait        core.Duration `json:"wait"`      // at most 60 s
+	// Ahead is how many jobs the worker asks for beyond its free slots, if Registered.Ahead. It is
+	// at most MaxBatch. Want may then be 0, and such a claim does not wait.
+	Ahead int `json:"ahead,omitempty"`
 }
 
 // ClaimReply is a set of assignments.
 type ClaimReply struct {
 	Assignments []Assignment `json:"assignments,omitempty"`
 	Epoch       uint64       `json:"epoch"`
+	// Ahead are the jobs that the worker may start next, in order. They are still pending and
+	// nothing is recorded: the ACK assigns and starts each in one commit, or fails if the job is no
+	// longer the one to run. They are void after their AckTimeout, and are not given back.
+	Ahead []Assignment `json:"ahead,omitempty"`
 }
 
 // Assignment is the decision that a worker run an attempt.
@@ -129,10 +140,19 @@ type Assignment struct {
 	Spec   JobSpec       `json:"spec"`
 }
 
+// NeedsFetch reports whether a worker has to get anything from the control plane before it can
+// start the assignment.
+func (a *Assignment) NeedsFetch() bool {
+	return len(a.Spec.Inputs) > 0 || a.Spec.NeedsTrees() || len(a.Checkpoints) > 0 || len(a.Spec.Secrets) > 0 || a.Spec.Actor
+}
+
 // AckRequest accepts assignments.
 type AckRequest struct {
 	Incarnation uint64 `json:"incarnation"`
 	Items       []Held `json:"items"`
+	// Ended is set if the items were claimed ahead. It names the assignments whose slots they
+	// take: their processes are gone, and their completions may follow later.
+	Ended []Held `json:"ended,omitempty"`
 }
 
 // RefuseRequest gives assignments back before they were ACKed.
@@ -188,6 +208,16 @@ type Completion struct {
 	Unmatched  []string  `json:"unmatched,omitempty"`
 	StartedAt  time.Time `json:"started_at"` // the worker's clock: informational
 	FinishedAt time.Time `json:"finished_at"`
+	// Attached saves the uploads of a small result, if Registered.Attachments. The verdict is
+	// VerdictReupload if it cannot be stored.
+	Attached *Attachment `json:"attached,omitempty"`
+}
+
+// Attachment is the whole output and the artifacts of a completion.
+type Attachment struct {
+	Stdout []byte   `json:"stdout,omitempty"`
+	Stderr []byte   `json:"stderr,omitempty"`
+	Files  [][]byte `json:"files,omitempty"` // the content of each of Completion.Artifacts
 }
 
 // Outcome is the worker's word on how an assignment ended.

@@ -91,6 +91,7 @@ type Assign struct {
 	Resources    Resources  // what the attempt holds, beside one slot
 	GPUs         []GPUShare // the GPUs among them
 	Waited       string     // what kept it waiting until now, in words; "": nothing for long
+	Acked        bool       // the worker claimed the job ahead and has accepted it: it starts at once
 
 	// Members, of a job on several hosts, are all places by rank. The first repeats what
 	// is said above.
@@ -110,8 +111,27 @@ func (c Assign) decide(j *Job, now time.Time) (Decision, error) {
 	case c.AssignmentID == "" || j.attempt(c.AssignmentID) != nil:
 		return Decision{}, core.Errorf(core.CodeInternal, "assignment %q of job %s is not new", c.AssignmentID, j.ID)
 	}
-	return one(JobAssigned, now, JobAttrs{Attempt: j.Attempt + 1, AssignmentID: c.AssignmentID, WorkerID: c.WorkerID,
-		Incarnation: c.Incarnation, ClaimSeq: c.ClaimSeq, TTL: core.Duration(c.TTL), Resources: c.Resources, GPUs: c.GPUs, Members: c.Members, Waited: plain.Cut(c.Waited)}), nil
+	d := one(JobAssigned, now, JobAttrs{Attempt: j.Attempt + 1, AssignmentID: c.AssignmentID, WorkerID: c.WorkerID,
+		Incarnation: c.Incarnation, ClaimSeq: c.ClaimSeq, TTL: core.Duration(c.TTL), Resources: c.Resources, GPUs: c.GPUs, Members: c.Members, Waited: plain.Cut(c.Waited)})
+	if c.Acked && len(c.Members) == 0 {
+		d.Events = append(d.Events, JobEvent{JobStarted, now, JobAttrs{AssignmentID: c.AssignmentID, WorkerID: c.WorkerID}})
+	}
+	return d, nil
+}
+
+// Preview returns the assignment that c would make, and leaves the job as it is. It reports false
+// if the job cannot be claimed ahead.
+func (j *Job) Preview(c Assign, now time.Time) (Assignment, bool) {
+	d, err := j.Decide(c, now)
+	if err != nil {
+		return Assignment{}, false
+	}
+	next, err := j.Next(d.Events)
+	if err != nil {
+		return Assignment{}, false
+	}
+	a := next.AssignmentOf(c.AssignmentID)
+	return a, !a.NeedsFetch()
 }
 
 // Excludes reports whether the job may not run on w.

@@ -84,6 +84,9 @@ func (s *Server) ack(w *response, r *http.Request) error {
 	if err := checkBatch("items", len(body.Items)); err != nil {
 		return err
 	}
+	if len(body.Ended) > len(body.Items) {
+		return entropy.Errorf(entropy.CodeInvalid, "ended has %d entries for %d items", len(body.Ended), len(body.Items)).WithHint("name one ended assignment for each item")
+	}
 	results, err := s.conf.Worker.Ack(r.Context(), body)
 	if err != nil {
 		return err

@@ -242,7 +242,7 @@ func (p *piece) add(ctx context.Context, c *conn, row []driver.Value) error {
 		return nil
 	}
 	g, err := grantOf(e)
-	if err != nil {
+	if err != nil || !g.claimed() {
 		return err
 	}
 	if p.claims[g.worker] == nil { // what the events before had given may be of the same claim

@@ -153,6 +153,10 @@ type grant struct {
 	item                  entropy.Held
 }
 
+// claimed reports whether a claim's answer had the assignment. One that was claimed ahead was
+// made by its ACK, and belongs to no claim.
+func (g *grant) claimed() bool { return g.claimSeq != 0 }
+
 // planLease derives the lease step and the grants of a job's change.
 func (e *entry) planLease(j *entropy.Job) error {
 	events := e.change.Events

@@ -204,7 +204,9 @@ func (p *repair) copyBatch(k *checker, s sealRow, known map[int64]bool) error {
 			return err
 		}
 		g, err := grantOf(e)
-		grants = append(grants, g)
+		if err == nil && g.claimed() {
+			grants = append(grants, g)
+		}
 		return err
 	})
 	if err == nil {

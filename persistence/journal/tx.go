@@ -205,6 +205,9 @@ func (t *tx) finish(batch []*request) error {
 func (t *tx) mergeClaims(grants []grant) error {
 	for i := range grants {
 		g := &grants[i]
+		if !g.claimed() {
+			continue
+		}
 		c := t.fresh[g.worker]
 		if c == nil {
 			stored, err := t.storedClaim(g.worker)

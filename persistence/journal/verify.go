@@ -316,6 +316,9 @@ func (v *verifier) noteClaim(row []driver.Value) error {
 		v.problem(uint64(num(row[0])), str(row[1]), "%v", err)
 		return nil
 	}
+	if !g.claimed() {
+		return nil
+	}
 	if v.claims[g.worker] == nil {
 		v.claims[g.worker] = new(Claim)
 	}

@@ -65,6 +65,7 @@ type groupName struct {
 	level                         level
 	preemptible, newFileRules     bool
 	fragile                       bool   // its jobs allow no retry
+	earmarked                     bool   // see earmark.go
 	retry                         string // of retries: the workers that they failed on, and their work, which decides how long they wait
 }
 
@@ -72,7 +73,8 @@ func (n *groupName) compare(o *groupName) int {
 	c := cmp.Or(cmp.Compare(n.handler, o.handler), cmp.Compare(n.image, o.image), cmp.Compare(n.needs, o.needs), cmp.Compare(n.queue, o.queue),
 		cmp.Compare(n.tenant, o.tenant), n.priority-o.priority, n.magnitude-o.magnitude, n.level.order()-o.level.order(), cmp.Compare(n.retry, o.retry))
 	return cmp.Or(c, cmp.Compare(strconv.FormatBool(n.preemptible), strconv.FormatBool(o.preemptible)),
-		cmp.Compare(strconv.FormatBool(n.newFileRules), strconv.FormatBool(o.newFileRules)), cmp.Compare(strconv.FormatBool(n.fragile), strconv.FormatBool(o.fragile)))
+		cmp.Compare(strconv.FormatBool(n.newFileRules), strconv.FormatBool(o.newFileRules)), cmp.Compare(strconv.FormatBool(n.fragile), strconv.FormatBool(o.fragile)),
+		cmp.Compare(strconv.FormatBool(n.earmarked), strconv.FormatBool(o.earmarked)))
 }
 
 func nameOf(j *entropy.Job) groupName {
@@ -82,7 +84,7 @@ func nameOf(j *entropy.Job) groupName {
 		retry = fmt.Sprintf("%q%s", failedOn, workOf(s))
 	}
 	return groupName{s.Handler, s.Image, j.QueueName(), j.TenantName(), needsOf(j), s.Priority, magnitude(s.RunTimeout.D()), level{}, s.Preemptible,
-		len(s.Inputs)+len(s.Artifacts) > 0 && s.Demand().NewFileRules, s.Nodes == nil && !s.AllowsRetry(), retry}
+		len(s.Inputs)+len(s.Artifacts) > 0 && s.Demand().NewFileRules, s.Nodes == nil && !s.AllowsRetry(), false, retry}
 }
 
 // needsOf returns equal text for jobs that can run on the same workers.
@@ -121,13 +123,18 @@ func (p *Planner) group(j *entropy.Job) *group {
 		g.roles = p.rolesOf(g)
 		g.gpus = g.gpusOf(g.fewest())
 	}
+	return p.addGroup(g)
+}
+
+// addGroup makes a new, empty group known.
+func (p *Planner) addGroup(g *group) *group {
 	if n := len(p.freeIndexes); n > 0 {
 		g.index, p.freeIndexes = p.freeIndexes[n-1], p.freeIndexes[:n-1]
 	} else {
 		g.index = p.lastIndex
 		p.lastIndex++
 	}
-	p.groups[name] = g
+	p.groups[g.name] = g
 	p.idle++
 	g.tenant.groups = append(g.tenant.groups, g)
 	for _, w := range p.workers {

@@ -71,6 +71,14 @@ func (x *index) get(id entropy.JobID) entry {
 	return entry{}
 }
 
+// know lets entries refer to a group.
+func (x *index) know(g *group) {
+	for len(x.groups) <= g.index {
+		x.groups = append(x.groups, nil)
+	}
+	x.groups[g.index] = g
+}
+
 // add returns a new entry for a job that is not there. It may overwrite an entry that was removed.
 func (x *index) add(id entropy.JobID, g *group) entry {
 	if x.n++; 4*x.n > 3*len(x.slots) {
@@ -89,11 +97,9 @@ func (x *index) add(id entropy.JobID, g *group) entry {
 		x.pages = append(x.pages, page{records: new([pageEntries]record)})
 	}
 	x.place(slot{hashID(id), number})
-	for len(x.groups) <= g.index {
-		x.groups = append(x.groups, nil)
-	}
+	x.know(g)
 	e := x.entry(number)
-	*e.record, e.group, x.groups[g.index] = record{number: number, groupIndex: int32(g.index)}, g, g
+	*e.record, e.group = record{number: number, groupIndex: int32(g.index)}, g
 	if e.extras != noExtras {
 		*e.extras = extras{}
 	}

@@ -56,6 +56,8 @@ type Planner struct {
 	all   bool     // since then something has changed that may help any worker
 
 	withholding bool // a worker was denied a job since the last Reserve; see avoid.go
+
+	earmarks earmarks
 }
 
 // Worthwhile reports whether something has changed since [Planner.Settled] that
@@ -106,6 +108,7 @@ func (p *Planner) tick(now time.Time) time.Time {
 	if p.now = max(p.now, p.seconds(now)); p.now >= p.nextWeek {
 		p.turnWeek()
 	}
+	p.expireEarmarks()
 	return p.time()
 }
 
@@ -224,6 +227,7 @@ func (p *Planner) remove(id entropy.JobID) {
 	if p.block != nil && p.block.entry.record == e.record {
 		p.unblock()
 	}
+	p.earmarks.forget(id)
 	p.take(e)
 	p.queued.remove(id)
 	e.group.tenant.queued--
@@ -335,10 +339,7 @@ func (p *Planner) hold(l *lease) {
 }
 
 func (p *Planner) free(l *lease, used bool) {
-	delete(l.node.leases, l.holder())
-	l.node.hold(l, -1)
-	p.changed(l.node)
-	p.helped(l.node)
+	p.leaveWorker(l)
 	l.tenant.settle(l, l.start, p.now, used)
 	p.bookLease(l, -1)
 	p.gate(l.priority, -1)
@@ -408,7 +409,7 @@ func (p *Planner) next(n *node, now time.Time) (best entry, alternative int) {
 	}
 	for _, t := range p.inOrder() {
 		for _, g := range t.groups {
-			if g.jobs.Len() == 0 || g.nodes != nil || best.exists() && !g.jobs.first().before(best) || !n.able.has(g.index) || !p.allowed(g) {
+			if g.jobs.Len() == 0 || g.nodes != nil || best.exists() && !g.jobs.first().before(best) || !n.able.has(g.index) || !p.allowed(g) || p.leavesAlone(n, g) {
 				continue
 			}
 			if i := n.seenBy(g).fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, &g.needs[i], now)) && !p.withholds(n, g, now) {

@@ -44,6 +44,9 @@ type node struct {
 
 	cached []string // keys of the data of its recent jobs, the newest last
 
+	earmarked map[entropy.JobID]*earmark
+	unsuited  float64 // until when it gets no earmarks, in the planner's seconds
+
 	ending []*lease // its leases in the order of their ends, nil: to be sorted
 	place  int      // in the list of those with a free slot, from 1 on; 0: not there
 }
@@ -117,6 +120,7 @@ func (p *Planner) SetWorker(w *entropy.Worker) {
 		at, _ := slices.BinarySearchFunc(p.nodes, w.ID, func(o *node, id entropy.WorkerID) int { return cmp.Compare(o.worker.ID, id) })
 		p.nodes = slices.Insert(p.nodes, at, n)
 	}
+	p.unmarkAll(n)
 	p.count(n, -1)
 	n.worker = w
 	p.count(n, 1)
@@ -177,6 +181,17 @@ func (n *node) hold(l *lease, sign int) {
 			n.gpus[i] -= entropy.Amount(sign) * g.Amount
 		}
 	}
+}
+
+// leaveWorker gives back the room that a lease has at its worker, unless it has done so before.
+func (p *Planner) leaveWorker(l *lease) {
+	if l.node.leases[l.holder()] != l {
+		return
+	}
+	delete(l.node.leases, l.holder())
+	l.node.hold(l, -1)
+	p.changed(l.node)
+	p.helped(l.node)
 }
 
 // changed follows a change of what is held at a worker.

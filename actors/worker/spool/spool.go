@@ -46,6 +46,7 @@ type Spool struct {
 	live          int64         // bytes of the records of entries
 	buf           []byte        // for the next append
 	changed       chan struct{} // closed and replaced when durable rises or the spool fails
+	exited        chan struct{} // closed and dropped when an exit is written or the spool fails; nil while nobody waits
 	readers       int           // calls of Exits that wait
 	failed        error         // set once: nothing can be made durable any more
 
@@ -178,6 +179,9 @@ func (s *Spool) append(rs []record) error {
 		s.apply(&rs[i], int64(sizes[i]))
 	}
 	signal(s.dirty)
+	if rs[0].Exit != nil {
+		s.announceExit()
+	}
 	if s.readers > 0 && rs[0].Exit != nil {
 		signal(s.wanted)
 	}
@@ -201,6 +205,7 @@ func (s *Spool) undo(cause error) error {
 func (s *Spool) fail(err error) {
 	if s.failed == nil {
 		s.failed = err
+		s.announceExit()
 		s.broadcast()
 	}
 }

@@ -27,8 +27,10 @@ func (s *Spool) awaitDurable(ctx context.Context, records uint64) error {
 }
 
 // awaitChange gives up mu until more is durable, the spool fails or ctx ends.
-func (s *Spool) awaitChange(ctx context.Context) error {
-	changed := s.changed
+func (s *Spool) awaitChange(ctx context.Context) error { return s.await(ctx, s.changed) }
+
+// await gives up mu until a channel is closed or ctx ends.
+func (s *Spool) await(ctx context.Context, changed <-chan struct{}) error {
 	s.mu.Unlock()
 	defer s.mu.Lock()
 	select {

@@ -189,13 +189,29 @@ func (c *Client) Held(ctx context.Context) ([]entropy.Held, error) {
 // Exits returns up to limit exits after a number, waiting for the first until
 // ctx ends; see [spool.Spool.Exits].
 func (c *Client) Exits(ctx context.Context, after uint64, limit int) ([]spool.Exit, error) {
+	return c.GatherExits(ctx, after, limit, 0)
+}
+
+// GatherExits is Exits after [spool.Spool.Gather].
+func (c *Client) GatherExits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
+	if !c.hello.Ends { // only these exits would free the slots
+		delay = 0
+	}
 	for {
 		var reply exitsReply
-		err := c.call(ctx, opExits, exitsBody{After: after, Limit: limit, Wait: 30 * time.Second}, &reply)
+		err := c.call(ctx, opExits, exitsBody{After: after, Limit: limit, Wait: 30 * time.Second, Delay: delay}, &reply)
 		if err != nil || len(reply.Exits) > 0 {
 			return reply.Exits, err
 		}
 	}
+}
+
+// Ends returns the assignments that have ended; see [spool.Spool.Ends]. A supervisor of an
+// earlier release answers with an error.
+func (c *Client) Ends(ctx context.Context, after uint64) ([]entropy.AssignmentID, uint64, error) {
+	var reply endsReply
+	err := c.call(ctx, opEnds, endsBody{after}, &reply)
+	return reply.IDs, reply.Last, err
 }
 
 // Amend replaces an exit; see [spool.Spool.Amend].

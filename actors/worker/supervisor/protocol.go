@@ -30,6 +30,7 @@ const (
 	opRenew     = "renew"
 	opHeld      = "held"
 	opExits     = "exits"
+	opEnds      = "ends"
 	opAmend     = "amend"
 	opDecide    = "decide"
 	opShutdown  = "shutdown"
@@ -62,6 +63,8 @@ type Hello struct {
 	Signals  bool   `json:"signals"`  // it signals running jobs
 
 	Processes bool `json:"processes,omitempty"` // it lists the processes of a job
+
+	Ends bool `json:"ends,omitempty"` // it tells of exits before they are durable
 
 	Trees bool `json:"trees,omitempty"` // it follows the plan in a workspace
 
@@ -117,6 +120,16 @@ type exitsBody struct {
 	After uint64        `json:"after"`
 	Limit int           `json:"limit"`
 	Wait  time.Duration `json:"wait"`
+	Delay time.Duration `json:"delay,omitempty"` // see spool.Spool.Gather
+}
+
+type endsBody struct {
+	After uint64 `json:"after"`
+}
+
+type endsReply struct {
+	IDs  []entropy.AssignmentID `json:"ids"`
+	Last uint64                 `json:"last"`
 }
 
 type exitsReply struct {

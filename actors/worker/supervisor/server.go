@@ -143,7 +143,7 @@ func (s *server) talk(conn net.Conn) {
 func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (any, error) {
 	switch op {
 	case opHello:
-		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Signals: true, Trees: true, Processes: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
+		return Hello{Protocol: protocolVersion, Version: s.version, PID: os.Getpid(), SpoolID: s.engine.spool.ID(), Running: s.engine.Running(), Images: true, Consoles: true, Secrets: true, Nodes: true, Signals: true, Trees: true, Processes: true, Ends: true, Jobs: s.engine.jobs, Ceiling: new(s.engine.hardLimits()), Terms: new(s.engine.terms())}, nil
 	case opStart:
 		return decode(body, func(b startBody) (any, error) {
 			errs, err := s.engine.Start(b.Items)
@@ -164,6 +164,11 @@ func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (a
 		return decode(body, func(b heldBody) (any, error) { return s.held(ctx, b) })
 	case opExits:
 		return decode(body, func(b exitsBody) (any, error) { return s.exits(ctx, b) })
+	case opEnds:
+		return decode(body, func(b endsBody) (any, error) {
+			ids, last, err := s.engine.spool.Ends(ctx, b.After)
+			return endsReply{ids, last}, err
+		})
 	case opAmend:
 		return decode(body, func(x spool.Exit) (any, error) { return nil, s.engine.spool.Amend(x) })
 	case opDecide:
@@ -200,6 +205,7 @@ func (s *server) exits(ctx context.Context, b exitsBody) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.Wait)
 	defer cancel()
 	time.Sleep(restFor(int(s.engine.parent.waiting.Load()))) // each batch costs the control plane three calls
+	s.engine.spool.Gather(ctx, b.After, b.Limit, b.Delay)
 	list, err := s.engine.spool.Exits(ctx, b.After, b.Limit)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = nil

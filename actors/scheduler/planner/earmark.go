@@ -1,0 +1,231 @@
+package planner
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// A worker that runs short jobs claims ahead: it learns which jobs are next before it has room for
+// them. Those jobs are earmarked for it. They stay queued and hold nothing, so an earmark can be
+// dropped at no cost. Whether a job may start is decided when the worker has room; see
+// [Planner.Confirm].
+//
+// An earmarked job waits in the twin of its group. That keeps it from being earmarked twice, while
+// reservations, preemption and explanations see it like any other job.
+
+// EarmarkTTL is how long an earmark lasts. Younger jobs of its group may pass the job meanwhile.
+const EarmarkTTL = 2 * time.Second
+
+// Earmark is a job that was earmarked for a worker.
+type Earmark struct {
+	ID         entropy.JobID
+	Assignment entropy.AssignmentID // that it will have
+	Resources  entropy.Resources
+}
+
+type earmark struct {
+	job        entropy.JobID
+	assignment entropy.AssignmentID
+	node       *node
+	until      float64 // in the planner's seconds
+}
+
+// earmarks are those of all workers. The zero value has none.
+type earmarks struct {
+	of    map[entropy.JobID]*earmark
+	byAge []*earmark // the oldest first; it may include some that were dropped
+}
+
+func (m *earmarks) add(e *earmark) {
+	if m.of == nil {
+		m.of = make(map[entropy.JobID]*earmark)
+	}
+	if e.node.earmarked == nil {
+		e.node.earmarked = make(map[entropy.JobID]*earmark)
+	}
+	m.of[e.job], e.node.earmarked[e.job], m.byAge = e, e, append(m.byAge, e)
+}
+
+func (m *earmarks) forget(id entropy.JobID) {
+	if e := m.of[id]; e != nil {
+		delete(m.of, id)
+		delete(e.node.earmarked, id)
+	}
+}
+
+// Earmark earmarks up to count jobs for a worker, in the order in which they are to start.
+func (p *Planner) Earmark(w entropy.WorkerID, count int, newID func() entropy.AssignmentID, now time.Time) (marks []Earmark) {
+	p.tick(now)
+	n := p.workers[w]
+	if n == nil || !n.takesEarmarks() || p.now < n.unsuited {
+		return nil
+	}
+	for len(marks) < count {
+		e := p.firstUnmarked(n)
+		if !e.exists() || !e.mayBeEarmarked() || p.outranked(n, e) {
+			break
+		}
+		m := &earmark{job: e.id(), assignment: newID(), node: n, until: p.now + EarmarkTTL.Seconds()}
+		marks = append(marks, Earmark{ID: m.job, Assignment: m.assignment, Resources: e.group.needs[0].Resources})
+		p.moveToTwin(e)
+		p.earmarks.add(m)
+	}
+	return marks
+}
+
+// takesEarmarks reports whether only its room decides which jobs a worker gets.
+func (n *node) takesEarmarks() bool {
+	return n.worker.Schedulable() && n.worker.Probation == 0 && len(n.worker.Restrictions) == 0 && n.reserved == nil && n.loans == nil
+}
+
+// mayBeEarmarked reports whether a job is the same to every worker that has room for it.
+func (e entry) mayBeEarmarked() bool {
+	g := e.group
+	return e.lane == nil && g.nodes == nil && g.gpus == 0 && len(g.needs) == 1 && len(g.failedOn) == 0 && g.name.level == level{}
+}
+
+// competes reports whether a group has a job that could start on a worker with enough room.
+func (p *Planner) competes(n *node, g *group) bool {
+	return g.jobs.Len() > 0 && n.able.has(g.index) && p.allowed(g)
+}
+
+// firstUnmarked returns the first job that competes for a worker and is not earmarked.
+func (p *Planner) firstUnmarked(n *node) (best entry) {
+	for _, t := range p.order {
+		for _, g := range t.groups {
+			if !g.name.earmarked && p.competes(n, g) && (!best.exists() || g.jobs.first().before(best)) {
+				best = g.jobs.first()
+			}
+		}
+	}
+	return best
+}
+
+// outranked reports whether another job may have to start on a worker before e. That is any job of
+// another tenant, because their order changes with every start. Of its own tenant's jobs, e may pass
+// only those that are no more urgent and are earmarked or in its group.
+func (p *Planner) outranked(n *node, e entry) bool {
+	for _, t := range p.order {
+		for _, g := range t.groups {
+			if !p.competes(n, g) {
+				continue
+			}
+			if t != e.group.tenant {
+				return true
+			}
+			if first := g.jobs.first(); first.before(e) && (first.level > e.level || !g.name.earmarked && g.name != e.group.twinName()) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// leavesAlone reports whether a worker with room is to skip a group of earmarked jobs: the first
+// is another worker's, and there are more like it.
+func (p *Planner) leavesAlone(n *node, g *group) bool {
+	if !g.name.earmarked {
+		return false
+	}
+	first, twin := g.jobs.first(), p.groups[g.twinName()]
+	return twin != nil && twin.jobs.Len() > 0 && twin.jobs.first().level >= first.level && n.earmarked[first.id()] == nil
+}
+
+// Vacate frees the room of assignments whose processes have ended on a worker. They count for the
+// limits of queues, tenants and keys until their leases end.
+func (p *Planner) Vacate(w entropy.WorkerID, ended []entropy.Held) {
+	for _, h := range ended {
+		l := p.leases[h.JobID]
+		if l != nil && l.assignment == h.AssignmentID && l.assignment != "" && l.node.worker.ID == w && l.node.takesEarmarks() && len(l.others) == 0 && l.gpuAmount == 0 {
+			p.leaveWorker(l)
+		}
+	}
+}
+
+// Confirm chooses an earmarked job for its worker, as [Planner.Pick] does. It reports false if
+// the earmark is gone, or if the job is not the one to start there now. In that case the worker
+// loses its other earmarks too, so that they do not pass this job.
+func (p *Planner) Confirm(w entropy.WorkerID, h entropy.Held, now time.Time) (Choice, bool) {
+	at := p.tick(now)
+	m := p.earmarks.of[h.JobID]
+	if m == nil || m.assignment != h.AssignmentID || m.node.worker.ID != w {
+		return Choice{}, false
+	}
+	n, e := m.node, p.queued.get(h.JobID)
+	if !n.takesEarmarks() || !p.allowed(e.group) || n.fits(e.group.needs) < 0 || p.outranked(n, e) {
+		p.unmarkAll(n)
+		return Choice{}, false
+	}
+	p.clock = max(p.clock, e.group.tenant.virtual(p.now))
+	return p.choose(n, e, 0, at), true
+}
+
+// Unsuited drops a worker's earmarks, because one of the jobs cannot be claimed ahead. The next
+// jobs are probably alike, so it gets none for a while.
+func (p *Planner) Unsuited(w entropy.WorkerID, now time.Time) {
+	p.tick(now)
+	if n := p.workers[w]; n != nil {
+		n.unsuited = p.now + EarmarkTTL.Seconds()
+		p.unmarkAll(n)
+	}
+}
+
+func (p *Planner) unmarkAll(n *node) {
+	for _, id := range slices.Sorted(maps.Keys(n.earmarked)) { // in order, so that a run can be repeated
+		p.unmark(id)
+	}
+}
+
+func (p *Planner) unmark(id entropy.JobID) {
+	p.earmarks.forget(id)
+	p.moveToTwin(p.queued.get(id))
+}
+
+func (p *Planner) expireEarmarks() {
+	all := &p.earmarks
+	for len(all.byAge) > 0 {
+		m := all.byAge[0]
+		if all.of[m.job] == m {
+			if m.until > p.now {
+				return
+			}
+			p.unmark(m.job)
+		}
+		all.byAge[0], all.byAge = nil, all.byAge[1:]
+	}
+}
+
+func (g *group) twinName() groupName {
+	name := g.name
+	name.earmarked = !name.earmarked
+	return name
+}
+
+// moveToTwin moves a job to the earmarked jobs of its group, or back.
+func (p *Planner) moveToTwin(e entry) {
+	if n := p.reservations[e.id()]; n != nil { // it refers to the group
+		p.unreserve(n)
+	}
+	from, to := e.group, p.groups[e.group.twinName()]
+	if to == nil {
+		to = p.addGroup(&group{name: from.twinName(), queue: from.queue, tenant: from.tenant, spec: from.spec, priority: from.priority,
+			needs: slices.Clone(from.needs), excluded: from.excluded, jobs: jobHeap{index: &p.queued}})
+	}
+	from.jobs.remove(e)
+	if from.waiting--; from.waiting == 0 {
+		p.idle++
+	}
+	p.queued.know(to)
+	e.groupIndex, e.group = int32(to.index), to
+	to.jobs.add(e)
+	if to.waiting++; to.waiting == 1 {
+		p.idle--
+		to.work, to.why = from.work, from.why
+	}
+	if !slices.Contains(p.fresh, to) {
+		p.fresh = append(p.fresh, to)
+	}
+}

@@ -1,0 +1,223 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// A worker that runs short jobs claims ahead; see [entropy.ClaimReply]. When a job ends, the next
+// takes its slot with one ACK, and the result follows later, together with others.
+
+const (
+	// aheadPerSlot bounds the jobs that are claimed ahead. A worker asks for as many as it ended
+	// in the last aheadWindow, so that it starts them before they expire.
+	aheadPerSlot = 4
+	aheadWindow  = time.Second
+	// reportDelay is how long results gather while jobs that were claimed ahead keep the slots busy.
+	reportDelay = 25 * time.Millisecond
+)
+
+// ahead is the part of [slots] that concerns jobs that are claimed ahead. It is guarded by slots.mu.
+type ahead struct {
+	waiting []claimedAhead
+	vacated []entropy.Held // assignments whose slots no such job has taken, the newest last
+	ends    []time.Time    // of the last jobs, the newest last
+	dry     bool           // no job has ended since a claim got fewer than it asked for
+
+	due     chan struct{} // holds a token when a waiting job may have a slot
+	stocked chan struct{} // closed while jobs wait
+}
+
+type claimedAhead struct {
+	entropy.Assignment
+	until time.Time
+}
+
+// simple reports whether an assignment holds nothing but its slot and resources, so that they
+// are free as soon as its processes have ended.
+func simple(a *entropy.Assignment) bool {
+	return len(a.GPUs) == 0 && a.Members == 0 && !inTree(a) && a.Spec.Checkpoint == nil
+}
+
+// setWaiting replaces the jobs that wait. The caller holds mu.
+func (s *slots) setWaiting(waiting []claimedAhead) {
+	switch had := len(s.ahead.waiting) > 0; {
+	case !had && len(waiting) > 0:
+		close(s.ahead.stocked)
+	case had && len(waiting) == 0:
+		s.ahead.stocked = make(chan struct{})
+	}
+	if s.ahead.waiting = waiting; s.successors() > 0 {
+		notify(s.ahead.due)
+	}
+}
+
+// successors returns how many waiting jobs can take a slot now. The caller holds mu.
+func (s *slots) successors() int {
+	return min(len(s.ahead.waiting), len(s.ahead.vacated), s.unheld(), entropy.MaxBatch)
+}
+
+// stock notes the answer to a claim that asked for so many jobs ahead. A job that comes again
+// replaces its earlier copy.
+func (s *slots) stock(reply *entropy.ClaimReply, asked int, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ahead.dry = s.ahead.dry || len(reply.Ahead) < asked
+	waiting := s.ahead.waiting
+	if len(waiting) > 0 {
+		again := make(map[entropy.JobID]bool, len(reply.Assignments)+len(reply.Ahead))
+		for _, list := range [][]entropy.Assignment{reply.Assignments, reply.Ahead} {
+			for i := range list {
+				again[list[i].JobID] = true
+			}
+		}
+		waiting = slices.DeleteFunc(waiting, func(c claimedAhead) bool { return again[c.JobID] })
+	}
+	for _, a := range reply.Ahead {
+		waiting = append(waiting, claimedAhead{a, now.Add(a.AckTimeout.D())})
+	}
+	s.setWaiting(waiting)
+}
+
+// dropAhead forgets the jobs that wait.
+func (s *slots) dropAhead() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.setWaiting(nil)
+}
+
+// expire forgets waiting jobs that are void, and ends that are not recent. The caller holds mu.
+func (s *slots) expire(now time.Time) {
+	a := &s.ahead
+	for len(a.ends) > 0 && (len(a.ends) > aheadPerSlot*s.total || now.Sub(a.ends[0]) > aheadWindow) {
+		a.ends = a.ends[1:]
+	}
+	for len(a.waiting) > 0 && now.After(a.waiting[0].until) {
+		s.setWaiting(a.waiting[1:])
+	}
+}
+
+// lacksAhead returns how many jobs the next claim is to ask for ahead. It is 0 until half of those
+// that waited have started, so that claims are few.
+func (s *slots) lacksAhead(now time.Time) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.expire(now)
+	want, have := len(s.ahead.ends), len(s.ahead.waiting)
+	if s.ahead.dry || 2*have > want {
+		return 0
+	}
+	return min(want-have, entropy.MaxBatch)
+}
+
+// vacate frees the slots of those assignments that are simple. Their processes have ended.
+func (s *slots) vacate(ids []entropy.AssignmentID, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a := &s.ahead
+	for _, id := range ids {
+		if h := s.held[id]; h != nil && h.simple {
+			delete(s.held, id)
+			a.vacated = append(a.vacated, entropy.Held{JobID: h.job, AssignmentID: id})
+			a.ends, a.dry = append(a.ends, now), false
+		}
+	}
+	a.vacated = a.vacated[max(0, len(a.vacated)-s.total):]
+	s.expire(now)
+	s.setWaiting(a.waiting)
+	if s.successors() < s.unheld() {
+		s.signal()
+	}
+}
+
+// succeed gives free slots to waiting jobs. It returns those, and whose slots they have.
+func (s *slots) succeed(now time.Time) (next []entropy.Assignment, ended []entropy.Held) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer s.signal()
+	s.expire(now)
+	a, n := &s.ahead, s.successors()
+	for i := range n {
+		next = append(next, a.waiting[i].Assignment)
+		s.held[next[i].AssignmentID] = newHolding(&next[i])
+	}
+	ended = slices.Clone(a.vacated[len(a.vacated)-n:])
+	a.vacated = a.vacated[:len(a.vacated)-n]
+	s.setWaiting(a.waiting[n:])
+	return next, ended
+}
+
+// stocked returns a channel that is closed while jobs wait for slots.
+func (s *slots) stocked() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ahead.stocked
+}
+
+// resultDelay returns how long results may gather before they are flushed and reported.
+func (s *slots) resultDelay() time.Duration {
+	select {
+	case <-s.stocked():
+		return reportDelay
+	default:
+		return 0
+	}
+}
+
+// aheadWanted returns how many jobs the session's next claim asks for ahead.
+func (s *session) aheadWanted() int {
+	if !s.reg.Ahead || s.n.exec != nil && !s.n.exec.signals() { // see gainSignals
+		return 0
+	}
+	return s.n.slots.lacksAhead(time.Now())
+}
+
+// startSuccessors starts the jobs that were claimed ahead as slots become free, until ctx ends.
+// One that cannot run here is only forgotten: it comes again by a claim, and is refused then.
+func (s *session) startSuccessors(ctx context.Context) {
+	for {
+		select {
+		case <-s.n.slots.ahead.due:
+		case <-ctx.Done():
+			return
+		}
+		next, ended := s.n.slots.succeed(time.Now())
+		space := len(next) > 0 && s.n.hasSpace()
+		next = slices.DeleteFunc(next, func(a entropy.Assignment) bool {
+			unfit := a.NeedsFetch() || s.n.preflight(&a, space) != nil
+			if unfit {
+				s.n.slots.release(a.AssignmentID)
+			}
+			return unfit
+		})
+		if len(next) > 0 {
+			s.n.counters.claimed.Add(int64(len(next)))
+			s.work.Go(func() { s.start(s.ackInPlaceOf(next, ended[:len(next)]), halt{}) })
+		}
+	}
+}
+
+// watchEnds frees slots as soon as their processes have ended, while jobs wait for them. The pump
+// learns of the same ends only after the spool is flushed.
+func (n *Node) watchEnds(ctx context.Context, ex executor) {
+	after, wait := uint64(0), newBackoff()
+	for {
+		select {
+		case <-n.slots.stocked():
+		case <-ctx.Done():
+			return
+		}
+		ids, last, err := ex.ends(ctx, after)
+		if err != nil { // the pump frees the slots, and reports what is wrong
+			if !wait.pause(ctx) {
+				return
+			}
+			continue
+		}
+		after, wait = last, newBackoff()
+		n.slots.vacate(ids, time.Now())
+	}
+}

@@ -1,0 +1,106 @@
+package worker
+
+import (
+	"io"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/longlog"
+)
+
+// Small output and artifacts travel with their completion. If anything goes wrong with that, they
+// are uploaded like large ones, and that path deals with the error.
+
+const (
+	// maxAttached bounds the output and artifacts of one completion, in bytes.
+	maxAttached = 64 << 10
+	// maxAttachedPerCall is the same for all of a call. Encoded, it fits a proxy's usual limit of 1 MiB.
+	maxAttachedPerCall = 512 << 10
+)
+
+// attachedSize returns how many bytes of output and artifacts an exit has.
+func attachedSize(x *spool.Exit) int64 {
+	size := x.Stdout + x.Stderr
+	for _, a := range x.Completion.Artifacts {
+		size += a.Size
+	}
+	return size
+}
+
+// attachable reports whether what an exit left is small enough to travel with its completion.
+func attachable(x *spool.Exit) bool {
+	return !x.Checkpoint && len(x.Files) < fewArtifacts && attachedSize(x) <= maxAttached
+}
+
+// attach reads the attachments of a batch, and returns the results to report now. The others are
+// back in the outbox.
+func (s *session) attach(batch []*result) (now []*result) {
+	room := int64(maxAttachedPerCall)
+	for _, r := range batch {
+		if r.attached = nil; !r.attaches {
+			now = append(now, r)
+			continue
+		}
+		if room -= attachedSize(&r.exit); room < 0 {
+			s.n.out.ready.put(r)
+		} else if r.attached = s.readAttachment(r); r.attached == nil {
+			s.n.out.detach(r)
+		} else {
+			now = append(now, r)
+		}
+	}
+	return now
+}
+
+// detach has the output and artifacts of a result uploaded before its completion.
+func (o *outbox) detach(r *result) {
+	r.attaches, r.attached = false, nil
+	o.uploads.put(r)
+}
+
+// readAttachment returns all that a result left, or nil.
+func (s *session) readAttachment(r *result) *entropy.Attachment {
+	if !s.reg.Attachments {
+		return nil
+	}
+	var a entropy.Attachment
+	var ok bool
+	if a.Stdout, ok = s.readOutput(r, workspace.Stdout, r.exit.Stdout); !ok {
+		return nil
+	}
+	if a.Stderr, ok = s.readOutput(r, workspace.Stderr, r.exit.Stderr); !ok {
+		return nil
+	}
+	for i := range r.exit.Files {
+		content, err := readArtifact(&r.exit, i)
+		if err != nil {
+			return nil
+		}
+		a.Files = append(a.Files, content)
+	}
+	return &a
+}
+
+// readOutput returns a stream of size bytes, and whether its log has all of them.
+func (s *session) readOutput(r *result, stream string, size int64) ([]byte, bool) {
+	if size == 0 {
+		return nil, true
+	}
+	output := make([]byte, size)
+	log := longlog.Log{Name: s.n.workspaceOf(r).Log(stream), Limit: s.n.conf.MaxLog}
+	n, from, err := log.ReadAt(output, 0)
+	return output, err == nil && from == 0 && n == len(output)
+}
+
+// readArtifact returns the content of a small artifact, by number.
+func readArtifact(x *spool.Exit, i int) ([]byte, error) {
+	f, err := x.Open(i, workspace.Open)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	content := make([]byte, x.Completion.Artifacts[i].Size)
+	_, err = io.ReadFull(f, content)
+	return content, err
+}

@@ -1,0 +1,56 @@
+package spool
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/sleep"
+)
+
+// Ends returns the assignments whose exits have a number greater than after, and the last of those
+// numbers. It blocks until there is one, and does not wait for the disk: it tells that the slots
+// are free, but the exits must not be reported yet.
+func (s *Spool) Ends(ctx context.Context, after uint64) (ids []entropy.AssignmentID, last uint64, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for {
+		i, _ := slices.BinarySearchFunc(s.ended, after+1, compareSeq)
+		for _, e := range s.ended[i:] {
+			ids, last = append(ids, e.exit.ID()), e.exit.Completion.CompletionSeq
+		}
+		if len(ids) > 0 {
+			return ids, last, nil
+		}
+		if s.failed != nil {
+			return nil, 0, s.failed
+		}
+		if s.exited == nil {
+			s.exited = make(chan struct{})
+		}
+		if err := s.await(ctx, s.exited); err != nil {
+			return nil, 0, err
+		}
+	}
+}
+
+// Gather blocks until there is an exit with a number greater than after, and then for the delay
+// unless there are enough. The following [Spool.Exits] makes them durable with one flush, and
+// returns any error. Without a delay, Gather returns at once.
+func (s *Spool) Gather(ctx context.Context, after uint64, enough int, delay time.Duration) {
+	if delay <= 0 {
+		return
+	}
+	if ids, _, err := s.Ends(ctx, after); err == nil && len(ids) < enough {
+		_ = sleep.For(ctx, delay)
+	}
+}
+
+// announceExit wakes the callers of Ends. The caller holds mu.
+func (s *Spool) announceExit() {
+	if s.exited != nil {
+		close(s.exited)
+		s.exited = nil
+	}
+}
