@@ -87,10 +87,24 @@ func (s *session) readOutput(r *result, stream string, size int64) ([]byte, bool
 	if size == 0 {
 		return nil, true
 	}
+	if output := spooledOutput(&r.exit, stream); output != nil {
+		return output, true
+	}
 	output := make([]byte, size)
 	log := longlog.Log{Name: s.n.workspaceOf(r).Log(stream), Limit: s.n.conf.MaxLog}
 	n, from, err := log.ReadAt(output, 0)
 	return output, err == nil && from == 0 && n == len(output)
+}
+
+// spooledOutput returns a stream that is in the exit itself, or nil.
+func spooledOutput(x *spool.Exit, stream string) []byte {
+	switch {
+	case x.Output == nil:
+		return nil
+	case stream == workspace.Stdout:
+		return x.Output.Stdout
+	}
+	return x.Output.Stderr
 }
 
 // readArtifact returns the content of a small artifact, by number.

@@ -53,7 +53,6 @@ func newSlots(total int) *slots {
 
 func (s *slots) signal() { notify(s.freed) }
 
-
 // adopt takes a slot for an assignment that runs already.
 func (s *slots) adopt(h entropy.Held, ex executor) {
 	s.mu.Lock()

@@ -86,11 +86,10 @@ func (s *session) finishLog(r *result, stream string, size int64) error {
 	if size == 0 {
 		return nil
 	}
-	c := &r.exit.Completion
 	for t := newRetrier(); ; {
-		err := s.shipLog(c.JobID, c.AssignmentID, stream, s.n.workspaceOf(r), false)
+		stored, err := s.shipRest(r, stream)
 		switch {
-		case err == nil && s.n.logs.stored(c.AssignmentID, stream) < size:
+		case err == nil && stored < size:
 			return errors.New("it is no longer on the worker's disk")
 		case err == nil, hopelessLog(err):
 			return err
@@ -101,6 +100,16 @@ func (s *session) finishLog(r *result, stream string, size int64) error {
 			return err
 		}
 	}
+}
+
+// shipRest sends what the control plane lacks of a result's stream, and returns how much it has.
+func (s *session) shipRest(r *result, stream string) (stored int64, err error) {
+	c := &r.exit.Completion
+	if output := spooledOutput(&r.exit, stream); output != nil {
+		return s.appendLog(entropy.LogUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, Stream: stream}, output)
+	}
+	err = s.shipLog(c.JobID, c.AssignmentID, stream, s.n.workspaceOf(r), false)
+	return s.n.logs.stored(c.AssignmentID, stream), err
 }
 
 func hopelessLog(err error) bool {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -48,6 +49,9 @@ type Pool struct {
 // Range returns the first and the last user that can be lent here: those of systemd's, or
 // in a container that has fewer, its last ones. An error says why there is none.
 func Range() (first, last int, err error) {
+	if r := knownRange.Load(); r != nil {
+		return r[0], r[1], nil
+	}
 	first, last = firstUID, lastUID
 	for _, file := range []string{"/proc/self/uid_map", "/proc/self/gid_map"} {
 		b, err := os.ReadFile(file)
@@ -62,8 +66,12 @@ func Range() (first, last int, err error) {
 	if first > last {
 		return 0, 0, fmt.Errorf("this container has no other user IDs (see /proc/self/uid_map): %w", ErrNone)
 	}
+	knownRange.Store(&[2]int{first, last})
 	return first, last, nil
 }
+
+// knownRange is what Range has found. The maps of a namespace never change.
+var knownRange atomic.Pointer[[2]int]
 
 // mapped returns the last of the IDs that are there without a gap from 0 on; see
 // user_namespaces(7).

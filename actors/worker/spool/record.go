@@ -53,6 +53,8 @@ type Exit struct {
 	Stderr     int64              `json:"stderr,omitempty"`
 	Reader     runas.Account      `json:"reader,omitzero"`      // by whom it ran, if it left files where others may change them
 	Checkpoint bool               `json:"checkpoint,omitempty"` // it may have left a checkpoint that is not saved yet
+	// Output has the streams that were too short for a log file. Stdout and Stderr still give their sizes.
+	Output *entropy.Attachment `json:"output,omitempty"`
 }
 
 // ID returns the assignment.

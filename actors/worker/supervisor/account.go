@@ -45,7 +45,7 @@ func (c *children) findAccount() account {
 // fixShell replaces a shell that is none. Those of service accounts only say no; programs
 // that use $SHELL need one.
 func (a *account) fixShell() {
-	if base := filepath.Base(a.shell); base == "nologin" || base == "false" || executable(a.shell) != nil {
+	if base := filepath.Base(a.shell); base == "nologin" || base == "false" || a.shell != "/bin/sh" && executable(a.shell) != nil {
 		a.shell = "/bin/sh"
 	}
 }
@@ -72,9 +72,12 @@ type variable struct{ name, value string }
 // login is what every run finds in its environment without having asked for it, as
 // a login gives it. PATH, LANG and TZ are the operator's to choose, in the worker's
 // environment.
-func (a *account) login() []variable {
+func (a *account) login() []variable { return a.loginAt(localZone("/etc/localtime")) }
+
+// loginAt is login for a machine whose time zone is known.
+func (a *account) loginAt(zone string) []variable {
 	vars := []variable{{"PATH", firstText(os.Getenv("PATH"), DefaultPath)}, {"USER", a.name}, {"LOGNAME", a.name}, {"SHELL", a.shell}}
-	for _, v := range []variable{{"LANG", os.Getenv("LANG")}, {"TZ", firstText(os.Getenv("TZ"), localZone("/etc/localtime"))}} {
+	for _, v := range []variable{{"LANG", os.Getenv("LANG")}, {"TZ", firstText(os.Getenv("TZ"), zone)}} {
 		if v.value != "" {
 			vars = append(vars, v)
 		}

@@ -30,8 +30,9 @@ func (l *Limits) bounds(by controllers) bounds {
 // a thread of its own; what it keeps for a process is set for the moment of the start.
 // Its user sees to it that there is one start at a time.
 type warden struct {
-	tame chan func() // runs what it is given on the thread whose children are tame; nil: not needed yet
-	hard bool        // this process may raise its limits again, so its children need not be able to
+	other chan func() // runs what it is given on a thread that is tame if the user's is not, and the reverse; nil: not needed yet
+	tame  bool        // the user's thread is
+	hard  bool        // this process may raise its limits again, so its children need not be able to
 
 	usual, now int // how much the kernel prefers this process when memory runs out; 0: that is not touched
 }
@@ -59,13 +60,17 @@ func newWarden() *warden {
 	return w
 }
 
-// grant carries out a wish.
+// grant carries out a wish. The caller is locked to its thread, which may become tame.
 func (w *warden) grant(wish *wish, fds []int) (r wishReply) {
 	if c := wish.Attr.Sys.Credential; c == nil || int(c.Uid) == os.Geteuid() {
 		wish.Bounds.Processes = 0 // the kernel counts by user: the worker's own processes, and its other jobs'
 	}
 	wish.Inherits.adopt()
 	w.prefer(wish.Bounds.First)
+	if wish.Bounds.Tame && w.other == nil { // so will the next be, and a change of threads costs as much as the start
+		w.other, w.tame = onOwnThread(func() {}), true
+		becomeTame()
+	}
 	w.within(wish.Bounds, func() { r = wish.grant(fds) })
 	return r
 }
@@ -87,23 +92,31 @@ func (w *warden) prefer(first bool) {
 // within runs f, which starts a process.
 func (w *warden) within(b bounds, f func()) {
 	defer w.bind(&b)()
-	if !b.Tame {
+	if b.Tame == w.tame {
 		f()
 		return
 	}
-	if w.tame == nil {
-		w.tame = make(chan func())
-		go func() {
-			runtime.LockOSThread()
-			becomeTame() // `entropy worker doctor` sees whether it holds
-			for f := range w.tame {
-				f()
-			}
-		}()
+	if w.other == nil {
+		w.other = onOwnThread(becomeTame) // `entropy worker doctor` sees whether it holds
 	}
 	done := make(chan struct{})
-	w.tame <- func() { defer close(done); f() }
+	w.other <- func() { defer close(done); f() }
 	<-done
+}
+
+// onOwnThread returns a channel whose functions run on one new thread, after first.
+func onOwnThread(first func()) chan func() {
+	calls, ready := make(chan func()), make(chan struct{})
+	go func() {
+		runtime.LockOSThread()
+		first()
+		close(ready)
+		for f := range calls {
+			f()
+		}
+	}()
+	<-ready
+	return calls
 }
 
 // direct starts a process as the supervisor's own child. It gets no limit on the size of

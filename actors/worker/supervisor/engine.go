@@ -45,6 +45,9 @@ type StartItem struct {
 	Note       string             `json:"note,omitempty"`     // a line for the beginning of its standard error; "" for none
 	Broken     string             `json:"broken,omitempty"`   // why it cannot run after all: it is reported as a worker error at once
 	Stopped    entropy.Reason     `json:"stopped,omitempty"`  // with Broken: it was stopped before it could run, for this reason
+
+	// SpoolsOutput says that the agent reads [spool.Exit].Output.
+	SpoolsOutput bool `json:"spools_output,omitempty"`
 }
 
 // Reveal puts the secrets among the job's variables, in memory: what is written of a job
@@ -85,6 +88,7 @@ type Engine struct {
 	users    *runas.Pool
 	account  account       // that jobs run as, unless they are to run by another
 	login    []variable    // of every job
+	zone     string        // of the machine
 	patience time.Duration // see hostPatience
 
 	copying sync.Mutex
@@ -92,6 +96,8 @@ type Engine struct {
 
 	told      atomic.Pointer[json.RawMessage] // what the agent last said of itself
 	hostKills hostKills
+
+	lastWasBrief atomic.Bool // the run that ended last; see briefRun
 
 	runs    sync.Map // *run by assignment, until it has finished
 	reading sync.Map // assignments whose program has ended and whose files are read
@@ -128,7 +134,7 @@ func openEngine(state string, log *slog.Logger, by ways) (*Engine, error) {
 	e.suspects = openSuspects(state, e.bootID, log)
 	e.parent = &parent{state: state, children: e.children, suspects: e.suspects, log: log}
 	e.account = e.children.findAccount()
-	e.login = e.account.login()
+	e.login, e.zone = e.account.login(), localZone("/etc/localtime")
 	e.users = &runas.Pool{Taken: e.children.takenUsers}
 	if e.jobs, err = guards.Jobs(state); err != nil {
 		return nil, err
@@ -233,6 +239,7 @@ func (it *StartItem) limits() deadline.Limits {
 func (e *Engine) finish(r *run, x spool.Exit) {
 	e.charge(&x.Completion)
 	e.consoles.release(r.console, e.closing)
+	e.lastWasBrief.Store(boottime.Now()-r.began < briefRun)
 	defer func() {
 		e.watch.Remove(x.ID())
 		e.runs.Delete(x.ID())

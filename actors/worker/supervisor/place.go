@@ -11,10 +11,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 )
 
 // makePlace makes the directories of a run, and those of its account.
@@ -28,7 +30,7 @@ func (r *run) makePlace(x *spool.Exit) (err error) {
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = r.patiently(steps[i])
 	}
-	if err == nil {
+	if err == nil && len(r.item.Assignment.Spec.Inputs) > 0 {
 		_ = r.item.As.Do(func() error { x.Completion.Notes = strangeInputs(&r.item.Assignment.Spec); return nil })
 	}
 	return err
@@ -55,18 +57,37 @@ func (r *run) removeTemp() {
 	}
 }
 
+// outputDelay is how long the first output of a job stays in memory. If the job succeeds before
+// that, its output is spooled with its exit.
+const outputDelay = 150 * time.Millisecond
+
+func (r *run) newLog(stream string) *workspace.Log {
+	log := workspace.NewLog(r.dir.Log(stream), r.item.MaxLog)
+	if r.item.SpoolsOutput {
+		log.Delay(outputDelay)
+	}
+	return log
+}
+
 // endLogs closes the logs of a run and notes what they leave out. It returns why
 // output was lost, if it was.
 func (r *run) endLogs(x *spool.Exit, b *slot) (lost error) {
-	end := func(p *pipe, name string) int64 {
+	var short entropy.Attachment
+	end := func(p *pipe, name string, whole *[]byte) int64 {
 		log := p.detach()
+		if x.Completion.Outcome == entropy.OutcomeSucceeded { // a failure is explained from the files
+			*whole = log.Take()
+		}
 		r.flushLog(log)
-		size := log.Finish()
+		size := log.Finish() + int64(len(*whole))
 		x.Completion.Notes = append(x.Completion.Notes, log.LeftOut(name)...)
 		lost = cmp.Or(lost, log.Failed())
 		return size
 	}
-	x.Stdout, x.Stderr = end(b.out, "standard output"), end(b.err, "standard error")
+	x.Stdout, x.Stderr = end(b.out, "standard output", &short.Stdout), end(b.err, "standard error", &short.Stderr)
+	if len(short.Stdout)+len(short.Stderr) > 0 {
+		x.Output = &short
+	}
 	return lost
 }
 

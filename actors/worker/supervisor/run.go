@@ -98,6 +98,7 @@ func (r *run) Kill() {
 
 // main goes through the run and hands its exit to the engine.
 func (r *run) main() {
+	growStack()
 	began := time.Now()
 	x := spool.Exit{Completion: entropy.Completion{JobID: r.item.Assignment.JobID, AssignmentID: r.item.Assignment.AssignmentID,
 		StartedAt: began.UTC()}}
@@ -190,8 +191,8 @@ func (r *run) execute(x *spool.Exit) error {
 	if err != nil {
 		return ours(fmt.Errorf("prepare to run: %w", err))
 	}
-	b.out.attach(workspace.NewLog(r.dir.Log(workspace.Stdout), r.item.MaxLog), r.console.tap(0))
-	stderr := workspace.NewLog(r.dir.Log(workspace.Stderr), r.item.MaxLog)
+	b.out.attach(r.newLog(workspace.Stdout), r.console.tap(0))
+	stderr := r.newLog(workspace.Stderr)
 	if r.item.Note != "" {
 		note := fmt.Sprintf("[entropy: %s]\n", r.item.Note)
 		_, _ = io.WriteString(stderr, note) // never fails

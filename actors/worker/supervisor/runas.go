@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -138,7 +139,7 @@ func (r *run) login() []variable {
 	}
 	own := account{name: as.Name, shell: as.Shell}
 	own.fixShell()
-	return own.login()
+	return own.loginAt(r.e.zone)
 }
 
 // homes are the directories in which programs of a run may keep their settings, the best first.
@@ -155,6 +156,9 @@ func (r *run) homes() []string {
 func (r *run) home() (found string) {
 	if found = r.temp; r.item.As.Own && r.item.Assignment.Guest() {
 		found = r.dir.Scratch() // mpirun goes there if its own directory is not on this host
+	}
+	if !slices.ContainsFunc(r.homes(), filepath.IsAbs) {
+		return found
 	}
 	_ = r.item.As.Do(func() error {
 		for _, dir := range r.homes() {

@@ -124,6 +124,7 @@ func (s *server) talk(conn net.Conn) {
 			return
 		}
 		calls.Go(func() {
+			growStack()
 			answer := message{ID: m.ID}
 			out, err := s.handle(ctx, m.Op, m.Body)
 			if err == nil && out != nil {
@@ -166,7 +167,7 @@ func (s *server) handle(ctx context.Context, op string, body json.RawMessage) (a
 		return decode(body, func(b exitsBody) (any, error) { return s.exits(ctx, b) })
 	case opEnds:
 		return decode(body, func(b endsBody) (any, error) {
-			ids, last, err := s.engine.spool.Ends(ctx, b.After)
+			ids, last, err := s.engine.Ends(ctx, b.After)
 			return endsReply{ids, last}, err
 		})
 	case opAmend:

@@ -4,7 +4,7 @@
 //	<state>/work/<assignment>/scratch     the working directory
 //	<state>/work/<assignment>/artifacts   ENTROPY_ARTIFACT_DIR
 //	<state>/work/<assignment>/inputs      ENTROPY_INPUT_DIR, when there are inputs
-//	<state>/work/<assignment>/stdout, stderr   when something was written
+//	<state>/work/<assignment>/stdout, stderr   when more than a short job's few lines were written
 //	<state>/tmp/<eight characters>        TMPDIR, while it runs
 //
 // It is made before an assignment starts and removed once the fabric has
@@ -134,6 +134,9 @@ func (r *Root) Close() {
 func (d Dir) untouched() bool {
 	return holds(d.Scratch(), 0, d.shared) && holds(d.Artifacts(), 0, d.shared) && holds(d.path, 2, false)
 }
+
+// NoArtifacts reports whether the artifact directory is empty.
+func (d Dir) NoArtifacts() bool { return holds(d.Artifacts(), 0, true) }
 
 // holds reports whether a directory is this user's, or given to another, closed to
 // others, and has exactly n entries.

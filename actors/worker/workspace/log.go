@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"time"
 
 	"github.com/entropy-fabric/entropy/internal/longlog"
 	"github.com/entropy-fabric/entropy/internal/system"
@@ -22,6 +23,9 @@ type Log struct {
 	pending  *[]byte // output that waits for disk space or a descriptor; it comes before what is lost
 	lost     int64   // bytes that could not be written since the last that could
 	failed   error   // why the last that was lost was
+
+	delay time.Duration // see Delay; 0 once it is over
+	timer *time.Timer   // ends it
 }
 
 // NewLog returns a log that will be at path and keep at most limit bytes.
@@ -29,11 +33,35 @@ func NewLog(path string, limit int64) *Log {
 	return &Log{files: longlog.Log{Name: path, Limit: max(limit, 8)}, pending: new([]byte)}
 }
 
+// maxDelayed bounds the output that [Log.Delay] keeps in memory, in bytes.
+const maxDelayed = 4 << 10
+
+// Delay keeps the first few lines in memory for some time, so that a short job needs no file;
+// see [Log.Take]. Call it before the first write.
+func (l *Log) Delay(d time.Duration) *Log {
+	l.delay = d
+	return l
+}
+
+// Take returns the whole output if it is still delayed, and nil otherwise. The log is then empty.
+func (l *Log) Take() (output []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.delay > 0 {
+		output, *l.pending = *l.pending, nil
+	}
+	return output
+}
+
 // Write implements [io.Writer]. It never fails and never writes less.
 func (l *Log) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.flush(); err != nil {
+	if l.delay > 0 && int64(len(*l.pending)+len(p)) <= min(maxDelayed, l.files.Kept(0)) {
+		if *l.pending = append(*l.pending, p...); l.timer == nil {
+			l.timer = time.AfterFunc(l.delay, l.endDelay)
+		}
+	} else if err := l.flush(); err != nil {
 		l.hold(p, err)
 	} else if l.noteLost(); l.lost > 0 {
 		l.lose(len(p), l.failed)
@@ -66,7 +94,19 @@ func (l *Log) Flush() error {
 	return l.flush()
 }
 
+func (l *Log) endDelay() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.delay > 0 {
+		_ = l.flush() // the next write or flush tries again
+	}
+}
+
 func (l *Log) flush() error {
+	if l.delay > 0 && l.timer != nil {
+		l.timer.Stop()
+	}
+	l.delay = 0
 	n, err := l.write(*l.pending)
 	if *l.pending = (*l.pending)[n:]; err == nil {
 		*l.pending = nil

@@ -77,7 +77,11 @@ func (r *Root) Temp(id entropy.AssignmentID) string { return r.temps.of(id) }
 // RemoveTemp removes the temporary directory of an assignment and all that is in
 // it, or keeps it for the next one if nothing is. It is not an error if it does not exist.
 func (r *Root) RemoveTemp(id entropy.AssignmentID) error {
-	if path := r.temps.of(id); holds(path, 0, false) {
+	path := r.temps.of(id)
+	if r.shared != "" {
+		_ = unix.Lchown(path, os.Geteuid(), os.Getegid()) // one that stays its job's is not kept
+	}
+	if holds(path, 0, false) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if len(r.freeTemps) < maxFree {

@@ -26,6 +26,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/internal/power"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // maxSlots bounds --slots: beyond it a typing error is likelier than a machine.
@@ -241,6 +242,7 @@ func showCode(a *cli.App, c fabric.PairingCode) {
 
 // runWorker runs a worker until ctx ends.
 func runWorker(ctx context.Context, conf fabric.WorkerConfig) error {
+	system.PaceCollector(os.Getenv)
 	worker, err := fabric.OpenWorker(ctx, conf)
 	if err != nil {
 		return err

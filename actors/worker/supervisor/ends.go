@@ -1,0 +1,62 @@
+package supervisor
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+)
+
+// The shortest jobs cost less than the calls and the commit that start their successors. Their
+// ends are therefore told together, so that the successors share those.
+const (
+	briefRun = 15 * time.Millisecond // a run that has taken less is expected to end soon
+	endsWait = 3 * time.Millisecond  // how long a brief run's slot waits for such ends
+)
+
+// Ends returns the assignments that have ended; see [spool.Spool.Ends].
+func (e *Engine) Ends(ctx context.Context, after uint64) ([]entropy.AssignmentID, uint64, error) {
+	ids, last, err := e.spool.Ends(ctx, after)
+	if err != nil || !e.lastWasBrief.Load() {
+		return ids, last, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, endsWait)
+	defer cancel()
+	for e.expectsEnd(ids) {
+		more, newest, err := e.spool.Ends(ctx, last)
+		if err != nil { // the time is up, or the next call gets the error too
+			break
+		}
+		ids, last = append(ids, more...), newest
+	}
+	return ids, last, nil
+}
+
+// expectsEnd reports whether a run that is not among the ended ones is still brief.
+func (e *Engine) expectsEnd(ended []entropy.AssignmentID) (expects bool) {
+	const enough = 16 // ends for one call
+	if len(ended) >= enough {
+		return false
+	}
+	since := boottime.Now() - briefRun
+	e.runs.Range(func(_, v any) bool {
+		r, ok := v.(*run)
+		expects = ok && r.began > since && !slices.Contains(ended, r.item.Assignment.AssignmentID)
+		return !expects
+	})
+	return expects
+}
+
+// growStack gives a new goroutine the stack that it will need. Growing it step by step copies
+// and adjusts all frames each time.
+//
+//go:noinline
+func growStack() {
+	var frame [12 << 10]byte
+	touch(frame[:])
+}
+
+//go:noinline
+func touch([]byte) {}
