@@ -25,6 +25,10 @@ type agent struct {
 	drain    bool
 	known    uint64                 // version of the directives
 	claimed  []entropy.AssignmentID // neither started nor given back
+
+	ahead   []entropy.Assignment // claimed ahead
+	vacated []entropy.Held       // ended runs whose slots none of those has taken
+	hungry  bool                 // a run has ended since the last claim
 }
 
 // startAgent starts the agent process.
@@ -73,6 +77,7 @@ func (a *agent) later(d time.Duration, f func()) {
 func (a *agent) register() {
 	a.session++
 	a.inc, a.beatSeq, a.claimSeq, a.claiming, a.claimed, a.known = 0, 0, 0, false, nil, 0
+	a.ahead = nil
 	for _, e := range a.h.spool {
 		e.sending = false
 	}
@@ -171,13 +176,14 @@ func (a *agent) obey(d entropy.Directives) {
 
 // claim asks for as much work as there is room for.
 func (a *agent) claim() {
-	want := a.h.slots - a.h.taken() - len(a.claimed)
-	if a.inc == 0 || a.claiming || a.drain || want <= 0 {
+	a.succeed()
+	want, ahead := max(0, a.free()), a.lacksAhead()
+	if a.inc == 0 || a.claiming || a.drain || want+ahead == 0 {
 		return
 	}
-	a.claiming = true
+	a.claiming, a.hungry = true, false
 	a.claimSeq++
-	a.tryClaim(entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Wait: entropy.Duration(5 * time.Second)})
+	a.tryClaim(entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Wait: entropy.Duration(5 * time.Second)})
 }
 
 func (a *agent) tryClaim(r entropy.ClaimRequest) {
@@ -196,6 +202,7 @@ func (a *agent) tryClaim(r entropy.ClaimRequest) {
 			}
 		}
 		a.take(mine)
+		a.ahead = append(a.ahead, v.(entropy.ClaimReply).Ahead...)
 		a.later(time.Millisecond, a.claim)
 	})
 }
@@ -221,7 +228,7 @@ func (a *agent) take(items []entropy.Assignment) {
 		a.refuse(refused)
 	}
 	if len(accepted) > 0 {
-		a.ack(accepted, a.w.now())
+		a.ack(accepted, nil, a.w.now())
 	}
 }
 
@@ -232,8 +239,8 @@ func (a *agent) drop(id entropy.AssignmentID) {
 // ack accepts assignments. Only one whose ACK was answered may start. Trust counts
 // from the first try: the control plane's renewal is that of the one that reached
 // it first.
-func (a *agent) ack(items []entropy.Assignment, first time.Duration) {
-	r := entropy.AckRequest{Incarnation: a.inc}
+func (a *agent) ack(items []entropy.Assignment, ended []entropy.Held, first time.Duration) {
+	r := entropy.AckRequest{Incarnation: a.inc, Ended: ended}
 	for _, item := range items {
 		r.Items = append(r.Items, entropy.Held{JobID: item.JobID, AssignmentID: item.AssignmentID})
 	}
@@ -241,7 +248,7 @@ func (a *agent) ack(items []entropy.Assignment, first time.Duration) {
 		return s.Ack(ctx, r)
 	}, func(v any, err error, answered bool) {
 		if !answered || err != nil {
-			a.later(a.w.between(0, 300*time.Millisecond), func() { a.ack(items, first) })
+			a.later(a.w.between(0, 300*time.Millisecond), func() { a.ack(items, ended, first) })
 			return
 		}
 		var again []entropy.Assignment
@@ -254,10 +261,11 @@ func (a *agent) ack(items []entropy.Assignment, first time.Duration) {
 				again = append(again, items[i])
 				continue
 			}
+			a.countAhead(ended, result.Error)
 			a.drop(items[i].AssignmentID)
 		}
 		if len(again) > 0 {
-			a.later(a.w.between(0, 300*time.Millisecond), func() { a.ack(again, first) })
+			a.later(a.w.between(0, 300*time.Millisecond), func() { a.ack(again, ended, first) })
 		}
 		a.claim()
 	})
@@ -304,6 +312,9 @@ func (a *agent) report() {
 			batch = append(batch, e)
 		} else if e.staged {
 			a.complete([]*entry{e})
+		} else if a.w.shape.ahead && !e.attached {
+			e.attached = true
+			batch = append(batch, e)
 		} else {
 			a.stage(e)
 		}
@@ -348,6 +359,9 @@ func (a *agent) complete(entries []*entry) {
 			a.w.tally[tally.SpoolReplayed]++
 		}
 		r.Items = append(r.Items, e.completion)
+		if e.attached && !e.staged {
+			r.Items[len(r.Items)-1].Attached = &entropy.Attachment{Files: [][]byte{contentOf(e.completion.JobID)}}
+		}
 		if a.w.mutant == SpoolForgetsEarly {
 			a.h.forget(e)
 		}

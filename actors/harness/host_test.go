@@ -48,6 +48,7 @@ type entry struct {
 	completion entropy.Completion
 	durable    bool
 	staged     bool // its artifacts are at the control plane
+	attached   bool // they were sent with a completion
 	sending    bool
 	agent      *agent // that was up when it was made
 }
@@ -269,6 +270,9 @@ func (h *host) finish(r *run, c entropy.Completion) {
 	e := &entry{completion: c, agent: h.agent}
 	h.spool = append(h.spool, e)
 	w.check.Spooled(&c)
+	if h.agent != nil {
+		h.agent.vacate(r.held)
+	}
 	w.note("%s ended %s %s: %s %s", h.id, c.JobID, w.trace.short(string(c.AssignmentID)), c.Outcome, c.Reason)
 	took := w.between(0, 4*w.shape.fsync)
 	if w.chaos && w.chance(3*w.shape.slowSync) {

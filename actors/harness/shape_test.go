@@ -35,6 +35,8 @@ type shape struct {
 	after, needing, keyed, preemptible   float64
 	held                                 float64
 	policies                             int
+
+	ahead bool // workers claim ahead
 }
 
 // drawShape draws a mix. Every kind of fault is absent in some seeds, so that

@@ -109,6 +109,7 @@ type options struct {
 	seed    uint64
 	mutant  mutant
 	trees   bool // jobs are actors
+	ahead   bool // jobs are short and many, and workers claim ahead
 	verbose bool // keep the whole trace
 }
 
@@ -133,6 +134,9 @@ func newWorld(o options) *world {
 	w.shape = drawShape(rng)
 	if o.mutant == ContractIgnored { // it lives where jobs must stop and hosts are cut off
 		w.shape.stop, w.shape.isolating, w.shape.hosts = 1, .5, max(w.shape.hosts, 2)
+	}
+	if o.ahead {
+		w.shape.claimAhead()
 	}
 	if o.trees {
 		w.forest = newForest(w)

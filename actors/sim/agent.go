@@ -19,6 +19,10 @@ type agent struct {
 	claiming bool
 	claimed  []entropy.AssignmentID // neither started nor given back
 	joining  []entropy.Held         // members among them, which wait for the others
+
+	ahead   []entropy.Assignment // claimed ahead
+	vacated []entropy.Held       // ended runs whose slots none of those has taken
+	hungry  bool                 // a run has ended since the last claim
 }
 
 // startAgent starts the agent process.
@@ -69,6 +73,7 @@ func (a *agent) later(d time.Duration, f func()) {
 // register introduces the process, again and again under one nonce until it is heard.
 func (a *agent) register() {
 	a.session++
+	a.ahead = nil
 	a.inc, a.beatSeq, a.claimSeq, a.claiming, a.claimed, a.joining = 0, 0, 0, false, nil, nil
 	for _, e := range a.wk.spool {
 		e.sending = false
@@ -135,13 +140,14 @@ func trusted(ttl time.Duration) time.Duration { return ttl - time.Second - ttl/1
 
 // claim asks for as much work as there is room for.
 func (a *agent) claim() {
-	want := a.wk.slots - len(a.wk.runs) - len(a.claimed)
-	if a.inc == 0 || a.claiming || want <= 0 {
+	a.succeed()
+	want, ahead := max(0, a.free()), a.lacksAhead()
+	if a.inc == 0 || a.claiming || want+ahead == 0 {
 		return
 	}
-	a.claiming = true
+	a.claiming, a.hungry = true, false
 	a.claimSeq++
-	a.tryClaim(&entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Wait: entropy.Duration(5 * time.Second)})
+	a.tryClaim(&entropy.ClaimRequest{Incarnation: a.inc, ClaimSeq: a.claimSeq, Want: want, Ahead: ahead, Wait: entropy.Duration(5 * time.Second)})
 }
 
 func (a *agent) tryClaim(r *entropy.ClaimRequest) {
@@ -157,6 +163,7 @@ func (a *agent) tryClaim(r *entropy.ClaimRequest) {
 					a.take(&item)
 				}
 			}
+			a.ahead = append(a.ahead, v.(*entropy.ClaimReply).Ahead...)
 		}
 		pause := time.Millisecond
 		if err != nil { // it had no room: do not ask again at once
@@ -177,12 +184,12 @@ func (a *agent) take(item *entropy.Assignment) {
 		a.refuse(item, true)
 	case item.Members > 0:
 		a.joining = append(a.joining, entropy.Held{JobID: item.JobID, AssignmentID: item.AssignmentID})
-		a.ack(item, a.w.now)
+		a.ack(item, nil, a.w.now)
 	case a.w.mutant(StartBeforeAck):
 		a.wk.start(item, a.w.now+a.trusted())
-		a.ack(item, a.w.now)
+		a.ack(item, nil, a.w.now)
 	default:
-		a.ack(item, a.w.now)
+		a.ack(item, nil, a.w.now)
 	}
 }
 
@@ -205,9 +212,9 @@ func (a *agent) withdraw(d entropy.StopDirective) {
 // ack accepts an assignment. Only when that was answered may it start. Trust
 // counts from the first try: the control plane's renewal is that of the one that
 // reached it first. Each try of a member renews its lease, since the others may take long.
-func (a *agent) ack(item *entropy.Assignment, first time.Duration) {
+func (a *agent) ack(item *entropy.Assignment, ended []entropy.Held, first time.Duration) {
 	session, decided := a.session, false
-	r := &entropy.AckRequest{Incarnation: a.inc, Items: []entropy.Held{{JobID: item.JobID, AssignmentID: item.AssignmentID}}}
+	r := &entropy.AckRequest{Incarnation: a.inc, Items: []entropy.Held{{JobID: item.JobID, AssignmentID: item.AssignmentID}}, Ended: ended}
 	if item.Members > 0 {
 		first = a.w.now
 		r.Items[0].Place = &entropy.MemberPlace{Address: string(a.wk.id), Port: 1 + item.Rank}
@@ -237,7 +244,7 @@ func (a *agent) ack(item *entropy.Assignment, first time.Duration) {
 	a.later(timeout, func() {
 		if !decided {
 			decided = true
-			a.ack(item, first)
+			a.ack(item, ended, first)
 		}
 	})
 }

@@ -138,6 +138,9 @@ func (k *checker) picked(c *control, w *entropy.Worker, chosen []planner.Choice)
 			continue // a worker may have been reserved for it
 		}
 		for _, q := range free {
+			if k.w.cfg.Ahead && q.Priority() <= j.Priority() {
+				continue // it may be earmarked for another worker, or have been
+			}
 			if !taken[q.ID] && !c.jobs[q.ID].granting && key(&k.w.policy, q) < key(&k.w.policy, j) && sameDemand(&q.Spec, &j.Spec, k.w.policy.Gates) && !q.Excludes(w.ID) && !slices.Contains(q.FailedOn(), w.ID) {
 				k.w.fail(Order, "%s (priority %d) is given to %s before %s (priority %d), which has waited longer for its priority", j.ID, j.Priority(), w.ID, q.ID, q.Priority())
 			}

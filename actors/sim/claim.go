@@ -8,6 +8,8 @@ import (
 type openClaim struct {
 	seq      uint64
 	want     int
+	wantMore int // ahead; 0 once that was looked at
+	ahead    []entropy.Assignment
 	granting int // grants under way
 	done     bool
 	items    []entropy.Held // the set it was answered with
@@ -55,7 +57,7 @@ func (s *session) claimedBefore(m *entropy.ClaimRequest, reply func(any, error))
 
 func (s *session) openClaim(m *entropy.ClaimRequest, reply func(any, error)) {
 	s.dropClaim()
-	cl := &openClaim{seq: m.ClaimSeq, want: m.Want, waiters: []func(any, error){reply}}
+	cl := &openClaim{seq: m.ClaimSeq, want: m.Want, wantMore: m.Ahead, waiters: []func(any, error){reply}}
 	s.claim = cl
 	s.c.after(m.Wait.D(), func() {
 		if s.claim == cl && !cl.done && cl.granting == 0 {
@@ -85,7 +87,7 @@ func (s *session) replay(m *entropy.ClaimRequest, items []entropy.Held, reply fu
 
 func (s *session) answer(cl *openClaim) {
 	cl.done = true
-	out := &entropy.ClaimReply{Assignments: cl.granted}
+	out := &entropy.ClaimReply{Assignments: cl.granted, Ahead: cl.ahead}
 	for _, a := range cl.granted {
 		cl.items = append(cl.items, entropy.Held{JobID: a.JobID, AssignmentID: a.AssignmentID})
 	}

@@ -27,6 +27,8 @@
 // spools that cannot be written; clones of workers, which call before or after their
 // originals when the control plane restarts.
 //
+// With Config.Ahead, workers claim ahead and start jobs before the results of the last are on disk.
+//
 // That the checker sees what it should is shown by the [Mutant] switches: each
 // takes one protection away, and must be caught. That a run of many histories has
 // shown something is counted in [HardStates].

@@ -66,6 +66,7 @@ func (c *control) match() {
 		for _, ch := range picked {
 			c.grant(s, cl, ch)
 		}
+		c.earmark(s, cl)
 	}
 }
 

@@ -120,6 +120,9 @@ func (wk *worker) end(r *run, c entropy.Completion) {
 	wk.w.happens('o', string(c.AssignmentID))
 	wk.w.note("%s ended %s %s: %s %s", wk.id, c.JobID, c.AssignmentID, c.Outcome, c.Reason)
 	wk.sync(e)
+	if wk.agent != nil && wk.w.cfg.Ahead {
+		wk.agent.vacate(r.held)
+	}
 	wk.wakeAgent()
 }
 

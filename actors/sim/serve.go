@@ -128,6 +128,9 @@ func (c *control) onAck(s *session, m *entropy.AckRequest, reply func(any, error
 		c.join(c.actor(h.JobID), &joiner{s, h, asked, reply})
 		return
 	}
+	if len(m.Ended) > 0 {
+		c.confirm(s, m, asked)
+	}
 	c.exec(string(s.id), h.JobID, entropy.Ack{AssignmentID: h.AssignmentID, WorkerID: c.sender(s, h)}, func(d entropy.Decision, err error) {
 		if err != nil && retryable(err) {
 			reply(nil, err)

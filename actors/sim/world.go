@@ -102,7 +102,9 @@ type Report struct {
 func newWorld(cfg Config) *world {
 	w := &world{cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0x656e74726f7079)), disk: newDisk(), tally: make(Tally),
 		trace: trace{on: cfg.Trace, keep: cfg.Tail}, chaos: true}
-	w.shape = drawShape(w.rng)
+	if w.shape = drawShape(w.rng); cfg.Ahead {
+		w.shape.shorten()
+	}
 	w.net = simnet.Network{Slowest: 5 * time.Millisecond, Now: func() time.Duration { return w.now }, Chance: w.chance, Between: w.between}
 	if !cfg.Calm {
 		w.net.Faults = simnet.Faults{Drop: w.shape.drop, Duplicate: w.shape.dup, Late: w.shape.late, Latest: w.shape.latest}

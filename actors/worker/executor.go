@@ -25,8 +25,8 @@ type executor interface {
 	renew(context.Context, []entropy.AssignmentID, time.Duration) error
 	// held returns everything started and not decided, if the executor works.
 	held(context.Context) ([]entropy.Held, error)
-	// exits blocks for durable exits numbered above after. More may gather for the delay after the first.
-	exits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error)
+	// gatherExits blocks for durable exits numbered above after. More may gather for a delay after the first.
+	gatherExits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error)
 	// ends blocks for exits numbered above after, durable or not, and returns the last number.
 	ends(ctx context.Context, after uint64) ([]entropy.AssignmentID, uint64, error)
 	// amend replaces an exit; the new one is among exits.

@@ -334,8 +334,12 @@ func (h *handlers) held(ctx context.Context) ([]entropy.Held, error) {
 	return held, err
 }
 
-func (h *handlers) exits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
+func (h *handlers) gatherExits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
 	h.spool.Gather(ctx, after, limit, delay)
+	return h.exits(ctx, after, limit)
+}
+
+func (h *handlers) exits(ctx context.Context, after uint64, limit int) ([]spool.Exit, error) {
 	return h.spool.Exits(ctx, after, limit)
 }
 

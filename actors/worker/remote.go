@@ -230,7 +230,7 @@ func (r *remote) held(ctx context.Context) ([]entropy.Held, error) {
 	return c.Held(ctx)
 }
 
-func (r *remote) exits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
+func (r *remote) gatherExits(ctx context.Context, after uint64, limit int, delay time.Duration) ([]spool.Exit, error) {
 	c, err := r.connected(ctx)
 	if err != nil {
 		return nil, err

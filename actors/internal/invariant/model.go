@@ -33,6 +33,7 @@ type Assignment struct {
 	Decided bool // the journal has a verdict on its completion
 	Ended   bool // the journal has the end of this member
 
+	vacated    bool // its worker has given its room to a job that was claimed ahead
 	reattached bool
 	counted    string // the budget that it spent
 	starts     int

@@ -48,6 +48,16 @@ func (k *Checker) Started(r *Run, slots int) {
 	k.runs = append(k.runs, r)
 }
 
+// Vacated notes that a worker names an assignment as ended in an ACK. Its lease then takes no room.
+func (k *Checker) Vacated(h entropy.Held) {
+	if k.Executing(h.AssignmentID) {
+		k.fail(capacity, "%s is said to have ended, and runs", h.AssignmentID)
+	}
+	if m := k.Assignment(h.JobID, h.AssignmentID); m != nil {
+		m.vacated = true
+	}
+}
+
 // Resumed checks the runs that continue on a host after it was suspended. Call it
 // once the host has had the chance to stop those whose lease is in doubt.
 func (k *Checker) Resumed(w entropy.WorkerID) {

@@ -54,6 +54,12 @@ const (
 	FewerHosts        = "job started on fewer hosts than it wants"
 )
 
+// The hard states of histories in which workers claim ahead.
+const (
+	StartedAhead = "job started that was claimed ahead"
+	RefusedAhead = "job that was claimed ahead was not the one to start"
+)
+
 // Counts is how often each state was reached.
 type Counts[S ~string] map[S]int
 

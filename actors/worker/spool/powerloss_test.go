@@ -79,8 +79,12 @@ func (l *load) step() {
 		id := pick(l.rng, &l.running)
 		x := exit(string(id))
 		x.Completion.Message = fmt.Sprintf("%0*d", l.rng.IntN(700), 0) // some records lie in several sectors
+		x.Output = &entropy.Attachment{Stdout: []byte(id + "\xff\n")}
 		l.ended = append(l.ended, id)
 		l.wrote(l.s.Exit(x))
+		if ids, _, err := l.s.Ends(l.t.Context(), l.reported); err != nil || ids[len(ids)-1] != id { // while the flush is held up
+			l.t.Fatalf("after the exit of %s, the ends are %v, %v", id, ids, err)
+		}
 	case n < 7 && len(l.ended) > 0:
 		id := pick(l.rng, &l.ended)
 		l.tell(told{amended: id})
@@ -197,7 +201,7 @@ func check(m *memory, at int, left *memory) error {
 		}
 	}
 	for a, want := range exits {
-		if got := s.entries[a].exit; got == nil || !reflect.DeepEqual(got.Completion, want.Completion) {
+		if got := s.entries[a].exit; got == nil || !reflect.DeepEqual(got.Completion, want.Completion) || !reflect.DeepEqual(got.Output, want.Output) {
 			return fmt.Errorf("%s was reported as %+v, and is now %+v", a, want, got)
 		}
 	}
