@@ -128,7 +128,7 @@ func (k *checker) hasCPUs(j *invariant.Job, w entropy.WorkerID) {
 	}
 	used := j.Spec.Resources["cpu"]
 	for _, o := range k.Jobs() {
-		if o != j && o.Live != nil && o.Live.Worker == w && o.Depth() == j.Depth() {
+		if o != j && o.Live != nil && o.Live.Worker == w && !o.Live.Vacated && o.Depth() == j.Depth() {
 			used += o.Spec.Resources["cpu"]
 		}
 	}

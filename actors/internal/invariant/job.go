@@ -147,7 +147,7 @@ func (k *Checker) fitsAmong(of *Assignment, counts func(*Job) bool) {
 	slots, used := 0, make(entropy.Resources)
 	gpus := make(map[int]entropy.Amount)
 	add := func(m *Assignment) {
-		if m.Worker != of.Worker || m.Ended || m.vacated {
+		if m.Worker != of.Worker || m.Ended || m.Vacated {
 			return
 		}
 		slots++

@@ -32,8 +32,8 @@ type Assignment struct {
 	Acked   bool // of a multi-node attempt, set on the first member only
 	Decided bool // the journal has a verdict on its completion
 	Ended   bool // the journal has the end of this member
+	Vacated bool // its worker has given its room to a job that was claimed ahead
 
-	vacated    bool // its worker has given its room to a job that was claimed ahead
 	reattached bool
 	counted    string // the budget that it spent
 	starts     int

@@ -54,7 +54,7 @@ func (k *Checker) Vacated(h entropy.Held) {
 		k.fail(capacity, "%s is said to have ended, and runs", h.AssignmentID)
 	}
 	if m := k.Assignment(h.JobID, h.AssignmentID); m != nil {
-		m.vacated = true
+		m.Vacated = true
 	}
 }
 

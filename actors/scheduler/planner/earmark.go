@@ -124,14 +124,16 @@ func (p *Planner) outranked(n *node, e entry) bool {
 	return false
 }
 
-// leavesAlone reports whether a worker with room is to skip a group of earmarked jobs: the first
-// is another worker's, and there are more like it.
-func (p *Planner) leavesAlone(n *node, g *group) bool {
-	if !g.name.earmarked {
-		return false
+// spareEarmark returns the job to give a worker that has room for e. That is e, unless it is
+// earmarked for another worker and the first job without an earmark is just like it.
+func (p *Planner) spareEarmark(n *node, e entry) entry {
+	if !e.group.name.earmarked || n.earmarked[e.id()] != nil || !n.takesEarmarks() {
+		return e
 	}
-	first, twin := g.jobs.first(), p.groups[g.twinName()]
-	return twin != nil && twin.jobs.Len() > 0 && twin.jobs.first().level >= first.level && n.earmarked[first.id()] == nil
+	if other := p.firstUnmarked(n); other.exists() && other.group.name == e.group.twinName() && !p.outranked(n, other) {
+		return other
+	}
+	return e
 }
 
 // Vacate frees the room of assignments whose processes have ended on a worker. They count for the

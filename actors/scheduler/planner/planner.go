@@ -392,7 +392,7 @@ func (p *Planner) Pick(w entropy.WorkerID, n int, now time.Time) []Choice {
 		if !e.exists() {
 			break
 		}
-		chosen = append(chosen, p.choose(node, e, alternative, at))
+		chosen = append(chosen, p.choose(node, p.spareEarmark(node, e), alternative, at))
 	}
 	return chosen
 }
@@ -409,7 +409,7 @@ func (p *Planner) next(n *node, now time.Time) (best entry, alternative int) {
 	}
 	for _, t := range p.inOrder() {
 		for _, g := range t.groups {
-			if g.jobs.Len() == 0 || g.nodes != nil || best.exists() && !g.jobs.first().before(best) || !n.able.has(g.index) || !p.allowed(g) || p.leavesAlone(n, g) {
+			if g.jobs.Len() == 0 || g.nodes != nil || best.exists() && !g.jobs.first().before(best) || !n.able.has(g.index) || !p.allowed(g) {
 				continue
 			}
 			if i := n.seenBy(g).fits(g.needs); i >= 0 && (n.reserved == nil || p.mayPass(n, g, &g.needs[i], now)) && !p.withholds(n, g, now) {

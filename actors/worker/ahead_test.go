@@ -1,0 +1,112 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// attaching is a fabric that takes attachments, unless it is told to reject them.
+type attaching struct {
+	*fabric
+	reject func() (entropy.Verdict, error) // nil: it stores them
+	got    int                             // attachments; guarded by mu
+}
+
+func (f *attaching) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+	reg, err := f.fabric.Register(ctx, r)
+	reg.Attachments = true
+	return reg, err
+}
+
+func (f *attaching) Complete(ctx context.Context, r entropy.CompleteRequest) ([]entropy.CompletionReply, error) {
+	for _, c := range r.Items {
+		if c.Attached == nil {
+			continue
+		}
+		if f.do(func() { f.got++ }); f.reject != nil {
+			verdict, err := f.reject()
+			return []entropy.CompletionReply{{AssignmentID: c.AssignmentID, Verdict: verdict}}[:min(1, len(verdict))], err
+		}
+		f.do(func() {
+			id := string(c.AssignmentID)
+			f.logs[id+"/stdout"], f.logs[id+"/stderr"] = c.Attached.Stdout, c.Attached.Stderr
+			for i, content := range c.Attached.Files {
+				f.staged[id+"/"+c.Artifacts[i].SHA256] = content
+			}
+		})
+	}
+	return f.fabric.Complete(ctx, r)
+}
+
+// proves W-7: small output and artifacts arrive whole, with their completion or without.
+func TestAttachments(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		reject   func() (entropy.Verdict, error)
+		lines    int
+		exit     int
+		attached int
+	}{
+		"in the spool":    {lines: 1, attached: 1},
+		"in a log file":   {lines: 2000, attached: 1},
+		"of a failed job": {lines: 1, exit: 3, attached: 1},
+		"too large":       {lines: 20000},
+		"not stored":      {lines: 1, attached: 1, reject: func() (entropy.Verdict, error) { return entropy.VerdictReupload, nil }},
+		"rejected":        {lines: 1, attached: 1, reject: func() (entropy.Verdict, error) { return "", entropy.Errorf(entropy.CodeTooLarge, "no") }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := &attaching{fabric: newFabric(t), reject: c.reject}
+			startNode(t, Config{Service: f, Exec: true})
+			spec := script(fmt.Sprintf(`yes line | head -n %d; printf '\377' >&2; echo x > r; : > empty; exit %d`, c.lines, c.exit))
+			spec.Artifacts = []string{"r", "empty"}
+			j := f.submit("a", spec)
+			f.awaitDone(t, j)
+			f.do(func() {
+				if string(f.logs["a/stdout"]) != strings.Repeat("line\n", c.lines) || string(f.logs["a/stderr"]) != "\xff" {
+					t.Errorf("stdout has %d bytes, and stderr is %q", len(f.logs["a/stdout"]), f.logs["a/stderr"])
+				}
+				if *j.completion.ExitCode != c.exit || len(j.completion.Artifacts) != 2 || len(j.completion.Notes) > 0 || f.got != c.attached {
+					t.Errorf("%d attachments, and the completion is %+v", f.got, j.completion)
+				}
+			})
+		})
+	}
+}
+
+func assignments(ids ...string) (as []entropy.Assignment) {
+	for _, id := range ids {
+		as = append(as, entropy.Assignment{JobID: entropy.JobID(id), AssignmentID: entropy.AssignmentID(id), AckTimeout: entropy.Duration(2 * time.Second)})
+	}
+	return as
+}
+
+// A job that was claimed ahead gets only the slot of one that has ended, and no claim asks for that slot too.
+func TestSuccessorsTakeVacatedSlots(t *testing.T) {
+	s, now := newSlots(3), time.Now()
+	s.reserve(assignments("a", "b"))
+	if n := s.lacksAhead(now); n != 0 {
+		t.Errorf("before any job has ended, the worker asks for %d ahead", n)
+	}
+	s.stock(&entropy.ClaimReply{Ahead: assignments("c", "d", "e")}, 3, now)
+	if next, _ := s.succeed(now); len(next) > 0 || s.free() != 1 {
+		t.Errorf("%v took a slot that no job has left; %d are free", next, s.free())
+	}
+	s.vacate([]entropy.AssignmentID{"b"}, now)
+	if s.free() != 1 {
+		t.Errorf("a claim would ask for %d jobs", s.free())
+	}
+	if next, ended := s.succeed(now); len(next) != 1 || next[0].JobID != "c" || ended[0].JobID != "b" || s.used() != 2 {
+		t.Errorf("%v took the slots of %v", next, ended)
+	}
+	later := now.Add(3 * time.Second)
+	s.vacate([]entropy.AssignmentID{"a"}, later)
+	if next, _ := s.succeed(later); len(next) > 0 || s.free() != 2 || s.lacksAhead(later) != 1 {
+		t.Errorf("after their time, %v started; %d slots are free, and %d are wanted ahead", next, s.free(), s.lacksAhead(later))
+	}
+}
