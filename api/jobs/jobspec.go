@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -92,7 +91,7 @@ func (s *JobSpec) validateWork(bad plain.Report) {
 
 // imageReference is the grammar of an OCI image reference: a registry's host, a
 // path, a tag, a digest. Source: github.com/distribution/reference, regexp.go.
-var imageReference = regexp.MustCompile(`^(?:(?:[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?(?:\.[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?)*|\[[0-9A-Fa-f:]+\])(?::[0-9]+)?/)?` +
+var imageReference = plain.LazyRegexp(`^(?:(?:[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?(?:\.[A-Za-z0-9](?:[A-Za-z0-9-]*[A-Za-z0-9])?)*|\[[0-9A-Fa-f:]+\])(?::[0-9]+)?/)?` +
 	`[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*)*` +
 	`(?::\w[\w.-]{0,127})?(?:@[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9A-Fa-f]{32,})?$`)
 
@@ -101,7 +100,7 @@ func (s *JobSpec) validateImage(bad plain.Report) {
 	case s.Image == "":
 	case s.Handler != "":
 		bad("image and handler are mutually exclusive: a Go handler runs in the worker's own process")
-	case len(s.Image) > MaxImage || !imageReference.MatchString(s.Image):
+	case len(s.Image) > MaxImage || !imageReference().MatchString(s.Image):
 		bad("image %q must be an image reference of at most %d bytes, such as docker.io/library/python:3.13", plain.Cut(s.Image), MaxImage)
 	case s.Cwd == "/":
 		bad("cwd cannot be / with an image, which has its own root directory; specify the directory that the job needs")

@@ -2,12 +2,12 @@ package jobs
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
+	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
 // This file decides who a worker is when several agents present its key. Every copy of a data
@@ -61,13 +61,13 @@ func (h WorkerHost) String() string {
 func (h WorkerHost) place() string { return h.BootID + "/" + h.Origin.Device + "/" + h.Origin.Inode }
 
 // plainPath matches the paths that need no quotes in a shell.
-var plainPath = regexp.MustCompile(`^[\w/.@+-]+$`)
+var plainPath = plain.LazyRegexp(`^[\w/.@+-]+$`)
 
 // CopyAdvice explains how the copy at h becomes a worker of its own.
 func (h WorkerHost) CopyAdvice() string {
 	data := ""
 	switch dir := h.Origin.Directory; {
-	case plainPath.MatchString(dir):
+	case plainPath().MatchString(dir):
 		data = " --data " + dir
 	case dir != "":
 		data = " --data '" + strings.ReplaceAll(dir, "'", `'\''`) + "'"

@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"regexp"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // Config configures a [Bus]. The embedded server needs Name and Dir, an external
@@ -85,7 +85,7 @@ const (
 	MaxPayload = 1 << 20
 )
 
-var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
+var tokenPattern = lazyregexp.New(`^[A-Za-z0-9_-]{1,64}$`)
 
 func (c Config) withDefaults() Config {
 	if c.Logger == nil {
@@ -115,7 +115,7 @@ func (c Config) validate() error {
 		problems = append(problems, fmt.Errorf("the storage limit of the streams is %d bytes; it must be from %d (16 MiB) to %d", c.MaxStore, minMaxStore, int64(maxMaxStore)))
 	}
 	for _, s := range c.Sources {
-		if !tokenPattern.MatchString(s) || s == ownToken {
+		if !tokenPattern().MatchString(s) || s == ownToken {
 			problems = append(problems, fmt.Errorf("invalid event source name %q: it must be 1 to 64 letters, digits, '_' or '-', and not %q", s, ownToken))
 		}
 	}
@@ -126,7 +126,7 @@ func (c Config) validate() error {
 }
 
 func (c Config) validateEmbedded() (problems []error) {
-	if !tokenPattern.MatchString(c.Name) {
+	if !tokenPattern().MatchString(c.Name) {
 		problems = append(problems, fmt.Errorf("the server name %q must be 1 to 64 letters, digits, '_' or '-'", c.Name))
 	}
 	if c.Dir == "" {

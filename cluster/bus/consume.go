@@ -94,7 +94,7 @@ const maxPending = 256
 // is called for one message at a time, in the order of the stream, but for those that
 // are delivered again: after a Retry, or when a connection broke that they were on. It makes the consumer, and makes it again when it is gone.
 func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Handler, options ...ConsumeOption) error {
-	if !tokenPattern.MatchString(durable) {
+	if !tokenPattern().MatchString(durable) {
 		return invalidToken("consumer name", durable)
 	}
 	c := &consumer{bus: b, stream: stream, durable: durable, filter: filter, handler: h, parallel: 1, seed: maphash.MakeSeed(), tries: make(map[uint64]int)}

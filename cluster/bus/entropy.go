@@ -31,11 +31,11 @@ func (b *Bus) PublishFindings(ctx context.Context, events []entropy.Event) error
 // published without its attrs.
 func (b *Bus) finding(e entropy.Event) (Message, error) {
 	kind, _ := entropy.SplitEntity(e.EntityID)
-	if !entityKind.MatchString(kind) {
+	if !entityKind().MatchString(kind) {
 		kind = "other"
 	}
 	what := strings.ReplaceAll(strings.TrimPrefix(e.Type, SubjectEntropy+"."), ".", "_") // one token of the subject
-	if !tokenPattern.MatchString(what) {
+	if !tokenPattern().MatchString(what) {
 		return Message{}, entropy.Errorf(entropy.CodeInvalid, "%.80q is not an analyzer event type", e.Type)
 	}
 	data, err := json.Marshal(&e)

@@ -2,8 +2,9 @@ package bus
 
 import (
 	"fmt"
-	"regexp"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // Role is what a credential is for.
@@ -53,7 +54,7 @@ type Users interface {
 func Inbox(name string) string { return "_INBOX_" + name }
 
 // entityKind may become a token of a subject.
-var entityKind = regexp.MustCompile(`^[a-z0-9_-]{1,64}$`)
+var entityKind = lazyregexp.New(`^[a-z0-9_-]{1,64}$`)
 
 // Subjects are what somebody may publish and subscribe to. What is not named in
 // Allow is refused, and so is what is named in Deny.
@@ -64,7 +65,7 @@ type Subjects struct{ Allow, Deny []string }
 // same. A credential whose name or role is not valid may do nothing. Sources are those
 // of [Config]: elsewhere so deep, what is published would be stored nowhere.
 func Permissions(c Credential, sources ...string) (publish, subscribe Subjects) {
-	if !tokenPattern.MatchString(c.Name) {
+	if !tokenPattern().MatchString(c.Name) {
 		return publish, subscribe
 	}
 	subscribe.Allow = []string{Inbox(c.Name) + ".>"}
@@ -89,7 +90,7 @@ func Permissions(c Credential, sources ...string) (publish, subscribe Subjects) 
 		publish.Allow = []string{SubjectProgress + "." + c.Name, SubjectResult + "." + c.Name}
 		subscribe.Allow = append(subscribe.Allow, SubjectVerdict+"."+c.Name)
 		for _, command := range c.Commands {
-			if !tokenPattern.MatchString(command) {
+			if !tokenPattern().MatchString(command) {
 				continue
 			}
 			durable := CommandConsumer(command)

@@ -277,7 +277,7 @@ func (s *Sink) Reset(ctx context.Context) error {
 // eventSubject is where every event goes.
 func eventSubject(e *entropy.Event) string {
 	kind, _ := entropy.SplitEntity(e.EntityID)
-	if !redact.Known(kind) && !entityKind.MatchString(kind) {
+	if !redact.Known(kind) && !entityKind().MatchString(kind) {
 		kind = "other"
 	}
 	return subjectEvents + "." + kind

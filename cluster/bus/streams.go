@@ -206,7 +206,7 @@ const ackWait = 30 * time.Second
 // EnsureCommand makes the consumer that the executors of a command share, if it is
 // not there. It comes back by itself with a server whose store was wiped.
 func (b *Bus) EnsureCommand(ctx context.Context, command string) error {
-	if !tokenPattern.MatchString(strings.TrimSuffix(command, ownSuffix)) {
+	if !tokenPattern().MatchString(strings.TrimSuffix(command, ownSuffix)) {
 		return invalidToken("command", command)
 	}
 	b.mu.Lock()

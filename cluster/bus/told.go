@@ -130,7 +130,7 @@ func (s *Sink) tell(events []entropy.Event) {
 			name = s.asker(entropy.ActionID(id))
 			askers[id] = name
 		}
-		if !tokenPattern.MatchString(name) {
+		if !tokenPattern().MatchString(name) {
 			continue
 		}
 		last := "progress"

@@ -4,19 +4,19 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"regexp"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
-var uuid = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
+var uuid = lazyregexp.New(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
 
 // fromCloud returns the envelope of a CloudEvent, as a document. raw is the CloudEvent as
 // it came.
 func fromCloud(e *entropy.Event, raw map[string]any, came time.Time) (map[string]any, error) {
 	source, _ := raw["source"].(string)
-	if !uuid.MatchString(e.ID) { // it is unique within its source only
+	if !uuid().MatchString(e.ID) { // it is unique within its source only
 		h := sha256.Sum256([]byte(source))
 		of := "." + hex.EncodeToString(h[:4])
 		if entropy.ValidateID("id", e.ID+of) != nil {

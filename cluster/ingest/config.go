@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/when"
 )
 
@@ -181,7 +181,7 @@ type template struct {
 	paths []string
 }
 
-var placeholder = regexp.MustCompile(`\{([^{}]*)\}`)
+var placeholder = lazyregexp.New(`\{([^{}]*)\}`)
 
 // timeTemplate returns the template that a rule's TS means: a path is one, too.
 func timeTemplate(ts string) string {
@@ -194,7 +194,7 @@ func timeTemplate(ts string) string {
 func parseTemplate(s string) (template, error) {
 	var t template
 	last := 0
-	for _, m := range placeholder.FindAllStringSubmatchIndex(s, -1) {
+	for _, m := range placeholder().FindAllStringSubmatchIndex(s, -1) {
 		path := s[m[2]:m[3]]
 		if path == "" {
 			return t, fmt.Errorf("%q has an empty {}", s)

@@ -36,7 +36,8 @@ func main() {
 	}
 	ctx, stop, take := untilSignal(context.Background())
 	a.TakeSignals = take
-	code := a.Run(ctx, rootCommand(a), asSlurm(os.Args[0], os.Args[1:]))
+	args := asSlurm(os.Args[0], os.Args[1:])
+	code := a.Run(ctx, rootFor(a, args), args)
 	stop()
 	os.Exit(code)
 }

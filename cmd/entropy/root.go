@@ -66,6 +66,17 @@ var foreignNames = map[string][]string{
 // verbAliases pairs the subcommand names that are interchangeable everywhere.
 var verbAliases = map[string]string{"ls": "list", "list": "ls", "rm": "delete", "delete": "rm"}
 
+// rootFor returns the program as far as a command line needs it. Scripts call submit in loops,
+// and assembling all other commands would take a fifth of its time.
+func rootFor(a *cli.App, args []string) *cobra.Command {
+	if len(args) == 0 || args[0] != "submit" {
+		return rootCommand(a)
+	}
+	root := a.NewRoot()
+	root.AddCommand(jobcmd.SubmitCommand(a))
+	return root
+}
+
 // rootCommand assembles the program.
 func rootCommand(a *cli.App) *cobra.Command {
 	root := a.NewRoot()

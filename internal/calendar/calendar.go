@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	ics "github.com/arran4/golang-ical"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // Calendar is the content of a file.
@@ -81,7 +81,7 @@ func Read(r io.Reader, local *time.Location) (*Calendar, error) {
 
 // essential matches the lines that must be readable. Programs write others, such as
 // descriptions, carelessly.
-var essential = regexp.MustCompile(`(?i)^(DTSTART|DTEND|DURATION|RRULE|RDATE|EXDATE|RECURRENCE-ID)[;:]`)
+var essential = lazyregexp.New(`(?i)^(DTSTART|DTEND|DURATION|RRULE|RDATE|EXDATE|RECURRENCE-ID)[;:]`)
 
 // read collects the events and time zones of a file, which may hold several calendars.
 func (p *parser) read(r io.Reader) error {
@@ -98,7 +98,7 @@ func (p *parser) read(r io.Reader) error {
 		}
 		property, err := ics.ParseProperty(*line)
 		if err != nil || property == nil {
-			if essential.MatchString(string(*line)) {
+			if essential().MatchString(string(*line)) {
 				return fmt.Errorf("line %d is not valid iCalendar: %.60q", n, *line)
 			}
 			continue

@@ -3,7 +3,6 @@ package calendar
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	ics "github.com/arran4/golang-ical"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // longestText bounds a summary or a UID, in bytes.
@@ -165,11 +165,11 @@ func (p *parser) moment(property *ics.BaseProperty, text string, zone *time.Loca
 	return at, day, fmt.Errorf("%s is %.40q, not a time such as 20261225 or 20261225T100000Z", property.IANAToken, text)
 }
 
-var duration = regexp.MustCompile(`^\+?P(?:(\d{1,4})W)?(?:(\d{1,5})D)?(?:T(?:(\d{1,6})H)?(?:(\d{1,7})M)?(?:(\d{1,9})S)?)?$`)
+var duration = lazyregexp.New(`^\+?P(?:(\d{1,4})W)?(?:(\d{1,5})D)?(?:T(?:(\d{1,6})H)?(?:(\d{1,7})M)?(?:(\d{1,9})S)?)?$`)
 
 // after returns the time that is a DURATION after another. Days and weeks follow the wall clock.
 func after(start time.Time, text string) (time.Time, error) {
-	parts := duration.FindStringSubmatch(strings.ToUpper(text))
+	parts := duration().FindStringSubmatch(strings.ToUpper(text))
 	if parts == nil {
 		return start, fmt.Errorf("%.40q is not a duration such as PT2H", text)
 	}

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -153,9 +153,9 @@ func describeRemedy(e *entropy.Event) *alarm {
 
 var (
 	// amounts are the parts of an alarm that change while it lasts, unlike the digits in a name.
-	amounts = regexp.MustCompile(`(^|[\s(])\d\S*`)
+	amounts = lazyregexp.New(`(^|[\s(])\d\S*`)
 	// followed matches the alarms of the status that followAlarms sends.
-	followed = regexp.MustCompile(`^(worker \S+ is (failing|slow|quarantined) for tenant |job \S+ is stuck: |\d+ more jobs are stuck)`)
+	followed = lazyregexp.New(`^(worker \S+ is (failing|slow|quarantined) for tenant |job \S+ is stuck: |\d+ more jobs are stuck)`)
 )
 
 // pollAlarms sends lost workers once, and each alarm of the status once a day while it lasts.
@@ -171,8 +171,8 @@ func (n *Notifier) pollAlarms(ctx context.Context) {
 		status, _ := n.conf.Service.Status(ctx) // an error leaves both empty until the next round
 		workers, _ := n.conf.Service.Workers(ctx)
 		var err error
-		for _, text := range slices.DeleteFunc(status.Alarms, followed.MatchString) {
-			err = errors.Join(err, n.alarm(ctx, &alarm{kind: "status", cause: time.Now().UTC().Format(time.DateOnly) + amounts.ReplaceAllString(text, " "), text: "Alarm: " + text}))
+		for _, text := range slices.DeleteFunc(status.Alarms, followed().MatchString) {
+			err = errors.Join(err, n.alarm(ctx, &alarm{kind: "status", cause: time.Now().UTC().Format(time.DateOnly) + amounts().ReplaceAllString(text, " "), text: "Alarm: " + text}))
 		}
 		for i := range workers {
 			if w := &workers[i]; w.State == entropy.WorkerLost && w.LostAt != nil && time.Since(*w.LostAt) < maxAlarmAge {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // A message has the last tailLines of each stream, at most tailRunes of them, out of tailBytes.
@@ -115,7 +115,7 @@ func (n *Notifier) details(ctx context.Context, j *entropy.Job, fields map[strin
 	return lines
 }
 
-var secretName = regexp.MustCompile(`(?i)secret|token|passw|credential|key`)
+var secretName = lazyregexp.New(`(?i)secret|token|passw|credential|key`)
 
 // secretsOf returns what must not appear in a message, the longest first: the job's secrets, each of
 // their lines, and the values of variables that are named like secrets.
@@ -125,7 +125,7 @@ func (n *Notifier) secretsOf(j *entropy.Job) (hidden []string, complete bool) {
 		complete = complete && len(strings.TrimSpace(v)) >= 4 // Redact skips shorter ones
 	}
 	for name, v := range j.Spec.Env {
-		if secretName.MatchString(name) {
+		if secretName().MatchString(name) {
 			values = append(values, v)
 		}
 	}
@@ -138,7 +138,7 @@ func (n *Notifier) secretsOf(j *entropy.Job) (hidden []string, complete bool) {
 	return hidden, complete
 }
 
-var terminalCodes = regexp.MustCompile(`\x1b\[[0-9;?]*[ -/]*[@-~]`)
+var terminalCodes = lazyregexp.New(`\x1b\[[0-9;?]*[ -/]*[@-~]`)
 
 // tail returns the last lines of some output as plain text, without secrets.
 func tail(output string, secrets []string) string {
@@ -151,7 +151,7 @@ func tail(output string, secrets []string) string {
 			return -1
 		}
 		return r
-	}, terminalCodes.ReplaceAllString(strings.ReplaceAll(strings.ToValidUTF8(output, "?"), "\r\n", "\n"), ""))
+	}, terminalCodes().ReplaceAllString(strings.ReplaceAll(strings.ToValidUTF8(output, "?"), "\r\n", "\n"), ""))
 	lines := strings.Split(strings.TrimRight(builtin.Redact(output, secrets...), "\n"), "\n")
 	text := []rune(strings.Join(lines[max(0, len(lines)-tailLines):], "\n"))
 	if len(text) > tailRunes {

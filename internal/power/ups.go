@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // upsTimeout bounds one reading.
@@ -19,11 +20,11 @@ const upsTimeout = 3 * time.Second
 // UPS is a UPS behind a Network UPS Tools server. Reading its variables needs no login.
 type UPS struct{ name, address, given string }
 
-var upsSyntax = regexp.MustCompile(`^([\w.-]+)@([\w.-]+|\[[\w:.%]+\])(?::(\d{1,5}))?$`)
+var upsSyntax = lazyregexp.New(`^([\w.-]+)@([\w.-]+|\[[\w:.%]+\])(?::(\d{1,5}))?$`)
 
 // ParseUPS reads NAME@HOST or NAME@HOST:PORT, as upsc does.
 func ParseUPS(s string) (UPS, error) {
-	m := upsSyntax.FindStringSubmatch(s)
+	m := upsSyntax().FindStringSubmatch(s)
 	if m == nil {
 		return UPS{}, fmt.Errorf("invalid UPS %q: must be NAME@HOST or NAME@HOST:PORT, as in rack@localhost", s)
 	}

@@ -3,11 +3,11 @@ package recipe
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/shell"
 )
 
@@ -34,13 +34,13 @@ const (
 )
 
 // recipeFile matches a command that is only the path of a file with a recipe.
-var recipeFile = regexp.MustCompile(`^(?:[^\s;&|<>$]*/)?(?:([\w.-]*requirements[\w.-]*\.txt)|(uv\.lock)|(environment[\w.-]*\.ya?ml))$`)
+var recipeFile = lazyregexp.New(`^(?:[^\s;&|<>$]*/)?(?:([\w.-]*requirements[\w.-]*\.txt)|(uv\.lock)|(environment[\w.-]*\.ya?ml))$`)
 
 // For returns the recipe of a setup.
 func For(setup *entropy.Setup) Recipe {
 	r := Recipe{Script: setup.Command, Required: slices.Clone(setup.Files)}
 	command := strings.TrimSpace(setup.Command)
-	kind, file := recipeFile.FindStringSubmatch(command), path.Clean(command)
+	kind, file := recipeFile().FindStringSubmatch(command), path.Clean(command)
 	if kind == nil {
 		r.Optional, r.Patterns = namedPaths(command)
 		r.Requirements = slices.DeleteFunc(slices.Clone(r.Optional), func(p string) bool { return path.Ext(p) != ".txt" })
@@ -59,12 +59,12 @@ func For(setup *entropy.Setup) Recipe {
 	return r
 }
 
-var word = regexp.MustCompile(`"([^"]*)"|'([^']*)'|([^\s"';&|<>()=]+)`)
+var word = lazyregexp.New(`"([^"]*)"|'([^']*)'|([^\s"';&|<>()=]+)`)
 
 // namedPaths returns the words of a command that could be paths in the working directory, and
 // those that the shell expands. A lone "*" is left out: it would make every edit a rebuild.
 func namedPaths(command string) (paths, patterns []string) {
-	for _, m := range word.FindAllStringSubmatch(command, -1) {
+	for _, m := range word().FindAllStringSubmatch(command, -1) {
 		if p := path.Clean(m[1] + m[2] + m[3]); entropy.LocalPath(p) {
 			paths = append(paths, p)
 			if strings.ContainsAny(m[3], "*?[") && strings.Trim(p, "*") != "" {
@@ -75,11 +75,11 @@ func namedPaths(command string) (paths, patterns []string) {
 	return paths, patterns
 }
 
-var include = regexp.MustCompile(`(?m)^[\x{FEFF} \t]*(?:- +)?(?:-r|-c|--requirement|--constraint)[ =]*(?:file:)?(\S+)`)
+var include = lazyregexp.New(`(?m)^[\x{FEFF} \t]*(?:- +)?(?:-r|-c|--requirement|--constraint)[ =]*(?:file:)?(\S+)`)
 
 // Included returns the files that a requirements file or a conda environment includes.
 func Included(file string, content []byte) (paths []string) {
-	for _, m := range include.FindAllSubmatch(content, -1) {
+	for _, m := range include().FindAllSubmatch(content, -1) {
 		if p := path.Join(path.Dir(file), string(m[1])); entropy.LocalPath(p) {
 			paths = append(paths, p)
 		}

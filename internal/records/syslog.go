@@ -2,11 +2,12 @@ package records
 
 import (
 	"encoding/json"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // syslog reads lines of system logs: as files have them, with the time in RFC 3339 or
@@ -17,8 +18,8 @@ type syslog struct {
 }
 
 var (
-	syslogLine = regexp.MustCompile(`^(?:<(\d{1,3})>)?((?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) [ \d]\d \d\d:\d\d:\d\d|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d[.,\d]*(?:Z|[+-]\d\d:?\d\d)) (\S+) ([^\s:\[]+)(?:\[(\d+)\])?: ?(.*)$`)
-	syslog5424 = regexp.MustCompile(`^<(\d{1,3})>1 (\S+) (\S+) (\S+) (\S+) (\S+) (-|(?:\[.*?[^\\]\])+)(?: (.*))?$`)
+	syslogLine = lazyregexp.New(`^(?:<(\d{1,3})>)?((?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) [ \d]\d \d\d:\d\d:\d\d|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d[.,\d]*(?:Z|[+-]\d\d:?\d\d)) (\S+) ([^\s:\[]+)(?:\[(\d+)\])?: ?(.*)$`)
+	syslog5424 = lazyregexp.New(`^<(\d{1,3})>1 (\S+) (\S+) (\S+) (\S+) (\S+) (-|(?:\[.*?[^\\]\])+)(?: (.*))?$`)
 )
 
 func isSyslog(sample []string) bool {
@@ -26,7 +27,7 @@ func isSyslog(sample []string) bool {
 	for _, s := range sample {
 		if s != "" {
 			all++
-			if syslogLine.MatchString(s) || syslog5424.MatchString(s) {
+			if syslogLine().MatchString(s) || syslog5424().MatchString(s) {
 				hits++
 			}
 		}
@@ -66,13 +67,13 @@ func (s *syslog) read(text string) map[string]any {
 		}
 	}
 	priority := ""
-	if m := syslog5424.FindStringSubmatch(text); m != nil {
+	if m := syslog5424().FindStringSubmatch(text); m != nil {
 		priority = m[1]
 		for i, name := range []string{"ts", "host", "app", "pid", "msgid", "data", "message"} {
 			put(name, m[i+2])
 		}
 		doc["message"] = strings.TrimPrefix(m[8], "\ufeff")
-	} else if m := syslogLine.FindStringSubmatch(text); m != nil {
+	} else if m := syslogLine().FindStringSubmatch(text); m != nil {
 		priority = m[1]
 		for i, name := range []string{"ts", "host", "app", "pid", "message"} {
 			put(name, m[i+2])

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // dialect is how a table is written.
@@ -119,7 +119,7 @@ func findDialect(sample []string) dialect {
 }
 
 // value is what a cell holds in a table that is split in the right way.
-var value = regexp.MustCompile(`^[^;|\t"]*$`)
+var value = lazyregexp.New(`^[^;|\t"]*$`)
 
 // score says how well a dialect fits, and finds its width.
 func (d *dialect) score(sample []string) float64 {
@@ -139,7 +139,7 @@ func (d *dialect) score(sample []string) float64 {
 		widths[len(got)]++
 		for _, c := range got {
 			cells++
-			if value.MatchString(c) {
+			if value().MatchString(c) {
 				clean++
 			}
 		}
@@ -367,11 +367,11 @@ func (t *table) append(b []byte, cell string) []byte {
 
 // How people write numbers.
 var (
-	decimalComma = regexp.MustCompile(`^-?(\d+|\d{1,3}([. \x{a0}\x{202f}]\d{3})+),\d+$`)
-	grouped      = regexp.MustCompile(`^-?\d{1,3}([. \x{a0}\x{202f}]\d{3})+$`)
-	decimalPoint = regexp.MustCompile(`^-?\d+\.\d+$`)
-	bothMarks    = regexp.MustCompile(`^-?\d{1,3}(,\d{3})+\.\d+$`)
-	commaGroups  = regexp.MustCompile(`^-?\d{1,3}(,\d{3})+(\.\d+)?$`)
+	decimalComma = lazyregexp.New(`^-?(\d+|\d{1,3}([. \x{a0}\x{202f}]\d{3})+),\d+$`)
+	grouped      = lazyregexp.New(`^-?\d{1,3}([. \x{a0}\x{202f}]\d{3})+$`)
+	decimalPoint = lazyregexp.New(`^-?\d+\.\d+$`)
+	bothMarks    = lazyregexp.New(`^-?\d{1,3}(,\d{3})+\.\d+$`)
+	commaGroups  = lazyregexp.New(`^-?\d{1,3}(,\d{3})+(\.\d+)?$`)
 	notInNumber  = strings.NewReplacer(".", "", " ", "", "\u00a0", "", "\u202f", "", ",", ".")
 )
 
@@ -388,9 +388,9 @@ func (t *table) numbers(sample []string) {
 					spaces++
 				}
 			}
-			comma = comma || t.comma != ',' && decimalComma.MatchString(c)
-			point = point || decimalPoint.MatchString(c) && !grouped.MatchString(c)
-			t.thousands = t.thousands || t.comma == ',' && bothMarks.MatchString(c)
+			comma = comma || t.comma != ',' && decimalComma().MatchString(c)
+			point = point || decimalPoint().MatchString(c) && !grouped().MatchString(c)
+			t.thousands = t.thousands || t.comma == ',' && bothMarks().MatchString(c)
 		}
 	}
 	if comma && !point {
@@ -401,9 +401,9 @@ func (t *table) numbers(sample []string) {
 
 func (t *table) plainNumber(cell string) string {
 	switch {
-	case t.decimals == ',' && (decimalComma.MatchString(cell) || grouped.MatchString(cell)):
+	case t.decimals == ',' && (decimalComma().MatchString(cell) || grouped().MatchString(cell)):
 		return notInNumber.Replace(cell)
-	case t.thousands && commaGroups.MatchString(cell):
+	case t.thousands && commaGroups().MatchString(cell):
 		return strings.ReplaceAll(cell, ",", "")
 	}
 	return cell

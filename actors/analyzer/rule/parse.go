@@ -234,7 +234,7 @@ func (r *reader) rule(n *yaml.Node) *Rule {
 			if err != nil {
 				r.bad(n, "when: %v", err)
 			}
-			x.when, x.remedy = c, namesPeerChannel.MatchString(x.When)
+			x.when, x.remedy = c, namesPeerChannel().MatchString(x.When)
 		},
 		"mode": func(n *yaml.Node) {
 			if n.Kind != yaml.ScalarNode || !slices.Contains(modes, n.Value) {

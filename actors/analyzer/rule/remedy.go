@@ -1,17 +1,17 @@
 package rule
 
 import (
-	"regexp"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // The deviations of the peer comparison rest on one tenant's jobs, so a rule that was written for
 // any anomaly of a worker must not act on them. Only a remedy sees them: a rule whose condition
 // names one of their channels, as in channel == "slow" or channel in ["slow"].
 
-var namesPeerChannel = regexp.MustCompile(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` + entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + `)["']`)
+var namesPeerChannel = lazyregexp.New(`\bchannel\s*(==\s*|in\s*\[[^\]]*)["'](` + entropy.ChannelFailing + "|" + entropy.ChannelSlow + "|" + entropy.ChannelStuck + `)["']`)
 
 // HasRemedies reports whether a rule sees the deviations of the peer comparison.
 func (s *Set) HasRemedies() bool {

@@ -9,13 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // nvidia returns NVIDIA's devices: the GPUs in the order of the bus, then the
@@ -77,7 +77,7 @@ var (
 	optional = []string{"mig.mode.current", "ecc.errors.uncorrected.volatile.total", "gpu_recovery_action"}
 )
 
-var unknownField = regexp.MustCompile(`Field "([^"]+)" is not a valid field`)
+var unknownField = lazyregexp.New(`Field "([^"]+)" is not a valid field`)
 
 // query asks nvidia-smi for what it knows of each GPU.
 func (f *Finder) query(ctx context.Context, program string) (out string, failed bool, err error) {
@@ -86,7 +86,7 @@ func (f *Finder) query(ctx context.Context, program string) (out string, failed 
 	}
 	for range len(optional) + 1 {
 		out, failed, err = run(ctx, program, "--query-gpu="+strings.Join(f.fields, ","), "--format=csv,noheader,nounits")
-		unknown := unknownField.FindStringSubmatch(out)
+		unknown := unknownField().FindStringSubmatch(out)
 		if unknown == nil || !slices.Contains(optional, unknown[1]) {
 			break
 		}
@@ -152,10 +152,10 @@ func (d *Device) learn(field, value string) {
 	}
 }
 
-var address = regexp.MustCompile(`(?i)([0-9a-f]{4}):([0-9a-f]{2}:[0-9a-f]{2}\.[0-9a-f])`)
+var address = lazyregexp.New(`(?i)([0-9a-f]{4}):([0-9a-f]{2}:[0-9a-f]{2}\.[0-9a-f])`)
 
 // addressIn returns the address on the bus that a text names, as "0000:03:00.0".
-func addressIn(text string) string { return strings.ToLower(address.FindString(text)) }
+func addressIn(text string) string { return strings.ToLower(address().FindString(text)) }
 
 // merge completes nvidia-smi's rows by the GPUs that it complains of and the driver
 // lists. Others that only the driver lists are none of this worker's.
@@ -191,7 +191,7 @@ func (f *Finder) remember(gpus []Device) {
 	}
 }
 
-var instance = regexp.MustCompile(`^\s+MIG (\S+)\s+Device\s+\d+: \(UUID: (\S+)\)`)
+var instance = lazyregexp.New(`^\s+MIG (\S+)\s+Device\s+\d+: \(UUID: (\S+)\)`)
 
 // instances adds the instances that nvidia-smi -L lists below their GPUs. A divided
 // GPU without any stays, so that its owner sees why it gets no jobs.
@@ -202,7 +202,7 @@ func instances(gpus []Device, list string) []Device {
 			parent = slices.IndexFunc(gpus, func(d Device) bool { return d.UUID != "" && strings.Contains(line, d.UUID) })
 			continue
 		}
-		m := instance.FindStringSubmatch(line)
+		m := instance().FindStringSubmatch(line)
 		if m == nil || parent < 0 {
 			continue
 		}
@@ -239,11 +239,11 @@ func (f *Finder) nameForPodman(devices []Device) {
 	}
 }
 
-var profileSize = regexp.MustCompile(`(\d+)gb`)
+var profileSize = lazyregexp.New(`(\d+)gb`)
 
 // profileMemory returns the memory of an instance in bytes: 10 GB of "1g.10gb".
 func profileMemory(profile string) int64 {
-	if m := profileSize.FindStringSubmatch(profile); m != nil {
+	if m := profileSize().FindStringSubmatch(profile); m != nil {
 		return number(m[1]) * 1e9
 	}
 	return 0

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unsafe"
 )
@@ -33,8 +34,8 @@ func Appender[T any]() func(b []byte, v *T) ([]byte, error) {
 
 // For returns a function that encodes values of T as encoding/json does.
 func For[T any]() func(v *T) ([]byte, error) {
-	write := writerOf(reflect.TypeFor[T]())
-	return func(v *T) ([]byte, error) { return write(make([]byte, 0, 256), unsafe.Pointer(v)) }
+	write := sync.OnceValue(func() writer { return writerOf(reflect.TypeFor[T]()) }) // most commands encode nothing
+	return func(v *T) ([]byte, error) { return write()(make([]byte, 0, 256), unsafe.Pointer(v)) }
 }
 
 var (

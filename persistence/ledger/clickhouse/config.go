@@ -11,13 +11,13 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
 	ch "github.com/ClickHouse/clickhouse-go/v2"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // Config says which ClickHouse keeps the ledger. The zero value: none does.
@@ -65,7 +65,7 @@ func (c Config) withDefaults() Config {
 // ports are those of a scheme when the URL names none.
 var ports = map[string]string{"clickhouse": "9000", "clickhouses": "9440", "http": "8123", "https": "8443"}
 
-var databaseName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
+var databaseName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]{0,63}$`)
 
 // Validate reports what is wrong with the settings as they are written.
 func (c Config) Validate() error {
@@ -93,7 +93,7 @@ func (c Config) parse() (*url.URL, error) {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the ClickHouse URL contains a password, which other users can see").WithHint("put the password in a file and pass it with --clickhouse-password-file")
 	case u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.Fragment != "":
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the URL %s must not have a path or parameters", u.Redacted()).WithHint("set the database with --clickhouse-database, and other settings in the user's ClickHouse profile")
-	case c.Database != "" && !databaseName.MatchString(c.Database):
+	case c.Database != "" && !databaseName().MatchString(c.Database):
 		return nil, entropy.Errorf(entropy.CodeInvalid, "invalid database name %q: only letters, digits and '_' are allowed", c.Database)
 	case c.CAFile != "" && !strings.HasSuffix(u.Scheme, "s"):
 		return nil, entropy.Errorf(entropy.CodeInvalid, "a CA is set, but %s:// does not use TLS", u.Scheme).WithHint("use clickhouses:// or https://")

@@ -12,6 +12,7 @@ import (
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // replica is one of several hosts that hold the same tables. ClickHouse copies what one of
@@ -83,7 +84,7 @@ func (r *replica) ask(ctx context.Context, query string, args ...any) (text stri
 
 var (
 	tableMade = regexp.MustCompile(`CREATE TABLE IF NOT EXISTS \{db\}\.(\w+)`)
-	engineOf  = regexp.MustCompile(`ENGINE = (\w*MergeTree)(?:\((\w+)\))?`)
+	engineOf  = lazyregexp.New(`ENGINE = (\w*MergeTree)(?:\((\w+)\))?`)
 )
 
 // sql returns a statement of the schema as it is carried out at a replica: tables are made
@@ -104,8 +105,8 @@ func (r *replica) sql(ctx context.Context, l *Ledger, stmt string) (string, erro
 			return strings.Replace(text, "CREATE TABLE ", "CREATE TABLE IF NOT EXISTS ", 1), nil
 		}
 	}
-	return l.sql(engineOf.ReplaceAllStringFunc(stmt, func(engine string) string {
-		m := engineOf.FindStringSubmatch(engine)
+	return l.sql(engineOf().ReplaceAllStringFunc(stmt, func(engine string) string {
+		m := engineOf().FindStringSubmatch(engine)
 		args := []string{"'/clickhouse/entropy/" + l.cluster + "/" + l.cfg.Database + "/" + made[1] + "'", "'" + r.name + "'"}
 		if m[2] != "" {
 			args = append(args, m[2])

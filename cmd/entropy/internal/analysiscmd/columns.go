@@ -2,12 +2,12 @@ package analysiscmd
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/when"
 )
 
@@ -21,16 +21,16 @@ var (
 
 // Other usual names.
 var (
-	timeNames   = regexp.MustCompile(`(?i)(^|[._: -])(ts|at|when|begun|created)|time|date|zeit|datum`)
-	stepNames   = regexp.MustCompile(`(?i)(^|[._ -])(status|state|step|activity|event|action|stage|phase|op|operation|type|method|level|schritt|task)([._ -]|$)|status|activity`)
-	caseNames   = regexp.MustCompile(`(?i)case|order|ticket|trace|session|correlation|request|run|job|batch|invoice|parcel|shipment|patient|auftrag`)
-	idNames     = regexp.MustCompile(`(?i:([._ -]|^)(id|no|nr|number))$|[a-z]I[Dd]$`)
-	entityNames = regexp.MustCompile(`(?i)(^|[._ -])(host|hostname|machine|device|sensor|server|service|supplier|vendor|customer|station|site|plant|robot|resource|worker|node|tenant|shop)`)
+	timeNames   = lazyregexp.New(`(?i)(^|[._: -])(ts|at|when|begun|created)|time|date|zeit|datum`)
+	stepNames   = lazyregexp.New(`(?i)(^|[._ -])(status|state|step|activity|event|action|stage|phase|op|operation|type|method|level|schritt|task)([._ -]|$)|status|activity`)
+	caseNames   = lazyregexp.New(`(?i)case|order|ticket|trace|session|correlation|request|run|job|batch|invoice|parcel|shipment|patient|auftrag`)
+	idNames     = lazyregexp.New(`(?i:([._ -]|^)(id|no|nr|number))$|[a-z]I[Dd]$`)
+	entityNames = lazyregexp.New(`(?i)(^|[._ -])(host|hostname|machine|device|sensor|server|service|supplier|vendor|customer|station|site|plant|robot|resource|worker|node|tenant|shop)`)
 )
 
 var (
-	clockOnly = regexp.MustCompile(`(?i)^\d{1,2}:\d\d(:\d\d([.,]\d+)?)? ?([ap]m)?$`)
-	slashDate = regexp.MustCompile(`^\s*(\d{1,2})[/-](\d{1,2})[/-]\d\d`)
+	clockOnly = lazyregexp.New(`(?i)^\d{1,2}:\d\d(:\d\d([.,]\d+)?)? ?([ap]m)?$`)
+	slashDate = lazyregexp.New(`^\s*(\d{1,2})[/-](\d{1,2})[/-]\d\d`)
 )
 
 // noColumn, as the value of a flag, says that no column has that meaning.
@@ -59,7 +59,7 @@ func one(b bool) int {
 
 // noteOrder notes whether a date such as 03/14/2025 has the day or the month first.
 func (f *field) noteOrder(s string) {
-	if m := slashDate.FindStringSubmatch(s); m != nil {
+	if m := slashDate().FindStringSubmatch(s); m != nil {
 		first, _ := strconv.Atoi(m[1]) // they are digits
 		second, _ := strconv.Atoi(m[2])
 		f.slashes, f.dayFirst, f.monthFirst = true, f.dayFirst || first > 12, f.monthFirst || second > 12
@@ -195,7 +195,7 @@ func entityScore(f *field) []int {
 	if f.recurs() {
 		return []int{1}
 	}
-	if f.Values > 100 || f.isTime() || !f.repeats() || !entityNames.MatchString(f.Name) || strings.HasPrefix(f.Name, "case:") {
+	if f.Values > 100 || f.isTime() || !f.repeats() || !entityNames().MatchString(f.Name) || strings.HasPrefix(f.Name, "case:") {
 		return nil
 	}
 	return []int{0}
@@ -203,22 +203,24 @@ func entityScore(f *field) []int {
 
 func (l *looked) guessCase() string {
 	name := l.pick("case", func(f *field) []int {
-		standard, named, id := rank(f.Name, standardCases), caseNames.MatchString(f.Name), idNames.MatchString(f.Name)
+		standard, named, id := rank(f.Name, standardCases), caseNames().MatchString(f.Name), idNames().MatchString(f.Name)
 		switch {
 		case standard > 0:
-		case f.isTime() && (f.numbers < f.filled || timeNames.MatchString(f.Name) && !id), !f.repeats(), f.recurs(), f.Values == 1 && f.filled >= 5:
+		case f.isTime() && (f.numbers < f.filled || timeNames().MatchString(f.Name) && !id), !f.repeats(), f.recurs(), f.Values == 1 && f.filled >= 5:
 			return nil
-		case !id && (stepNames.MatchString(f.Name) || rank(f.Name, standardSteps) > 0 || strings.HasPrefix(f.Name, "case:")):
+		case !id && (stepNames().MatchString(f.Name) || rank(f.Name, standardSteps) > 0 || strings.HasPrefix(f.Name, "case:")):
 			return nil
 		case !named && !id && (f.numbers > 0 || f.clocks > 0 || f.Values < 20 || f.filled > 50*f.Values):
 			return nil
 		}
 		return []int{standard, one(named && id), one(named), one(id), f.Values}
 	})
-	if name != "" && rank(name, standardCases) == 0 && !caseNames.MatchString(name) && !idNames.MatchString(name) {
+	if name != "" && rank(name, standardCases) == 0 && !caseNames().MatchString(name) && !idNames().MatchString(name) {
 		l.doubt("%s was taken for the case only because its values repeat", name)
 	}
-	i := slices.IndexFunc(l.Fields, func(f field) bool { return f.Use == "" && caseNames.MatchString(f.Name) && idNames.MatchString(f.Name) })
+	i := slices.IndexFunc(l.Fields, func(f field) bool {
+		return f.Use == "" && caseNames().MatchString(f.Name) && idNames().MatchString(f.Name)
+	})
 	if name == "" && i >= 0 && l.Records == sampled {
 		l.doubt("%s may be the case, but it does not repeat in the first %d records", l.Fields[i].Name, sampled)
 	}
@@ -233,7 +235,7 @@ func (l *looked) guessTime() string {
 			return nil
 		}
 		joined := clock >= 0 && f.dates == f.filled
-		return []int{max(f.varies(cases), one(joined)), one(f.dates < f.filled || joined), rank(f.Name, standardTimes), one(timeNames.MatchString(f.Name)), f.Values}
+		return []int{max(f.varies(cases), one(joined)), one(f.dates < f.filled || joined), rank(f.Name, standardTimes), one(timeNames().MatchString(f.Name)), f.Values}
 	})
 	f := l.used("time")
 	switch {
@@ -246,7 +248,7 @@ func (l *looked) guessTime() string {
 		return "{" + name + "} {" + l.Fields[clock].Name + "}"
 	case f.varies(cases) == 0:
 		l.doubt("%s does not change within a case", name)
-	case f.numbers == f.filled && !timeNames.MatchString(name):
+	case f.numbers == f.filled && !timeNames().MatchString(name):
 		l.doubt("%s was taken for the time only because of the size of its numbers", name)
 	}
 	return name
@@ -254,7 +256,7 @@ func (l *looked) guessTime() string {
 
 func (l *looked) guessStep() string {
 	cases := l.used("case")
-	named := func(name string) bool { return rank(name, standardSteps) > 0 || stepNames.MatchString(name) }
+	named := func(name string) bool { return rank(name, standardSteps) > 0 || stepNames().MatchString(name) }
 	name := l.pick("step", func(f *field) []int {
 		standard, varies := rank(f.Name, standardSteps), f.varies(cases)
 		switch {
@@ -282,11 +284,11 @@ func (l *looked) guessStep() string {
 
 // numberedCases reports whether an unused field may hold the numbers of cases, whatever its name.
 func numberedCases(f field) bool {
-	return f.Use == "" && f.numbers == f.filled && f.Values >= 20 && 2*f.Values <= f.filled && !measure.MatchString(f.Name)
+	return f.Use == "" && f.numbers == f.filled && f.Values >= 20 && 2*f.Values <= f.filled && !measure().MatchString(f.Name)
 }
 
 // measure matches the names of numbers that the analyzer reads, or that are no IDs.
-var measure = regexp.MustCompile(`(?i)latency|duration|value|size|bytes|count|amount|price|_ms$|_sec$`)
+var measure = lazyregexp.New(`(?i)latency|duration|value|size|bytes|count|amount|price|_ms$|_sec$`)
 
 // String lists the columns for the user.
 func (c columns) String() string {

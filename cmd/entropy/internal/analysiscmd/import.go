@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/records"
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
@@ -156,10 +156,10 @@ func (t *imported) add(results []entropy.IngestResult, where func(i int) string)
 }
 
 // particular is what differs between reasons of one kind.
-var particular = regexp.MustCompile(`"[^"]*"?|0x\w+|\d[\d.,]*`)
+var particular = lazyregexp.New(`"[^"]*"?|0x\w+|\d[\d.,]*`)
 
 func (t *imported) count(reason, where string) {
-	kind := particular.ReplaceAllString(reason, "…")
+	kind := particular().ReplaceAllString(reason, "…")
 	i := slices.IndexFunc(t.groups, func(g reasonGroup) bool { return g.kind == kind })
 	switch {
 	case i >= 0:

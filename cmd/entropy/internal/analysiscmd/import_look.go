@@ -148,7 +148,7 @@ func (f *field) add(v any, record int) {
 	f.cells = append(append(f.cells, make([]string, max(0, record-len(f.cells)))...), s)
 	_, notNumber := strconv.ParseFloat(s, 64)
 	f.numbers += one(notNumber == nil)
-	f.clocks += one(clockOnly.MatchString(s))
+	f.clocks += one(clockOnly().MatchString(s))
 	if f.seen[s] == 0 {
 		f.Values++
 		if len(f.Examples) < 3 {

@@ -1,11 +1,11 @@
 package analysiscmd
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
 
 	"github.com/entropy-fabric/entropy/cluster/ingest"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/when"
 )
 
@@ -19,20 +19,20 @@ type measures struct {
 var standardDurations = []string{"latency_ms", "duration_ms", "latency_sec"}
 
 var (
-	outcomeNames  = regexp.MustCompile(`(?i)(^|[._ -])(outcome|result|conclusion|verdict|ergebnis)$`)
-	exitNames     = regexp.MustCompile(`(?i)(exit|return|error)[._ -]?(code|status)$|^(rc|exit)$`)
-	troubleNames  = regexp.MustCompile(`(?i)status|success|fail|error|(^|[._ -])(ok|state|passed)$`)
-	outcomeWords  = regexp.MustCompile(`(?i)^(ok|succe(ss|ssful|eded)|pass(ed)?|completed|done|fail(ed|ure)?|error|time(d)?[_ ]?out|cancell?ed|skipped|aborted|killed)$`)
-	durationNames = regexp.MustCompile(`(?i)duration|latency|elapsed|run[._ -]?time|dauer|(^|[._ (-])(took|s|secs?|seconds|ms|millis|milliseconds)\)?$`)
-	millisNames   = regexp.MustCompile(`(?i:(^|[._ (-])(ms|millis|milliseconds)\)?)$|[a-z]M(s|illis)$`)
-	otherUnits    = regexp.MustCompile(`(?i)(^|[._ (-])(ns|us|m|mins?|minutes|h|hours|d|days)\)?$|(^|[._ -])per[._ -]`)
-	jobNames      = regexp.MustCompile(`(?i)^(job|pipeline|workflow|dag|script|queue)([._ -]?name)?$`)
+	outcomeNames  = lazyregexp.New(`(?i)(^|[._ -])(outcome|result|conclusion|verdict|ergebnis)$`)
+	exitNames     = lazyregexp.New(`(?i)(exit|return|error)[._ -]?(code|status)$|^(rc|exit)$`)
+	troubleNames  = lazyregexp.New(`(?i)status|success|fail|error|(^|[._ -])(ok|state|passed)$`)
+	outcomeWords  = lazyregexp.New(`(?i)^(ok|succe(ss|ssful|eded)|pass(ed)?|completed|done|fail(ed|ure)?|error|time(d)?[_ ]?out|cancell?ed|skipped|aborted|killed)$`)
+	durationNames = lazyregexp.New(`(?i)duration|latency|elapsed|run[._ -]?time|dauer|(^|[._ (-])(took|s|secs?|seconds|ms|millis|milliseconds)\)?$`)
+	millisNames   = lazyregexp.New(`(?i:(^|[._ (-])(ms|millis|milliseconds)\)?)$|[a-z]M(s|illis)$`)
+	otherUnits    = lazyregexp.New(`(?i)(^|[._ (-])(ns|us|m|mins?|minutes|h|hours|d|days)\)?$|(^|[._ -])per[._ -]`)
+	jobNames      = lazyregexp.New(`(?i)^(job|pipeline|workflow|dag|script|queue)([._ -]?name)?$`)
 )
 
 // recurs reports whether a field names jobs or the like, which come again and again, unlike
 // cases: each has many rows, or rows all over the file.
 func (f *field) recurs() bool {
-	if !jobNames.MatchString(f.Name) || !f.repeats() {
+	if !jobNames().MatchString(f.Name) || !f.repeats() {
 		return false
 	}
 	first, spans := map[string]int{}, 0
@@ -49,7 +49,7 @@ func (f *field) recurs() bool {
 func (f *field) verdicts() float64 {
 	n := 0
 	for word, count := range f.seen {
-		n += count * one(outcomeWords.MatchString(word))
+		n += count * one(outcomeWords().MatchString(word))
 	}
 	return float64(n) / float64(max(1, f.filled))
 }
@@ -58,7 +58,7 @@ func (f *field) isNumber() bool { return f.filled > 0 && 10*f.numbers >= 9*f.fil
 
 // isMeasurement reports whether a field holds numbers that are no IDs, times or row numbers.
 func (f *field) isMeasurement() bool {
-	if !f.isNumber() || f.Values < 2 || idNames.MatchString(f.Name) || f.isTime() && timeNames.MatchString(f.Name) {
+	if !f.isNumber() || f.Values < 2 || idNames().MatchString(f.Name) || f.isTime() && timeNames().MatchString(f.Name) {
 		return false
 	}
 	counts, before := 0, 0
@@ -66,16 +66,16 @@ func (f *field) isMeasurement() bool {
 		n, err := strconv.Atoi(s)
 		counts, before = counts+one(err == nil && n == before+1), n
 	}
-	return measure.MatchString(f.Name) || counts < f.filled-1
+	return measure().MatchString(f.Name) || counts < f.filled-1
 }
 
 func outcomeScore(f *field) []int {
 	switch {
 	case f.Name == "outcome":
 		return []int{3, 0}
-	case f.verdicts() >= 0.9 && (outcomeNames.MatchString(f.Name) || troubleNames.MatchString(f.Name)):
+	case f.verdicts() >= 0.9 && (outcomeNames().MatchString(f.Name) || troubleNames().MatchString(f.Name)):
 		return []int{2, 0}
-	case exitNames.MatchString(f.Name) && f.isNumber(), outcomeNames.MatchString(f.Name) && f.Values <= 8 && f.numbers == 0:
+	case exitNames().MatchString(f.Name) && f.isNumber(), outcomeNames().MatchString(f.Name) && f.Values <= 8 && f.numbers == 0:
 		return []int{1, 0}
 	}
 	return nil
@@ -85,7 +85,7 @@ func durationScore(f *field) []int {
 	if i := slices.Index(standardDurations, f.Name); i >= 0 && f.isNumber() {
 		return []int{len(standardDurations) - i, 0}
 	}
-	if !f.isNumber() || f.isTime() || !durationNames.MatchString(f.Name) || otherUnits.MatchString(f.Name) {
+	if !f.isNumber() || f.isTime() || !durationNames().MatchString(f.Name) || otherUnits().MatchString(f.Name) {
 		return nil
 	}
 	return []int{0, 0}
@@ -117,10 +117,10 @@ func (l *looked) guessRest(c *columns, given columns) {
 	}
 	if c.value == "" && !isColumn(c.duration) {
 		c.value = l.pick("value", func(f *field) []int {
-			if (f.Name != "value" || !f.isNumber()) && (!changes(f) || !f.isMeasurement() || troubleNames.MatchString(f.Name)) {
+			if (f.Name != "value" || !f.isNumber()) && (!changes(f) || !f.isMeasurement() || troubleNames().MatchString(f.Name)) {
 				return nil
 			}
-			return []int{one(f.Name == "value"), one(measure.MatchString(f.Name)), f.Values}
+			return []int{one(f.Name == "value"), one(measure().MatchString(f.Name)), f.Values}
 		})
 	}
 	l.doubtUnused(c, given, changes)
@@ -131,17 +131,17 @@ func (l *looked) doubtUnused(c *columns, given columns, changes func(*field) boo
 	for i := range l.Fields {
 		switch f := &l.Fields[i]; {
 		case !changes(f):
-		case f.isTime() && (f.numbers < f.filled || timeNames.MatchString(f.Name)):
+		case f.isTime() && (f.numbers < f.filled || timeNames().MatchString(f.Name)):
 			if given.duration == "" && (!isColumn(c.duration) || c.from != "") {
 				l.doubt("%s looks like a second time, and was not analyzed", f.Name)
 			}
-		case f.verdicts() >= 0.5 || outcomeNames.MatchString(f.Name) || troubleNames.MatchString(f.Name):
+		case f.verdicts() >= 0.5 || outcomeNames().MatchString(f.Name) || troubleNames().MatchString(f.Name):
 			if given.outcome == "" && c.outcome == "" {
 				l.doubt("%s looks like an outcome, and was not analyzed", f.Name)
 			}
 		case given.value == "" && f.isMeasurement():
 			l.doubt("%s looks like a measurement, and was not analyzed", f.Name)
-		case given.duration == "" && !isColumn(c.duration) && durationNames.MatchString(f.Name):
+		case given.duration == "" && !isColumn(c.duration) && durationNames().MatchString(f.Name):
 			l.doubt("%s looks like a duration, but is not a number", f.Name)
 		}
 	}
@@ -192,7 +192,7 @@ func (m measures) durationAttr() (attr, unit string) {
 	switch {
 	case m.duration == "latency_ms":
 		return m.duration, "milliseconds"
-	case m.from != "" || millisNames.MatchString(m.duration):
+	case m.from != "" || millisNames().MatchString(m.duration):
 		return "duration_ms", "milliseconds"
 	}
 	return "latency_sec", "seconds"

@@ -4,21 +4,21 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 var (
 	// generatedID matches a whole generated ID, or that of a member of such an array.
-	generatedID = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9]+)?$`)
+	generatedID = lazyregexp.New(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9]+)?$`)
 	// jobNumber matches 17, #17 and 17.3. Leading zeros belong to shortened IDs.
-	jobNumber = regexp.MustCompile(`^#?([1-9][0-9]{0,18})(\.(?:0|[1-9][0-9]*))?$`)
+	jobNumber = lazyregexp.New(`^#?([1-9][0-9]{0,18})(\.(?:0|[1-9][0-9]*))?$`)
 	// namedMember matches sweep.3, member 3 of the array named sweep.
-	namedMember = regexp.MustCompile(`^(.+)(\.[0-9]+)$`)
+	namedMember = lazyregexp.New(`^(.+)(\.[0-9]+)$`)
 )
 
 // maxCandidates is how many jobs the error for an ambiguous name lists.
@@ -54,7 +54,7 @@ func ExactJobRef(ctx context.Context, s entropy.Service, j *entropy.Job) string 
 // caller's own request reports the missing job. An ambiguous ref is a CodeConflict.
 func (a *App) ResolveJob(ctx context.Context, s entropy.Service, ref string) (entropy.JobID, error) {
 	id, invalid := entropy.JobID(ref), entropy.ValidateID("job ID", ref)
-	if ref == "" || generatedID.MatchString(ref) {
+	if ref == "" || generatedID().MatchString(ref) {
 		return id, invalid
 	}
 	var byID *entropy.Job
@@ -83,13 +83,13 @@ func (a *App) ResolveJob(ctx context.Context, s entropy.Service, ref string) (en
 		return byID.ID, nil
 	case ambiguous != nil:
 		return "", ambiguous
-	case invalid != nil && jobNumber.MatchString(ref):
+	case invalid != nil && jobNumber().MatchString(ref):
 		return "", entropy.Errorf(entropy.CodeNotFound, "job %s not found", ref).WithHint("list jobs and their numbers: entropy jobs")
 	}
 	if named, err := a.jobByName(ctx, s, ref); err != nil || named != "" {
 		return named, err
 	}
-	if m := namedMember.FindStringSubmatch(ref); m != nil {
+	if m := namedMember().FindStringSubmatch(ref); m != nil {
 		if array, err := a.jobByName(ctx, s, m[1]); err != nil {
 			return "", err
 		} else if array != "" {
@@ -133,7 +133,7 @@ func (a *App) ListByEntity(ctx context.Context, entity *string, list func() (int
 
 // jobByNumber returns the job that ref names as a number, or "".
 func jobByNumber(ctx context.Context, s entropy.Service, ref string) (entropy.JobID, error) {
-	m := jobNumber.FindStringSubmatch(ref)
+	m := jobNumber().FindStringSubmatch(ref)
 	if m == nil {
 		return "", nil
 	}
@@ -236,7 +236,7 @@ func existingIDs(ctx context.Context, s entropy.Service, refs []string) map[stri
 	var plain []entropy.JobID
 	for _, ref := range refs {
 		_, _, short := entropy.Shortened(ref)
-		if !short && !generatedID.MatchString(ref) && !jobNumber.MatchString(ref) && entropy.ValidateID("job ID", ref) == nil {
+		if !short && !generatedID().MatchString(ref) && !jobNumber().MatchString(ref) && entropy.ValidateID("job ID", ref) == nil {
 			plain = append(plain, entropy.JobID(ref))
 		}
 	}

@@ -17,3 +17,6 @@ func Commands(a *cli.App) []*cobra.Command {
 		sendCommand(a), recvCommand(a), replyCommand(a), signalCommand(a), snoozeCommand(a),
 	}
 }
+
+// SubmitCommand returns the command submit alone.
+func SubmitCommand(a *cli.App) *cobra.Command { return submitCommand(a) }
