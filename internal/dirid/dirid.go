@@ -1,0 +1,37 @@
+// Package dirid identifies a directory across hosts, without writing to it.
+package dirid
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"os"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Of identifies the directory at an absolute path. Inode is 0 on a system that cannot tell.
+func Of(path string) (entropy.Directory, error) {
+	d := entropy.Directory{Path: path}
+	name, _ := os.Hostname()                     // either of the two will do
+	machine, _ := os.ReadFile("/etc/machine-id") // it is confidential, so only its hash is sent
+	sum := sha256.Sum256(append([]byte("entropy directory "+name+" "), machine...))
+	d.Host = hex.EncodeToString(sum[:12])
+	err := identify(&d)
+	return d, err
+}
+
+// Same reports whether two hosts see one directory. Equal inode numbers alone do not show that:
+// machines that were installed from one image have them too.
+func Same(a, b *entropy.Directory) bool {
+	switch {
+	case a.Inode == 0 || a.Inode != b.Inode:
+		return false
+	case a.Born != 0 && b.Born != 0 && a.Born != b.Born:
+		return false
+	case a.Network || b.Network: // the other side may be the file server
+		return true
+	case a.BootID != "" && a.BootID == b.BootID:
+		return a.Device == b.Device
+	}
+	return a.Host == b.Host // device numbers can change at a reboot
+}
