@@ -386,7 +386,7 @@ type ArrayTally = jobs.ArrayTally
 // See [jobs.ArraySummary].
 type ArraySummary = jobs.ArraySummary
 
-// ParseDependency reads "JOB" or "JOB:end".
+// ParseDependency reads "JOB", "JOB:failure" or "JOB:end".
 //
 // See [jobs.ParseDependency].
 func ParseDependency(s string) (Dependency, error) { return jobs.ParseDependency(s) }
@@ -1005,6 +1005,7 @@ type Dependency = jobs.Dependency
 const (
 	OnSuccess = jobs.OnSuccess
 	OnEnd     = jobs.OnEnd
+	OnFailure = jobs.OnFailure
 )
 
 // Input is one file shipped with a job, addressed by its content.

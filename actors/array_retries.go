@@ -120,7 +120,7 @@ func (s *System) followDependencies(ctx context.Context, sub *entropy.Submission
 		return nil
 	}
 	for i, d := range slices.Clone(spec.After) {
-		if d.On == entropy.OnEnd && d.Into == "" {
+		if !d.NeedsSuccess() && d.Into == "" {
 			continue
 		}
 		instead, ok := known[d.Job]

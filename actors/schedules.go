@@ -237,7 +237,7 @@ func (s *System) canFollow(ctx context.Context, spec *entropy.JobSpec) error {
 		if err != nil {
 			return err
 		}
-		if d.On != entropy.OnEnd && up.State.Terminal() && up.State != entropy.Succeeded {
+		if d.NeedsSuccess() && up.State.Terminal() && up.State != entropy.Succeeded {
 			return entropy.Errorf(entropy.CodeInvalid, "the scheduled jobs depend on the success of job %s, which has %s", d.Job, up.State)
 		}
 	}

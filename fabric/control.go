@@ -354,7 +354,7 @@ func (c *Control) openServer() (err error) {
 	if err != nil {
 		return err
 	}
-	c.server, err = api.New(api.Config{Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system, Actors: c.system, Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Ingest: c.inbox, Analytics: analytics{c}, Entropy: c.Entropy(), Rules: c.Rules(), Executors: c.executors, Commands: c.commands, Members: c.Members, Keys: c.keys, Authority: c.authority, Certificates: c.certificates(), Pairings: c.pairings(), Approvals: c.approvals, Metrics: metrics.Handler(),
+	c.server, err = api.New(api.Config{Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system, Actors: c.system, Batch: c.system, Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Ingest: c.inbox, Analytics: analytics{c}, Entropy: c.Entropy(), Rules: c.Rules(), Executors: c.executors, Commands: c.commands, Members: c.Members, Keys: c.keys, Authority: c.authority, Certificates: c.certificates(), Pairings: c.pairings(), Approvals: c.approvals, Metrics: metrics.Handler(),
 		Observe: metrics.Observe, Ready: c.ready, Find: c.journal.Find, History: c.History, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system, Transfers: c.system, Overview: c.overview(), Address: c.workerURL(), Console: dashboard.Handler(), ClusterID: c.ClusterID(), Version: c.cfg.Version, Logger: c.cfg.Logger,
 		Pruner: c, Standby: c.standby(), StandbyReport: c.standbyReport(), Pair: c.pair(), Journal: journalPort{c.journal}, Superseded: c.superseded, Fence: c.sealer.Fence})
 	return err

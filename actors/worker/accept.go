@@ -195,6 +195,9 @@ func (n *Node) preflight(a *entropy.Assignment, space bool) error {
 	if ex == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "this worker does not run jobs of this kind")
 	}
+	if err := n.placeBatch(a); err != nil {
+		return err
+	}
 	if err := ex.check(a); err != nil {
 		return err
 	}
@@ -354,6 +357,9 @@ func (n *Node) confine(item *supervisor.StartItem) {
 		item.Broken = err.Error()
 	}
 	item.Same, item.Program = run, run.Program.Path
+	if item.Assignment.Spec.Batch != nil {
+		item.Worker = n.conf.Name
+	}
 	if run.Dir != "" {
 		item.Assignment.Spec.Cwd = run.Dir
 	}

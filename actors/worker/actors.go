@@ -42,7 +42,7 @@ func (n *Node) addActorVariables(a *entropy.Assignment, values map[string][]byte
 // answerSignal carries out a signal order, and writes the outcome to its tunnel.
 func (n *Node) answerSignal(ctx context.Context, conn io.WriteCloser, o *entropy.TunnelOrder) {
 	defer conn.Close()
-	sent, err := n.exec.signal(ctx, supervisor.Signal{AssignmentID: o.AssignmentID, Name: o.Signal})
+	sent, err := n.exec.signal(ctx, supervisor.Signal{AssignmentID: o.AssignmentID, Name: o.Signal, Steps: o.Steps})
 	switch {
 	case err != nil && entropy.ErrorCode(err) != entropy.CodeInvalid:
 		return // the supervisor may have sent it: no answer means an unknown outcome

@@ -49,6 +49,10 @@ func (n *Node) describe() entropy.Registration {
 	if n.trees() {
 		labels[entropy.LabelTrees] = "yes"
 	}
+	delete(labels, entropy.LabelBatch) // likewise
+	if n.batches() {
+		labels[entropy.LabelBatch] = "yes"
+	}
 	delete(labels, labelSupervisor) // likewise
 	if outdated {
 		labels[labelSupervisor] = "outdated"

@@ -119,8 +119,12 @@ func (n *Node) place(a *entropy.Assignment) (entropy.MemberPlace, error) {
 		if err != nil {
 			continue
 		}
-		return entropy.MemberPlace{Address: n.address(), Port: port, Key: public, CPUs: a.Resources[entropy.ResourceCPU],
-			Restored: checkpoint.At(n.exec.root.Dir(a.AssignmentID).Path()).Origin()}, l.Close()
+		place := entropy.MemberPlace{Address: n.address(), Port: port, Key: public, CPUs: a.Resources[entropy.ResourceCPU],
+			Restored: checkpoint.At(n.exec.root.Dir(a.AssignmentID).Path()).Origin()}
+		if a.Spec.Batch != nil {
+			place.Worker = n.conf.Name
+		}
+		return place, l.Close()
 	}
 	return entropy.MemberPlace{}, entropy.Errorf(entropy.CodeUnavailable, "this worker has no free port between %d and %d", firstPort, lastPort)
 }

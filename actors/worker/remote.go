@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
@@ -23,6 +24,9 @@ import (
 func init() {
 	if supervisor.Wanted() && len(os.Args) > 1 && os.Args[1] == supervisorArgument {
 		os.Exit(supervisor.Main(os.Args[2:]))
+	}
+	if step.Wanted() { // a batch job calls it as srun
+		os.Exit(step.Main())
 	}
 }
 

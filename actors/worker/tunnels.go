@@ -53,6 +53,9 @@ func (s *session) tunnels() {
 		wait = newBackoff()
 		s.n.touched()
 		for _, o := range reply.Orders {
+			if o.Probe != nil { // the next one may come while no claim is open to be ended
+				s.polls.wake()
+			}
 			select {
 			case room <- struct{}{}:
 				s.work.Go(func() {
@@ -93,6 +96,10 @@ func (s *session) tunnel(service entropy.TunnelWorkerService, o entropy.TunnelOr
 		return
 	}
 	defer context.AfterFunc(s.ctx, func() { conn.Close() })()
+	if o.Probe != nil {
+		s.n.answerProbe(conn, o.Probe)
+		return
+	}
 	if o.Signal != "" {
 		s.n.answerSignal(ctx, conn, &o)
 		return

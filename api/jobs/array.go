@@ -277,15 +277,15 @@ func (a *Array) Job(t *ArrayTally) *Job {
 	return j
 }
 
-// ParseDependency reads "JOB" or "JOB:end".
+// ParseDependency reads "JOB", "JOB:failure" or "JOB:end".
 func ParseDependency(s string) (Dependency, error) {
 	id, on, _ := strings.Cut(s, ":")
 	d := Dependency{Job: core.JobID(id), On: on}
 	if on == OnSuccess {
 		d.On = ""
 	}
-	if on != "" && on != OnSuccess && on != OnEnd {
-		return d, core.Errorf(core.CodeInvalid, "invalid dependency %.80q: the condition after the colon must be success or end", s)
+	if on != "" && on != OnSuccess && d.NeedsSuccess() {
+		return d, core.Errorf(core.CodeInvalid, "invalid dependency %.80q: the condition after the colon must be success, failure or end", s)
 	}
 	return d, core.ValidateID("dependency", id)
 }

@@ -3,7 +3,9 @@ package jobs
 import (
 	"context"
 	"path"
+	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -15,13 +17,21 @@ import (
 //
 // A worker that sees Dir runs the job in it. Any other worker runs the job in a copy of the
 // spec's Project and keeps the files that it writes as artifacts, or refuses it if there is none.
+// The spec's command names the script, which is one of its inputs.
 type Batch struct {
 	Dir  Directory `json:"dir"`
-	User string    `json:"user,omitempty"` // the submitter's login name, for display and %u
+	Copy bool      `json:"copy,omitempty"` // run in a copy even on a worker that sees Dir
+	// ShippedAt is when the spec's Project was read, by the submitter's clock. A local file that
+	// has changed since is not overwritten by a result.
+	ShippedAt time.Time `json:"shipped_at,omitzero"`
 
+	User   string `json:"user,omitempty"`   // the submitter's login name, for display and %u
+	Script string `json:"script,omitempty"` // where the script was on the submitter's host, for display
+
+	Input  string `json:"input,omitempty"`  // file name pattern for standard input; "" means none
 	Output string `json:"output"`           // file name pattern for standard output, as in slurm-%j.out
 	Error  string `json:"error,omitempty"`  // likewise for standard error; "" means the same file
-	Append bool   `json:"append,omitempty"` // do not truncate these files at the first start
+	Append bool   `json:"append,omitempty"` // do not truncate these files when the job starts
 
 	Signal       string        `json:"signal,omitempty"` // sent SignalBefore the run timeout
 	SignalBefore core.Duration `json:"signal_before,omitzero"`
@@ -75,9 +85,13 @@ func (s *JobSpec) validateBatch(bad plain.Report) {
 		bad("batch: %w", err)
 	}
 	switch {
-	case s.Handler != "" || s.Image != "" || s.Console != nil || s.Cwd != "":
-		bad("batch cannot be combined with handler, image, console or cwd")
-	case b.Output == "" || !batchText(b.Output) || !batchText(b.Error) || !batchText(b.User) || !batchText(b.Comment):
+	case s.Handler != "" || s.Image != "" || s.Cwd != "":
+		bad("batch cannot be combined with handler, image or cwd")
+	case len(s.Command) == 0 || !slices.ContainsFunc(s.Inputs, func(in Input) bool { return "./"+in.Path == s.Command[0] }):
+		bad("the command of a batch job must be one of its inputs, as ./NAME")
+	case b.Copy && s.Project == nil:
+		bad("batch.copy needs a project")
+	case b.Output == "" || slices.ContainsFunc([]string{b.Input, b.Output, b.Error, b.User, b.Script, b.Comment}, func(s string) bool { return !batchText(s) }):
 		bad("batch needs an output file, and its texts must be UTF-8 of at most %d bytes", maxBatchText)
 	case len(b.Variables) > MaxLabels || len(b.Exclude) > maxBatchExcluded:
 		bad("batch allows at most %d variables and %d excluded workers", MaxLabels, maxBatchExcluded)
@@ -111,7 +125,7 @@ func (j *Job) restarts() int {
 // BatchService prepares the submission of a job with [Batch]. A Client and the control plane
 // implement it.
 type BatchService interface {
-	// ProbeDirectory asks the workers that are alive whether the caller's jobs can run in a directory.
+	// ProbeDirectory asks the workers that could take a job whether it can run in a directory.
 	ProbeDirectory(ctx context.Context, p DirectoryProbe) (DirectoryReport, error)
 }
 
@@ -119,7 +133,9 @@ type BatchService interface {
 type DirectoryProbe struct {
 	Dir Directory `json:"dir"`
 	// Needs has the job's requirements: its labels, resources and GPUs.
-	Needs []Need `json:"needs,omitempty"`
+	Needs   []Need          `json:"needs,omitempty"`
+	Nodes   int             `json:"nodes,omitempty"` // how many workers the job needs; 0 means 1
+	Exclude []core.WorkerID `json:"exclude,omitempty"`
 	// Submitter is set by the control plane; see [Assignment].
 	Submitter string `json:"submitter,omitempty"`
 }
@@ -133,6 +149,5 @@ type DirectoryReport struct {
 // DirectoryAccess is one worker's answer to a [DirectoryProbe].
 type DirectoryAccess struct {
 	Worker  core.WorkerID `json:"worker"`
-	Suits   bool          `json:"suits"`             // it meets the job's requirements
 	Problem string        `json:"problem,omitempty"` // why the job cannot run in the directory there; "" if it can
 }

@@ -191,9 +191,12 @@ func dependencies(after []Dependency) string {
 			text += ", "
 		}
 		text += string(d.Job)
-		if d.On == OnEnd {
+		switch d.On {
+		case OnEnd:
 			text += " to finish"
-		} else {
+		case OnFailure:
+			text += " to fail"
+		default:
 			text += " to succeed"
 		}
 	}

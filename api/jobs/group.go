@@ -322,6 +322,12 @@ func Settlement(after []Dependency, at map[core.JobID]Standing) Settle {
 			}
 		case st.State == "":
 			s.broken("its dependency %s no longer exists", d.Job)
+		case d.On == OnFailure:
+			if !st.State.Terminal() {
+				s.Open++
+			} else if st.State == Succeeded {
+				s.broken("it was to run only if %s failed, which succeeded", d.Job)
+			}
 		case st.Bad != "":
 			s.broken("member %s of its dependency, array %s, %s", st.Bad, d.Job, ended(st.As))
 		case !st.State.Terminal():

@@ -73,7 +73,7 @@ type JobSpec struct {
 // Dependency is a job, or a whole array, that must end before another may start.
 type Dependency struct {
 	Job core.JobID `json:"job"`
-	On  string     `json:"on,omitempty"` // OnSuccess (default) or OnEnd
+	On  string     `json:"on,omitempty"` // OnSuccess (default), OnFailure or OnEnd
 
 	// Into makes the job's artifacts inputs, in a directory of this name. Each member of an array
 	// has a subdirectory named by its index.
@@ -87,7 +87,11 @@ type Dependency struct {
 const (
 	OnSuccess = "success" // it must succeed; if it ends otherwise, the waiting job fails(dependency)
 	OnEnd     = "end"     // however it ends
+	OnFailure = "failure" // it must fail or be canceled; of an array, one member must
 )
+
+// NeedsSuccess reports whether the waiting job fails unless the other one succeeds.
+func (d *Dependency) NeedsSuccess() bool { return d.On != OnEnd && d.On != OnFailure }
 
 // Input is one file shipped with a job, addressed by its content.
 type Input struct {

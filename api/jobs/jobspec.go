@@ -176,8 +176,11 @@ func (s *JobSpec) validateNeeds(bad plain.Report) {
 	}
 	for i, d := range s.After {
 		s.id(bad, fmt.Sprintf("after[%d].job", i), string(d.Job))
-		if d.On != "" && d.On != OnSuccess && d.On != OnEnd {
-			bad("after[%d].on is %q; it must be success or end", i, d.On)
+		if d.On != "" && d.On != OnSuccess && d.NeedsSuccess() {
+			bad("after[%d].on is %q; it must be success, failure or end", i, d.On)
+		}
+		if d.On == OnFailure && d.Into != "" {
+			bad("after[%d] cannot take the results of a job that must fail", i)
 		}
 	}
 	if s.Array != nil && (core.ValidateID("array", string(s.Array.Of)) != nil || s.Array.Index < 0) {

@@ -46,6 +46,8 @@ type Config struct {
 	Tunnels Tunnels
 	// Actors serves mailboxes and signals; nil means 404.
 	Actors entropy.ActorService
+	// Batch prepares the jobs of sbatch; nil means 404.
+	Batch entropy.BatchService
 	// Tokens manages tokens and lets workers in; nil means that there are no such
 	// routes, and that a join token registers any worker.
 	Tokens Tokens

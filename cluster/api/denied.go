@@ -12,6 +12,7 @@ var routeActivities = []struct{ prefix, name string }{
 	{"POST /v1/jobs/{id}/signal", "signal jobs"},
 	{"POST /v1/jobs/", "change jobs"},
 	{"POST /v1/jobs", "submit jobs"},
+	{"POST /v1/directories/", "submit jobs"},
 	{"POST /v1/bulk", "change jobs"},
 	{"GET /v1/jobs/{id}/tunnel", "connect to jobs"},
 	{"HEAD /v1/blobs/", "upload job inputs"},

@@ -32,6 +32,8 @@ var jobRoutes = map[string]reach{
 	"PUT /v1/uploads/{sha256}": unnamed,
 	"POST /v1/certificates":    unnamed,
 
+	"POST /v1/directories/probe": unnamed,
+
 	"GET /v1/jobs/{id}":                     itself | descendants,
 	"GET /v1/jobs/{id}/explain":             itself | descendants,
 	"GET /v1/jobs/{id}/wait":                itself | descendants,

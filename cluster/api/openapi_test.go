@@ -73,6 +73,7 @@ var operations = map[string]operation{
 	"POST /v1/jobs/{id}/messages/{number}/reply": {summary: "Reply to a message; needs the job's own token, and the first reply counts", body: entropy.MailReply{}, status: 204},
 	"GET /v1/jobs/{id}/messages/{number}/reply":  {summary: "The reply to a message; without a body if there is none yet", query: []string{waitFor}, status: 200, reply: entropy.MailReply{}},
 	"POST /v1/jobs/{id}/signal":                  {summary: "Send a signal to the first process of a running command, at most once", body: entropy.SignalRequest{}, status: 204},
+	"POST /v1/directories/probe":                 {summary: "Ask the workers whether a batch job can run in a directory", body: entropy.DirectoryProbe{}, status: 200, reply: entropy.DirectoryReport{}},
 	"GET /v1/jobs/{id}/failures":                 {summary: "The failed members of an array, grouped by cause", status: 200, reply: entropy.ArrayFailures{}},
 	"GET /v1/jobs/{id}/results.tar":              {summary: "The results of all members of an array; MISSING.txt lists what is absent", status: 200, reply: "application/x-tar"},
 	"GET /v1/attention":                          {summary: "The problems that need a person", status: 200, reply: entropy.Attention{}},

@@ -80,7 +80,7 @@ type route struct {
 
 // routes is the whole API.
 func (s *Server) routes() []route {
-	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.mailRoutes(), s.diskRoutes(), s.transferRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
+	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.mailRoutes(), s.batchRoutes(), s.diskRoutes(), s.transferRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
 }
 
 // overviewRoutes summarize many jobs, or the whole cluster.

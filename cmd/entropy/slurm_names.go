@@ -6,7 +6,7 @@ import (
 )
 
 // slurmNames are the names by which the program is one of them.
-var slurmNames = []string{"squeue", "sbatch", "scancel", "sinfo"}
+var slurmNames = []string{"squeue", "sbatch", "srun", "scancel", "sinfo"}
 
 // asSlurm puts the name before the arguments when the program was called by one of them.
 func asSlurm(program string, args []string) []string {

@@ -185,31 +185,6 @@ func TestSlurmNames(t *testing.T) {
 		t.Error(got)
 	}
 	b := newBench(t)
-	script := filepath.Join(t.TempDir(), "job.sh")
-	text := "#!/bin/bash -l\n#SBATCH --job-name=train  # a comment\n#SBATCH -t 1-12:30 --mem=8G\n#SBATCH --gres=gpu:a100:2\n#SBATCH --cpus-per-task=4\n#SBATCH --output=out-%j.txt\n#SBATCH --array=0-9%3\n\npython train.py\n#SBATCH -t 1\n"
-	if err := os.WriteFile(script, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if code := b.run("sbatch", "-J", "mine", "-d", "afterok:before", script, "--fold", "3"); code != 0 {
-		t.Fatal(b.stderr.String())
-	}
-	if !strings.HasPrefix(b.stdout.String(), "Submitted batch job ") || !strings.Contains(b.stderr.String(), "--output is ignored") {
-		t.Errorf("%s%s", b.stdout.String(), b.stderr.String())
-	}
-	sub := b.service.subs[0]
-	s := &sub.Spec
-	if s.Name != "mine" || s.RunTimeout.D() != 36*time.Hour+30*time.Minute || s.GPU != "a100" || s.Resources["gpu"] != 2*entropy.Unit || s.Resources["cpu"] != 4*entropy.Unit || s.Resources["mem"] != 8<<30*entropy.Unit ||
-		sub.Array == nil || sub.Array.Last != 9 || len(s.After) != 1 || s.After[0].Job != "before" || len(s.Inputs) != 1 {
-		t.Errorf("%+v %+v", sub, s)
-	}
-	if got := s.Command[len(s.Command)-5:]; !slices.Equal(got, []string{"/bin/bash", "-l", "./job.sh", "--fold", "3"}) {
-		t.Errorf("%q", s.Command)
-	}
-	for _, bad := range [][]string{{"sbatch", "-N", "4000", script}, {"sbatch", "--time", "soon", script}, {"sbatch"}, {"sbatch", "/nowhere"}} {
-		if code := b.run(bad...); code != exitUsage {
-			t.Errorf("%q: %d %s", bad, code, b.stderr.String())
-		}
-	}
 	started := noon.Add(-90 * time.Minute)
 	j := &entropy.Job{ID: "job-1", Number: 17, State: entropy.Running, StartedAt: &started, Spec: entropy.JobSpec{Name: "train"}, Attempts: []entropy.Attempt{{WorkerID: "lab-3"}}}
 	b.service.jobs[j.ID], b.service.order = j, []*entropy.Job{j}

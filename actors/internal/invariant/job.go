@@ -97,7 +97,7 @@ func (k *Checker) follow(j *Job, d *entropy.JobEvent) {
 // independent checks that what a job waits for has ended as it should.
 func (k *Checker) independent(j *Job, what string) {
 	for _, d := range j.Spec.After {
-		if up := k.Job(d.Job); up.Ended == "" || d.On != entropy.OnEnd && up.Ended != entropy.JobSucceeded {
+		if up := k.Job(d.Job); up.Ended == "" || d.On != entropy.OnEnd && d.NeedsSuccess() != (up.Ended == entropy.JobSucceeded) {
 			k.fail(dependenciesKept, "%s: %s while it waits for %s (%q)", j.ID, what, d.Job, up.Ended)
 		}
 	}

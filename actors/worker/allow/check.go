@@ -30,10 +30,8 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 	if err := p.checkLimits(a); err != nil || spec.Handler != "" {
 		return r, err
 	}
-	for name := range spec.Variables() {
-		if name != "TERM" && !strings.HasPrefix(name, "ENTROPY_") && !anyMatch(p.Env, name) {
-			return r, refused("jobs to set the environment variable %.64s", name)
-		}
+	if err := p.checkVariables(spec); err != nil {
+		return r, err
 	}
 	if spec.Cwd != "" {
 		if r.Dir, err = filepath.EvalSymlinks(spec.Cwd); err != nil || !p.holds(r.Dir) {
@@ -49,10 +47,49 @@ func (p *Policy) Check(a *entropy.Assignment, program string) (r exact.Run, err 
 	case spec.Image != "":
 	case filepath.IsAbs(program):
 		r.Program, err = p.checkProgram(program, spec.Command[1:])
-	case !p.Shipped:
+	case !p.Shipped && (spec.Batch == nil || !p.allowsShell()):
 		return r, refused("commands uploaded with a job, such as %s", program)
 	}
 	return r, err
+}
+
+// maxNamed is how many refused variables a message names.
+const maxNamed = 8
+
+func (p *Policy) checkVariables(spec *entropy.JobSpec) error {
+	var names []string
+	for name := range spec.Variables() {
+		if name != "TERM" && !strings.HasPrefix(name, "ENTROPY_") && !anyMatch(p.Env, name) {
+			names = append(names, fmt.Sprintf("%.64s", name))
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	text := "variable " + names[0]
+	if len(names) > 1 {
+		text = "variables " + strings.Join(names[:min(len(names), maxNamed)], ", ")
+	}
+	if len(names) > maxNamed {
+		text += fmt.Sprintf(" and %d more", len(names)-maxNamed)
+	}
+	if spec.Batch != nil {
+		text += "; use sbatch --export=NONE, or list the variables that the job needs"
+	}
+	return refused("jobs to set the environment %s", text)
+}
+
+// allowsShell reports whether the shell may run any command, and so any batch script.
+func (p *Policy) allowsShell() bool {
+	_, err := p.checkProgram("/bin/sh", []string{"-c", `exec "$@"`, "sh", "./script"})
+	return err == nil
+}
+
+// AllowsDirectory reports whether jobs may have a directory as their working directory.
+func (p *Policy) AllowsDirectory(dir string) bool {
+	real, err := filepath.EvalSymlinks(dir)
+	return err == nil && p.holds(real)
 }
 
 func (p *Policy) checkUser(a *entropy.Assignment) error {

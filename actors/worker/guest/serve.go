@@ -116,6 +116,10 @@ func attend(cmd *exec.Cmd, in *gob.Decoder, send func(output) error) (int, error
 				}
 				return
 			}
+			if m.Signal != 0 {
+				_ = cmd.Process.Signal(syscall.Signal(m.Signal)) // it may have ended
+				continue
+			}
 			if _, err := stdin.Write(m.Data); err != nil || m.End {
 				stdin.Close() // it reads no more; the rest is dropped
 			}

@@ -24,6 +24,7 @@ type input struct {
 	Command string
 	Data    []byte
 	End     bool // of its standard input
+	Signal  int  // for the command; 0 means none
 }
 
 // output is what comes back: first output, at last how it ended.
@@ -47,20 +48,54 @@ func (p *Pass) start(args []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	return p.run(rank, Command{Shell: strings.Join(p.addressed(args[1:]), " "), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr})
+}
+
+// Command is a shell command for another member.
+type Command struct {
+	Shell          string
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+	Signals        <-chan syscall.Signal // are sent to it; nil means none
+}
+
+// Run runs a command on another member, and returns its exit code. A read of its input may go on
+// after that.
+func Run(passFile string, rank int, c Command) (int, error) {
+	p, err := readPass(passFile)
+	if err != nil {
+		return 0, err
+	}
+	return p.run(rank, c)
+}
+
+func (p *Pass) run(rank int, c Command) (int, error) {
 	conn, err := p.dial(rank)
 	if err != nil {
 		return 0, fmt.Errorf("member %d at %s: %w", rank, p.Places[rank].Endpoint(), err)
 	}
 	defer conn.Close()
-	to := gob.NewEncoder(conn)
-	if err := to.Encode(input{Command: strings.Join(p.addressed(args[1:]), " ")}); err != nil {
+	to := gob.NewEncoder(conn) // it is safe for concurrent use
+	if err := to.Encode(input{Command: c.Shell}); err != nil {
 		return 0, err
 	}
-	go func() { // it ends with this process
+	go func() {
 		buf := make([]byte, 32<<10)
 		for {
-			n, err := os.Stdin.Read(buf)
+			n, err := c.Stdin.Read(buf)
 			if to.Encode(input{Data: buf[:n], End: err != nil}) != nil || err != nil {
+				return
+			}
+		}
+	}()
+	ended := make(chan struct{})
+	defer close(ended)
+	go func() {
+		for {
+			select {
+			case s := <-c.Signals:
+				_ = to.Encode(input{Signal: int(s)}) // the reader below notices a broken connection
+			case <-ended:
 				return
 			}
 		}
@@ -74,9 +109,9 @@ func (p *Pass) start(args []string) (int, error) {
 		case 0:
 			return m.Code, nil
 		case 1:
-			_, err = os.Stdout.Write(m.Data)
+			_, err = c.Stdout.Write(m.Data)
 		default:
-			_, err = os.Stderr.Write(m.Data)
+			_, err = c.Stderr.Write(m.Data)
 		}
 		if err != nil {
 			return 0, err

@@ -12,7 +12,7 @@ import (
 // stampProject notes when the project's files were in place. A project often has the results of an
 // earlier run, and a job that reproduces them has still produced them.
 func (r *run) stampProject() (err error) {
-	if r.plan.Project == "" || len(r.item.Assignment.Spec.Artifacts) == 0 {
+	if r.plan.Project == "" || len(r.item.Assignment.Spec.Artifacts) == 0 && !r.inCopy() {
 		return nil
 	}
 	if r.placed, err = r.dir.Stamp(); err != nil {
@@ -24,17 +24,17 @@ func (r *run) stampProject() (err error) {
 // collect takes the files that a run left.
 func (r *run) collect(x *spool.Exit) {
 	spec := &r.item.Assignment.Spec
-	if len(spec.Artifacts) == 0 && r.dir.NoArtifacts() {
+	if len(spec.Artifacts) == 0 && !r.inCopy() && r.dir.NoArtifacts() {
 		return
 	}
-	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts, Placed: r.placed}
+	w := workspace.Wanted{Workdir: r.workdir(), Artifacts: r.dir.Artifacts(), Shared: r.item.Assignment.SharedArtifacts, Placed: r.placed, Written: r.inCopy()}
 	if spec.HasInputs() {
 		w.Inputs = r.dir.Inputs()
 	}
 	if spec.Cwd == "" {
 		w.Given = spec.Inputs
 	}
-	if r.plan.InWorkdir && len(spec.Artifacts) > 0 {
+	if r.plan.InWorkdir && (len(spec.Artifacts) > 0 || w.Written) {
 		w.Given, _ = r.plan.Given() // without the list, wildcards take the unchanged files too
 	}
 	if r.box != nil {

@@ -36,6 +36,7 @@ type StartItem struct {
 	Runtime    *container.Runtime `json:"runtime,omitempty"`  // what runs its image; nil without one
 	GPUs       device.Grant       `json:"gpus,omitzero"`      // what it gets of the devices
 	As         runas.Account      `json:"as,omitzero"`        // by whom it runs
+	Worker     entropy.WorkerID   `json:"worker,omitempty"`   // its name; only for a batch job
 	Limits     Limits             `json:"limits,omitzero"`    // what it may use
 	Inherits   *Inheritance       `json:"inherits,omitempty"` // nil means the supervisor's own
 	Program    string             `json:"program,omitempty"`  // the file to execute; "" means the one that its command names

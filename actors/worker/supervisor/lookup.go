@@ -103,7 +103,7 @@ func lookup(spec *entropy.JobSpec) (string, error) {
 
 func lookupPath(name string, spec *entropy.JobSpec) (string, error) {
 	if !filepath.IsAbs(name) {
-		if spec.Cwd == "" {
+		if spec.Cwd == "" || spec.Batch != nil {
 			return lookupInput(name, spec)
 		}
 		name = filepath.Join(spec.Cwd, name)

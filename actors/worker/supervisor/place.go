@@ -98,7 +98,7 @@ const maxStrange = 4
 // its inputs by their names: nothing is put into such a directory, so a name means the
 // file that was there, or none.
 func strangeInputs(spec *entropy.JobSpec) (notes []string) {
-	if spec.Cwd == "" {
+	if spec.Cwd == "" || spec.Batch != nil {
 		return nil
 	}
 	knows := slices.ContainsFunc(spec.Command, func(arg string) bool { return strings.Contains(arg, "ENTROPY_INPUT_DIR") })

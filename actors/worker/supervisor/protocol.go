@@ -67,6 +67,7 @@ type Hello struct {
 	Ends bool `json:"ends,omitempty"` // it tells of exits before they are durable
 
 	Trees bool `json:"trees,omitempty"` // it follows the plan in a workspace
+	Batch bool `json:"batch,omitempty"` // it runs the jobs of sbatch
 
 	// Terms are those of its runs, for an agent that takes them over. This and Ceiling are
 	// pointers so that Hello stays comparable.

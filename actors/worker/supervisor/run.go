@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -32,6 +33,7 @@ type run struct {
 	shared string // a name that the working directories of all members have; "" for none
 
 	console *console // nil: no client stays with it
+	batch   *batch   // nil: it is no batch job; set under mu
 
 	plan    workspace.Plan
 	placed  time.Time // see workspace.Wanted.Placed
@@ -73,6 +75,9 @@ func (r *run) Term(reason entropy.Reason) {
 	close(r.halted)
 	if r.builder != nil {
 		r.builder.Term(reason)
+	}
+	if r.batch != nil {
+		_ = r.item.As.Do(r.batch.job.MarkEnding) // without it, tasks get SIGTERM twice
 	}
 	if r.tree != nil {
 		r.tree.term()
@@ -206,6 +211,9 @@ func (r *run) execute(x *spool.Exit) error {
 		err = r.stampProject()
 	}
 	if err == nil {
+		err = r.beginBatch(b, &x.Completion)
+	}
+	if err == nil {
 		defer r.e.suspects.enter(r.item.Assignment.JobID, r.halted)()
 		err = r.patiently(func() error { return r.spawn(b) })
 	}
@@ -213,6 +221,7 @@ func (r *run) execute(x *spool.Exit) error {
 		err = r.wait(&x.Completion)
 	}
 	r.console.settle()
+	r.endBatch(&x.Completion)
 	lost := r.endLogs(x, b)
 	if err == nil && r.box != nil {
 		r.describeContained(&x.Completion)
@@ -251,6 +260,9 @@ func (r *run) spawn(b *slot) error {
 	}
 	if err := r.dress(attr); err != nil {
 		return ours(err)
+	}
+	if r.batch != nil {
+		r.batch.files.connect(attr)
 	}
 	limits, err := r.limit(b)
 	if err != nil {
@@ -294,6 +306,10 @@ func (r *run) program() (program, error) {
 	}
 	if spec.Image != "" {
 		return r.contain()
+	}
+	if r.batch != nil {
+		script := filepath.Join(r.dir.Inputs(), spec.Command[0])
+		return program{script, append([]string{script}, spec.Command[1:]...), r.environment()}, nil
 	}
 	if p := r.item.Program; p != "" {
 		return program{p, spec.Command, r.environment()}, nil
@@ -429,7 +445,7 @@ func (r *run) environment() []string {
 			env = append(env, v.name+"="+v.value)
 		}
 	}
-	return r.variables(env)
+	return r.batchEnvironment(r.variables(env))
 }
 
 // variables appends to env what a job asked for and what it is told, in a

@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,6 +21,8 @@ type Signal struct {
 	// it kills neither a wrapper script nor a program that is still starting. Otherwise it goes
 	// to the first process of the job or its container.
 	Handled bool `json:"handled,omitempty"`
+	// Steps sends it to the srun processes of a batch job, which pass it on. There may be none.
+	Steps bool `json:"steps,omitempty"`
 }
 
 type signalReply struct {
@@ -45,7 +48,7 @@ func (e *Engine) Signal(s Signal) (sent bool, err error) {
 	}
 	v, _ := e.runs.Load(s.AssignmentID)
 	r, ok := v.(*run)
-	return ok && r.deliver(number, s.Handled), nil
+	return ok && r.deliver(number, s), nil
 }
 
 // process identifies a process even if its pid is reused.
@@ -60,7 +63,7 @@ func (p process) alive() bool {
 }
 
 // deliver holds mu throughout, so that the leader is not reaped meanwhile.
-func (r *run) deliver(number unix.Signal, handled bool) (sent bool) {
+func (r *run) deliver(number unix.Signal, how Signal) (sent bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.tree == nil || r.ended {
@@ -68,8 +71,11 @@ func (r *run) deliver(number unix.Signal, handled bool) (sent bool) {
 	}
 	all, first := r.tree.processes()
 	targets := []process{all[first]}
-	if handled {
+	switch {
+	case how.Handled:
 		targets = receivers(all, number, caughtSignals, time.Since(r.tree.began))
+	case how.Steps && r.batch != nil:
+		targets, sent = slices.DeleteFunc(slices.Collect(maps.Values(all)), func(p process) bool { return !r.batch.job.IsStep(p.pid) }), true
 	}
 	for _, p := range targets {
 		if p.pid != 0 && p.alive() {

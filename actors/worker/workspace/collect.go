@@ -26,6 +26,8 @@ type Wanted struct {
 	Inputs    string            // the inputs, which links may lead to; "" means none
 	Names     map[string]string // how the run called these directories, if it ran in a container
 	Globs     []string          // what is wanted of the working directory and the artifact directory; see entropy.ArtifactPatterns
+	// Written wants every file of the working directory that is not given.
+	Written bool
 	// Given are the inputs that lay in the working directory when the run began. A
 	// wildcard does not take one that has its content still.
 	Given []entropy.Input
@@ -59,7 +61,7 @@ type Found struct {
 // [ErrMissing] when something is not there that was asked for: a file by its exact
 // name, or every file of a glob. What was found is returned with it. If ctx ends, its cause is returned.
 func Collect(ctx context.Context, w Wanted) (Found, error) {
-	if len(w.Globs) == 0 && w.Artifacts != "" && holds(w.Artifacts, 0, true) {
+	if len(w.Globs) == 0 && !w.Written && w.Artifacts != "" && holds(w.Artifacts, 0, true) {
 		return Found{}, nil // as of most runs: to look for nothing costs more than the look
 	}
 	c := &collector{ctx: ctx, want: w, seen: map[string]int{}, hits: map[int]bool{}, hashed: map[spool.File]entropy.Artifact{}}
@@ -74,6 +76,10 @@ func Collect(ctx context.Context, w Wanted) (Found, error) {
 	if c.artifacts != nil {
 		c.tree(c.artifacts, ".", ".")
 	}
+	if w.Written && c.workdir != nil {
+		c.wild = true
+		c.tree(c.workdir, ".", ".")
+	}
 	var missing []string
 	for _, g := range w.Globs {
 		missing = append(missing, c.glob(g)...)
@@ -85,6 +91,9 @@ func Collect(ctx context.Context, w Wanted) (Found, error) {
 		return Found{}, c.shortage
 	}
 	found := Found{Artifacts: c.list, Files: c.files, Notes: c.notes(), Unmatched: c.unmatched}
+	if w.Failed && c.over > 0 {
+		found.Notes = append(found.Notes, fmt.Sprintf("%d files were not kept: the limit is %d", c.over, entropy.MaxJobArtifacts))
+	}
 	if w.Failed {
 		return found, nil
 	}

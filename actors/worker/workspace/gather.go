@@ -23,11 +23,11 @@ const maxCanceled = 16 << 20
 // An error means that ctx ended. The exit is then as it was, and says nothing of files.
 func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted) error {
 	c := &x.Completion
-	if !leaves(spec, c) {
+	if !leaves(spec, c) && (!w.Written || c.Reason != entropy.ReasonPreempt) {
 		return nil
 	}
 	w.Globs, w.Failed = spec.Artifacts, c.Outcome != entropy.OutcomeSucceeded
-	if c.Reason == entropy.ReasonCancel {
+	if c.Reason == entropy.ReasonCancel && !w.Written {
 		w.MaxBytes = maxCanceled
 	}
 	if spec.Cwd != "" {

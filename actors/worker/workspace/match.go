@@ -195,7 +195,7 @@ func (c *collector) file(at *place, rel, name string, kind fs.FileMode) int {
 		c.leaveOut(name, badName)
 	case kind != 0:
 		c.leaveOut(name, kindName(kind))
-	case c.wild && at == c.workdir && name == rel && c.isGiven(rel):
+	case c.wild && at == c.workdir && (name == rel || c.want.Written) && c.isGiven(rel):
 		c.given++
 		return 0
 	default:

@@ -106,11 +106,11 @@ func (a *After) UnmarshalJSON(b []byte) error {
 
 func (a *After) check() error {
 	switch a.On {
-	case "", entropy.OnEnd:
+	case "", entropy.OnEnd, entropy.OnFailure:
 	case entropy.OnSuccess:
 		a.On = ""
 	default:
-		return fmt.Errorf("unknown condition %q: use success or end", a.On)
+		return fmt.Errorf("unknown condition %q: use success, failure or end", a.On)
 	}
 	if a.Job == "" {
 		return errors.New("a job is required")

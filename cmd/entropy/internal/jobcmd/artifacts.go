@@ -65,6 +65,7 @@ type leaving struct {
 	folder  string // below the directory to write to; "" for the only job
 	attempt int    // 0: they are the job's result
 	files   []entropy.Artifact
+	notes   []string // of its last attempt, such as the files that were left out
 	deleted bool
 	retried bool // it is a member of an array that ran more than once
 	chosen  bool // they are not all that it left
@@ -83,6 +84,9 @@ func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
 	}
 	if t := j.LastAttempt(); t != nil && j.State == entropy.Succeeded && t.Number == attempt {
 		l.attempt = 0
+	}
+	if t := j.LastAttempt(); t != nil {
+		l.notes = t.Notes
 	}
 	q := entropy.ArtifactQuery{JobID: j.ID, Attempt: l.attempt}
 	var err error

@@ -88,7 +88,7 @@ func (t *tracer) fix(ctx context.Context, j *entropy.Job) string {
 func (t *tracer) trace(ctx context.Context, j *entropy.Job) (stuck *entropy.Job) {
 	root := true
 	for _, d := range j.Spec.After {
-		if d.On == entropy.OnEnd || len(t.seen) >= maxTraced {
+		if !d.NeedsSuccess() || len(t.seen) >= maxTraced {
 			continue
 		}
 		up, err := t.service.Job(ctx, d.Job)

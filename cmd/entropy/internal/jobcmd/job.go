@@ -214,8 +214,8 @@ func arrayOf(j *entropy.Job) string {
 func afterOf(j *entropy.Job) string {
 	words := make([]string, len(j.Spec.After))
 	for i, d := range j.Spec.After {
-		if words[i] = string(d.Job); d.On == entropy.OnEnd {
-			words[i] += ":end"
+		if words[i] = string(d.Job); !d.NeedsSuccess() {
+			words[i] += ":" + d.On
 		}
 	}
 	return strings.Join(words, " ")

@@ -87,7 +87,12 @@ func runJob(ctx context.Context, a *cli.App, f *submitFlags, tty bool, args []st
 		}
 		return err
 	}
-	r := &runner{a: a, service: service, id: result.ID, tty: tty, console: sub.Spec.Console != nil, own: make(chan os.Signal, 1)}
+	return attend(ctx, a, service, result.ID, tty, sub.Spec.Console != nil)
+}
+
+// attend stays with a job that was just submitted, and ends as its command does.
+func attend(ctx context.Context, a *cli.App, service entropy.Service, id entropy.JobID, tty, console bool) error {
+	r := &runner{a: a, service: service, id: id, tty: tty, console: console, own: make(chan os.Signal, 1)}
 	signals := a.TakeSignals()
 	return r.run(context.WithoutCancel(ctx), signals)
 }

@@ -1,310 +1,177 @@
 package jobcmd
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
-	"path/filepath"
+	"io"
+	"maps"
+	"os"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/slurm"
 )
 
-// sbatch is what people tell Slurm's sbatch.
-type sbatch struct {
-	name, array, limit, mem, memCPU, gres, gpus, partition, dependency, wrap, begin, account, comment, constraint string
-	nodelist                                                                                                      string
-	cpus, tasks, nodes, nice                                                                                      int
-	hold, parsable, requeue, noRequeue                                                                            bool
-	ignored                                                                                                       map[string]*string
-}
+const sbatchLong = `Submit a batch script as Slurm's sbatch does, and print the job's number. Without SCRIPT,
+the script is read from standard input. Options on the command line override SBATCH_
+environment variables, which override the script's #SBATCH and #ENTROPY lines.
 
-// without are options that have no meaning here, with what takes their place.
-var without = map[string]string{
-	"output": "read the output with entropy logs JOB", "error": "read standard error with entropy logs --stderr JOB", "mail-type": "actions can send notifications: docs/actions/overview.md", "mail-user": "actions can send notifications: docs/actions/overview.md",
-	"chdir": "jobs start in an empty directory; upload files with the --input flag of entropy submit", "export": "jobs start with a clean environment", "qos": "use priorities and queue limits instead", "reservation": "", "open-mode": "", "exclude": "", "ntasks-per-node": "",
-}
+The job runs in the current directory, with your environment. If the workers do not
+share that directory, it is shipped, and entropy slurm fetch or --wait brings the job's
+files back. --ship and --shared choose without asking the workers.
 
-func (o *sbatch) register(s *pflag.FlagSet) {
-	s.SetInterspersed(false)
-	s.StringVarP(&o.name, "job-name", "J", "", "")
-	s.StringVarP(&o.array, "array", "a", "", "")
-	s.StringVarP(&o.limit, "time", "t", "", "")
-	s.StringVar(&o.mem, "mem", "", "")
-	s.StringVar(&o.memCPU, "mem-per-cpu", "", "")
-	s.StringVar(&o.gres, "gres", "", "")
-	s.StringVarP(&o.gpus, "gpus", "G", "", "")
-	s.StringVarP(&o.partition, "partition", "p", "", "")
-	s.StringVarP(&o.dependency, "dependency", "d", "", "")
-	s.StringVar(&o.wrap, "wrap", "", "")
-	s.StringVarP(&o.begin, "begin", "b", "", "")
-	s.StringVarP(&o.account, "account", "A", "", "")
-	s.StringVar(&o.comment, "comment", "", "")
-	s.StringVarP(&o.constraint, "constraint", "C", "", "")
-	s.StringVarP(&o.nodelist, "nodelist", "w", "", "")
-	s.IntVarP(&o.cpus, "cpus-per-task", "c", 0, "")
-	s.IntVarP(&o.tasks, "ntasks", "n", 0, "")
-	s.IntVarP(&o.nodes, "nodes", "N", 0, "")
-	s.IntVar(&o.nice, "nice", 0, "")
-	s.BoolVarP(&o.hold, "hold", "H", false, "")
-	s.BoolVar(&o.parsable, "parsable", false, "")
-	s.BoolVar(&o.requeue, "requeue", false, "")
-	s.BoolVar(&o.noRequeue, "no-requeue", false, "")
-	o.ignored = map[string]*string{}
-	short := map[string]string{"output": "o", "error": "e", "chdir": "D", "qos": "q", "exclude": "x"}
-	for name := range without {
-		o.ignored[name] = s.StringP(name, short[name], "", "")
-	}
-}
+Options that have no effect are named in a warning. See docs/jobs/slurm.md.`
 
-// submit returns the command line of entropy submit that means the same.
-func (o *sbatch) submit(a *cli.App, args []string) ([]string, error) {
-	if len(args) == 0 && o.wrap == "" {
-		return nil, cli.Usagef("a script or --wrap is required").WithHint("run sbatch job.sh, or sbatch --wrap 'command'")
-	}
-	out := []string{"submit"}
-	command := []string{"sh", "-c", o.wrap}
-	if o.wrap == "" {
-		header, interpreter, err := readBatch(args[0])
-		if err != nil {
-			return nil, err
+// slurmCommand returns a command that reads Slurm's options. They are declared for the help and for
+// shell completion, but pflag does not read them: it knows no abbreviations.
+func slurmCommand(a *cli.App, c *cobra.Command, table slurm.Table, run func(ctx context.Context, o slurm.Options, args []string) error) *cobra.Command {
+	c.Hidden, c.DisableFlagParsing, c.Annotations = true, true, map[string]string{cli.FailsWith: "1"}
+	for _, name := range slices.Sorted(maps.Keys(table)) {
+		if o := table[name]; o.Value {
+			c.Flags().StringP(name, o.Short, "", "")
+		} else if name != "help" {
+			c.Flags().BoolP(name, o.Short, false, "")
 		}
-		from, notes := readForeign(args[0], header)
-		for _, n := range notes {
-			a.Notef("sbatch: %s", cli.Printable(n))
+	}
+	global := map[string]*string{"server": &a.Global.Server, "token-file": &a.Global.TokenFile, "ca-file": &a.Global.CAFile}
+	for name := range global {
+		table[name] = slurm.Option{Value: true}
+	}
+	return a.Command(c, func(ctx context.Context, words []string) error {
+		o := slurm.Options{}
+		args, err := table.Parse(words, o)
+		switch {
+		case err != nil:
+			return cli.Outcome{Code: 255, Message: c.Name() + ": " + cli.Printable(err.Error())} // as Slurm does
+		case o.Has("help") || o.Has("usage"):
+			return c.Help()
+		case o.Has("version"):
+			return a.Printf("%s\n", slurm.Version)
 		}
-		o.complete(from) // what the command line says is stronger
-		base := filepath.Base(args[0])
-		out = append(out, "--input", args[0])
-		command = append(append(interpreter, "./"+base), args[1:]...)
-		o.name = cmp.Or(o.name, base)
+		for name, value := range global {
+			*value = cmp.Or(o[name], *value)
+			delete(o, name)
+		}
+		return run(ctx, o, args)
+	})
+}
+
+// SbatchCommand returns Slurm's sbatch.
+func SbatchCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "sbatch [OPTION…] [SCRIPT [ARG…]]", Short: "Submit a batch script written for Slurm", Long: sbatchLong}
+	return slurmCommand(a, c, slurm.Sbatch(), func(ctx context.Context, o slurm.Options, args []string) error {
+		given := slurm.FromEnvironment(a.Env)
+		given.Override(o)
+		b := &batchJob{a: a, given: given}
+		if err := b.submit(ctx, args); err != nil || b.id == "" || !b.options.Has("wait") {
+			return err
+		}
+		return b.wait(ctx)
+	})
+}
+
+// submit submits the script and prints the job's number.
+//
+// Some tools read both output streams as one, and take the number from the first line or from the
+// last word. For them, warnings come after the number and end with it.
+func (b *batchJob) submit(ctx context.Context, args []string) error {
+	a, held := b.a, new(bytes.Buffer)
+	if b.brief = isMerged(a); b.brief {
+		quiet := *a
+		quiet.Stderr, b.a = held, &quiet
 	}
-	if note := o.dropNodelist(); note != "" {
-		a.Notef("sbatch: %s", note)
+	err := b.prepareScript(ctx, args)
+	defer b.close()
+	if err == nil && b.options.Has("test-only") {
+		b.a.Notef("the job is valid and was not submitted; its flags are: %s", cli.Printable(strings.Join(b.translation.words, " ")))
+	} else if err == nil {
+		err = b.deliver(ctx)
 	}
-	more, err := o.flags()
+	if b.a = a; b.id != "" {
+		format := "Submitted batch job %s\n"
+		if b.options.Has("parsable") {
+			format = "%s\n"
+		}
+		err = a.Printf(format, b.ref)
+	}
+	if _, _ = io.Copy(a.Stderr, bytes.NewReader(held.Bytes())); held.Len() > 0 && b.id != "" {
+		a.Notef("these notes are about job %s", b.ref)
+	}
+	return err
+}
+
+// isMerged reports whether standard output and standard error are one pipe or file.
+func isMerged(a *cli.App) bool {
+	out, ok1 := a.Stdout.(*os.File)
+	bad, ok2 := a.Stderr.(*os.File)
+	if !ok1 || !ok2 || cli.IsTerminal(out) {
+		return false
+	}
+	x, err1 := out.Stat()
+	y, err2 := bad.Stat()
+	return err1 == nil && err2 == nil && os.SameFile(x, y)
+}
+
+// deliver submits the job. A mail address that the lab cannot deliver to does not keep it from running.
+func (b *batchJob) deliver(ctx context.Context) error {
+	service, result, err := deliver(ctx, b.a, b.sub, b.files, b.flags.notBefore)
+	if code := entropy.ErrorCode(err); b.mails && (code == entropy.CodeInvalid || code == entropy.CodeNotFound || code == entropy.CodeForbidden) {
+		refusal := entropy.AsError(err).Message
+		b.sub.Spec.Notify, b.sub.Spec.NotifyOn = "", ""
+		if service, result, err = deliver(ctx, b.a, b.sub, b.files, b.flags.notBefore); err == nil {
+			b.a.Notef("warning: no mail will be sent: %s; see docs/jobs/notifications.md", cli.Printable(refusal))
+		}
+	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for name, v := range o.ignored {
-		if *v != "" {
-			a.Notef("sbatch: --%s is ignored; %s", name, cmp.Or(without[name], "Entropy has no equivalent"))
-		}
+	b.service, b.id, b.ref = service, result.ID, refOf(ctx, service, result.ID)
+	if b.sub.Spec.Project != nil && !b.options.Has("wait") && b.sub.Spec.Console == nil {
+		b.a.Notef("when the job has ended, get its output and files with: entropy slurm fetch %s", b.ref)
 	}
-	out = append(append(out, more...), "--", "sh", "-c", slurmVariables+`exec "$@"`, "sh")
-	return append(out, command...), nil
-}
-
-// complete takes from another what is not set here.
-func (o *sbatch) complete(from *sbatch) {
-	for _, p := range [][2]*string{{&o.name, &from.name}, {&o.array, &from.array}, {&o.limit, &from.limit}, {&o.mem, &from.mem}, {&o.memCPU, &from.memCPU}, {&o.gres, &from.gres}, {&o.gpus, &from.gpus},
-		{&o.partition, &from.partition}, {&o.dependency, &from.dependency}, {&o.begin, &from.begin}, {&o.account, &from.account}, {&o.constraint, &from.constraint}, {&o.nodelist, &from.nodelist}} {
-		*p[0] = cmp.Or(*p[0], *p[1])
-	}
-	for _, p := range [][2]*int{{&o.cpus, &from.cpus}, {&o.tasks, &from.tasks}, {&o.nodes, &from.nodes}, {&o.nice, &from.nice}} {
-		if *p[0] == 0 {
-			*p[0] = *p[1]
-		}
-	}
-	o.hold, o.noRequeue = o.hold || from.hold, o.noRequeue || from.noRequeue
-	for name, v := range from.ignored {
-		*o.ignored[name] = cmp.Or(*o.ignored[name], *v)
-	}
-}
-
-// dropNodelist clears a --nodelist that --worker cannot express, and returns a note about it.
-func (o *sbatch) dropNodelist() string {
-	if o.nodelist == "" || o.nodes <= 1 && entropy.ValidateID("worker", o.nodelist) == nil {
-		return ""
-	}
-	o.nodelist = ""
-	return "--nodelist is ignored; it works only with one worker name and one node. Select several workers by label, with --require KEY=VALUE"
-}
-
-// flags returns the flags of entropy submit.
-func (o *sbatch) flags() (out []string, err error) {
-	add := func(name, value string) {
-		if value != "" {
-			out = append(out, "--"+name, value)
-		}
-	}
-	if o.nodes > 1 { // Slurm runs the script on the first node; what it starts there begins the others
-		add("nodes", strconv.Itoa(o.nodes))
-		add("launch", entropy.LaunchFirst)
-		add("env", "SLURM_JOB_NUM_NODES="+strconv.Itoa(o.nodes))
-		o.tasks = (o.tasks + o.nodes - 1) / o.nodes // resources are those of each host
-	}
-	add("name", o.name)
-	add("queue", o.partition)
-	add("tenant", o.account)
-	add("worker", o.nodelist)
-	if cpus := max(o.cpus, 1) * max(o.tasks, 1); o.cpus+o.tasks > 0 {
-		add("cpus", strconv.Itoa(cpus))
-		add("env", "SLURM_CPUS_PER_TASK="+strconv.Itoa(max(o.cpus, 1)))
-	}
-	if err := o.resources(add); err != nil {
-		return nil, err
-	}
-	if o.limit != "" {
-		d, err := slurmLimit(o.limit)
-		if err != nil {
-			return nil, err
-		}
-		if d > 0 {
-			add("run-timeout", d.String())
-		}
-	}
-	add("array", o.array)
-	if err := o.after(add); err != nil {
-		return nil, err
-	}
-	if o.constraint != "" {
-		add("require", o.constraint+"=yes")
-	}
-	if o.nice != 0 {
-		add("priority", strconv.Itoa(max(-100, min(100, -o.nice))))
-	}
-	if o.hold {
-		out = append(out, "--hold")
-	}
-	if o.noRequeue {
-		out = append(out, "--no-retry")
-	}
-	return out, nil
-}
-
-// resources says how much memory and which GPUs it holds.
-func (o *sbatch) resources(add func(name, value string)) error {
-	mem := o.mem
-	if mem == "" && o.memCPU != "" {
-		n, unit := strings.TrimRight(o.memCPU, "KMGTkmgt"), strings.TrimLeft(o.memCPU, "0123456789")
-		each, err := strconv.Atoi(n)
-		if err != nil {
-			return cli.Usagef("invalid --mem-per-cpu %q", o.memCPU).WithHint("write a size such as 500M or 4G")
-		}
-		mem = strconv.Itoa(each*max(o.cpus, 1)*max(o.tasks, 1)) + unit
-	}
-	if mem != "" && strings.Trim(mem, "0123456789") == "" {
-		mem += "M" // Slurm counts in megabytes
-	}
-	if mem != "" && mem != "0M" {
-		add("mem", strings.ToUpper(mem)+"i")
-	}
-	gpus := o.gpus
-	if rest, ok := strings.CutPrefix(o.gres, "gpu"); ok && gpus == "" {
-		gpus = cmp.Or(strings.TrimPrefix(rest, ":"), "1")
-	} else if o.gres != "" && !ok {
-		return cli.Usagef("unsupported --gres %q", o.gres).WithHint("write gpu[:MODEL]:NUMBER")
-	}
-	if model, n, ok := strings.Cut(gpus, ":"); ok {
-		add("gpu", model)
-		gpus = n
-	}
-	add("gpus", gpus)
 	return nil
 }
 
-// after reads a dependency, as in afterok:ID:ID,afterany:ID.
-func (o *sbatch) after(add func(name, value string)) error {
-	if o.dependency == "" {
+// wait waits for the job, fetches its files, and ends with its exit code: of an array, the highest.
+func (b *batchJob) wait(ctx context.Context) error {
+	ended := waitFor(ctx, b.a, b.service, []entropy.JobID{b.id}, waitOptions{quiet: true, original: true})
+	outcome, failed := ended.(cli.Outcome) //nolint:errorlint // it is not wrapped
+	if ended != nil && !failed {
+		return ended
+	}
+	j, err := b.service.Job(ctx, b.id)
+	if err == nil {
+		err = b.fetchShipped(ctx, j)
+	}
+	if err != nil || !failed {
+		return err
+	}
+	jobs := []*entropy.Job{j}
+	if j.Array != nil {
+		if jobs, err = arrayMembers(ctx, b.service, j.ID); err != nil {
+			return err
+		}
+	}
+	outcome.Code = 1
+	for _, m := range jobs {
+		if m.ExitCode != nil && m.Reason == entropy.ReasonExit {
+			outcome.Code = max(outcome.Code, *m.ExitCode)
+		}
+	}
+	return outcome
+}
+
+// fetchShipped brings back the files of a job that has ended, if its directory was shipped.
+func (b *batchJob) fetchShipped(ctx context.Context, j *entropy.Job) error {
+	if b.sub.Spec.Project == nil {
 		return nil
 	}
-	for part := range strings.SplitSeq(o.dependency, ",") {
-		kind, ids, _ := strings.Cut(part, ":")
-		end := map[string]string{"afterok": "", "afterany": ":end"}
-		suffix, ok := end[kind]
-		if !ok || ids == "" {
-			return cli.Usagef("unsupported --dependency %q", o.dependency).WithHint("write afterok:JOB or afterany:JOB")
-		}
-		for id := range strings.SplitSeq(ids, ":") {
-			add("after", id+suffix)
-		}
-	}
-	return nil
-}
-
-// slurmLimit reads a time limit: minutes, minutes:seconds, hours:minutes:seconds, and
-// with days before them days-hours[:minutes[:seconds]]. 0 means none.
-func slurmLimit(s string) (time.Duration, error) {
-	bad := cli.Usagef("invalid --time %q", s).WithHint("write minutes, HOURS:MINUTES:SECONDS or DAYS-HOURS")
-	if strings.EqualFold(s, "infinite") || strings.EqualFold(s, "unlimited") {
-		return 0, nil
-	}
-	days, rest, hasDays := strings.Cut(s, "-")
-	if !hasDays {
-		days, rest = "0", s
-	}
-	units := map[int][]int{1: {60}, 2: {60, 1}, 3: {3600, 60, 1}}[strings.Count(rest, ":")+1] // seconds
-	if hasDays {
-		units = []int{3600, 60, 1}
-	}
-	d, err := strconv.ParseUint(days, 10, 15)
-	seconds := int(d) * 86_400
-	for i, part := range strings.Split(rest, ":") {
-		v, perr := strconv.ParseUint(part, 10, 31)
-		if err != nil || perr != nil || i >= len(units) {
-			return 0, bad
-		}
-		seconds += int(v) * units[i]
-	}
-	return time.Duration(seconds) * time.Second, nil
-}
-
-// readBatch returns the #SBATCH lines of a script, and what runs it.
-func readBatch(path string) (header []foreignLine, interpreter []string, err error) {
-	s := &script{path: path}
-	if err := s.readHeader(); err != nil {
-		return nil, nil, err
-	}
-	text, err := textfile.Open(path, textfile.Options{AnyBytes: true})
-	if err != nil {
-		return nil, nil, err
-	}
-	defer text.Close()
-	first, _ := bufio.NewReader(text).ReadString('\n') // an empty script has no first line
-	run, is := strings.CutPrefix(first, "#!")
-	if !is {
-		return nil, nil, cli.Usagef("%s is not a batch script: its first line does not start with #!", path).WithHint("add #!/bin/bash as the first line")
-	}
-	return slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark != slurmMark }), strings.Fields(run), nil
-}
-
-const sbatchLong = `Submit a batch script as Slurm's sbatch does. Options on the command line override the
-script's #SBATCH lines. $SLURM_ARRAY_TASK_ID and related environment variables are set.
-
-Unsupported options are ignored with a warning. Read the output with entropy logs JOB.`
-
-// SbatchCommand returns the stand-in for Slurm's sbatch, which wraps submit.
-func SbatchCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{Use: "sbatch [flags] SCRIPT [ARG…]", Hidden: true, Short: "Submit a batch script written for Slurm", Long: sbatchLong}
-	var o sbatch
-	o.register(c.Flags())
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		submit, err := o.submit(a, args)
-		if err != nil {
-			return err
-		}
-		var id bytes.Buffer
-		inner := *a
-		inner.Stdout = &id
-		root := inner.NewRoot()
-		root.AddCommand(submitCommand(&inner))
-		root.SetArgs(submit)
-		if err := root.ExecuteContext(ctx); err != nil {
-			return err
-		}
-		if o.parsable {
-			return a.Printf("%s", id.String())
-		}
-		return a.Printf("Submitted batch job %s", id.String())
-	})
+	quiet := *b.a
+	quiet.Stdout = io.Discard // it has the job's number, or its output
+	return fetchBatch(ctx, &quiet, b.service, j, b.dir)
 }

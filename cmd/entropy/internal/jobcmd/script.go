@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/spf13/pflag"
@@ -79,6 +80,10 @@ func (f *submitFlags) readScript(word string) (*script, error) {
 	if err == nil && p.Interpreter != "" {
 		err = s.readHeader()
 	}
+	if err == nil {
+		s.notes, err = s.adopt(time.Now())
+		s.notes = append(s.notes, s.late...)
+	}
 	if err != nil {
 		s.close()
 		return nil, err
@@ -137,7 +142,7 @@ func (f *submitFlags) interpreted(name string, p runnable.Program) error {
 // readHeader takes the flags of a script's header: the lines up to its first command.
 // What sets up the shell belongs to it; only for other schedulers it ends there.
 func (s *script) readHeader() error {
-	file, err := textfile.Open(s.path, textfile.Options{AnyBytes: true})
+	file, err := textfile.Open(s.shipped, textfile.Options{AnyBytes: true})
 	if err != nil {
 		return err
 	}
@@ -160,9 +165,7 @@ func (s *script) readHeader() error {
 	if err := lines.Err(); err != nil && !errors.Is(err, bufio.ErrTooLong) { // a longer line is no directive
 		return cli.Usagef("%s: %v", s.path, err)
 	}
-	said, err := s.adopt()
-	s.notes = append(said, s.late...)
-	return err
+	return nil
 }
 
 // setup matches commands that prepare the shell and run nothing yet.

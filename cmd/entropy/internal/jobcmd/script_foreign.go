@@ -1,13 +1,14 @@
 package jobcmd
 
 import (
+	"cmp"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
-	"github.com/spf13/pflag"
+	"github.com/entropy-fabric/entropy/internal/slurm"
 )
 
 // The marks of the lines by which a script tells other schedulers what it needs.
@@ -23,70 +24,67 @@ type foreignLine struct {
 	words []string
 }
 
-// readForeign returns what such lines ask for, and, of each part that has no counterpart
-// here, a note with its line.
-func readForeign(path string, lines []foreignLine) (o *sbatch, notes []string) {
-	o = new(sbatch)
-	o.register(pflag.NewFlagSet("", pflag.ContinueOnError))
+// readForeign returns the options of Slurm that such lines set, and a note for each part that is
+// ignored. Unusable returns why an option is ignored, or "" if it is not.
+func readForeign(path string, lines []foreignLine, unusable func(option string) string) (all slurm.Options, notes []string) {
+	all, table := slurm.Options{}, slurm.Sbatch()
 	for _, l := range lines {
-		left := func(what, instead string) {
-			if instead != "" {
-				instead = "; " + instead
-			}
-			notes = append(notes, fmt.Sprintf("%s:%d: %s %s is ignored%s", path, l.line, l.mark, what, instead))
+		note := func(format string, args ...any) {
+			notes = append(notes, fmt.Sprintf("%s:%d: %s ", path, l.line, l.mark)+fmt.Sprintf(format, args...))
 		}
+		o := slurm.Options{}
 		if l.mark == pbsMark {
-			o.pbs(l.words, left)
-			continue
-		}
-		one := new(sbatch)
-		s := pflag.NewFlagSet("", pflag.ContinueOnError)
-		s.SetOutput(io.Discard)
-		one.register(s)
-		if s.Parse(l.words) != nil || s.NArg() > 0 {
-			left(strings.Join(l.words, " "), "Entropy has no equivalent")
-			continue
-		}
-		for name, v := range one.ignored {
-			if *v != "" {
-				left("--"+name, without[name])
-				*v = ""
+			readPBS(l.words, o, func(what string) { note("%s is ignored; %s", what, noEquivalent) })
+		} else {
+			for _, problem := range table.ParseLine(l.words, o) {
+				note("%v; it is ignored", problem)
 			}
 		}
-		one.complete(o)
-		o = one
+		for _, name := range o.Names() {
+			if why := unusable(name); why != "" {
+				note("--%s is ignored; %s", name, why)
+				delete(o, name)
+			}
+		}
+		all.Override(o)
 	}
-	return o, notes
+	return all, notes
 }
 
-// pbsResources are the resources of PBS and the fields that they mean.
-func (o *sbatch) pbsResources(text string, left func(what, instead string)) {
+const noEquivalent = "Entropy has no equivalent"
+
+// unusableForSubmit returns why entropy submit ignores an option of Slurm, or "".
+func unusableForSubmit(option string) string {
+	if slices.Contains(translatedOptions, option) {
+		return ""
+	}
+	return cmp.Or(unusableForSbatch(option), map[string]string{
+		"output": "read the output with entropy logs JOB", "error": "read standard error with entropy logs --stderr JOB",
+		"mail-type": "use --notify", "mail-user": "use --notify",
+	}[option], "it works with entropy sbatch")
+}
+
+// readPBSResources reads the value of -l.
+func readPBSResources(text string, o slurm.Options, ignored func(what string)) {
 	if rest, ok := strings.CutPrefix(text, "select="); ok { // select=1:ncpus=8:mem=32gb
 		text = "nodes=" + rest
 	}
+	options := map[string]string{"walltime": "time", "mem": "mem", "pmem": "mem", "vmem": "mem", "ppn": "cpus-per-task", "ncpus": "cpus-per-task",
+		"gpus": "gpus-per-node", "ngpus": "gpus-per-node", "nodes": "nodes"}
 	for _, part := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ':' && !strings.Contains(text, "walltime") }) {
 		name, value, _ := strings.Cut(part, "=")
-		n, _ := strconv.Atoi(value) // 0 when it is no number
-		switch name {
-		case "walltime":
-			o.limit = value
-		case "mem", "pmem", "vmem":
-			o.mem = strings.TrimSuffix(strings.ToUpper(value), "B")
-		case "ppn", "ncpus":
-			o.cpus = n
-		case "gpus", "ngpus":
-			o.gpus = value
-		case "nodes":
-			o.nodes = n
-		default:
-			left("-l "+part, "Entropy has no equivalent")
+		if _, err := strconv.Atoi(value); options[name] == "" || name == "nodes" && err != nil { // nodes may name hosts
+			ignored("-l " + part)
+		} else {
+			o.Set(options[name], value)
 		}
 	}
 }
 
-// pbs takes the words of a line of PBS.
-func (o *sbatch) pbs(words []string, left func(what, instead string)) {
-	text := map[string]*string{"-N": &o.name, "-q": &o.partition, "-A": &o.account, "-t": &o.array, "-J": &o.array}
+// readPBS sets the options of Slurm that the words of a #PBS line mean.
+func readPBS(words []string, o slurm.Options, ignored func(what string)) {
+	options := map[string]string{"-N": "job-name", "-q": "partition", "-A": "account", "-t": "array", "-J": "array", "-h": "hold",
+		"-o": "output", "-e": "error", "-d": "chdir", "-M": "mail-user"}
 	for i := 0; i < len(words); i++ {
 		flag, value := words[i], ""
 		if len(flag) > 2 { // -lwalltime=1:00:00
@@ -96,21 +94,19 @@ func (o *sbatch) pbs(words []string, left func(what, instead string)) {
 			value = words[i]
 		}
 		switch {
-		case text[flag] != nil:
-			*text[flag] = value
+		case options[flag] != "":
+			o.Set(options[flag], value)
 		case flag == "-l":
 			for part := range strings.SplitSeq(value, ",") {
-				o.pbsResources(part, left)
+				readPBSResources(part, o, ignored)
 			}
 		case flag == "-W" && strings.HasPrefix(value, "depend="):
-			o.dependency = strings.TrimPrefix(value, "depend=")
-		case flag == "-h":
-			o.hold = true
+			o.Set("dependency", strings.TrimPrefix(value, "depend="))
 		case flag == "-p":
 			n, _ := strconv.Atoi(value)
-			o.nice = -n / 10
+			o.Set("nice", strconv.Itoa(-n/10))
 		default:
-			left(strings.TrimSpace(flag+" "+value), without[map[string]string{"-o": "output", "-e": "error", "-m": "mail-type", "-M": "mail-user", "-d": "chdir", "-V": "export", "-v": "export"}[flag]])
+			ignored(strings.TrimSpace(flag + " " + value))
 		}
 	}
 }
@@ -123,26 +119,44 @@ const (
 
 // adopt makes directives of the lines for other schedulers: those of the script's own
 // and the command line are stronger. What it says is for people.
-func (s *script) adopt() (said []string, err error) {
+func (s *script) adopt(now time.Time) (said []string, err error) {
 	if len(s.foreign) == 0 {
 		return nil, nil
 	}
-	o, notes := readForeign(s.path, s.foreign)
-	if note := o.dropNodelist(); note != "" {
-		notes = append(notes, s.path+": "+slurmMark+" "+note)
-	}
-	words, err := o.flags()
+	o, notes := readForeign(s.path, s.foreign, unusableForSubmit)
+	t, err := translate(o, now)
 	if err != nil {
 		return nil, err
+	}
+	if t.shape.Nodes > 1 {
+		t.add("env", "SLURM_JOB_NUM_NODES="+strconv.Itoa(t.shape.Nodes))
+	}
+	if t.shape.CPUs > 0 {
+		t.add("env", "SLURM_CPUS_PER_TASK="+cmp.Or(o["cpus-per-task"], "1"))
+	}
+	if len(t.anyOf) > 0 || t.isSingleton() {
+		t.notes = append(t.notes, "a choice of nodes or features, and --dependency=singleton, are ignored; they work with entropy sbatch")
 	}
 	if slices.ContainsFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark }) {
 		s.variables = pbsVariables
 	} else {
 		s.variables = slurmVariables
 	}
-	if len(words) > 0 {
-		s.directives = append([]directive{{s.foreign[0].line, words}}, s.directives...)
-		said = append(said, fmt.Sprintf("%s: using %s lines as: %s", s.path, s.foreign[0].mark, strings.Join(words, " ")))
+	if len(t.words) > 0 {
+		s.directives = append([]directive{{s.foreign[0].line, t.words}}, s.directives...)
+		said = append(said, fmt.Sprintf("%s: using %s lines as: %s", s.path, s.foreign[0].mark, strings.Join(t.words, " ")))
+	}
+	for _, note := range t.notes {
+		notes = append(notes, s.path+": "+note)
 	}
 	return append(said, notes...), nil
+}
+
+// warnOfLostFiles returns a warning if a script for another scheduler would lose the files that it writes.
+func (s *script) warnOfLostFiles(f *submitFlags) []string {
+	if len(s.foreign) == 0 || len(f.artifact) > 0 || f.cwd != "" {
+		return nil
+	}
+	return []string{"warning: " + s.path + " runs in a scratch directory, and the files that it writes there are deleted; " +
+		"name them with --artifact, or use entropy sbatch, which keeps them"}
 }

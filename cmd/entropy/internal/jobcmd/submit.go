@@ -19,7 +19,8 @@ import (
 type submitFlags struct {
 	id, key, name, queue, tenant string
 	priority, maxAttempts        int
-	noRetry                      bool
+	noRetry, noRequeue           bool
+	lostTimeout                  time.Duration
 	maxLosses                    int
 	grace                        time.Duration
 	runTimeout, queueTimeout     time.Duration
@@ -41,6 +42,9 @@ type submitFlags struct {
 	header                       *pflag.FlagSet // the flags of a script's header and of the command line; nil: no script
 	done                         func()         // removes what was made of a script; nil: nothing
 }
+
+// noRequeueTimeout is how long a job with --no-requeue waits for a lost worker.
+const noRequeueTimeout = 10 * time.Second
 
 const submitLong = `Submit a job: a command that a worker runs without a shell.
 
@@ -107,7 +111,7 @@ func (f *submitFlags) orScript(a *cli.App, c *cobra.Command, args []string, do f
 	if err != nil {
 		return err
 	}
-	for _, n := range script.notes {
+	for _, n := range append(script.notes, script.warnOfLostFiles(merged)...) {
 		a.Notef("%s", cli.Printable(n))
 	}
 	return do(merged, script.argv(args[1:]))
@@ -135,6 +139,8 @@ func (f *submitFlags) register(s *pflag.FlagSet) {
 	s.IntVar(&f.maxLosses, "max-losses", 0, "fail the job after this `NUMBER` of lost workers; outages do not count, and a new checkpoint resets the count (default 5)")
 	cli.DurationVar(s, &f.grace, "grace", 0, "`DURATION` between SIGTERM and SIGKILL when the job is stopped (default 5s)")
 	s.BoolVar(&f.noRetry, "no-retry", false, "never run the job a second time, even if its worker is lost")
+	cli.DurationVar(s, &f.lostTimeout, "lost-timeout", 0, "with --no-retry, wait `DURATION` for a lost worker to return before the job fails (default 24h)")
+	s.BoolVar(&f.noRequeue, "no-requeue", false, "fail soon after the worker is lost, as in Slurm; same as --no-retry --lost-timeout 10s")
 	cli.DurationVar(s, &f.runTimeout, "run-timeout", 0, "stop an attempt after `DURATION`, such as 90s or 2h")
 	s.Var((*timeLimit)(&f.runTimeout), "time", "same as --run-timeout; the `DURATION` needs a unit (90m) or the form H:MM:SS")
 	s.StringVar(&f.worker, "worker", "", "run only on the worker with this `NAME`")
@@ -167,14 +173,20 @@ func (f *submitFlags) submission(args []string, now time.Time) (entropy.Submissi
 	if f.waitTimeout != 0 && !f.wait {
 		return sub, cli.Usagef("--wait-timeout requires --wait")
 	}
-	if err := cli.NotNegative(map[string]time.Duration{"grace": f.grace, "run-timeout": f.runTimeout, "queue-timeout": f.queueTimeout, "reassign-after": f.reassignAfter, "wait-timeout": f.waitTimeout}); err != nil {
+	if err := cli.NotNegative(map[string]time.Duration{"grace": f.grace, "lost-timeout": f.lostTimeout, "run-timeout": f.runTimeout, "queue-timeout": f.queueTimeout, "reassign-after": f.reassignAfter, "wait-timeout": f.waitTimeout}); err != nil {
 		return sub, err
 	}
 	sub.Spec = entropy.JobSpec{
 		Name: f.name, Command: args, Handler: f.handler, Image: f.image, Queue: f.queue, Tenant: f.tenant, Priority: f.priority,
 		Cwd: f.cwd, Artifacts: f.artifact, ArtifactsOn: f.artifactsOn, Disconnect: entropy.Disconnect{Worker: f.disconnect, ReassignAfter: entropy.Duration(f.reassignAfter)},
-		Retry:      entropy.RetryPolicy{MaxAttempts: f.maxAttempts, MaxLosses: f.maxLosses, NoRetry: f.noRetry},
+		Retry:      entropy.RetryPolicy{MaxAttempts: f.maxAttempts, MaxLosses: f.maxLosses, NoRetry: f.noRetry || f.noRequeue, LostTimeout: entropy.Duration(f.lostTimeout)},
 		RunTimeout: entropy.Duration(f.runTimeout), QueueTimeout: entropy.Duration(f.queueTimeout), Grace: entropy.Duration(f.grace),
+	}
+	if f.lostTimeout != 0 && !sub.Spec.Retry.NoRetry {
+		return sub, cli.Usagef("--lost-timeout requires --no-retry or --no-requeue; for other jobs, use --reassign-after")
+	}
+	if f.noRequeue && f.lostTimeout == 0 {
+		sub.Spec.Retry.LostTimeout = entropy.Duration(noRequeueTimeout)
 	}
 	if f.checkpoint {
 		sub.Spec.Checkpoint = new(entropy.CheckpointPolicy)

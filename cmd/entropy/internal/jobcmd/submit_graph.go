@@ -33,7 +33,7 @@ type graphFlags struct {
 }
 
 func (f *graphFlags) register(s *pflag.FlagSet) {
-	s.StringSliceVar(&f.after, "after", nil, "start after `JOB` succeeds, or with JOB:end after it finishes in any state; an array means all its members (comma-separated or repeatable)")
+	s.StringSliceVar(&f.after, "after", nil, "start after `JOB` succeeds, with JOB:failure after it fails or is canceled, or with JOB:end after it finishes in any state; an array means all its members (comma-separated or repeatable)")
 	s.StringArrayVar(&f.inputFrom, "input-from", nil, "start after `JOB` succeeds, with its artifacts in a directory named after it (\"results\" if it has no name), or in DIR with DIR=JOB; each member of an array gets a subdirectory (repeatable)")
 	s.StringVar(&f.array, "array", "", "submit an array with one job for each of the `INDEXES`: a range (0-99), a list (3,7,9) or a step (0-99:10), with %N to run at most N at a time (1-10%2); the index replaces {} in ARGV and is in ENTROPY_INDEX")
 	s.StringVar(&f.eachLine, "each-line", "", "submit an array with one job for each non-blank line of `FILE` (- for standard input); the line replaces {} in ARGV and is in ENTROPY_LINE")
@@ -105,8 +105,8 @@ func (f *graphFlags) dependencies(ctx context.Context, a *cli.App) (after []entr
 		if on == entropy.OnSuccess {
 			on = ""
 		}
-		if on != "" && on != entropy.OnEnd {
-			return nil, cli.Usagef("invalid --after %.80q", s).WithHint("write JOB, JOB:success or JOB:end")
+		if on != "" && on != entropy.OnEnd && on != entropy.OnFailure {
+			return nil, cli.Usagef("invalid --after %.80q", s).WithHint("write JOB, JOB:success, JOB:failure or JOB:end")
 		}
 		after = append(after, entropy.Dependency{Job: entropy.JobID(ref), On: on})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/slurm"
 	"github.com/entropy-fabric/entropy/internal/spelling"
 )
 
@@ -36,7 +37,7 @@ func (d *timeLimit) Set(s string) error {
 	}
 	parse := entropy.ParseDuration
 	if clockLimit.MatchString(s) {
-		parse = slurmLimit
+		parse = slurm.ParseLimit
 	}
 	limit, err := parse(s)
 	if err != nil || limit < 0 {

@@ -22,7 +22,7 @@ import (
 
 // Commands returns the stand-ins for Slurm's commands. The help does not list them.
 func Commands(a *cli.App) []*cobra.Command {
-	return []*cobra.Command{squeueCommand(a), jobcmd.SbatchCommand(a), scancelCommand(a), sinfoCommand(a)}
+	return []*cobra.Command{squeueCommand(a), jobcmd.SbatchCommand(a), jobcmd.SrunCommand(a), a.Group(&cobra.Command{Use: "slurm", Short: "Use Slurm's commands and scripts"}, jobcmd.SlurmFetchCommand(a)), scancelCommand(a), sinfoCommand(a)}
 }
 
 // slurmStates are Slurm's letters and words for states.

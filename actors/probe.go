@@ -1,0 +1,89 @@
+package actors
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/scheduler"
+)
+
+var _ entropy.BatchService = (*System)(nil)
+
+const (
+	// probeTimeout is how long workers have to answer a directory probe, and probeGrace how long the
+	// others have once enough of them see the directory.
+	probeTimeout = 5 * time.Second
+	probeGrace   = 250 * time.Millisecond
+	// maxProbed bounds the workers that one probe asks. Any worker checks again before it runs the job.
+	maxProbed = entropy.MaxMembers
+)
+
+// ProbeDirectory implements entropy.BatchService.
+func (s *System) ProbeDirectory(ctx context.Context, p entropy.DirectoryProbe) (entropy.DirectoryReport, error) {
+	report := entropy.DirectoryReport{Workers: []entropy.DirectoryAccess{}, NoRequeue: s.policy.Load().NoRequeue}
+	if p.Dir.Inode == 0 { // there is nothing to compare
+		return report, nil
+	}
+	if err := p.Dir.Validate(); err != nil {
+		return report, err
+	}
+	if len(p.Needs) > entropy.MaxAlternatives {
+		return report, entropy.Errorf(entropy.CodeInvalid, "needs has %d alternatives, at most %d are allowed", len(p.Needs), entropy.MaxAlternatives)
+	}
+	workers := s.toProbe(&p)
+	question := &entropy.DirectoryProbe{Dir: p.Dir, Submitter: entropy.PrincipalFrom(ctx).String()}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	answers := make(chan *entropy.DirectoryAccess, len(workers))
+	for _, w := range workers {
+		go func() { answers <- s.probe(ctx, w, question) }()
+	}
+	missing := max(p.Nodes, 1)
+	for range workers {
+		a := <-answers
+		if a == nil {
+			continue
+		}
+		if report.Workers = append(report.Workers, *a); a.Problem == "" {
+			if missing--; missing == 0 {
+				defer time.AfterFunc(probeGrace, cancel).Stop()
+			}
+		}
+	}
+	slices.SortFunc(report.Workers, func(a, b entropy.DirectoryAccess) int { return cmp.Compare(a.Worker, b.Worker) })
+	return report, nil
+}
+
+// toProbe returns the workers that could take the job now.
+func (s *System) toProbe(p *entropy.DirectoryProbe) (list []entropy.WorkerID) {
+	spec := &entropy.JobSpec{AnyOf: p.Needs, Batch: new(entropy.Batch)}
+	for _, w := range s.registry.List() {
+		if w.Schedulable() && w.Offers(spec) && !slices.Contains(p.Exclude, w.ID) {
+			list = append(list, w.ID)
+		}
+	}
+	rand.Shuffle(len(list), func(i, k int) { list[i], list[k] = list[k], list[i] })
+	return list[:min(len(list), maxProbed)]
+}
+
+// probe asks one worker. Nil means that it did not answer.
+func (s *System) probe(ctx context.Context, w entropy.WorkerID, p *entropy.DirectoryProbe) *entropy.DirectoryAccess {
+	s.scheduler.Tell(scheduler.Withdraw{Worker: w}) // it may rest; the end of its claim wakes it
+	conn, err := s.tunnels.Open(ctx, w, entropy.TunnelOrder{Probe: p})
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	answer := &entropy.DirectoryAccess{Worker: w}
+	if json.NewDecoder(io.LimitReader(conn, 1<<13)).Decode(&answer.Problem) != nil {
+		return nil
+	}
+	return answer
+}

@@ -1,0 +1,195 @@
+package step
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/internal/slurm"
+)
+
+// layout is what a step needs of the job's nodes.
+type layout struct {
+	slurm.Shape
+	eligible    []int // ranks
+	cpusPerTask int
+	gpusPerTask int  // 0: the tasks of a node share its GPUs
+	shared      bool // it holds nothing, and never waits
+}
+
+// layout fills in what the options of a step leave open from the job, and refuses a step that the
+// job is too small for.
+func (j *Job) layout(o slurm.Options) (l layout, err error) {
+	if l.eligible, err = j.eligible(o); err != nil {
+		return l, err
+	}
+	nodes, err := o.NodeCount()
+	tasks, terr := o.Count("ntasks")
+	perTask, cerr := o.Count("cpus-per-task")
+	if err := errors.Join(err, terr, cerr); err != nil {
+		return l, err
+	}
+	if nodes > len(l.eligible) {
+		return l, fmt.Errorf("the step needs %d nodes, but the job has only %d for it", nodes, len(l.eligible))
+	}
+	full := maps.Clone(o)
+	nodes = cmp.Or(nodes, len(l.eligible))
+	if !o.Has("ntasks-per-node") || tasks == 0 {
+		full["nodes"] = strconv.Itoa(nodes)
+	}
+	if all, _ := strconv.Atoi(os.Getenv("SLURM_NTASKS")); tasks == 0 && !o.Has("ntasks-per-node") && all > 0 { // it may be unset
+		full["ntasks"] = strconv.Itoa(min(all, (all+len(j.Nodes)-1)/len(j.Nodes)*nodes))
+	}
+	if l.Shape, err = full.Shape(); err != nil {
+		return l, err
+	}
+	node := j.Nodes[l.eligible[0]]
+	l.cpusPerTask = max(perTask, 1)
+	if own, _ := strconv.Atoi(os.Getenv("SLURM_CPUS_PER_TASK")); perTask == 0 && own > 0 && own*l.TasksOn(0) <= node.CPUs { // likewise
+		l.cpusPerTask = own
+	}
+	l.gpusPerTask = gpusPerTask(o, &l.Shape, node.GPUs)
+	l.GPUs = max(l.GPUs, l.gpusPerTask*l.TasksOn(0))
+	l.shared = o.Has("overlap") || o.Has("overcommit") || os.Getenv("SLURM_OVERCOMMIT") != "" || os.Getenv("SLURM_STEP_ID") != ""
+	switch {
+	case l.Nodes > len(l.eligible):
+		return l, fmt.Errorf("the step needs %d nodes, but the job has only %d for it", l.Nodes, len(l.eligible))
+	case l.GPUs > node.GPUs:
+		return l, fmt.Errorf("the step needs %d GPUs on a node, but the job has %d", l.GPUs, node.GPUs)
+	case l.TasksOn(0)*l.cpusPerTask > node.CPUs && !l.shared:
+		return l, fmt.Errorf("more processors requested than permitted: the step needs %d on a node, but the job has %d; raise sbatch --ntasks, or use srun --overcommit",
+			l.TasksOn(0)*l.cpusPerTask, node.CPUs)
+	}
+	return l, nil
+}
+
+// gpusPerTask returns how many GPUs each task has for itself, by the step's options or else the job's.
+func gpusPerTask(o slurm.Options, s *slurm.Shape, available int) int {
+	if o.Has("gpus-per-task") {
+		return s.GPUs / s.TasksOn(0)
+	}
+	own, err := slurm.Options{"gpus-per-task": os.Getenv("SLURM_GPUS_PER_TASK")}.Shape()
+	if err != nil || s.GPUs > 0 || o["gpu-bind"] == "none" || own.GPUs*s.TasksOn(0) > available {
+		return 0
+	}
+	return own.GPUs
+}
+
+// eligible returns the ranks of the nodes that a step may use.
+func (j *Job) eligible(o slurm.Options) (ranks []int, err error) {
+	wanted, err := slurm.ExpandHosts(o["nodelist"])
+	unwanted, xerr := slurm.ExpandHosts(o["exclude"])
+	skip, rerr := strconv.Atoi(cmp.Or(o["relative"], "0"))
+	if err := errors.Join(err, xerr, rerr); err != nil {
+		return nil, err
+	}
+	for _, host := range wanted {
+		if j.rankOf(host) < 0 {
+			return nil, fmt.Errorf("node %s is not part of the job", host)
+		}
+	}
+	for rank, n := range j.Nodes {
+		named := func(host string) bool { return host == n.Name || host == n.Address }
+		reachable := j.Rank == 0 || rank == j.Rank // only the first node starts tasks on others
+		if reachable && rank >= skip && !slices.ContainsFunc(unwanted, named) && (len(wanted) == 0 || slices.ContainsFunc(wanted, named)) {
+			ranks = append(ranks, rank)
+		}
+	}
+	if len(ranks) == 0 {
+		return nil, errors.New("the options leave none of the job's nodes for the step")
+	}
+	return ranks, nil
+}
+
+// share is what a step holds of one node.
+type share struct {
+	rank int
+	gpus []int // positions among the job's GPUs on that node
+}
+
+// In the slots file, byte 0 admits one step at a time to choose, and each node has a range for its
+// CPUs and one for its GPUs. A process holds its locks until it ends.
+const (
+	slotRange = 1 << 24
+	slotPoll  = 50 * time.Millisecond
+)
+
+// slots is the open slots file. Closing it, or any other descriptor of that file, drops all locks.
+type slots struct{ file *os.File }
+
+func (s slots) lock(command int, kind int16, start, length int64) error {
+	for {
+		if err := unix.FcntlFlock(s.file.Fd(), command, &unix.Flock_t{Type: kind, Start: start, Len: length}); err != unix.EINTR {
+			return err
+		}
+	}
+}
+
+// take locks n of the total bytes of a range, and returns their positions, or false and none.
+func (s slots) take(index, n, total int) (taken []int, ok bool) {
+	first := int64(index+1) * slotRange
+	for i := 0; i < total && len(taken) < n; i++ {
+		if s.lock(unix.F_SETLK, unix.F_WRLCK, first+int64(i), 1) == nil {
+			taken = append(taken, i)
+		}
+	}
+	return taken, len(taken) == n
+}
+
+// try takes the step's share of enough nodes, or returns nil and holds nothing.
+func (s slots) try(j *Job, l *layout) (shares []share, err error) {
+	for _, rank := range l.eligible {
+		node := &j.Nodes[rank]
+		_, hasCPUs := s.take(2*rank, l.TasksOn(len(shares))*l.cpusPerTask, node.CPUs)
+		gpus, hasGPUs := s.take(2*rank+1, l.GPUs, node.GPUs)
+		if hasCPUs && hasGPUs {
+			shares = append(shares, share{rank, gpus})
+		} else if err := s.lock(unix.F_SETLK, unix.F_UNLCK, int64(2*rank+1)*slotRange, 2*slotRange); err != nil {
+			return nil, err
+		}
+		if len(shares) == l.Nodes {
+			return shares, nil
+		}
+	}
+	return nil, s.lock(unix.F_SETLK, unix.F_UNLCK, slotRange, 0)
+}
+
+// allocate waits until other steps leave enough of the job's CPUs and GPUs, and takes them.
+func (s slots) allocate(j *Job, l *layout) (shares []share, err error) {
+	if l.shared {
+		gpus := make([]int, l.GPUs)
+		for i := range gpus {
+			gpus[i] = i
+		}
+		for _, rank := range l.eligible[:l.Nodes] {
+			shares = append(shares, share{rank, gpus})
+		}
+		return shares, nil
+	}
+	if err := s.lock(unix.F_SETLKW, unix.F_WRLCK, 0, 1); err != nil {
+		return nil, err
+	}
+	for shares, err = s.try(j, l); shares == nil && err == nil; shares, err = s.try(j, l) {
+		time.Sleep(slotPoll)
+	}
+	return shares, errors.Join(err, s.lock(unix.F_SETLK, unix.F_UNLCK, 0, 1))
+}
+
+// nextStep returns the ID of a new step. The size of a file counts them.
+func (j *Job) nextStep() (int, error) {
+	f, err := os.OpenFile(j.Dir+"/count", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	_, err = f.WriteString(".")
+	end, serr := f.Seek(0, 1)
+	return int(end) - 1, errors.Join(err, serr)
+}

@@ -1,0 +1,200 @@
+package step
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/entropy-fabric/entropy/internal/slurm"
+)
+
+// streams connects the tasks of a step with files, or with srun's own input and output.
+type streams struct {
+	options slurm.Options
+	files   map[string]*os.File // open output files, by name
+	others  []*os.File          // to be closed
+	readers []*os.File          // the pipes to the tasks that share srun's input
+	mu      sync.Mutex          // held while a task's lines are written
+}
+
+func newStreams(o slurm.Options) *streams {
+	return &streams{options: o, files: map[string]*os.File{}}
+}
+
+func (s *streams) close() {
+	for _, f := range s.others {
+		f.Close()
+	}
+}
+
+// connect sets the streams of one of a step's tasks.
+func (s *streams) connect(t *task, tasks int) (err error) {
+	out, err := s.output(t, s.options["output"], os.Stdout)
+	if err != nil {
+		return err
+	}
+	usual := os.Stderr
+	if s.options.Has("output") {
+		usual = out
+	}
+	bad, err := s.output(t, s.options["error"], usual)
+	if err != nil {
+		return err
+	}
+	in, err := s.input(t, tasks)
+	if err != nil {
+		return err
+	}
+	closeInput := func() {
+		if in != os.Stdin {
+			in.Close()
+		}
+	}
+	t.stdin, t.stdout, t.stderr, t.done = in, out, bad, closeInput
+	if !s.options.Has("label") && (tasks == 1 || s.options.Has("unbuffered")) {
+		return nil
+	}
+	label := ""
+	if s.options.Has("label") {
+		label = fmt.Sprintf("%*d: ", len(strconv.Itoa(tasks-1)), t.id)
+	}
+	lines := [2]*lineWriter{{to: out, label: label, mu: &s.mu}, {to: bad, label: label, mu: &s.mu}}
+	if bad == out {
+		lines[1] = lines[0] // one pipe keeps the order
+	}
+	t.stdout, t.stderr = lines[0], lines[1]
+	t.done = func() {
+		lines[0].flush()
+		lines[1].flush()
+		closeInput()
+	}
+	return nil
+}
+
+func (t *task) fileName(pattern string) string {
+	name := slurm.FileName(pattern, func(name string) string { return t.Env[name] })
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(t.Dir, name)
+}
+
+// output opens the file of an --output or --error option.
+func (s *streams) output(t *task, pattern string, usual *os.File) (*os.File, error) {
+	if pattern == "" || pattern == "all" {
+		return usual, nil
+	}
+	name := t.fileName(pattern)
+	if pattern == "none" {
+		name = os.DevNull
+	}
+	if f := s.files[name]; f != nil {
+		return f, nil
+	}
+	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
+	mode, given := s.options["open-mode"]
+	if !given {
+		mode = os.Getenv("SLURM_OPEN_MODE")
+	}
+	if !strings.HasPrefix(strings.ToLower(mode), "a") {
+		flags |= os.O_TRUNC
+	}
+	_ = os.MkdirAll(filepath.Dir(name), 0o777) // the next error says more
+	f, err := os.OpenFile(name, flags, 0o666)
+	if err == nil {
+		s.files[name], s.others = f, append(s.others, f)
+	}
+	return f, err
+}
+
+// input returns a task's standard input: srun's own, which several tasks get a copy of, or a file.
+func (s *streams) input(t *task, tasks int) (*os.File, error) {
+	pattern := s.options["input"]
+	only, notNumber := strconv.Atoi(pattern)
+	switch all := pattern == "" || pattern == "all"; {
+	case all && tasks == 1, notNumber == nil && only == t.id:
+		return os.Stdin, nil
+	case pattern == "none", notNumber == nil:
+		return os.Open(os.DevNull)
+	case !all:
+		return os.Open(t.fileName(pattern))
+	}
+	r, w, err := os.Pipe()
+	if err == nil {
+		s.readers = append(s.readers, w)
+	}
+	return r, err
+}
+
+// broadcast copies srun's input to the tasks that share it, in the background.
+func (s *streams) broadcast() {
+	if len(s.readers) == 0 {
+		return
+	}
+	go func() {
+		buf := make([]byte, 32<<10)
+		for err := error(nil); err == nil; {
+			var n int
+			n, err = os.Stdin.Read(buf)
+			for _, w := range s.readers {
+				_, _ = w.Write(buf[:n]) // a task that has ended reads no more
+			}
+		}
+		for _, w := range s.readers {
+			w.Close()
+		}
+	}()
+}
+
+// maxLine is how much of a line without an end is held back, in bytes.
+const maxLine = 64 << 10
+
+// lineWriter writes whole lines, so that those of several tasks do not mix.
+type lineWriter struct {
+	to    io.Writer
+	label string // written before each line
+	mu    *sync.Mutex
+	rest  []byte
+}
+
+// Write implements io.Writer.
+func (w *lineWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.rest = append(w.rest, p...)
+	n := bytes.LastIndexByte(w.rest, '\n') + 1
+	if len(w.rest)-n > maxLine {
+		n = len(w.rest)
+	}
+	return len(p), w.write(n)
+}
+
+func (w *lineWriter) flush() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.write(len(w.rest)); err != nil {
+		fmt.Fprintln(os.Stderr, "srun: error:", err)
+	}
+}
+
+// write writes the first n bytes that are held back.
+func (w *lineWriter) write(n int) error {
+	if n == 0 {
+		return nil
+	}
+	var out []byte
+	for line := range bytes.Lines(w.rest[:n]) {
+		out = append(append(out, w.label...), line...)
+	}
+	if w.label != "" && !bytes.HasSuffix(out, []byte("\n")) {
+		out = append(out, '\n')
+	}
+	w.rest = w.rest[:copy(w.rest, w.rest[n:])]
+	_, err := w.to.Write(out)
+	return err
+}

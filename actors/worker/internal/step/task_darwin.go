@@ -1,0 +1,6 @@
+package step
+
+import "syscall"
+
+// endWithParent does nothing here: the tasks of an srun that is killed run until the job ends.
+func endWithParent() *syscall.SysProcAttr { return nil }

@@ -1,0 +1,261 @@
+package supervisor
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
+	"github.com/entropy-fabric/entropy/internal/slurm"
+)
+
+// batch is the state of a run whose job has [entropy.Batch]. The agent has set the spec's Cwd if the
+// run is in the submitter's directory; otherwise it is in a copy.
+type batch struct {
+	job       step.Job
+	variables map[string]string // the SLURM_ variables
+	files     batchFiles
+
+	stop    chan struct{} // ends watchBatch
+	watcher sync.WaitGroup
+}
+
+const (
+	// batchPoll is how often the output files are copied to the logs, and a requeue is looked for.
+	batchPoll = 200 * time.Millisecond
+	// earliestWarning gives a script time to install its handler for the signal of --signal.
+	earliestWarning = 5 * time.Second
+)
+
+// inCopy reports whether the run is a batch job in a copy of the submitter's directory.
+func (r *run) inCopy() bool {
+	spec := &r.item.Assignment.Spec
+	return spec.Batch != nil && spec.Cwd == ""
+}
+
+// beginBatch prepares the commands, the variables and the files of a batch job.
+func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
+	a := &r.item.Assignment
+	if a.Spec.Batch == nil {
+		return nil
+	}
+	state := &batch{job: r.batchJob(), stop: make(chan struct{})}
+	state.variables = r.slurmVariables(&state.job)
+	program, err := r.e.ownFile(&r.item.As)
+	if err == nil {
+		err = r.item.As.Do(func() error { return state.job.Create(program) })
+	}
+	if err == nil && r.inCopy() {
+		err = r.item.As.Do(func() error { return r.mergeResults(c) })
+	}
+	if err != nil {
+		return ours(fmt.Errorf("prepare the batch job: %w", err))
+	}
+	r.mu.Lock()
+	r.batch = state
+	r.mu.Unlock()
+	if a.Guest() {
+		return nil
+	}
+	if err := r.item.As.Do(func() error { return r.openBatchFiles(b) }); err != nil {
+		return err
+	}
+	state.watcher.Go(r.watchBatch)
+	return nil
+}
+
+// batchJob describes the run for srun and scontrol.
+func (r *run) batchJob() step.Job {
+	a := &r.item.Assignment
+	j := step.Job{Dir: r.temp + "/slurm", Rank: a.Rank, Workdir: cmp.Or(r.shared, r.workdir()), Copy: r.inCopy(), NoRequeue: a.Spec.Retry.NoRetry}
+	whole := func(n entropy.Amount) int { return int((n + entropy.Unit - 1) / entropy.Unit) }
+	node := step.Node{Name: string(r.item.Worker), CPUs: max(1, whole(a.Resources[entropy.ResourceCPU])), GPUs: len(a.GPUs)}
+	for i := range a.Places {
+		p := &a.Places[i]
+		j.Nodes = append(j.Nodes, step.Node{Name: string(p.Worker), Address: p.Address, CPUs: max(1, whole(p.CPUs)), GPUs: node.GPUs})
+	}
+	if len(j.Nodes) == 0 {
+		j.Nodes = []step.Node{node}
+	} else {
+		j.Pass = r.temp + "/" + passFile
+	}
+	return j
+}
+
+// slurmVariables returns the variables that Slurm gives a batch script.
+func (r *run) slurmVariables(j *step.Job) map[string]string {
+	a, b := &r.item.Assignment, r.item.Assignment.Spec.Batch
+	names, cpus := make([]string, len(j.Nodes)), make([]int, len(j.Nodes))
+	for i, n := range j.Nodes {
+		names[i], cpus[i] = n.Name, n.CPUs
+	}
+	id, list, count := numberOr(a.Number, a.JobID), slurm.CompressHosts(names), strconv.Itoa(len(names))
+	v := map[string]string{"SLURM_JOB_ID": id, "SLURM_JOBID": id, "SLURM_JOB_NAME": a.Spec.Name, "SLURM_JOB_USER": b.User,
+		"SLURM_JOB_UID": strconv.Itoa(cmp.Or(r.item.As.UID, os.Getuid())), "SLURM_JOB_GID": strconv.Itoa(cmp.Or(r.item.As.GID, os.Getgid())),
+		"SLURM_JOB_PARTITION": cmp.Or(a.Spec.Queue, entropy.DefaultQueue), "SLURM_CLUSTER_NAME": "entropy",
+		"SLURM_JOB_NODELIST": list, "SLURM_NODELIST": list, "SLURM_JOB_NUM_NODES": count, "SLURM_NNODES": count, "SLURMD_NODENAME": names[j.Rank],
+		"SLURM_CPUS_ON_NODE": strconv.Itoa(cpus[j.Rank]), "SLURM_JOB_CPUS_PER_NODE": slurm.Repeats(cpus),
+		"SLURM_NODEID": "0", "SLURM_PROCID": "0", "SLURM_LOCALID": "0", "SLURM_GTIDS": "0", "SLURM_PRIO_PROCESS": "0"}
+	maps.Copy(v, b.Variables)
+	if below, err := filepath.Rel(b.Dir.Path, v["SLURM_SUBMIT_DIR"]); j.Copy && err == nil && filepath.IsLocal(below) {
+		v["SLURM_SUBMIT_DIR"] = filepath.Join(j.Workdir, below)
+	}
+	if m := a.Spec.Array; m != nil {
+		v["SLURM_ARRAY_JOB_ID"], v["SLURM_ARRAY_TASK_ID"] = numberOr(m.Number, m.Of), strconv.Itoa(m.Index)
+	} else if index, retried := a.Spec.Env[entropy.EnvIndex]; retried { // the retry of one member is in no array
+		v["SLURM_ARRAY_JOB_ID"], v["SLURM_ARRAY_TASK_ID"] = id, index
+	}
+	if a.Restarts > 0 {
+		v["SLURM_RESTART_COUNT"] = strconv.Itoa(a.Restarts)
+	}
+	if len(a.GPUs) > 0 {
+		indexes := make([]string, len(a.GPUs))
+		for i, g := range a.GPUs {
+			indexes[i] = strconv.Itoa(g.Index)
+		}
+		v["SLURM_JOB_GPUS"], v["SLURM_GPUS_ON_NODE"] = strings.Join(indexes, ","), strconv.Itoa(len(indexes))
+	}
+	return v
+}
+
+func numberOr(number uint64, id entropy.JobID) string {
+	if number == 0 {
+		return string(id)
+	}
+	return strconv.FormatUint(number, 10)
+}
+
+// mpiWithoutSlurm keeps mpirun from using Slurm's libraries and daemons when it sees the SLURM_ variables.
+var mpiWithoutSlurm = []variable{{"OMPI_MCA_ras", "^slurm"}, {"OMPI_MCA_plm", "^slurm"}, {"PRTE_MCA_ras", "^slurm"}, {"PRTE_MCA_plm", "^slurm"}, {"HYDRA_RMK", "user"}}
+
+// batchEnvironment turns the environment of an ordinary run into that of a batch job.
+func (r *run) batchEnvironment(list []string) []string {
+	if r.batch == nil {
+		return list
+	}
+	env, given := make(map[string]string, len(list)+32), r.item.Assignment.Spec.Env
+	for _, entry := range list {
+		name, value, _ := strings.Cut(entry, "=")
+		env[name] = value
+	}
+	for _, name := range []string{"RANK", "LOCAL_RANK", "NODE_RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT"} { // they would be wrong for srun's tasks
+		if _, own := given[name]; !own {
+			delete(env, name)
+		}
+	}
+	for _, v := range mpiWithoutSlurm {
+		env[v.name] = cmp.Or(env[v.name], v.value)
+	}
+	maps.Copy(env, r.batch.variables)
+	if !r.mayUse(env["TMPDIR"], unix.W_OK) {
+		env["TMPDIR"] = r.temp
+	}
+	path := r.batch.job.Bin() + ":" + env["PATH"]
+	if r.inCopy() { // the submitter's paths may not exist here
+		path += ":" + cmp.Or(os.Getenv("PATH"), DefaultPath)
+	}
+	if !r.mayUse(env["HOME"], 0) || r.inCopy() && !r.mayUse(env["HOME"], unix.W_OK) {
+		env["HOME"] = r.home()
+	}
+	env["PATH"], env["PWD"], env[step.EnvDir] = path, r.batch.job.Workdir, r.batch.job.Dir
+	list = list[:0]
+	for name, value := range env {
+		list = append(list, name+"="+value)
+	}
+	return list
+}
+
+// mayUse reports whether the run's account can enter a directory, and has the given access to it.
+func (r *run) mayUse(dir string, access uint32) bool {
+	return filepath.IsAbs(dir) && r.item.As.Do(func() error { return unix.Faccessat(unix.AT_FDCWD, dir+"/", access|unix.X_OK, unix.AT_EACCESS) }) == nil
+}
+
+// mergeResults moves the files that the job's dependencies wrote into its copy of the directory,
+// where a shared directory would have them.
+func (r *run) mergeResults(c *entropy.Completion) error {
+	root, err := os.OpenRoot(r.workdir())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, d := range r.item.Assignment.Spec.After {
+		skip := slurm.ResultDepth(d.Into)
+		if skip == 0 {
+			continue
+		}
+		err := fs.WalkDir(root.FS(), d.Into, func(name string, e fs.DirEntry, err error) error {
+			if parts := strings.SplitN(name, "/", skip+1); err == nil && !e.IsDir() && len(parts) > skip {
+				if err := errors.Join(root.MkdirAll(filepath.Dir(parts[skip]), 0o777), root.Rename(name, parts[skip])); err != nil {
+					c.Notes = append(c.Notes, cut(fmt.Sprintf("the result %s of job %s is not in the working directory: %v", parts[skip], d.Job, err)))
+				}
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a job without results has no directory
+			return err
+		}
+		if err := root.RemoveAll(d.Into); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// watchBatch follows the output files, sends the signal of --signal, and stops a job that asks to be requeued.
+func (r *run) watchBatch() {
+	spec := &r.item.Assignment.Spec
+	limit, warned := spec.RunTimeout.D(), spec.Batch.Signal == "" || spec.RunTimeout == 0
+	warnAt := r.began + max(limit-spec.Batch.SignalBefore.D(), min(earliestWarning, limit/2))
+	tick := time.NewTicker(batchPoll)
+	defer tick.Stop()
+	for {
+		select {
+		case <-r.batch.stop:
+			return
+		case <-tick.C:
+		}
+		if !warned && boottime.Now() >= warnAt {
+			name, _ := entropy.ParseSignal(spec.Batch.Signal) // the spec is valid
+			warned = r.deliver(unix.SignalNum(name), Signal{Steps: !spec.Batch.SignalShell})
+		}
+		if r.batch.job.WantsRequeue() {
+			r.e.watch.Stop(r.item.Assignment.AssignmentID, entropy.ReasonPreempt)
+		}
+		r.batch.files.follow()
+	}
+}
+
+// endBatch completes the logs of a batch job whose processes are gone.
+func (r *run) endBatch(c *entropy.Completion) {
+	if r.batch == nil {
+		return
+	}
+	close(r.batch.stop)
+	r.batch.watcher.Wait()
+	requeued := r.batch.job.WantsRequeue() && c.Outcome != "" && (c.Outcome != entropy.OutcomeStopped || c.Reason == entropy.ReasonPreempt)
+	if requeued {
+		c.Outcome, c.Reason, c.Message = entropy.OutcomeStopped, entropy.ReasonPreempt, "it was requeued with scontrol"
+	}
+	if why := map[entropy.Reason]string{entropy.ReasonTimeout: " DUE TO TIME LIMIT", entropy.ReasonPreempt: " DUE TO JOB REQUEUE", entropy.ReasonCancel: ""}; c.Reason != "" {
+		if due, stopped := why[c.Reason]; stopped {
+			v := r.batch.variables
+			r.batch.files.say(fmt.Sprintf("slurmstepd: error: *** JOB %s ON %s CANCELLED AT %s%s ***\n", //nolint:misspell // as Slurm has it
+				v["SLURM_JOB_ID"], v["SLURMD_NODENAME"], time.Now().Format("2006-01-02T15:04:05"), due))
+		}
+	}
+	if err := r.batch.files.close(); err != nil && c.Outcome == entropy.OutcomeSucceeded {
+		c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonArtifact, cut("its output file is incomplete: "+err.Error())
+	}
+}

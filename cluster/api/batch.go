@@ -1,0 +1,27 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// batchRoutes serve sbatch.
+func (s *Server) batchRoutes() []route {
+	return []route{{"POST", "/v1/directories/probe", user, quick, s.probeDirectory}}
+}
+
+func (s *Server) probeDirectory(w *response, r *http.Request) error {
+	var body entropy.DirectoryProbe
+	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+		return err
+	}
+	if s.conf.Batch == nil {
+		return entropy.Errorf(entropy.CodeNotFound, "this server does not support sbatch")
+	}
+	report, err := s.conf.Batch.ProbeDirectory(r.Context(), body)
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, report)
+}

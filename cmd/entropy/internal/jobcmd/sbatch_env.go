@@ -1,0 +1,82 @@
+package jobcmd
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/slurm"
+)
+
+var (
+	// credential matches Entropy's tokens, whichever variable holds one.
+	credential = regexp.MustCompile(`ent_[a-z]+_[^\s]{43,}`)
+	// connectionVariables let a job's own calls of sbatch and squeue find the control plane. None is a secret.
+	connectionVariables = []string{"ENTROPY_SERVER", "ENTROPY_TOKEN_FILE", "ENTROPY_CA_FILE", "ENTROPY_USE_PROXY"}
+	// launcherVariable matches what a job is given for mpirun, and what says which GPUs it has.
+	launcherVariable = regexp.MustCompile(`^((OMPI|PRTE)_MCA_|OMPI_ALLOW_|HYDRA_|GLOO_SOCKET_IFNAME$|(CUDA|ROCR)_VISIBLE_DEVICES$|ZE_AFFINITY_MASK$)`)
+)
+
+// setEnvironment adds the exported variables to those of the script's #ENTROPY lines.
+func (b *batchJob) setEnvironment() error {
+	environ := b.environ()
+	if b.options.Has("export-file") {
+		text, err := os.ReadFile(b.options["export-file"])
+		if err != nil {
+			return cli.Usagef("--export-file: %v", err)
+		}
+		environ = strings.Split(string(text), "\x00")
+	}
+	env, err := slurm.Export(b.options["export"], environ)
+	if err != nil {
+		return cli.Usagef("%v", err)
+	}
+	spec, size := &b.sub.Spec, 0
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		_, secret := spec.Secrets[name]
+		switch value := env[name]; {
+		case secret || name == "ENTROPY_TOKEN":
+			delete(env, name)
+		case credential.MatchString(value):
+			b.a.Notef("%s is not exported, because it holds an Entropy token", cli.Printable(name))
+			delete(env, name)
+		case !utf8.ValidString(name + value):
+			b.a.Notef("warning: %s is not exported, because it is not UTF-8 text", cli.Printable(name))
+			delete(env, name)
+		default:
+			size += len(name) + len(value) + 2
+		}
+	}
+	if size > entropy.MaxCommandSize {
+		return cli.Usagef("the exported environment has %s, but the limit is %s; unset large variables, or name the ones to export with --export", cli.Size(int64(size)), cli.Size(entropy.MaxCommandSize))
+	}
+	spec.Env = joined(env, spec.Env)
+	return nil
+}
+
+// environ returns this process's environment, without what belongs to Entropy or to a job that it runs in.
+func (b *batchJob) environ() (list []string) {
+	outer := b.a.Env("ENTROPY_BATCH")
+	inJob := b.a.Env("ENTROPY_JOB_ID") != "" || b.a.Env("SLURM_JOB_ID") != ""
+	for _, entry := range os.Environ() {
+		name, value, _ := strings.Cut(entry, "=")
+		switch {
+		case strings.HasPrefix(name, "ENTROPY_") && !slices.Contains(connectionVariables, name), strings.HasPrefix(name, "SLURM_ARRAY_"):
+			continue
+		case inJob && (strings.HasPrefix(name, "SLURM") && name != "SLURM_CONF" || name == "TMPDIR" || launcherVariable.MatchString(name)):
+			continue
+		case name == "PATH" && outer != "":
+			value = strings.ReplaceAll(value, outer+"/bin:", "")
+		case strings.HasSuffix(name, "_FILE") && strings.HasPrefix(name, "ENTROPY_") && value != "":
+			value, _ = filepath.Abs(value) // the job may have another working directory
+		}
+		list = append(list, name+"="+value)
+	}
+	return list
+}

@@ -1,0 +1,382 @@
+package jobcmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/slurm"
+)
+
+// batchJob is a job of sbatch or srun on its way to the control plane.
+type batchJob struct {
+	a     *cli.App
+	given slurm.Options // on the command line and in the environment
+	brief bool          // a program reads the notes: leave out those that need no attention
+
+	script      *script
+	text        []byte        // of the script
+	options     slurm.Options // given, over those of the script
+	translation *translation
+	flags       *submitFlags
+	dir         string // the working directory on this host
+	mails       bool   // the spec's notification comes from --mail-type
+	sub         entropy.Submission
+	files       inputFiles
+
+	service entropy.Service
+	id      entropy.JobID
+	ref     string // its number
+}
+
+const (
+	// scriptName is the input that holds the script. Slurm names its copy so, too.
+	scriptName = "slurm_script"
+	// maxScript is Slurm's default limit of a script's size, in bytes.
+	maxScript = 4 << 20
+	// slurmGrace is Slurm's default time between SIGTERM and SIGKILL.
+	slurmGrace = 30 * time.Second
+)
+
+// batchOptions are the options of sbatch that have an effect beyond translatedOptions, or need none.
+var batchOptions = strings.Fields(`chdir comment deadline error exclude export export-file get-user-env ignore-pbs input mail-type mail-user nodefile
+	open-mode output parsable quiet shared ship signal test-only verbose wait wait-all-nodes wrap`)
+
+// unusableForSbatch returns why sbatch ignores an option, or "".
+func unusableForSbatch(option string) string {
+	if slices.Contains(translatedOptions, option) || slices.Contains(batchOptions, option) {
+		return ""
+	}
+	return cmp.Or(map[string]string{"exclusive": "reserve a whole worker by its number of CPUs, with --cpus-per-task",
+		"qos": "use priorities and queue limits instead", "container": "use entropy submit --image"}[option], noEquivalent)
+}
+
+func (b *batchJob) close() {
+	if b.script != nil {
+		os.RemoveAll(filepath.Dir(b.script.shipped))
+	}
+}
+
+// prepareScript reads the script that the arguments of sbatch name, and builds its submission.
+func (b *batchJob) prepareScript(ctx context.Context, args []string) (err error) {
+	path, name := "standard input", "sbatch"
+	switch {
+	case b.given.Has("wrap") && len(args) > 0:
+		return cli.Usagef("--wrap cannot be combined with a script or arguments; quote the whole command")
+	case b.given.Has("wrap"):
+		path, name, b.text = "--wrap", "wrap", []byte("#!/bin/sh\n# This script was created by sbatch --wrap.\n\n"+b.given["wrap"]+"\n")
+	case len(args) == 0:
+		b.text, err = io.ReadAll(io.LimitReader(b.a.Stdin, maxScript+1))
+	default:
+		path, name, args = args[0], filepath.Base(args[0]), args[1:]
+		b.text, err = readBatchScript(path)
+	}
+	if err != nil {
+		return cli.Usagef("cannot read the script: %v", err)
+	}
+	if b.text, err = cleanScript(path, b.text); err != nil {
+		return err
+	}
+	for _, option := range b.given.Names() {
+		if why := unusableForSbatch(option); why != "" {
+			b.a.Notef("--%s is ignored; %s", option, why)
+		}
+	}
+	if err := b.prepare(ctx, path, name, args); err != nil {
+		return err
+	}
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+		b.sub.Spec.Batch.Script, _ = filepath.Abs(path) // it is only shown
+	}
+	return nil
+}
+
+// readBatchScript reads a script from the current directory or, as Slurm does, from the PATH.
+func readBatchScript(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if found, lerr := exec.LookPath(path); err != nil && lerr == nil {
+		f, err = os.Open(found)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, maxScript+1))
+}
+
+// cleanScript removes a byte-order mark and Windows line ends, and refuses what is no script.
+func cleanScript(path string, text []byte) ([]byte, error) {
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	first, _, _ := bytes.Cut(text, []byte("\n"))
+	switch {
+	case len(text) > maxScript:
+		return nil, cli.Usagef("the script in %s is larger than %s", path, cli.Size(maxScript))
+	case len(bytes.TrimSpace(text)) == 0:
+		return nil, cli.Usagef("the script in %s is empty; give a script, or a command with --wrap", path)
+	case bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")):
+		return nil, cli.Usagef("the script in %s is UTF-16; save it as UTF-8", path)
+	case !bytes.HasPrefix(text, []byte("#!")):
+		return nil, cli.Usagef("%s is not a batch script: its first line does not start with #!", path).WithHint("add #!/bin/bash as the first line")
+	case bytes.HasSuffix(first, []byte("\r")):
+		return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), nil
+	case bytes.Contains(first, []byte("\r")):
+		return bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), nil
+	}
+	return text, nil
+}
+
+// prepare builds the submission of the script in b.text. Path names the script in messages.
+func (b *batchJob) prepare(ctx context.Context, path, name string, args []string) (err error) {
+	if err := b.readOptions(path); err != nil {
+		return err
+	}
+	f := b.flags
+	if f.image != "" || f.handler != "" {
+		return cli.Usagef("a batch script cannot have --image or --handler; use entropy submit for it")
+	}
+	f.name, f.maxAttempts, f.grace = cmp.Or(f.name, name), cmp.Or(f.maxAttempts, 1), cmp.Or(f.grace, slurmGrace)
+	chosen := f.cwd
+	f.cwd = ""
+	if b.sub, b.files, err = prepare(ctx, b.a, f, append([]string{"./" + scriptName}, args...)); err != nil {
+		return err
+	}
+	spec := &b.sub.Spec
+	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, entropy.DefaultReplace) }) {
+		b.sub.Array.Replace = "\x01" // Slurm replaces nothing in the arguments
+	}
+	spec.AnyOf, spec.Batch = b.translation.anyOf, &entropy.Batch{User: loginName(b.a), Comment: b.options["comment"], Variables: b.variables()}
+	for _, step := range []func() error{b.setFiles, b.setSignal, b.setLimits, b.setMail, b.setEnvironment,
+		func() error { return b.setSingleton(ctx) }, func() error { return b.place(ctx, chosen) }, spec.Validate} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readOptions merges the options of the script with those that were given, and turns them into flags.
+func (b *batchJob) readOptions(path string) error {
+	dir, err := os.MkdirTemp("", "entropy-script-")
+	if err != nil {
+		return err
+	}
+	s := &script{path: path, shipped: filepath.Join(dir, scriptName)}
+	b.script = s
+	if err := cmp.Or(os.WriteFile(s.shipped, b.text, 0o700), s.readHeader()); err != nil {
+		return err
+	}
+	lines := slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark && b.given.Has("ignore-pbs") })
+	own, notes := readForeign(path, lines, unusableForSbatch)
+	b.options = maps.Clone(own)
+	b.options.Override(b.given)
+	if err := b.readNodeFile(); err != nil {
+		return err
+	}
+	if b.translation, err = translate(b.options, b.a.Now()); err != nil {
+		return err
+	}
+	for _, note := range slices.Concat(notes, s.late, b.translation.notes) {
+		b.a.Notef("%s", cli.Printable(note))
+	}
+	// The #ENTROPY lines override the #SBATCH lines, and are overridden by what the command line changed.
+	s.directives = append([]directive{{1, b.translation.words}}, s.directives...)
+	given := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(submitFlags).register(given)
+	for option, flag := range map[string]string{"job-name": "name", "time": "run-timeout", "partition": "queue", "array": "array", "mem": "mem", "cpus-per-task": "cpus"} {
+		if at := slices.Index(b.translation.words, "--"+flag); at >= 0 && b.given.Has(option) {
+			_ = given.Set(flag, b.translation.words[at+1]) // the directive reports an invalid value
+		}
+	}
+	b.flags, err = s.flags(given, new(submitFlags))
+	return err
+}
+
+func (b *batchJob) readNodeFile() error {
+	if !b.options.Has("nodefile") {
+		return nil
+	}
+	text, err := os.ReadFile(b.options["nodefile"])
+	if err != nil {
+		return cli.Usagef("--nodefile: %v", err)
+	}
+	b.options["nodelist"] = strings.Join(slices.Compact(slices.Sorted(strings.FieldsSeq(strings.TrimPrefix(string(text), "\ufeff")))), ",")
+	return nil
+}
+
+func loginName(a *cli.App) string {
+	if u, err := user.Current(); err == nil {
+		return u.Username
+	}
+	return a.Env("USER")
+}
+
+// variables returns the SLURM_ variables that are known now.
+func (b *batchJob) variables() map[string]string {
+	v := b.options.Variables(&b.translation.shape)
+	v["SLURM_SUBMIT_HOST"], _ = os.Hostname()                                          // it may be empty
+	if export := b.options["export"]; export != "" && !strings.Contains(export, "=") { // values are private
+		v["SLURM_EXPORT_ENV"] = export
+	}
+	if array := b.sub.Array; array != nil {
+		first, last, step := array.First, array.First+array.Len()-1, 1
+		if n := len(array.Indices); n > 0 {
+			first, last = array.Indices[0], array.Indices[n-1]
+			if n > 1 && (array.Indices[1]-first)*(n-1) == last-first {
+				step = array.Indices[1] - first
+			}
+		}
+		for name, n := range map[string]int{"COUNT": array.Len(), "MIN": first, "MAX": last, "STEP": step} {
+			v["SLURM_ARRAY_TASK_"+name] = strconv.Itoa(n)
+		}
+	}
+	return v
+}
+
+// setFiles sets the files of the script's standard streams.
+func (b *batchJob) setFiles() error {
+	usual := "slurm-%j.out"
+	if b.sub.Array != nil {
+		usual = "slurm-%A_%a.out"
+	}
+	pattern := func(option, usual string) string {
+		if strings.EqualFold(b.options[option], "none") {
+			return "/dev/null"
+		}
+		return filepath.ToSlash(cmp.Or(b.options[option], usual))
+	}
+	spec := b.sub.Spec.Batch
+	spec.Input, spec.Output, spec.Error = pattern("input", ""), pattern("output", usual), pattern("error", "")
+	mode := strings.ToLower(b.options["open-mode"])
+	if spec.Append = mode != "" && strings.HasPrefix("append", mode); !spec.Append && !strings.HasPrefix("truncate", mode) {
+		return cli.Usagef("invalid --open-mode %.40q: write append or truncate", mode)
+	}
+	return nil
+}
+
+var signalOption = regexp.MustCompile(`^(?i)(?:([BR]{1,2}):)?([A-Z0-9]+)(?:@([0-9]{1,5}))?$`)
+
+// setSignal reads --signal=[B:]SIGNAL[@SECONDS].
+func (b *batchJob) setSignal() (err error) {
+	if !b.options.Has("signal") {
+		return nil
+	}
+	m := signalOption.FindStringSubmatch(b.options["signal"])
+	if m == nil {
+		return cli.Usagef("invalid --signal %.80q: write [B:]SIGNAL[@SECONDS], such as USR1@90", b.options["signal"])
+	}
+	if n, err := strconv.Atoi(m[2]); err == nil && n < len(signalNames) {
+		m[2] = signalNames[n]
+	}
+	seconds, _ := strconv.Atoi(cmp.Or(m[3], "60")) // the pattern allows only digits
+	spec := b.sub.Spec.Batch
+	spec.SignalBefore, spec.SignalShell = entropy.Duration(time.Duration(seconds)*time.Second), strings.ContainsAny(m[1], "Bb")
+	spec.Signal, err = entropy.ParseSignal(m[2])
+	return err
+}
+
+// setLimits reads --exclude and --deadline.
+func (b *batchJob) setLimits() error {
+	hosts, err := slurm.ExpandHosts(b.options["exclude"])
+	if err != nil {
+		return cli.Usagef("--exclude: %v", err)
+	}
+	spec := &b.sub.Spec
+	for _, host := range hosts {
+		if spec.Require[entropy.LabelWorker] == host {
+			return cli.Usagef("worker %s is both in --nodelist and in --exclude", host)
+		}
+		spec.Batch.Exclude = append(spec.Batch.Exclude, entropy.WorkerID(host))
+	}
+	if b.options.Has("deadline") {
+		at, err := slurm.ParseTime(b.options["deadline"], b.a.Now(), false)
+		if err != nil {
+			return cli.Usagef("--deadline: %v", err)
+		}
+		spec.NotAfter = &at
+	}
+	return nil
+}
+
+// setMail turns --mail-type and --mail-user into a notification.
+func (b *batchJob) setMail() error {
+	on := ""
+	var unsent []string
+	for kind := range strings.SplitSeq(strings.ToUpper(b.options["mail-type"]), ",") {
+		switch kind {
+		case "", "NONE":
+		case "END", "ALL":
+			on = entropy.NotifyOnEnd
+		case "FAIL", "TIME_LIMIT", "INVALID_DEPEND":
+			on = cmp.Or(on, entropy.NotifyOnFail)
+		case "BEGIN", "REQUEUE", "STAGE_OUT", "ARRAY_TASKS", "TIME_LIMIT_50", "TIME_LIMIT_80", "TIME_LIMIT_90":
+			unsent = append(unsent, kind)
+		default:
+			return cli.Usagef("invalid --mail-type %.40q: write END, FAIL, ALL or NONE", kind)
+		}
+	}
+	if len(unsent) > 0 {
+		b.a.Notef("--mail-type=%s is ignored; mail is sent only when a job ends", strings.Join(unsent, ","))
+	}
+	spec := &b.sub.Spec
+	if on == "" || spec.Notify != "" {
+		return nil
+	}
+	to, others, _ := strings.Cut(cmp.Or(b.options["mail-user"], spec.Batch.User), ",")
+	if others != "" {
+		b.a.Notef("mail is sent only to the first address, %s", cli.Printable(to))
+	}
+	trial := entropy.JobSpec{Command: spec.Command, Notify: to}
+	if b.mails = trial.Validate() == nil; b.mails {
+		spec.Notify, spec.NotifyOn = to, on
+	} else {
+		b.a.Notef("warning: no mail will be sent: %q is neither an address nor a notification target", to)
+	}
+	return nil
+}
+
+// setSingleton makes the job wait for the user's unfinished jobs of the same name.
+func (b *batchJob) setSingleton(ctx context.Context) error {
+	if !b.translation.isSingleton() {
+		return nil
+	}
+	service, err := b.a.Connect()
+	if err != nil {
+		return err
+	}
+	spec := &b.sub.Spec
+	filter := entropy.JobFilter{Name: spec.Name, Limit: entropy.MaxBatch,
+		States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying}}
+	for more := true; more; {
+		page, err := service.Jobs(ctx, filter)
+		if err != nil {
+			return fmt.Errorf("look for jobs of the same name: %w", err)
+		}
+		for _, j := range page.Jobs {
+			d := entropy.Dependency{Job: j.ID, On: entropy.OnEnd}
+			if j.Spec.Array != nil {
+				d.Job = j.Spec.Array.Of
+			}
+			if j.Spec.Batch != nil && j.Spec.Batch.User == spec.Batch.User && !slices.Contains(spec.After, d) {
+				spec.After = append(spec.After, d)
+			}
+		}
+		filter.Cursor, more = page.Next, page.Next != ""
+	}
+	return nil
+}

@@ -1,0 +1,227 @@
+package jobcmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/dirid"
+	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/snapshot"
+)
+
+// maxUnasked is the largest directory that is shipped without --ship, in bytes. People run sbatch
+// in their home directories.
+const maxUnasked = 2 << 30
+
+var errTooLarge = errors.New("it is large")
+
+// place decides whether the job runs in the submitter's directory or in a copy. Chosen is the
+// directory of an #ENTROPY --cwd line, or "".
+func (b *batchJob) place(ctx context.Context, chosen string) error {
+	spec := &b.sub.Spec
+	if err := b.identify(chosen); err != nil {
+		return err
+	}
+	report, err := b.probe(ctx)
+	if err != nil {
+		return err
+	}
+	b.applyPolicy(report)
+	var others []entropy.DirectoryAccess
+	for _, w := range report.Workers {
+		if w.Problem != "" {
+			others = append(others, w)
+		}
+	}
+	seeing, nodes := len(report.Workers)-len(others), b.translation.shape.Nodes
+	switch {
+	case spec.Batch.Copy:
+		err = b.ship(ctx, "")
+	case spec.Batch.Dir.Inode == 0:
+		b.inform("the job runs in %s on its worker", cli.Printable(spec.Batch.Dir.Path))
+	case seeing >= nodes:
+		b.share(seeing, others)
+	case len(others) > 0:
+		spec.Batch.Copy = true
+		err = b.ship(ctx, fmt.Sprintf("on worker %s, %s", others[0].Worker, others[0].Problem))
+	default:
+		if err = b.ship(ctx, "no worker for the job is up to say whether it shares the directory; one that does runs the job in it"); errors.Is(err, errTooLarge) {
+			b.a.Notef("warning: no worker for the job is up, and %s is too large to ship unasked; only a worker that shares it can run the job", cli.Printable(b.dir))
+			err = nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return b.takeResults(ctx)
+}
+
+// inform writes a note that needs no attention.
+func (b *batchJob) inform(format string, args ...any) {
+	if !b.brief && !b.options.Has("quiet") {
+		b.a.Notef(format, args...)
+	}
+}
+
+// identify sets the job's directory.
+func (b *batchJob) identify(chosen string) error {
+	here, err := os.Getwd()
+	if err == nil {
+		here, err = filepath.EvalSymlinks(here) // a link to it may exist only on this host
+	}
+	if err != nil {
+		return cli.Usagef("cannot find the current directory: %v", err)
+	}
+	spec := b.sub.Spec.Batch
+	if b.dir = cmp.Or(b.flags.project.dir, b.options["chdir"], chosen); !filepath.IsAbs(b.dir) {
+		b.dir = filepath.Join(here, b.dir)
+	}
+	b.dir = filepath.Clean(b.dir)
+	spec.Variables["SLURM_SUBMIT_DIR"], spec.Copy = workerPath(here), b.options.Has("ship") || b.sub.Spec.Project != nil
+	spec.Dir, err = dirid.Of(b.dir)
+	switch absent := errors.Is(err, fs.ErrNotExist); {
+	case !spec.Copy && (b.options.Has("shared") || chosen != "" || absent && filepath.IsAbs(b.options["chdir"])): // it is on the workers
+		spec.Dir = entropy.Directory{}
+	case err != nil:
+		return cli.Usagef("cannot use the working directory: %v", err)
+	case spec.Dir.Inode == 0:
+		spec.Copy = true
+	}
+	spec.Dir.Path = workerPath(b.dir)
+	return nil
+}
+
+// workerPath returns a local absolute path as a worker would write it.
+func workerPath(local string) string { return path.Join("/", filepath.ToSlash(local)) }
+
+// probe asks the workers whether they share the job's directory.
+func (b *batchJob) probe(ctx context.Context) (report entropy.DirectoryReport, err error) {
+	service, err := b.a.Connect()
+	if err != nil {
+		return report, err
+	}
+	spec := &b.sub.Spec
+	question := entropy.DirectoryProbe{Dir: spec.Batch.Dir, Needs: spec.Needs(), Nodes: b.translation.shape.Nodes, Exclude: spec.Batch.Exclude}
+	if spec.Batch.Copy {
+		question.Dir.Inode = 0 // only the policy matters
+	}
+	prober, ok := service.(entropy.BatchService)
+	if !ok {
+		return report, nil
+	}
+	err = b.a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
+		report, err = prober.ProbeDirectory(ctx, question)
+		return err
+	})
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		err = cli.Usagef("the control plane is of an earlier release, which cannot run batch scripts in your directory; upgrade it, or use entropy submit")
+	}
+	return report, err
+}
+
+// applyPolicy makes --no-requeue the default if the lab wants that.
+func (b *batchJob) applyPolicy(report entropy.DirectoryReport) {
+	spec := &b.sub.Spec
+	if report.NoRequeue && !b.options.Has("requeue") && spec.Retry.MaxAttempts <= 1 && !spec.Preemptible && !spec.RestartStuck && spec.Checkpoint == nil {
+		spec.Retry.NoRetry, spec.Retry.LostTimeout = true, cmp.Or(spec.Retry.LostTimeout, entropy.Duration(noRequeueTimeout))
+	}
+}
+
+// share lets the job run in the directory, on the workers that see it.
+func (b *batchJob) share(seeing int, others []entropy.DirectoryAccess) {
+	spec := b.sub.Spec.Batch
+	for _, w := range others {
+		spec.Exclude = append(spec.Exclude, w.Worker)
+	}
+	if len(others) == 0 {
+		b.inform("the job runs in %s, which the workers share", cli.Printable(b.dir))
+		return
+	}
+	b.inform("the job runs in %s, which %d of %d workers share; --ship would use the others too", cli.Printable(b.dir), seeing, seeing+len(others))
+}
+
+// ship adds the directory to the job as its project. Why is "" if the user has asked for that.
+func (b *batchJob) ship(ctx context.Context, why string) error {
+	spec := &b.sub.Spec
+	if why = cli.Printable(why); spec.Project == nil {
+		s, err := snapshot.Project(ctx, b.dir, snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), Links: map[string]string{"": snapshot.Keep}})
+		if err == nil {
+			if _, size := s.Totals(); size > maxUnasked && why != "" {
+				err = fmt.Errorf("%w (%s); to ship it anyway, add --ship", errTooLarge, cli.Size(size))
+			}
+		} else if ctx.Err() == nil && !spec.Batch.Copy {
+			err = fmt.Errorf("%w: %w", errTooLarge, err)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot ship %s (%s): %w; list what the job does not need in .entropyignore", b.dir, cmp.Or(why, "--ship"), err)
+		}
+		describeProject(b.a, s)
+		if err := s.Hash(ctx); err != nil {
+			return err
+		}
+		b.files = append(b.files, inputFile{local: s.Dir, dir: s, project: true})
+	}
+	b.a.Notef("the directory is shipped, and the job runs in a copy (%s)", cmp.Or(why, "as requested"))
+	spec.Batch.ShippedAt = b.a.Now().UTC()
+	if named := []byte(b.dir); len(named) > 1 && (bytes.Contains(b.text, named) || slices.ContainsFunc(spec.Command, func(arg string) bool { return strings.Contains(arg, b.dir) })) {
+		b.a.Notef("warning: the script names %s, which is not the copy; files written there do not come back. Use relative paths or $SLURM_SUBMIT_DIR", cli.Printable(b.dir))
+	}
+	b.relocate(&spec.Batch.Output, "--output")
+	b.relocate(&spec.Batch.Error, "--error")
+	if below := pathBelow(b.dir, filepath.FromSlash(spec.Batch.Input)); below != "" && path.IsAbs(spec.Batch.Input) {
+		spec.Batch.Input = below
+	}
+	return b.files.describe(spec)
+}
+
+// relocate makes the name of an output file relative to the copy, so that the file comes back.
+func (b *batchJob) relocate(pattern *string, option string) {
+	local := filepath.FromSlash(*pattern)
+	if *pattern == "" || filepath.IsLocal(local) || strings.HasPrefix(*pattern, "/dev/") {
+		return
+	}
+	if !filepath.IsAbs(local) {
+		local = filepath.Join(b.dir, local)
+	}
+	if real, err := filepath.EvalSymlinks(filepath.Dir(local)); err == nil && pathBelow(b.dir, local) == "" {
+		local = filepath.Join(real, filepath.Base(local))
+	}
+	below := pathBelow(b.dir, local)
+	if below == "" {
+		below = path.Base(*pattern)
+		b.a.Notef("%s %s is outside the shipped directory; the file is written inside it, as %s", option, cli.Printable(*pattern), cli.Printable(below))
+	}
+	*pattern = below
+}
+
+// takeResults gives a job in a copy the files that its dependencies wrote in theirs, and warns
+// where they cannot be passed on.
+func (b *batchJob) takeResults(ctx context.Context) error {
+	spec := &b.sub.Spec
+	service, err := b.a.Connect()
+	for i := 0; i < len(spec.After) && err == nil; i++ {
+		d := &spec.After[i]
+		var up *entropy.Job
+		if up, err = service.Job(ctx, d.Job); err != nil || up.Spec.Batch == nil || d.Into != "" {
+			continue
+		}
+		switch shipped := up.Spec.Project != nil; {
+		case shipped && spec.Project != nil && up.Spec.Batch.Dir.Path == spec.Batch.Dir.Path && d.On != entropy.OnFailure && up.TenantName() == cmp.Or(spec.Tenant, up.TenantName()):
+			d.Into = slurm.ResultDir(i, up.Array != nil)
+		case shipped || spec.Project != nil && !up.State.Terminal():
+			b.a.Notef("warning: this job will not see the files that job %s writes, because they do not run in the same directory", cli.JobRef(up))
+		}
+	}
+	return err
+}

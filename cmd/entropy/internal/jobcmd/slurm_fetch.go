@@ -1,0 +1,138 @@
+package jobcmd
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/shell"
+	"github.com/entropy-fabric/entropy/internal/snapshot"
+)
+
+const slurmFetchLong = `Download the files that batch jobs wrote in a shipped directory, including their
+output, and print the paths. They go to the directory that the job was submitted from.
+
+A file that has changed here since the job was submitted is not overwritten. The job's
+version goes to slurm-NUMBER.files/ instead, as does a file that two members of an array
+wrote differently.` + refsHelp
+
+// SlurmFetchCommand returns the command that brings back the files of shipped batch jobs.
+func SlurmFetchCommand(a *cli.App) *cobra.Command {
+	var dir string
+	c := &cobra.Command{Use: "fetch JOB…", Short: "Bring back the files of a batch job whose directory was shipped", Long: slurmFetchLong,
+		Example: "  entropy slurm fetch 17", Args: cli.Argument(1, -1, "a job ID")}
+	c.Flags().StringVarP(&dir, "output-dir", "O", "", "write the files to `DIR` (default: the job's directory)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, ids, err := connectJobs(ctx, a, args)
+		for i := 0; i < len(ids) && err == nil; i++ {
+			err = fetchJob(ctx, a, service, ids[i], dir)
+		}
+		return err
+	})
+}
+
+func fetchJob(ctx context.Context, a *cli.App, service entropy.Service, id entropy.JobID, dir string) error {
+	j, err := service.Job(ctx, id)
+	if err != nil {
+		return err
+	}
+	ref := cli.JobRef(j)
+	switch b := j.Spec.Batch; {
+	case b == nil:
+		return cli.Usagef("job %s was not submitted with sbatch; use entropy artifacts get %s", ref, ref)
+	case j.Spec.Project == nil:
+		a.Notef("job %s runs in %s itself, so there is nothing to fetch", ref, cli.Printable(b.Dir.Path))
+		return nil
+	case j.Array == nil && !j.State.Terminal():
+		return entropy.Errorf(entropy.CodeConflict, "job %s is %s, and its files can be fetched when it has ended; entropy logs %s shows its output so far", ref, j.State, ref)
+	case dir == "" && !isOwnDirectory(ctx, service, j):
+		return cli.Usagef("job %s was submitted by another user or on another host; choose the directory, as in -O %s", ref, cli.Printable(shell.Words(b.Dir.Path)))
+	case dir == "":
+		dir = b.Dir.Path
+	}
+	if err := fetchBatch(ctx, a, service, j, dir); err != nil || j.State.Terminal() {
+		return err
+	}
+	return entropy.Errorf(entropy.CodeConflict, "array %s has members that have not ended; fetch it again later", ref)
+}
+
+// isOwnDirectory reports whether a job's files may go to the directory that it names. Someone else's
+// job must not choose where this process writes.
+func isOwnDirectory(ctx context.Context, service entropy.Service, j *entropy.Job) bool {
+	named, err := os.Stat(j.Spec.Batch.Dir.Path)
+	if err != nil {
+		return false
+	}
+	if here, err := os.Stat("."); err == nil && os.SameFile(here, named) {
+		return true
+	}
+	client, ok := service.(interface {
+		Session(context.Context) (entropy.SessionInfo, error)
+	})
+	if host, _ := os.Hostname(); !ok || j.Spec.Batch.Variables["SLURM_SUBMIT_HOST"] != host { // as sbatch read it
+		return false
+	}
+	who, err := client.Session(ctx)
+	return err == nil && entropy.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal
+}
+
+// fetchBatch downloads the files of a job, or of an array's members, into one directory.
+func fetchBatch(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, dir string) error {
+	all, err := leavings(ctx, a, service, j, attemptFlags{})
+	if err != nil {
+		return err
+	}
+	var wanted []leaving
+	taken := map[string]string{} // by name, the hash of what the directory will have
+	for _, l := range all {
+		for _, note := range l.notes {
+			a.Notef("job %s: %s", l.ref, cli.Printable(note))
+		}
+		own, aside := l, l
+		own.folder, aside.folder, own.files, aside.files = "", "slurm-"+l.ref+".files", nil, nil
+		for _, file := range l.files {
+			sum, known := taken[file.Name]
+			if !known {
+				sum = localVersion(ctx, filepath.Join(dir, filepath.FromSlash(file.Name)), &file, j.Spec.Batch)
+			}
+			switch taken[file.Name] = sum; sum {
+			case "":
+				own.files, taken[file.Name] = append(own.files, file), file.SHA256
+			case file.SHA256:
+			default:
+				aside.files = append(aside.files, file)
+			}
+		}
+		own.chosen, aside.chosen = len(own.files) < len(l.files), true
+		if wanted = append(wanted, own, aside); len(aside.files) > 0 {
+			a.Notef("warning: %s of job %s, such as %s, would overwrite newer files; they are in %s",
+				counted(len(aside.files), "file"), l.ref, cli.Printable(aside.files[0].Name), cli.Printable(filepath.Join(dir, aside.folder)))
+		}
+	}
+	if last := j.LastAttempt(); j.State == entropy.Failed && j.Reason == entropy.ReasonLost && last != nil {
+		a.Notef("warning: the files of job %s were lost with its worker %s", cli.JobRef(j), last.WorkerID)
+	}
+	return fetch(ctx, a, service, dir, wanted)
+}
+
+// localVersion returns the hash of a local file that is to stay, or "" if the job's file may take its place.
+func localVersion(ctx context.Context, local string, file *entropy.Artifact, b *entropy.Batch) string {
+	const other = "other"
+	info, err := os.Stat(local)
+	if err != nil {
+		return ""
+	}
+	if info.Mode().IsRegular() && info.Size() == file.Size {
+		if sum, err := snapshot.HashFile(ctx, local, info, snapshot.DefaultCacheDir()); err == nil && sum == file.SHA256 {
+			return sum
+		}
+	}
+	if !info.Mode().IsRegular() || !info.ModTime().Before(b.ShippedAt) {
+		return other
+	}
+	return ""
+}

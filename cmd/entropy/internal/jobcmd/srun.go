@@ -1,0 +1,95 @@
+package jobcmd
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/shell"
+	"github.com/entropy-fabric/entropy/internal/slurm"
+)
+
+const srunLong = `Run a command as Slurm's srun does. Inside a batch job, srun starts tasks on the job's
+nodes. Outside one, it is entropy run on one worker, in the current directory and with
+your environment. See docs/jobs/slurm.md.`
+
+// stepOptions are passed on to the srun inside the job; plainOptions have nothing to change.
+var (
+	stepOptions  = strings.Fields("distribution error input kill-on-bad-exit label mpi multi-prog open-mode output")
+	plainOptions = strings.Fields("cpu-bind exact overlap preserve-env pty unbuffered")
+)
+
+// SrunCommand returns Slurm's srun, for use outside a job.
+func SrunCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{Use: "srun [OPTION…] COMMAND [ARG…]", Short: "Run a command with Slurm's options", Long: srunLong}
+	return slurmCommand(a, c, slurm.Srun(), func(ctx context.Context, o slurm.Options, args []string) error {
+		if len(args) == 0 {
+			return cli.Usagef("srun needs a command")
+		}
+		b := &batchJob{a: a, given: slurm.Options{}, brief: true}
+		defer b.close()
+		if err := b.prepareCommand(ctx, o, args); err != nil {
+			return err
+		}
+		tty := o.Has("pty")
+		if err := addConsole(a, &b.sub.Spec, tty); err != nil {
+			return err
+		}
+		if err := b.deliver(ctx); err != nil {
+			if service, cerr := a.Connect(); ctx.Err() != nil && cerr == nil { // it may have been accepted all the same
+				(&runner{a: a, service: service, id: b.sub.ID}).abandon()
+			}
+			return err
+		}
+		ended := attend(ctx, a, b.service, b.id, tty, true)
+		ctx = context.WithoutCancel(ctx)
+		j, err := b.service.Job(ctx, b.id)
+		if err == nil && j.State.Terminal() {
+			err = b.fetchShipped(ctx, j)
+		}
+		if err != nil && b.sub.Spec.Project != nil {
+			return errors.Join(err, cli.Usagef("the job's files were not fetched; try entropy slurm fetch %s", b.ref))
+		}
+		return ended
+	})
+}
+
+// prepareCommand builds a batch job whose script runs the command, and whose output is not redirected.
+func (b *batchJob) prepareCommand(ctx context.Context, o slurm.Options, args []string) error {
+	shape, err := o.Shape()
+	if err != nil {
+		return cli.Usagef("%v", err)
+	}
+	if shape.Nodes > 1 {
+		return cli.Usagef("outside a job, srun uses one node; for several, run it in a job: sbatch -N %d --wait --wrap 'srun COMMAND'", shape.Nodes)
+	}
+	step := ""
+	for _, name := range o.Names() {
+		switch why := unusableForSbatch(name); {
+		case slices.Contains(stepOptions, name) && o[name] == "":
+			step += " --" + name
+		case slices.Contains(stepOptions, name):
+			step += " " + shell.Words("--"+name+"="+o[name])
+		case slices.Contains(plainOptions, name) || name == "wait":
+		case why != "":
+			b.a.Notef("--%s is ignored; %s", name, why)
+		default:
+			b.given[name] = o[name]
+		}
+	}
+	if step != "" || shape.Tasks > 1 {
+		step = " srun" + step + " --"
+	}
+	b.text = []byte("#!/bin/sh\nexport SLURM_NTASKS=\"${SLURM_NTASKS:-1}\"\nexec" + step + ` "$@"` + "\n")
+	b.given.Override(slurm.Options{"output": "/dev/stdout", "error": "/dev/stderr", "no-requeue": ""})
+	if err := b.prepare(ctx, "srun", filepath.Base(args[0]), args); err != nil {
+		return err
+	}
+	b.sub.Spec.Grace = 0 // the usual, short one: a person waits
+	return nil
+}
