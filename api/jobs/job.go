@@ -64,7 +64,7 @@ type JobSpec struct {
 	NotAfter     *time.Time    `json:"not_after,omitempty"` // deadline: a job not finished by then fails(deadline)
 
 	RestartStuck bool   `json:"restart_stuck,omitempty"` // may be stopped and run again if it takes far longer than usual
-	Notify       string `json:"notify,omitempty"`        // the target that is notified when the job or array ends
+	Notify       string `json:"notify,omitempty"`        // the target or e-mail address that is notified when the job or array ends
 	NotifyOn     string `json:"notify_on,omitempty"`     // NotifyOnEnd (default) or NotifyOnFail
 
 	RetryOf core.JobID `json:"retry_of,omitempty"` // set by Retry

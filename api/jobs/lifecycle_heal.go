@@ -3,6 +3,7 @@ package jobs
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -100,12 +101,15 @@ const (
 	NotifyOnFail = "fail" // if it fails, or a member of the array does
 )
 
+// maxAddress is the length of the longest e-mail address, in bytes (RFC 5321).
+const maxAddress = 254
+
 func (s *JobSpec) validateHealing(bad plain.Report) {
 	if s.RestartStuck && s.Retry.NoRetry {
 		bad("restart_stuck and no_retry are mutually exclusive")
 	}
-	if len(s.Notify) > core.MaxIDLength {
-		bad("notify must be the name of a target, at most %d bytes", core.MaxIDLength)
+	if len(s.Notify) > core.MaxIDLength && (len(s.Notify) > maxAddress || !strings.Contains(s.Notify, "@")) {
+		bad("notify must be the name of a target, at most %d bytes, or an e-mail address", core.MaxIDLength)
 	}
 	switch {
 	case s.NotifyOn != "" && s.NotifyOn != NotifyOnEnd && s.NotifyOn != NotifyOnFail:

@@ -98,21 +98,50 @@ func (n *Notifier) Register(to executor.Registry) {
 	to.Handle(CommandAlarm, n.sendAlarm, executor.DryRun(), executor.Repeatable(), builtin.Args("sends an alarm to a target", "to* string the target", "text* string", "fields object for a webhook"))
 }
 
-// Check returns CodeInvalid if a spec names a target that does not exist or that its tenant may not use.
+// Check returns CodeInvalid unless a spec names a target that its tenant may use, or an e-mail
+// address that such a target reaches.
 func (n *Notifier) Check(ctx context.Context, spec *entropy.JobSpec) error {
+	_, err := n.targetOf(ctx, spec)
+	return err
+}
+
+// targetOf returns the name of the target that delivers a spec's notification.
+func (n *Notifier) targetOf(ctx context.Context, spec *entropy.JobSpec) (string, error) {
 	tenant := cmp.Or(spec.Tenant, entropy.PrincipalFrom(ctx).Within(), entropy.DefaultTenant)
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(n.targets)), func(name string) bool {
+	var names, domains []string
+	var mailer string
+	for _, name := range slices.Sorted(maps.Keys(n.targets)) {
 		t := n.targets[name]
-		return !t.Serves(tenant)
-	})
-	if slices.Contains(names, spec.Notify) {
-		return nil
+		if !t.Serves(tenant) {
+			continue
+		}
+		if t.Reaches(spec.Notify) {
+			mailer = cmp.Or(mailer, name)
+		}
+		if t.Kind == notify.Email {
+			domains = append(domains, t.Domains...)
+		}
+		if t.Kind != notify.Email || len(t.To) > 0 {
+			names = append(names, name)
+		}
 	}
-	// The name is not quoted: it may be a webhook's URL, given by mistake.
-	if len(names) == 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "there is no notification target for tenant %s; an admin defines them, see docs/jobs/notifications.md", tenant)
+	// The value is not quoted: it may be a webhook's URL, given by mistake.
+	var choices []string
+	if len(names) > 0 {
+		choices = append(choices, "the name of a notification target: "+strings.Join(names, ", "))
 	}
-	return entropy.Errorf(entropy.CodeInvalid, "notify must be the name of a notification target: %s", strings.Join(names, ", "))
+	if len(domains) > 0 {
+		choices = append(choices, "an e-mail address at "+strings.Join(domains, ", "))
+	}
+	switch {
+	case slices.Contains(names, spec.Notify):
+		return spec.Notify, nil
+	case mailer != "":
+		return mailer, nil
+	case len(choices) == 0:
+		return "", entropy.Errorf(entropy.CodeInvalid, "there is no notification target for tenant %s; an admin defines them, see docs/jobs/notifications.md", tenant)
+	}
+	return "", entropy.Errorf(entropy.CodeInvalid, "notify must be %s", strings.Join(choices, "; or "))
 }
 
 // Run requests messages until ctx ends.

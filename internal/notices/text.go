@@ -38,7 +38,8 @@ func (n *Notifier) sendJob(ctx context.Context, t *executor.Task) (any, error) {
 	if j.Spec.Notify == "" || !j.State.Terminal() {
 		return nil, executor.Invalidf("job %s has not ended, or names no target", j.ID)
 	}
-	if err := n.Check(ctx, &j.Spec); err != nil {
+	target, err := n.targetOf(ctx, &j.Spec)
+	if err != nil {
 		return nil, err
 	}
 	fields := map[string]any{"job_id": j.ID, "number": j.Number, "name": j.Spec.Name, "tenant": j.TenantName(), "state": j.State}
@@ -61,7 +62,10 @@ func (n *Notifier) sendJob(ctx context.Context, t *executor.Task) (any, error) {
 		lines = append(lines, n.details(ctx, example, fields)...)
 	}
 	lines = append(lines, "", "More: entropy job "+string(j.ID))
-	return n.sender.Send(ctx, t, j.Spec.Notify, strings.Join(lines, "\n"), fields)
+	if target != j.Spec.Notify {
+		return n.sender.SendMail(ctx, t, target, j.Spec.Notify, strings.Join(lines, "\n"))
+	}
+	return n.sender.Send(ctx, t, target, strings.Join(lines, "\n"), fields)
 }
 
 func headline(j *entropy.Job) string {

@@ -13,6 +13,7 @@ import (
 	"net/mail"
 	"net/smtp"
 	"net/textproto"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,8 +32,13 @@ func (t *Target) validateEmail() error {
 	if _, _, err := net.SplitHostPort(t.Server); err != nil {
 		errs = append(errs, errors.New("server must be HOST:PORT, as in smtp.example.org:587"))
 	}
-	if len(t.To) == 0 {
+	if len(t.To) == 0 && (len(t.Domains) == 0 || t.Alarms) {
 		errs = append(errs, errors.New("to must list at least one address"))
+	}
+	for _, domain := range t.Domains {
+		if !plainAddress("name@"+domain) || strings.Contains(domain, "*") {
+			errs = append(errs, fmt.Errorf("domains must be names such as example.org, not %.80q", domain))
+		}
 	}
 	for _, address := range append([]string{t.From}, t.To...) {
 		if _, err := mail.ParseAddress(address); err != nil {
@@ -45,6 +51,27 @@ func (t *Target) validateEmail() error {
 		errs = append(errs, t.Password.Validate())
 	}
 	return errors.Join(errs...)
+}
+
+// plainAddress reports whether text is exactly one address of the form name@domain. The name
+// must not contain % or !, with which a mail server may route the message to another domain.
+func plainAddress(text string) bool {
+	a, err := mail.ParseAddress(text)
+	return err == nil && a.Address == text && !strings.ContainsAny(text, "%!")
+}
+
+// Reaches reports whether the target may send to one e-mail address: it lists the address in
+// To, or the address's domain in Domains. Case does not matter.
+func (t *Target) Reaches(recipient string) bool {
+	if t.Kind != Email || !plainAddress(recipient) {
+		return false
+	}
+	_, domain, _ := strings.Cut(recipient, "@")
+	return slices.ContainsFunc(t.Domains, func(d string) bool { return strings.EqualFold(d, domain) }) ||
+		slices.ContainsFunc(t.To, func(to string) bool {
+			a, err := mail.ParseAddress(to)
+			return err == nil && strings.EqualFold(a.Address, recipient)
+		})
 }
 
 // email sends the text over SMTP. Its errors name neither the server nor the password.

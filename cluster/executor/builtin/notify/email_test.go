@@ -118,3 +118,31 @@ func TestEmailSettingsAreChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestMailGoesOnlyToTheNamedAddress(t *testing.T) {
+	server, messages := mailServer(t, "")
+	target := notify.Target{Kind: notify.Email, Server: server, From: "entropy@example.org", To: []string{"Ops <ops@example.com>"}, Domains: []string{"example.org"}}
+	for address, want := range map[string]bool{
+		"ada@example.org": true, "Ada+jobs@EXAMPLE.org": true, "ops@example.com": true,
+		"ada@example.com": false, "ada@lab.example.org": false, "ada@notexample.org": false, "ada": false, "": false, "Ada <ada@example.org>": false,
+		"ada@example.org,bob@example.net": false, "bob%example.net@example.org": false, `"bob@example.net"@example.org`: false, "ada@example.org\r\n": false,
+	} {
+		if target.Reaches(address) != want {
+			t.Errorf("%q: want %t", address, want)
+		}
+	}
+	s, err := notify.NewSender(notify.Config{Private: true, Targets: map[string]notify.Target{"lab": target}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	task := &executor.Task{Order: entropy.ActionOrder{ActionID: "ntf-1"}}
+	if _, err := s.SendMail(t.Context(), task, "lab", "ada@example.com", "hello"); err == nil {
+		t.Error("a message was sent to another domain")
+	}
+	if _, err := s.SendMail(t.Context(), task, "lab", "ada@example.org", "hello"); err != nil {
+		t.Fatal(err)
+	}
+	if m := <-messages; !strings.Contains(m, "\nTo: <ada@example.org>\n") || strings.Contains(m, "ops@") {
+		t.Error(m)
+	}
+}

@@ -53,6 +53,7 @@ type Target struct {
 	Server   string         `json:"server"` // HOST:PORT of an SMTP server
 	From     string         `json:"from"`
 	To       []string       `json:"to"`
+	Domains  []string       `json:"domains"` // a job may name any address in these domains
 	User     string         `json:"user"`
 	Password builtin.Secret `json:"password"`
 
@@ -67,6 +68,8 @@ type args struct {
 	Thread string          `json:"thread"`   // of slack: ts of the message that it answers
 	Fields map[string]any  `json:"fields"`   // of webhook: goes beside the text
 	Suppl  string          `json:"supplier"` // an alias of to
+
+	recipient string // of email: the one address that gets the message; "" means those of the target
 }
 
 const (
@@ -177,6 +180,12 @@ func (n *notifier) send(ctx context.Context, t *executor.Task, a *args) (any, er
 	case (target.Kind == Webhook || target.Kind == Email) && (len(a.Blocks) > 0 || a.Thread != ""), target.Kind != Webhook && a.Fields != nil,
 		target.Kind == SlackWebhook && a.Thread != "":
 		return nil, executor.Invalidf("blocks, thread or fields cannot be used with a %s target", target.Kind)
+	}
+	if a.recipient != "" {
+		target.To = []string{a.recipient}
+	}
+	if target.Kind == Email && len(target.To) == 0 {
+		return nil, executor.Invalidf("target %s has no addresses of its own", name)
 	}
 	if t.DryRun() {
 		return map[string]any{"would": "notify", "to": name, "kind": target.Kind, "characters": len([]rune(a.Text))}, nil

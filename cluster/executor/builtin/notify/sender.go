@@ -31,6 +31,15 @@ func (s *Sender) Send(ctx context.Context, t *executor.Task, to, text string, fi
 	return s.n.send(ctx, t, a)
 }
 
+// SendMail is [Sender.Send] through an e-mail target to one recipient, which the target must
+// reach; see [Target.Reaches].
+func (s *Sender) SendMail(ctx context.Context, t *executor.Task, through, recipient, text string) (any, error) {
+	if target := s.n.Targets[through]; !target.Reaches(recipient) {
+		return nil, executor.Invalidf("target %s cannot send to this address", through)
+	}
+	return s.n.send(ctx, t, &args{To: through, Text: text, recipient: recipient})
+}
+
 // Serves reports whether a tenant may use the target.
 func (t *Target) Serves(tenant string) bool {
 	return len(t.Tenants) == 0 || slices.Contains(t.Tenants, tenant)
