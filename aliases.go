@@ -1133,6 +1133,7 @@ const (
 	CauseWorkerError  = jobs.CauseWorkerError
 	CauseBadWorker    = jobs.CauseBadWorker
 	CauseStuck        = jobs.CauseStuck
+	CauseRequeue      = jobs.CauseRequeue
 )
 
 // LocalPath reports whether p is a clean relative slash-separated path that stays below where it starts.
@@ -1724,6 +1725,16 @@ type BlobResumer = jobs.BlobResumer
 //
 // See [jobs.ParseInputFrom].
 func ParseInputFrom(s string) (Dependency, error) { return jobs.ParseInputFrom(s) }
+
+// Requeuer restarts running jobs.
+//
+// See [jobs.Requeuer].
+type Requeuer = jobs.Requeuer
+
+// Requeue stops the running attempt at a user's request, like a preemption: the job is queued again only when its processes are gone or its lease has ended.
+//
+// See [jobs.Requeue].
+type Requeue = jobs.Requeue
 
 // Amount is a quantity of a counted resource, in thousandths: 1500 is one and a half CPUs.
 //

@@ -77,6 +77,9 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	if !f.Since.IsZero() {
 		q.Set("since", f.Since.UTC().Format(time.RFC3339Nano))
 	}
+	if !f.ActiveSince.IsZero() {
+		q.Set("active_since", f.ActiveSince.UTC().Format(time.RFC3339Nano))
+	}
 	for k, v := range f.Labels {
 		q.Add("label", k+"="+v)
 	}
@@ -269,6 +272,11 @@ func (c *Client) Hold(ctx context.Context, id JobID, op Operation) (*Job, error)
 // Release implements [Service].
 func (c *Client) Release(ctx context.Context, id JobID, op Operation) (*Job, error) {
 	return c.act(ctx, id, "release", op)
+}
+
+// Requeue implements [Requeuer].
+func (c *Client) Requeue(ctx context.Context, id JobID, op Operation) (*Job, error) {
+	return c.act(ctx, id, "requeue", op)
 }
 
 // Prioritize implements [Service].

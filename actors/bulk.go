@@ -52,6 +52,14 @@ func (s *System) Prioritize(ctx context.Context, id entropy.JobID, priority int,
 	return s.wish(ctx, newWish(ctx, entropy.VerbPrioritize, id, op, priority))
 }
 
+// Requeue implements entropy.Requeuer.
+func (s *System) Requeue(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
+	if _, err := s.existing(ctx, id); err != nil {
+		return nil, err
+	}
+	return s.wish(ctx, &wish{id, op, "requeue", entropy.Requeue{Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
+}
+
 // wish carries out a wish that was not carried out before.
 func (s *System) wish(ctx context.Context, w *wish) (*entropy.Job, error) {
 	record, done, err := s.operation(ctx, w.op, w.verb, entropy.Entity(entropy.KindJob, string(w.id)))

@@ -72,7 +72,7 @@ func (i BulkItem) Err() error { return orNil(i.Error) }
 func (r *BulkRequest) Validate() error {
 	f := &r.Filter
 	filtered := len(f.States) > 0 || f.Queue != "" || f.Tenant != "" || f.Name != "" || f.Array != "" || len(f.Labels) > 0 || f.Search != "" ||
-		f.Number != 0 || f.User != "" || !f.Since.IsZero() || !f.Until.IsZero() || f.Held || f.Parent != "" || f.Ancestor != ""
+		f.Number != 0 || f.User != "" || !f.Since.IsZero() || !f.Until.IsZero() || !f.ActiveSince.IsZero() || f.Held || f.Parent != "" || f.Ancestor != ""
 	switch {
 	case !slices.Contains(Verbs, r.Verb):
 		return core.Errorf(core.CodeInvalid, "unknown verb %.40q", string(r.Verb)).WithHint("use one of %v", Verbs)
@@ -126,6 +126,8 @@ func (f *JobFilter) Selects(j *Job) bool {
 		return false
 	case f.Parent != "" && f.Parent != j.Parent(), f.Ancestor != "" && !slices.Contains(j.Ancestors(), f.Ancestor):
 		return false
+	case j.FinishedAt != nil && j.FinishedAt.Before(f.ActiveSince):
+		return false
 	case f.Queue != "" && f.Queue != j.QueueName(), f.Tenant != "" && f.Tenant != j.TenantName(), f.Name != "" && f.Name != j.Spec.Name:
 		return false
 	case f.Number != 0 && f.Number != j.Number, j.CreatedAt.Before(f.Since), !f.Until.IsZero() && !j.CreatedAt.Before(f.Until), f.User != "" && !j.submittedBy(f.User):
@@ -175,6 +177,8 @@ type JobFilter struct {
 	Since  time.Time         `json:"since,omitzero"`   // jobs submitted at or after this time
 	Until  time.Time         `json:"until,omitzero"`   // jobs submitted before this time
 	Held   bool              `json:"held,omitempty"`   // only jobs that are held and have not ended
+
+	ActiveSince time.Time `json:"active_since,omitzero"` // jobs that have not ended, or ended at or after this time
 
 	Parent   core.JobID `json:"parent,omitempty"`   // the jobs that this job submitted
 	Ancestor core.JobID `json:"ancestor,omitempty"` // the descendants of this actor

@@ -116,6 +116,8 @@ func (j *Job) explainRunning(add func(code, fix, format string, args ...any)) {
 		add(HurdlePreempt, "", "its members are being %s; it is requeued when all have exited", cmp.Or(j.attempt(j.Lease.AssignmentID).Message, "stopped"))
 	} else if t := j.attempt(j.Lease.AssignmentID); t != nil && t.Stuck {
 		add(HurdleStuck, "", "it is being %s; it is requeued when its processes exit", t.Message)
+	} else if j.PreemptRequested && t != nil && t.requeued() {
+		add(HurdlePreempt, "", "it is being %s; it is queued again when its processes exit", t.Message)
 	} else if j.PreemptRequested {
 		add(HurdlePreempt, "", "worker %s was asked to stop it to make room for a higher-priority job; it is requeued when its processes exit", j.Lease.WorkerID)
 	}

@@ -72,4 +72,5 @@ const (
 	CauseWorkerError  Cause = "worker_error" // the worker broke under the attempt
 	CauseBadWorker    Cause = "bad_worker"   // of a refund: the worker was quarantined for failures like this one
 	CauseStuck        Cause = "stuck"        // of a request to stop: the attempt took far longer than usual
+	CauseRequeue      Cause = "requeue"      // of a request to stop: a user asked for the job to run again
 )

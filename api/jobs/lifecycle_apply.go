@@ -174,7 +174,7 @@ func (j *Job) applyFlag(e *JobEvent) {
 		j.PreemptRequested = true
 		if t := j.attempt(e.Attrs.AssignmentID); e.Attrs.Cause == CauseStuck {
 			t.Stuck, t.Message = true, e.Attrs.Message
-		} else if len(t.Members) > 0 && e.Attrs.Message != "" { // its workers cannot tell growth from preemption
+		} else if (len(t.Members) > 0 || e.Attrs.Cause == CauseRequeue) && e.Attrs.Message != "" { // workers cannot tell these from preemption
 			t.Message = "stopped " + e.Attrs.Message
 		}
 	case JobHeld:

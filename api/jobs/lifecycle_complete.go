@@ -148,7 +148,7 @@ func (c *Complete) success(a JobAttrs) JobAttrs {
 func (c *Complete) stopped(j *Job, a JobAttrs, now time.Time) Decision {
 	switch {
 	case (c.Reason == ReasonPreempt || c.Reason == ReasonEvacuate) && !j.Spec.Retry.NoRetry:
-		if t := j.attempt(c.AssignmentID); t != nil && t.Stuck { // its worker cannot tell this from a preemption
+		if t := j.attempt(c.AssignmentID); t != nil && (t.Stuck || t.requeued()) { // its worker cannot tell this from a preemption
 			a.Message = t.Message
 		}
 		return one(JobPreempted, now, a)

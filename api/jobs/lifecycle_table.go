@@ -53,7 +53,7 @@ var JobTransitions = []Transition{
 
 	// Facts that leave the state as it is.
 	{Running, JobCancelRequested, Running, ""},
-	{Running, JobPreemptRequested, Running, "its worker is asked to stop it for a more urgent job"},
+	{Running, JobPreemptRequested, Running, "its worker is asked to stop it for a more urgent job, or for scontrol requeue"},
 	{Running, JobMemberEnded, Running, "one member of a multi-node job ended while others run"},
 	{Running, JobCheckpointed, Running, "the current attempt saved a checkpoint"},
 	{Running, JobCheckpointRefused, Running, "a checkpoint was refused; only the first refusal after a saved one is recorded"},

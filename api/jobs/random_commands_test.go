@@ -22,6 +22,9 @@ func (r *randomJob) wish(id core.AssignmentID, message string) jobs.JobCommand {
 	case 3:
 		return jobs.Settle{Open: r.pick(2), Broken: oneOf(r, "", "", "", "job up failed"+message)}
 	}
+	if r.pick(3) == 0 {
+		return jobs.Requeue{Operation: oneOf(r, "", "op")}
+	}
 	return jobs.Preempt{AssignmentID: id, Message: message}
 }
 

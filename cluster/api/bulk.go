@@ -16,6 +16,14 @@ func (s *Server) releaseJob(w *response, r *http.Request) error {
 	return s.changeJob(w, r, s.conf.Service.Release)
 }
 
+func (s *Server) requeueJob(w *response, r *http.Request) error {
+	service, ok := s.conf.Service.(entropy.Requeuer)
+	if !ok {
+		return entropy.Errorf(entropy.CodeNotFound, "this server cannot requeue jobs")
+	}
+	return s.changeJob(w, r, service.Requeue)
+}
+
 func (s *Server) prioritizeJob(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	if err != nil {

@@ -78,7 +78,7 @@ func (s *Server) submitOne(w *response, r *http.Request, body submitBody) error 
 func (q *query) jobFilter() entropy.JobFilter {
 	f := entropy.JobFilter{Queue: q.text("queue"), Tenant: q.text("tenant"), Name: q.text("name"), Array: entropy.JobID(q.text("array")), Search: q.text("search")}
 	f.Number, f.User, f.Since, f.Until = uint64(q.number("number", 1, math.MaxInt64)), q.text("user"), q.moment("since"), q.moment("until")
-	f.Held = q.flag("held")
+	f.Held, f.ActiveSince = q.flag("held"), q.moment("active_since")
 	f.Parent, f.Ancestor = entropy.JobID(q.text("parent")), entropy.JobID(q.text("ancestor"))
 	for _, v := range q.all("state") {
 		for name := range strings.SplitSeq(v, ",") {

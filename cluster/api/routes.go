@@ -114,6 +114,7 @@ func (s *Server) serviceRoutes() []route {
 		{"POST", "/v1/jobs/{id}/retry", user, quick, s.retryJob},
 		{"POST", "/v1/jobs/{id}/hold", user, quick, s.holdJob},
 		{"POST", "/v1/jobs/{id}/release", user, quick, s.releaseJob},
+		{"POST", "/v1/jobs/{id}/requeue", user, quick, s.requeueJob},
 		{"POST", "/v1/jobs/{id}/prioritize", user, quick, s.prioritizeJob},
 		{"POST", "/v1/bulk", user, quick, s.bulk},
 		{"GET", "/v1/jobs/{id}/explain", person, quick, s.explainJob},

@@ -134,6 +134,9 @@ func listQueries(f *entropy.JobFilter, before int64) []query {
 	if !f.Until.IsZero() {
 		and("j.created_ms < ?", f.Until.Add(time.Millisecond-1).UnixMilli())
 	}
+	if !f.ActiveSince.IsZero() {
+		and("(+j.finished_ms IS NULL OR +j.finished_ms >= ?)", f.ActiveSince.Add(time.Millisecond-1).UnixMilli())
+	}
 	if f.Held {
 		and("+j.held = 1 AND +j.finished_ms IS NULL")
 	}

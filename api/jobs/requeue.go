@@ -1,0 +1,44 @@
+package jobs
+
+import (
+	"context"
+	"time"
+
+	"github.com/entropy-fabric/entropy/api/core"
+)
+
+// Requeuer restarts running jobs. A Client and the control plane implement it.
+type Requeuer interface {
+	// Requeue stops a running job and queues it again under the same ID and number, without
+	// counting a failure. It returns before the job has stopped. CodeConflict: the job is not
+	// running, is being canceled, or has Retry.NoRetry. CodeNotFound: it is missing, or is an array.
+	Requeue(ctx context.Context, id core.JobID, op core.Operation) (*Job, error)
+}
+
+// Requeue stops the running attempt at a user's request, like a preemption: the job is queued
+// again only when its processes are gone or its lease has ended.
+type Requeue struct{ Operation, Principal string }
+
+// requeueMessage completes "stopped" in the message of the attempt.
+const requeueMessage = "because a user requeued the job"
+
+func (c Requeue) decide(j *Job, now time.Time) (Decision, error) {
+	switch err := j.open(); {
+	case err != nil:
+		return Decision{}, err
+	case j.Spec.Retry.NoRetry:
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s cannot be requeued: it was submitted with --no-requeue or --no-retry", j.ID)
+	case j.State != Running:
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s is %s; only a running job can be requeued", j.ID, j.State)
+	case j.CancelRequested:
+		return Decision{}, core.Errorf(core.CodeConflict, "job %s is being canceled", j.ID)
+	case j.PreemptRequested:
+		return Decision{Repeat: true, Stop: ReasonPreempt}, nil
+	}
+	d := one(JobPreemptRequested, now, JobAttrs{AssignmentID: j.Lease.AssignmentID, Cause: CauseRequeue, Message: requeueMessage, Operation: c.Operation, Principal: c.Principal})
+	d.Stop = ReasonPreempt
+	return d, nil
+}
+
+// requeued reports whether [Requeue] stopped the attempt.
+func (t *Attempt) requeued() bool { return t.Message == "stopped "+requeueMessage }
