@@ -22,7 +22,7 @@ network. To try it:
 
 // rootTopics ends the general help. Each paragraph is a title and an indented text.
 const rootTopics = `Naming a job:
-  17          its number, as listed by entropy jobs; 17.3 is member 3 of array 17
+  17          its number, as listed by entropy jobs; 17.3 or 17_3 is member 3 of array 17
   ID          its ID, or the first or last eight characters of a generated ID, if unique
   NAME        its name, if exactly one job or array has it
   The order of lookup is ID, number, shortened ID, name.

@@ -22,7 +22,9 @@ var subjects = []struct {
 	title    string
 	commands func(*cli.App) []*cobra.Command
 }{
-	{"Jobs", func(a *cli.App) []*cobra.Command { return append(jobcmd.Commands(a), schedulecmd.Command(a)) }},
+	{"Jobs", func(a *cli.App) []*cobra.Command {
+		return append(jobcmd.Commands(a), schedulecmd.Command(a), slurmcmd.Group(a))
+	}},
 	{"Cluster", fleetcmd.Commands},
 	{"Servers", servercmd.Commands},
 	{"Users and access", authcmd.Commands},
@@ -36,8 +38,8 @@ var foreignNames = map[string][]string{
 	"up":        {"start", "init", "dev"},
 	"run":       {"exec", "srun"},
 	"submit":    {"qsub", "bsub", "apply", "enqueue"},
-	"jobs":      {"ls", "list", "get", "qstat", "bjobs", "sacct", "history"},
-	"job":       {"describe", "inspect", "show", "scontrol"},
+	"jobs":      {"ls", "list", "get", "qstat", "bjobs", "history"},
+	"job":       {"describe", "inspect", "show"},
 	"logs":      {"tail", "output", "attach"},
 	"cancel":    {"kill", "stop", "rm", "delete", "abort", "terminate", "qdel", "bkill"},
 	"retry":     {"restart", "rerun", "requeue", "resubmit"},

@@ -3,14 +3,13 @@ package main
 import (
 	"path/filepath"
 	"slices"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/slurmcmd"
 )
 
-// slurmNames are the names by which the program is one of them.
-var slurmNames = []string{"squeue", "sbatch", "srun", "scancel", "sinfo"}
-
-// asSlurm puts the name before the arguments when the program was called by one of them.
+// asSlurm puts the program's name before the arguments if it is that of a Slurm command.
 func asSlurm(program string, args []string) []string {
-	if name := filepath.Base(program); slices.Contains(slurmNames, name) {
+	if name := filepath.Base(program); slices.Contains(slurmcmd.Names, name) {
 		return append([]string{name}, args...)
 	}
 	return args

@@ -186,14 +186,14 @@ func TestSlurmNames(t *testing.T) {
 	}
 	b := newBench(t)
 	started := noon.Add(-90 * time.Minute)
-	j := &entropy.Job{ID: "job-1", Number: 17, State: entropy.Running, StartedAt: &started, Spec: entropy.JobSpec{Name: "train"}, Attempts: []entropy.Attempt{{WorkerID: "lab-3"}}}
+	j := &entropy.Job{ID: "job-1", Number: 17, State: entropy.Running, StartedAt: &started, Spec: entropy.JobSpec{Name: "train"}, Attempts: []entropy.Attempt{{WorkerID: "lab-3", StartedAt: &started}}}
 	b.service.jobs[j.ID], b.service.order = j, []*entropy.Job{j}
 	b.run("squeue")
-	if fields := strings.Fields(strings.Split(b.stdout.String(), "\n")[1]); !slices.Equal(fields, []string{"job-1", "default", "train", "default", "R", "1:30:00", "1", "lab-3"}) {
+	if fields := strings.Fields(strings.Split(b.stdout.String(), "\n")[1]); !slices.Equal(fields, []string{"17", "default", "train", "default", "R", "1:30:00", "1", "lab-3"}) {
 		t.Errorf("%q", b.stdout.String())
 	}
-	b.service.workers = []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "a", State: entropy.WorkerAlive, Slots: 2}, Running: 1}, {Worker: entropy.Worker{ID: "b", State: entropy.WorkerLost}}}
-	if b.run("sinfo"); !strings.Contains(b.stdout.String(), "down* b\n") || !strings.Contains(b.stdout.String(), "mix a\n") {
+	b.service.workers = []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "lab-3", State: entropy.WorkerAlive, Slots: 2}, Running: 1}, {Worker: entropy.Worker{ID: "b", State: entropy.WorkerLost}}}
+	if b.run("sinfo"); !strings.Contains(b.stdout.String(), "down* b\n") || !strings.Contains(b.stdout.String(), "mix lab-3\n") {
 		t.Errorf("%q", b.stdout.String())
 	}
 }

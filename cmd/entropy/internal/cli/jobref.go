@@ -15,8 +15,8 @@ import (
 var (
 	// generatedID matches a whole generated ID, or that of a member of such an array.
 	generatedID = lazyregexp.New(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9]+)?$`)
-	// jobNumber matches 17, #17 and 17.3. Leading zeros belong to shortened IDs.
-	jobNumber = lazyregexp.New(`^#?([1-9][0-9]{0,18})(\.(?:0|[1-9][0-9]*))?$`)
+	// jobNumber matches 17, #17, 17.3 and Slurm's 17_3. Leading zeros belong to shortened IDs.
+	jobNumber = lazyregexp.New(`^#?([1-9][0-9]{0,18})(?:[._](0|[1-9][0-9]*))?$`)
 	// namedMember matches sweep.3, member 3 of the array named sweep.
 	namedMember = lazyregexp.New(`^(.+)(\.[0-9]+)$`)
 )
@@ -47,8 +47,8 @@ func ExactJobRef(ctx context.Context, s entropy.Service, j *entropy.Job) string 
 }
 
 // ResolveJob returns the ID of the job or array that ref names. It tries, in this
-// order: an ID, a job number (17, or 17.3 for member 3 of array 17), a shortened ID and
-// a name. "#17" is only ever a number. A whole generated ID costs no request.
+// order: an ID, a job number (17; 17.3 or 17_3 for member 3 of array 17), a shortened ID
+// and a name. "#17" is only ever a number. A whole generated ID costs no request.
 //
 // If nothing matches and ref could be an ID, it is returned unchanged, so that the
 // caller's own request reports the missing job. An ambiguous ref is a CodeConflict.
@@ -146,8 +146,12 @@ func jobByNumber(ctx context.Context, s entropy.Service, ref string) (entropy.Jo
 		return "", err
 	}
 	for _, j := range page.Jobs {
-		if j.Number == n && (m[2] == "" || j.Array != nil) {
-			return j.ID + entropy.JobID(m[2]), nil
+		switch {
+		case j.Number != n:
+		case m[2] == "":
+			return j.ID, nil
+		case j.Array != nil:
+			return j.ID + entropy.JobID("."+m[2]), nil
 		}
 	}
 	return "", nil

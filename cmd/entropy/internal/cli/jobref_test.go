@@ -59,7 +59,7 @@ func TestResolveJob(t *testing.T) {
 	s.jobs[4].Array = new(entropy.ArraySummary)
 	s.jobs[5].Spec.Array, s.jobs[6].Spec.Array = &entropy.ArrayMember{Of: "arr"}, &entropy.ArrayMember{Of: "arr", Index: 3}
 	for ref, want := range map[string]string{
-		"a": "a", "1": generated, "#2": "a", "5": "arr", "5.3": "arr.3", "#5.3": "arr.3", "7": "arr.3",
+		"a": "a", "1": generated, "#2": "a", "5": "arr", "5.3": "arr.3", "#5.3": "arr.3", "5_3": "arr.3", "5_0": "arr.0", "3_1": "3_1", "7": "arr.3",
 		"2":        "2 entropy: warning: 2 is both a job ID and a job number; using the ID (for the number, write '#2')\n",
 		"20000001": "late", "20000001-0": generated, "two words": generated, "sweep": "arr",
 		"99": "99", "3.1": "3.1", "03": "03", "nothing": "nothing",

@@ -50,6 +50,9 @@ func policyTable(p *entropy.Policy) *cli.Table {
 	t.Row("preempt", preempt)
 	t.Row("retries at once", limit(p.MaxRetrying))
 	t.Row("reassign after", cmp.Or(shownDuration(p.ReassignAfter), "lease expiry"))
+	if p.NoRequeue {
+		t.Row("sbatch default", "--no-requeue")
+	}
 	if p.Remedies != "" {
 		t.Row("remedies", p.Remedies)
 	}
@@ -141,6 +144,7 @@ type policyFlags struct {
 	reassign          time.Duration
 	preempt, remedies string
 	retrying          int
+	noRequeue         bool
 	gates             []string
 	reason            string
 }
@@ -158,6 +162,7 @@ func policySetCommand(a *cli.App) *cobra.Command {
 	cli.DurationVar(s, &f.reassign, "reassign-after", 0, "reassign an unresponsive worker's jobs after this `DURATION`, unless the job or its queue sets one; 0 means when the leases expire")
 	s.StringArrayVar(&f.gates, "gate", nil, "reserve slots for jobs of at least a priority, as `SLOTS@PRIORITY`; replaces all existing gates, and none removes them (repeatable)")
 	s.StringVar(&f.remedies, "remedies", "", "`MODE` of the remedies for failing and slow workers and stuck jobs: on, or suggest to only suggest them")
+	s.BoolVar(&f.noRequeue, "no-requeue", false, "make --no-requeue the default of sbatch; --no-requeue=false undoes it")
 	s.StringVar(&f.reason, "reason", "", "reason to record in the event log")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		if s.NFlag() == 0 {
@@ -180,6 +185,9 @@ func (f *policyFlags) edit(p *entropy.Policy, given func(flag string) bool) erro
 	}
 	if given("reassign-after") {
 		p.ReassignAfter = entropy.Duration(f.reassign)
+	}
+	if given("no-requeue") {
+		p.NoRequeue = f.noRequeue
 	}
 	if given("remedies") {
 		p.Remedies = f.remedies

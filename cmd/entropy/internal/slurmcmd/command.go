@@ -1,0 +1,181 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// outagePatience is how long a command waits for a control plane that is restarting. Parsl gives
+// each call 10 seconds.
+const outagePatience = 8 * time.Second
+
+// command is a Slurm command: it reads options as getopt_long does, and exits with 1 on any error.
+type command struct {
+	*cobra.Command
+	app     *cli.App
+	aliases map[string]string // other long names of options
+}
+
+func newCommand(a *cli.App, use, short string, aliases map[string]string) *command {
+	c := &cobra.Command{Use: use, Short: short, Hidden: true, DisableFlagParsing: true,
+		Long: short + ", as in Slurm. See docs/reference/slurm-commands.md."}
+	s := c.Flags()
+	s.Bool("help", false, "show this help") // defined here, because -h is usually --noheader
+	s.BoolP("version", "V", false, "print the version")
+	s.String("output", "", "") // hides the global flag, whose -o these commands need
+	_ = s.MarkHidden("output")
+	return &command{c, a, aliases}
+}
+
+// accept defines options that have no effect here. Each is NAME or NAME/LETTER, followed by = if
+// it takes a value.
+func (c *command) accept(options ...string) {
+	for _, option := range options {
+		option, hasValue := strings.CutSuffix(option, "=")
+		name, letter, _ := strings.Cut(option, "/")
+		if hasValue {
+			c.Flags().StringP(name, letter, "", "has no effect")
+		} else {
+			c.Flags().BoolP(name, letter, false, "has no effect")
+		}
+	}
+}
+
+// runs finishes the command.
+func (c *command) runs(run func(ctx context.Context, s *session, args []string) error) *cobra.Command {
+	return c.app.Command(c.Command, func(ctx context.Context, words []string) error {
+		s := &session{App: c.app, name: c.Name()}
+		err := c.parse(words)
+		switch {
+		case err != nil:
+		case c.Flags().Changed("help"):
+			return c.Help()
+		case c.Flags().Changed("version"):
+			return s.printVersion()
+		default:
+			err = run(ctx, s, c.Flags().Args())
+		}
+		if ctx.Err() != nil {
+			return err
+		}
+		if err != nil {
+			s.fail(err)
+		}
+		if s.failed {
+			return cli.Outcome{Code: cli.ExitError}
+		}
+		return nil
+	})
+}
+
+// parse reads the options. A long name may be abbreviated while it is unique.
+func (c *command) parse(words []string) error {
+	full := map[string]string{}
+	for alias, name := range c.aliases {
+		full[alias] = name
+	}
+	s := c.Flags()
+	s.VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden && c.Root().PersistentFlags().Lookup(f.Name) == nil {
+			full[f.Name] = f.Name
+		}
+	})
+	var ambiguous error
+	s.SetNormalizeFunc(func(_ *pflag.FlagSet, given string) pflag.NormalizedName {
+		if name := full[given]; name != "" {
+			return pflag.NormalizedName(name)
+		}
+		var names []string
+		for spelling, name := range full {
+			if strings.HasPrefix(spelling, given) {
+				names = append(names, name)
+			}
+		}
+		slices.Sort(names)
+		if names = slices.Compact(names); len(names) == 1 {
+			return pflag.NormalizedName(names[0])
+		} else if len(names) > 1 {
+			ambiguous = fmt.Errorf("option --%s is ambiguous: it could be --%s", given, strings.Join(names, ", --"))
+		}
+		return pflag.NormalizedName(given)
+	})
+	err := s.Parse(words)
+	if errors.Is(err, pflag.ErrHelp) {
+		return s.Set("help", "true")
+	} else if err != nil {
+		return cli.Usagef("%v", cmp.Or(ambiguous, err)).WithHint("%s --help", c.Name())
+	}
+	return nil
+}
+
+// session is one run of a command.
+type session struct {
+	*cli.App
+	name    string
+	service entropy.Service // nil before connect
+	failed  bool
+
+	arrays  map[entropy.JobID]*entropy.Job // see array
+	reasons map[string]string              // see reason
+}
+
+// connect calls f once the service is set, and again while the control plane is briefly away.
+func (s *session) connect(ctx context.Context, f func() error) (err error) {
+	if s.service == nil {
+		if s.service, err = s.Connect(); err != nil {
+			return err
+		}
+	}
+	return s.NewPatience(outagePatience).Do(ctx, f)
+}
+
+// fail reports an error, and makes the command exit with 1 after it has done the rest of its work.
+func (s *session) fail(err error) {
+	s.failed = true
+	message, hint := cli.Describe(err)
+	s.notef("error: %s", message)
+	if hint != "" {
+		fmt.Fprintf(s.Stderr, "  next: %s\n", hint)
+	}
+}
+
+func (s *session) notef(format string, args ...any) {
+	fmt.Fprintf(s.Stderr, "%s: %s\n", s.name, cli.PrintableLines(fmt.Sprintf(format, args...)))
+}
+
+func (s *session) printVersion() error {
+	return s.Printf("slurm %s (Entropy %s)\n", slurmVersion, s.Version)
+}
+
+// list splits the values of an option at commas outside brackets.
+func list(values ...string) (items []string) {
+	for _, value := range values {
+		depth := 0
+		items = append(items, strings.FieldsFunc(value, func(r rune) bool {
+			switch r {
+			case '[':
+				depth++
+			case ']':
+				depth--
+			}
+			return r == ',' && depth <= 0
+		})...)
+	}
+	return items
+}
+
+// allows reports whether a filter is empty or has the value.
+func allows(filter []string, value string) bool {
+	return len(filter) == 0 || slices.Contains(filter, value)
+}

@@ -1,0 +1,115 @@
+package slurmcmd
+
+import (
+	"context"
+	"os/user"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/slurm"
+)
+
+// filter selects jobs. Each option is a list separated by commas; an empty one selects all.
+type filter struct {
+	users, names, partitions, accounts, nodes []string
+
+	me     bool
+	states []state
+
+	// certain makes users select only jobs that are known to be theirs. Otherwise a tenant's name
+	// selects its jobs, and the caller's login name selects jobs whose submitter is not known.
+	certain bool
+
+	caller identity
+}
+
+// identity says who runs the command.
+type identity struct {
+	logins []string // names on this machine
+	entropy.SessionInfo
+}
+
+// within returns the only tenant that the caller can see, or "".
+func (me *identity) within() string {
+	return entropy.Principal{Role: me.Role, Level: me.Level, Tenant: me.Tenant}.Within()
+}
+
+// sessionService tells who the caller is. A Client implements it.
+type sessionService interface {
+	Session(context.Context) (entropy.SessionInfo, error)
+}
+
+func (s *session) identify(ctx context.Context) (me identity, err error) {
+	if name := s.Env("USER"); name != "" {
+		me.logins = append(me.logins, name)
+	}
+	if u, err := user.Current(); err == nil {
+		me.logins = append(me.logins, u.Username, u.Uid)
+	}
+	if service, ok := s.service.(sessionService); ok {
+		me.SessionInfo, err = service.Session(ctx)
+	}
+	return me, err
+}
+
+// prepare splits the lists, and returns the part of the filter that the control plane can apply.
+func (f *filter) prepare(ctx context.Context, s *session) (own entropy.JobFilter, err error) {
+	f.users, f.names, f.partitions, f.accounts = list(f.users...), list(f.names...), list(f.partitions...), list(f.accounts...)
+	var hosts []string
+	for _, text := range f.nodes {
+		more, err := slurm.ExpandHosts(text)
+		if err != nil {
+			return own, entropy.Errorf(entropy.CodeInvalid, "%v", err)
+		}
+		hosts = append(hosts, more...)
+	}
+	if f.nodes = hosts; f.me || len(f.users) > 0 {
+		f.caller, err = s.identify(ctx)
+	}
+	return entropy.JobFilter{Name: only(f.names), Queue: only(f.partitions), Tenant: only(f.accounts), States: sources(f.states)}, err
+}
+
+// only returns the item of a list that has exactly one.
+func only(items []string) string {
+	if len(items) != 1 {
+		return ""
+	}
+	return items[0]
+}
+
+// apply removes the records that the filter does not select.
+func (f *filter) apply(records []*record) []*record {
+	return slices.DeleteFunc(records, func(r *record) bool { return !f.selects(r) })
+}
+
+func (f *filter) selects(r *record) bool {
+	switch {
+	case !allows(f.names, r.name), !allows(f.partitions, r.QueueName()), !allows(f.accounts, r.TenantName()):
+		return false
+	case len(f.states) > 0 && !slices.Contains(f.states, r.state):
+		return false
+	case len(f.nodes) > 0 && !slices.ContainsFunc(r.hosts(), func(h string) bool { return slices.Contains(f.nodes, h) }):
+		return false
+	case f.me:
+		return f.mine(r)
+	}
+	return len(f.users) == 0 || slices.ContainsFunc(f.users, func(name string) bool {
+		if slices.Contains(f.caller.logins, name) {
+			return f.mine(r) || !f.certain && name == r.TenantName()
+		}
+		return name == r.batch().User || name == r.person() || !f.certain && name == r.TenantName()
+	})
+}
+
+// mine reports whether the caller submitted a job. Users of Entropy are told apart by their
+// names, because two of them may have the same login name on different machines.
+func (f *filter) mine(r *record) bool {
+	switch me := &f.caller; {
+	case me.Role == entropy.RolePerson && r.person() != "":
+		return r.person() == me.Name
+	case r.batch().User != "":
+		return slices.Contains(me.logins, r.batch().User) && (!f.certain || r.person() == "" || slices.Contains(me.logins, r.person()))
+	default:
+		return !f.certain || r.Principal == string(me.Role)+":"+me.Name
+	}
+}

@@ -1,0 +1,320 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+)
+
+// errNoJob is Slurm's wording, which tools look for.
+var errNoJob = errors.New("Invalid job id specified") //nolint:staticcheck,revive // Slurm's capital
+
+// list returns the jobs that a filter selects, from all pages.
+func (s *session) list(ctx context.Context, f entropy.JobFilter) (records []*record, err error) {
+	newest := map[entropy.JobID]int{} // the highest listed index of each array
+	err = s.walk(ctx, f, func(r *record) bool {
+		if a := r.Spec.Array; a != nil {
+			newest[a.Of] = max(newest[a.Of], a.Index)
+		}
+		records = append(records, r)
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	for id, index := range newest {
+		f.Array = id
+		more, err := s.later(ctx, f, index)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, more...)
+	}
+	return records, nil
+}
+
+// walk calls visit with the jobs that a filter selects, newest first, until it returns false.
+func (s *session) walk(ctx context.Context, f entropy.JobFilter, visit func(*record) bool) error {
+	for f.Limit = cmp.Or(f.Limit, entropy.MaxBatch); ; {
+		page, err := s.service.Jobs(ctx, f)
+		if err != nil {
+			return err
+		}
+		for _, j := range page.Jobs {
+			r, err := s.record(ctx, j)
+			if err != nil {
+				return err
+			}
+			if (f.Array == "" || r.array != "") && !visit(r) { // the retry of a member is not one
+				return nil
+			}
+		}
+		if f.Cursor = page.Next; f.Cursor == "" {
+			return nil
+		}
+	}
+}
+
+// later returns the members of the large array f.Array above an index: those that were created
+// while the pages were read, and one record for those that are not created yet.
+func (s *session) later(ctx context.Context, f entropy.JobFilter, index int) (records []*record, err error) {
+	array, err := s.array(ctx, f.Array)
+	if err != nil || array == nil || array.Array.Count <= entropy.MaxArray {
+		return nil, err
+	}
+	last, err := s.service.Job(ctx, entropy.MemberID(f.Array, array.Array.Last))
+	if err != nil {
+		return nil, unlessMissing(err)
+	}
+	created := index
+	if err := s.walk(ctx, entropy.JobFilter{Array: f.Array, Limit: 1}, func(r *record) bool {
+		created = r.indexes[0].first
+		return false
+	}); err != nil {
+		return nil, err
+	}
+	if last.Version == 0 && created < array.Array.Last && f.Selects(last) {
+		rest, err := s.record(ctx, last)
+		if err != nil {
+			return nil, err
+		}
+		rest.indexes, records = spans{{created + 1, array.Array.Last}}, append(records, rest)
+	}
+	if created > index {
+		err = s.walk(ctx, f, func(r *record) bool {
+			i := r.indexes[0].first
+			if index < i && i <= created {
+				records = append(records, r)
+			}
+			return index < i
+		})
+	}
+	return records, err
+}
+
+func unlessMissing(err error) error {
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		return nil
+	}
+	return err
+}
+
+// array returns the job that stands for an array, or nil if there is none with this ID.
+func (s *session) array(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	if j, known := s.arrays[id]; known {
+		return j, nil
+	}
+	j, err := s.service.Job(ctx, id)
+	if unlessMissing(err) != nil {
+		return nil, err
+	}
+	if err != nil || j.Array == nil {
+		j = nil
+	}
+	if s.arrays == nil {
+		s.arrays = map[entropy.JobID]*entropy.Job{}
+	}
+	s.arrays[id] = j
+	return j, nil
+}
+
+// record converts a job, and looks up the number of its array.
+func (s *session) record(ctx context.Context, j *entropy.Job) (*record, error) {
+	r := newRecord(j)
+	a := j.Spec.Array
+	if a == nil || j.ID != entropy.MemberID(a.Of, a.Index) { // the retry of one member is a job of its own
+		j.Spec.Array, r.indexes = nil, nil
+		return r, nil
+	}
+	array, err := s.array(ctx, a.Of)
+	if r.array = string(a.Of); array != nil {
+		r.array = cli.JobRef(array)
+	}
+	return r, err
+}
+
+// slurmID matches 17, 17_3, 17_[1-3,7] and 17_*.
+var slurmID = lazyregexp.New(`^([1-9][0-9]{0,17})(?:_(?:([0-9]+)|\[([^\]]*)\]|(\*)))?$`)
+
+// target is what a word on the command line names: a job, an array, or members of an array.
+type target struct {
+	job     *entropy.Job
+	indexes spans // nil: all
+}
+
+// resolve returns what ref names. It takes Slurm's forms and all that other commands take. Its
+// error is errNoJob if there is no such job.
+func (s *session) resolve(ctx context.Context, ref string) (t target, err error) {
+	m := slurmID().FindStringSubmatch(ref)
+	if m == nil {
+		t.job, err = s.byReference(ctx, ref)
+		return t, err
+	}
+	number, _ := strconv.ParseUint(m[1], 10, 63) // the pattern allows only what fits
+	page, err := s.service.Jobs(ctx, entropy.JobFilter{Number: number, Limit: 1})
+	if err != nil {
+		return t, err
+	}
+	if i := slices.IndexFunc(page.Jobs, func(j *entropy.Job) bool { return j.Number == number }); i >= 0 {
+		t.job = page.Jobs[i]
+	}
+	if m[2]+m[3] != "" {
+		var ok bool
+		if t.indexes, ok = parseSpans(m[2] + m[3]); !ok {
+			return t, fmt.Errorf("invalid array indexes in %q", ref)
+		}
+	}
+	switch {
+	case t.job != nil && t.job.Array != nil && ref != m[1]:
+		return t, nil
+	case t.job != nil && t.job.Spec.Batch != nil && ref == m[1]: // sbatch printed this number, so it wins over an ID
+		return t, nil
+	}
+	t.job, err = s.byReference(ctx, ref)
+	return target{job: t.job}, err
+}
+
+// byReference returns the job that one of Entropy's own references names.
+func (s *session) byReference(ctx context.Context, ref string) (*entropy.Job, error) {
+	id, err := s.ResolveJob(ctx, s.service, ref)
+	if err == nil {
+		var j *entropy.Job
+		if j, err = s.service.Job(ctx, id); err == nil {
+			return j, nil
+		}
+	}
+	if code := entropy.ErrorCode(err); code == entropy.CodeNotFound || code == entropy.CodeInvalid {
+		return nil, errNoJob
+	}
+	return nil, err
+}
+
+// find returns the jobs that ref names. It may leave out members of an array that are not in
+// one of the states; nil means all states.
+func (s *session) find(ctx context.Context, ref string, states []entropy.State) ([]*record, error) {
+	t, err := s.resolve(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	return s.expand(ctx, t, states)
+}
+
+// fewMembers is up to how many members are read one by one, instead of listing their array.
+const fewMembers = 8
+
+// expand returns the records of a target; see find.
+func (s *session) expand(ctx context.Context, t target, states []entropy.State) (records []*record, err error) {
+	if t.job.Array == nil {
+		r, err := s.record(ctx, t.job)
+		r.single = true
+		return []*record{r}, err
+	}
+	if len(t.indexes) == 1 && t.indexes[0].last-t.indexes[0].first < fewMembers {
+		for i := t.indexes[0].first; i <= t.indexes[0].last; i++ {
+			j, err := s.service.Job(ctx, entropy.MemberID(t.job.ID, i))
+			if unlessMissing(err) != nil {
+				return nil, err
+			} else if err != nil {
+				continue
+			}
+			r, err := s.record(ctx, j)
+			if err != nil {
+				return nil, err
+			}
+			r.single, records = true, append(records, r)
+		}
+		return records, nil
+	}
+	if records, err = s.list(ctx, entropy.JobFilter{Array: t.job.ID, States: states}); err != nil || t.indexes == nil {
+		return records, err
+	}
+	return slices.DeleteFunc(records, func(r *record) bool {
+		if len(r.indexes) > 0 {
+			r.indexes = t.indexes.within(r.indexes[0])
+		}
+		return len(r.indexes) == 0
+	}), nil
+}
+
+// findAll returns the jobs that the references name, each once, and the references that name none.
+func (s *session) findAll(ctx context.Context, refs []string, states []entropy.State) (records []*record, unknown []string, err error) {
+	for _, ref := range refs {
+		found, err := s.find(ctx, strings.TrimSpace(ref), states)
+		if errors.Is(err, errNoJob) {
+			unknown = append(unknown, ref)
+		} else if err != nil {
+			return nil, nil, err
+		}
+		records = append(records, found...)
+	}
+	return distinct(records), unknown, nil
+}
+
+// distinct removes the records of jobs that were already seen.
+func distinct(records []*record) []*record {
+	seen := make(map[entropy.JobID]*record, len(records))
+	return slices.DeleteFunc(records, func(r *record) bool {
+		first := seen[r.ID]
+		if first == nil {
+			seen[r.ID] = r
+		} else {
+			first.indexes = slices.Concat(first.indexes, r.indexes).merged()
+		}
+		return first != nil
+	})
+}
+
+// fold sorts records by ID, and joins the members of each array that have never started and
+// are in the same state.
+func fold(records []*record) []*record {
+	type kind struct {
+		array    string
+		state    state
+		priority int
+		blocked  bool
+	}
+	slices.SortStableFunc(records, compareIDs)
+	first := map[kind]*record{}
+	return slices.DeleteFunc(records, func(r *record) bool {
+		if r.array == "" || r.single || r.StartedAt != nil || r.state != pending && r.state != canceled {
+			return false
+		}
+		k := kind{r.array, r.state, r.priority(), r.Blocked}
+		into := first[k]
+		if into == nil {
+			first[k], r.folded = r, true
+			return false
+		}
+		for _, s := range r.indexes {
+			into.indexes = into.indexes.add(s)
+		}
+		return true
+	})
+}
+
+// unfold sorts records by ID, with one record for each member of an array.
+func unfold(records []*record) (each []*record) {
+	slices.SortStableFunc(records, compareIDs)
+	for _, r := range records {
+		if r.array == "" || r.Version != 0 {
+			each = append(each, r)
+			continue
+		}
+		for _, s := range r.indexes {
+			for i := s.first; i <= s.last; i++ {
+				member := *r
+				member.indexes = spans{{i, i}}
+				each = append(each, &member)
+			}
+		}
+	}
+	return each
+}

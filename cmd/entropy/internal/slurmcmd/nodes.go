@@ -1,0 +1,176 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// node is a worker as Slurm sees it.
+type node struct {
+	*entropy.WorkerInfo
+	used entropy.Resources // a job that asks for no CPU, or that the caller cannot see, counts as one CPU
+	jobs int
+}
+
+// nodeState is one of Slurm's node states.
+type nodeState struct{ short, long, shown string }
+
+var (
+	nodeDown      = nodeState{"down*", "down*", "DOWN+NOT_RESPONDING"}
+	nodeDraining  = nodeState{"drng", "draining", "MIXED+DRAIN"}
+	nodeDrained   = nodeState{"drain", "drained", "IDLE+DRAIN"}
+	nodeMixed     = nodeState{"mix", "mixed", "MIXED"}
+	nodeAllocated = nodeState{"alloc", "allocated", "ALLOCATED"}
+	nodeIdle      = nodeState{"idle", "idle", "IDLE"}
+
+	// nodeStates are in the order in which sinfo lists them.
+	nodeStates = []nodeState{nodeDown, nodeDraining, nodeDrained, nodeMixed, nodeAllocated, nodeIdle}
+)
+
+func (n *node) state() nodeState {
+	switch {
+	case n.State == entropy.WorkerLost:
+		return nodeDown
+	case !n.Schedulable() && n.jobs > 0:
+		return nodeDraining
+	case !n.Schedulable():
+		return nodeDrained
+	case n.jobs == 0:
+		return nodeIdle
+	case n.jobs >= n.Slots, n.Resources[entropy.ResourceCPU] > 0 && n.used[entropy.ResourceCPU] >= n.Resources[entropy.ResourceCPU]:
+		return nodeAllocated
+	}
+	return nodeMixed
+}
+
+func (n *node) cpus() int64 {
+	return cmp.Or(int64(n.Resources[entropy.ResourceCPU]/entropy.Unit), int64(n.Slots))
+}
+
+func (n *node) usedCPUs() int64 { return min(n.cpus(), count(n.used[entropy.ResourceCPU])) }
+
+// memory returns MiB.
+func (n *node) memory() int64     { return count(n.Resources[entropy.ResourceMemory]) >> 20 }
+func (n *node) usedMemory() int64 { return mebibytes(n.used[entropy.ResourceMemory]) }
+
+func (n *node) freeMemory() string {
+	if n.Load == nil {
+		return "N/A"
+	}
+	return decimal(max(0, n.memory()-n.Load.MemoryUsed>>20))
+}
+
+// load returns how many CPUs are busy.
+func (n *node) load() string {
+	if n.Load == nil {
+		return "N/A"
+	}
+	return strconv.FormatFloat(n.Load.CPU*float64(n.cpus()), 'f', 2, 64)
+}
+
+// gres writes the GPUs among some resources, as gpu:2.
+func (n *node) gres(of entropy.Resources) string {
+	if n.Resources[entropy.ResourceGPU] == 0 {
+		return orNull("")
+	}
+	return "gpu:" + of[entropy.ResourceGPU].String()
+}
+
+func (n *node) features() string { return orNull(strings.Join(featureNames(n.Labels), ",")) }
+
+func (n *node) reason() string {
+	switch {
+	case n.Schedulable():
+		return "none"
+	case n.State == entropy.WorkerLost:
+		return "Not responding"
+	}
+	return cmp.Or(n.Evacuating, n.Reason, "drained")
+}
+
+// nodes returns the workers that have not left, by name.
+func (s *session) nodes(ctx context.Context) (nodes []*node, err error) {
+	workers, err := s.service.Workers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	me, err := s.identify(ctx)
+	if err != nil {
+		return nil, err
+	}
+	byName := map[string]*node{}
+	for i := range workers {
+		if w := &workers[i]; w.State != entropy.WorkerLeft {
+			byName[string(w.ID)] = &node{WorkerInfo: w, used: entropy.Resources{}}
+		}
+	}
+	records, err := s.list(ctx, entropy.JobFilter{States: []entropy.State{entropy.Running}})
+	for _, r := range records {
+		for _, host := range r.hosts() {
+			if n := byName[host]; n != nil {
+				n.jobs++
+				n.used[entropy.ResourceCPU] += cmp.Or(r.held(entropy.ResourceCPU), entropy.Unit)
+				n.used[entropy.ResourceMemory] += r.held(entropy.ResourceMemory)
+				n.used[entropy.ResourceGPU] += r.held(entropy.ResourceGPU)
+			}
+		}
+	}
+	for _, n := range byName {
+		// Running is as old as the last heartbeat, so it only stands in for other tenants' jobs.
+		if unseen := n.Running - n.jobs; unseen > 0 && me.within() != "" && n.State == entropy.WorkerAlive {
+			n.jobs += unseen
+			n.used[entropy.ResourceCPU] += entropy.Amount(unseen) * entropy.Unit
+		}
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b *node) int { return compareNatural(string(a.ID), string(b.ID)) }), err
+}
+
+// partition is a queue. Every worker takes jobs from every queue.
+type partition struct {
+	name   string
+	paused bool
+}
+
+// partitions returns the named queues, or else the default queue and those that the policy has.
+// A queue needs no definition, so every valid name is one.
+func (s *session) partitions(ctx context.Context, names []string) (found []partition, err error) {
+	policy, err := s.service.Policy(ctx)
+	if len(names) == 0 {
+		others := slices.DeleteFunc(slices.Sorted(maps.Keys(policy.Queues)), func(name string) bool { return name == entropy.DefaultQueue })
+		names = append([]string{entropy.DefaultQueue}, others...)
+	}
+	for _, name := range names {
+		if entropy.ValidateID("queue", name) == nil {
+			found = append(found, partition{name, policy.Queues[name].Paused})
+		}
+	}
+	return found, err
+}
+
+func (p partition) availability() string {
+	if p.paused {
+		return "down"
+	}
+	return "up"
+}
+
+func nodeNames(nodes []*node) []string {
+	names := make([]string, len(nodes))
+	for i, n := range nodes {
+		names[i] = string(n.ID)
+	}
+	return names
+}
+
+func total(nodes []*node, of func(*node) int64) (sum int64) {
+	for _, n := range nodes {
+		sum += of(n)
+	}
+	return sum
+}

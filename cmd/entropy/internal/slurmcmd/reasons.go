@@ -1,0 +1,92 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// reasonWords are Slurm's reasons for the codes of the scheduler's explanations.
+var reasonWords = map[string]string{
+	"busy": "Resources", "reserved": "Resources", "gpu_aside": "Resources", "turn": "Priority", "gate": "Priority", "next_claim": "None",
+	"array_limit": "JobArrayTaskLimit", "queue_limit": "QOSMaxJobsPerUserLimit", "tenant_limit": "AssocMaxJobsLimit", "concurrency_key": "Dependency",
+	"queue_paused": "PartitionDown", "no_workers": "ReqNodeNotAvail", "not_schedulable": "ReqNodeNotAvail", "excluded": "ReqNodeNotAvail",
+	"too_large": "PartitionConfig", "no_label": "BadConstraints", "no_worker_matches": "BadConstraints", "no_gpu": "BadConstraints",
+}
+
+// endReasons are the reasons of jobs that have ended.
+var endReasons = map[state]string{failed: "NonZeroExitCode", timedOut: "TimeLimit", nodeFailed: "NodeDown", outOfMemory: "OutOfMemory", deadline: "DeadLine"}
+
+// maxExplained bounds the requests for the reasons of one list. Further jobs wait for "Priority".
+const maxExplained = 200
+
+// reason returns why a job waits or has failed. Jobs with the same needs share one request.
+func (s *session) reason(ctx context.Context, r *record) string {
+	switch {
+	case r.Reason == entropy.ReasonDependency && r.State == entropy.Failed:
+		return "DependencyNeverSatisfied"
+	case r.state == failed && (r.run == nil || r.run.Signal != ""):
+		return "JobLaunchFailure"
+	case r.state != pending:
+		return cmp.Or(endReasons[r.state], "None")
+	case r.Held:
+		return "JobHeldUser"
+	case r.Blocked:
+		return "Dependency"
+	case r.State == entropy.Scheduled, r.State == entropy.Retrying:
+		return "BeginTime"
+	case r.State == entropy.Lost:
+		return "NodeDown"
+	case r.State == entropy.Assigned:
+		return "None"
+	}
+	needs, _ := json.Marshal([]any{r.QueueName(), r.TenantName(), r.Spec.Demand(), r.Excluded}) // plain data
+	word, known := s.reasons[string(needs)]
+	if known || len(s.reasons) >= maxExplained {
+		return cmp.Or(word, "Priority")
+	}
+	word = "None"
+	if x, err := s.service.Explain(ctx, r.ID); err == nil && len(x.Causes) > 0 {
+		word = cmp.Or(reasonWords[x.Causes[0].Code], x.Causes[0].Code)
+	}
+	if s.reasons == nil {
+		s.reasons = map[string]string{}
+	}
+	s.reasons[string(needs)] = word
+	return word
+}
+
+// dependency returns the jobs that a job still waits for, as afterok:17(unfulfilled).
+func (s *session) dependency(ctx context.Context, r *record) string {
+	if !r.Blocked {
+		return orNull("")
+	}
+	var parts []string
+	for _, d := range r.Spec.After {
+		kind, id := "afterok:", string(d.Job)
+		if d.On == entropy.OnEnd {
+			kind = "afterany:"
+		}
+		j, err := s.array(ctx, d.Job)
+		if j == nil && err == nil {
+			j, err = s.service.Job(ctx, d.Job)
+		}
+		switch {
+		case err != nil: // the ID names it too
+		case j.State.Terminal():
+			continue
+		case j.Array != nil:
+			id = cli.JobRef(j) + "_*"
+		default:
+			if other, err := s.record(ctx, j); err == nil {
+				id = other.id()
+			}
+		}
+		parts = append(parts, kind+id+"(unfulfilled)")
+	}
+	return orNull(strings.Join(parts, ","))
+}

@@ -1,0 +1,167 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// ofJob makes a value that the line of the batch step leaves empty.
+func ofJob(value func(*record) string) func(*record) string {
+	return func(r *record) string {
+		if r.step {
+			return ""
+		}
+		return value(r)
+	}
+}
+
+// ofStep makes a measured value, which only the line of the batch step has.
+func ofStep(value func(*record) string) func(*record) string {
+	return func(r *record) string {
+		if !r.step || r.run.Usage == nil {
+			return ""
+		}
+		return value(r)
+	}
+}
+
+// withStep makes an ID that has .batch on the line of the batch step.
+func withStep(id func(*record) string) func(*record) string {
+	return func(r *record) string {
+		if r.step {
+			return id(r) + ".batch"
+		}
+		return id(r)
+	}
+}
+
+// accountedState returns the state of a job or step. A step that Slurm stopped is canceled.
+func accountedState(r *record) string {
+	if r.step && slices.Contains([]state{timedOut, nodeFailed, deadline, requeued}, r.state) {
+		return canceled.name
+	}
+	return r.state.name
+}
+
+// accountedExit returns the exit code of a job or step. Only the step has the signal with which
+// the job was stopped.
+func accountedExit(r *record) string {
+	switch {
+	case r.state == outOfMemory:
+		return "0:125"
+	case r.step, r.state == failed:
+		return r.exitCode()
+	}
+	return "0:0"
+}
+
+// fields returns the fields of sacct. An abbreviation means the first that starts with it.
+func (o *sacct) fields(ctx context.Context, s *session) fields[*record] {
+	return slices.Concat(fields[*record]{
+		{header: "JobID", width: -12, value: withStep((*record).id)},
+		{header: "JobIDRaw", width: -12, value: withStep((*record).rawID)},
+		{header: "JobName", width: 10, value: func(r *record) string {
+			if r.step {
+				return "batch"
+			}
+			return r.name
+		}},
+		{header: "State", width: 10, value: accountedState},
+		{header: "ExitCode", width: 8, value: accountedExit},
+		{header: "DerivedExitCode", width: 15, value: ofJob(fixed[*record]("0:0"))},
+		{header: "Reason", width: 22, value: ofJob(func(r *record) string { return s.reason(ctx, r) })},
+		{header: "Partition", width: 10, value: ofJob((*record).QueueName)},
+		{header: "Account", width: 10, value: (*record).TenantName},
+		{header: "Cluster", width: 10, value: fixed[*record](clusterName)},
+		{header: "User", width: 9, value: ofJob((*record).user)},
+		{header: "UID", width: 6, value: ofJob(func(r *record) string { return accountOf(r.user()).uid })},
+		{header: "Group", width: 9, value: ofJob(func(r *record) string { return accountOf(r.user()).group })},
+		{header: "GID", width: 6, value: ofJob(func(r *record) string { return accountOf(r.user()).gid })},
+		{header: "Comment", width: 14, value: ofJob(func(r *record) string { return r.batch().Comment })},
+		{header: "Constraints", width: 19, value: ofJob((*record).features)},
+		{header: "Priority", width: 10, value: ofJob(func(r *record) string { return decimal(r.priority()) })},
+		{header: "WorkDir", width: 20, value: ofJob((*record).workDir)},
+	}, sacctTimes(s.Now()), o.resources(), unrecorded())
+}
+
+func sacctTimes(now time.Time) fields[*record] {
+	elapsed := func(r *record) time.Duration { return r.elapsed(now).Truncate(time.Second) }
+	reserved := func(r *record) time.Duration { return elapsed(r) * time.Duration(r.cpus()) }
+	used := func(part func(*entropy.Usage) entropy.Duration) func(*record) string {
+		return func(r *record) string {
+			if r.run == nil || r.run.Usage == nil {
+				return cpuDuration(0)
+			}
+			return cpuDuration(part(r.run.Usage).D())
+		}
+	}
+	return fields[*record]{
+		{header: "Submit", width: 19, value: func(r *record) string { return stamp(r.CreatedAt, "") }},
+		{header: "Elapsed", width: 10, value: func(r *record) string { return longDuration(elapsed(r)) }},
+		{header: "ElapsedRaw", width: 10, value: func(r *record) string { return seconds(elapsed(r)) }},
+		{header: "Eligible", width: 19, value: func(r *record) string { return stamp(r.eligible(), "Unknown") }},
+		{header: "Start", width: 19, value: func(r *record) string { return stamp(cmp.Or(r.start(), r.end()), "Unknown") }},
+		{header: "End", width: 19, value: func(r *record) string { return stamp(r.end(), "Unknown") }},
+		{header: "Reserved", names: "Reserved Planned", width: 10, value: ofJob(func(r *record) string { return longDuration(r.waited(now)) })},
+		{header: "Suspended", width: 10, value: fixed[*record](longDuration(0))},
+		{header: "Timelimit", width: 10, value: ofJob(func(r *record) string { return r.limit(longDuration) })},
+		{header: "TimelimitRaw", width: 12, value: ofJob(func(r *record) string {
+			return r.limit(func(d time.Duration) string { return decimal(int64((d + time.Minute - 1) / time.Minute)) })
+		})},
+		{header: "CPUTime", width: 10, value: func(r *record) string { return longDuration(reserved(r)) }},
+		{header: "CPUTimeRAW", width: 10, value: func(r *record) string { return seconds(reserved(r)) }},
+		{header: "TotalCPU", width: 10, value: used(func(u *entropy.Usage) entropy.Duration { return u.UserCPU + u.SystemCPU })},
+		{header: "UserCPU", width: 10, value: used(func(u *entropy.Usage) entropy.Duration { return u.UserCPU })},
+		{header: "SystemCPU", width: 10, value: used(func(u *entropy.Usage) entropy.Duration { return u.SystemCPU })},
+	}
+}
+
+func (o *sacct) resources() fields[*record] {
+	unit := func(exact string) string {
+		if o.exact {
+			return cmp.Or(o.unit, exact)
+		}
+		return o.unit
+	}
+	cpus := func(r *record) string { return decimal(r.cpus()) }
+	nodes := func(r *record) string { return decimal(r.nodes()) }
+	tres := func(r *record) string { return strings.Join(slices.Sorted(slices.Values(r.tres(unit("M")))), ",") }
+	rss := ofStep(func(r *record) string { return size(r.run.Usage.MaxRSS>>10, unit("K")) })
+	return fields[*record]{
+		{header: "NodeList", width: 15, value: func(r *record) string { return cmp.Or(r.nodeList(), "None assigned") }},
+		{header: "AllocCPUS", width: 10, value: cpus},
+		{header: "NCPUS", width: 10, value: cpus},
+		{header: "ReqCPUS", width: 8, value: cpus},
+		{header: "AllocNodes", width: 10, value: nodes},
+		{header: "NNodes", width: 8, value: nodes},
+		{header: "ReqNodes", width: 8, value: nodes},
+		{header: "NTasks", width: 8, value: func(r *record) string { return map[bool]string{true: "1"}[r.step] }},
+		{header: "ReqMem", width: 10, value: ofJob(func(r *record) string { return size(r.memory()*r.nodes(), unit("M")) })},
+		{header: "ReqTRES", width: 10, value: ofJob(tres)},
+		{header: "AllocTRES", width: 10, value: func(r *record) string {
+			if r.run == nil {
+				return ""
+			}
+			return tres(r)
+		}},
+		{header: "MaxRSS", width: 10, value: rss},
+		{header: "AveRSS", width: 10, value: rss}, // the batch step has one task
+		{header: "MaxRSSNode", width: 10, value: ofStep((*record).batchHost)},
+		{header: "MaxRSSTask", width: 10, value: ofStep(fixed[*record]("0"))},
+		{header: "AveCPU", width: 10, value: ofStep(func(r *record) string { return longDuration((r.run.Usage.UserCPU + r.run.Usage.SystemCPU).D()) })},
+	}
+}
+
+// unrecorded returns the fields that stay empty, as they do in a Slurm that does not gather them.
+func unrecorded() (empty fields[*record]) {
+	for name := range strings.FieldsSeq(`AdminComment AssocID AveCPUFreq AveDiskRead AveDiskWrite AvePages AveVMSize ConsumedEnergy ConsumedEnergyRaw Flags
+		MaxDiskRead MaxDiskWrite MaxPages MaxVMSize MinCPU QOS Reservation SubmitLine SystemComment TRESUsageInAve TRESUsageInMax TRESUsageInTot WCKey`) {
+		empty = append(empty, field[*record]{header: name, width: max(10, len(name)), value: fixed[*record]("")})
+	}
+	return empty
+}
