@@ -64,7 +64,7 @@ func TestNeedsAreChecked(t *testing.T) {
 		"any_of[0].resources":        func(s *jobs.JobSpec) { s.AnyOf = []jobs.Need{{Resources: jobs.Resources{"gpu": -1}}} },
 		"requires disconnect.worker": func(s *jobs.JobSpec) { s.ConcurrencyKey = "k" },
 		"mutually exclusive":         func(s *jobs.JobSpec) { s.Preemptible, s.Retry.NoRetry = true, true },
-		"after[0].on":                func(s *jobs.JobSpec) { s.After = []jobs.Dependency{{Job: "a", On: "failure"}} },
+		"after[0].on":                func(s *jobs.JobSpec) { s.After = []jobs.Dependency{{Job: "a", On: "later"}} },
 		"after[0].job":               func(s *jobs.JobSpec) { s.After = []jobs.Dependency{{Job: "../a"}} },
 		"at most 1000":               func(s *jobs.JobSpec) { s.After = make([]jobs.Dependency, 1001) },
 	} {

@@ -95,7 +95,7 @@ func TestGraphUsage(t *testing.T) {
 		{"submit --each-line " + many + " -- x", "more than 10000 lines"},
 		{"submit --each-line " + wide + " -- x", "too long"},
 		{"submit --each-line /nowhere/at/all -- x", "no such file"},
-		{"submit --after a:later -- x", "JOB:success or JOB:end"},
+		{"submit --after a:later -- x", "JOB:failure or JOB:end"},
 		{"submit --after ,a -- x", "empty"},
 		{"submit --cpus many -- x", "not an amount"},
 		{"submit --gpus 1.5 -- x", "whole number"},

@@ -164,7 +164,7 @@ def _need(need: Mapping[str, Any]) -> Dict[str, Any]:
 
 
 def _dependency(d: Any) -> Dict[str, str]:
-    """Reads what must end first: a job, "ID", "ID:end", or a map."""
+    """Reads what must end first: a job, "ID", "ID:end", "ID:failure", or a map."""
     if isinstance(d, Mapping):
         return dict(d)
     job, _, on = (d if isinstance(d, str) else d.id).partition(":")

@@ -125,7 +125,7 @@ func TestBadFiles(t *testing.T) {
 		"bad array":        {"command: [x]\narray: 9-1\n", "ends before it begins"},
 		"negative array":   {"command: [x]\narray: -1\n", "is not an index or a range"},
 		"huge array":       {"command: [x]\narray: 0-999999999\n", "1000000000 members"},
-		"bad after":        {"command: [x]\nafter: [\"a:later\"]\n", "success or end"},
+		"bad after":        {"command: [x]\nafter: [\"a:later\"]\n", "success, failure or end"},
 		"after key":        {"command: [x]\nafter: [{jobb: a}]\n", "write it as"},
 		"after nothing":    {"command: [x]\nafter: [\":end\"]\n", "a job is required"},
 		"retry_of":         {"command: [x]\nretry_of: a\n", "retry_of cannot be set"},
@@ -185,7 +185,7 @@ func TestTheKeysAreDocumented(t *testing.T) {
 	for _, typ := range []reflect.Type{reflect.TypeFor[jobfile.Job](), reflect.TypeFor[entropy.JobSpec]()} {
 		for f := range typ.Fields() {
 			key, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if key == "" || key == "-" || key == "retry_of" || key == "console" { // entropy retry and run set these
+			if key == "" || key == "-" || key == "retry_of" || key == "console" || key == "batch" { // entropy retry, run and sbatch set these
 				continue
 			}
 			if !regexp.MustCompile("[`,\\s]" + key + "[`,\\s.]").Match(text) {

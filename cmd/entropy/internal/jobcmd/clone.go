@@ -82,6 +82,9 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 			f.checkpointSignal = "USR1" // for the check of the flags alone, like the command
 		}
 	}
+	if f.lostTimeout != 0 && !given.Changed("no-retry") { // the timeout needs it
+		f.noRetry = old.Spec.Retry.NoRetry
+	}
 	sub, err := f.submission(command, a.Now())
 	if err == nil {
 		err = f.graph.apply(ctx, a, &sub)
@@ -147,7 +150,9 @@ var specOf = map[string]func(to, from *entropy.JobSpec){
 	"max-attempts":  func(to, from *entropy.JobSpec) { to.Retry.MaxAttempts = from.Retry.MaxAttempts },
 	"max-losses":    func(to, from *entropy.JobSpec) { to.Retry.MaxLosses = from.Retry.MaxLosses },
 	"grace":         func(to, from *entropy.JobSpec) { to.Grace = from.Grace },
-	"no-retry":      func(to, from *entropy.JobSpec) { to.Retry.NoRetry = from.Retry.NoRetry },
+	"no-retry":      takeNoRetry,
+	"no-requeue":    takeNoRetry,
+	"lost-timeout":  takeNoRetry,
 	"run-timeout":   func(to, from *entropy.JobSpec) { to.RunTimeout = from.RunTimeout },
 	"time":          func(to, from *entropy.JobSpec) { to.RunTimeout = from.RunTimeout },
 	"worker":        takeWorker,
@@ -209,6 +214,10 @@ func takeDependencies(results bool) func(to, from *entropy.JobSpec) {
 		kept := slices.DeleteFunc(slices.Clone(to.After), func(d entropy.Dependency) bool { return d.Into != "" == results })
 		to.After = append(kept, slices.DeleteFunc(slices.Clone(from.After), func(d entropy.Dependency) bool { return d.Into != "" != results })...)
 	}
+}
+
+func takeNoRetry(to, from *entropy.JobSpec) {
+	to.Retry.NoRetry, to.Retry.LostTimeout = from.Retry.NoRetry, from.Retry.LostTimeout
 }
 
 // takeWorker moves a job to another worker; --worker "" lets it run on any.

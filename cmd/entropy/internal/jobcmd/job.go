@@ -118,6 +118,7 @@ func jobFacts(j *entropy.Job, now time.Time) [][2]string {
 	add("Parent", string(j.Parent()))
 	add("Mailbox", mailboxOf(j))
 	add("Retried by", retriesOf(j))
+	add("Directory", batchDirectoryOf(j))
 	ContentFacts(&j.Spec, add)
 	add("Depends on", afterOf(j))
 	add("Nodes", hostsOf(j.Spec.Nodes))

@@ -64,7 +64,7 @@ func unusableForSbatch(option string) string {
 		return ""
 	}
 	return cmp.Or(map[string]string{"exclusive": "reserve a whole worker by its number of CPUs, with --cpus-per-task",
-		"qos": "use priorities and queue limits instead", "container": "use entropy submit --image"}[option], noEquivalent)
+		"qos": "use priorities and queue limits instead", "container": "use entropy submit --image IMAGE"}[option], noEquivalent)
 }
 
 func (b *batchJob) close() {

@@ -158,5 +158,5 @@ func (s *script) warnOfLostFiles(f *submitFlags) []string {
 		return nil
 	}
 	return []string{"warning: " + s.path + " runs in a scratch directory, and the files that it writes there are deleted; " +
-		"name them with --artifact, or use entropy sbatch, which keeps them"}
+		"name them with --artifact, or use entropy sbatch SCRIPT, which keeps them"}
 }

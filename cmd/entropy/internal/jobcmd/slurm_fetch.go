@@ -136,3 +136,17 @@ func localVersion(ctx context.Context, local string, file *entropy.Artifact, b *
 	}
 	return ""
 }
+
+// batchDirectoryOf describes where a job of sbatch runs. It returns "" for other jobs.
+func batchDirectoryOf(j *entropy.Job) string {
+	b := j.Spec.Batch
+	switch {
+	case b == nil:
+		return ""
+	case j.Spec.Project == nil:
+		return b.Dir.Path
+	case !b.Copy:
+		return b.Dir.Path + " or a copy; to bring back the files of a copy, run entropy slurm fetch " + cli.JobRef(j)
+	}
+	return "a copy of " + b.Dir.Path + "; to bring its files back, run entropy slurm fetch " + cli.JobRef(j)
+}
