@@ -150,13 +150,16 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 	if f.image != "" || f.handler != "" {
 		return cli.Usagef("a batch script cannot have --image or --handler; use entropy submit for it")
 	}
-	f.name, f.maxAttempts, f.grace = cmp.Or(f.name, name), cmp.Or(f.maxAttempts, 1), cmp.Or(f.grace, slurmGrace)
+	f.name, f.maxAttempts = cmp.Or(f.name, name), cmp.Or(f.maxAttempts, 1)
 	chosen := f.cwd
 	f.cwd = ""
 	if b.sub, b.files, err = prepare(ctx, b.a, f, append([]string{"./" + scriptName}, args...)); err != nil {
 		return err
 	}
 	spec := &b.sub.Spec
+	if spec.Grace == 0 && spec.Disconnect.Worker != entropy.DisconnectStop { // a job that must end within its lease cannot wait so long
+		spec.Grace = entropy.Duration(slurmGrace)
+	}
 	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, entropy.DefaultReplace) }) {
 		b.sub.Array.Replace = "\x01" // Slurm replaces nothing in the arguments
 	}
