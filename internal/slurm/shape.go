@@ -184,6 +184,18 @@ func Repeats(counts []int) string {
 	return strings.Join(parts, ",")
 }
 
+// Repeated returns count i of a list that [Repeats] wrote, or 0 if it has none.
+func Repeated(list string, i int) int {
+	for part := range strings.SplitSeq(list, ",") {
+		count, times := 0, 1
+		_, _ = fmt.Sscanf(part, "%d(x%d)", &count, &times) // the second number is optional
+		if i -= times; i < 0 {
+			return count
+		}
+	}
+	return 0
+}
+
 // Variables returns the environment variables that follow from the options of a job.
 func (o Options) Variables(s *Shape) map[string]string {
 	tasks := make([]int, s.Nodes)

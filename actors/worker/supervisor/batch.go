@@ -55,7 +55,7 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 	state.variables = r.slurmVariables(&state.job)
 	program, err := r.e.ownFile(&r.item.As)
 	if err == nil {
-		err = r.item.As.Do(func() error { return state.job.Create(program) })
+		err = r.item.As.Do(func() error { return cmp.Or(state.job.Create(program), r.writeLocalHostFiles()) })
 	}
 	if err == nil && r.inCopy() {
 		err = r.item.As.Do(func() error { return r.mergeResults(c) })
@@ -140,6 +140,27 @@ func numberOr(number uint64, id entropy.JobID) string {
 // mpiWithoutSlurm keeps mpirun from using Slurm's libraries and daemons when it sees the SLURM_ variables.
 var mpiWithoutSlurm = []variable{{"OMPI_MCA_ras", "^slurm"}, {"OMPI_MCA_plm", "^slurm"}, {"PRTE_MCA_ras", "^slurm"}, {"PRTE_MCA_plm", "^slurm"}, {"HYDRA_RMK", "user"}}
 
+// writeLocalHostFiles tells mpirun how many tasks a batch job with one node has.
+func (r *run) writeLocalHostFiles() error {
+	a := &r.item.Assignment
+	if len(a.Places) > 0 {
+		return nil
+	}
+	return errors.Join(os.WriteFile(r.temp+"/"+mpiHosts, fmt.Appendf(nil, "localhost slots=%d\n", slotsOf(a, 0)), 0o644),
+		os.WriteFile(r.temp+"/"+mpichHosts, fmt.Appendf(nil, "localhost:%d\n", slotsOf(a, 0)), 0o644))
+}
+
+// mpiVariables returns the settings of mpirun for a batch job. With several nodes, [run.launching] has more.
+func (r *run) mpiVariables() []variable {
+	if len(r.item.Assignment.Places) > 0 {
+		return mpiWithoutSlurm
+	}
+	hosts := r.temp + "/" + mpiHosts
+	return append([]variable{{"OMPI_MCA_orte_default_hostfile", hosts}, {"PRTE_MCA_prte_default_hostfile", hosts},
+		{"OMPI_MCA_hwloc_base_binding_policy", "none"}, {"PRTE_MCA_hwloc_default_binding_policy", "none"},
+		{"HYDRA_HOST_FILE", r.temp + "/" + mpichHosts}}, mpiWithoutSlurm...)
+}
+
 // batchEnvironment turns the environment of an ordinary run into that of a batch job.
 func (r *run) batchEnvironment(list []string) []string {
 	if r.batch == nil {
@@ -155,7 +176,7 @@ func (r *run) batchEnvironment(list []string) []string {
 			delete(env, name)
 		}
 	}
-	for _, v := range mpiWithoutSlurm {
+	for _, v := range r.mpiVariables() {
 		env[v.name] = cmp.Or(env[v.name], v.value)
 	}
 	maps.Copy(env, r.batch.variables)

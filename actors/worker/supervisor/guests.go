@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
+	"github.com/entropy-fabric/entropy/internal/slurm"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
 )
 
@@ -80,16 +81,19 @@ func (r *run) guest() (program, error) {
 }
 
 // slotsOf returns how many processes mpirun starts on a member: as many as it has CPUs, or one
-// if the job does not say.
-func slotsOf(p *entropy.MemberPlace) entropy.Amount {
-	return max(1, p.CPUs/entropy.Unit)
+// if the job does not say. For a batch job it is the number of tasks.
+func slotsOf(a *entropy.Assignment, rank int) int {
+	if b := a.Spec.Batch; b != nil {
+		return max(1, slurm.Repeated(b.Variables["SLURM_TASKS_PER_NODE"], rank))
+	}
+	return int(max(1, a.Places[rank].CPUs/entropy.Unit))
 }
 
 // addressLines returns the host file of MPICH, whose processes find each other by what it says.
 func addressLines(a *entropy.Assignment) string {
 	var b strings.Builder
 	for i := range a.Places {
-		fmt.Fprintf(&b, "%s:%d\n", a.Places[i].Address, slotsOf(&a.Places[i]))
+		fmt.Fprintf(&b, "%s:%d\n", a.Places[i].Address, slotsOf(a, i))
 	}
 	return b.String()
 }
@@ -103,7 +107,7 @@ func guestLines(a *entropy.Assignment) string {
 		if rank == 0 {
 			name = "localhost"
 		}
-		fmt.Fprintf(&b, "%s slots=%d\n", name, slotsOf(&a.Places[rank]))
+		fmt.Fprintf(&b, "%s slots=%d\n", name, slotsOf(a, rank))
 	}
 	return b.String()
 }

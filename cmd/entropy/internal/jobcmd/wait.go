@@ -168,7 +168,7 @@ func (w *waiter) end(j *entropy.Job) error {
 		w.bad = append(w.bad, j)
 	}
 	if w.quiet {
-		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded {
+		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded && j.Spec.Batch == nil { // sbatch fetches them
 			ref := cli.JobRef(j)
 			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, counted(n, "artifact"), ref, ref)
 		}
