@@ -16,8 +16,8 @@ const (
 	// in the last aheadWindow, so that it starts them before they expire.
 	aheadPerSlot = 4
 	aheadWindow  = time.Second
-	// reportDelay is how long results gather while jobs that were claimed ahead keep the slots busy.
-	reportDelay = 25 * time.Millisecond
+	// maxResultDelay is how long results may gather while jobs that were claimed ahead keep the slots busy.
+	maxResultDelay = 200 * time.Millisecond
 )
 
 // ahead is the part of [slots] that concerns jobs that are claimed ahead. It is guarded by slots.mu.
@@ -157,14 +157,18 @@ func (s *slots) stocked() <-chan struct{} {
 	return s.ahead.stocked
 }
 
-// resultDelay returns how long results may gather before they are flushed and reported.
-func (s *slots) resultDelay() time.Duration {
-	select {
-	case <-s.stocked():
-		return reportDelay
-	default:
+// resultDelay returns how long results may gather before they are flushed and reported: until
+// the jobs that wait are expected to have started. So the last results of a queue are not delayed.
+func (s *slots) resultDelay(now time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.expire(now)
+	a := &s.ahead
+	if len(a.ends) == 0 {
 		return 0
 	}
+	between := now.Sub(a.ends[0]) / time.Duration(len(a.ends))
+	return min(time.Duration(len(a.waiting))*between, maxResultDelay)
 }
 
 // aheadWanted returns how many jobs the session's next claim asks for ahead.
