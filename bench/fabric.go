@@ -20,7 +20,6 @@ import (
 // fabricPeer is a control plane with everything that it does by default, and a worker.
 type fabricPeer struct {
 	remote  bool // the worker is another process
-	program bool // the jobs are runs of /bin/true
 	bare    bool // bus and analyzer are off
 
 	control *fabric.Control
@@ -33,7 +32,6 @@ type fabricPeer struct {
 const (
 	workerRole   = "worker"
 	handlerSlots = 2000 // as River has
-	programSlots = 256
 )
 
 var handlers = map[string]worker.Handler{"noop": func(context.Context, *worker.Run) (any, error) { return nil, nil }}
@@ -47,16 +45,12 @@ func (p *fabricPeer) start(ctx context.Context, dir string) (err error) {
 	ctx, p.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	p.running.Go(func() { _ = p.control.Run(ctx) })
 	if p.remote {
-		slots := handlerSlots
-		if p.program {
-			slots = programSlots
-		}
 		p.worker, err = serve(ctx, filepath.Join(dir, "worker.log"), func() error {
 			if all, err := p.control.Service().Workers(ctx); err != nil || len(all) == 0 {
 				return errors.Join(err, errors.New("no worker"))
 			}
 			return nil
-		}, os.Args[0], workerRole, dir, p.control.URL(), strconv.Itoa(slots))
+		}, os.Args[0], workerRole, dir, p.control.URL(), strconv.Itoa(handlerSlots))
 		return err
 	}
 	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"), Control: p.control, Name: "bench", Slots: handlerSlots, Handlers: handlers})
@@ -67,8 +61,8 @@ func (p *fabricPeer) start(ctx context.Context, dir string) (err error) {
 }
 
 // playWorker is the worker's process.
-func playWorker(dir, url, slots string) int {
-	n, _ := strconv.Atoi(slots) // our own words
+func playWorker(dir, url, count string) int {
+	n, _ := strconv.Atoi(count) // our own words
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	w, err := fabric.OpenWorker(ctx, fabric.WorkerConfig{DataDir: filepath.Join(dir, "worker"), Server: url, TokenFile: filepath.Join(dir, fabric.WorkerTokenFile),
@@ -84,13 +78,9 @@ func playWorker(dir, url, slots string) int {
 }
 
 func (p *fabricPeer) run(ctx context.Context, n int) error {
-	spec, slots := entropy.JobSpec{Handler: "noop"}, handlerSlots
-	if p.program {
-		spec, slots = entropy.JobSpec{Command: []string{"/bin/true"}}, programSlots
-	}
 	ctx, cancel := context.WithTimeout(ctx, waitFor)
 	defer cancel()
-	if err := load.Flow(ctx, p.control.Service(), n, 2*slots, spec); err != nil {
+	if err := load.Flow(ctx, p.control.Service(), n, 2*handlerSlots, entropy.JobSpec{Handler: "noop"}); err != nil {
 		return err
 	}
 	p.done += n

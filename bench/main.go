@@ -1,6 +1,6 @@
-// Command bench runs Entropy and its peers on this machine, in turns, and writes one
-// table and a plot: `make bench-peers`. Each peer's server is its own, on a socket that nobody else
-// reaches, and as durable as Entropy: a job that was taken survives a power cut.
+// Command bench runs Entropy and its peers on this machine, in turns, and writes two
+// tables and a plot: `make bench-peers`. Each peer's server is its own, on a socket that nobody else
+// reaches. The peers of Go handlers are as durable as Entropy: a job that was taken survives a power cut.
 package main
 
 import (
@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -60,21 +61,34 @@ func main() {
 		}
 	}
 	jobs := flag.Int("jobs", 30_000, "no-op jobs in a round")
-	programs := flag.Int("programs", 1_500, "programs run in a round")
+	programs := flag.Int("programs", 2_000, "programs in the rows true and echo")
+	rows := flag.String("rows", "everyday,handlers", "run these, comma separated: everyday or any of its rows, such as true; handlers")
+	program := flag.String("entropy", "../bin/entropy", "the `program` that the everyday rows measure")
 	rounds := flag.Int("rounds", 3, "rounds of each peer; the table has the medians")
 	only := flag.String("only", "", "run only peers whose name has this in it")
-	to := flag.String("o", "", "write the table to this file, between its markers, and peers.svg beside it")
+	to := flag.String("o", "", "write each complete table to this file, between its markers, and peers.svg beside it")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := compete(ctx, contests(*jobs, *programs), *rounds, *only, *to); err != nil {
+	wanted := strings.Split(*rows, ",")
+	if *only != "" {
+		*to = ""
+	}
+	err := (&everyday{program: *program, rounds: *rounds, only: *only}).compete(ctx, everydayRows(*programs), wanted, *to)
+	if err == nil && slices.Contains(wanted, handlerRows) {
+		err = compete(ctx, contests(*jobs), *rounds, *only, *to)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		stop()
 		os.Exit(1)
 	}
 }
 
-func contests(jobs, programs int) []contest {
+// handlerRows names the contests of Go handlers in -rows.
+const handlerRows = "handlers"
+
+func contests(jobs int) []contest {
 	return []contest{
 		{"no-op jobs of a Go handler", jobs, []entrant{
 			{"Entropy, in process", func() peer { return &fabricPeer{} }, false},
@@ -84,11 +98,6 @@ func contests(jobs, programs int) []contest {
 			{"asynq on Redis, appendfsync always", func() peer { return &asynqPeer{} }, false},
 			{"four messages a job on the bus, nothing else", func() peer { return &busPeer{} }, false},
 			{"two rows a job in bare SQLite, 1,000 a commit", func() peer { return &sqlitePeer{} }, false},
-		}},
-		{"runs of /bin/true", programs, []entrant{
-			{"Entropy", func() peer { return &fabricPeer{remote: true, program: true} }, false},
-			{"bare fork and exec", func() peer { return execPeer{} }, true},
-			{"Slurm, one array", func() peer { return &slurmPeer{} }, false},
 		}},
 	}
 }
@@ -120,7 +129,7 @@ func compete(ctx context.Context, all []contest, rounds int, only, to string) er
 	if to == "" {
 		return nil
 	}
-	return errors.Join(insert(to, text), os.WriteFile(filepath.Join(filepath.Dir(to), "peers.svg"), []byte(plot(all, done)), 0o644)) //nolint:gosec // a document
+	return errors.Join(insert(to, handlerRows, text), os.WriteFile(filepath.Join(filepath.Dir(to), "peers.svg"), []byte(plot(all, done)), 0o644)) //nolint:gosec // a document
 }
 
 func play(ctx context.Context, p peer, n int) (r round, err error) {

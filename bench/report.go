@@ -76,7 +76,7 @@ func plot(all []contest, done map[string][]round) string {
 `, y+line, &b)
 }
 
-func middle(rounds []round, of func(round) float64) float64 {
+func middle[T any](rounds []T, of func(T) float64) float64 {
 	var all []float64
 	for _, r := range rounds {
 		all = append(all, of(r))
@@ -88,13 +88,9 @@ func middle(rounds []round, of func(round) float64) float64 {
 	return all[len(all)/2]
 }
 
-// The marks in a document between which the table stands.
-const (
-	from  = "<!-- make bench-peers -->\n"
-	until = "<!-- end -->"
-)
-
-func insert(file, text string) error {
+// insert replaces a named table of a document, which stands between two marks.
+func insert(file, name, text string) error {
+	from, until := "<!-- make bench-peers: "+name+" -->\n", "<!-- end -->"
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return err

@@ -29,6 +29,10 @@ var benches = []struct {
 	{"mail", mail}, {"pool", pool},
 }
 
+// replaced names the rows of make bench-peers that took the place of a part. Such a part runs
+// only on request.
+var replaced = map[string]string{"inprocess": "handlers", "http": "handlers", "exec": "true"}
+
 // bench is one run of the program.
 type bench struct {
 	dir    string // temporary
@@ -65,7 +69,7 @@ func main() {
 
 func run(ctx context.Context) error {
 	var b bench
-	only := flag.String("only", "", "run these, comma separated: inprocess, http, exec, latency, idle, queued, array, import, actions, mail, pool")
+	only := flag.String("only", "", "run these, comma separated: latency, idle, queued, array, import, actions, mail, pool; deprecated: inprocess, http, exec")
 	flag.StringVar(&b.python, "python", "python3", "the Python of the pool benchmark; Dask is measured if it has the package distributed")
 	flag.IntVar(&b.jobs, "jobs", 100_000, "no-op jobs per throughput run")
 	flag.IntVar(&b.queued, "queued", 1_000_000, "jobs to queue")
@@ -93,8 +97,11 @@ func run(ctx context.Context) error {
 	b.dir = dir
 	fmt.Printf("%s, %d CPUs, %s\n", runtime.Version(), runtime.NumCPU(), filepath.Base(dir))
 	for _, x := range benches {
-		if *only != "" && !strings.Contains(","+*only+",", ","+x.name+",") {
+		if *only == "" && replaced[x.name] != "" || *only != "" && !strings.Contains(","+*only+",", ","+x.name+",") {
 			continue
+		}
+		if rows := replaced[x.name]; rows != "" {
+			fmt.Fprintf(os.Stderr, "entropybench: %s is deprecated; use make bench-peers ROWS=%s\n", x.name, rows)
 		}
 		before := cpuTime()
 		if err := x.run(ctx, &b); err != nil {

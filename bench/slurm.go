@@ -6,40 +6,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"sync"
-	"sync/atomic"
 )
 
-// execPeer runs programs and records nothing.
-type execPeer struct{}
-
-func (execPeer) start(context.Context, string) error { return nil }
-func (execPeer) settle(context.Context) error        { return nil }
-func (execPeer) stop()                               {}
-
-func (execPeer) run(ctx context.Context, n int) error {
-	var running sync.WaitGroup
-	var left, failed atomic.Int64
-	left.Store(int64(n))
-	for range programSlots {
-		running.Go(func() {
-			for left.Add(-1) >= 0 {
-				if exec.CommandContext(ctx, "/bin/true").Run() != nil {
-					failed.Add(1)
-				}
-			}
-		})
-	}
-	running.Wait()
-	if failed.Load() > 0 {
-		return fmt.Errorf("%d programs failed", failed.Load())
-	}
-	return nil
-}
-
-// slurmPeer is a Slurm of one node, on loopback.
+// slurmPeer is a Slurm of one node with a CPU for each slot, on loopback.
 type slurmPeer struct {
 	servers []*server
 	env     []string
@@ -53,7 +23,7 @@ func (p *slurmPeer) start(ctx context.Context, dir string) error {
 		return err
 	}
 	key, socket := filepath.Join(dir, "munge.key"), filepath.Join(dir, "munge.sock")
-	conf := strings.NewReplacer("DIR", dir, "HOST", host, "CPUS", fmt.Sprint(runtime.NumCPU())).Replace(`ClusterName=bench
+	conf := strings.NewReplacer("DIR", dir, "HOST", host, "SLOTS", fmt.Sprint(slots)).Replace(`ClusterName=bench
 SlurmctldHost=HOST(127.0.0.1)
 SlurmctldPort=16817
 SlurmdPort=16818
@@ -76,8 +46,9 @@ MaxArraySize=100001
 MaxJobCount=200000
 MinJobAge=2
 ReturnToService=2
-NodeName=HOST NodeAddr=127.0.0.1 CPUs=CPUS State=UNKNOWN
-PartitionName=all Nodes=HOST Default=YES MaxTime=INFINITE State=UP OverSubscribe=FORCE:64
+SlurmdParameters=config_overrides
+NodeName=HOST NodeAddr=127.0.0.1 CPUs=SLOTS State=UNKNOWN
+PartitionName=all Nodes=HOST Default=YES MaxTime=INFINITE State=UP
 `)
 	for name, text := range map[string]string{"slurm.conf": conf, "munge.key": strings.Repeat("0123456789abcdef", 8)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -131,20 +102,7 @@ func (p *slurmPeer) call(ctx context.Context, name string, args ...string) (stri
 	return strings.TrimSpace(string(out)), nil
 }
 
-func (p *slurmPeer) run(ctx context.Context, n int) error {
-	if _, err := p.call(ctx, "sbatch", "--parsable", fmt.Sprintf("--array=1-%d", n), "--output=/dev/null", "--wrap=/bin/true"); err != nil {
-		return err
-	}
-	return poll(ctx, waitFor, func() error {
-		out, err := p.call(ctx, "squeue", "-h", "-t", "PD,R,CG", "-o", "%i")
-		if err == nil && out != "" {
-			err = fmt.Errorf("some wait or run")
-		}
-		return err
-	})
-}
-
-func (p *slurmPeer) settle(context.Context) error { return nil }
+func (p *slurmPeer) environment() []string { return p.env }
 
 func (p *slurmPeer) stop() {
 	for i := range p.servers {

@@ -1,0 +1,172 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// lab is what runs the scripts of a column: its servers, and how scripts find them.
+type lab interface {
+	start(ctx context.Context, dir string) error
+	environment() []string
+	stop()
+}
+
+// slurmJobs bounds Slurm's arrays, which would take many minutes. Its time is scaled up.
+const slurmJobs = 40
+
+// everyday measures programs from the shell, as users run them.
+type everyday struct {
+	program string // Entropy's
+	rounds  int
+	only    string // part of the names of the columns to run
+
+	seconds map[cell][]float64
+}
+
+type cell struct{ row, column string }
+
+// compete runs the wanted rows and prints their table. A complete table is also written to a document.
+func (e *everyday) compete(ctx context.Context, all []row, wanted []string, to string) (err error) {
+	rows, err := choose(all, wanted)
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	if e.program, err = filepath.Abs(e.program); err != nil {
+		return err
+	}
+	e.seconds = make(map[cell][]float64)
+	for range e.rounds {
+		err := errors.Join(
+			e.play(ctx, &entropyLab{program: e.program}, rows, false, byPlain, byEntropy),
+			e.play(ctx, &entropyLab{program: e.program, far: true}, rows, true, byPlain, byEntropy))
+		if err != nil {
+			return err
+		}
+		for _, p := range []struct {
+			lab
+			column string
+		}{{shellLab{}, byParallel}, {&slurmPeer{}, bySlurm}, {&daskLab{}, byDask}} {
+			if err := e.play(ctx, p.lab, rows, false, p.column); err != nil {
+				fmt.Fprintf(os.Stderr, "%s: %v\n", p.column, err)
+			}
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+	text := e.table(rows)
+	if fmt.Print(text); to == "" || len(rows) < len(all) {
+		return nil
+	}
+	return insert(to, "everyday", text)
+}
+
+// choose returns the rows that the flag -rows names.
+func choose(all []row, wanted []string) ([]row, error) {
+	for _, name := range wanted {
+		if name != "everyday" && name != handlerRows && !slices.ContainsFunc(all, func(r row) bool { return r.name == name }) {
+			return nil, fmt.Errorf("unknown row %q", name)
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(r row) bool {
+		return !slices.Contains(wanted, "everyday") && !slices.Contains(wanted, r.name)
+	}), nil
+}
+
+// play starts a lab and times the scripts of some columns in it, row by row.
+func (e *everyday) play(ctx context.Context, l lab, rows []row, far bool, columns ...string) error {
+	own := columns[len(columns)-1]
+	rows = slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.far != far || r.scripts[own] == "" })
+	if len(rows) == 0 || !strings.Contains(own, e.only) {
+		return nil
+	}
+	dir, err := os.MkdirTemp("", "bench")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir) //nolint:errcheck // a directory for one round
+	defer l.stop()
+	if err := l.start(ctx, dir); err != nil {
+		return err
+	}
+	for i := range rows {
+		if err := e.timeRow(ctx, l, &rows[i], filepath.Join(dir, rows[i].name), columns); err != nil {
+			return fmt.Errorf("%s: %w", rows[i].name, err)
+		}
+	}
+	return nil
+}
+
+func (e *everyday) timeRow(ctx context.Context, l lab, r *row, dir string, columns []string) error {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	if _, err := shell(ctx, dir, l.environment(), cmp.Or(r.prepare, "true")+"; sync -f ."); err != nil {
+		return err
+	}
+	for _, column := range columns {
+		jobs := max(r.jobs, 1)
+		if column == bySlurm {
+			jobs = min(jobs, slurmJobs)
+		}
+		took, err := shell(ctx, dir, append(slices.Clone(l.environment()), "N="+strconv.Itoa(jobs)), r.scripts[column])
+		if err != nil {
+			return fmt.Errorf("%s: %w", column, err)
+		}
+		seconds, at := took.Seconds()*float64(max(r.jobs, 1))/float64(jobs), cell{r.name, column}
+		e.seconds[at] = append(e.seconds[at], seconds)
+		fmt.Fprintf(os.Stderr, "%-10s %-13s %7.2f s\n", r.name, column, seconds)
+	}
+	return nil
+}
+
+// shell runs a script and returns how long it took. Its output is read and dropped.
+func shell(ctx context.Context, dir string, env []string, script string) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, waitFor)
+	defer cancel()
+	var stderr bytes.Buffer
+	c := exec.CommandContext(ctx, "bash", "-eo", "pipefail", "-c", script)
+	c.Dir, c.Env, c.Stdout, c.Stderr, c.WaitDelay = dir, env, new(bytes.Buffer), &stderr, time.Second
+	begin := time.Now()
+	if err := c.Run(); err != nil {
+		return 0, fmt.Errorf("%w: %s", err, stderr.Bytes()[max(0, stderr.Len()-500):])
+	}
+	return time.Since(begin), nil
+}
+
+// table writes the median times, each with the plain tool's time divided by it.
+func (e *everyday) table(rows []row) string {
+	columns := []string{byEntropy, byParallel, bySlurm, byDask}
+	var b strings.Builder
+	fmt.Fprintf(&b, "| row | work | %s | %s |\n|---|---|--:|--:|--:|--:|--:|\n", byPlain, strings.Join(columns, " | "))
+	for _, r := range rows {
+		median := func(column string) float64 {
+			return middle(e.seconds[cell{r.name, column}], func(s float64) float64 { return s })
+		}
+		plain := median(byPlain)
+		fmt.Fprintf(&b, "| `%s` | %s | %s: %.2f s |", r.name, strings.Replace(r.work, "%d", strconv.Itoa(r.jobs), 1), r.tool, plain)
+		for _, column := range columns {
+			switch seconds := median(column); {
+			case r.scripts[column] == "":
+				b.WriteString(" |")
+			case seconds == 0:
+				b.WriteString(" not run |")
+			default:
+				fmt.Fprintf(&b, " %.2f s, **%.2g** |", seconds, plain/seconds)
+			}
+		}
+		b.WriteString("\n")
+	}
+	return b.String() + "\n"
+}
