@@ -47,7 +47,8 @@ type StartItem struct {
 	Broken     string             `json:"broken,omitempty"`   // why it cannot run after all: it is reported as a worker error at once
 	Stopped    entropy.Reason     `json:"stopped,omitempty"`  // with Broken: it was stopped before it could run, for this reason
 
-	// SpoolsOutput says that the agent reads [spool.Exit].Output.
+	// SpoolsOutput says that the agent reads [spool.Exit].Output. It is not set for a job that could
+	// print a secret, because the spool's file keeps records after their jobs are decided.
 	SpoolsOutput bool `json:"spools_output,omitempty"`
 }
 
