@@ -1,7 +1,6 @@
 package actors
 
 import (
-	"bytes"
 	"context"
 	"sync"
 
@@ -210,13 +209,17 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 	}
 	replies := make([]entropy.CompletionReply, len(r.Items))
 	questions := make([]es.Question, len(r.Items))
+	for i := range r.Items {
+		replies[i].AssignmentID = r.Items[i].AssignmentID
+		if err := checkCompletion(&r.Items[i]); err != nil {
+			replies[i].Verdict, replies[i].Message = entropy.VerdictRefused, err.Error()
+		}
+	}
+	s.storeAttachedOutput(ctx, r.Items, replies)
 	var files sync.WaitGroup
-	var plain []func(unpublished bool) // asked together, so that they share a commit
 	for i := range r.Items {
 		c := &r.Items[i]
-		replies[i].AssignmentID = c.AssignmentID
-		if err := checkCompletion(c); err != nil {
-			replies[i].Verdict, replies[i].Message = entropy.VerdictRefused, err.Error()
+		if replies[i].Verdict != "" {
 			continue
 		}
 		ask := func(unpublished bool) {
@@ -225,22 +228,17 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 			questions[i] = s.jobs.Ask(ctx, string(c.JobID), &job.Command{Cmd: cmd})
 		}
 		if len(c.Artifacts) == 0 {
-			if s.storeAttached(ctx, c, &replies[i]) {
-				plain = append(plain, ask)
-			}
+			ask(false)
 			continue
 		}
 		files.Go(func() {
-			if !s.storeAttached(ctx, c, &replies[i]) {
+			if !s.stageAttachedFiles(ctx, c, &replies[i]) {
 				return
 			}
 			if published := s.publish(ctx, c, &replies[i]); replies[i].Verdict == "" {
 				ask(!published)
 			}
 		})
-	}
-	for _, ask := range plain {
-		ask(false)
 	}
 	files.Wait()
 	for i := range r.Items {
@@ -272,29 +270,6 @@ func checkCompletion(c *entropy.Completion) error {
 		}
 	}
 	return nil
-}
-
-// storeAttached stores what a completion carries, as its uploads would have, and reports whether
-// the completion may be decided. If not, the worker uploads it, and so learns what is wrong.
-func (s *System) storeAttached(ctx context.Context, c *entropy.Completion, reply *entropy.CompletionReply) bool {
-	a := c.Attached
-	if a == nil {
-		return true
-	}
-	var err error
-	for i, output := range [][]byte{a.Stdout, a.Stderr} {
-		if err == nil && len(output) > 0 {
-			_, err = s.AppendLog(ctx, entropy.LogUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, Stream: [...]string{stdout, stderr}[i]}, output)
-		}
-	}
-	for i := 0; err == nil && i < min(len(a.Files), len(c.Artifacts)); i++ {
-		u := entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: c.Artifacts[i].SHA256, Size: c.Artifacts[i].Size}
-		_, err = s.StageArtifact(ctx, u, bytes.NewReader(a.Files[i]))
-	}
-	if err != nil {
-		reply.Verdict, reply.Message = entropy.VerdictReupload, err.Error()
-	}
-	return err == nil
 }
 
 // publish makes a completion's artifacts permanent before it is decided, and

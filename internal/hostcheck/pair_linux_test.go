@@ -40,11 +40,15 @@ func primaryKilled(t *testing.T) {
 	await.Until(t, "the job to run", func() bool { _, err := os.Stat(p.dir + "/began"); return err == nil })
 	primary, standby := p.paired()
 	p.note("last")
+	p.until(`entropy submit --id short --wait --array 1-20 --artifact r -- sh -c 'echo out {}; echo file {} >r' &&
+		entropy submit --id talks --wait --array 1-20 -- echo out {}`) // these results travel with their completions
 	p.kill(primary)
 	began := time.Now()
 	p.until(`entropy submit --id next --wait --secret WORD=word -- sh -c 'test $WORD = sesame'`)
 	t.Logf("the next job had run %.1f s after the kill", time.Since(began).Seconds())
 	p.has("last")
+	p.until(`test "$(entropy logs short | grep -c 'out [0-9]')$(entropy logs talks | grep -c 'out [0-9]')" = 2020 &&
+		entropy artifacts get short.20 -O got20 && grep 'file 20' got20/r`)
 	p.until(`entropy artifacts get done -O got && cmp got/copy large && entropy logs done | grep printed && entropy ledger events --entity order:7 | grep paid &&
 		! entropy jobs --token-file gone.token && touch end && entropy wait running && test -e %s/store/old/3000`, standby)
 	p.missing(addresses[primary])

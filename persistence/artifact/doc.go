@@ -28,7 +28,8 @@
 // # Output
 //
 // What an attempt prints is a file while it runs. Small ones that nobody adds to any more
-// lie together in one database: a file takes 4 KiB at least.
+// lie together in one database: a file takes 4 KiB at least. Small output that arrives
+// whole goes there at once; see [Store.PutLogs].
 //
 // # Names
 //

@@ -2,6 +2,7 @@ package artifact
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -26,7 +27,7 @@ var (
 
 // step is one thing that was done to a disk, or told to a caller.
 type step struct {
-	op         byte // 'W' written, 'S' synced, 'R' renamed, 'A' acknowledged
+	op         byte // 'W' written, 'S' synced, 'R' renamed, 'C' committed by SQLite, 'A' acknowledged
 	path, from string
 	at         int64 // of what was written; of an acknowledged log: its size
 	data       []byte
@@ -79,6 +80,8 @@ func (d *platter) do(s step) {
 			f.written = append(f.written, make([]byte, end-len(f.written))...)
 		}
 		copy(f.written[s.at:], s.data)
+	case 'C':
+		d.synced[s.path] = &content{synced: s.data, written: s.data}
 	case 'R':
 		f := d.now[s.from]
 		delete(d.now, s.from)
@@ -170,6 +173,9 @@ func TestPowerLoss(t *testing.T) {
 		}
 		steps = append(steps, step{op: 'A', path: sumOf(left)}, step{op: 'A', from: string(id), at: int64(len(left))})
 	}
+	for i := range 10 {
+		putWholeLogs(t, s, i, func(s step) { steps = append(steps, s) })
+	}
 	s.Close()
 
 	if lost := cutPower(t, root, steps, *images); lost != "" {
@@ -183,6 +189,31 @@ func TestPowerLoss(t *testing.T) {
 			t.Errorf("a store that does not sync %s loses nothing: this test would not find it", what)
 		}
 	}
+}
+
+// putWholeLogs stores output that came with its completions. Of one, a piece was streamed before.
+// SQLite's writes are not recorded; the journal's test plays those. They count as one synced write.
+func putWholeLogs(t *testing.T, s *Store, n int, note func(step)) {
+	t.Helper()
+	data := noise(uint64(100+n), 3000)
+	whole, streamed := entropy.AssignmentID(fmt.Sprint("whole", n)), entropy.AssignmentID(fmt.Sprint("streamed", n))
+	_, err := s.AppendLog(streamed, "stdout", 0, data[:700])
+	if err := errors.Join(err, s.PutLogs(map[entropy.AssignmentID]*entropy.Attachment{whole: {Stdout: data}, streamed: {Stdout: data}})); err != nil {
+		t.Fatal(err)
+	}
+	var synchronous int
+	if err := s.packed.db.QueryRow("PRAGMA synchronous").Scan(&synchronous); err != nil || synchronous != 2 {
+		t.Fatalf("commits are not flushed: synchronous is %d, %v", synchronous, err)
+	}
+	for _, path := range []string{s.packed.path, s.packed.path + "-wal"} {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		note(step{op: 'C', path: path, data: content})
+	}
+	note(step{op: 'A', from: string(whole), at: int64(len(data))})
+	note(step{op: 'A', from: string(streamed), at: int64(len(data))})
 }
 
 // cutPower plays steps back to random moments, and returns what was lost first; "": nothing.

@@ -1,0 +1,89 @@
+package actors
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// What a completion carries is stored before the completion is decided. If that fails, the verdict
+// has the worker upload it, and so learn what is wrong.
+
+// logPutter is a [Store] that stores the whole output of many assignments with one flush.
+type logPutter interface {
+	PutLogs(map[entropy.AssignmentID]*entropy.Attachment) error
+}
+
+func askForUpload(reply *entropy.CompletionReply, err error) {
+	reply.Verdict, reply.Message = entropy.VerdictReupload, err.Error()
+}
+
+// storeAttachedOutput stores the output of those completions that have no verdict yet.
+func (s *System) storeAttachedOutput(ctx context.Context, items []entropy.Completion, replies []entropy.CompletionReply) {
+	outputs := make(map[entropy.AssignmentID]*entropy.Attachment)
+	for i := range items {
+		c := &items[i]
+		if a := c.Attached; a == nil || len(a.Stdout)+len(a.Stderr) == 0 || replies[i].Verdict != "" {
+			continue
+		}
+		if err := s.admitOutput(ctx, c); err != nil {
+			askForUpload(&replies[i], err)
+		} else {
+			outputs[c.AssignmentID] = c.Attached
+		}
+	}
+	if len(outputs) == 0 {
+		return
+	}
+	err := s.putLogs(ctx, outputs)
+	for i := range items {
+		switch a := items[i].AssignmentID; {
+		case outputs[a] == nil:
+		case err != nil:
+			askForUpload(&replies[i], err)
+		default:
+			s.bell.ring(logKey(a))
+		}
+	}
+}
+
+// admitOutput checks attached output as [System.AppendLog] checks an upload.
+func (s *System) admitOutput(ctx context.Context, c *entropy.Completion) error {
+	err := s.mayAccept(ctx, c.JobID, c.AssignmentID)
+	for i, output := range [][]byte{c.Attached.Stdout, c.Attached.Stderr} {
+		if err == nil && len(output) > 0 {
+			err = s.chargeOutput(ctx, &entropy.LogUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, Stream: [...]string{stdout, stderr}[i]}, len(output))
+		}
+	}
+	return err
+}
+
+func (s *System) putLogs(ctx context.Context, outputs map[entropy.AssignmentID]*entropy.Attachment) error {
+	if p, ok := s.cfg.Store.(logPutter); ok {
+		return p.PutLogs(outputs)
+	}
+	for a, output := range outputs {
+		for i, data := range [][]byte{output.Stdout, output.Stderr} {
+			if _, err := s.cfg.Store.AppendLog(a, [...]string{stdout, stderr}[i], 0, data); err != nil {
+				return err
+			}
+		}
+		if _, err := s.cfg.Store.Publish(ctx, a, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stageAttachedFiles stages the artifacts that a completion carries, and reports whether it may be decided.
+func (s *System) stageAttachedFiles(ctx context.Context, c *entropy.Completion, reply *entropy.CompletionReply) bool {
+	for i := 0; c.Attached != nil && i < min(len(c.Attached.Files), len(c.Artifacts)); i++ {
+		u := entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: c.Artifacts[i].SHA256, Size: c.Artifacts[i].Size}
+		if _, err := s.StageArtifact(ctx, u, bytes.NewReader(c.Attached.Files[i])); err != nil {
+			askForUpload(reply, err)
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,48 @@
+package artifact
+
+import (
+	"bytes"
+	"path/filepath"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// proves W-7: whole output reads the same wherever it is kept, also when pieces of it arrive before and after.
+func TestPutLogs(t *testing.T) {
+	t.Parallel()
+	s := reopen(t, Config{Dir: filepath.Join(t.TempDir(), "store")}, realDisk())
+	defer s.Close()
+	outputs := map[entropy.AssignmentID]*entropy.Attachment{
+		"line": {Stdout: []byte("a\xff\n"), Stderr: []byte("b")}, "repetitive": {Stdout: bytes.Repeat([]byte("line\n"), 5000)},
+		"random": {Stderr: noise(1, 5000)}, "large": {Stdout: noise(2, packBelow)}, "early": {Stdout: noise(3, 100)}, "late": {Stdout: noise(4, 100)},
+	}
+	sendPiece := func(a entropy.AssignmentID) {
+		if _, err := s.AppendLog(a, "stdout", 0, outputs[a].Stdout[:40]); err != nil {
+			t.Fatal(err)
+		}
+	}
+	sendPiece("early")
+	for range 2 {
+		if err := s.PutLogs(outputs); err != nil {
+			t.Fatal(err)
+		}
+		sendPiece("late")
+		for a, output := range outputs {
+			for i, want := range [][]byte{output.Stdout, output.Stderr} {
+				if got, _, err := s.ReadLog(a, streams[i], 0, 0); err != nil || !bytes.Equal(got, want) {
+					t.Errorf("%s of %s has %d bytes, want %d: %v", streams[i], a, len(got), len(want), err)
+				}
+			}
+		}
+	}
+	if files, _ := filepath.Glob(s.path(logDir, "*", "*")); len(files) != 3 {
+		t.Errorf("the files are %q, want those of large, early and late", files)
+	}
+	if checked, bad, err := s.VerifyLogs(t.Context()); checked != 5 || len(bad) > 0 || err != nil {
+		t.Errorf("%d logs have a checksum, %q are damaged: %v", checked, bad, err)
+	}
+	if err := s.PutLogs(map[entropy.AssignmentID]*entropy.Attachment{"../a": {Stdout: []byte("x")}}); entropy.ErrorCode(err) != entropy.CodeInvalid {
+		t.Errorf("an invalid assignment: %v", err)
+	}
+}
