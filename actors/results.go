@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/slurm"
 )
 
 var _ entropy.ResultWorkerService = (*System)(nil)
@@ -20,28 +21,46 @@ func (s *System) JobResults(ctx context.Context, held entropy.Held) (results ent
 	if err != nil {
 		return results, err
 	}
-	for _, d := range j.Spec.After {
-		if d.Into == "" {
-			continue
+	sources, err := s.mergedResults(ctx, j)
+	for i := 0; i < len(j.Spec.After) && err == nil; i++ {
+		d := j.Spec.After[i]
+		if d.Into != "" {
+			results.Inputs = append(results.Inputs, entropy.Input{Path: d.Into, Dir: true})
 		}
-		results.Inputs = append(results.Inputs, entropy.Input{Path: d.Into, Dir: true})
-		if results.Inputs, err = s.appendResults(ctx, results.Inputs, j.TenantName(), d); entropy.ErrorCode(err) == entropy.CodeNotFound {
-			err = resultsGone(d.Job)
-		}
-		if err != nil {
-			return entropy.JobResults{}, err
+		if d.Into != "" && slurm.ResultDepth(d.Into) == 0 {
+			var more []resultSource
+			more, err = s.resultSources(ctx, j.TenantName(), d)
+			sources = append(sources, more...)
 		}
 	}
+	for i := 0; i < len(sources) && err == nil; i++ {
+		results.Inputs, err = s.appendArtifacts(results.Inputs, sources[i])
+	}
+	if err != nil {
+		return entropy.JobResults{}, err
+	}
 	return results, nil
+}
+
+// resultSource is a job whose files are inputs of another, in the directory dir.
+type resultSource struct {
+	job   *entropy.Job
+	dir   string
+	files []entropy.Artifact
 }
 
 func resultsGone(id entropy.JobID) error {
 	return entropy.Errorf(entropy.CodeInvalid, "the results of job %s are an input, but they were deleted or pruned; run that job again", id)
 }
 
-// appendResults appends the artifacts of a dependency. Those of an array are the results of all
-// its members, whichever retry produced them. Another tenant's job counts as missing.
-func (s *System) appendResults(ctx context.Context, inputs []entropy.Input, tenant string, d entropy.Dependency) ([]entropy.Input, error) {
+// resultSources returns the jobs that a dependency stands for. Those of an array are its members,
+// or the retries that replace them. Another tenant's job counts as missing.
+func (s *System) resultSources(ctx context.Context, tenant string, d entropy.Dependency) (sources []resultSource, err error) {
+	defer func() {
+		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+			err = resultsGone(d.Job)
+		}
+	}()
 	source, err := s.seen(ctx, d.Job)
 	if err != nil {
 		return nil, err
@@ -50,7 +69,7 @@ func (s *System) appendResults(ctx context.Context, inputs []entropy.Input, tena
 		return nil, resultsGone(d.Job)
 	}
 	if source.Array == nil {
-		return s.appendArtifacts(inputs, source, d.Into)
+		return []resultSource{{source, d.Into, source.Artifacts}}, nil
 	}
 	if original := source.OriginalArray(); original != source.ID {
 		if source, err = s.seen(ctx, original); err != nil {
@@ -71,13 +90,13 @@ func (s *System) appendResults(ctx context.Context, inputs []entropy.Input, tena
 	}
 	for i := 0; i < len(members) && err == nil; i++ {
 		switch m := members[i]; {
-		case m.current.State == entropy.Succeeded:
-			inputs, err = s.appendArtifacts(inputs, m.current, d.Into+"/"+strconv.Itoa(m.index))
+		case m.current.State == entropy.Succeeded || d.On == entropy.OnEnd && slurm.ResultDepth(d.Into) > 0:
+			sources = append(sources, resultSource{m.current, d.Into + "/" + strconv.Itoa(m.index), m.current.Artifacts})
 		case d.On != entropy.OnEnd:
 			err = entropy.Errorf(entropy.CodeInvalid, "the results of array %s are an input, but its member %d is %s", source.ID, m.index, m.current.State)
 		}
 	}
-	return inputs, err
+	return sources, err
 }
 
 // preferRetry lets the succeeded members of one retry stand for their indices, whatever ran later.
@@ -93,18 +112,19 @@ func preferRetry(members []member, retries []*entropy.Job, array entropy.JobID) 
 	}
 }
 
-func (s *System) appendArtifacts(inputs []entropy.Input, j *entropy.Job, dir string) ([]entropy.Input, error) {
+func (s *System) appendArtifacts(inputs []entropy.Input, source resultSource) ([]entropy.Input, error) {
+	j := source.job
 	if j.FilesDeletedAt != nil {
 		return nil, resultsGone(j.ID)
 	}
-	if len(inputs)+len(j.Artifacts) > entropy.MaxTreeEntries {
+	if len(inputs)+len(source.files) > entropy.MaxTreeEntries {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the results that the job takes as inputs have more than %d files; let the jobs pack theirs into archives", entropy.MaxTreeEntries)
 	}
-	for _, a := range j.Artifacts {
+	for _, a := range source.files {
 		if len(s.cfg.Store.Missing([]string{a.SHA256})) > 0 {
 			return nil, resultsGone(j.ID)
 		}
-		inputs = append(inputs, entropy.Input{Path: dir + "/" + a.Name, SHA256: a.SHA256, Size: a.Size, Mode: a.Mode})
+		inputs = append(inputs, entropy.Input{Path: source.dir + "/" + a.Name, SHA256: a.SHA256, Size: a.Size, Mode: a.Mode})
 	}
 	return inputs, nil
 }

@@ -265,7 +265,7 @@ func checkCompletion(c *entropy.Completion) error {
 		return entropy.Errorf(entropy.CodeTooLarge, "a completion may have at most %d artifacts and a result of at most %d bytes", entropy.MaxJobArtifacts, entropy.MaxResult)
 	}
 	for _, a := range c.Artifacts {
-		if !entropy.LocalPath(a.Name) || !entropy.ValidSHA256(a.SHA256) || a.Size < 0 {
+		if !entropy.LocalPath(a.Name) || !entropy.ValidSHA256(a.SHA256) || a.Size < 0 || a.Replaces != "" && !entropy.ValidSHA256(a.Replaces) {
 			return entropy.Errorf(entropy.CodeInvalid, "artifact %q has an invalid name, sha256 or size", a.Name)
 		}
 	}

@@ -67,7 +67,7 @@ func (n *Node) reach(dir *entropy.Directory, submitter string) error {
 		case !dirid.Same(dir, &here):
 			return errors.New("the worker has another directory with that path")
 		}
-		if err := unix.Faccessat(unix.AT_FDCWD, dir.Path, unix.W_OK|unix.X_OK, unix.AT_EACCESS); err != nil {
+		if err := as.Access(dir.Path, unix.W_OK|unix.X_OK); err != nil {
 			return fmt.Errorf("the job's account on the worker cannot write to that directory: %w (see --run-as)", err)
 		}
 		return nil

@@ -17,6 +17,8 @@ type Artifact struct {
 	SHA256 string `json:"sha256"`
 	Size   int64  `json:"size"`
 	Mode   uint32 `json:"mode,omitempty"` // permission bits; 0 means 0644
+	// Replaces is set for a batch job in a copy: the hash of the file that was shipped under this name.
+	Replaces string `json:"replaces,omitempty"`
 }
 
 // Perm returns the permission bits of the file.

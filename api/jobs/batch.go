@@ -5,7 +5,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy/api/core"
@@ -21,9 +20,6 @@ import (
 type Batch struct {
 	Dir  Directory `json:"dir"`
 	Copy bool      `json:"copy,omitempty"` // run in a copy even on a worker that sees Dir
-	// ShippedAt is when the spec's Project was read, by the submitter's clock. A local file that
-	// has changed since is not overwritten by a result.
-	ShippedAt time.Time `json:"shipped_at,omitzero"`
 
 	User   string `json:"user,omitempty"`   // the submitter's login name, for display and %u
 	Script string `json:"script,omitempty"` // where the script was on the submitter's host, for display
@@ -57,7 +53,7 @@ type Directory struct {
 }
 
 // LabelBatch is the label of workers that run jobs with [Batch]; its value is "yes".
-const LabelBatch = "batch"
+const LabelBatch = "entropy.batch"
 
 const (
 	maxBatchText     = 4096 // bytes of a path, a comment or a variable

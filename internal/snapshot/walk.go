@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
@@ -118,11 +119,24 @@ func (w *walker) add(e tree.Entry, from source) {
 	w.manifest.Entries, w.sources = append(w.manifest.Entries, e), append(w.sources, from)
 }
 
+// ownOutput returns the files that standard output and standard error are redirected to. They
+// change during the upload.
+var ownOutput = sync.OnceValue(func() (files []fs.FileInfo) {
+	for _, f := range []*os.File{os.Stdout, os.Stderr} {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			files = append(files, info)
+		}
+	}
+	return files
+})
+
 func (w *walker) addFile(local, name string) error {
 	info, err := os.Stat(local)
 	switch {
 	case err != nil:
 		return err
+	case w.project && slices.ContainsFunc(ownOutput(), func(own fs.FileInfo) bool { return os.SameFile(own, info) }):
+		w.notef("%s is not shipped: it is the output of this command", name)
 	case info.Mode().IsRegular():
 		w.add(tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size()}, source{local: local, stamp: stampOf(local, info)})
 	case w.project:

@@ -1,5 +1,7 @@
 package runas
 
+import "golang.org/x/sys/unix"
+
 // On macOS jobs run by the worker's account: the kernel lends a thread no other user's rights
 // on files, without which a worker must not touch what a job's account controls.
 
@@ -9,3 +11,6 @@ func setRights(int, int) error { return errRights }
 func CanChange() bool { return false }
 
 func (p *Pool) setLock(int, int16) error { return ErrNone }
+
+// Access reports, as access(2) does, whether the account may use a file.
+func (a *Account) Access(path string, mode uint32) error { return unix.Access(path, mode) }

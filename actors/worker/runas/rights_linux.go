@@ -1,6 +1,7 @@
 package runas
 
 import (
+	"errors"
 	"os"
 	"slices"
 
@@ -39,4 +40,28 @@ func CanChange() bool {
 // setLock locks by the open file and not by the process: it ends with the supervisor.
 func (p *Pool) setLock(id int, kind int16) error {
 	return unix.FcntlFlock(p.lock.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Start: int64(id), Len: 1})
+}
+
+// Access reports, as access(2) does, whether the account may use a file. Call it within [Account.Do].
+func (a *Account) Access(path string, mode uint32) error {
+	if a.UID == 0 {
+		return unix.Access(path, mode)
+	}
+	err := unix.Faccessat2(unix.AT_FDCWD, path, mode, unix.AT_EACCESS)
+	if !errors.Is(err, unix.ENOSYS) && !errors.Is(err, unix.EPERM) {
+		return err
+	}
+	var st unix.Stat_t // before Linux 5.8 the kernel answers only for the process, which is root
+	if err := unix.Stat(path, &st); err != nil {
+		return err
+	}
+	if int(st.Uid) == a.UID {
+		mode <<= 6
+	} else if int(st.Gid) == a.GID || slices.Contains(a.Groups, int(st.Gid)) {
+		mode <<= 3
+	}
+	if st.Mode&mode != mode {
+		return unix.EACCES
+	}
+	return nil
 }

@@ -76,6 +76,28 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 	return nil
 }
 
+// batchProgram returns the program that runs the script.
+func (r *run) batchProgram(spec *entropy.JobSpec) program {
+	argv := append([]string{filepath.Join(r.dir.Inputs(), spec.Command[0])}, spec.Command[1:]...)
+	if mask, shared := r.sharingUmask(); shared {
+		argv = append([]string{"/bin/sh", "-c", fmt.Sprintf(`umask %03o; exec "$0" "$@"`, mask)}, argv...)
+	}
+	return program{argv[0], argv, r.environment()}
+}
+
+// sharingUmask returns the umask of a temporary account in the submitter's directory. The submitter
+// and the next attempt have other accounts, so its files are as writable as the directory is.
+func (r *run) sharingUmask() (mask fs.FileMode, needed bool) {
+	if !r.item.As.Own || r.inCopy() {
+		return 0, false
+	}
+	info, err := os.Stat(r.workdir())
+	if err != nil {
+		return 0, false
+	}
+	return 0o022 &^ info.Mode().Perm(), true
+}
+
 // batchJob describes the run for srun and scontrol.
 func (r *run) batchJob() step.Job {
 	a := &r.item.Assignment
@@ -109,6 +131,13 @@ func (r *run) slurmVariables(j *step.Job) map[string]string {
 		"SLURM_CPUS_ON_NODE": strconv.Itoa(cpus[j.Rank]), "SLURM_JOB_CPUS_PER_NODE": slurm.Repeats(cpus),
 		"SLURM_NODEID": "0", "SLURM_PROCID": "0", "SLURM_LOCALID": "0", "SLURM_GTIDS": "0", "SLURM_PRIO_PROCESS": "0"}
 	maps.Copy(v, b.Variables)
+	tasks := max(1, slurm.Repeated(v["SLURM_TASKS_PER_NODE"], 0)) // a retry or a clone may have other resources than sbatch asked for
+	if v["SLURM_CPUS_PER_TASK"] != "" && a.Spec.Resources[entropy.ResourceCPU] > 0 {
+		v["SLURM_CPUS_PER_TASK"] = strconv.Itoa(max(1, cpus[0]/tasks))
+	}
+	if size := a.Spec.Resources[entropy.ResourceMemory] / entropy.Unit >> 20; v["SLURM_MEM_PER_NODE"] != "" && size > 0 {
+		v["SLURM_MEM_PER_NODE"] = strconv.FormatInt(int64(size), 10)
+	}
 	if below, err := filepath.Rel(b.Dir.Path, v["SLURM_SUBMIT_DIR"]); j.Copy && err == nil && filepath.IsLocal(below) {
 		v["SLURM_SUBMIT_DIR"] = filepath.Join(j.Workdir, below)
 	}
@@ -200,7 +229,7 @@ func (r *run) batchEnvironment(list []string) []string {
 
 // mayUse reports whether the run's account can enter a directory, and has the given access to it.
 func (r *run) mayUse(dir string, access uint32) bool {
-	return filepath.IsAbs(dir) && r.item.As.Do(func() error { return unix.Faccessat(unix.AT_FDCWD, dir+"/", access|unix.X_OK, unix.AT_EACCESS) }) == nil
+	return filepath.IsAbs(dir) && r.item.As.Do(func() error { return r.item.As.Access(dir+"/", access|unix.X_OK) }) == nil
 }
 
 // mergeResults moves the files that the job's dependencies wrote into its copy of the directory,

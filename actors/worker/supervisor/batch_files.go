@@ -2,7 +2,9 @@ package supervisor
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/system"
 )
 
 // batchFiles are the standard streams of a batch script. The script writes to its files directly,
@@ -52,8 +55,8 @@ func (r *run) openBatchFiles(b *slot) (err error) {
 		if err != nil {
 			return err
 		}
-		if r.item.As.Own && !r.inCopy() {
-			_ = file.Chmod(0o666) // the next attempt has another account; it fails for a file of an earlier one
+		if mask, shared := r.sharingUmask(); shared {
+			_ = file.Chmod(0o666 &^ mask) // it fails for a file of an earlier attempt
 		}
 		end, _ := file.Seek(0, io.SeekEnd) // a regular file has one
 		f.streams[i+1], f.tails = file, append(f.tails, &follower{file, end, []*pipe{b.out, b.err}[i].w})
@@ -76,15 +79,36 @@ func (r *run) batchFileName(pattern string) string {
 
 // openBatchFile opens a regular file. Its error fails the job, and not the worker.
 func (r *run) openBatchFile(name string, flags int) (*os.File, error) {
-	f, err := os.OpenFile(name, flags|unix.O_NONBLOCK|unix.O_NOCTTY, 0o666)
+	f, err := os.OpenFile(name, flags&^os.O_TRUNC|unix.O_NONBLOCK|unix.O_NOCTTY, 0o666)
 	if err != nil {
 		return nil, entropy.Errorf(entropy.CodeInvalid, "the job's input or output file cannot be used: %v", r.denied(err))
 	}
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+	info, err := f.Stat()
+	switch {
+	case err != nil:
+	case !info.Mode().IsRegular():
+		err = errors.New("it is not a regular file")
+	case !r.item.As.Worker() && !reachable(f, info):
+		err = fs.ErrPermission
+	case flags&os.O_TRUNC != 0:
+		err = f.Truncate(0)
+	}
+	if err != nil {
 		f.Close()
-		return nil, entropy.Errorf(entropy.CodeInvalid, "the job's input or output file %s is not a regular file", name)
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the job's input or output file %s cannot be used: %v", name, err)
 	}
 	return f, nil
+}
+
+// reachable reports whether the calling account can reach an open file by its real path. A name in
+// /proc/self leads to the supervisor's own files, past the permissions of their directories.
+func reachable(f *os.File, info fs.FileInfo) bool {
+	path, err := system.PathOf(f)
+	if err != nil || strings.HasPrefix(path, "/proc/") {
+		return false
+	}
+	named, err := os.Lstat(path)
+	return err == nil && os.SameFile(named, info)
 }
 
 // connect gives a process the files in place of its usual streams.
@@ -109,9 +133,18 @@ func (f *batchFiles) follow() {
 		if info.Size() < t.offset { // it was truncated
 			t.offset = 0
 		}
-		n, _ := io.Copy(t.to, io.NewSectionReader(t.file, t.offset, info.Size()-t.offset))
-		t.offset += n
+		if gap := info.Size() - t.offset - 2*DefaultMaxLog; gap > 0 { // the log keeps only its start and its end
+			t.copy(DefaultMaxLog)
+			fmt.Fprintf(t.to, "\n[%d bytes are only in the output file]\n", gap)
+			t.offset += gap
+		}
+		t.copy(info.Size() - t.offset)
 	}
+}
+
+func (t *follower) copy(size int64) {
+	n, _ := io.Copy(t.to, io.NewSectionReader(t.file, t.offset, size)) // the next call continues
+	t.offset += n
 }
 
 // say adds a line to the file of standard error.

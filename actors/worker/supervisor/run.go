@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -63,7 +62,7 @@ type run struct {
 func (r *run) Term(reason entropy.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ended && (reason == entropy.ReasonCancel || reason == entropy.ReasonSuperseded) {
+	if r.ended && (reason == entropy.ReasonCancel && !r.inCopy() || reason == entropy.ReasonSuperseded) {
 		if r.unwanted = reason; r.interrupt != nil {
 			r.interrupt()
 		}
@@ -308,8 +307,7 @@ func (r *run) program() (program, error) {
 		return r.contain()
 	}
 	if r.batch != nil {
-		script := filepath.Join(r.dir.Inputs(), spec.Command[0])
-		return program{script, append([]string{script}, spec.Command[1:]...), r.environment()}, nil
+		return r.batchProgram(spec), nil
 	}
 	if p := r.item.Program; p != "" {
 		return program{p, spec.Command, r.environment()}, nil

@@ -51,6 +51,9 @@ func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted)
 			return nil
 		}
 	}
+	if w.Written {
+		markReplaced(found.Artifacts, w.Given)
+	}
 	c.Artifacts, c.Unmatched, x.Files = found.Artifacts, found.Unmatched, found.Files
 	return nil
 }
@@ -67,4 +70,15 @@ func leaves(spec *entropy.JobSpec, c *entropy.Completion) bool {
 		return c.Reason == entropy.ReasonCancel || c.Reason == entropy.ReasonDeadline
 	}
 	return true
+}
+
+// markReplaced records in each artifact the hash of the given file with the same name.
+func markReplaced(artifacts []entropy.Artifact, given []entropy.Input) {
+	sums := make(map[string]string, len(given))
+	for _, in := range given {
+		sums[in.Path] = in.SHA256
+	}
+	for i := range artifacts {
+		artifacts[i].Replaces = sums[artifacts[i].Name]
+	}
 }

@@ -121,11 +121,31 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	} else if f.handler != "" {
 		spec.Command = nil
 	}
-	sub.Spec = spec
+	if sub.Spec = spec; spec.Batch != nil {
+		if err := keepBatch(&sub, &old.Spec, len(argv) > 0 || given.Changed("nodes")); err != nil {
+			return sub, nil, err
+		}
+	}
 	if err := f.checkWorker(ctx, a, &sub.Spec); err != nil {
 		return sub, nil, err
 	}
 	return sub, files, sub.Spec.Validate()
+}
+
+// keepBatch completes the clone of an sbatch job. Reshaped says that it has a new command or node count.
+func keepBatch(sub *entropy.Submission, old *entropy.JobSpec, reshaped bool) error {
+	if reshaped {
+		return cli.Usagef("the clone of an sbatch job keeps its script and its nodes; to change them, run sbatch again")
+	}
+	spec, batch := &sub.Spec, *old.Batch
+	isScript := func(in entropy.Input) bool { return "./"+in.Path == old.Command[0] }
+	if i := slices.IndexFunc(old.Inputs, isScript); i >= 0 && !slices.ContainsFunc(spec.Inputs, isScript) {
+		spec.Inputs = append(slices.Clip(spec.Inputs), old.Inputs[i])
+	}
+	batch.Variables = joined(batch.Variables, nil)
+	setArrayVariables(batch.Variables, sub.Array)
+	spec.Batch = &batch
+	return nil
 }
 
 // takeNodes returns what takes one setting of a job on several hosts, and keeps the others.

@@ -236,7 +236,14 @@ func (b *batchJob) variables() map[string]string {
 	if export := b.options["export"]; export != "" && !strings.Contains(export, "=") { // values are private
 		v["SLURM_EXPORT_ENV"] = export
 	}
-	if array := b.sub.Array; array != nil {
+	setArrayVariables(v, b.sub.Array)
+	return v
+}
+
+// setArrayVariables sets the SLURM_ variables that describe an array, or removes them for nil.
+func setArrayVariables(v map[string]string, array *entropy.ArraySpec) {
+	maps.DeleteFunc(v, func(name, _ string) bool { return strings.HasPrefix(name, "SLURM_ARRAY_TASK_") })
+	if array != nil {
 		first, last, step := array.First, array.First+array.Len()-1, 1
 		if n := len(array.Indices); n > 0 {
 			first, last = array.Indices[0], array.Indices[n-1]
@@ -248,7 +255,6 @@ func (b *batchJob) variables() map[string]string {
 			v["SLURM_ARRAY_TASK_"+name] = strconv.Itoa(n)
 		}
 	}
-	return v
 }
 
 // setFiles sets the files of the script's standard streams.

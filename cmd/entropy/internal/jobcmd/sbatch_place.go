@@ -173,7 +173,6 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		b.files = append(b.files, inputFile{local: s.Dir, dir: s, project: true})
 	}
 	b.a.Notef("the directory is shipped, and the job runs in a copy (%s)", cmp.Or(why, "as requested"))
-	spec.Batch.ShippedAt = b.a.Now().UTC()
 	if named := []byte(b.dir); len(named) > 1 && (bytes.Contains(b.text, named) || slices.ContainsFunc(spec.Command, func(arg string) bool { return strings.Contains(arg, b.dir) })) {
 		b.a.Notef("warning: the script names %s, which is not the copy; files written there do not come back. Use relative paths or $SLURM_SUBMIT_DIR", cli.Printable(b.dir))
 	}

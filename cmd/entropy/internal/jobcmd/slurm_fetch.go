@@ -16,7 +16,7 @@ import (
 const slurmFetchLong = `Download the files that batch jobs wrote in a shipped directory, including their
 output, and print the paths. They go to the directory that the job was submitted from.
 
-A file that has changed here since the job was submitted is not overwritten. The job's
+A file that was not shipped, or has changed here since, is not overwritten. The job's
 version goes to slurm-NUMBER.files/ instead, as does a file that two members of an array
 wrote differently.` + refsHelp
 
@@ -97,7 +97,7 @@ func fetchBatch(ctx context.Context, a *cli.App, service entropy.Service, j *ent
 		for _, file := range l.files {
 			sum, known := taken[file.Name]
 			if !known {
-				sum = localVersion(ctx, filepath.Join(dir, filepath.FromSlash(file.Name)), &file, j.Spec.Batch)
+				sum = localVersion(ctx, filepath.Join(dir, filepath.FromSlash(file.Name)), &file)
 			}
 			switch taken[file.Name] = sum; sum {
 			case "":
@@ -109,32 +109,37 @@ func fetchBatch(ctx context.Context, a *cli.App, service entropy.Service, j *ent
 		}
 		own.chosen, aside.chosen = len(own.files) < len(l.files), true
 		if wanted = append(wanted, own, aside); len(aside.files) > 0 {
-			a.Notef("warning: %s of job %s, such as %s, would overwrite newer files; they are in %s",
+			a.Notef("warning: %s of job %s, such as %s, would overwrite files that the job did not get; they are in %s",
 				counted(len(aside.files), "file"), l.ref, cli.Printable(aside.files[0].Name), cli.Printable(filepath.Join(dir, aside.folder)))
 		}
 	}
 	if last := j.LastAttempt(); j.State == entropy.Failed && j.Reason == entropy.ReasonLost && last != nil {
 		a.Notef("warning: the files of job %s were lost with its worker %s", cli.JobRef(j), last.WorkerID)
+	} else if last != nil && last.StartedAt != nil && j.Spec.Batch.Copy && j.Array == nil && len(all[0].files) == 0 {
+		a.Notef("warning: job %s left no files; entropy job %[1]s shows how it ended", cli.JobRef(j))
 	}
 	return fetch(ctx, a, service, dir, wanted)
 }
 
-// localVersion returns the hash of a local file that is to stay, or "" if the job's file may take its place.
-func localVersion(ctx context.Context, local string, file *entropy.Artifact, b *entropy.Batch) string {
+// localVersion returns the hash of a local file that is to stay, or "" if the job's file may take
+// its place: there is none, or it is the one that the job was given.
+func localVersion(ctx context.Context, local string, file *entropy.Artifact) string {
 	const other = "other"
 	info, err := os.Stat(local)
 	if err != nil {
 		return ""
 	}
-	if info.Mode().IsRegular() && info.Size() == file.Size {
-		if sum, err := snapshot.HashFile(ctx, local, info, snapshot.DefaultCacheDir()); err == nil && sum == file.SHA256 {
-			return sum
-		}
-	}
-	if !info.Mode().IsRegular() || !info.ModTime().Before(b.ShippedAt) {
+	if !info.Mode().IsRegular() || info.Size() != file.Size && file.Replaces == "" {
 		return other
 	}
-	return ""
+	sum, err := snapshot.HashFile(ctx, local, info, snapshot.DefaultCacheDir())
+	switch {
+	case err != nil:
+		return other
+	case sum == file.Replaces && sum != file.SHA256:
+		return ""
+	}
+	return sum
 }
 
 // batchDirectoryOf describes where a job of sbatch runs. It returns "" for other jobs.
