@@ -1,0 +1,15 @@
+"""Sum three squares with submitit: one job, and an array of two."""
+
+import subprocess
+
+import submitit
+
+
+def square(n: int) -> int:
+    return int(subprocess.check_output(["./square.sh", str(n)]))
+
+
+executor = submitit.AutoExecutor(folder="logs")
+executor.update_parameters(timeout_min=60, mem_gb=1)
+jobs = [executor.submit(square, 1), *executor.map_array(square, [2, 3])]
+print(sum(job.result() for job in jobs))
