@@ -216,31 +216,21 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 		}
 	}
 	s.storeAttachedOutput(ctx, r.Items, replies)
+	unpublished := make([]bool, len(r.Items))
 	var files sync.WaitGroup
 	for i := range r.Items {
-		c := &r.Items[i]
-		if replies[i].Verdict != "" {
-			continue
+		if c := &r.Items[i]; replies[i].Verdict == "" && len(c.Artifacts) > 0 {
+			files.Go(func() { unpublished[i] = !s.stageAttachedFiles(ctx, c, &replies[i]) || !s.publish(ctx, c, &replies[i]) })
 		}
-		ask := func(unpublished bool) {
-			cmd := entropy.Complete{Completion: *c, WorkerID: w, Unpublished: unpublished}
-			cmd.Attached = nil
-			questions[i] = s.jobs.Ask(ctx, string(c.JobID), &job.Command{Cmd: cmd})
-		}
-		if len(c.Artifacts) == 0 {
-			ask(false)
-			continue
-		}
-		files.Go(func() {
-			if !s.stageAttachedFiles(ctx, c, &replies[i]) {
-				return
-			}
-			if published := s.publish(ctx, c, &replies[i]); replies[i].Verdict == "" {
-				ask(!published)
-			}
-		})
 	}
 	files.Wait()
+	for i := range r.Items { // all at once, so that they share a commit
+		if replies[i].Verdict == "" {
+			cmd := entropy.Complete{Completion: r.Items[i], WorkerID: w, Unpublished: unpublished[i]}
+			cmd.Attached = nil
+			questions[i] = s.jobs.Ask(ctx, string(cmd.JobID), &job.Command{Cmd: cmd})
+		}
+	}
 	for i := range r.Items {
 		if replies[i].Verdict == "" {
 			s.decided(ctx, &r.Items[i], questions[i], &replies[i])

@@ -3,7 +3,9 @@ package artifact
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -35,6 +37,26 @@ func (d *disk) syncDir(path string) error {
 	}
 	defer f.Close()
 	return d.sync(f)
+}
+
+// syncDirs syncs directories at the same time, so that a slow disk is waited for once. A full disk
+// does not hide another error.
+func (d *disk) syncDirs(paths []string) (err error) {
+	const atOnce = 16
+	for some := range slices.Chunk(paths, atOnce) {
+		errs := make([]error, len(some))
+		var all sync.WaitGroup
+		for i, path := range some {
+			all.Go(func() { errs[i] = d.syncDir(path) })
+		}
+		all.Wait()
+		for _, e := range errs {
+			if e != nil && (err == nil || diskFull(err)) {
+				err = e
+			}
+		}
+	}
+	return err
 }
 
 // dirSync makes renames durable for many callers at once: those that ask while
@@ -95,10 +117,8 @@ func (d *dirSync) run(b *syncBatch) {
 	b.err = d.broken
 	d.mu.Unlock()
 	b.done = true
-	for dir := range b.dirs {
-		if b.err == nil {
-			b.err = d.disk.syncDir(dir)
-		}
+	if b.err == nil {
+		b.err = d.disk.syncDirs(slices.Collect(maps.Keys(b.dirs)))
 	}
 	if b.err != nil && !diskFull(b.err) {
 		d.mu.Lock()
