@@ -14,7 +14,7 @@ import (
 const (
 	// aheadPerSlot bounds the jobs that are claimed ahead. A worker asks for as many as it ended
 	// in the last aheadWindow, so that it starts them before they expire.
-	aheadPerSlot = 4
+	aheadPerSlot = 16
 	aheadWindow  = time.Second
 	// maxResultDelay is how long results may gather while jobs that were claimed ahead keep the slots busy.
 	maxResultDelay = 200 * time.Millisecond

@@ -3,15 +3,16 @@ package slurm
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // noIndex is what %a stands for outside an array.
 const noIndex = "4294967294"
 
-var replacement = regexp.MustCompile(`%([0-9]*)([%AaJjNnstux])`)
+var replacement = lazyregexp.New(`%([0-9]*)([%AaJjNnstux])`)
 
 // FileName replaces the symbols of a file name pattern, such as %j, for the process that has the
 // given SLURM_ variables.
@@ -24,8 +25,8 @@ func FileName(pattern string, getenv func(string) string) string {
 	texts := map[string]string{"%": "%", "N": host, "u": getenv("SLURM_JOB_USER"), "x": getenv("SLURM_JOB_NAME")}
 	numbers := map[string]string{"A": cmp.Or(getenv("SLURM_ARRAY_JOB_ID"), job), "a": cmp.Or(getenv("SLURM_ARRAY_TASK_ID"), noIndex), "J": job, "j": job,
 		"n": getenv("SLURM_NODEID"), "s": cmp.Or(step, "batch"), "t": getenv("SLURM_PROCID")}
-	return replacement.ReplaceAllStringFunc(pattern, func(symbol string) string {
-		m := replacement.FindStringSubmatch(symbol)
+	return replacement().ReplaceAllStringFunc(pattern, func(symbol string) string {
+		m := replacement().FindStringSubmatch(symbol)
 		if text, ok := texts[m[2]]; ok {
 			return text
 		}

@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // Shape is what a job asks for. Amounts are those of each node.
@@ -98,11 +99,11 @@ func (o Options) memory(s *Shape) (int64, error) {
 	return 0, nil
 }
 
-var sizePattern = regexp.MustCompile(`^([0-9]{1,9}(?:\.[0-9]+)?) ?(?:([KMGT])I?B?)?$`)
+var sizePattern = lazyregexp.New(`^([0-9]{1,9}(?:\.[0-9]+)?) ?(?:([KMGT])I?B?)?$`)
 
 // ParseSize reads an amount of memory, and returns it in MiB. A number without a unit is MiB.
 func ParseSize(text string) (int64, error) {
-	m := sizePattern.FindStringSubmatch(strings.ToUpper(text))
+	m := sizePattern().FindStringSubmatch(strings.ToUpper(text))
 	if m == nil {
 		return 0, fmt.Errorf("invalid size %.80q", text)
 	}

@@ -2,10 +2,11 @@ package slurm
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // ParseLimit reads a time limit: minutes, minutes:seconds, hours:minutes:seconds, or
@@ -35,7 +36,7 @@ func ParseLimit(s string) (time.Duration, error) {
 }
 
 var (
-	relativeTime = regexp.MustCompile(`^now([+-])([0-9]{1,9})\s*(|seconds?|minutes?|hours?|days?|weeks?)$`)
+	relativeTime = lazyregexp.New(`^now([+-])([0-9]{1,9})\s*(|seconds?|minutes?|hours?|days?|weeks?)$`)
 	timeUnits    = map[string]time.Duration{"": time.Second, "second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": 24 * time.Hour, "week": 7 * 24 * time.Hour}
 	namedTimes   = map[string]string{"midnight": "00:00", "elevenses": "11:00", "noon": "12:00", "fika": "15:00", "teatime": "16:00"}
 	clockLayouts = []string{"15:04", "15:04:05", "3:04pm", "3:04 pm", "3:04:05pm", "3:04:05 pm"}
@@ -48,7 +49,7 @@ var (
 func ParseTime(s string, now time.Time, past bool) (time.Time, error) {
 	text := strings.ToLower(strings.TrimSpace(s))
 	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, now.Location())
-	if m := relativeTime.FindStringSubmatch(text); m != nil {
+	if m := relativeTime().FindStringSubmatch(text); m != nil {
 		n, _ := strconv.ParseInt(m[1]+m[2], 10, 64) // the pattern allows only numbers
 		if unit := timeUnits[strings.TrimSuffix(m[3], "s")]; max(n, -n) < int64(100*365*24*time.Hour/unit) {
 			return now.Add(time.Duration(n) * unit), nil

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
@@ -143,11 +144,11 @@ func parseRule(line string) (r rule, ok bool) {
 }
 
 // globToken is an escaped character, a bracket expression, or any one character.
-var globToken = regexp.MustCompile(`(?s)\\.|\[[!^]?\]?(?:\[:[a-z]+:\]|\\.|[^\]])*\]|.`)
+var globToken = lazyregexp.New(`(?s)\\.|\[[!^]?\]?(?:\[:[a-z]+:\]|\\.|[^\]])*\]|.`)
 
 // globExpr translates the pattern of one name into a regular expression.
 func globExpr(glob string) string {
-	return globToken.ReplaceAllStringFunc(glob, func(token string) string {
+	return globToken().ReplaceAllStringFunc(glob, func(token string) string {
 		switch {
 		case token == "*":
 			return "[^/]*"

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
@@ -24,6 +23,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // Options say how a file is to be read.
@@ -138,7 +138,7 @@ func unpack(in *bufio.Reader) (_ *bufio.Reader, packed string, err error) {
 
 // decode finds the encoding and returns its name.
 func (t *Reader) decode(in *bufio.Reader, head []byte, named string) (string, error) {
-	if m := xmlEncoding.FindSubmatch(head); named == "" && m != nil && !bytes.HasPrefix(bytes.ToUpper(m[1]), []byte("UTF")) {
+	if m := xmlEncoding().FindSubmatch(head); named == "" && m != nil && !bytes.HasPrefix(bytes.ToUpper(m[1]), []byte("UTF")) {
 		named = string(m[1])
 	}
 	utf16 := func(e unicode.Endianness) {
@@ -176,7 +176,7 @@ func (t *Reader) decode(in *bufio.Reader, head []byte, named string) (string, er
 }
 
 // xmlEncoding finds the encoding that an XML file declares.
-var xmlEncoding = regexp.MustCompile(`^\s*<\?xml[^>]*\sencoding\s*=\s*["']([\w.:-]+)["']`)
+var xmlEncoding = lazyregexp.New(`^\s*<\?xml[^>]*\sencoding\s*=\s*["']([\w.:-]+)["']`)
 
 // zeros counts the zero bytes at even and at odd places.
 func zeros(b []byte) (even, odd int) {

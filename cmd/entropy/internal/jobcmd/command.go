@@ -8,12 +8,12 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/runnable"
 	"github.com/entropy-fabric/entropy/internal/tree"
 )
@@ -111,12 +111,12 @@ func (files *inputFiles) shipCommand(ctx context.Context, spec *entropy.JobSpec,
 }
 
 // interpreters are programs whose first argument is the script that they run.
-var interpreters = regexp.MustCompile(`^(sh|bash|dash|zsh|ksh|python[0-9.]*|perl|ruby|Rscript|julia|node|lua|php)$`)
+var interpreters = lazyregexp.New(`^(sh|bash|dash|zsh|ksh|python[0-9.]*|perl|ruby|Rscript|julia|node|lua|php)$`)
 
 // checkScript refuses the job of an interpreter whose script lies here and is not
 // shipped.
 func (files *inputFiles) checkScript(_ context.Context, spec *entropy.JobSpec, dir string) error {
-	if len(spec.Command) < 2 || spec.Image != "" || !interpreters.MatchString(spec.Command[0]) {
+	if len(spec.Command) < 2 || spec.Image != "" || !interpreters().MatchString(spec.Command[0]) {
 		return nil
 	}
 	name := spec.Command[1]

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/recipe"
 	"github.com/entropy-fabric/entropy/internal/snapshot"
 	"github.com/entropy-fabric/entropy/internal/tree"
@@ -175,7 +175,7 @@ func (files inputFiles) checkExcluded(name string) error {
 }
 
 // dataFile matches a setup that is only the name of a file which no shell can run.
-var dataFile = regexp.MustCompile(`^\s*[\w./-]+\.(txt|lock|ya?ml|toml)\s*$`)
+var dataFile = lazyregexp.New(`^\s*[\w./-]+\.(txt|lock|ya?ml|toml)\s*$`)
 
 // checkHidden looks for inputs of an earlier job that hide another version in the new project. It
 // only warns if that job had a project too, because the input was then meant to override it.
@@ -229,7 +229,7 @@ func (files *inputFiles) placeSetup(ctx context.Context, setup *entropy.Setup, d
 		return nil
 	}
 	r, hasProject := recipe.For(setup), slices.ContainsFunc(*files, func(f inputFile) bool { return f.project })
-	if r.Script == setup.Command && dataFile.MatchString(setup.Command) {
+	if r.Script == setup.Command && dataFile().MatchString(setup.Command) {
 		return cli.Usagef("the setup %s is neither a command nor a known file: use requirements.txt, uv.lock, environment.yml, or a command that installs from it", strings.TrimSpace(setup.Command))
 	}
 	for i, name := range append(r.Required, r.Optional...) {

@@ -4,23 +4,23 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/slurm"
 )
 
 var (
 	// credential matches Entropy's tokens, whichever variable holds one.
-	credential = regexp.MustCompile(`ent_[a-z]+_[^\s]{43,}`)
+	credential = lazyregexp.New(`ent_[a-z]+_[^\s]{43,}`)
 	// connectionVariables let a job's own calls of sbatch and squeue find the control plane. None is a secret.
 	connectionVariables = []string{"ENTROPY_SERVER", "ENTROPY_TOKEN_FILE", "ENTROPY_CA_FILE", "ENTROPY_USE_PROXY"}
 	// launcherVariable matches what a job is given for mpirun, and what says which GPUs it has.
-	launcherVariable = regexp.MustCompile(`^((OMPI|PRTE)_MCA_|OMPI_ALLOW_|HYDRA_|GLOO_SOCKET_IFNAME$|(CUDA|ROCR)_VISIBLE_DEVICES$|ZE_AFFINITY_MASK$)`)
+	launcherVariable = lazyregexp.New(`^((OMPI|PRTE)_MCA_|OMPI_ALLOW_|HYDRA_|GLOO_SOCKET_IFNAME$|(CUDA|ROCR)_VISIBLE_DEVICES$|ZE_AFFINITY_MASK$)`)
 )
 
 // setEnvironment adds the exported variables to those of the script's #ENTROPY lines.
@@ -43,7 +43,7 @@ func (b *batchJob) setEnvironment() error {
 		switch value := env[name]; {
 		case secret || name == "ENTROPY_TOKEN":
 			delete(env, name)
-		case credential.MatchString(value):
+		case credential().MatchString(value):
 			b.a.Notef("%s is not exported, because it holds an Entropy token", cli.Printable(name))
 			delete(env, name)
 		case !utf8.ValidString(name + value):
@@ -69,7 +69,7 @@ func (b *batchJob) environ() (list []string) {
 		switch {
 		case strings.HasPrefix(name, "ENTROPY_") && !slices.Contains(connectionVariables, name), strings.HasPrefix(name, "SLURM_ARRAY_"):
 			continue
-		case inJob && (strings.HasPrefix(name, "SLURM") && name != "SLURM_CONF" || name == "TMPDIR" || launcherVariable.MatchString(name)):
+		case inJob && (strings.HasPrefix(name, "SLURM") && name != "SLURM_CONF" || name == "TMPDIR" || launcherVariable().MatchString(name)):
 			continue
 		case name == "PATH" && outer != "":
 			value = strings.ReplaceAll(value, outer+"/bin:", "")

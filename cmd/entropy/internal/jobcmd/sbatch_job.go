@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/slurm"
 )
 
@@ -278,14 +278,14 @@ func (b *batchJob) setFiles() error {
 	return nil
 }
 
-var signalOption = regexp.MustCompile(`^(?i)(?:([BR]{1,2}):)?([A-Z0-9]+)(?:@([0-9]{1,5}))?$`)
+var signalOption = lazyregexp.New(`^(?i)(?:([BR]{1,2}):)?([A-Z0-9]+)(?:@([0-9]{1,5}))?$`)
 
 // setSignal reads --signal=[B:]SIGNAL[@SECONDS].
 func (b *batchJob) setSignal() (err error) {
 	if !b.options.Has("signal") {
 		return nil
 	}
-	m := signalOption.FindStringSubmatch(b.options["signal"])
+	m := signalOption().FindStringSubmatch(b.options["signal"])
 	if m == nil {
 		return cli.Usagef("invalid --signal %.80q: write [B:]SIGNAL[@SECONDS], such as USR1@90", b.options["signal"])
 	}

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/runnable"
 	"github.com/entropy-fabric/entropy/internal/textfile"
 )
@@ -157,7 +157,7 @@ func (s *script) readHeader() error {
 		}
 		comment := line == "" || line[0] == '#'
 		comments = comments && comment
-		header = header && (comment || setup.MatchString(line))
+		header = header && (comment || setup().MatchString(line))
 		if err := s.read(n, line, header, comments); err != nil {
 			return err
 		}
@@ -169,7 +169,7 @@ func (s *script) readHeader() error {
 }
 
 // setup matches commands that prepare the shell and run nothing yet.
-var setup = regexp.MustCompile(`^(set|shopt|export|unset|alias|module|ml|source|\.|ulimit|umask|cd|declare|typeset|readonly)(\s|$)|^[A-Za-z_]\w*=`)
+var setup = lazyregexp.New(`^(set|shopt|export|unset|alias|module|ml|source|\.|ulimit|umask|cd|declare|typeset|readonly)(\s|$)|^[A-Za-z_]\w*=`)
 
 // read takes the flags of one line, if it has some.
 func (s *script) read(n int, line string, header, comments bool) error {

@@ -3,13 +3,13 @@ package jobcmd
 import (
 	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/slurm"
 	"github.com/entropy-fabric/entropy/internal/spelling"
 )
@@ -17,7 +17,7 @@ import (
 // timeLimit is the value of --time: a duration with a unit, or [D-]H:MM:SS.
 type timeLimit time.Duration
 
-var clockLimit = regexp.MustCompile(`^([0-9]+-)?[0-9]+:[0-5][0-9]:[0-5][0-9]$`)
+var clockLimit = lazyregexp.New(`^([0-9]+-)?[0-9]+:[0-5][0-9]:[0-5][0-9]$`)
 
 // String implements pflag.Value.
 func (d *timeLimit) String() string {
@@ -36,7 +36,7 @@ func (d *timeLimit) Set(s string) error {
 		return errors.New("a unit is required, as in " + s + "m for minutes or " + s + "s for seconds")
 	}
 	parse := entropy.ParseDuration
-	if clockLimit.MatchString(s) {
+	if clockLimit().MatchString(s) {
 		parse = slurm.ParseLimit
 	}
 	limit, err := parse(s)
