@@ -163,10 +163,18 @@ func (e *everyday) table(rows []row) string {
 			case seconds == 0:
 				b.WriteString(" not run |")
 			default:
-				fmt.Fprintf(&b, " %.2f s, **%.2g** |", seconds, plain/seconds)
+				fmt.Fprintf(&b, " %.2f s, **%.*f** |", seconds, decimals(plain/seconds), plain/seconds)
 			}
 		}
 		b.WriteString("\n")
 	}
 	return b.String() + "\n"
+}
+
+// decimals returns how many decimals show a ratio.
+func decimals(ratio float64) int {
+	if ratio < 0.1 {
+		return 3
+	}
+	return 2
 }

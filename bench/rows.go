@@ -63,6 +63,10 @@ func everydayRows(programs int) []row {
 			byPlain:   "for i in $(seq $N); do curl -fs $ENTROPY_SERVER/readyz; done",
 			bySlurm:   "for i in $(seq $N); do sbatch --hold --wrap=true; done",
 		}},
+		{name: "chain", work: "a failure down a chain of 1,000 jobs", tool: "Entropy, ten chains of 100", prepare: writeChains, scripts: map[string]string{
+			byEntropy: "n=1000; " + failChain,
+			byPlain:   "n=100; for i in $(seq 10); do " + failChain + "; done",
+		}},
 		{name: "tree-in", work: "5,000 input files of 8 kB", tool: "`tar`, `sync`",
 			prepare: "for d in $(seq 0 49); do mkdir -p tree/$d; head -c 800000 /dev/urandom | split -d -b 8000 - tree/$d/; done", scripts: map[string]string{
 				byEntropy: "$E submit --wait --input tree -- test -s tree/7/07",
@@ -83,6 +87,15 @@ func everydayRows(programs int) []row {
 			}},
 	}
 }
+
+// writeChains writes job files in which each job waits for the one before, and the first fails.
+const writeChains = `for n in 100 1000; do
+	printf 'jobs:\n  - {name: j1, command: [/bin/false], retry: {no_retry: true}}\n' >$n.yaml
+	for i in $(seq 2 $n); do echo "  - {name: j$i, command: [/bin/true], after: [j$((i-1))]}"; done >>$n.yaml
+done`
+
+// failChain submits the chain of $n jobs, and checks that all of them have failed.
+const failChain = `{ $E submit --wait -f $n.yaml 2>&1 || true; } | grep "$n of $n jobs did not succeed"`
 
 // slurmArray runs a command $N times, and checks that each has made its output file. The flag
 // --wait would add up to 32 s, since it polls with a backoff.
