@@ -209,6 +209,7 @@ func (r *run) batchEnvironment(list []string) []string {
 		env[v.name] = cmp.Or(env[v.name], v.value)
 	}
 	maps.Copy(env, r.batch.variables)
+	env["ENVIRONMENT"], env["HOSTNAME"] = "BATCH", env["SLURMD_NODENAME"]
 	if !r.mayUse(env["TMPDIR"], unix.W_OK) {
 		env["TMPDIR"] = r.temp
 	}

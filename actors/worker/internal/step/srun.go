@@ -25,7 +25,7 @@ const killGrace = 30 * time.Second
 
 // srun runs a step, and returns the highest exit code of its tasks.
 func (j *Job) srun(args []string) (int, error) {
-	o := slurm.Options{}
+	o := inheritedOptions()
 	command, err := slurm.Srun().Parse(args, o)
 	switch {
 	case err != nil:
@@ -61,6 +61,18 @@ func (j *Job) srun(args []string) (int, error) {
 		return 1, err
 	}
 	return j.runTasks(o, tasks, limit)
+}
+
+// inheritedOptions returns the options that environment variables set, as in Slurm.
+func inheritedOptions() slurm.Options {
+	o := slurm.Options{}
+	for option, name := range map[string]string{"cpus-per-task": "SRUN_CPUS_PER_TASK", "distribution": "SLURM_DISTRIBUTION", "export": "SRUN_EXPORT_ENV",
+		"kill-on-bad-exit": "SLURM_KILL_BAD_EXIT", "label": "SLURM_LABELIO", "mpi": "SLURM_MPI_TYPE", "overlap": "SLURM_OVERLAP", "unbuffered": "SLURM_UNBUFFEREDIO"} {
+		if value := os.Getenv(name); value != "" && value != "0" {
+			o[option] = value
+		}
+	}
+	return o
 }
 
 // checkOptions refuses the options without which the tasks would do something else.
@@ -100,6 +112,9 @@ func (j *Job) tasks(o slurm.Options, l *layout, shares []share, command []string
 			}
 			ids[local] = strconv.Itoa(id)
 			t := &task{Argv: command, Dir: dir, Env: maps.Clone(env), GPUs: s.gpus, id: id, rank: s.rank}
+			if len(s.gpus) > 0 {
+				t.Env["SLURM_GPUS_ON_NODE"] = strconv.Itoa(len(s.gpus))
+			}
 			if l.gpusPerTask > 0 {
 				t.GPUs = s.gpus[local*l.gpusPerTask : (local+1)*l.gpusPerTask]
 			}
@@ -132,6 +147,9 @@ func (j *Job) stepVariables(o slurm.Options, l *layout, shares []share) (map[str
 	maps.Copy(env, map[string]string{"SLURM_STEP_ID": step, "SLURM_STEPID": step, "SLURM_STEP_NODELIST": slurm.CompressHosts(names),
 		"SLURM_STEP_NUM_NODES": nodes, "SLURM_STEP_NUM_TASKS": tasks, "SLURM_STEP_TASKS_PER_NODE": slurm.Repeats(counts),
 		"SLURM_LAUNCH_NODE_IPADDR": cmp.Or(j.Nodes[j.Rank].Address, "127.0.0.1"), "SLURM_SRUN_COMM_HOST": cmp.Or(j.Nodes[j.Rank].Address, "127.0.0.1")})
+	if env["SLURM_DISTRIBUTION"] = cmp.Or(o["distribution"], "block"); l.Tasks <= l.Nodes && !o.Has("distribution") {
+		env["SLURM_DISTRIBUTION"] = "cyclic"
+	}
 	if !o.Has("preserve-env") {
 		maps.Copy(env, map[string]string{"SLURM_NTASKS": tasks, "SLURM_NPROCS": tasks, "SLURM_NNODES": nodes, "SLURM_TASKS_PER_NODE": slurm.Repeats(counts)})
 	}

@@ -68,7 +68,8 @@ func (j *Job) start(t *task, ends chan<- end) {
 	go func() {
 		_ = cmd.Wait() // its state says more
 		if s := cmd.ProcessState.Sys().(syscall.WaitStatus); s.Signaled() {
-			finish(128+int(s.Signal()), errors.New(s.Signal().String()))
+			name := s.Signal().String()
+			finish(128+int(s.Signal()), errors.New(strings.ToUpper(name[:1])+name[1:]))
 		} else {
 			finish(s.ExitStatus(), nil)
 		}
@@ -95,7 +96,7 @@ var gpuVariables = []string{"CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_
 // isLocal reports whether a variable belongs to the node, so that a task has that of its own node.
 func isLocal(name string) bool {
 	return strings.HasPrefix(name, "ENTROPY_") || slices.Contains(gpuVariables, name) ||
-		slices.Contains([]string{"TMPDIR", "GLOO_SOCKET_IFNAME", "SLURM_JOB_GPUS", "SLURM_GPUS_ON_NODE", "SLURM_CPUS_ON_NODE"}, name)
+		slices.Contains([]string{"TMPDIR", "GLOO_SOCKET_IFNAME", "SLURM_JOB_GPUS", "SLURM_CPUS_ON_NODE"}, name)
 }
 
 // resolve returns the program and the environment of a task on this node.
@@ -107,7 +108,10 @@ func (t *task) resolve() (path string, env []string, err error) {
 			}
 		}
 	}
-	for _, name := range gpuVariables {
+	if t.Env["SLURM_JOB_GPUS"] != "" {
+		t.Env["SLURM_STEP_GPUS"] = t.Env["SLURM_JOB_GPUS"]
+	}
+	for _, name := range slices.Concat(gpuVariables, []string{"SLURM_STEP_GPUS"}) {
 		all := strings.Split(t.Env[name], ",")
 		if len(t.GPUs) == 0 || t.Env[name] == "" || slices.Max(t.GPUs) >= len(all) {
 			continue

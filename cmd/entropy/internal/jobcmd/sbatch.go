@@ -92,7 +92,7 @@ func (b *batchJob) submit(ctx context.Context, args []string) error {
 	} else if err == nil {
 		err = b.deliver(ctx)
 	}
-	if b.a = a; b.id != "" {
+	if b.a = a; b.id != "" && !b.options.Has("quiet") {
 		format := "Submitted batch job %s\n"
 		if b.options.Has("parsable") {
 			format = "%s\n"

@@ -82,10 +82,13 @@ func (b *batchJob) prepareCommand(ctx context.Context, o slurm.Options, args []s
 			b.given[name] = o[name]
 		}
 	}
+	exports := `SLURM_NTASKS="${SLURM_NTASKS:-1}"`
 	if step != "" || shape.Tasks > 1 {
 		step = " srun" + step + " --"
+	} else { // the command is the step
+		exports += " SLURM_STEP_ID=0 SLURM_STEPID=0"
 	}
-	b.text = []byte("#!/bin/sh\nexport SLURM_NTASKS=\"${SLURM_NTASKS:-1}\"\nexec" + step + ` "$@"` + "\n")
+	b.text = []byte("#!/bin/sh\nexport " + exports + "\nexec" + step + ` "$@"` + "\n")
 	b.given.Override(slurm.Options{"output": "/dev/stdout", "error": "/dev/stderr", "no-requeue": ""})
 	if err := b.prepare(ctx, "srun", filepath.Base(args[0]), args); err != nil {
 		return err

@@ -19,7 +19,8 @@ type field[T any] struct {
 	letter string // as in -o %i; "" if it has none
 	names  string // as in -O JobID, separated by spaces
 	header string
-	width  int // in sacct and sacctmgr; negative means left-aligned
+	width  int  // in sacct and sacctmgr; negative means left-aligned
+	uncut  bool // a value that is wider than its column is printed whole
 	value  func(T) string
 	order  func(a, b T) int // nil compares the values, as numbers if both are
 }
@@ -181,7 +182,7 @@ func (l *layout[T]) write(to io.Writer, rows []T, header bool) error {
 	for _, row := range rows {
 		line(func(c *column[T]) string {
 			value := cli.Printable(c.value(row))
-			if l.whole != nil && len(value) > c.size && l.whole(row, value) {
+			if len(value) > c.size && (c.uncut || l.whole != nil && l.whole(row, value)) {
 				return value
 			}
 			return c.fit(value, mark)

@@ -74,12 +74,16 @@ func (n *node) load() string {
 	return strconv.FormatFloat(n.Load.CPU*float64(n.cpus()), 'f', 2, 64)
 }
 
-// gres writes the GPUs among some resources, as gpu:2.
+// gres writes the GPUs among some resources, as gpu:2, or as gpu:MODEL:2 if the node has one model.
 func (n *node) gres(of entropy.Resources) string {
 	if n.Resources[entropy.ResourceGPU] == 0 {
 		return orNull("")
 	}
-	return "gpu:" + of[entropy.ResourceGPU].String()
+	differs := func(d entropy.Device) bool { return d.Model == "" || d.Profile != "" || d.Model != n.Devices[0].Model }
+	if len(n.Devices) == 0 || slices.ContainsFunc(n.Devices, differs) {
+		return "gpu:" + of[entropy.ResourceGPU].String()
+	}
+	return "gpu:" + n.Devices[0].Label() + ":" + of[entropy.ResourceGPU].String()
 }
 
 func (n *node) features() string { return orNull(strings.Join(featureNames(n.Labels), ",")) }

@@ -67,10 +67,7 @@ func (s *session) dependency(ctx context.Context, r *record) string {
 	}
 	var parts []string
 	for _, d := range r.Spec.After {
-		kind, id := "afterok:", string(d.Job)
-		if d.On == entropy.OnEnd {
-			kind = "afterany:"
-		}
+		kind, id := cmp.Or(map[string]string{entropy.OnEnd: "afterany:", entropy.OnFailure: "afternotok:"}[d.On], "afterok:"), string(d.Job)
 		j, err := s.array(ctx, d.Job)
 		if j == nil && err == nil {
 			j, err = s.service.Job(ctx, d.Job)

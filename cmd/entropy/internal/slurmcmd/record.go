@@ -113,6 +113,8 @@ func (r *record) user() string { return cmp.Or(r.batch().User, r.person(), r.Ten
 func (r *record) hosts() (names []string) {
 	if r.run == nil {
 		return nil
+	} else if r.step { // the script runs on the first node
+		return []string{r.batchHost()}
 	}
 	for i := range r.run.Members {
 		names = append(names, string(r.run.Members[i].WorkerID))

@@ -19,7 +19,12 @@ import (
 const (
 	sacctFormat = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode"
 	sacctBrief  = "JobID,State,ExitCode"
-	sacctLong   = "JobID,JobIDRaw,JobName,Partition,MaxRSS,MaxRSSNode,NTasks,AllocCPUS,Elapsed,State,ExitCode,ReqMem,ReqTRES,AllocTRES"
+	sacctLong   = "JobID,JobIDRaw,JobName,Partition,MaxVMSize,MaxVMSizeNode,MaxVMSizeTask,AveVMSize,MaxRSS,MaxRSSNode,MaxRSSTask,AveRSS," +
+		"MaxPages,MaxPagesNode,MaxPagesTask,AvePages,MinCPU,MinCPUNode,MinCPUTask,AveCPU,NTasks,AllocCPUS,Elapsed,State,ExitCode," +
+		"AveCPUFreq,ReqCPUFreqMin,ReqCPUFreqMax,ReqCPUFreqGov,ReqMem,ConsumedEnergy,MaxDiskRead,MaxDiskReadNode,MaxDiskReadTask,AveDiskRead," +
+		"MaxDiskWrite,MaxDiskWriteNode,MaxDiskWriteTask,AveDiskWrite,ReqTRES,AllocTRES,TRESUsageInAve,TRESUsageInMax,TRESUsageInMaxNode," +
+		"TRESUsageInMaxTask,TRESUsageInMin,TRESUsageInMinNode,TRESUsageInMinTask,TRESUsageInTot,TRESUsageOutMax,TRESUsageOutMaxNode," +
+		"TRESUsageOutMaxTask,TRESUsageOutAve,TRESUsageOutTot"
 )
 
 // sacct are the options of sacct.
@@ -33,6 +38,7 @@ type sacct struct {
 	noHeader, helpFormat, exact bool
 
 	lastRow    bool // see cutPipe
+	hasSteps   bool // --jobs names a batch step
 	inStates   []state
 	start, end time.Time
 }
@@ -69,7 +75,7 @@ func sacctCommand(a *cli.App) *cobra.Command {
 	s.BoolVar(&o.each, "array", false, "print each waiting member of an array on its own line")
 	s.StringVar(&o.unit, "units", "", "print sizes in this `UNIT`: K, M, G, T or P")
 	s.BoolVar(&o.exact, "noconvert", false, "print requested memory in M and used memory in K")
-	c.accept("allclusters/L", "clusters/M=", "federation", "local", "verbose/v")
+	c.accept("allclusters/L", "clusters/M=", "federation", "local", "use-local-uid", "verbose/v")
 	command := c.runs(o.run)
 	run := command.RunE
 	command.RunE = func(c *cobra.Command, words []string) error { return run(c, o.cutPipe(words)) }
@@ -175,7 +181,10 @@ func (o *sacct) rows(ctx context.Context, s *session) (rows []*record, err error
 			return nil, err
 		}
 		for _, run := range slices.DeleteFunc(runs, func(r *record) bool { return !o.inWindow(r) }) {
-			if rows = append(rows, run); run.run != nil && !o.allocations {
+			if o.allocations || !o.onlyStep(run) {
+				rows = append(rows, run)
+			}
+			if run.run != nil && !o.allocations {
 				step := *run
 				step.step = true
 				rows = append(rows, &step)
@@ -183,6 +192,14 @@ func (o *sacct) rows(ctx context.Context, s *session) (rows []*record, err error
 		}
 	}
 	return rows, nil
+}
+
+// onlyStep reports whether --jobs names a job only by its batch step, as in 17.batch.
+func (o *sacct) onlyStep(r *record) bool {
+	named := func(suffix string) bool {
+		return slices.ContainsFunc([]string{r.id(), r.rawID(), r.arrayID()}, func(id string) bool { return slices.Contains(o.jobs, id+suffix) })
+	}
+	return o.hasSteps && named(".batch") && !named("")
 }
 
 func (o *sacct) load(ctx context.Context, s *session) (records []*record, err error) {
@@ -201,6 +218,7 @@ func (o *sacct) load(ctx context.Context, s *session) (records []*record, err er
 	refs := make([]string, len(o.jobs))
 	for i, ref := range o.jobs {
 		refs[i] = strings.TrimSuffix(ref, ".batch")
+		o.hasSteps = o.hasSteps || refs[i] != ref
 	}
 	records, unknown, err := s.findAll(ctx, refs, nil)
 	if i := slices.IndexFunc(unknown, func(ref string) bool { return !slurmID().MatchString(ref) }); i >= 0 {

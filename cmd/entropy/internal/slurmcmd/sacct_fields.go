@@ -92,6 +92,12 @@ func (o *sacct) fields(ctx context.Context, s *session) fields[*record] {
 func sacctTimes(now time.Time) fields[*record] {
 	elapsed := func(r *record) time.Duration { return r.elapsed(now).Truncate(time.Second) }
 	reserved := func(r *record) time.Duration { return elapsed(r) * time.Duration(r.cpus()) }
+	queued := func(r *record) time.Duration { // since it became eligible
+		if r.eligible().IsZero() {
+			return 0
+		}
+		return max(0, cmp.Or(r.start(), r.end(), now).Sub(r.eligible())).Truncate(time.Second)
+	}
 	used := func(part func(*entropy.Usage) entropy.Duration) func(*record) string {
 		return func(r *record) string {
 			if r.run == nil || r.run.Usage == nil {
@@ -107,7 +113,9 @@ func sacctTimes(now time.Time) fields[*record] {
 		{header: "Eligible", width: 19, value: func(r *record) string { return stamp(r.eligible(), "Unknown") }},
 		{header: "Start", width: 19, value: func(r *record) string { return stamp(cmp.Or(r.start(), r.end()), "Unknown") }},
 		{header: "End", width: 19, value: func(r *record) string { return stamp(r.end(), "Unknown") }},
-		{header: "Reserved", names: "Reserved Planned", width: 10, value: ofJob(func(r *record) string { return longDuration(r.waited(now)) })},
+		{header: "Reserved", names: "Reserved Planned", width: 10, value: ofJob(func(r *record) string { return longDuration(queued(r)) })},
+		{header: "ResvCPU", width: 10, value: ofJob(func(r *record) string { return longDuration(queued(r) * time.Duration(r.cpus())) })},
+		{header: "ResvCPURAW", width: 10, value: ofJob(func(r *record) string { return seconds(queued(r) * time.Duration(r.cpus())) })},
 		{header: "Suspended", width: 10, value: fixed[*record](longDuration(0))},
 		{header: "Timelimit", width: 10, value: ofJob(func(r *record) string { return r.limit(longDuration) })},
 		{header: "TimelimitRaw", width: 12, value: ofJob(func(r *record) string {
@@ -137,7 +145,7 @@ func (o *sacct) resources() fields[*record] {
 		{header: "AllocCPUS", width: 10, value: cpus},
 		{header: "NCPUS", width: 10, value: cpus},
 		{header: "ReqCPUS", width: 8, value: cpus},
-		{header: "AllocNodes", width: 10, value: nodes},
+		{header: "AllocNodes", width: 10, value: func(r *record) string { return decimal(len(r.hosts())) }},
 		{header: "NNodes", width: 8, value: nodes},
 		{header: "ReqNodes", width: 8, value: nodes},
 		{header: "NTasks", width: 8, value: func(r *record) string { return map[bool]string{true: "1"}[r.step] }},
@@ -159,8 +167,12 @@ func (o *sacct) resources() fields[*record] {
 
 // unrecorded returns the fields that stay empty, as they do in a Slurm that does not gather them.
 func unrecorded() (empty fields[*record]) {
-	for name := range strings.FieldsSeq(`AdminComment AssocID AveCPUFreq AveDiskRead AveDiskWrite AvePages AveVMSize ConsumedEnergy ConsumedEnergyRaw Flags
-		MaxDiskRead MaxDiskWrite MaxPages MaxVMSize MinCPU QOS Reservation SubmitLine SystemComment TRESUsageInAve TRESUsageInMax TRESUsageInTot WCKey`) {
+	for name := range strings.FieldsSeq(`AdminComment AssocID AveCPUFreq AveDiskRead AveDiskWrite AvePages AveVMSize BlockID
+		ConsumedEnergy ConsumedEnergyRaw Container DBIndex Flags Layout MaxDiskRead MaxDiskReadNode MaxDiskReadTask MaxDiskWrite MaxDiskWriteNode
+		MaxDiskWriteTask MaxPages MaxPagesNode MaxPagesTask MaxVMSize MaxVMSizeNode MaxVMSizeTask McsLabel MinCPU MinCPUNode MinCPUTask QOS QOSRAW
+		ReqCPUFreq ReqCPUFreqGov ReqCPUFreqMax ReqCPUFreqMin Reservation ReservationId SubmitLine SystemComment TRESUsageInAve TRESUsageInMax
+		TRESUsageInMaxNode TRESUsageInMaxTask TRESUsageInMin TRESUsageInMinNode TRESUsageInMinTask TRESUsageInTot TRESUsageOutAve TRESUsageOutMax
+		TRESUsageOutMaxNode TRESUsageOutMaxTask TRESUsageOutMin TRESUsageOutMinNode TRESUsageOutMinTask TRESUsageOutTot WCKey WCKeyID`) {
 		empty = append(empty, field[*record]{header: name, width: max(10, len(name)), value: fixed[*record]("")})
 	}
 	return empty

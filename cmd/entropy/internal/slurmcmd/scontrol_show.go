@@ -156,7 +156,7 @@ func (s *session) jobLines(ctx context.Context, r *record) []string {
 		"TRES="+strings.Join(r.tres(""), ","),
 		fmt.Sprintf("MinCPUsNode=%d MinMemoryNode=%s MinTmpDiskNode=0", r.cpusPerTask(), size(r.memory(), "")),
 		"Features="+orNull(r.features()),
-		"Command=(null)",
+		"Command="+orNull(r.batch().Script),
 		"WorkDir="+r.workDir())
 	addIf(r.batch().Comment != "", "Comment="+r.batch().Comment)
 	lines = append(lines, "StdErr="+r.stderr(), "StdIn=/dev/null", "StdOut="+r.stdout())

@@ -58,9 +58,9 @@ func (o *sinfo) standardFormat(partitions []partition, nodes []*node) string {
 	case o.summary:
 		format = "%#P %.5a %.10l %.16F %N"
 	case o.byNode && o.long:
-		format = "%#N %.6D %#P %.11T %4c %.8z %.6m %.8d %.6w %.8f %20E"
+		format = "%#N %.6D %.#P %.11T %4c %.8z %.6m %.8d %.6w %.8f %20E"
 	case o.byNode:
-		format = "%#N %.6D %#P %6t"
+		format = "%#N %.6D %.#P %6t"
 	case o.reasons && o.long:
 		format = "%20E %12U %19H %6t %N"
 	case o.reasons:

@@ -41,6 +41,7 @@ func squeueFields(ctx context.Context, s *session) fields[*record] {
 		}},
 		{letter: "E", names: "Dependency", header: "DEPENDENCY", value: func(r *record) string { return s.dependency(ctx, r) }},
 		{letter: "k", names: "Comment", header: "COMMENT", value: func(r *record) string { return orNull(r.batch().Comment) }},
+		{letter: "o", names: "Command", header: "COMMAND", value: func(r *record) string { return orNull(r.batch().Script) }},
 		{letter: "Z", names: "WorkDir", header: "WORK_DIR", value: (*record).workDir},
 		{letter: "Q", names: "PriorityLong", header: "PRIORITY", value: func(r *record) string { return decimal(r.priority()) }, order: priority},
 		{letter: "p", names: "Priority", header: "PRIORITY", order: priority, value: func(r *record) string {
@@ -65,9 +66,9 @@ func squeueTimes(now func() time.Time) fields[*record] {
 	elapsed := func(r *record) time.Duration { return r.elapsed(now()).Truncate(time.Second) }
 	limit := func(r *record) time.Duration { return cmp.Or(r.Spec.RunTimeout.D(), math.MaxInt64) }
 	return fields[*record]{
-		{letter: "M", names: "TimeUsed", header: "TIME", value: func(r *record) string { return shortDuration(elapsed(r)) }, order: orderBy(elapsed)},
-		{letter: "l", names: "TimeLimit", header: "TIME_LIMIT", value: func(r *record) string { return r.limit(shortDuration) }, order: orderBy(limit)},
-		{letter: "L", names: "TimeLeft", header: "TIME_LEFT", order: orderBy(func(r *record) time.Duration { return limit(r) - elapsed(r) }), value: func(r *record) string {
+		{letter: "M", names: "TimeUsed", header: "TIME", uncut: true, value: func(r *record) string { return shortDuration(elapsed(r)) }, order: orderBy(elapsed)},
+		{letter: "l", names: "TimeLimit", header: "TIME_LIMIT", uncut: true, value: func(r *record) string { return r.limit(shortDuration) }, order: orderBy(limit)},
+		{letter: "L", names: "TimeLeft", header: "TIME_LEFT", uncut: true, order: orderBy(func(r *record) time.Duration { return limit(r) - elapsed(r) }), value: func(r *record) string {
 			return r.limit(func(d time.Duration) string { return shortDuration(d - elapsed(r)) })
 		}},
 		moment("V", "SubmitTime", "SUBMIT_TIME", func(r *record) time.Time { return r.CreatedAt }),
@@ -102,7 +103,6 @@ var squeueResources = fields[*record]{
 
 // squeueConstants are settings that Entropy does not have, as Slurm prints them when they are unset.
 var squeueConstants = fields[*record]{
-	{letter: "o", names: "Command", header: "COMMAND", value: fixed[*record]("(null)")},
 	{letter: "q", names: "QOS", header: "QOS", value: fixed[*record]("(null)")},
 	{letter: "v", names: "Reservation", header: "RESERVATION", value: fixed[*record]("(null)")},
 	{letter: "w", names: "WCKey", header: "WCKEY", value: fixed[*record]("(null)")},
