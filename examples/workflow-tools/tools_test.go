@@ -89,7 +89,7 @@ func newLab(t *testing.T, tools string) *lab {
 	}
 	t.Cleanup(func() { leftovers.Sweep(dir) })
 	l := &lab{t, dir, []string{"HOME=" + dir, "TMPDIR=" + dir, "PATH=" + dir + "/bin:/usr/bin:/bin", "GORACE=" + os.Getenv("GORACE")}}
-	for _, err := range []error{os.CopyFS(dir+"/work", os.DirFS(".")), os.WriteFile(dir+"/work/square.sh", []byte(doomedSquare), 0o700),
+	for _, err := range []error{os.CopyFS(dir+"/copy", os.DirFS(".")), os.WriteFile(dir+"/copy/square.sh", []byte(doomedSquare), 0o700),
 		os.Mkdir(dir+"/bin", 0o700), os.Symlink(program.Entropy(t), dir+"/bin/entropy")} {
 		if err != nil {
 			t.Fatal(err)
@@ -115,7 +115,7 @@ func newLab(t *testing.T, tools string) *lab {
 
 func (l *lab) shell(script string) *exec.Cmd {
 	c := exec.CommandContext(await.Context(l.t, 5*time.Minute), "bash", "-c", script)
-	c.Dir, c.Env, c.Stderr, c.WaitDelay = l.dir+"/work", l.env, l.t.Output(), time.Second
+	c.Dir, c.Env, c.Stderr, c.WaitDelay = l.dir+"/copy", l.env, l.t.Output(), time.Second
 	return c
 }
 
@@ -144,7 +144,7 @@ func (l *lab) runAndKill(command string) string {
 	report := func() string { return command + "; so far:\n" + l.run("cat ~/stdout ~/stderr; entropy jobs") }
 	var victim string
 	await.UntilWithin(l.t, 5*time.Minute, report, func() bool {
-		victim, _ = os.Readlink(l.dir + "/work/victim") // it may not be there yet
+		victim, _ = os.Readlink(l.dir + "/copy/victim") // it may not be there yet
 		return victim != "" || ended()
 	})
 	if victim == "" {
