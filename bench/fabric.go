@@ -19,8 +19,8 @@ import (
 
 // fabricPeer is a control plane with everything that it does by default, and a worker.
 type fabricPeer struct {
-	remote  bool // the worker is another process
-	bare    bool // bus and analyzer are off
+	remote bool // the worker is another process
+	bare   bool // bus and analyzer are off
 
 	control *fabric.Control
 	cancel  context.CancelFunc

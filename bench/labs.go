@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -57,6 +58,9 @@ func freeAddresses(n int) (all []string, err error) {
 	return all, nil
 }
 
+// slowFlushes runs a command and its children so that each flush takes 10 ms longer.
+const slowFlushes = "strace -f --seccomp-bpf -qq -o /dev/null -e signal=none -e trace=fsync,fdatasync,syncfs -e inject=fsync,fdatasync,syncfs:delay_exit=10000"
+
 // entropyLab is a control plane and a worker with default settings.
 type entropyLab struct {
 	servers
@@ -77,8 +81,7 @@ func (l *entropyLab) start(ctx context.Context, dir string) error {
 	control, server, argv := filepath.Join(dir, "control"), at[0], []string{"env", "HOME=" + dir, l.program}
 	l.env = append(os.Environ(), "E="+l.program, "HOME="+dir, "ENTROPY_SERVER=http://"+server, "ENTROPY_TOKEN_FILE="+filepath.Join(control, "admin.token"))
 	if l.far {
-		argv = append([]string{"strace", "-f", "--seccomp-bpf", "-qq", "-o", os.DevNull, "-e", "signal=none", "-e", "trace=fsync,fdatasync,syncfs",
-			"-e", "inject=fsync,fdatasync,syncfs:delay_exit=10000"}, argv...)
+		argv = append(strings.Fields(slowFlushes), argv...)
 		if l.link, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 			return err
 		}

@@ -28,13 +28,11 @@ func everydayRows(programs int) []row {
 	const (
 		sleep  = "sleep .1; echo {} | tee r"
 		array  = "$E submit --wait --array 1-$N "
+		tenths = array + "--artifact r -- sh -c '" + sleep + "'"
+		xargs  = "xargs -P4 -I{} sh -c '" + sleep + "{}'"
 		random = "head -c 1G /dev/urandom >big"
 		split  = "mkdir o; head -c 7200000 /dev/urandom | split -b 8000 -a 3 - o/"
 	)
-	tenths := map[string]string{
-		byEntropy: array + "--artifact r -- sh -c '" + sleep + "'",
-		byPlain:   "seq $N | xargs -P4 -I{} sh -c '" + sleep + "{}'",
-	}
 	return []row{
 		{name: "true", work: "%d × `/bin/true`", tool: "`xargs -P4`", jobs: programs, scripts: map[string]string{
 			byEntropy:  array + "-- /bin/true",
@@ -51,13 +49,16 @@ func everydayRows(programs int) []row {
 			byDask:     daskArray + "/bin/echo {}",
 		}},
 		{name: "100ms", work: "%d × 0.1 s with a result file", tool: "`xargs -P4`", jobs: 300, scripts: map[string]string{
-			byEntropy:  tenths[byEntropy],
-			byPlain:    tenths[byPlain],
+			byEntropy:  tenths,
+			byPlain:    "seq $N | " + xargs,
 			byParallel: "seq $N | parallel -j4 '" + sleep + "{}'",
 			bySlurm:    slurmArray("sleep .1; echo $SLURM_ARRAY_TASK_ID | tee r$SLURM_ARRAY_TASK_ID"),
 			byDask:     daskArray + "sh -c '" + sleep + "{}'",
 		}},
-		{name: "100ms-far", work: "%d of the same; 10 ms a flush, 20 ms a round trip", tool: "`xargs -P4`", jobs: 300, far: true, scripts: tenths},
+		{name: "100ms-far", work: "%d of the same; 10 ms a flush, 20 ms a round trip", tool: "`xargs -P4`", jobs: 300, far: true, scripts: map[string]string{
+			byEntropy: tenths,
+			byPlain:   "seq $N | " + slowFlushes + " " + xargs, // it never flushes, but tracing slows each new process
+		}},
 		{name: "loop", work: "%d submissions from a shell loop", tool: "`curl`", jobs: 100, scripts: map[string]string{
 			byEntropy: "for i in $(seq $N); do $E submit --hold -- true; done",
 			byPlain:   "for i in $(seq $N); do curl -fs $ENTROPY_SERVER/readyz; done",
