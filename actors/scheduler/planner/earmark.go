@@ -65,7 +65,7 @@ func (p *Planner) Earmark(w entropy.WorkerID, count int, newID func() entropy.As
 	}
 	for len(marks) < count {
 		e := p.firstUnmarked(n)
-		if !e.exists() || !e.mayBeEarmarked() || p.outranked(n, e) {
+		if !e.exists() || !e.mayBeEarmarked() || p.nearLimit(e.group) || p.outranked(n, e) {
 			break
 		}
 		m := &earmark{job: e.id(), assignment: newID(), node: n, until: p.now + EarmarkTTL.Seconds()}
@@ -85,6 +85,17 @@ func (n *node) takesEarmarks() bool {
 func (e entry) mayBeEarmarked() bool {
 	g := e.group
 	return e.lane == nil && g.nodes == nil && g.gpus == 0 && len(g.needs) == 1 && len(g.failedOn) == 0 && g.name.level == level{}
+}
+
+// nearLimit reports whether another earmark could bring a group to a limit on running jobs. Ended
+// jobs count until their results arrive, and a worker holds back as many results as it has jobs
+// waiting. At the limit, slots would idle meanwhile.
+func (p *Planner) nearLimit(g *group) bool {
+	more := 2 * (len(p.earmarks.of) + 1)
+	near := func(used, limit int) bool { return limit > 0 && used+more > limit }
+	t := g.tenant
+	return near(g.queue.running, g.queue.policy.MaxRunning) || near(t.running, t.policy.MaxRunning) || near(t.slots, t.policy.MaxSlots) ||
+		!p.passes(g.priority, more, level{})
 }
 
 // competes reports whether a group has a job that could start on a worker with enough room.

@@ -122,3 +122,22 @@ func TestWhatIsNeverEarmarked(t *testing.T) {
 		}
 	}
 }
+
+// Jobs that are claimed ahead delay results, which must not make a limit idle the slots.
+func TestEarmarksLeaveRoomBelowLimits(t *testing.T) {
+	for name, policy := range map[string]entropy.Policy{
+		"queue":        {Queues: map[string]entropy.QueuePolicy{"q": {MaxRunning: 6}}},
+		"tenant jobs":  {Tenants: map[string]entropy.TenantPolicy{"t": {MaxRunning: 6}}},
+		"tenant slots": {Tenants: map[string]entropy.TenantPolicy{"t": {MaxSlots: 6}}},
+	} {
+		l := newLab(t, policy)
+		l.worker("w1", 2, nil)
+		for i := range 10 {
+			l.submit(fmt.Sprint("j", i), 0, entropy.JobSpec{Queue: "q", Tenant: "t"})
+		}
+		l.claim("w1", 2)
+		if marks := l.earmark("w1", 8); len(marks) != 2 {
+			t.Errorf("%s: with 2 of 6 jobs running, %d are earmarked, want 2", name, len(marks))
+		}
+	}
+}
