@@ -3,6 +3,7 @@ package actors
 import (
 	"bytes"
 	"context"
+	"sync"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -19,24 +20,27 @@ func askForUpload(reply *entropy.CompletionReply, err error) {
 	reply.Verdict, reply.Message = entropy.VerdictReupload, err.Error()
 }
 
-// storeAttachedOutput stores the output of those completions that have no verdict yet.
-func (s *System) storeAttachedOutput(ctx context.Context, items []entropy.Completion, replies []entropy.CompletionReply) {
+// storeResults makes the output and artifacts of those completions permanent that have no verdict
+// yet. It reports for each whether its artifacts were not published; see [System.publish].
+func (s *System) storeResults(ctx context.Context, items []entropy.Completion, replies []entropy.CompletionReply) (unpublished []bool) {
+	unpublished = make([]bool, len(items))
 	outputs := make(map[entropy.AssignmentID]*entropy.Attachment)
+	var files sync.WaitGroup
 	for i := range items {
-		c := &items[i]
-		if a := c.Attached; a == nil || len(a.Stdout)+len(a.Stderr) == 0 || replies[i].Verdict != "" {
-			continue
+		c, reply := &items[i], &replies[i]
+		if a := c.Attached; reply.Verdict == "" && a != nil && len(a.Stdout)+len(a.Stderr) > 0 {
+			if err := s.admitOutput(ctx, c); err != nil {
+				askForUpload(reply, err)
+			} else {
+				outputs[c.AssignmentID] = a
+			}
 		}
-		if err := s.admitOutput(ctx, c); err != nil {
-			askForUpload(&replies[i], err)
-		} else {
-			outputs[c.AssignmentID] = c.Attached
+		if reply.Verdict == "" && len(c.Artifacts) > 0 {
+			files.Go(func() { unpublished[i] = !s.stageAttachedFiles(ctx, c, reply) || !s.publish(ctx, c, reply) })
 		}
-	}
-	if len(outputs) == 0 {
-		return
 	}
 	err := s.putLogs(ctx, outputs)
+	files.Wait()
 	for i := range items {
 		switch a := items[i].AssignmentID; {
 		case outputs[a] == nil:
@@ -46,6 +50,7 @@ func (s *System) storeAttachedOutput(ctx context.Context, items []entropy.Comple
 			s.bell.ring(logKey(a))
 		}
 	}
+	return unpublished
 }
 
 // admitOutput checks attached output as [System.AppendLog] checks an upload.

@@ -2,7 +2,6 @@ package actors
 
 import (
 	"context"
-	"sync"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
@@ -215,15 +214,7 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 			replies[i].Verdict, replies[i].Message = entropy.VerdictRefused, err.Error()
 		}
 	}
-	s.storeAttachedOutput(ctx, r.Items, replies)
-	unpublished := make([]bool, len(r.Items))
-	var files sync.WaitGroup
-	for i := range r.Items {
-		if c := &r.Items[i]; replies[i].Verdict == "" && len(c.Artifacts) > 0 {
-			files.Go(func() { unpublished[i] = !s.stageAttachedFiles(ctx, c, &replies[i]) || !s.publish(ctx, c, &replies[i]) })
-		}
-	}
-	files.Wait()
+	unpublished := s.storeResults(ctx, r.Items, replies)
 	for i := range r.Items { // all at once, so that they share a commit
 		if replies[i].Verdict == "" {
 			cmd := entropy.Complete{Completion: r.Items[i], WorkerID: w, Unpublished: unpublished[i]}
