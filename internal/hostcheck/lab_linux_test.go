@@ -20,6 +20,9 @@ import (
 
 // TestMain gives the tests a temporary directory that an ordinary account can enter.
 func TestMain(m *testing.M) {
+	if urls := os.Getenv(envExecutor); urls != "" {
+		runExecutor(urls)
+	}
 	leftovers.Main()
 	err := os.Setenv("TMPDIR", "/tmp")
 	dir, gerr := leftovers.Guard("hosts")

@@ -28,7 +28,7 @@ func TestPair(t *testing.T) {
 	all.Wait()
 }
 
-// Nothing acknowledged is lost, and a running job, a worker and a client go on unaided.
+// Nothing acknowledged is lost, and a running job, a worker, a client and an executor go on unaided.
 func primaryKilled(t *testing.T) {
 	p := newPairLab(t, true, "")
 	p.sh("mkdir a/store/old; cd a/store/old; seq %d | xargs touch", testenv.Count(3000, 30_000))
@@ -38,6 +38,8 @@ func primaryKilled(t *testing.T) {
 		entropy submit --id running --no-retry -- sh -c 'touch $0/began; until test -e $0/end; do sleep 0.1; done' $PWD &&
 		entropy submit --id done --wait --input large --artifact copy -- sh -c 'cp large copy; echo printed'`)
 	await.Until(t, "the job to run", func() bool { _, err := os.Stat(p.dir + "/began"); return err == nil })
+	p.executor()
+	p.greets()
 	primary, standby := p.paired()
 	p.note("last")
 	p.until(`entropy submit --id short --wait --array 1-20 --artifact r -- sh -c 'echo out {}; echo file {} >r' &&
@@ -47,6 +49,7 @@ func primaryKilled(t *testing.T) {
 	p.until(`entropy submit --id next --wait --secret WORD=word -- sh -c 'test $WORD = sesame'`)
 	t.Logf("the next job had run %.1f s after the kill", time.Since(began).Seconds())
 	p.has("last")
+	p.greets()
 	p.until(`test "$(entropy logs short | grep -c 'out [0-9]')$(entropy logs talks | grep -c 'out [0-9]')" = 2020 &&
 		entropy artifacts get short.20 -O got20 && grep 'file 20' got20/r`)
 	p.until(`entropy artifacts get done -O got && cmp got/copy large && entropy logs done | grep printed && entropy ledger events --entity order:7 | grep paid &&
