@@ -21,7 +21,7 @@ func TestPair(t *testing.T) {
 	var all sync.WaitGroup // they mostly wait, so -parallel should not limit them
 	for name, scenario := range map[string]func(*testing.T){
 		"primary killed": primaryKilled, "links cut": linksCut, "power cuts": powerCuts, "witness": witnessFails,
-		"disks": disksFail, "no witness": noWitness, "storm": storm,
+		"disks": disksFail, "no witness": noWitness, "storm": storm, "unflushed data": unflushedDataLost,
 	} {
 		all.Go(func() { t.Run(name, scenario) })
 	}

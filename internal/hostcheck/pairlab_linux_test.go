@@ -33,6 +33,13 @@ const pairFlags = " --listen :7600 --log-level info"
 
 // newPairLab forms a pair, with the worker w1 as its witness if witness is true.
 func newPairLab(t *testing.T, witness bool, flags string) *pairLab {
+	p := wiredPairLab(t, witness, flags)
+	p.form()
+	return p
+}
+
+// wiredPairLab returns a lab in which nothing runs yet.
+func wiredPairLab(t *testing.T, witness bool, flags string) *pairLab {
 	testenv.Root(t, "create network namespaces")
 	testenv.Program(t, "ip")
 	testenv.Program(t, "nft")
@@ -47,12 +54,15 @@ func newPairLab(t *testing.T, witness bool, flags string) *pairLab {
 		p.commands[name] = fmt.Sprintf("env -u ENTROPY_SERVER entropy worker --name %s --data %[1]s --token-file worker.token --slots 4 --container-runtime none --no-gossip", name)
 	}
 	p.wire()
+	return p
+}
+
+func (p *pairLab) form() {
 	p.up("a")
-	await.Until(t, "the control plane", func() bool { return strings.Contains(p.read("a.log"), "join workers with") })
+	await.Until(p, "the control plane", func() bool { return strings.Contains(p.read("a.log"), "join workers with") })
 	p.sh("cp a/admin.token a/worker.token .")
 	p.up("w1", "b")
 	p.paired()
-	return p
 }
 
 func (p *pairLab) root(format string, args ...any) {

@@ -16,9 +16,11 @@ import (
 
 var stormSeed = flag.Uint64("storm-seed", 1, "the seed of the storm's work and faults")
 
-// stormWork is a piece of work, and what must be true of it at the end. ID stands for its name.
+// stormPiece is a piece of work, and what must be true of it at the end. ID stands for its name.
 // Each submission is repeated until it is acknowledged.
-var stormWork = []struct{ submit, check string }{
+type stormPiece struct{ submit, check string }
+
+var stormWork = []stormPiece{
 	{`entropy submit --id ID --artifact who -- sh -c 'echo $ENTROPY_ASSIGNMENT_ID | tee who'`,
 		`entropy wait ID && entropy artifacts get ID -O ID.out && entropy logs ID 2>/dev/null | cmp - ID.out/who`},
 	{`entropy submit --id ID --no-retry -- sh -c 'echo began >>$0' $PWD/ID.runs`,
@@ -43,14 +45,25 @@ func storm(t *testing.T) {
 	t.Logf("seed %d", *stormSeed)
 	p.up("w2")
 	p.until("echo sesame | entropy secret set word")
+	finish := p.load(stormWork)
+	random := rand.New(rand.NewPCG(*stormSeed, 2))
+	for n := range testenv.Count(4, 25) {
+		p.strike(n, random)
+	}
+	finish()
+}
+
+// load submits pieces of work in turn, until finish checks all that were acknowledged.
+func (p *pairLab) load(pieces []stormPiece) (finish func()) {
+	t := p.T
 	var stop atomic.Bool
 	pace, acknowledged := time.NewTicker(300*time.Millisecond), make(chan []string, 1)
 	go func() {
 		var checks []string
 		defer func() { acknowledged <- checks }()
-		for n, work := 0, rand.New(rand.NewPCG(*stormSeed, 1)).Perm(len(stormWork)); ; {
+		for n, work := 0, rand.New(rand.NewPCG(*stormSeed, 1)).Perm(len(pieces)); ; {
 			named := strings.NewReplacer("ENTROPY_ASSIGNMENT_ID", "ENTROPY_ASSIGNMENT_ID", "ID", fmt.Sprint("job", n))
-			w := stormWork[work[n%len(work)]]
+			w := pieces[work[n%len(work)]]
 			if out, err := p.try("%s", named.Replace(w.submit)); err == nil {
 				checks, n = append(checks, named.Replace(w.check)), n+1
 			} else if stop.Load() { // the lab is healthy by now
@@ -61,19 +74,17 @@ func storm(t *testing.T) {
 			}
 		}
 	}()
-	random := rand.New(rand.NewPCG(*stormSeed, 2))
-	for n := range testenv.Count(4, 25) {
-		p.strike(n, random)
-	}
-	stop.Store(true)
-	checks := await.Value(t, "the work to end", acknowledged)
-	p.paired()
-	for _, check := range checks {
-		if out, err := p.try("timeout 300 sh -c \"$(cat <<'END'\n%s\nEND\n)\"", check); err != nil {
-			t.Errorf("%s: %v\n%s", check, err, out)
+	return func() {
+		stop.Store(true)
+		checks := await.Value(t, "the work to end", acknowledged)
+		p.paired()
+		for _, check := range checks {
+			if out, err := p.try("timeout 300 sh -c \"$(cat <<'END'\n%s\nEND\n)\"", check); err != nil {
+				t.Errorf("%s: %v\n%s", check, err, out)
+			}
 		}
+		t.Logf("%d pieces of work checked", len(checks))
 	}
-	t.Logf("%d pieces of work checked", len(checks))
 }
 
 // strike applies one fault to a healthy pair, waits until the lab serves again, and repairs it.
