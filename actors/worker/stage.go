@@ -91,6 +91,7 @@ func (s *session) stageAll(r *result) error {
 
 // leaveOut replaces the exit of a result by one without the files that are lost. A
 // success that needs one of them has failed, and running again would not cure that.
+// After a reboot it would: files are not flushed with the exit, so the job counts as interrupted.
 func (s *session) leaveOut(r *result, lost map[int]error) error {
 	x := r.exit
 	x.Files = nil
@@ -104,7 +105,12 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 			continue
 		}
 		names[why.Error()] = append(names[why.Error()], a.Name)
-		if r.exit.Files[i].Needed && c.Outcome == entropy.OutcomeSucceeded {
+		switch {
+		case c.Outcome != entropy.OutcomeSucceeded:
+		case errors.Is(why, errAltered) && x.BootID != "" && x.BootID != s.n.conf.bootID:
+			c.Outcome, c.Reason, c.Result, c.ExitCode = entropy.OutcomeStopped, entropy.ReasonContract, nil, nil
+			c.Message = cut(fmt.Sprintf("its host rebooted before the artifact %s was on disk", a.Name))
+		case r.exit.Files[i].Needed:
 			c.Outcome, c.Reason, c.Result, c.Permanent = entropy.OutcomeFailed, entropy.ReasonArtifact, nil, true
 			c.Message = cut(fmt.Sprintf("artifact %s: %v", a.Name, why))
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 )
 
 // proves W-7: a file that is changed or removed before it was sent costs no other. A
@@ -46,4 +47,35 @@ func TestFilesThatChangeBeforeTheyAreSent(t *testing.T) {
 			}
 		})
 	}
+}
+
+// proves W-7: a success whose artifacts a power cut took is reported as interrupted, so it runs again.
+func TestFilesLostInAPowerCut(t *testing.T) {
+	f, dir, file := newFabric(t), t.TempDir(), ""
+	write := map[string]Handler{"write": func(_ context.Context, r *Run) (any, error) {
+		d, err := r.ArtifactDir()
+		file = d + "/result"
+		return nil, errors.Join(err, os.WriteFile(file, []byte("42"), 0o600))
+	}}
+	h, err := openHandlers(mustDefaults(t, Config{DataDir: dir, Name: "w", Service: f, Handlers: write, bootID: "boot-1"}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	j := &fakeJob{spec: entropy.JobSpec{Handler: "write"}, job: "j", id: "a", acked: true}
+	f.byID["a"] = j
+	_, err = h.start(t.Context(), []supervisor.StartItem{{Assignment: entropy.Assignment{JobID: j.job, AssignmentID: j.id, Spec: j.spec}}})
+	if err == nil {
+		_, err = h.exits(t.Context(), 0, 1)
+	}
+	after := t.TempDir()
+	if err := errors.Join(err, os.Truncate(file, 0), os.CopyFS(after, os.DirFS(dir))); err != nil {
+		t.Fatal(err)
+	}
+	startNode(t, Config{DataDir: after, Service: f, Handlers: write, bootID: "boot-2"})
+	f.awaitDone(t, j)
+	f.do(func() {
+		if c := j.completion; c.Outcome != entropy.OutcomeStopped || c.Reason != entropy.ReasonContract || c.Permanent {
+			t.Errorf("%+v", c)
+		}
+	})
 }

@@ -111,7 +111,8 @@ func (p *pairLab) mend() {
 
 // on returns a command that an ordinary account runs on a host.
 func (p *pairLab) on(host, script string) *exec.Cmd {
-	c := exec.Command("ip", "netns", "exec", p.prefix+host, "setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", script)
+	const boot = `test ! -e boot_id || mount --bind boot_id /proc/sys/kernel/random/boot_id; exec "$@"` // see losePower
+	c := exec.Command("ip", "netns", "exec", p.prefix+host, "sh", "-ec", boot, "sh", "setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-c", script)
 	c.Dir, c.Env = p.dir, p.env
 	return c
 }

@@ -16,17 +16,21 @@ import (
 // poweredHosts have their data directory on a disk that can lose power.
 var poweredHosts = []string{"a", "b", "w1"}
 
+// diskOptions keep the file system from committing by itself.
+const diskOptions = "loop,noinit_itable,commit=600"
+
 // addDisks puts each data directory on an ext4 file system of its own.
 func (p *pairLab) addDisks() {
 	testenv.Program(p.T, "mkfs.ext4", "/usr/sbin/mkfs.ext4")
 	for _, name := range poweredHosts {
 		p.root(`cd %s; truncate -s 4G %s.disk; PATH=$PATH:/usr/sbin mkfs.ext4 -q -m 0 -E root_owner=%d:%[3]d %[2]s.disk; mkdir %[2]s
-			mount -o loop,commit=600 %[2]s.disk %[2]s; rmdir %[2]s/lost+found; chmod 700 %[2]s; sync -f %[2]s`, p.dir, name, nobody)
+			mount -o %[4]s %[2]s.disk %[2]s; rmdir %[2]s/lost+found; chmod 700 %[2]s; sync -f %[2]s`, p.dir, name, nobody, diskOptions)
 		p.Cleanup(func() { p.root("umount -l %s/%s", p.dir, name) })
 	}
 }
 
-// losePower stops all disks at once without writing what is cached, ends every process, and mounts the disks again.
+// losePower stops all disks at once without writing what is cached, ends every process, and mounts the
+// disks again. What starts afterwards has another boot ID.
 func (p *pairLab) losePower() {
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
 	for _, c := range p.running {
@@ -41,8 +45,10 @@ func (p *pairLab) losePower() {
 	for name := range p.running {
 		p.kill(name)
 	}
-	for _, name := range poweredHosts {
-		p.root(`cd %s; n=0; until umount %s; do ip netns pids %sw | xargs -r kill -9 || :; test $((n += 1)) -lt 1000; done; mount -o loop,commit=600 %[2]s.disk %[2]s`, p.dir, name, p.prefix)
+	p.root("cd %s; cat /proc/sys/kernel/random/uuid >next_boot; chmod 644 next_boot; mv next_boot boot_id", p.dir)
+	p.root("ip netns pids %sw | xargs -r kill -9 || :", p.prefix)
+	for _, name := range poweredHosts { // other mount namespaces keep the stopped file system alive, so a copy is mounted
+		p.root(`cd %s; umount -l %s; cp --sparse=always %[2]s.disk copy; mv copy %[2]s.disk; mount -o %s %[2]s.disk %[2]s`, p.dir, name, diskOptions)
 	}
 }
 

@@ -55,6 +55,8 @@ type Exit struct {
 	Checkpoint bool               `json:"checkpoint,omitempty"` // it may have left a checkpoint that is not saved yet
 	// Output has the streams that were too short for a log file. Stdout and Stderr still give their sizes.
 	Output *entropy.Attachment `json:"output,omitempty"`
+	// BootID is that of the assignment's start; the spool sets it.
+	BootID string `json:"boot_id,omitempty"`
 }
 
 // ID returns the assignment.
