@@ -43,6 +43,8 @@ type Snapshot struct {
 	Dir     string   // absolute
 	Notes   []string // what the user should know about it
 	Ignored int      // files and directories that the ignore files exclude
+	// FirstIgnored names the first of them.
+	FirstIgnored []string
 
 	manifest tree.Manifest
 	sources  []source // one for each entry

@@ -96,7 +96,9 @@ func isDir(local string) bool {
 func (w *walker) excluded(at *place, local, name string, dir bool) bool {
 	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own || !r.negated) {
 		if !r.negated {
-			w.Ignored++
+			if w.Ignored++; len(w.FirstIgnored) < 3 {
+				w.FirstIgnored = append(w.FirstIgnored, name)
+			}
 		}
 		return !r.negated
 	}

@@ -214,6 +214,10 @@ func (x *explainer) excluded(all []*node) {
 		x.add(NoMatch, "entropy workers", "no single worker meets all of its requirements")
 		return
 	}
+	if x.g.spec.Needs()[0].Require[entropy.LabelBatch] != "" {
+		x.add(ExcludedByAll, "entropy workers", "every matching worker (%s) is named in --exclude, does not share the job's directory, or has refused or failed the job", few(names))
+		return
+	}
 	x.add(ExcludedByAll, fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", x.e.id()), "every matching worker refused it or failed while running it (%s); cancel and retry the job to try those workers again", few(names))
 }
 

@@ -26,6 +26,7 @@ import (
 type batch struct {
 	job       step.Job
 	variables map[string]string // the SLURM_ variables
+	login     bool              // the script is for a login shell of Bash
 	files     batchFiles
 
 	stop    chan struct{} // ends watchBatch
@@ -55,7 +56,7 @@ func (r *run) beginBatch(b *slot, c *entropy.Completion) error {
 	state.variables = r.slurmVariables(&state.job)
 	program, err := r.e.ownFile(&r.item.As)
 	if err == nil {
-		err = r.item.As.Do(func() error { return cmp.Or(state.job.Create(program), r.writeLocalHostFiles()) })
+		err = r.item.As.Do(func() error { return cmp.Or(state.job.Create(program), r.writeLocalHostFiles(), r.prepareLogin(state)) })
 	}
 	if err == nil && r.inCopy() {
 		err = r.item.As.Do(func() error { return r.mergeResults(c) })
@@ -221,6 +222,9 @@ func (r *run) batchEnvironment(list []string) []string {
 		env["HOME"] = r.home()
 	}
 	env["PATH"], env["PWD"], env[step.EnvDir] = path, r.batch.job.Workdir, r.batch.job.Dir
+	if r.batch.login {
+		env["ENTROPY_BASH_ENV"], env["BASH_ENV"] = env["BASH_ENV"], r.batch.job.Dir+"/"+loginFile
+	}
 	list = list[:0]
 	for name, value := range env {
 		list = append(list, name+"="+value)

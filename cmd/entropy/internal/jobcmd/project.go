@@ -92,7 +92,10 @@ func describeProject(a *cli.App, s *snapshot.Snapshot) {
 	files, size := s.Totals()
 	ignored := ""
 	if s.Ignored > 0 {
-		ignored = "; " + counted(s.Ignored, "path") + " ignored"
+		ignored = "; " + counted(s.Ignored, "path") + " ignored: " + cli.Printable(strings.Join(s.FirstIgnored, ", "))
+	}
+	if s.Ignored > len(s.FirstIgnored) {
+		ignored += ", …"
 	}
 	a.Notef("project %s: %s, %s%s", cli.Printable(s.Dir), counted(files, "file"), cli.Size(size), ignored)
 	for _, note := range s.Notes {

@@ -88,7 +88,7 @@ func (b *batchJob) submit(ctx context.Context, args []string) error {
 	err := b.prepareScript(ctx, args)
 	defer b.close()
 	if err == nil && b.options.Has("test-only") {
-		b.a.Notef("the job is valid and was not submitted; its flags are: %s", cli.Printable(strings.Join(b.translation.words, " ")))
+		b.a.Notef("the job is valid and was not submitted; its flags are: %s", cmp.Or(cli.Printable(strings.Join(b.translation.words, " ")), "none"))
 	} else if err == nil {
 		err = b.deliver(ctx)
 	}
@@ -124,7 +124,7 @@ func (b *batchJob) deliver(ctx context.Context) error {
 		refusal := entropy.AsError(err).Message
 		b.sub.Spec.Notify, b.sub.Spec.NotifyOn = "", ""
 		if service, result, err = deliver(ctx, b.a, b.sub, b.files, b.flags.notBefore); err == nil {
-			b.a.Notef("warning: no mail will be sent: %s; see docs/jobs/notifications.md", cli.Printable(refusal))
+			b.a.Notef("warning: no mail will be sent: %s; see docs/jobs/notifications.md", cli.Printable(strings.TrimSuffix(refusal, "; see docs/jobs/notifications.md")))
 		}
 	}
 	if err != nil {

@@ -218,6 +218,8 @@ func (b *batchJob) takeResults(ctx context.Context) error {
 		switch shipped := up.Spec.Project != nil; {
 		case shipped && spec.Project != nil && up.Spec.Batch.Dir.Path == spec.Batch.Dir.Path && d.On != entropy.OnFailure && up.TenantName() == cmp.Or(spec.Tenant, up.TenantName()):
 			d.Into = slurm.ResultDir(i, up.Array != nil)
+		case shipped && d.On == entropy.OnFailure:
+			b.a.Notef("warning: with afternotok, this job will not see the files that job %s writes in its copy; afterany passes them on", cli.JobRef(up))
 		case shipped || spec.Project != nil && !up.State.Terminal():
 			b.a.Notef("warning: this job will not see the files that job %s writes, because they do not run in the same directory", cli.JobRef(up))
 		}

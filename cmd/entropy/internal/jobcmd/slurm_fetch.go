@@ -2,14 +2,19 @@ package jobcmd
 
 import (
 	"context"
+	"io"
 	"os"
+	"path"
 	"path/filepath"
+	"slices"
+	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/shell"
+	"github.com/entropy-fabric/entropy/internal/slurm"
 	"github.com/entropy-fabric/entropy/internal/snapshot"
 )
 
@@ -88,6 +93,7 @@ func fetchBatch(ctx context.Context, a *cli.App, service entropy.Service, j *ent
 	}
 	var wanted []leaving
 	taken := map[string]string{} // by name, the hash of what the directory will have
+	inherited := sync.OnceValue(func() map[version]bool { return inheritedVersions(ctx, a, service, j) })
 	for _, l := range all {
 		for _, note := range l.notes {
 			a.Notef("job %s: %s", l.ref, cli.Printable(note))
@@ -97,7 +103,10 @@ func fetchBatch(ctx context.Context, a *cli.App, service entropy.Service, j *ent
 		for _, file := range l.files {
 			sum, known := taken[file.Name]
 			if !known {
-				sum = localVersion(ctx, filepath.Join(dir, filepath.FromSlash(file.Name)), &file)
+				sum = localVersion(ctx, dir, &file, l.files)
+			}
+			if !known && sum != "" && sum != file.SHA256 && inherited()[version{file.Name, sum}] {
+				sum = ""
 			}
 			switch taken[file.Name] = sum; sum {
 			case "":
@@ -122,15 +131,22 @@ func fetchBatch(ctx context.Context, a *cli.App, service entropy.Service, j *ent
 }
 
 // localVersion returns the hash of a local file that is to stay, or "" if the job's file may take
-// its place: there is none, or it is the one that the job was given.
-func localVersion(ctx context.Context, local string, file *entropy.Artifact) string {
+// its place: there is none, or it is the one that was shipped. All are the job's files.
+func localVersion(ctx context.Context, dir string, file *entropy.Artifact, all []entropy.Artifact) string {
 	const other = "other"
+	local := filepath.Join(dir, filepath.FromSlash(file.Name))
 	info, err := os.Stat(local)
-	if err != nil {
+	switch {
+	case err != nil:
 		return ""
-	}
-	if !info.Mode().IsRegular() || info.Size() != file.Size && file.Replaces == "" {
+	case !info.Mode().IsRegular():
 		return other
+	}
+	if target, err := os.Readlink(local); err == nil { // the job's link came back as a copy of its target
+		name := path.Join(path.Dir(file.Name), filepath.ToSlash(target))
+		if slices.ContainsFunc(all, func(a entropy.Artifact) bool { return a.Name == name && a.SHA256 == file.SHA256 }) {
+			return file.SHA256
+		}
 	}
 	sum, err := snapshot.HashFile(ctx, local, info, snapshot.DefaultCacheDir())
 	switch {
@@ -140,6 +156,35 @@ func localVersion(ctx context.Context, local string, file *entropy.Artifact) str
 		return ""
 	}
 	return sum
+}
+
+// version is one content of a file.
+type version struct{ name, sha256 string }
+
+// inheritedVersions returns the files that a job's dependencies, and theirs, passed on to it.
+// Its own files supersede them. A dependency that cannot be read is left out, so its files stay.
+func inheritedVersions(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job) map[version]bool {
+	quiet := *a
+	quiet.Stderr = io.Discard
+	versions, seen := map[version]bool{}, map[entropy.JobID]bool{}
+	for todo := slices.Clone(j.Spec.After); len(todo) > 0; todo = todo[1:] {
+		if slurm.ResultDepth(todo[0].Into) == 0 || seen[todo[0].Job] {
+			continue
+		}
+		seen[todo[0].Job] = true
+		up, err := service.Job(ctx, todo[0].Job)
+		if err != nil {
+			continue
+		}
+		todo = append(todo, up.Spec.After...)
+		left, _ := leavings(ctx, &quiet, service, up, attemptFlags{})
+		for _, l := range left {
+			for _, file := range l.files {
+				versions[version{file.Name, file.SHA256}] = true
+			}
+		}
+	}
+	return versions
 }
 
 // batchDirectoryOf describes where a job of sbatch runs. It returns "" for other jobs.

@@ -1,0 +1,37 @@
+package supervisor
+
+import (
+	"bufio"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// A script that starts with "#!/bin/bash -l" reads /etc/profile, which resets PATH. Bash reads the
+// file that BASH_ENV names after that, so this one puts the job's srun first again.
+const (
+	loginFile   = "login.bash"
+	loginScript = `PATH=$ENTROPY_BATCH/bin:$PATH
+BASH_ENV=$ENTROPY_BASH_ENV
+unset ENTROPY_BASH_ENV
+if [ -n "$BASH_ENV" ]; then . "$BASH_ENV"; else unset BASH_ENV; fi
+`
+)
+
+// prepareLogin writes that file if the script is for a login shell. The caller has the account's rights.
+func (r *run) prepareLogin(b *batch) error {
+	f, err := os.Open(filepath.Join(r.dir.Inputs(), r.item.Assignment.Spec.Command[0]))
+	if err != nil {
+		return nil //nolint:nilerr // starting the script reports it
+	}
+	defer f.Close()
+	line, _ := bufio.NewReader(f).ReadSlice('\n') // the kernel reads less than the buffer holds
+	b.login = strings.Contains(string(line), "bash") && slices.ContainsFunc(strings.Fields(string(line)), func(word string) bool {
+		return word == "--login" || strings.HasPrefix(word, "-") && !strings.HasPrefix(word, "--") && strings.Contains(word, "l")
+	})
+	if !b.login {
+		return nil
+	}
+	return os.WriteFile(b.job.Dir+"/"+loginFile, []byte(loginScript), 0o600)
+}
