@@ -29,9 +29,12 @@ const (
 // computed: a process that is not the job's writes to it.
 var errAltered = errors.New("it was changed or removed after the attempt had ended")
 
+// errAmended says that a result was replaced in the spool, and must not be reported any more.
+var errAmended = errors.New("the result was replaced")
+
 // stageAll stages the artifacts of a result. An error means that they will never
 // be complete; the end of the session leaves it unfinished without one. A file that
-// cannot be sent is taken out of the result, which then comes back through the pump.
+// cannot be sent is taken out of the result, which then comes back through the pump: see errAmended.
 func (s *session) stageAll(r *result) error {
 	c := &r.exit.Completion
 	wanted := make(map[string]bool, len(c.Artifacts)) // by hash: each is sent once
@@ -125,7 +128,7 @@ func (s *session) leaveOut(r *result, lost map[int]error) error {
 		s.n.log.Error("cannot write a changed result to the spool", slog.Any("error", err))
 		return err
 	}
-	return nil
+	return errAmended
 }
 
 // stage uploads one artifact piece by piece, from wherever the fabric has got

@@ -31,7 +31,7 @@ func (s *session) upload() {
 		case s.ctx.Err() != nil:
 			s.n.out.uploads.put(r) // the next session goes on where this one was
 			return
-		case s.n.out.isWithdrawn(r): // another exit takes its place
+		case s.n.out.isWithdrawn(r) || errors.Is(err, errAmended): // another exit takes its place
 		case err != nil:
 			s.giveUp(r, err.Error())
 		default:

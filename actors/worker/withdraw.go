@@ -196,6 +196,7 @@ func (s *session) finishStopped() {
 		case s.ctx.Err() != nil:
 			s.n.out.stopped.put(r)
 			return
+		case errors.Is(err, errAmended):
 		case late && !s.n.connected(began): // its completion could not be reported either
 			s.n.out.stopped.put(r)
 		case len(r.exit.Files) > 0 && err != nil:
