@@ -22,8 +22,9 @@ import (
 // makePlace makes the directories of a run, and those of its account.
 func (r *run) makePlace(x *spool.Exit) (err error) {
 	id := r.item.Assignment.AssignmentID
+	owner := workspace.Owner{Tenant: r.item.Assignment.Spec.Tenant, UID: r.item.As.UID, OwnUser: r.item.As.Own}
 	steps := []func() error{
-		func() error { _, err := r.e.root.Make(id); return err },
+		func() error { _, err := r.e.root.MakeFor(id, owner); return err },
 		func() (err error) { r.temp, err = r.e.root.MakeTemp(id); return err },
 		r.makeCheckpointDir, r.writeHosts, r.readPlan, r.enter, r.admitToEnvironment, r.mountLayers, r.makePass,
 	}

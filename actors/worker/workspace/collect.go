@@ -61,7 +61,7 @@ type Found struct {
 // [ErrMissing] when something is not there that was asked for: a file by its exact
 // name, or every file of a glob. What was found is returned with it. If ctx ends, its cause is returned.
 func Collect(ctx context.Context, w Wanted) (Found, error) {
-	if len(w.Globs) == 0 && !w.Written && w.Artifacts != "" && holds(w.Artifacts, 0, true) {
+	if len(w.Globs) == 0 && !w.Written && w.Artifacts != "" && empty(w.Artifacts) {
 		return Found{}, nil // as of most runs: to look for nothing costs more than the look
 	}
 	c := &collector{ctx: ctx, want: w, seen: map[string]int{}, hits: map[int]bool{}, hashed: map[spool.File]entropy.Artifact{}}

@@ -44,15 +44,11 @@ type Root struct {
 	shared, state string
 	before        string // where workspaces were before it was; "" when none is left there
 
-	mu   sync.Mutex
-	free []Dir // untouched workspaces of decided assignments, to be renamed
-
-	freeTemps map[string]bool // untouched temporary directories, by path, the same
+	mu        sync.Mutex
+	owners    map[entropy.AssignmentID]Owner // of the workspaces that it made
+	free      spares                         // workspaces of decided assignments
+	freeTemps spares
 }
-
-// maxFree bounds Root.free and Root.freeTemps. A workspace stays until its result is
-// decided, so a busy worker has several for each slot.
-const maxFree = 1024
 
 // OpenRoot returns the directory of workspaces below a worker's state
 // directory, and makes it.
@@ -61,7 +57,7 @@ func OpenRoot(state string) (*Root, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Root{path: filepath.Join(abs, "work"), temps: newTemps(abs)}
+	r := &Root{path: filepath.Join(abs, "work"), temps: newTemps(abs), owners: map[entropy.AssignmentID]Owner{}}
 	if err := os.MkdirAll(r.path, 0o700); err != nil {
 		return nil, fmt.Errorf("make work directory: %w", err)
 	}
@@ -75,39 +71,52 @@ func OpenRoot(state string) (*Root, error) {
 // emptyInputs is the input directory of every assignment without inputs.
 func (r *Root) emptyInputs() string { return filepath.Join(filepath.Dir(r.path), "no-inputs") }
 
-// Make makes the workspace of an assignment. An untouched one of an assignment
-// before is renamed if there is one: that takes one system call and not six.
-func (r *Root) Make(id entropy.AssignmentID) (Dir, error) {
+// Make is [Root.MakeFor] with the zero owner.
+func (r *Root) Make(id entropy.AssignmentID) (Dir, error) { return r.MakeFor(id, Owner{}) }
+
+// MakeFor makes the workspace of an assignment. An untouched one of the same owner
+// is renamed if there is one: that takes one system call and not six.
+func (r *Root) MakeFor(id entropy.AssignmentID, owner Owner) (Dir, error) {
 	d := r.Dir(id)
 	r.mu.Lock()
-	var old Dir
-	if n := len(r.free); n > 0 {
-		old, r.free = r.free[n-1], r.free[:n-1]
-	}
+	r.owners[id] = owner
 	r.mu.Unlock()
-	if old.path != "" {
-		if unix.Rename(old.path, d.path) == nil {
+	if old := r.takeSpare(&r.free, owner); old != "" {
+		if unix.Rename(old, d.path) == nil {
 			return d, nil
 		}
-		_ = old.Remove() // d holds inputs already; the sweep finds what stays
+		_ = Dir{path: old}.Remove() // d holds inputs already; the sweep finds what stays
 	}
-	return d, d.Make()
+	err := d.Make()
+	if err == nil {
+		r.noteFresh(&r.free, d.Artifacts())
+	}
+	return d, err
+}
+
+// ownerOf returns the owner of a workspace, and whether this Root made it.
+func (r *Root) ownerOf(id entropy.AssignmentID) (Owner, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	owner, ok := r.owners[id]
+	return owner, ok
 }
 
 // Remove removes the workspace of an assignment, or keeps it for the next one if
 // nothing was ever put into it.
 func (r *Root) Remove(id entropy.AssignmentID) error {
 	d := r.Dir(id)
+	r.mu.Lock()
+	owner, known := r.owners[id]
+	delete(r.owners, id)
+	r.mu.Unlock()
 	if !r.keeps(r.temps.of(id)) {
 		if err := r.temps.remove(id); err != nil {
 			return errors.Join(err, d.Remove())
 		}
 	}
-	if d.untouched() && filepath.Dir(d.path) == r.path {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if len(r.free) < maxFree {
-			r.free = append(r.free, d)
+	if known && filepath.Dir(d.path) == r.path && r.untouched(d) {
+		if d.path = r.keepSpare(&r.free, spare{d.path, owner}); d.path == "" {
 			return nil
 		}
 	}
@@ -119,44 +128,26 @@ func (r *Root) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	defer r.leave()
-	for _, d := range r.free {
-		_ = d.Remove() // what stays is swept by the next agent
+	for _, d := range r.free.list {
+		_ = Dir{path: d.path}.Remove() // what stays is swept by the next agent
 	}
-	r.free = nil
-	for path := range r.freeTemps {
-		_ = unix.Rmdir(path) // the same
+	for _, d := range r.freeTemps.list {
+		_ = unix.Rmdir(d.path) // the same
 	}
-	r.freeTemps = nil
-}
-
-// untouched reports whether the workspace is as Make made it, but for the user that it was
-// given to.
-func (d Dir) untouched() bool {
-	return holds(d.Scratch(), 0, d.shared) && holds(d.Artifacts(), 0, d.shared) && holds(d.path, 2, false)
+	r.free.list, r.freeTemps.list = nil, nil
 }
 
 // NoArtifacts reports whether the artifact directory is empty.
-func (d Dir) NoArtifacts() bool { return holds(d.Artifacts(), 0, true) }
+func (d Dir) NoArtifacts() bool { return empty(d.Artifacts()) }
 
-// holds reports whether a directory is this user's, or given to another, closed to
-// others, and has exactly n entries.
-func holds(dir string, n int, given bool) bool {
-	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+// empty reports whether a private directory has no entries.
+func empty(dir string) bool {
+	fd, err := openDir(dir)
 	if err != nil {
 		return false
 	}
 	defer unix.Close(fd)
-	var st unix.Stat_t
-	if unix.Fstat(fd, &st) != nil || st.Mode&0o7777 != 0o700 || !given && int(st.Uid) != os.Geteuid() {
-		return false
-	}
-	var b [1024]byte
-	size, err := unix.ReadDirent(fd, b[:])
-	if err != nil {
-		return false
-	}
-	_, count, _ := unix.ParseDirent(b[:size], n+1, nil)
-	return count == n
+	return holds(fd, 0, true)
 }
 
 // Dir returns the workspace of an assignment. The id must be valid, see

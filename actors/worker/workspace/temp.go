@@ -53,12 +53,14 @@ func shortName(s string) string {
 }
 
 // MakeTemp makes the temporary directory of an assignment, empty and private, and
-// returns the name that the job gets as TMPDIR. An untouched one of an assignment before
-// is renamed if there is one: to make and remove a directory costs the disk more.
+// returns the name that the job gets as TMPDIR. After [Root.MakeFor], it reuses an untouched one
+// of the same owner if there is one.
 func (r *Root) MakeTemp(id entropy.AssignmentID) (string, error) {
 	path := r.temps.of(id)
-	if old := r.freeTemp(); old != "" && unix.Rename(old, path) == nil {
-		return filepath.Join(r.temps.name(), filepath.Base(path)), nil
+	if owner, known := r.ownerOf(id); known {
+		if old := r.takeSpare(&r.freeTemps, owner); old != "" && unix.Rename(old, path) == nil {
+			return filepath.Join(r.temps.name(), filepath.Base(path)), nil
+		}
 	}
 	err := os.Mkdir(path, 0o700)
 	if errors.Is(err, fs.ErrNotExist) { // somebody has tidied up
@@ -67,6 +69,7 @@ func (r *Root) MakeTemp(id entropy.AssignmentID) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("make the temporary directory: %w", err)
 	}
+	r.noteFresh(&r.freeTemps, path)
 	return filepath.Join(r.temps.name(), filepath.Base(path)), nil
 }
 
@@ -81,36 +84,21 @@ func (r *Root) RemoveTemp(id entropy.AssignmentID) error {
 	if r.shared != "" {
 		_ = unix.Lchown(path, os.Geteuid(), os.Getegid()) // one that stays its job's is not kept
 	}
-	if holds(path, 0, false) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if len(r.freeTemps) < maxFree {
-			if r.freeTemps == nil {
-				r.freeTemps = map[string]bool{}
-			}
-			r.freeTemps[path] = true
-			return nil
-		}
+	owner, known := r.ownerOf(id)
+	if !known || !r.likeNew(&r.freeTemps, path, 0, false) {
+		return r.temps.remove(id)
 	}
-	return r.temps.remove(id)
-}
-
-// freeTemp takes a temporary directory from those that are kept, or returns "".
-func (r *Root) freeTemp() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for path := range r.freeTemps {
-		delete(r.freeTemps, path)
-		return path
+	if evicted := r.keepSpare(&r.freeTemps, spare{path, owner}); evicted != "" {
+		return removeAll(evicted)
 	}
-	return ""
+	return nil
 }
 
 // keeps reports whether a temporary directory is kept for the next assignment.
 func (r *Root) keeps(path string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.freeTemps[path]
+	return slices.ContainsFunc(r.freeTemps.list, func(d spare) bool { return d.path == path })
 }
 
 func (t *temps) of(id entropy.AssignmentID) string { return t.dir + "/" + shortName(string(id)) }

@@ -1,0 +1,4 @@
+package workspace
+
+// attributes returns "", so that no directory is reused: macOS hides ACLs from listxattr.
+func attributes(int) string { return "" }
