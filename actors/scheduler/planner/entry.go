@@ -2,6 +2,7 @@ package planner
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"time"
 
@@ -65,12 +66,31 @@ func (e entry) before(o entry) bool {
 	switch {
 	case e.key != o.key:
 		return e.key < o.key
-	case e.lane != nil && e.lane == o.lane && e.lane.key.array && len(e.name) != len(o.name):
-		return len(e.name) < len(o.name) // members start in the order of their indexes: 9 before 10
 	case e.name == "" && o.name == "":
 		return bytes.Compare(e.uuid[:], o.uuid[:]) < 0 // the order of their texts
 	}
-	return e.id() < o.id()
+	return compareIDs(e.id(), o.id()) < 0
+}
+
+// compareIDs orders IDs as text, but the members of an array by index: a.9 comes before a.10.
+func compareIDs(a, b entropy.JobID) int {
+	x, y := withoutIndex(a), withoutIndex(b)
+	if x != y {
+		return cmp.Compare(x, y)
+	}
+	return cmp.Or(len(a)-len(b), cmp.Compare(a, b))
+}
+
+// withoutIndex removes a dot and the digits after it from the end of an ID.
+func withoutIndex(id entropy.JobID) entropy.JobID {
+	i := len(id) - 1
+	for i > 0 && '0' <= id[i] && id[i] <= '9' {
+		i--
+	}
+	if i > 0 && id[i] == '.' {
+		return id[:i]
+	}
+	return id
 }
 
 type uuid [16]byte

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"slices"
 	"testing"
 	"unsafe"
 
@@ -27,5 +28,17 @@ func TestEntriesKeepTheirIDs(t *testing.T) {
 	}
 	if size := unsafe.Sizeof(record{}); size > 56 {
 		t.Errorf("a record has %d bytes", size)
+	}
+}
+
+func TestArrayMembersStartInIndexOrder(t *testing.T) {
+	l := newLab(t, entropy.Policy{})
+	want := []string{"a", "a.0", "a.2", "a.9", "a.10", "a.11", "a.100", "a-1.3", "a.1x", "b.5"}
+	l.worker("w1", len(want), nil)
+	for _, id := range slices.Sorted(slices.Values(want)) {
+		l.submit(id, 0, entropy.JobSpec{})
+	}
+	if got := l.claim("w1", len(want)); !slices.Equal(got, want) {
+		t.Errorf("the order is %v", got)
 	}
 }
