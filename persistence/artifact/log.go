@@ -38,50 +38,58 @@ func (s *Store) files(a entropy.AssignmentID, stream string) longlog.Log {
 // worker has them, and a smaller size after a power loss tells it where to go on. Of
 // an output that is longer than Config.MaxLog the beginning and the end are kept.
 func (s *Store) AppendLog(a entropy.AssignmentID, stream string, offset int64, p []byte) (stored int64, err error) {
-	err = s.writeLog(a, stream, offset, func(l longlog.Log, size int64) error {
-		stored = size
-		if offset > size || offset+int64(len(p)) <= size {
-			return nil
+	return s.writeLog(a, stream, offset, len(p), func(l longlog.Log, size int64) (int64, error) {
+		if offset > size {
+			return size, nil
 		}
-		stored, err = s.appendLog(l, size, p[size-offset:])
-		return err
+		return s.appendLog(l, size, p[size-offset:])
 	})
-	return stored, err
 }
 
 // SkipLog notes that the output up to an offset does not exist any more, so that the
 // piece that begins there can be stored.
 func (s *Store) SkipLog(a entropy.AssignmentID, stream string, offset int64) error {
-	return s.writeLog(a, stream, offset, func(l longlog.Log, size int64) error {
+	_, err := s.writeLog(a, stream, offset, 0, func(l longlog.Log, size int64) (int64, error) {
 		if _, err := l.Skip(size, offset); err != nil {
-			return s.fault("append log", err)
+			return size, s.fault("append log", err)
 		}
-		return nil
+		return offset, nil
 	})
+	return err
 }
 
-// writeLog calls f with a log and its size while nobody else writes to it.
-func (s *Store) writeLog(a entropy.AssignmentID, stream string, offset int64, f func(longlog.Log, int64) error) error {
+// writeLog calls f with a log and its size while nobody else writes to it, unless the log has the
+// n bytes at offset already. It returns the log's size after that.
+func (s *Store) writeLog(a entropy.AssignmentID, stream string, offset int64, n int, f func(longlog.Log, int64) (int64, error)) (int64, error) {
 	if err := checkLog(a, stream); err != nil {
-		return err
+		return 0, err
 	}
 	if offset < 0 {
-		return entropy.Errorf(entropy.CodeInvalid, "log offset %d is negative", offset)
+		return 0, entropy.Errorf(entropy.CodeInvalid, "log offset %d is negative", offset)
 	}
 	if err := s.enter(); err != nil {
-		return err
+		return 0, err
 	}
 	defer s.leave()
 	lock := s.logs.of(a, stream)
 	lock.Lock()
 	defer lock.Unlock()
-	if err := s.unpack(a, stream); err != nil {
-		return s.fault("append log", err)
-	}
 	l := s.files(a, stream)
 	size, err := l.Size()
+	packed := err == nil && size == 0
+	if packed {
+		size, err = s.packed.size(a, stream)
+	}
 	if err != nil {
-		return s.fault("append log", err)
+		return 0, s.fault("append log", err)
+	}
+	if offset <= size-int64(n) {
+		return size, nil
+	}
+	if packed && size > 0 {
+		if err := s.unpack(a, stream); err != nil {
+			return 0, s.fault("append log", err)
+		}
 	}
 	return f(l, size)
 }

@@ -264,8 +264,8 @@ func (p *packing) readLog(ctx context.Context, l *restingLog) (err error) {
 	return nil
 }
 
-// storeLogs commits checksums and small logs. Only a log that has grown gets a new checksum,
-// so damage stays visible.
+// storeLogs commits checksums and small logs. Only a log that has grown gets a new checksum and
+// a new row, so damage stays visible and a file that lost its tail erases nothing.
 func storeLogs(db *sql.DB, logs []restingLog) error {
 	tx, err := db.Begin()
 	if err != nil {
@@ -278,7 +278,8 @@ func storeLogs(db *sql.DB, logs []restingLog) error {
 				DO UPDATE SET size=excluded.size, crc=excluded.crc WHERE excluded.size > size`, l.assignment, l.stream, l.size, l.crc)
 		}
 		if err == nil && l.small {
-			_, err = tx.Exec("INSERT OR REPLACE INTO output(assignment, stream, size, data) VALUES (?,?,?,?)", l.assignment, l.stream, l.size, l.data)
+			_, err = tx.Exec(`INSERT INTO output(assignment, stream, size, data) VALUES (?,?,?,?) ON CONFLICT (assignment, stream)
+				DO UPDATE SET size=excluded.size, data=excluded.data WHERE excluded.size > size`, l.assignment, l.stream, l.size, l.data)
 		}
 		if err != nil {
 			return err
@@ -303,14 +304,23 @@ func (p *packing) dropFile(l logSum) {
 	p.gone++
 }
 
-// unpack writes a packed log back into a file: more is to be added to it.
+// unpack writes a packed log back into a file: more is to be added to it. The file hides the row,
+// so it is flushed, and removed if that fails.
 func (s *Store) unpack(a entropy.AssignmentID, stream string) error {
-	if exists(s.logPath(a, stream)) {
-		return nil
-	}
 	data, ok, err := s.packed.read(a, stream)
 	if err != nil || !ok {
 		return err
 	}
-	return os.WriteFile(s.logPath(a, stream), data, 0o600)
+	f, err := os.OpenFile(s.logPath(a, stream), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err = s.disk.write(f, data, 0); err == nil {
+		err = s.disk.sync(f)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return nil
 }

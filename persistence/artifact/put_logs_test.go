@@ -2,8 +2,10 @@ package artifact
 
 import (
 	"bytes"
+	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 )
@@ -36,13 +38,40 @@ func TestPutLogs(t *testing.T) {
 			}
 		}
 	}
-	if files, _ := filepath.Glob(s.path(logDir, "*", "*")); len(files) != 3 {
-		t.Errorf("the files are %q, want those of large, early and late", files)
+	if files, _ := filepath.Glob(s.path(logDir, "*", "*")); len(files) != 2 {
+		t.Errorf("the files are %q, want those of large and early", files)
 	}
 	if checked, bad, err := s.VerifyLogs(t.Context()); checked != 5 || len(bad) > 0 || err != nil {
 		t.Errorf("%d logs have a checksum, %q are damaged: %v", checked, bad, err)
 	}
 	if err := s.PutLogs(map[entropy.AssignmentID]*entropy.Attachment{"../a": {Stdout: []byte("x")}}); entropy.ErrorCode(err) != entropy.CodeInvalid {
 		t.Errorf("an invalid assignment: %v", err)
+	}
+}
+
+// proves W-7: neither a late piece nor a file that lost its tail replaces flushed output.
+func TestFlushedOutputStays(t *testing.T) {
+	t.Parallel()
+	s := newStore(t)
+	if err := s.PutLogs(map[entropy.AssignmentID]*entropy.Attachment{"a": {Stdout: []byte("whole")}}); err != nil {
+		t.Fatal(err)
+	}
+	path := s.logPath("a", "stdout")
+	if n, err := s.AppendLog("a", "stdout", 1, []byte("hole")); n != 5 || err != nil || s.SkipLog("a", "stdout", 3) != nil || exists(path) {
+		t.Fatalf("after a late piece: %d bytes, has a file: %t, %v", n, exists(path), err)
+	}
+	for _, left := range []string{"", "wh"} {
+		if err := os.WriteFile(path, []byte(left), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.PackLogs(t.Context(), time.Now().Add(time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		if got := readAll(t, s, "stdout", 100); string(got) != "whole" {
+			t.Errorf("after packing the file %q, the output is %q", left, got)
+		}
+	}
+	if n, err := s.AppendLog("a", "stdout", 3, []byte("lesale")); n != 9 || err != nil || string(readAll(t, s, "stdout", 100)) != "wholesale" {
+		t.Errorf("after a piece that adds to it: %d bytes, %v", n, err)
 	}
 }
