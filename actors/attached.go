@@ -26,13 +26,14 @@ func (s *System) storeResults(ctx context.Context, items []entropy.Completion, r
 	unpublished = make([]bool, len(items))
 	outputs := make(map[entropy.AssignmentID]*entropy.Attachment)
 	var files sync.WaitGroup
+	var charges []func(stored bool)
 	for i := range items {
 		c, reply := &items[i], &replies[i]
 		if a := c.Attached; reply.Verdict == "" && a != nil && len(a.Stdout)+len(a.Stderr) > 0 {
-			if err := s.admitOutput(ctx, c); err != nil {
+			if done, err := s.admitOutput(ctx, c); err != nil {
 				askForUpload(reply, err)
 			} else {
-				outputs[c.AssignmentID] = a
+				outputs[c.AssignmentID], charges = a, append(charges, done)
 			}
 		}
 		if reply.Verdict == "" && len(c.Artifacts) > 0 {
@@ -40,6 +41,9 @@ func (s *System) storeResults(ctx context.Context, items []entropy.Completion, r
 		}
 	}
 	err := s.putLogs(ctx, outputs)
+	for _, done := range charges {
+		done(err == nil)
+	}
 	files.Wait()
 	for i := range items {
 		switch a := items[i].AssignmentID; {
@@ -54,14 +58,11 @@ func (s *System) storeResults(ctx context.Context, items []entropy.Completion, r
 }
 
 // admitOutput checks attached output as [System.AppendLog] checks an upload.
-func (s *System) admitOutput(ctx context.Context, c *entropy.Completion) error {
-	err := s.mayAccept(ctx, c.JobID, c.AssignmentID)
-	for i, output := range [][]byte{c.Attached.Stdout, c.Attached.Stderr} {
-		if err == nil && len(output) > 0 {
-			err = s.chargeOutput(ctx, &entropy.LogUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, Stream: [...]string{stdout, stderr}[i]}, len(output))
-		}
+func (s *System) admitOutput(ctx context.Context, c *entropy.Completion) (done func(stored bool), err error) {
+	if err := s.mayAccept(ctx, c.JobID, c.AssignmentID); err != nil {
+		return nil, err
 	}
-	return err
+	return s.chargeAttached(ctx, c)
 }
 
 func (s *System) putLogs(ctx context.Context, outputs map[entropy.AssignmentID]*entropy.Attachment) error {

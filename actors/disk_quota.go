@@ -30,6 +30,8 @@ type diskAccount struct {
 	staged map[entropy.AssignmentID]map[string]int64
 	// arriving counts the uploads under way, by hash.
 	arriving map[string]int
+	// attached is the attached output that is charged and not stored yet, in bytes.
+	attached int64
 }
 
 func (q *diskQuotas) account(tenant string) *diskAccount {
@@ -115,6 +117,7 @@ func (s *System) remeasure(ctx context.Context, tenant string, a *diskAccount) e
 		return err
 	}
 	now := s.cfg.Now()
+	count.Output += a.attached
 	a.count, a.freshUntil = count, now.Add(max(remeasureAfter, 10*now.Sub(began)))
 	return nil
 }
@@ -196,10 +199,40 @@ func (s *System) chargeOutput(ctx context.Context, u *entropy.LogUpload, size in
 	var growth int64
 	return s.chargeJob(ctx, u.JobID, write{what: "the output",
 		needs: func(*diskCount) int64 {
-			growth = max(0, min(u.Offset+int64(size), keptOutput)-s.cfg.Store.LogSize(u.AssignmentID, u.Stream))
+			growth = s.outputGrowth(u.AssignmentID, u.Stream, u.Offset+int64(size))
 			return growth
 		},
 		then: func(a *diskAccount) error { a.count.Output += growth; return nil }})
+}
+
+// outputGrowth returns how many more bytes a stream takes once it is stored up to end.
+func (s *System) outputGrowth(a entropy.AssignmentID, stream string, end int64) int64 {
+	return max(0, min(end, keptOutput)-s.cfg.Store.LogSize(a, stream))
+}
+
+// chargeAttached charges both streams that a completion carries, or neither. Unless it fails, call
+// done when they are stored or could not be.
+func (s *System) chargeAttached(ctx context.Context, c *entropy.Completion) (done func(stored bool), err error) {
+	var growth int64
+	done = func(bool) {}
+	err = s.chargeJob(ctx, c.JobID, write{what: "the output",
+		needs: func(*diskCount) int64 {
+			growth = s.outputGrowth(c.AssignmentID, stdout, int64(len(c.Attached.Stdout))) + s.outputGrowth(c.AssignmentID, stderr, int64(len(c.Attached.Stderr)))
+			return growth
+		},
+		then: func(a *diskAccount) error {
+			a.count.Output += growth
+			a.attached += growth
+			done = func(stored bool) {
+				a.Lock()
+				defer a.Unlock()
+				if a.attached -= growth; !stored {
+					a.count = nil // some of it may be stored
+				}
+			}
+			return nil
+		}})
+	return done, err
 }
 
 // chargeCheckpoint checks that more bytes of a job's checkpoints fit, and with keep counts them.

@@ -18,13 +18,14 @@ import (
 
 // lab is a control plane in a bubble of virtual time.
 type lab struct {
-	t       *testing.T
-	journal *memory
-	parts   *parts
-	sys     *actors.System
-	desk    *desk            // where the orders of actions go; nil: nowhere
-	log     io.Writer        // where warnings go; nil means standard error
-	now     func() time.Time // the wall clock; nil means the bubble's
+	t         *testing.T
+	journal   *memory
+	parts     *parts
+	sys       *actors.System
+	desk      *desk                // where the orders of actions go; nil: nowhere
+	log       io.Writer            // where warnings go; nil means standard error
+	now       func() time.Time     // the wall clock; nil means the bubble's
+	configure func(*actors.Config) // nil: the defaults
 }
 
 // inLab runs f with a control plane whose time is virtual: lease TTL 15 s,
@@ -55,6 +56,9 @@ func (l *lab) start() {
 		Logger: slog.New(slog.NewTextHandler(cmp.Or[io.Writer](l.log, os.Stderr), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	if l.desk != nil {
 		cfg.Orders, cfg.MaxActions = l.desk, 30
+	}
+	if l.configure != nil {
+		l.configure(&cfg)
 	}
 	sys, err := actors.Start(context.Background(), cfg)
 	if err != nil {

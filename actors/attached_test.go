@@ -1,0 +1,59 @@
+package actors_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
+)
+
+// noUploads is the disk of tenants that only store output.
+type noUploads struct{ actors.DiskStore }
+
+func (noUploads) Uploads(string) (map[string]int64, error) { return map[string]int64{}, nil }
+func (noUploads) ForgetUploads(string, []string) error     { return nil }
+
+// brokenPuts is a store that cannot store attached output. It calls during meanwhile.
+type brokenPuts struct {
+	*shelf
+	during func()
+}
+
+func (s *brokenPuts) PutLogs(map[entropy.AssignmentID]*entropy.Attachment) error {
+	s.during()
+	return errors.New("the disk is broken")
+}
+
+// Attached output counts for the disk quota while it is being stored, and not once that has failed.
+func TestAttachedOutputIsChargedOnce(t *testing.T) {
+	store := &brokenPuts{shelf: newShelf()}
+	inLabWith(t, func(l *lab) { l.configure = func(c *actors.Config) { c.Store, c.Disk = store, noUploads{} } }, func(l *lab) {
+		l.limit(entropy.DefaultTenant, entropy.TenantPolicy{MaxDisk: 100 * entropy.Unit})
+		l.submit(entropy.JobSpec{Command: []string{"true"}})
+		w := l.worker("w1")
+		h := w.run()
+		var measured []int64
+		store.during = func() {
+			u, err := l.sys.DiskUsage(t.Context(), entropy.DefaultTenant)
+			if err != nil {
+				t.Error(err)
+			}
+			measured = append(measured, u.Total)
+		}
+		for _, size := range []int{60, 40} { // too much for both streams, and then within the limit
+			c := entropy.Completion{JobID: h.JobID, AssignmentID: h.AssignmentID, Outcome: entropy.OutcomeSucceeded,
+				Attached: &entropy.Attachment{Stdout: make([]byte, size), Stderr: make([]byte, size)}}
+			r, err := l.sys.Complete(w.ctx, entropy.CompleteRequest{Incarnation: w.incarnation, Items: []entropy.Completion{c}})
+			if err != nil || r[0].Verdict != entropy.VerdictReupload {
+				t.Fatalf("%d bytes on each stream: %+v, %v", size, r, err)
+			}
+		}
+		if len(measured) != 1 || measured[0] != 80 {
+			t.Errorf("while output was being stored, the tenant used %v bytes", measured)
+		}
+		if _, err := l.sys.AppendLog(w.ctx, entropy.LogUpload{JobID: h.JobID, AssignmentID: h.AssignmentID, Stream: "stdout"}, make([]byte, 100)); err != nil {
+			t.Errorf("the upload afterwards: %v", err)
+		}
+	})
+}
