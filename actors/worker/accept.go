@@ -243,6 +243,7 @@ func (s *session) refuse(items []entropy.Refusal) {
 	}
 	for _, r := range items {
 		s.n.log.Info("assignment refused", slog.String("job_id", string(r.JobID)), slog.String("why", r.Message))
+		s.n.accepting.forget(r.AssignmentID)
 		s.n.slots.release(r.AssignmentID)
 	}
 }
@@ -261,6 +262,7 @@ func (s *session) ackInPlaceOf(as []entropy.Assignment, ended []entropy.Held) []
 	items := make([]entropy.Held, len(as))
 	for i := range as {
 		items[i] = entropy.Held{JobID: as[i].JobID, AssignmentID: as[i].AssignmentID}
+		s.n.accepting.note(&as[i])
 	}
 	sent := boottime.Now()
 	results := s.sendAck(items, ended)
@@ -268,18 +270,22 @@ func (s *session) ackInPlaceOf(as []entropy.Assignment, ended []entropy.Held) []
 	for i := range as {
 		a := &as[i]
 		switch {
+		case results == nil && s.ctx.Err() != nil, results != nil && undecided(results[i].Error) && !a.NeedsFetch():
+			s.n.slots.suspend(*a)
+			continue
 		case results == nil:
-			s.n.slots.release(a.AssignmentID)
-		case results[i].Error != nil && len(ended) > 0: // as is usual when another worker was free
-			s.n.log.Debug("a job that was claimed ahead is not started here", slog.String("job_id", string(a.JobID)), slog.String("why", results[i].Error.Message))
-			s.n.slots.release(a.AssignmentID)
-		case results[i].Error != nil:
-			s.n.log.Info("assignment was taken back before it began", slog.String("job_id", string(a.JobID)), slog.String("why", results[i].Error.Message))
-			s.n.slots.release(a.AssignmentID)
-		default:
+		case results[i].Error == nil:
 			s.n.slots.acked(a.AssignmentID, deadline.Trust(sent, s.ttl(a)))
 			agreed = append(agreed, *a)
+			continue
+		case len(ended) > 0: // as is usual when another worker was free
+			s.n.log.Debug("a job that was claimed ahead is not started here", slog.String("job_id", string(a.JobID)), slog.String("why", results[i].Error.Message))
+			s.n.slots.dropAhead() // the scheduler has dropped the others too
+		default:
+			s.n.log.Info("assignment was taken back before it began", slog.String("job_id", string(a.JobID)), slog.String("why", results[i].Error.Message))
 		}
+		s.n.accepting.forget(a.AssignmentID)
+		s.n.slots.release(a.AssignmentID)
 	}
 	return agreed
 }
@@ -367,6 +373,9 @@ func (n *Node) confine(item *supervisor.StartItem) {
 
 func (s *session) startOn(ctx context.Context, ex executor, items []supervisor.StartItem, ids []entropy.AssignmentID) {
 	errs, err := s.startPatiently(ctx, ex, items)
+	for _, id := range ids {
+		s.n.accepting.forget(id)
+	}
 	if err != nil {
 		// Not named by the next heartbeat, their leases end and they run elsewhere.
 		s.n.log.Error("acknowledged assignments could not be started", slog.Any("error", err), slog.Int("count", len(ids)))

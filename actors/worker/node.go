@@ -49,8 +49,9 @@ type Node struct {
 
 	origin entropy.WorkerOrigin // zero if the control plane does not know the field
 
-	fetches fetches
-	life    context.Context // of Run; ends after the last session
+	fetches   fetches
+	accepting accepting
+	life      context.Context // of Run; ends after the last session
 
 	toldOutdated atomic.Bool // the newest registration has labelSupervisor
 
@@ -209,6 +210,9 @@ func (n *Node) adopt(ctx context.Context, ex executor) error {
 			n.slots.adopt(h, ex)
 			n.adoptCheckpoints(h, ex)
 		}
+	}
+	if ex == executor(n.exec) {
+		n.adoptUnstarted(held)
 	}
 	if len(held) > 0 {
 		n.log.Info("an earlier agent's assignments are taken over", slog.Int("held", len(held)))

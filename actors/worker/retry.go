@@ -58,8 +58,12 @@ func passes(err error) bool {
 	return unanswered || system.Shortage(err) || code == entropy.CodeDiskFull || code == entropy.CodeOverloaded
 }
 
-// noteLoss adds a note about a part of a result that will never be stored, and logs it.
+// noteLoss adds a note about a part of a result that will never be stored, and logs it. A superseded
+// upload is no reason to warn: usually the result was accepted whole, and only the answer was lost.
 func (s *session) noteLoss(r *result, what string, err error) {
 	r.losses = append(r.losses, cut(what+": "+err.Error()))
+	if entropy.ErrorCode(err) == entropy.CodeSuperseded {
+		return
+	}
 	s.n.log.Warn("part of a result is lost", slog.String("what", what), slog.String("job_id", string(r.exit.Completion.JobID)), slog.Any("error", err))
 }

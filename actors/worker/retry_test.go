@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -59,5 +60,15 @@ func TestOnlyUnexplainedFailuresUseUpPatience(t *testing.T) {
 	}
 	if r.again(now.Add(24*time.Hour+uploadPatience), true) {
 		t.Error("never gives up")
+	}
+}
+
+func TestSupersededOutputIsNoWarning(t *testing.T) {
+	for code, warns := range map[entropy.Code]bool{entropy.CodeSuperseded: false, entropy.CodeTooLarge: true} {
+		var log strings.Builder
+		s := &session{n: &Node{log: slog.New(slog.NewTextHandler(&log, nil))}}
+		if s.noteLoss(&result{}, "output", entropy.Errorf(code, "no")); (log.Len() > 0) != warns {
+			t.Errorf("%s: the log is %q", code, &log)
+		}
 	}
 }

@@ -388,6 +388,7 @@ func (s *session) beat(seq uint64, patience time.Duration) error {
 	s.n.touched()
 	s.renew(ctx, held, reply.Directives, deadline.Trust(sent, s.reg.LeaseTTL.D())-max(0, reply.Deduct.D()))
 	s.obey(reply.Directives)
+	s.repeatAcks(held)
 	if reply.Tunnels || reply.Directives.Drain {
 		s.polls.wake()
 	}

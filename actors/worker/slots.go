@@ -31,12 +31,15 @@ type holding struct {
 	gpus    []entropy.GPUShare
 	port    int // kept for it, as a member of a job on several hosts
 	ex      executor
-	acked   bool             // its ACK was answered; a heartbeat must name it
+	acked   bool             // its ACK was answered, or may be committed; a heartbeat must name it
 	inTree  bool             // see slots.free
 	simple  bool             // see the function
 	settled bool             // its executor has it
 	trust   time.Duration    // of its lease, by the newest renewal
 	terms   supervisor.Terms // zero: unknown
+
+	unanswered *entropy.Assignment // not nil while it is suspended
+	repeated   bool                // it was suspended: a repeated ACK does not renew its lease
 }
 
 func newHolding(a *entropy.Assignment) *holding {
@@ -209,7 +212,7 @@ func (s *slots) release(ids ...entropy.AssignmentID) {
 func (s *slots) acked(id entropy.AssignmentID, trust time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if h := s.held[id]; h != nil {
+	if h := s.held[id]; h != nil && !h.repeated {
 		h.acked, h.trust = true, max(h.trust, trust)
 	}
 }
@@ -247,7 +250,7 @@ func (s *slots) renew(ids []entropy.AssignmentID, trust time.Duration) {
 }
 
 // waiting returns the assignments that were ACKed and that no executor has yet:
-// their inputs are on the way.
+// their inputs are on the way, or they are suspended.
 func (s *slots) waiting() []entropy.Held {
 	s.mu.Lock()
 	defer s.mu.Unlock()

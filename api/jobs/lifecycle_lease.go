@@ -161,7 +161,7 @@ func (j *Job) afterLoss(message string, now time.Time) JobEvent {
 	poisoned := t.Counted == CountLoss && j.Losses >= j.Spec.Retry.maxLosses() && !j.Excludes(t.WorkerID) // see lose
 	switch {
 	case j.Spec.Retry.NoRetry:
-		return JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: "its worker lost it, and it is not allowed to run again"}}
+		return JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost, Message: plain.Cut(cmp.Or(message, "its worker lost it") + "; it is not allowed to run again")}}
 	case poisoned:
 		return JobEvent{JobFailed, now, JobAttrs{Reason: ReasonLost,
 			Message: plain.Cut(fmt.Sprintf("lost %d times on %d workers; last: %s", j.Losses, len(j.LossOn), cmp.Or(message, t.Message)))}}

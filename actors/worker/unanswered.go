@@ -1,0 +1,129 @@
+package worker
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// An ACK without an answer may have been committed, and the control plane then counts on the job.
+// So the worker keeps the assignment, names it in its registration and heartbeats, and repeats the
+// ACK after the next heartbeat.
+
+// suspend keeps the slot of an assignment until its ACK is repeated.
+func (s *slots) suspend(a entropy.Assignment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h := s.held[a.AssignmentID]; h != nil {
+		h.acked, h.repeated, h.unanswered = true, true, &a
+	}
+}
+
+// resume returns the suspended assignments among held, which are then no longer suspended.
+func (s *slots) resume(held []entropy.Held) (as []entropy.Assignment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range held {
+		if h := s.held[held[i].AssignmentID]; h != nil && h.unanswered != nil {
+			as, h.unanswered = append(as, *h.unanswered), nil
+		}
+	}
+	return as
+}
+
+// repeatAcks accepts again the suspended assignments whose leases a heartbeat has just renewed.
+func (s *session) repeatAcks(held []entropy.Held) {
+	for _, a := range s.n.slots.resume(held) {
+		s.work.Go(func() {
+			if a.NeedsFetch() {
+				s.n.dropDir(&a)
+				s.takeWithInputs(a)
+			} else {
+				s.begin([]entropy.Assignment{a})
+			}
+		})
+	}
+}
+
+// undecided reports whether the error of an ACK leaves open if it was committed.
+func undecided(e *entropy.Error) bool {
+	return e != nil && (e.Code == entropy.CodeUnknown || e.Code == entropy.CodeUnavailable)
+}
+
+// acceptingDir has, below the data directory, the files of [accepting].
+const acceptingDir = "accepting"
+
+// accepting has a file for each --no-retry command, from before its ACK until the
+// supervisor has it. If the agent is killed meanwhile, the next one starts the job. The files are
+// not flushed, and are void after a reboot: only then can the spool have lost a start.
+type accepting struct {
+	dir   string
+	place string // the boot, spool and directory in which the files are valid
+	log   *slog.Logger
+	ids   sync.Map // the assignments that have a file
+}
+
+type acceptingFile struct {
+	Place      string             `json:"place"`
+	Assignment entropy.Assignment `json:"assignment"`
+}
+
+// note writes the file of an assignment if it needs one. Without it the job still runs.
+func (c *accepting) note(a *entropy.Assignment) {
+	if !a.Spec.Retry.NoRetry || a.Spec.Handler != "" {
+		return
+	}
+	c.ids.Store(a.AssignmentID, true)
+	name := filepath.Join(c.dir, string(a.AssignmentID))
+	b, err := json.Marshal(acceptingFile{c.place, *a})
+	if err == nil {
+		err = os.WriteFile(name, b, 0o600)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errors.Join(os.MkdirAll(c.dir, 0o700), os.WriteFile(name, b, 0o600))
+	}
+	if err != nil {
+		c.log.Warn("cannot record a job before its start", slog.String("job_id", string(a.JobID)), slog.Any("error", err))
+	}
+}
+
+// forget removes the file of an assignment, if it has one.
+func (c *accepting) forget(id entropy.AssignmentID) {
+	if _, ok := c.ids.LoadAndDelete(id); ok {
+		_ = os.Remove(filepath.Join(c.dir, string(id))) // the ACK of an ended assignment is refused
+	}
+}
+
+// adoptUnstarted takes over the commands that the previous agent accepted and the supervisor never got.
+func (n *Node) adoptUnstarted(held []entropy.Held) {
+	c := &n.accepting
+	c.dir, c.log = filepath.Join(n.conf.DataDir, acceptingDir), n.log
+	c.place = n.conf.bootID + " " + n.spoolID() + " " + n.conf.DataDir
+	started := make(map[entropy.AssignmentID]bool, len(held))
+	for _, h := range held {
+		started[h.AssignmentID] = true
+	}
+	files, _ := os.ReadDir(c.dir) // most workers have none
+	for _, e := range files {
+		id := entropy.AssignmentID(e.Name())
+		c.ids.Store(id, true)
+		var f acceptingFile
+		b, err := os.ReadFile(filepath.Join(c.dir, e.Name()))
+		if err != nil || json.Unmarshal(b, &f) != nil || f.Place != c.place || f.Assignment.AssignmentID != id || started[id] {
+			c.forget(id)
+			continue
+		}
+		if fresh, _ := n.slots.reserve([]entropy.Assignment{f.Assignment}); len(fresh) == 0 { // its GPUs are in use
+			n.slots.release(id)
+			c.forget(id)
+			continue
+		}
+		n.slots.suspend(f.Assignment)
+	}
+}
