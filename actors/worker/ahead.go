@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
 // A worker that runs short jobs claims ahead; see [entropy.ClaimReply]. When a job ends, the next
@@ -29,6 +30,9 @@ type ahead struct {
 
 	due     chan struct{} // holds a token when a waiting job may have a slot
 	stocked chan struct{} // closed while jobs wait
+
+	gathering     context.Context // ends when the jobs that wait are dropped; see slots.whileGathering
+	stopGathering context.CancelFunc
 }
 
 type claimedAhead struct {
@@ -82,11 +86,15 @@ func (s *slots) stock(reply *entropy.ClaimReply, asked int, now time.Time) {
 	s.setWaiting(waiting)
 }
 
-// dropAhead forgets the jobs that wait.
+// dropAhead forgets the jobs that wait, and has the results reported that gathered meanwhile.
 func (s *slots) dropAhead() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.setWaiting(nil)
+	if s.ahead.gathering != nil {
+		s.ahead.stopGathering()
+		s.ahead.gathering = nil
+	}
 }
 
 // expire forgets waiting jobs that are void, and ends that are not recent. The caller holds mu.
@@ -169,6 +177,30 @@ func (s *slots) resultDelay(now time.Time) time.Duration {
 	}
 	between := now.Sub(a.ends[0]) / time.Duration(len(a.ends))
 	return min(time.Duration(len(a.waiting))*between, maxResultDelay)
+}
+
+// gatherExits returns an executor's next exits. It returns none if the jobs that wait are dropped
+// first: the completions may be what the next jobs are waiting for.
+func (n *Node) gatherExits(ctx context.Context, ex executor, after uint64) ([]spool.Exit, error) {
+	gathering, delay := n.slots.whileGathering(ctx), n.slots.resultDelay(time.Now())
+	if delay > 0 {
+		ctx = gathering
+	}
+	exits, err := ex.gatherExits(ctx, after, 500, delay)
+	if err != nil && ctx.Err() != nil {
+		return nil, nil
+	}
+	return exits, err
+}
+
+// whileGathering returns a context that ends with the node's life, or at the next dropAhead.
+func (s *slots) whileGathering(life context.Context) context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ahead.gathering == nil {
+		s.ahead.gathering, s.ahead.stopGathering = context.WithCancel(life)
+	}
+	return s.ahead.gathering
 }
 
 // aheadWanted returns how many jobs the session's next claim asks for ahead.

@@ -198,7 +198,7 @@ func (o *outbox) counts() (tracked, parked int) {
 func (n *Node) pump(ctx context.Context, ex executor) {
 	after, wait := uint64(0), newBackoff()
 	for ctx.Err() == nil {
-		exits, err := ex.gatherExits(ctx, after, 500, n.slots.resultDelay(time.Now()))
+		exits, err := n.gatherExits(ctx, ex, after)
 		if err != nil {
 			if ctx.Err() == nil {
 				n.log.Warn("cannot read results from the executor", slog.Any("error", err))

@@ -159,12 +159,15 @@ func (p *Planner) Vacate(w entropy.WorkerID, ended []entropy.Held) {
 }
 
 // Confirm chooses an earmarked job for its worker, as [Planner.Pick] does. It reports false if
-// the earmark is gone, or if the job is not the one to start there now. In that case the worker
-// loses its other earmarks too, so that they do not pass this job.
+// the earmark is gone, or if the job is not the one to start there now. The worker then drops the
+// jobs that it claimed ahead, so it loses its other earmarks too.
 func (p *Planner) Confirm(w entropy.WorkerID, h entropy.Held, now time.Time) (Choice, bool) {
 	at := p.tick(now)
 	m := p.earmarks.of[h.JobID]
 	if m == nil || m.assignment != h.AssignmentID || m.node.worker.ID != w {
+		if n := p.workers[w]; n != nil {
+			p.unmarkAll(n)
+		}
 		return Choice{}, false
 	}
 	n, e := m.node, p.queued.get(h.JobID)

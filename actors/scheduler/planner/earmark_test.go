@@ -141,3 +141,14 @@ func TestEarmarksLeaveRoomBelowLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedWorkerLosesItsEarmarks(t *testing.T) {
+	l, b, _ := aheadLab(t, entropy.Policy{})
+	l.change("b", func(j *entropy.Job) { j.Held = true })
+	if l.succeed("a", b) {
+		t.Fatal("b started")
+	}
+	if marks := l.earmark("w1", 1); len(marks) != 1 || marks[0].ID != "c" {
+		t.Errorf("earmarked %+v, want c again", marks)
+	}
+}
