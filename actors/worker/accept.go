@@ -110,6 +110,10 @@ func (s *session) claim(ctx context.Context, seq uint64, want, ahead int) (entro
 		s.failed(err)
 		s.n.trouble("claim failed", err)
 		wait.pause(ctx)
+		if ahead > 0 && entropy.ErrorCode(err) == entropy.CodeInvalid { // an older control plane has taken over
+			s.end(errStale)
+			break
+		}
 	}
 	return entropy.ClaimReply{}, false
 }

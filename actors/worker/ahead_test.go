@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
 // attaching is a fabric that takes attachments, unless it is told to reject them.
@@ -109,4 +111,57 @@ func TestSuccessorsTakeVacatedSlots(t *testing.T) {
 	if next, _ := s.succeed(later); len(next) > 0 || s.free() != 2 || s.lacksAhead(later) != 1 {
 		t.Errorf("after their time, %v started; %d slots are free, and %d are wanted ahead", next, s.free(), s.lacksAhead(later))
 	}
+}
+
+// downgraded is a fabric that offers claims ahead at the first registration, and is then an older release.
+type downgraded struct{ *fabric }
+
+func (f downgraded) Register(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+	reg, err := f.fabric.Register(ctx, r)
+	reg.Ahead = reg.Incarnation == 1
+	return reg, err
+}
+
+func (f downgraded) Claim(ctx context.Context, r entropy.ClaimRequest) (entropy.ClaimReply, error) {
+	if r.Ahead > 0 {
+		return entropy.ClaimReply{}, entropy.Errorf(entropy.CodeInvalid, "ahead: there is no such field")
+	}
+	return f.fabric.Claim(ctx, r)
+}
+
+func TestWorkerFollowsAnOlderControlPlane(t *testing.T) {
+	t.Parallel()
+	f := newFabric(t)
+	startNode(t, Config{Service: downgraded{f}, Exec: true, Slots: 1})
+	f.awaitDone(t, f.submit("a", script("true")), f.submit("b", script("true")))
+}
+
+// lingering is an executor that gathers exits for as long as it may.
+type lingering struct {
+	executor
+	called chan time.Duration
+}
+
+func (e lingering) gatherExits(ctx context.Context, _ uint64, _ int, delay time.Duration) ([]spool.Exit, error) {
+	e.called <- delay
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestDroppingClaimedJobsEndsTheGathering(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, ex := &Node{slots: newSlots(1)}, lingering{called: make(chan time.Duration, 1)}
+		n.slots.reserve(assignments("a"))
+		n.slots.stock(&entropy.ClaimReply{Ahead: assignments("b")}, 1, time.Now())
+		n.slots.vacate([]entropy.AssignmentID{"a"}, time.Now().Add(-time.Millisecond))
+		go func() {
+			if delay := <-ex.called; delay == 0 {
+				t.Error("results do not gather")
+			}
+			n.slots.dropAhead()
+		}()
+		if _, err := n.gatherExits(t.Context(), ex, 0); err != nil || n.slots.resultDelay(time.Now()) != 0 {
+			t.Errorf("results still gather: %v", err)
+		}
+	})
 }
