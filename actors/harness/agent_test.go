@@ -359,9 +359,7 @@ func (a *agent) complete(entries []*entry) {
 			a.w.tally[tally.SpoolReplayed]++
 		}
 		r.Items = append(r.Items, e.completion)
-		if e.attached && !e.staged {
-			r.Items[len(r.Items)-1].Attached = &entropy.Attachment{Files: [][]byte{contentOf(e.completion.JobID)}}
-		}
+		r.Items[len(r.Items)-1].Attached = a.attachment(e)
 		if a.w.mutant == SpoolForgetsEarly {
 			a.h.forget(e)
 		}
@@ -383,7 +381,7 @@ func (a *agent) complete(entries []*entry) {
 				a.w.fail("INV-1", "the control plane knows nothing of %s", reply.AssignmentID)
 			case entropy.VerdictReupload:
 				a.w.tally[Reuploaded]++
-				entries[i].staged = false
+				entries[i].staged, entries[i].detached = false, true
 			}
 			again = append(again, entries[i])
 		}

@@ -61,7 +61,7 @@ func (a *agent) countAhead(ended []entropy.Held, err *entropy.Error) {
 }
 
 // proves INV-1 to INV-14, LIV-1 and LIV-2 for the real actors, when workers claim ahead and attach
-// artifacts to their completions
+// output and artifacts to their completions
 func TestHarnessAhead(t *testing.T) {
 	n := count(testenv.Count(6, 60), 4)
 	total := sum{tally: make(tally.Counts[hard])}
@@ -70,7 +70,7 @@ func TestHarnessAhead(t *testing.T) {
 			t.Errorf("seed %d: %v\n%s\nagain: go test ./actors/harness -run HarnessAhead -seed %d -histories 1 -show -v", r.seed, r.broken, strings.Join(r.tail, "\n"), r.seed)
 		}
 	})
-	states := []hard{tally.StartedAhead, tally.RefusedAhead}
+	states := []hard{tally.StartedAhead, tally.RefusedAhead, OutputSurvived}
 	t.Logf("%d histories\n%s", n, total.tally.Table(states))
 	if missing := total.tally.Rare(states, 1); n >= 6 && len(missing) > 0 {
 		t.Errorf("these states were never reached: %q", missing)

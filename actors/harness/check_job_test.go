@@ -43,6 +43,9 @@ func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, d entropy
 			k.w.tally[tally.SuccessorRevoked]++
 		}
 		k.published(j, a.Artifacts)
+		if d.Type == entropy.JobSucceeded {
+			k.w.acceptedOutput(a.AssignmentID)
+		}
 	}
 }
 

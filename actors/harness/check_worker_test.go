@@ -151,6 +151,9 @@ func (w *world) complete(ctx context.Context, s *actors.System, h *host, r entro
 		return v, err
 	}
 	for i, reply := range v {
+		if reply.Verdict == entropy.VerdictAccepted {
+			w.acceptedOutput(reply.AssignmentID)
+		}
 		if w.check.Completed(h.id, &r.Items[i], reply.Verdict) {
 			w.tally[tally.FirstAnswerAgain]++
 		}

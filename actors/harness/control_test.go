@@ -102,6 +102,7 @@ func (w *world) crashControl(down time.Duration) {
 	if w.chance(.5) {
 		w.stored.loseStaged()
 	}
+	w.checkOutputAfterCrash()
 	w.after(nil, down, func() {
 		if w.ctl == nil {
 			w.startControl()

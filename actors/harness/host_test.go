@@ -49,6 +49,7 @@ type entry struct {
 	durable    bool
 	staged     bool // its artifacts are at the control plane
 	attached   bool // they were sent with a completion
+	detached   bool // its output is no longer sent with a completion
 	sending    bool
 	agent      *agent // that was up when it was made
 }

@@ -22,10 +22,14 @@ var _ actors.Store = (*shelf)(nil)
 type stored struct {
 	blobs  map[string][]byte
 	staged map[entropy.AssignmentID]map[string][]byte
+
+	output   map[entropy.AssignmentID][]byte // standard output that is flushed
+	appended map[entropy.AssignmentID][]byte // and that is not
 }
 
 func newStored() stored {
-	return stored{blobs: make(map[string][]byte), staged: make(map[entropy.AssignmentID]map[string][]byte)}
+	return stored{blobs: make(map[string][]byte), staged: make(map[entropy.AssignmentID]map[string][]byte),
+		output: make(map[entropy.AssignmentID][]byte), appended: make(map[entropy.AssignmentID][]byte)}
 }
 
 // loseStaged drops what was not published when the process died.
@@ -86,6 +90,9 @@ func (s *shelf) Publish(_ context.Context, a entropy.AssignmentID, arts []entrop
 	if !s.alive() {
 		return nil, gone()
 	}
+	if b := s.w.stored.appended[a]; b != nil {
+		s.w.stored.output[a] = b
+	}
 	for _, art := range arts {
 		if b, ok := s.w.stored.staged[a][art.SHA256]; ok {
 			s.w.stored.blobs[art.SHA256] = b
@@ -102,7 +109,24 @@ func (s *shelf) Discard(a entropy.AssignmentID) {
 	}
 }
 
-func (s *shelf) AppendLog(entropy.AssignmentID, string, int64, []byte) (int64, error) { return 0, nil }
+// AppendLog takes only whole output, which is all that the agents send.
+func (s *shelf) AppendLog(a entropy.AssignmentID, _ string, _ int64, p []byte) (int64, error) {
+	if !s.alive() {
+		return 0, gone()
+	}
+	s.w.stored.appended[a] = p
+	return int64(len(p)), nil
+}
+
+func (s *shelf) PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachment) error {
+	if !s.alive() {
+		return gone()
+	}
+	for a, output := range outputs {
+		s.w.stored.output[a] = output.Stdout
+	}
+	return nil
+}
 
 func (s *shelf) SkipLog(entropy.AssignmentID, string, int64) error { return nil }
 

@@ -25,15 +25,16 @@ type world struct {
 	con    *conductor
 	trace  trace
 
-	net    simnet.Network
-	disk   *disk
-	stored stored
-	ctl    *control // nil while it is down; starting or serving otherwise
-	hosts  []*host
-	client *client
-	forest *forest // nil: no job is an actor
-	check  *checker
-	tally  tally.Counts[hard]
+	net     simnet.Network
+	disk    *disk
+	stored  stored
+	outputs outputs
+	ctl     *control // nil while it is down; starting or serving otherwise
+	hosts   []*host
+	client  *client
+	forest  *forest // nil: no job is an actor
+	check   *checker
+	tally   tally.Counts[hard]
 
 	ahead atomic.Int64 // of the control plane's wall clock, in nanoseconds
 
