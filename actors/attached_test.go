@@ -20,7 +20,10 @@ type brokenPuts struct {
 	during func()
 }
 
-func (s *brokenPuts) PutLogs(map[entropy.AssignmentID]*entropy.Attachment) error {
+func (s *brokenPuts) PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachment) error {
+	if len(outputs) == 0 {
+		return nil
+	}
 	s.during()
 	return errors.New("the disk is broken")
 }
