@@ -131,6 +131,12 @@ func (b *batchJob) deliver(ctx context.Context) error {
 		return err
 	}
 	b.service, b.id, b.ref = service, result.ID, refOf(ctx, service, result.ID)
+	if queue := b.sub.Spec.Queue; queue != "" && queue != entropy.DefaultQueue && !b.brief {
+		policy, err := service.Policy(ctx)
+		if _, known := policy.Queues[queue]; err == nil && !known {
+			b.inform("the lab has not defined the partition %s, so it is a queue without limits that every worker serves", queue)
+		}
+	}
 	if b.sub.Spec.Project != nil && !b.options.Has("wait") && b.sub.Spec.Console == nil {
 		b.a.Notef("when the job has ended, get its output and files with: entropy slurm fetch %s", b.ref)
 	}

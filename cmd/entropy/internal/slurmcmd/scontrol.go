@@ -29,6 +29,8 @@ func scontrolCommand(a *cli.App) *cobra.Command {
 			return errors.New("a command is required; there are " + scontrolCommands)
 		}
 		switch verb := keyword(args[0], "show", "hold", "uhold", "release", "requeue", "requeuehold", "ping", "version"); {
+		case len(args[0]) > 2 && keyword(args[0], "update") != "":
+			return errors.New("update is not supported; see entropy prioritize, entropy clone and entropy worker drain NAME")
 		case verb == "" || len(args[0]) < 3:
 			return fmt.Errorf("the command %q is not supported; there are %s", args[0], scontrolCommands)
 		case verb == "show":
