@@ -31,7 +31,7 @@ var benches = []struct {
 
 // replaced names the rows of make bench-peers that took the place of a part. Such a part runs
 // only on request.
-var replaced = map[string]string{"inprocess": "handlers", "http": "handlers", "exec": "true"}
+var replaced = map[string]string{"http": "handlers", "exec": "true"}
 
 // bench is one run of the program.
 type bench struct {
@@ -69,7 +69,7 @@ func main() {
 
 func run(ctx context.Context) error {
 	var b bench
-	only := flag.String("only", "", "run these, comma separated: latency, idle, queued, array, import, actions, mail, pool; deprecated: inprocess, http, exec")
+	only := flag.String("only", "", "run these, comma separated: inprocess, latency, idle, queued, array, import, actions, mail, pool; deprecated: http, exec")
 	flag.StringVar(&b.python, "python", "python3", "the Python of the pool benchmark; Dask is measured if it has the package distributed")
 	flag.IntVar(&b.jobs, "jobs", 100_000, "no-op jobs per throughput run")
 	flag.IntVar(&b.queued, "queued", 1_000_000, "jobs to queue")
