@@ -51,6 +51,7 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	}
 	s.explainEvacuation(j, &x)
 	s.explainLoan(j, &x)
+	s.explainFailedChild(ctx, j, &x)
 	for i := range x.Causes {
 		if x.Causes[i].Code == entropy.HurdleRetrySlot {
 			x.Causes[i].Fix = s.retries.of(j).widen(j.QueueName())

@@ -20,6 +20,17 @@ func (s *System) explainLoan(j *entropy.Job, x *entropy.Explanation) {
 	}
 }
 
+// explainFailedChild names the newest failed child of an actor that has failed, which is often the cause.
+func (s *System) explainFailedChild(ctx context.Context, j *entropy.Job, x *entropy.Explanation) {
+	if j.State != entropy.Failed || !j.Spec.Actor {
+		return
+	}
+	page, err := s.cfg.Journal.Jobs(ctx, entropy.JobFilter{Parent: j.ID, States: []entropy.State{entropy.Failed}, Limit: 1})
+	if err == nil && len(page.Jobs) > 0 { // the explanation holds without it
+		x.Notes = append(slices.Clip(x.Notes), fmt.Sprintf("its child %s has failed too; see entropy explain %[1]s", page.Jobs[0].ID))
+	}
+}
+
 // explainDeadlock puts a deadlock first among the causes of a queued child: its parent is one of
 // the jobs in its way, and those all have children that cannot start either.
 func (s *System) explainDeadlock(ctx context.Context, j *entropy.Job, x *entropy.Explanation) error {

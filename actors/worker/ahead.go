@@ -93,7 +93,7 @@ func (s *slots) dropAhead() {
 	s.setWaiting(nil)
 	if s.ahead.gathering != nil {
 		s.ahead.stopGathering()
-		s.ahead.gathering = nil
+		s.ahead.gathering = nil //nolint:fatcontext // it is not derived from itself
 	}
 }
 
@@ -198,7 +198,7 @@ func (s *slots) whileGathering(life context.Context) context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ahead.gathering == nil {
-		s.ahead.gathering, s.ahead.stopGathering = context.WithCancel(life)
+		s.ahead.gathering, s.ahead.stopGathering = context.WithCancel(life) //nolint:fatcontext // it is not derived from itself
 	}
 	return s.ahead.gathering
 }

@@ -16,7 +16,7 @@ var networkTypes = []uint32{
 	unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC, unix.AFS_FS_MAGIC, unix.AFS_SUPER_MAGIC,
 	unix.V9FS_MAGIC, unix.OCFS2_SUPER_MAGIC,
 	unix.FUSE_SUPER_MAGIC, // GlusterFS, JuiceFS, virtiofs and others
-	0x0bd00bd0,            // Lustre
+	0x0bd00bd0,            //nolint:misspell // Lustre
 	0x47504653,            // GPFS
 	0x19830326,            // BeeGFS
 	0x01161970,            // GFS2

@@ -121,10 +121,9 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 	} else if f.handler != "" {
 		spec.Command = nil
 	}
-	if sub.Spec = spec; spec.Batch != nil {
-		if err := keepBatch(&sub, &old.Spec, len(argv) > 0 || given.Changed("nodes")); err != nil {
-			return sub, nil, err
-		}
+	sub.Spec = spec
+	if err := keepBatch(&sub, &old.Spec, len(argv) > 0 || given.Changed("nodes")); err != nil {
+		return sub, nil, err
 	}
 	if err := f.checkWorker(ctx, a, &sub.Spec); err != nil {
 		return sub, nil, err
@@ -134,6 +133,9 @@ func changed(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFla
 
 // keepBatch completes the clone of an sbatch job. Reshaped says that it has a new command or node count.
 func keepBatch(sub *entropy.Submission, old *entropy.JobSpec, reshaped bool) error {
+	if old.Batch == nil {
+		return nil
+	}
 	if reshaped {
 		return cli.Usagef("the clone of an sbatch job keeps its script and its nodes; to change them, run sbatch again")
 	}
