@@ -17,6 +17,20 @@ import (
 
 var errCrash = errors.New("the process is gone")
 
+// serial returns a disk that does one operation of d at a time: the store syncs directories concurrently.
+func serial(d *disk) *disk {
+	var mu sync.Mutex
+	return &disk{
+		write: func(f *os.File, p []byte, at int64) (int, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			return d.write(f, p, at)
+		},
+		sync:   func(f *os.File) error { mu.Lock(); defer mu.Unlock(); return d.sync(f) },
+		rename: func(from, to string) error { mu.Lock(); defer mu.Unlock(); return d.rename(from, to) },
+	}
+}
+
 // crashing returns a disk on which the operation number n, counted from 0, and
 // all after it fail: a process that died there. A write may be torn.
 // The count begins when armed is set.
@@ -28,7 +42,7 @@ func crashing(n int, armed *bool) *disk {
 		}
 		return n < 0
 	}
-	return &disk{
+	return serial(&disk{
 		write: func(f *os.File, p []byte, at int64) (int, error) {
 			if dead() {
 				f.WriteAt(p[:len(p)/2], at)
@@ -48,7 +62,7 @@ func crashing(n int, armed *bool) *disk {
 			}
 			return real.rename(from, to)
 		},
-	}
+	})
 }
 
 // proves P-1, H-13: a process that dies at any step leaves a store in which
@@ -138,7 +152,7 @@ func tracing(root string, note func(string)) *disk {
 		first, _, _ := strings.Cut(rel, "/")
 		return first
 	}
-	return &disk{
+	return serial(&disk{
 		write: func(f *os.File, p []byte, at int64) (int, error) {
 			note("write " + kind(f.Name()))
 			return real.write(f, p, at)
@@ -155,7 +169,7 @@ func tracing(root string, note func(string)) *disk {
 			note("rename " + kind(from) + " " + kind(to))
 			return real.rename(from, to)
 		},
-	}
+	})
 }
 
 // proves P-1: before an answer, bytes are synced, then renamed, then the

@@ -36,7 +36,7 @@ type step struct {
 // recording returns a disk that notes what is done to it.
 func recording(note func(step)) *disk {
 	real := realDisk()
-	return &disk{
+	return serial(&disk{
 		write: func(f *os.File, p []byte, at int64) (int, error) {
 			note(step{op: 'W', path: f.Name(), at: at, data: slices.Clone(p)})
 			return real.write(f, p, at)
@@ -50,7 +50,7 @@ func recording(note func(step)) *disk {
 			note(step{op: 'R', from: from, path: to})
 			return real.rename(from, to)
 		},
-	}
+	})
 }
 
 // content is a file, whatever its name.
