@@ -66,7 +66,7 @@ func main() {
 	program := flag.String("entropy", "../bin/entropy", "the `program` that the everyday rows measure")
 	rounds := flag.Int("rounds", 3, "rounds of each peer; the table has the medians")
 	only := flag.String("only", "", "run only peers whose name has this in it")
-	to := flag.String("o", "", "write each complete table to this file, between its markers, and peers.svg beside it")
+	to := flag.String("o", "", "write each complete table to this file, between its markers, and the plot to ../images/peers.svg")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -129,7 +129,7 @@ func compete(ctx context.Context, all []contest, rounds int, only, to string) er
 	if to == "" {
 		return nil
 	}
-	return errors.Join(insert(to, handlerRows, text), os.WriteFile(filepath.Join(filepath.Dir(to), "peers.svg"), []byte(plot(all, done)), 0o644)) //nolint:gosec // a document
+	return errors.Join(insert(to, handlerRows, text), os.WriteFile(filepath.Join(filepath.Dir(to), "..", "images", "peers.svg"), []byte(plot(all, done)), 0o644)) //nolint:gosec // a document
 }
 
 func play(ctx context.Context, p peer, n int) (r round, err error) {
