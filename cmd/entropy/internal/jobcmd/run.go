@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -259,15 +257,10 @@ func (r *runner) abandon() {
 	_, _ = r.service.Cancel(ctx, r.id, entropy.Operation{Reason: "entropy run was ended"}) // nobody is left to be told
 }
 
-// signalNames are the names of Linux's signals, each at its number: a job ends by one
-// of them, whatever system this command runs on.
-var signalNames = strings.Split(" SIGHUP SIGINT SIGQUIT SIGILL SIGTRAP SIGABRT SIGBUS SIGFPE SIGKILL SIGUSR1 SIGSEGV SIGUSR2 SIGPIPE SIGALRM SIGTERM SIGSTKFLT"+
-	" SIGCHLD SIGCONT SIGSTOP SIGTSTP SIGTTIN SIGTTOU SIGURG SIGXCPU SIGXFSZ SIGVTALRM SIGPROF SIGWINCH SIGIO SIGPWR SIGSYS", " ")
-
 // verdict turns the end of the job into that of this process. What the command's
 // own exit code does not tell is said.
 func (r *runner) verdict(j *entropy.Job) error {
-	if n := slices.Index(signalNames, j.Signal); j.Signal != "" && n > 0 {
+	if n := cli.SignalNumber(j.Signal); n > 0 {
 		o := cli.Outcome{Code: 128 + n}
 		if j.Reason != entropy.ReasonExit && r.asked == 0 {
 			o.Message = fmt.Sprintf("job %s %s", cli.JobRef(j), EndOf(j))

@@ -289,8 +289,8 @@ func (b *batchJob) setSignal() (err error) {
 	if m == nil {
 		return cli.Usagef("invalid --signal %.80q: write [B:]SIGNAL[@SECONDS], such as USR1@90", b.options["signal"])
 	}
-	if n, err := strconv.Atoi(m[2]); err == nil && n < len(signalNames) {
-		m[2] = signalNames[n]
+	if n, err := strconv.Atoi(m[2]); err == nil && cli.SignalName(n) != "" {
+		m[2] = cli.SignalName(n)
 	}
 	seconds, _ := strconv.Atoi(cmp.Or(m[3], "60")) // the pattern allows only digits
 	spec := b.sub.Spec.Batch

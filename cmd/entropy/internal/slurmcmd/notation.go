@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // shortDuration writes [[DAYS-]HOURS:]MINUTES:SECONDS, as squeue does.
@@ -91,17 +92,13 @@ func size(kib int64, unit string) string {
 	return fmt.Sprintf("%.2f%c", value, sizeUnits[i])
 }
 
-// signalNames are the signals of Linux by number, from 1.
-var signalNames = strings.Fields(`HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT
-	CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS`)
-
 // signalNumber returns the number of a signal such as SIGTERM or SIG34, or 0.
 func signalNumber(name string) int {
 	name = strings.TrimPrefix(name, "SIG")
 	if n, err := strconv.Atoi(name); err == nil {
 		return n
 	}
-	return slices.Index(signalNames, name) + 1
+	return cli.SignalNumber("SIG" + name)
 }
 
 // span is a range of array indexes, both ends included.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -54,8 +55,8 @@ func (o *scancel) readOptions(refs []string) (err error) {
 	if len(refs) == 0 && !o.filtered() {
 		return errors.New("no job was given: name jobs, or select them with --me, --user, --name, --state or --partition")
 	}
-	if n, err := strconv.Atoi(o.signal); err == nil && n > 0 && n <= len(signalNames) {
-		o.signal = signalNames[n-1]
+	if n, err := strconv.Atoi(o.signal); err == nil && cli.SignalName(n) != "" {
+		o.signal = strings.TrimPrefix(cli.SignalName(n), "SIG")
 	}
 	if o.signal != "" {
 		if o.signal, err = entropy.ParseSignal(o.signal); err != nil {
