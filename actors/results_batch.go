@@ -104,12 +104,7 @@ func (s *System) shippedFiles(j *entropy.Job) (map[string]string, error) {
 	if j.Spec.Project == nil {
 		return nil, nil
 	}
-	r, _, err := s.cfg.Store.Open(j.Spec.Project.SHA256)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	manifest, err := tree.Read(r, j.Spec.Project.SHA256)
+	manifest, err := tree.Stored(s.cfg.Store, j.Spec.Project.SHA256)
 	if err != nil {
 		return nil, err
 	}

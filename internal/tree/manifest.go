@@ -278,14 +278,19 @@ type Store interface {
 	Open(sha256 string) (io.ReadSeekCloser, int64, error)
 }
 
-// StoredBlobs checks a stored manifest and returns its blobs.
-func StoredBlobs(store Store, sum string) ([]Blob, error) {
+// Stored checks a stored manifest and returns it.
+func Stored(store Store, sum string) (*Manifest, error) {
 	r, _, err := store.Open(sum)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	m, err := Read(r, sum)
+	return Read(r, sum)
+}
+
+// StoredBlobs checks a stored manifest and returns its blobs.
+func StoredBlobs(store Store, sum string) ([]Blob, error) {
+	m, err := Stored(store, sum)
 	if err != nil {
 		return nil, err
 	}
