@@ -36,6 +36,9 @@ type Stint struct {
 	Job   core.JobID `json:"job"`  // the newest of them
 	Name  string     `json:"name"` // "" where they have several
 	End   AttemptEnd `json:"end,omitempty"`
+
+	// Tenant owns the attempts, even after Job is pruned and its ID reused. It is not sent to clients.
+	Tenant string `json:"-"`
 }
 
 // Absence is a span in which somebody was not there.

@@ -218,7 +218,6 @@ type Server struct {
 	pages   chan struct{} // has a place for each follower that may read the past right now
 	failed  *guesses.Limit
 	origin  *http.CrossOriginProtection
-	owners  owners
 
 	epoch      []string // of the header; nil: none
 	superseded atomic.Bool
@@ -238,7 +237,6 @@ func New(conf Config) (*Server, error) {
 	if conf.Journal != nil {
 		s.epoch = []string{strconv.FormatUint(conf.Journal.Position().Epoch, 10)}
 	}
-	s.owners.job = conf.Service.Job
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.table = s.routes()
 	for _, rt := range s.table {

@@ -83,6 +83,9 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 	if err := firstOf(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs), s.ownBulk(r.Context(), &body)); err != nil {
 		return err
 	}
+	if err := s.mayChangeRetries(r.Context(), &body); err != nil {
+		return err
+	}
 	if body.Verb == entropy.VerbPrioritize {
 		if err := s.mayPrioritize(r.Context(), body.Priority); err != nil {
 			return err

@@ -23,7 +23,7 @@ func (s *Server) getHistory(w *response, r *http.Request) error {
 	if s.conf.History == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "this server does not record history").WithHint("send the request to the control plane")
 	}
-	return answer(w, http.StatusOK, s.ownHistory(r.Context(), s.conf.History(s.conf.Now().Add(-since))))
+	return answer(w, http.StatusOK, ownHistory(r.Context(), s.conf.History(s.conf.Now().Add(-since))))
 }
 
 func (s *Server) getWaiting(w *response, r *http.Request) error {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/redact"
@@ -49,8 +48,8 @@ func (s *Server) ownJob(ctx context.Context, id entropy.JobID) error {
 	if callingJob(ctx) != nil {
 		return s.inReach(ctx, id, itself|descendants)
 	}
-	of, err := s.owners.of(ctx, id)
-	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && of != within {
+	j, err := s.conf.Service.Job(ctx, id) // never cached: another tenant may take the ID of a pruned job
+	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && j.TenantName() != within {
 		return notOf(within, "job", string(id))
 	}
 	return err
@@ -222,14 +221,15 @@ func (s *Server) ownEntity(ctx context.Context, entity string) error {
 }
 
 // ownHistory leaves what the jobs of the caller's tenant did.
-func (s *Server) ownHistory(ctx context.Context, h entropy.History) entropy.History {
-	if entropy.PrincipalFrom(ctx).Within() == "" {
+func ownHistory(ctx context.Context, h entropy.History) entropy.History {
+	within := entropy.PrincipalFrom(ctx).Within()
+	if within == "" {
 		return h
 	}
 	h.Workers = slices.Clone(h.Workers)
 	for i := range h.Workers {
 		w := &h.Workers[i]
-		w.Stints = slices.DeleteFunc(slices.Clone(w.Stints), func(x entropy.Stint) bool { return s.ownJob(ctx, x.Job) != nil })
+		w.Stints = slices.DeleteFunc(slices.Clone(w.Stints), func(x entropy.Stint) bool { return x.Tenant != within })
 	}
 	return h
 }
@@ -249,35 +249,4 @@ func (s *Server) ownActions(ctx context.Context, f entropy.ActionFilter) (entrop
 		}
 		f.Cursor = page.Next
 	}
-}
-
-// maxOwners bounds the jobs whose tenant is remembered.
-const maxOwners = 100_000
-
-// owners remembers which tenant a job is of. That never changes.
-type owners struct {
-	job func(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
-
-	mu    sync.Mutex
-	known map[entropy.JobID]string
-}
-
-func (o *owners) of(ctx context.Context, id entropy.JobID) (tenant string, err error) {
-	o.mu.Lock()
-	tenant, ok := o.known[id]
-	o.mu.Unlock()
-	if ok {
-		return tenant, nil
-	}
-	j, err := o.job(ctx, id)
-	if err != nil {
-		return "", err
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.known == nil || len(o.known) >= maxOwners {
-		o.known = make(map[entropy.JobID]string)
-	}
-	o.known[id] = j.TenantName()
-	return j.TenantName(), nil
 }

@@ -58,7 +58,6 @@ type worker struct {
 type stint struct {
 	entropy.Stint
 	worker entropy.WorkerID
-	tenant string
 	start  time.Time // of its newest attempt
 }
 
@@ -182,7 +181,7 @@ func (k *Keeper) begin(j *entropy.Job, a *entropy.Attempt) {
 		w.lanes = append(w.lanes, nil)
 	}
 	k.last++
-	s := &stint{worker: a.WorkerID, tenant: j.TenantName(), start: *a.StartedAt, Stint: entropy.Stint{ID: k.last, Lane: lane, From: *a.StartedAt, Jobs: 1, Job: j.ID, Name: title(j)}}
+	s := &stint{worker: a.WorkerID, start: *a.StartedAt, Stint: entropy.Stint{Tenant: j.TenantName(), ID: k.last, Lane: lane, From: *a.StartedAt, Jobs: 1, Job: j.ID, Name: title(j)}}
 	if t := k.torn[j.ID]; t != nil {
 		s.After = t.ID
 		delete(k.torn, j.ID)
@@ -238,7 +237,7 @@ func (k *Keeper) end(j *entropy.Job, a *entropy.Attempt) {
 
 // alike reports whether two stints of a lane are drawn as one.
 func alike(p, s *stint) bool {
-	return p.tenant == s.tenant && p.End == entropy.EndSucceeded && s.End == p.End && s.After == 0 && s.To.Sub(s.From) < brief && p.To.Sub(p.start) < brief && s.From.Sub(*p.To) < brief
+	return p.Tenant == s.Tenant && p.End == entropy.EndSucceeded && s.End == p.End && s.After == 0 && s.To.Sub(s.From) < brief && p.To.Sub(p.start) < brief && s.From.Sub(*p.To) < brief
 }
 
 func (k *Keeper) of(id entropy.WorkerID) *worker {

@@ -1,0 +1,49 @@
+package api
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/redact"
+)
+
+// mayChangeRetries refuses a retry that would run the caller's code with variables or secrets
+// that the caller could not put into a new job. A setup, a project and a variable such as
+// BASH_ENV all run code; resources and timeouts do not.
+func (s *Server) mayChangeRetries(ctx context.Context, r *entropy.BulkRequest) error {
+	c := r.Changes
+	if c == nil || c.Setup == nil && c.Project == nil && len(c.Env) == 0 {
+		return nil
+	}
+	for _, id := range r.IDs {
+		j, err := s.conf.Service.Job(ctx, id)
+		if err != nil {
+			return err
+		}
+		check := func(shown *entropy.Job) (bool, error) { return true, s.mayChangeRetry(ctx, shown, c) }
+		if _, err := check(s.shown(ctx, j)); err != nil {
+			return err
+		}
+		if j.Array != nil { // each member runs as its latest retry did, which may have added variables
+			if err := s.eachJob(ctx, j.RetriesFilter(), check); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// mayChangeRetry checks one job, given as the caller sees it.
+func (s *Server) mayChangeRetry(ctx context.Context, j *entropy.Job, c *entropy.RetryChanges) error {
+	// Replacing the values is not enough for an array: a later retry combines the array's own
+	// variables with the setup and project of this one.
+	if array := j.OriginalArray(); array != "" && slices.Contains(slices.Collect(maps.Values(j.Spec.Env)), redact.Hidden) {
+		return entropy.Errorf(entropy.CodeInvalid, "the environment variables of array %s are hidden because another user set them", array).
+			WithHint("retry it without --setup, --project and --env, or copy it with entropy clone and give each variable a value")
+	}
+	spec := j.Spec
+	c.Apply(&spec)
+	return firstOf(noneHidden(&spec), s.checkSecrets(ctx, &spec))
+}

@@ -1,0 +1,49 @@
+package api_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/api"
+	"github.com/entropy-fabric/entropy/entropytest"
+)
+
+// reusedID is a service whose only job changes its tenant, as when it is pruned and another
+// tenant takes its ID.
+type reusedID struct {
+	entropy.Service
+	tenant atomic.Value
+}
+
+func (s *reusedID) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
+	return &entropy.Job{ID: id, State: entropy.Succeeded, Spec: entropy.JobSpec{Tenant: s.tenant.Load().(string)}}, nil
+}
+
+// proves S-1: a reused ID belongs to its new tenant alone, and the old job's history to the old one
+func TestReusedJobID(t *testing.T) {
+	m := entropytest.NewMemory()
+	service := &reusedID{Service: m}
+	w := newWorld(t, service, m, func(c *api.Config) {
+		c.History = func(time.Time) entropy.History {
+			return entropy.History{Workers: []entropy.WorkerHistory{{ID: "w", Stints: []entropy.Stint{{Job: "train", Name: theirs, Tenant: "blue"}}}}}
+		}
+	})
+	ann, bob := w.person("ann", entropy.RoleUser, "blue"), w.person("bob", entropy.RoleUser, "red")
+
+	service.tenant.Store("blue")
+	w.want(request{method: "GET", path: "/v1/jobs/train", token: ann}, 200)
+	w.want(request{method: "GET", path: "/v1/jobs/train", token: bob}, 404)
+
+	service.tenant.Store("red")
+	w.want(request{method: "GET", path: "/v1/jobs/train", token: ann}, 404)
+	w.want(request{method: "GET", path: "/v1/jobs/train/logs", token: ann}, 404)
+	w.want(request{method: "GET", path: "/v1/jobs/train", token: bob}, 200)
+	w.want(request{method: "GET", path: "/v1/history", token: ann}, 200, theirs)
+	if _, got := w.want(request{method: "GET", path: "/v1/history", token: bob}, 200); strings.Contains(got, theirs) {
+		t.Errorf("the new owner of an ID sees the old job: %s", got)
+	}
+}
