@@ -2,7 +2,7 @@
 #
 # A linter is here because it finds bugs or keeps a rule of CONTRIBUTING.md; the
 # ones left out are named at the end, with the reason. What even a machine
-# without the linter must check is in internal/repocheck.
+# without the linter must check is in internal/testing/repocheck.
 version: "2"
 
 run:
@@ -46,7 +46,7 @@ linters:
 
   settings:
     depguard:
-      # The layers: the same rules as TestLayers in internal/repocheck.
+      # The layers: the same rules as TestLayers in internal/testing/repocheck.
       rules:
         root:
           list-mode: strict
@@ -205,7 +205,7 @@ linters:
         linters: [forbidigo, errcheck] # what cannot be printed cannot be reported either
       - path: ^actors/worker/(supervisor|internal/step|device)/ # a process of its own, with an environment and an output; what the worker's environment hides of its GPUs
         linters: [forbidigo]
-      - path: ^(internal/(await|leftovers|program|testenv|testrun)|actors/worker/container/containertest|cluster/bus/bustest|persistence/ledger/clickhouse/chdbtest)/ # what runs the tests, and servers for them, as processes of their own
+      - path: ^(internal/(testing|tools/testrun)|actors/worker/container/containertest|cluster/bus/bustest|persistence/ledger/clickhouse/chdbtest)/ # what runs the tests, and servers for them, as processes of their own
         linters: [forbidigo]
       - path: ^persistence/backup/s3\.go$ # where the S3 server is, by the variables that the AWS tools read
         linters: [forbidigo]

@@ -72,10 +72,10 @@ demo-entropy: setup bin/entropy ## break a worker and slow down a service, and w
 
 # The runner's parent must be make: the runner stops when its parent is gone.
 test: setup ## run the tests that need no outside program and no root
-	@go build -o bin/testrun ./internal/testrun && exec ./bin/testrun
+	@go build -o bin/testrun ./internal/tools/testrun && exec ./bin/testrun
 
 test-integration: test-tools ## as root, install system packages; then run the other tests, and the race detector
-	@go build -o bin/testrun ./internal/testrun && exec ./bin/testrun -integration
+	@go build -o bin/testrun ./internal/tools/testrun && exec ./bin/testrun -integration
 
 test-tools: setup
 	@./scripts/install-test-tools
@@ -101,7 +101,7 @@ endif
 bench: build ## measure, beside a baseline in the same run
 	go build -o bin/entropybench ./cmd/entropybench
 	./bin/entropybench -python $(or $(PYTHON),python3)
-	go test -count 1 -timeout 15m -run '^TestPairCost$$' -v ./internal/hostcheck -args -cost | grep -v '^=== '
+	go test -count 1 -timeout 15m -run '^TestPairCost$$' -v ./internal/testing/hostcheck -args -cost | grep -v '^=== '
 	for labs in 'fast -labs 4' 'lan -labs 4' 'wan -labs 10'; do \
 		go test -count 1 -timeout 15m -parallel 10 -run '^TestKillIsWitnessed$$' -v ./fabric -args -deaths 20 -profile $$labs | grep -v '^ *=== '; \
 	done
@@ -138,13 +138,13 @@ screenshots: console bin/entropy ## regenerate the screenshots in docs/images: a
 	./scripts/screenshots
 
 generate: setup ## regenerate aliases.go, openapi.yaml, the command reference and the pages on states and requirements
-	go test ./internal/repocheck -run '$(GENERATED_REPO)' -update
+	go test ./internal/testing/repocheck -run '$(GENERATED_REPO)' -update
 	go test ./api/jobs -run '$(GENERATED_JOBS)' -update
 	go test ./cmd/entropy -run '$(GENERATED_CLI)' -rewrite
 	go test ./cluster/api -run '$(GENERATED_API)' -update
 
 verify-generated: setup ## fail when a generated document is stale
-	go test -count 1 ./internal/repocheck -run '$(GENERATED_REPO)'
+	go test -count 1 ./internal/testing/repocheck -run '$(GENERATED_REPO)'
 	go test -count 1 ./api/jobs -run '$(GENERATED_JOBS)'
 	go test -count 1 ./cmd/entropy -run '$(GENERATED_CLI)'
 	go test -count 1 ./cluster/api -run '$(GENERATED_API)'

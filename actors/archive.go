@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/flush"
+	"github.com/entropy-fabric/entropy/internal/files/flush"
 )
 
 // ArchiveArtifacts implements [entropy.Service]. A file whose content is

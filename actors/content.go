@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // Content is stored once for all tenants, but a hash alone gives no access to it. A user may

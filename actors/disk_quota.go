@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/bytesize"
+	"github.com/entropy-fabric/entropy/internal/format/bytesize"
 )
 
 // The disk use of a tenant with a limit is measured when it is first needed, and charged before

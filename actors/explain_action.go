@@ -7,7 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/action"
-	"github.com/entropy-fabric/entropy/internal/spelling"
+	"github.com/entropy-fabric/entropy/internal/format/spelling"
 )
 
 // ExplainAction implements entropy.Service: what the action's own state says, then who

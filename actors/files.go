@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/job"
-	"github.com/entropy-fabric/entropy/internal/longlog"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
 // The streams of a job's output.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 var _ entropy.ResultWorkerService = (*System)(nil)

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/slurm"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // batchMerge gives a batch job in a copy the files that a shared directory would hold after its

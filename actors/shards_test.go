@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	saves "github.com/entropy-fabric/entropy/actors/worker/checkpoint"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // shardSaver is a member that saves with the worker's own code.

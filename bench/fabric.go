@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/load"
+	"github.com/entropy-fabric/entropy/internal/tools/load"
 )
 
 // fabricPeer is a control plane with everything that it does by default, and a worker.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // peer is something that carries out jobs.

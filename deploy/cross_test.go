@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // TestOtherSystems checks the types of the command line, and of what Go programs import, as
@@ -97,7 +97,7 @@ func (c *crossCheck) check(p *listedPackage) {
 		}),
 		Error: func(err error) {
 			if own {
-				c.t.Errorf("%v (internal/system and persistence/sqlite3 have what differs between systems)", err)
+				c.t.Errorf("%v (internal/host/system and persistence/sqlite3 have what differs between systems)", err)
 			}
 		},
 	}

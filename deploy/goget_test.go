@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // theirTest is what somebody writes who has read package job.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // userOf adds a user, and returns the token and a client that has it.

@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/actors/reflex"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
-	"github.com/entropy-fabric/entropy/internal/recall"
+	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 )

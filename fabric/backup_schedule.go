@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -36,7 +36,7 @@ type backupSchedule struct {
 }
 
 func (c *Control) backupSchedule() *backupSchedule {
-	return &backupSchedule{conf: c.cfg.Backup.withDefaults(), dir: c.cfg.DataDir, version: c.cfg.Version, log: c.cfg.Logger, now: time.Now, sleep: sleep.For, latest: &c.lastBackup}
+	return &backupSchedule{conf: c.cfg.Backup.withDefaults(), dir: c.cfg.DataDir, version: c.cfg.Version, log: c.cfg.Logger, now: time.Now, sleep: retry.Sleep, latest: &c.lastBackup}
 }
 
 // runBackups makes backups until ctx ends, if there is a place for them.

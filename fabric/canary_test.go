@@ -24,8 +24,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/approval"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
 // countForever counts and saves each number with a megabyte of luggage; what finds

@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/local"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // byTest is who asks in the tests of actions.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
@@ -82,7 +82,7 @@ const (
 
 // summarizeLedger keeps the analyzer's history close to the newest row, until ctx ends.
 func (c *Control) summarizeLedger(ctx context.Context) {
-	for pause := summarizeInterval; sleep.For(ctx, pause) == nil; {
+	for pause := summarizeInterval; retry.Sleep(ctx, pause) == nil; {
 		pause = summarizeInterval
 		if err := c.ledger.Summarize(ctx, summarizeRows); err != nil && ctx.Err() == nil {
 			pause = pruneEvery

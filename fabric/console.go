@@ -11,7 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
-	"github.com/entropy-fabric/entropy/internal/overview"
+	"github.com/entropy-fabric/entropy/fabric/internal/overview"
 )
 
 // historyJobs is how many jobs of the last day are read for the history at the start.

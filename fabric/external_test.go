@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/bus/bustest"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // outside is a fabric whose bus is a cluster of servers that are not ours.

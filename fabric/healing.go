@@ -11,9 +11,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
-	"github.com/entropy-fabric/entropy/internal/healing"
-	"github.com/entropy-fabric/entropy/internal/notices"
-	"github.com/entropy-fabric/entropy/internal/peers"
+	"github.com/entropy-fabric/entropy/fabric/internal/healing"
+	"github.com/entropy-fabric/entropy/fabric/internal/notices"
+	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 )
 
 // inProcess are the commands that need the control plane's own state. They also run without a bus.

@@ -26,9 +26,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker"
 	"github.com/entropy-fabric/entropy/cluster/bus/bustest"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/leftovers"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // The test binary plays every process of a lab: see TestMain.

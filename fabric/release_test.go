@@ -11,7 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
 
 // proves P-4 (upgrades): a worker of the release before works with today's control plane, and

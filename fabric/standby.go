@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
@@ -204,7 +204,7 @@ func reportStandby(ctx context.Context, client *entropy.Client, stored <-chan st
 			return
 		}
 		// An older control plane has no such route. After another error, the next report counts.
-		if err := client.ReportStandby(ctx, entropy.StandbyReport{Host: host}); entropy.ErrorCode(err) == entropy.CodeNotFound || sleep.For(ctx, 2*time.Second) != nil {
+		if err := client.ReportStandby(ctx, entropy.StandbyReport{Host: host}); entropy.ErrorCode(err) == entropy.CodeNotFound || retry.Sleep(ctx, 2*time.Second) != nil {
 			return
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // treeSet collects the hashes of trees, so that each manifest is read once.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 func asUser(ctx context.Context, tenant string) context.Context {

@@ -32,9 +32,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/program"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // integrationOnly matches the scripts that the quick tier skips.

@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/leftovers"
-	"github.com/entropy-fabric/entropy/internal/program"
-	"github.com/entropy-fabric/entropy/internal/system"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // stageVariable passes the stage to the copy of the test binary that runs the tests.

@@ -3,7 +3,7 @@ package persistence
 import (
 	"fmt"
 
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Space returns how many bytes an ordinary user may still write to the file system

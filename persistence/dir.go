@@ -13,8 +13,8 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // LockFile is the name of the file in a data directory whose lock is the right

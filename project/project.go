@@ -12,7 +12,7 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/snapshot"
+	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 )
 
 // What to do with a link that points outside the project.

@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// The tests of internal/compat cover the rules for Go. This one covers the rest of the script.
+// The tests of internal/tools/compat cover the rules for Go. This one covers the rest of the script.
 func TestCompat(t *testing.T) {
 	t.Parallel()
 	r := newRepo(t)
-	if err := os.CopyFS(filepath.Join(r.dir, "internal/compat"), os.DirFS("../internal/compat")); err != nil {
+	if err := os.CopyFS(filepath.Join(r.dir, "internal/tools/compat"), os.DirFS("../internal/tools/compat")); err != nil {
 		t.Fatal(err)
 	}
 	r.must(`

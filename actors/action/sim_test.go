@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves A-4, H-6, H-7, INV-15: ten thousand actions, with messages that are repeated,

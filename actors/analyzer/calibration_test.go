@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // claims returns cases whose steps are drawn, each by the one before it: they branch, repeat

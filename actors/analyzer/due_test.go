@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func berlin(t *testing.T) *time.Location {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/baseline"
-	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // Observation is one event as the analyzer sees it.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // readings returns n numbers of a sensor, one every five minutes.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // configs are the scenarios to their end, and one that has none for a while.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var (

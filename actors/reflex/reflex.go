@@ -12,8 +12,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
-	"github.com/entropy-fabric/entropy/internal/skim"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // Ledger is what a [Reflex] needs of the ledger.

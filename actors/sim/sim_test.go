@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // histories is how many are run by default, or how many of those under -race,

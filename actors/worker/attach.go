@@ -6,7 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/longlog"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
 // Small output and artifacts travel with their completion. If anything goes wrong with that, they

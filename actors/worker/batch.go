@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
 )
 
 // batches reports whether the node can run jobs that need [entropy.LabelBatch].

@@ -12,7 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
 // locationFile in a state directory holds the path at which an agent last used it.

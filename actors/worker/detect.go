@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // describe returns what the node tells the fabric about itself and its machine.

@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
-	"github.com/entropy-fabric/entropy/internal/evacuation"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 // evacuateInterval is how often an unfinished evacuation looks at its jobs.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/evacuation"
-	"github.com/entropy-fabric/entropy/internal/power"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
+	"github.com/entropy-fabric/entropy/internal/host/power"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // triggerInterval is how often power supplies and local requests are read.
@@ -205,7 +205,7 @@ func (n *Node) watchPower(ctx context.Context, source power.Source) {
 		if n.triggers.setLocal(m.Name, demand{id: s.Deadline.String(), reason: s.Reason, since: now, deadline: s.Deadline}, s.Warning) {
 			n.log.Warn("cannot read the power supply", slog.String("supply", m.Name), slog.Any("error", err))
 		}
-		if sleep.For(ctx, triggerInterval) != nil {
+		if retry.Sleep(ctx, triggerInterval) != nil {
 			return
 		}
 	}

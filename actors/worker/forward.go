@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/listeners"
+	"github.com/entropy-fabric/entropy/actors/worker/internal/listeners"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 

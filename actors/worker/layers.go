@@ -11,9 +11,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/sleep"
-	"github.com/entropy-fabric/entropy/internal/system"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // A job's project is one layer in the cache, and all its inputs together are another.
@@ -152,7 +152,7 @@ const tendInterval = 30 * time.Second
 
 // tendCache flushes and trims the cache until ctx ends.
 func (n *Node) tendCache(ctx context.Context) {
-	for sleep.For(ctx, tendInterval) == nil {
+	for retry.Sleep(ctx, tendInterval) == nil {
 		n.cache.Trim()
 		if err := n.cache.Flush(); err != nil {
 			n.log.Warn("cannot flush the input cache", slog.Any("error", err))

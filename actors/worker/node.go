@@ -16,8 +16,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/cache"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
-	"github.com/entropy-fabric/entropy/internal/power"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/power"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Node is a worker node. Make it with [New], then call Run once.

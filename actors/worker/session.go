@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/deadline"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -46,7 +46,7 @@ func newBackoff() *backoff { return &backoff{next: 50 * time.Millisecond, limit:
 func (b *backoff) pause(ctx context.Context) bool {
 	d := b.next/2 + rand.N(b.next/2+1)
 	b.next = min(2*b.next, b.limit)
-	return sleep.For(ctx, d) == nil
+	return retry.Sleep(ctx, d) == nil
 }
 
 // unreachable reports whether err says that the control plane may be well and

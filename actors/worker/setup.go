@@ -11,8 +11,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/recipe"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/recipe"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // maxRequirements is the size in bytes up to which a file is searched for the files that it includes.

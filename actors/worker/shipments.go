@@ -9,7 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/longlog"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
 // shipments remembers how much of each log the fabric has.

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // labelSupervisor has the value "outdated" while the worker waits to replace its supervisor.
@@ -24,7 +24,7 @@ func (s *session) awaitSupervisor(ctx context.Context) bool {
 	}
 	s.n.log.Warn("the worker accepts no new jobs until its running jobs finish: their supervisor is from an earlier release, or was started with other --run-as settings, umask or limits")
 	for !r.replaceOutdated(ctx) {
-		if sleep.For(ctx, time.Second) != nil { // nothing signals the end of its last job
+		if retry.Sleep(ctx, time.Second) != nil { // nothing signals the end of its last job
 			return false
 		}
 	}

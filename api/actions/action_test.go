@@ -14,8 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/golden"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/golden"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var actionEpoch = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/golden"
+	"github.com/entropy-fabric/entropy/internal/testing/golden"
 )
 
 // proves J-9: what a job's own state says of why it does not run, in words, with

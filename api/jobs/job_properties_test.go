@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves J-1, J-2, J-3, J-4, J-6, J-7, P-2

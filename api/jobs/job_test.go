@@ -9,7 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/golden"
+	"github.com/entropy-fabric/entropy/internal/testing/golden"
 )
 
 // lived is a job with something in every field of its record.

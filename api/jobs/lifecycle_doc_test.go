@@ -12,8 +12,8 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/actions"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/golden"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/golden"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves J-1: the page is generated from the tables

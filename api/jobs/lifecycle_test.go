@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/golden"
+	"github.com/entropy-fabric/entropy/internal/testing/golden"
 )
 
 // allStates is every state a job can be in, and not yet being.

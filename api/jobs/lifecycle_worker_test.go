@@ -11,7 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var workerEvents = []string{jobs.WorkerRegistered, jobs.WorkerWentLost, jobs.WorkerReturned, jobs.WorkerDeparted,

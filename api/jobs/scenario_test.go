@@ -13,7 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/jobs"
-	"github.com/entropy-fabric/entropy/internal/golden"
+	"github.com/entropy-fabric/entropy/internal/testing/golden"
 )
 
 // scenario is a job driven by a script. A script has one command a line, at the

@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/api/core"
 	"github.com/entropy-fabric/entropy/api/schedules"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // cronExprs are expressions for the comparison with the slow and obvious.

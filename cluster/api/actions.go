@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/redact"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 func (s *Server) explainAction(w *response, r *http.Request) error {

@@ -31,7 +31,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
-	"github.com/entropy-fabric/entropy/internal/guesses"
+	"github.com/entropy-fabric/entropy/cluster/internal/guesses"
 )
 
 // Config of a [Server]. Service, Worker and Auth are required.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/strictjson"
+	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
 
 // Limits of JSON bodies, in bytes.

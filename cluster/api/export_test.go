@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/guesses"
-	"github.com/entropy-fabric/entropy/internal/strictjson"
+	"github.com/entropy-fabric/entropy/cluster/internal/guesses"
+	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
 
 // Route is a row of the route table, for tests.

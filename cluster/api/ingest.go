@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/skim"
-	"github.com/entropy-fabric/entropy/internal/strictjson"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
+	"github.com/entropy-fabric/entropy/internal/format/strictjson"
 )
 
 var errNoIngest = entropy.Errorf(entropy.CodeNotFound, "this server does not accept external events").WithHint("send the request to the control plane")

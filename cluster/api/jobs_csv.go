@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/shell"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
 var csvColumns = []string{"id", "number", "name", "state", "reason", "message", "queue", "tenant", "owner", "worker", "created_at", "started_at", "finished_at", "exit_code", "command"}

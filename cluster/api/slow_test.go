@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // proves S-5 attack 21: two thousand connections that never finish their request keep nobody

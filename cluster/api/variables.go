@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/redact"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 // The values of a job's environment variables may be secrets. A person sees those that

@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nkeys"
 
-	"github.com/entropy-fabric/entropy/internal/guesses"
+	"github.com/entropy-fabric/entropy/cluster/internal/guesses"
 )
 
 // HashPassword returns what is stored of a password: its SHA-256 in hex. It is only

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Disposition is what becomes of a consumed message. The zero value is [Ack].
@@ -26,7 +26,7 @@ type verb int
 
 const (
 	ack verb = iota
-	retry
+	redeliver
 	later
 	dead
 )
@@ -37,7 +37,7 @@ func Ack() Disposition { return Disposition{} }
 // Retry has the message delivered again after a delay; 0: one that grows. After
 // [MaxTries] of them it is a dead letter.
 func Retry(delay time.Duration, reason string) Disposition {
-	return Disposition{retry, delay, reason}
+	return Disposition{redeliver, delay, reason}
 }
 
 // Later has the message delivered again after a delay; 0: one that grows. It is not
@@ -124,7 +124,7 @@ func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Han
 		}
 		// A turn ends the pause, but not at once: what is there for one may be missing
 		// for another for a moment, in a cluster.
-		if sleep.For(ctx, leastPause) != nil || sleep.Wakeable(ctx, backoff(failures, 100*time.Millisecond, 5*time.Second), turn) != nil {
+		if retry.Sleep(ctx, leastPause) != nil || retry.SleepOrWake(ctx, backoff(failures, 100*time.Millisecond, 5*time.Second), turn) != nil {
 			return nil
 		}
 	}
@@ -230,7 +230,7 @@ func consumed(msg jetstream.Msg) Message {
 
 func (c *consumer) handle(ctx context.Context, msg jetstream.Msg, m Message) {
 	d := c.call(ctx, m)
-	if d.verb == retry {
+	if d.verb == redeliver {
 		c.mu.Lock()
 		c.tries[m.Seq]++
 		tries := c.tries[m.Seq]
@@ -247,7 +247,7 @@ func (c *consumer) handle(ctx context.Context, msg jetstream.Msg, m Message) {
 	}
 	var err error
 	switch d.verb {
-	case retry, later:
+	case redeliver, later:
 		wait := d.delay
 		if wait <= 0 {
 			wait = backoff(int(min(m.Deliveries, 16)), 250*time.Millisecond, 30*time.Second)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
-	"github.com/entropy-fabric/entropy/internal/redact"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 // DeadLetter is a message that was given up, as it came, and why.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
 // proves H-3 for the bus: a full disk is reported, loses nothing that was

@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // A NATS cluster places a stream by what its servers last reported, which can be a second
@@ -70,5 +70,5 @@ func (b *Bus) deleteProbe(ctx context.Context) error {
 
 // awaitReport pauses and reports true if err may come from a report that still counts the probe.
 func awaitReport(ctx context.Context, err error, until time.Time) bool {
-	return lacks(err) == lacksRoom && time.Now().Before(until) && sleep.For(ctx, 200*time.Millisecond) == nil
+	return lacks(err) == lacksRoom && time.Now().Before(until) && retry.Sleep(ctx, 200*time.Millisecond) == nil
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/guesses"
+	"github.com/entropy-fabric/entropy/cluster/internal/guesses"
 )
 
 // embedded is the server in this process. It can be started again, on the same

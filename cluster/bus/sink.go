@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/redact"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 // headerPosition is on every fact: its place in the journal, "epoch:seq".

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/redact"
+	"github.com/entropy-fabric/entropy/internal/format/redact"
 )
 
 // AskerFunc returns the name of the producer that asked for an action; "" when nobody

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/cluster/dashboard"
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/leftovers"
-	"github.com/entropy-fabric/entropy/internal/program"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }

@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // PairingCode is what a worker without a token shows to the person who lets it in.
@@ -93,7 +93,7 @@ func (p *pairer) pair(ctx context.Context) (err error) {
 			cfg.Logger.Info("paired with a control plane", "server", cfg.Server, "cluster", p.cluster, "ca_pin", p.pin)
 			return identity.SaveMembership(cfg.Dir, identity.Membership{ClusterID: p.cluster, CAPin: p.pin}, identity.Keyring{})
 		}
-		if sleep.For(ctx, pairingAgain) != nil {
+		if retry.Sleep(ctx, pairingAgain) != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -196,7 +196,7 @@ func (p *pairer) attempt(ctx context.Context) (done bool, err error) {
 		case err == nil && state.Confirmed:
 			return false, p.stranger("was not given the code that this worker shows")
 		}
-		if sleep.For(ctx, pairingLooks) != nil {
+		if retry.Sleep(ctx, pairingLooks) != nil {
 			return false, context.Cause(ctx)
 		}
 	}

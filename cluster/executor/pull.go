@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -31,7 +31,7 @@ func (r *run) pull(ctx context.Context, h *handler) {
 	pause := time.Duration(0)
 	for ctx.Err() == nil {
 		if pause > 0 {
-			_ = sleep.Wakeable(ctx, pause, r.back()) // ends early when the connection is back; the loop checks ctx
+			_ = retry.SleepOrWake(ctx, pause, r.back()) // ends early when the connection is back; the loop checks ctx
 		}
 		if slots.wait(ctx) != nil {
 			return

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
 // The files that a worker keeps in its data directory, and a control plane too

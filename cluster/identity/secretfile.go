@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // maxSecretFile bounds what is read of a secret file, in bytes.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // decodeDebezium is the value of [Rule.Decode] for Debezium's change events.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/when"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // read makes an event of a document in the envelope. Names count exactly, in their case.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // Ledger is what an [Inbox] needs of the ledger. What a method has returned

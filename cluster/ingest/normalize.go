@@ -17,9 +17,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/cloudevent"
-	"github.com/entropy-fabric/entropy/internal/skim"
-	"github.com/entropy-fabric/entropy/internal/strictjson"
-	"github.com/entropy-fabric/entropy/internal/when"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
+	"github.com/entropy-fabric/entropy/internal/format/strictjson"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // Normalizer brings what sources emit into the envelope. It is safe for

@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // An item that is in the envelope already needs no document: its body is its own text with the

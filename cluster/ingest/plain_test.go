@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 const envelope = `{"id":"e", "ts":"2026-01-05T08:16:00.5+01:00","event_type":"é","entity_id":"a:b","correlation_id":"c","causation_id":"d","idempotency_key":"k",

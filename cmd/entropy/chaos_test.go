@@ -8,9 +8,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/faults"
-	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/faults"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
 
 // proves H-8 by hand, as the owner of a lab would: a worker loses its power by a script and

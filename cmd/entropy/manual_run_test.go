@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/leftovers"
-	"github.com/entropy-fabric/entropy/internal/program"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // elsewhere names the tests that run a command, and notRun says why none does. A key is a

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
 
 // proves C-1 as two people do it: a worker without a token shows a code, somebody types it

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/program"
-	"github.com/entropy-fabric/entropy/internal/terminal"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
 
 // display is what a program writes on a terminal.

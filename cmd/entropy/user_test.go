@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // signIn returns the program of an account of its own that has signed in with a token.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/load"
+	"github.com/entropy-fabric/entropy/internal/tools/load"
 )
 
 var noopJob = entropy.JobSpec{Handler: "noop"}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/load"
+	"github.com/entropy-fabric/entropy/internal/tools/load"
 )
 
 // inProcess measures durable no-op jobs per second with a Go handler in the

@@ -11,7 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/sim/study"
-	"github.com/entropy-fabric/entropy/internal/peers"
+	"github.com/entropy-fabric/entropy/internal/analysis/peers"
 )
 
 func expectedCommand(args []string, stdout, stderr io.Writer) int {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/healsim"
+	"github.com/entropy-fabric/entropy/cmd/entropysim/internal/healsim"
 )
 
 // healRun is one fleet of the healing benchmark, with remedies on or off.

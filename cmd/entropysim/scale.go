@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/scale"
+	"github.com/entropy-fabric/entropy/cmd/entropysim/internal/scale"
 )
 
 // scaleCommand prints an estimate for a fleet on more and more control planes.

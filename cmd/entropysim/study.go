@@ -15,7 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/sim/study"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 const aboutStudy = `entropysim study runs a workload through a scheduling policy in virtual time. It prints wait

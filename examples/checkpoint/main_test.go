@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
 // TestMain lets the test binary be the supervisor of its own jobs, as the

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/leftovers"
-	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
 
 // demoVariable makes the test binary run the demo, which saves linking a second program.

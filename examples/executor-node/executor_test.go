@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves A-3: an executor with the official client for Node.js keeps the protocol

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // proves A-3: an executor with nothing but Python's standard library keeps the

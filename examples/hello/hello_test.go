@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/leftovers"
-	"github.com/entropy-fabric/entropy/internal/program"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
 
 // TestMain leaves nothing behind, however the tests end.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // wait polls check until it holds.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // The explorer visits every state of two planes and a witness, by the rules of this package.

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/longlog"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
 // streams are the outputs of a job. A closed set keeps "<assignment>.<stream>"

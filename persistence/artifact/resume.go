@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/hashcopy"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/files/hashcopy"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // partialDir has the large inputs that have partly arrived, as <sha256>.<tenant>. Each tenant has

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/flush"
+	"github.com/entropy-fabric/entropy/internal/files/flush"
 )
 
 // StageMany stages small artifacts, given by their hashes, with one flush for all. It returns those

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // AnyLocation as [Config.LocationID] accepts any location that already holds backups.

@@ -18,7 +18,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
 // errDamaged marks stored content that was read but is not what was written. Any other

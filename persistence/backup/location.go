@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/shell"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
 // Location says where backups are stored and how to open them.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // ErrLocked is matched by the error of a backup or scrub that did not start because another
@@ -100,7 +100,7 @@ func withLock(ctx context.Context, s *storage, now func() time.Time, work func(c
 	defer refresher.Wait()
 	defer stop(nil)
 	refresher.Go(func() {
-		for sleep.For(held, lockRefresh) == nil {
+		for retry.Sleep(held, lockRefresh) == nil {
 			if err := l.refresh(held); err != nil {
 				stop(err)
 			}
@@ -132,7 +132,7 @@ func (l *lock) acquire(ctx context.Context, place string) error {
 			return marked{entropy.Errorf(entropy.CodeConflict, "another backup or scrub is using %s: process %d on %.100q", place, other.PID, other.Host).
 				WithHint("try again when it has finished; if it has crashed, its lock expires within %d minutes", lockTTL/time.Minute), ErrLocked}
 		}
-		if err := sleep.For(ctx, pause); err != nil {
+		if err := retry.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (l *lock) rival(ctx context.Context) (*holder, error) {
 		if alone {
 			return nil, nil //nolint:nilnil // there is no rival
 		}
-		if err := sleep.For(ctx, 10*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 10*time.Millisecond); err != nil {
 			return nil, err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // The folders of the data directory whose files are named by their SHA-256.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/seaweedtest"
+	"github.com/entropy-fabric/entropy/internal/testing/seaweedtest"
 )
 
 // proves P-4: a backup to a real S3 server that is missing, frozen, killed or full ends in an

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/dirwatch"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
+	"github.com/entropy-fabric/entropy/persistence/backup/internal/dirwatch"
 )
 
 // A standby is sent records: a line of JSON each, followed by as many bytes as it says.
@@ -89,7 +89,7 @@ func (s *Ship) To(ctx context.Context, w io.Writer) (err error) {
 		if err := s.Round(ctx, ""); err != nil {
 			return err
 		}
-		if err := sleep.For(ctx, max(s.Every, 9*s.walk)); err != nil {
+		if err := retry.Sleep(ctx, max(s.Every, 9*s.walk)); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/dirwatch"
+	"github.com/entropy-fabric/entropy/persistence/backup/internal/dirwatch"
 )
 
 // without reports whether a file or directory is not sent.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // target is where backups are kept. Names are paths with slashes.

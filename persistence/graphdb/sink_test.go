@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // testGraph returns a graph with everything that may be known and hostile names. Every

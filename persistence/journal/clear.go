@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // clear removes what goes and has no events left: the linked units in their order, then the
@@ -57,7 +57,7 @@ func (j *Journal) clearSome(ctx context.Context, c *Cut, numbers []int64, report
 		return err
 	}
 	report.add(gone)
-	return sleep.For(ctx, time.Since(began))
+	return retry.Sleep(ctx, time.Since(began))
 }
 
 // removePiece removes the files of the jobs that go, then commits the piece.

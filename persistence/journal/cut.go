@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Cut says what to remove from the oldest part of a journal.
@@ -152,7 +152,7 @@ func (j *Journal) step(ctx context.Context, c *Cut, upto uint64, report *CutRepo
 	j.cut.Store(p.end.last)
 	report.Events += p.count
 	report.add(gone)
-	return sleep.For(ctx, time.Since(began))
+	return retry.Sleep(ctx, time.Since(began))
 }
 
 func (r *CutReport) add(gone []*cutLife) {

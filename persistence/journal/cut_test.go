@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // many writes jobs of every kind of life, one after the other and mixed.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Ended is a job that has ended, or an action, as far as it matters for how long it is kept.
@@ -245,7 +245,7 @@ func (j *Journal) ForgetOperations(ctx context.Context, before time.Time) (n int
 		})
 		if old = old[len(some):]; err == nil {
 			n += len(some)
-			err = sleep.For(ctx, time.Since(began))
+			err = retry.Sleep(ctx, time.Since(began))
 		}
 	}
 	return n, err

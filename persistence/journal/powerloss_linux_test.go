@@ -12,8 +12,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/entropy-fabric/entropy/internal/leftovers"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // Power loss is played back from what a real process did to its disk. A cut falls

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	ledger "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/shell"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
 // During a restore the journal's file holds RestorePlaceholder, which no release opens as a

@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/sqlite3"
 )
 
@@ -54,7 +54,7 @@ func (r *Reader) Scrub(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := sleep.For(ctx, 4*time.Since(began)); err != nil {
+		if err := retry.Sleep(ctx, 4*time.Since(began)); err != nil {
 			return err
 		}
 	}

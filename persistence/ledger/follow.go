@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Source is a ledger that can be followed.
@@ -83,7 +83,7 @@ func (f *Follower) Run(ctx context.Context) error {
 		case err != nil && ctx.Err() == nil:
 			pause = min(max(2*pause, firstPause), longestStay)
 			log.Warn("cannot follow the ledger; retrying", slog.String("follower", f.Name), slog.Duration("in", pause), slog.Any("error", err))
-			_ = sleep.For(ctx, pause) // the loop checks ctx
+			_ = retry.Sleep(ctx, pause) // the loop checks ctx
 		case err == nil && next == at: // all was there
 			if f.Reached != nil {
 				f.Reached(at)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // Mark is what every ledger counts of an event. It is a function of the event

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
 // A cursor is a file of one line: the position and its CRC. It is replaced by a

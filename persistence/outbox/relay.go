@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Relay delivers a journal to one sink. Wake, Audit and Stats are safe for
@@ -112,7 +112,7 @@ func (r *Relay) Run(ctx context.Context) {
 		}
 		pause = min(max(2*pause, r.cfg.FirstBackoff), r.cfg.MaxBackoff)
 		r.failed(err, pause)
-		_ = sleep.For(ctx, pause/2+rand.N(pause/2+1))
+		_ = retry.Sleep(ctx, pause/2+rand.N(pause/2+1))
 	}
 	r.save()
 }
@@ -127,7 +127,7 @@ func (r *Relay) relay(ctx context.Context) error {
 	for ctx.Err() == nil {
 		lag := r.cfg.Source.Seq() - pos.Seq
 		if rest := r.cfg.Gather - time.Since(r.deliveredAt); rest > 0 && lag > 0 && lag < uint64(r.cfg.Batch) {
-			_ = sleep.For(ctx, rest) // and see what has come by then
+			_ = retry.Sleep(ctx, rest) // and see what has come by then
 		}
 		page, err := r.cfg.Source.Events(ctx, entropy.EventFilter{After: pos, Limit: r.cfg.Batch})
 		if err != nil {
@@ -153,7 +153,7 @@ func (r *Relay) relay(ctx context.Context) error {
 		}
 		last := &page.Events[len(page.Events)-1]
 		if r.cfg.GiveWay > 0 && len(page.Events) == r.cfg.Batch && r.cfg.Now().Sub(last.TS) < r.cfg.GiveWay {
-			_ = sleep.For(ctx, 3*time.Since(began))
+			_ = retry.Sleep(ctx, 3*time.Since(began))
 		}
 		r.deliveredAt = time.Now()
 		pos = entropy.Position{Epoch: r.cfg.Source.Epoch(), Seq: last.Seq}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
-	"github.com/entropy-fabric/entropy/internal/calendar"
+	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
 
 // book keeps the newest deviations and what became of them, from their events in the

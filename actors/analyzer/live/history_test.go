@@ -13,8 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/own"
-	"github.com/entropy-fabric/entropy/internal/recall"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/analysis/recall"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // summarized is a ledger with a history.

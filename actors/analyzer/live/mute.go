@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/calendar"
+	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
 
 var _ entropy.MuteService = (*Watcher)(nil)

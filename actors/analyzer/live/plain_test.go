@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 var plainFaults = []string{"fails", "slower", "slower between steps", "hangs", "does not start", "climbs", "takes ever longer", "skips a step", "skips a parallel step"}

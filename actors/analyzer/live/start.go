@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/recall"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/analysis/recall"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // pace bounds what a start waits for. Tests change it.
@@ -74,7 +74,7 @@ func (w *Watcher) askArchive(ctx context.Context, answers chan<- []recall.Entry,
 		case failed <- struct{}{}:
 		default:
 		}
-		if sleep.For(ctx, pause) != nil {
+		if retry.Sleep(ctx, pause) != nil {
 			return
 		}
 	}
@@ -114,7 +114,7 @@ func (w *Watcher) offer(ctx context.Context, archived []recall.Entry, hasArchive
 		if quickly {
 			_ = w.ask(ctx, func(*engine) { w.problem = "read the past: " + err.Error() }) // fails only when Run ends
 		}
-		_ = sleep.For(ctx, pause) // the next round checks ctx
+		_ = retry.Sleep(ctx, pause) // the next round checks ctx
 	}
 }
 

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // jobAttrs is what is read of a job's event.

@@ -11,7 +11,7 @@ import (
 	"github.com/expr-lang/expr/vm"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/spelling"
+	"github.com/entropy-fabric/entropy/internal/format/spelling"
 )
 
 // env is what an expression sees: the deviation, and what the engine knows about its

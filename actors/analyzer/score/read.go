@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // Case is one run of a process: its steps in order.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/actors/analyzer/score"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // published returns the directory of the published sets, or skips the test and

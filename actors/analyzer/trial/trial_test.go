@@ -11,7 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/generate"
 	"github.com/entropy-fabric/entropy/actors/analyzer/score"
 	"github.com/entropy-fabric/entropy/actors/analyzer/stat"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // trialOf runs the trial with n entities for each fault. With 10 it is [Run]; with fewer,

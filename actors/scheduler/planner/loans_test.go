@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // forest runs trees in a lab. Each parent submits one child when it starts, and ends after it.

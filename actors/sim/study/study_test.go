@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/actors/sim"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func s(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // The fields of the Standard Workload Format, version 2.2, of the Parallel Workloads

@@ -14,8 +14,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
-	"github.com/entropy-fabric/entropy/internal/textfile"
-	"github.com/entropy-fabric/entropy/internal/yamlfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
 
 // Policy is the content of the file. What it does not name is refused.

@@ -22,8 +22,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Names in the cache's directory, beside the files that are named by their hash.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/system"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // A cached tree is a directory that no job can write to. Trees share their unchanged files by hard

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 func split(t testing.TB, avg int, r io.Reader) (chunks [][]byte) {

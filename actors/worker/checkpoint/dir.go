@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
 // Dir is the part of an assignment's workspace that is about checkpoints:

@@ -4,7 +4,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // LastReady returns when the job last renamed something into ready/, whether or not that has

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
 )
 
 // File is the name of the file in the worker's directory.

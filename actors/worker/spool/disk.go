@@ -4,7 +4,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // disk is what a spool needs of its file system. Tests have one whose power they cut.

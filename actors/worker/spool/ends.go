@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Ends returns the assignments whose exits have a number greater than after, and the last of those
@@ -43,7 +43,7 @@ func (s *Spool) Gather(ctx context.Context, after uint64, enough int, delay time
 		return
 	}
 	if ids, _, err := s.Ends(ctx, after); err == nil && len(ids) < enough {
-		_ = sleep.For(ctx, delay)
+		_ = retry.Sleep(ctx, delay)
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/slurm"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // batchFiles are the standard streams of a batch script. The script writes to its files directly,

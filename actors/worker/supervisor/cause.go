@@ -17,7 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/longlog"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
 )
 
 // This file finds out what an exit code does not tell: that a disk was full, that

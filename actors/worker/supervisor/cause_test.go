@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 )
 
 // proves W-6: the end of a job says more than its exit code: who sent a signal, that

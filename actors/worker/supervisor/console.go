@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/terminal"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 

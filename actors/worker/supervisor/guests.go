@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guest"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
-	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // This file prepares the members of a job whose first one starts the others, as mpirun does:

@@ -12,7 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
-	"github.com/entropy-fabric/entropy/internal/runnable"
+	"github.com/entropy-fabric/entropy/internal/files/runnable"
 )
 
 // DefaultPath is the PATH of jobs when neither the job nor the worker has one.

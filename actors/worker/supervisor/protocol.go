@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
-	"github.com/entropy-fabric/entropy/internal/skim"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
 )
 
 // protocolVersion is what agent and supervisor must have in common. Fields may

@@ -14,8 +14,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/guards"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
-	"github.com/entropy-fabric/entropy/internal/system"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // guarded runs a test with an engine that gives each job an account of its own, with

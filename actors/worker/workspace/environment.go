@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
-	"github.com/entropy-fabric/entropy/internal/system"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Environment is the directory in which a setup builds. Installed programs record their own

@@ -7,8 +7,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
-	"github.com/entropy-fabric/entropy/internal/sleep"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // maxCanceled bounds what is kept of a job that is canceled, in bytes: whoever
@@ -34,7 +34,7 @@ func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted)
 		w.Since = c.StartedAt.Add(-time.Second) // file systems keep time less finely
 	}
 	found, err := Collect(ctx, w)
-	for system.Shortage(err) && sleep.For(ctx, time.Second) == nil { // the files are there, and the job is not to blame
+	for system.Shortage(err) && retry.Sleep(ctx, time.Second) == nil { // the files are there, and the job is not to blame
 		found, err = Collect(ctx, w)
 	}
 	if ctx.Err() != nil {

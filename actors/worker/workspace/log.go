@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/longlog"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/files/longlog"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // Log is a file of output that keeps its beginning and its end: what is written in

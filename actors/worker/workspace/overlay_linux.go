@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // A job sees cached layers through an overlay, which copies a file only when the job writes to it.

@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/textfile"
-	"github.com/entropy-fabric/entropy/internal/yamlfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
 
 // MaxSize bounds a job file, in bytes.

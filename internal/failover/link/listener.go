@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Listener shares a port between links and the API.
@@ -28,7 +28,7 @@ func (l *Listener) Serve(handle func(net.Conn)) {
 			return
 		}
 		if err != nil { // out of file descriptors
-			_ = sleep.For(context.Background(), 100*time.Millisecond)
+			_ = retry.Sleep(context.Background(), 100*time.Millisecond)
 			continue
 		}
 		go func() {

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/failover"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // WitnessFile is the witness's record in a worker's data directory.
@@ -102,7 +102,7 @@ func (w *Witness) serve(ctx context.Context, o *entropy.WitnessOrder) {
 	defer stop()
 	for i := 0; o != nil && i < len(o.Planes); i++ {
 		all.Go(func() {
-			for pause := time.Duration(0); sleep.For(ctx, pause) == nil; pause = time.Second / 2 {
+			for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; pause = time.Second / 2 {
 				w.log.Debug("the witness has no link to a control plane", "address", o.Planes[i], "error", w.answer(ctx, o, o.Planes[i]))
 			}
 		})

@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -21,7 +21,7 @@ func (p *Plane) follow(ctx context.Context, t *term) {
 	following, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(t.ctx, stop)()
-	for pause := time.Duration(0); sleep.For(following, pause) == nil; {
+	for pause := time.Duration(0); retry.Sleep(following, pause) == nil; {
 		pause = pollInterval
 		err := p.receive(following)
 		if following.Err() != nil || err == nil {

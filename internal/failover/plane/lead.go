@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -51,7 +51,7 @@ var ErrSuperseded = errors.New("superseded")
 
 // pollPartner exchanges hellos while there is no stream, to learn whether the partner has taken over.
 func (p *Plane) pollPartner(ctx context.Context) {
-	for pause := time.Duration(0); sleep.For(ctx, pause) == nil; pause = 2 * pollInterval {
+	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; pause = 2 * pollInterval {
 		if p.await(ctx, func() bool { return p.current().Address != "" && (p.stream == nil || p.overdue(overdueAfter)) }) != nil {
 			return
 		}

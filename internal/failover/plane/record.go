@@ -12,9 +12,9 @@ import (
 	"path/filepath"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/atomicfile"
 	"github.com/entropy-fabric/entropy/internal/failover"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // RecordFile holds a plane's [Record]. It is neither replicated nor backed up.

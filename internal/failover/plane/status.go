@@ -9,7 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/failover"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Status says whether a failover would work now; nil if the plane has no partner.
@@ -84,7 +84,7 @@ func (p *Plane) report(ctx context.Context) {
 	if p.await(ctx, func() bool { return p.record != nil }) != nil {
 		return
 	}
-	for said := "?"; sleep.For(ctx, time.Second) == nil; {
+	for said := "?"; retry.Sleep(ctx, time.Second) == nil; {
 		switch s := p.Status(); s.Problem {
 		case said:
 		case "":

@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/link"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // sighting is a witness's last answer.
@@ -88,7 +88,7 @@ func (p *Plane) askWitness(ctx context.Context, c *link.Conn, name string) error
 				p.stream.Close() // it may be stuck
 			}
 		})
-		if err := errors.Join(err, sleep.For(ctx, pollInterval)); err != nil {
+		if err := errors.Join(err, retry.Sleep(ctx, pollInterval)); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/recall"
+	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
 
 // The series of events, as package recall defines them. Only a job's name needs the body.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/recall"
+	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
 	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse/chdbtest"
 	"github.com/entropy-fabric/entropy/persistence/ledger/ledgertest"

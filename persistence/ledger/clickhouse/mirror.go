@@ -14,7 +14,7 @@ import (
 	"github.com/ClickHouse/clickhouse-go/v2/lib/driver"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -81,7 +81,7 @@ func (m *Mirror) take(ctx context.Context, at, last uint64) (uint64, error) {
 		pause = m.ledger.cfg.Pause - time.Since(m.last)
 	}
 	m.sending.Unlock()
-	if err := sleep.For(ctx, pause); err != nil {
+	if err := retry.Sleep(ctx, pause); err != nil {
 		return at, err
 	}
 	return m.attempt(ctx)

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 

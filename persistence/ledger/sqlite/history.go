@@ -14,7 +14,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/recall"
+	"github.com/entropy-fabric/entropy/internal/analysis/recall"
 )
 
 // History returns the aggregate that the analyzer learns from, up to the newest row. The stored

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/actors/worker/container"
-	"github.com/entropy-fabric/entropy/internal/await"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // startDaemon runs a private dockerd until the test ends, and returns its address. The daemon

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/worker/container"
-	"github.com/entropy-fabric/entropy/internal/testenv"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // Image is what [Podman] and [Docker] make. Its program /box does what its

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // localControl returns what carries out a command line of scontrol, or nil if that needs the control plane.

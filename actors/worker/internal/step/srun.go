@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 const usage = `usage: srun [OPTION...] COMMAND [ARG...]

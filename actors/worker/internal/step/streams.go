@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // streams connects the tasks of a step with files, or with srun's own input and output.

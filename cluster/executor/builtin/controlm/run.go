@@ -16,7 +16,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -73,7 +73,7 @@ func (a *api) run(ctx context.Context, t *executor.Task) (any, error) {
 			if ids, unsure := a.find(ctx, &o, t.ActionID()); unsure == nil && len(ids) > 0 {
 				return a.found(ctx, t, &o, ids)
 			}
-			if sleep.For(ctx, time.Duration(a.Poll)) != nil {
+			if retry.Sleep(ctx, time.Duration(a.Poll)) != nil {
 				break
 			}
 		}
@@ -240,7 +240,7 @@ func (a *api) wait(ctx context.Context, t *executor.Task, result map[string]any,
 			seen = true
 			t.Progress(100*float64(p.ended)/float64(len(jobs)), fmt.Sprintf("%d of %d jobs have ended, %d not OK", p.ended, len(jobs), len(p.failed)))
 		}
-		if sleep.For(ctx, time.Duration(a.Poll)) != nil {
+		if retry.Sleep(ctx, time.Duration(a.Poll)) != nil {
 			return nil, fmt.Errorf("the jobs are still running in Control-M: %w", context.Cause(ctx))
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
-	"github.com/entropy-fabric/entropy/internal/evacuation"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 // evacuate evacuates a worker. It succeeds only if every job has left with all that it saved.

@@ -14,7 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/local"
 	"github.com/entropy-fabric/entropy/cluster/executor/executortest"
-	"github.com/entropy-fabric/entropy/internal/await"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 func handlers(t *testing.T, commands map[string]local.Command) executortest.Handlers {

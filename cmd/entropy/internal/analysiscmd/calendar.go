@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/calendar"
+	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
 
 // readCalendar reads an iCalendar file, and prints what was assumed. Whole days are in the named

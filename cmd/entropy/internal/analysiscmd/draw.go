@@ -7,7 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/terminal"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
 // width returns how many columns there are to draw in.

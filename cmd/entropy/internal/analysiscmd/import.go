@@ -16,9 +16,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/records"
-	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
 const importLong = `Import events from files into the ledger.

@@ -16,9 +16,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/records"
-	"github.com/entropy-fabric/entropy/internal/spelling"
-	"github.com/entropy-fabric/entropy/internal/when"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/internal/format/spelling"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // looked is what a file seems to be.

@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/textfile"
-	"github.com/entropy-fabric/entropy/internal/yamlfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
 
 // ReadImportRules reads a file of rules, or takes a ready one of that name; "" means none.

@@ -10,7 +10,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/detect"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 )
 
 // learn lets an analyzer take in a file of events in the envelope, "-" for the

@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 )
 
 const rulesCheckLong = `Validate a rules file and show what it would do. This needs no control plane and requests

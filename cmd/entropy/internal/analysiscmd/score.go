@@ -19,7 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/sequence"
 	"github.com/entropy-fabric/entropy/actors/analyzer/trial"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 const scoreLong = `Measure the accuracy of anomaly detection on benchmark files, with the default settings

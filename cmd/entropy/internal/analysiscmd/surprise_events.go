@@ -16,7 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
 )
 
 // offlineFlags name files that are analyzed in this process, in place of what a control

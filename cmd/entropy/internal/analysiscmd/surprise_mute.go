@@ -9,7 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/calendar"
+	"github.com/entropy-fabric/entropy/internal/format/calendar"
 )
 
 const muteLong = `Mute anomalies for a period, such as a maintenance window or a holiday. Anomalies found in

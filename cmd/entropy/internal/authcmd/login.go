@@ -18,8 +18,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/identity"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/connect"
-	"github.com/entropy-fabric/entropy/internal/terminal"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
 const loginLong = `Log in to a control plane and save the address and token for later commands. An admin

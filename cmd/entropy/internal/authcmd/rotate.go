@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // keyService is what rotate-key needs of a client.
@@ -52,7 +52,7 @@ func RotateKeyCommand(a *cli.App) *cobra.Command {
 		}
 		r, err := keys.RotateKey(ctx)
 		for err == nil && !noWait && r.Stage != entropy.KeysSettled {
-			if sleep.For(ctx, rotationLook) != nil {
+			if retry.Sleep(ctx, rotationLook) != nil {
 				err = context.Cause(ctx)
 			} else {
 				r, err = keys.KeyRotation(ctx)

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/when"
+	"github.com/entropy-fabric/entropy/internal/format/when"
 )
 
 // KeyValues reads repeated k=v flags. The last of equal keys wins.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/bytesize"
+	"github.com/entropy-fabric/entropy/internal/format/bytesize"
 )
 
 // Bar draws a share of a whole over n columns, to an eighth of one.

@@ -3,7 +3,7 @@ package cli
 import (
 	"io"
 
-	"github.com/entropy-fabric/entropy/internal/terminal"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
 // IsTerminal reports whether w is a terminal: a person is looking.

@@ -7,7 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/entropy-fabric/entropy/internal/shell"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
 )
 
 // Printable makes text from outside safe to show on one line of a terminal:

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/entropy-fabric/entropy/internal/spelling"
+	"github.com/entropy-fabric/entropy/internal/format/spelling"
 )
 
 // verbSynonyms maps the subcommand names of other tools to ours, best match first.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/evacuation"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 const evacuateLong = `Make a worker save its jobs and hand them back by a deadline. It takes no new jobs,

@@ -15,7 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/terminal"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
 const topLong = `Show a live view of jobs, workers, GPUs, queues and job output in the terminal.

@@ -13,7 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
-	"github.com/entropy-fabric/entropy/internal/spelling"
+	"github.com/entropy-fabric/entropy/internal/format/spelling"
 )
 
 // workerDetail is the output of worker show.

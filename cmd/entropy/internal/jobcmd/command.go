@@ -13,9 +13,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/runnable"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/runnable"
-	"github.com/entropy-fabric/entropy/internal/tree"
 )
 
 // placeCommand completes a job with its inputs and makes sure that its command will

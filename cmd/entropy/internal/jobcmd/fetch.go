@@ -15,7 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/flush"
+	"github.com/entropy-fabric/entropy/internal/files/flush"
 )
 
 // smallFile is the size in bytes up to which files are flushed together.

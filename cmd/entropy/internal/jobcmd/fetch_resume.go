@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/hashcopy"
+	"github.com/entropy-fabric/entropy/internal/files/hashcopy"
 )
 
 // resumableFile is the size in bytes from which a download that broke off is kept and continued.

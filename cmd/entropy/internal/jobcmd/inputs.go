@@ -10,8 +10,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/snapshot"
-	"github.com/entropy-fabric/entropy/internal/tree"
+	"github.com/entropy-fabric/entropy/internal/files/snapshot"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 )
 
 // inputFile is a file or a directory on this machine that is shipped with a job.

@@ -15,10 +15,10 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/recipe"
+	"github.com/entropy-fabric/entropy/internal/files/snapshot"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/recipe"
-	"github.com/entropy-fabric/entropy/internal/snapshot"
-	"github.com/entropy-fabric/entropy/internal/tree"
 )
 
 // projectFlags describe a job's project and its environment.

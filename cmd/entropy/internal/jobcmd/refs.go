@@ -8,7 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
 // refsHelp ends the help of commands that take jobs.

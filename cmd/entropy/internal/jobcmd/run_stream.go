@@ -12,8 +12,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/sleep"
-	"github.com/entropy-fabric/entropy/internal/terminal"
+	"github.com/entropy-fabric/entropy/internal/host/terminal"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/tunnel"
 )
 
@@ -138,7 +138,7 @@ func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer 
 		}
 		r.stream.cooked()
 		// A connection that breaks at once must not be made again in a tight loop.
-		if err := sleep.For(ctx, cli.FirstPause); err != nil {
+		if err := retry.Sleep(ctx, cli.FirstPause); err != nil {
 			return err
 		}
 	}

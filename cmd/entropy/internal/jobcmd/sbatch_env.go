@@ -10,8 +10,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/slurm"
 )
 
 var (

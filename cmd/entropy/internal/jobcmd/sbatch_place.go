@@ -15,9 +15,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/dirid"
-	"github.com/entropy-fabric/entropy/internal/slurm"
-	"github.com/entropy-fabric/entropy/internal/snapshot"
+	"github.com/entropy-fabric/entropy/internal/files/dirid"
+	"github.com/entropy-fabric/entropy/internal/files/snapshot"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // maxUnasked is the largest directory that is shipped without --ship, in bytes. People run sbatch

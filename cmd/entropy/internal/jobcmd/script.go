@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/files/runnable"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
-	"github.com/entropy-fabric/entropy/internal/runnable"
-	"github.com/entropy-fabric/entropy/internal/textfile"
 )
 
 // script is a file that is submitted as a job: it is shipped, and its header may

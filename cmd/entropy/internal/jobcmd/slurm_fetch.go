@@ -13,9 +13,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/shell"
-	"github.com/entropy-fabric/entropy/internal/slurm"
-	"github.com/entropy-fabric/entropy/internal/snapshot"
+	"github.com/entropy-fabric/entropy/internal/files/snapshot"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 const slurmFetchLong = `Download the files that batch jobs wrote in a shipped directory, including their

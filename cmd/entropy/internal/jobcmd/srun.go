@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/shell"
-	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 const srunLong = `Run a command as Slurm's srun does. Inside a batch job, srun starts tasks on the job's

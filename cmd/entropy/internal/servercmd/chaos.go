@@ -18,9 +18,9 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/sim/study"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/faults"
-	"github.com/entropy-fabric/entropy/internal/sleep"
-	"github.com/entropy-fabric/entropy/internal/textfile"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/faults"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const chaosLong = `Inject faults into nodes on this machine to test that the cluster recovers. Nodes can be
@@ -131,7 +131,7 @@ func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.N
 		}
 		for _, name := range names {
 			wg.Go(func() {
-				if sleep.For(ctx, o.At) != nil {
+				if retry.Sleep(ctx, o.At) != nil {
 					return
 				}
 				mu.Lock()
@@ -143,7 +143,7 @@ func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.N
 					note(fmt.Errorf("%s: %w", name, err))
 					stop()
 				}
-				_ = sleep.For(ctx, o.For) // an interruption only shortens the outage
+				_ = retry.Sleep(ctx, o.For) // an interruption only shortens the outage
 				mu.Lock()
 				out[name]--
 				last := out[name] == 0
@@ -180,7 +180,7 @@ func metJobs(ctx context.Context, a *cli.App, service entropy.Service, since tim
 		if a.Now().After(limit) {
 			return nil, entropy.Errorf(entropy.CodeUnavailable, "%d jobs did not finish within %s", open, patience).WithHint("list them with entropy jobs, or increase --wait")
 		}
-		if sleep.For(ctx, time.Second) != nil {
+		if retry.Sleep(ctx, time.Second) != nil {
 			return nil, ctx.Err()
 		}
 	}

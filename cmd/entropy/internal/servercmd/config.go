@@ -15,9 +15,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/spelling"
-	"github.com/entropy-fabric/entropy/internal/textfile"
-	"github.com/entropy-fabric/entropy/internal/yamlfile"
+	"github.com/entropy-fabric/entropy/internal/format/spelling"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
 
 // configLong is the part of a command's help that describes --config.

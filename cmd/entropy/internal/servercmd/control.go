@@ -18,7 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/analysiscmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // controlFlags are the flags of a control plane, shared by control and up.

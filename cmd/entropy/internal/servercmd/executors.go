@@ -6,8 +6,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/textfile"
-	"github.com/entropy-fabric/entropy/internal/yamlfile"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
+	"github.com/entropy-fabric/entropy/internal/format/yamlfile"
 )
 
 // readExecutors reads what the control plane executes itself; "" means nothing

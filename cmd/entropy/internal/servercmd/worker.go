@@ -25,8 +25,8 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/connect"
-	"github.com/entropy-fabric/entropy/internal/power"
-	"github.com/entropy-fabric/entropy/internal/system"
+	"github.com/entropy-fabric/entropy/internal/host/power"
+	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
 // maxSlots bounds --slots: beyond it a typing error is likelier than a machine.

@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
-	"github.com/entropy-fabric/entropy/internal/evacuation"
+	"github.com/entropy-fabric/entropy/internal/host/evacuation"
 )
 
 const reclaimLong = `Take this machine back from the cluster: its worker saves its jobs and hands them back, as

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/slurm"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // filter selects jobs. Each option is a list separated by commas; an empty one selects all.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/sleep"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // minJobAge is how long squeue --states=all and scontrol show job list a job after its end.
@@ -67,7 +67,7 @@ func (o *listing) repeat(ctx context.Context, s *session, show func() error) err
 		if err := show(); err != nil || o.iterate == 0 {
 			return err
 		}
-		if err := cmp.Or(s.Printf("\n"), sleep.For(ctx, time.Duration(o.iterate)*time.Second)); err != nil {
+		if err := cmp.Or(s.Printf("\n"), retry.Sleep(ctx, time.Duration(o.iterate)*time.Second)); err != nil {
 			return err
 		}
 		s.arrays, s.reasons = nil, nil

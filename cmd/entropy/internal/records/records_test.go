@@ -1,0 +1,218 @@
+package records_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+)
+
+var now = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
+
+// all returns the records of a text as JSON, with "!" and the reason before what is none.
+func all(t testing.TB, name, text string) (got []string, r *records.Reader) {
+	t.Helper()
+	r, err := records.NewReader(strings.NewReader(text), records.Options{Name: name, Now: now})
+	if err != nil {
+		return []string{"! " + err.Error()}, nil
+	}
+	for {
+		rec, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return got, r
+		}
+		switch {
+		case err != nil:
+			return append(got, "! "+err.Error()), r
+		case rec.Wrong != "":
+			got = append(got, fmt.Sprintf("! %d: %s", rec.Line, rec.Wrong))
+		default:
+			got = append(got, string(rec.Data))
+		}
+	}
+}
+
+// proves I-5: a table is read as its author means it, however it was exported.
+func TestTables(t *testing.T) {
+	for name, c := range map[string]struct {
+		text string
+		want []string
+	}{
+		"plain":             {"a,b\n1,x\n", []string{`{"a":1,"b":"x"}`}},
+		"semicolons":        {"a;b\n50,5;x\n1.234,56;y\n-3;z\n", []string{`{"a":50.5,"b":"x"}`, `{"a":1234.56,"b":"y"}`, `{"a":-3,"b":"z"}`}},
+		"both marks":        {"a;b\n50,5;x\n50.5;y\n", []string{`{"a":"50,5","b":"x"}`, `{"a":50.5,"b":"y"}`}},
+		"thousands":         {"a,b\n\"1,234.50\",x\n\"1,234\",y\n", []string{`{"a":1234.50,"b":"x"}`, `{"a":1234,"b":"y"}`}},
+		"a list is text":    {"a,b\n\"1,234\",y\n", []string{`{"a":"1,234","b":"y"}`}},
+		"tabs":              {"a\tb\n1\t\"x\ty\"\n", []string{`{"a":1,"b":"x\ty"}`}},
+		"bars":              {"a|b|c\n1|2,3|4\n", []string{`{"a":1,"b":2.3,"c":4}`}},
+		"as Excel says":     {"sep=;\na;b\n1;2\n", []string{`{"a":1,"b":2}`}},
+		"titles":            {"Sales;;\n\nJanuary;;\na;b;c\n1;2;3\n;;\n", []string{`{"a":1,"b":2,"c":3}`}},
+		"quotes":            {"a,b\n\"say \"\"hi\"\"\",\"two\nlines\"\n", []string{`{"a":"say \"hi\"","b":"two\nlines"}`}},
+		"backslashes":       {"a,b\n\"say \\\"hi\\\"\",1\n\"x\",2\n", []string{`{"a":"say \"hi\"","b":1}`, `{"a":"x","b":2}`}},
+		"single quotes":     {"'a','b'\n'x,y',1\n'z',2\n", []string{`{"a":"x,y","b":1}`, `{"a":"z","b":2}`}},
+		"a bare quote":      {"a,b\n5\" pipe,1\n\"5\" pipe\",2\n", []string{`{"a":"5\" pipe","b":1}`, `{"a":"5\" pipe","b":2}`}},
+		"a quote left open": {"a,b\n\"x,1\ny,2\nz,3\n", []string{`{"a":"\"x","b":1}`, `{"a":"y","b":2}`, `{"a":"z","b":3}`}},
+		"doubled, unnamed":  {"n,n,,\n1,2,,\n3,4,5,\n", []string{`{"n":1,"n_2":2}`, `{"n":3,"n_2":4,"column_3":5}`}},
+		"short and long":    {"a,b,c\n1,2,3\n4,5\n6,7,8,9\n1,2,3,,\n", []string{`{"a":1,"b":2,"c":3}`, "! 3: the row has 2 cells, but the header has 3 columns", "! 4: the row has 4 cells, but the header has 3 columns", `{"a":1,"b":2,"c":3}`}},
+		"what is no number": {"a,b\n007,1e5\nNaN,+1\ninf,0x10\n", []string{`{"a":"007","b":"1e5"}`, `{"a":"NaN","b":"+1"}`, `{"a":"inf","b":"0x10"}`}},
+		"another encoding":  {"a,b\nM\xfcller,1\nx,2\n", []string{"! 2: the byte 0xFC is not UTF-8: specify the file's encoding, for example --encoding windows-1252", `{"a":"x","b":2}`}},
+		"one column":        {"a\n1\n2\n", []string{`{"a":1}`, `{"a":2}`}},
+		"spaces":            {"a, b\n1, 2\nx, \"y, z\"\n", []string{`{"a":1,"b":2}`, `{"a":"x","b":"y, z"}`}},
+		"from a chat":       {"```csv\na,b\n1,2\n```\n", []string{`{"a":1,"b":2}`}},
+		"a header alone":    {"a,b\n", nil},
+		"empty":             {"", nil},
+	} {
+		if got, _ := all(t, "f.csv", c.text); !slices.Equal(got, c.want) {
+			t.Errorf("%s: %q\nwant %q", name, got, c.want)
+		}
+	}
+}
+
+// proves I-5: whatever cells hold, a table that is written by any tool's rules is read as it was.
+func TestAnyTable(t *testing.T) {
+	r := rand.New(rand.NewPCG(5, 6))
+	parts := []string{"a", "ü", " ", ",", ";", "\t", "|", "\"", "'", "\n", "x y", "5\"", "#"}
+	for range 2000 {
+		comma, width := []string{",", ";", "\t", "|"}[r.IntN(4)], 2+r.IntN(4)
+		names := make([]string, width)
+		for i := range names {
+			names[i] = "column" + strconv.Itoa(i)
+		}
+		text, want := strings.Join(names, comma)+"\n", []string(nil)
+		for range 3 + r.IntN(20) {
+			cells, object := make([]string, width), make([]string, width)
+			for i := range cells {
+				cell := "z"
+				for range r.IntN(4) {
+					cell += parts[r.IntN(len(parts))]
+				}
+				cell += "z"
+				b, err := json.Marshal(cell)
+				if err != nil {
+					t.Fatal(err)
+				}
+				object[i] = fmt.Sprintf("%q:%s", names[i], b)
+				if cells[i] = cell; strings.ContainsAny(cell, comma+"\"\n") || r.IntN(3) == 0 {
+					cells[i] = `"` + strings.ReplaceAll(cell, `"`, `""`) + `"`
+				}
+			}
+			text, want = text+strings.Join(cells, comma)+"\n", append(want, "{"+strings.Join(object, ",")+"}")
+		}
+		if got, _ := all(t, "f.csv", text); !slices.Equal(got, want) {
+			t.Fatalf("%q:\n%q\nwant %q", text, got, want)
+		}
+	}
+}
+
+// proves I-5: JSON is read as it comes, and one object that is broken harms no other.
+func TestObjects(t *testing.T) {
+	for name, c := range map[string]struct {
+		text string
+		want []string
+	}{
+		"lines":         {"{\"a\":1}\n\n{\"a\":2}", []string{`{"a":1}`, `{"a":2}`}},
+		"a broken line": {"{\"a\":1}\n{\"a\":\n{\"a\":3}\n{\"b\":4}", []string{`{"a":1}`, "! 2: the object is not closed", `{"a":3}`, `{"b":4}`}},
+		"a cut text":    {"{\"a\":\"x\"}\n{\"a\":\"y\n{\"a\":\"z\"}\n{\"a\":\"z\"}\n", []string{`{"a":"x"}`, "! 2: the object is not closed", `{"a":"z"}`, `{"a":"z"}`}},
+		"a key twice":   {"{\"a\":1}\n{\"a\":1,\"a\":2}\n{\"a\":3}", []string{`{"a":1}`, "! 2: invalid JSON: a: it is given twice (offset 7)", `{"a":3}`}},
+		"a list":        {"[\n {\"a\":1},\n {\"a\":[2]}\n]\n", []string{`{"a":1}`, `{"a":[2]}`}},
+		"indented":      {"{\n  \"a\": \"}\",\n  \"b\": {\"c\": 1}\n}\n{\n\"a\": 2}", []string{"{\n  \"a\": \"}\",\n  \"b\": {\"c\": 1}\n}", "{\n\"a\": 2}"}},
+		"a tombstone":   {"{\"a\":1}\nnull\n", []string{`{"a":1}`, `null`}},
+		"a wrapper":     {`{"Records":[{"a":1},{"a":2}],"more":{"x":[1]}}`, []string{`{"a":1}`, `{"a":2}`}},
+		"an answer":     {"{\n\"total_count\": 2,\n\"jobs\": [\n{\"id\":1},\n{\"id\":2}\n]\n}\n", []string{`{"id":1}`, `{"id":2}`}},
+		"no wrapper":    {`{"order":1,"events":[{"a":1}]}`, []string{`{"order":1,"events":[{"a":1}]}`}},
+		"numbers":       {"{\"a\":1}\n{\"a\":1}\n5\n", []string{`{"a":1}`, `{"a":1}`, "! 3: it is not a JSON object"}},
+		"separators":    {"\x1e{\"a\":1}\n\x1e{\"a\":2}\n", []string{`{"a":1}`, `{"a":2}`}},
+		"deep":          {strings.Repeat(`{"a":`, 10_000) + "1" + strings.Repeat("}", 10_000), []string{"! 1: invalid JSON: " + strings.Repeat("a.", 64) + "a: it is nested too deeply (offset 325)"}},
+	} {
+		if got, _ := all(t, "f.json", c.text); !slices.Equal(got, c.want) {
+			t.Errorf("%s: %q\nwant %q", name, got, c.want)
+		}
+	}
+}
+
+// proves I-5: event logs, system logs and OpenTelemetry's files become objects.
+func TestLogs(t *testing.T) {
+	const log = `<?xml version="1.0" encoding="UTF-8"?><log xes.version="1.0"><string key="concept:name" value="x"/><trace><string key="concept:name" value="7"/><event><string key="concept:name" value="pay"/>
+		<date key="time:timestamp" value="2026-01-31T14:05:00+01:00"/><int key="cost" value="5"/></event><event><string key="org:resource" value="ann"/></event></trace></log>`
+	const otel = `{"resourceLogs":[{"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"shop"}}]},"scopeLogs":[{"scope":{"name":"s"},"logRecords":[{"timeUnixNano":"1767189906000000000","severityText":"INFO","body":{"stringValue":"hi"},"attributes":[{"key":"n","value":{"intValue":"5"}}]}]}]}]}`
+	for name, c := range map[string]struct{ file, text, format, want string }{
+		"XES":           {"orders.xes", log, records.XES, `{"attrs":{"cost":5},"correlation_id":"7","entity_id":"process:orders","event_type":"process.step","tags":{"step":"pay"},"ts":"2026-01-31T14:05:00+01:00"}`},
+		"syslog":        {"syslog", "Dec 31 14:05:06 lab-1 cron[12]: ran a job\n", records.Syslog, `{"app":"cron","host":"lab-1","message":"ran a job","pid":"12","ts":"2025-12-31 14:05:06"}`},
+		"syslog, newer": {"syslog", "2025-12-31T14:05:06.123+01:00 lab-1 kernel: x\n", records.Syslog, `{"app":"kernel","host":"lab-1","message":"x","ts":"2025-12-31T14:05:06.123+01:00"}`},
+		"RFC 5424":      {"a", "<34>1 2025-12-31T14:05:06Z lab-1 su 5 ID47 - 'su root' failed\n", records.Syslog, `{"app":"su","facility":4,"host":"lab-1","message":"'su root' failed","msgid":"ID47","pid":"5","severity":2,"ts":"2025-12-31T14:05:06Z"}`},
+		"OpenTelemetry": {"logs.json", otel, records.JSON, `{"attributes":{"n":5},"body":"hi","eventName":"","resource":{"service.name":"shop"},"scope":"s","severityText":"INFO","spanId":"","timeUnixNano":"1767189906000000000","traceId":""}`},
+	} {
+		got, r := all(t, c.file, c.text)
+		if len(got) == 0 || got[0] != c.want || r.Format != c.format {
+			t.Errorf("%s: %q\nwant %q", name, got, c.want)
+		}
+	}
+	if got, _ := all(t, "x.xes", "<html></html>"); !strings.Contains(got[0], "not an XES event log") {
+		t.Error(got)
+	}
+}
+
+// proves I-5: what is too large is refused, or kept in part, without being held in memory.
+func TestLimits(t *testing.T) {
+	cell := strings.Repeat("x", 100<<20)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for name, c := range map[string]struct{ file, text, says string }{
+		"a cell":     {"f.csv", "a,b\n1," + cell + "\n2,3\n", "! 2: the line has more than 8388608 bytes"},
+		"an object":  {"f.json", "{\"a\":1}\n{\"a\":\"" + cell + "\"}\n{\"a\":2}\n", "! 2: the object has more than 8388608 bytes"},
+		"columns":    {"f.csv", strings.Repeat("a,", 100_000) + "\n1\n", "! the table has 100001 columns, at most 10000 are allowed"},
+		"no line":    {"f.csv", cell, "! line 1 has more"},
+		"deep lists": {"f.json", "{\"a\":1}\n" + strings.Repeat("[", 20_000) + "\n{\"a\":2}\n", ""},
+	} {
+		got, _ := all(t, c.file, c.text)
+		if c.says != "" && !slices.ContainsFunc(got, func(s string) bool { return strings.HasPrefix(s, c.says) }) {
+			t.Errorf("%s: %.200q", name, got)
+		}
+		if strings.HasSuffix(c.text, "3\n") && got[len(got)-1] != `{"a":2,"b":3}` {
+			t.Errorf("%s: what follows is %.100q", name, got)
+		}
+	}
+	runtime.ReadMemStats(&after)
+	if grown := after.TotalAlloc - before.TotalAlloc; grown > 1<<30 {
+		t.Errorf("it took %d MiB", grown>>20)
+	}
+}
+
+// proves I-5: an item is the next of its equals, in a file of any length.
+func TestEquals(t *testing.T) {
+	var e records.Equals
+	for i := range 20_000 {
+		if n := e.Next(fmt.Appendf(nil, "%d", i%5000)); n != i/5000 {
+			t.Fatalf("item %d is the next of %d", i, n)
+		}
+	}
+}
+
+func FuzzReader(f *testing.F) {
+	f.Add("f.csv", "a;b\n\"x\n;\"\"y\";1,5\n")
+	f.Add("f.json", "{\"Records\":[{\"a\":\"\\\\\"}]}\n[null,{")
+	f.Add("f.xes", "<log><trace><event><string key='a'/></event></trace>")
+	f.Add("log", "Dec 31 14:05:06 a b: c\n<1>1 - - - - - - x")
+	f.Fuzz(func(t *testing.T, name, text string) {
+		if got, _ := all(t, name, text); len(got) > len(text)+2 {
+			t.Errorf("%d records of %d bytes", len(got), len(text))
+		}
+	})
+}
+
+func BenchmarkTable(b *testing.B) {
+	text := "order_id,status,date,amount\n" + strings.Repeat("1234,packed,2026-01-31T17:00:00Z,12.50\n", 10_000)
+	b.SetBytes(int64(len(text)))
+	for b.Loop() {
+		all(b, "f.csv", text)
+	}
+}

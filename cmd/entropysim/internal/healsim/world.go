@@ -1,0 +1,329 @@
+// Package healsim plays batches of jobs on a fleet with a faulty worker, in virtual time. The job
+// and worker state machines, the planner, the peer comparison, the built-in rules and, on request,
+// the analyzer are the real ones. Only the processes and the delays between the parts are modeled.
+package healsim
+
+import (
+	"cmp"
+	"container/heap"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
+	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
+	"github.com/entropy-fabric/entropy/internal/analysis/peers"
+)
+
+// The modeled delays.
+const (
+	startDelay  = 20 * time.Millisecond  // from an assignment to the start of its process, and of a failure at once
+	remedyDelay = 300 * time.Millisecond // from an alarm through the ledger, a rule and an action to its remedy
+)
+
+// Fate is what an attempt does.
+type Fate struct {
+	Takes time.Duration
+	Fails bool
+	Hangs bool // it ends only after Takes, as by a run timeout, unless it is restarted
+}
+
+// Config describes a fleet and its faults.
+type Config struct {
+	Workers  int // of two slots, named w0, w1, …
+	Remedies bool
+	Analyzer bool          // run the analyzer too, which is slow
+	Tick     time.Duration // between two looks at the running jobs
+	Seed     uint64
+	// Fate decides an attempt of a job on a worker.
+	Fate func(w *World, j *entropy.Job, worker entropy.WorkerID) Fate
+}
+
+// World is a simulated cluster. Its exported fields are its results so far.
+type World struct {
+	Config
+	Rand *rand.Rand
+
+	Alarms    []Alarm
+	Applied   map[string]int // remedies, by command
+	Refused   int            // remedies that a guard refused
+	Refunds   int
+	Attempts  map[entropy.WorkerID]int // that have ended
+	Hung      int
+	Restarted []time.Duration // how long each hung attempt ran until it was restarted
+
+	now     time.Time
+	queue   events
+	seq     int
+	jobs    map[entropy.JobID]*entropy.Job
+	failed  int
+	workers map[entropy.WorkerID]*entropy.Worker
+	claims  []entropy.WorkerID // in the order in which they ask
+	plan    *planner.Planner
+	monitor *peers.Monitor
+	rules   *rule.Engine
+	offline *live.Offline
+	found   []entropy.Deviation
+}
+
+// Alarm is an alarm as it was first raised.
+type Alarm struct {
+	Channel, Entity, Why string
+	Attempts             int // that its worker had ended
+}
+
+var epoch = time.Date(2026, 1, 5, 0, 0, 0, 0, time.UTC)
+
+// New returns a cluster without history.
+func New(conf Config) *World {
+	set, err := rule.Parse(rule.Standard())
+	must(err)
+	w := &World{Config: conf, Rand: rand.New(rand.NewPCG(conf.Seed, 38)), Applied: map[string]int{}, Attempts: map[entropy.WorkerID]int{}, now: epoch,
+		jobs: map[entropy.JobID]*entropy.Job{}, workers: map[entropy.WorkerID]*entropy.Worker{}, plan: planner.New(new(entropy.Policy), epoch),
+		monitor: peers.New(), rules: rule.New(set)}
+	w.rules.SuggestRemedies(!conf.Remedies)
+	if conf.Analyzer {
+		w.offline = live.NewOffline(live.Config{}, epoch)
+		w.offline.KeepRaised(&w.found)
+	}
+	for _, i := range w.Rand.Perm(conf.Workers) {
+		id := entropy.WorkerID(fmt.Sprint("w", i))
+		w.claims = append(w.claims, id)
+		w.setWorker(&entropy.Worker{ID: id, State: entropy.WorkerAlive, Slots: 2})
+	}
+	w.tick()
+	return w
+}
+
+// must ends the simulation if a real component refuses what cannot be refused.
+func must(err error) {
+	if err != nil {
+		panic(fmt.Sprintf("healsim: %v", err))
+	}
+}
+
+// Elapsed returns the virtual time so far.
+func (w *World) Elapsed() time.Duration { return w.now.Sub(epoch) }
+
+// Worker returns a worker as it is now.
+func (w *World) Worker(id entropy.WorkerID) *entropy.Worker { return w.workers[id] }
+
+// Anomalies returns the analyzer's alarms.
+func (w *World) Anomalies() []entropy.Deviation {
+	return slices.DeleteFunc(slices.Clone(w.found), func(d entropy.Deviation) bool { return !d.Bounded })
+}
+
+// Batch submits an array and runs until it has ended. It returns how long that took, and how many members failed.
+func (w *World) Batch(spec entropy.JobSpec, members int) (took time.Duration, failed int) {
+	began, array := w.now, entropy.JobID(fmt.Sprint("a", w.seq))
+	w.failed, spec.Command = 0, []string{"simulated"}
+	for i := range members {
+		spec.Array = &entropy.ArrayMember{Of: array, Index: i}
+		id := entropy.JobID(fmt.Sprintf("%s.%04d", array, i))
+		w.jobs[id] = &entropy.Job{ID: id}
+		must(w.command(id, entropy.Submit{Spec: spec, SpecHash: "simulated"}))
+	}
+	w.runWhile(func() bool { return len(w.jobs) > 0 })
+	return w.now.Sub(began), w.failed
+}
+
+// Rest lets time pass without new jobs.
+func (w *World) Rest(d time.Duration) {
+	over := false
+	w.after(d, func() { over = true })
+	w.runWhile(func() bool { return !over })
+}
+
+func (w *World) runWhile(busy func() bool) {
+	for busy() {
+		w.match()
+		e := heap.Pop(&w.queue).(event)
+		w.now = e.at
+		e.do()
+		w.react()
+	}
+}
+
+func (w *World) after(d time.Duration, do func()) {
+	w.seq++
+	heap.Push(&w.queue, event{w.now.Add(d), w.seq, do})
+}
+
+func (w *World) tick() {
+	w.monitor.Tick(w.now)
+	w.plan.Reserve(w.now)
+	w.after(w.Tick, w.tick)
+}
+
+func (w *World) setWorker(x *entropy.Worker) {
+	w.workers[x.ID] = x
+	w.plan.SetWorker(x)
+	w.monitor.Worker(x, w.now)
+}
+
+// command has a job decide, and tells everybody what became of it.
+func (w *World) command(id entropy.JobID, c entropy.JobCommand) error {
+	j := w.jobs[id]
+	if j == nil {
+		return entropy.Errorf(entropy.CodeConflict, "job %s has ended", id)
+	}
+	d, err := j.Decide(c, w.now)
+	if err != nil || len(d.Events) == 0 {
+		return err
+	}
+	j, err = j.Next(d.Events)
+	must(err)
+	w.jobs[id] = j
+	w.plan.Sync(j, w.now)
+	w.monitor.Job(j, w.now)
+	for i := range d.Events {
+		w.observe(id, &d.Events[i])
+	}
+	if j.State == entropy.Failed {
+		w.failed++
+	}
+	if j.State.Terminal() {
+		delete(w.jobs, id)
+	} else if j.State == entropy.Retrying {
+		w.after(j.WakeAt().Sub(w.now), func() { _ = w.command(id, entropy.Wake{}) }) // a refund arms a second timer
+	}
+	return nil
+}
+
+func (w *World) observe(id entropy.JobID, event *entropy.JobEvent) {
+	if event.Type == entropy.JobRefunded {
+		w.Refunds++
+	}
+	if w.offline != nil {
+		e, err := event.Envelope()
+		must(err)
+		e.EntityID = entropy.Entity(entropy.KindJob, string(id))
+		w.offline.TakeOwn(&e)
+	}
+}
+
+// match gives jobs to the workers that ask. One that got some asks last next time.
+func (w *World) match() {
+	for _, id := range slices.Clone(w.claims) {
+		if !w.plan.Worthwhile(id) {
+			continue
+		}
+		chosen := w.plan.Pick(id, 2, w.now)
+		for _, c := range chosen {
+			w.start(c.ID, id)
+		}
+		if len(chosen) > 0 {
+			w.claims = append(slices.DeleteFunc(w.claims, func(o entropy.WorkerID) bool { return o == id }), id)
+		}
+	}
+	w.plan.Settled()
+}
+
+func (w *World) start(id entropy.JobID, worker entropy.WorkerID) {
+	assignment := entropy.AssignmentID(fmt.Sprint(id, "-", w.jobs[id].Attempt))
+	must(w.command(id, entropy.Assign{AssignmentID: assignment, WorkerID: worker, Incarnation: 1, TTL: time.Minute}))
+	w.after(startDelay/2+time.Duration(w.Rand.Int64N(int64(startDelay))), func() {
+		must(w.command(id, entropy.Ack{AssignmentID: assignment, WorkerID: worker}))
+		fate := w.Fate(w, w.jobs[id], worker)
+		c := entropy.Completion{JobID: id, AssignmentID: assignment, Outcome: entropy.OutcomeSucceeded}
+		if fate.Fails || fate.Hangs {
+			c.Outcome, c.Reason = entropy.OutcomeFailed, entropy.ReasonExit
+		}
+		if fate.Hangs {
+			w.Hung, c.Reason = w.Hung+1, entropy.ReasonTimeout
+		}
+		w.after(max(fate.Takes, startDelay), func() { w.complete(c, worker) })
+	})
+}
+
+func (w *World) complete(c entropy.Completion, worker entropy.WorkerID) {
+	if j := w.jobs[c.JobID]; j != nil && j.Holds(c.AssignmentID) {
+		w.Attempts[worker]++
+		must(w.command(c.JobID, entropy.Complete{Completion: c, WorkerID: worker}))
+	}
+}
+
+// react carries out what the comparison has decided, as package healing does.
+func (w *World) react() {
+	for w.monitor.Pending() {
+		out := w.monitor.Take()
+		for _, c := range out.Changes {
+			w.restrict(c.Worker, c.Restriction, false)
+		}
+		for _, r := range out.Refunds {
+			_ = w.command(r.Job, entropy.RefundFailure{AssignmentID: r.Assignment}) // it may have ended
+		}
+		for _, e := range out.Events {
+			var d entropy.DeviationAttrs
+			if must(json.Unmarshal(e.Attrs, &d)); e.Type == entropy.EntropyDeviation && d.Repeats == 0 {
+				w.Alarms = append(w.Alarms, Alarm{d.Channel, e.EntityID, d.Why[0], w.Attempts[entropy.WorkerID(e.Tags["worker"])]})
+			}
+			for _, o := range w.rules.Apply(rule.Row{At: w.now, Event: e}, true) {
+				if o.Ask != nil {
+					w.after(remedyDelay, func() { w.execute(o.Ask) })
+				}
+			}
+		}
+	}
+}
+
+func (w *World) restrict(id entropy.WorkerID, r entropy.Restriction, isNew bool) {
+	x := w.workers[id].Clone()
+	for _, e := range x.Restrict(r, isNew, w.now) {
+		must(x.Apply(e))
+	}
+	w.setWorker(x)
+}
+
+func (w *World) execute(s *entropy.Suggestion) {
+	var args struct {
+		Worker     entropy.WorkerID     `json:"worker_id"`
+		Tenant     string               `json:"tenant"`
+		Job        entropy.JobID        `json:"job_id"`
+		Assignment entropy.AssignmentID `json:"assignment_id"`
+	}
+	must(json.Unmarshal(s.Args, &args))
+	if s.Command == entropy.CommandRestartStuck {
+		if w.command(args.Job, entropy.RestartStuck{AssignmentID: args.Assignment}) == nil {
+			t := w.jobs[args.Job].LastAttempt()
+			w.Applied[s.Command]++
+			w.Restarted = append(w.Restarted, w.now.Sub(*t.StartedAt))
+			w.complete(entropy.Completion{JobID: args.Job, AssignmentID: args.Assignment, Outcome: entropy.OutcomeStopped, Reason: entropy.ReasonPreempt}, t.WorkerID)
+		}
+		return
+	}
+	kind := entropy.RestrictQuarantined
+	if s.Command == entropy.CommandMarkSlow {
+		kind = entropy.RestrictSlow
+	}
+	r, err := w.monitor.Remedy(args.Worker, args.Tenant, kind, w.now)
+	if err != nil {
+		w.Refused++
+		return
+	}
+	w.Applied[s.Command]++
+	w.restrict(args.Worker, r, true)
+}
+
+type event struct {
+	at  time.Time
+	seq int
+	do  func()
+}
+
+// events implements [heap.Interface], the earliest first.
+type events []event
+
+func (q events) Len() int           { return len(q) }
+func (q events) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
+func (q events) Less(i, j int) bool { return cmp.Or(q[i].at.Compare(q[j].at), q[i].seq-q[j].seq) < 0 }
+func (q *events) Push(x any)        { *q = append(*q, x.(event)) }
+func (q *events) Pop() any {
+	e := (*q)[len(*q)-1]
+	*q = (*q)[:len(*q)-1]
+	return e
+}

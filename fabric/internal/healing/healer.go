@@ -1,0 +1,300 @@
+// Package healing runs the peer comparison of package peers in a control plane. It feeds it the
+// journal's commits, records its alarms in the ledger, where the rules find them, and executes
+// the remedies that the rules request.
+package healing
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/internal/analysis/peers"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// System is what a [Healer] needs of the actors.
+type System interface {
+	Restrict(ctx context.Context, w entropy.WorkerID, r entropy.Restriction, isNew bool) error
+	RefundFailure(id entropy.JobID, a entropy.AssignmentID)
+	RestartStuck(ctx context.Context, id entropy.JobID, c entropy.RestartStuck) error
+}
+
+// Config connects a [Healer] to its control plane.
+type Config struct {
+	System System
+	Ledger live.Ledger
+	// Analyzer says what is muted. Nil means that the analyzer is off: no alarm is raised, but
+	// trials go on and durations are learned.
+	Analyzer *live.Watcher
+	Logger   *slog.Logger
+}
+
+// Healer is safe for concurrent use.
+type Healer struct {
+	conf    Config
+	journal *journal.Journal
+	wake    chan struct{}
+	ready   chan struct{} // closed when the alarms from before the start are restored
+	remedy  sync.Mutex    // held from a guard's check until its remedy is durable
+
+	mu      sync.Mutex
+	monitor *peers.Monitor
+
+	applied map[string]int // by command, since the start
+
+	inherited  bool            // jobs were running at the start
+	unrecorded []entropy.Event // owned by Run
+	unwritten  []peers.Change  // likewise
+}
+
+const (
+	tickInterval = 500 * time.Millisecond
+	// startGrace is how long after a start no job is called stuck: its result may be on its way.
+	startGrace = 30 * time.Second
+	// alarmMemory is how far back the ledger is searched for open alarms.
+	alarmMemory   = 90 * 24 * time.Hour
+	maxUnrecorded = 10_000
+	recallBatch   = 20
+)
+
+// Open returns a healer that follows a journal. Call it before anything is appended, and then
+// [Healer.Connect].
+func Open(ctx context.Context, j *journal.Journal) (*Healer, error) {
+	h := &Healer{journal: j, monitor: peers.New(), wake: make(chan struct{}, 1), ready: make(chan struct{}), applied: make(map[string]int)}
+	now := time.Now()
+	workers, err := j.Workers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range workers {
+		h.monitor.Worker(w, now)
+	}
+	err = j.EachLeased(ctx, func(job *entropy.Job) error {
+		h.monitor.Job(job, now)
+		h.inherited = true
+		return nil
+	})
+	j.Tap(h.follow)
+	return h, err
+}
+
+// Connect completes the healer before it runs.
+func (h *Healer) Connect(conf Config) { h.conf = conf }
+
+func (h *Healer) follow(batch []entropy.Change) {
+	now := time.Now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i := range batch {
+		switch state := batch[i].State.(type) {
+		case *entropy.Job:
+			if state.StartedAt != nil {
+				h.monitor.Job(state, now)
+			}
+		case *entropy.Worker:
+			if slices.ContainsFunc(batch[i].Events, func(e entropy.Event) bool { return e.Type == entropy.WorkerResumed }) {
+				h.monitor.Resumed(state, now)
+			} else {
+				h.monitor.Worker(state, now)
+			}
+		case *entropy.Policy:
+			if before, ok := batch[i].Before.(*entropy.Policy); ok && state.Remedies == entropy.RemediesOn && before.Remedies != state.Remedies {
+				h.monitor.Repeat(now)
+			}
+		}
+	}
+	if h.monitor.Pending() {
+		select {
+		case h.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Run carries out what the comparison decides, until ctx ends.
+func (h *Healer) Run(ctx context.Context) {
+	resumed := h.restore(ctx)
+	close(h.ready)
+	ticker := time.NewTicker(tickInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-h.wake:
+		case <-ticker.C:
+			if now := time.Now(); now.After(resumed) {
+				h.mu.Lock()
+				h.monitor.Tick(now)
+				h.mu.Unlock()
+			}
+			h.recall(ctx)
+		}
+		h.mu.Lock()
+		out := h.monitor.Take()
+		h.mu.Unlock()
+		h.write(ctx, out.Changes)
+		for _, r := range out.Refunds {
+			h.conf.System.RefundFailure(r.Job, r.Assignment)
+		}
+		h.record(ctx, out.Events)
+	}
+}
+
+// restore takes back the alarms that were open, and returns when the search for stuck jobs may begin.
+func (h *Healer) restore(ctx context.Context) time.Time {
+	var events []entropy.Event
+	q := entropy.LedgerFilter{Types: []string{entropy.EntropyDeviation, entropy.EntropyRecovered}, From: time.Now().Add(-alarmMemory), Limit: entropy.MaxIngest}
+	for h.conf.Analyzer != nil {
+		page, err := h.conf.Ledger.Events(ctx, q)
+		if err != nil && ctx.Err() == nil {
+			h.conf.Logger.Warn("cannot read the open alarms about workers and jobs", "error", err)
+		}
+		for i := range page.Entries {
+			var e entropy.Event
+			if page.Entries[i].Origin == live.Origin && json.Unmarshal(page.Entries[i].Event, &e) == nil && e.Tags["detected_by"] == peers.Model {
+				events = append(events, e)
+			}
+		}
+		if q.After = page.Next; err != nil || len(page.Entries) < q.Limit {
+			break
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now := time.Now()
+	if h.monitor.Restore(events, now); h.inherited {
+		return now.Add(startGrace)
+	}
+	return now
+}
+
+// recall reads the earlier runs that the comparison has asked for.
+func (h *Healer) recall(ctx context.Context) {
+	h.mu.Lock()
+	wanted := h.monitor.Wanted(recallBatch)
+	h.mu.Unlock()
+	for _, w := range wanted {
+		h.learn(ctx, w)
+	}
+}
+
+func (h *Healer) learn(ctx context.Context, w peers.Work) {
+	page, err := h.journal.Jobs(ctx, entropy.JobFilter{States: []entropy.State{entropy.Succeeded}, Tenant: w.Tenant, Name: w.Name, Array: w.Array, Limit: peers.MaxRuns})
+	if err != nil && ctx.Err() == nil {
+		h.conf.Logger.Warn("cannot read the earlier runs of a job", "name", w.Name, "error", err)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.monitor.Learn(w, page.Jobs)
+}
+
+// write records changed restrictions. It keeps those that fail for the next call, because the
+// monitor already goes by them.
+func (h *Healer) write(ctx context.Context, changes []peers.Change) {
+	pending := h.unwritten
+	h.unwritten = nil
+	for i, c := range slices.Concat(pending, changes) {
+		h.unwritten = slices.DeleteFunc(h.unwritten, func(o peers.Change) bool {
+			return o.Worker == c.Worker && o.Restriction.Kind == c.Restriction.Kind && o.Restriction.Tenant == c.Restriction.Tenant
+		})
+		err := h.change(ctx, &c)
+		if err == nil || entropy.ErrorCode(err) == entropy.CodeNotFound {
+			continue
+		}
+		if h.unwritten = append(h.unwritten, c); i >= len(pending) {
+			h.conf.Logger.Warn("cannot record the result of a worker's trial; retrying", "worker", c.Worker, "tenant", c.Restriction.Tenant, "error", err)
+		}
+	}
+}
+
+func (h *Healer) change(ctx context.Context, c *peers.Change) error {
+	r := &c.Restriction
+	if err := h.conf.System.Restrict(ctx, c.Worker, *r, false); err != nil {
+		return err
+	}
+	switch log := h.conf.Logger.With("worker", c.Worker, "tenant", r.Tenant, "restriction", r.Kind); {
+	case r.Probation == 0:
+		log.Info("a worker is back in service", "why", r.Reason)
+	case r.Until.After(time.Now()):
+		log.Warn("a worker is still unwell; it is tried again later", "in", r.Pause)
+	}
+	return nil
+}
+
+// record writes alarms to the ledger. It keeps those that the ledger does not take for the next call.
+func (h *Healer) record(ctx context.Context, events []entropy.Event) {
+	if h.conf.Analyzer == nil {
+		return
+	}
+	h.unrecorded = append(h.unrecorded, events...)
+	if over := len(h.unrecorded) - maxUnrecorded; over > 0 {
+		h.unrecorded = h.unrecorded[over:]
+	}
+	n := min(len(h.unrecorded), entropy.MaxIngest)
+	if n == 0 {
+		return
+	}
+	if err := h.conf.Analyzer.Raise(ctx, h.unrecorded[:n]); err == nil {
+		h.unrecorded = h.unrecorded[n:]
+	} else if len(events) > 0 && ctx.Err() == nil {
+		h.conf.Logger.Warn("cannot record an alarm; retrying", "error", err)
+	}
+}
+
+// Alarms returns the open alarms of a tenant, or of all tenants for "".
+func (h *Healer) Alarms(tenant string) (alarms []peers.Alarm) {
+	if h.conf.Analyzer == nil {
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, a := range h.monitor.Alarms() {
+		if tenant == "" || a.Tenant == tenant {
+			alarms = append(alarms, a)
+		}
+	}
+	return alarms
+}
+
+// Stuck returns the evidence that a running job is stuck, or "".
+func (h *Healer) Stuck(id entropy.JobID) string {
+	if h.conf.Analyzer == nil {
+		return ""
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.monitor.Stuck(id)
+}
+
+// WithExpected returns a job or array with its expected times, if it has not ended and they are
+// known. With wait, it first reads earlier runs that are not in memory; otherwise a later call has them.
+func (h *Healer) WithExpected(ctx context.Context, j *entropy.Job, wait bool) *entropy.Job {
+	if j == nil || j.State.Terminal() {
+		return j
+	}
+	if wait {
+		h.mu.Lock()
+		w, lacking := h.monitor.Lacks(j)
+		h.mu.Unlock()
+		if lacking {
+			h.learn(context.WithoutCancel(ctx), w)
+		}
+	}
+	now := time.Now()
+	h.mu.Lock()
+	f := h.monitor.Forecast(j, now)
+	h.mu.Unlock()
+	x := f.Expected(now)
+	if x == nil {
+		return j
+	}
+	c := *j
+	c.Expected = x
+	return &c
+}

@@ -1,0 +1,158 @@
+package notices
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+const (
+	// gather is how long the ends of an array's members are collected before the array is looked at.
+	gather = 200 * time.Millisecond
+	// saveInterval is how often the progress is saved, and a failed request repeated.
+	saveInterval = 5 * time.Second
+	// overlap allows for jobs that are committed in another order than their times.
+	overlap = time.Minute
+	// lookBack is how far back a start without saved progress looks, as after a restore or failover.
+	lookBack = 24 * time.Hour
+)
+
+// reported returns the job or array whose end a job may be part of, or "" if nobody asked for a message.
+func reported(j *entropy.Job) entropy.JobID {
+	switch {
+	case j.Spec.Notify == "" || !j.State.Terminal():
+		return ""
+	case j.Spec.Array != nil:
+		return j.Spec.Array.Of
+	}
+	return j.ID
+}
+
+func (n *Notifier) follow(batch []entropy.Change) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for i := range batch {
+		var id entropy.JobID
+		switch state := batch[i].State.(type) {
+		case *entropy.Job:
+			if before, _ := batch[i].Before.(*entropy.Job); state.State.Terminal() && (before == nil || !before.State.Terminal()) {
+				id, n.moved = reported(state), true
+			}
+		case *entropy.Array: // it can end by the cancellation of members that were never made
+			if state.Spec.Notify != "" {
+				id = state.ID
+			}
+		}
+		if id == "" {
+			continue
+		}
+		n.due[id] = true
+		select {
+		case n.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// reportJobs requests the messages of jobs that end, and first of those that ended before the last stop.
+func (n *Notifier) reportJobs(ctx context.Context) {
+	ticker := time.NewTicker(saveInterval)
+	defer ticker.Stop()
+	caughtUp, save := n.sender == nil, true
+	for {
+		var err error
+		if !caughtUp {
+			err = n.catchUp(ctx)
+			caughtUp = err == nil
+		}
+		if err == nil {
+			err = n.reportDue(ctx, save && n.sender != nil)
+		}
+		if err != nil && ctx.Err() == nil {
+			n.conf.Logger.Warn("cannot request notifications; retrying", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+			save = true
+		case <-n.wake:
+			save = false
+			_ = retry.Sleep(ctx, gather) // the next round checks ctx
+		}
+	}
+}
+
+func (n *Notifier) catchUp(ctx context.Context) error {
+	since := time.Now().Add(-lookBack)
+	if text, err := os.ReadFile(n.file); err == nil {
+		if at, err := time.Parse(time.RFC3339Nano, strings.TrimSpace(string(text))); err == nil && at.Before(time.Now()) {
+			since = at.Add(-overlap)
+		}
+	}
+	return n.journal.EachPast(ctx, since, false, func(j *entropy.Job) error {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if id := reported(j); id != "" {
+			n.due[id] = true
+		}
+		n.moved = true
+		return nil
+	})
+}
+
+// reportDue requests the messages that are due. If all were requested, it may save the progress.
+func (n *Notifier) reportDue(ctx context.Context, save bool) (err error) {
+	began := time.Now()
+	n.mu.Lock()
+	due, moved := n.due, n.moved
+	n.due, n.moved = make(map[entropy.JobID]bool), moved && !save
+	n.mu.Unlock()
+	for id := range due {
+		if err = n.report(ctx, id); err != nil {
+			break
+		}
+		delete(due, id)
+	}
+	if err == nil && save && (moved || !n.resave.IsZero() && began.After(n.resave)) {
+		if n.resave = (time.Time{}); moved {
+			n.resave = began.Add(overlap)
+		}
+		err = atomicfile.Write(n.file, []byte(began.UTC().Format(time.RFC3339Nano)+"\n"), 0o600)
+	}
+	if err != nil {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		maps.Copy(n.due, due)
+		n.moved = true
+	}
+	return err
+}
+
+// wanted reports whether a job or array has ended in a way that its owner wants to hear of.
+func wanted(j *entropy.Job) bool {
+	failed := j.State == entropy.Failed || j.Array != nil && j.Array.States[entropy.Failed] > 0
+	return j.Spec.Notify != "" && j.State.Terminal() && (failed || j.Spec.NotifyOn != entropy.NotifyOnFail)
+}
+
+func (n *Notifier) report(ctx context.Context, id entropy.JobID) error {
+	j, err := n.conf.Service.Job(ctx, id)
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeNotFound:
+		return nil
+	case err != nil || !wanted(j):
+		return err
+	case n.sender == nil:
+		n.conf.Logger.Error("a job cannot be reported, because there are no notification targets any more", "job", id, "target", j.Spec.Notify)
+		return nil
+	}
+	return n.request(ctx, &message{command: CommandJob, cause: fmt.Sprint(id, " ", j.CreatedAt.UnixMilli(), " ", j.FinishedAt.UnixMilli()),
+		entity: entropy.Entity(entropy.KindJob, string(id)), tenant: j.TenantName(), args: map[string]any{"job_id": id}})
+}

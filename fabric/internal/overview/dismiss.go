@@ -1,0 +1,73 @@
+package overview
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+)
+
+// dismissals holds, by key, the time up to which a concern was dismissed.
+type dismissals map[string]time.Time
+
+func (d dismissals) hide(key string, at time.Time) bool {
+	until, ok := d[key]
+	return ok && !at.After(until)
+}
+
+func (o *Overview) dismissed() (dismissals, error) {
+	d := dismissals{}
+	b, err := os.ReadFile(o.conf.File)
+	if errors.Is(err, fs.ErrNotExist) {
+		return d, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(b, &d)
+	}
+	if err != nil || d == nil {
+		return dismissals{}, err
+	}
+	return d, nil
+}
+
+// Dismiss hides a concern that the caller can see until it happens again. Dismissing one
+// that has ended does nothing. A user can dismiss only the failures of their tenant.
+func (o *Overview) Dismiss(ctx context.Context, want entropy.Dismissal) error {
+	if want.Key == "" || want.At.IsZero() {
+		return entropy.Errorf(entropy.CodeInvalid, "key and at are required").WithHint("copy both from the concern in GET /v1/attention")
+	}
+	all := o.Attention(ctx, &entropy.Status{})
+	i := slices.IndexFunc(all.Concerns, func(c entropy.Concern) bool { return c.Key == want.Key })
+	switch {
+	case i < 0 && len(all.Unchecked) > 0:
+		return entropy.Errorf(entropy.CodeUnavailable, "nothing was dismissed: %s", all.Unchecked[0]).WithHint("try again")
+	case i < 0:
+		return nil
+	case !all.Concerns[i].Dismissible:
+		return entropy.Errorf(entropy.CodeConflict, "you cannot dismiss this concern").WithHint("it ends when its cause is fixed")
+	}
+	if at := *all.Concerns[i].At; at.Before(want.At) {
+		want.At = at
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	d, _ := o.dismissed() // a damaged file is replaced
+	maps.DeleteFunc(d, func(key string, at time.Time) bool { return isFailure(key) && o.conf.Now().Sub(at) > window })
+	d[want.Key] = want.At
+	b, err := json.Marshal(d)
+	if err == nil {
+		err = atomicfile.Write(o.conf.File, b, 0o600)
+	}
+	if err != nil {
+		return fmt.Errorf("store the dismissal: %w", err)
+	}
+	return nil
+}

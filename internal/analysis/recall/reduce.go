@@ -1,0 +1,105 @@
+package recall
+
+import (
+	"cmp"
+	"encoding/json"
+	"path"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/skim"
+)
+
+// The fields that the analyzer reads. A history outlasts the retention of events, so it keeps
+// nothing else: no payloads, no arguments and no environment.
+var (
+	keptTags     = []string{"step", "outcome", "result"}
+	keptExternal = []string{"latency_ms", "duration_ms", "latency_sec", "value", "outcome"}
+	keptJournal  = []string{"state", "assignment_id", "worker_id", "reason", "cause", "command", "dry_run", "executor", "attempt_id", "outcome", "kind", "duration_ms"}
+)
+
+// longestValue bounds an attribute that is kept, in bytes.
+const longestValue = 512
+
+// reduce returns a copy of e, an entry's event, without the fields that the analyzer does not read.
+func reduce(entry *Entry, e *entropy.Event) json.RawMessage {
+	if entry.Decoded == nil && entry.Series.Kind == Analyzer {
+		return slices.Clone(entry.Event)
+	}
+	r := entropy.Event{ID: e.ID, TS: e.TS, Type: e.Type, EntityID: e.EntityID, Source: entropy.Source{System: e.Source.System}, Schema: e.Schema}
+	switch {
+	case entry.Series.Kind == Analyzer:
+		r = *e
+	case e.Type == entropy.JobSubmitted && entry.Origin == journalOrigin:
+		spec, _ := json.Marshal(specOf(e.Attrs)) // it has only strings
+		r.Attrs = pick(append([]byte(`{"spec":`), spec...), e.Attrs, keptJournal)
+	case entry.Origin == journalOrigin:
+		r.Attrs = pick([]byte("{"), e.Attrs, keptJournal)
+	default:
+		r.CorrelationID, r.IdempotencyKey, r.Attrs = e.CorrelationID, e.IdempotencyKey, pick([]byte("{"), e.Attrs, keptExternal)
+		r.Tags = make(map[string]string, len(keptTags))
+		for _, name := range keptTags {
+			if v, ok := e.Tags[name]; ok {
+				r.Tags[name] = v
+			}
+		}
+	}
+	b, err := json.Marshal(&r)
+	if err != nil {
+		return json.RawMessage("{}") // an event that teaches nothing
+	}
+	return b
+}
+
+// pick completes a JSON object with the members of attrs that have one of the names and a
+// short, plain value.
+func pick(object, attrs []byte, names []string) []byte {
+	begun := len(object)
+	add := func(name, value []byte) bool {
+		if slices.Contains(names, string(name)) && len(value) <= longestValue && value[0] != '{' && value[0] != '[' {
+			if len(object) > 1 {
+				object = append(object, ',')
+			}
+			object = append(append(append(append(object, '"'), name...), `":`...), value...)
+		}
+		return true
+	}
+	var members map[string]json.RawMessage
+	if len(attrs) > 0 && !skim.Object(attrs, add) && json.Unmarshal(attrs, &members) == nil {
+		object = object[:begun]
+		for _, name := range names {
+			if value, ok := members[name]; ok {
+				add([]byte(name), value)
+			}
+		}
+	}
+	return append(object, '}')
+}
+
+// spec is the part of a job's spec that names its series.
+type spec struct {
+	Name  string `json:"name"`
+	Queue string `json:"queue,omitempty"`
+}
+
+// specOf names a submitted job as the analyzer does: by its name, else by what it runs.
+func specOf(attrs []byte) spec {
+	var a struct {
+		Spec struct {
+			Name, Handler, Image, Queue string
+			Command                     []string
+		}
+	}
+	_ = json.Unmarshal(attrs, &a) // a job that cannot be read has no name
+	s, program := a.Spec, ""
+	if len(s.Command) > 0 {
+		program = path.Base(s.Command[0])
+	}
+	return spec{cmp.Or(s.Name, s.Handler, program, s.Image), s.Queue}
+}
+
+func commandOf(attrs []byte) string {
+	var a struct{ Command string }
+	_ = json.Unmarshal(attrs, &a) // an action that cannot be read has no command
+	return a.Command
+}

@@ -1,0 +1,132 @@
+package snapshot
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// stamp differs whenever the content of a file does.
+type stamp struct {
+	name              string // only where files have no inode number
+	device, inode     uint64
+	size              int64
+	modified, changed int64 // nanoseconds
+}
+
+func stampOf(local string, info fs.FileInfo) stamp {
+	s := stamp{size: info.Size(), modified: info.ModTime().UnixNano()}
+	identify(&s, local, info)
+	return s
+}
+
+// settled reports whether another write would change the stamp: two writes within one tick of
+// the file system's clock do not.
+func (s stamp) settled(now time.Time) bool {
+	last, tick := max(s.modified, s.changed), 50*time.Millisecond
+	if last%1e9 == 0 {
+		tick = 2 * time.Second
+	}
+	return now.UnixNano()-last > int64(tick)
+}
+
+// hashesKept is how long the hashes of a directory are kept after they last changed.
+const hashesKept = 30 * 24 * time.Hour
+
+// DefaultCacheDir returns the user's directory for [Options.CacheDir], or "" if there is none.
+func DefaultCacheDir() string {
+	dir, err := os.UserCacheDir()
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(dir, "entropy", "hashes")
+}
+
+// hashCache remembers the hashes of one directory's files and packs between runs. Losing it
+// costs only time, so its errors are ignored. It is safe for concurrent use between load and save.
+type hashCache struct {
+	file  string // "" means none
+	began time.Time
+	old   map[string]string
+
+	mu       sync.Mutex
+	lines    []byte // of the hashes in use
+	computed int
+}
+
+func newHashCache(dir, local string) *hashCache {
+	c := &hashCache{began: time.Now()}
+	if dir != "" {
+		c.file = filepath.Join(dir, tree.Sum([]byte(local))[:32])
+	}
+	return c
+}
+
+func (c *hashCache) load() {
+	text, _ := os.ReadFile(c.file)
+	c.old = make(map[string]string, len(text)/128)
+	for line := range strings.Lines(string(text)) {
+		sum, key, _ := strings.Cut(line, " ")
+		if key, whole := strings.CutSuffix(key, "\n"); whole && entropy.ValidSHA256(sum) {
+			c.old[key] = sum
+		}
+	}
+}
+
+// of returns the hash that is remembered under a key, or computes it.
+func (c *hashCache) of(key string, compute func() (string, error)) (sum string, err error) {
+	sum, known := c.old[key]
+	if !known {
+		if sum, err = compute(); err != nil {
+			return "", err
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lines = append(append(append(append(c.lines, sum...), ' '), key...), '\n')
+	if !known {
+		c.computed++
+	}
+	return sum, nil
+}
+
+func (c *hashCache) ofFile(s stamp, compute func() (string, error)) (string, error) {
+	if c.file == "" || !s.settled(c.began) {
+		return compute()
+	}
+	return c.of(fmt.Sprintf("%x %x %x %x %x %s", s.device, s.inode, s.size, s.modified, s.changed, s.name), compute)
+}
+
+func (c *hashCache) save() {
+	dir := filepath.Dir(c.file)
+	if c.file == "" || c.computed == 0 || os.MkdirAll(dir, 0o700) != nil {
+		return
+	}
+	if len(c.old) == 0 {
+		removeOlder(dir, c.began.Add(-hashesKept))
+	}
+	f, err := os.CreateTemp(dir, "new-*")
+	if err != nil {
+		return
+	}
+	_, err = f.Write(c.lines)
+	if f.Close() != nil || err != nil || os.Rename(f.Name(), c.file) != nil {
+		_ = os.Remove(f.Name())
+	}
+}
+
+func removeOlder(dir string, before time.Time) {
+	list, _ := os.ReadDir(dir)
+	for _, d := range list {
+		if info, err := d.Info(); err == nil && info.ModTime().Before(before) {
+			_ = os.Remove(filepath.Join(dir, d.Name()))
+		}
+	}
+}

@@ -1,0 +1,323 @@
+// Package snapshot turns a local directory into a tree, and uploads what the control plane lacks.
+package snapshot
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/hashcopy"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// What to do with a link that points outside a project.
+const (
+	Ship = "ship" // upload its target in its place
+	Keep = "keep" // keep the link, for workers that have the same path
+)
+
+// Options are the choices about a snapshot.
+type Options struct {
+	// Links has Ship or Keep by the link's path in the project. The key "" applies to all others.
+	Links map[string]string
+	// CacheDir remembers the hashes of unchanged files; "" means nowhere.
+	CacheDir string
+
+	limit int // of entries, for tests
+}
+
+func (o *Options) maxEntries() int { return cmp.Or(o.limit, entropy.MaxTreeEntries) }
+
+// Snapshot is a listed directory.
+type Snapshot struct {
+	Dir     string   // absolute
+	Notes   []string // what the user should know about it
+	Ignored int      // files and directories that the ignore files exclude
+	// FirstIgnored names the first of them.
+	FirstIgnored []string
+
+	manifest tree.Manifest
+	sources  []source // one for each entry
+	members  [][]int  // the entries in each blob
+	hashes   *hashCache
+	held     atomic.Int64 // bytes of all source.content
+}
+
+// source is where a file's content is.
+type source struct {
+	local   string
+	stamp   stamp
+	content []byte // nil: read it again
+}
+
+// maxHeld is how many bytes of small files stay in memory between hashing and uploading.
+const maxHeld = 128 << 20
+
+// maxNotes bounds Snapshot.Notes.
+const maxNotes = 10
+
+func (s *Snapshot) notef(format string, args ...any) {
+	switch {
+	case len(s.Notes) < maxNotes:
+		s.Notes = append(s.Notes, fmt.Sprintf(format, args...))
+	case len(s.Notes) == maxNotes:
+		s.Notes = append(s.Notes, "more notes like these are not shown")
+	}
+}
+
+// Project lists a project: without what its ignore files exclude, .git and installed environments.
+func Project(ctx context.Context, dir string, o Options) (*Snapshot, error) {
+	return list(ctx, dir, o, true)
+}
+
+// Input lists everything in an input directory. Links to files, and links that leave it, are
+// replaced by their targets.
+func Input(ctx context.Context, dir string, o Options) (*Snapshot, error) {
+	return list(ctx, dir, o, false)
+}
+
+func list(ctx context.Context, dir string, o Options, project bool) (*Snapshot, error) {
+	for name, choice := range o.Links {
+		if choice != Ship && choice != Keep {
+			return nil, invalid("invalid choice %q for the link %q: use ship or keep", choice, name)
+		}
+	}
+	abs, err := filepath.Abs(dir)
+	if err != nil {
+		return nil, err
+	}
+	root, err := filepath.EvalSymlinks(abs)
+	if err != nil {
+		return nil, err
+	}
+	if !isDir(root) {
+		return nil, invalid("%s is not a directory", dir)
+	}
+	w := &walker{Snapshot: &Snapshot{Dir: abs, hashes: newHashCache(o.CacheDir, root)}, ctx: ctx, options: o, project: project, chosen: map[string]bool{}}
+	top := place{local: root, root: root}
+	if project {
+		if top.rules, w.prefix, err = inheritedRules(root); err != nil {
+			return nil, err
+		}
+	}
+	if err := w.walk(top); err != nil {
+		return nil, err
+	}
+	return w.Snapshot, w.checkLinks()
+}
+
+// Entries returns what the snapshot lists. Files have their hashes after Hash, and the caller may
+// change their modes before Tree.
+func (s *Snapshot) Entries() []tree.Entry { return s.manifest.Entries }
+
+// Totals returns the number of files and their bytes.
+func (s *Snapshot) Totals() (files int, size int64) { return s.manifest.Totals() }
+
+// Hash reads the files that have changed since they were last hashed, and packs the small ones.
+func (s *Snapshot) Hash(ctx context.Context) error {
+	s.hashes.load()
+	entries := s.manifest.Entries
+	err := tree.Parallel(ctx, len(entries), runtime.GOMAXPROCS(0), func(ctx context.Context, i int) (err error) {
+		if entries[i].Kind == tree.File {
+			entries[i].SHA256, err = s.hashFile(ctx, &s.sources[i])
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	s.pack()
+	err = tree.Parallel(ctx, len(s.members), runtime.GOMAXPROCS(0), func(_ context.Context, i int) error { return s.hashPack(i) })
+	if err == nil {
+		s.hashes.save()
+	}
+	return err
+}
+
+func (s *Snapshot) hashFile(ctx context.Context, from *source) (string, error) {
+	return s.hashes.ofFile(from.stamp, func() (string, error) {
+		if from.stamp.size >= tree.LargeFile {
+			return hashLarge(ctx, from)
+		}
+		content, err := from.appendTo(nil)
+		if s.held.Add(from.stamp.size) <= maxHeld {
+			from.content = content
+		}
+		return tree.Sum(content), err
+	})
+}
+
+// read calls f with the open file, and fails if the file is no longer the one that was listed.
+func (from *source) read(f func(io.Reader) error) error {
+	file, err := os.Open(from.local)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	err = f(file)
+	if info, statErr := file.Stat(); statErr != nil || stampOf(from.local, info) != from.stamp {
+		return cmp.Or(statErr, changed(from.local))
+	}
+	return err
+}
+
+func changed(name string) error {
+	return invalid("%s changed during the upload", name).WithHint("submit again when nothing is writing to the file")
+}
+
+// appendTo appends the content of a small file to b.
+func (from *source) appendTo(b []byte) ([]byte, error) {
+	if from.content != nil {
+		return append(b, from.content...), nil
+	}
+	at := len(b)
+	b = append(b, make([]byte, from.stamp.size)...)
+	return b, from.read(func(r io.Reader) error { _, err := io.ReadFull(r, b[at:]); return err })
+}
+
+func hashLarge(ctx context.Context, from *source) (string, error) {
+	h := sha256.New()
+	err := from.read(func(r io.Reader) error {
+		_, err := hashcopy.Copy(io.Discard, h, &watched{Reader: r, ctx: ctx})
+		return err
+	})
+	return hex.EncodeToString(h.Sum(nil)), err
+}
+
+// HashFile returns the SHA-256 of a regular file that is in no tree.
+func HashFile(ctx context.Context, local string, info os.FileInfo, cacheDir string) (string, error) {
+	if info.Size() < tree.LargeFile {
+		cacheDir = "" // reading it is as fast as reading the cache
+	}
+	hashes := newHashCache(cacheDir, local)
+	hashes.load()
+	defer hashes.save()
+	from := &source{local: local, stamp: stampOf(local, info)}
+	return hashes.ofFile(from.stamp, func() (string, error) { return hashLarge(ctx, from) })
+}
+
+// A pack ends after a file with a probability that is proportional to the file's weight, decided
+// by its hash. An edit therefore changes the pack of that file and leaves the others as they were.
+// The Python client uses the same rule.
+const (
+	packWeight = 512 << 10 // of an average pack
+	fileWeight = 2 << 10   // of a file, in addition to its bytes
+)
+
+// pack assigns each file to a blob.
+func (s *Snapshot) pack() {
+	m := &s.manifest
+	m.Blobs, s.members = nil, nil
+	open := -1
+	for i := range m.Entries {
+		e := &m.Entries[i]
+		if e.Blob = -1; e.Kind != tree.File || e.Size == 0 {
+			continue
+		}
+		if e.Size >= tree.LargeFile {
+			e.Blob = s.addBlob(e.SHA256)
+		} else {
+			if open < 0 || m.Blobs[open].Size+e.Size > tree.MaxPack {
+				open = s.addBlob("")
+			}
+			e.Blob = open
+			if dice, _ := strconv.ParseInt(e.SHA256[:8], 16, 64); dice%packWeight < e.Size+fileWeight {
+				open = -1
+			}
+		}
+		e.Offset = m.Blobs[e.Blob].Size
+		m.Blobs[e.Blob].Size += e.Size
+		s.members[e.Blob] = append(s.members[e.Blob], i)
+	}
+}
+
+func (s *Snapshot) addBlob(sum string) int {
+	s.manifest.Blobs, s.members = append(s.manifest.Blobs, tree.Blob{SHA256: sum}), append(s.members, nil)
+	return len(s.members) - 1
+}
+
+func (s *Snapshot) hashPack(i int) (err error) {
+	blob := &s.manifest.Blobs[i]
+	if len(s.members[i]) == 1 {
+		blob.SHA256 = s.manifest.Entries[s.members[i][0]].SHA256
+		return nil
+	}
+	var sums []byte
+	for _, k := range s.members[i] {
+		sums = append(sums, s.manifest.Entries[k].SHA256...)
+	}
+	blob.SHA256, err = s.hashes.of(tree.Sum(sums), func() (string, error) {
+		content, err := s.packContent(i)
+		return tree.Sum(content), err
+	})
+	return err
+}
+
+func (s *Snapshot) packContent(i int) (content []byte, err error) {
+	content = make([]byte, 0, s.manifest.Blobs[i].Size)
+	for _, k := range s.members[i] {
+		if content, err = s.sources[k].appendTo(content); err != nil {
+			return nil, err
+		}
+	}
+	return content, nil
+}
+
+// Tree returns how a job names the hashed snapshot, and the blobs that the control plane needs for it.
+func (s *Snapshot) Tree() (entropy.Tree, []Blob, error) {
+	text := s.manifest.Encode()
+	t := entropy.Tree{Path: filepath.Base(s.Dir), SHA256: tree.Sum(text)}
+	if len(text) > tree.MaxManifest {
+		return t, nil, entropy.Errorf(entropy.CodeTooLarge, "the list of files in %s is larger than %d MiB; pack some into an archive", s.Dir, tree.MaxManifest>>20)
+	}
+	t.Files, t.Size = s.Totals()
+	blobs := []Blob{{SHA256: t.SHA256, Size: int64(len(text)), Local: s.Dir, content: func() ([]byte, error) { return text, nil }}}
+	for i, b := range s.manifest.Blobs {
+		blob := Blob{SHA256: b.SHA256, Size: b.Size, Files: len(s.members[i]), Local: s.sources[s.members[i][0]].local}
+		if blob.Files > 1 {
+			blob.Local, blob.content = s.Dir, func() ([]byte, error) { return s.packContent(i) }
+		}
+		blobs = append(blobs, blob)
+	}
+	return t, blobs, nil
+}
+
+// Blob is content to upload.
+type Blob struct {
+	SHA256 string
+	Size   int64
+	Files  int    // how many it holds
+	Local  string // its file, or the directory that it was made from
+
+	content func() ([]byte, error) // nil: that of Local
+}
+
+// with calls f with the blob's content.
+func (b *Blob) with(f func(io.ReadSeeker) error) error {
+	if b.content != nil {
+		content, err := b.content()
+		if err != nil {
+			return err
+		}
+		return f(bytes.NewReader(content))
+	}
+	file, err := os.Open(b.Local)
+	if err != nil {
+		return invalid("cannot upload an input: %v", err)
+	}
+	defer file.Close()
+	if info, err := file.Stat(); err != nil || info.Size() != b.Size {
+		return changed(b.Local)
+	}
+	return f(file)
+}

@@ -1,0 +1,261 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"unicode/utf8"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// walker lists a directory. It opens no file except the ignore files.
+type walker struct {
+	*Snapshot
+	ctx     context.Context
+	options Options
+	project bool   // false: an input, which ships everything
+	prefix  string // of the project in its Git checkout
+
+	open      []string // the directories being listed, without links
+	undecided []string // links that leave the project
+	inner     []string // paths of the links that stay inside
+	chosen    map[string]bool
+}
+
+// place is a directory being listed.
+type place struct {
+	local string // without links
+	path  string // in the tree, with a final slash unless it is ""
+	rules rules
+	// root is the directory that links may point into: the project, or the target of a shipped link.
+	root, rootPath string
+}
+
+func (w *walker) walk(at place) (err error) {
+	if slices.Contains(w.open, at.local) {
+		return invalid("the link %s leads to a directory that contains it", strings.TrimSuffix(at.path, "/"))
+	}
+	w.open = append(w.open, at.local)
+	defer func() { w.open = w.open[:len(w.open)-1] }()
+	list, err := os.ReadDir(at.local)
+	if err != nil {
+		return err
+	}
+	if w.project && slices.ContainsFunc(list, func(d fs.DirEntry) bool { return slices.Contains(ignoreFiles, d.Name()) }) {
+		if at.rules, err = at.rules.withDir(at.local, w.prefix+at.path); err != nil {
+			return err
+		}
+	}
+	for _, d := range list {
+		if err := cmp.Or(w.ctx.Err(), w.visit(&at, d)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *walker) visit(at *place, d fs.DirEntry) error {
+	local, name := at.local+string(filepath.Separator)+d.Name(), at.path+d.Name()
+	isLink := d.Type()&fs.ModeSymlink != 0
+	if w.project && w.excluded(at, local, name, d.IsDir() || isLink && isDir(local)) {
+		return nil
+	}
+	switch {
+	case !utf8.ValidString(name):
+		return NotUTF8(local)
+	case !entropy.LocalPath(name):
+		return invalid("cannot upload %q: its path contains a line break or is too long; rename it, or pack it into an archive", local)
+	case len(w.manifest.Entries) == w.options.maxEntries():
+		return entropy.Errorf(entropy.CodeTooLarge, "%s has more than %d files and directories; pack some into an archive, or exclude them from a project in .entropyignore", w.Dir, w.options.maxEntries())
+	case isLink:
+		return w.visitLink(at, local, name)
+	case d.IsDir():
+		w.add(tree.Entry{Kind: tree.Dir, Path: name}, source{})
+		return w.walk(place{local, name + "/", at.rules, at.root, at.rootPath})
+	}
+	return w.addFile(local, name)
+}
+
+func isDir(local string) bool {
+	info, err := os.Stat(local)
+	return err == nil && info.IsDir()
+}
+
+// excluded reports whether a project leaves something out. A link to a directory counts as a
+// directory, unlike in Git: "data/" is meant for a linked data set too. Only an .entropyignore
+// can bring back .git or an environment.
+func (w *walker) excluded(at *place, local, name string, dir bool) bool {
+	if r := at.rules.match(w.prefix+name, dir); r != nil && (r.own || !r.negated) {
+		if !r.negated {
+			if w.Ignored++; len(w.FirstIgnored) < 3 {
+				w.FirstIgnored = append(w.FirstIgnored, name)
+			}
+		}
+		return !r.negated
+	}
+	if path.Base(name) == ".git" {
+		return true
+	}
+	if dir && (exists(filepath.Join(local, "pyvenv.cfg")) || exists(filepath.Join(local, "conda-meta"))) {
+		w.notef("%s is not shipped: an installed environment works only where it was built; use a setup to build it on the workers", name)
+		return true
+	}
+	return false
+}
+
+func exists(name string) bool {
+	_, err := os.Lstat(name)
+	return err == nil
+}
+
+func (w *walker) add(e tree.Entry, from source) {
+	w.manifest.Entries, w.sources = append(w.manifest.Entries, e), append(w.sources, from)
+}
+
+// ownOutput returns the files that standard output and standard error are redirected to. They
+// change during the upload.
+var ownOutput = sync.OnceValue(func() (files []fs.FileInfo) {
+	for _, f := range []*os.File{os.Stdout, os.Stderr} {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			files = append(files, info)
+		}
+	}
+	return files
+})
+
+func (w *walker) addFile(local, name string) error {
+	info, err := os.Stat(local)
+	switch {
+	case err != nil:
+		return err
+	case w.project && slices.ContainsFunc(ownOutput(), func(own fs.FileInfo) bool { return os.SameFile(own, info) }):
+		w.notef("%s is not shipped: it is the output of this command", name)
+	case info.Mode().IsRegular():
+		w.add(tree.Entry{Kind: tree.File, Path: name, Mode: uint32(info.Mode().Perm()), Size: info.Size()}, source{local: local, stamp: stampOf(local, info)})
+	case w.project:
+		w.notef("%s is not shipped: it is a socket, a pipe or a device", name)
+	default:
+		return invalid("%s is not a regular file or a directory", local)
+	}
+	return nil
+}
+
+func (w *walker) addLink(name, target string) error {
+	if strings.Contains(target, "\n") {
+		return invalid("cannot upload the link %s: its target contains a line break", name)
+	}
+	w.add(tree.Entry{Kind: tree.Link, Path: name, Target: filepath.ToSlash(target)}, source{})
+	return nil
+}
+
+func (w *walker) visitLink(at *place, local, name string) error {
+	target, err := os.Readlink(local)
+	if err != nil {
+		return err
+	}
+	resolved, dangling := filepath.EvalSymlinks(local)
+	if !w.project && dangling == nil && !isDir(resolved) {
+		return w.addFile(resolved, name) // a link to a file in an input has always been that file
+	}
+	if inside, ok := at.inside(target, resolved); ok {
+		w.inner = append(w.inner, name)
+		return w.addLink(name, inside)
+	}
+	switch choice := w.choice(at, name, dangling != nil); {
+	case choice == Keep:
+		if !filepath.IsAbs(target) {
+			target = filepath.Join(at.local, target)
+		}
+		w.notef("%s stays a link to %s, which the workers must have", name, target)
+		return w.addLink(name, target)
+	case choice != Ship:
+		w.undecided = append(w.undecided, name+" -> "+target)
+		return nil
+	case dangling != nil:
+		return invalid("cannot ship the target of the link %s: %v", name, dangling)
+	case !isDir(resolved):
+		return w.addFile(resolved, name)
+	}
+	w.add(tree.Entry{Kind: tree.Dir, Path: name}, source{})
+	return w.walk(place{resolved, name + "/", at.rules, resolved, name + "/"})
+}
+
+// inside returns the relative target of a link in this directory, if it stays below the root.
+func (at *place) inside(target, resolved string) (string, bool) {
+	if !filepath.IsAbs(target) && !strings.HasPrefix(target, "/") && filepath.IsLocal(filepath.Join(filepath.FromSlash(at.path[len(at.rootPath):]), target)) {
+		return target, true
+	}
+	if below, err := filepath.Rel(at.root, resolved); resolved == "" || err != nil || !filepath.IsLocal(below) {
+		return "", false
+	}
+	relative, err := filepath.Rel(at.local, resolved)
+	return relative, err == nil
+}
+
+// choice returns what to do with a link that leaves the root, or "" if the user must decide.
+func (w *walker) choice(at *place, name string, dangling bool) string {
+	switch choice, named := w.options.Links[name]; {
+	case named:
+		w.chosen[name] = true
+		return choice
+	case !w.project && dangling:
+		return Keep
+	case !w.project, at.rootPath != "" && w.options.Links[""] == "": // in a directory that was chosen for shipping
+		return Ship
+	}
+	return w.options.Links[""]
+}
+
+// checkLinks reports the links that need a decision, and notes those that will dangle.
+func (w *walker) checkLinks() error {
+	if n := len(w.undecided); n > 0 {
+		list := strings.Join(w.undecided[:min(n, 10)], ", ")
+		if n > 10 {
+			list += fmt.Sprintf(" and %d more", n-10)
+		}
+		return invalid("the project has links that point outside it: %s", list).
+			WithHint("add --links ship to upload their targets, or --links keep if the workers have the same paths; --links PATH=ship chooses for one link")
+	}
+	for name := range w.options.Links {
+		if name != "" && !w.chosen[name] {
+			w.notef("the choice for %s has no effect: the project ships no such link that points outside it", name)
+		}
+	}
+	if len(w.inner) == 0 || !w.project {
+		return nil
+	}
+	shipped := make(map[string]*tree.Entry, len(w.manifest.Entries))
+	for i := range w.manifest.Entries {
+		shipped[w.manifest.Entries[i].Path] = &w.manifest.Entries[i]
+	}
+	for _, name := range w.inner {
+		target := path.Join(path.Dir(name), shipped[name].Target)
+		nearest := target
+		for nearest != "." && shipped[nearest] == nil {
+			nearest = path.Dir(nearest)
+		}
+		if nearest != target && (nearest == "." || shipped[nearest].Kind != tree.Link) {
+			w.notef("the link %s points to %s, which is not shipped", name, target)
+		}
+	}
+	return nil
+}
+
+func invalid(format string, args ...any) *entropy.Error {
+	return entropy.Errorf(entropy.CodeInvalid, format, args...)
+}
+
+// NotUTF8 returns the error about a file whose name is not valid UTF-8.
+func NotUTF8(local string) error {
+	return invalid("cannot upload %s: its name is not valid UTF-8 (it may be Latin-1)", local).
+		WithHint("rename it (convmv -f latin1 -t utf8 -r --notest PATH converts all names below PATH), or pack it into a tar archive")
+}

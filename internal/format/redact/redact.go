@@ -1,0 +1,108 @@
+// Package redact takes out of an event what not everybody may know.
+package redact
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+
+	"github.com/entropy-fabric/entropy/internal/format/skim"
+)
+
+// Hidden stands for a value that is not shown.
+const Hidden = "(hidden)"
+
+// Withheld stands for attrs that are not published.
+func Withheld(why string, size int) json.RawMessage {
+	b, _ := json.Marshal(map[string]any{"withheld": why, "bytes": size}) // a string and a number encode
+	return b
+}
+
+// KeepOnly leaves the fields of these names.
+func KeepOnly(attrs json.RawMessage, names []string) json.RawMessage {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(attrs, &fields) != nil {
+		return Withheld("it is not an object", len(attrs))
+	}
+	kept := make(map[string]json.RawMessage, len(names))
+	for _, n := range names {
+		if v, ok := fields[n]; ok {
+			kept[n] = v
+		}
+	}
+	return encode(kept)
+}
+
+// edit replaces what lies at a path; nil removes it. An object that does not have
+// it is left as it is, byte for byte.
+func edit(attrs json.RawMessage, path string, f func(json.RawMessage) json.RawMessage) json.RawMessage {
+	name, rest, deeper := strings.Cut(path, ".")
+	leaf := path[strings.LastIndexByte(path, '.')+1:]
+	if !bytes.Contains(attrs, []byte(`"`+leaf+`"`)) && !bytes.Contains(attrs, []byte(`\u`)) {
+		return attrs
+	}
+	change := f
+	if deeper {
+		change = func(old json.RawMessage) json.RawMessage { return edit(old, rest, f) }
+	}
+	if edited, ok := editPlain(attrs, name, change); ok {
+		return edited
+	}
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(attrs, &fields) != nil {
+		return Withheld("it is not an object", len(attrs))
+	}
+	old, ok := fields[name]
+	if !ok || string(old) == "null" {
+		return attrs
+	}
+	if fields[name] = change(old); fields[name] == nil {
+		delete(fields, name)
+	}
+	return encode(fields)
+}
+
+// editPlain is edit for one member of an object that skim reads. Every submission of a job passes here.
+func editPlain(object []byte, member string, f func(json.RawMessage) json.RawMessage) (edited []byte, ok bool) {
+	edited, found := append(make([]byte, 0, len(object)), '{'), false
+	ok = skim.Object(object, func(name, value []byte) bool {
+		if string(name) == member && string(value) != "null" {
+			value, found = f(value), true
+		}
+		if value != nil {
+			edited = append(append(append(append(append(edited, '"'), name...), '"', ':'), value...), ',')
+		}
+		return true
+	})
+	if !found {
+		return object, ok
+	}
+	return append(bytes.TrimSuffix(edited, []byte(",")), '}'), ok
+}
+
+// Drop removes what lies at a path, as in spec.env.
+func Drop(attrs json.RawMessage, path string) json.RawMessage {
+	return edit(attrs, path, func(json.RawMessage) json.RawMessage { return nil })
+}
+
+// Mask keeps the keys of the object at a path, and puts [Hidden] in the place of the values.
+func Mask(attrs json.RawMessage, path string) json.RawMessage { return edit(attrs, path, hideValues) }
+
+func hideValues(object json.RawMessage) json.RawMessage {
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(object, &fields) != nil {
+		return nil
+	}
+	for k := range fields {
+		fields[k] = json.RawMessage(`"` + Hidden + `"`)
+	}
+	return encode(fields)
+}
+
+func encode(fields map[string]json.RawMessage) json.RawMessage {
+	b, err := json.Marshal(fields)
+	if err != nil {
+		return Withheld("it cannot be encoded", 0)
+	}
+	return b
+}

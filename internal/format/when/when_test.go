@@ -1,0 +1,92 @@
+package when_test
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/format/when"
+)
+
+// proves I-5: every unambiguous spelling of one moment is that moment.
+func TestSpellings(t *testing.T) {
+	at := time.Date(2025, 12, 31, 14, 5, 6, 0, time.UTC)
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]time.Time{
+		"2025-12-31T14:05:06Z": at, " 2025-12-31T14:05:06Z ": at, "2025-12-31 14:05:06": at, "2025-12-31T15:05:06+01:00": at, "2025-12-31T15:05:06+0100": at, "2025-12-31 15:05:06+01": at,
+		"2025-12-31 14:05:06 UTC": at, "2025-12-31 15:05:06 +0100": at, "2025/12/31 14:05:06": at, "31.12.2025 14:05:06": at, "31.12.25 14:05:06": at, "12/31/2025 2:05:06 PM": at, "31/12/2025 14:05:06": at,
+		"12/31/2025 02:05:06 p.m.": at, "Wed, 31 Dec 2025 14:05:06 GMT": at, "Wed, 31 Dec 2025 15:05:06 +0100 (CET)": at, "Wednesday, 31-Dec-25 14:05:06 GMT": at, "Wed Dec 31 14:05:06 2025": at,
+		"Wed Dec 31 14:05:06 UTC 2025": at, "Wed Dec 31 2025 15:05:06 GMT+0100 (Central European Standard Time)": at, "31/Dec/2025:15:05:06 +0100": at, "31 Dec 2025 14:05:06": at, "31-DEC-25 02.05.06.000000 PM": at,
+		"Dec 31, 2025, 2:05:06 PM": at, "December 31, 2025 14:05:06": at, "20251231T140506Z": at, "20251231T150506+0100": at, "20251231 140506": at, "20251231-140506": at, "20251231140506": at,
+		"2025-12-31-14.05.06.000000": at, "2025:12:31 14:05:06": at, "2025-12-31T15:05:06+01:00[Europe/Berlin]": at, "2025-12-31 15:05:06 Europe/Berlin": at,
+		"2025-12-31T14:05:06,250": at.Add(250 * time.Millisecond), "2025-12-31 14:05:06.000000001": at.Add(1), "20251231140506250": at.Add(250 * time.Millisecond),
+		"1767189906": at, "1767189906.5": at.Add(time.Second / 2), "1767189906000": at, "1767189906000000": at, "1767189906000000000": at, "1.767189906E9": at,
+		"2025-12-31 14:05": at.Truncate(time.Minute), "2025-12-31T14:05Z": at.Truncate(time.Minute), "31.12.2025 14:05": at.Truncate(time.Minute), "202512311405": at.Truncate(time.Minute),
+		"12/31/2025 2 PM": at.Truncate(time.Hour), "2025-12-31": at.Truncate(24 * time.Hour), "20251231": at.Truncate(24 * time.Hour), "31.12.2025": at.Truncate(24 * time.Hour), "03/03/2025": time.Date(2025, 3, 3, 0, 0, 0, 0, time.UTC),
+	} {
+		if got, err := new(when.Style).Parse(text); err != nil || !got.Equal(want) || got.Location() != time.UTC {
+			t.Errorf("%q: %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, c := range []struct {
+		style when.Style
+		text  string
+		want  time.Time
+	}{
+		{when.Style{Zone: berlin}, "31.12.2025 15:05:06", at}, {when.Style{Zone: berlin}, "2025-12-31T14:05:06Z", at}, {when.Style{Zone: berlin}, "20251231150506", at},
+		{when.Style{First: when.DayFirst}, "03/04/2025", time.Date(2025, 4, 3, 0, 0, 0, 0, time.UTC)}, {when.Style{First: when.MonthFirst}, "03/04/25", time.Date(2025, 3, 4, 0, 0, 0, 0, time.UTC)},
+		{when.Style{Unit: when.Excel}, "46022.586875", at}, {when.Style{Unit: when.Days}, "20453", at.Truncate(24 * time.Hour)}, {when.Style{Unit: when.Seconds}, "0", time.Unix(0, 0)},
+		{when.Style{Unit: when.Millis}, "1767189906000", at}, {when.Style{Format: "%d/%m/%y %H:%M:%S.%f"}, "31/12/25 14:05:06.25", at.Add(250 * time.Millisecond)},
+		{when.Style{Format: "%Y%j"}, "2025365", at.Truncate(24 * time.Hour)},
+	} {
+		if got, err := c.style.Parse(c.text); err != nil || !got.Equal(c.want) || c.style.Problems() != nil {
+			t.Errorf("%+v %q: %v, %v; want %v", c.style, c.text, got, err, c.want)
+		}
+	}
+}
+
+// proves I-5: what could be several times, or none, is refused with the reason.
+func TestNoTimes(t *testing.T) {
+	for text, says := range map[string]string{
+		"": "empty", "03/04/2025 10:00": "ambiguous", "2025": "a year", "46022.5869": "spreadsheet", "20453": "a count", "081109": "times.unit", "14": "times.unit", "0": "times.unit", "-1767189906": "times.unit", "20251399": "times.unit",
+		"31/12/25": "year is not clear", "2025-02-30": "not a valid date", "2025-12-31 25:00": "time of day", "2025-12-31 14:05 CET": "several regions", "13 PM": "not a time", "yesterday": "not a time", "NaN": "not a time", "0x7f": "not a time",
+		"2025-12-31 14:05:06 x": "several regions", "12/31/2025 14:05 PM": "hour is invalid", "31.13.2025": "not a valid date", "2025-12": "not a time", "14:05": "not a time", strings.Repeat("9", 400): "not a time",
+	} {
+		if got, err := new(when.Style).Parse(text); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("%q: %v, %v; want %q", text, got, err, says)
+		}
+	}
+	for _, s := range []when.Style{{First: "year"}, {Unit: "weeks"}, {Format: "%Q"}, {Format: "%"}, {Format: "2006-01-02"}} {
+		if s.Problems() == nil {
+			t.Errorf("%+v is no style", s)
+		}
+	}
+}
+
+// A time survives being written in any layout that says all of it.
+func TestThereAndBack(t *testing.T) {
+	r := rand.New(rand.NewPCG(3, 4))
+	layouts := []string{time.RFC3339, time.RFC1123Z, time.RFC850, time.ANSIC, time.UnixDate, "2006-01-02 15:04:05", "02.01.2006 15:04:05", "02/Jan/2006:15:04:05 -0700", "Jan _2, 2006 3:04:05 PM", "20060102T150405Z", "20060102150405"}
+	for range 5000 {
+		at, l := time.Unix(r.Int64N(2e9)+1e8, 0).UTC(), layouts[r.IntN(len(layouts))]
+		if got, err := new(when.Style).Parse(at.Format(l)); err != nil || !got.Equal(at) {
+			t.Fatalf("%s as %q: %v, %v", at, at.Format(l), got, err)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	for _, s := range []string{"2025-12-31 14:05", "31/Dec/2025:14:05:06 +0100", "Dec 31, 2025, 2:05:06 PM", "1767189906", "2 PM", "31-DEC-25 02.05.06 p.m."} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		at, err := new(when.Style).Parse(s)
+		if err == nil && at.Location() != time.UTC {
+			t.Errorf("%q is in %s", s, at.Location())
+		}
+	})
+}

@@ -1,0 +1,98 @@
+// Package evacuation has what the commands and the action that evacuate a worker share with
+// it: the wait for the worker's report, and the files through which local commands reach it.
+package evacuation
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+const (
+	pollInterval = 200 * time.Millisecond
+	// reportSlack is how long after the deadline the worker's last report may take.
+	reportSlack = 2 * time.Second
+	// ignoredAfter is the number of heartbeats after which a worker must have received an order.
+	ignoredAfter = 4
+)
+
+// Poll returns the worker's report, or nil if it has none for this evacuation yet.
+type Poll func(context.Context) (*entropy.Evacuation, error)
+
+// Await polls until the evacuation is done or its time is up. It returns the last report, if
+// any. The error is nil only if every job has left the worker with all that it saved.
+func Await(ctx context.Context, within time.Duration, poll Poll) (last *entropy.Evacuation, err error) {
+	deadline := time.Now().Add(within + reportSlack)
+	for time.Now().Before(deadline.Add(agentPatience)) {
+		report, err := poll(ctx)
+		switch {
+		case err != nil:
+			return last, err
+		case report == nil:
+		case last != nil && last.ID != report.ID:
+			return last, entropy.Errorf(entropy.CodeUnknown, "the worker restarted during the evacuation; it continues, but this report is incomplete").
+				WithHint("repeat the command to follow the remaining jobs")
+		case report.Done || time.Now().After(deadline):
+			return report, verdict(report)
+		default:
+			last = report
+		}
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
+			return last, err
+		}
+	}
+	return last, entropy.Errorf(entropy.CodeUnknown, "the worker has not confirmed the evacuation").WithHint("check that it is running and connected")
+}
+
+func verdict(report *entropy.Evacuation) error {
+	var problems []string
+	for _, j := range report.Jobs {
+		if !j.State.Safe() {
+			problems = append(problems, fmt.Sprintf("job %s is %s", j.JobID, Words(j.State)))
+		}
+	}
+	switch n := len(problems); {
+	case n == 0 && report.Done:
+		return nil
+	case n == 0:
+		problems = []string{"the worker is still returning jobs that have not started"}
+	case n > 3:
+		problems = append(problems[:3], fmt.Sprintf("and %d more", n-3))
+	}
+	return entropy.Errorf(entropy.CodeConflict, "the evacuation is incomplete: %s", strings.Join(problems, ", "))
+}
+
+// Words returns a state as it is shown to people.
+func Words(s entropy.EvacuatedState) string { return strings.ReplaceAll(string(s), "_", " ") }
+
+// Ordered returns the poll for an operator's evacuation. First is the answer to the order, and
+// lookUp returns the worker's current state.
+func Ordered(first *entropy.WorkerInfo, lookUp func(context.Context) (entropy.WorkerInfo, error)) Poll {
+	seq, incarnation := first.HeartbeatSeq, first.Incarnation
+	return func(ctx context.Context) (*entropy.Evacuation, error) {
+		w, err := lookUp(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if w.Incarnation != incarnation || w.HeartbeatSeq < seq {
+			seq, incarnation = w.HeartbeatSeq, w.Incarnation
+		}
+		switch report := w.Evacuation; {
+		case w.EvacuateBy == nil:
+			return nil, entropy.Errorf(entropy.CodeConflict, "worker %s was resumed before its evacuation had finished", w.ID)
+		case report != nil && report.Order != nil && report.Order.Equal(*w.EvacuateBy):
+			return report, nil
+		case w.State == entropy.WorkerLeft:
+			return &entropy.Evacuation{Done: true}, nil // it held nothing when it left
+		case w.State == entropy.WorkerLost:
+			return nil, entropy.Errorf(entropy.CodeUnavailable, "worker %s is lost; it will be evacuated when it reconnects", w.ID)
+		case report == nil && w.HeartbeatSeq >= seq+ignoredAfter:
+			return nil, entropy.Errorf(entropy.CodeConflict, "worker %s is only drained: its release (%s) cannot evacuate", w.ID, w.AgentVersion).WithHint("upgrade the worker")
+		}
+		return nil, nil
+	}
+}

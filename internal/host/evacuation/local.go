@@ -1,0 +1,118 @@
+package evacuation
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+)
+
+// Trigger is the origin of a local request. Each has its own file, so none ends another's.
+type Trigger string
+
+// The local triggers.
+const (
+	Owner    Trigger = "owner"
+	Shutdown Trigger = "shutdown"
+)
+
+// agentPatience is how long a running agent may take to notice a request.
+const agentPatience = 15 * time.Second
+
+// Request asks the worker on this machine to evacuate.
+type Request struct {
+	ID       string    `json:"id"`
+	Reason   string    `json:"reason"`
+	Deadline time.Time `json:"deadline"`
+	Until    time.Time `json:"until,omitzero"` // when the worker takes jobs again; zero means never
+}
+
+// Report is the worker's answer to local requests.
+type Report struct {
+	entropy.Evacuation
+	Requests []string `json:"requests"` // the IDs of those that it has read
+}
+
+// Dir is a worker's state directory. Only the worker's account can enter it, and that is the
+// permission to make a request. The files themselves are readable, so that root can write one
+// for a worker with another account.
+type Dir string
+
+func (d Dir) file(name string) string { return filepath.Join(string(d), "evacuate-"+name+".json") }
+
+func (d Dir) write(name string, v any) error {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(d.file(name), data, 0o644)
+}
+
+func (d Dir) read(name string, v any) (found bool, err error) {
+	data, err := os.ReadFile(d.file(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if err := json.Unmarshal(data, v); err != nil {
+		return false, fmt.Errorf("read %s: %w", d.file(name), err)
+	}
+	return true, nil
+}
+
+// Ask makes a request, in place of the trigger's previous one.
+func (d Dir) Ask(t Trigger, r Request) error { return d.write(string(t), r) }
+
+// End withdraws a trigger's request, and reports whether there was one.
+func (d Dir) End(t Trigger) (found bool, err error) {
+	if err = os.Remove(d.file(string(t))); errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, atomicfile.SyncDir(string(d))
+}
+
+// Pending returns a trigger's request, if it is in force at now.
+func (d Dir) Pending(t Trigger, now time.Time) (r Request, ok bool, err error) {
+	ok, err = d.read(string(t), &r)
+	return r, ok && (r.Until.IsZero() || now.Before(r.Until)), err
+}
+
+// Publish stores the worker's report.
+func (d Dir) Publish(r Report) error { return d.write("report", r) }
+
+// Poll returns the poll for a request that was just made.
+func (d Dir) Poll(t Trigger, id string) Poll {
+	limit := time.Now().Add(agentPatience)
+	return func(context.Context) (*entropy.Evacuation, error) {
+		var report Report
+		if _, err := d.read("report", &report); err != nil {
+			return nil, err
+		}
+		r, ok, err := d.Pending(t, time.Now())
+		switch {
+		case err != nil:
+			return nil, err
+		case !ok || r.ID != id:
+			return nil, entropy.Errorf(entropy.CodeConflict, "the request was ended or replaced before the evacuation had finished")
+		case slices.Contains(report.Requests, id):
+			return &report.Evacuation, nil
+		case time.Now().After(limit):
+			return nil, entropy.Errorf(entropy.CodeUnavailable, "the worker did not answer within %s, and its jobs may still be running", agentPatience).
+				WithHint("start the worker; if it is running, check that its release is current and its disk is not full")
+		}
+		return nil, nil
+	}
+}

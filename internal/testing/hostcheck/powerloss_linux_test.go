@@ -1,0 +1,110 @@
+package hostcheck
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+)
+
+// poweredHosts have their data directory on a disk that can lose power.
+var poweredHosts = []string{"a", "b", "w1"}
+
+// diskOptions keep the file system from committing by itself.
+const diskOptions = "loop,noinit_itable,commit=600"
+
+// addDisks puts each data directory on an ext4 file system of its own.
+func (p *pairLab) addDisks() {
+	testenv.Program(p.T, "mkfs.ext4", "/usr/sbin/mkfs.ext4")
+	for _, name := range poweredHosts {
+		p.root(`cd %s; truncate -s 4G %s.disk; PATH=$PATH:/usr/sbin mkfs.ext4 -q -m 0 -E root_owner=%d:%[3]d %[2]s.disk; mkdir %[2]s
+			mount -o %[4]s %[2]s.disk %[2]s; rmdir %[2]s/lost+found; chmod 700 %[2]s; sync -f %[2]s`, p.dir, name, nobody, diskOptions)
+		p.Cleanup(func() { p.root("umount -l %s/%s", p.dir, name) })
+	}
+}
+
+// losePower stops all disks at once without writing what is cached, ends every process, and mounts the
+// disks again. What starts afterwards has another boot ID.
+func (p *pairLab) losePower() {
+	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
+	for _, c := range p.running {
+		must(p.T, c.Process.Signal(unix.SIGSTOP))
+	}
+	for _, name := range poweredHosts {
+		dir, err := os.Open(p.dir + "/" + name)
+		must(p.T, err)
+		must(p.T, unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, noLogFlush))
+		must(p.T, dir.Close())
+	}
+	for name := range p.running {
+		p.kill(name)
+	}
+	p.root("cd %s; cat /proc/sys/kernel/random/uuid >next_boot; chmod 644 next_boot; mv next_boot boot_id", p.dir)
+	p.root("ip netns pids %sw | xargs -r kill -9 || :", p.prefix)
+	for _, name := range poweredHosts { // other mount namespaces keep the stopped file system alive, so a copy is mounted
+		p.root(`cd %s; umount -l %s; cp --sparse=always %[2]s.disk copy; mv copy %[2]s.disk; mount -o %s %[2]s.disk %[2]s`, p.dir, name, diskOptions)
+	}
+}
+
+// records returns the files in which the planes and the witness record their decisions.
+func (p *pairLab) records() string {
+	return p.read("a/pair.json") + p.read("b/pair.json") + p.read("w1/witness.json")
+}
+
+// pairing returns the number of the last pairing that a plane has recorded.
+func (p *pairLab) pairing(host string) int {
+	var r struct{ Pairing int }
+	json.Unmarshal([]byte(p.read(host+"/pair.json")), &r)
+	return r.Pairing
+}
+
+// All hosts lose power and their unflushed data under load: while paired, and after each record
+// of a failover and of the next pairing. Nothing acknowledged is lost, and one plane serves.
+func unflushedDataLost(t *testing.T) {
+	p := wiredPairLab(t, true, "")
+	p.addDisks()
+	p.form()
+	finish := p.load([]stormPiece{stormWork[0], stormWork[4], stormWork[5], stormWork[9]})
+	poll := time.NewTicker(200 * time.Microsecond)
+	defer poll.Stop()
+	for round, changes := range []int{2, 0, 1, 3, 4, 5, 0, 1, 2, 3, 4, 5}[:testenv.Count(2, 12)] {
+		primary, standby := p.paired()
+		id := fmt.Sprint("before", round)
+		p.note(id)
+		victim, other, seen, returned := primary, standby, p.records(), false
+		if round >= 6 {
+			victim, other = standby, primary
+		}
+		if changes > 0 {
+			p.kill(victim)
+		}
+		for limit := await.Context(t, 90*time.Second); changes > 0; {
+			if <-poll.C; limit.Err() != nil {
+				t.Fatalf("round %d: the records no longer change: %s", round, seen)
+			}
+			now := p.records()
+			if now != seen {
+				seen, changes = now, changes-1
+			} else if !returned && p.role(other) == "alone" {
+				p.up(victim)
+				returned = true
+			} else if returned && p.role(victim) == "standby" && p.role(other) == "primary" && p.pairing(victim) == p.pairing(other) {
+				break // two changes were seen as one
+			}
+		}
+		p.losePower()
+		t.Logf("round %d: after the power cut a is %s and b is %s", round, p.role("a"), p.role("b"))
+		if p.role("a") == "alone" && p.role("b") == "alone" {
+			t.Fatal("both planes are alone")
+		}
+		p.up(poweredHosts...)
+		p.has(id)
+	}
+	finish()
+}

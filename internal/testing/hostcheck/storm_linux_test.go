@@ -1,0 +1,124 @@
+package hostcheck
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+)
+
+var stormSeed = flag.Uint64("storm-seed", 1, "the seed of the storm's work and faults")
+
+// stormPiece is a piece of work, and what must be true of it at the end. ID stands for its name.
+// Each submission is repeated until it is acknowledged.
+type stormPiece struct{ submit, check string }
+
+var stormWork = []stormPiece{
+	{`entropy submit --id ID --artifact who -- sh -c 'echo $ENTROPY_ASSIGNMENT_ID | tee who'`,
+		`entropy wait ID && entropy artifacts get ID -O ID.out && entropy logs ID 2>/dev/null | cmp - ID.out/who`},
+	{`entropy submit --id ID --no-retry -- sh -c 'echo began >>$0' $PWD/ID.runs`,
+		`entropy wait ID; test "$(cat ID.runs 2>/dev/null | wc -l)" -le 1 && entropy job ID`},
+	{`entropy submit --id ID --key one --max-losses 100 -- sh -c 'flock -n $0/lock sleep 0.3 || touch $0/twice' $PWD`,
+		`entropy wait ID && ! test -e twice`},
+	{`entropy submit --id ID --secret WORD=word -- sh -c 'test $WORD = sesame'`, `entropy wait ID`},
+	{`entropy submit --id ID --array 1-3 --artifact n -- sh -c 'echo {} >n' && entropy submit --id ID-sum --input-from ID -- sh -c 'test $(find $ENTROPY_INPUT_DIR/ -name n | wc -l) = 3'`,
+		`entropy wait ID-sum`},
+	{`mkdir -p ID.src && echo ID >ID.src/name && entropy submit --id ID --project ID.src -- cat name`, `entropy wait ID && entropy logs ID | grep -x ID`},
+	{`entropy submit --id ID --actor -- sh -c 'entropy recv --timeout 1h' && { entropy send ID '"hello"' || entropy wait --timeout 1s ID; }`, `entropy wait ID && entropy logs ID | grep hello`},
+	{`entropy submit --id ID --checkpoint -- sh -c 'cd $ENTROPY_CHECKPOINT_DIR; echo saved >state'`, `entropy wait ID`},
+	{`entropy submit --id ID --hold -- true && entropy cancel ID`, `entropy job ID | grep canceled`},
+	{`echo '{"id":"ID","ts":"2026-01-31T16:42:00Z","event_type":"paid","entity_id":"order:ID"}' | entropy import -`,
+		`test $(entropy ledger events --entity order:ID -o jsonl | wc -l) = 1`},
+}
+
+// storm runs mixed work under random faults, and judges it from outside: all that was
+// acknowledged is there at the end, once, with its files.
+func storm(t *testing.T) {
+	p := newPairLab(t, true, "")
+	t.Logf("seed %d", *stormSeed)
+	p.up("w2")
+	p.until("echo sesame | entropy secret set word")
+	finish := p.load(stormWork)
+	random := rand.New(rand.NewPCG(*stormSeed, 2))
+	for n := range testenv.Count(4, 25) {
+		p.strike(n, random)
+	}
+	finish()
+}
+
+// load submits pieces of work in turn, until finish checks all that were acknowledged.
+func (p *pairLab) load(pieces []stormPiece) (finish func()) {
+	t := p.T
+	var stop atomic.Bool
+	pace, acknowledged := time.NewTicker(300*time.Millisecond), make(chan []string, 1)
+	go func() {
+		var checks []string
+		defer func() { acknowledged <- checks }()
+		for n, work := 0, rand.New(rand.NewPCG(*stormSeed, 1)).Perm(len(pieces)); ; {
+			named := strings.NewReplacer("ENTROPY_ASSIGNMENT_ID", "ENTROPY_ASSIGNMENT_ID", "ID", fmt.Sprint("job", n))
+			w := pieces[work[n%len(work)]]
+			if out, err := p.try("%s", named.Replace(w.submit)); err == nil {
+				checks, n = append(checks, named.Replace(w.check)), n+1
+			} else if stop.Load() { // the lab is healthy by now
+				t.Logf("%s: %s", named.Replace(w.submit), out)
+			}
+			if <-pace.C; t.Context().Err() != nil || stop.Load() && n >= len(work) {
+				return
+			}
+		}
+	}()
+	return func() {
+		stop.Store(true)
+		checks := await.Value(t, "the work to end", acknowledged)
+		p.paired()
+		for _, check := range checks {
+			if out, err := p.try("timeout 300 sh -c \"$(cat <<'END'\n%s\nEND\n)\"", check); err != nil {
+				t.Errorf("%s: %v\n%s", check, err, out)
+			}
+		}
+		t.Logf("%d pieces of work checked", len(checks))
+	}
+}
+
+// strike applies one fault to a healthy pair, waits until the lab serves again, and repairs it.
+func (p *pairLab) strike(n int, random *rand.Rand) {
+	primary, standby := p.paired()
+	serves := func() { p.until("entropy submit --id after-fault%d --wait -- true", n) }
+	victim := []string{primary, primary, standby}[random.IntN(3)]
+	other := map[string]string{"a": "b", "b": "a"}[victim]
+	kind := []string{"kill", "kill", "restart", "stop", "freeze", "isolate", "power cut", "kill worker"}[random.IntN(8)]
+	p.Logf("%s: %s, which is the %s", kind, victim, p.role(victim))
+	switch kind {
+	case "kill", "stop":
+		p.end(map[string]syscall.Signal{"kill": syscall.SIGKILL, "stop": syscall.SIGTERM}[kind], victim)
+		serves()
+		p.up(victim)
+	case "restart":
+		p.kill(victim)
+		p.up(victim)
+	case "freeze":
+		p.signal(victim, syscall.SIGSTOP)
+		p.awaitRole(other, "alone")
+		p.signal(victim, syscall.SIGCONT)
+	case "isolate":
+		p.cut(victim, other, "w")
+		serves()
+		p.mend()
+	case "power cut":
+		all := []string{"a", "b", "w1", "w2"}
+		p.kill(all...)
+		random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		p.up(all...)
+	case "kill worker":
+		p.kill("w1")
+		p.up("w1")
+	}
+	serves()
+}

@@ -1,0 +1,82 @@
+package program
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+)
+
+// Releases are the commits of the earlier releases, the oldest first.
+var Releases = []string{Release, "38b9197"}
+
+// Release is the commit whose program [Previous] builds: the oldest release.
+const Release = "9d1e97c"
+
+// ErrNoHistory means that a release cannot be built because its commit is not available.
+var ErrNoHistory = errors.New("an earlier release cannot be built without the git history; run git fetch --unshallow in a clone")
+
+// Previous returns the entropy binary of [Release]. It makes the test an integration test.
+func Previous(t testing.TB) string {
+	t.Helper()
+	testenv.Integration(t)
+	file, err := OfRelease(Release)
+	if errors.Is(err, ErrNoHistory) {
+		testenv.Missing(t, "%v", err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// OfRelease returns the entropy binary of a commit, built from the history of this clone and
+// kept in the user's cache for the next run.
+func OfRelease(commit string) (string, error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	file := filepath.Join(cache, "entropy-tests", "entropy-"+commit)
+	if _, err := os.Stat(file); err == nil {
+		return file, nil
+	}
+	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
+	if err != nil {
+		return "", ErrNoHistory
+	}
+	tree, err := exec.Command("git", "-C", strings.TrimSpace(string(root)), "archive", commit).Output()
+	if err != nil {
+		return "", ErrNoHistory
+	}
+	if err := buildTree(tree, file); err != nil {
+		return "", fmt.Errorf("build release %s: %w", commit, err)
+	}
+	return file, nil
+}
+
+// buildTree builds the program of an archived tree. Several may do so at once.
+func buildTree(tree []byte, file string) error {
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp(filepath.Dir(file), "build-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	for _, c := range [][]string{{"tar", "-x"}, {"go", "build", "-buildvcs=false", "-ldflags=-s", "-o", "entropy", "./cmd/entropy"}} {
+		cmd := exec.Command(c[0], c[1:]...)
+		cmd.Dir, cmd.Stdin = dir, bytes.NewReader(tree)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w: %s", strings.Join(c, " "), err, out)
+		}
+	}
+	return os.Rename(filepath.Join(dir, "entropy"), file)
+}

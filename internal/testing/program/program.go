@@ -1,0 +1,64 @@
+// Package program gives tests the entropy binary. It is built once for a whole
+// run of the tests, as the tests themselves are: with the race detector or without.
+package program
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
+)
+
+// Variable names the binary that was built for the whole run.
+const Variable = "ENTROPY_TEST_PROGRAM"
+
+const source = "github.com/entropy-fabric/entropy/cmd/entropy"
+
+// Entropy returns the path of the binary.
+func Entropy(t testing.TB) string {
+	t.Helper()
+	file, err := Path()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// Path is [Entropy] for a TestMain.
+var Path = sync.OnceValues(func() (string, error) {
+	if file := os.Getenv(Variable); file != "" {
+		return file, nil
+	}
+	dir, err := os.MkdirTemp("", "entropy-program-")
+	if err != nil {
+		return "", err
+	}
+	file := filepath.Join(dir, "entropy")
+	return file, Build(file, testenv.Race)
+})
+
+// Compile builds programs of this module into a directory, as Entropy is built.
+func Compile(t testing.TB, dir string, packages ...string) {
+	t.Helper()
+	if err := Build(dir+"/", testenv.Race, packages...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Build builds programs; without packages it is the entropy binary. What the
+// compiler says goes to standard error.
+func Build(to string, race bool, packages ...string) error {
+	args := []string{"build", "-ldflags=-s", "-o", to} // debug information takes half of the time to link
+	if race {
+		args = append(args, "-race")
+	}
+	if len(packages) == 0 {
+		packages = []string{source}
+	}
+	build := exec.Command("go", append(args, packages...)...)
+	build.Stderr, build.Env = os.Stderr, append(os.Environ(), "GOGC=400") // the compiler is faster with fewer collections
+	return build.Run()
+}
