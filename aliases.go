@@ -3889,6 +3889,11 @@ type BackupStatus = service.BackupStatus
 // See [service.Status].
 type Status = service.Status
 
+// Alarm is a problem that a status reports.
+//
+// See [service.Alarm].
+type Alarm = service.Alarm
+
 // SecretWorkerService gives a worker the secrets of its jobs that the control plane keeps.
 //
 // See [service.SecretWorkerService].

@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 // powerAlarms reports a worker's evacuation and its warnings. An operator's evacuation that
 // went well is no alarm.
-func powerAlarms(w *entropy.WorkerInfo) (alarms []string) {
+func powerAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
 	if w.State != entropy.WorkerAlive {
 		return nil
 	}
@@ -18,14 +19,14 @@ func powerAlarms(w *entropy.WorkerInfo) (alarms []string) {
 	switch done := report != nil && report.Done || report == nil && w.Running+w.Spooled == 0; { // an older worker sends no report
 	case reason == "":
 	case !done:
-		alarms = append(alarms, fmt.Sprintf("worker %s is being evacuated: %s", w.ID, reason))
+		all = append(all, alarms.New(alarms.Evacuating, string(w.ID), "worker %s is being evacuated: %s", w.ID, reason))
 	case w.Evacuating != "":
-		alarms = append(alarms, fmt.Sprintf("worker %s is evacuated and takes no jobs: %s", w.ID, reason))
+		all = append(all, alarms.New(alarms.Evacuated, string(w.ID), "worker %s is evacuated and takes no jobs: %s", w.ID, reason))
 	}
 	for _, warning := range w.Warnings {
-		alarms = append(alarms, fmt.Sprintf("worker %s: %s", w.ID, warning))
+		all = append(all, alarms.New(alarms.WorkerWarning, string(w.ID), "worker %s: %s", w.ID, warning))
 	}
-	return alarms
+	return all
 }
 
 // hideEvacuatedJobs removes the jobs from the reports, if the caller may see only one tenant's.

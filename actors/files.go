@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/internal/files/longlog"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 // The streams of a job's output.
@@ -248,20 +249,23 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	}
 	for _, w := range s.registry.List() {
 		st.Workers[string(w.State)]++
-		st.Alarms = append(st.Alarms, copyAlarms(&w)...)
-		st.Alarms = append(st.Alarms, powerAlarms(&w)...)
+		alarms.Add(&st, copyAlarms(&w)...)
+		alarms.Add(&st, powerAlarms(&w)...)
 		if why := s.refusals.alarm(w.ID, entropy.PrincipalFrom(ctx).Within(), s.clock.Now()); why != "" && w.Schedulable() {
-			st.Alarms = append(st.Alarms, why)
+			alarms.Add(&st, alarms.New(alarms.Refusing, string(w.ID), "%s", why))
 		}
 	}
 	if st.ReadOnly {
-		st.Alarms = append(st.Alarms, "the control plane's disk is full: it still serves reads and renews leases, but records nothing. Free some space and it resumes automatically")
+		alarms.Add(&st, alarms.New(alarms.DiskFull, "", "the control plane's disk is full: it still serves reads and renews leases, "+
+			"but records nothing. Free some space and it resumes automatically"))
 	}
 	if why := s.clock.Alarm(); why != "" {
-		st.Alarms = append(st.Alarms, why)
+		alarms.Add(&st, alarms.New(alarms.ClockUnsettled, "", "%s", why))
 	}
 	if s.cfg.Alarms != nil {
-		st.Alarms = append(st.Alarms, s.cfg.Alarms(ctx)...)
+		for _, text := range s.cfg.Alarms(ctx) {
+			alarms.Add(&st, alarms.New(alarms.Other, "", "%s", text))
+		}
 	}
 	return st, nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/fleet"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 // RegisterLocal is Register for the worker in the control plane's own process. That worker
@@ -29,9 +30,10 @@ func (s *System) succeeds(ctx context.Context, id entropy.WorkerID, keyHash stri
 }
 
 // copyAlarms reports the copies of a worker.
-func copyAlarms(w *entropy.WorkerInfo) (alarms []string) {
+func copyAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
 	for _, c := range w.Copies {
-		alarms = append(alarms, fmt.Sprintf("worker %s runs on %s, and a copy on %s was refused: %s", w.ID, w.Host(), c, c.CopyAdvice()))
+		all = append(all, alarms.New(alarms.WorkerCopy, fmt.Sprintf("%s/%s", w.ID, c),
+			"worker %s runs on %s, and a copy on %s was refused: %s", w.ID, w.Host(), c, c.CopyAdvice()))
 	}
-	return alarms
+	return all
 }

@@ -281,6 +281,17 @@ type Status struct {
 
 	Alarms   []string           `json:"alarms"`
 	Counters map[string]float64 `json:"counters"` // since start: lost, retried, replayed, refused …
+
+	// AlarmDetails has the same alarms as Alarms, in the same order. Earlier releases omit it.
+	AlarmDetails []Alarm `json:"alarm_details,omitempty"`
+}
+
+// Alarm is a problem that a status reports. Programs should use Kind and Subject: the wording may change.
+type Alarm struct {
+	Kind    string `json:"kind"`              // such as "disk_full"; later releases may add kinds
+	Subject string `json:"subject,omitempty"` // the worker, job, sink or file; "" for the control plane
+	Text    string `json:"text"`
+	Hint    string `json:"hint,omitempty"` // the next step, unless Text includes it
 }
 
 // SecretWorkerService gives a worker the secrets of its jobs that the control plane keeps.

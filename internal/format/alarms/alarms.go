@@ -1,0 +1,115 @@
+// Package alarms names the kinds of [entropy.Alarm], adds alarms to a status, and reads them back.
+// Code that reacts to an alarm looks at its kind and subject. Only this package looks at its text.
+package alarms
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+)
+
+// The kinds of alarms. Clients see these values, so they must not change. A comment names the subject.
+const (
+	Other = "other" // from a source that provides only text
+
+	WorkerCopy    = "worker_copy"     // WORKER/HOST
+	WorkerWarning = "worker_warning"  // WORKER
+	Evacuating    = "evacuating"      // WORKER
+	Evacuated     = "evacuated"       // WORKER
+	Refusing      = "refusing"        // WORKER
+	Unknown       = "unknown_workers" // the workers, separated by commas
+
+	Failing    = entropy.ChannelFailing // WORKER/TENANT
+	Slow       = entropy.ChannelSlow    // WORKER/TENANT
+	Stuck      = entropy.ChannelStuck   // JOB; none for the count of the jobs that are not named
+	Restricted = "restricted"           // WORKER/TENANT/RESTRICTION
+
+	ClockUnsettled = "clock_unsettled"
+	ClockJumped    = "clock_jumped"
+	DiskFull       = "disk_full"
+	DiskFilling    = "disk_filling"
+	DiskUnwritable = "disk_unwritable"
+	FewInodes      = "few_inodes"
+
+	JournalDamaged   = "journal_damaged"
+	RatesIncomplete  = "rates_incomplete"
+	LedgerDamaged    = "ledger_damaged" // FILE
+	LedgerUnreadable = "ledger_unreadable"
+	ClickHouseDown   = "clickhouse_down"
+	HistoryMissing   = "history_missing"
+	SinkBehind       = "sink_behind" // SINK
+	Bus              = "bus"
+
+	BackupUnknown    = "backup_unknown"
+	BackupFailed     = "backup_failed"
+	BackupOverdue    = "backup_overdue"
+	BackupDamaged    = "backup_damaged"
+	BackupNotRotated = "backup_not_rotated"
+	FilesDamaged     = "files_damaged"
+	PartlyRestored   = "partly_restored"
+	Failover         = "failover"
+)
+
+// New returns an alarm without a hint.
+func New(kind, subject, format string, args ...any) entropy.Alarm {
+	return entropy.Alarm{Kind: kind, Subject: subject, Text: fmt.Sprintf(format, args...)}
+}
+
+// Add adds alarms to both lists of a status. Nothing else may change those lists.
+func Add(st *entropy.Status, all ...entropy.Alarm) {
+	for _, a := range all {
+		st.AlarmDetails, st.Alarms = append(st.AlarmDetails, a), append(st.Alarms, Line(a))
+	}
+}
+
+// Line returns an alarm as it appears in Status.Alarms.
+func Line(a entropy.Alarm) string {
+	if a.Hint == "" {
+		return a.Text
+	}
+	return a.Text + "; " + a.Hint
+}
+
+// Key identifies an alarm for as long as it lasts. Only an alarm that passes on the text of
+// another source is identified by that text.
+func Key(a entropy.Alarm) string {
+	if a.Kind == Other || a.Kind == WorkerWarning {
+		return a.Kind + ":" + a.Subject + ":" + TextKey(a)
+	}
+	return a.Kind + ":" + a.Subject
+}
+
+// amounts are the parts of a text that change while its alarm lasts, unlike the digits in a name.
+var amounts = lazyregexp.New(`(^|[\s(])\d\S*`)
+
+// TextKey is the key that releases without typed alarms used: the line without its amounts.
+func TextKey(a entropy.Alarm) string { return amounts().ReplaceAllString(Line(a), " ") }
+
+// Of returns the alarms of a status. An older control plane sends only text; of that, Of
+// recognizes the kinds that the CLI reacts to.
+func Of(st *entropy.Status) []entropy.Alarm {
+	if len(st.AlarmDetails) > 0 {
+		return st.AlarmDetails
+	}
+	var all []entropy.Alarm
+	for _, text := range st.Alarms {
+		a := entropy.Alarm{Kind: Other, Text: text}
+		switch m := oldPeerAlarm().FindStringSubmatch(text); {
+		case m != nil && !oldRestriction().MatchString(text):
+			a.Kind, a.Subject = m[2], m[1]+"/"+m[3]
+		case strings.HasPrefix(text, "the wall clock "):
+			a.Kind = ClockUnsettled
+		case strings.HasPrefix(text, "ClickHouse "):
+			a.Kind = ClickHouseDown
+		}
+		all = append(all, a)
+	}
+	return all
+}
+
+var (
+	oldPeerAlarm   = lazyregexp.New(`^worker (\S+) is (failing|slow) for tenant (\S+): `)
+	oldRestriction = lazyregexp.New(`; (next trial in \S+|on probation, \d+ more must end well)$`)
+)

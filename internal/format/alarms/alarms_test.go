@@ -1,0 +1,51 @@
+package alarms
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+func TestAddKeepsBothLists(t *testing.T) {
+	var st entropy.Status
+	all := []entropy.Alarm{New(SinkBehind, "bus", "%d behind", 3), {Kind: Bus, Text: "it is down", Hint: "start it"}}
+	Add(&st, all...)
+	if !slices.Equal(st.Alarms, []string{"3 behind", "it is down; start it"}) || !slices.Equal(Of(&st), all) {
+		t.Errorf("lines %q, alarms %+v", st.Alarms, Of(&st))
+	}
+}
+
+func TestKey(t *testing.T) {
+	for _, c := range []struct {
+		a, b entropy.Alarm
+		same bool
+	}{
+		{New(SinkBehind, "bus", "it is late"), New(SinkBehind, "bus", "it lags"), true},
+		{New(SinkBehind, "bus", "it is late"), New(SinkBehind, "ledger", "it is late"), false},
+		{New(Evacuating, "w", "no power"), New(Evacuated, "w", "no power"), false},
+		{New(WorkerWarning, "w", "ups1 is silent for 5s"), New(WorkerWarning, "w", "ups1 is silent for 9s"), true},
+		{New(WorkerWarning, "w", "ups1 is silent for 5s"), New(WorkerWarning, "w", "ups2 is silent for 5s"), false},
+	} {
+		if same := Key(c.a) == Key(c.b); same != c.same {
+			t.Errorf("keys %q and %q: equal is %v, want %v", Key(c.a), Key(c.b), same, c.same)
+		}
+	}
+}
+
+func TestAlarmsOfAnOlderControlPlane(t *testing.T) {
+	for text, want := range map[string][2]string{
+		"the wall clock is behind by 1m0s: no schedule acts":                            {ClockUnsettled},
+		"ClickHouse has accepted no events since noon":                                  {ClickHouseDown},
+		"worker w1 is failing for tenant lab: 5 of 5 attempts failed":                   {Failing, "w1/lab"},
+		"worker w1 is slow for tenant lab: 3 times as long":                             {Slow, "w1/lab"},
+		"worker w1 is slow for tenant lab: 3 times; next trial in 30s":                  {Other},
+		"worker w1 is slow for tenant lab: 3 times; on probation, 2 more must end well": {Other},
+		"the clock jumped by 48h":                                                       {Other},
+	} {
+		got := Of(&entropy.Status{Alarms: []string{text}})
+		if !slices.Equal(got, []entropy.Alarm{{Kind: want[0], Subject: want[1], Text: text}}) {
+			t.Errorf("%q: got %+v, want %q", text, got, want)
+		}
+	}
+}
