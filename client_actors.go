@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 var _ ActorService = (*Client)(nil)
@@ -24,17 +26,11 @@ func (c *Client) Actor() JobID {
 // call is callOnce, except that an actor's calls wait while the control plane is away or the
 // attempt is cut off. That ends with ctx, or when the attempt is superseded.
 func (c *Client) call(ctx context.Context, q call) error {
-	for delay := repeatFirst; ; delay = min(2*delay, time.Second) {
+	for backoff := (retry.Backoff{First: repeatFirst, Max: time.Second}); ; {
 		err := c.callOnce(ctx, q)
-		code := ErrorCode(err)
-		passing := code == CodeUnavailable || code == CodeOverloaded || code == CodeUnknown && q.repeatable
-		if !passing || c.Actor() == "" {
+		repeat := retry.Busy(err) || retry.Unknown(err) && q.repeatable
+		if !repeat || c.Actor() == "" || !backoff.Wait(ctx) {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(delay):
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -35,7 +37,7 @@ func (c *Client) do(req *http.Request) (resp *http.Response, sent bool, err erro
 	if resp, sent, err = c.send(req); err == nil || len(c.servers) == 1 {
 		return resp, sent, err
 	}
-	if code := ErrorCode(c.transportError(req, err, false)); sent && code != CodeUnavailable && code != CodeUnknown {
+	if sent && !retry.Unanswered(c.transportError(req, err, false)) {
 		return nil, sent, err // the control plane's own answer
 	}
 	c.located.Store(false)

@@ -1,6 +1,7 @@
 package entropy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Handle is a submitted job, seen from the program that submitted it. It holds
@@ -282,30 +285,18 @@ func (r *logReader) Close() error {
 // an outcome is unknown without end, else for as long as a restart takes. limit bounds the time
 // spent repeating; 0 means until ctx ends.
 func repeat(ctx context.Context, limit time.Duration, patient bool, try func() error) error {
-	delay, start := repeatFirst, time.Now()
+	backoff, start := retry.Backoff{First: repeatFirst, Max: repeatMost}, time.Now()
 	var unknown error
 	for {
-		err := try()
-		switch ErrorCode(err) {
-		case CodeUnknown:
+		err, delay := try(), backoff.Next()
+		if retry.Unknown(err) {
 			unknown = err
-		case CodeUnavailable, CodeOverloaded:
-			if !patient && unknown == nil && time.Since(start)+delay > restartFor {
-				return err
-			}
-		default:
+		} else if !retry.Busy(err) || !patient && unknown == nil && time.Since(start)+delay > restartFor {
 			return err
 		}
 		if ctx.Err() != nil || limit > 0 && time.Since(start)+delay > limit {
-			if unknown != nil {
-				return unknown // what came after it does not make it known
-			}
-			return err
+			return cmp.Or(unknown, err) // a later error does not make the outcome known
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(delay):
-		}
-		delay = min(2*delay, repeatMost)
+		_ = retry.Sleep(ctx, delay) // the next try fails if ctx has ended
 	}
 }

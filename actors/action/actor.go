@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Config is what the actors of all actions share. Every field is required but Orders
@@ -177,9 +178,7 @@ func (a *Actor) commit(events []entropy.Event, op *entropy.OperationRecord, now 
 		changes = a.consequences(changes, next, now, again)
 	}
 	if _, err = a.cfg.Journal.Append(context.Background(), changes...); err != nil {
-		switch entropy.ErrorCode(err) {
-		case entropy.CodeDiskFull, entropy.CodeOverloaded, entropy.CodeUnavailable: // nothing was recorded
-		default:
+		if !retry.Unrecorded(err) {
 			a.loaded, a.action = false, nil
 		}
 		return err

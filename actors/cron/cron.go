@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Journal is what the actor needs of the journal.
@@ -219,9 +220,7 @@ func (a *Actor) change(name string, now, next *entropy.Schedule, events []entrop
 // record the schedules are read anew.
 func (a *Actor) append(changes []entropy.Change) error {
 	_, err := a.cfg.Journal.Append(context.Background(), changes...)
-	switch entropy.ErrorCode(err) {
-	case "", entropy.CodeDiskFull, entropy.CodeOverloaded, entropy.CodeUnavailable: // nothing was recorded
-	default:
+	if err != nil && !retry.Unrecorded(err) {
 		a.all = nil
 	}
 	return err

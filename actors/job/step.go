@@ -3,6 +3,7 @@ package job
 import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // step is a command on its way through the loop of the fabric: load, decide, append, apply, reply.
@@ -70,7 +71,7 @@ func (a *Actor) onAppended(c *es.Context, err error) {
 	switch code := entropy.ErrorCode(err); {
 	case err == nil:
 		a.apply(c, &s)
-	case code == entropy.CodeDiskFull, code == entropy.CodeOverloaded, code == entropy.CodeUnavailable: // nothing was recorded
+	case retry.Unrecorded(err):
 		s.then(c, nil, err)
 	case code == entropy.CodeConflict && !s.again: // another writer, or a job that was thought new
 		a.job, s.again = nil, true

@@ -109,7 +109,7 @@ func (s *session) claim(ctx context.Context, seq uint64, want, ahead int) (entro
 		}
 		s.failed(err)
 		s.n.trouble("claim failed", err)
-		wait.pause(ctx)
+		wait.Wait(ctx)
 		if ahead > 0 && entropy.ErrorCode(err) == entropy.CodeInvalid { // an older control plane has taken over
 			s.end(errStale)
 			break
@@ -243,7 +243,7 @@ func (s *session) refuse(items []entropy.Refusal) {
 			s.n.log.Warn("cannot report a refused assignment", slog.Any("error", err))
 			break
 		}
-		wait.pause(s.ctx)
+		wait.Wait(s.ctx)
 	}
 	for _, r := range items {
 		s.n.log.Info("assignment refused", slog.String("job_id", string(r.JobID)), slog.String("why", r.Message))
@@ -323,7 +323,7 @@ func (s *session) sendAck(items, ended []entropy.Held) []entropy.ItemResult {
 		if !unreachable(err) {
 			return nil
 		}
-		wait.pause(s.ctx)
+		wait.Wait(s.ctx)
 	}
 	return nil
 }

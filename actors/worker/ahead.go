@@ -248,7 +248,7 @@ func (n *Node) watchEnds(ctx context.Context, ex executor) {
 		}
 		ids, last, err := ex.ends(ctx, after)
 		if err != nil { // the pump frees the slots, and reports what is wrong
-			if !wait.pause(ctx) {
+			if !wait.Wait(ctx) {
 				return
 			}
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -28,11 +29,11 @@ const (
 type result struct {
 	ex        executor
 	exit      spool.Exit
-	replayed  bool     // the control plane or the agent was away since it ended
-	reuploads int      // how often its artifacts were asked for again
-	missing   []string // hashes to upload; nil means all
-	losses    []string // notes about output and checkpoints that its last upload could not store
-	wait      *backoff // between tries that were answered with "retry"
+	replayed  bool           // the control plane or the agent was away since it ended
+	reuploads int            // how often its artifacts were asked for again
+	missing   []string       // hashes to upload; nil means all
+	losses    []string       // notes about output and checkpoints that its last upload could not store
+	wait      *retry.Backoff // between tries that were answered with "retry"
 
 	attaches bool                // what it left travels with its completion
 	attached *entropy.Attachment // that, while it is being reported
@@ -203,10 +204,10 @@ func (n *Node) pump(ctx context.Context, ex executor) {
 			if ctx.Err() == nil {
 				n.log.Warn("cannot read results from the executor", slog.Any("error", err))
 			}
-			wait.pause(ctx)
+			wait.Wait(ctx)
 			continue
 		}
-		wait = newBackoff()
+		wait.Reset()
 		ids := make([]entropy.AssignmentID, len(exits))
 		for i := range exits {
 			ids[i] = exits[i].ID()
@@ -252,11 +253,11 @@ func (s *session) send(take func(context.Context, int) []*result) {
 		}
 		batch = slices.DeleteFunc(batch, func(r *result) bool { return !s.n.out.current(r) })
 		if rest := s.complete(s.attach(batch)); len(rest) > 0 {
-			wait.pause(s.ctx)
+			wait.Wait(s.ctx)
 			s.n.out.ready.put(rest...)
 			continue
 		}
-		wait = newBackoff()
+		wait.Reset()
 	}
 }
 
@@ -400,7 +401,7 @@ func (s *session) undecided(r *result, reply entropy.CompletionReply) {
 			r.wait = newBackoff()
 		}
 		go func() {
-			r.wait.pause(s.ctx)
+			r.wait.Wait(s.ctx)
 			s.n.out.ready.put(r)
 		}()
 	}
@@ -438,7 +439,7 @@ func (s *session) giveUp(r *result, why string) {
 	if err := r.ex.amend(ctx, x); err != nil {
 		s.n.log.Error("cannot write a changed result to the spool", slog.Any("error", err))
 		go func() {
-			newBackoff().pause(s.ctx)
+			newBackoff().Wait(s.ctx)
 			s.n.out.uploads.put(r)
 		}()
 	}

@@ -82,7 +82,7 @@ func (s *session) join(ctx context.Context, a *entropy.Assignment, place entropy
 			continue
 		case unreachable(err):
 			s.failed(err)
-			wait.pause(ctx)
+			wait.Wait(ctx)
 			continue
 		}
 		s.failed(err)

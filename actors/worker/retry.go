@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // uploadPatience is how long an upload may fail for a reason that is not known to pass,
@@ -20,7 +21,7 @@ const roomPatience = 2 * time.Minute
 
 // retrier paces the tries to upload one part of a result.
 type retrier struct {
-	wait     *backoff
+	wait     *retry.Backoff
 	last     time.Time     // of the last failure
 	failing  time.Duration // counts against the patience
 	patience time.Duration
@@ -48,7 +49,7 @@ func (s *session) retryUpload(t *retrier, r *result, what string, err error, pas
 	if t.last.IsZero() {
 		s.n.log.Warn("cannot upload yet; the result waits in the spool", slog.String("part", what), slog.String("job_id", string(r.exit.Completion.JobID)), slog.Any("error", err))
 	}
-	return t.again(time.Now(), !passing && s.n.connected(t.last)) && t.wait.pause(s.ctx)
+	return t.again(time.Now(), !passing && s.n.connected(t.last)) && t.wait.Wait(s.ctx)
 }
 
 // passes reports whether err is a shortage on either side, or a request that got no answer.

@@ -9,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -38,7 +39,7 @@ type saving struct {
 	busy  bool
 	over  bool      // it may save no more
 	after time.Time // of the next try
-	wait  *backoff
+	wait  *retry.Backoff
 }
 
 func newSaves() *saves {
@@ -138,8 +139,7 @@ func (s *saves) done(v *saving, over bool, err error) {
 		v.wait = newBackoff()
 		return
 	}
-	v.after = time.Now().Add(v.wait.next)
-	v.wait.next = min(2*v.wait.next, v.wait.limit)
+	v.after = time.Now().Add(v.wait.Next())
 }
 
 // prepare brings what an assignment needs into its workspace: its inputs, and the

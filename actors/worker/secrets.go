@@ -114,7 +114,7 @@ func (n *Node) keptSecrets(ctx context.Context, a *entropy.Assignment) (map[stri
 			return nil, err
 		}
 		n.trouble("cannot fetch secrets", err)
-		if !wait.pause(ctx) {
+		if !wait.Wait(ctx) {
 			return nil, err
 		}
 	}

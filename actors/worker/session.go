@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,27 +35,15 @@ const (
 // errStale ends a session: the fabric wants the worker to register again.
 var errStale = errors.New("the session is stale")
 
-// backoff spaces repeated tries: it doubles up to a limit, and each pause is
-// drawn from its upper half, so that workers do not return together.
-type backoff struct{ next, limit time.Duration }
-
-func newBackoff() *backoff { return &backoff{next: 50 * time.Millisecond, limit: 5 * time.Second} }
-
-// pause waits and reports false if ctx ended.
-func (b *backoff) pause(ctx context.Context) bool {
-	d := b.next/2 + rand.N(b.next/2+1)
-	b.next = min(2*b.next, b.limit)
-	return retry.Sleep(ctx, d) == nil
+// newBackoff returns the delays between a worker's tries to reach the control plane.
+func newBackoff() *retry.Backoff {
+	return &retry.Backoff{First: 50 * time.Millisecond, Max: 5 * time.Second, Jitter: true}
 }
 
 // unreachable reports whether err says that the control plane may be well and
 // only not there: the same call may be repeated.
 func unreachable(err error) bool {
-	switch entropy.ErrorCode(err) {
-	case entropy.CodeUnavailable, entropy.CodeUnknown, entropy.CodeOverloaded, entropy.CodeDiskFull:
-		return true
-	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	return retry.Transient(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
 // wishes is what the fabric wants of the node now.
@@ -159,7 +146,7 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 			held, err := n.inventory(life)
 			if err != nil {
 				n.log.Error("the executor is not responding; the worker cannot register", slog.Any("error", err))
-				wait.pause(life)
+				wait.Wait(life)
 				continue
 			}
 			for i := range held { // a control plane that does not know them would refuse the whole
@@ -191,10 +178,10 @@ func (n *Node) register(life context.Context, first bool) (entropy.Registered, e
 			if first && hopeless(err, time.Since(began)) {
 				return entropy.Registered{}, fmt.Errorf("register worker %s: %w", n.conf.Name, err)
 			}
-			wait.limit = refusedBackoff(err, first)
+			wait.Max = refusedBackoff(err, first)
 			r = nil // it was answered: the next try is another one, with a new nonce
 		}
-		wait.pause(life)
+		wait.Wait(life)
 	}
 	return entropy.Registered{}, nil
 }
@@ -432,10 +419,10 @@ func (s *session) directives() {
 		if err != nil {
 			s.failed(err)
 			s.n.trouble("cannot read directives", err)
-			wait.pause(s.ctx)
+			wait.Wait(s.ctx)
 			continue
 		}
-		wait = newBackoff()
+		wait.Reset()
 		s.n.touched()
 		s.obey(d)
 	}

@@ -23,7 +23,7 @@ func (s *session) startPatiently(ctx context.Context, ex executor, items []super
 	if outOfResources(err) {
 		s.n.log.Warn("the worker is out of a resource; jobs wait to start", slog.Any("error", err), slog.Int("count", len(items)))
 	}
-	for wait := newBackoff(); outOfResources(err) && wait.pause(s.ctx); {
+	for wait := newBackoff(); outOfResources(err) && wait.Wait(s.ctx); {
 		for i := range items {
 			items[i].Trust = s.n.slots.trust(items[i].Assignment.AssignmentID)
 		}
@@ -40,7 +40,7 @@ func (s *session) startPatiently(ctx context.Context, ex executor, items []super
 func (n *Node) equipPatiently(ctx context.Context, a *entropy.Assignment, acked *atomic.Bool) error {
 	for t := newRetrier(); ; {
 		err := n.equip(ctx, a)
-		if err == nil || !acked.Load() || !passes(err) && !unreachable(err) || !t.again(time.Now(), true) || !t.wait.pause(ctx) {
+		if err == nil || !acked.Load() || !passes(err) && !unreachable(err) || !t.again(time.Now(), true) || !t.wait.Wait(ctx) {
 			return err
 		}
 		n.log.Warn("cannot prepare a job yet; trying again", slog.String("job_id", string(a.JobID)), slog.Any("error", err))

@@ -171,7 +171,7 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 			s.failed(err)
 			s.n.trouble("an artifact could not be uploaded yet: "+a.Name, err)
 		}
-		wait.pause(s.ctx)
+		wait.Wait(s.ctx)
 	}
 	return false, nil
 }
@@ -179,7 +179,7 @@ func (s *session) stage(x *spool.Exit, i int) (more bool, err error) {
 // openArtifact opens an artifact, and waits while the worker is out of descriptors or memory.
 // It returns neither a file nor an error when the session ends.
 func (s *session) openArtifact(x *spool.Exit, i int) (*os.File, error) {
-	for wait := newBackoff(); s.ctx.Err() == nil; wait.pause(s.ctx) {
+	for wait := newBackoff(); s.ctx.Err() == nil; wait.Wait(s.ctx) {
 		f, err := x.Open(i, workspace.Open)
 		if err == nil {
 			return f, nil

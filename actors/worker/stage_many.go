@@ -42,7 +42,7 @@ func (s *session) stageMany(r *result, small []int) (rest []int) {
 
 // sendMany sends one archive, for as long as the fabric cannot be reached.
 func (s *session) sendMany(c *entropy.Completion, archive []byte) (missing []string, err error) {
-	for wait := newBackoff(); s.ctx.Err() == nil; wait.pause(s.ctx) {
+	for wait := newBackoff(); s.ctx.Err() == nil; wait.Wait(s.ctx) {
 		ctx, cancel := context.WithTimeout(s.ctx, 10*callTimeout)
 		missing, err = s.n.conf.Service.StageArtifacts(ctx, c.JobID, c.AssignmentID, bytes.NewReader(archive))
 		cancel()

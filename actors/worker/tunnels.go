@@ -42,11 +42,11 @@ func (s *session) tunnels() {
 			s.failed(err)
 			if entropy.ErrorCode(err) == entropy.CodeNotFound {
 				s.n.log.Info("this control plane opens no tunnels: entropy run and entropy forward do not reach this worker")
-				wait.next, wait.limit = noTunnels, noTunnels
+				wait.First, wait.Max = noTunnels, noTunnels
 			} else {
 				s.n.trouble("cannot open tunnels", err)
 			}
-			wait.pause(s.ctx)
+			wait.Wait(s.ctx)
 			since = time.Now()
 			continue
 		}

@@ -148,7 +148,7 @@ func (n *Node) withdrawn(r *result) {
 			return
 		}
 		n.log.Error("cannot write the result of a canceled job to the spool", slog.Any("error", err), slog.String("assignment_id", string(x.ID())))
-		if !wait.pause(n.life) {
+		if !wait.Wait(n.life) {
 			return
 		}
 	}

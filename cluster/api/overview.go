@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // Overview answers questions about the whole cluster. It limits concerns to the tenant of the
@@ -66,18 +67,14 @@ func (s *Server) jobPage(ctx context.Context, f entropy.JobFilter, order string,
 
 // eachJob calls f with every job that a filter selects, as the caller may see it, the newest first.
 func (s *Server) eachJob(ctx context.Context, filter entropy.JobFilter, f func(*entropy.Job) (more bool, err error)) error {
-	for filter.Limit = entropy.MaxBatch; ; {
-		page, err := s.conf.Service.Jobs(ctx, filter)
+	filter.Limit = entropy.MaxBatch
+	for j, err := range pages.Jobs(ctx, s.conf.Service.Jobs, filter) {
 		if err != nil {
 			return err
 		}
-		for _, j := range page.Jobs {
-			if more, err := f(s.shown(ctx, j)); err != nil || !more {
-				return err
-			}
-		}
-		if filter.Cursor = page.Next; page.Next == "" {
-			return nil
+		if more, err := f(s.shown(ctx, j)); err != nil || !more {
+			return err
 		}
 	}
+	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Bus is the control plane's connection to the bus, and the embedded server where
@@ -269,7 +270,8 @@ func (b *Bus) current() <-chan struct{} {
 func (b *Bus) watch(ctx context.Context) {
 	tick := time.NewTicker(b.cfg.watchEvery)
 	defer tick.Stop()
-	sick, next, wait, missed := 0, time.Time{}, b.cfg.watchEvery, time.Time{}
+	sick, next, missed := 0, time.Time{}, time.Time{}
+	backoff := retry.Backoff{First: 2 * b.cfg.watchEvery, Max: time.Minute}
 	for turn := b.current(); ; {
 		select {
 		case <-ctx.Done():
@@ -297,15 +299,15 @@ func (b *Bus) watch(ctx context.Context) {
 		}
 		switch {
 		case err == nil && b.Problem() == nil:
-			sick, wait = 0, b.cfg.watchEvery
+			sick = 0
+			backoff.Reset()
 		case err == nil:
 			sick = 0
 			b.mend(ctx)
 		case sick < patience: // a stream that is being made or removed looks like one that is broken
 			sick++
 		case time.Now().After(next):
-			wait = min(2*wait, time.Minute)
-			next = time.Now().Add(wait)
+			next = time.Now().Add(backoff.Next())
 			b.revive(err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/ipv6"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // AskConfig says who asks and how. Secret is required.
@@ -71,16 +72,16 @@ func Find(ctx context.Context, cfg AskConfig) (Found, error) {
 		return Found{}, entropy.Errorf(entropy.CodeUnavailable, "look for a control plane: %v", err).WithHint("specify its address with --join or --server")
 	}
 	defer a.close()
-	pause, begun := firstPause, time.Now()
+	backoff, begun := retry.Backoff{First: firstPause, Max: maxPause}, time.Now()
 	seen := make(chan netip.Addr, sightings)
-	for browsing := cfg.NoBrowse; ctx.Err() == nil; pause = min(2*pause, maxPause) {
+	for browsing := cfg.NoBrowse; ctx.Err() == nil; {
 		a.ask()
 		if !browsing && time.Since(begun) >= browseAfter {
 			browsing = true
 			a.cfg.Also = append(slices.Clip(a.cfg.Also), cfg.local)
 			defer browse(cfg.Cluster, seen)()
 		}
-		switch h, ok := a.wait(ctx, pause, seen); {
+		switch h, ok := a.wait(ctx, backoff.Next(), seen); {
 		case ok && h.kind == Skewed:
 			return Found{}, entropy.Errorf(entropy.CodeConflict, "this machine's clock differs by %s from that of the control plane at %s", h.skew.Round(time.Second), h.Found.URL).
 				WithHint("set the clock (timedatectl set-ntp true), then start the worker again")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // OpenKey is known to everybody: a packet with it proves nothing. It is for a worker
@@ -38,9 +39,9 @@ func Survey(ctx context.Context, cfg AskConfig, longer time.Duration) ([]Found, 
 	var found []Found
 	known := map[[32]byte]bool{}
 	var over <-chan time.Time // once somebody has answered
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	for backoff := (retry.Backoff{First: firstPause, Max: maxPause}); ; {
 		a.ask()
-		again := time.NewTimer(pause)
+		again := time.NewTimer(backoff.Next())
 	hearing:
 		for {
 			select {

@@ -204,12 +204,9 @@ func (p *pairer) attempt(ctx context.Context) (done bool, err error) {
 
 // unlessPassing returns nil for an error after which it is worth to try again.
 func (p *pairer) unlessPassing(ctx context.Context, err error) error {
-	switch entropy.ErrorCode(err) {
-	case entropy.CodeUnavailable, entropy.CodeUnknown, entropy.CodeOverloaded:
-		if ctx.Err() == nil {
-			p.cfg.Logger.Warn("pairing", "error", err)
-			return nil
-		}
+	if (retry.Busy(err) || retry.Unknown(err)) && ctx.Err() == nil {
+		p.cfg.Logger.Warn("pairing", "error", err)
+		return nil
 	}
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // link is the connection as an executor uses it: reports out, verdicts in.
@@ -213,8 +214,8 @@ func (l *link) report(ctx context.Context, ev *entropy.Event) (entropy.ActionVer
 		delete(l.waiting, ev.ID)
 		l.mu.Unlock()
 	}()
-	for wait := l.conf.Resend; ; wait = min(2*wait, l.conf.ResendMax) {
-		back := l.back()
+	for backoff := (retry.Backoff{First: l.conf.Resend, Max: l.conf.ResendMax}); ; {
+		back, wait := l.back(), backoff.Next()
 		if err := l.publish(ctx, ev, data); err != nil && ctx.Err() == nil {
 			l.conf.Logger.Debug("a report could not be published yet", slog.String("report", ev.ID), slog.Any("error", err))
 		}

@@ -28,7 +28,7 @@ const (
 func (r *run) pull(ctx context.Context, h *handler) {
 	var consumer jetstream.Consumer
 	slots := r.room(h)
-	pause := time.Duration(0)
+	backoff, pause := retry.Backoff{First: 100 * time.Millisecond, Max: 5 * time.Second}, time.Duration(0)
 	for ctx.Err() == nil {
 		if pause > 0 {
 			_ = retry.SleepOrWake(ctx, pause, r.back()) // ends early when the connection is back; the loop checks ctx
@@ -49,8 +49,9 @@ func (r *run) pull(ctx context.Context, h *handler) {
 			consumer = nil  // it may have been made anew
 			if pause == 0 { // once for each outage
 				r.log.Warn("cannot fetch orders", slog.String("command", h.command), slog.Any("error", err))
+				backoff.Reset()
 			}
-			pause = min(max(2*pause, 100*time.Millisecond), 5*time.Second)
+			pause = backoff.Next()
 			for _, call := range []string{"INFO", "MSG.NEXT"} {
 				r.checkForbidden(fmt.Sprintf("$JS.API.CONSUMER.%s.%s.%s", call, ordersStream, r.conf.Consumer(h.command)))
 			}

@@ -1,4 +1,3 @@
-// Package retry waits between attempts.
 package retry
 
 import (

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 const (
@@ -132,15 +133,11 @@ func inJSON(word string) string {
 // countFound counts the jobs that a search finds, all of them.
 func (r *Reader) countFound(ctx context.Context, f entropy.JobFilter) (n int64, err error) {
 	f.Cursor, f.Limit = "", entropy.MaxBatch
-	for {
-		page, err := r.Jobs(ctx, f)
+	for _, err := range pages.Jobs(ctx, r.Jobs, f) {
 		if err != nil {
 			return n, err
 		}
-		n += int64(len(page.Jobs))
-		if page.Next == "" {
-			return n, nil
-		}
-		f.Cursor = page.Next
+		n++
 	}
+	return n, nil
 }

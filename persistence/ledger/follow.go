@@ -70,7 +70,7 @@ func (f *Follower) Run(ctx context.Context) error {
 		}
 	}
 	kept := at
-	var pause time.Duration
+	backoff := retry.Backoff{First: firstPause, Max: longestStay}
 	for ctx.Err() == nil {
 		changed := f.Source.Changed() // before looking: what comes meanwhile rings
 		next, handled, err := f.step(ctx, at)
@@ -81,20 +81,21 @@ func (f *Follower) Run(ctx context.Context) error {
 		}
 		switch {
 		case err != nil && ctx.Err() == nil:
-			pause = min(max(2*pause, firstPause), longestStay)
+			pause := backoff.Next()
 			log.Warn("cannot follow the ledger; retrying", slog.String("follower", f.Name), slog.Duration("in", pause), slog.Any("error", err))
 			_ = retry.Sleep(ctx, pause) // the loop checks ctx
 		case err == nil && next == at: // all was there
 			if f.Reached != nil {
 				f.Reached(at)
 			}
-			pause = 0
+			backoff.Reset()
 			select {
 			case <-changed:
 			case <-ctx.Done():
 			}
 		case err == nil:
-			at, pause = next, 0
+			at = next
+			backoff.Reset()
 		}
 	}
 	return nil

@@ -2,7 +2,6 @@ package outbox
 
 import (
 	"context"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -101,18 +100,18 @@ func (r *Relay) Stats() Stats {
 
 // Run relays until ctx ends.
 func (r *Relay) Run(ctx context.Context) {
-	for pause := time.Duration(0); ctx.Err() == nil; {
+	for backoff := (retry.Backoff{First: r.cfg.FirstBackoff, Max: r.cfg.MaxBackoff, Jitter: true}); ctx.Err() == nil; {
 		delivered := r.Stats().Delivered
 		err := r.relay(ctx)
 		if ctx.Err() != nil {
 			break
 		}
 		if r.Stats().Delivered > delivered {
-			pause = 0
+			backoff.Reset()
 		}
-		pause = min(max(2*pause, r.cfg.FirstBackoff), r.cfg.MaxBackoff)
+		pause := backoff.Next()
 		r.failed(err, pause)
-		_ = retry.Sleep(ctx, pause/2+rand.N(pause/2+1))
+		_ = retry.Sleep(ctx, pause)
 	}
 	r.save()
 }

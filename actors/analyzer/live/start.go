@@ -63,7 +63,7 @@ func (w *Watcher) learn(ctx context.Context) {
 
 // askArchive asks the archive for its history until it answers.
 func (w *Watcher) askArchive(ctx context.Context, answers chan<- []recall.Entry, failed chan<- struct{}) {
-	for pause := firstPause; ; pause = min(2*pause, longestWait) {
+	for backoff := newBackoff(); ; {
 		entries, err := w.conf.Archive.History(ctx)
 		if err == nil {
 			answers <- entries
@@ -74,7 +74,7 @@ func (w *Watcher) askArchive(ctx context.Context, answers chan<- []recall.Entry,
 		case failed <- struct{}{}:
 		default:
 		}
-		if retry.Sleep(ctx, pause) != nil {
+		if !backoff.Wait(ctx) {
 			return
 		}
 	}
@@ -98,7 +98,7 @@ func (w *Watcher) MissingHistory() string {
 // offer builds an engine and hands it to Run. It reports whether the engine has replayed all
 // recent rows.
 func (w *Watcher) offer(ctx context.Context, archived []recall.Entry, hasArchive, quickly bool) bool {
-	for pause := firstPause; ; pause = min(2*pause, longestWait) {
+	for backoff := newBackoff(); ; {
 		e, complete, err := w.build(ctx, archived, quickly)
 		if err == nil {
 			select {
@@ -110,6 +110,7 @@ func (w *Watcher) offer(ctx context.Context, archived []recall.Entry, hasArchive
 		if ctx.Err() != nil {
 			return false
 		}
+		pause := backoff.Next()
 		w.log.Warn("the analyzer cannot read the past; retrying", "error", err, "in", pause)
 		if quickly {
 			_ = w.ask(ctx, func(*engine) { w.problem = "read the past: " + err.Error() }) // fails only when Run ends

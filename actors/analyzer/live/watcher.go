@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Watcher follows the ledger and records what it finds in it. It is made by [Open];
@@ -67,9 +68,7 @@ func Open(ctx context.Context, c Config) (*Watcher, error) {
 
 // Pauses of a watcher.
 const (
-	pageRows    = entropy.MaxIngest
-	firstPause  = 100 * time.Millisecond
-	longestWait = 30 * time.Second
+	pageRows = entropy.MaxIngest
 	// settle is how long a mark of the wall's clock is waited with, for rows that were
 	// received before it and are not there yet.
 	settle   = 5 * time.Second
@@ -113,9 +112,13 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// retry calls f until it succeeds or ctx ends, and answers who asks meanwhile.
+func newBackoff() retry.Backoff {
+	return retry.Backoff{First: 100 * time.Millisecond, Max: 30 * time.Second}
+}
+
+// retry calls f until it succeeds or ctx ends, and answers queries meanwhile.
 func (w *Watcher) retry(ctx context.Context, what string, f func(context.Context) error) {
-	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, longestWait) {
+	for backoff := newBackoff(); ctx.Err() == nil; {
 		err := f(ctx)
 		if err == nil {
 			w.problem = ""
@@ -125,6 +128,7 @@ func (w *Watcher) retry(ctx context.Context, what string, f func(context.Context
 			return
 		}
 		w.problem = fmt.Sprintf("%s: %v", what, err)
+		pause := backoff.Next()
 		w.log.Warn("the analyzer hit an error; retrying", "problem", w.problem, "for", pause)
 		w.snapshot(ctx)
 		timer := time.NewTimer(pause)

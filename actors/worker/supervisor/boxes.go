@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/container"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // boxes is what an engine knows of the containers of its runs: which runtimes
@@ -136,14 +137,14 @@ func (b *boxes) discard(r *container.Runtime, id entropy.AssignmentID, closing <
 		case <-ctx.Done():
 		}
 	}()
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 10*time.Second) {
+	for backoff := (retry.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}); ; {
 		err := b.client(r).Discard(ctx, string(id))
 		if err == nil {
 			return true
 		}
 		b.log.Error("a container may still be running, so its assignment stays open", slog.Any("error", err), slog.String("assignment_id", string(id)))
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff.Next()):
 		case <-closing:
 			return false
 		}

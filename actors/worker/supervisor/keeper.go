@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/actors/worker/container"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // keeper is a process that ends the supervisor's containers when it has died.
@@ -98,7 +99,7 @@ func keep(state, supervisor string, in io.Reader, log *slog.Logger) error {
 	log.Warn("the supervisor has died; stopping its containers")
 	ctx, cancel := context.WithTimeout(context.Background(), keeperPatience)
 	defer cancel()
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 30*time.Second) {
+	for backoff := (retry.Backoff{First: 100 * time.Millisecond, Max: 30 * time.Second}); ; {
 		runtimes, err := readRuntimes(state)
 		if err == nil {
 			err = removeAll(ctx, runtimes, container.Command, container.LabelSupervisor, supervisor)
@@ -107,9 +108,7 @@ func keep(state, supervisor string, in io.Reader, log *slog.Logger) error {
 			return nil
 		}
 		log.Error("containers of a dead supervisor may still be running", slog.Any("error", err))
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return err
 		}
 	}

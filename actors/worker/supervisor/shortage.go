@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
 	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // hostPatience is how long a run waits for a resource that its host has run out of: to start,
@@ -34,8 +35,8 @@ func usedUp(err error) bool {
 // cannot be given back, so it waits without a limit.
 func (r *run) patiently(f func() error) error {
 	a := &r.item.Assignment
-	pause := 50 * time.Millisecond
-	for end := time.Now().Add(r.e.patience); ; pause = min(2*pause, time.Second) {
+	backoff := retry.Backoff{First: 50 * time.Millisecond, Max: time.Second}
+	for end := time.Now().Add(r.e.patience); ; {
 		err := f()
 		if !usedUp(err) || time.Now().After(end) && !a.Spec.Retry.NoRetry {
 			return err
@@ -47,7 +48,7 @@ func (r *run) patiently(f func() error) error {
 		r.e.slots.close() // the idle ones hold descriptors
 		r.e.watch.SetTimeout(a.AssignmentID, 0)
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff.Next()):
 		case <-r.halted:
 			return err
 		case <-r.e.closing:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // tree is every process of one run: its group, its control group if it has one,
@@ -127,12 +128,11 @@ func (t *tree) strays() []int {
 // kills when that is due; a process that cannot be killed (it hangs in the
 // kernel) is waited for without end: as long as it is there it may write.
 func (t *tree) awaitEnd(again func()) {
-	pause := time.Millisecond
+	backoff := retry.Backoff{First: time.Millisecond, Max: 50 * time.Millisecond}
 	for !t.empty() {
 		t.killed = true
 		again()
-		time.Sleep(pause) // the kernel tells nobody when a foreign process has gone
-		pause = min(2*pause, 50*time.Millisecond)
+		time.Sleep(backoff.Next()) // the kernel tells nobody when a foreign process has gone
 	}
 	if t.killed && t.cgroup != nil {
 		t.children.orphans()

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"io"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Process is what the kernel's table says of a process.
@@ -29,11 +31,11 @@ func AwaitExit(pid int) { awaitExit(pid) }
 
 // lookForExit is AwaitExit for a kernel that cannot be asked to wait without reaping.
 func lookForExit(pid int) {
-	for pause := time.Millisecond; ; pause = min(2*pause, 20*time.Millisecond) {
+	for backoff := (retry.Backoff{First: time.Millisecond, Max: 20 * time.Millisecond}); ; {
 		if p, ok := ProcessOf(pid); !ok || p.Ended {
 			return
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff.Next())
 	}
 }
 

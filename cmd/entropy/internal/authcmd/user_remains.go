@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // listedJobs is how many of a removed user's jobs are named.
@@ -46,16 +47,14 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 }
 
 func noteActions(ctx context.Context, a *cli.App, service entropy.Service, principal string) error {
-	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal), Limit: entropy.MaxBatch}
-	for {
-		page, err := service.Actions(ctx, f)
-		for _, x := range page.Actions {
-			if x.Principal == principal {
-				a.Notef("action %s (%s) is still %s", x.ID, x.Spec.Command, x.State)
-			}
-		}
-		if f.Cursor = page.Next; err != nil || f.Cursor == "" {
+	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal)}
+	for x, err := range pages.Actions(ctx, service.Actions, f) {
+		if err != nil {
 			return err
 		}
+		if x.Principal == principal {
+			a.Notef("action %s (%s) is still %s", x.ID, x.Spec.Command, x.State)
+		}
 	}
+	return nil
 }

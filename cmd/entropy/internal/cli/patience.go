@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -20,27 +21,18 @@ const (
 	maxPause   = 3 * time.Second
 )
 
-// Transient reports whether repeating a call later may help.
-func Transient(err error) bool {
-	switch entropy.ErrorCode(err) {
-	case entropy.CodeUnavailable, entropy.CodeUnknown, entropy.CodeOverloaded, entropy.CodeDiskFull:
-		return true
-	}
-	return false
-}
-
 // Patience repeats calls over an outage of the control plane, with growing
 // pauses. An outage lasts from the first error to the next success.
 type Patience struct {
-	a     *App
-	Limit time.Duration // longest outage that is sat out
-	since time.Time     // start of the outage, zero while there is none
-	pause time.Duration
+	a       *App
+	Limit   time.Duration // longest outage that is sat out
+	since   time.Time     // start of the outage, zero while there is none
+	backoff retry.Backoff
 }
 
 // NewPatience returns a patience that sits out an outage of at most limit.
 func (a *App) NewPatience(limit time.Duration) *Patience {
-	return &Patience{a: a, Limit: limit}
+	return &Patience{a: a, Limit: limit, backoff: retry.Backoff{First: FirstPause, Max: maxPause}}
 }
 
 // OK notes that a call was answered.
@@ -48,13 +40,14 @@ func (p *Patience) OK() {
 	if !p.since.IsZero() {
 		p.a.Notef("reconnected to the control plane")
 	}
-	p.since, p.pause = time.Time{}, 0
+	p.since = time.Time{}
+	p.backoff.Reset()
 }
 
 // Failed judges an error. It returns nil after a pause when the call should be
 // made again, and the error to end with otherwise.
 func (p *Patience) Failed(ctx context.Context, err error) error {
-	if !Transient(err) || ctx.Err() != nil {
+	if !retry.Transient(err) || ctx.Err() != nil {
 		return err
 	}
 	now := p.a.Now()
@@ -64,18 +57,10 @@ func (p *Patience) Failed(ctx context.Context, err error) error {
 			p.a.Notef("request failed, retrying for up to %s: %s", p.Limit, Printable(entropy.AsError(err).Message))
 		}
 	}
-	if now.Sub(p.since) >= p.Limit {
+	if now.Sub(p.since) >= p.Limit || !p.backoff.Wait(ctx) {
 		return err
 	}
-	p.pause = min(max(2*p.pause, FirstPause), maxPause)
-	timer := time.NewTimer(p.pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return err
-	}
+	return nil
 }
 
 // Do makes a call that is safe to repeat until it is answered or patience ends.
@@ -87,11 +72,11 @@ func (p *Patience) Do(ctx context.Context, call func() error) error {
 			p.OK()
 			return nil
 		}
-		if entropy.ErrorCode(err) == entropy.CodeUnknown {
+		if retry.Unknown(err) {
 			unknown = err
 		}
 		if err := p.Failed(ctx, err); err != nil {
-			if unknown != nil && Transient(err) {
+			if unknown != nil && retry.Transient(err) {
 				return unknown // what came after it does not make it known
 			}
 			return err

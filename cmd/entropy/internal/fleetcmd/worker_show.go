@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 	"github.com/entropy-fabric/entropy/internal/format/spelling"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // workerDetail is the output of worker show.
@@ -61,22 +62,8 @@ func notFound(noun, name string, known []string) error {
 
 // jobsOn returns the jobs that are assigned to a worker or running on it.
 func jobsOn(ctx context.Context, service entropy.Service, id entropy.WorkerID) ([]*entropy.Job, error) {
-	jobs := []*entropy.Job{}
-	f := entropy.JobFilter{States: []entropy.State{entropy.Assigned, entropy.Running}, Limit: entropy.MaxBatch}
-	for {
-		page, err := service.Jobs(ctx, f)
-		if err != nil {
-			return nil, err
-		}
-		for _, j := range page.Jobs {
-			if runsOn(j, id) {
-				jobs = append(jobs, j)
-			}
-		}
-		if f.Cursor = page.Next; f.Cursor == "" {
-			return jobs, nil
-		}
-	}
+	active, err := pages.Collect(pages.Jobs(ctx, service.Jobs, entropy.JobFilter{States: []entropy.State{entropy.Assigned, entropy.Running}}))
+	return append([]*entropy.Job{}, slices.DeleteFunc(active, func(j *entropy.Job) bool { return !runsOn(j, id) })...), err
 }
 
 // runsOn reports whether the current attempt of a job, or one of its nodes, is on a worker.

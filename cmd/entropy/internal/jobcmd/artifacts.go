@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 const artifactsGetLong = `Download a job's artifacts, or only the named ones, and print their paths. Each file
@@ -161,22 +162,10 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 
 // arrayMembers returns the members of an array by index.
 func arrayMembers(ctx context.Context, service entropy.Service, array entropy.JobID) ([]*entropy.Job, error) {
-	var members []*entropy.Job
-	filter := entropy.JobFilter{Array: array, Limit: 200}
-	for {
-		page, err := service.Jobs(ctx, filter)
-		if err != nil {
-			return nil, err
-		}
-		members = append(members, page.Jobs...)
-		if page.Next == "" {
-			break
-		}
-		filter.Cursor = page.Next
-	}
+	members, err := pages.Collect(pages.Jobs(ctx, service.Jobs, entropy.JobFilter{Array: array, Limit: 200}))
 	members = slices.DeleteFunc(members, func(j *entropy.Job) bool { return j.Spec.Array == nil })
 	slices.SortFunc(members, func(x, y *entropy.Job) int { return x.Spec.Array.Index - y.Spec.Array.Index })
-	return members, nil
+	return members, err
 }
 
 func listArtifacts(ctx context.Context, a *cli.App, arg string, which attemptFlags) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const cancelLong = `Cancel jobs. A queued job is canceled immediately. A running job is canceled once its
@@ -106,7 +107,7 @@ func changeJobs(ctx context.Context, a *cli.App, args []string, reason string, d
 		}
 		switch {
 		case err == nil:
-		case ctx.Err() != nil || cli.Transient(err):
+		case ctx.Err() != nil || retry.Transient(err):
 			return err // the rest would fare no better
 		case first == nil:
 			first = err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // retryFlags change the new jobs of a retry.
@@ -168,17 +169,8 @@ func followMembers(ctx context.Context, service entropy.Service, array *entropy.
 	if array.Array.Retries == nil {
 		return members, nil
 	}
-	var retries []*entropy.Job
-	for f := array.RetriesFilter(); ; {
-		page, err := service.Jobs(ctx, f)
-		if err != nil {
-			return nil, err
-		}
-		retries = append(retries, page.Jobs...)
-		if f.Cursor = page.Next; f.Cursor == "" {
-			return array.FollowRetries(members, retries), nil
-		}
-	}
+	retries, err := pages.Collect(pages.Jobs(ctx, service.Jobs, array.RetriesFilter()))
+	return array.FollowRetries(members, retries), err
 }
 
 // followMember returns the retry that stands for a member of an array, or else the job itself.

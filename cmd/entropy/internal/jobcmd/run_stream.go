@@ -133,7 +133,7 @@ func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer 
 			r.stream.resize(r.a.Stdin)
 		}
 		err = peer.Serve(conn)
-		if _, refused := errors.AsType[*tunnel.Refusal](err); err == nil || refused && !cli.Transient(err) {
+		if _, refused := errors.AsType[*tunnel.Refusal](err); err == nil || refused && !retry.Transient(err) {
 			return err
 		}
 		r.stream.cooked()
@@ -166,7 +166,7 @@ func (r *runner) withoutTunnel(ctx context.Context, peer *tunnel.Peer, cause err
 	if !errors.Is(cause, errNoStreams) {
 		r.a.Notef("%s", cli.Printable(cause.Error()))
 	}
-	if cli.Transient(cause) {
+	if retry.Transient(cause) {
 		r.abandon()
 		return nil, cli.Outcome{Code: exitFabric, Message: fmt.Sprintf("gave up on job %s: it will be canceled when its worker is reachable", r.id)}
 	}

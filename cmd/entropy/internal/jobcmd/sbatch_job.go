@@ -22,6 +22,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // batchJob is a job of sbatch or srun on its way to the control plane.
@@ -371,21 +372,17 @@ func (b *batchJob) setSingleton(ctx context.Context) error {
 	spec := &b.sub.Spec
 	filter := entropy.JobFilter{Name: spec.Name, Limit: entropy.MaxBatch,
 		States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying}}
-	for more := true; more; {
-		page, err := service.Jobs(ctx, filter)
+	for j, err := range pages.Jobs(ctx, service.Jobs, filter) {
 		if err != nil {
 			return fmt.Errorf("look for jobs of the same name: %w", err)
 		}
-		for _, j := range page.Jobs {
-			d := entropy.Dependency{Job: j.ID, On: entropy.OnEnd}
-			if j.Spec.Array != nil {
-				d.Job = j.Spec.Array.Of
-			}
-			if j.Spec.Batch != nil && j.Spec.Batch.User == spec.Batch.User && !slices.Contains(spec.After, d) {
-				spec.After = append(spec.After, d)
-			}
+		d := entropy.Dependency{Job: j.ID, On: entropy.OnEnd}
+		if j.Spec.Array != nil {
+			d.Job = j.Spec.Array.Of
 		}
-		filter.Cursor, more = page.Next, page.Next != ""
+		if j.Spec.Batch != nil && j.Spec.Batch.User == spec.Batch.User && !slices.Contains(spec.After, d) {
+			spec.After = append(spec.After, d)
+		}
 	}
 	return nil
 }

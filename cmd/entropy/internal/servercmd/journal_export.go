@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/sim/study"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 func journalCommand(a *cli.App) *cobra.Command {
@@ -68,26 +69,21 @@ func journalExportCommand(a *cli.App) *cobra.Command {
 // eachJob returns the jobs that have ended and are wanted.
 func eachJob(ctx context.Context, service entropy.Service, want func(j *entropy.Job) bool) (all []*entropy.Job, err error) {
 	f := entropy.JobFilter{States: []entropy.State{entropy.Succeeded, entropy.Failed, entropy.Canceled}, Limit: entropy.MaxBatch}
-	for {
-		page, err := service.Jobs(ctx, f)
+	for j, err := range pages.Jobs(ctx, service.Jobs, f) {
 		if err != nil {
 			return nil, err
 		}
-		for _, j := range page.Jobs {
-			if !want(j) {
-				continue
-			}
-			if j.Attempt > 1 { // a list tells the last attempt only
-				if j, err = service.Job(ctx, j.ID); err != nil {
-					return nil, err
-				}
-			}
-			all = append(all, j)
+		if !want(j) {
+			continue
 		}
-		if f.Cursor = page.Next; f.Cursor == "" {
-			return all, nil
+		if j.Attempt > 1 { // a list tells the last attempt only
+			if j, err = service.Job(ctx, j.ID); err != nil {
+				return nil, err
+			}
 		}
+		all = append(all, j)
 	}
+	return all, nil
 }
 
 // workerEvents returns the events about workers, all that there are.

@@ -1,7 +1,6 @@
 package slurmcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // errNoJob is Slurm's wording, which tools look for.
@@ -43,24 +43,19 @@ func (s *session) list(ctx context.Context, f entropy.JobFilter) (records []*rec
 
 // walk calls visit with the jobs that a filter selects, newest first, until it returns false.
 func (s *session) walk(ctx context.Context, f entropy.JobFilter, visit func(*record) bool) error {
-	for f.Limit = cmp.Or(f.Limit, entropy.MaxBatch); ; {
-		page, err := s.service.Jobs(ctx, f)
+	for j, err := range pages.Jobs(ctx, s.service.Jobs, f) {
 		if err != nil {
 			return err
 		}
-		for _, j := range page.Jobs {
-			r, err := s.record(ctx, j)
-			if err != nil {
-				return err
-			}
-			if (f.Array == "" || r.array != "") && !visit(r) { // the retry of a member is not one
-				return nil
-			}
+		r, err := s.record(ctx, j)
+		if err != nil {
+			return err
 		}
-		if f.Cursor = page.Next; f.Cursor == "" {
+		if (f.Array == "" || r.array != "") && !visit(r) { // the retry of a member is not one
 			return nil
 		}
 	}
+	return nil
 }
 
 // later returns the members of the large array f.Array above an index: those that were created

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const scontrolCommands = "show, hold, release, requeue, requeuehold, ping and version"
@@ -122,7 +123,7 @@ func (s *session) requeueAll(ctx context.Context, chosen selection, hold bool) e
 	slices.SortStableFunc(records, compareIDs)
 	for _, r := range records {
 		op := entropy.NewID()
-		if err := s.connect(ctx, func() error { return s.requeue(ctx, r, hold, op) }); cli.Transient(err) {
+		if err := s.connect(ctx, func() error { return s.requeue(ctx, r, hold, op) }); retry.Transient(err) {
 			return err
 		} else if err != nil {
 			s.fail(fmt.Errorf("job %s: %w", r.id(), err))
