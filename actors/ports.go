@@ -159,7 +159,9 @@ type Config struct {
 	// Shards is how many parts, each with a lock, the directory of the jobs' actors
 	// has. 0 means 32.
 	Shards int
-	// Conductor makes a run repeatable, for the seeded harness. Nil means none.
+	// Conductor makes a run repeatable, for the seeded harness. Nil means none. Under a conductor
+	// that runs the timers, as entropytest's does, the system starts no background goroutine, and
+	// leases and ACKs never expire.
 	Conductor es.Conductor
 
 	Version string
@@ -176,6 +178,11 @@ type Config struct {
 	// Deaf reports that workers get no answers for now, so that their silence does not count.
 	// It must be quick. Nil means never.
 	Deaf func() bool
+}
+
+// timekeeper is an [es.Conductor] that runs the actors' timers.
+type timekeeper interface {
+	AfterFunc(d time.Duration, f func()) *time.Timer
 }
 
 // DefaultLeaseTTL is the lease TTL when none is configured.

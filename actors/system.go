@@ -141,6 +141,9 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 		s.Close()
 		return nil, err
 	}
+	if _, ok := cfg.Conductor.(timekeeper); ok {
+		return s, nil // the listening clock never starts
+	}
 	background, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.listening.Tick(time.Now())

@@ -1,11 +1,18 @@
 package es
 
-import "github.com/asynkron/protoactor-go/actor"
+import (
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+)
 
 // Conductor decides which goroutine goes on when several could, so that a run
 // can be repeated from a seed. A system under a conductor has one goroutine at a
 // time that runs: each of its waits, for a turn, an answer or a timer, ends at
 // the conductor. Its methods must be safe for concurrent use.
+//
+// A conductor that also has a method like [time.AfterFunc] runs the actors' timers. The system
+// then has no goroutine between two messages, and need not be closed.
 type Conductor interface {
 	// Enter is called by the running goroutine where a wait begins: its own, or
 	// that of a goroutine it starts. Whoever has waited calls wait when the wait is
@@ -14,6 +21,11 @@ type Conductor interface {
 	// Deliver is told of every message just before its actor handles it. It may
 	// let others run first.
 	Deliver(actor string, msg any)
+}
+
+// timekeeper is a [Conductor] that runs the actors' timers.
+type timekeeper interface {
+	AfterFunc(d time.Duration, f func()) *time.Timer
 }
 
 // Enter is [Conductor.Enter] of the system's conductor. Without one, wait does

@@ -39,7 +39,7 @@ func (c *Context) Defer() Reply { return Reply{c.req} }
 // After tells the actor msg once d has passed, unless the timer is stopped.
 func (c *Context) After(d time.Duration, msg any) *time.Timer {
 	self, wait := c.Self(), c.sys.Enter()
-	return time.AfterFunc(d, func() {
+	return c.sys.afterFunc(d, func() {
 		wait()
 		self.Tell(msg)
 	})

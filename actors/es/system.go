@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/eventstream"
 )
 
 // Actor is what runs. Receive is called with one message at a time, never
@@ -35,6 +36,7 @@ type System struct {
 
 	dispatcher actor.Dispatcher
 	conductor  Conductor // nil: none
+	afterFunc  func(time.Duration, func()) *time.Timer
 }
 
 // Restarts of one actor allowed within restartWindow before it is stopped.
@@ -61,6 +63,12 @@ func New(cfg Config) *System {
 		s.dispatcher = conducted{s.conductor}
 	} else {
 		s.dispatcher = newPool(s.closed)
+	}
+	s.afterFunc = time.AfterFunc
+	if c, ok := cfg.Conductor.(timekeeper); ok {
+		s.afterFunc = c.AfterFunc
+		// protoactor's own subscriber keeps a goroutine for a second after each dead letter.
+		s.actors.EventStream = eventstream.NewEventStream()
 	}
 	s.opts = append(s.opts, actor.WithDispatcher(s.dispatcher))
 	return s
