@@ -2,9 +2,10 @@ package actors
 
 import (
 	"context"
-	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
@@ -54,7 +55,7 @@ func (s *System) Prioritize(ctx context.Context, id entropy.JobID, priority int,
 
 // Requeue implements entropy.Requeuer.
 func (s *System) Requeue(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	if _, err := s.existing(ctx, id); err != nil {
+	if _, err := s.jobs.FindJob(ctx, id); err != nil {
 		return nil, err
 	}
 	return s.wish(ctx, &wish{id, op, "requeue", entropy.Requeue{Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
@@ -62,48 +63,27 @@ func (s *System) Requeue(ctx context.Context, id entropy.JobID, op entropy.Opera
 
 // wish carries out a wish that was not carried out before.
 func (s *System) wish(ctx context.Context, w *wish) (*entropy.Job, error) {
-	record, done, err := s.operation(ctx, w.op, w.verb, entropy.Entity(entropy.KindJob, string(w.id)))
+	record, done, err := s.ops.Lookup(ctx, w.op, w.verb, entropy.Entity(entropy.KindJob, string(w.id)))
 	if err != nil {
 		return nil, err
 	}
-	j, err := s.seen(ctx, w.id) // so that a command to an unknown job makes nothing
+	j, err := s.jobs.Find(ctx, w.id) // so that a command to an unknown job makes nothing
 	switch {
 	case err != nil || done:
 		return j, err
 	case j.Array != nil:
 		return s.wishAll(ctx, w, j)
 	case j.Version == 0:
-		return nil, notMade(j)
+		return nil, jobdir.NotMade(j)
 	}
-	out, err := s.command(ctx, w.id, &job.Command{Operation: record, Cmd: w.cmd})
+	out, err := s.jobs.Command(ctx, w.id, &job.Command{Operation: record, Cmd: w.cmd})
 	if err != nil {
-		if s.repeated(ctx, record, err) == nil {
-			return s.seen(ctx, w.id)
+		if s.ops.Repeated(ctx, record, err) == nil {
+			return s.jobs.Find(ctx, w.id)
 		}
 		return nil, err
 	}
 	return out.Job.Clone(), nil // the actor's own may not be changed
-}
-
-// parallelism is how many jobs of one call are spoken to at once.
-const parallelism = 64
-
-// parallel calls f with 0 to n-1, some at the same time, and waits for all.
-func (s *System) parallel(n int, f func(i int)) {
-	var wg sync.WaitGroup
-	next := make(chan int)
-	for range min(n, parallelism) {
-		wg.Go(func() {
-			for i := range next {
-				f(i)
-			}
-		})
-	}
-	for i := range n {
-		next <- i
-	}
-	close(next)
-	wg.Wait()
 }
 
 // Bulk implements entropy.Service.
@@ -114,7 +94,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 	if r.DryRun {
 		return s.count(ctx, &r)
 	}
-	if err := s.writable(); err != nil {
+	if err := s.ops.Writable(); err != nil {
 		return entropy.BulkReply{}, err
 	}
 	if r.Dependents || r.Changes != nil {
@@ -127,7 +107,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 			if _, err := s.feeder.Ask(ctx, newWish(ctx, r.Verb, a.ID, r.Operation, r.Priority)).Await(ctx); err != nil {
 				return entropy.BulkReply{}, err
 			}
-			if now, err := s.array(ctx, a.ID); err == nil && now != nil && now.Rest != nil { // the feeder may have made more first
+			if now, err := s.jobs.Array(ctx, a.ID); err == nil && now != nil && now.Rest != nil { // the feeder may have made more first
 				unmade += now.Rest.Count
 			}
 		}
@@ -141,7 +121,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 		}
 	}
 	reply := entropy.BulkReply{Matched: int64(len(ids) + unmade), Items: make([]entropy.BulkItem, len(ids)), Next: next}
-	s.parallel(len(ids), func(i int) { reply.Items[i] = s.bulkItem(ctx, &r, ids[i]) })
+	jobdir.Parallel(len(ids), func(i int) { reply.Items[i] = s.bulkItem(ctx, &r, ids[i]) })
 	return reply, nil
 }
 
@@ -176,7 +156,7 @@ func (s *System) count(ctx context.Context, r *entropy.BulkRequest) (reply entro
 		}
 		return reply, err
 	}
-	at, err := s.standings(ctx, r.IDs)
+	at, err := s.jobs.Standings(ctx, r.IDs)
 	reply.Matched = int64(len(at))
 	return reply, err
 }
@@ -202,4 +182,48 @@ func (s *System) bulkItem(ctx context.Context, r *entropy.BulkRequest, id entrop
 		}
 	}
 	return item
+}
+
+// wishAll has a wish carried out on every member of an array that has not ended.
+func (s *System) wishAll(ctx context.Context, w *wish, whole *entropy.Job) (*entropy.Job, error) {
+	if whole.State.Terminal() {
+		if w.verb == "cancel" && whole.State == entropy.Canceled {
+			return whole, nil
+		}
+		ended := entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", whole.ID)
+		if s.jobs.AddRetries(ctx, whole) == nil && whole.Array.Retries != nil &&
+			whole.Array.Retries.State != entropy.Failed && whole.Array.Retries.State != entropy.Canceled {
+			return nil, ended // a retry would be refused
+		}
+		return nil, ended.WithHint("rerun the members that did not succeed with entropy retry %s", whole.ID)
+	}
+	if whole.Array.Last >= entropy.MaxArray { // its rest comes first: members that are made meanwhile then have the wish
+		if _, err := s.feeder.Ask(ctx, w).Await(ctx); err != nil {
+			return nil, err
+		}
+	}
+	open, err := s.jobs.Members(ctx, whole.ID, []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying})
+	if err != nil {
+		return nil, err
+	}
+	errs := make([]error, len(open))
+	jobdir.Parallel(len(open), func(i int) {
+		part := *w
+		part.id, part.op = open[i].ID, partOf(ctx, w.op, open[i].ID)
+		_, errs[i] = s.wish(ctx, &part)
+	})
+	for _, err := range errs {
+		if err != nil && entropy.ErrorCode(err) != entropy.CodeConflict { // it ended meanwhile
+			return nil, err
+		}
+	}
+	return s.jobs.Find(ctx, whole.ID)
+}
+
+// partOf returns the part that one job has in an operation on many.
+func partOf(ctx context.Context, op entropy.Operation, id entropy.JobID) entropy.Operation {
+	if op.ID != "" {
+		op.ID = string(operation.DerivedID("part", entropy.PrincipalFrom(ctx).String(), op.ID, string(id)))
+	}
+	return op
 }

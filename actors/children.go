@@ -129,7 +129,7 @@ func (s *System) knownChildren(ctx context.Context, by submitter, subs []entropy
 	for i, id := range ids {
 		_, exists := states[id]
 		if id != "" && subs[i].Array != nil {
-			array, err := s.array(ctx, id)
+			array, err := s.jobs.Array(ctx, id)
 			if err != nil {
 				return nil, err
 			}
@@ -205,7 +205,7 @@ func (s *System) growTree(ctx context.Context, by submitter, subs []entropy.Subm
 	}
 	for i := range subs { // a repeat needs no room
 		if id, _, invalid := s.submissionID(&subs[i], by.scope); invalid == nil {
-			if _, missing := s.seen(ctx, id); missing == nil {
+			if _, missing := s.jobs.Find(ctx, id); missing == nil {
 				n -= jobsIn(&subs[i])
 			}
 		}

@@ -1,11 +1,17 @@
 package actors
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/checkpoints"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/actors/internal/results"
 )
 
 // cloning makes new jobs of old ones, as one group: first it gathers which, and
@@ -24,7 +30,7 @@ type cloning struct {
 type unit struct {
 	job     *entropy.Job
 	array   *entropy.Array
-	members []member
+	members []jobdir.Member
 	rerun   bool // the array succeeded and is no retry, so the new one replaces nothing
 	changes *entropy.RetryChanges
 	pruned  []entropy.JobID // dependencies that were met and no longer exist
@@ -47,7 +53,7 @@ func (c *cloning) newID(old entropy.JobID) entropy.JobID {
 	if c.op.ID == "" {
 		return entropy.JobID(entropy.NewID())
 	}
-	return derivedID("clone", c.principal, c.op.ID, string(old))
+	return operation.DerivedID("clone", c.principal, c.op.ID, string(old))
 }
 
 // addJob adds a job that has ended.
@@ -62,7 +68,7 @@ func (c *cloning) addJob(old *entropy.Job) error {
 
 // addArray adds the members of an array that did not succeed, or all when all did.
 func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
-	a, t, err := c.s.tallied(ctx, id)
+	a, t, err := c.s.jobs.Tally(ctx, id)
 	if err == nil && a == nil {
 		err = entropy.Errorf(entropy.CodeNotFound, "array %s not found", id)
 	}
@@ -87,15 +93,15 @@ func (c *cloning) addArray(ctx context.Context, id entropy.JobID) error {
 	case n == 0 && a.Rest == nil:
 		return entropy.Errorf(entropy.CodeNotFound, "the members of array %s were removed by the retention policy", id).WithHint("submit the array again")
 	}
-	members, err := c.s.toRetry(ctx, whole, c.newID(id), states)
+	members, err := c.s.jobs.ToRetry(ctx, whole, c.newID(id), states)
 	if err != nil {
 		return err
 	}
 	c.units = append(c.units, unit{array: a, members: members, rerun: states == nil && whole.OriginalArray() == id, changes: c.changes})
 	c.to[id] = c.newID(id)
 	for _, m := range members {
-		c.to[m.original.ID] = entropy.MemberID(c.to[id], m.index)
-		c.to[m.current.ID] = c.to[m.original.ID]
+		c.to[m.Original.ID] = entropy.MemberID(c.to[id], m.Index)
+		c.to[m.Current.ID] = c.to[m.Original.ID]
 	}
 	return nil
 }
@@ -110,7 +116,7 @@ func (c *cloning) accept(ctx context.Context) error {
 		u := &c.units[i]
 		jobs := []*entropy.Job{u.job}
 		for _, m := range u.members {
-			jobs = append(jobs, m.original)
+			jobs = append(jobs, m.Original)
 		}
 		if u.pruned, err = c.s.prunedDependencies(ctx, jobs...); err != nil {
 			return err
@@ -120,11 +126,11 @@ func (c *cloning) accept(ctx context.Context) error {
 		}
 	}
 	if c.resume && !inherits(g) {
-		return noCheckpoint(c.units[0].id(), "has no checkpoint")
+		return checkpoints.CannotResume(c.units[0].id(), "has no checkpoint")
 	}
-	content := c.s.newContentCheck()
+	inputs := c.s.content.NewChecker()
 	for i := range g.Jobs {
-		if err := content.check(ctx, &g.Jobs[i].Spec); err != nil {
+		if err := inputs.Check(ctx, &g.Jobs[i].Spec); err != nil {
 			return err
 		}
 	}
@@ -144,14 +150,14 @@ func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) (
 	for _, d := range jobs[i].Spec.After {
 		ids = append(ids, d.Job)
 	}
-	at, err := s.standings(ctx, ids)
+	at, err := s.jobs.Standings(ctx, ids)
 	if err != nil {
 		return nil, err
 	}
 	var pruned []entropy.JobID
 	for _, id := range ids {
 		if at[id].State == entropy.Succeeded {
-			err = s.checkWhole(ctx, id)
+			err = s.jobs.CheckWhole(ctx, id)
 		}
 		if at[id].State == "" || entropy.ErrorCode(err) == entropy.CodeConflict { // a partly pruned array counts too
 			pruned, err = append(pruned, id), nil
@@ -162,7 +168,7 @@ func (s *System) prunedDependencies(ctx context.Context, jobs ...*entropy.Job) (
 	}
 	for _, d := range jobs[i].Spec.After {
 		if d.Into != "" && slices.Contains(pruned, d.Job) {
-			return nil, resultsGone(d.Job)
+			return nil, results.Gone(d.Job)
 		}
 	}
 	return pruned, nil
@@ -176,7 +182,7 @@ func omitDependencies(after []entropy.Dependency, ids []entropy.JobID) []entropy
 // dependencies returns what the new job or array of a unit waits for.
 func (c *cloning) dependencies(ctx context.Context, u *unit, old []entropy.Dependency) ([]entropy.Dependency, error) {
 	sub := entropy.Submission{ID: c.to[u.id()], Spec: entropy.JobSpec{After: c.rewire(entropy.SubmittedDependencies(old), u.pruned)}}
-	err := c.s.followDependencies(ctx, &sub, make(map[entropy.JobID][]entropy.Dependency))
+	err := c.s.jobs.FollowDependencies(ctx, &sub, make(map[entropy.JobID][]entropy.Dependency))
 	return sub.Spec.After, err
 }
 
@@ -193,11 +199,11 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 		return g.AddJob(j)
 	}
 	old, id := u.array, c.to[u.array.ID]
-	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(derivedID("retry", old.SpecHash, string(old.ID))), Spec: old.Spec, Count: len(u.members),
+	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(operation.DerivedID("retry", old.SpecHash, string(old.ID))), Spec: old.Spec, Count: len(u.members),
 		First: old.FirstOfRest(), MaxRunning: old.MaxRunning, Principal: c.principal, CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
 	if n := len(u.members); n > 0 {
-		next.First, next.Last = u.members[0].index, u.members[n-1].index
-		last := &newest(u.members).current.Spec // it has the changes of earlier retries
+		next.First, next.Last = u.members[0].Index, u.members[n-1].Index
+		last := &newest(u.members).Current.Spec // it has the changes of earlier retries
 		next.Spec.Project, next.Spec.Setup, next.Spec.Resources, next.Spec.RunTimeout = last.Project, last.Setup, last.Resources, last.RunTimeout
 	}
 	if r := old.Rest; r != nil { // it was canceled
@@ -214,7 +220,7 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 	}
 	jobs := make([]entropy.GroupJob, len(u.members))
 	for i, m := range u.members {
-		if jobs[i], err = c.groupJob(u, m.current, next.Spec.After, &entropy.ArrayMember{Of: id, Index: m.index, MaxRunning: old.MaxRunning}); err != nil {
+		if jobs[i], err = c.groupJob(u, m.Current, next.Spec.After, &entropy.ArrayMember{Of: id, Index: m.Index, MaxRunning: old.MaxRunning}); err != nil {
 			return err
 		}
 	}
@@ -249,4 +255,58 @@ func (c *cloning) rewire(after []entropy.Dependency, pruned []entropy.JobID) []e
 		}
 	}
 	return out
+}
+
+// labelRetry marks the spec of a retry of an array or of its member.
+func labelRetry(spec *entropy.JobSpec, original entropy.JobID) {
+	if _, has := spec.Labels[entropy.LabelRetryOf]; original == "" || !has && len(spec.Labels) >= entropy.MaxLabels {
+		return
+	}
+	labels := make(map[string]string, len(spec.Labels)+1)
+	maps.Copy(labels, spec.Labels)
+	labels[entropy.LabelRetryOf] = string(original)
+	spec.Labels = labels
+}
+
+// unlabelRetry makes a spec the first of a new chain of retries.
+func unlabelRetry(spec *entropy.JobSpec) {
+	spec.Labels = maps.Clone(spec.Labels)
+	if delete(spec.Labels, entropy.LabelRetryOf); len(spec.Labels) == 0 {
+		spec.Labels = nil
+	}
+}
+
+// newest returns the member whose current job was created last.
+func newest(members []jobdir.Member) jobdir.Member {
+	return slices.MaxFunc(members, func(x, y jobdir.Member) int {
+		return cmp.Compare(x.Current.CreatedAt.UnixNano(), y.Current.CreatedAt.UnixNano())
+	})
+}
+
+// retryArray makes a new array of the members that did not succeed, or of all
+// when all did.
+func (s *System) retryArray(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
+	c := s.newCloning(ctx, op)
+	if err := c.addArray(ctx, id); err != nil {
+		return nil, err
+	}
+	if err := c.accept(ctx); err != nil {
+		return nil, err
+	}
+	return s.jobs.Find(ctx, c.to[id])
+}
+
+// retried returns the spec of a job that runs another again.
+func retried(old *entropy.Job) entropy.JobSpec {
+	spec := old.Spec
+	spec.RetryOf = old.ID
+	labelRetry(&spec, old.OriginalArray())
+	spec.NotBefore, spec.NotAfter = nil, nil // they belong to the old job's time
+	spec.Array = nil                         // the array is complete without it
+	spec.Console = nil                       // no client stays with this one
+	return spec
+}
+
+func notEnded(j *entropy.Job) error {
+	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; only a finished job can be retried", j.ID, j.State).WithHint("cancel it first, or wait")
 }

@@ -39,7 +39,7 @@ func (c *cloning) root(ctx context.Context, id entropy.JobID, dependents bool) e
 	if c.to[id] != "" {
 		return nil
 	}
-	old, err := c.s.seen(ctx, id)
+	old, err := c.s.jobs.Find(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (c *cloning) root(ctx context.Context, id entropy.JobID, dependents bool) e
 // have succeeded.
 func (c *cloning) standFor(ctx context.Context, old *entropy.Job) error {
 	of := old.Spec.Array.Of
-	_, t, err := c.s.tallied(ctx, of)
+	_, t, err := c.s.jobs.Tally(ctx, of)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (c *cloning) standFor(ctx context.Context, old *entropy.Job) error {
 func (c *cloning) addDependents(ctx context.Context, u unit) error {
 	sources := []entropy.JobID{u.id()}
 	for _, m := range u.members { // some may wait for one member alone
-		sources = append(sources, m.original.ID)
+		sources = append(sources, m.Original.ID)
 	}
 	if u.job != nil && u.job.Spec.Array != nil && c.to[u.job.Spec.Array.Of] == c.to[u.job.ID] {
 		sources = append(sources, u.job.Spec.Array.Of)

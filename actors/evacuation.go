@@ -78,7 +78,7 @@ func (s *System) relaySaves(ctx context.Context, w entropy.WorkerID, report *ent
 		if !e.AwaitsSave || e.State != entropy.EvacuatedRunning {
 			continue
 		}
-		if j, err := s.seen(ctx, e.JobID); err == nil && j.Holder(e.AssignmentID) == w {
+		if j, err := s.jobs.Find(ctx, e.JobID); err == nil && j.Holder(e.AssignmentID) == w {
 			s.registry.Save(j.Lease.WorkerID, entropy.SaveDirective{AssignmentID: j.Lease.AssignmentID, Evacuation: report.ID})
 		}
 	}

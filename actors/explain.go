@@ -38,7 +38,7 @@ func (s *System) progressing(j *entropy.Job) *entropy.Job {
 // Explain implements entropy.Service: what the job's own state says, and for a
 // queued job what the scheduler knows.
 func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explanation, error) {
-	j, err := s.existing(ctx, id)
+	j, err := s.jobs.FindJob(ctx, id)
 	if err != nil {
 		return entropy.Explanation{}, err
 	}

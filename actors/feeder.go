@@ -171,7 +171,7 @@ func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
 	case err != nil:
 		return err
 	}
-	if a.at, err = f.s.standings(ctx, a.group.Upstream()); err != nil {
+	if a.at, err = f.s.jobs.Standings(ctx, a.group.Upstream()); err != nil {
 		return err
 	}
 	if err := a.addJobs(ctx); err != nil {
@@ -187,11 +187,11 @@ func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
 // onWish carries out a wish on the rest of an array, unless it was carried out before.
 func (f *feeder) onWish(ctx context.Context, w *wish) error {
 	s := f.s
-	a, err := s.array(ctx, w.id)
+	a, err := s.jobs.Array(ctx, w.id)
 	if err != nil || a.Unmade() == 0 {
 		return err
 	}
-	record, done, err := s.operation(ctx, partOf(ctx, w.op, a.ID), w.verb, entropy.Entity(entropy.KindArray, string(a.ID)))
+	record, done, err := s.ops.Lookup(ctx, partOf(ctx, w.op, a.ID), w.verb, entropy.Entity(entropy.KindArray, string(a.ID)))
 	if err != nil || done {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 )
 
 // submitGroup accepts or refuses submissions as a whole: all that is new goes into
@@ -16,7 +17,7 @@ import (
 func (s *System) submitGroup(ctx context.Context, by submitter, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
 	own := make([]entropy.Submission, len(subs))
 	keys := make([]string, len(subs))
-	content, standIns := s.newContentCheck(), make(map[entropy.JobID][]entropy.Dependency)
+	inputs, standIns := s.content.NewChecker(), make(map[entropy.JobID][]entropy.Dependency)
 	for i := range subs {
 		id, _, err := s.submissionID(&subs[i], by.scope)
 		if err != nil {
@@ -25,12 +26,12 @@ func (s *System) submitGroup(ctx context.Context, by submitter, subs []entropy.S
 		if err := s.admissible(ctx, &subs[i].Spec); err != nil {
 			return nil, err
 		}
-		if err := content.check(ctx, &subs[i].Spec); err != nil {
+		if err := inputs.Check(ctx, &subs[i].Spec); err != nil {
 			return nil, err
 		}
 		own[i], keys[i] = subs[i], subs[i].IdempotencyKey
 		own[i].ID, own[i].Spec = id, cloneSpec(&subs[i].Spec)
-		if err := s.followDependencies(ctx, &own[i], standIns); err != nil {
+		if err := s.jobs.FollowDependencies(ctx, &own[i], standIns); err != nil {
 			return nil, err
 		}
 	}
@@ -62,7 +63,7 @@ func (s *System) acceptGroup(ctx context.Context, g *entropy.Group, keys []strin
 		s.removal.RLock() // dependencies and inherited checkpoints must still exist at the commit
 		defer s.removal.RUnlock()
 	}
-	if err := s.storeInherited(g); err != nil {
+	if err := s.checkpoints.StoreInherited(g); err != nil {
 		return nil, err
 	}
 	for tries := 0; ; tries++ {
@@ -168,7 +169,7 @@ func (a *acceptance) numberMembers(arr *entropy.Array) (err error) {
 // lookAtArrays finds out which arrays are repeats.
 func (a *acceptance) lookAtArrays(ctx context.Context) error {
 	for _, arr := range a.group.Arrays {
-		old, err := a.s.array(ctx, arr.ID)
+		old, err := a.s.jobs.Array(ctx, arr.ID)
 		switch {
 		case err != nil:
 			return err
@@ -223,7 +224,7 @@ func (a *acceptance) lookAtJob(ctx context.Context, j *entropy.GroupJob, states 
 		if j.Spec.Array != nil || madeJustNow(string(j.ID), a.s.cfg.Now()) {
 			return nil
 		}
-		return a.s.notAnArray(ctx, j.ID)
+		return a.s.jobs.CheckUnused(ctx, j.ID)
 	}
 	old, err := a.s.cfg.Journal.Job(ctx, j.ID)
 	if err != nil {
@@ -250,7 +251,7 @@ func (a *acceptance) lookUpstream(ctx context.Context) error {
 			up = append(up, arr.ID)
 		}
 	}
-	at, err := a.s.standings(ctx, up)
+	at, err := a.s.jobs.Standings(ctx, up)
 	if err != nil {
 		return err
 	}
@@ -258,14 +259,14 @@ func (a *acceptance) lookUpstream(ctx context.Context) error {
 		if at[id].State != entropy.Succeeded {
 			continue
 		}
-		if err := a.s.checkWhole(ctx, id); err != nil {
+		if err := a.s.jobs.CheckWhole(ctx, id); err != nil {
 			return err
 		}
 	}
 	for _, id := range up {
 		if at[id].State == "" {
-			if m, err := a.s.memberOfRest(ctx, id); err == nil && m != nil {
-				return notMade(m)
+			if m, err := a.s.jobs.UnmadeMember(ctx, id); err == nil && m != nil {
+				return jobdir.NotMade(m)
 			}
 			return entropy.Errorf(entropy.CodeNotFound, "dependency %s not found; nothing was submitted", id).
 				WithHint("depend on an existing job, or on one submitted in the same call")

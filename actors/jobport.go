@@ -56,7 +56,7 @@ func (p *jobPort) Renew(h entropy.Held, w *entropy.Worker, at time.Duration, rep
 func (p *jobPort) Reattach(ctx context.Context, h entropy.Held, w *entropy.Worker) (entropy.Verdict, entropy.Reason, error) {
 	ctx, cancel := context.WithTimeout(ctx, decideWithin)
 	defer cancel()
-	out, err := p.s.command(ctx, h.JobID, &job.Command{Cmd: entropy.Reattach{AssignmentID: h.AssignmentID, WorkerID: w.ID,
+	out, err := p.s.jobs.Command(ctx, h.JobID, &job.Command{Cmd: entropy.Reattach{AssignmentID: h.AssignmentID, WorkerID: w.ID,
 		Incarnation: w.Incarnation, TTL: p.s.cfg.LeaseTTL}})
 	if err != nil {
 		return "", "", err
@@ -68,7 +68,7 @@ func (p *jobPort) Reattach(ctx context.Context, h entropy.Held, w *entropy.Worke
 func (p *jobPort) EndLease(ctx context.Context, id entropy.JobID, end entropy.EndLease) error {
 	ctx, cancel := context.WithTimeout(ctx, decideWithin)
 	defer cancel()
-	_, err := p.s.command(ctx, id, &job.Command{Cmd: end})
+	_, err := p.s.jobs.Command(ctx, id, &job.Command{Cmd: end})
 	return err
 }
 
@@ -140,16 +140,3 @@ func (p *jobPort) preview(ctx context.Context, w entropy.WorkerID, marks []plann
 
 // Withdraw implements fleet.Claims.
 func (p *jobPort) Withdraw(w entropy.WorkerID) { p.s.scheduler.Tell(scheduler.Withdraw{Worker: w}) }
-
-// command asks a job's actor and awaits the answer. Never call it in an actor.
-func (s *System) command(ctx context.Context, id entropy.JobID, c *job.Command) (*job.Outcome, error) {
-	return await(ctx, s.jobs.Ask(ctx, string(id), c))
-}
-
-func await(ctx context.Context, q es.Question) (*job.Outcome, error) {
-	v, err := q.Await(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return v.(*job.Outcome), nil
-}

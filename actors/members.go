@@ -13,7 +13,6 @@ import (
 type memberLeases struct {
 	mu      sync.Mutex
 	workers map[entropy.WorkerID]map[entropy.AssignmentID]memberLease
-	shards  map[entropy.AssignmentID]shardSet // of the live attempts whose members save shards
 }
 
 type memberLease struct {
@@ -28,7 +27,6 @@ func (l *memberLeases) changed(before, j *entropy.Job) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.followShards(before, j)
 	if before != nil {
 		for _, m := range before.Members() {
 			delete(l.workers[m.WorkerID], m.AssignmentID)
@@ -49,30 +47,6 @@ func (l *memberLeases) changed(before, j *entropy.Job) {
 		}
 		l.workers[m.WorkerID][m.AssignmentID] = memberLease{j.ID, m.Incarnation, m.ClaimSeq}
 	}
-}
-
-// followShards keeps a set of shards for as long as its attempt lives.
-func (l *memberLeases) followShards(before, j *entropy.Job) {
-	if before != nil && before.Lease != nil && (j.Lease == nil || j.Lease.AssignmentID != before.Lease.AssignmentID) {
-		delete(l.shards, before.Lease.AssignmentID)
-	}
-	if p := j.Spec.Checkpoint; p == nil || !p.Shards || j.Lease == nil || l.shards[j.Lease.AssignmentID] != nil {
-		return
-	}
-	if l.shards == nil {
-		l.shards = make(map[entropy.AssignmentID]shardSet)
-	}
-	l.shards[j.Lease.AssignmentID] = make(shardSet, len(j.Members()))
-}
-
-// shardsOf returns the shards of a job's live attempt, or nil.
-func (l *memberLeases) shardsOf(j *entropy.Job) shardSet {
-	if j.Lease == nil {
-		return nil
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.shards[j.Lease.AssignmentID]
 }
 
 // of returns the members that a worker has.

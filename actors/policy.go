@@ -35,7 +35,7 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	defer s.removal.RUnlock()
 	now := s.policy.Load()
 	entity, version := now.Entity()
-	record, done, err := s.operation(ctx, op, "policy", entity)
+	record, done, err := s.ops.Lookup(ctx, op, "policy", entity)
 	if err != nil || done {
 		return *s.policy.Load(), err
 	}
@@ -55,7 +55,7 @@ func (s *System) SetPolicy(ctx context.Context, p entropy.Policy, op entropy.Ope
 	if _, err := s.cfg.Journal.Append(context.WithoutCancel(ctx), change); err != nil {
 		return entropy.Policy{}, err
 	}
-	s.followDiskLimits(now, next)
+	s.disk.PolicyChanged(now, next)
 	if s.cfg.Orders != nil && !maps.EqualFunc(now.Commands, next.Commands, sameExecutor) { // what waits may be another's now
 		if err := s.ReissueActions(); err != nil {
 			s.cfg.Logger.Warn("cannot reissue orders after a policy change", "error", err)

@@ -2,13 +2,16 @@ package actors
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/action"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/actions"
+	"github.com/entropy-fabric/entropy/actors/internal/checkpoints"
+	"github.com/entropy-fabric/entropy/actors/internal/content"
+	"github.com/entropy-fabric/entropy/actors/internal/disk"
 )
 
 // Journal is what the system needs of the journal. Its methods are safe for
@@ -92,22 +95,20 @@ type Liveness struct {
 	SavedAt   time.Time                          // wall clock, told by LoadLiveness; zero: not known
 }
 
-// Store keeps inputs, artifacts and logs. Its methods are safe for concurrent use.
-type Store interface {
-	Put(ctx context.Context, sha256 string, size int64, r io.Reader) error
-	Missing(hashes []string) []string
-	Open(sha256 string) (io.ReadSeekCloser, int64, error)
-	Stage(ctx context.Context, a entropy.AssignmentID, sha256 string, size, offset int64, r io.Reader) (int64, error)
-	// Publish makes staged content permanent and returns the hashes it does not have.
-	Publish(ctx context.Context, a entropy.AssignmentID, arts []entropy.Artifact) (missing []string, err error)
-	// Discard sets staged leftovers aside as evidence.
-	Discard(a entropy.AssignmentID)
-	AppendLog(a entropy.AssignmentID, stream string, offset int64, p []byte) (int64, error)
-	// SkipLog says that the output up to an offset does not exist any more.
-	SkipLog(a entropy.AssignmentID, stream string, offset int64) error
-	ReadLog(a entropy.AssignmentID, stream string, offset int64, limit int) (data []byte, next int64, err error)
-	LogSize(a entropy.AssignmentID, stream string) int64
-}
+// The stores. Their methods are safe for concurrent use.
+type (
+	// Store keeps inputs, artifacts and logs.
+	Store = content.Store
+	// UploadStore is what a [Store] needs for resumable uploads and to keep tenants' content apart.
+	UploadStore = content.UploadStore
+	// CheckpointStore keeps the parts of jobs' checkpoints.
+	CheckpointStore = checkpoints.Store
+	// DiskStore measures and frees disk space.
+	DiskStore = disk.Store
+)
+
+// ErrDeadLettersFull means that the limit on unprocessable messages is reached.
+var ErrDeadLettersFull = actions.ErrFull
 
 // Config configures a [System]. Journal and Store are required.
 type Config struct {

@@ -230,7 +230,7 @@ func (s *System) specWithinLimits(ctx context.Context, spec *entropy.JobSpec, ru
 	if err := s.policy.Load().CheckPriority(tenantOf(spec), spec.Priority); err != nil {
 		return err
 	}
-	return s.chargeInputs(ctx, spec, runs)
+	return s.disk.ChargeInputs(ctx, spec, runs)
 }
 
 // limited returns those jobs, by tenant, whose tenants have a limit that a submission is compared with.
@@ -282,7 +282,7 @@ func (s *System) Tenants(ctx context.Context) ([]entropy.TenantInfo, error) {
 	}
 	uses, policy := v.(map[string]entropy.TenantUse), s.policy.Load()
 	s.quotas.describe(uses)
-	if err := s.describeDisks(ctx, uses); err != nil {
+	if err := s.disk.Describe(ctx, uses); err != nil {
 		return nil, err
 	}
 	maps.DeleteFunc(uses, func(_ string, u entropy.TenantUse) bool { return u == entropy.TenantUse{} })
@@ -293,4 +293,22 @@ func (s *System) Tenants(ctx context.Context) ([]entropy.TenantInfo, error) {
 		list = append(list, entropy.TenantInfo{Name: name, TenantPolicy: policy.Tenants[name], Use: uses[name]})
 	}
 	return list, nil
+}
+
+// mailFits refuses a message to a job whose tenant has used up its storage.
+func (s *System) mailFits(ctx context.Context, to entropy.JobID) error {
+	policy := s.policy.Load()
+	s.quotas.mu.Lock()
+	limited := len(s.quotas.stored) > 0
+	s.quotas.mu.Unlock()
+	if !limited {
+		return nil
+	}
+	j, err := s.jobs.FindJob(ctx, to)
+	if err != nil {
+		return err
+	}
+	s.quotas.mu.Lock()
+	defer s.quotas.mu.Unlock()
+	return s.quotas.storageLeft(j.TenantName(), policy)
 }

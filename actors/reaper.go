@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
@@ -85,7 +86,7 @@ func (s *System) cancelAll(ids []entropy.JobID, cancel entropy.Cancel) (failed e
 		questions[i] = s.jobs.Ask(ctx, string(id), &job.Command{Cmd: cancel})
 	}
 	for i, q := range questions {
-		_, err := await(ctx, q)
+		_, err := jobdir.Await(ctx, q)
 		if err != nil && s.trees.isUnfinished(ids[i]) {
 			failed = err
 		}

@@ -26,7 +26,7 @@ func (s *System) RefundFailure(id entropy.JobID, a entropy.AssignmentID) {
 
 // RestartStuck asks the worker of a stuck attempt to stop it; see [entropy.RestartStuck].
 func (s *System) RestartStuck(ctx context.Context, id entropy.JobID, c entropy.RestartStuck) error {
-	_, err := s.command(ctx, id, &job.Command{Cmd: c})
+	_, err := s.jobs.Command(ctx, id, &job.Command{Cmd: c})
 	return err
 }
 
@@ -38,11 +38,6 @@ func hideRestrictions(ctx context.Context, workers []entropy.WorkerInfo) []entro
 		w.Restrictions = slices.DeleteFunc(slices.Clone(w.Restrictions), func(r entropy.Restriction) bool { return r.Tenant != within })
 	}
 	return workers
-}
-
-// issues reports whether the orders of a command go anywhere.
-func (s *System) issues(command string) bool {
-	return s.cfg.Orders != nil && (s.cfg.OnlyCommands == nil || slices.Contains(s.cfg.OnlyCommands, command))
 }
 
 // firingKey marks the context in which a schedule submits its job.

@@ -22,7 +22,7 @@ func (s *System) checkNewPins(ctx context.Context, before, after []entropy.JobID
 		if old[id] {
 			continue
 		}
-		if _, err := s.seen(ctx, id); entropy.ErrorCode(err) == entropy.CodeNotFound {
+		if _, err := s.jobs.Find(ctx, id); entropy.ErrorCode(err) == entropy.CodeNotFound {
 			return entropy.Errorf(entropy.CodeNotFound, "cannot pin job %s: it does not exist, or was pruned; the policy is unchanged", id).
 				WithHint("repeat the change without this job")
 		} else if err != nil {

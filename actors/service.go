@@ -2,9 +2,6 @@ package actors
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -15,6 +12,10 @@ import (
 	"github.com/entropy-fabric/entropy/actors/clock"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/fleet"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/actors/internal/content"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
@@ -23,7 +24,7 @@ func (s *System) Submit(ctx context.Context, subs []entropy.Submission) ([]entro
 	if len(subs) > entropy.MaxBatch {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%d submissions in one call, at most %d are allowed", len(subs), entropy.MaxBatch)
 	}
-	if err := s.writable(); err != nil {
+	if err := s.ops.Writable(); err != nil {
 		return nil, err
 	}
 	for i := range subs {
@@ -51,9 +52,9 @@ func (s *System) submit(ctx context.Context, by submitter, subs []entropy.Submis
 		}
 	}()
 	questions := make([]es.Question, len(subs))
-	asked, content := make([]bool, len(subs)), s.newContentCheck()
+	asked, inputs := make([]bool, len(subs)), s.content.NewChecker()
 	for i := range subs {
-		cmd, id, err := s.submission(ctx, &subs[i], by, content)
+		cmd, id, err := s.submission(ctx, &subs[i], by, inputs)
 		if err == nil {
 			var done func()
 			if done, err = s.admit(ctx, 1, func(int) (entropy.JobID, *entropy.JobSpec) { return id, &subs[i].Spec }); err == nil {
@@ -71,7 +72,7 @@ func (s *System) submit(ctx context.Context, by submitter, subs []entropy.Submis
 		if !asked[i] {
 			continue
 		}
-		out, err := await(ctx, questions[i])
+		out, err := jobdir.Await(ctx, questions[i])
 		if err != nil {
 			results[i].Error = entropy.AsError(err)
 			continue
@@ -82,7 +83,7 @@ func (s *System) submit(ctx context.Context, by submitter, subs []entropy.Submis
 }
 
 // submission checks one submission and returns the command and the job's ID.
-func (s *System) submission(ctx context.Context, sub *entropy.Submission, by submitter, content *contentCheck) (*job.Command, entropy.JobID, error) {
+func (s *System) submission(ctx context.Context, sub *entropy.Submission, by submitter, inputs *content.Checker) (*job.Command, entropy.JobID, error) {
 	id, fresh, err := s.submissionID(sub, by.scope)
 	if err != nil {
 		return nil, "", err
@@ -97,11 +98,11 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, by sub
 		return nil, "", entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the control plane").WithHint("to submit an array, set the array field next to spec")
 	}
 	if sub.ID != "" && !fresh {
-		if err := s.notAnArray(ctx, id); err != nil {
+		if err := s.jobs.CheckUnused(ctx, id); err != nil {
 			return nil, "", err
 		}
 	}
-	if err := content.check(ctx, &sub.Spec); err != nil {
+	if err := inputs.Check(ctx, &sub.Spec); err != nil {
 		return nil, "", err
 	}
 	hash, err := sub.Spec.SpecHash()
@@ -125,14 +126,9 @@ func (s *System) submissionID(sub *entropy.Submission, principal string) (id ent
 	case len(sub.IdempotencyKey) > 256:
 		return "", false, entropy.Errorf(entropy.CodeInvalid, "idempotency_key has %d bytes, at most 256 are allowed", len(sub.IdempotencyKey))
 	case sub.IdempotencyKey != "":
-		return derivedID("submit", principal, sub.IdempotencyKey), false, nil
+		return operation.DerivedID("submit", principal, sub.IdempotencyKey), false, nil
 	}
 	return entropy.JobID(entropy.NewID()), true, nil
-}
-
-func inputNotStored(path string) error {
-	return entropy.Errorf(entropy.CodeInvalid, "input %q has not been uploaded, or was deleted", path).
-		WithHint("submit the job with --input, or upload the content with PUT /v1/blobs/{sha256} first")
 }
 
 // graceFits refuses a job that its worker must end before its lease can end, and
@@ -203,39 +199,13 @@ func madeJustNow(id string, now time.Time) bool {
 	return err == nil && -1000 < age && age < 1000
 }
 
-// derivedID returns the ID that belongs to a key: the same key of the same
-// principal always means the same job. It is a UUIDv8 (RFC 9562 §5.8) of a SHA-256.
-func derivedID(parts ...string) entropy.JobID {
-	h := sha256.New()
-	for _, p := range parts {
-		h.Write([]byte(p))
-		h.Write([]byte{0})
-	}
-	b := h.Sum(nil)[:16]
-	b[6], b[8] = b[6]&0x0f|0x80, b[8]&0x3f|0x80
-	x := hex.EncodeToString(b)
-	return entropy.JobID(x[:8] + "-" + x[8:12] + "-" + x[12:16] + "-" + x[16:20] + "-" + x[20:])
-}
-
-// writable refuses a call that could not be recorded.
-func (s *System) writable() error {
-	switch {
-	case s.closing.Load():
-		return errStopping()
-	case s.cfg.Journal.ReadOnly():
-		return entropy.Errorf(entropy.CodeDiskFull, "the control plane's disk is full; nothing was recorded").
-			WithHint("free space on the file system of its data directory; it resumes automatically")
-	}
-	return nil
-}
-
 // Job implements entropy.Service.
 func (s *System) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
-	j, err := s.seen(ctx, id)
+	j, err := s.jobs.Find(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	return s.progressing(j), s.addRetries(ctx, j)
+	return s.progressing(j), s.jobs.AddRetries(ctx, j)
 }
 
 // Jobs implements entropy.Service.
@@ -250,56 +220,9 @@ func (s *System) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	return page, err
 }
 
-// existing returns the job, so that a command to an unknown one makes nothing.
-func (s *System) existing(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
-	j, err := s.seen(ctx, id)
-	if err == nil && j.Array != nil {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "%s is an array of %d jobs", id, j.Array.Count).WithHint("specify one member, such as %s", entropy.MemberID(id, j.Array.First))
-	}
-	return j, err
-}
-
-// operation looks up an operation id. Done says that it was carried out already;
-// else the record is to be written with the change.
-func (s *System) operation(ctx context.Context, op entropy.Operation, verb, entity string) (record *entropy.OperationRecord, done bool, err error) {
-	if err := s.writable(); err != nil {
-		return nil, false, err
-	}
-	if op.ID == "" {
-		return nil, false, nil
-	}
-	if err := entropy.ValidateID("operation id", op.ID); err != nil {
-		return nil, false, err
-	}
-	record = &entropy.OperationRecord{Principal: entropy.PrincipalFrom(ctx).String(), ID: op.ID, Digest: verb + " " + entity, Entity: entity}
-	old, err := s.cfg.Journal.Operation(ctx, record.Principal, record.ID)
-	switch {
-	case err != nil:
-		return nil, false, err
-	case old == nil:
-		return record, false, nil
-	case old.Digest != record.Digest:
-		return nil, false, entropy.Errorf(entropy.CodeConflict, "operation %s was already used for: %s", op.ID, old.Digest).WithHint("use a new operation id")
-	}
-	return nil, true, nil
-}
-
-// repeated makes the error of a change none when it was refused because another
-// call carried out the same operation meanwhile.
-func (s *System) repeated(ctx context.Context, record *entropy.OperationRecord, err error) error {
-	if record == nil || entropy.ErrorCode(err) != entropy.CodeConflict {
-		return err
-	}
-	old, unread := s.cfg.Journal.Operation(ctx, record.Principal, record.ID)
-	if unread != nil || old == nil || old.Digest != record.Digest {
-		return err
-	}
-	return nil
-}
-
 // Retry implements entropy.Service.
 func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	old, err := s.seen(ctx, id)
+	old, err := s.jobs.Find(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -310,7 +233,7 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 	default: // a lost one need not wait longer for its worker
 		return s.wish(ctx, &wish{id, op, "retry", entropy.Reassign{Operation: op.ID}})
 	}
-	if _, done, err := s.operation(ctx, op, "retry", entropy.Entity(entropy.KindJob, string(id))); err != nil || done {
+	if _, done, err := s.ops.Lookup(ctx, op, "retry", entropy.Entity(entropy.KindJob, string(id))); err != nil || done {
 		return old, err // done: while it was lost
 	}
 	if old.Array != nil {
@@ -323,7 +246,7 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 	sub := entropy.Submission{Spec: retried(old)}
 	sub.Spec.After = omitDependencies(entropy.SubmittedDependencies(old.Spec.After), pruned)
 	if op.ID != "" {
-		sub.ID = derivedID("retry", entropy.PrincipalFrom(ctx).String(), op.ID)
+		sub.ID = operation.DerivedID("retry", entropy.PrincipalFrom(ctx).String(), op.ID)
 	}
 	results, err := s.Submit(ctx, []entropy.Submission{sub})
 	if err != nil {
@@ -336,50 +259,15 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 }
 
 // Events implements entropy.Service.
-func (s *System) Events(ctx context.Context, f entropy.EventFilter) (entropy.EventPage, error) {
-	deadline := time.NewTimer(f.Wait)
-	defer deadline.Stop()
-	for {
-		rung, quit := s.bell.listen(anyEvent)
-		page, err := s.cfg.Journal.Events(ctx, f)
-		if err != nil || len(page.Events) > 0 || f.Wait <= 0 {
-			quit()
-			return page, err
-		}
+func (s *System) Events(ctx context.Context, f entropy.EventFilter) (page entropy.EventPage, err error) {
+	limited, cancel := context.WithTimeout(ctx, f.Wait)
+	defer cancel()
+	_, err = s.bell.Wait(limited, func() (_ bool, err error) {
+		page, err = s.cfg.Journal.Events(ctx, f)
 		f.After, f.Latest = page.Next, false
-		select {
-		case <-rung:
-		case <-deadline.C:
-			quit()
-			return page, nil
-		case <-s.done:
-			quit()
-			return page, errStopping()
-		case <-ctx.Done():
-			quit()
-			return page, nil
-		}
-	}
-}
-
-// PutBlob implements entropy.Service.
-func (s *System) PutBlob(ctx context.Context, hash string, size int64, r io.Reader) error {
-	done, err := s.chargeUpload(ctx, hash, size)
-	defer done()
-	if err != nil {
-		return err
-	}
-	return s.putOwned(ctx, hash, size, r)
-}
-
-// HasBlobs implements entropy.Service.
-func (s *System) HasBlobs(ctx context.Context, hashes []string) ([]string, error) {
-	for _, h := range hashes {
-		if !entropy.ValidSHA256(h) {
-			return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256 in lower-case hex", h)
-		}
-	}
-	return s.missingFor(ctx, hashes), nil
+		return len(page.Events) > 0 || f.Wait <= 0, err
+	}, bell.AnyEvent)
+	return page, err
 }
 
 // Workers implements entropy.Service.
@@ -396,14 +284,50 @@ func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entrop
 	if !ok {
 		return entropy.WorkerInfo{}, entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list workers with entropy workers")
 	}
-	record, done, err := s.operation(ctx, op, strings.TrimSpace(string(mode)+" "+op.Device), entropy.Entity(entropy.KindWorker, string(id)))
+	record, done, err := s.ops.Lookup(ctx, op, strings.TrimSpace(string(mode)+" "+op.Device), entropy.Entity(entropy.KindWorker, string(id)))
 	if err == nil && !done {
 		_, err = ref.Ask(ctx, &fleet.SetMode{Mode: mode, Op: op, Operation: record, Principal: entropy.PrincipalFrom(ctx).String()}).Await(ctx)
-		err = s.repeated(ctx, record, err)
+		err = s.ops.Repeated(ctx, record, err)
 	}
 	if err != nil {
 		return entropy.WorkerInfo{}, err
 	}
 	info, _ := s.registry.Info(id)
 	return info, nil
+}
+
+// checkScheduled refuses a schedule whose every job would be refused: for a missing input, for a grace
+// that no lease has room for, or because what it waits for does not exist or can no longer succeed.
+func (s *System) checkScheduled(ctx context.Context, spec *entropy.JobSpec) error {
+	if err := s.content.NewChecker().Check(ctx, spec); err != nil {
+		return err
+	}
+	if err := s.admissible(ctx, spec); err != nil {
+		return err
+	}
+	if err := s.specWithinLimits(ctx, spec, false); err != nil {
+		return err
+	}
+	for _, d := range spec.After {
+		up, err := s.jobs.Find(ctx, d.Job)
+		if err != nil {
+			return err
+		}
+		if d.NeedsSuccess() && up.State.Terminal() && up.State != entropy.Succeeded {
+			return entropy.Errorf(entropy.CodeInvalid, "the scheduled jobs depend on the success of job %s, which has %s", d.Job, up.State)
+		}
+	}
+	return nil
+}
+
+// submitScheduled submits the job of a schedule's firing.
+func (s *System) submitScheduled(ctx context.Context, sub entropy.Submission) (entropy.SubmitResult, error) {
+	results, err := s.Submit(context.WithValue(ctx, firingKey{}, true), []entropy.Submission{sub})
+	if err != nil {
+		return entropy.SubmitResult{}, err
+	}
+	if results[0].Error != nil {
+		return entropy.SubmitResult{}, results[0].Error
+	}
+	return results[0], nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
@@ -157,30 +158,6 @@ func (s *settler) arm(c *es.Context) {
 	}
 }
 
-// standings returns how jobs and arrays stand, as the journal has them. Those that
-// do not exist are absent.
-func (s *System) standings(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.Standing, error) {
-	states, err := s.cfg.Journal.States(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	at := make(map[entropy.JobID]entropy.Standing, len(ids))
-	for _, id := range ids {
-		if state, ok := states[id]; ok {
-			at[id] = entropy.Standing{State: state}
-			continue
-		}
-		_, t, err := s.tallied(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		if len(t.States) > 0 {
-			at[id] = entropy.Standing{State: t.State(), Bad: t.Bad, As: t.BadState}
-		}
-	}
-	return at, nil
-}
-
 // settle tells a job how those stand that it waits for.
 func (s *System) settle(id entropy.JobID, how entropy.Settle) {
 	s.jobs.Tell(string(id), &job.Command{Cmd: how})
@@ -223,7 +200,7 @@ func (s *System) tie(t *ties, before, j *entropy.Job) {
 func (s *System) untie(t *ties, look []entropy.JobID, array entropy.JobID) {
 	t.look = append(t.look, look...)
 	if array != "" {
-		s.bell.ring(entropy.Entity(entropy.KindJob, string(array)))
-		s.bell.ring(endKey(array))
+		s.bell.Ring(bell.JobKey(array))
+		s.bell.Ring(bell.EndKey(array))
 	}
 }

@@ -4,34 +4,11 @@ import (
 	"context"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
 )
 
 // What the jobs of a tenant have left is counted once such a limit is set, and from then on as
 // they end. Content that several jobs have counts for each of them.
-
-// keptOutput is how much of each stream of an attempt's output is stored at most, in bytes.
-const keptOutput = 16 << 20
-
-// SizeOf returns the bytes that a job has left: the files of all its attempts, and their
-// output.
-func (s *System) SizeOf(j *entropy.Job) (n int64) {
-	if j.FilesDeletedAt != nil {
-		return 0
-	}
-	for _, f := range j.AllArtifacts() {
-		n += f.Size
-	}
-	return n + s.outputSize(j)
-}
-
-func (s *System) outputSize(j *entropy.Job) (n int64) {
-	for i := range j.Attempts {
-		for _, id := range j.Attempts[i].Assignments() {
-			n += min(s.cfg.Store.LogSize(id, stdout), keptOutput) + min(s.cfg.Store.LogSize(id, stderr), keptOutput)
-		}
-	}
-	return n
-}
 
 // uncounted returns the tenants whose storage has a limit and is not counted yet, and has it
 // counted from now on.
@@ -64,7 +41,7 @@ func (s *System) countStorage(tenants map[string]bool) {
 	sizes := make(map[string]int64)
 	err := s.cfg.Journal.EachPast(context.Background(), entropy.WeekOf(s.started).AddDate(-100, 0, 0), false, func(j *entropy.Job) error {
 		if s.closing.Load() {
-			return errStopping()
+			return bell.Stopping()
 		}
 		if tenants[j.TenantName()] {
 			sizes[j.TenantName()] += j.Mail().Stored
@@ -87,7 +64,7 @@ func (s *System) countStorage(tenants map[string]bool) {
 // Removed says that ended jobs are gone, so many of each state. What tenants have left is
 // counted anew.
 func (s *System) Removed(jobs map[entropy.State]int64) {
-	s.disks.expire("")
+	s.disk.Invalidate()
 	if len(jobs) == 0 {
 		return
 	}

@@ -9,9 +9,11 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/clock"
-	"github.com/entropy-fabric/entropy/actors/cron"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/fleet"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/operation"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/actors/tunnel"
@@ -20,19 +22,19 @@ import (
 // System is the control plane's actors. It implements entropy.Service and
 // entropy.WorkerService. All methods are safe for concurrent use.
 type System struct {
-	cfg     Config
-	started time.Time
+	parts
+	cfg         Config
+	treeJournal TreeJournal
+	started     time.Time
 
 	host      *es.System
-	jobs      *es.Shards
+	jobs      *jobdir.Directory
+	ops       *operation.Log
 	scheduler es.Ref
 	waker     es.Ref
 	settler   es.Ref
 	feeder    es.Ref
 	reaper    es.Ref
-	cron      es.Ref
-	actions   *es.Shards
-	turns     es.Ref       // the dispatcher of actions
 	clock     *clock.Clock // of all that names a time of day
 	graph     *graph
 	registry  *fleet.Registry
@@ -40,41 +42,38 @@ type System struct {
 	listening *fleet.Listening
 	sessions  sessions
 
-	tally     *tally
-	backlog   backlog
-	retries   retryLevels
-	quotas    quotas
-	rests     rests
-	trees     trees
-	refunds   refunds
-	numbers   numbering
-	awaited   awaited
-	several   memberLeases
-	words     words // of executors
-	policy    atomic.Pointer[entropy.Policy]
-	removal   sync.RWMutex // see RemovalLock
-	refusals  refusals
-	treeCache knownTrees
-	disks     diskQuotas
-	naming    sync.Mutex // held while a new schedule gets its entity name
-	bell      *bell
-	tunnels   *tunnel.Broker
-	gossip    atomic.Pointer[entropy.Gossip]
+	tally    *tally
+	retries  retryLevels
+	quotas   quotas
+	rests    rests
+	trees    trees
+	refunds  refunds
+	numbers  numbering
+	awaited  awaited
+	several  memberLeases
+	policy   atomic.Pointer[entropy.Policy]
+	removal  sync.RWMutex // see RemovalLock
+	refusals refusals
+	bell     *bell.Bell
+	tunnels  *tunnel.Broker
+	gossip   atomic.Pointer[entropy.Gossip]
 
-	saving checkpointLocks
-	saved  *savedLiveness
-	away   []entropy.Absence // of the control plane, until this start
+	saved *savedLiveness
+	away  []entropy.Absence // of the control plane, until this start
 
 	stop    context.CancelFunc
 	stopped sync.WaitGroup
 	closing atomic.Bool
 	spawned chan struct{} // closed when the actors are there that the tap tells
-	done    chan struct{} // closed by Close: nobody waits any longer
 }
 
 var (
-	_ entropy.Service       = (*System)(nil)
-	_ entropy.WorkerService = (*System)(nil)
+	_ entropy.Service             = (*System)(nil)
+	_ entropy.WorkerService       = (*System)(nil)
+	_ entropy.ActorService        = (*System)(nil)
+	_ entropy.BlobResumer         = (*System)(nil)
+	_ entropy.DiskService         = (*System)(nil)
+	_ entropy.ResultWorkerService = (*System)(nil)
 )
 
 // sessions are the workers' actors.
@@ -101,17 +100,23 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 		return nil, fmt.Errorf("load liveness: %w", err)
 	}
 	s := &System{
-		cfg: cfg, started: cfg.Now(), tally: newTally(counts), bell: newBell(), tunnels: tunnel.New(), done: make(chan struct{}), spawned: make(chan struct{}),
+		cfg: cfg, started: cfg.Now(), tally: newTally(counts), bell: bell.New(), tunnels: tunnel.New(),
+		jobs: &jobdir.Directory{Journal: cfg.Journal}, treeJournal: noTrees{}, spawned: make(chan struct{}),
 		host:      es.New(es.Config{Logger: cfg.Logger, Conductor: cfg.Conductor}),
 		registry:  fleet.NewRegistry(cfg.Heartbeat + time.Second),
 		listening: fleet.NewListening(liveness.Listening, listeningTick, cfg.Heartbeat/2, time.Now()),
 	}
+	if journal, ok := cfg.Journal.(TreeJournal); ok {
+		s.treeJournal = journal
+	}
+	s.ops = &operation.Log{Journal: cfg.Journal, Closing: &s.closing}
 	s.saved = newSavedLiveness(liveness)
 	s.listening.PauseWhile(cfg.Deaf)
 	s.away = absences(&liveness, s.started)
 	if s.clock, err = newClock(ctx, &cfg); err != nil {
 		return nil, err
 	}
+	s.parts = s.newParts()
 	if err := s.load(ctx); err != nil {
 		return nil, err
 	}
@@ -130,14 +135,11 @@ func Start(ctx context.Context, cfg Config) (*System, error) {
 		s.Close()
 		return nil, fmt.Errorf("load the queue: %w", err)
 	}
-	s.cron, err = s.host.Spawn("cron", func() es.Actor {
-		return cron.New(cron.Config{Journal: s.cfg.Journal, Jobs: cronPort{s}, Unfinished: cronPort{s}.unfinished, Now: s.clock.Now, Settled: s.clock.Settled, Logger: s.cfg.Logger})
-	})
-	if err != nil {
+	if err := s.schedules.Spawn(s.host, cfg.Journal, cfg.Logger); err != nil {
 		s.Close()
 		return nil, err
 	}
-	if err := s.reviveActions(); err != nil {
+	if err := s.actions.Revive(); err != nil {
 		s.Close()
 		return nil, err
 	}
@@ -183,7 +185,7 @@ func (s *System) load(ctx context.Context) error {
 	if err := s.loadAwaited(ctx); err != nil {
 		return fmt.Errorf("load the lost jobs: %w", err)
 	}
-	if err := s.loadBacklog(ctx); err != nil {
+	if err := s.actions.Load(ctx); err != nil {
 		return fmt.Errorf("count actions and dead letters: %w", err)
 	}
 	return nil
@@ -192,14 +194,15 @@ func (s *System) load(ctx context.Context) error {
 // spawn starts the actors of the control plane. Some have jobs commit at once, what
 // was due while nothing ran; the tap waits until all can be told of it.
 func (s *System) spawn() (err error) {
-	jobs := &job.Config{Events: s.jobEvents, Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry, Retries: &s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
+	jobs := &job.Config{Events: s.treeJournal.JobEvents, Outage: s.outage, Journal: s.cfg.Journal, Fleet: s.registry,
+		Retries: &s.retries, Now: s.clock.Now, Settled: s.clock.Settled, Listening: s.listening.Now,
 		TTL: s.cfg.LeaseTTL, Policy: s.policy.Load, Backlog: s.tally.backlog.Load, Logger: s.cfg.Logger}
-	s.jobs, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
+	s.jobs.Shards, err = es.SpawnShards(s.host, es.ShardsConfig{Kind: entropy.KindJob, Count: s.cfg.Shards, IdleAfter: jobsStay, MaxResident: s.cfg.MaxResident,
 		New: func(id string) es.Actor { return job.New(jobs, entropy.JobID(id)) }})
 	if err != nil {
 		return err
 	}
-	if err = s.spawnActions(); err != nil {
+	if err = s.actions.Spawn(s.host, s.cfg.Shards, s.cfg.MaxResident); err != nil {
 		return err
 	}
 	port := &jobPort{s}
@@ -214,7 +217,7 @@ func (s *System) spawn() (err error) {
 		return err
 	}
 	s.settler, err = s.host.Spawn("settler", func() es.Actor {
-		return &settler{log: s.cfg.Logger, now: s.cfg.Now, graph: s.graph, standings: s.standings, settle: s.settle}
+		return &settler{log: s.cfg.Logger, now: s.cfg.Now, graph: s.graph, standings: s.jobs.Standings, settle: s.settle}
 	})
 	if err != nil {
 		return err
@@ -293,6 +296,7 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 		revive := &job.Revive{RenewedAt: heard[j.Lease.WorkerID]}
 		if list := j.Members(); len(list) > 0 {
 			s.several.changed(nil, j)
+			s.checkpoints.JobChanged(nil, j)
 			revive.Members = make(map[entropy.AssignmentID]time.Duration, len(list))
 			for i := range list {
 				revive.Members[list[i].AssignmentID] = heard[list[i].WorkerID]
@@ -312,7 +316,7 @@ func (s *System) session(id entropy.WorkerID, w *entropy.Worker, heard time.Dura
 		return ref, nil
 	}
 	if s.closing.Load() {
-		return es.Ref{}, errStopping()
+		return es.Ref{}, bell.Stopping()
 	}
 	if w == nil {
 		w = &entropy.Worker{ID: id}
@@ -386,7 +390,7 @@ func (s *System) Close() {
 	if s.closing.Swap(true) {
 		return
 	}
-	close(s.done)
+	s.bell.Close()
 	if s.stop != nil {
 		s.stop()
 	}
@@ -397,24 +401,53 @@ func (s *System) Close() {
 	s.host.Stop(s.settler)
 	s.host.Stop(s.feeder)
 	s.host.Stop(s.reaper)
-	s.host.Stop(s.cron)
-	s.host.Stop(s.turns)
+	s.schedules.Stop(s.host)
+	s.actions.Stop(s.host)
 	s.sessions.mu.Lock() // none is started any more
 	defer s.sessions.mu.Unlock()
 	for _, ref := range s.sessions.refs {
 		s.host.Stop(ref)
 	}
 	s.jobs.Stop(s.host)
-	if s.actions != nil {
-		s.actions.Stop(s.host)
-	}
-}
-
-// errStopping is the answer to who waits while the system stops.
-func errStopping() error {
-	return entropy.Errorf(entropy.CodeUnavailable, "the control plane is stopping").WithHint("try again in a few seconds")
 }
 
 // jobsStay is how long the actor of a job without a lease stays in memory: most jobs are
 // offered by then, and nothing has to be read of them.
 const jobsStay = 30 * time.Second
+
+// newClock returns the clock by which jobs and schedules are decided (H-12).
+func newClock(ctx context.Context, cfg *Config) (*clock.Clock, error) {
+	var newest time.Time
+	if at := cfg.Journal.Position(); at.Seq > 0 {
+		at.Seq--
+		page, err := cfg.Journal.Events(ctx, entropy.EventFilter{After: at, Limit: 1})
+		if err != nil {
+			return nil, fmt.Errorf("read the newest event: %w", err)
+		}
+		if len(page.Events) > 0 {
+			newest = page.Events[0].TS
+		}
+	}
+	c := clock.New(cfg.Now(), newest)
+	if why := c.Alarm(); why != "" {
+		cfg.Logger.Warn("the system clock is not trusted yet", "why", why)
+	}
+	return c, nil
+}
+
+// watchClock compares the steady time with the wall clock, and tells those who
+// wait for a time of day when it was set.
+func (s *System) watchClock() {
+	settled := s.clock.Settled()
+	if s.clock.Observe(s.cfg.Now()) {
+		s.waker.Tell(reloadWakes{})
+		s.schedules.ClockChanged()
+		s.actions.Dispatch(nil, true)
+	}
+	switch now := s.clock.Settled(); {
+	case settled && !now:
+		s.cfg.Logger.Warn("the system clock is no longer trusted", "why", s.clock.Alarm())
+	case now && !settled:
+		s.cfg.Logger.Info("the wall clock has settled", "now", s.clock.Now())
+	}
+}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/action"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
@@ -86,11 +86,11 @@ func (s *System) onCommit(batch []entropy.Change) {
 			continue
 		case *entropy.Action:
 			before, _ := batch[i].Before.(*entropy.Action)
-			s.followAction(before, state)
+			s.actions.ActionChanged(before, state)
 			acts = append(acts, state)
 			continue
 		case *entropy.DeadLetter:
-			s.backlog.letter(state)
+			s.actions.LetterChanged(state)
 			continue
 		case *entropy.Array:
 			before, _ := batch[i].Before.(*entropy.Array)
@@ -125,19 +125,8 @@ func (s *System) onCommit(batch []entropy.Change) {
 	if hungry {
 		s.feeder.Tell(feed{})
 	}
-	s.tellTurns(acts, plan.Policy != nil)
-	s.bell.ring(anyEvent)
-}
-
-// tellTurns tells the dispatcher of changed actions whose orders go anywhere, or of a changed policy.
-func (s *System) tellTurns(acts []*entropy.Action, policy bool) {
-	acts = slices.DeleteFunc(acts, func(a *entropy.Action) bool { return !s.issues(a.Spec.Command) })
-	switch {
-	case len(acts) > 0:
-		s.turns.Tell(&action.Commit{Actions: acts})
-	case policy:
-		s.turns.Tell(action.Look{})
-	}
+	s.actions.Dispatch(acts, plan.Policy != nil)
+	s.bell.Ring(bell.AnyEvent)
 }
 
 // followJob keeps the counts and indexes that a committed change of a job concerns.
@@ -147,16 +136,17 @@ func (s *System) followJob(before, j *entropy.Job) {
 	s.refusals.changed(before, j)
 	s.awaited.changed(before, j)
 	s.several.changed(before, j)
+	s.checkpoints.JobChanged(before, j)
 	s.judge(before, j)
 }
 
 // tell wakes those who wait for a job.
 func (s *System) tell(before, j *entropy.Job) {
 	if j.State.Terminal() || j.State == entropy.Running && (before == nil || before.State != entropy.Running) {
-		s.bell.ring(entropy.Entity(entropy.KindJob, string(j.ID)))
+		s.bell.Ring(bell.JobKey(j.ID))
 	}
 	if j.State.Terminal() {
-		s.bell.ring(endKey(j.ID))
+		s.bell.Ring(bell.EndKey(j.ID))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/mail"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
@@ -16,6 +17,15 @@ type TreeJournal interface {
 	EachDescendant(ctx context.Context, f func(*entropy.Job) error) error
 	// JobEvents returns the events of a job with the versions from first to last, in order.
 	JobEvents(ctx context.Context, id entropy.JobID, first, last uint64) ([]entropy.Event, error)
+}
+
+// noTrees replaces the [TreeJournal] of a journal that does not implement it.
+type noTrees struct{}
+
+func (noTrees) EachDescendant(context.Context, func(*entropy.Job) error) error { return nil }
+
+func (noTrees) JobEvents(context.Context, entropy.JobID, uint64, uint64) ([]entropy.Event, error) {
+	return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane's journal does not support mailboxes")
 }
 
 // trees knows the unfinished descendants of actors. It follows the commits, and is safe for
@@ -44,11 +54,7 @@ func (s *System) loadTrees(ctx context.Context) error {
 	t := &s.trees
 	t.lineage, t.below = map[entropy.JobID]*entropy.Lineage{}, map[entropy.JobID]*family{}
 	t.leased, t.sizes = map[entropy.JobID]bool{}, map[entropy.JobID]*treeSize{}
-	journal, ok := s.cfg.Journal.(TreeJournal)
-	if !ok {
-		return nil
-	}
-	return journal.EachDescendant(ctx, func(j *entropy.Job) error {
+	return s.treeJournal.EachDescendant(ctx, func(j *entropy.Job) error {
 		t.add(j, new(treeNews))
 		s.retries.startDescendant(j)
 		return nil
@@ -61,10 +67,10 @@ func (s *System) followTree(news *treeNews, before, j *entropy.Job) {
 		return
 	}
 	if childless := s.trees.changed(news, before, j); childless {
-		s.bell.ring(mailKey(j.Parent()))
+		s.bell.Ring(mail.Key(j.Parent()))
 	}
 	if j.Spec.Actor && (j.State.Terminal() || before != nil && before.Mailbox != j.Mailbox) {
-		s.bell.ring(mailKey(j.ID))
+		s.bell.Ring(mail.Key(j.ID))
 	}
 }
 

@@ -1,11 +1,16 @@
 package actors
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"io"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
@@ -37,37 +42,31 @@ func (s *System) OpenTunnel(ctx context.Context, r entropy.TunnelRequest) (io.Re
 // waits for it if it has to. A port is of use only while the job runs; its streams
 // may have to be read to their end afterwards.
 func (s *System) awaitAttempt(ctx context.Context, r entropy.TunnelRequest) (*entropy.Attempt, error) {
-	over := time.NewTimer(min(r.Wait, entropy.MaxWait))
-	defer over.Stop()
-	for {
-		rung, quit := s.bell.listen(entropy.Entity(entropy.KindJob, string(r.JobID)))
-		j, err := s.existing(ctx, r.JobID)
-		if err != nil {
-			quit()
-			return nil, err
+	limited, cancel := context.WithTimeout(ctx, min(r.Wait, entropy.MaxWait))
+	defer cancel()
+	var j *entropy.Job
+	var t *entropy.Attempt
+	found, err := s.bell.Wait(limited, func() (_ bool, err error) {
+		if j, err = s.jobs.FindJob(ctx, r.JobID); err != nil {
+			return false, err
 		}
-		t := startedAttempt(j, 0)
-		if t != nil && t.Number > r.After && (t.End == "" || r.Port == 0) {
-			quit()
-			return t, nil
+		if t = jobdir.StartedAttempt(j, 0); t != nil && t.Number > r.After && (t.End == "" || r.Port == 0) {
+			return true, nil
 		}
 		if j.State.Terminal() {
-			quit()
-			return nil, entropy.Errorf(entropy.CodeConflict, "job %s has already finished (%s)", j.ID, j.State).WithHint("see entropy job %s", j.ID)
+			err = entropy.Errorf(entropy.CodeConflict, "job %s has already finished (%s)", j.ID, j.State).
+				WithHint("see entropy job %s", j.ID)
 		}
-		select {
-		case <-rung:
-			continue
-		case <-over.C:
-			err = entropy.Errorf(entropy.CodeConflict, "job %s is %s, not running", j.ID, j.State).WithHint("see why: entropy explain %s", j.ID)
-		case <-s.done:
-			err = errStopping()
-		case <-ctx.Done():
-			err = entropy.Errorf(entropy.CodeUnavailable, "the tunnel was canceled: %v", context.Cause(ctx))
-		}
-		quit()
-		return nil, err
+		return false, err
+	}, bell.JobKey(r.JobID))
+	switch {
+	case found || err != nil:
+		return t, err
+	case ctx.Err() != nil:
+		return nil, entropy.Errorf(entropy.CodeUnavailable, "the tunnel was canceled: %v", context.Cause(ctx))
 	}
+	return nil, entropy.Errorf(entropy.CodeConflict, "job %s is %s, not running", j.ID, j.State).
+		WithHint("see why: entropy explain %s", j.ID)
 }
 
 // TunnelOrders implements entropy.TunnelWorkerService.
@@ -76,7 +75,7 @@ func (s *System) TunnelOrders(ctx context.Context, q entropy.TunnelPoll) (entrop
 		return entropy.TunnelOrders{}, entropy.Errorf(entropy.CodeTooLarge, "%d abandoned jobs, at most %d are allowed", len(q.Abandoned), entropy.MaxBatch)
 	}
 	for _, h := range q.Abandoned {
-		if err := s.mayAccept(ctx, h.JobID, h.AssignmentID); err != nil {
+		if err := s.jobs.MayAccept(ctx, h.JobID, h.AssignmentID); err != nil {
 			continue // another attempt runs elsewhere, or none
 		}
 		if _, err := s.Cancel(ctx, h.JobID, entropy.Operation{Reason: "its client disconnected"}); err != nil && entropy.ErrorCode(err) != entropy.CodeConflict {
@@ -87,7 +86,7 @@ func (s *System) TunnelOrders(ctx context.Context, q entropy.TunnelPoll) (entrop
 	defer cancel()
 	go func() {
 		select {
-		case <-s.done:
+		case <-s.bell.Done():
 			cancel()
 		case <-ctx.Done():
 		}
@@ -99,4 +98,54 @@ func (s *System) TunnelOrders(ctx context.Context, q entropy.TunnelPoll) (entrop
 // AnswerTunnel implements entropy.TunnelWorkerService.
 func (s *System) AnswerTunnel(ctx context.Context, id string) (io.ReadWriteCloser, error) {
 	return s.tunnels.Answer(entropy.WorkerID(entropy.PrincipalFrom(ctx).Name), id)
+}
+
+// Signal implements entropy.ActorService.
+func (s *System) Signal(ctx context.Context, id entropy.JobID, r entropy.SignalRequest) error {
+	name, invalid := entropy.ParseSignal(r.Signal)
+	j, missing := s.jobs.FindJob(ctx, id)
+	if err := cmp.Or(invalid, missing, s.ops.Writable()); err != nil {
+		return err
+	}
+	if err := s.deliversSignals(j); err != nil {
+		return err
+	}
+	out, err := s.jobs.Command(ctx, id, &job.Command{Cmd: entropy.RequestSignal{Signal: name, Principal: entropy.PrincipalFrom(ctx).String()}})
+	if err != nil {
+		return err
+	}
+	if err := s.deliversSignals(out.Job); err != nil { // another attempt may run by now
+		return err
+	}
+	lease := out.Job.Lease
+	conn, err := s.tunnels.Open(ctx, lease.WorkerID, entropy.TunnelOrder{JobID: id, AssignmentID: lease.AssignmentID, Signal: name, Steps: r.Steps && j.Spec.Batch != nil})
+	if err != nil {
+		return entropy.Errorf(entropy.CodeConflict, "the signal was not sent: %s", entropy.AsError(err).Message)
+	}
+	defer conn.Close()
+	limited, cancel := context.WithTimeout(ctx, signalWithin)
+	defer cancel()
+	defer context.AfterFunc(limited, func() { _ = conn.Close() })()
+	var refusal *entropy.Error
+	if err := json.NewDecoder(io.LimitReader(conn, 1<<16)).Decode(&refusal); err != nil {
+		return entropy.Errorf(entropy.CodeUnknown, "worker %s did not confirm the signal; it may or may not have been sent", lease.WorkerID)
+	}
+	if refusal != nil {
+		return entropy.Errorf(entropy.CodeConflict, "the signal was not sent: %.500s", refusal.Message)
+	}
+	return nil
+}
+
+// signalWithin is how long a worker that has taken a signal order has to confirm it.
+const signalWithin = 10 * time.Second
+
+// deliversSignals refuses a job whose worker would take a signal order for another kind.
+func (s *System) deliversSignals(j *entropy.Job) error {
+	if j.Lease == nil {
+		return nil
+	}
+	if w, ok := s.registry.Info(j.Lease.WorkerID); ok && w.Labels[entropy.LabelActors] == "" {
+		return entropy.Errorf(entropy.CodeInvalid, "worker %s cannot deliver signals until it is upgraded and its running jobs have finished", w.ID)
+	}
+	return nil
 }

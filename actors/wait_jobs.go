@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
 )
 
 // Wait implements entropy.Service.
@@ -16,12 +17,16 @@ func (s *System) Wait(ctx context.Context, ids []entropy.JobID, limit time.Durat
 	defer cancel()
 	var ended []*entropy.Job
 	for _, id := range ids {
-		j, err := s.waitOne(limited, id)
+		var j *entropy.Job
+		err := s.bell.Poll(limited, func() (_ bool, err error) {
+			j, err = s.jobs.Find(context.WithoutCancel(ctx), id)
+			return err == nil && j.State.Terminal(), err
+		}, bell.JobKey(id))
 		if err != nil {
 			return nil, err
 		}
 		if ctx.Err() != nil {
-			return nil, entropy.Errorf(entropy.CodeUnavailable, "the wait was canceled: %v", context.Cause(ctx))
+			return nil, bell.Canceled(ctx)
 		}
 		if j.State.Terminal() {
 			ended = append(ended, j)
@@ -39,27 +44,17 @@ func (s *System) WaitAny(ctx context.Context, ids []entropy.JobID, limit time.Du
 	defer cancel()
 	keys := make([]string, len(ids))
 	for i, id := range ids {
-		keys[i] = endKey(id)
+		keys[i] = bell.EndKey(id)
 	}
-	for {
-		rung, quit := s.bell.listen(keys...)
-		ended, err := s.ended(context.WithoutCancel(ctx), ids)
-		if err != nil || len(ended) > 0 || limited.Err() != nil || len(ids) == 0 {
-			quit()
-			if err == nil && ctx.Err() != nil {
-				err = entropy.Errorf(entropy.CodeUnavailable, "the wait was canceled: %v", context.Cause(ctx))
-			}
-			return ended, err
-		}
-		select {
-		case <-rung:
-		case <-s.done:
-			quit()
-			return nil, errStopping()
-		case <-limited.Done():
-			quit()
-		}
+	var ended []*entropy.Job
+	err := s.bell.Poll(limited, func() (_ bool, err error) {
+		ended, err = s.ended(context.WithoutCancel(ctx), ids)
+		return len(ended) > 0 || len(ids) == 0, err
+	}, keys...)
+	if err == nil && ctx.Err() != nil {
+		err = bell.Canceled(ctx)
 	}
+	return ended, err
 }
 
 // ended returns those of the jobs that have ended. It reads the others' states alone: who
@@ -73,7 +68,7 @@ func (s *System) ended(ctx context.Context, ids []entropy.JobID) (ended []*entro
 		if state, known := states[id]; known && !state.Terminal() {
 			continue
 		}
-		j, err := s.seen(ctx, id)
+		j, err := s.jobs.Find(ctx, id)
 		if err != nil {
 			return nil, err
 		}
@@ -82,24 +77,4 @@ func (s *System) ended(ctx context.Context, ids []entropy.JobID) (ended []*entro
 		}
 	}
 	return ended, nil
-}
-
-// waitOne returns the job when it is terminal or ctx has ended.
-func (s *System) waitOne(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
-	for {
-		rung, quit := s.bell.listen(entropy.Entity(entropy.KindJob, string(id)))
-		j, err := s.seen(context.WithoutCancel(ctx), id)
-		if err != nil || j.State.Terminal() || ctx.Err() != nil {
-			quit()
-			return j, err
-		}
-		select {
-		case <-rung:
-		case <-s.done:
-			quit()
-			return nil, errStopping()
-		case <-ctx.Done():
-			quit()
-		}
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
 	"github.com/entropy-fabric/entropy/actors/fleet"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
 	"github.com/entropy-fabric/entropy/actors/job"
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
@@ -51,7 +52,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	if err := entropy.ValidateID("worker name", p.Name); err != nil {
 		return entropy.Registered{}, err
 	}
-	if err := s.writable(); err != nil {
+	if err := s.ops.Writable(); err != nil {
 		return entropy.Registered{}, err
 	}
 	id := entropy.WorkerID(p.Name)
@@ -188,7 +189,7 @@ func (s *System) each(ctx context.Context, n int, item func(int) (entropy.JobID,
 	}
 	for i := range n {
 		if asked[i] {
-			out, err := await(ctx, questions[i])
+			out, err := jobdir.Await(ctx, questions[i])
 			if results[i].Error = entropy.AsError(err); err == nil && out.Job.Spec.Nodes != nil {
 				results[i].Places = out.Job.Places()
 			}
@@ -214,7 +215,7 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 			replies[i].Verdict, replies[i].Message = entropy.VerdictRefused, err.Error()
 		}
 	}
-	unpublished := s.storeResults(ctx, r.Items, replies)
+	unpublished := s.content.StoreResults(ctx, r.Items, replies)
 	for i := range r.Items { // all at once, so that they share a commit
 		if replies[i].Verdict == "" {
 			cmd := entropy.Complete{Completion: r.Items[i], WorkerID: w, Unpublished: unpublished[i]}
@@ -253,38 +254,12 @@ func checkCompletion(c *entropy.Completion) error {
 	return nil
 }
 
-// publish makes a completion's artifacts permanent before it is decided, and
-// reports whether it did. One that can no longer be accepted needs no files. A
-// verdict set in reply says that the completion must come again: it must not
-// succeed without its files.
-func (s *System) publish(ctx context.Context, c *entropy.Completion, reply *entropy.CompletionReply) bool {
-	switch err := s.mayAccept(ctx, c.JobID, c.AssignmentID); entropy.ErrorCode(err) {
-	case "":
-	case entropy.CodeSuperseded, entropy.CodeForbidden, entropy.CodeNotFound:
-		return false
-	default:
-		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
-		return false
-	}
-	missing, err := s.cfg.Store.Publish(ctx, c.AssignmentID, c.Artifacts)
-	switch {
-	case err != nil:
-		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
-		return false
-	case len(missing) > 0:
-		reply.Verdict, reply.Missing = entropy.VerdictReupload, missing
-		reply.Message = "artifacts are missing or do not match"
-		return false
-	}
-	return true
-}
-
 func (s *System) decided(ctx context.Context, c *entropy.Completion, q es.Question, reply *entropy.CompletionReply) {
-	out, err := await(ctx, q)
+	out, err := jobdir.Await(ctx, q)
 	switch entropy.ErrorCode(err) {
 	case "":
 		reply.Verdict, reply.Repeat, reply.Message = out.Decision.Verdict, out.Decision.Repeat, out.Decision.Message
-		s.dropCheckpoints(out.Job)
+		s.checkpoints.Drop(out.Job)
 	case entropy.CodeForbidden, entropy.CodeInvalid:
 		reply.Verdict, reply.Message = entropy.VerdictRefused, err.Error()
 	default:

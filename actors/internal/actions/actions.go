@@ -1,0 +1,345 @@
+package actions
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/action"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
+)
+
+// eachIssuedAction is eachOpenAction for the actions whose orders are sent to executors.
+func (s *Service) eachIssuedAction(f func(*entropy.Action)) error {
+	return s.eachOpenAction(func(a *entropy.Action) {
+		if s.issues(a.Spec.Command) {
+			f(a)
+		}
+	})
+}
+
+func (s *Service) commandPolicy(name string) entropy.CommandPolicy {
+	return s.cfg.Policy().Command(name)
+}
+
+// openStates are those of actions that have not ended.
+var openStates = []entropy.ActionState{entropy.ActionRequested, entropy.ActionAwaiting, entropy.ActionAccepted, entropy.ActionStarted, entropy.ActionRetrying}
+
+var endStates = []entropy.ActionState{entropy.ActionSucceeded, entropy.ActionFailed, entropy.ActionCanceled}
+
+// eachOpenAction calls f with every action that has not ended, the oldest first.
+func (s *Service) eachOpenAction(f func(*entropy.Action)) error {
+	var all []*entropy.Action
+	for q := (entropy.ActionFilter{States: openStates, Limit: entropy.MaxBatch}); ; {
+		page, err := s.cfg.Journal.Actions(context.Background(), q)
+		if err != nil {
+			return err
+		}
+		for _, a := range page.Actions {
+			a := *a // a copy without the large fields, which no caller needs
+			a.Request, a.Spec.Args, a.Spec.OnFailure = nil, nil, nil
+			all = append(all, &a)
+		}
+		if q.Cursor = page.Next; q.Cursor == "" {
+			break
+		}
+	}
+	for _, a := range slices.Backward(all) {
+		f(a)
+	}
+	return nil
+}
+
+// recentActions returns the newest actions of a command that have ended.
+func (s *Service) recentActions(command string) ([]*entropy.Action, error) {
+	page, err := s.cfg.Journal.Actions(context.Background(), entropy.ActionFilter{Command: command, States: endStates, Limit: recentLimit})
+	return page.Actions, err
+}
+
+// recentLimit is how many finished actions of a command the dispatcher reads to rebuild the command's state.
+const recentLimit = 200
+
+// ReissueActions reissues every order that no executor has accepted, under the same attempt ID. Call it when the
+// transport has lost them.
+func (s *Service) ReissueActions() error {
+	return s.eachOpenAction(func(a *entropy.Action) {
+		if l := a.Live(); l != nil && l.Executor == "" {
+			s.actors.Tell(string(a.ID), action.Again{})
+		}
+	})
+}
+
+// RequestAction implements entropy.Service.
+func (s *Service) RequestAction(ctx context.Context, r entropy.ActionRequest) (entropy.ActionResult, error) {
+	q, err := r.Read(s.cfg.Clock.Now())
+	if err == nil {
+		q, err = s.ownRequest(ctx, q)
+	}
+	if err != nil {
+		return entropy.ActionResult{}, err
+	}
+	return s.requestAction(ctx, q)
+}
+
+// ownRequest gives a user's request the user's tenant, and refuses another.
+func (s *Service) ownRequest(ctx context.Context, q *entropy.Asked) (*entropy.Asked, error) {
+	who, named := entropy.PrincipalFrom(ctx), q.Event.Tags["tenant"]
+	switch within := who.Within(); {
+	case within == "" || named == within:
+		return q, nil
+	case named != "":
+		return nil, entropy.Errorf(entropy.CodeForbidden, "permission denied: you belong to tenant %s, not %s", within, named).
+			WithHint("omit the tenant")
+	}
+	// Earlier releases recorded no tenant. A repeat of such a request must still find its action.
+	_, old, _ := s.knownAction(ctx, q) // the lookup with the tenant reports a journal that cannot be read
+	if old == nil {
+		old, _ = s.action(ctx, q.ID)
+	}
+	if old != nil && old.Tenant == "" && old.Principal == who.String() {
+		return q, nil
+	}
+	return q.ForTenant(who.Within())
+}
+
+func (s *Service) requestAction(ctx context.Context, q *entropy.Asked) (entropy.ActionResult, error) {
+	if err := cmp.Or(s.mayAsk(ctx, &q.Spec), s.cfg.Operations.Writable()); err != nil {
+		return entropy.ActionResult{}, err
+	}
+	for asked, tries := q, 0; ; tries++ {
+		q, err := s.forSource(ctx, asked)
+		if err != nil {
+			return entropy.ActionResult{}, err
+		}
+		record, old, err := s.knownAction(ctx, q)
+		if err != nil {
+			return entropy.ActionResult{}, err
+		}
+		if old != nil {
+			return entropy.ActionResult{Action: s.actionInfo(old), Duplicate: true}, nil
+		}
+		if err := s.admit(ctx, q); err != nil {
+			return entropy.ActionResult{}, err
+		}
+		v, err := s.actors.Ask(ctx, string(q.ID), &action.Request{Asked: q, Principal: entropy.PrincipalFrom(ctx).String(), Operation: record}).Await(ctx)
+		if err == nil {
+			out := v.(*action.Outcome)
+			if out.Unchanged && tries == 0 && fromOtherSource(out.Action, q) {
+				continue // another source took the id in between
+			}
+			return entropy.ActionResult{Action: s.actionInfo(out.Action), Duplicate: out.Unchanged}, nil
+		}
+		// Another call may have used the key or the ID meanwhile: try once more.
+		if entropy.ErrorCode(err) != entropy.CodeConflict || tries > 0 {
+			return entropy.ActionResult{}, err
+		}
+	}
+}
+
+// mayAsk checks that the caller may request an action and its follow-up actions.
+func (s *Service) mayAsk(ctx context.Context, spec *entropy.ActionSpec) error {
+	if s.cfg.MayAsk == nil {
+		return nil
+	}
+	for _, command := range spec.Asks() {
+		if err := s.cfg.MayAsk(entropy.PrincipalFrom(ctx), command); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// admit refuses a new action if too many are unfinished, or if no executor accepts its arguments.
+func (s *Service) admit(ctx context.Context, q *entropy.Asked) (err error) {
+	switch {
+	case int(s.backlog.actions.Load()) >= s.cfg.MaxActions:
+		err = entropy.Errorf(entropy.CodeOverloaded, "too many unfinished actions (%d)", s.cfg.MaxActions).
+			WithHint("try again later; list the waiting actions with entropy actions ls --state requested")
+	case s.cfg.CheckArgs != nil:
+		err = s.cfg.CheckArgs(ctx, &q.Spec, q.Event.EntityID)
+	}
+	if err == nil {
+		return nil
+	}
+	if _, missing := s.action(ctx, q.ID); entropy.ErrorCode(missing) != entropy.CodeNotFound {
+		return missing
+	}
+	return err
+}
+
+// knownAction looks up an idempotency key. It returns the action that has the key, or the record to write with a
+// new action.
+func (s *Service) knownAction(ctx context.Context, q *entropy.Asked) (*entropy.OperationRecord, *entropy.Action, error) {
+	key := q.Key()
+	if key == "" {
+		return nil, nil, nil
+	}
+	record := &entropy.OperationRecord{Principal: entropy.KindAction, ID: key, Digest: q.Digest, Entity: actionKey(q.ID)}
+	old, err := s.cfg.Operations.Journal.Operation(ctx, record.Principal, record.ID)
+	if err != nil || old == nil {
+		return record, nil, err
+	}
+	_, id := entropy.SplitEntity(old.Entity)
+	if old.Digest != q.Digest {
+		return nil, nil, entropy.Errorf(entropy.CodeConflict, "the idempotency_key was already used by action %s, with different content", id).
+			WithHint("use a different idempotency_key for a different request")
+	}
+	a, err := s.action(ctx, entropy.ActionID(id))
+	return nil, a, err
+}
+
+// action reads an action from the journal, or returns CodeNotFound.
+func (s *Service) action(ctx context.Context, id entropy.ActionID) (*entropy.Action, error) {
+	if err := entropy.ValidateID("action id", string(id)); err != nil {
+		return nil, err
+	}
+	d, err := s.cfg.Journal.Document(ctx, actionKey(id))
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		return nil, action.NotFound(id)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return d.(*entropy.Action), nil
+}
+
+// withWaitNote updates the note on which executor an order waits for. The command may have been reassigned since
+// the order was issued.
+func (s *Service) withWaitNote(a *entropy.Action) *entropy.Action {
+	if l := a.Live(); l == nil || l.Executor != "" || s.cfg.Waits == nil {
+		return a
+	}
+	c := *a
+	c.Attempts = slices.Clone(a.Attempts)
+	c.Live().Note = s.cfg.Waits(a)
+	return &c
+}
+
+func (s *Service) actionInfo(a *entropy.Action) entropy.ActionInfo {
+	info := entropy.ActionInfo{Action: *s.withWaitNote(a)}
+	if n := len(a.Attempts); n > 0 {
+		info.Progress = s.progress.of(a.ID, a.Attempts[n-1].ID)
+	}
+	return info
+}
+
+// Action implements entropy.Service.
+func (s *Service) Action(ctx context.Context, id entropy.ActionID) (entropy.ActionInfo, error) {
+	a, err := s.action(ctx, id)
+	if err != nil {
+		return entropy.ActionInfo{}, err
+	}
+	return s.actionInfo(a), nil
+}
+
+// Actions implements entropy.Service.
+func (s *Service) Actions(ctx context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {
+	page, err := s.cfg.Journal.Actions(ctx, f)
+	for i, a := range page.Actions {
+		page.Actions[i] = s.withWaitNote(a).Summary()
+	}
+	return page, err
+}
+
+// WaitAction implements entropy.Service.
+func (s *Service) WaitAction(ctx context.Context, id entropy.ActionID, limit time.Duration) (entropy.ActionInfo, error) {
+	limited, cancel := context.WithTimeout(ctx, max(limit, 0))
+	defer cancel()
+	var a *entropy.Action
+	err := s.cfg.Bell.Poll(limited, func() (_ bool, err error) {
+		a, err = s.action(context.WithoutCancel(ctx), id)
+		return err == nil && a.State.Terminal(), err
+	}, actionKey(id))
+	switch {
+	case err != nil:
+		return entropy.ActionInfo{}, err
+	case ctx.Err() != nil && !a.State.Terminal():
+		return entropy.ActionInfo{}, bell.Canceled(ctx)
+	}
+	return s.actionInfo(a), nil
+}
+
+// SetAction implements entropy.Service.
+func (s *Service) SetAction(ctx context.Context, id entropy.ActionID, verb entropy.ActionVerb, op entropy.Operation) (entropy.ActionInfo, error) {
+	if err := entropy.ValidateID("action id", string(id)); err != nil {
+		return entropy.ActionInfo{}, err
+	}
+	record, done, err := s.cfg.Operations.Lookup(ctx, op, string(verb), actionKey(id))
+	if err != nil {
+		return entropy.ActionInfo{}, err
+	}
+	if done {
+		return s.Action(ctx, id)
+	}
+	v, err := s.actors.Ask(ctx, string(id), &action.Set{Verb: verb, Principal: entropy.PrincipalFrom(ctx).String(), Op: op, Operation: record}).Await(ctx)
+	if err != nil {
+		return entropy.ActionInfo{}, err
+	}
+	return s.actionInfo(v.(*action.Outcome).Action), nil
+}
+
+// ReportAction records an executor's report on an attempt, and returns the verdict once it is durable. Executor is
+// the name of the reporting credential. After CodeInvalid, CodeTooLarge or CodeForbidden the report is refused for
+// good; after other errors it may be repeated.
+func (s *Service) ReportAction(ctx context.Context, executor string, e entropy.Event) (entropy.ActionVerdict, error) {
+	typ, r, err := entropy.ReadActionReport(executor, &e)
+	if err != nil {
+		return entropy.ActionVerdict{}, err
+	}
+	v, err := s.actors.Ask(ctx, string(r.ActionID), &action.Report{Type: typ, ID: e.ID, Report: r}).Await(ctx)
+	if err != nil {
+		return entropy.ActionVerdict{}, err
+	}
+	return v.(entropy.ActionVerdict), nil
+}
+
+// TakeActionRequest handles a request from a queue. It returns nil if no redelivery is needed: the request is
+// recorded, or it was refused for good and is now a dead letter.
+func (s *Service) TakeActionRequest(ctx context.Context, subject string, r entropy.ActionRequest) error {
+	_, err := s.RequestAction(ctx, r)
+	if code := entropy.ErrorCode(err); !unprocessable(err) && code != entropy.CodeForbidden && code != entropy.CodeConflict {
+		return err
+	}
+	return s.deadLetter(ctx, subject, r.Envelope, err)
+}
+
+// TakeActionReport handles a report from a queue. A nil verdict without an error means that the report cannot be
+// answered and is now a dead letter. e is the decoded form of raw, or nil.
+func (s *Service) TakeActionReport(ctx context.Context, subject, executor string, raw []byte, e *entropy.Event) (*entropy.ActionVerdict, error) {
+	if e == nil {
+		e = new(entropy.Event)
+		if err := json.Unmarshal(raw, e); err != nil {
+			return nil, s.deadLetter(ctx, subject, raw, entropy.Errorf(entropy.CodeInvalid, "the report is not a valid envelope: %v", err))
+		}
+	}
+	v, err := s.ReportAction(ctx, executor, *e)
+	switch {
+	case err == nil:
+		return &v, nil
+	case entropy.ErrorCode(err) == entropy.CodeForbidden: // a report for another executor is refused, and not recorded
+	case !unprocessable(err):
+		return nil, err
+	default:
+		if dead := s.deadLetter(ctx, subject, raw, err); dead != nil || e.ID == "" {
+			return nil, dead
+		}
+	}
+	var r entropy.ActionReport
+	_ = json.Unmarshal(e.Attrs, &r) // any readable fields make the verdict clearer
+	return &entropy.ActionVerdict{Report: e.ID, ActionID: r.ActionID, AttemptID: r.AttemptID, Verdict: entropy.ReportRefused, Message: err.Error()}, nil
+}
+
+// unprocessable reports whether an error means that a message can never be processed.
+func unprocessable(err error) bool {
+	switch entropy.ErrorCode(err) {
+	case entropy.CodeInvalid, entropy.CodeTooLarge:
+		return true
+	}
+	return false
+}
+
+// actionKey returns the entity of an action, which is also its key in the bell.
+func actionKey(id entropy.ActionID) string { return entropy.Entity(entropy.KindAction, string(id)) }

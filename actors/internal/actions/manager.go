@@ -1,0 +1,172 @@
+// Package actions serves the requests, reports and dead letters of actions. It spawns the actors of
+// package action, which make the decisions.
+package actions
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/action"
+	"github.com/entropy-fabric/entropy/actors/clock"
+	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/actors/internal/operation"
+)
+
+// Journal is what a [Service] needs of the journal.
+type Journal interface {
+	action.Journal
+	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	Actions(ctx context.Context, f entropy.ActionFilter) (entropy.ActionPage, error)
+}
+
+// Config configures a [Service].
+type Config struct {
+	Journal    Journal
+	Operations *operation.Log
+	Bell       *bell.Bell
+	Clock      *clock.Clock
+	Policy     func() *entropy.Policy
+	Logger     *slog.Logger
+
+	// These are documented in actors.Config.
+	Orders       action.Orders
+	OnlyCommands []string
+	MaxActions   int
+	Waits        func(a *entropy.Action) string
+	MayAsk       func(who entropy.Principal, command string) error
+	CheckArgs    func(ctx context.Context, spec *entropy.ActionSpec, target string) error
+	MayExecute   func(executor, command string) bool
+	Attending    func(ctx context.Context, a *entropy.Action) (free int, commands []string, err error)
+}
+
+// Service has the methods that actors.System exports. It is safe for concurrent use.
+type Service struct {
+	cfg      Config
+	actors   *es.Shards
+	turns    es.Ref // the dispatcher; zero without Config.Orders
+	backlog  backlog
+	progress actionProgress
+}
+
+// Manager adds the methods that only the system calls.
+type Manager struct{ *Service }
+
+// New returns a manager. Call Load before the journal's tap is set, and then Spawn and Revive.
+func New(cfg Config) Manager { return Manager{&Service{cfg: cfg}} }
+
+// Load counts the unfinished actions and the open dead letters.
+func (s Manager) Load(ctx context.Context) error {
+	if err := s.eachOpenAction(func(a *entropy.Action) { s.backlog.action(nil, a) }); err != nil {
+		return err
+	}
+	return s.cfg.Journal.Documents(ctx, entropy.KindDeadLetter, func(doc entropy.Document) error {
+		if d := doc.(*entropy.DeadLetter); d.State == entropy.DeadLetterOpen {
+			s.backlog.letter(d)
+		}
+		return nil
+	})
+}
+
+// Spawn starts the directory of the actions' actors and, if orders can be issued, the dispatcher.
+func (s Manager) Spawn(host *es.System, shards, maxResident int) (err error) {
+	may := s.cfg.MayExecute
+	if may == nil {
+		may = func(string, string) bool { return true }
+	}
+	cfg := &action.Config{Journal: s.cfg.Journal, Orders: s.cfg.Orders, Waits: s.cfg.Waits, MayExecute: may,
+		Rule: s.commandPolicy, Now: s.cfg.Clock.Now, Settled: s.cfg.Clock.Settled, Progress: s.progress.add, Logger: s.cfg.Logger}
+	s.actors, err = es.SpawnShards(host, es.ShardsConfig{Kind: entropy.KindAction, Count: shards, MaxResident: maxResident,
+		New: func(id string) es.Actor { return action.New(cfg, entropy.ActionID(id)) }})
+	if err != nil || s.cfg.Orders == nil {
+		return err
+	}
+	s.turns, err = host.Spawn("action-turns", func() es.Actor {
+		return action.NewDispatcher(action.DispatcherConfig{Load: s.eachIssuedAction, Recent: s.recentActions,
+			Rule: s.commandPolicy, Now: s.cfg.Clock.Now, Logger: s.cfg.Logger,
+			Turn: func(id entropy.ActionID) { s.actors.Tell(string(id), action.Turn{}) }})
+	})
+	return err
+}
+
+// Revive arms the timers of the actions that were unfinished when the control plane stopped, and reissues the
+// orders that no executor has accepted.
+func (s Manager) Revive() error {
+	if err := s.eachOpenAction(func(a *entropy.Action) { s.actors.Tell(string(a.ID), action.Revive{}) }); err != nil {
+		return fmt.Errorf("load actions: %w", err)
+	}
+	return nil
+}
+
+// Stop stops the actors.
+func (s Manager) Stop(host *es.System) {
+	host.Stop(s.turns)
+	s.actors.Stop(host)
+}
+
+// ActionChanged follows a committed change of an action, in commit order.
+func (s Manager) ActionChanged(before, a *entropy.Action) {
+	s.backlog.action(before, a)
+	if a.State.Terminal() {
+		s.progress.ended(a.ID)
+	}
+	s.cfg.Bell.Ring(actionKey(a.ID))
+}
+
+// LetterChanged follows a committed change of a dead letter.
+func (s Manager) LetterChanged(d *entropy.DeadLetter) { s.backlog.letter(d) }
+
+// OpenLetters returns the number of open dead letters.
+func (s Manager) OpenLetters() int64 { return s.backlog.dead.Load() }
+
+// Dispatch passes the actions that a commit has changed to the dispatcher. If there are none, recheck
+// wakes it all the same, for a change of the policy or the clock.
+func (s Manager) Dispatch(changed []*entropy.Action, recheck bool) {
+	changed = slices.DeleteFunc(changed, func(a *entropy.Action) bool { return !s.issues(a.Spec.Command) })
+	switch {
+	case len(changed) > 0:
+		s.turns.Tell(&action.Commit{Actions: changed})
+	case recheck:
+		s.turns.Tell(action.Look{})
+	}
+}
+
+// issues reports whether the orders of a command are sent to executors.
+func (s *Service) issues(command string) bool {
+	return s.cfg.Orders != nil && (s.cfg.OnlyCommands == nil || slices.Contains(s.cfg.OnlyCommands, command))
+}
+
+// maxUnprocessable limits the dead letters of unprocessable messages. Further messages stay in their queue, which
+// has its own limits.
+const maxUnprocessable = 10_000
+
+// backlog counts the items that clients could otherwise add without limit. It follows the commits.
+type backlog struct {
+	actions atomic.Int64 // unfinished actions
+	letters atomic.Int64 // open dead letters of unprocessable messages
+	dead    atomic.Int64 // all open dead letters: those, and the ones of failed actions
+}
+
+func (b *backlog) action(before, a *entropy.Action) {
+	switch was, is := before != nil && !before.State.Terminal(), !a.State.Terminal(); {
+	case is && !was:
+		b.actions.Add(1)
+	case was && !is:
+		b.actions.Add(-1)
+	}
+}
+
+func (b *backlog) letter(d *entropy.DeadLetter) {
+	n := int64(-1) // it was open before: a dead letter changes only once
+	if d.State == entropy.DeadLetterOpen {
+		n = 1
+	}
+	b.dead.Add(n)
+	if d.Reason == entropy.Unprocessable {
+		b.letters.Add(n)
+	}
+}

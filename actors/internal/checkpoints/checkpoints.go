@@ -1,0 +1,349 @@
+// Package checkpoints stores, serves and removes the checkpoints of jobs.
+package checkpoints
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/actors/job"
+	"github.com/entropy-fabric/entropy/internal/files/optional"
+)
+
+// Store keeps the parts of jobs' checkpoints. Its methods are safe for
+// concurrent use.
+type Store interface {
+	PutCheckpoint(ctx context.Context, id entropy.JobID, p entropy.CheckpointPart, r io.Reader) error
+	// MissingCheckpoint returns the parts that are not stored; when it returns none,
+	// all of them are durable.
+	MissingCheckpoint(id entropy.JobID, parts []entropy.CheckpointPart) (missing []string, err error)
+	OpenCheckpoint(id entropy.JobID, sha256 string) (io.ReadCloser, int64, error)
+	// CheckpointRoom returns CodeDiskFull if there is no room for so many bytes.
+	CheckpointRoom(bytes int64) error
+	// PruneCheckpoints removes what the manifests to keep do not need.
+	PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error
+	// CheckpointJobs returns the jobs that have parts stored.
+	CheckpointJobs() ([]entropy.JobID, error)
+}
+
+// Config configures a [Service].
+type Config struct {
+	Store      Store // nil: no checkpoints are saved
+	Jobs       *jobdir.Directory
+	Operations *operation.Log
+	Disk       disk.Manager
+	Removal    sync.Locker          // see actors.System.RemovalLock
+	Saved      func(j *entropy.Job) // called when a job's checkpoint has been recorded
+	Policy     func() *entropy.Policy
+	Logger     *slog.Logger
+}
+
+// Service has the methods that actors.System exports. It is safe for concurrent use.
+type Service struct {
+	cfg    Config
+	linker optional.CheckpointLinker // nil: jobs cannot inherit checkpoints
+	saving jobLocks
+	shards liveShards
+}
+
+// Manager adds the methods that only the system calls.
+type Manager struct{ *Service }
+
+// New returns a manager.
+func New(cfg Config) Manager {
+	linker, _ := cfg.Store.(optional.CheckpointLinker)
+	return Manager{&Service{cfg: cfg, linker: linker, shards: liveShards{sets: make(map[entropy.AssignmentID]shardSet)}}}
+}
+
+// jobLocks keep a job's commits apart from the removal of its unused parts: no part may be removed between the
+// check that a commit is complete and its record. Two jobs rarely share a lock.
+type jobLocks [64]sync.Mutex
+
+func (l *jobLocks) of(id entropy.JobID) *sync.Mutex {
+	h := fnv.New32a()
+	h.Write([]byte(id))
+	return &l[h.Sum32()%uint32(len(l))]
+}
+
+// writableStore returns the store, or an error if no checkpoint can be saved.
+func (s *Service) writableStore() (Store, error) {
+	if s.cfg.Store == nil {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane does not store checkpoints")
+	}
+	return s.cfg.Store, s.cfg.Operations.Writable()
+}
+
+// maySave returns nil while the calling worker may save a checkpoint of so
+// many bytes under the assignment.
+func (s *Service) maySave(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, size int64) error {
+	_, err := s.savingJob(ctx, id, a, size)
+	return err
+}
+
+// savingJob is maySave, and returns the job.
+func (s *Service) savingJob(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, size int64) (*entropy.Job, error) {
+	if err := entropy.ValidateID("job id", string(id)); err != nil {
+		return nil, err
+	}
+	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
+		return nil, err
+	}
+	out, err := s.cfg.Jobs.Command(ctx, id, &job.Command{Cmd: entropy.AskCheckpoint{AssignmentID: a, WorkerID: callerName(ctx), Size: size}})
+	if err != nil {
+		return nil, err
+	}
+	return out.Job, nil
+}
+
+func callerName(ctx context.Context) entropy.WorkerID {
+	return entropy.WorkerID(entropy.PrincipalFrom(ctx).Name)
+}
+
+// OfferCheckpoint implements entropy.CheckpointService.
+func (s *Service) OfferCheckpoint(ctx context.Context, o entropy.CheckpointOffer) error {
+	store, err := s.writableStore()
+	if err != nil {
+		return err
+	}
+	if o.Size < 0 || o.Upload < 0 {
+		return entropy.Errorf(entropy.CodeInvalid, "invalid checkpoint size: %d bytes in total, %d to upload", o.Size, o.Upload)
+	}
+	if o.Refused != "" {
+		return s.refuseCheckpoint(ctx, store, &o, o.Refused)
+	}
+	if err = s.maySave(ctx, o.JobID, o.AssignmentID, o.Size); err == nil {
+		err = store.CheckpointRoom(o.Upload)
+	}
+	if err == nil {
+		err = s.cfg.Disk.ChargeCheckpoint(ctx, o.JobID, o.Upload, false)
+	}
+	switch entropy.ErrorCode(err) {
+	case entropy.CodeTooLarge, entropy.CodeDiskFull:
+		if err := s.refuseCheckpoint(ctx, store, &o, err.Error()); err != nil {
+			s.cfg.Logger.Warn("cannot record a rejected checkpoint", "job_id", string(o.JobID), "error", err)
+		}
+	}
+	return err
+}
+
+// refuseCheckpoint records why a checkpoint is not saved, and removes what was
+// sent for it.
+func (s *Service) refuseCheckpoint(ctx context.Context, store Store, o *entropy.CheckpointOffer, why string) error {
+	if err := s.maySave(ctx, o.JobID, o.AssignmentID, 0); err != nil {
+		return err
+	}
+	lock := s.saving.of(o.JobID)
+	lock.Lock()
+	defer lock.Unlock()
+	out, err := s.cfg.Jobs.Command(ctx, o.JobID, &job.Command{Cmd: entropy.RefuseCheckpoint{AssignmentID: o.AssignmentID,
+		WorkerID: callerName(ctx), Message: why}})
+	if err != nil {
+		return err
+	}
+	defer s.cfg.Disk.ReweighCheckpoints(out.Job)
+	return store.PruneCheckpoints(o.JobID, s.manifests(out.Job))
+}
+
+// PutCheckpointPart implements entropy.CheckpointService.
+func (s *Service) PutCheckpointPart(ctx context.Context, u entropy.CheckpointUpload, r io.Reader) error {
+	store, err := s.writableStore()
+	if err != nil {
+		return err
+	}
+	if err := s.maySave(ctx, u.JobID, u.AssignmentID, 0); err != nil {
+		return err
+	}
+	if err := s.cfg.Disk.ChargeCheckpoint(ctx, u.JobID, u.Size, true); err != nil {
+		return err
+	}
+	return store.PutCheckpoint(ctx, u.JobID, u.CheckpointPart, r)
+}
+
+// CommitCheckpoint implements entropy.CheckpointService. The parts are durable before the event that refers to
+// them. Unused parts are removed after it.
+func (s *Service) CommitCheckpoint(ctx context.Context, c entropy.CheckpointCommit) (entropy.CheckpointReply, error) {
+	store, err := s.writableStore()
+	if err != nil {
+		return entropy.CheckpointReply{}, err
+	}
+	lock := s.saving.of(c.JobID)
+	lock.Lock()
+	defer lock.Unlock()
+	j, err := s.savingJob(ctx, c.JobID, c.AssignmentID, 0)
+	if err != nil {
+		return entropy.CheckpointReply{}, err
+	}
+	if j.Spec.Checkpoint.Shards {
+		return s.commitShard(ctx, j, &c)
+	}
+	m, missing, err := readManifest(store, &c)
+	if err != nil || len(missing) > 0 {
+		return entropy.CheckpointReply{Missing: missing}, err
+	}
+	return s.recordCheckpoint(ctx, &c, m)
+}
+
+// recordCheckpoint makes a durable manifest the job's newest checkpoint. The caller holds the
+// job's lock.
+func (s *Service) recordCheckpoint(ctx context.Context, c *entropy.CheckpointCommit, m *entropy.CheckpointManifest) (entropy.CheckpointReply, error) {
+	out, err := s.cfg.Jobs.Command(ctx, c.JobID, &job.Command{Cmd: entropy.SaveCheckpoint{AssignmentID: c.AssignmentID, WorkerID: callerName(ctx),
+		Seq: c.Seq, Manifest: c.Manifest, Size: m.Size(), Files: len(m.Files), Uploaded: max(0, c.Uploaded)}})
+	if err != nil {
+		return entropy.CheckpointReply{}, err
+	}
+	s.shards.of(out.Job).forget(c.Seq)
+	s.cfg.Saved(out.Job)
+	defer s.cfg.Disk.ReweighCheckpoints(out.Job)
+	if err := s.cfg.Store.PruneCheckpoints(c.JobID, s.manifests(out.Job)); err != nil {
+		s.cfg.Logger.Warn("cannot remove parts of old checkpoints; retrying at the next checkpoint", "job_id", string(c.JobID), "error", err)
+	}
+	return entropy.CheckpointReply{Repeat: out.Decision.Repeat}, nil
+}
+
+// readManifest returns the manifest of a commit if all its parts are durable, and the missing parts otherwise.
+func readManifest(store Store, c *entropy.CheckpointCommit) (*entropy.CheckpointManifest, []string, error) {
+	missing, err := store.MissingCheckpoint(c.JobID, []entropy.CheckpointPart{c.Manifest})
+	if err != nil || len(missing) > 0 {
+		return nil, missing, err
+	}
+	r, _, err := store.OpenCheckpoint(c.JobID, c.Manifest.SHA256)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer r.Close()
+	b, err := io.ReadAll(io.LimitReader(r, entropy.MaxCheckpointManifest))
+	if err != nil {
+		return nil, nil, fmt.Errorf("read checkpoint manifest: %w", err)
+	}
+	if sum := sha256.Sum256(b); hex.EncodeToString(sum[:]) != c.Manifest.SHA256 {
+		return nil, nil, entropy.Errorf(entropy.CodeInvalid, "the stored manifest %s is damaged", c.Manifest.SHA256).WithHint("save the checkpoint again")
+	}
+	m, err := entropy.DecodeCheckpointManifest(b)
+	if err != nil {
+		return nil, nil, err
+	}
+	missing, err = store.MissingCheckpoint(c.JobID, append(m.Packs, c.Manifest))
+	return m, missing, err
+}
+
+// manifests returns the manifests of a job's checkpoints, and of the shards that wait for others.
+func (s *Service) manifests(j *entropy.Job) []entropy.CheckpointPart {
+	var parts []entropy.CheckpointPart
+	for _, c := range j.Checkpoints {
+		parts = append(parts, c.Manifest)
+	}
+	for _, m := range s.shards.of(j) {
+		for _, c := range m.stored {
+			parts = append(parts, c.Manifest)
+		}
+	}
+	return parts
+}
+
+// OpenCheckpointPart implements entropy.CheckpointService.
+func (s *Service) OpenCheckpointPart(ctx context.Context, id entropy.JobID, a entropy.AssignmentID, hash string) (io.ReadCloser, error) {
+	if s.cfg.Store == nil {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "this control plane does not store checkpoints")
+	}
+	if err := s.cfg.Jobs.MayAccept(ctx, id, a); err != nil {
+		return nil, err
+	}
+	r, _, err := s.cfg.Store.OpenCheckpoint(id, hash)
+	return r, err
+}
+
+// Drop removes the checkpoints of a job that has succeeded. SweepCheckpoints removes any leftovers.
+func (s Manager) Drop(j *entropy.Job) {
+	if s.cfg.Store == nil || j.Spec.Checkpoint == nil || j.State != entropy.Succeeded {
+		return
+	}
+	lock := s.saving.of(j.ID)
+	lock.Lock()
+	defer lock.Unlock()
+	defer s.cfg.Disk.ReweighCheckpoints(j)
+	if err := s.cfg.Store.PruneCheckpoints(j.ID, nil); err != nil {
+		s.cfg.Logger.Warn("cannot remove a job's checkpoints; retrying at the next sweep", "job_id", string(j.ID), "error", err)
+	}
+}
+
+// SweepCheckpoints removes the checkpoints of jobs that succeeded, that are not
+// known any more, or that ended before the given time and are not pinned. It returns how many jobs
+// had any.
+func (s *Service) SweepCheckpoints(ctx context.Context, endedBefore time.Time) (removed int, err error) {
+	if s.cfg.Store == nil {
+		return 0, nil
+	}
+	ids, err := s.cfg.Store.CheckpointJobs()
+	if err != nil {
+		return 0, err
+	}
+	for _, id := range ids {
+		ok, err := s.sweepCheckpoints(ctx, id, endedBefore)
+		if err != nil {
+			return removed, err
+		}
+		if ok {
+			removed++
+		}
+	}
+	return removed, nil
+}
+
+func (s *Service) sweepCheckpoints(ctx context.Context, id entropy.JobID, endedBefore time.Time) (bool, error) {
+	s.cfg.Removal.Lock() // a pin must not be recorded between the check and the removal
+	defer s.cfg.Removal.Unlock()
+	lock := s.saving.of(id)
+	lock.Lock()
+	defer lock.Unlock()
+	j, err := s.cfg.Jobs.Journal.Job(ctx, id)
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeNotFound:
+	case err != nil:
+		return false, err
+	case !j.State.Terminal(), len(j.Checkpoints) > 0 && (j.FinishedAt.After(endedBefore) || s.cfg.Policy().Retention.Pins(j)):
+		return false, nil
+	}
+	return true, s.cfg.Store.PruneCheckpoints(id, nil)
+}
+
+// CannotResume returns the error for a job that cannot be resumed from a checkpoint.
+func CannotResume(id entropy.JobID, why string) error {
+	return entropy.Errorf(entropy.CodeConflict, "cannot resume job %s: it %s", id, why).
+		WithHint("start it from the beginning with: entropy retry %s", id)
+}
+
+// StoreInherited makes the parts of inherited checkpoints durable under the IDs of the new jobs.
+// If those are never accepted, the next sweep removes the parts.
+func (s Manager) StoreInherited(g *entropy.Group) error {
+	for i := range g.Jobs {
+		j := &g.Jobs[i]
+		if len(j.Inherited) == 0 {
+			continue
+		}
+		if s.linker == nil {
+			return entropy.Errorf(entropy.CodeInvalid, "this control plane cannot resume jobs from checkpoints")
+		}
+		var manifests []entropy.CheckpointPart
+		for _, c := range j.Inherited {
+			manifests = append(manifests, c.Manifest)
+		}
+		err := s.linker.LinkCheckpoints(j.Spec.RetryOf, j.ID, manifests)
+		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+			return CannotResume(j.Spec.RetryOf, "no longer has its checkpoints, which are deleted seven days after a job ends")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,174 @@
+package checkpoints
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// This file joins the shards that the members of a job save into one ordinary checkpoint. The
+// journal sees only that one. The rest is kept in memory: a member holds its shard and asks
+// about it until the step is whole, so a new control plane learns everything again.
+
+// shardsKept is how many shards of one member wait for the others': the step that all agreed
+// on, and the last one that the member marked before it ended.
+const shardsKept = 2
+
+// shardSet has the state of each member of one attempt, by rank. The job's lock in
+// [jobLocks] guards it.
+type shardSet []memberShards
+
+// liveShards holds the shard sets of the live attempts whose members save shards.
+type liveShards struct {
+	mu   sync.Mutex
+	sets map[entropy.AssignmentID]shardSet
+}
+
+// JobChanged follows a commit, and keeps a set of shards for as long as its attempt lives. Before is nil
+// for a new job, and for one that is recovered at the start.
+func (s Manager) JobChanged(before, j *entropy.Job) {
+	if p := j.Spec.Checkpoint; p == nil || !p.Shards || j.Spec.Nodes == nil {
+		return
+	}
+	l := &s.shards
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if before != nil && before.Lease != nil && (j.Lease == nil || j.Lease.AssignmentID != before.Lease.AssignmentID) {
+		delete(l.sets, before.Lease.AssignmentID)
+	}
+	if j.Lease != nil && l.sets[j.Lease.AssignmentID] == nil {
+		l.sets[j.Lease.AssignmentID] = make(shardSet, len(j.Members()))
+	}
+}
+
+// of returns the shards of a job's live attempt, or nil.
+func (l *liveShards) of(j *entropy.Job) shardSet {
+	if j.Lease == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.sets[j.Lease.AssignmentID]
+}
+
+type memberShards struct {
+	asked  bool
+	step   uint64                              // the last step that the member asked about
+	stored map[uint64]entropy.CheckpointCommit // by step
+}
+
+// store notes a shard whose parts are durable.
+func (m *memberShards) store(c *entropy.CheckpointCommit) {
+	if m.stored == nil {
+		m.stored = make(map[uint64]entropy.CheckpointCommit, shardsKept)
+	}
+	if _, again := m.stored[c.Seq]; !again && len(m.stored) == shardsKept {
+		delete(m.stored, slices.Min(slices.Collect(maps.Keys(m.stored))))
+	}
+	m.stored[c.Seq] = *c
+}
+
+// lacking returns the ranks of the members that have not stored their shard of a step.
+func (set shardSet) lacking(step uint64) (ranks []int) {
+	for rank := range set {
+		if _, ok := set[rank].stored[step]; !ok {
+			ranks = append(ranks, rank)
+		}
+	}
+	return ranks
+}
+
+// advise tells a member what to do with its shard of a step that is not whole.
+func (set shardSet) advise(members []entropy.JobMember, rank int, step uint64) *entropy.ShardAdvice {
+	lacking := set.lacking(step)
+	a := &entropy.ShardAdvice{State: entropy.ShardWanted, Member: lacking[0]}
+	for i := range set {
+		a.Step = max(a.Step, set[i].step)
+	}
+	for _, i := range lacking {
+		switch {
+		case members[i].End != "":
+			return &entropy.ShardAdvice{State: entropy.ShardVoid, Member: i}
+		case !set[i].asked || set[i].step != step:
+			a.State, a.Member = entropy.ShardEarly, i
+		}
+	}
+	if !slices.Contains(lacking, rank) {
+		a.State = entropy.ShardStored
+	}
+	return a
+}
+
+// forget drops the shards of a step and of all steps before it.
+func (set shardSet) forget(step uint64) {
+	for i := range set {
+		maps.DeleteFunc(set[i].stored, func(n uint64, _ entropy.CheckpointCommit) bool { return n <= step })
+	}
+}
+
+// commitShard answers a member's question about a step, or takes its shard. The last shard of
+// a step makes the checkpoint. The caller holds the job's lock, and read j under it.
+func (s *Service) commitShard(ctx context.Context, j *entropy.Job, c *entropy.CheckpointCommit) (reply entropy.CheckpointReply, err error) {
+	members, set := j.Members(), s.shards.of(j)
+	if set == nil {
+		return reply, entropy.Errorf(entropy.CodeSuperseded, "assignment %s of job %s has ended", c.AssignmentID, j.ID)
+	}
+	if n := len(j.Checkpoints); n > 0 && j.Checkpoints[n-1].AssignmentID == j.Lease.AssignmentID && j.Checkpoints[n-1].Seq >= c.Seq {
+		return entropy.CheckpointReply{Repeat: true, Shard: &entropy.ShardAdvice{State: entropy.ShardWhole, Step: j.Checkpoints[n-1].Seq}}, nil
+	}
+	rank := slices.IndexFunc(members, func(m entropy.JobMember) bool { return m.AssignmentID == c.AssignmentID })
+	set[rank].asked, set[rank].step = true, c.Seq
+	if !c.Asks() {
+		if _, reply.Missing, err = readManifest(s.cfg.Store, c); err != nil || len(reply.Missing) > 0 {
+			return reply, err
+		}
+		set[rank].store(c)
+	}
+	if len(set.lacking(c.Seq)) > 0 {
+		return entropy.CheckpointReply{Shard: set.advise(members, rank, c.Seq)}, nil
+	}
+	whole, m, err := s.joinShards(ctx, set, *c)
+	if err == nil {
+		reply, err = s.recordCheckpoint(ctx, &whole, m)
+	}
+	if err != nil {
+		delete(set[rank].stored, c.Seq) // this member sends it again, or reports the refusal
+		return reply, err
+	}
+	reply.Shard = &entropy.ShardAdvice{State: entropy.ShardWhole, Step: c.Seq}
+	return reply, nil
+}
+
+// joinShards stores one manifest for all shards of c's step, durably, and returns its commit.
+func (s *Service) joinShards(ctx context.Context, set shardSet, c entropy.CheckpointCommit) (entropy.CheckpointCommit, *entropy.CheckpointManifest, error) {
+	store, whole := s.cfg.Store, &entropy.CheckpointManifest{Format: entropy.CheckpointFormat}
+	gone := entropy.Errorf(entropy.CodeUnavailable, "parts of step %d of job %s are missing", c.Seq, c.JobID).WithHint("try again")
+	c.Uploaded = 0
+	for rank := range set {
+		shard := set[rank].stored[c.Seq]
+		m, missing, err := readManifest(store, &shard)
+		if err != nil || len(missing) > 0 {
+			delete(set[rank].stored, c.Seq) // its member is asked for it again
+			return c, nil, gone
+		}
+		whole.AddShard(rank, m)
+		c.Uploaded += max(0, shard.Uploaded)
+	}
+	b, part, err := whole.Encode()
+	if err == nil {
+		err = store.PutCheckpoint(ctx, c.JobID, part, bytes.NewReader(b))
+	}
+	if err != nil {
+		return c, nil, err
+	}
+	c.Manifest = part
+	m, missing, err := readManifest(store, &c) // checks the limits of the whole, and syncs its name
+	if len(missing) > 0 {
+		return c, nil, gone
+	}
+	return c, m, err
+}

@@ -1,0 +1,116 @@
+package content
+
+import (
+	"bytes"
+	"context"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/disk"
+)
+
+// A completion's attachments are stored before it is decided. If that fails, the verdict tells the
+// worker to upload them, and the upload reports the error.
+
+func askForUpload(reply *entropy.CompletionReply, err error) {
+	reply.Verdict, reply.Message = entropy.VerdictReupload, err.Error()
+}
+
+// StoreResults stores the output and artifacts of the completions that have no verdict yet. It reports for each
+// whether its artifacts were not published; see [Service.publish].
+func (s Manager) StoreResults(ctx context.Context, items []entropy.Completion, replies []entropy.CompletionReply) (unpublished []bool) {
+	unpublished = make([]bool, len(items))
+	outputs := make(map[entropy.AssignmentID]*entropy.Attachment)
+	var files sync.WaitGroup
+	var charges []func(stored bool)
+	for i := range items {
+		c, reply := &items[i], &replies[i]
+		if a := c.Attached; reply.Verdict == "" && a != nil && len(a.Stdout)+len(a.Stderr) > 0 {
+			if done, err := s.admitOutput(ctx, c); err != nil {
+				askForUpload(reply, err)
+			} else {
+				outputs[c.AssignmentID], charges = a, append(charges, done)
+			}
+		}
+		if reply.Verdict == "" && len(c.Artifacts) > 0 {
+			files.Go(func() { unpublished[i] = !s.stageAttachedFiles(ctx, c, reply) || !s.publish(ctx, c, reply) })
+		}
+	}
+	err := s.putLogs(ctx, outputs)
+	for _, done := range charges {
+		done(err == nil)
+	}
+	files.Wait()
+	for i := range items {
+		switch a := items[i].AssignmentID; {
+		case outputs[a] == nil:
+		case err != nil:
+			askForUpload(&replies[i], err)
+		default:
+			s.cfg.Bell.Ring(logKey(a))
+		}
+	}
+	return unpublished
+}
+
+// admitOutput checks attached output as [Service.AppendLog] checks an upload.
+func (s *Service) admitOutput(ctx context.Context, c *entropy.Completion) (done func(stored bool), err error) {
+	if err := s.cfg.Jobs.MayAccept(ctx, c.JobID, c.AssignmentID); err != nil {
+		return nil, err
+	}
+	return s.cfg.Disk.ChargeAttached(ctx, c)
+}
+
+func (s *Service) putLogs(ctx context.Context, outputs map[entropy.AssignmentID]*entropy.Attachment) error {
+	if s.logPutter != nil {
+		return s.logPutter.PutLogs(outputs)
+	}
+	for a, output := range outputs {
+		for i, data := range [][]byte{output.Stdout, output.Stderr} {
+			if _, err := s.cfg.Store.AppendLog(a, [...]string{disk.Stdout, disk.Stderr}[i], 0, data); err != nil {
+				return err
+			}
+		}
+		if _, err := s.cfg.Store.Publish(ctx, a, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stageAttachedFiles stages the artifacts that a completion carries, and reports whether it may be decided.
+func (s *Service) stageAttachedFiles(ctx context.Context, c *entropy.Completion, reply *entropy.CompletionReply) bool {
+	for i := 0; c.Attached != nil && i < min(len(c.Attached.Files), len(c.Artifacts)); i++ {
+		u := entropy.ArtifactUpload{JobID: c.JobID, AssignmentID: c.AssignmentID, SHA256: c.Artifacts[i].SHA256, Size: c.Artifacts[i].Size}
+		if _, err := s.StageArtifact(ctx, u, bytes.NewReader(c.Attached.Files[i])); err != nil {
+			askForUpload(reply, err)
+			return false
+		}
+	}
+	return true
+}
+
+// publish makes a completion's artifacts permanent before it is decided, and reports whether it did. A completion
+// that can no longer be accepted needs no files. A verdict in reply tells the worker to send it again: it must not
+// succeed without its files.
+func (s *Service) publish(ctx context.Context, c *entropy.Completion, reply *entropy.CompletionReply) bool {
+	switch err := s.cfg.Jobs.MayAccept(ctx, c.JobID, c.AssignmentID); entropy.ErrorCode(err) {
+	case "":
+	case entropy.CodeSuperseded, entropy.CodeForbidden, entropy.CodeNotFound:
+		return false
+	default:
+		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
+		return false
+	}
+	missing, err := s.cfg.Store.Publish(ctx, c.AssignmentID, c.Artifacts)
+	switch {
+	case err != nil:
+		reply.Verdict, reply.Message = entropy.VerdictRetry, err.Error()
+		return false
+	case len(missing) > 0:
+		reply.Verdict, reply.Missing = entropy.VerdictReupload, missing
+		reply.Message = "artifacts are missing or do not match"
+		return false
+	}
+	return true
+}

@@ -1,0 +1,133 @@
+// Package content receives and serves the inputs, artifacts and output of jobs.
+package content
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/internal/files/optional"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// Store keeps inputs, artifacts and logs. Its methods are safe for concurrent use.
+type Store interface {
+	Put(ctx context.Context, sha256 string, size int64, r io.Reader) error
+	Missing(hashes []string) []string
+	Open(sha256 string) (io.ReadSeekCloser, int64, error)
+	Stage(ctx context.Context, a entropy.AssignmentID, sha256 string, size, offset int64, r io.Reader) (int64, error)
+	// Publish makes staged content permanent and returns the hashes it does not have.
+	Publish(ctx context.Context, a entropy.AssignmentID, arts []entropy.Artifact) (missing []string, err error)
+	// Discard sets staged leftovers aside as evidence.
+	Discard(a entropy.AssignmentID)
+	AppendLog(a entropy.AssignmentID, stream string, offset int64, p []byte) (int64, error)
+	// SkipLog records that the output up to an offset no longer exists.
+	SkipLog(a entropy.AssignmentID, stream string, offset int64) error
+	ReadLog(a entropy.AssignmentID, stream string, offset int64, limit int) (data []byte, next int64, err error)
+	LogSize(a entropy.AssignmentID, stream string) int64
+}
+
+// UploadStore is what a [Store] needs for resumable uploads and to keep tenants' content apart.
+type UploadStore interface {
+	// Resume continues a tenant's upload from an offset, and returns how many bytes have arrived.
+	Resume(ctx context.Context, tenant, sha256 string, size, offset int64, r io.Reader) (int64, error)
+	// NoteOwner records that a tenant has some content, and Owns looks that up.
+	NoteOwner(tenant string, hashes ...string) error
+	Owns(tenant, sha256 string) bool
+}
+
+// Config configures a [Service].
+type Config struct {
+	Store   Store
+	Trees   *TreeCache
+	Jobs    *jobdir.Directory
+	Disk    disk.Manager
+	Bell    *bell.Bell
+	Expired func(j *entropy.Job) (output, files bool) // see actors.Config
+	Logger  *slog.Logger
+}
+
+// Service has the methods that actors.System exports. It is safe for concurrent use.
+type Service struct {
+	cfg Config
+	// The store's optional interfaces, or nil.
+	uploads   UploadStore
+	stager    optional.BatchStager
+	logPutter optional.LogPutter
+}
+
+// Manager adds the methods that only the system calls.
+type Manager struct{ *Service }
+
+// New returns a manager.
+func New(cfg Config) Manager {
+	s := &Service{cfg: cfg}
+	s.uploads, _ = cfg.Store.(UploadStore)
+	s.stager, _ = cfg.Store.(optional.BatchStager)
+	s.logPutter, _ = cfg.Store.(optional.LogPutter)
+	return Manager{s}
+}
+
+// withFiles returns a job whose files have not been deleted.
+func (s *Service) withFiles(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	j, err := s.cfg.Jobs.FindJob(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return j, j.CheckFiles()
+}
+
+// maxKnownBlobs bounds the blobs that a TreeCache lists.
+const maxKnownBlobs = 500_000
+
+// TreeCache remembers the blobs of recently used trees. It is safe for concurrent use.
+type TreeCache struct {
+	Store Store
+
+	mu    sync.Mutex
+	blobs map[string][]tree.Blob
+	count int
+}
+
+// treeBlobs returns the blobs that a stored tree lists. CodeInvalid, CodeNotFound.
+func (k *TreeCache) treeBlobs(hash string) ([]tree.Blob, error) {
+	k.mu.Lock()
+	blobs, ok := k.blobs[hash]
+	k.mu.Unlock()
+	if ok {
+		return blobs, nil
+	}
+	blobs, err := tree.StoredBlobs(k.Store, hash)
+	if err != nil {
+		return nil, err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.count += 1 + len(blobs); k.blobs == nil || k.count > maxKnownBlobs {
+		k.blobs, k.count = make(map[string][]tree.Blob), 1+len(blobs)
+	}
+	k.blobs[hash] = blobs
+	return blobs, nil
+}
+
+// InputHashes returns the hashes of all content that a spec names. A tree whose manifest is
+// gone has no more than its own.
+func (k *TreeCache) InputHashes(spec *entropy.JobSpec) []string {
+	hashes := make([]string, 0, len(spec.Inputs))
+	for i := range spec.Inputs {
+		hashes = append(hashes, spec.Inputs[i].SHA256)
+	}
+	for _, t := range spec.Trees() {
+		hashes = append(hashes, t.SHA256)
+		blobs, _ := k.treeBlobs(t.SHA256)
+		for _, b := range blobs {
+			hashes = append(hashes, b.SHA256)
+		}
+	}
+	return hashes
+}

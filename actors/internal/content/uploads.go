@@ -1,0 +1,169 @@
+package content
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"io"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Content is stored once for all tenants, but a hash alone gives no access to it. A user may
+// name only content that their tenant has uploaded in full, or that one of its jobs has.
+
+// confinedTenant returns the tenant whose content the caller is limited to, or "".
+func (s *Service) confinedTenant(ctx context.Context) string {
+	if s.uploads == nil {
+		return ""
+	}
+	return entropy.PrincipalFrom(ctx).Within()
+}
+
+// putOwned stores a blob. A tenant must send all of it once, even if it is stored already.
+func (s *Service) putOwned(ctx context.Context, hash string, size int64, r io.Reader) error {
+	tenant, store := s.confinedTenant(ctx), s.uploads
+	if tenant == "" || store.Owns(tenant, hash) {
+		return s.cfg.Store.Put(ctx, hash, size, r)
+	}
+	h := sha256.New()
+	r = io.TeeReader(r, h)
+	if err := s.cfg.Store.Put(ctx, hash, size, r); err != nil {
+		return err
+	}
+	if _, err := io.Copy(io.Discard, r); err != nil {
+		return err
+	}
+	if got := hex.EncodeToString(h.Sum(nil)); got != hash {
+		return entropy.Errorf(entropy.CodeInvalid, "the content's SHA-256 is %s, expected %s", got, hash).WithHint("upload it again")
+	}
+	return store.NoteOwner(tenant, hash)
+}
+
+// ResumeBlob implements entropy.BlobResumer.
+func (s *Service) ResumeBlob(ctx context.Context, hash string, size, offset int64, r io.Reader) (int64, error) {
+	tenant, store := s.confinedTenant(ctx), s.uploads
+	if store == nil {
+		return 0, entropy.Errorf(entropy.CodeNotFound, "this control plane cannot resume uploads")
+	}
+	if len(s.missingFor(ctx, []string{hash})) == 0 {
+		return size, nil
+	}
+	done, err := s.cfg.Disk.ChargeUpload(ctx, hash, size)
+	defer done()
+	if err != nil {
+		return 0, err
+	}
+	arrived, err := store.Resume(ctx, tenant, hash, size, offset, r)
+	if err == nil && arrived == size && tenant != "" {
+		err = store.NoteOwner(tenant, hash)
+	}
+	return arrived, err
+}
+
+// missingFor returns the hashes that the caller has to upload before naming them.
+func (s *Service) missingFor(ctx context.Context, hashes []string) []string {
+	tenant, store := s.confinedTenant(ctx), s.uploads
+	if tenant == "" {
+		return s.cfg.Store.Missing(hashes)
+	}
+	return slices.DeleteFunc(slices.Clone(hashes), func(hash string) bool {
+		return store.Owns(tenant, hash) && len(s.cfg.Store.Missing([]string{hash})) == 0
+	})
+}
+
+// Checker checks the content that the specs of one call name.
+type Checker struct {
+	s     *Service
+	trees map[string]bool  // that have passed
+	used  map[string]int64 // what the caller's tenant has in its jobs and schedules; nil until needed
+}
+
+// NewChecker returns a checker for one call.
+func (s Manager) NewChecker() *Checker {
+	return &Checker{s: s.Service, trees: make(map[string]bool)}
+}
+
+// Check returns an error unless the caller may use all content that a spec names.
+func (c *Checker) Check(ctx context.Context, spec *entropy.JobSpec) error {
+	for _, in := range spec.Inputs {
+		if !in.Dir {
+			if err := c.checkBlob(ctx, in.SHA256, in.Path); err != nil {
+				return err
+			}
+		}
+	}
+	for _, t := range spec.Trees() {
+		if !c.trees[t.SHA256] {
+			if err := c.checkTree(ctx, t); err != nil {
+				return err
+			}
+			c.trees[t.SHA256] = true
+		}
+	}
+	return nil
+}
+
+func (c *Checker) checkTree(ctx context.Context, t entropy.Tree) error {
+	if err := c.checkBlob(ctx, t.SHA256, t.Path); err != nil {
+		return err
+	}
+	blobs, err := c.s.cfg.Trees.treeBlobs(t.SHA256)
+	for i := 0; i < len(blobs) && err == nil; i++ {
+		err = c.checkBlob(ctx, blobs[i].SHA256, t.Path)
+	}
+	return err
+}
+
+func (c *Checker) checkBlob(ctx context.Context, hash, name string) error {
+	if len(c.s.cfg.Store.Missing([]string{hash})) > 0 {
+		return inputNotStored(name)
+	}
+	tenant, store := c.s.confinedTenant(ctx), c.s.uploads
+	if tenant == "" || store.Owns(tenant, hash) {
+		return nil
+	}
+	// There is no record for artifacts, for what an operator uploaded, or after a restore.
+	if c.used == nil {
+		var err error
+		if c.used, err = c.s.cfg.Disk.UsedContent(ctx, tenant); err != nil {
+			return err
+		}
+	}
+	if _, ok := c.used[hash]; !ok {
+		return inputNotStored(name)
+	}
+	return store.NoteOwner(tenant, hash)
+}
+
+func inputNotStored(path string) error {
+	return entropy.Errorf(entropy.CodeInvalid, "input %q has not been uploaded, or was deleted", path).
+		WithHint("submit the job with --input, or upload the content with PUT /v1/blobs/{sha256} first")
+}
+
+// PutBlob implements entropy.Service.
+func (s *Service) PutBlob(ctx context.Context, hash string, size int64, r io.Reader) error {
+	done, err := s.cfg.Disk.ChargeUpload(ctx, hash, size)
+	defer done()
+	if err != nil {
+		return err
+	}
+	return s.putOwned(ctx, hash, size, r)
+}
+
+// HasBlobs implements entropy.Service.
+func (s *Service) HasBlobs(ctx context.Context, hashes []string) ([]string, error) {
+	for _, h := range hashes {
+		if !entropy.ValidSHA256(h) {
+			return nil, entropy.Errorf(entropy.CodeInvalid, "%q is not a SHA-256 in lower-case hex", h)
+		}
+	}
+	return s.missingFor(ctx, hashes), nil
+}
+
+// OpenBlob implements entropy.WorkerService.
+func (s *Service) OpenBlob(_ context.Context, hash string) (io.ReadCloser, error) {
+	r, _, err := s.cfg.Store.Open(hash)
+	return r, err
+}

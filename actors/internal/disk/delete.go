@@ -1,0 +1,128 @@
+package disk
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/job"
+)
+
+// DeleteUploads implements entropy.DiskService.
+func (s *Service) DeleteUploads(ctx context.Context, tenant string) (deleted entropy.DeletedFiles, err error) {
+	tenant = callerTenant(ctx, tenant)
+	defer s.accounts.expire(tenant)
+	err = s.measured(ctx, tenant, func(a *account) error {
+		unused := slices.DeleteFunc(slices.Clone(a.count.unused), func(hash string) bool { return a.arriving[hash] > 0 })
+		for _, hash := range unused {
+			deleted.Bytes += a.count.content[hash]
+		}
+		if err := s.cfg.Store.Trash(unused); err != nil {
+			return err
+		}
+		return s.cfg.Store.ForgetUploads(tenant, unused)
+	})
+	return deleted, err
+}
+
+// DeleteFiles implements entropy.DiskService.
+func (s *Service) DeleteFiles(ctx context.Context, id entropy.JobID) (deleted entropy.DeletedFiles, err error) {
+	if s.cfg.Store == nil {
+		return deleted, errNoDisk
+	}
+	jobs, err := s.deletable(ctx, id)
+	if err != nil || len(jobs) == 0 {
+		return deleted, err
+	}
+	defer s.accounts.expire(jobs[0].TenantName())
+	for batch := range slices.Chunk(jobs, entropy.MaxBatch) {
+		n, err := s.deleteBatch(ctx, batch)
+		if err != nil {
+			return deleted, err
+		}
+		deleted.Jobs += n
+	}
+	return deleted, nil
+}
+
+// deleteBatch deletes the files of finished jobs of one tenant, and returns how many still had them.
+func (s *Service) deleteBatch(ctx context.Context, jobs []*entropy.Job) (n int, err error) {
+	s.cfg.Removal.Lock() // against a new pin, and a retry that inherits checkpoints
+	defer s.cfg.Removal.Unlock()
+	if err := s.nonePinned(jobs); err != nil {
+		return 0, err
+	}
+	content := make(map[string]int64)
+	for _, j := range jobs {
+		if j.FilesDeletedAt == nil {
+			n++
+			maps.Copy(content, s.inputSizes(&j.Spec))
+			for _, f := range j.AllArtifacts() {
+				content[f.SHA256] = f.Size
+			}
+		}
+	}
+	hashes := slices.Collect(maps.Keys(content))
+	// Trashed content stays while a job uses it, so it is trashed first for the case of a crash, and
+	// again in case it was found to be in use in between.
+	if err := cmp.Or(s.cfg.Store.Trash(hashes), s.cfg.Store.ForgetUploads(jobs[0].TenantName(), hashes)); err != nil {
+		return 0, err
+	}
+	errs := make([]error, len(jobs))
+	jobdir.Parallel(len(jobs), func(i int) { errs[i] = s.deleteFilesOf(ctx, jobs[i]) })
+	return n, cmp.Or(cmp.Or(errs...), s.cfg.Store.Trash(hashes))
+}
+
+func (s *Service) nonePinned(jobs []*entropy.Job) error {
+	keep := s.cfg.Policy().Retention
+	if i := slices.IndexFunc(jobs, keep.Pins); i >= 0 {
+		return entropy.Errorf(entropy.CodeConflict, "job %s is pinned, so its files are kept", jobs[i].ID).WithHint("ask an operator to unpin it")
+	}
+	return nil
+}
+
+// deletable returns a job, or the members of an array, if all have finished and none is pinned.
+func (s *Service) deletable(ctx context.Context, id entropy.JobID) ([]*entropy.Job, error) {
+	if err := s.cfg.Operations.Writable(); err != nil {
+		return nil, err
+	}
+	whole, err := s.cfg.Jobs.Find(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	if !whole.State.Terminal() {
+		return nil, entropy.Errorf(entropy.CodeConflict, "job %s is %s; only the files of a finished job can be deleted", id, whole.State).
+			WithHint("wait for the job, or cancel it")
+	}
+	jobs := []*entropy.Job{whole}
+	switch {
+	case whole.Array != nil:
+		jobs, err = s.cfg.Jobs.Members(ctx, id, nil)
+	case whole.Version == 0: // a member that was canceled before it was created
+		jobs = nil
+	}
+	return jobs, cmp.Or(err, s.nonePinned(jobs))
+}
+
+// deleteFilesOf records the deletion, and removes the job's output and checkpoints.
+func (s *Service) deleteFilesOf(ctx context.Context, j *entropy.Job) error {
+	stored := s.SizeOf(j)
+	out, err := s.cfg.Jobs.Command(ctx, j.ID, &job.Command{Cmd: entropy.DeleteFiles{Principal: entropy.PrincipalFrom(ctx).String()}})
+	if err != nil {
+		return err
+	}
+	if !out.Decision.Repeat {
+		s.cfg.Freed(j.TenantName(), stored)
+	}
+	var attempts []entropy.AssignmentID
+	for i := range j.Attempts {
+		attempts = append(attempts, j.Attempts[i].Assignments()...)
+	}
+	if err := s.cfg.Store.RemoveLogs(attempts); err != nil || j.Spec.Checkpoint == nil || s.cfg.Checkpoints == nil {
+		return err
+	}
+	return s.cfg.Checkpoints.PruneCheckpoints(j.ID, nil)
+}

@@ -1,0 +1,84 @@
+// Package disk measures the disk use of tenants, enforces their limits on it, and deletes their files.
+package disk
+
+import (
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/operation"
+)
+
+// Store measures and frees disk space. Its methods are safe for
+// concurrent use.
+type Store interface {
+	// Size returns the size of stored content, and whether it is stored.
+	Size(sha256 string) (int64, bool)
+	WeighCheckpoints(id entropy.JobID) (bytes int64, there bool, err error)
+	RemoveLogs(ids []entropy.AssignmentID) error
+	// NoteUpload records that a tenant uploads content that no job uses yet. Uploads returns the
+	// sizes of that content by hash, and ForgetUploads removes the records.
+	NoteUpload(tenant, sha256 string, size int64) error
+	Uploads(tenant string) (map[string]int64, error)
+	ForgetUploads(tenant string, hashes []string) error
+	// Trash has content removed soon, unless a job or a schedule still uses it.
+	Trash(hashes []string) error
+}
+
+// Config configures a [Service].
+type Config struct {
+	Store       Store       // nil: nothing is measured or limited
+	Checkpoints interface { // may be nil
+		PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error
+	}
+	LogSize     func(a entropy.AssignmentID, stream string) int64
+	InputHashes func(spec *entropy.JobSpec) []string
+	Jobs        *jobdir.Directory
+	Operations  *operation.Log
+	Removal     sync.Locker                      // see actors.System.RemovalLock
+	Freed       func(tenant string, bytes int64) // called when a job's files have been deleted
+	Policy      func() *entropy.Policy
+	Now         func() time.Time
+}
+
+// Service has the methods that actors.System exports. It is safe for concurrent use.
+type Service struct {
+	cfg      Config
+	accounts accounts
+}
+
+// Manager adds the methods that only the system and its parts call.
+type Manager struct{ *Service }
+
+// New returns a manager.
+func New(cfg Config) Manager { return Manager{&Service{cfg: cfg}} }
+
+// The streams of a job's output.
+const (
+	Stdout = "stdout"
+	Stderr = "stderr"
+)
+
+// keptOutput is how much of each stream of an attempt's output is stored at most, in bytes.
+const keptOutput = 16 << 20
+
+// SizeOf returns the size in bytes of a job's artifacts and output, over all its attempts.
+func (s *Service) SizeOf(j *entropy.Job) (n int64) {
+	if j.FilesDeletedAt != nil {
+		return 0
+	}
+	for _, f := range j.AllArtifacts() {
+		n += f.Size
+	}
+	return n + s.outputSize(j)
+}
+
+func (s *Service) outputSize(j *entropy.Job) (n int64) {
+	for i := range j.Attempts {
+		for _, id := range j.Attempts[i].Assignments() {
+			n += min(s.cfg.LogSize(id, Stdout), keptOutput) + min(s.cfg.LogSize(id, Stderr), keptOutput)
+		}
+	}
+	return n
+}

@@ -1,0 +1,113 @@
+package jobdir
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Array returns an array, or nil if there is none of this ID.
+func (dir *Directory) Array(ctx context.Context, id entropy.JobID) (*entropy.Array, error) {
+	d, err := dir.Journal.Document(ctx, entropy.Entity(entropy.KindArray, string(id)))
+	switch {
+	case entropy.ErrorCode(err) == entropy.CodeNotFound:
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return d.(*entropy.Array), nil
+}
+
+// Tally returns an array and the states of its members; nil if there is no array with this ID.
+func (dir *Directory) Tally(ctx context.Context, id entropy.JobID) (a *entropy.Array, t entropy.ArrayTally, err error) {
+	if a, err = dir.Array(ctx, id); err != nil || a == nil {
+		return nil, t, err
+	}
+	if t, err = dir.Journal.Members(ctx, id); err != nil {
+		return a, t, err
+	}
+	if t.AddRest(a); lacksMembers(a, &t) { // it may have been pruned between the two reads
+		if still, err := dir.Array(ctx, id); err != nil || still == nil {
+			return nil, entropy.ArrayTally{}, err
+		}
+	}
+	return a, t, nil
+}
+
+func lacksMembers(a *entropy.Array, t *entropy.ArrayTally) bool {
+	n := int64(0)
+	for _, members := range t.States {
+		n += members
+	}
+	return n < int64(a.Count)
+}
+
+// CheckWhole refuses a dependency on an array of which an earlier release pruned some members:
+// one of those may have failed.
+func (dir *Directory) CheckWhole(ctx context.Context, id entropy.JobID) error {
+	a, t, err := dir.Tally(ctx, id)
+	if err == nil && a != nil && lacksMembers(a, &t) {
+		return entropy.Errorf(entropy.CodeConflict, "the outcome of array %s is unknown, because some of its members were pruned; nothing was submitted", id).
+			WithHint("submit the job without this dependency")
+	}
+	return err
+}
+
+// UnmadeMember returns the member of a large array that has this ID and has not been created yet, or nil.
+func (dir *Directory) UnmadeMember(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	dot := strings.LastIndexByte(string(id), '.')
+	index, _ := strconv.Atoi(string(id[dot+1:])) // what is no number fails the comparison
+	if dot < 0 || index < entropy.ArrayPiece || entropy.MemberID(id[:dot], index) != id {
+		return nil, nil
+	}
+	a, err := dir.Array(ctx, id[:dot])
+	if err != nil || a == nil {
+		return nil, err
+	}
+	return a.MemberOfRest(index), nil
+}
+
+// NotMade returns the error for a command to a member that has not been created yet.
+func NotMade(j *entropy.Job) error {
+	return entropy.Errorf(entropy.CodeConflict, "member %s of array %s has not been created yet: a large array creates its members as earlier ones start",
+		j.ID, j.Spec.Array.Of).
+		WithHint("use the ID of the whole array, or wait until the member is created")
+}
+
+// CheckUnused refuses an ID for a new job if an array or an unmade member has it.
+func (dir *Directory) CheckUnused(ctx context.Context, id entropy.JobID) error {
+	a, err := dir.Array(ctx, id)
+	if err != nil {
+		return err
+	}
+	if a != nil {
+		return entropy.Errorf(entropy.CodeConflict, "the ID %s is already used by an array", id).WithHint("choose another ID")
+	}
+	m, err := dir.UnmadeMember(ctx, id)
+	if m != nil {
+		return entropy.Errorf(entropy.CodeConflict, "the ID %s is already used by an array member", id).WithHint("choose another ID")
+	}
+	return err
+}
+
+// Members returns the members of an array that are in one of the states, or all, by index.
+func (dir *Directory) Members(ctx context.Context, array entropy.JobID, states []entropy.State) ([]*entropy.Job, error) {
+	f := entropy.JobFilter{Array: array, States: states, Limit: entropy.MaxBatch}
+	var all []*entropy.Job
+	for {
+		page, err := dir.Journal.Jobs(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page.Jobs...)
+		if page.Next == "" {
+			break
+		}
+		f.Cursor = page.Next
+	}
+	slices.SortFunc(all, func(x, y *entropy.Job) int { return x.Spec.Array.Index - y.Spec.Array.Index })
+	return all, nil
+}

@@ -1,0 +1,144 @@
+// Package jobdir finds jobs and arrays by ID, and sends commands to the jobs' actors.
+//
+// An ID may name a job, an array, or a member of a large array that has not been created yet. The last
+// two are returned as jobs too, although the journal has no job for them.
+package jobdir
+
+import (
+	"context"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/job"
+)
+
+// Journal is what a [Directory] reads.
+type Journal interface {
+	Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error)
+	Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage, error)
+	Document(ctx context.Context, entity string) (entropy.Document, error)
+	Documents(ctx context.Context, kind string, f func(entropy.Document) error) error
+	States(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.State, error)
+	Members(ctx context.Context, array entropy.JobID) (entropy.ArrayTally, error)
+}
+
+// Directory reads jobs from the journal and reaches their actors. It is safe for concurrent use.
+type Directory struct {
+	Journal    Journal
+	*es.Shards // the jobs' actors; reads work before they are spawned
+}
+
+// Find returns a job, or the job that represents an array or an unmade member.
+func (dir *Directory) Find(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	if err := entropy.ValidateID("job id", string(id)); err != nil {
+		return nil, err
+	}
+	j, missing := dir.Journal.Job(ctx, id)
+	if entropy.ErrorCode(missing) != entropy.CodeNotFound {
+		return j, missing
+	}
+	a, t, err := dir.Tally(ctx, id)
+	switch {
+	case err != nil:
+		return nil, err
+	case a != nil:
+		return a.Job(&t), nil
+	}
+	if m, err := dir.UnmadeMember(ctx, id); m != nil || err != nil {
+		return m, err
+	}
+	return dir.Journal.Job(ctx, id) // the feeder may have made it meanwhile
+}
+
+// FindJob is Find, but refuses an array. Call it before a command, so that an unknown ID starts no actor.
+func (dir *Directory) FindJob(ctx context.Context, id entropy.JobID) (*entropy.Job, error) {
+	j, err := dir.Find(ctx, id)
+	if err == nil && j.Array != nil {
+		return nil, entropy.Errorf(entropy.CodeNotFound, "%s is an array of %d jobs", id, j.Array.Count).
+			WithHint("specify one member, such as %s", entropy.MemberID(id, j.Array.First))
+	}
+	return j, err
+}
+
+// Standings returns the states of jobs and arrays. Those that do not exist are absent.
+func (dir *Directory) Standings(ctx context.Context, ids []entropy.JobID) (map[entropy.JobID]entropy.Standing, error) {
+	states, err := dir.Journal.States(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	at := make(map[entropy.JobID]entropy.Standing, len(ids))
+	for _, id := range ids {
+		if state, ok := states[id]; ok {
+			at[id] = entropy.Standing{State: state}
+			continue
+		}
+		_, t, err := dir.Tally(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if len(t.States) > 0 {
+			at[id] = entropy.Standing{State: t.State(), Bad: t.Bad, As: t.BadState}
+		}
+	}
+	return at, nil
+}
+
+// Command asks a job's actor and awaits the answer. Never call it in an actor.
+func (dir *Directory) Command(ctx context.Context, id entropy.JobID, c *job.Command) (*job.Outcome, error) {
+	return Await(ctx, dir.Ask(ctx, string(id), c))
+}
+
+// Await waits for the outcome of a command.
+func Await(ctx context.Context, q es.Question) (*job.Outcome, error) {
+	v, err := q.Await(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return v.(*job.Outcome), nil
+}
+
+// MayAccept returns nil while a completion of the assignment by the calling
+// worker could still be accepted.
+func (dir *Directory) MayAccept(ctx context.Context, id entropy.JobID, a entropy.AssignmentID) error {
+	if err := entropy.ValidateID("job id", string(id)); err != nil {
+		return err
+	}
+	if err := entropy.ValidateID("assignment id", string(a)); err != nil {
+		return err
+	}
+	w := entropy.WorkerID(entropy.PrincipalFrom(ctx).Name)
+	_, err := dir.Ask(ctx, string(id), &job.MayAccept{AssignmentID: a, WorkerID: w}).Await(ctx)
+	return err
+}
+
+// StartedAttempt returns the started attempt with a number, or the newest if number is 0; nil if there is none.
+func StartedAttempt(j *entropy.Job, number int) *entropy.Attempt {
+	for i := len(j.Attempts) - 1; i >= 0; i-- {
+		if t := &j.Attempts[i]; t.StartedAt != nil && (number == 0 || t.Number == number) {
+			return t
+		}
+	}
+	return nil
+}
+
+// parallelism is how many jobs one call works on at once.
+const parallelism = 64
+
+// Parallel calls f with 0 to n-1, some at the same time, and waits for all.
+func Parallel(n int, f func(i int)) {
+	var wg sync.WaitGroup
+	next := make(chan int)
+	for range min(n, parallelism) {
+		wg.Go(func() {
+			for i := range next {
+				f(i)
+			}
+		})
+	}
+	for i := range n {
+		next <- i
+	}
+	close(next)
+	wg.Wait()
+}

@@ -1,0 +1,206 @@
+package jobdir
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// A retry of an array is a new array, and a retry of a member is a new job. Both carry
+// entropy.LabelRetryOf, by which the original array finds them.
+
+// RetriesOf returns all jobs that retry members of an array, or of the array that it retries.
+func (dir *Directory) RetriesOf(ctx context.Context, whole *entropy.Job) (all []*entropy.Job, err error) {
+	for f := whole.RetriesFilter(); ; {
+		page, err := dir.Journal.Jobs(ctx, f)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page.Jobs...)
+		if f.Cursor = page.Next; f.Cursor == "" {
+			return all, nil
+		}
+	}
+}
+
+// Member is a member of an array. Current is its latest retry, or the original if it has none.
+type Member struct {
+	Index    int
+	Original *entropy.Job
+	Current  *entropy.Job
+}
+
+// FollowedMembers returns the members of an array that are in one of the states, or all, by index.
+func (dir *Directory) FollowedMembers(ctx context.Context, whole *entropy.Job, retries []*entropy.Job, states []entropy.State) ([]Member, error) {
+	originals, err := dir.Members(ctx, whole.ID, states)
+	members := make([]Member, len(originals))
+	for i, current := range whole.FollowRetries(originals, retries) {
+		members[i] = Member{originals[i].Spec.Array.Index, originals[i], current}
+	}
+	return members, err
+}
+
+// retriedMembers returns the members of an array that a retry has replaced, and all its retries.
+func (dir *Directory) retriedMembers(ctx context.Context, whole *entropy.Job) ([]Member, []*entropy.Job, error) {
+	if whole.Array == nil || whole.Array.States[entropy.Failed]+whole.Array.States[entropy.Canceled] == 0 {
+		return nil, nil, nil
+	}
+	retries, err := dir.RetriesOf(ctx, whole)
+	if err != nil || len(retries) == 0 {
+		return nil, nil, err
+	}
+	members, err := dir.FollowedMembers(ctx, whole, retries, []entropy.State{entropy.Failed, entropy.Canceled})
+	return slices.DeleteFunc(members, func(m Member) bool { return m.Current == m.Original }), retries, err
+}
+
+// AddRetries adds the states of an array's retries to the job that represents it.
+func (dir *Directory) AddRetries(ctx context.Context, whole *entropy.Job) error {
+	members, _, err := dir.retriedMembers(ctx, whole)
+	if err != nil || len(members) == 0 {
+		return err
+	}
+	slices.SortStableFunc(members, func(x, y Member) int { return x.Current.CreatedAt.Compare(y.Current.CreatedAt) })
+	r := &entropy.ArrayRetries{States: maps.Clone(whole.Array.States)}
+	for _, m := range members {
+		r.States[m.Original.State]--
+		r.States[m.Current.State]++
+		if id := submittedAs(m.Current); !slices.Contains(r.Jobs, id) {
+			r.Jobs = append(r.Jobs, id)
+		}
+	}
+	maps.DeleteFunc(r.States, func(_ entropy.State, n int64) bool { return n == 0 })
+	r.State = (&entropy.ArrayTally{States: r.States}).State()
+	whole.Array.Retries = r
+	return nil
+}
+
+// submittedAs returns the ID of a job's array, or its own.
+func submittedAs(j *entropy.Job) entropy.JobID {
+	if j.Spec.Array != nil {
+		return j.Spec.Array.Of
+	}
+	return j.ID
+}
+
+// FollowDependencies lets a submission wait for the retries of an array in place of the members that
+// they replace. Known remembers the answers within one call.
+func (dir *Directory) FollowDependencies(ctx context.Context, sub *entropy.Submission, known map[entropy.JobID][]entropy.Dependency) error {
+	spec := &sub.Spec
+	if len(spec.After) == 0 {
+		return nil
+	}
+	if old, err := dir.Find(ctx, sub.ID); err == nil { // a repeat gets the same, whatever was retried since
+		if extends(old.Spec.After, spec.After) {
+			spec.After = old.Spec.After
+		}
+		return nil
+	}
+	for i, d := range slices.Clone(spec.After) {
+		if !d.NeedsSuccess() && d.Into == "" {
+			continue
+		}
+		instead, ok := known[d.Job]
+		if !ok {
+			var err error
+			if instead, err = dir.standIns(ctx, d.Job, d.On == entropy.OnEnd); err != nil {
+				return err
+			}
+			if d.On != entropy.OnEnd {
+				known[d.Job] = instead
+			}
+		}
+		if len(instead) == 0 {
+			continue
+		}
+		if n := len(spec.After) + len(instead); n > entropy.MaxAfter {
+			return entropy.Errorf(entropy.CodeTooLarge, "following the retries of array %s takes %d dependencies, at most %d are allowed; "+
+				"submit the job after the array and its retries have ended", d.Job, n, entropy.MaxAfter)
+		}
+		spec.After[i].On = entropy.OnEnd
+		for _, x := range instead {
+			if x.On, x.RetryOf = d.On, d.Job; !slices.Contains(spec.After, x) {
+				spec.After = append(spec.After, x)
+			}
+		}
+	}
+	return nil
+}
+
+// extends reports whether FollowDependencies may have turned asked into followed.
+func extends(followed, asked []entropy.Dependency) bool {
+	return len(followed) > len(asked) &&
+		slices.EqualFunc(followed[:len(asked)], asked, func(x, y entropy.Dependency) bool { return x.Job == y.Job && x.Into == y.Into }) &&
+		!slices.ContainsFunc(followed[len(asked):], func(d entropy.Dependency) bool { return d.RetryOf == "" })
+}
+
+// standIns returns the jobs that must succeed for an array to succeed through its retries. It
+// returns none if the array has no retries or, unless partial, if a failed member has none.
+func (dir *Directory) standIns(ctx context.Context, id entropy.JobID, partial bool) (deps []entropy.Dependency, err error) {
+	a, t, err := dir.Tally(ctx, id)
+	if err != nil || a == nil {
+		return nil, err
+	}
+	members, retries, err := dir.retriedMembers(ctx, a.Job(&t))
+	if err != nil || len(members) == 0 ||
+		!partial && (int64(len(members)) < t.States[entropy.Failed]+t.States[entropy.Canceled] || a.Rest != nil || lacksMembers(a, &t)) {
+		return nil, err
+	}
+	replaced := make(map[entropy.JobID]int) // members of each retry that a later one stands for
+	for _, j := range retries {
+		replaced[submittedAs(j)]++
+	}
+	for _, m := range members {
+		replaced[submittedAs(m.Current)]--
+	}
+	for _, m := range members {
+		if m.Current.State == entropy.Succeeded && len(deps) > 0 { // nothing to wait for
+			continue
+		}
+		d := entropy.Dependency{Job: m.Current.ID}
+		if whole := submittedAs(m.Current); replaced[whole] == 0 {
+			d.Job = whole
+		}
+		if !slices.Contains(deps, d) {
+			deps = append(deps, d)
+		}
+	}
+	if partial || t.State().Terminal() {
+		return deps, nil
+	}
+	// The members that were open when the array was tallied must succeed too.
+	others, err := dir.Members(ctx, id, nil)
+	for _, j := range others {
+		if j.State != entropy.Succeeded && !slices.ContainsFunc(members, func(m Member) bool { return m.Original.ID == j.ID }) {
+			deps = append(deps, entropy.Dependency{Job: j.ID})
+		}
+	}
+	return deps, err
+}
+
+// ToRetry returns the members that a retry of an array runs again, each as its latest retry had it.
+func (dir *Directory) ToRetry(ctx context.Context, whole *entropy.Job, next entropy.JobID, states []entropy.State) ([]Member, error) {
+	retries, err := dir.RetriesOf(ctx, whole)
+	if err != nil {
+		return nil, err
+	}
+	members, err := dir.FollowedMembers(ctx, whole, retries, states)
+	if err != nil || states == nil {
+		return members, err
+	}
+	if repeat, err := dir.Array(ctx, next); err != nil || repeat != nil { // the same operation again creates nothing
+		return members, err
+	}
+	failed := len(members)
+	if i := slices.IndexFunc(members, func(m Member) bool { return !m.Current.State.Terminal() }); i >= 0 {
+		return nil, entropy.Errorf(entropy.CodeConflict, "array %s is already being retried by %s", whole.ID, submittedAs(members[i].Current)).
+			WithHint("cancel it first, or wait")
+	}
+	members = slices.DeleteFunc(members, func(m Member) bool { return m.Current.State == entropy.Succeeded })
+	if len(members) == 0 && int64(failed) == whole.Array.States[entropy.Failed]+whole.Array.States[entropy.Canceled] {
+		return nil, entropy.Errorf(entropy.CodeConflict, "every member of array %s has succeeded, %d of them in a retry; there is nothing to retry",
+			whole.ID, failed)
+	}
+	return members, nil
+}

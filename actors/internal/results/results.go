@@ -1,0 +1,142 @@
+// Package results turns the artifacts of a job's dependencies into its inputs.
+package results
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/internal/content"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+)
+
+// Service has the method that actors.System exports. It is safe for concurrent use.
+type Service struct {
+	jobs  *jobdir.Directory
+	store content.Store
+}
+
+// New returns a service.
+func New(jobs *jobdir.Directory, store content.Store) *Service { return &Service{jobs, store} }
+
+// JobResults implements entropy.ResultWorkerService.
+func (s *Service) JobResults(ctx context.Context, held entropy.Held) (results entropy.JobResults, err error) {
+	who := entropy.PrincipalFrom(ctx)
+	j, err := s.jobs.Journal.Job(ctx, held.JobID)
+	if entropy.ErrorCode(err) == entropy.CodeNotFound || err == nil && (!j.Holds(held.AssignmentID) || string(j.Holder(held.AssignmentID)) != who.Name) {
+		return results, entropy.Errorf(entropy.CodeSuperseded, "the worker %.64s does not hold the assignment %.64s", who.Name, held.AssignmentID)
+	}
+	if err != nil {
+		return results, err
+	}
+	sources, err := s.mergedResults(ctx, j)
+	for i := 0; i < len(j.Spec.After) && err == nil; i++ {
+		d := j.Spec.After[i]
+		if d.Into != "" {
+			results.Inputs = append(results.Inputs, entropy.Input{Path: d.Into, Dir: true})
+		}
+		if d.Into != "" && slurm.ResultDepth(d.Into) == 0 {
+			var more []resultSource
+			more, err = s.resultSources(ctx, j.TenantName(), d)
+			sources = append(sources, more...)
+		}
+	}
+	for i := 0; i < len(sources) && err == nil; i++ {
+		results.Inputs, err = s.appendArtifacts(results.Inputs, sources[i])
+	}
+	if err != nil {
+		return entropy.JobResults{}, err
+	}
+	return results, nil
+}
+
+// resultSource is a job whose files are inputs of another, in the directory dir.
+type resultSource struct {
+	job   *entropy.Job
+	dir   string
+	files []entropy.Artifact
+}
+
+// Gone returns the error for a dependency whose results no longer exist.
+func Gone(id entropy.JobID) error {
+	return entropy.Errorf(entropy.CodeInvalid, "the results of job %s are an input, but they were deleted or pruned; run that job again", id)
+}
+
+// resultSources returns the jobs that a dependency stands for. Those of an array are its members,
+// or the retries that replace them. Another tenant's job counts as missing.
+func (s *Service) resultSources(ctx context.Context, tenant string, d entropy.Dependency) (sources []resultSource, err error) {
+	defer func() {
+		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+			err = Gone(d.Job)
+		}
+	}()
+	source, err := s.jobs.Find(ctx, d.Job)
+	if err != nil {
+		return nil, err
+	}
+	if source.TenantName() != tenant {
+		return nil, Gone(d.Job)
+	}
+	if source.Array == nil {
+		return []resultSource{{source, d.Into, source.Artifacts}}, nil
+	}
+	if original := source.OriginalArray(); original != source.ID {
+		if source, err = s.jobs.Find(ctx, original); err != nil {
+			return nil, err
+		}
+		if source.Array == nil || source.TenantName() != tenant { // anybody can set the label
+			return nil, Gone(d.Job)
+		}
+	}
+	retries, err := s.jobs.RetriesOf(ctx, source)
+	if err != nil {
+		return nil, err
+	}
+	members, err := s.jobs.FollowedMembers(ctx, source, retries, nil)
+	preferRetry(members, retries, d.Job)
+	if err == nil && d.On != entropy.OnEnd && len(members) < source.Array.Count {
+		err = Gone(source.ID)
+	}
+	for i := 0; i < len(members) && err == nil; i++ {
+		switch m := members[i]; {
+		case m.Current.State == entropy.Succeeded || d.On == entropy.OnEnd && slurm.ResultDepth(d.Into) > 0:
+			sources = append(sources, resultSource{m.Current, d.Into + "/" + strconv.Itoa(m.Index), m.Current.Artifacts})
+		case d.On != entropy.OnEnd:
+			err = entropy.Errorf(entropy.CodeInvalid, "the results of array %s are an input, but its member %d is %s", source.ID, m.Index, m.Current.State)
+		}
+	}
+	return sources, err
+}
+
+// preferRetry lets the succeeded members of one retry stand for their indices, whatever ran later.
+func preferRetry(members []jobdir.Member, retries []*entropy.Job, array entropy.JobID) {
+	own := make(map[int]*entropy.Job)
+	for _, j := range retries {
+		if j.Spec.Array != nil && j.Spec.Array.Of == array && j.State == entropy.Succeeded {
+			own[j.Spec.Array.Index] = j
+		}
+	}
+	for i, m := range members {
+		members[i].Current = cmp.Or(own[m.Index], m.Current)
+	}
+}
+
+func (s *Service) appendArtifacts(inputs []entropy.Input, source resultSource) ([]entropy.Input, error) {
+	j := source.job
+	if j.FilesDeletedAt != nil {
+		return nil, Gone(j.ID)
+	}
+	if len(inputs)+len(source.files) > entropy.MaxTreeEntries {
+		return nil, entropy.Errorf(entropy.CodeInvalid, "the results that the job takes as inputs have more than %d files; "+
+			"let the jobs pack theirs into archives", entropy.MaxTreeEntries)
+	}
+	for _, a := range source.files {
+		if len(s.store.Missing([]string{a.SHA256})) > 0 {
+			return nil, Gone(j.ID)
+		}
+		inputs = append(inputs, entropy.Input{Path: source.dir + "/" + a.Name, SHA256: a.SHA256, Size: a.Size, Mode: a.Mode})
+	}
+	return inputs, nil
+}

@@ -1,0 +1,121 @@
+package schedules
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// A schedule's name is unique within its tenant. The first schedule of a name is recorded under
+// that name, and those of other tenants under TENANT/NAME.
+
+func qualifiedName(s *entropy.ScheduleSpec) string { return s.Tenant() + "/" + s.Name }
+
+func noSchedule(name string) error {
+	return entropy.Errorf(entropy.CodeNotFound, "schedule %s not found", name).WithHint("list schedules with entropy schedule ls")
+}
+
+// unchanged reports whether current is still the schedule that was looked up, and not deleted.
+func unchanged(current, found *entropy.Schedule) bool {
+	return current != nil && !current.Deleted && current.Born == found.Born
+}
+
+// schedule returns the schedule of an entity name, deleted or not, or CodeNotFound.
+func (s *Service) schedule(ctx context.Context, entityName string) (*entropy.Schedule, error) {
+	d, err := s.cfg.Jobs.Journal.Document(ctx, entropy.Entity(entropy.KindSchedule, entityName))
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		return nil, noSchedule(entityName)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return d.(*entropy.Schedule), nil
+}
+
+// findSchedule returns the schedule that the caller means by NAME or TENANT/NAME, and the latter
+// if the caller used it. If there is none it may return a deleted one, so that a repeated
+// deletion is recognized.
+func (s *Service) findSchedule(ctx context.Context, name string) (found *entropy.Schedule, qualified string, err error) {
+	if err := entropy.ValidateScheduleName(name); err != nil {
+		return nil, "", err
+	}
+	within := entropy.PrincipalFrom(ctx).Within()
+	tenant, short, ok := strings.Cut(name, "/")
+	switch {
+	case ok && within != "" && tenant != within:
+		err = noSchedule(name)
+	case ok:
+		found, err = s.tenantSchedule(ctx, tenant, short)
+		qualified = name
+	case within != "":
+		found, err = s.tenantSchedule(ctx, within, name)
+	default:
+		found, err = s.onlySchedule(ctx, name)
+	}
+	return found, qualified, err
+}
+
+// tenantSchedule returns a tenant's schedule of a name, or else a deleted one that may have been it.
+func (s *Service) tenantSchedule(ctx context.Context, tenant, name string) (*entropy.Schedule, error) {
+	var deleted *entropy.Schedule
+	for _, entityName := range []string{tenant + "/" + name, name} {
+		switch x, err := s.schedule(ctx, entityName); {
+		case entropy.ErrorCode(err) == entropy.CodeNotFound:
+		case err != nil:
+			return nil, err
+		case x.Deleted:
+			deleted = cmp.Or(deleted, x)
+		case x.Tenant() == tenant:
+			return x, nil
+		}
+	}
+	if deleted == nil {
+		return nil, noSchedule(name)
+	}
+	return deleted, nil
+}
+
+// onlySchedule returns the one schedule of a name in any tenant, or else a deleted one.
+func (s *Service) onlySchedule(ctx context.Context, name string) (found *entropy.Schedule, err error) {
+	var living []string
+	err = s.cfg.Jobs.Journal.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
+		switch x := d.(*entropy.Schedule); {
+		case x.Name != name:
+		case !x.Deleted:
+			found, living = x, append(living, qualifiedName(&x.ScheduleSpec))
+		case found == nil:
+			found = x
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(living) > 1:
+		return nil, entropy.Errorf(entropy.CodeConflict, "%d tenants have a schedule named %s", len(living), name).
+			WithHint("add the tenant to the name: %s", strings.Join(living[:min(len(living), 5)], " or "))
+	case found == nil:
+		return nil, noSchedule(name)
+	}
+	return found, nil
+}
+
+// freeScheduleName returns the entity name for a new schedule, or that of the tenant's existing
+// schedule of the same name. The caller holds s.naming.
+func (s *Service) freeScheduleName(ctx context.Context, spec *entropy.ScheduleSpec) (string, error) {
+	own, err := s.tenantSchedule(ctx, spec.Tenant(), spec.Name)
+	if err == nil && !own.Deleted {
+		return own.EntityName(), nil
+	}
+	if err != nil && entropy.ErrorCode(err) != entropy.CodeNotFound {
+		return "", err
+	}
+	switch other, err := s.schedule(ctx, spec.Name); {
+	case entropy.ErrorCode(err) == entropy.CodeNotFound, err == nil && other.Deleted:
+		return spec.Name, nil
+	default:
+		return qualifiedName(spec), err
+	}
+}

@@ -1,0 +1,254 @@
+// Package schedules creates, changes and lists schedules. It spawns the actor of package cron, and submits
+// the job or requests the action of each firing.
+package schedules
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/clock"
+	"github.com/entropy-fabric/entropy/actors/cron"
+	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
+	"github.com/entropy-fabric/entropy/actors/internal/operation"
+)
+
+// Actions requests and reads the actions of schedules.
+type Actions interface {
+	RequestAction(ctx context.Context, r entropy.ActionRequest) (entropy.ActionResult, error)
+	Action(ctx context.Context, id entropy.ActionID) (entropy.ActionInfo, error)
+	Actions(ctx context.Context, f entropy.ActionFilter) (entropy.ActionPage, error)
+}
+
+// Config configures a [Service].
+type Config struct {
+	Jobs       *jobdir.Directory
+	Actions    Actions
+	Operations *operation.Log
+	Clock      *clock.Clock
+	Check      func(ctx context.Context, spec *entropy.JobSpec) error // refuses a job that could never be submitted
+	Submit     func(ctx context.Context, sub entropy.Submission) (entropy.SubmitResult, error)
+}
+
+// Service has the methods that actors.System exports. It is safe for concurrent use.
+type Service struct {
+	cfg    Config
+	cron   es.Ref
+	naming sync.Mutex // held while a new schedule gets its entity name
+}
+
+// Manager adds the methods that only the system calls.
+type Manager struct{ *Service }
+
+// New returns a manager. Call Spawn once jobs can be submitted.
+func New(cfg Config) Manager { return Manager{&Service{cfg: cfg}} }
+
+// Spawn starts the cron actor.
+func (s Manager) Spawn(host *es.System, journal cron.Journal, log *slog.Logger) (err error) {
+	port := cronPort{s.Service}
+	s.cron, err = host.Spawn("cron", func() es.Actor {
+		return cron.New(cron.Config{Journal: journal, Jobs: port, Unfinished: port.unfinished,
+			Now: s.cfg.Clock.Now, Settled: s.cfg.Clock.Settled, Logger: log})
+	})
+	return err
+}
+
+// ClockChanged makes the cron actor check which firings are due.
+func (s Manager) ClockChanged() { s.cron.Tell(cron.Look{}) }
+
+// Stop stops the cron actor.
+func (s Manager) Stop(host *es.System) { host.Stop(s.cron) }
+
+// changeSchedule asks the cron actor to change the schedule with an entity name, once per operation.
+func (s *Service) changeSchedule(ctx context.Context, name, verb string, op entropy.Operation,
+	decide func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error)) (entropy.ScheduleInfo, error) {
+	record, done, err := s.cfg.Operations.Lookup(ctx, op, verb, entropy.Entity(entropy.KindSchedule, name))
+	if err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	current := func() (entropy.ScheduleInfo, error) {
+		now, err := s.schedule(ctx, name)
+		if err != nil {
+			return entropy.ScheduleInfo{}, err
+		}
+		return now.Info(s.cfg.Clock.Now(), 1), nil
+	}
+	if done {
+		return current()
+	}
+	principal := entropy.PrincipalFrom(ctx).String()
+	v, err := s.cron.Ask(ctx, &cron.Change{Name: name, Operation: record, Decide: func(old *entropy.Schedule, now time.Time) ([]entropy.Event, error) {
+		return decide(old, principal, now)
+	}}).Await(ctx)
+	if err != nil {
+		if s.cfg.Operations.Repeated(ctx, record, err) == nil {
+			return current()
+		}
+		return entropy.ScheduleInfo{}, err
+	}
+	return v.(*entropy.Schedule).Info(s.cfg.Clock.Now(), 1), nil
+}
+
+// CreateSchedule implements entropy.Service.
+func (s *Service) CreateSchedule(ctx context.Context, spec entropy.ScheduleSpec, op entropy.Operation) (entropy.ScheduleInfo, error) {
+	if err := spec.Validate(); err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	if err := s.cfg.Check(ctx, &spec.Job); err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	s.naming.Lock()
+	defer s.naming.Unlock()
+	name, err := s.freeScheduleName(ctx, &spec)
+	if err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	return s.changeSchedule(ctx, name, "create", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+		return spec.CreateAs(name, old, principal, op, now)
+	})
+}
+
+// UpdateSchedule implements entropy.ScheduleUpdater.
+func (s *Service) UpdateSchedule(ctx context.Context, change entropy.ScheduleSpec, op entropy.Operation) (entropy.ScheduleInfo, error) {
+	found, _, err := s.findSchedule(ctx, change.Name)
+	if err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	if change.HasWork() {
+		work := entropy.ScheduleSpec{Name: found.Name, Cron: "@daily", Job: change.Job, Array: change.Array, Hold: change.Hold, Action: change.Action}
+		if err := work.Validate(); err != nil {
+			return entropy.ScheduleInfo{}, err
+		}
+		if err := s.cfg.Check(ctx, &change.Job); err != nil {
+			return entropy.ScheduleInfo{}, err
+		}
+	}
+	return s.changeSchedule(ctx, found.EntityName(), "update", op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+		if !unchanged(old, found) {
+			return nil, noSchedule(change.Name)
+		}
+		return old.Update(change, principal, op, now)
+	})
+}
+
+// addRecent adds a schedule's newest n jobs to its description.
+func (s *Service) addRecent(ctx context.Context, info *entropy.ScheduleInfo, n int) error {
+	if info.LastJob == "" {
+		return nil
+	}
+	if len(info.Action) > 0 {
+		a, err := s.cfg.Actions.Action(ctx, entropy.ActionID(info.LastJob))
+		if err == nil {
+			info.Recent = append(info.Recent, entropy.ScheduledJob{ID: info.LastJob, State: entropy.State(a.State),
+				Message: a.Message, CreatedAt: a.CreatedAt, FinishedAt: a.FinishedAt})
+		}
+		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+			return nil
+		}
+		return err
+	}
+	if n == 1 || info.Array != nil {
+		j, err := s.cfg.Jobs.Find(ctx, info.LastJob)
+		if entropy.ErrorCode(err) == entropy.CodeNotFound {
+			return nil
+		}
+		if err == nil {
+			info.AddRecent(j)
+		}
+		return err
+	}
+	page, err := s.cfg.Jobs.Journal.Jobs(ctx, entropy.JobFilter{Labels: map[string]string{entropy.LabelSchedule: info.Name}, Tenant: info.Tenant(), Limit: n})
+	for _, j := range page.Jobs {
+		if !j.CreatedAt.Before(info.CreatedAt) { // older jobs belong to a deleted schedule of this name
+			info.AddRecent(j)
+		}
+	}
+	return err
+}
+
+// Schedules implements entropy.Service.
+func (s *Service) Schedules(ctx context.Context) ([]entropy.ScheduleInfo, error) {
+	all := []entropy.ScheduleInfo{}
+	now := s.cfg.Clock.Now()
+	err := s.cfg.Jobs.Journal.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
+		if one := d.(*entropy.Schedule); !one.Deleted {
+			all = append(all, one.Info(now, 1))
+		}
+		return nil
+	})
+	named := make(map[string]int, len(all))
+	for i := range all {
+		named[all[i].Name]++
+	}
+	for i := range all {
+		if named[all[i].Name] > 1 && entropy.PrincipalFrom(ctx).Within() == "" {
+			all[i].QualifiedName = qualifiedName(&all[i].ScheduleSpec)
+		}
+		err = cmp.Or(err, s.addRecent(ctx, &all[i], 1))
+	}
+	slices.SortStableFunc(all, func(a, b entropy.ScheduleInfo) int { return cmp.Compare(a.Name, b.Name) })
+	return all, err
+}
+
+// Schedule implements entropy.Service.
+func (s *Service) Schedule(ctx context.Context, name string, next int) (entropy.ScheduleInfo, error) {
+	now, qualified, err := s.findSchedule(ctx, name)
+	switch {
+	case err != nil:
+		return entropy.ScheduleInfo{}, err
+	case now.Deleted:
+		return entropy.ScheduleInfo{}, noSchedule(name)
+	case next < 0 || next > entropy.MaxUpcoming:
+		return entropy.ScheduleInfo{}, entropy.Errorf(entropy.CodeInvalid, "next is %d; it must be between 0 and %d", next, entropy.MaxUpcoming)
+	}
+	info := now.Info(s.cfg.Clock.Now(), next)
+	info.QualifiedName = qualified
+	return info, s.addRecent(ctx, &info, entropy.RecentJobs)
+}
+
+// SetSchedule implements entropy.Service.
+func (s *Service) SetSchedule(ctx context.Context, name string, mode entropy.ScheduleMode, op entropy.Operation) (entropy.ScheduleInfo, error) {
+	found, _, err := s.findSchedule(ctx, name)
+	if err != nil {
+		return entropy.ScheduleInfo{}, err
+	}
+	return s.changeSchedule(ctx, found.EntityName(), string(mode), op, func(old *entropy.Schedule, principal string, now time.Time) ([]entropy.Event, error) {
+		if !unchanged(old, found) {
+			return nil, noSchedule(name)
+		}
+		return old.Set(mode, principal, op, now)
+	})
+}
+
+// FireSchedule implements entropy.Service. The job is submitted before the firing
+// is recorded: a repeat of the operation finds it by its ID.
+func (s *Service) FireSchedule(ctx context.Context, name string, op entropy.Operation) (entropy.SubmitResult, error) {
+	now, err := s.Schedule(ctx, name, 0)
+	if err != nil {
+		return entropy.SubmitResult{}, err
+	}
+	id := entropy.JobID(entropy.NewID())
+	if op.ID != "" {
+		if err := entropy.ValidateID("operation id", op.ID); err != nil {
+			return entropy.SubmitResult{}, err
+		}
+		id = operation.DerivedID("fire", entropy.PrincipalFrom(ctx).String(), now.EntityName(), strconv.FormatUint(now.Born, 10), op.ID)
+	}
+	result, err := s.fire(ctx, &now.Schedule, id, nil)
+	if err != nil {
+		return result, err
+	}
+	_, err = s.changeSchedule(ctx, now.EntityName(), "fire", op, func(old *entropy.Schedule, principal string, at time.Time) ([]entropy.Event, error) {
+		if !unchanged(old, &now.Schedule) {
+			return nil, noSchedule(name)
+		}
+		return old.FireByHand(id, principal, op, at)
+	})
+	return result, err
+}

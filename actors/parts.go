@@ -1,0 +1,64 @@
+package actors
+
+import (
+	"github.com/entropy-fabric/entropy/actors/internal/actions"
+	"github.com/entropy-fabric/entropy/actors/internal/checkpoints"
+	"github.com/entropy-fabric/entropy/actors/internal/content"
+	"github.com/entropy-fabric/entropy/actors/internal/disk"
+	"github.com/entropy-fabric/entropy/actors/internal/mail"
+	"github.com/entropy-fabric/entropy/actors/internal/results"
+	"github.com/entropy-fabric/entropy/actors/internal/schedules"
+)
+
+// parts are the subsystems in internal/. Each has a Service, whose methods [System] exports by embedding it.
+// Most also have a Manager, with the methods that must not become part of the API.
+type parts struct {
+	*actionService
+	*checkpointService
+	*contentService
+	*diskService
+	*mailService
+	*resultService
+	*scheduleService
+
+	actions     actions.Manager
+	checkpoints checkpoints.Manager
+	content     content.Manager
+	disk        disk.Manager
+	schedules   schedules.Manager
+}
+
+// The aliases give the embedded fields distinct, unexported names.
+type (
+	actionService     = actions.Service
+	checkpointService = checkpoints.Service
+	contentService    = content.Service
+	diskService       = disk.Service
+	mailService       = mail.Service
+	resultService     = results.Service
+	scheduleService   = schedules.Service
+)
+
+// newParts connects the parts. It reads nothing and starts nothing.
+func (s *System) newParts() (p parts) {
+	cfg, trees := &s.cfg, &content.TreeCache{Store: s.cfg.Store}
+	p.actions = actions.New(actions.Config{Journal: cfg.Journal, Operations: s.ops, Bell: s.bell, Clock: s.clock,
+		Policy: s.policy.Load, Logger: cfg.Logger, Orders: cfg.Orders, OnlyCommands: cfg.OnlyCommands,
+		MaxActions: cfg.MaxActions, Waits: cfg.Waits, MayAsk: cfg.MayAsk, CheckArgs: cfg.CheckArgs,
+		MayExecute: cfg.MayExecute, Attending: cfg.Attending})
+	p.schedules = schedules.New(schedules.Config{Jobs: s.jobs, Actions: p.actions, Operations: s.ops, Clock: s.clock,
+		Check: s.checkScheduled, Submit: s.submitScheduled})
+	p.disk = disk.New(disk.Config{Store: cfg.Disk, Checkpoints: cfg.Checkpoints, LogSize: cfg.Store.LogSize,
+		InputHashes: trees.InputHashes, Jobs: s.jobs, Operations: s.ops, Removal: &s.removal, Freed: s.quotas.freed,
+		Policy: s.policy.Load, Now: cfg.Now})
+	p.content = content.New(content.Config{Store: cfg.Store, Trees: trees, Jobs: s.jobs, Disk: p.disk, Bell: s.bell,
+		Expired: cfg.Expired, Logger: cfg.Logger})
+	p.checkpoints = checkpoints.New(checkpoints.Config{Store: cfg.Checkpoints, Jobs: s.jobs, Operations: s.ops,
+		Disk: p.disk, Removal: &s.removal, Saved: s.releaseEvacuees, Policy: s.policy.Load, Logger: cfg.Logger})
+	p.mailService = mail.New(mail.Config{Jobs: s.jobs, Operations: s.ops, Bell: s.bell,
+		Events: s.treeJournal.JobEvents, Fits: s.mailFits, Unfinished: s.trees.unfinished})
+	p.resultService = results.New(s.jobs, cfg.Store)
+	p.actionService, p.scheduleService = p.actions.Service, p.schedules.Service
+	p.diskService, p.contentService, p.checkpointService = p.disk.Service, p.content.Service, p.checkpoints.Service
+	return p
+}

@@ -1,0 +1,20 @@
+// Package optional declares the private extensions of a content store. Package actors uses them if the
+// store has them, and package fabric asserts at compile time that the real store does.
+package optional
+
+import "github.com/entropy-fabric/entropy"
+
+// BatchStager stages many artifacts of an assignment with one flush.
+type BatchStager interface {
+	StageMany(a entropy.AssignmentID, contents map[string][]byte) (missing []string, err error)
+}
+
+// LogPutter stores the whole output of many assignments with one flush.
+type LogPutter interface {
+	PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachment) error
+}
+
+// CheckpointLinker gives one job the checkpoints of another.
+type CheckpointLinker interface {
+	LinkCheckpoints(from, to entropy.JobID, manifests []entropy.CheckpointPart) error
+}
