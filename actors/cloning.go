@@ -283,19 +283,6 @@ func newest(members []jobdir.Member) jobdir.Member {
 	})
 }
 
-// retryArray makes a new array of the members that did not succeed, or of all
-// when all did.
-func (s *System) retryArray(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	c := s.newCloning(ctx, op)
-	if err := c.addArray(ctx, id); err != nil {
-		return nil, err
-	}
-	if err := c.accept(ctx); err != nil {
-		return nil, err
-	}
-	return s.jobs.Find(ctx, c.to[id])
-}
-
 // retried returns the spec of a job that runs another again.
 func retried(old *entropy.Job) entropy.JobSpec {
 	spec := old.Spec
@@ -309,4 +296,47 @@ func retried(old *entropy.Job) entropy.JobSpec {
 
 func notEnded(j *entropy.Job) error {
 	return entropy.Errorf(entropy.CodeConflict, "job %s is %s; only a finished job can be retried", j.ID, j.State).WithHint("cancel it first, or wait")
+}
+
+// resume is Retry for a job or an array whose new jobs start from the checkpoints of the old.
+func (s *System) resume(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
+	old, err := s.jobs.Find(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	if old.State == entropy.Lost { // its next attempt resumes anyway
+		return s.Retry(ctx, id, op)
+	}
+	return s.clone(ctx, old, op, true)
+}
+
+// clone runs a finished job again, or the members of an array that did not succeed, or all if all did.
+func (s *System) clone(ctx context.Context, old *entropy.Job, op entropy.Operation, resume bool) (_ *entropy.Job, err error) {
+	c := s.newCloning(ctx, op)
+	c.resume = resume
+	if old.Array != nil {
+		err = c.addArray(ctx, old.ID)
+	} else {
+		err = c.addJob(old)
+	}
+	if err == nil {
+		err = c.accept(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.jobs.Find(ctx, c.to[old.ID])
+}
+
+// inheritance returns the checkpoints of old as a job that resumes it lists them.
+func inheritance(old *entropy.Job) []entropy.Checkpoint {
+	list := slices.Clone(old.Checkpoints)
+	for i := range list {
+		list[i].From = cmp.Or(list[i].From, old.ID)
+	}
+	return list
+}
+
+func inherits(g *entropy.Group) bool {
+	return slices.ContainsFunc(g.Jobs, func(j entropy.GroupJob) bool { return len(j.Inherited) > 0 })
 }

@@ -93,7 +93,10 @@ func (p *jobPort) Live(ctx context.Context, h entropy.Held) (*entropy.Job, error
 // LastClaim implements fleet.Jobs.
 func (p *jobPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error) {
 	incarnation, seq, items, err = p.s.cfg.Journal.LastClaim(ctx, w)
-	return p.s.several.lastClaim(w, incarnation, seq, items, err)
+	if err == nil {
+		incarnation, seq, items = p.s.several.lastClaim(w, incarnation, seq, items)
+	}
+	return incarnation, seq, items, err
 }
 
 // Claim implements fleet.Claims.
@@ -122,7 +125,8 @@ func (p *jobPort) ClaimAhead(ctx context.Context, w *entropy.Worker, r entropy.C
 func (p *jobPort) preview(ctx context.Context, w entropy.WorkerID, marks []planner.Earmark) (ahead []entropy.Assignment) {
 	questions := make([]es.Question, len(marks))
 	for i, m := range marks {
-		questions[i] = p.s.jobs.Ask(ctx, string(m.ID), &job.Preview{Assign: entropy.Assign{AssignmentID: m.Assignment, WorkerID: w, TTL: p.s.cfg.LeaseTTL, Resources: m.Resources}})
+		questions[i] = p.s.jobs.Ask(ctx, string(m.ID), &job.Preview{Assign: entropy.Assign{AssignmentID: m.Assignment, WorkerID: w,
+			TTL: p.s.cfg.LeaseTTL, Resources: m.Resources}})
 	}
 	for _, q := range questions {
 		v, _ := q.Await(ctx) // whatever is wrong with a job shows when it is assigned

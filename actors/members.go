@@ -61,10 +61,7 @@ func (l *memberLeases) of(w entropy.WorkerID) (held []entropy.Held) {
 }
 
 // lastClaim completes what the journal has of a worker's newest claim.
-func (l *memberLeases) lastClaim(w entropy.WorkerID, incarnation, seq uint64, items []entropy.Held, err error) (uint64, uint64, []entropy.Held, error) {
-	if err != nil {
-		return incarnation, seq, items, err
-	}
+func (l *memberLeases) lastClaim(w entropy.WorkerID, incarnation, seq uint64, items []entropy.Held) (uint64, uint64, []entropy.Held) {
 	for _, h := range l.of(w) {
 		l.mu.Lock()
 		m := l.workers[w][h.AssignmentID]
@@ -76,5 +73,5 @@ func (l *memberLeases) lastClaim(w entropy.WorkerID, incarnation, seq uint64, it
 			items = append(items, h)
 		}
 	}
-	return incarnation, seq, items, nil
+	return incarnation, seq, items
 }

@@ -2,7 +2,6 @@ package actors
 
 import (
 	"context"
-	"slices"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/fleet"
@@ -28,31 +27,4 @@ func (s *System) RefundFailure(id entropy.JobID, a entropy.AssignmentID) {
 func (s *System) RestartStuck(ctx context.Context, id entropy.JobID, c entropy.RestartStuck) error {
 	_, err := s.jobs.Command(ctx, id, &job.Command{Cmd: c})
 	return err
-}
-
-// hideRestrictions removes the restrictions of other tenants for a caller who is within one.
-func hideRestrictions(ctx context.Context, workers []entropy.WorkerInfo) []entropy.WorkerInfo {
-	within := entropy.PrincipalFrom(ctx).Within()
-	for i := 0; within != "" && i < len(workers); i++ {
-		w := &workers[i]
-		w.Restrictions = slices.DeleteFunc(slices.Clone(w.Restrictions), func(r entropy.Restriction) bool { return r.Tenant != within })
-	}
-	return workers
-}
-
-// firingKey marks the context in which a schedule submits its job.
-type firingKey struct{}
-
-// admissible returns why the control plane cannot honor a spec.
-func (s *System) admissible(ctx context.Context, spec *entropy.JobSpec) error {
-	if err := s.graceFits(spec); err != nil || spec.Notify == "" {
-		return err
-	}
-	if ctx.Value(firingKey{}) != nil {
-		return nil // a schedule keeps running when its target is removed; the notification then fails
-	}
-	if s.cfg.CheckNotify == nil {
-		return entropy.Errorf(entropy.CodeInvalid, "this control plane sends no notifications")
-	}
-	return s.cfg.CheckNotify(ctx, spec)
 }

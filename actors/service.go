@@ -5,13 +5,10 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/clock"
 	"github.com/entropy-fabric/entropy/actors/es"
-	"github.com/entropy-fabric/entropy/actors/fleet"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
 	"github.com/entropy-fabric/entropy/actors/internal/content"
 	"github.com/entropy-fabric/entropy/actors/internal/jobdir"
@@ -95,7 +92,8 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, by sub
 		return nil, "", err
 	}
 	if sub.Spec.Array != nil {
-		return nil, "", entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the control plane").WithHint("to submit an array, set the array field next to spec")
+		return nil, "", entropy.Errorf(entropy.CodeInvalid, "spec.array is set by the control plane").
+			WithHint("to submit an array, set the array field next to spec")
 	}
 	if sub.ID != "" && !fresh {
 		if err := s.jobs.CheckUnused(ctx, id); err != nil {
@@ -113,7 +111,8 @@ func (s *System) submission(ctx context.Context, sub *entropy.Submission, by sub
 	if err != nil {
 		return nil, "", err
 	}
-	return &job.Command{Fresh: fresh, Cmd: entropy.Submit{Spec: cloneSpec(&sub.Spec), SpecHash: hash, Principal: by.principal, Lineage: by.lineage, Operation: sub.IdempotencyKey, Hold: sub.Hold, Number: number}}, id, nil
+	return &job.Command{Fresh: fresh, Cmd: entropy.Submit{Spec: cloneSpec(&sub.Spec), SpecHash: hash, Principal: by.principal,
+		Lineage: by.lineage, Operation: sub.IdempotencyKey, Hold: sub.Hold, Number: number}}, id, nil
 }
 
 // submissionID returns the ID of what is submitted, and whether it was made just now.
@@ -136,7 +135,8 @@ func (s *System) submissionID(sub *entropy.Submission, principal string) (id ent
 // it would be ended for nothing.
 func (s *System) graceFits(spec *entropy.JobSpec) error {
 	if most := s.cfg.LeaseTTL / 3; spec.Disconnect.Worker == entropy.DisconnectStop && spec.Grace.D() > most {
-		return entropy.Errorf(entropy.CodeInvalid, "grace is %s, but with disconnect.worker stop it must be at most a third of the lease TTL (%s)", spec.Grace, most).
+		return entropy.Errorf(entropy.CodeInvalid, "grace is %s, but with disconnect.worker stop it must be at most a third of the lease TTL (%s)",
+			spec.Grace, most).
 			WithHint("shorten the grace period, or raise the control plane's --lease-ttl")
 	}
 	return nil
@@ -173,16 +173,13 @@ func cloneSpec(s *entropy.JobSpec) entropy.JobSpec {
 		n.Members, c.Nodes = cloneNeeds(n.Members), &n
 	}
 	if s.Checkpoint != nil {
-		p := *s.Checkpoint
-		c.Checkpoint = &p
+		c.Checkpoint = new(*s.Checkpoint)
 	}
 	if s.NotBefore != nil {
-		at := *s.NotBefore
-		c.NotBefore = &at
+		c.NotBefore = new(*s.NotBefore)
 	}
 	if s.NotAfter != nil {
-		at := *s.NotAfter
-		c.NotAfter = &at
+		c.NotAfter = new(*s.NotAfter)
 	}
 	return c
 }
@@ -237,7 +234,7 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 		return old, err // done: while it was lost
 	}
 	if old.Array != nil {
-		return s.retryArray(ctx, id, op)
+		return s.clone(ctx, old, op, false)
 	}
 	pruned, err := s.prunedDependencies(ctx, old)
 	if err != nil {
@@ -248,14 +245,11 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 	if op.ID != "" {
 		sub.ID = operation.DerivedID("retry", entropy.PrincipalFrom(ctx).String(), op.ID)
 	}
-	results, err := s.Submit(ctx, []entropy.Submission{sub})
+	result, err := s.submitOne(ctx, sub)
 	if err != nil {
 		return nil, err
 	}
-	if results[0].Error != nil {
-		return nil, results[0].Error
-	}
-	return s.cfg.Journal.Job(ctx, results[0].ID)
+	return s.cfg.Journal.Job(ctx, result.ID)
 }
 
 // Events implements entropy.Service.
@@ -270,34 +264,8 @@ func (s *System) Events(ctx context.Context, f entropy.EventFilter) (page entrop
 	return page, err
 }
 
-// Workers implements entropy.Service.
-func (s *System) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
-	return hideRestrictions(ctx, hideEvacuatedJobs(ctx, s.registry.List())), nil
-}
-
-// Clocks returns what the clocks of the workers say that answer.
-func (s *System) Clocks() []clock.Other { return s.registry.Clocks(s.listening.Now()) }
-
-// SetWorker implements entropy.Service.
-func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entropy.WorkerMode, op entropy.Operation) (entropy.WorkerInfo, error) {
-	ref, ok := s.known(id)
-	if !ok {
-		return entropy.WorkerInfo{}, entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list workers with entropy workers")
-	}
-	record, done, err := s.ops.Lookup(ctx, op, strings.TrimSpace(string(mode)+" "+op.Device), entropy.Entity(entropy.KindWorker, string(id)))
-	if err == nil && !done {
-		_, err = ref.Ask(ctx, &fleet.SetMode{Mode: mode, Op: op, Operation: record, Principal: entropy.PrincipalFrom(ctx).String()}).Await(ctx)
-		err = s.ops.Repeated(ctx, record, err)
-	}
-	if err != nil {
-		return entropy.WorkerInfo{}, err
-	}
-	info, _ := s.registry.Info(id)
-	return info, nil
-}
-
-// checkScheduled refuses a schedule whose every job would be refused: for a missing input, for a grace
-// that no lease has room for, or because what it waits for does not exist or can no longer succeed.
+// checkScheduled refuses a schedule whose every job would be refused: for a missing input, for a grace period that
+// is too long for a lease, or for a dependency that does not exist or can no longer succeed.
 func (s *System) checkScheduled(ctx context.Context, spec *entropy.JobSpec) error {
 	if err := s.content.NewChecker().Check(ctx, spec); err != nil {
 		return err
@@ -322,7 +290,11 @@ func (s *System) checkScheduled(ctx context.Context, spec *entropy.JobSpec) erro
 
 // submitScheduled submits the job of a schedule's firing.
 func (s *System) submitScheduled(ctx context.Context, sub entropy.Submission) (entropy.SubmitResult, error) {
-	results, err := s.Submit(context.WithValue(ctx, firingKey{}, true), []entropy.Submission{sub})
+	return s.submitOne(context.WithValue(ctx, firingKey{}, true), sub)
+}
+
+func (s *System) submitOne(ctx context.Context, sub entropy.Submission) (entropy.SubmitResult, error) {
+	results, err := s.Submit(ctx, []entropy.Submission{sub})
 	if err != nil {
 		return entropy.SubmitResult{}, err
 	}
@@ -330,4 +302,21 @@ func (s *System) submitScheduled(ctx context.Context, sub entropy.Submission) (e
 		return entropy.SubmitResult{}, results[0].Error
 	}
 	return results[0], nil
+}
+
+// firingKey marks the context in which a schedule submits its job.
+type firingKey struct{}
+
+// admissible returns why the control plane cannot honor a spec.
+func (s *System) admissible(ctx context.Context, spec *entropy.JobSpec) error {
+	if err := s.graceFits(spec); err != nil || spec.Notify == "" {
+		return err
+	}
+	if ctx.Value(firingKey{}) != nil {
+		return nil // a schedule keeps running when its target is removed; the notification then fails
+	}
+	if s.cfg.CheckNotify == nil {
+		return entropy.Errorf(entropy.CodeInvalid, "this control plane sends no notifications")
+	}
+	return s.cfg.CheckNotify(ctx, spec)
 }

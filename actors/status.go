@@ -1,9 +1,12 @@
 package actors
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/scheduler"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
@@ -54,4 +57,38 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 		}
 	}
 	return st, nil
+}
+
+// behindMembers explains why an unmade member of an array waits.
+const behindMembers = "waiting for earlier members of a large array to start"
+
+// Waiting returns why jobs do not run yet, the most common reason first.
+func (s *System) Waiting(ctx context.Context) ([]entropy.Waiting, error) {
+	v, err := s.scheduler.Ask(ctx, scheduler.Waits{}).Await(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := v.([]entropy.Waiting)
+	queued := int64(0)
+	for i := range list {
+		queued += list[i].Jobs
+	}
+	s.tally.mu.Lock()
+	pending, scheduled, retrying := s.tally.states[entropy.Pending], s.tally.states[entropy.Scheduled], s.tally.states[entropy.Retrying]
+	s.tally.mu.Unlock()
+	blocked := min(s.graph.blocked(), scheduled)
+	add := func(n int64, state entropy.State, code, text string) {
+		if n > 0 {
+			list = append(list, entropy.Waiting{Jobs: n, State: state, Hurdle: entropy.Hurdle{Code: code, Text: text}})
+		}
+	}
+	add(pending-queued, entropy.Pending, entropy.HurdleHeld, "held until released")
+	add(blocked, entropy.Scheduled, entropy.HurdleDependency, "waiting for other jobs to finish")
+	add(scheduled-blocked, entropy.Scheduled, entropy.HurdleNotBefore, "waiting for their start time")
+	add(retrying, entropy.Retrying, entropy.HurdleBackoff, "waiting to be retried after a failed or lost attempt")
+	for _, r := range s.rests.all() {
+		add(int64(r.array.Unmade()), r.state(), entropy.HurdleDependency, behindMembers)
+	}
+	slices.SortStableFunc(list, func(a, b entropy.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })
+	return list, nil
 }

@@ -1,0 +1,86 @@
+package actors
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/clock"
+	"github.com/entropy-fabric/entropy/actors/fleet"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
+)
+
+// Workers implements entropy.Service.
+func (s *System) Workers(ctx context.Context) ([]entropy.WorkerInfo, error) {
+	return hideRestrictions(ctx, hideEvacuatedJobs(ctx, s.registry.List())), nil
+}
+
+// Clocks returns the clock readings of the workers that respond.
+func (s *System) Clocks() []clock.Other { return s.registry.Clocks(s.listening.Now()) }
+
+// SetWorker implements entropy.Service.
+func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entropy.WorkerMode, op entropy.Operation) (entropy.WorkerInfo, error) {
+	ref, ok := s.known(id)
+	if !ok {
+		return entropy.WorkerInfo{}, entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list workers with entropy workers")
+	}
+	record, done, err := s.ops.Lookup(ctx, op, strings.TrimSpace(string(mode)+" "+op.Device), entropy.Entity(entropy.KindWorker, string(id)))
+	if err == nil && !done {
+		_, err = ref.Ask(ctx, &fleet.SetMode{Mode: mode, Op: op, Operation: record, Principal: entropy.PrincipalFrom(ctx).String()}).Await(ctx)
+		err = s.ops.Repeated(ctx, record, err)
+	}
+	if err != nil {
+		return entropy.WorkerInfo{}, err
+	}
+	info, _ := s.registry.Info(id)
+	return info, nil
+}
+
+// Witness reports that gossip considers a worker dead, or alive again. It is a hint: it hastens the loss of a
+// worker that is otherwise silent too, and expires nothing by itself. It ignores a worker that has left or was
+// never registered. It does not block.
+func (s *System) Witness(worker entropy.WorkerID, dead bool) { s.registry.Witness(worker, dead) }
+
+// SetGossip sets the gossip settings that workers get when they register.
+func (s *System) SetGossip(g entropy.Gossip) { s.gossip.Store(&g) }
+
+// RegisterLocal is Register for the worker in the control plane's own process. That worker
+// cannot be a copy, and its previous boot ended with the control plane's.
+func (s *System) RegisterLocal(ctx context.Context, r entropy.Registration) (entropy.Registered, error) {
+	return s.register(ctx, &fleet.Register{Registration: r, Local: true})
+}
+
+// succeeds reports whether a key has replaced the one that a worker last registered with: an
+// admin has freed the name, and this key has joined under it.
+func (s *System) succeeds(ctx context.Context, id entropy.WorkerID, keyHash string) (bool, error) {
+	if w, ok := s.registry.Info(id); !ok || w.KeyHash == keyHash {
+		return false, nil
+	}
+	d, err := s.cfg.Journal.Document(ctx, entropy.Entity(entropy.KindEnrollment, string(id)))
+	if entropy.ErrorCode(err) == entropy.CodeNotFound {
+		return false, nil
+	}
+	e, ok := d.(*entropy.Enrollment)
+	return err == nil && ok && e.KeyHash == keyHash && !e.Revoked, err
+}
+
+// copyAlarms reports the copies of a worker.
+func copyAlarms(w *entropy.WorkerInfo) (all []entropy.Alarm) {
+	for _, c := range w.Copies {
+		all = append(all, alarms.New(alarms.WorkerCopy, fmt.Sprintf("%s/%s", w.ID, c),
+			"worker %s runs on %s, and a copy on %s was refused: %s", w.ID, w.Host(), c, c.CopyAdvice()))
+	}
+	return all
+}
+
+// hideRestrictions removes the restrictions of other tenants for a caller who is within one.
+func hideRestrictions(ctx context.Context, workers []entropy.WorkerInfo) []entropy.WorkerInfo {
+	within := entropy.PrincipalFrom(ctx).Within()
+	for i := 0; within != "" && i < len(workers); i++ {
+		w := &workers[i]
+		w.Restrictions = slices.DeleteFunc(slices.Clone(w.Restrictions), func(r entropy.Restriction) bool { return r.Tenant != within })
+	}
+	return workers
+}
