@@ -9,48 +9,48 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
-// wish is what somebody asks for one job, or for all of an array.
-type wish struct {
+// jobOperation is a cancel, hold or similar request for one job, or for a whole array.
+type jobOperation struct {
 	id   entropy.JobID
 	op   entropy.Operation
 	verb string // in the operation's digest
 	cmd  entropy.JobCommand
 }
 
-// newWish returns the wish of a verb other than retry. Only prioritize looks at priority.
-func newWish(ctx context.Context, verb entropy.Verb, id entropy.JobID, op entropy.Operation, priority int) *wish {
-	w, principal := &wish{id: id, op: op, verb: string(verb)}, entropy.PrincipalFrom(ctx).String()
+// newJobOperation returns the request for a verb other than retry. Only prioritize uses priority.
+func newJobOperation(ctx context.Context, verb entropy.Verb, id entropy.JobID, op entropy.Operation, priority int) *jobOperation {
+	o, principal := &jobOperation{id: id, op: op, verb: string(verb)}, entropy.PrincipalFrom(ctx).String()
 	switch verb {
 	case entropy.VerbCancel:
-		w.cmd = entropy.Cancel{Message: op.Reason, Operation: op.ID, Principal: principal}
+		o.cmd = entropy.Cancel{Message: op.Reason, Operation: op.ID, Principal: principal}
 	case entropy.VerbHold:
-		w.cmd = entropy.Hold{Message: op.Reason, Operation: op.ID, Principal: principal}
+		o.cmd = entropy.Hold{Message: op.Reason, Operation: op.ID, Principal: principal}
 	case entropy.VerbRelease:
-		w.cmd = entropy.Unhold{Operation: op.ID, Principal: principal}
+		o.cmd = entropy.Unhold{Operation: op.ID, Principal: principal}
 	case entropy.VerbPrioritize:
-		w.cmd = entropy.Reprioritize{Priority: priority, Operation: op.ID, Principal: principal}
+		o.cmd = entropy.Reprioritize{Priority: priority, Operation: op.ID, Principal: principal}
 	}
-	return w
+	return o
 }
 
 // Cancel implements entropy.Service.
 func (s *System) Cancel(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	return s.wish(ctx, newWish(ctx, entropy.VerbCancel, id, op, 0))
+	return s.operate(ctx, newJobOperation(ctx, entropy.VerbCancel, id, op, 0))
 }
 
 // Hold implements entropy.Service.
 func (s *System) Hold(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	return s.wish(ctx, newWish(ctx, entropy.VerbHold, id, op, 0))
+	return s.operate(ctx, newJobOperation(ctx, entropy.VerbHold, id, op, 0))
 }
 
 // Release implements entropy.Service.
 func (s *System) Release(ctx context.Context, id entropy.JobID, op entropy.Operation) (*entropy.Job, error) {
-	return s.wish(ctx, newWish(ctx, entropy.VerbRelease, id, op, 0))
+	return s.operate(ctx, newJobOperation(ctx, entropy.VerbRelease, id, op, 0))
 }
 
 // Prioritize implements entropy.Service.
 func (s *System) Prioritize(ctx context.Context, id entropy.JobID, priority int, op entropy.Operation) (*entropy.Job, error) {
-	return s.wish(ctx, newWish(ctx, entropy.VerbPrioritize, id, op, priority))
+	return s.operate(ctx, newJobOperation(ctx, entropy.VerbPrioritize, id, op, priority))
 }
 
 // Requeue implements entropy.Requeuer.
@@ -58,28 +58,28 @@ func (s *System) Requeue(ctx context.Context, id entropy.JobID, op entropy.Opera
 	if _, err := s.jobs.FindJob(ctx, id); err != nil {
 		return nil, err
 	}
-	return s.wish(ctx, &wish{id, op, "requeue", entropy.Requeue{Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
+	return s.operate(ctx, &jobOperation{id, op, "requeue", entropy.Requeue{Operation: op.ID, Principal: entropy.PrincipalFrom(ctx).String()}})
 }
 
-// wish carries out a wish that was not carried out before.
-func (s *System) wish(ctx context.Context, w *wish) (*entropy.Job, error) {
-	record, done, err := s.ops.Lookup(ctx, w.op, w.verb, entropy.Entity(entropy.KindJob, string(w.id)))
+// operate carries out an operation, unless it is a repeat.
+func (s *System) operate(ctx context.Context, o *jobOperation) (*entropy.Job, error) {
+	record, done, err := s.ops.Lookup(ctx, o.op, o.verb, entropy.Entity(entropy.KindJob, string(o.id)))
 	if err != nil {
 		return nil, err
 	}
-	j, err := s.jobs.Find(ctx, w.id) // so that a command to an unknown job makes nothing
+	j, err := s.jobs.Find(ctx, o.id) // so that a command to an unknown job makes nothing
 	switch {
 	case err != nil || done:
 		return j, err
 	case j.Array != nil:
-		return s.wishAll(ctx, w, j)
+		return s.operateOnArray(ctx, o, j)
 	case j.Version == 0:
 		return nil, jobdir.NotMade(j)
 	}
-	out, err := s.jobs.Command(ctx, w.id, &job.Command{Operation: record, Cmd: w.cmd})
+	out, err := s.jobs.Command(ctx, o.id, &job.Command{Operation: record, Cmd: o.cmd})
 	if err != nil {
 		if s.ops.Repeated(ctx, record, err) == nil {
-			return s.jobs.Find(ctx, w.id)
+			return s.jobs.Find(ctx, o.id)
 		}
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 		return entropy.BulkReply{}, err
 	}
 	if r.DryRun {
-		return s.count(ctx, &r)
+		return s.countMatches(ctx, &r)
 	}
 	if err := s.ops.Writable(); err != nil {
 		return entropy.BulkReply{}, err
@@ -103,8 +103,8 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 	ids, next := r.IDs, ""
 	unmade := 0
 	if len(ids) == 0 {
-		for _, a := range s.selectedRests(&r) {
-			if _, err := s.feeder.Ask(ctx, newWish(ctx, r.Verb, a.ID, r.Operation, r.Priority)).Await(ctx); err != nil {
+		for _, a := range s.selectedLazyArrays(&r) {
+			if _, err := s.feeder.Ask(ctx, newJobOperation(ctx, r.Verb, a.ID, r.Operation, r.Priority)).Await(ctx); err != nil {
 				return entropy.BulkReply{}, err
 			}
 			if now, err := s.jobs.Array(ctx, a.ID); err == nil && now != nil && now.Rest != nil { // the feeder may have made more first
@@ -125,15 +125,16 @@ func (s *System) Bulk(ctx context.Context, r entropy.BulkRequest) (entropy.BulkR
 	return reply, nil
 }
 
-// selectedRests returns the arrays whose unmade members the first page of a request selects.
+// selectedLazyArrays returns the arrays whose unmade members the first page of a request selects.
 // Words of a search must fit what all members have in common.
-func (s *System) selectedRests(r *entropy.BulkRequest) (arrays []*entropy.Array) {
+func (s *System) selectedLazyArrays(r *entropy.BulkRequest) (arrays []*entropy.Array) {
 	f := r.Selected()
 	if f.Cursor != "" || r.Verb == entropy.VerbRetry {
 		return nil
 	}
-	for _, x := range s.rests.all() {
-		member := entropy.Job{ID: x.array.ID, State: x.state(), Spec: x.array.Spec, Principal: x.array.Principal, Lineage: x.array.Lineage, CreatedAt: x.array.CreatedAt}
+	for _, x := range s.lazyArrays.all() {
+		member := entropy.Job{ID: x.array.ID, State: x.state(), Spec: x.array.Spec, Principal: x.array.Principal,
+			Lineage: x.array.Lineage, CreatedAt: x.array.CreatedAt}
 		if f.Number == 0 { // only a search finds members by their array's number
 			member.Number = x.array.Number
 		}
@@ -146,12 +147,12 @@ func (s *System) selectedRests(r *entropy.BulkRequest) (arrays []*entropy.Array)
 	return arrays
 }
 
-// count says how many jobs a request is about.
-func (s *System) count(ctx context.Context, r *entropy.BulkRequest) (reply entropy.BulkReply, err error) {
+// countMatches counts the jobs that a request selects.
+func (s *System) countMatches(ctx context.Context, r *entropy.BulkRequest) (reply entropy.BulkReply, err error) {
 	reply.Items = []entropy.BulkItem{}
 	if len(r.IDs) == 0 {
 		reply.Matched, err = s.cfg.Journal.CountJobs(ctx, r.Selected())
-		for _, a := range s.selectedRests(r) {
+		for _, a := range s.selectedLazyArrays(r) {
 			reply.Matched += int64(a.Unmade())
 		}
 		return reply, err
@@ -172,7 +173,7 @@ func (s *System) bulkItem(ctx context.Context, r *entropy.BulkRequest, id entrop
 	case r.Verb == entropy.VerbRetry:
 		j, err = s.Retry(ctx, id, op)
 	default:
-		j, err = s.wish(ctx, newWish(ctx, r.Verb, id, op, r.Priority))
+		j, err = s.operate(ctx, newJobOperation(ctx, r.Verb, id, op, r.Priority))
 	}
 	item := entropy.BulkItem{ID: id, Error: entropy.AsError(err)}
 	if err == nil {
@@ -184,10 +185,10 @@ func (s *System) bulkItem(ctx context.Context, r *entropy.BulkRequest, id entrop
 	return item
 }
 
-// wishAll has a wish carried out on every member of an array that has not ended.
-func (s *System) wishAll(ctx context.Context, w *wish, whole *entropy.Job) (*entropy.Job, error) {
+// operateOnArray carries out an operation on every unfinished member of an array.
+func (s *System) operateOnArray(ctx context.Context, o *jobOperation, whole *entropy.Job) (*entropy.Job, error) {
 	if whole.State.Terminal() {
-		if w.verb == "cancel" && whole.State == entropy.Canceled {
+		if o.verb == "cancel" && whole.State == entropy.Canceled {
 			return whole, nil
 		}
 		ended := entropy.Errorf(entropy.CodeConflict, "every member of array %s has already finished", whole.ID)
@@ -197,20 +198,21 @@ func (s *System) wishAll(ctx context.Context, w *wish, whole *entropy.Job) (*ent
 		}
 		return nil, ended.WithHint("rerun the members that did not succeed with entropy retry %s", whole.ID)
 	}
-	if whole.Array.Last >= entropy.MaxArray { // its rest comes first: members that are made meanwhile then have the wish
-		if _, err := s.feeder.Ask(ctx, w).Await(ctx); err != nil {
+	if whole.Array.Last >= entropy.MaxArray { // the unmade members come first, so that those created meanwhile are covered
+		if _, err := s.feeder.Ask(ctx, o).Await(ctx); err != nil {
 			return nil, err
 		}
 	}
-	open, err := s.jobs.Members(ctx, whole.ID, []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying})
+	open, err := s.jobs.Members(ctx, whole.ID,
+		[]entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Running, entropy.Lost, entropy.Retrying})
 	if err != nil {
 		return nil, err
 	}
 	errs := make([]error, len(open))
 	jobdir.Parallel(len(open), func(i int) {
-		part := *w
-		part.id, part.op = open[i].ID, partOf(ctx, w.op, open[i].ID)
-		_, errs[i] = s.wish(ctx, &part)
+		part := *o
+		part.id, part.op = open[i].ID, partOf(ctx, o.op, open[i].ID)
+		_, errs[i] = s.operate(ctx, &part)
 	})
 	for _, err := range errs {
 		if err != nil && entropy.ErrorCode(err) != entropy.CodeConflict { // it ended meanwhile
@@ -220,7 +222,7 @@ func (s *System) wishAll(ctx context.Context, w *wish, whole *entropy.Job) (*ent
 	return s.jobs.Find(ctx, whole.ID)
 }
 
-// partOf returns the part that one job has in an operation on many.
+// partOf derives the operation on one job from an operation on many.
 func partOf(ctx context.Context, op entropy.Operation, id entropy.JobID) entropy.Operation {
 	if op.ID != "" {
 		op.ID = string(operation.DerivedID("part", entropy.PrincipalFrom(ctx).String(), op.ID, string(id)))

@@ -199,8 +199,9 @@ func (c *cloning) make(ctx context.Context, g *entropy.Group, u *unit) (err erro
 		return g.AddJob(j)
 	}
 	old, id := u.array, c.to[u.array.ID]
-	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(operation.DerivedID("retry", old.SpecHash, string(old.ID))), Spec: old.Spec, Count: len(u.members),
-		First: old.FirstOfRest(), MaxRunning: old.MaxRunning, Principal: c.principal, CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
+	next := &entropy.Array{ID: id, Version: 1, SpecHash: string(operation.DerivedID("retry", old.SpecHash, string(old.ID))),
+		Spec: old.Spec, Count: len(u.members), First: old.FirstOfRest(), MaxRunning: old.MaxRunning,
+		Principal: c.principal, CreatedAt: c.s.cfg.Now().UTC().Truncate(time.Millisecond)}
 	if n := len(u.members); n > 0 {
 		next.First, next.Last = u.members[0].Index, u.members[n-1].Index
 		last := &newest(u.members).Current.Spec // it has the changes of earlier retries

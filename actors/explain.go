@@ -8,9 +8,9 @@ import (
 	"github.com/entropy-fabric/entropy/actors/scheduler"
 )
 
-// heard returns the job with what is known of a silent worker: when a lost job is given
-// to another, though nobody could hear its own for a while.
-func (s *System) heard(j *entropy.Job) *entropy.Job {
+// withReassignTime returns a lost job with the time at which it will be reassigned. That time allows for periods
+// in which the control plane could not hear its worker.
+func (s *System) withReassignTime(j *entropy.Job) *entropy.Job {
 	t := j.Awaited()
 	if t == nil || j.RetryAt == nil {
 		return j
@@ -21,8 +21,8 @@ func (s *System) heard(j *entropy.Job) *entropy.Job {
 	return &c
 }
 
-// progressing returns the job with what it last said of its progress.
-func (s *System) progressing(j *entropy.Job) *entropy.Job {
+// withProgress returns a running job with its latest reported progress.
+func (s *System) withProgress(j *entropy.Job) *entropy.Job {
 	if j.State != entropy.Running || j.Lease == nil {
 		return j
 	}
@@ -45,7 +45,7 @@ func (s *System) Explain(ctx context.Context, id entropy.JobID) (entropy.Explana
 	if j.Version == 0 && j.State == entropy.Pending {
 		return explainUnmade(j, s.clock.Now()), nil
 	}
-	x := s.heard(j).Explain(s.clock.Now())
+	x := s.withReassignTime(j).Explain(s.clock.Now())
 	if l := j.Lease; l != nil && j.State == entropy.Running && len(x.Causes) == 0 {
 		x.During(s.registry.Told(l.WorkerID, l.AssignmentID).Phase, l.WorkerID)
 	}

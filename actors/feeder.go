@@ -13,21 +13,21 @@ import (
 // feedBelow is how few members of a large array must wait before the feeder makes more.
 const feedBelow = 2 * entropy.ArrayPiece
 
-// rests knows the arrays that have unmade members. It follows the commits, and is safe
-// for concurrent use.
-type rests struct {
+// lazyArrays tracks the arrays that are not fully expanded. It follows the commits,
+// and is safe for concurrent use.
+type lazyArrays struct {
 	mu     sync.Mutex
-	arrays map[entropy.JobID]*rest
+	arrays map[entropy.JobID]*lazyArray
 }
 
-type rest struct {
+type lazyArray struct {
 	array     *entropy.Array
 	waiting   int  // members that are jobs, have not ended and are at no worker
 	scheduled bool // the member that changed last waits for its time or for other jobs
 }
 
 // state returns the state of the unmade members.
-func (r *rest) state() entropy.State {
+func (r *lazyArray) state() entropy.State {
 	if r.scheduled {
 		return entropy.Scheduled
 	}
@@ -35,7 +35,7 @@ func (r *rest) state() entropy.State {
 }
 
 // arrayChanged follows an array, and reports whether the feeder should look.
-func (r *rests) arrayChanged(a *entropy.Array) bool {
+func (r *lazyArrays) arrayChanged(a *entropy.Array) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch known := r.arrays[a.ID]; {
@@ -43,7 +43,7 @@ func (r *rests) arrayChanged(a *entropy.Array) bool {
 		delete(r.arrays, a.ID)
 		return false
 	case known == nil:
-		r.arrays[a.ID] = &rest{array: a}
+		r.arrays[a.ID] = &lazyArray{array: a}
 	default:
 		known.array = a
 	}
@@ -51,7 +51,7 @@ func (r *rests) arrayChanged(a *entropy.Array) bool {
 }
 
 // jobChanged follows a job, and reports whether the feeder should look.
-func (r *rests) jobChanged(before, j *entropy.Job) bool {
+func (r *lazyArrays) jobChanged(before, j *entropy.Job) bool {
 	if j.Spec.Array == nil {
 		return false
 	}
@@ -76,7 +76,7 @@ func (r *rests) jobChanged(before, j *entropy.Job) bool {
 }
 
 // all returns the arrays by ID, so that a run can be repeated.
-func (r *rests) all() (all []rest) {
+func (r *lazyArrays) all() (all []lazyArray) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(r.arrays)) {
@@ -85,9 +85,9 @@ func (r *rests) all() (all []rest) {
 	return all
 }
 
-// loadRests reads the arrays that have unmade members. The graph and the quotas are loaded.
-func (s *System) loadRests(ctx context.Context) error {
-	s.rests.arrays = make(map[entropy.JobID]*rest)
+// loadLazyArrays reads the arrays that have unmade members. The graph and the quotas are loaded.
+func (s *System) loadLazyArrays(ctx context.Context) error {
+	s.lazyArrays.arrays = make(map[entropy.JobID]*lazyArray)
 	arrays, err := s.cfg.Journal.UnmadeArrays(ctx)
 	for _, a := range arrays {
 		t, err := s.cfg.Journal.Members(ctx, a.ID)
@@ -95,7 +95,7 @@ func (s *System) loadRests(ctx context.Context) error {
 			return err
 		}
 		n := t.States
-		s.rests.arrays[a.ID] = &rest{array: a, scheduled: n[entropy.Scheduled] > 0,
+		s.lazyArrays.arrays[a.ID] = &lazyArray{array: a, scheduled: n[entropy.Scheduled] > 0,
 			waiting: int(n[entropy.Scheduled] + n[entropy.Pending] + n[entropy.Lost] + n[entropy.Retrying])}
 		s.graph.array(a.ID, a.Unmade())
 		s.quotas.arrayChanged(nil, a)
@@ -104,20 +104,20 @@ func (s *System) loadRests(ctx context.Context) error {
 }
 
 // followArray follows a committed change of an array, and reports whether the feeder should look.
-func (s *System) followArray(t *ties, before, a *entropy.Array) bool {
+func (s *System) followArray(t *graphNews, before, a *entropy.Array) bool {
 	s.quotas.arrayChanged(before, a)
 	switch {
 	case before == nil:
 		s.graph.array(a.ID, a.Count)
 	case a.Rest != nil && a.Rest.CanceledAt != nil:
 		look, ended := s.graph.canceled(a.ID, before.Unmade())
-		s.untie(t, look, ended)
+		s.notifyDependents(t, look, ended)
 	}
-	return s.rests.arrayChanged(a)
+	return s.lazyArrays.arrayChanged(a)
 }
 
-// feeder is the one actor that changes arrays. It makes the members of large arrays as
-// earlier ones start, and carries out a [wish] on the members that are not made.
+// feeder is the one actor that changes arrays. It creates the members of large arrays as earlier ones start, and
+// carries out a [jobOperation] on the unmade members.
 type feeder struct {
 	s      *System
 	paused bool // the journal refused an append, and a timer runs
@@ -136,8 +136,8 @@ func (f *feeder) Receive(c *es.Context) {
 	case feedAgain:
 		f.paused = false
 		f.feedAll(c)
-	case *wish:
-		c.Reply(nil, f.onWish(c.Defer().Context(), m))
+	case *jobOperation:
+		c.Reply(nil, f.operateOnUnmade(c.Defer().Context(), m))
 	}
 }
 
@@ -146,7 +146,7 @@ func (f *feeder) feedAll(c *es.Context) {
 	if f.paused {
 		return
 	}
-	for _, r := range f.s.rests.all() {
+	for _, r := range f.s.lazyArrays.all() {
 		if r.waiting >= feedBelow {
 			continue
 		}
@@ -167,7 +167,7 @@ func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
 	a := f.s.newAcceptance(&entropy.Group{Jobs: members, Lineage: array.Lineage}, nil, array.Principal)
 	switch err := a.lookAtJobs(ctx); {
 	case entropy.ErrorCode(err) == entropy.CodeConflict: // an older job has the ID of a member
-		return f.onWish(ctx, &wish{id: array.ID, cmd: entropy.Cancel{Message: entropy.AsError(err).Message}})
+		return f.operateOnUnmade(ctx, &jobOperation{id: array.ID, cmd: entropy.Cancel{Message: entropy.AsError(err).Message}})
 	case err != nil:
 		return err
 	}
@@ -184,18 +184,18 @@ func (f *feeder) makePiece(ctx context.Context, array *entropy.Array) error {
 	return err
 }
 
-// onWish carries out a wish on the rest of an array, unless it was carried out before.
-func (f *feeder) onWish(ctx context.Context, w *wish) error {
+// operateOnUnmade carries out an operation on the unmade members of an array, unless it is a repeat.
+func (f *feeder) operateOnUnmade(ctx context.Context, o *jobOperation) error {
 	s := f.s
-	a, err := s.jobs.Array(ctx, w.id)
+	a, err := s.jobs.Array(ctx, o.id)
 	if err != nil || a.Unmade() == 0 {
 		return err
 	}
-	record, done, err := s.ops.Lookup(ctx, partOf(ctx, w.op, a.ID), w.verb, entropy.Entity(entropy.KindArray, string(a.ID)))
+	record, done, err := s.ops.Lookup(ctx, partOf(ctx, o.op, a.ID), o.verb, entropy.Entity(entropy.KindArray, string(a.ID)))
 	if err != nil || done {
 		return err
 	}
-	next, err := a.Rest.Decide(w.cmd, s.cfg.Now())
+	next, err := a.Rest.Decide(o.cmd, s.cfg.Now())
 	if err != nil {
 		return err
 	}

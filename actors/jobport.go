@@ -75,7 +75,7 @@ func (p *jobPort) EndLease(ctx context.Context, id entropy.JobID, end entropy.En
 // Leased implements fleet.Jobs.
 func (p *jobPort) Leased(ctx context.Context, w entropy.WorkerID) ([]entropy.Held, error) {
 	leased, err := p.s.cfg.Journal.Leases(ctx, w)
-	return append(append(leased, p.s.awaited.of(w)...), p.s.several.of(w)...), err
+	return append(append(leased, p.s.lost.of(w)...), p.s.members.of(w)...), err
 }
 
 // Live implements fleet.Jobs.
@@ -94,7 +94,7 @@ func (p *jobPort) Live(ctx context.Context, h entropy.Held) (*entropy.Job, error
 func (p *jobPort) LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error) {
 	incarnation, seq, items, err = p.s.cfg.Journal.LastClaim(ctx, w)
 	if err == nil {
-		incarnation, seq, items = p.s.several.lastClaim(w, incarnation, seq, items)
+		incarnation, seq, items = p.s.members.lastClaim(w, incarnation, seq, items)
 	}
 	return incarnation, seq, items, err
 }

@@ -37,10 +37,9 @@ func absences(l *Liveness, now time.Time) []entropy.Absence {
 // Absences returns when the control plane was away, the newest last, to the second or so.
 func (s *System) Absences() []entropy.Absence { return s.away }
 
-// overlooked returns by how much longer silent than it is a restart could take a
-// worker that is heard now, by what is on the disk. Restarts do not add to it: each
-// goes on from the same record.
-func (s *System) overlooked(w entropy.WorkerID) time.Duration {
+// unsavedSilence returns how much silence a restart could wrongly attribute to a worker that is heard now, given
+// the saved record. Restarts do not add to it: each continues from the same record.
+func (s *System) unsavedSilence(w entropy.WorkerID) time.Duration {
 	l := s.saved.onDisk.Load()
 	heard, ok := l.Heard[w]
 	if !ok {
@@ -49,28 +48,26 @@ func (s *System) overlooked(w entropy.WorkerID) time.Duration {
 	return max(0, l.Listening-heard-s.restartSlack())
 }
 
-// heardOnDisk returns when a restart would not take a worker that was just heard
-// for more silent than it is. A restart adds restartSlack to what the disk has, so
-// that a worker which reports regularly never waits here. One that was silent for
-// longer when that was saved does, once: its trust in its leases is renewed by the
-// answer, and must not end before they do (L-2, L-3). The harness found that it could.
-func (s *System) heardOnDisk(ctx context.Context, w entropy.WorkerID) error {
-	if s.overlooked(w) == 0 {
+// saveHeard returns once a restart would not overestimate the silence of a worker that was just heard. A restart
+// adds restartSlack to the saved time, so a worker that reports regularly never waits here. One that had been
+// silent for longer at the last save waits once: the answer renews its trust in its leases, and they must not end
+// before that trust does (L-2, L-3).
+func (s *System) saveHeard(ctx context.Context, w entropy.WorkerID) error {
+	if s.unsavedSilence(w) == 0 {
 		return nil
 	}
 	return s.saveLiveness(ctx, w)
 }
 
-// renewed completes the answer to a heartbeat. While the disk is full it cannot be
-// made to renew a whole lease of a worker that was silent when that was last saved,
-// and is not kept back either (H-3): it says how much of the lease would be left
-// after a restart at once. The next heartbeat renews as much again.
-func (s *System) renewed(ctx context.Context, w entropy.WorkerID, reply *entropy.HeartbeatReply) error {
-	err := s.heardOnDisk(ctx, w)
+// limitRenewal completes the answer to a heartbeat. While the disk is full, the answer cannot renew a whole lease
+// of a worker that was silent at the last save, and must not be withheld either (H-3). It then reports how much of
+// the lease would be left after an immediate restart. The next heartbeat renews as much again.
+func (s *System) limitRenewal(ctx context.Context, w entropy.WorkerID, reply *entropy.HeartbeatReply) error {
+	err := s.saveHeard(ctx, w)
 	if entropy.ErrorCode(err) != entropy.CodeDiskFull {
 		return err
 	}
-	reply.Deduct = entropy.Duration(min(s.overlooked(w), s.cfg.LeaseTTL))
+	reply.Deduct = entropy.Duration(min(s.unsavedSilence(w), s.cfg.LeaseTTL))
 	return nil
 }
 
@@ -90,7 +87,7 @@ func (s *System) saveLiveness(ctx context.Context, sake entropy.WorkerID) error 
 	}
 	wait()
 	defer func() { <-s.saved.writing }()
-	if sake != "" && s.overlooked(sake) == 0 {
+	if sake != "" && s.unsavedSilence(sake) == 0 {
 		return nil
 	}
 	l := Liveness{Listening: s.listening.Now(), Heard: s.registry.Heard(), Away: s.away}

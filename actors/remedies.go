@@ -10,7 +10,7 @@ import (
 
 // Restrict adds, changes or lifts a restriction of a worker; see [entropy.Worker.Restrict].
 func (s *System) Restrict(ctx context.Context, id entropy.WorkerID, r entropy.Restriction, isNew bool) error {
-	ref, ok := s.known(id)
+	ref, ok := s.sessionOf(id)
 	if !ok {
 		return entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id)
 	}

@@ -202,7 +202,7 @@ func (s *System) Job(ctx context.Context, id entropy.JobID) (*entropy.Job, error
 	if err != nil {
 		return nil, err
 	}
-	return s.progressing(j), s.jobs.AddRetries(ctx, j)
+	return s.withProgress(j), s.jobs.AddRetries(ctx, j)
 }
 
 // Jobs implements entropy.Service.
@@ -212,7 +212,7 @@ func (s *System) Jobs(ctx context.Context, f entropy.JobFilter) (entropy.JobPage
 	}
 	page, err := s.cfg.Journal.Jobs(ctx, f)
 	for i, j := range page.Jobs {
-		page.Jobs[i] = s.progressing(j)
+		page.Jobs[i] = s.withProgress(j)
 	}
 	return page, err
 }
@@ -228,7 +228,7 @@ func (s *System) Retry(ctx context.Context, id entropy.JobID, op entropy.Operati
 	case old.Array != nil:
 		return nil, notEnded(old)
 	default: // a lost one need not wait longer for its worker
-		return s.wish(ctx, &wish{id, op, "retry", entropy.Reassign{Operation: op.ID}})
+		return s.operate(ctx, &jobOperation{id, op, "retry", entropy.Reassign{Operation: op.ID}})
 	}
 	if _, done, err := s.ops.Lookup(ctx, op, "retry", entropy.Entity(entropy.KindJob, string(id))); err != nil || done {
 		return old, err // done: while it was lost

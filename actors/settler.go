@@ -13,9 +13,8 @@ import (
 	"github.com/entropy-fabric/entropy/actors/job"
 )
 
-// ties tells the settler of jobs that should look whether they may start, and of
-// those that it told and that wait no longer.
-type ties struct{ look, settled []entropy.JobID }
+// graphNews tells the settler which jobs may be able to start, and which no longer wait.
+type graphNews struct{ look, settled []entropy.JobID }
 
 // settleTick has the settler look again at what it told and did not hear of.
 type settleTick struct{}
@@ -50,7 +49,7 @@ func (s *settler) Receive(c *es.Context) {
 	case es.Started: // after a crash as well: whatever was on its way is derived anew
 		s.queue, s.queued, s.told = nil, make(map[entropy.JobID]bool), make(map[entropy.JobID]time.Time)
 		s.push(s.graph.all())
-	case *ties:
+	case *graphNews:
 		for _, id := range m.settled {
 			delete(s.told, id)
 		}
@@ -178,8 +177,8 @@ func (s *System) loadGraph(ctx context.Context) error {
 	})
 }
 
-// tie follows a committed change of a job, in commit order.
-func (s *System) tie(t *ties, before, j *entropy.Job) {
+// followGraph follows a committed change of a job, in commit order.
+func (s *System) followGraph(t *graphNews, before, j *entropy.Job) {
 	was := before != nil && before.State != "" && before.Blocked
 	switch {
 	case j.Blocked && !was:
@@ -193,11 +192,11 @@ func (s *System) tie(t *ties, before, j *entropy.Job) {
 		return
 	}
 	look, array := s.graph.ended(j)
-	s.untie(t, look, array)
+	s.notifyDependents(t, look, array)
 }
 
-// untie has jobs look whether they may start, and wakes those who wait for an array that has ended.
-func (s *System) untie(t *ties, look []entropy.JobID, array entropy.JobID) {
+// notifyDependents queues jobs for the settler, and wakes the calls that wait for an array that has ended.
+func (s *System) notifyDependents(t *graphNews, look []entropy.JobID, array entropy.JobID) {
 	t.look = append(t.look, look...)
 	if array != "" {
 		s.bell.Ring(bell.JobKey(array))

@@ -32,7 +32,7 @@ func (s *System) Status(ctx context.Context) (entropy.Status, error) {
 	}
 	st.Counters["late_results"] = float64(s.tally.late)
 	s.tally.mu.Unlock()
-	for _, r := range s.rests.all() {
+	for _, r := range s.lazyArrays.all() {
 		st.Jobs[r.state()] += int64(r.array.Unmade())
 	}
 	for _, w := range s.registry.List() {
@@ -86,7 +86,7 @@ func (s *System) Waiting(ctx context.Context) ([]entropy.Waiting, error) {
 	add(blocked, entropy.Scheduled, entropy.HurdleDependency, "waiting for other jobs to finish")
 	add(scheduled-blocked, entropy.Scheduled, entropy.HurdleNotBefore, "waiting for their start time")
 	add(retrying, entropy.Retrying, entropy.HurdleBackoff, "waiting to be retried after a failed or lost attempt")
-	for _, r := range s.rests.all() {
+	for _, r := range s.lazyArrays.all() {
 		add(int64(r.array.Unmade()), r.state(), entropy.HurdleDependency, behindMembers)
 	}
 	slices.SortStableFunc(list, func(a, b entropy.Waiting) int { return cmp.Compare(b.Jobs, a.Jobs) })

@@ -42,21 +42,21 @@ type System struct {
 	listening *fleet.Listening
 	sessions  sessions
 
-	tally    *tally
-	retries  retryLevels
-	quotas   quotas
-	rests    rests
-	trees    trees
-	refunds  refunds
-	numbers  numbering
-	awaited  awaited
-	several  memberLeases
-	policy   atomic.Pointer[entropy.Policy]
-	removal  sync.RWMutex // see RemovalLock
-	refusals refusals
-	bell     *bell.Bell
-	tunnels  *tunnel.Broker
-	gossip   atomic.Pointer[entropy.Gossip]
+	tally      *tally
+	retries    retryLevels
+	quotas     quotas
+	lazyArrays lazyArrays
+	trees      trees
+	refunds    refunds
+	numbers    numbering
+	lost       lostByWorker
+	members    memberLeases
+	policy     atomic.Pointer[entropy.Policy]
+	removal    sync.RWMutex // see RemovalLock
+	refusals   refusals
+	bell       *bell.Bell
+	tunnels    *tunnel.Broker
+	gossip     atomic.Pointer[entropy.Gossip]
 
 	saved *savedLiveness
 	away  []entropy.Absence // of the control plane, until this start
@@ -176,13 +176,13 @@ func (s *System) load(ctx context.Context) error {
 	if err := s.loadGraph(ctx); err != nil {
 		return fmt.Errorf("load job dependencies: %w", err)
 	}
-	if err := s.loadRests(ctx); err != nil {
+	if err := s.loadLazyArrays(ctx); err != nil {
 		return fmt.Errorf("load the large arrays: %w", err)
 	}
 	if err := s.loadTrees(ctx); err != nil {
 		return fmt.Errorf("load the job trees: %w", err)
 	}
-	if err := s.loadAwaited(ctx); err != nil {
+	if err := s.loadLost(ctx); err != nil {
 		return fmt.Errorf("load the lost jobs: %w", err)
 	}
 	if err := s.actions.Load(ctx); err != nil {
@@ -295,7 +295,7 @@ func (s *System) recover(ctx context.Context, l Liveness) error {
 		s.trees.noteLeased(j)
 		revive := &job.Revive{RenewedAt: heard[j.Lease.WorkerID]}
 		if list := j.Members(); len(list) > 0 {
-			s.several.changed(nil, j)
+			s.members.changed(nil, j)
 			s.checkpoints.JobChanged(nil, j)
 			revive.Members = make(map[entropy.AssignmentID]time.Duration, len(list))
 			for i := range list {
@@ -328,8 +328,8 @@ func (s *System) session(id entropy.WorkerID, w *entropy.Worker, heard time.Dura
 	return ref, err
 }
 
-// known returns the actor of a worker that exists.
-func (s *System) known(id entropy.WorkerID) (es.Ref, bool) {
+// sessionOf returns the actor of a worker that exists.
+func (s *System) sessionOf(id entropy.WorkerID) (es.Ref, bool) {
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
 	ref, ok := s.sessions.refs[id]

@@ -67,10 +67,10 @@ func (s *System) onCommit(batch []entropy.Change) {
 	<-s.spawned
 	var plan scheduler.Commit
 	var waking []wakeItem
-	var tied ties
+	var deps graphNews
 	var news treeNews
 	var acts []*entropy.Action
-	hungry := false // an array may need more members
+	needsMembers := false // an array may need more members
 	s.tally.addAll(batch)
 	for i := range batch {
 		var j *entropy.Job
@@ -94,7 +94,7 @@ func (s *System) onCommit(batch []entropy.Change) {
 			continue
 		case *entropy.Array:
 			before, _ := batch[i].Before.(*entropy.Array)
-			hungry = s.followArray(&tied, before, state) || hungry
+			needsMembers = s.followArray(&deps, before, state) || needsMembers
 			continue
 		default:
 			continue
@@ -103,15 +103,15 @@ func (s *System) onCommit(batch []entropy.Change) {
 		s.followJob(before, j)
 		s.followTree(&news, before, j)
 		s.noteLoss(before, j)
-		hungry = s.rests.jobChanged(before, j) || hungry
+		needsMembers = s.lazyArrays.jobChanged(before, j) || needsMembers
 		if scheduler.Concerns(before, j) {
 			plan.Jobs = append(plan.Jobs, j)
 		}
 		if at := j.WakeAt(); !at.IsZero() || before != nil && before.State != "" && !before.WakeAt().IsZero() {
 			waking = append(waking, wakeItem{j.ID, at})
 		}
-		s.tie(&tied, before, j)
-		s.tell(before, j)
+		s.followGraph(&deps, before, j)
+		s.wakeWaiters(before, j)
 	}
 	if plan.Loans = s.checkTrees(&news); len(plan.Jobs)+len(plan.Workers)+len(plan.Loans) > 0 || plan.Policy != nil {
 		s.scheduler.Tell(&plan)
@@ -119,10 +119,10 @@ func (s *System) onCommit(batch []entropy.Change) {
 	if len(waking) > 0 {
 		s.waker.Tell(&wakes{waking})
 	}
-	if len(tied.look)+len(tied.settled) > 0 {
-		s.settler.Tell(&tied)
+	if len(deps.look)+len(deps.settled) > 0 {
+		s.settler.Tell(&deps)
 	}
-	if hungry {
+	if needsMembers {
 		s.feeder.Tell(feed{})
 	}
 	s.actions.Dispatch(acts, plan.Policy != nil)
@@ -134,14 +134,14 @@ func (s *System) followJob(before, j *entropy.Job) {
 	s.retries.of(j).changed(before, j)
 	s.quotas.changed(before, j, s.SizeOf)
 	s.refusals.changed(before, j)
-	s.awaited.changed(before, j)
-	s.several.changed(before, j)
+	s.lost.changed(before, j)
+	s.members.changed(before, j)
 	s.checkpoints.JobChanged(before, j)
 	s.judge(before, j)
 }
 
-// tell wakes those who wait for a job.
-func (s *System) tell(before, j *entropy.Job) {
+// wakeWaiters wakes the calls that wait for a job.
+func (s *System) wakeWaiters(before, j *entropy.Job) {
 	if j.State.Terminal() || j.State == entropy.Running && (before == nil || before.State != entropy.Running) {
 		s.bell.Ring(bell.JobKey(j.ID))
 	}

@@ -118,7 +118,8 @@ func (s *System) Signal(ctx context.Context, id entropy.JobID, r entropy.SignalR
 		return err
 	}
 	lease := out.Job.Lease
-	conn, err := s.tunnels.Open(ctx, lease.WorkerID, entropy.TunnelOrder{JobID: id, AssignmentID: lease.AssignmentID, Signal: name, Steps: r.Steps && j.Spec.Batch != nil})
+	conn, err := s.tunnels.Open(ctx, lease.WorkerID, entropy.TunnelOrder{JobID: id, AssignmentID: lease.AssignmentID,
+		Signal: name, Steps: r.Steps && j.Spec.Batch != nil})
 	if err != nil {
 		return entropy.Errorf(entropy.CodeConflict, "the signal was not sent: %s", entropy.AsError(err).Message)
 	}

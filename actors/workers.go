@@ -22,7 +22,7 @@ func (s *System) Clocks() []clock.Other { return s.registry.Clocks(s.listening.N
 
 // SetWorker implements entropy.Service.
 func (s *System) SetWorker(ctx context.Context, id entropy.WorkerID, mode entropy.WorkerMode, op entropy.Operation) (entropy.WorkerInfo, error) {
-	ref, ok := s.known(id)
+	ref, ok := s.sessionOf(id)
 	if !ok {
 		return entropy.WorkerInfo{}, entropy.Errorf(entropy.CodeNotFound, "worker %s not found", id).WithHint("list workers with entropy workers")
 	}
@@ -52,9 +52,9 @@ func (s *System) RegisterLocal(ctx context.Context, r entropy.Registration) (ent
 	return s.register(ctx, &fleet.Register{Registration: r, Local: true})
 }
 
-// succeeds reports whether a key has replaced the one that a worker last registered with: an
+// isSuccessor reports whether a key has replaced the one that a worker last registered with: an
 // admin has freed the name, and this key has joined under it.
-func (s *System) succeeds(ctx context.Context, id entropy.WorkerID, keyHash string) (bool, error) {
+func (s *System) isSuccessor(ctx context.Context, id entropy.WorkerID, keyHash string) (bool, error) {
 	if w, ok := s.registry.Info(id); !ok || w.KeyHash == keyHash {
 		return false, nil
 	}

@@ -17,21 +17,21 @@ func (s *System) caller(ctx context.Context) (entropy.WorkerID, es.Ref, error) {
 	if p.Role != entropy.RoleWorker {
 		return "", es.Ref{}, entropy.Errorf(entropy.CodeForbidden, "only a registered worker may make this call")
 	}
-	ref, ok := s.known(entropy.WorkerID(p.Name))
+	ref, ok := s.sessionOf(entropy.WorkerID(p.Name))
 	if !ok {
 		return "", es.Ref{}, entropy.Errorf(entropy.CodeStale, "worker %s is not registered", p.Name).WithHint("register first")
 	}
 	return entropy.WorkerID(p.Name), ref, nil
 }
 
-// checked is caller, for a call that also names an incarnation.
-func (s *System) checked(ctx context.Context, incarnation uint64) (entropy.WorkerID, error) {
+// checkedCaller is caller, for a call that also names an incarnation.
+func (s *System) checkedCaller(ctx context.Context, incarnation uint64) (entropy.WorkerID, error) {
 	w, ref, err := s.caller(ctx)
 	if err != nil {
 		return "", err
 	}
 	if _, err = ref.Ask(ctx, &fleet.Check{Incarnation: incarnation}).Await(ctx); err == nil {
-		err = s.heardOnDisk(ctx, w)
+		err = s.saveHeard(ctx, w)
 	}
 	return w, err
 }
@@ -56,7 +56,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 		return entropy.Registered{}, err
 	}
 	id := entropy.WorkerID(p.Name)
-	if _, ok := s.known(id); !ok { // nothing is kept of a worker that was never registered
+	if _, ok := s.sessionOf(id); !ok { // nothing is kept of a worker that was never registered
 		if _, _, err := (&entropy.Worker{ID: id}).Register(r, s.cfg.Now()); err != nil {
 			return entropy.Registered{}, err
 		}
@@ -65,7 +65,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	if err != nil {
 		return entropy.Registered{}, err
 	}
-	if m.Successor, err = s.succeeds(ctx, id, r.KeyHash); err != nil {
+	if m.Successor, err = s.isSuccessor(ctx, id, r.KeyHash); err != nil {
 		return entropy.Registered{}, err
 	}
 	reply, err := answer[entropy.Registered](ctx, ref.Ask(ctx, m))
@@ -74,7 +74,7 @@ func (s *System) register(ctx context.Context, m *fleet.Register) (entropy.Regis
 	reply.SaveSchedules, reply.Ahead, reply.Attachments = true, true, true
 	reply.Held = s.trees.markHeld(r.Inventory, reply.Held)
 	if err == nil {
-		err = s.heardOnDisk(ctx, id)
+		err = s.saveHeard(ctx, id)
 	}
 	return reply, err
 }
@@ -110,7 +110,7 @@ func (s *System) Heartbeat(ctx context.Context, h entropy.Heartbeat) (entropy.He
 	reply.Gossip, reply.Tunnels = s.gossip.Load(), s.tunnels.Waiting(w)
 	if err == nil {
 		s.relaySaves(ctx, w, h.Evacuation.Bounded())
-		err = s.renewed(ctx, w, &reply)
+		err = s.limitRenewal(ctx, w, &reply)
 	}
 	return reply, err
 }
@@ -135,7 +135,7 @@ func (s *System) Leave(ctx context.Context, r entropy.LeaveRequest) error {
 
 // Ack implements entropy.WorkerService.
 func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemResult, error) {
-	w, err := s.checked(ctx, r.Incarnation)
+	w, err := s.checkedCaller(ctx, r.Incarnation)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 			return nil, err
 		}
 	}
-	return s.each(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
+	return s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
 		h := r.Items[i]
 		ack := entropy.Ack{AssignmentID: h.AssignmentID, WorkerID: w}
 		if h.Place != nil {
@@ -156,11 +156,11 @@ func (s *System) Ack(ctx context.Context, r entropy.AckRequest) ([]entropy.ItemR
 
 // Refuse implements entropy.WorkerService.
 func (s *System) Refuse(ctx context.Context, r entropy.RefuseRequest) ([]entropy.ItemResult, error) {
-	w, err := s.checked(ctx, r.Incarnation)
+	w, err := s.checkedCaller(ctx, r.Incarnation)
 	if err != nil {
 		return nil, err
 	}
-	return s.each(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
+	return s.askEach(ctx, len(r.Items), func(i int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand) {
 		x := r.Items[i]
 		cause := entropy.CauseRefused
 		if x.Transient {
@@ -170,8 +170,8 @@ func (s *System) Refuse(ctx context.Context, r entropy.RefuseRequest) ([]entropy
 	})
 }
 
-// each asks one command per item of a batch and gathers the results in order.
-func (s *System) each(ctx context.Context, n int, item func(int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand)) ([]entropy.ItemResult, error) {
+// askEach asks one command per item of a batch and gathers the results in order.
+func (s *System) askEach(ctx context.Context, n int, item func(int) (entropy.JobID, entropy.AssignmentID, entropy.JobCommand)) ([]entropy.ItemResult, error) {
 	if n > entropy.MaxBatch {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%d items in one call, at most %d are allowed", n, entropy.MaxBatch)
 	}
@@ -203,7 +203,7 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 	if len(r.Items) > entropy.MaxBatch {
 		return nil, entropy.Errorf(entropy.CodeTooLarge, "%d completions in one call, at most %d are allowed", len(r.Items), entropy.MaxBatch)
 	}
-	w, err := s.checked(ctx, r.Incarnation)
+	w, err := s.checkedCaller(ctx, r.Incarnation)
 	if err != nil {
 		return nil, err
 	}
@@ -225,7 +225,7 @@ func (s *System) Complete(ctx context.Context, r entropy.CompleteRequest) ([]ent
 	}
 	for i := range r.Items {
 		if replies[i].Verdict == "" {
-			s.decided(ctx, &r.Items[i], questions[i], &replies[i])
+			s.awaitVerdict(ctx, &r.Items[i], questions[i], &replies[i])
 		}
 	}
 	return replies, nil
@@ -254,7 +254,7 @@ func checkCompletion(c *entropy.Completion) error {
 	return nil
 }
 
-func (s *System) decided(ctx context.Context, c *entropy.Completion, q es.Question, reply *entropy.CompletionReply) {
+func (s *System) awaitVerdict(ctx context.Context, c *entropy.Completion, q es.Question, reply *entropy.CompletionReply) {
 	out, err := jobdir.Await(ctx, q)
 	switch entropy.ErrorCode(err) {
 	case "":

@@ -9,17 +9,16 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// awaited is which lost jobs wait for the word of which silent worker: what it no longer
-// has when it registers again need not be waited for. It follows the commits, in order,
-// and is safe for concurrent use.
-type awaited struct {
+// lostByWorker indexes lost assignments by their silent worker. When the worker registers again, the jobs that it
+// no longer has need not wait for it. It follows the commits, in order, and is safe for concurrent use.
+type lostByWorker struct {
 	mu      sync.Mutex
 	workers map[entropy.WorkerID]map[entropy.JobID]entropy.AssignmentID
 }
 
-// loadAwaited reads which jobs were lost before the start.
-func (s *System) loadAwaited(ctx context.Context) error {
-	s.awaited.workers = make(map[entropy.WorkerID]map[entropy.JobID]entropy.AssignmentID)
+// loadLost reads which jobs were lost before the start.
+func (s *System) loadLost(ctx context.Context) error {
+	s.lost.workers = make(map[entropy.WorkerID]map[entropy.JobID]entropy.AssignmentID)
 	f := entropy.JobFilter{States: []entropy.State{entropy.Lost}, Limit: entropy.MaxBatch}
 	for {
 		page, err := s.cfg.Journal.Jobs(ctx, f)
@@ -27,7 +26,7 @@ func (s *System) loadAwaited(ctx context.Context) error {
 			return err
 		}
 		for _, j := range page.Jobs {
-			s.awaited.changed(nil, j)
+			s.lost.changed(nil, j)
 		}
 		if f.Cursor = page.Next; f.Cursor == "" {
 			return nil
@@ -36,7 +35,7 @@ func (s *System) loadAwaited(ctx context.Context) error {
 }
 
 // changed follows a commit: before is nil for a new job.
-func (a *awaited) changed(before, j *entropy.Job) {
+func (a *lostByWorker) changed(before, j *entropy.Job) {
 	if j.State != entropy.Lost && (before == nil || before.State != entropy.Lost) {
 		return
 	}
@@ -59,7 +58,7 @@ func (a *awaited) changed(before, j *entropy.Job) {
 }
 
 // of returns the lost assignments of a worker, by job.
-func (a *awaited) of(w entropy.WorkerID) (lost []entropy.Held) {
+func (a *lostByWorker) of(w entropy.WorkerID) (lost []entropy.Held) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for id, assignment := range a.workers[w] {
