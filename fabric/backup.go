@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/fabric/internal/orders"
+	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
@@ -53,9 +56,14 @@ func (b *BackupConfig) Validate() error {
 // BackupFile in a data directory says what became of the last backup of it.
 const BackupFile = "backup.json"
 
-// notBackedUp is made anew at a start, or belongs to this machine.
-var notBackedUp = []string{busDir, BackupFile, diskFile, leapFile, SupersededFile, URLFile, followedFile, promoteFile, promotedFile, tookOverFile, followerFile, plane.RecordFile, replacedBus, "lock", "lost+found", "worker/" + workerState,
-	"store/tmp", "store/stage", "store/upload", "store/partial", "store/owner", "store/trash", "store/lock", spoolDir + "/lock", reserveFile}
+// notBackedUp lists the files that a start recreates, or that belong to this machine.
+var notBackedUp = []string{
+	busDir, BackupFile, retention.DiskFile, retention.JumpFile, SupersededFile, URLFile,
+	followedFile, promoteFile, promotedFile, tookOverFile, followerFile, plane.RecordFile, replacedBus,
+	"lock", "lost+found", "worker/" + workerState,
+	"store/tmp", "store/stage", "store/upload", "store/partial", "store/owner", "store/trash", "store/lock",
+	orders.SpoolDir + "/lock", retention.ReserveFile,
+}
 
 // Backup backs up a data directory, whose control plane may be at work, and notes there
 // what became of it. Place is a directory or s3://BUCKET/PREFIX; progress, which may be
@@ -124,5 +132,5 @@ func ScrubBackups(ctx context.Context, conf backup.ScrubConfig) (backup.ScrubRes
 // LastBackup returns what became of the last backup of a data directory; nil when there
 // was none.
 func LastBackup(dir string) (*entropy.BackupStatus, error) {
-	return readNote[entropy.BackupStatus](dir, BackupFile)
+	return note.Read[entropy.BackupStatus](dir, BackupFile)
 }

@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -31,7 +34,7 @@ type backupRecord struct {
 // loadBackupNote treats an unreadable note as empty: that must not stop backups, and the
 // status reports it.
 func loadBackupNote(dir string) *backupNote {
-	n, err := readNote[backupNote](dir, BackupFile)
+	n, err := note.Read[backupNote](dir, BackupFile)
 	if err != nil || n == nil {
 		n = new(backupNote)
 	}
@@ -62,12 +65,15 @@ func (r *backupRecord) save(dir string) error {
 	if r.At != nil || n.At == nil { // a mistyped location must not hide the last good backup
 		n.BackupStatus = r.BackupStatus
 	}
-	return writeNote(dir, BackupFile, n)
+	return note.Write(dir, BackupFile, n)
 }
 
 // take makes a backup and records the outcome in r.
 func (r *backupRecord) take(ctx context.Context, conf backup.Config) (backup.Result, error) {
-	conf.Journal, conf.Without, conf.LocationID, conf.Lost = JournalFile, notBackedUp, r.LocationID, lostFiles
+	conf.Journal, conf.Without, conf.LocationID = JournalFile, notBackedUp, r.LocationID
+	conf.Lost = func(ctx context.Context, dir string, gone []string) ([]string, error) {
+		return retention.LostFiles(ctx, dir, JournalFile, gone)
+	}
 	if pair, _ := plane.ReadRecord(conf.Dir); pair != nil && !pair.Leads() { // a damaged record is no reason to have no backup
 		return backup.Result{Findings: new(backup.Findings)}, entropy.Errorf(entropy.CodeConflict, "%s is the standby of a pair and may be out of date; back up the control plane that serves, at %s, or give both --backup-to", conf.Dir, pair.Address)
 	}
@@ -139,22 +145,23 @@ func describeProblem(err error) string {
 }
 
 // backupAlarms returns what is wrong with the backups.
-func backupAlarms(b *entropy.BackupStatus, dir, keyFile string, now time.Time) (alarms []string) {
+func backupAlarms(b *entropy.BackupStatus, dir, keyFile string, now time.Time) (all []entropy.Alarm) {
 	switch every := b.Interval.D(); {
 	case b.Problem != "":
-		alarms = append(alarms, "the last backup failed: "+b.Problem)
+		all = append(all, alarms.New(alarms.BackupFailed, "", "the last backup failed: %s", b.Problem))
 	case every > 0 && b.At != nil && now.Sub(*b.At) > 2*every+time.Hour:
-		alarms = append(alarms, "backups are overdue: the last one was made at "+b.At.Format(time.DateTime)+" UTC")
+		all = append(all, alarms.New(alarms.BackupOverdue, "", "backups are overdue: the last one was made at %s UTC", b.At.Format(time.DateTime)))
 	}
 	if b.Damage != "" {
-		alarms = append(alarms, b.Damage)
+		all = append(all, entropy.Alarm{Kind: alarms.BackupDamaged, Text: b.Damage})
 	}
 	if b.DamagedFiles > 0 {
-		alarms = append(alarms, fmt.Sprintf("the last backup found damaged or missing files in the data directory (%d); to list them and put their copies back, run: %s",
-			b.DamagedFiles, RepairFilesCommand(b.Place, dir, keyFile)))
+		all = append(all, entropy.Alarm{Kind: alarms.FilesDamaged,
+			Text: fmt.Sprintf("the last backup found damaged or missing files in the data directory (%d)", b.DamagedFiles),
+			Hint: "to list them and put their copies back, run: " + RepairFilesCommand(b.Place, dir, keyFile)})
 	}
 	if b.NotRotated != "" {
-		alarms = append(alarms, "older backups cannot be removed, so "+b.Place+" will fill up: "+b.NotRotated)
+		all = append(all, alarms.New(alarms.BackupNotRotated, "", "older backups cannot be removed, so %s will fill up: %s", b.Place, b.NotRotated))
 	}
-	return alarms
+	return all
 }

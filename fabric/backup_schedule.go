@@ -1,7 +1,6 @@
 package fabric
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -9,6 +8,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
@@ -35,18 +36,16 @@ type backupSchedule struct {
 	made bool          // it has made a backup
 }
 
-func (c *Control) backupSchedule() *backupSchedule {
-	return &backupSchedule{conf: c.cfg.Backup.withDefaults(), dir: c.cfg.DataDir, version: c.cfg.Version, log: c.cfg.Logger, now: time.Now, sleep: retry.Sleep, latest: &c.lastBackup}
+func newBackupSchedule(cfg *ControlConfig) *backupSchedule {
+	return &backupSchedule{conf: cfg.Backup.withDefaults(), dir: cfg.DataDir, version: cfg.Version, log: cfg.Logger,
+		now: time.Now, sleep: retry.Sleep, latest: new(atomic.Pointer[backupRecord])}
 }
 
-// runBackups makes backups until ctx ends, if there is a place for them.
-func (c *Control) runBackups(ctx context.Context) {
-	if c.cfg.Backup.To != "" {
-		c.backupSchedule().run(ctx)
-	}
-}
-
+// run makes backups until ctx ends, if they have a destination.
 func (s *backupSchedule) run(ctx context.Context) {
+	if s.conf.To == "" {
+		return
+	}
 	for backoff := backupPoll; ; {
 		var pause time.Duration
 		if err := s.step(ctx); err != nil {
@@ -144,36 +143,22 @@ func (s *backupSchedule) save(r *backupRecord) {
 }
 
 func (s *backupSchedule) noteWritable() bool {
-	n, err := readNote[backupNote](s.dir, BackupFile)
-	return err == nil && n != nil && writeNote(s.dir, BackupFile, n) == nil
+	n, err := note.Read[backupNote](s.dir, BackupFile)
+	return err == nil && n != nil && note.Write(s.dir, BackupFile, n) == nil
 }
 
-// backupStatus returns the state of the scheduled backups, or else of the last manual one,
-// and what is wrong with them.
-func (c *Control) backupStatus() (*entropy.BackupStatus, []string) {
-	last, err := LastBackup(c.cfg.DataDir)
-	var alarms []string
+// addStatus adds the state of the scheduled backups, or else of the last manual one, to a status.
+func (s *backupSchedule) addStatus(st *entropy.Status) {
+	last, err := LastBackup(s.dir)
 	if err != nil {
-		last, alarms = nil, []string{"cannot determine when the last backup was made: " + err.Error()}
+		last = nil
+		alarms.Add(st, alarms.New(alarms.BackupUnknown, "", "cannot determine when the last backup was made: %v", err))
 	}
-	if c.cfg.Backup.To != "" {
-		last = &c.backupSchedule().record().BackupStatus
-		last.Interval = entropy.Duration(cmp.Or(c.cfg.Backup.Every, backupEvery))
+	if s.conf.To != "" {
+		last = &s.record().BackupStatus
+		last.Interval = entropy.Duration(s.conf.Every)
 	}
-	if last != nil {
-		alarms = append(alarms, backupAlarms(last, c.cfg.DataDir, c.cfg.Backup.KeyFile, time.Now())...)
+	if st.Backup = last; last != nil {
+		alarms.Add(st, backupAlarms(last, s.dir, s.conf.KeyFile, s.now())...)
 	}
-	return last, alarms
-}
-
-// withBackups is the status that the metrics show: that of the actors, and the backups.
-type withBackups struct{ control *Control }
-
-func (w withBackups) Status(ctx context.Context) (entropy.Status, error) {
-	st, err := w.control.system.Status(ctx)
-	var alarms []string
-	st.Backup, alarms = w.control.backupStatus()
-	st.Alarms = append(st.Alarms, alarms...)
-	w.control.addFailover(&st)
-	return st, err
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -55,9 +57,11 @@ func (s *testSchedule) runFor(d time.Duration) {
 func (s *testSchedule) want(backups int, alarm string) {
 	s.t.Helper()
 	all, _ := backup.List(s.t.Context(), s.conf.To)
-	alarms := strings.Join(backupAlarms(&s.record().BackupStatus, s.dir, "", s.at), "\n")
-	if len(all) != backups || !strings.Contains(alarms, alarm) || alarm == "" && alarms != "" {
-		s.t.Fatalf("%d backups and the alarms %q; want %d and %q", len(all), alarms, backups, alarm)
+	var st entropy.Status
+	alarms.Add(&st, backupAlarms(&s.record().BackupStatus, s.dir, "", s.at)...)
+	lines := strings.Join(st.Alarms, "\n")
+	if len(all) != backups || !strings.Contains(lines, alarm) || alarm == "" && lines != "" {
+		s.t.Fatalf("%d backups and the alarms %q; want %d and %q", len(all), lines, backups, alarm)
 	}
 }
 

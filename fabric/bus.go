@@ -3,16 +3,17 @@ package fabric
 import (
 	"context"
 	"crypto/x509"
-	"errors"
 	"net"
 	"os"
+	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/bus"
-	"github.com/entropy-fabric/entropy/cluster/telemetry"
+	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/fabric/internal/healing"
+	"github.com/entropy-fabric/entropy/fabric/internal/notices"
+	"github.com/entropy-fabric/entropy/fabric/internal/orders"
 	"github.com/entropy-fabric/entropy/persistence/outbox"
 )
 
@@ -52,113 +53,40 @@ const (
 // defaultBusPort is NATS's own. Tests change it.
 var defaultBusPort = "4222"
 
-// openBus starts the bus, and the relay of the journal to it. A large store is read after opened is closed.
-func (c *Control) openBus(ctx context.Context, opened <-chan struct{}) error {
-	b := &c.cfg.Bus
-	if b.Off {
-		return nil
+// OwnExecutor is the name of the control plane's own executor.
+const OwnExecutor = orders.OwnExecutor
+
+// openOrders starts the bus, and the relay of the journal to it. A large store is read after opened is closed.
+func (c *Control) openOrders(ctx context.Context, opened <-chan struct{}) (err error) {
+	conf := orders.Config{
+		Dir: c.cfg.DataDir, Journal: c.journal, Tokens: c.tokens, Logger: c.cfg.Logger, Barrier: c.cfg.pair.barrier,
+		Executors: c.cfg.Executors, Builtin: c.cfg.Builtin, InProcess: slices.Concat(healing.Commands, notices.Commands),
+		RegisterInProcess: func(to executor.Registry) {
+			c.analysis.Register(to)
+			c.notifier.Register(to)
+		},
 	}
-	if err := c.checkExecutors(); err != nil {
+	if b := &c.cfg.Bus; !b.Off {
+		conf.Bus = &bus.Config{
+			Name: c.ClusterID(), Dir: c.dir.Join(busDir), Listen: b.Listen, TLS: c.serverTLS, Insecure: c.cfg.Insecure,
+			URL: b.URL, Replicas: b.Replicas, CredsFile: b.CredsFile, NKeySeedFile: b.NKeySeedFile, Patient: true,
+			Users: busUsers{c.tokens}, MaxStore: b.MaxStore, Sources: b.Sources, Logger: c.cfg.Logger, Later: opened,
+			Rebuild: func() { c.relays.each((*outbox.Relay).Audit) },
+		}
+		if b.Listen == "" && b.URL == "" {
+			host := c.listener.Addr().(*net.TCPAddr).IP.String()
+			conf.Bus.Listen, conf.Fallback = net.JoinHostPort(host, defaultBusPort), net.JoinHostPort(host, "0")
+		}
+		if b.CAFile != "" {
+			if conf.Bus.RootCAs, err = readRoots(b.CAFile); err != nil {
+				return err
+			}
+		}
+	}
+	if c.orders, err = orders.Open(ctx, conf); err != nil || conf.Bus == nil {
 		return err
 	}
-	cfg := bus.Config{
-		Name: c.journal.ClusterID(), Dir: c.dir.Join(busDir), Listen: b.Listen, TLS: c.serverTLS, Insecure: c.cfg.Insecure, Users: busUsers{c.tokens}, MaxStore: b.MaxStore,
-		URL: b.URL, Replicas: b.Replicas, CredsFile: b.CredsFile, NKeySeedFile: b.NKeySeedFile, Patient: true, Sources: b.Sources, Logger: c.cfg.Logger,
-		Rebuild: c.reissue, DeadLetter: c.bury, Later: opened,
-	}
-	err := c.catalog.load(ctx, c.journal)
-	if err != nil {
-		return err
-	}
-	if b.CAFile != "" {
-		if cfg.RootCAs, err = readRoots(b.CAFile); err != nil {
-			return err
-		}
-	}
-	if c.bus, err = c.startBus(ctx, cfg); err != nil {
-		return err
-	}
-	// Subscribe now, so that a request that arrives before Run waits for its answer.
-	for _, subject := range []string{bus.SubjectAsk, bus.SubjectAsk + ".*"} {
-		asks, err := c.bus.Subscribe(subject)
-		if err != nil {
-			return err
-		}
-		c.asks = append(c.asks, asks)
-	}
-	c.tokens.ShutOut = func(t entropy.TokenInfo) {
-		c.bus.Revoke(bus.Credential{Name: t.Name})
-		if t.Role == entropy.RoleExecutor {
-			c.reissueOrders() // what waits for it may be another's now
-		}
-	}
-	c.tokens.Executes = c.ensureCommands
-	c.ensureCommands(ctx, c.tokens.Commands())
-	c.facts = bus.NewSink(c.bus, c.journal)
-	c.facts.TellAskers(c.askerOf)
-	return c.addRelay(outbox.Config{Name: "bus", Sink: c.facts, Barrier: c.barrier, Gather: relayGathers})
-}
-
-// ensureCommands makes the queues of commands: executors bind to what is there.
-func (c *Control) ensureCommands(ctx context.Context, commands []string) {
-	for _, command := range commands {
-		if err := c.bus.EnsureCommand(ctx, command); err != nil {
-			c.cfg.Logger.Warn("cannot create the queue of a command; it will be created with the first order", "command", command, "error", err)
-		}
-	}
-}
-
-// relayGathers is how often sinks are written to at most under a steady flow: each
-// delivery costs flushes of the disk that whoever waits for the journal needs.
-const relayGathers = 20 * time.Millisecond
-
-// relayBatch is how many events a sink gets at a time, at most.
-const relayBatch = 2048
-
-// addRelay makes a relay of the journal to a sink; runRelays runs it. The caller gives the
-// name, the sink and the pace.
-func (c *Control) addRelay(conf outbox.Config) error {
-	conf.Source, conf.Cursor, conf.Batch, conf.Logger = c.journal, c.dir.Join(cursorDir, conf.Name), relayBatch, c.cfg.Logger
-	relay, err := outbox.New(conf)
-	if err != nil {
-		return err
-	}
-	c.relaying.Lock()
-	defer c.relaying.Unlock()
-	c.relays = append(c.relays, relay)
-	return nil
-}
-
-// eachRelay calls f, which is quick, with every relay.
-func (c *Control) eachRelay(f func(*outbox.Relay)) {
-	c.relaying.RLock()
-	defer c.relaying.RUnlock()
-	for _, r := range c.relays {
-		f(r)
-	}
-}
-
-// runRelays relays the journal to its sinks until ctx ends.
-func (c *Control) runRelays(ctx context.Context) {
-	var running sync.WaitGroup
-	c.eachRelay(func(r *outbox.Relay) { running.Go(func() { r.Run(ctx) }) })
-	running.Wait()
-}
-
-// startBus listens where it was told to, or where there is room.
-func (c *Control) startBus(ctx context.Context, cfg bus.Config) (*bus.Bus, error) {
-	if cfg.Listen != "" || cfg.URL != "" {
-		return bus.Start(ctx, cfg)
-	}
-	host := c.listener.Addr().(*net.TCPAddr).IP.String()
-	for _, port := range []string{defaultBusPort, "0"} {
-		cfg.Listen = net.JoinHostPort(host, port)
-		b, err := bus.Start(ctx, cfg)
-		if err == nil || port == "0" || entropy.ErrorCode(err) != entropy.CodeUnavailable {
-			return b, err
-		}
-	}
-	return nil, errors.New("unreachable")
+	return c.addRelay(outbox.Config{Name: "bus", Sink: c.orders.Sink(), Barrier: conf.Barrier, Gather: relayGathers})
 }
 
 func readRoots(path string) (*x509.CertPool, error) {
@@ -202,38 +130,22 @@ func (b *BusConfig) Validate() error {
 }
 
 // Bus returns the control plane's bus; nil when it has none.
-func (c *Control) Bus() *bus.Bus { return c.bus }
-
-// Outbox returns how far the journal is relayed to each of its sinks.
-func (c *Control) Outbox() (stats []outbox.Stats) {
-	c.eachRelay(func(r *outbox.Relay) { stats = append(stats, r.Stats()) })
-	return stats
-}
+func (c *Control) Bus() *bus.Bus { return c.orders.Bus() }
 
 // BusURL says where the bus is, for people and for clients of NATS, without a password: "" when there is none.
 func (c *Control) BusURL() string {
+	b := c.Bus()
 	switch {
-	case c.bus == nil:
+	case b == nil:
 		return ""
 	case c.cfg.Bus.URL != "":
-		return c.bus.URL()
-	case c.bus.Addr() == nil:
+		return b.URL()
+	case b.Addr() == nil:
 		return ""
 	}
 	scheme := "nats://"
 	if c.serverTLS != nil {
 		scheme = "tls://"
 	}
-	return scheme + c.bus.Addr().String()
-}
-
-// outboxStats gives telemetry the outbox's figures in its own words.
-func (c *Control) outboxStats() (all []telemetry.OutboxStats) {
-	if s, ok := c.ClickHouse(); ok {
-		all = append(all, telemetry.OutboxStats{Sink: "clickhouse", Lag: s.Behind, LagFor: s.For, Delivered: s.Sent, Failures: s.Failures})
-	}
-	for _, s := range c.Outbox() {
-		all = append(all, telemetry.OutboxStats{Sink: s.Name, Lag: s.Lag, LagFor: s.LagFor, Delivered: s.Delivered, Failures: s.Failures})
-	}
-	return all
+	return scheme + b.Addr().String()
 }

@@ -47,8 +47,8 @@ func (c *Control) History(since time.Time) entropy.History { return c.history.Hi
 const dismissedFile = "dismissed.json"
 
 func (c *Control) overview() *overview.Overview {
-	return overview.New(overview.Config{Service: c.Service(), Journal: c.journal.Reader, Analyzer: c.Entropy(), Waiting: c.system.Waiting, Listed: c.listed,
-		File: filepath.Join(c.cfg.DataDir, dismissedFile), Now: time.Now})
+	return overview.New(overview.Config{Service: c.Service(), Journal: c.journal.Reader, Analyzer: c.Entropy(), Waiting: c.system.Waiting,
+		Listed: c.analysis.Listed, File: filepath.Join(c.cfg.DataDir, dismissedFile), Now: time.Now})
 }
 
 // workerURL is [Control.URL] with the host's name if the control plane listens on all addresses.

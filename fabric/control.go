@@ -12,16 +12,12 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
-	"github.com/entropy-fabric/entropy/actors/analyzer/live"
-	"github.com/entropy-fabric/entropy/actors/reflex"
 	"github.com/entropy-fabric/entropy/cluster"
 	"github.com/entropy-fabric/entropy/cluster/api"
-	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/cluster/dashboard"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/enroll"
@@ -30,17 +26,17 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cluster/telemetry"
 	"github.com/entropy-fabric/entropy/cluster/vault"
-	"github.com/entropy-fabric/entropy/fabric/internal/healing"
+	"github.com/entropy-fabric/entropy/fabric/internal/analysis"
 	"github.com/entropy-fabric/entropy/fabric/internal/history"
 	"github.com/entropy-fabric/entropy/fabric/internal/notices"
+	"github.com/entropy-fabric/entropy/fabric/internal/orders"
+	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/fabric/internal/traces"
 	"github.com/entropy-fabric/entropy/internal/connect"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
-	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
-	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 	"github.com/entropy-fabric/entropy/persistence/outbox"
 )
 
@@ -119,6 +115,15 @@ func (c ControlConfig) withDefaults() ControlConfig {
 	return c
 }
 
+// validate reports what is wrong with the settings as they are written.
+func (c *ControlConfig) validate() error {
+	c.TLS = c.TLS || c.MTLS
+	if c.TLS && c.Insecure {
+		return entropy.Errorf(entropy.CodeInvalid, "TLS and plain HTTP cannot be used together").WithHint("remove either --insecure, or --tls and --mtls")
+	}
+	return errors.Join(c.Bus.Validate(), c.Ledger.Validate(), c.Analyzer.Validate(), c.Rules.validate())
+}
+
 func (c *ControlConfig) listen(ctx context.Context) (net.Listener, error) {
 	if c.pair != nil {
 		return c.pair.api, nil
@@ -150,39 +155,25 @@ type Control struct {
 	journal *journal.Journal
 	store   *artifact.Store
 	system  *actors.System
-	running atomic.Pointer[actors.System] // as system, for those who may come before it
 
-	follower   follower                     // the asynchronous standby
-	lastBackup atomic.Pointer[backupRecord] // of the schedule
+	retention *retention.Keeper
+	analysis  *analysis.Engine
+	orders    *orders.Dispatcher
+	notifier  *notices.Notifier
+	history   *history.Keeper
+	traces    *traces.Teller // nil: they are off
+	approvals api.Approvals  // nil: they are given here only
+	backups   *backupSchedule
+	relays    relaySet
+	follower  follower // the asynchronous standby
 
-	relaying sync.RWMutex
-	relays   []*outbox.Relay // of the journal, each to a sink
-
-	ledger     *ledgerdb.Ledger
-	clickhouse *clickhouse.Ledger                // nil: none is configured
-	mirror     atomic.Pointer[clickhouse.Mirror] // likewise
-	inbox      *ingest.Inbox
-	watch      *live.Watcher  // the analyzer; nil: there is none
-	reflex     *reflex.Reflex // applies the rules; nil: nobody does
-	healer     *healing.Healer
-	notifier   *notices.Notifier
-	direct     *directOrders // nil: there is a bus
-	auth       *identity.Authenticator
-	server     *api.Server
-
-	healsByDefault bool // the journal is not older than remedies
-
-	disk     diskWatch
-	reserve  reserve
-	age      *ageGuard
-	pruning  pruning
-	pruneNow chan struct{} // has a token when somebody asks for it
-
-	overtaken chan entropy.Position // has what was seen and is not here
 	listener  net.Listener
+	server    *api.Server
+	overtaken chan entropy.Position // receives a position that this journal lacks
 
 	secure    bool        // TLS is served
 	serverTLS *tls.Config // what the embedded bus serves it with; nil when it does not
+	auth      *identity.Authenticator
 	tokens    *enroll.Tokens
 	keys      *enroll.Keyring
 	sealer    *identity.Sealer
@@ -192,17 +183,6 @@ type Control struct {
 	members    *cluster.Membership   // nil: no gossip
 	answerer   *discovery.Answerer   // nil: workers are told the address
 	advertiser *discovery.Advertiser // nil: browsers of the network do not see it
-
-	approvals api.Approvals // nil: they are given here only
-
-	bus    *bus.Bus        // nil: there is none
-	facts  *bus.Sink       // publishes the journal there
-	asks   []*bus.Requests // subscriptions to actions.ask
-	serves map[string]bool // the commands that the control plane executes itself; true: by a built-in handler
-
-	catalog catalog // what executors say of their commands
-	history *history.Keeper
-	traces  *traces.Teller // nil: nobody wants them
 }
 
 // OpenControl locks the data directory, recovers what the journal holds and
@@ -220,7 +200,8 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if cfg.Heartbeat == 0 && cfg.Gossip.Profile == string(cluster.Fast) {
 		cfg.Heartbeat = time.Second // a witness as quick as that is believed after two seconds of silence
 	}
-	c := &Control{cfg: cfg, secure: secure, overtaken: make(chan entropy.Position, 1), pruneNow: make(chan struct{}, 1)}
+	c := &Control{cfg: cfg, secure: secure, overtaken: make(chan entropy.Position, 1),
+		backups: newBackupSchedule(&cfg), follower: follower{dir: cfg.DataDir, log: cfg.Logger}}
 	defer func() {
 		if err != nil {
 			err = c.giveUp(err)
@@ -231,26 +212,17 @@ func OpenControl(ctx context.Context, cfg ControlConfig) (_ *Control, err error)
 	if c.listener, err = cfg.listen(ctx); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(context.Context) error{c.openStorage, func(context.Context) error { return c.checkSuperseded() }, c.openHealing, c.openIdentity} {
-		if err = step(ctx); err != nil {
-			return nil, err
-		}
-	}
-	// A migration of the ledger may take minutes. The clock of the leases must not run meanwhile.
-	if c.ledger, err = openOrReplace(ctx, filepath.Join(c.cfg.DataDir, LedgerFile), c.cfg.Logger); err != nil {
-		return nil, err
-	}
 	opened := make(chan struct{})
-	if err = c.openBus(ctx, opened); err != nil {
-		return nil, err
-	}
-	c.system, err = actors.Start(ctx, actors.Config{Journal: journalPort{c.journal}, Numbers: c.journal, Orders: c.orders(), OnlyCommands: c.orderedCommands(), CheckNotify: c.notifier.Check, Waits: c.waits, MayAsk: c.mayAsk, CheckArgs: c.checkArgs, MayExecute: c.tokens.MayExecute, Attending: c.attending, Store: c.store, Checkpoints: c.store, Disk: c.store, LeaseTTL: cfg.LeaseTTL,
-		Heartbeat: cfg.Heartbeat, Version: cfg.Version, Logger: cfg.Logger, Alarms: c.alarms, Expired: c.expired, Deaf: c.deaf(), TakenOver: c.takenOver()})
-	if err != nil {
-		return nil, err
-	}
-	c.running.Store(c.system)
-	for _, step := range []func(context.Context) error{c.loadPruned, c.finishTakeover, c.connectLedger, c.connectHealing} {
+	for _, step := range []func(context.Context) error{
+		c.openStorage,
+		c.checkSuperseded,
+		c.openAnalysis, // adds the journal's last taps
+		c.openIdentity, // is the first to append
+		func(ctx context.Context) error { return c.openOrders(ctx, opened) },
+		c.startActors, // issues orders, and starts the clock of the leases
+		c.finishTakeover,
+		c.connectAnalysis,
+	} {
 		if err = step(ctx); err != nil {
 			return nil, err
 		}
@@ -282,8 +254,21 @@ func (c *ControlConfig) servesTLS() (bool, error) {
 	return secure, nil
 }
 
+// lock takes the data directory, unless RunControl has.
+func (c *Control) lock() (err error) {
+	if c.cfg.pair != nil {
+		c.dir = c.cfg.pair.dir
+		return nil
+	}
+	retention.MakeRoomToStart(c.cfg.DataDir, c.cfg.Logger) // even the lock needs space
+	if c.dir, err = persistence.OpenDir(c.cfg.DataDir); err != nil {
+		return err
+	}
+	return refusePaired(c.cfg.DataDir)
+}
+
+// openStorage opens the journal with its first taps, the store, and their retention.
 func (c *Control) openStorage(ctx context.Context) (err error) {
-	c.reserve.dir, c.reserve.log = c.cfg.DataDir, c.cfg.Logger
 	if err := c.lock(); err != nil {
 		return err
 	}
@@ -294,15 +279,16 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		return cmp.Or[error](err, entropy.Errorf(entropy.CodeConflict, "the data directory %s belongs to a standby", c.cfg.DataDir).
 			WithHint("to fail over to it, run: entropy promote --old-is-dead --data %s", c.cfg.DataDir))
 	}
-	c.journal, err = journal.Open(ctx, journal.Config{Path: filepath.Join(c.cfg.DataDir, JournalFile), Logger: c.cfg.Logger, CommitMark: c.cfg.CommitMark, Barrier: c.commitBarrier()})
-	if err != nil {
+	journalConf := journal.Config{Path: filepath.Join(c.cfg.DataDir, JournalFile), Logger: c.cfg.Logger, CommitMark: c.cfg.CommitMark}
+	storeConf := artifact.Config{Dir: filepath.Join(c.cfg.DataDir, "store"), Logger: c.cfg.Logger}
+	if pair := c.cfg.pair; pair != nil {
+		journalConf.Barrier, storeConf.Replica = func() error { return pair.barrier(context.Background()) }, pair.plane
+	}
+	if c.journal, err = journal.Open(ctx, journalConf); err != nil {
 		return err
 	}
 	if c.cfg.pair != nil {
 		c.cfg.pair.journal.Store(c.journal)
-	}
-	if c.age, err = c.newAgeGuard(ctx); err != nil {
-		return err
 	}
 	c.history = history.New(time.Now)
 	c.journal.Tap(c.history.Follow)
@@ -312,8 +298,11 @@ func (c *Control) openStorage(ctx context.Context) (err error) {
 		}
 		c.journal.Tap(c.traces.Follow)
 	}
-	c.journal.Tap(func([]entropy.Change) { c.eachRelay((*outbox.Relay).Wake) })
-	c.store, err = artifact.Open(artifact.Config{Dir: filepath.Join(c.cfg.DataDir, "store"), Logger: c.cfg.Logger, Replica: c.replica()})
+	c.journal.Tap(func([]entropy.Change) { c.relays.each((*outbox.Relay).Wake) })
+	if c.store, err = artifact.Open(storeConf); err != nil {
+		return err
+	}
+	c.retention, err = retention.Open(ctx, retention.Config{Dir: c.cfg.DataDir, Journal: c.journal, Store: c.store, Logger: c.cfg.Logger})
 	return err
 }
 
@@ -326,38 +315,65 @@ func (c *Control) giveUp(err error) error {
 	return err
 }
 
-// certificates returns who judges the certificates of clients; nil when none are wanted.
-func (c *Control) certificates() api.Certificates {
-	if !c.cfg.MTLS {
-		return nil
+// startActors recovers the actors, and connects the parts that were opened before them.
+func (c *Control) startActors(ctx context.Context) (err error) {
+	conf := actors.Config{
+		Journal: journalPort{c.journal}, Numbers: c.journal, Store: c.store, Checkpoints: c.store, Disk: c.store,
+		Orders: c.orders, OnlyCommands: c.orders.OnlyCommands(), Waits: c.orders.Waits, Attending: c.orders.Attending,
+		MayAsk: c.orders.MayAsk, CheckArgs: c.orders.CheckArgs, MayExecute: c.tokens.MayExecute,
+		CheckNotify: c.notifier.Check, Expired: c.retention.Expired, TakenOver: c.takenOver(),
+		LeaseTTL: c.cfg.LeaseTTL, Heartbeat: c.cfg.Heartbeat, Version: c.cfg.Version, Logger: c.cfg.Logger,
 	}
-	return c.tokens
-}
-
-// pairings returns who pairs; nil when nobody does.
-func (c *Control) pairings() api.Pairings {
-	if !c.cfg.TrustLAN {
-		return nil
+	if c.cfg.pair != nil {
+		conf.Deaf = c.cfg.pair.plane.Overdue
 	}
-	return enroll.NewPairings(c.tokens)
+	if c.system, err = actors.Start(ctx, conf); err != nil {
+		return err
+	}
+	c.orders.Connect(c.system, c.Service(), c.analysis.Inbox)
+	c.retention.Connect(c.system, c.analysis, c.Outbox)
+	return nil
 }
 
 func (c *Control) openServer() (err error) {
-	conf := telemetry.Config{Version: c.cfg.Version, Status: withBackups{c}, Journal: c.journalStats, Outbox: c.outboxStats, Healing: c.healingStats}
-	if c.watch != nil {
-		conf.Analyzer = c.analyzerStats
-	}
-	if c.reflex != nil {
-		conf.Rules = c.ruleStats
-	}
-	metrics, err := telemetry.New(conf)
+	sources := telemetry.Config{Version: c.cfg.Version, Status: metricsStatus{c}, Journal: c.journalStats, Outbox: c.outboxStats}
+	c.analysis.AddMetrics(&sources)
+	metrics, err := telemetry.New(sources)
 	if err != nil {
 		return err
 	}
-	c.server, err = api.New(api.Config{Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system, Actors: c.system, Batch: c.system, Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Ingest: c.inbox, Analytics: analytics{c}, Entropy: c.Entropy(), Rules: c.Rules(), Executors: c.executors, Commands: c.commands, Members: c.Members, Keys: c.keys, Authority: c.authority, Certificates: c.certificates(), Pairings: c.pairings(), Approvals: c.approvals, Metrics: metrics.Handler(),
-		Observe: metrics.Observe, Ready: c.ready, Find: c.journal.Find, History: c.History, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system, Transfers: c.system, Overview: c.overview(), Address: c.workerURL(), Console: dashboard.Handler(), ClusterID: c.ClusterID(), Version: c.cfg.Version, Logger: c.cfg.Logger,
-		Pruner: c, Standby: c.standby(), StandbyReport: c.standbyReport(), Pair: c.pair(), Journal: journalPort{c.journal}, Superseded: c.superseded, Fence: c.sealer.Fence})
+	conf := api.Config{
+		Service: c.Service(), Worker: enroll.Tell(c.system, c.keys, c.authority), Tunnels: c.system, Actors: c.system,
+		Batch: c.system, Waiting: c.system.Waiting, Tenants: c.system.Tenants, Disk: c.system, Transfers: c.system,
+		Auth: c.auth, Tokens: c.tokens, Secrets: c.vault, Keys: c.keys, Authority: c.authority, Members: c.Members,
+		Ingest: c.Ingest(), Analytics: c.Analytics(), Entropy: c.Entropy(), Rules: c.Rules(),
+		Executors: c.orders.Executors, Commands: c.orders.Commands, Approvals: c.approvals, Pruner: c.retention,
+		Find: c.journal.Find, History: c.History, Overview: c.overview(), Console: dashboard.Handler(),
+		Metrics: metrics.Handler(), Observe: metrics.Observe, Ready: c.ready,
+		Journal: journalPort{c.journal}, Superseded: c.superseded, Fence: c.sealer.Fence,
+		Address: c.workerURL(), ClusterID: c.ClusterID(), Version: c.cfg.Version, Logger: c.cfg.Logger,
+	}
+	if c.cfg.MTLS {
+		conf.Certificates = c.tokens
+	}
+	if c.cfg.TrustLAN {
+		conf.Pairings = enroll.NewPairings(c.tokens)
+	}
+	if c.cfg.AllowStandby {
+		conf.Standby, conf.StandbyReport = c.ship, c.follower.report
+	}
+	if c.cfg.pair != nil {
+		conf.Pair = c.cfg.pair.plane
+	}
+	c.server, err = api.New(conf)
 	return err
+}
+
+// scrub checks the whole journal for damage, once after the start.
+func (c *Control) scrub(ctx context.Context) {
+	if err := c.journal.Scrub(ctx); err != nil && ctx.Err() == nil {
+		c.cfg.Logger.Error("the journal failed verification", "error", err)
+	}
 }
 
 // ready says why the control plane cannot take work now.
@@ -392,28 +408,16 @@ func (c *Control) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}()
-	var sweeping sync.WaitGroup
-	sweeping.Go(func() { c.sweep(ctx) })
-	sweeping.Go(func() { c.emptyTrash(ctx) })
-	sweeping.Go(func() { c.loadHistory(ctx) })
-	sweeping.Go(func() { c.keys.Run(ctx) })
-	sweeping.Go(func() { c.runRelays(ctx) })
-	sweeping.Go(func() { c.runActions(ctx) })
-	sweeping.Go(func() { c.runAnalyzer(ctx) })
-	sweeping.Go(func() { c.publishFindings(ctx) })
-	sweeping.Go(func() { c.runRules(ctx) })
-	sweeping.Go(func() { c.runHealing(ctx) })
-	sweeping.Go(func() { c.runLedger(ctx) })
-	sweeping.Go(func() { c.runBackups(ctx) })
-	sweeping.Go(func() { c.fence(ctx) })
-	sweeping.Go(func() { c.runPrune(ctx) })
-	sweeping.Go(func() { c.disk.run(ctx, c.cfg.DataDir, c.cfg.Logger) })
-	sweeping.Go(func() { c.scrub(ctx) })
-	sweeping.Go(func() { c.watchClock(ctx) })
-	sweeping.Go(func() { c.reserve.run(ctx) })
+	var parts sync.WaitGroup
+	for _, run := range []func(context.Context){
+		c.retention.Run, c.analysis.Run, c.orders.Run, c.notifier.Run, c.keys.Run, c.relays.run, c.backups.run,
+		c.loadHistory, c.scrub, c.fence,
+	} {
+		parts.Go(func() { run(ctx) })
+	}
 	defer func() {
 		cancel(nil)
-		sweeping.Wait()
+		parts.Wait()
 		if c.members != nil {
 			c.members.Leave()
 		}
@@ -448,19 +452,14 @@ func (c *Control) Close() {
 	if c.system != nil {
 		c.system.Close()
 	}
-	if c.bus != nil {
-		c.bus.Close()
+	if c.orders != nil {
+		c.orders.Close()
 	}
 	if c.listener != nil {
 		_ = c.listener.Close() // closed already when it was served
 	}
-	if c.clickhouse != nil {
-		_ = c.clickhouse.Close() // what it has not got is sent after the next start
-	}
-	if c.ledger != nil {
-		if err := c.ledger.Close(); err != nil {
-			c.cfg.Logger.Error("cannot close the ledger", "error", err)
-		}
+	if c.analysis != nil {
+		c.analysis.Close()
 	}
 	if c.store != nil {
 		_ = c.store.Close() // everything it acknowledged is on disk

@@ -1,6 +1,7 @@
 package fabric
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -21,7 +22,7 @@ const SupersededFile = "superseded"
 const EpochFile = identity.EpochFile
 
 // checkSuperseded refuses to serve a history that another has superseded.
-func (c *Control) checkSuperseded() error {
+func (c *Control) checkSuperseded(context.Context) error {
 	theirs, err := Superseding(c.cfg.DataDir, c.journal.Reader)
 	if err != nil || theirs == (entropy.Position{}) {
 		return err

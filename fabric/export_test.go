@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
@@ -30,7 +31,7 @@ func SetDefaultBusPort(t *testing.T, port string) {
 func SetKeyGrace(c *Control, d time.Duration) { c.keys.SetGrace(d) }
 
 // LedgerOf returns the ledger itself, into which the fabric's own parts write.
-func LedgerOf(c *Control) *ledgerdb.Ledger { return c.ledger }
+func LedgerOf(c *Control) *ledgerdb.Ledger { return c.analysis.Ledger() }
 
 // FillDeadLetters records as many messages that cannot be understood as are kept.
 func FillDeadLetters(c *Control) error {
@@ -54,22 +55,20 @@ func FillDeadLetters(c *Control) error {
 }
 
 // NoteClaims looks who asks for orders on an external server, as is done every few seconds.
-func NoteClaims(ctx context.Context, c *Control) error { return c.noteClaims(ctx) }
+func NoteClaims(ctx context.Context, c *Control) error { return c.orders.RecordClaims(ctx) }
 
 // PruneLedger removes what is old, as is done once an hour.
-func PruneLedger(ctx context.Context, c *Control) { c.pruneOnce(ctx, time.Now()) }
+func PruneLedger(ctx context.Context, c *Control) { c.analysis.PruneLedger(ctx, time.Now()) }
 
 // PruneAt applies the retention as if it were that time.
 func PruneAt(ctx context.Context, c *Control, now time.Time, dry bool) (entropy.PruneReport, error) {
-	return c.prune(ctx, now, dry)
+	return c.retention.PruneAt(ctx, now, dry)
 }
 
 // LeapOf has the clock of a control plane look as if it had leaped, and returns why it
 // removes nothing for its age.
 func LeapOf(c *Control, d time.Duration) string {
-	c.pruning.Lock()
-	c.age.gap = d
-	c.pruning.Unlock()
+	c.retention.SetClockGap(d)
 	return Held(c)
 }
 
@@ -77,17 +76,17 @@ func LeapOf(c *Control, d time.Duration) string {
 func WorkerService(c *Control) entropy.WorkerService { return c.system }
 
 // Held returns why a control plane removes nothing for its age.
-func Held(c *Control) string { return c.clockHeld() }
+func Held(c *Control) string { return c.retention.ClockDoubt() }
 
 // ReserveFile is the name of the reserve in a data directory.
-const ReserveFile = reserveFile
+const ReserveFile = retention.ReserveFile
 
 // StoreOf returns the artifact store.
 func StoreOf(c *Control) *artifact.Store { return c.store }
 
 // EmptyTrashAt removes deleted content as if it were that time.
 func EmptyTrashAt(ctx context.Context, c *Control, now time.Time) error {
-	return c.emptyTrashAt(ctx, now)
+	return c.retention.EmptyTrash(ctx, now)
 }
 
 // DiskOf returns what measures and frees the disk space of tenants, without HTTP.

@@ -1,10 +1,13 @@
 package fabric
 
 import (
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 // followerFile records the asynchronous standby, so that it is missed after a restart too.
@@ -15,60 +18,47 @@ const followerSilence = 10 * time.Second
 
 // follower is what a control plane knows of its asynchronous standby.
 type follower struct {
+	dir string
+	log *slog.Logger
+
 	mu      sync.Mutex
 	streams int // open ones
 	host    string
 	seen    time.Time // its last report; zero: it sends none, or has no whole copy yet
 }
 
-// standbyReport returns who takes a standby's reports; nil when there may be none.
-func (c *Control) standbyReport() func(entropy.StandbyReport) {
-	if !c.cfg.AllowStandby {
-		return nil
-	}
-	return func(r entropy.StandbyReport) {
-		f := &c.follower
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		if r.Host = r.Host[:min(len(r.Host), 255)]; r.Host != f.host {
-			c.noteFollower(r)
-		}
-		f.host, f.seen = r.Host, time.Now().UTC()
-	}
-}
-
-func (c *Control) noteFollower(r entropy.StandbyReport) {
-	if err := writeNote(c.cfg.DataDir, followerFile, r); err != nil {
-		c.cfg.Logger.Warn("cannot record the standby; after a restart it would not be missed", "error", err)
-	}
-}
-
-// countFollower notes that a stream to a standby has begun (1) or ended (-1).
-func (c *Control) countFollower(n int) {
-	f := &c.follower
+// report records that the standby has stored what it was sent.
+func (f *follower) report(r entropy.StandbyReport) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if known, _ := readNote[entropy.StandbyReport](c.cfg.DataDir, followerFile); known == nil { // a damaged one names no host
-		c.noteFollower(entropy.StandbyReport{})
+	if r.Host = r.Host[:min(len(r.Host), 255)]; r.Host != f.host {
+		f.save(r)
+	}
+	f.host, f.seen = r.Host, time.Now().UTC()
+}
+
+func (f *follower) save(r entropy.StandbyReport) {
+	if err := note.Write(f.dir, followerFile, r); err != nil {
+		f.log.Warn("cannot record the standby; after a restart it would not be missed", "error", err)
+	}
+}
+
+// count notes that a stream to a standby has begun (1) or ended (-1).
+func (f *follower) count(n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if known, _ := note.Read[entropy.StandbyReport](f.dir, followerFile); known == nil { // a damaged one names no host
+		f.save(entropy.StandbyReport{})
 	}
 	f.streams += n
 }
 
-// failoverStatus says whether a standby could take over; nil if there is none.
-func (c *Control) failoverStatus() *entropy.FailoverStatus {
-	if c.cfg.pair != nil {
-		if s := c.cfg.pair.plane.Status(); s != nil {
-			return s
-		}
-	}
-	if !c.cfg.AllowStandby {
-		return nil
-	}
-	known, _ := readNote[entropy.StandbyReport](c.cfg.DataDir, followerFile) // a damaged one names no host
+// status says whether the standby could take over; nil if there is none.
+func (f *follower) status() *entropy.FailoverStatus {
+	known, _ := note.Read[entropy.StandbyReport](f.dir, followerFile) // a damaged one names no host
 	if known == nil {
 		return nil
 	}
-	f := &c.follower
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s, standby := &entropy.FailoverStatus{Standby: known.Host}, "the standby"
@@ -92,7 +82,13 @@ func (c *Control) failoverStatus() *entropy.FailoverStatus {
 
 // addFailover adds the state of the failover, and its alarm, to a status.
 func (c *Control) addFailover(st *entropy.Status) {
-	if st.Failover = c.failoverStatus(); st.Failover != nil && !st.Failover.Ready {
-		st.Alarms = append(st.Alarms, "a failover would not work now: "+st.Failover.Problem)
+	if c.cfg.pair != nil {
+		st.Failover = c.cfg.pair.plane.Status()
+	}
+	if st.Failover == nil && c.cfg.AllowStandby {
+		st.Failover = c.follower.status()
+	}
+	if st.Failover != nil && !st.Failover.Ready {
+		alarms.Add(st, alarms.New(alarms.Failover, "", "a failover would not work now: %s", st.Failover.Problem))
 	}
 }

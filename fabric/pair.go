@@ -16,6 +16,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/fabric/internal/retention"
 	"github.com/entropy-fabric/entropy/internal/failover"
 	"github.com/entropy-fabric/entropy/internal/failover/plane"
 	"github.com/entropy-fabric/entropy/persistence"
@@ -43,14 +45,14 @@ func RunControl(ctx context.Context, cfg ControlConfig, opened func(*Control)) e
 		return err
 	}
 	defer listener.Close()
-	(&reserve{dir: cfg.DataDir, log: cfg.Logger}).release(forStart) // even the lock needs space
+	retention.MakeRoomToStart(cfg.DataDir, cfg.Logger) // even the lock needs space
 	if h.dir, err = persistence.OpenDir(cfg.DataDir); err != nil {
 		return cmp.Or(persistence.Check(cfg.DataDir), err)
 	}
 	defer h.dir.Close()
 	h.plane, err = plane.New(plane.Config{Dir: cfg.DataDir, Journal: JournalFile, Without: notReplicated(), Witness: cfg.Witness, Secure: secure,
 		LeaseTTL: cmp.Or(cfg.LeaseTTL, actors.DefaultLeaseTTL), Version: cfg.Version, Logger: cfg.Logger}, h, listener)
-	if err = cmp.Or(err, removeNote(cfg.DataDir, promoteFile)); err != nil {
+	if err = cmp.Or(err, note.Remove(cfg.DataDir, promoteFile)); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -117,6 +119,15 @@ func (h *pairHost) run(ctx context.Context, cfg ControlConfig) error {
 	return c.Run(ctx)
 }
 
+// barrier returns once the standby has what was written so far. Without a pair, h is nil and
+// barrier returns at once.
+func (h *pairHost) barrier(ctx context.Context) error {
+	if h == nil {
+		return nil
+	}
+	return h.plane.Barrier(ctx)
+}
+
 // Serve implements [plane.Host].
 func (h *pairHost) Serve(ctx context.Context, api net.Listener) error {
 	cfg := h.cfg
@@ -179,7 +190,7 @@ func (h *pairHost) Demote(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := errors.Join(os.RemoveAll(h.dir.Join(cursorDir)), removeNote(dir, SupersededFile), removeNote(dir, URLFile), removeNote(dir, followedFile)); err != nil {
+	if err := errors.Join(os.RemoveAll(h.dir.Join(cursorDir)), note.Remove(dir, SupersededFile), note.Remove(dir, URLFile), note.Remove(dir, followedFile)); err != nil {
 		return err
 	}
 	return backup.Demote(ctx, dir, position)
@@ -204,11 +215,11 @@ func takeOver(ctx context.Context, dir string, r plane.Record) (pos entropy.Posi
 		return pos, err
 	}
 	if pos, err = journal.Promote(ctx, path); err != nil || r.Role != failover.Left {
-		return pos, cmp.Or(err, removeNote(dir, SupersededFile))
+		return pos, cmp.Or(err, note.Remove(dir, SupersededFile))
 	}
 	// The partner may have taken the next generation, and may have run jobs in it.
 	scheme := map[bool]string{false: "http", true: "https"}[r.Secure]
-	if err := writeNote(dir, followedFile, followed{Server: fmt.Sprintf("%s://%s", scheme, r.Address)}); err != nil {
+	if err := note.Write(dir, followedFile, followed{Server: fmt.Sprintf("%s://%s", scheme, r.Address)}); err != nil {
 		return pos, err
 	}
 	return promoteLocked(ctx, dir)
@@ -235,8 +246,8 @@ func promotePair(ctx context.Context, dir string) (pos entropy.Position, err err
 // obeyPromote carries out entropy promote for the running plane.
 func (h *pairHost) obeyPromote(ctx context.Context) {
 	dir := h.cfg.DataDir
-	for awaitNote(ctx, dir, promoteFile) == nil {
-		err := removeNote(dir, promoteFile)
+	for note.Await(ctx, dir, promoteFile) == nil {
+		err := note.Remove(dir, promoteFile)
 		if err == nil {
 			err = h.plane.Force(ctx)
 		}
@@ -245,11 +256,20 @@ func (h *pairHost) obeyPromote(ctx context.Context) {
 			position, _, err = h.Covers(ctx, "")
 		}
 		if pos, _ := entropy.ParsePosition(position); err == nil { // Covers has formatted it
-			err = writeNote(dir, promotedFile, pos)
+			err = note.Write(dir, promotedFile, pos)
 		}
 		if err != nil {
 			h.cfg.Logger.Error("the promotion failed", "error", err)
 			return
 		}
 	}
+}
+
+// refusePaired keeps a pair's directory from being used without regard to its role.
+func refusePaired(dir string) error {
+	if paired, err := IsPaired(dir); err != nil || paired {
+		return cmp.Or[error](err, entropy.Errorf(entropy.CodeConflict, "the data directory %s belongs to a synchronous pair", dir).
+			WithHint("start it with entropy control, or in Go with fabric.RunControl"))
+	}
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -98,30 +99,30 @@ func promoteLocked(ctx context.Context, dir string) (pos entropy.Position, err e
 	if was != nil {
 		err = os.WriteFile(filepath.Join(dir, tookOverFile), nil, 0o644)
 	}
-	return pos, errors.Join(err, removeNote(dir, SupersededFile))
+	return pos, errors.Join(err, note.Remove(dir, SupersededFile))
 }
 
 // promoteRunning asks the standby that holds a directory to take over, and waits until it has.
 func promoteRunning(ctx context.Context, dir string) (entropy.Position, error) {
-	if err := errors.Join(removeNote(dir, promotedFile), writeNote(dir, promoteFile, struct{}{})); err != nil {
+	if err := errors.Join(note.Remove(dir, promotedFile), note.Write(dir, promoteFile, struct{}{})); err != nil {
 		return entropy.Position{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, promoteTimeout)
 	defer cancel()
-	err := awaitNote(ctx, dir, promotedFile)
-	pos, rerr := readNote[entropy.Position](dir, promotedFile)
+	err := note.Await(ctx, dir, promotedFile)
+	pos, rerr := note.Read[entropy.Position](dir, promotedFile)
 	if err != nil || rerr != nil || pos == nil {
 		return entropy.Position{}, errors.Join(entropy.Errorf(entropy.CodeUnknown, "the standby in %s did not confirm the promotion", dir).
-			WithHint("check the output of entropy standby, stop it, and run this command again"), removeNote(dir, promoteFile))
+			WithHint("check the output of entropy standby, stop it, and run this command again"), note.Remove(dir, promoteFile))
 	}
-	return *pos, removeNote(dir, promotedFile)
+	return *pos, note.Remove(dir, promotedFile)
 }
 
 // fence stops the control plane that this one followed as a standby, whenever it answers. Once all
 // workers have moved, nobody else would tell it. Anybody may have its address by now, so the
 // call carries no credential.
 func (c *Control) fence(ctx context.Context) {
-	old, err := readNote[followed](c.cfg.DataDir, followedFile)
+	old, err := note.Read[followed](c.cfg.DataDir, followedFile)
 	if old == nil && err == nil {
 		return
 	}
@@ -139,7 +140,7 @@ func (c *Control) fence(ctx context.Context) {
 	for {
 		err := client.Fence(ctx, c.sealer.Fence(c.journal.Epoch()))
 		if code := entropy.ErrorCode(err); code != entropy.CodeUnavailable && code != entropy.CodeUnknown && ctx.Err() == nil {
-			c.cfg.Logger.Warn("the server at the old address refused to stop and will not be contacted again; if it is the old control plane, stop it", "server", old.Server, "answer", err, "error", removeNote(c.cfg.DataDir, followedFile))
+			c.cfg.Logger.Warn("the server at the old address refused to stop and will not be contacted again; if it is the old control plane, stop it", "server", old.Server, "answer", err, "error", note.Remove(c.cfg.DataDir, followedFile))
 			return
 		}
 		select {

@@ -6,13 +6,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/analysis"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/journal"
-	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
 )
 
 // Repair replaces the damaged journal of a data directory, whose control plane is stopped,
@@ -64,24 +63,10 @@ func Repair(ctx context.Context, dir string) (r journal.Repaired, aside string, 
 	if err != nil {
 		return r, "", err
 	}
-	if aside, err = moveAside(path); err != nil {
+	if aside, err = analysis.MoveAside(path); err != nil {
 		return r, "", err
 	}
 	return r, aside, errors.Join(system.GiveTo(repaired, owner), os.Rename(repaired, path), persistence.SyncDir(dir))
-}
-
-// asideMark is in the names of databases that were damaged and set aside.
-const asideMark = ".damaged-"
-
-// moveAside gives a damaged database another name, which it returns.
-func moveAside(path string) (aside string, err error) {
-	aside = path + asideMark + time.Now().UTC().Format("20060102T150405.000Z")
-	for _, suffix := range []string{"-wal", "-shm", ledgerdb.BadMark, ""} {
-		if err := os.Rename(path+suffix, aside+suffix); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return "", err
-		}
-	}
-	return aside, nil
 }
 
 func removeDatabase(path string) error {

@@ -7,9 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -128,7 +131,7 @@ func (r *Restoration) takeOver(ctx context.Context, path string, files *backup.R
 	if len(files.Damaged) == 0 {
 		return nil
 	}
-	return writeNote(dir, damageFile, files.Damaged)
+	return note.Write(dir, damageFile, files.Damaged)
 }
 
 // describe reads the journal's format and its valid tokens.
@@ -154,14 +157,16 @@ func partlyRestored(dir string) bool {
 }
 
 // restoreAlarms reports a partial restore, and workers whose credentials a takeover has lost.
-func (c *Control) restoreAlarms() (alarms []string) {
+func (c *Control) restoreAlarms() (all []entropy.Alarm) {
 	if partlyRestored(c.cfg.DataDir) {
-		path := filepath.Join(c.cfg.DataDir, damageFile)
-		alarms = append(alarms, "the data directory was restored from a damaged backup; "+path+" lists the affected files, and removing it clears this alarm")
+		all = append(all, entropy.Alarm{Kind: alarms.PartlyRestored, Text: "the data directory was restored from a damaged backup",
+			Hint: filepath.Join(c.cfg.DataDir, damageFile) + " lists the affected files, and removing it clears this alarm"})
 	}
 	if ids := c.auth.UnknownWorkers(); len(ids) > 0 && entropy.Generation(c.journal.Epoch()) > 0 {
-		alarms = append(alarms, fmt.Sprintf("unknown workers are being refused: %v; if they joined after the data from which this control plane was restored or promoted, "+
-			"restart each with a new token in --token-file; create one with: entropy token create --role join", ids))
+		all = append(all, entropy.Alarm{Kind: alarms.Unknown, Subject: strings.Trim(fmt.Sprint(ids), "[]"),
+			Text: fmt.Sprintf("unknown workers are being refused: %v", ids),
+			Hint: "if they joined after the data from which this control plane was restored or promoted, " +
+				"restart each with a new token in --token-file; create one with: entropy token create --role join"})
 	}
-	return alarms
+	return all
 }

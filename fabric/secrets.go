@@ -23,18 +23,3 @@ type nearWorkers struct {
 	*actors.System
 	entropy.SecretWorkerService
 }
-
-// plainJobs is the service on which actions act. Who may ask for an action is not who may
-// read a secret, so no action submits a job with one. A job that runs again keeps its own.
-type plainJobs struct{ entropy.Service }
-
-// Submit implements [entropy.Service].
-func (p plainJobs) Submit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
-	for i := range subs {
-		if len(subs[i].Spec.Secrets) > 0 {
-			return nil, entropy.Errorf(entropy.CodeForbidden, "an action cannot submit a job that uses secrets").
-				WithHint("submit the job yourself, or create a schedule and let the action rerun its last job")
-		}
-	}
-	return p.Service.Submit(ctx, subs)
-}

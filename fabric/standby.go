@@ -14,20 +14,12 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
-
-// standby returns who keeps standbys up to date; nil when there may be none.
-func (c *Control) standby() api.Standby {
-	if !c.cfg.AllowStandby {
-		return nil
-	}
-	return c.ship
-}
 
 // ship sends a standby what it lacks, and then each change, until ctx ends.
 func (c *Control) ship(ctx context.Context, have io.Reader, w io.Writer, flush func() error) error {
@@ -37,8 +29,8 @@ func (c *Control) ship(ctx context.Context, have io.Reader, w io.Writer, flush f
 		return entropy.Errorf(entropy.CodeInvalid, "the standby's file list is not valid: %v", err)
 	}
 	c.cfg.Logger.Info("a standby follows", "files", len(s.Have))
-	c.countFollower(1)
-	defer c.countFollower(-1)
+	c.follower.count(1)
+	defer c.follower.count(-1)
 	err := s.To(ctx, w)
 	c.cfg.Logger.Warn("the standby is gone", "error", err)
 	return err
@@ -57,13 +49,13 @@ func RunStandby(ctx context.Context, client *entropy.Client, dir string, told fu
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
-	if err := removeNote(dir, promoteFile); err != nil { // whoever left it waits no more
+	if err := note.Remove(dir, promoteFile); err != nil { // whoever left it waits no more
 		return err
 	}
 	following, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	go func() {
-		if awaitNote(following, dir, promoteFile) == nil {
+		if note.Await(following, dir, promoteFile) == nil {
 			stop(ErrPromoted)
 		}
 	}()
@@ -74,7 +66,7 @@ func RunStandby(ctx context.Context, client *entropy.Client, dir string, told fu
 	if err != nil {
 		return err
 	}
-	return errors.Join(ErrPromoted, removeNote(dir, promoteFile), writeNote(dir, promotedFile, pos))
+	return errors.Join(ErrPromoted, note.Remove(dir, promoteFile), note.Write(dir, promotedFile, pos))
 }
 
 // openStandby locks a directory that is new or an asynchronous standby's. It returns
@@ -156,12 +148,12 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 		return err
 	}
 	defer stream.Close() //nolint:errcheck // it was only read
-	if err := writeNote(dir, followedFile, followed{Server: client.Server(), Cluster: cluster}); err != nil {
+	if err := note.Write(dir, followedFile, followed{Server: client.Server(), Cluster: cluster}); err != nil {
 		return err
 	}
 	stored := make(chan struct{}, 1)
 	go reportStandby(ctx, client, stored)
-	err = backup.Receive(ctx, dir, heard{stream, silence}, func(c backup.Commit) {
+	err = backup.Receive(ctx, dir, idleReader{stream, silence}, func(c backup.Commit) {
 		select {
 		case stored <- struct{}{}:
 		default:
@@ -181,8 +173,8 @@ func sameCluster(ctx context.Context, client *entropy.Client, dir string) (strin
 		return "", err
 	}
 	var mine string
-	if note, _ := readNote[followed](dir, followedFile); note != nil { // a damaged one names none
-		mine = note.Cluster
+	if old, _ := note.Read[followed](dir, followedFile); old != nil { // a damaged one names none
+		mine = old.Cluster
 	}
 	if token, err := os.ReadFile(filepath.Join(dir, WorkerTokenFile)); err == nil && mine == "" { // earlier releases noted none
 		credential, _ := identity.Parse(strings.TrimSpace(string(token))) // likewise
@@ -210,14 +202,14 @@ func reportStandby(ctx context.Context, client *entropy.Client, stored <-chan st
 	}
 }
 
-// heard puts off the silence with all that comes.
-type heard struct {
+// idleReader resets the idle timer after each read.
+type idleReader struct {
 	io.Reader
 	silence *time.Timer
 }
 
-func (h heard) Read(p []byte) (int, error) {
-	n, err := h.Reader.Read(p)
-	h.silence.Reset(standbySilence)
+func (r idleReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	r.silence.Reset(standbySilence)
 	return n, err
 }

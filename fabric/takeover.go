@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
@@ -33,7 +34,7 @@ const holdReason = "it is a --no-retry job and may already have run before the c
 // HeldByTakeover returns the --no-retry jobs and arrays that had not started when a data
 // directory was last restored or promoted. The control plane holds them before it serves.
 func HeldByTakeover(dir string) ([]entropy.JobID, error) {
-	t, err := readNote[takeover](dir, takeoverFile)
+	t, err := note.Read[takeover](dir, takeoverFile)
 	if t == nil || err != nil {
 		return nil, err
 	}
@@ -55,7 +56,7 @@ func noteTakeover(ctx context.Context, dir, path string) (t takeover, err error)
 	}
 	owner, err := os.Stat(filepath.Join(dir, JournalFile))
 	if err == nil {
-		err = writeNote(dir, takeoverFile, t)
+		err = note.Write(dir, takeoverFile, t)
 	}
 	if err != nil {
 		return takeover{}, err
@@ -76,7 +77,7 @@ func (t *takeover) noteRunning(j *entropy.Job) error {
 // takenOver returns [actors.Config.TakenOver].
 func (c *Control) takenOver() map[entropy.AssignmentID]bool {
 	ids := make(map[entropy.AssignmentID]bool)
-	if t, err := readNote[takeover](c.cfg.DataDir, takeoverFile); err == nil && t != nil { // finishTakeover reports an error
+	if t, err := note.Read[takeover](c.cfg.DataDir, takeoverFile); err == nil && t != nil { // finishTakeover reports an error
 		for _, id := range t.Running {
 			ids[id] = true
 		}
@@ -116,7 +117,7 @@ func unstartedNoRetry(ctx context.Context, r *journal.Reader) ([]entropy.JobID, 
 
 // finishTakeover holds the jobs that a takeover listed. It runs before any worker can claim one.
 func (c *Control) finishTakeover(ctx context.Context) error {
-	t, err := readNote[takeover](c.cfg.DataDir, takeoverFile)
+	t, err := note.Read[takeover](c.cfg.DataDir, takeoverFile)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", takeoverFile, err)
 	}
@@ -138,5 +139,5 @@ func (c *Control) finishTakeover(ctx context.Context) error {
 	c.cfg.Logger.Warn("held the unfinished --no-retry jobs, which may have run before the restore or promotion; release or cancel each one",
 		"listed_in", filepath.Join(c.cfg.DataDir, takeoverFile))
 	t.Done = true
-	return writeNote(c.cfg.DataDir, takeoverFile, t)
+	return note.Write(c.cfg.DataDir, takeoverFile, t)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/enroll"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/fabric/internal/orders"
 )
 
 // openIdentity opens, and at the first start makes, what the control plane proves
@@ -35,7 +36,7 @@ func (c *Control) openIdentity(ctx context.Context) error {
 	}
 	c.auth = identity.NewAuthenticator(identity.Config{Signing: signing, ClusterID: clusterID, KnownPin: c.authority.Knows, SessionKey: c.sealer.Derive("sessions")})
 	c.tokens = enroll.NewTokens(enroll.Config{Journal: c.journal, Auth: c.auth, Keyring: c.keys, Sealer: c.sealer, ClusterID: clusterID, Authority: c.authority,
-		Reserved: notNames, Logger: c.cfg.Logger})
+		Reserved: orders.ReservedNames, Logger: c.cfg.Logger})
 	if err := c.tokens.Load(ctx); err != nil {
 		return err
 	}

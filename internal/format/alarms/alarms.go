@@ -19,7 +19,7 @@ const (
 	Evacuating    = "evacuating"      // WORKER
 	Evacuated     = "evacuated"       // WORKER
 	Refusing      = "refusing"        // WORKER
-	Unknown       = "unknown_workers" // the workers, separated by commas
+	Unknown       = "unknown_workers" // the workers, separated by spaces
 
 	Failing    = entropy.ChannelFailing // WORKER/TENANT
 	Slow       = entropy.ChannelSlow    // WORKER/TENANT

@@ -1,0 +1,87 @@
+package analysis
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/analyzer"
+	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/actors/reflex"
+	"github.com/entropy-fabric/entropy/cluster/telemetry"
+	"github.com/entropy-fabric/entropy/internal/analysis/recall"
+	"github.com/entropy-fabric/entropy/persistence/ledger"
+	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
+)
+
+// openAnalyzer creates the analyzer, before anything is recorded in the ledger.
+func (e *Engine) openAnalyzer(ctx context.Context) (err error) {
+	e.ledger.LogTo(e.log)
+	if e.conf.Analyzer == nil {
+		return nil
+	}
+	conf := *e.conf.Analyzer
+	conf.Ledger, conf.Logger = e.ledger, e.log
+	if e.mirror != nil {
+		conf.Archive = historyArchive{e.mirror}
+	}
+	e.watch, err = live.Open(ctx, conf)
+	return err
+}
+
+// historyArchive gives the analyzer the history in ClickHouse. It implements [live.Archive].
+type historyArchive struct{ *clickhouse.Mirror }
+
+// History implements [live.Historian].
+func (a historyArchive) History(ctx context.Context) ([]recall.Entry, error) {
+	return a.Mirror.History(ctx, recall.Default)
+}
+
+// Entropy returns the analyzer, or nil if it is off.
+func (e *Engine) Entropy() entropy.EntropyService {
+	if e.watch == nil {
+		return nil
+	}
+	return e.watch
+}
+
+// analyzerStats returns the analyzer's metrics.
+func (e *Engine) analyzerStats() telemetry.AnalyzerStats {
+	s := e.watch.Stats()
+	return telemetry.AnalyzerStats{Live: s.State == entropy.EntropyLive, Lag: s.LastRow - min(s.Row, s.LastRow), Phi: s.Phi, Silent: s.Silent,
+		Series: s.Health.Series, Open: s.Health.Open, Evicted: s.Health.Evicted,
+		Events: s.Health.Events, Deviations: s.Health.Deviations, FalseAlarms: s.Health.FalseAlarms}
+}
+
+// busFollower is the ledger's cursor of the published findings.
+const busFollower = "bus.entropy"
+
+// publishFindings publishes what the analyzer records, until ctx ends: at least once,
+// continuing where it last stopped.
+func (e *Engine) publishFindings(ctx context.Context) {
+	if e.bus == nil || e.watch == nil && e.reflex == nil || !e.bus.AwaitStart(ctx) {
+		return
+	}
+	f := ledger.Follower{Source: e.ledger, Name: busFollower, Types: []string{analyzer.OwnPrefix}, Batch: 256, Logger: e.log,
+		Handle: func(ctx context.Context, rows []entropy.LedgerEntry) error {
+			if err := e.conf.Barrier(ctx); err != nil {
+				return err
+			}
+			return e.bus.PublishFindings(ctx, ownFindings(rows))
+		}}
+	if err := f.Run(ctx); err != nil {
+		e.log.Error("cannot publish detected anomalies", "error", err)
+	}
+}
+
+// ownFindings returns the events that the analyzer or the rules recorded, except the analyzer's start.
+func ownFindings(rows []entropy.LedgerEntry) (events []entropy.Event) {
+	for i := range rows {
+		var e entropy.Event
+		own := rows[i].Origin == live.Origin || rows[i].Origin == reflex.Name
+		if own && json.Unmarshal(rows[i].Event, &e) == nil && e.Type != entropy.EntropyStarted {
+			events = append(events, e)
+		}
+	}
+	return events
+}

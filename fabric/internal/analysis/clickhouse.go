@@ -1,0 +1,116 @@
+package analysis
+
+import (
+	"context"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
+	"github.com/entropy-fabric/entropy/persistence/ledger"
+	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
+)
+
+// openClickHouse creates the mirror, if one is configured. It does not connect yet.
+func (e *Engine) openClickHouse(ctx context.Context) (err error) {
+	if e.conf.ClickHouse.URL == "" {
+		return nil
+	}
+	if e.clickhouse, err = clickhouse.New(e.conf.ClickHouse, e.journal.ClusterID(), e.log); err != nil {
+		return err
+	}
+	e.mirror, err = clickhouse.NewMirror(ctx, e.clickhouse, confirmedRows{e.ledger, e.conf.Barrier})
+	return err
+}
+
+// confirmedRows lets no row reach ClickHouse that the standby lacks.
+type confirmedRows struct {
+	ledger.Mirrored
+	barrier func(context.Context) error
+}
+
+// SetMirror implements [ledger.Mirrored]. The mirror records each batch before it sends it.
+func (s confirmedRows) SetMirror(ctx context.Context, name string, state ledger.MirrorState) error {
+	if err := s.Mirrored.SetMirror(ctx, name, state); err != nil {
+		return err
+	}
+	return s.barrier(ctx)
+}
+
+// runMirror copies the ledger to ClickHouse until ctx ends.
+func (e *Engine) runMirror(ctx context.Context) {
+	if e.mirror == nil {
+		return
+	}
+	if err := e.mirror.Run(ctx); err != nil {
+		e.log.Error("copying the ledger to ClickHouse has stopped; restart the control plane", "error", err)
+	}
+}
+
+// ClickHouse returns how far the ledger is copied to ClickHouse; ok is false when none is
+// configured.
+func (e *Engine) ClickHouse() (s clickhouse.Stats, ok bool) {
+	if e.mirror == nil {
+		return s, false
+	}
+	s, err := e.mirror.Stats(context.Background(), time.Now())
+	if err != nil && s.Error == "" {
+		s.Error = err.Error()
+	}
+	return s, true
+}
+
+// ActionStats implements [entropy.AnalyticsService].
+func (e *Engine) ActionStats(ctx context.Context, f entropy.ActionStatsFilter) ([]entropy.ActionStats, error) {
+	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]entropy.ActionStats, error) {
+		return l.ActionStats(ctx, f)
+	})
+}
+
+// Steps implements [entropy.AnalyticsService].
+func (e *Engine) Steps(ctx context.Context, f entropy.StepFilter) ([]entropy.StepCounts, error) {
+	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]entropy.StepCounts, error) { return l.Steps(ctx, f) })
+}
+
+// Transitions implements [entropy.AnalyticsService].
+func (e *Engine) Transitions(ctx context.Context, f entropy.StepFilter) ([]entropy.TransitionCount, error) {
+	return query(ctx, e, func(ctx context.Context, l ledger.Analytics) ([]entropy.TransitionCount, error) {
+		return l.Transitions(ctx, f)
+	})
+}
+
+// clickHouseAnswer is how long a query waits for ClickHouse. It leaves the embedded ledger time
+// to answer within the client's timeout of 30 s.
+const clickHouseAnswer = 10 * time.Second
+
+// query asks ClickHouse if it is configured and reachable, and otherwise the embedded ledger,
+// which has the same counts.
+func query[T any](ctx context.Context, e *Engine,
+	question func(ctx context.Context, l ledger.Analytics) ([]T, error)) ([]T, error) {
+	if s, ok := e.ClickHouse(); ok && s.Error == "" && s.Met {
+		limited, cancel := context.WithTimeout(ctx, clickHouseAnswer)
+		defer cancel()
+		all, err := question(limited, e.clickhouse)
+		if err == nil || entropy.ErrorCode(err) == entropy.CodeInvalid || ctx.Err() != nil {
+			return all, err
+		}
+		e.log.Warn("ClickHouse is not responding; using the embedded ledger", "error", err)
+	}
+	return question(ctx, e.ledger)
+}
+
+// ClickHouseAlarms reports that ClickHouse accepts no events, or that the analyzer lacks its history.
+func (e *Engine) ClickHouseAlarms() (all []entropy.Alarm) {
+	analyzer, missing := "", ""
+	if e.watch != nil {
+		analyzer, missing = "; the analyzer continues without it", e.watch.MissingHistory()
+	}
+	if s, ok := e.ClickHouse(); ok && !s.Down.IsZero() {
+		all = append(all, alarms.New(alarms.ClickHouseDown, "", "ClickHouse has accepted no events since %s; "+
+			"%d are waiting in the embedded ledger, the oldest for %s, and nothing is lost%s: %s",
+			s.Down.UTC().Format(time.RFC3339), s.Behind, s.For.Round(time.Second), analyzer, s.Error))
+	} else if missing != "" {
+		all = append(all, alarms.New(alarms.HistoryMissing, "", "the analyzer has not read its history from ClickHouse; "+
+			"it continues with the embedded ledger's, which may be shorter, and retries: %s", missing))
+	}
+	return all
+}

@@ -1,0 +1,88 @@
+package analysis
+
+import (
+	"context"
+	"time"
+
+	"github.com/entropy-fabric/entropy/actors/analyzer/live"
+	"github.com/entropy-fabric/entropy/internal/retry"
+	"github.com/entropy-fabric/entropy/persistence/ledger/clickhouse"
+	ledgerdb "github.com/entropy-fabric/entropy/persistence/ledger/sqlite"
+)
+
+const (
+	ledgerKeep       = 90 * 24 * time.Hour
+	ledgerKeepCounts = 400 * 24 * time.Hour
+	pruneEvery       = time.Hour
+)
+
+// The analyzer's history is updated when so many rows are not in it, because a start must read them.
+const (
+	summarizeRows     = 200_000
+	summarizeInterval = 10 * time.Second
+)
+
+// summarizeLedger keeps the analyzer's history close to the newest row, until ctx ends.
+func (e *Engine) summarizeLedger(ctx context.Context) {
+	for pause := summarizeInterval; e.watch != nil && retry.Sleep(ctx, pause) == nil; {
+		pause = summarizeInterval
+		if err := e.ledger.Summarize(ctx, summarizeRows); err != nil && ctx.Err() == nil {
+			pause = pruneEvery
+			e.log.Warn("cannot update the analyzer's history; retrying in an hour", "error", err)
+		}
+	}
+}
+
+// runPrune prunes the ledger now and once an hour, until ctx ends.
+func (e *Engine) runPrune(ctx context.Context) {
+	for e.PruneLedger(ctx, time.Now()); retry.Sleep(ctx, pruneEvery) == nil; {
+		e.PruneLedger(ctx, time.Now())
+	}
+}
+
+// PruneLedger removes expired events and counts from the embedded ledger.
+func (e *Engine) PruneLedger(ctx context.Context, now time.Time) {
+	if !e.conf.MayRemove("events of the ledger") {
+		return
+	}
+	var r ledgerdb.Retention
+	before := func(keep, usual time.Duration) time.Time {
+		switch {
+		case keep < 0:
+			return time.Time{}
+		case keep == 0:
+			keep = usual
+		}
+		return now.Add(-keep)
+	}
+	r.Events, r.Counts = before(e.conf.Keep, ledgerKeep), before(e.conf.KeepCounts, ledgerKeepCounts)
+	if e.mirror != nil {
+		r.Mirrors = []string{clickhouse.MirrorName}
+	}
+	n, holder, err := e.ledger.Prune(ctx, r)
+	switch {
+	case err != nil && ctx.Err() == nil:
+		e.log.Warn("cannot remove old events from the ledger; retrying in an hour", "error", err)
+	case holder != "":
+		e.log.Warn("expired events stay in the ledger until every consumer has read them", "waits_for", holder, "removed", n)
+	case n > 0:
+		e.log.Info("removed old events from the ledger", "events", n)
+	}
+}
+
+// Consumed returns the event of the journal up to which all consumers have read the ledger.
+func (e *Engine) Consumed(ctx context.Context) (uint64, error) {
+	mirror := ""
+	if e.mirror != nil {
+		mirror = clickhouse.MirrorName
+	}
+	return e.ledger.Owes(ctx, live.CursorName, mirror)
+}
+
+// Summarize brings the analyzer's history up to the newest row.
+func (e *Engine) Summarize(ctx context.Context) error {
+	if e.watch == nil {
+		return nil
+	}
+	return e.ledger.Summarize(ctx, 1)
+}

@@ -1,0 +1,133 @@
+package orders
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/bus"
+)
+
+// A producer that requests an action on actions.ask gets an answer at once, and then the
+// action's progress and result.
+
+// anonymous is the producer on a bare subject, as on an external server without accounts.
+const anonymous = "bus"
+
+// askAnswer is the answer to a request on actions.ask.
+type askAnswer struct {
+	ActionID  entropy.ActionID    `json:"action_id,omitempty"`
+	State     entropy.ActionState `json:"state,omitempty"`
+	Duplicate bool                `json:"duplicate,omitempty"` // it was requested before; State is current
+	Message   string              `json:"message,omitempty"`   // for people: why it failed
+	Result    json.RawMessage     `json:"result,omitempty"`    // of one that has succeeded
+	Error     *entropy.Error      `json:"error,omitempty"`     // why there is no action
+}
+
+// takeAsk records a request, and answers with the action's ID or an error.
+func (d *Dispatcher) takeAsk(ctx context.Context, m bus.Message) []byte {
+	var a askAnswer
+	if !openRequest(&m) {
+		a.Error = entropy.Errorf(entropy.CodeInvalid, "cannot read the request: %v", m.Note)
+		return encodeAnswer(a)
+	}
+	who := d.producer(m.Subject)
+	r, err := d.system.Load().RequestAction(entropy.WithPrincipal(ctx, who), entropy.ActionRequest{Envelope: m.Data})
+	if unconfirmed := d.conf.Barrier(ctx); unconfirmed != nil {
+		err = entropy.Errorf(entropy.CodeUnknown, "the request was not confirmed: %v", unconfirmed)
+	}
+	switch {
+	case err == nil:
+		a = askAnswer{ActionID: r.Action.ID, State: r.Action.State, Duplicate: r.Duplicate}
+		if r.Action.Principal == who.String() { // only the first requester may see the outcome
+			a.Message, a.Result = r.Action.Message, r.Action.Result
+		}
+	case entropy.ErrorCode(err) == entropy.CodeInternal: // internal details stay in the log
+		d.log.Error("cannot process an action request", "subject", m.Subject, "error", err)
+		a.Error = entropy.Errorf(entropy.CodeInternal, "internal error in the control plane").WithHint("see the control plane's log, then try again")
+	default:
+		a.Error = entropy.AsError(err)
+	}
+	return encodeAnswer(a)
+}
+
+func encodeAnswer(a askAnswer) []byte {
+	data, _ := json.Marshal(a) // it encodes
+	return data
+}
+
+// requestSubject returns the subject on which the producer published a request.
+func requestSubject(subject string) string {
+	if strings.HasPrefix(subject, bus.SubjectAsked+".") {
+		return bus.SubjectRequested
+	}
+	return subject
+}
+
+// producer returns the publisher of a subject below actions.ask or actions.asked.
+func (d *Dispatcher) producer(subject string) entropy.Principal {
+	for _, prefix := range []string{bus.SubjectAsk, bus.SubjectAsked} {
+		if name, ok := strings.CutPrefix(subject, prefix+"."); ok {
+			return d.tokens.Producer(name)
+		}
+	}
+	return d.tokens.Producer(anonymous)
+}
+
+// askerOf implements [bus.AskerFunc].
+func (d *Dispatcher) askerOf(id entropy.ActionID) string {
+	s := d.system.Load()
+	if s == nil || !d.external && !d.tokens.Producers() {
+		return ""
+	}
+	a, err := s.Action(context.Background(), id)
+	if err != nil {
+		return ""
+	}
+	name, ok := strings.CutPrefix(a.Principal, string(entropy.RoleProducer)+":")
+	if !ok || name == anonymous {
+		return ""
+	}
+	if t, ok := d.tokens.Token(name); ok {
+		return t.Name
+	}
+	return name
+}
+
+// publishProgress publishes the progress that an executor reports, but not a mere heartbeat.
+func (d *Dispatcher) publishProgress(ctx context.Context, e *entropy.Event, v *entropy.ActionVerdict) {
+	if e == nil || !strings.EqualFold(e.Type, entropy.ActionProgressType) || v.Verdict != entropy.ReportAccepted {
+		return
+	}
+	var said entropy.ActionReport
+	if json.Unmarshal(e.Attrs, &said) != nil || said.Percent == nil && said.Message == "" && said.Output == "" {
+		return
+	}
+	seq := d.journal.Seq()
+	a, err := d.system.Load().Action(ctx, v.ActionID)
+	if err != nil || a.State != entropy.ActionStarted || a.Progress == nil {
+		return
+	}
+	progress := *a.Progress
+	progress.Output = said.Output // only the new output
+	attrs, err := json.Marshal(struct {
+		ActionID entropy.ActionID    `json:"action_id"`
+		Command  string              `json:"command"`
+		Target   string              `json:"target,omitempty"`
+		State    entropy.ActionState `json:"state"`
+		DryRun   bool                `json:"dry_run,omitempty"`
+		Attempt  int                 `json:"attempt"`
+		Executor string              `json:"executor"`
+		*entropy.ActionProgress
+	}{a.ID, a.Spec.Command, a.Target, a.State, a.Spec.DryRun, len(a.Attempts), a.Live().Executor, &progress})
+	if err != nil {
+		return
+	}
+	d.facts.Say(entropy.Event{
+		ID: e.ID, TS: time.Now().UTC(), Type: entropy.ActionProgressType, EntityID: entropy.Entity(entropy.KindAction, string(a.ID)),
+		CorrelationID: a.CorrelationID, CausationID: string(a.ID),
+		Source: entropy.Source{System: "entropy"}, Tags: a.Tags, Schema: 1, Attrs: attrs,
+	}, seq)
+}

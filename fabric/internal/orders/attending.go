@@ -1,0 +1,55 @@
+package orders
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/bus"
+)
+
+// Attending returns how many eligible executors are waiting for an action's order, and the
+// commands that the control plane or the holder of a token may execute.
+func (d *Dispatcher) Attending(ctx context.Context, a *entropy.Action) (free int, commands []string, err error) {
+	if d.direct != nil {
+		return ownSlots, slices.Collect(maps.Keys(d.direct.handlers)), nil
+	}
+	queue := a.Spec.Command
+	if own, _ := d.ownOrder(ctx, queue, a.Spec.Args, a.Target); own {
+		queue = bus.OwnQueue(queue)
+	}
+	free, err = d.bus.Waiting(ctx, queue)
+	return free, append(slices.Collect(maps.Keys(d.serves)), d.tokens.Commands()...), err
+}
+
+// Executors returns the executors that may run actions or have done so, sorted by name.
+func (d *Dispatcher) Executors(ctx context.Context) ([]entropy.ExecutorInfo, error) {
+	if d.bus == nil {
+		return nil, nil
+	}
+	all := map[string]*entropy.ExecutorInfo{OwnExecutor: {Name: OwnExecutor, Commands: d.ownCommands(ctx), Connected: new(true)}}
+	for _, x := range d.tokens.Executors(d.bus.Connected()) {
+		all[x.Name] = &x
+	}
+	page, err := d.journal.Actions(ctx, entropy.ActionFilter{Limit: entropy.MaxBatch})
+	for _, a := range page.Actions {
+		for i := range a.Attempts {
+			t := &a.Attempts[i]
+			if t.Executor == "" {
+				continue
+			}
+			if all[t.Executor] == nil {
+				all[t.Executor] = &entropy.ExecutorInfo{Name: t.Executor, Commands: []string{}}
+			}
+			all[t.Executor].Count(t)
+		}
+	}
+	list := make([]entropy.ExecutorInfo, 0, len(all))
+	for _, x := range all {
+		list = append(list, *x)
+	}
+	slices.SortFunc(list, func(a, b entropy.ExecutorInfo) int { return cmp.Compare(a.Name, b.Name) })
+	return list, err
+}

@@ -1,0 +1,177 @@
+package orders
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/cluster/bus"
+	"github.com/entropy-fabric/entropy/cluster/cloudevent"
+)
+
+// orderKept is how long an order stays on the bus after its deadline to start. After that,
+// executors need not be told that it is too late.
+const orderKept = time.Minute
+
+// Issue implements [action.Orders]. The attempt's ID is the message's ID.
+func (d *Dispatcher) Issue(ctx context.Context, order entropy.ActionOrder, envelope entropy.Event) error {
+	if d.bus == nil {
+		return d.direct.issue(order, envelope)
+	}
+	queue, id := order.Command, string(order.AttemptID)
+	if own, _ := d.ownOrder(ctx, order.Command, order.Args, envelope.EntityID); own {
+		queue, id = bus.OwnQueue(order.Command), bus.OwnQueue(id) // it may have been a subscriber's before
+	}
+	if err := d.bus.EnsureCommand(ctx, queue); err != nil {
+		return err
+	}
+	data, err := json.Marshal(&envelope)
+	if err != nil {
+		return fmt.Errorf("encode the order of action %s: %w", order.ActionID, err)
+	}
+	return d.bus.PublishOrder(ctx, bus.Message{Subject: bus.SubjectRequested + "." + queue, ID: id, Data: data,
+		TTL: time.Duration(order.RemainingMS)*time.Millisecond + orderKept})
+}
+
+// reissueOrders reissues the orders that no executor has accepted.
+func (d *Dispatcher) reissueOrders() {
+	if s := d.system.Load(); s != nil {
+		if err := s.ReissueActions(); err != nil {
+			d.log.Warn("cannot reissue action orders", "error", err)
+		}
+	}
+}
+
+// The names of the control plane's consumers, in its streams.
+const (
+	controlDurable = "control"
+	inboxDurable   = "inbox"
+	strayDurable   = "stray"
+)
+
+// maxParallel is how many requests and reports are processed at once. Each waits for a commit,
+// and one commit serves all that wait.
+const maxParallel = 64
+
+// runBus consumes requests and reports, and runs the control plane's own executor, until ctx ends.
+func (d *Dispatcher) runBus(ctx context.Context) {
+	if !d.bus.AwaitStart(ctx) {
+		return
+	}
+	var working sync.WaitGroup
+	defer working.Wait()
+	// The control plane's own executor stops first, so that its last reports are still consumed.
+	own := ctx
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	consume := func(stream, durable string, h bus.Handler, options ...bus.ConsumeOption) {
+		working.Go(func() {
+			if err := d.bus.Consume(ctx, stream, durable, "", h, options...); err != nil {
+				d.log.Error("cannot consume from the bus", "stream", stream, "error", err)
+			}
+		})
+	}
+	consume(bus.StreamRequested, controlDurable, d.takeRequest, bus.Parallel(maxParallel, requestKey))
+	byAction := bus.Parallel(maxParallel, reportKey)
+	consume(bus.StreamReportsProgress, controlDurable, d.takeReport, byAction)
+	consume(bus.StreamReportsResult, controlDurable, d.takeReport, byAction)
+	consume(bus.StreamEventsIn, inboxDurable, d.takeEvent)
+	if d.external {
+		consume(bus.StreamProgress, strayDurable, d.takeStray, bus.FromNow())
+		consume(bus.StreamResult, strayDurable, d.takeStray, bus.FromNow())
+		working.Go(func() { d.watchExternalExecutors(ctx) })
+	}
+	for _, asks := range d.asks {
+		working.Go(func() {
+			if err := asks.Answer(ctx, maxParallel, d.takeAsk); err != nil {
+				d.log.Error("cannot answer action requests on the bus", "error", err)
+			}
+		})
+	}
+	working.Go(func() {
+		defer stop()
+		d.execute(own)
+	})
+}
+
+// requestKey keeps the requests of one entity in order. Requests without an entity have no order.
+func requestKey(m *bus.Message) string {
+	if !openRequest(m) {
+		return ""
+	}
+	var e struct {
+		EntityID string `json:"entity_id"`
+	}
+	if json.Unmarshal(m.Data, &e) != nil || e.EntityID == "" {
+		return strconv.FormatUint(m.Seq, 10)
+	}
+	return e.EntityID
+}
+
+// takeRequest records a producer's request.
+func (d *Dispatcher) takeRequest(ctx context.Context, m bus.Message) bus.Disposition {
+	if unread, ok := m.Note.(error); ok {
+		return bus.Dead(unread.Error())
+	}
+	ctx = entropy.WithPrincipal(ctx, d.producer(m.Subject))
+	if err := d.system.Load().TakeActionRequest(ctx, requestSubject(m.Subject), entropy.ActionRequest{Envelope: m.Data, StoredAt: m.Stored}); err != nil {
+		return dispositionOf(err)
+	}
+	return bus.Ack()
+}
+
+// recordDeadLetter stores a message that the bus has given up on with the other dead letters.
+func (d *Dispatcher) recordDeadLetter(ctx context.Context, letter bus.DeadLetter) error {
+	s := d.system.Load()
+	if s == nil {
+		return entropy.Errorf(entropy.CodeUnavailable, "the control plane is starting")
+	}
+	err := s.TakeDeadLetter(ctx, requestSubject(letter.Subject), letter.Data, letter.Reason)
+	if errors.Is(err, actors.ErrDeadLettersFull) { // a flood of bad messages must not block good ones
+		letter.Reason += "; it is on " + bus.SubjectDeadLetter + " only: " + err.Error()
+		return d.bus.PublishDeadLetter(ctx, letter)
+	}
+	return err
+}
+
+// dispositionOf redelivers a message that could not be processed, unless it is unreadable
+// and the journal has no room for more dead letters.
+func dispositionOf(err error) bus.Disposition {
+	if errors.Is(err, actors.ErrDeadLettersFull) {
+		return bus.Dead("it could not be understood")
+	}
+	return bus.Later(0)
+}
+
+// openRequest converts a request that is a CloudEvent to an envelope, and reports success.
+// A failure is stored in m.Note, and the dead letter then has the whole message.
+func openRequest(m *bus.Message) bool {
+	var err error
+	if m.Data, err = cloudevent.Envelope(m.Header, m.Data); err != nil {
+		m.Note = err
+	}
+	return err == nil
+}
+
+// takeEvent records an external event in the ledger.
+func (d *Dispatcher) takeEvent(ctx context.Context, m bus.Message) bus.Disposition {
+	doc := cloudevent.Document(m.Header, m.Data)
+	if _, err := d.inbox().Take(ctx, "nats:"+m.Subject, []json.RawMessage{doc}); err != nil || d.conf.Barrier(ctx) != nil {
+		return bus.Later(0)
+	}
+	return bus.Ack()
+}
+
+// ensureCommands creates the queues of commands, because executors bind only to existing queues.
+func (d *Dispatcher) ensureCommands(ctx context.Context, commands []string) {
+	for _, command := range commands {
+		if err := d.bus.EnsureCommand(ctx, command); err != nil {
+			d.log.Warn("cannot create the queue of a command; it will be created with the first order", "command", command, "error", err)
+		}
+	}
+}

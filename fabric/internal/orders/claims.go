@@ -1,0 +1,92 @@
+package orders
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin/jobs"
+)
+
+// A command that the control plane executes itself may also have a subscriber. Which of them
+// gets an order must not depend on chance or on current connections: an executor claims the
+// commands of its token, connected or not,
+// until the token ends or the policy gives the command back.
+
+// ownOrder reports whether an order is for the control plane's own executor. If that
+// executor has the command but does not get this order, why says who does.
+func (d *Dispatcher) ownOrder(ctx context.Context, command string, args json.RawMessage, target string) (own bool, why string) {
+	builtin, served := d.serves[command]
+	if !served {
+		return false, ""
+	}
+	switch d.policyExecutor(ctx, command) {
+	case entropy.BySubscriber:
+		return false, "for a subscriber of " + command + ", as set in the policy"
+	case "":
+		if name := d.tokens.Claims(command); name != "" {
+			return false, "for " + name + ", whose token names " + command
+		}
+	}
+	if !builtin {
+		return true, ""
+	}
+	if unknown := d.unknownTarget(ctx, command, args, target); unknown != "" {
+		return false, "for a subscriber of " + command + ": " + unknown
+	}
+	return true, ""
+}
+
+// ownCommands returns the commands that the control plane executes itself and no
+// subscriber has claimed, sorted.
+func (d *Dispatcher) ownCommands(ctx context.Context) []string {
+	own := []string{}
+	for command := range d.serves {
+		if by := d.policyExecutor(ctx, command); by == entropy.ByFabric || by == "" && d.tokens.Claims(command) == "" {
+			own = append(own, command)
+		}
+	}
+	slices.Sort(own)
+	return own
+}
+
+// policyExecutor returns the executor that the policy sets for a command. It reads the journal,
+// because orders are reissued before the actors have loaded the policy.
+func (d *Dispatcher) policyExecutor(ctx context.Context, command string) entropy.CommandExecutor {
+	entity, _ := new(entropy.Policy).Entity()
+	doc, err := d.journal.Document(ctx, entity)
+	if err != nil { // there is none yet, or the journal reports its own failure
+		return ""
+	}
+	return doc.(*entropy.Policy).Command(command).Executor
+}
+
+// unknownTarget returns a reason if an order is about a job or worker that does not exist here.
+func (d *Dispatcher) unknownTarget(ctx context.Context, command string, args json.RawMessage, target string) string {
+	kind, id := jobs.Concerns(command, args, target)
+	var err error
+	switch {
+	case kind == "":
+		return ""
+	case id == "":
+		return "it names no " + kind
+	case kind == entropy.KindWorker:
+		_, err = d.journal.Worker(ctx, entropy.WorkerID(id))
+	default:
+		if _, err = d.journal.Job(ctx, entropy.JobID(id)); entropy.ErrorCode(err) == entropy.CodeNotFound {
+			_, err = d.journal.Document(ctx, entropy.Entity(entropy.KindArray, id))
+		}
+	}
+	if entropy.ErrorCode(err) != entropy.CodeNotFound {
+		return "" // the executor will find out what else is wrong
+	}
+	return "there is no " + kind + " " + id + " here"
+}
+
+// Waits says which subscriber an action's order waits for. It returns "" if the order is for the
+// control plane's own executor, or if that executor does not have the command.
+func (d *Dispatcher) Waits(a *entropy.Action) string {
+	_, why := d.ownOrder(context.Background(), a.Spec.Command, a.Spec.Args, a.Target)
+	return why
+}

@@ -1,0 +1,155 @@
+// Package orders connects actions to their executors. It owns the bus, issues orders, takes in
+// requests, reports and announcements, checks who may request which command, and runs the control
+// plane's own executor. Without a bus it executes only the in-process commands.
+package orders
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/cluster/bus"
+	"github.com/entropy-fabric/entropy/cluster/enroll"
+	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin/all"
+	"github.com/entropy-fabric/entropy/cluster/ingest"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+	"github.com/entropy-fabric/entropy/persistence/outbox"
+)
+
+// Config configures a [Dispatcher].
+type Config struct {
+	Dir     string // the data directory
+	Journal *journal.Journal
+	Tokens  *enroll.Tokens
+	Logger  *slog.Logger
+	// Barrier returns once the standby of a pair has everything that was written.
+	Barrier func(context.Context) error
+
+	// Bus configures the bus; nil means none. The dispatcher sets DeadLetter, and reissues orders after Rebuild.
+	Bus *bus.Config
+	// Fallback is the embedded server's address if Bus.Listen is taken; "" makes that an error.
+	Fallback string
+
+	Executors all.Config
+	Builtin   []string // the commands about jobs and workers to execute; nil means all
+	// InProcess are the commands that need the control plane's own state. RegisterInProcess adds their handlers.
+	InProcess         []string
+	RegisterInProcess func(executor.Registry)
+}
+
+// Dispatcher is safe for concurrent use.
+type Dispatcher struct {
+	conf    Config
+	journal *journal.Journal
+	tokens  *enroll.Tokens
+	log     *slog.Logger
+
+	system  atomic.Pointer[actors.System] // nil until Connect; the bus may call back earlier
+	service entropy.Service
+	inbox   func() *ingest.Inbox
+
+	direct   *directOrders   // nil if there is a bus
+	bus      *bus.Bus        // nil if there is none
+	external bool            // the bus is an external server
+	facts    *bus.Sink       // publishes the journal there
+	asks     []*bus.Requests // subscriptions to actions.ask
+	serves   map[string]bool // the commands that the control plane executes itself; true: by a built-in handler
+	catalog  catalog
+}
+
+// Open starts the bus. Call it before the actors start, because they issue orders while they
+// recover, and then call [Dispatcher.Connect].
+func Open(ctx context.Context, conf Config) (*Dispatcher, error) {
+	d := &Dispatcher{conf: conf, journal: conf.Journal, tokens: conf.Tokens, log: conf.Logger}
+	if conf.Bus == nil {
+		d.direct = newDirectOrders()
+		conf.RegisterInProcess(d.direct)
+		return d, nil
+	}
+	if err := d.checkExecutors(); err != nil {
+		return nil, err
+	}
+	if err := d.catalog.load(ctx, d.journal); err != nil {
+		return nil, err
+	}
+	if err := d.startBus(ctx, *conf.Bus); err != nil {
+		return nil, err
+	}
+	d.tokens.ShutOut = func(t entropy.TokenInfo) {
+		d.bus.Revoke(bus.Credential{Name: t.Name})
+		if t.Role == entropy.RoleExecutor {
+			d.reissueOrders() // its orders may belong to another executor now
+		}
+	}
+	d.tokens.Executes = d.ensureCommands
+	d.ensureCommands(ctx, d.tokens.Commands())
+	d.facts = bus.NewSink(d.bus, d.journal)
+	d.facts.TellAskers(d.askerOf)
+	return d, nil
+}
+
+func (d *Dispatcher) startBus(ctx context.Context, conf bus.Config) (err error) {
+	d.external, conf.DeadLetter = conf.URL != "", d.recordDeadLetter
+	conf.Rebuild = func() { // the bus has lost messages, or its store was wiped
+		d.conf.Bus.Rebuild()
+		d.reissueOrders()
+	}
+	d.bus, err = bus.Start(ctx, conf)
+	if d.conf.Fallback != "" && entropy.ErrorCode(err) == entropy.CodeUnavailable {
+		conf.Listen = d.conf.Fallback
+		d.bus, err = bus.Start(ctx, conf)
+	}
+	if err != nil {
+		return err
+	}
+	// Subscribe now, so that a request that arrives before Run waits for its answer.
+	for _, subject := range []string{bus.SubjectAsk, bus.SubjectAsk + ".*"} {
+		asks, err := d.bus.Subscribe(subject)
+		if err != nil {
+			d.bus.Close()
+			return err
+		}
+		d.asks = append(d.asks, asks)
+	}
+	return nil
+}
+
+// Connect completes the dispatcher as soon as the actors have started. The built-in commands act
+// on service. Inbox is first called in Run.
+func (d *Dispatcher) Connect(system *actors.System, service entropy.Service, inbox func() *ingest.Inbox) {
+	d.service, d.inbox = service, inbox
+	d.system.Store(system)
+}
+
+// Run processes requests and reports, and executes the control plane's own commands, until ctx ends.
+func (d *Dispatcher) Run(ctx context.Context) {
+	if d.bus == nil {
+		d.runDirect(ctx)
+	} else {
+		d.runBus(ctx)
+	}
+}
+
+// Close stops the bus. Close the actors first.
+func (d *Dispatcher) Close() {
+	if d.bus != nil {
+		d.bus.Close()
+	}
+}
+
+// Bus returns the bus, or nil if there is none.
+func (d *Dispatcher) Bus() *bus.Bus { return d.bus }
+
+// Sink returns the sink that publishes the journal on the bus, if there is one.
+func (d *Dispatcher) Sink() outbox.Sink { return d.facts }
+
+// OnlyCommands returns the only commands whose orders are issued, or nil for all.
+func (d *Dispatcher) OnlyCommands() []string {
+	if d.bus == nil {
+		return d.conf.InProcess
+	}
+	return nil
+}

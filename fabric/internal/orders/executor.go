@@ -1,0 +1,122 @@
+package orders
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/bus"
+	"github.com/entropy-fabric/entropy/cluster/executor"
+	"github.com/entropy-fabric/entropy/cluster/executor/builtin/jobs"
+)
+
+// OwnExecutor is the name of the control plane's own executor.
+const OwnExecutor = "fabric"
+
+const (
+	// SpoolDir in the data directory holds the results that wait for their verdict.
+	SpoolDir = "executor"
+	ownSlots = 8 // how many actions the control plane carries out at once
+)
+
+// SettingsError reports all problems of the executors' settings on one line.
+func SettingsError(err error) error {
+	return entropy.Errorf(entropy.CodeInvalid, "executors: %s", strings.ReplaceAll(err.Error(), "\n", "; ")).
+		WithHint("docs/actions/executors.md lists the settings")
+}
+
+// checkExecutors validates the settings, and lists the commands that the control plane executes itself.
+func (d *Dispatcher) checkExecutors() error {
+	x := executor.New(executor.Config{})
+	if err := d.conf.Executors.Register(x); err != nil {
+		return SettingsError(err)
+	}
+	d.conf.RegisterInProcess(x)
+	d.serves = make(map[string]bool)
+	for _, command := range x.Commands() {
+		d.serves[command] = false
+	}
+	if d.conf.Builtin == nil {
+		d.conf.Builtin = jobs.Commands
+	}
+	for _, command := range d.conf.Builtin {
+		if !slices.Contains(jobs.Commands, command) {
+			return entropy.Errorf(entropy.CodeInvalid, "unknown built-in command %q", command).
+				WithHint("the built-in commands are %s", strings.Join(jobs.Commands, ", "))
+		}
+		if _, configured := d.serves[command]; !configured {
+			d.serves[command] = true
+		}
+	}
+	return nil
+}
+
+// builtin registers only the built-in commands that are wanted and that the settings do not replace.
+type builtin struct {
+	*executor.Executor
+	wanted []string
+}
+
+// Handle implements [executor.Registry].
+func (b builtin) Handle(command string, fn executor.Handler, options ...executor.Option) {
+	if slices.Contains(b.wanted, command) && !slices.Contains(b.Commands(), command) {
+		b.Executor.Handle(command, fn, options...)
+	}
+}
+
+// newExecutor returns the control plane's own executor.
+func (d *Dispatcher) newExecutor() (*executor.Executor, error) {
+	x := executor.New(executor.Config{Name: OwnExecutor, Conn: d.bus.Conn(), Spool: filepath.Join(d.conf.Dir, SpoolDir),
+		Slots: ownSlots, Logger: d.log,
+		Consumer: func(command string) string { return bus.CommandConsumer(bus.OwnQueue(command)) }})
+	if err := d.conf.Executors.Register(x); err != nil {
+		return x, err
+	}
+	d.conf.RegisterInProcess(x)
+	return x, jobs.Register(builtin{x, d.conf.Builtin}, jobs.Config{Service: withoutSecrets{d.service}})
+}
+
+// execute runs the control plane's own executor until ctx ends.
+func (d *Dispatcher) execute(ctx context.Context) {
+	for ctx.Err() == nil {
+		x, err := d.newExecutor()
+		for _, command := range x.Commands() {
+			if err == nil {
+				err = d.bus.EnsureCommand(ctx, bus.OwnQueue(command))
+			}
+			if err == nil { // a subscriber binds only to an existing queue
+				err = d.bus.EnsureCommand(ctx, command)
+			}
+		}
+		if err == nil {
+			err = x.Run(ctx)
+		}
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		d.log.Error("the built-in executor is not running", "error", err)
+		select {
+		case <-time.After(5 * time.Second):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// withoutSecrets is the service on which actions act. Permission to request an action is not
+// permission to read a secret, so no action submits a job with one.
+// A job that runs again keeps its own.
+type withoutSecrets struct{ entropy.Service }
+
+// Submit implements [entropy.Service].
+func (p withoutSecrets) Submit(ctx context.Context, subs []entropy.Submission) ([]entropy.SubmitResult, error) {
+	for i := range subs {
+		if len(subs[i].Spec.Secrets) > 0 {
+			return nil, entropy.Errorf(entropy.CodeForbidden, "an action cannot submit a job that uses secrets").
+				WithHint("submit the job yourself, or create a schedule and let the action rerun its last job")
+		}
+	}
+	return p.Service.Submit(ctx, subs)
+}

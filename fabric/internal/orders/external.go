@@ -1,0 +1,108 @@
+package orders
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/cluster/bus"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// An external server admits clients by its own settings. So an executor may connect without
+// a token, which would have claimed its commands, and may report on the subjects where the
+// control plane publishes. Neither is possible on the embedded server.
+
+// unnamed stands for an executor that the external server has admitted, and that is otherwise unknown.
+const unnamed = "unnamed"
+
+// The control plane checks for subscribers every claimEvery. The first check is after claimAfter,
+// when the requests of its own earlier executor have expired.
+const (
+	claimEvery = 5 * time.Second
+	claimAfter = 45 * time.Second
+)
+
+// watchExternalExecutors detects subscribers without tokens, until ctx ends.
+func (d *Dispatcher) watchExternalExecutors(ctx context.Context) {
+	for pause := claimAfter; retry.Sleep(ctx, pause) == nil; pause = claimEvery {
+		if err := d.RecordClaims(ctx); err != nil && ctx.Err() == nil {
+			d.log.Debug("look who asks for orders", "error", err)
+		}
+	}
+}
+
+// RecordClaims assigns a command to subscribers in the policy if a subscriber is waiting for its
+// orders, and neither the policy nor a token assigns it yet.
+func (d *Dispatcher) RecordClaims(ctx context.Context) error {
+	for _, command := range slices.Sorted(maps.Keys(d.serves)) {
+		p, err := d.system.Load().Policy(ctx)
+		if err != nil {
+			return err
+		}
+		if p.Command(command).Executor != "" || d.tokens.Claims(command) != "" {
+			continue
+		}
+		waiting, err := d.bus.Waiting(ctx, command)
+		if err != nil {
+			return err
+		}
+		if waiting == 0 {
+			continue
+		}
+		if p.Commands = maps.Clone(p.Commands); p.Commands == nil {
+			p.Commands = make(map[string]entropy.CommandPolicy)
+		}
+		now := p.Commands[command]
+		now.Executor = entropy.BySubscriber
+		p.Commands[command] = now
+		who := entropy.WithPrincipal(ctx, entropy.Principal{Role: entropy.RoleExecutor, Name: unnamed})
+		if _, err := d.system.Load().SetPolicy(who, p, entropy.Operation{Reason: "an executor asks for orders of " + command}); err != nil {
+			return err
+		}
+		d.log.Info("a subscriber carries out a command from now on", "command", command,
+			"give_back", "entropy policy command "+command+" --executor fabric")
+	}
+	return nil
+}
+
+// takeStray processes a report that was published on a stream of facts. The report is accepted or
+// becomes a dead letter, and is removed so that it does not duplicate the resulting fact.
+func (d *Dispatcher) takeStray(ctx context.Context, m bus.Message) bus.Disposition {
+	if m.IsFact() {
+		return bus.Ack()
+	}
+	e, _ := readReport(&m)
+	if e != nil {
+		e.Attrs = withoutExecutor(e.Attrs)
+	}
+	v, err := d.system.Load().TakeActionReport(ctx, m.Subject, unnamed, m.Data, e)
+	late := v != nil && v.Verdict == entropy.ReportSuperseded && m.Subject == bus.SubjectProgress // its result was quicker
+	if err == nil && v != nil && v.Verdict != entropy.ReportAccepted && !late {
+		d.log.Warn("ignored an executor's report", "subject", m.Subject, "action", v.ActionID, "why", v.Message)
+		err = d.system.Load().TakeDeadLetter(ctx, m.Subject, m.Data, v.Message)
+	}
+	if err != nil && !errors.Is(err, actors.ErrDeadLettersFull) {
+		return bus.Later(0)
+	}
+	if err := d.bus.Remove(ctx, m.Stream, m.Seq); err != nil {
+		return bus.Later(0)
+	}
+	return bus.Ack()
+}
+
+// withoutExecutor removes the executor's name from an unauthenticated report.
+func withoutExecutor(attrs json.RawMessage) json.RawMessage {
+	var all map[string]json.RawMessage
+	if json.Unmarshal(attrs, &all) != nil || all["executor"] == nil {
+		return attrs
+	}
+	delete(all, "executor")
+	b, _ := json.Marshal(all) // what was decoded encodes
+	return b
+}

@@ -1,0 +1,82 @@
+package orders
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cluster/bus"
+)
+
+// reportKey keeps the reports of one action in order. It stores the envelope in m.Note, so that
+// it is decoded once.
+func reportKey(m *bus.Message) string {
+	e, action := readReport(m)
+	if e == nil {
+		return "" // an unreadable message has no order
+	}
+	m.Note = e
+	return action
+}
+
+// readReport reads the envelope of a report, and adds what a plain worker leaves out: an
+// ID of its own, and the action's ID among the attrs if it stands beside them. It returns
+// nil when there is no envelope.
+func readReport(m *bus.Message) (e *entropy.Event, action string) {
+	var r struct {
+		entropy.Event
+		ActionID string `json:"action_id"`
+	}
+	if json.Unmarshal(m.Data, &r) != nil {
+		return nil, ""
+	}
+	if r.ID == "" {
+		r.ID = fmt.Sprintf("report-%d-%d", m.Stored.UnixMilli(), m.Seq) // the same when it is delivered again
+	}
+	var attrs map[string]json.RawMessage
+	if len(r.Attrs) > 0 && json.Unmarshal(r.Attrs, &attrs) != nil {
+		return &r.Event, "" // their reader reports the error
+	}
+	if attrs["action_id"] == nil && r.ActionID != "" {
+		if attrs == nil {
+			attrs = make(map[string]json.RawMessage)
+		}
+		attrs["action_id"], _ = json.Marshal(r.ActionID) // a string encodes
+		r.Attrs, _ = json.Marshal(attrs)                 // so does what was decoded
+	}
+	_ = json.Unmarshal(attrs["action_id"], &action) // likewise
+	return &r.Event, action
+}
+
+// takeReport processes an executor's report and sends the verdict.
+func (d *Dispatcher) takeReport(ctx context.Context, m bus.Message) bus.Disposition {
+	executor := m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]
+	read, _ := m.Note.(*entropy.Event)
+	var v *entropy.ActionVerdict
+	var err error
+	if read != nil && strings.EqualFold(read.Type, entropy.ExecutorAnnouncedType) {
+		v, err = d.takeAnnouncement(ctx, executor, read)
+	} else {
+		v, err = d.system.Load().TakeActionReport(ctx, m.Subject, executor, m.Data, read)
+	}
+	if err == nil && d.conf.Barrier(ctx) != nil { // a verdict lets the executor start
+		return bus.Later(0)
+	}
+	if err != nil {
+		return dispositionOf(err)
+	}
+	if v == nil {
+		return bus.Ack()
+	}
+	data, err := json.Marshal(v)
+	if err == nil {
+		err = d.bus.Tell(bus.SubjectVerdict+"."+executor, data)
+	}
+	if err != nil { // the executor repeats an unanswered report
+		d.log.Debug("answer an executor", "executor", executor, "error", err)
+	}
+	d.publishProgress(ctx, read, v)
+	return bus.Ack()
+}

@@ -1,0 +1,158 @@
+package retention
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/actors/clock"
+	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
+	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
+
+// maxJump is how far the clock may jump before removal by age is suspended.
+const maxJump = 24 * time.Hour
+
+// JumpFile in a data directory records an unconfirmed jump of the clock across restarts.
+const JumpFile = "leap.json"
+
+// clockHint, after "correct", says how to end the suspension.
+const clockHint = "the clock with NTP, or if it is already correct, run: entropy prune --clock-is-right"
+
+type jumpNote struct {
+	By    time.Duration `json:"by"`
+	Since time.Time     `json:"since"` // the earliest possible time, by the clock that jumped
+}
+
+// ageGuard decides whether the wall clock can be trusted to remove data by age. A
+// clock that is a year ahead makes everything old. After a jump it waits until a time server,
+// the workers or a person confirm the clock.
+type ageGuard struct {
+	dir    string
+	began  time.Time     // with the monotonic clock's reading
+	gap    time.Duration // between the last recorded time and the start
+	before time.Duration // how long before the start the clock can have jumped by gap
+	watch  clock.Watch   // of the wall clock since the start
+	noted  bool          // there is a note of the jump
+}
+
+// newAgeGuard compares the clock with the last recorded time.
+func (k *Keeper) newAgeGuard(ctx context.Context) (*ageGuard, error) {
+	up := boottime.Now()
+	g := &ageGuard{dir: k.dir, began: time.Now()}
+	g.watch.Look(g.began, up)
+	l, err := k.journal.LoadLiveness(ctx)
+	if err != nil {
+		return g, err
+	}
+	if !l.SavedAt.IsZero() {
+		g.gap = g.began.Sub(l.SavedAt)
+		g.before = min(up, g.gap.Abs())
+	}
+	if n, err := note.Read[jumpNote](g.dir, JumpFile); err == nil && n != nil {
+		g.gap, g.before, g.noted = g.gap+n.By, max(g.before, g.began.Sub(n.Since)), true
+	}
+	return g, nil
+}
+
+// jump returns how far the clock has jumped since it was confirmed or, before that, since a
+// control plane last ran here, and how long ago that can have happened.
+func (g *ageGuard) jump(now time.Time) (by, ago time.Duration) {
+	ago = g.watch.Look(now, boottime.Now()) + time.Minute // the interval of watchClock
+	running := now.Round(0).Sub(g.began.Round(0)) - now.Sub(g.began)
+	if running.Abs() > maxJump {
+		return g.gap + running, ago
+	}
+	return g.gap, ago + g.before
+}
+
+// confirm notes that the clock is right.
+func (g *ageGuard) confirm() {
+	g.began, g.gap, g.before = time.Now(), 0, 0
+	g.record(jumpNote{})
+}
+
+// record stores a jump, or that there is none.
+func (g *ageGuard) record(n jumpNote) {
+	switch {
+	case g.noted == (n.By != 0):
+	case n.By == 0:
+		g.noted = os.Remove(filepath.Join(g.dir, JumpFile)) != nil
+	default:
+		g.noted = note.Write(g.dir, JumpFile, &n) == nil
+	}
+}
+
+// doubt returns why removal by age is suspended, or "" if it is not.
+func (g *ageGuard) doubt(now time.Time, workers func() []clock.Other) string {
+	by, ago := g.jump(now)
+	if by.Abs() <= maxJump {
+		g.record(jumpNote{})
+		return ""
+	}
+	if system.Synchronized() || clock.Confirmed(workers(), ago) {
+		g.confirm()
+		return ""
+	}
+	g.record(jumpNote{by, now.Add(-ago).UTC()})
+	return fmt.Sprintf("the clock jumped by %s, or this control plane was off for that long; "+
+		"nothing is removed by age until the clock is confirmed", entropy.Duration(by.Round(time.Hour)))
+}
+
+// ClockDoubt returns why removal by age is suspended, or "" if it is not.
+func (k *Keeper) ClockDoubt() string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.age.doubt(time.Now(), k.otherClocks)
+}
+
+// otherClocks returns the clocks of the workers on other machines.
+func (k *Keeper) otherClocks() []clock.Other {
+	here, _ := boottime.BootID() // without it no worker is here
+	return slices.DeleteFunc(k.system.Clocks(), func(o clock.Other) bool { return o.Machine == here })
+}
+
+// SetClockGap pretends that the clock jumped by d before the start. It is for tests.
+func (k *Keeper) SetClockGap(d time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.age.gap = d
+}
+
+// watchClock checks the clock every minute, until ctx ends.
+func (k *Keeper) watchClock(ctx context.Context) {
+	for retry.Sleep(ctx, time.Minute) == nil {
+		k.ClockDoubt()
+	}
+}
+
+// doubtAlarmAfter is how long removal may be suspended without an alarm. Most clocks are corrected
+// within minutes, and a control plane that was off for a week should not need attention.
+const doubtAlarmAfter = 7 * 24 * time.Hour
+
+// ClockAlarms reports that expired data has been piling up since the clock jumped.
+func (k *Keeper) ClockAlarms() []entropy.Alarm {
+	why := k.ClockDoubt()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if why != "" && time.Since(k.age.began) > doubtAlarmAfter {
+		return []entropy.Alarm{alarms.New(alarms.ClockJumped, "", "%s. Correct %s", why, clockHint)}
+	}
+	return nil
+}
+
+// MayRemove reports whether data may be removed by age. If not, it logs why.
+func (k *Keeper) MayRemove(what string) bool {
+	why := k.ClockDoubt()
+	if why != "" {
+		k.log.Warn("expired data is not being removed", "what", what, "why", why, "next", "correct "+clockHint)
+	}
+	return why == ""
+}

@@ -1,0 +1,54 @@
+package retention
+
+import (
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// expiry is a retention policy as of a time. It tells pruned output and artifacts from lost ones.
+type expiry struct {
+	Retention entropy.Retention `json:"retention"`
+	At        time.Time         `json:"at"`
+}
+
+// expiries are the policies that prunes have applied, the oldest first. The current policy is
+// not enough: a new pin or a longer rule does not bring back what was pruned.
+type expiries []expiry
+
+const maxExpiries = 16
+
+func outputAge(u *ruleUse) entropy.Duration { return u.Output }
+
+func filesAge(u *ruleUse) entropy.Duration { return u.Files }
+
+// with adds a policy, unless it removes nothing ahead of its job. It does not change all.
+func (all expiries) with(keep *entropy.Retention, at time.Time) expiries {
+	if !slices.ContainsFunc(keep.Rules, func(r entropy.RetentionRule) bool { return r.Output > 0 || r.Files > 0 }) {
+		return all
+	}
+	all = slices.DeleteFunc(slices.Clone(all), func(e expiry) bool { return !e.At.After(at) && reflect.DeepEqual(&e.Retention, keep) })
+	return append(all[max(0, len(all)+1-maxExpiries):], expiry{*keep, at})
+}
+
+// cover reports whether a part of a job, outputAge or filesAge, has expired under any of the policies.
+func (all expiries) cover(j *entropy.Job, part func(*ruleUse) entropy.Duration) bool {
+	return j.FinishedAt != nil && slices.ContainsFunc(all, func(e expiry) bool {
+		rules := make(ruleSet, len(e.Retention.Rules))
+		for i := range rules {
+			rules[i] = &ruleUse{RetentionRule: &e.Retention.Rules[i]}
+		}
+		tied := rules.matching(func(u *ruleUse) bool { return u.Fits(j.QueueName(), j.Spec.Labels) })
+		return tied.expired(part, j.FinishedAt.Truncate(time.Millisecond), e.At) && !e.Retention.Pins(j)
+	})
+}
+
+// Expired implements [actors.Config.Expired].
+func (k *Keeper) Expired(j *entropy.Job) (output, files bool) {
+	k.mu.Lock()
+	applied := k.last.Applied
+	k.mu.Unlock()
+	return applied.cover(j, outputAge), applied.cover(j, filesAge)
+}

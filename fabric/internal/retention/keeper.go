@@ -1,0 +1,91 @@
+// Package retention keeps a data directory from filling its disk. It prunes what the retention
+// policy lets go, removes garbage from the store, watches the free space, and holds a reserve for
+// recovery from a full disk. It removes nothing by age while the wall clock is in doubt.
+package retention
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/retry"
+	"github.com/entropy-fabric/entropy/persistence/artifact"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+	"github.com/entropy-fabric/entropy/persistence/outbox"
+)
+
+// Config names the data that a [Keeper] looks after. All fields are required.
+type Config struct {
+	Dir     string
+	Journal *journal.Journal
+	Store   *artifact.Store
+	Logger  *slog.Logger
+}
+
+// Ledger is what a prune needs of the ledger, whose rows refer to the journal's events.
+type Ledger interface {
+	// Consumed returns the event of the journal up to which all consumers have read the ledger.
+	Consumed(ctx context.Context) (seq uint64, err error)
+	// Summarize brings the analyzer's history up to date, before the events go.
+	Summarize(ctx context.Context) error
+}
+
+// Keeper is safe for concurrent use.
+type Keeper struct {
+	dir     string
+	journal *journal.Journal
+	store   *artifact.Store
+	log     *slog.Logger
+
+	system *actors.System
+	ledger Ledger
+	sinks  func() []outbox.Stats
+
+	disk     diskWatch
+	reserve  reserve
+	pruneNow chan struct{} // holds a token while a prune is requested
+
+	mu      sync.Mutex
+	age     *ageGuard
+	last    pruneNote
+	running bool // a prune
+}
+
+// Open returns a keeper. Call it before the actors start, which overwrite the last recorded time,
+// and then call [Keeper.Connect].
+func Open(ctx context.Context, conf Config) (k *Keeper, err error) {
+	k = &Keeper{dir: conf.Dir, journal: conf.Journal, store: conf.Store, log: conf.Logger,
+		reserve: reserve{dir: conf.Dir, log: conf.Logger}, pruneNow: make(chan struct{}, 1)}
+	// Without the note, the next prune examines more jobs, but removes the same.
+	if last, err := note.Read[pruneNote](k.dir, pruneFile); err == nil && last != nil {
+		k.last = *last
+	}
+	k.age, err = k.newAgeGuard(ctx)
+	return k, err
+}
+
+// Connect completes the keeper before it runs. Sinks returns how far the journal has been relayed.
+func (k *Keeper) Connect(system *actors.System, ledger Ledger, sinks func() []outbox.Stats) {
+	k.system, k.ledger, k.sinks = system, ledger, sinks
+}
+
+// Run does the periodic work until ctx ends.
+func (k *Keeper) Run(ctx context.Context) {
+	var all sync.WaitGroup
+	for _, run := range []func(context.Context){k.runPrune, k.runTrash, k.watchClock, k.reserve.run} {
+		all.Go(func() { run(ctx) })
+	}
+	all.Go(func() { k.disk.run(ctx, k.dir, k.log) })
+	repeat(ctx, 24*time.Hour, func() { k.sweep(ctx) })
+	all.Wait()
+}
+
+// repeat calls f now and after each interval, until ctx ends.
+func repeat(ctx context.Context, interval time.Duration, f func()) {
+	for f(); retry.Sleep(ctx, interval) == nil; {
+		f()
+	}
+}

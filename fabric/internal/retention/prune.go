@@ -1,0 +1,382 @@
+package retention
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// ArchiveDir in a data directory holds the events that were cut from the journal.
+const ArchiveDir = "archive"
+
+// pruneFile in a data directory records what the last prune removed, and under which
+// version of the policy.
+const pruneFile = "prune.json"
+
+// operationsKept is how long a prune keeps the records that make repeated calls idempotent.
+const operationsKept = 30 * 24 * time.Hour
+
+// unreferencedTTL is how long unreferenced content is kept: a job may be about to refer to it.
+const unreferencedTTL = 24 * time.Hour
+
+// pruneNote is the content of pruneFile.
+type pruneNote struct {
+	entropy.PruneReport
+	Policy uint64 `json:"policy"` // its version
+	// FilesBefore is the end time of the newest job whose files were pruned ahead of the job.
+	FilesBefore time.Time `json:"files_before"`
+	Applied     expiries  `json:"applied,omitempty"`
+}
+
+// FilesGoneBefore returns the end time of the newest job in a data directory whose files were
+// pruned ahead of the job, or zero if there is none.
+func FilesGoneBefore(dir string) (time.Time, error) {
+	p, err := note.Read[pruneNote](dir, pruneFile)
+	if err != nil || p == nil {
+		return time.Time{}, err
+	}
+	return p.FilesBefore, nil
+}
+
+// Prune starts a prune in the background; [Keeper.Pruned] reports its result. A dry run
+// returns what a prune would remove.
+func (k *Keeper) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.PruneReport, error) {
+	if r.ClockIsRight {
+		k.mu.Lock()
+		k.age.confirm()
+		k.mu.Unlock()
+	}
+	if r.DryRun {
+		return k.pruneWithRestarts(ctx, true)
+	}
+	why := k.ClockDoubt()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.running {
+		return entropy.PruneReport{Running: true}, nil
+	}
+	if why != "" {
+		return entropy.PruneReport{}, entropy.Errorf(entropy.CodeConflict, "%s", why).WithHint("correct " + clockHint)
+	}
+	k.running = true
+	select {
+	case k.pruneNow <- struct{}{}:
+	default: // a prune is already requested
+	}
+	return entropy.PruneReport{Running: true}, nil
+}
+
+// Pruned returns what the last run removed, or that one is running.
+func (k *Keeper) Pruned() entropy.PruneReport {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	r := k.last.PruneReport
+	r.Running = k.running
+	return r
+}
+
+// runPrune applies the retention once a day, and on request.
+func (k *Keeper) runPrune(ctx context.Context) {
+	for least := time.Minute; ; {
+		k.mu.Lock()
+		wait := time.Until(k.last.At.Add(24 * time.Hour))
+		k.mu.Unlock()
+		day := time.NewTimer(min(max(wait, least), 24*time.Hour))
+		least = time.Hour
+		select {
+		case <-ctx.Done():
+			day.Stop()
+			return
+		case <-day.C:
+			if !k.MayRemove("jobs and events") {
+				continue
+			}
+		case <-k.pruneNow:
+		}
+		k.mu.Lock()
+		k.running = true
+		k.mu.Unlock()
+		r, err := k.pruneWithRestarts(ctx, false)
+		if err != nil && ctx.Err() == nil {
+			k.log.Error("pruning did not finish", "error", err)
+			r.Note, r.Failed = err.Error(), true
+		}
+		k.mu.Lock()
+		if err != nil {
+			k.last.Policy = 0 // the next run must look at all output again
+		}
+		k.last.PruneReport, k.running = r, false
+		k.mu.Unlock()
+	}
+}
+
+// PruneAt applies the retention as of a time.
+func (k *Keeper) PruneAt(ctx context.Context, now time.Time, dry bool) (r entropy.PruneReport, err error) {
+	r = entropy.PruneReport{DryRun: dry, At: now.UTC()}
+	policy, err := k.system.Policy(ctx)
+	if err != nil {
+		return r, err
+	}
+	keep := &policy.Retention
+	if len(keep.Rules) == 0 && keep.Actions == 0 {
+		r.Note = "no retention is set: everything is kept"
+		return r, nil
+	}
+	k.mu.Lock()
+	since := time.Time{}
+	if last := &k.last; last.Policy == policy.Version && !last.At.After(now) {
+		since = last.At
+	}
+	k.mu.Unlock()
+	s, err := k.choose(ctx, keep, now, since)
+	if err != nil {
+		return r, err
+	}
+	upto, remark, err := k.prunable(ctx, s)
+	if r.Note = remark; err != nil {
+		return r, err
+	}
+	cut := journal.Cut{Upto: upto, Gone: s.gone, Archive: filepath.Join(k.dir, ArchiveDir),
+		Check: func() error { return k.samePolicy(ctx, policy.Version) },
+		Lock:  k.system.RemovalLock(), Files: func(jobs []*entropy.Job) error { return k.dropFiles(jobs, &r) }}
+	if keep.NoArchive {
+		cut.Archive = ""
+	}
+	if err := k.journal.Narrow(ctx, cut); err != nil {
+		return r, err
+	}
+	if !dry {
+		k.mu.Lock()
+		k.last.Applied = k.last.Applied.with(keep, now)
+		k.mu.Unlock()
+	}
+	if err := k.dropExpiredOutput(ctx, s, cut, &r); err != nil {
+		return r, err
+	}
+	if dry {
+		gone, err := k.journal.Weigh(ctx, cut)
+		r.Jobs, r.Actions, r.Events = gone.Jobs, gone.Actions, gone.Events
+		if err == nil {
+			err = k.dropUnreferenced(ctx, journal.Unnamed{NoFiles: s.noFiles, Gone: cut.Gone, Events: gone.Seq}, cut, &r)
+		}
+		return r, err
+	}
+	if err := k.removeSelected(ctx, s, cut, &r); err != nil {
+		return r, err
+	}
+	k.log.Info("removed what is older than the retention", "jobs", r.Jobs, "actions", r.Actions, "events", r.Events,
+		"outputs", r.Outputs, "files", r.Files, "bytes", r.Bytes)
+	return r, k.notePruned(r, policy.Version, s.filesTo)
+}
+
+// removeSelected cuts the journal, then removes the files that are no longer referenced.
+func (k *Keeper) removeSelected(ctx context.Context, s *selection, cut journal.Cut, r *entropy.PruneReport) error {
+	if len(s.gone)+len(s.noFiles)+r.Outputs > 0 && k.reserve.release(forPrune) {
+		cut.ArchiveEvents = lowDiskEvents
+	}
+	gone, err := k.journal.Cut(ctx, cut)
+	if errors.Is(err, syscall.ENOSPC) && cut.Archive != "" {
+		err = fmt.Errorf("%w; to prune without an archive, run: entropy retention set --archive=false", err)
+	}
+	r.Jobs, r.Actions, r.Events = gone.Jobs, gone.Actions, gone.Events
+	k.system.Removed(gone.States)
+	if err == nil && len(s.noFiles) > 0 { // first, so that verify can explain the missing files after a crash
+		err = k.notePruned(*r, 0, s.filesTo)
+	}
+	if err == nil {
+		err = k.dropUnreferenced(ctx, journal.Unnamed{NoFiles: s.noFiles}, cut, r)
+	}
+	if err == nil {
+		_, err = k.journal.ForgetOperations(ctx, r.At.Add(-operationsKept))
+	}
+	if err == nil {
+		err = k.store.ShrinkLogs(ctx)
+	}
+	return err
+}
+
+// samePolicy stops a prune whose policy is out of date: a new pin or rule may protect what it selected.
+func (k *Keeper) samePolicy(ctx context.Context, version uint64) error {
+	p, err := k.system.Policy(ctx)
+	if err == nil && p.Version != version {
+		return errPolicyChanged
+	}
+	return cmp.Or(err, ctx.Err())
+}
+
+// guarded calls remove if the policy is still that of the cut, and holds off changes meanwhile.
+func guarded(cut journal.Cut, remove func() error) error {
+	cut.Lock.Lock()
+	defer cut.Lock.Unlock()
+	if err := cut.Check(); err != nil {
+		return err
+	}
+	return remove()
+}
+
+var errPolicyChanged = errors.New("the policy changed during the prune")
+
+// pruneWithRestarts prunes, and starts again whenever the policy changes or an expired job gets a dependent.
+func (k *Keeper) pruneWithRestarts(ctx context.Context, dry bool) (entropy.PruneReport, error) {
+	for {
+		if r, err := k.PruneAt(ctx, time.Now(), dry); !errors.Is(err, errPolicyChanged) && !errors.Is(err, journal.ErrNewDependent) {
+			return r, err
+		}
+	}
+}
+
+func (k *Keeper) notePruned(r entropy.PruneReport, policy uint64, files time.Time) error {
+	k.mu.Lock()
+	last := &k.last
+	last.Policy = policy
+	if files.After(last.FilesBefore) {
+		last.FilesBefore = files
+	}
+	n := pruneNote{r, policy, last.FilesBefore, last.Applied}
+	k.mu.Unlock()
+	k.reserve.release(forNote) // other writers may have used up the prune's share
+	return note.Write(k.dir, pruneFile, &n)
+}
+
+// prunable returns the event up to which the journal may be cut: the last selected one, unless
+// a sink or a consumer of the ledger still needs it.
+func (k *Keeper) prunable(ctx context.Context, s *selection) (upto uint64, remark string, err error) {
+	if s.newest.No == 0 {
+		return k.journal.Removed(), "", nil
+	}
+	for _, e := range s.last {
+		if !s.endedLast(e) {
+			continue
+		}
+		seq, err := k.journal.LastEvent(ctx, e.No)
+		if err != nil {
+			return 0, "", err
+		}
+		upto = max(upto, seq)
+	}
+	for _, st := range k.sinks() {
+		if st.Position.Seq < upto {
+			upto, remark = st.Position.Seq, "some events stay until the "+st.Name+" has received them"
+		}
+	}
+	owed, err := k.ledger.Consumed(ctx) // the ledger refers to the journal
+	if err == nil && owed < upto {
+		upto, remark = owed, "some events stay until every ledger consumer has read them"
+	}
+	if err == nil && upto > k.journal.Removed() {
+		_ = k.ledger.Summarize(ctx) // on a full disk the events go nevertheless, and make room
+	}
+	return max(upto, k.journal.Removed()), remark, err
+}
+
+// dropExpiredOutput removes the expired output of the jobs that stay.
+func (k *Keeper) dropExpiredOutput(ctx context.Context, s *selection, cut journal.Cut, r *entropy.PruneReport) error {
+	for _, e := range s.output {
+		if cut.Gone[e.No] {
+			continue
+		}
+		j, err := k.journal.Job(ctx, entropy.JobID(e.ID))
+		if err == nil {
+			err = guarded(cut, func() error { return k.dropOutput(attemptsOf(j), r) })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func attemptsOf(jobs ...*entropy.Job) (ids []entropy.AssignmentID) {
+	for _, j := range jobs {
+		for i := range j.Attempts {
+			ids = append(ids, j.Attempts[i].Assignments()...)
+		}
+	}
+	return ids
+}
+
+// The functions below count what they remove. In a dry run they only count.
+
+// dropOutput removes the output of attempts.
+func (k *Keeper) dropOutput(ids []entropy.AssignmentID, r *entropy.PruneReport) error {
+	for _, id := range ids {
+		bytes, there, err := k.store.WeighLog(id)
+		if err != nil {
+			return err
+		}
+		if there {
+			r.Outputs++
+			r.OutputBytes += bytes
+			r.Bytes += bytes
+		}
+	}
+	if r.DryRun {
+		return nil
+	}
+	return k.store.RemoveLogs(ids)
+}
+
+// dropFiles removes the checkpoints and the output of pruned jobs.
+func (k *Keeper) dropFiles(jobs []*entropy.Job, r *entropy.PruneReport) error {
+	for _, j := range jobs {
+		bytes, there, err := k.store.WeighCheckpoints(j.ID)
+		if err != nil {
+			return err
+		}
+		if !there {
+			continue
+		}
+		r.Checkpoints++
+		r.CheckpointBytes += bytes
+		r.Bytes += bytes
+		if !r.DryRun {
+			if err := k.store.PruneCheckpoints(j.ID, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return k.dropOutput(attemptsOf(jobs...), r)
+}
+
+// dropUnreferenced removes the content that is no longer referenced.
+func (k *Keeper) dropUnreferenced(ctx context.Context, but journal.Unnamed, cut journal.Cut, r *entropy.PruneReport) error {
+	began := time.Now().Add(-unreferencedTTL)
+	unnamed := make(map[string]int64)
+	if err := k.store.Old(began, func(sum string, size int64) { unnamed[sum] = size }); err != nil || len(unnamed) == 0 {
+		return err
+	}
+	trees, spare := treeSet{}, func(sum string) { delete(unnamed, sum) }
+	if err := k.journal.NamesAndTrees(ctx, but, spare, trees.add); err != nil {
+		return err
+	}
+	if err := trees.eachBlob(k.store, spare); err != nil {
+		return err
+	}
+	for sum, size := range unnamed {
+		removed := true
+		err := guarded(cut, func() (err error) {
+			if !r.DryRun {
+				removed, err = k.store.RemoveOld(sum, began)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if !removed {
+			continue
+		}
+		r.Files++
+		r.FileBytes += size
+		r.Bytes += size
+	}
+	return nil
+}

@@ -1,0 +1,223 @@
+package retention
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// selection is what has expired under the retention rules. The journal narrows it further.
+type selection struct {
+	gone    map[int64]bool  // jobs, arrays and actions, by number
+	newest  journal.Ended   // of those, the one that ended last
+	last    []journal.Ended // at least those that ended within commitSkew of it
+	output  []journal.Ended // jobs whose output goes
+	noFiles map[int64]bool  // jobs whose files go
+	filesTo time.Time       // when the newest of them ended
+}
+
+func (s *selection) take(e journal.Ended) {
+	s.gone[e.No] = true
+	if e.FinishedAt.After(s.newest.FinishedAt) {
+		s.newest = e
+	}
+	if s.endedLast(e) {
+		s.last = append(s.last, e)
+	}
+}
+
+// commitSkew allows for jobs that end together and are committed in another order than their times.
+const commitSkew = time.Minute
+
+func (s *selection) endedLast(e journal.Ended) bool {
+	return s.newest.FinishedAt.Sub(e.FinishedAt) < commitSkew
+}
+
+// choose finds what has expired. Output that had expired at since is gone already.
+func (k *Keeper) choose(ctx context.Context, keep *entropy.Retention, now, since time.Time) (*selection, error) {
+	s := &selection{gone: make(map[int64]bool), noFiles: make(map[int64]bool)}
+	rules, err := k.loadRules(ctx, keep)
+	if err != nil {
+		return nil, err
+	}
+	protected, err := k.journal.Needed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	pinned, err := k.pinnedWithRetries(ctx, keep)
+	if err != nil {
+		return nil, err
+	}
+	err = k.journal.EachArray(ctx, func(a journal.StoredArray) {
+		if !pinned[a.ID] {
+			s.judgeArray(a, rules, now)
+			return
+		}
+		for _, no := range a.Members {
+			protected[no] = true
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = k.journal.EachEnded(ctx, now, func(e journal.Ended) error {
+		if protected[e.No] || pinned[entropy.JobID(e.ID)] {
+			return nil
+		}
+		tied := rules.matching(func(u *ruleUse) bool {
+			return (u.Queue == "" || u.Queue == e.Queue) && (len(u.Labels) == 0 || u.labeled[e.No])
+		})
+		size := int64(0)
+		if slices.ContainsFunc(tied, func(u *ruleUse) bool { return u.MaxBytes > 0 }) {
+			j, err := k.journal.Job(ctx, entropy.JobID(e.ID))
+			if err != nil {
+				return err
+			}
+			size = k.system.SizeOf(j)
+		}
+		s.judgeJob(e, size, tied, now, since)
+		return nil
+	})
+	if err != nil || keep.Actions == 0 {
+		return s, err
+	}
+	return s, k.journal.EndedActions(ctx, now.Add(-keep.Actions.D()), s.take)
+}
+
+// pinnedWithRetries returns the pinned jobs and arrays, and the retries of those arrays, which have
+// some of their results.
+func (k *Keeper) pinnedWithRetries(ctx context.Context, keep *entropy.Retention) (map[entropy.JobID]bool, error) {
+	pinned := make(map[entropy.JobID]bool, len(keep.Pinned))
+	for _, id := range keep.Pinned {
+		pinned[id] = true
+		for f := (entropy.JobFilter{Labels: map[string]string{entropy.LabelRetryOf: string(id)}, Limit: entropy.MaxBatch}); ; {
+			page, err := k.journal.Jobs(ctx, f)
+			if err != nil {
+				return nil, err
+			}
+			for _, j := range page.Jobs {
+				if pinned[j.ID] = true; j.Spec.Array != nil {
+					pinned[j.Spec.Array.Of] = true
+				}
+			}
+			if f.Cursor = page.Next; f.Cursor == "" {
+				break
+			}
+		}
+	}
+	return pinned, nil
+}
+
+// judgeJob selects what all of a job's rules let go. Jobs must come newest first.
+func (s *selection) judgeJob(e journal.Ended, size int64, tied ruleSet, now, since time.Time) {
+	goes := len(tied) > 0
+	for _, u := range tied {
+		excess := u.count(size, len(tied) == 1) && older(e.FinishedAt, entropy.Duration(entropy.MinRetention), now)
+		goes = goes && (excess || older(e.FinishedAt, u.Jobs, now))
+	}
+	if goes {
+		s.take(e)
+	}
+	if tied.expired(outputAge, e.FinishedAt, now) && !tied.expired(outputAge, e.FinishedAt, since) {
+		s.output = append(s.output, e)
+	}
+	if tied.expired(filesAge, e.FinishedAt, now) {
+		s.noFiles[e.No] = true
+		if e.FinishedAt.After(s.filesTo) {
+			s.filesTo = e.FinishedAt
+		}
+	}
+}
+
+// judgeArray selects the record of an array. The journal removes it only with all its members,
+// so only members that were canceled before they were created need judging here.
+func (s *selection) judgeArray(a journal.StoredArray, rules ruleSet, now time.Time) {
+	if a.Unmade() > 0 {
+		return
+	}
+	ended := a.CreatedAt
+	if a.Rest != nil && a.Rest.CanceledAt != nil {
+		ended = *a.Rest.CanceledAt
+	} else if len(a.Members) > 0 {
+		s.gone[a.No] = true
+		return
+	}
+	queue := (&entropy.Job{Spec: a.Spec}).QueueName()
+	tied := rules.matching(func(u *ruleUse) bool { return u.Fits(queue, a.Spec.Labels) })
+	keeps := func(u *ruleUse) bool {
+		limited := len(a.Members) > 0 && (u.MaxJobs > 0 || u.MaxBytes > 0) // the members decide
+		return !older(ended, u.Jobs, now) && (!limited || !older(ended, entropy.Duration(entropy.MinRetention), now))
+	}
+	if len(tied) > 0 && !slices.ContainsFunc(tied, keeps) {
+		s.take(journal.Ended{No: a.No, FinishedAt: ended})
+	}
+}
+
+// ruleUse is a rule with the jobs that it has matched so far.
+type ruleUse struct {
+	*entropy.RetentionRule
+	labeled map[int64]bool
+	// Jobs that an equally specific rule also matches may be kept by that rule. They count only
+	// in all, so that they never push out a job that has this rule alone.
+	all, alone ruleTotal
+}
+
+type ruleTotal struct {
+	jobs  int
+	bytes int64
+}
+
+// count adds a job, and reports whether it exceeds the rule's limits.
+func (u *ruleUse) count(size int64, alone bool) bool {
+	u.all = ruleTotal{u.all.jobs + 1, u.all.bytes + size}
+	total := u.all
+	if alone {
+		u.alone = ruleTotal{u.alone.jobs + 1, u.alone.bytes + size}
+		total = u.alone
+	}
+	return u.MaxJobs > 0 && total.jobs > u.MaxJobs || u.MaxBytes > 0 && entropy.Amount(total.bytes) > u.MaxBytes/entropy.Unit
+}
+
+type ruleSet []*ruleUse
+
+func (k *Keeper) loadRules(ctx context.Context, keep *entropy.Retention) (rules ruleSet, err error) {
+	for i := range keep.Rules {
+		u := &ruleUse{RetentionRule: &keep.Rules[i]}
+		if u.labeled, err = k.journal.Labeled(ctx, u.Labels); err != nil {
+			return nil, err
+		}
+		rules = append(rules, u)
+	}
+	return rules, nil
+}
+
+// matching returns the first rule that fits, and the others that fit and are as specific.
+func (rules ruleSet) matching(fits func(*ruleUse) bool) (tied ruleSet) {
+	for _, u := range rules {
+		if fits(u) && (len(tied) == 0 || u.Specificity() == tied[0].Specificity()) {
+			tied = append(tied, u)
+		}
+	}
+	return tied
+}
+
+// expired reports whether a part of a job, its output or its files, goes ahead of the job: one
+// rule asks for that, and no other still keeps the part.
+func (rules ruleSet) expired(part func(*ruleUse) entropy.Duration, ended, now time.Time) bool {
+	asked := false
+	for _, u := range rules {
+		if older(ended, part(u), now) {
+			asked = true
+		} else if !older(ended, u.Jobs, now) {
+			return false
+		}
+	}
+	return asked
+}
+
+func older(t time.Time, than entropy.Duration, now time.Time) bool {
+	return than > 0 && t.Before(now.Add(-than.D()))
+}

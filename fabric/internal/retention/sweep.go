@@ -1,0 +1,39 @@
+package retention
+
+import (
+	"context"
+	"time"
+)
+
+// evidenceKept is how long the files of completions that were not accepted are kept.
+const evidenceKept = 7 * 24 * time.Hour
+
+// packAfter is how long output must be unchanged before it is packed.
+const packAfter = 24 * time.Hour
+
+// checkpointsKept is how long the checkpoints of a job that failed or was canceled
+// are kept.
+const checkpointsKept = 7 * 24 * time.Hour
+
+// sweep removes old evidence, abandoned uploads and the checkpoints of jobs that have ended.
+func (k *Keeper) sweep(ctx context.Context) {
+	if !k.MayRemove("evidence and checkpoints") {
+		return
+	}
+	n, err := k.store.Sweep(time.Now().Add(-evidenceKept))
+	if err != nil {
+		k.log.Warn("cannot remove old evidence", "error", err)
+	}
+	if n > 0 {
+		k.log.Info("swept evidence", "assignments", n)
+	}
+	if _, err := k.store.PackLogs(ctx, time.Now().Add(-packAfter)); err != nil && ctx.Err() == nil {
+		k.log.Warn("cannot pack small output files", "error", err)
+	}
+	if n, err = k.system.SweepCheckpoints(ctx, time.Now().Add(-checkpointsKept)); err != nil {
+		k.log.Warn("cannot remove old checkpoints", "error", err)
+	}
+	if n > 0 {
+		k.log.Info("swept checkpoints", "jobs", n)
+	}
+}

@@ -1,0 +1,63 @@
+package retention
+
+import (
+	"context"
+	"time"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/retry"
+	"github.com/entropy-fabric/entropy/persistence/journal"
+)
+
+// trashKept is how long deleted content stays on disk after its last use: a job
+// with the same content may be about to be recorded.
+const trashKept = 2 * time.Minute
+
+// runTrash empties the trash every minute, until ctx ends.
+func (k *Keeper) runTrash(ctx context.Context) {
+	for retry.Sleep(ctx, trashKept/2) == nil {
+		if err := k.EmptyTrash(ctx, time.Now()); err != nil && ctx.Err() == nil {
+			k.log.Warn("cannot remove deleted files; retrying in a minute", "error", err)
+		}
+	}
+}
+
+// EmptyTrash removes deleted content and old unused uploads, as of a time.
+func (k *Keeper) EmptyTrash(ctx context.Context, now time.Time) error {
+	if err := k.store.TrashUploads(now.Add(-unreferencedTTL)); err != nil {
+		return err
+	}
+	return k.store.EmptyTrash(now.Add(-trashKept), func(unused map[string]bool) error {
+		return keepUsed(ctx, k.journal.Reader, k.store, unused)
+	})
+}
+
+// keepUsed deletes from a set of hashes those that a job, a schedule or an array still uses.
+func keepUsed(ctx context.Context, r *journal.Reader, store tree.Store, unused map[string]bool) error {
+	trees, spare := treeSet{}, func(sum string) { delete(unused, sum) }
+	// Schedules and arrays come first: a job that one of them creates meanwhile is seen below.
+	err := r.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {
+		trees.addContent(&entropy.Job{Spec: d.(*entropy.Schedule).Job}, spare)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	arrays, err := r.UnmadeArrays(ctx)
+	if err != nil {
+		return err
+	}
+	for _, a := range arrays {
+		trees.addContent(&entropy.Job{Spec: a.Spec}, spare)
+	}
+	err = r.EachJob(ctx, func(_ int64, j *entropy.Job) {
+		if j.FilesDeletedAt == nil {
+			trees.addContent(j, spare)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return trees.eachBlob(store, spare)
+}

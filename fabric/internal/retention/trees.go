@@ -1,0 +1,42 @@
+package retention
+
+import (
+	"fmt"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/files/tree"
+)
+
+// treeSet collects the hashes of trees, so that each manifest is read once.
+type treeSet map[string]bool
+
+func (t treeSet) add(sum string) { t[sum] = true }
+
+// addContent calls f with the hashes of a job's inputs, trees and artifacts, and collects the trees.
+func (t treeSet) addContent(j *entropy.Job, f func(sum string)) {
+	for i := range j.Spec.Inputs {
+		f(j.Spec.Inputs[i].SHA256)
+	}
+	for _, x := range j.Spec.Trees() {
+		f(x.SHA256)
+		t.add(x.SHA256)
+	}
+	for _, a := range j.AllArtifacts() {
+		f(a.SHA256)
+	}
+}
+
+// eachBlob calls f with the hashes that the trees list. It passes over a tree that is gone, and
+// text that only looked like one. Any other error means that nothing may be removed.
+func (t treeSet) eachBlob(store tree.Store, f func(sum string)) error {
+	for sum := range t {
+		blobs, err := tree.StoredBlobs(store, sum)
+		if code := entropy.ErrorCode(err); err != nil && code != entropy.CodeNotFound && code != entropy.CodeInvalid {
+			return fmt.Errorf("list the content of tree %s: %w", sum, err)
+		}
+		for _, b := range blobs {
+			f(b.SHA256)
+		}
+	}
+	return nil
+}

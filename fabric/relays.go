@@ -1,0 +1,70 @@
+package fabric
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/entropy-fabric/entropy/cluster/telemetry"
+	"github.com/entropy-fabric/entropy/persistence/outbox"
+)
+
+// relayGathers is the shortest interval between deliveries under steady load. Each delivery
+// flushes the disk, which delays the journal's commits.
+const relayGathers = 20 * time.Millisecond
+
+// relayBatch is how many events a sink gets at a time, at most.
+const relayBatch = 2048
+
+// relaySet holds the relays that copy the journal to its sinks. The journal's tap and the bus
+// use it while relays are still being added.
+type relaySet struct {
+	mu  sync.RWMutex
+	all []*outbox.Relay
+}
+
+// each calls f, which must be quick, with every relay.
+func (s *relaySet) each(f func(*outbox.Relay)) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, r := range s.all {
+		f(r)
+	}
+}
+
+// run runs the relays until ctx ends.
+func (s *relaySet) run(ctx context.Context) {
+	var running sync.WaitGroup
+	s.each(func(r *outbox.Relay) { running.Go(func() { r.Run(ctx) }) })
+	running.Wait()
+}
+
+// addRelay adds a relay before Run. The caller sets its name, sink and pace.
+func (c *Control) addRelay(conf outbox.Config) error {
+	conf.Source, conf.Cursor, conf.Batch, conf.Logger = c.journal, c.dir.Join(cursorDir, conf.Name), relayBatch, c.cfg.Logger
+	relay, err := outbox.New(conf)
+	if err != nil {
+		return err
+	}
+	c.relays.mu.Lock()
+	defer c.relays.mu.Unlock()
+	c.relays.all = append(c.relays.all, relay)
+	return nil
+}
+
+// Outbox returns how far the journal is relayed to each of its sinks.
+func (c *Control) Outbox() (stats []outbox.Stats) {
+	c.relays.each(func(r *outbox.Relay) { stats = append(stats, r.Stats()) })
+	return stats
+}
+
+// outboxStats returns the metrics of the relays and of the mirror in ClickHouse.
+func (c *Control) outboxStats() (all []telemetry.OutboxStats) {
+	if s, ok := c.ClickHouse(); ok {
+		all = append(all, telemetry.OutboxStats{Sink: "clickhouse", Lag: s.Behind, LagFor: s.For, Delivered: s.Sent, Failures: s.Failures})
+	}
+	for _, s := range c.Outbox() {
+		all = append(all, telemetry.OutboxStats{Sink: s.Name, Lag: s.Lag, LagFor: s.LagFor, Delivered: s.Delivered, Failures: s.Failures})
+	}
+	return all
+}
