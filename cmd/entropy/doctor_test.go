@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 // doctorLine is one element of the output of entropy doctor -o json.
@@ -26,6 +27,13 @@ func TestDoctor(t *testing.T) {
 			s.ClockUnsettled = true
 			s.Alarms = []string{"the wall clock was set forward by 2h0m0s"}
 		}, 1, []string{"fail", "its clock", "unsettled: the wall clock was set forward by 2h0m0s", "timedatectl"}},
+		"reworded alarms of the clock": {func(s *entropy.Status, _ *fakeService) {
+			s.ClockUnsettled = true
+			alarms.Add(s, alarms.New(alarms.ClockUnsettled, "", "time has jumped"), alarms.New(alarms.ClockJumped, "", "the clock jumped"))
+		}, 1, []string{"fail", "its clock", "unsettled: time has jumped", "timedatectl"}},
+		"reworded alarm of ClickHouse": {func(s *entropy.Status, _ *fakeService) {
+			alarms.Add(s, alarms.New(alarms.ClickHouseDown, "", "the mirror is down"))
+		}, 0, []string{"warn", "ClickHouse", "the mirror is down", "--clickhouse"}},
 		"disk full": {func(s *entropy.Status, _ *fakeService) { s.ReadOnly = true }, 1, []string{"fail", "its journal", "read-only", "free disk space"}},
 		"no bus": {func(s *entropy.Status, _ *fakeService) {
 			s.Bus = &entropy.BusStatus{Address: "nats://hub:4222", Since: noon, Problem: "there is no connection"}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 func ago(d time.Duration) *time.Time {
@@ -146,5 +147,19 @@ func TestCancelAndRetryMany(t *testing.T) {
 	}
 	if code := b.run("retry", "a"); code != 0 || b.stdout.String() != "a-again\n" {
 		t.Errorf("retry: exit %d, stdout %q", code, b.stdout.String())
+	}
+}
+
+// The list of workers names their alarms whatever the wording, also those of an older control plane.
+func TestWorkersNameTheirAlarms(t *testing.T) {
+	var typed entropy.Status
+	alarms.Add(&typed, alarms.New(alarms.Failing, "lab-1/ml", "jobs die there"), alarms.New(alarms.Slow, "lab-10/ml", "it crawls"))
+	for _, status := range []entropy.Status{typed, {Alarms: []string{"worker lab-1 is failing for tenant ml: 5 of 5 failed"}}} {
+		b := newBench(t)
+		b.service.status = status
+		b.service.workers = []entropy.WorkerInfo{{Worker: entropy.Worker{ID: "lab-1", State: entropy.WorkerAlive}, Alarms: []string{"any text"}}}
+		if b.run("workers"); !strings.Contains(b.stdout.String(), " alive,failing for tenant ml ") {
+			t.Errorf("with the alarms %q:\n%s", status.Alarms, b.stdout.String())
+		}
 	}
 }

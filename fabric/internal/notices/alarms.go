@@ -12,7 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 	"github.com/entropy-fabric/entropy/persistence/ledger"
 )
 
@@ -77,6 +77,7 @@ func (n *Notifier) followAlarms(ctx context.Context) {
 type alarm struct {
 	kind   string // the field of that name
 	cause  string // identifies it
+	former string // the cause under which an earlier release may have sent it
 	after  string // of an end: the cause of the alarm, without which it is not sent
 	tenant string // "" for the whole cluster
 	text   string
@@ -151,12 +152,17 @@ func describeRemedy(e *entropy.Event) *alarm {
 	return a
 }
 
-var (
-	// amounts are the parts of an alarm that change while it lasts, unlike the digits in a name.
-	amounts = lazyregexp.New(`(^|[\s(])\d\S*`)
-	// followed matches the alarms of the status that followAlarms sends.
-	followed = lazyregexp.New(`^(worker \S+ is (failing|slow|quarantined) for tenant |job \S+ is stuck: |\d+ more jobs are stuck)`)
-)
+// sendStatus sends each alarm of a status once a day, except those that followAlarms sends.
+func (n *Notifier) sendStatus(ctx context.Context, status *entropy.Status, now time.Time) (err error) {
+	day := now.UTC().Format(time.DateOnly)
+	for _, a := range alarms.Of(status) {
+		if !slices.Contains([]string{alarms.Failing, alarms.Slow, alarms.Stuck, alarms.Restricted}, a.Kind) {
+			err = errors.Join(err, n.alarm(ctx, &alarm{kind: "status", text: "Alarm: " + alarms.Line(a),
+				cause: day + "\x00" + alarms.Key(a), former: day + alarms.TextKey(a)}))
+		}
+	}
+	return err
+}
 
 // pollAlarms sends lost workers once, and each alarm of the status once a day while it lasts.
 func (n *Notifier) pollAlarms(ctx context.Context) {
@@ -170,10 +176,7 @@ func (n *Notifier) pollAlarms(ctx context.Context) {
 		}
 		status, _ := n.conf.Service.Status(ctx) // an error leaves both empty until the next round
 		workers, _ := n.conf.Service.Workers(ctx)
-		var err error
-		for _, text := range slices.DeleteFunc(status.Alarms, followed().MatchString) {
-			err = errors.Join(err, n.alarm(ctx, &alarm{kind: "status", cause: time.Now().UTC().Format(time.DateOnly) + amounts().ReplaceAllString(text, " "), text: "Alarm: " + text}))
-		}
+		err := n.sendStatus(ctx, &status, time.Now())
 		for i := range workers {
 			if w := &workers[i]; w.State == entropy.WorkerLost && w.LostAt != nil && time.Since(*w.LostAt) < maxAlarmAge {
 				err = errors.Join(err, n.alarm(ctx, &alarm{kind: "lost", cause: fmt.Sprint(w.ID, " lost ", w.LostAt.UnixMilli()),
@@ -195,7 +198,10 @@ func (n *Notifier) alarm(ctx context.Context, a *alarm) error {
 	}
 	for name, t := range n.targets {
 		m := &message{command: CommandAlarm, cause: name + "\x00" + a.cause, args: map[string]any{"to": name, "text": oneLine(a.text, maxAlarm), "fields": fields}}
-		if !t.Alarms || !t.Serves(a.tenant) || n.requested(ctx, m) || a.after != "" && !n.requested(ctx, &message{command: CommandAlarm, cause: name + "\x00" + a.after}) {
+		sent := func(cause string) bool {
+			return n.requested(ctx, &message{command: CommandAlarm, cause: name + "\x00" + cause})
+		}
+		if !t.Alarms || !t.Serves(a.tenant) || sent(a.cause) || a.former != "" && sent(a.former) || a.after != "" && !sent(a.after) {
 			continue
 		}
 		if now := time.Now(); a.after == "" && !n.admit(name+"\x00"+a.budget(), now) {

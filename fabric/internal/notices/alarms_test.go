@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin/notify"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 // outbox keeps the requested messages.
@@ -36,10 +37,15 @@ func (o *outbox) RequestAction(_ context.Context, r entropy.ActionRequest) (resu
 	return result, err
 }
 
+// alarmNotifier returns a notifier with the one target "ops", and its outbox.
+func alarmNotifier() (*Notifier, *outbox) {
+	o := &outbox{ids: make(map[entropy.ActionID]bool)}
+	return &Notifier{conf: Config{Service: o}, targets: map[string]notify.Target{"ops": {Alarms: true}}, recent: make(map[string][]time.Time)}, o
+}
+
 // sent returns the arguments of the messages about some events.
 func sent(t *testing.T, events ...entropy.Event) []string {
-	o := &outbox{ids: make(map[entropy.ActionID]bool)}
-	n := &Notifier{conf: Config{Service: o}, targets: map[string]notify.Target{"ops": {Alarms: true}}, recent: make(map[string][]time.Time)}
+	n, o := alarmNotifier()
 	for i := range events {
 		if a := describe(&events[i]); a != nil {
 			if err := n.alarm(t.Context(), a); err != nil {
@@ -82,5 +88,44 @@ func TestTheEndOfAnAlarmFollowsTheAlarm(t *testing.T) {
 	}
 	if got := sent(t, stuck, stuck, end); len(got) != 2 || !strings.Contains(got[1], "Resolved: job j was stuck (tenant a): it was stopped") {
 		t.Errorf("sent %v", got)
+	}
+}
+
+var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+
+func poll(t *testing.T, n *Notifier, now time.Time, all ...entropy.Alarm) {
+	t.Helper()
+	var st entropy.Status
+	alarms.Add(&st, all...)
+	if err := n.sendStatus(t.Context(), &st, now); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRewordingAnAlarmSendsNothingNew(t *testing.T) {
+	n, o := alarmNotifier()
+	poll(t, n, noon, alarms.New(alarms.SinkBehind, "bus", "the bus is behind"), alarms.New(alarms.Stuck, "j", "job j is stuck: for 1h"))
+	reworded := []entropy.Alarm{alarms.New(alarms.SinkBehind, "bus", "events wait for NATS"), alarms.New(alarms.Stuck, "j", "j hangs")}
+	if poll(t, n, noon, reworded...); len(o.args) != 1 || !strings.Contains(o.args[0], "Alarm: the bus is behind") {
+		t.Fatalf("on one day: %v", o.args)
+	}
+	if poll(t, n, noon, alarms.New(alarms.SinkBehind, "ledger", "the bus is behind")); len(o.args) != 2 {
+		t.Fatalf("with another subject: %v", o.args)
+	}
+	if poll(t, n, noon.AddDate(0, 0, 1), reworded...); len(o.args) != 3 {
+		t.Errorf("on the next day: %v", o.args)
+	}
+}
+
+func TestAnUpgradeSendsNoAlarmAgain(t *testing.T) {
+	n, o := alarmNotifier()
+	// Release fcf6d0ad derived the action's ID from the day and the line without its amounts.
+	o.ids[(&message{command: CommandAlarm, cause: "ops\x002026-03-01the bus is  behind the journal; start it"}).id()] = true
+	a := entropy.Alarm{Kind: alarms.SinkBehind, Subject: "bus", Text: "the bus is 3m0s behind the journal", Hint: "start it"}
+	if poll(t, n, noon, a); len(o.args) != 0 {
+		t.Fatalf("on the day of the upgrade: %v", o.args)
+	}
+	if poll(t, n, noon.AddDate(0, 0, 1), a); len(o.args) != 1 {
+		t.Errorf("on the next day: %v", o.args)
 	}
 }

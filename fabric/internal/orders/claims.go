@@ -11,8 +11,7 @@ import (
 
 // A command that the control plane executes itself may also have a subscriber. Which of them
 // gets an order must not depend on chance or on current connections: an executor claims the
-// commands of its token, connected or not,
-// until the token ends or the policy gives the command back.
+// commands of its token, connected or not, until the token ends or the policy gives the command back.
 
 // ownOrder reports whether an order is for the control plane's own executor. If that
 // executor has the command but does not get this order, why says who does.

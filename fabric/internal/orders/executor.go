@@ -106,8 +106,7 @@ func (d *Dispatcher) execute(ctx context.Context) {
 }
 
 // withoutSecrets is the service on which actions act. Permission to request an action is not
-// permission to read a secret, so no action submits a job with one.
-// A job that runs again keeps its own.
+// permission to read a secret, so no action submits a job with one. A rerun job keeps its own.
 type withoutSecrets struct{ entropy.Service }
 
 // Submit implements [entropy.Service].

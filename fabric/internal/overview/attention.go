@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 const (
@@ -41,8 +42,8 @@ func (o *Overview) Attention(ctx context.Context, status *entropy.Status) entrop
 	s := &survey{Overview: o, tenant: entropy.PrincipalFrom(ctx).Within(),
 		Attention: entropy.Attention{Concerns: []entropy.Concern{}, Anomalies: []entropy.DeviationGroup{}, Unchecked: []string{}}}
 	s.dismissed, _ = o.dismissed() // without the file, dismissed concerns are shown again
-	for _, alarm := range status.Alarms {
-		s.add(entropy.Concern{Kind: entropy.ConcernAlarm, Key: "alarm:" + alarm, Title: alarm})
+	for _, alarm := range alarms.Of(status) {
+		s.add(entropy.Concern{Kind: entropy.ConcernAlarm, Key: "alarm:" + alarms.Key(alarm), Title: alarms.Line(alarm)})
 	}
 	for _, source := range []struct {
 		name  string

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/authcmd"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 func workersCommand(a *cli.App) *cobra.Command {
@@ -38,12 +39,18 @@ func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 		if gpus {
 			return cli.List(a, gpusOf(workers), gpuTable)
 		}
+		var status entropy.Status // only it has the kinds of the workers' alarms
+		if slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return len(w.Alarms) > 0 }) {
+			if status, err = service.Status(ctx); err != nil {
+				return err
+			}
+		}
 		now := a.Now()
-		return cli.List(a, workers, func(ws []entropy.WorkerInfo) *cli.Table { return workerTable(ws, now) })
+		return cli.List(a, workers, func(ws []entropy.WorkerInfo) *cli.Table { return workerTable(ws, alarms.Of(&status), now) })
 	})
 }
 
-func workerTable(workers []entropy.WorkerInfo, now time.Time) *cli.Table {
+func workerTable(workers []entropy.WorkerInfo, open []entropy.Alarm, now time.Time) *cli.Table {
 	t := new(cli.Table)
 	head := []string{"NAME", "STATE", "SLOTS", "RUNNING", "SPOOLED", "HEARTBEAT", "HOST", "VERSION", "LABELS"}
 	gpus := slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return w.Resources[entropy.ResourceGPU] > 0 })
@@ -57,7 +64,8 @@ func workerTable(workers []entropy.WorkerInfo, now time.Time) *cli.Table {
 		if w.LastHeartbeat != nil {
 			beat = cli.Age(w.LastHeartbeat, now) + " ago"
 		}
-		cells := []string{string(w.ID), WorkerState(&w.Worker) + alarmWords(w), strconv.Itoa(w.Slots), strconv.Itoa(w.Running), strconv.Itoa(w.Spooled), beat,
+		cells := []string{string(w.ID), WorkerState(&w.Worker) + alarmWords(w.ID, open),
+			strconv.Itoa(w.Slots), strconv.Itoa(w.Running), strconv.Itoa(w.Spooled), beat,
 			cli.Dash(w.Hostname), cli.Dash(w.AgentVersion), cli.Shorten(cli.Printable(cli.Dash(cli.Pairs(w.Labels))), 60)}
 		if gpus {
 			cells = slices.Insert(cells, 3, usableGPUs(&w.Worker))
@@ -94,10 +102,11 @@ func WorkerState(w *entropy.Worker) string {
 }
 
 // alarmWords names the alarms of a worker without their evidence, as in ",failing for tenant lab".
-func alarmWords(w *entropy.WorkerInfo) (words string) {
-	for _, alarm := range w.Alarms {
-		what, _, _ := strings.Cut(alarm, ":")
-		words += "," + cli.Printable(what)
+func alarmWords(w entropy.WorkerID, open []entropy.Alarm) (words string) {
+	for _, a := range open {
+		if tenant, ok := strings.CutPrefix(a.Subject, string(w)+"/"); ok && (a.Kind == alarms.Failing || a.Kind == alarms.Slow) {
+			words += "," + a.Kind + " for tenant " + cli.Printable(tenant)
+		}
 	}
 	return words
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
+	"github.com/entropy-fabric/entropy/internal/format/alarms"
 )
 
 // finding is what the doctor says of one thing.
@@ -130,9 +130,9 @@ func examineStatus(s *entropy.Status) []finding {
 	if s.ClockUnsettled {
 		clock = finding{clock.Subject, levelFail, "unsettled: schedules, delays and deadlines are paused",
 			"run timedatectl status on the control plane's host; everything resumes once the clock has been correct and stable for 60s"}
-		for _, alarm := range s.Alarms {
-			if strings.Contains(alarm, "clock") {
-				clock.Finding = "unsettled: " + alarm
+		for _, alarm := range alarms.Of(s) {
+			if alarm.Kind == alarms.ClockUnsettled {
+				clock.Finding = "unsettled: " + alarms.Line(alarm)
 			}
 		}
 	}
@@ -140,9 +140,10 @@ func examineStatus(s *entropy.Status) []finding {
 	if s.Failover != nil {
 		all = append(all, examineFailover(s.Failover))
 	}
-	for _, alarm := range s.Alarms {
-		if strings.HasPrefix(alarm, "ClickHouse") {
-			all = append(all, finding{"ClickHouse", levelWarn, alarm, "start ClickHouse or fix --clickhouse; pending events are sent automatically (see docs/analysis/ledger.md)"})
+	for _, alarm := range alarms.Of(s) {
+		if alarm.Kind == alarms.ClickHouseDown {
+			all = append(all, finding{"ClickHouse", levelWarn, alarms.Line(alarm),
+				"start ClickHouse or fix --clickhouse; pending events are sent automatically (see docs/analysis/ledger.md)"})
 		}
 	}
 	return all
