@@ -102,7 +102,7 @@ func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Han
 		o(c)
 	}
 	said := ""
-	for failures := 0; ; failures++ {
+	for backoff := (retry.Backoff{First: 100 * time.Millisecond, Max: 5 * time.Second}); ; {
 		turn := b.current()
 		began := time.Now()
 		err := c.run(ctx, turn)
@@ -110,7 +110,8 @@ func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Han
 			return nil
 		}
 		if time.Since(began) > 10*time.Second {
-			failures, said = 0, ""
+			said = ""
+			backoff.Reset()
 		}
 		if err == nil {
 			continue
@@ -124,7 +125,7 @@ func (b *Bus) Consume(ctx context.Context, stream, durable, filter string, h Han
 		}
 		// A turn ends the pause, but not at once: what is there for one may be missing
 		// for another for a moment, in a cluster.
-		if retry.Sleep(ctx, leastPause) != nil || retry.SleepOrWake(ctx, backoff(failures, 100*time.Millisecond, 5*time.Second), turn) != nil {
+		if retry.Sleep(ctx, leastPause) != nil || retry.SleepOrWake(ctx, backoff.Next(), turn) != nil {
 			return nil
 		}
 	}
@@ -250,7 +251,7 @@ func (c *consumer) handle(ctx context.Context, msg jetstream.Msg, m Message) {
 	case redeliver, later:
 		wait := d.delay
 		if wait <= 0 {
-			wait = backoff(int(min(m.Deliveries, 16)), 250*time.Millisecond, 30*time.Second)
+			wait = min(250*time.Millisecond<<min(m.Deliveries, 16), 30*time.Second)
 		}
 		err = msg.NakWithDelay(wait)
 	case ack:
@@ -321,9 +322,4 @@ func (b *Bus) Remove(ctx context.Context, stream string, seq uint64) error {
 		return busError("remove a message", err)
 	}
 	return nil
-}
-
-// backoff doubles from first with every failure, up to most.
-func backoff(failures int, first, most time.Duration) time.Duration {
-	return min(most, first<<min(failures, 20))
 }

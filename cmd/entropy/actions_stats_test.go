@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // counted is a control plane that has counted actions.
@@ -37,7 +38,7 @@ func (c *counted) Transitions(_ context.Context, f entropy.StepFilter) ([]entrop
 func TestLedgerSteps(t *testing.T) {
 	b := newBench(t)
 	c := &counted{fakeService: b.service}
-	b.app.Dial = func(entropy.ClientConfig) (entropy.Service, error) { return c, nil }
+	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return c, nil }
 	if code := b.run("ledger", "steps", "--entity", "order:7", "--from", "2026-01-31T16:00:00Z", "--least", "5"); code != 0 {
 		t.Fatal(code, b.stderr.String())
 	}
@@ -66,7 +67,7 @@ func TestActionsStats(t *testing.T) {
 		{Command: "restart_job", Tenant: "foo", Requested: 5, Succeeded: 3, Failed: 1, Open: 1, Retries: 2, Accepted: 4, Resolved: 1, SuccessRate: &rate, MTTA: &mtta, MTTR: &mttr,
 			Errors: []entropy.ActionErrors{{Kind: "timeout", N: 2}, {Kind: "evil\x1b[31m", N: 1}}},
 	}}
-	b.app.Dial = func(entropy.ClientConfig) (entropy.Service, error) { return c, nil }
+	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return c, nil }
 	if code := b.run("actions", "stats", "--command", "x", "--tenant", "y", "--from", "2026-01-31T16:42:00Z", "--to", "2026-01-31T16:42:00Z"); code != 0 {
 		t.Fatal(code, b.stderr.String())
 	}

@@ -18,7 +18,7 @@ import (
 const completeWithin = 2 * time.Second
 
 // names asks the fabric for what a word may be, each with what it is about after a tab.
-type names func(ctx context.Context, s entropy.Service, word string) ([]string, error)
+type names func(ctx context.Context, s cli.Client, word string) ([]string, error)
 
 // completion has shells complete the names of jobs, workers and schedules, as they are
 // now, wherever a command's usage names one.
@@ -92,7 +92,7 @@ func complete(a *cli.App, f names) cobra.CompletionFunc {
 
 // jobNames returns the IDs of recent jobs and arrays that start with word and, unless
 // word is empty, the numbers and names that do.
-func jobNames(ctx context.Context, s entropy.Service, word string) (all []string, err error) {
+func jobNames(ctx context.Context, s cli.Client, word string) (all []string, err error) {
 	filters := []entropy.JobFilter{{Search: word, Limit: 50}}
 	if n, err := strconv.ParseUint(word, 10, 63); err == nil && n > 0 { // a search does not cover numbers
 		filters = append(filters, entropy.JobFilter{Number: n, Limit: 1}, entropy.JobFilter{Limit: 200})
@@ -122,7 +122,7 @@ func jobNames(ctx context.Context, s entropy.Service, word string) (all []string
 	return all, nil
 }
 
-func fleetNames(ctx context.Context, s entropy.Service, _ string) (all []string, err error) {
+func fleetNames(ctx context.Context, s cli.Client, _ string) (all []string, err error) {
 	workers, err := s.Workers(ctx)
 	for i := range workers {
 		all = append(all, string(workers[i].ID)+"\t"+fleetcmd.WorkerState(&workers[i].Worker))
@@ -130,7 +130,7 @@ func fleetNames(ctx context.Context, s entropy.Service, _ string) (all []string,
 	return all, err
 }
 
-func scheduleNames(ctx context.Context, s entropy.Service, _ string) (all []string, err error) {
+func scheduleNames(ctx context.Context, s cli.Client, _ string) (all []string, err error) {
 	schedules, err := s.Schedules(ctx)
 	for i := range schedules {
 		all = append(all, schedules[i].Name+"\t"+schedules[i].Cron)
@@ -138,7 +138,7 @@ func scheduleNames(ctx context.Context, s entropy.Service, _ string) (all []stri
 	return all, err
 }
 
-func queueNames(ctx context.Context, s entropy.Service, _ string) ([]string, error) {
+func queueNames(ctx context.Context, s cli.Client, _ string) ([]string, error) {
 	p, err := s.Policy(ctx)
 	all := []string{entropy.DefaultQueue}
 	for name := range p.Queues {
@@ -149,7 +149,7 @@ func queueNames(ctx context.Context, s entropy.Service, _ string) ([]string, err
 	return all, err
 }
 
-func stateNames(context.Context, entropy.Service, string) (all []string, err error) {
+func stateNames(context.Context, cli.Client, string) (all []string, err error) {
 	for _, s := range entropy.States {
 		all = append(all, string(s))
 	}

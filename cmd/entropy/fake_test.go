@@ -40,7 +40,7 @@ var noon = time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)
 
 // fakeService is a control plane in memory that answers what a test put in.
 type fakeService struct {
-	entropy.Service // a method that no test expects panics
+	cli.Client // a method that no test expects panics
 
 	mu      sync.Mutex
 	errs    []error // returned one by one, before any other answer; nil entries pass
@@ -274,7 +274,7 @@ func newBench(t *testing.T) *bench {
 		Stdin:   strings.NewReader(""), Stdout: &b.stdout, Stderr: &b.stderr,
 		Env: func(k string) string { return b.env[k] },
 		Now: func() time.Time { return noon },
-		Dial: func(c entropy.ClientConfig) (entropy.Service, error) {
+		Dial: func(c entropy.ClientConfig) (cli.Client, error) {
 			b.dialed = c
 			return b.service, nil
 		},
@@ -308,4 +308,31 @@ func golden(t *testing.T, name, got string) {
 	if got != string(want) {
 		t.Errorf("%s differs; run go test -rewrite if that is meant\n--- got\n%s--- want\n%s", name, got, want)
 	}
+}
+
+// errNoRoute is the answer of a control plane that lacks a feature.
+var errNoRoute = entropy.Errorf(entropy.CodeNotFound, "no such route")
+
+func (f *fakeService) Attention(context.Context) (entropy.Attention, error) {
+	return entropy.Attention{}, errNoRoute
+}
+
+func (f *fakeService) Entropy(context.Context, bool) (entropy.EntropyStatus, error) {
+	return entropy.EntropyStatus{}, errNoRoute
+}
+
+func (f *fakeService) Authority(context.Context) (entropy.AuthorityState, error) {
+	return entropy.AuthorityState{}, errNoRoute
+}
+
+func (f *fakeService) Members(context.Context) (entropy.MemberList, error) {
+	return entropy.MemberList{}, errNoRoute
+}
+
+func (f *fakeService) Commands(context.Context) ([]entropy.CommandInfo, error) {
+	return nil, errNoRoute
+}
+
+func (f *fakeService) Session(context.Context) (entropy.SessionInfo, error) {
+	return entropy.SessionInfo{}, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
@@ -48,7 +49,7 @@ func newNetwork(t *testing.T) *network {
 	t.Cleanup(listener.Close)
 	n.env["ENTROPY_SERVER"], n.env["ENTROPY_TOKEN"] = listener.URL, secret
 	n.app.Now = time.Now
-	n.app.Dial = func(c entropy.ClientConfig) (entropy.Service, error) { return entropy.NewClient(c) }
+	n.app.Dial = func(c entropy.ClientConfig) (cli.Client, error) { return entropy.NewClient(c) }
 
 	n.worker = n.memory.Fabric().Worker("lab-1")
 	reg, err := n.worker.Register(context.Background(), entropy.Registration{Nonce: "n", KeyHash: entropytest.KeyHash("lab-1"), BootID: "b", SpoolID: "s", Hostname: "host", Version: "v", Slots: 8})

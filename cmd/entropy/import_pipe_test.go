@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // listeningInbox reports the size of each call.
@@ -28,7 +29,7 @@ func TestImportFromOpenPipe(t *testing.T) {
 		b, in := newBench(t), &listeningInbox{sent: make(chan int, 10)}
 		r, w := io.Pipe()
 		b.app.Stdin = r
-		b.app.Dial = func(entropy.ClientConfig) (entropy.Service, error) { return in, nil }
+		b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return in, nil }
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan int)
 		go func() { ended <- b.app.Run(ctx, rootCommand(b.app), []string{"import", "-"}) }()

@@ -11,12 +11,12 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/analysiscmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // inbox is a control plane that takes events from outside.
 type inbox struct {
-	entropy.Service
-	entropy.IngestService
+	cli.Client
 	calls [][]json.RawMessage
 	fails int // so many calls are not answered first
 }
@@ -41,7 +41,7 @@ func (in *inbox) IngestFile(_ context.Context, r entropy.IngestRequest) ([]entro
 func importBench(t *testing.T, content, name string) (*bench, *inbox, string) {
 	t.Helper()
 	b, in := newBench(t), new(inbox)
-	b.app.Dial = func(entropy.ClientConfig) (entropy.Service, error) { return in, nil }
+	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return in, nil }
 	file := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 		t.Fatal(err)

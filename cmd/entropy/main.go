@@ -30,7 +30,7 @@ func main() {
 		Stderr:  os.Stderr,
 		Env:     os.Getenv,
 		Now:     time.Now,
-		Dial: func(c entropy.ClientConfig) (entropy.Service, error) {
+		Dial: func(c entropy.ClientConfig) (cli.Client, error) {
 			return entropy.NewClient(c)
 		},
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
@@ -100,7 +101,7 @@ func (r *role) client(t *testing.T, data string) *bench {
 	delete(b.env, "ENTROPY_TOKEN")
 	b.env["ENTROPY_SERVER"], b.env["ENTROPY_TOKEN_FILE"] = r.url, filepath.Join(data, "admin.token")
 	b.app.Now = time.Now
-	b.app.Dial = func(c entropy.ClientConfig) (entropy.Service, error) { return entropy.NewClient(c) }
+	b.app.Dial = func(c entropy.ClientConfig) (cli.Client, error) { return entropy.NewClient(c) }
 	return b
 }
 

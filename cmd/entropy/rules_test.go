@@ -10,11 +10,12 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // ruler is a control plane that applies rules.
 type ruler struct {
-	entropy.Service
+	cli.Client
 	report   entropy.RuleReport
 	list     []entropy.Suggestion
 	filter   entropy.SuggestionFilter
@@ -57,7 +58,7 @@ func rulesBench(t *testing.T) (*bench, *ruler) {
 			{ID: "sug-1", At: noon.Add(-time.Minute), Rule: "a", Mode: entropy.RuleSuggest, Wanted: entropy.RuleAct, Because: "storm", State: entropy.SuggestionOpen, Command: "c", Target: "feed:a", Bits: 20.4, Reason: "late", Benefit: "it comes"},
 			{ID: "sug-0", At: noon.Add(-time.Hour), Rule: "a", Mode: entropy.RuleAct, State: entropy.SuggestionRequested, Outcome: entropy.ActionSucceeded, Verdict: "better", Command: "c", Target: "feed:b\x1b[2J", Bits: 30}}}
 	b := newBench(t)
-	b.app.Dial = func(entropy.ClientConfig) (entropy.Service, error) { return r, nil }
+	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return r, nil }
 	return b, r
 }
 

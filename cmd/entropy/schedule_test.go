@@ -8,13 +8,19 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/entropytest"
 )
 
 // scheduleBench is a program before a fabric in memory.
 func scheduleBench(t *testing.T) (*bench, *entropytest.Memory) {
+	type rest struct{ cli.Client } // nested, so that the methods of m come first
 	b, m := newBench(t), entropytest.NewMemory()
-	b.service.Service = m
+	b.service.Client = struct {
+		entropy.Service
+		entropy.ScheduleUpdater
+		rest
+	}{Service: m, ScheduleUpdater: m}
 	return b, m
 }
 

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // fakeAnalyzer is a control plane whose analyzer knows what a test put in.
@@ -99,7 +100,7 @@ var _ entropy.EntropyService = (*fakeAnalyzer)(nil)
 func newSurpriseBench(t *testing.T) (*bench, *fakeAnalyzer) {
 	b := newBench(t)
 	f := &fakeAnalyzer{fakeService: b.service}
-	b.app.Dial = func(entropy.ClientConfig) (entropy.Service, error) { return f, nil }
+	b.app.Dial = func(entropy.ClientConfig) (cli.Client, error) { return f, nil }
 	ended := noon.Add(-time.Minute)
 	f.found = []entropy.Deviation{
 		{ID: "ent-1", EntityID: "supplier:3", DeviationAttrs: entropy.DeviationAttrs{Step: "process", Channel: "location", Direction: "slower", Bits: 25.24, At: *ago(time.Hour),

@@ -228,7 +228,7 @@ func actionVerbCommand(a *cli.App, use, short string, verb entropy.ActionVerb) *
 // actionVerb does something to actions that are named.
 func actionVerb(a *cli.App, verb entropy.ActionVerb, info *entropy.ActionInfo) *selected {
 	return &selected{what: "action", verb: string(verb),
-		do: func(ctx context.Context, s entropy.Service, id string, op entropy.Operation) (err error) {
+		do: func(ctx context.Context, s cli.Client, id string, op entropy.Operation) (err error) {
 			*info, err = s.SetAction(ctx, entropy.ActionID(id), verb, op)
 			return err
 		},
@@ -244,7 +244,7 @@ func actionsCancelCommand(a *cli.App) *cobra.Command {
 	var info entropy.ActionInfo
 	s := actionVerb(a, entropy.ActionCancel, &info)
 	s.given = func() bool { return f.Command != "" || f.Tenant != "" || f.Target != "" || f.CorrelationID != "" }
-	s.page = func(ctx context.Context, service entropy.Service, cursor string) (ids []string, next string, err error) {
+	s.page = func(ctx context.Context, service cli.Client, cursor string) (ids []string, next string, err error) {
 		f.States = []entropy.ActionState{entropy.ActionRequested, entropy.ActionAwaiting, entropy.ActionAccepted, entropy.ActionStarted, entropy.ActionRetrying}
 		f.Cursor, f.Limit = cursor, entropy.MaxBatch
 		page, err := service.Actions(ctx, f)

@@ -26,7 +26,7 @@ func actionsCommandsCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		all, err := commandsOf(ctx, service)
+		all, err := service.Commands(ctx)
 		if err != nil {
 			return err
 		}
@@ -46,17 +46,6 @@ func actionsCommandsCommand(a *cli.App) *cobra.Command {
 		}
 		return a.One(all[i], func() error { return showCommand(a, &all[i]) })
 	})
-}
-
-// commandsOf asks a control plane what can be asked for.
-func commandsOf(ctx context.Context, service entropy.Service) ([]entropy.CommandInfo, error) {
-	view, ok := service.(interface {
-		Commands(ctx context.Context) ([]entropy.CommandInfo, error)
-	})
-	if !ok {
-		return nil, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot list commands").WithHint("upgrade the control plane")
-	}
-	return view.Commands(ctx)
 }
 
 // argumentSchema is what is read of the JSON Schema of a command's arguments.
@@ -136,7 +125,7 @@ func askArgumentTypes(ctx context.Context, a *cli.App, command string) argumentT
 	if err != nil {
 		return types // the request says so
 	}
-	all, err := commandsOf(ctx, service)
+	all, err := service.Commands(ctx)
 	i := slices.IndexFunc(all, func(x entropy.CommandInfo) bool { return x.Name == command })
 	if err != nil || i < 0 {
 		return types

@@ -256,7 +256,7 @@ func requestAction(ctx context.Context, a *cli.App, envelope json.RawMessage, f 
 const soonTaken = 2 * time.Second
 
 // awaitAction waits for the end of an action and shows it.
-func awaitAction(ctx context.Context, a *cli.App, service entropy.Service, id entropy.ActionID, limit time.Duration) error {
+func awaitAction(ctx context.Context, a *cli.App, service cli.Client, id entropy.ActionID, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
 	p := a.NewPatience(cli.WatchPatience)
 	looked := false

@@ -37,7 +37,7 @@ func actionsStatsCommand(a *cli.App) *cobra.Command {
 		if err := cmp.Or(cli.ReadTime(from, &f.From), cli.ReadTime(to, &f.To)); err != nil {
 			return err
 		}
-		l, err := a.AnalyticsService()
+		l, err := a.Connect()
 		if err != nil {
 			return err
 		}

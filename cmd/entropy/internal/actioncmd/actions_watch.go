@@ -35,7 +35,7 @@ func actionsWatchCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func watchAction(ctx context.Context, a *cli.App, service entropy.Service, id entropy.ActionID) error {
+func watchAction(ctx context.Context, a *cli.App, service cli.Client, id entropy.ActionID) error {
 	f := entropy.EventFilter{Entity: entropy.Entity(entropy.KindAction, string(id))}
 	p := a.NewPatience(cli.WatchPatience)
 	var last time.Time // of the progress that was shown

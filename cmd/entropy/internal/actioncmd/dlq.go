@@ -58,7 +58,7 @@ func dlqListCommand(a *cli.App) *cobra.Command {
 }
 
 // NoteElsewhere says how many dead letters of another kind there are, and where.
-func NoteElsewhere(ctx context.Context, a *cli.App, service entropy.Service, look func(*entropy.Status) (n int64, where string)) {
+func NoteElsewhere(ctx context.Context, a *cli.App, service cli.Client, look func(*entropy.Status) (n int64, where string)) {
 	s, err := service.Status(ctx)
 	if err != nil {
 		return // it is by the way
@@ -116,10 +116,10 @@ func dlqReplayCommand(a *cli.App) *cobra.Command {
 	var result entropy.ActionResult
 	var force bool
 	c := dlqVerbCommand(a, "replay ID…", "Request failed actions again and print the new IDs", &selected{verb: "replay",
-		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
+		do: func(ctx context.Context, service cli.Client, id string, op entropy.Operation) (err error) {
 			replay := service.ReplayDeadLetter
-			if forcer, ok := service.(entropy.ReplayForcer); ok && force {
-				replay = forcer.ForceReplay
+			if force {
+				replay = service.ForceReplay
 			}
 			result, err = replay(ctx, id, op)
 			return err
@@ -133,7 +133,7 @@ func dlqReplayCommand(a *cli.App) *cobra.Command {
 func dlqDropCommand(a *cli.App) *cobra.Command {
 	var d *entropy.DeadLetter
 	c := dlqVerbCommand(a, "drop ID…", "Discard dead letters", &selected{verb: "drop",
-		do: func(ctx context.Context, service entropy.Service, id string, op entropy.Operation) (err error) {
+		do: func(ctx context.Context, service cli.Client, id string, op entropy.Operation) (err error) {
 			d, err = service.DropDeadLetter(ctx, id, op)
 			return err
 		}, show: func() error {
@@ -149,7 +149,7 @@ func dlqVerbCommand(a *cli.App, use, short string, s *selected) *cobra.Command {
 	var all bool
 	s.what = "dead letter"
 	s.given = func() bool { return all || f.Command != "" }
-	s.page = func(ctx context.Context, service entropy.Service, cursor string) (ids []string, next string, err error) {
+	s.page = func(ctx context.Context, service cli.Client, cursor string) (ids []string, next string, err error) {
 		f.Cursor, f.Limit = cursor, entropy.MaxBatch
 		page, err := service.DeadLetters(ctx, f)
 		for _, d := range page.Letters {

@@ -66,13 +66,7 @@ func executors(ctx context.Context, a *cli.App) ([]entropy.ExecutorInfo, error) 
 	if err != nil {
 		return nil, err
 	}
-	view, ok := service.(interface {
-		Executors(ctx context.Context) ([]entropy.ExecutorInfo, error)
-	})
-	if !ok {
-		return nil, entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot list executors").WithHint("upgrade the control plane")
-	}
-	return view.Executors(ctx)
+	return service.Executors(ctx)
 }
 
 func connected(x *entropy.ExecutorInfo) string {

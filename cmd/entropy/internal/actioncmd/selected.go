@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // selected is a command that does one thing to things that are named by ID, or selected
@@ -15,9 +16,9 @@ type selected struct {
 	what   string      // "action"
 	verb   string      // "cancel"
 	given  func() bool // whether flags select; nil: things are only named
-	page   func(ctx context.Context, s entropy.Service, cursor string) (ids []string, next string, err error)
-	do     func(ctx context.Context, s entropy.Service, id string, op entropy.Operation) error // repeated over an outage
-	show   func() error                                                                        // what came of the last
+	page   func(ctx context.Context, s cli.Client, cursor string) (ids []string, next string, err error)
+	do     func(ctx context.Context, s cli.Client, id string, op entropy.Operation) error // repeated over an outage
+	show   func() error                                                                   // what came of the last
 	yes    bool
 	reason string
 }
@@ -63,19 +64,13 @@ func selectedCommand(a *cli.App, c *cobra.Command, s *selected) *cobra.Command {
 }
 
 // list returns the IDs of all that is selected.
-func (s *selected) list(ctx context.Context, service entropy.Service) (ids []string, err error) {
-	for cursor := ""; ; {
-		page, next, err := s.page(ctx, service, cursor)
-		if ids = append(ids, page...); err != nil || next == "" {
-			return ids, err
-		}
-		cursor = next
-	}
+func (s *selected) list(ctx context.Context, service cli.Client) (ids []string, err error) {
+	return pages.Collect(pages.All("", func(cursor string) ([]string, string, error) { return s.page(ctx, service, cursor) }))
 }
 
 // each does it to one after the other. What is refused is said, and the first error
 // decides the exit code.
-func (s *selected) each(ctx context.Context, a *cli.App, service entropy.Service, ids []string) (first error) {
+func (s *selected) each(ctx context.Context, a *cli.App, service cli.Client, ids []string) (first error) {
 	failed := 0
 	for _, id := range ids {
 		op := entropy.Operation{ID: entropy.NewID(), Reason: s.reason}

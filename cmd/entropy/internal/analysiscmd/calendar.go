@@ -36,7 +36,7 @@ func readCalendar(a *cli.App, file, zone string) (c *calendar.Calendar, err erro
 
 // analyzerZone returns the control plane's --analyzer-zone, or "" if it is UTC or unknown.
 func analyzerZone(ctx context.Context, a *cli.App) string {
-	service, err := entropyService(a)
+	service, err := a.Connect()
 	if err != nil {
 		return "" // the next call reports it
 	}
@@ -57,7 +57,7 @@ func muteCalendar(ctx context.Context, a *cli.App, file, zone string, like entro
 	if err != nil {
 		return err
 	}
-	service, err := muteService(a)
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}

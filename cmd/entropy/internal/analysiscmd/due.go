@@ -58,7 +58,7 @@ func dueRuns(ctx context.Context, a *cli.App, entity, events, at string, zone *t
 		return nil, cli.Usagef("--at requires --events").WithHint("omit --at; the control plane always reports as of now")
 	}
 	if events == "" {
-		service, err := entropyService(a)
+		service, err := a.Connect()
 		if err != nil {
 			return nil, err
 		}

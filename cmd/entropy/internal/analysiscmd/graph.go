@@ -70,7 +70,7 @@ func graphCommand(a *cli.App) *cobra.Command {
 // the control plane has it.
 func graphOf(ctx context.Context, a *cli.App, kind, events string, nodes, edges int) (*graph.Graph, error) {
 	if events == "" {
-		service, err := entropyService(a)
+		service, err := a.Connect()
 		if err != nil {
 			return nil, err
 		}

@@ -79,7 +79,7 @@ type importing struct {
 }
 
 func importFiles(ctx context.Context, a *cli.App, o *importing, args []string) error {
-	in, err := ingestService(a)
+	in, err := a.Connect()
 	if err != nil {
 		return err
 	}
@@ -100,18 +100,6 @@ func importFiles(ctx context.Context, a *cli.App, o *importing, args []string) e
 			WithHint("list them with: entropy ledger dead ls; after changing the control plane's rules, run: entropy ledger dead replay --all")
 	}
 	return nil
-}
-
-// ingestService connects to who takes events from outside.
-func ingestService(a *cli.App) (entropy.IngestService, error) {
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
-	if in, ok := service.(entropy.IngestService); ok {
-		return in, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not accept external events")
 }
 
 // imported counts what became of the items.

@@ -41,7 +41,7 @@ func ledgerEventsCommand(a *cli.App) *cobra.Command {
 		if err := cmp.Or(cli.ReadTime(from, &f.From), cli.ReadTime(to, &f.To)); err != nil {
 			return err
 		}
-		in, err := ingestService(a)
+		in, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func ledgerShowCommand(a *cli.App) *cobra.Command {
 		if err != nil || row == 0 {
 			return cli.Usagef("invalid row number %q", args[0]).WithHint(hint)
 		}
-		in, err := ingestService(a)
+		in, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -108,7 +108,7 @@ func deadListCommand(a *cli.App) *cobra.Command {
 	c.Flags().Int64Var(&after, "after", 0, "start after this `ID`")
 	c.Flags().IntVar(&limit, "limit", limit, "list at most `N` dead letters, up to 1000")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		in, err := ingestService(a)
+		in, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func deadShowCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		in, err := ingestService(a)
+		in, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -171,7 +171,7 @@ func deadReplayCommand(a *cli.App) *cobra.Command {
 		if all == (len(args) > 0) {
 			return cli.Usagef("pass either dead letter IDs or --all")
 		}
-		in, err := ingestService(a)
+		in, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -224,7 +224,7 @@ func deadDropCommand(a *cli.App) *cobra.Command {
 		if all == (len(args) > 0) {
 			return cli.Usagef("pass either dead letter IDs or --all")
 		}
-		in, err := ingestService(a)
+		in, err := a.Connect()
 		if err != nil {
 			return err
 		}

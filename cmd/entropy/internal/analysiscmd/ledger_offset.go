@@ -34,7 +34,7 @@ func ledgerOffsetCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return cli.Usagef("invalid partition %q: must be a number, starting at 0", args[1])
 		}
-		in, err := ingestService(a)
+		in, err := a.Connect()
 		if err != nil {
 			return err
 		}

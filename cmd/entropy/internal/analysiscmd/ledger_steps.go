@@ -43,7 +43,7 @@ func ledgerStepsCommand(a *cli.App) *cobra.Command {
 		if err := read(); err != nil {
 			return err
 		}
-		l, err := a.AnalyticsService()
+		l, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func ledgerTransitionsCommand(a *cli.App) *cobra.Command {
 		if err := read(); err != nil {
 			return err
 		}
-		l, err := a.AnalyticsService()
+		l, err := a.Connect()
 		if err != nil {
 			return err
 		}

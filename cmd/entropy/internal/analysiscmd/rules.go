@@ -34,7 +34,7 @@ func rulesCommand(a *cli.App) *cobra.Command {
 func rulesListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List the active rules and how often they fired", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		rules, err := ruleService(a)
+		rules, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func rulesListCommand(a *cli.App) *cobra.Command {
 func rulesShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show RULE", Short: "Show a rule's condition and counters", Args: cli.Argument(1, 1, "a rule name")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		rules, err := ruleService(a)
+		rules, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -65,18 +65,6 @@ func rulesShowCommand(a *cli.App) *cobra.Command {
 		return a.Details(x, "Name", x.Name, "When", x.When, "Mode", string(x.Mode), "Command", x.Command, "Matched", count(x.Matched), "Fired", count(x.Fired),
 			"Suppressed", causes(x.Suppressed), "Not idle", states(x.Entities), "Errors", count(x.Errors), "Last error", x.LastError)
 	})
-}
-
-// ruleService connects to who applies the rules.
-func ruleService(a *cli.App) (entropy.RuleService, error) {
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
-	if rules, ok := service.(entropy.RuleService); ok {
-		return rules, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not run rules")
 }
 
 func drawRules(a *cli.App, r *entropy.RuleReport) error {
@@ -181,7 +169,7 @@ func rulesResetCommand(a *cli.App) *cobra.Command {
 		if err := entropy.ValidateID("rule", args[0]); err != nil {
 			return err
 		}
-		rules, err := ruleService(a)
+		rules, err := a.Connect()
 		if err != nil {
 			return err
 		}

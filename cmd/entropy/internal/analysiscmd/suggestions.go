@@ -37,7 +37,7 @@ func suggestionsListCommand(a *cli.App) *cobra.Command {
 	s.IntVar(&f.Limit, "limit", 100, "list at most `N` suggestions, up to 1000")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
 		f.State = entropy.SuggestionState(state)
-		rules, err := ruleService(a)
+		rules, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -52,7 +52,7 @@ func suggestionsListCommand(a *cli.App) *cobra.Command {
 func suggestionsShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show ID", Short: "Show a suggestion and the anomaly that caused it", Args: cli.Argument(1, 1, "a suggestion ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		rules, err := ruleService(a)
+		rules, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -94,7 +94,7 @@ func answerCommand(a *cli.App, verb, short string, do func(entropy.RuleService, 
 				return err
 			}
 		}
-		rules, err := ruleService(a)
+		rules, err := a.Connect()
 		if err != nil {
 			return err
 		}

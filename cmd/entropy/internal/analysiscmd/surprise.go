@@ -209,18 +209,6 @@ func pastTime(s string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// entropyService connects to who knows what surprises.
-func entropyService(a *cli.App) (entropy.EntropyService, error) {
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
-	if s, ok := service.(entropy.EntropyService); ok {
-		return s, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not run the analyzer")
-}
-
 // quiet says that nothing was found, and in what.
 func quiet(ctx context.Context, a *cli.App, service entropy.EntropyService) error {
 	st, err := service.Entropy(ctx, false)

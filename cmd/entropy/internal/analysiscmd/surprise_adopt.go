@@ -18,7 +18,7 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 		Example: "  entropy surprise adopt jobs:nightly-train attempt --reason 'twice the data'"}
 	c.Flags().StringVar(&reason, "reason", "", "record `TEXT` as the reason")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := entropyService(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}

@@ -41,11 +41,7 @@ func surpriseEffectCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 		}
-		analyzer, ok := service.(entropy.EntropyService)
-		if !ok {
-			return entropy.Errorf(entropy.CodeNotFound, "this control plane does not run the analyzer")
-		}
-		x, err := analyzer.EntropyEffect(ctx, q)
+		x, err := service.EntropyEffect(ctx, q)
 		if err != nil {
 			return err
 		}
@@ -63,7 +59,7 @@ func surpriseEffectCommand(a *cli.App) *cobra.Command {
 }
 
 // momentOf fills in when an action was carried out and what kind of entity it touched.
-func momentOf(ctx context.Context, service entropy.Service, id string, q *entropy.EffectQuery) error {
+func momentOf(ctx context.Context, service cli.Client, id string, q *entropy.EffectQuery) error {
 	action, err := actioncmd.ParseActionID(id)
 	if err != nil {
 		return err

@@ -62,7 +62,7 @@ func (f *offlineFlags) service(a *cli.App) (entropy.EntropyService, error) {
 	if len(f.files) > 0 {
 		return f.analyze(a)
 	}
-	return entropyService(a)
+	return a.Connect()
 }
 
 // muteOffline mutes the events of the calendar in a local analysis.

@@ -50,7 +50,7 @@ func surpriseMuteCommand(a *cli.App) *cobra.Command {
 		if m.From, m.Until, err = muteSpan(from, until, long, a.Now()); err != nil {
 			return err
 		}
-		service, err := muteService(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -81,17 +81,6 @@ func muteSpan(from, until string, long time.Duration, now time.Time) (begin, end
 	return begin, end, nil
 }
 
-func muteService(a *cli.App) (entropy.MuteService, error) {
-	service, err := entropyService(a)
-	if err != nil {
-		return nil, err
-	}
-	if m, ok := service.(entropy.MuteService); ok {
-		return m, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane cannot mute anomalies")
-}
-
 // listMutes prints mutes. NEXT is when one next begins, in its zone.
 func listMutes(a *cli.App, all []entropy.EntropyMute) error {
 	return cli.List(a, all, func(all []entropy.EntropyMute) *cli.Table {
@@ -114,7 +103,7 @@ func listMutes(a *cli.App, all []entropy.EntropyMute) error {
 func surpriseMutesCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "mutes", Short: "List mutes", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := muteService(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -129,7 +118,7 @@ func surpriseMutesCommand(a *cli.App) *cobra.Command {
 func surpriseUnmuteCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "unmute ID", Short: "Remove a mute", Args: cli.Argument(1, 1, "a mute ID")}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := muteService(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}

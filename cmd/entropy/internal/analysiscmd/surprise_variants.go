@@ -48,7 +48,7 @@ func casesOf(ctx context.Context, a *cli.App, offline *offlineFlags, entity stri
 	if entity == "" {
 		return x, cli.Usagef("an entity kind or --events is required").WithHint("for example: entropy surprise variants order")
 	}
-	service, err := entropyService(a)
+	service, err := a.Connect()
 	if err != nil {
 		return x, err
 	}

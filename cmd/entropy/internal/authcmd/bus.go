@@ -83,13 +83,7 @@ func usersOfBus(ctx context.Context, a *cli.App) (specs []entropy.TokenSpec, err
 	if err != nil {
 		return nil, err
 	}
-	lister, ok := service.(interface {
-		Tokens(ctx context.Context) ([]entropy.TokenInfo, error)
-	})
-	if !ok {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not manage tokens").WithHint("pass the users as arguments, such as producer:karma")
-	}
-	tokens, err := lister.Tokens(ctx)
+	tokens, err := service.Tokens(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -13,12 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// authorityService is what entropy ca rotate needs of a client.
-type authorityService interface {
-	Authority(ctx context.Context) (entropy.AuthorityState, error)
-	RotateAuthority(ctx context.Context, phase entropy.AuthorityPhase) (entropy.AuthorityState, error)
-}
-
 const caRotateLong = `Replace the certificate authority (CA) that authenticates the control plane. Do this
 every few years, or if ca.key has leaked. It needs no downtime and no restart.
 
@@ -51,17 +45,13 @@ func caRotateCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		authority, ok := service.(authorityService)
-		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot rotate its CA").WithHint("upgrade the control plane")
-		}
 		var state entropy.AuthorityState
 		if len(args) == 0 {
-			state, err = authority.Authority(ctx)
+			state, err = service.Authority(ctx)
 		} else {
 			r := entropy.AuthorityRotationRequest{Phase: entropy.AuthorityPhase(args[0])}
 			if err = r.Validate(); err == nil {
-				state, err = authority.RotateAuthority(ctx, r.Phase)
+				state, err = service.RotateAuthority(ctx, r.Phase)
 			}
 		}
 		if err != nil {
@@ -77,7 +67,7 @@ func caRotateCommand(a *cli.App) *cobra.Command {
 // noteCertificates names the holders of client certificates. The CLI and workers renew theirs, but
 // a program that was given files cannot.
 func noteCertificates(ctx context.Context, a *cli.App, started bool) error {
-	service, err := connectTokens(a)
+	service, err := a.Connect()
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func loginCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		who, err := whoIs(ctx, service)
+		who, err := service.Session(ctx)
 		if err != nil {
 			return err
 		}
@@ -132,22 +132,12 @@ func whoamiCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		who, err := whoIs(ctx, service)
+		who, err := service.Session(ctx)
 		if err != nil {
 			return err
 		}
 		return a.One(who, func() error { return a.Printf("%s\n", cli.Printable(nameOf(who, server))) })
 	})
-}
-
-func whoIs(ctx context.Context, service entropy.Service) (entropy.SessionInfo, error) {
-	client, ok := service.(interface {
-		Session(ctx context.Context) (entropy.SessionInfo, error)
-	})
-	if !ok {
-		return entropy.SessionInfo{}, entropy.Errorf(entropy.CodeUnavailable, "this command requires a control plane")
-	}
-	return client.Session(ctx)
 }
 
 func nameOf(who entropy.SessionInfo, server string) string {

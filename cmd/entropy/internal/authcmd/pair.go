@@ -10,12 +10,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// pairService is what the command on pairings needs of a client.
-type pairService interface {
-	Pairings(ctx context.Context) ([]entropy.Pairing, error)
-	ConfirmPairing(ctx context.Context, code string) (entropy.Pairing, error)
-}
-
 const pairLong = `Admit a worker that has no token. Without CODE, list the workers waiting to pair.
 
 When both the control plane and the worker run with --trust-lan, the worker displays a
@@ -41,19 +35,15 @@ func PairCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		pairs, ok := service.(pairService)
-		if !ok {
-			return entropy.Errorf(entropy.CodeNotFound, "this control plane does not support pairing").WithHint("upgrade the control plane")
-		}
 		if len(args) == 0 {
-			waiting, err := pairs.Pairings(ctx)
+			waiting, err := service.Pairings(ctx)
 			if err != nil {
 				return err
 			}
 			now := a.Now()
 			return cli.List(a, waiting, func(ps []entropy.Pairing) *cli.Table { return pairTable(ps, now) })
 		}
-		p, err := pairs.ConfirmPairing(ctx, args[0])
+		p, err := service.ConfirmPairing(ctx, args[0])
 		if err != nil {
 			return err
 		}

@@ -9,12 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// revokeService is what the revocation of a worker needs of a client.
-type revokeService interface {
-	RevokeWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
-	RemoveWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
-}
-
 const revokeWorkerLong = `Revoke the key of a worker whose machine was retired or compromised. Its next request
 is refused and its open connections close within a second. Its jobs move to other
 workers when their leases expire. Its name stays taken until you run entropy worker rm.
@@ -24,7 +18,7 @@ The worker still knows the shared gossip key, so run entropy members rotate-key 
 // RevokeWorkerCommand returns the command "worker revoke".
 func RevokeWorkerCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "revoke NAME", Short: "Revoke a worker's access permanently", Long: revokeWorkerLong, Args: cli.Argument(1, 1, "a worker's name")}
-	return endWorkerCommand(a, c, revokeService.RevokeWorker, "revoked %s on host %s; next: entropy members rotate-key\n")
+	return endWorkerCommand(a, c, cli.Client.RevokeWorker, "revoked %s on host %s; next: entropy members rotate-key\n")
 }
 
 const removeWorkerLong = `Revoke a worker's key, as entropy worker revoke does, and free its name. Use it when a
@@ -37,11 +31,11 @@ directory still exists, it holds the shared gossip key, so run entropy members r
 // RemoveWorkerCommand returns the command "worker rm".
 func RemoveWorkerCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "rm NAME", Aliases: []string{"delete"}, Short: "Revoke a worker's access and free its name", Long: removeWorkerLong, Args: cli.Argument(1, 1, "a worker's name")}
-	return endWorkerCommand(a, c, revokeService.RemoveWorker, "revoked %s on host %s and freed its name; next: entropy members rotate-key\n")
+	return endWorkerCommand(a, c, cli.Client.RemoveWorker, "revoked %s on host %s and freed its name; next: entropy members rotate-key\n")
 }
 
 // endWorkerCommand makes c call end, and print the worker's name and host with a format.
-func endWorkerCommand(a *cli.App, c *cobra.Command, end func(revokeService, context.Context, entropy.WorkerID) (entropy.RevokedWorker, error), format string) *cobra.Command {
+func endWorkerCommand(a *cli.App, c *cobra.Command, end func(cli.Client, context.Context, entropy.WorkerID) (entropy.RevokedWorker, error), format string) *cobra.Command {
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := entropy.ValidateID("worker name", args[0]); err != nil {
 			return err
@@ -50,11 +44,7 @@ func endWorkerCommand(a *cli.App, c *cobra.Command, end func(revokeService, cont
 		if err != nil {
 			return err
 		}
-		workers, ok := service.(revokeService)
-		if !ok {
-			return entropy.Errorf(entropy.CodeNotFound, "this control plane cannot revoke workers").WithHint("upgrade the control plane")
-		}
-		w, err := end(workers, ctx, entropy.WorkerID(args[0]))
+		w, err := end(service, ctx, entropy.WorkerID(args[0]))
 		if err != nil {
 			return err
 		}

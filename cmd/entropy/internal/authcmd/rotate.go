@@ -13,12 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
-// keyService is what rotate-key needs of a client.
-type keyService interface {
-	RotateKey(ctx context.Context) (entropy.KeyRotation, error)
-	KeyRotation(ctx context.Context) (entropy.KeyRotation, error)
-}
-
 const rotateKeyLong = `Replace the key that encrypts gossip and authenticates discovery of the control plane.
 When you retire a machine, first run entropy worker revoke, so that it does not receive
 the new key. Then run this command, which makes its copy of the old key useless.
@@ -46,16 +40,12 @@ func RotateKeyCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		keys, ok := service.(keyService)
-		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this control plane cannot rotate the gossip key").WithHint("upgrade the control plane")
-		}
-		r, err := keys.RotateKey(ctx)
+		r, err := service.RotateKey(ctx)
 		for err == nil && !noWait && r.Stage != entropy.KeysSettled {
 			if retry.Sleep(ctx, rotationLook) != nil {
 				err = context.Cause(ctx)
 			} else {
-				r, err = keys.KeyRotation(ctx)
+				r, err = service.KeyRotation(ctx)
 			}
 		}
 		if err != nil {

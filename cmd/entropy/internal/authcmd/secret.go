@@ -15,25 +15,6 @@ import (
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
-// secretService is what the commands on secrets need of a client.
-type secretService interface {
-	entropy.Service
-	Secrets(ctx context.Context) ([]entropy.SecretInfo, error)
-	SetSecret(ctx context.Context, name string, v entropy.SecretValue) (entropy.SecretInfo, error)
-	RemoveSecret(ctx context.Context, name, tenant string) (entropy.SecretInfo, error)
-}
-
-func connectSecrets(a *cli.App) (secretService, error) {
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
-	if s, ok := service.(secretService); ok {
-		return s, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not store secrets")
-}
-
 const secretLong = `Manage secrets: tokens, passwords and keys that must not appear in a job's specification.
 The control plane stores them encrypted, and no command reads a value back. A job receives
 a secret as an environment variable:
@@ -80,7 +61,7 @@ func secretSetCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		service, err := connectSecrets(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -120,7 +101,7 @@ func askSecret(a *cli.App, name, file string) ([]byte, error) {
 func secretListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List secrets, without their values", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := connectSecrets(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -144,12 +125,12 @@ func secretShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show NAME", Short: "Show a secret's details, without its value", Args: cli.Argument(1, 1, "a name")}
 	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := connectSecrets(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
 		if tenant == "" {
-			who, err := whoIs(ctx, service)
+			who, err := service.Session(ctx)
 			if err != nil {
 				return err
 			}
@@ -173,7 +154,7 @@ func secretRemoveCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "rm NAME", Short: "Delete a secret; running jobs keep its value", Args: cli.Argument(1, 1, "a name")}
 	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := connectSecrets(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}

@@ -13,26 +13,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// tokenService is what the commands on tokens need of a client.
-type tokenService interface {
-	CreateToken(ctx context.Context, spec entropy.TokenSpec) (entropy.CreatedToken, error)
-	Tokens(ctx context.Context) ([]entropy.TokenInfo, error)
-	ChangeToken(ctx context.Context, id string, change entropy.TokenChange) (entropy.TokenInfo, error)
-	RevokeToken(ctx context.Context, id string) (entropy.TokenInfo, error)
-	RotateToken(ctx context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error)
-}
-
-func connectTokens(a *cli.App) (tokenService, error) {
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
-	if t, ok := service.(tokenService); ok {
-		return t, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not manage tokens")
-}
-
 const tokenLong = `Create, list, rotate and revoke tokens.
 
 A token is one line of text. It contains the cluster's ID, the pin of its certificate
@@ -96,7 +76,7 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 		if err := spec.Validate(); err != nil {
 			return err
 		}
-		service, err := connectTokens(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -111,7 +91,7 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 func tokenListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List tokens, without their secrets", Args: cli.Argument(0, 0, "")}
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := connectTokens(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -139,7 +119,7 @@ func tokenShowCommand(a *cli.App) *cobra.Command {
 		if err := validTokenID(args[0]); err != nil {
 			return err
 		}
-		service, err := connectTokens(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -227,7 +207,7 @@ func tokenRotateCommand(a *cli.App) *cobra.Command {
 		if err := r.Validate(); err != nil {
 			return err
 		}
-		service, err := connectTokens(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -259,7 +239,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		if err := validTokenID(args[0]); err != nil {
 			return err
 		}
-		service, err := connectTokens(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}

@@ -37,13 +37,9 @@ func uiCommand(a *cli.App) *cobra.Command {
 	}
 	c.Flags().BoolVar(&noOpen, "no-open", false, "print the URL and exit")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
+		client, err := a.ConnectHTTP()
 		if err != nil {
 			return err
-		}
-		client, ok := service.(*entropy.Client)
-		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this command requires a control plane")
 		}
 		login, err := client.Login(ctx)
 		if err != nil {

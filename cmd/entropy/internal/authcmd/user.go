@@ -56,7 +56,7 @@ func userAddCommand(a *cli.App) *cobra.Command {
 		if err := spec.Validate(); err != nil {
 			return err
 		}
-		service, err := connectTokens(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -105,7 +105,7 @@ func userListCommand(a *cli.App) *cobra.Command {
 
 // people returns those who may come, by name.
 func people(ctx context.Context, a *cli.App) ([]entropy.TokenInfo, error) {
-	service, err := connectTokens(a)
+	service, err := a.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func userSetCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		service, err := connectTokens(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
@@ -183,7 +183,7 @@ func userRemoveCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		service, err := connectTokens(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}

@@ -46,7 +46,7 @@ func noteRemains(ctx context.Context, a *cli.App, user string) error {
 	return noteActions(ctx, a, service, principal)
 }
 
-func noteActions(ctx context.Context, a *cli.App, service entropy.Service, principal string) error {
+func noteActions(ctx context.Context, a *cli.App, service cli.Client, principal string) error {
 	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal)}
 	for x, err := range pages.Actions(ctx, service.Actions, f) {
 		if err != nil {

@@ -24,7 +24,7 @@ type App struct {
 	Stderr io.Writer
 	Env    func(string) string
 	Now    func() time.Time
-	Dial   func(entropy.ClientConfig) (entropy.Service, error)
+	Dial   func(entropy.ClientConfig) (Client, error)
 
 	// TakeSignals hands the signals that end the program to a command that deals with
 	// them itself: from then on they no longer end its context.

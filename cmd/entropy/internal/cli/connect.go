@@ -14,7 +14,7 @@ func (a *App) Finder() *connect.Finder {
 func (a *App) DataDir() string { return a.Finder().DataDir() }
 
 // Connect returns a client of the control plane.
-func (a *App) Connect() (entropy.Service, error) {
+func (a *App) Connect() (Client, error) {
 	conf, err := a.Finder().Client()
 	if err != nil {
 		return nil, err
@@ -22,14 +22,12 @@ func (a *App) Connect() (entropy.Service, error) {
 	return a.Dial(conf)
 }
 
-// AnalyticsService connects to who answers questions about the ledger.
-func (a *App) AnalyticsService() (entropy.AnalyticsService, error) {
-	service, err := a.Connect()
+// ConnectHTTP is like Connect, for commands that use the connection itself and so cannot run
+// against a fake.
+func (a *App) ConnectHTTP() (*entropy.Client, error) {
+	conf, err := a.Finder().Client()
 	if err != nil {
 		return nil, err
 	}
-	if l, ok := service.(entropy.AnalyticsService); ok {
-		return l, nil
-	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane has no ledger")
+	return entropy.NewClient(conf)
 }

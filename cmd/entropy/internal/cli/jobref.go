@@ -35,7 +35,7 @@ func JobRef(j *entropy.Job) string {
 
 // ExactJobRef is [JobRef] for a suggested command that changes the job. If the number is
 // also another job's ID, it returns the number in the quoted form '#17'.
-func ExactJobRef(ctx context.Context, s entropy.Service, j *entropy.Job) string {
+func ExactJobRef(ctx context.Context, s Client, j *entropy.Job) string {
 	ref := JobRef(j)
 	if ref == string(j.ID) {
 		return ref
@@ -52,7 +52,7 @@ func ExactJobRef(ctx context.Context, s entropy.Service, j *entropy.Job) string 
 //
 // If nothing matches and ref could be an ID, it is returned unchanged, so that the
 // caller's own request reports the missing job. An ambiguous ref is a CodeConflict.
-func (a *App) ResolveJob(ctx context.Context, s entropy.Service, ref string) (entropy.JobID, error) {
+func (a *App) ResolveJob(ctx context.Context, s Client, ref string) (entropy.JobID, error) {
 	id, invalid := entropy.JobID(ref), entropy.ValidateID("job ID", ref)
 	if ref == "" || generatedID().MatchString(ref) {
 		return id, invalid
@@ -101,7 +101,7 @@ func (a *App) ResolveJob(ctx context.Context, s entropy.Service, ref string) (en
 
 // ResolveEntity replaces the number or name in "job:REF" or "array:REF" with the ID.
 // It returns any other entity unchanged.
-func (a *App) ResolveEntity(ctx context.Context, s entropy.Service, entity string) (string, error) {
+func (a *App) ResolveEntity(ctx context.Context, s Client, entity string) (string, error) {
 	kind, ref := entropy.SplitEntity(entity)
 	if kind != entropy.KindJob && kind != entropy.KindArray || ref == "" {
 		return entity, nil
@@ -132,7 +132,7 @@ func (a *App) ListByEntity(ctx context.Context, entity *string, list func() (int
 }
 
 // jobByNumber returns the job that ref names as a number, or "".
-func jobByNumber(ctx context.Context, s entropy.Service, ref string) (entropy.JobID, error) {
+func jobByNumber(ctx context.Context, s Client, ref string) (entropy.JobID, error) {
 	m := jobNumber().FindStringSubmatch(ref)
 	if m == nil {
 		return "", nil
@@ -159,7 +159,7 @@ func jobByNumber(ctx context.Context, s entropy.Service, ref string) (entropy.Jo
 
 // jobByName returns the only job or array with a name, or "" if there is none. The retries of an
 // array count as that array.
-func (a *App) jobByName(ctx context.Context, s entropy.Service, name string) (entropy.JobID, error) {
+func (a *App) jobByName(ctx context.Context, s Client, name string) (entropy.JobID, error) {
 	var found []entropy.JobID
 	oldest := make(map[entropy.JobID]entropy.JobID) // of an array and its retries: retention may have removed the array
 	filter := entropy.JobFilter{Name: name, Limit: 50}
@@ -196,7 +196,7 @@ func (a *App) jobByName(ctx context.Context, s entropy.Service, name string) (en
 }
 
 // ambiguousName returns the error that lists the newest jobs with a name.
-func (a *App) ambiguousName(ctx context.Context, s entropy.Service, name string, ids []entropy.JobID) error {
+func (a *App) ambiguousName(ctx context.Context, s Client, name string, ids []entropy.JobID) error {
 	var list []string
 	for _, id := range ids[:min(len(ids), maxCandidates)] {
 		text := string(id)
@@ -214,7 +214,7 @@ func (a *App) ambiguousName(ctx context.Context, s entropy.Service, name string,
 
 // ResolveJobs is [App.ResolveJob] for many jobs, and retries during an outage. The
 // result has one ID for each ref. IDs that users chose are checked in batches.
-func (a *App) ResolveJobs(ctx context.Context, s entropy.Service, refs []string) ([]entropy.JobID, error) {
+func (a *App) ResolveJobs(ctx context.Context, s Client, refs []string) ([]entropy.JobID, error) {
 	known := existingIDs(ctx, s, refs)
 	p := a.NewPatience(SendPatience)
 	ids := make([]entropy.JobID, len(refs))
@@ -235,7 +235,7 @@ func (a *App) ResolveJobs(ctx context.Context, s entropy.Service, refs []string)
 
 // existingIDs returns refs that are certain to be IDs, using one request for each batch.
 // It leaves out a batch in which any ref is not an ID, and a batch too small to gain.
-func existingIDs(ctx context.Context, s entropy.Service, refs []string) map[string]entropy.JobID {
+func existingIDs(ctx context.Context, s Client, refs []string) map[string]entropy.JobID {
 	const smallestBatch = 8
 	var plain []entropy.JobID
 	for _, ref := range refs {

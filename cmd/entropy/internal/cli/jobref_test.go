@@ -16,7 +16,7 @@ const generated = "20000001-0000-7000-8000-00000000abcd"
 
 // jobList is a control plane that knows a fixed list of jobs.
 type jobList struct {
-	entropy.Service
+	cli.Client
 	jobs     []*entropy.Job
 	old      bool // it ignores filters
 	requests int

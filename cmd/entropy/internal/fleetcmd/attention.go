@@ -10,16 +10,14 @@ import (
 
 // attention asks the control plane what needs a person. An earlier release only has the
 // alarms of its status. A failure is reported in Unchecked, so that the status is still shown.
-func attention(ctx context.Context, service entropy.Service, status *entropy.Status) entropy.Attention {
+func attention(ctx context.Context, service cli.Client, status *entropy.Status) entropy.Attention {
 	alarms := entropy.Attention{Concerns: []entropy.Concern{}, Anomalies: []entropy.DeviationGroup{}, Unchecked: []string{}}
-	if s, ok := service.(entropy.AttentionService); ok {
-		a, err := s.Attention(ctx)
-		if err == nil {
-			return a
-		}
-		if entropy.ErrorCode(err) != entropy.CodeNotFound {
-			alarms.Unchecked = append(alarms.Unchecked, "cannot check what needs attention: "+entropy.AsError(err).Message)
-		}
+	a, err := service.Attention(ctx)
+	if err == nil {
+		return a
+	}
+	if entropy.ErrorCode(err) != entropy.CodeNotFound {
+		alarms.Unchecked = append(alarms.Unchecked, "cannot check what needs attention: "+entropy.AsError(err).Message)
 	}
 	for _, alarm := range status.Alarms {
 		alarms.Concerns = append(alarms.Concerns, entropy.Concern{Kind: entropy.ConcernAlarm, Key: "alarm:" + alarm, Title: alarm})

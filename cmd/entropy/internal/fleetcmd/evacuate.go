@@ -61,7 +61,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func findWorker(ctx context.Context, a *cli.App, service entropy.Service, id entropy.WorkerID) (entropy.WorkerInfo, error) {
+func findWorker(ctx context.Context, a *cli.App, service cli.Client, id entropy.WorkerID) (entropy.WorkerInfo, error) {
 	var workers []entropy.WorkerInfo
 	err := a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
 		workers, err = service.Workers(ctx)

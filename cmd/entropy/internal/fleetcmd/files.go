@@ -18,28 +18,16 @@ func filesCommand(a *cli.App) *cobra.Command {
 		filesUsageCommand(a), filesRemoveCommand(a))
 }
 
-func connectDisk(a *cli.App) (entropy.Service, entropy.DiskService, error) {
-	service, err := a.Connect()
-	if err != nil {
-		return nil, nil, err
-	}
-	disk, ok := service.(entropy.DiskService)
-	if !ok {
-		return nil, nil, entropy.Errorf(entropy.CodeNotFound, "this service cannot measure or delete files")
-	}
-	return service, disk, nil
-}
-
 func filesUsageCommand(a *cli.App) *cobra.Command {
 	var tenant string
 	c := &cobra.Command{Use: "usage", Short: "Show a tenant's disk usage and its largest jobs", Args: cli.Argument(0, 0, "")}
 	c.Flags().StringVar(&tenant, "tenant", "", "show `TENANT` instead of your own")
 	return a.Command(c, func(ctx context.Context, _ []string) error {
-		_, disk, err := connectDisk(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
-		u, err := disk.DiskUsage(ctx, tenant)
+		u, err := service.DiskUsage(ctx, tenant)
 		if err != nil {
 			return err
 		}
@@ -89,12 +77,12 @@ func filesRemoveCommand(a *cli.App) *cobra.Command {
 		if unused == (len(args) > 0) || tenant != "" && !unused {
 			return cli.Usagef("give either jobs or --unused; --tenant applies only to --unused")
 		}
-		service, disk, err := connectDisk(a)
+		service, err := a.Connect()
 		if err != nil {
 			return err
 		}
 		if unused {
-			deleted, err := disk.DeleteUploads(ctx, tenant)
+			deleted, err := service.DeleteUploads(ctx, tenant)
 			if err != nil {
 				return err
 			}
@@ -104,15 +92,15 @@ func filesRemoveCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return deleteFiles(ctx, a, disk, ids)
+		return deleteFiles(ctx, a, service, ids)
 	})
 }
 
 // deleteFiles deletes the files of jobs in order, and stops at the first that is refused.
-func deleteFiles(ctx context.Context, a *cli.App, disk entropy.DiskService, ids []entropy.JobID) error {
+func deleteFiles(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID) error {
 	var all entropy.DeletedFiles
 	for i, id := range ids {
-		deleted, err := disk.DeleteFiles(ctx, id)
+		deleted, err := service.DeleteFiles(ctx, id)
 		if err != nil {
 			if i > 0 {
 				a.Notef("the files of the first %d of %d jobs were deleted", i, len(ids))

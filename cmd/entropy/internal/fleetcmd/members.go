@@ -11,11 +11,6 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// fabricView is what the commands about the network ask a control plane beside the Service.
-type fabricView interface {
-	Members(ctx context.Context) (entropy.MemberList, error)
-}
-
 func membersCommand(a *cli.App) *cobra.Command {
 	c := listMembers(a, &cobra.Command{Use: "members"})
 	c.AddCommand(listMembers(a, lsCommand("")), authcmd.RotateKeyCommand(a))
@@ -30,22 +25,13 @@ func listMembers(a *cli.App, c *cobra.Command) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		known, err := MembersOf(ctx, service)
+		known, err := service.Members(ctx)
 		if err != nil {
 			return err
 		}
 		now := a.Now()
 		return cli.List(a, known.Members, func(ms []entropy.Member) *cli.Table { return memberTable(ms, now) })
 	})
-}
-
-// MembersOf asks the control plane for the members of the cluster.
-func MembersOf(ctx context.Context, service entropy.Service) (entropy.MemberList, error) {
-	view, ok := service.(fabricView)
-	if !ok {
-		return entropy.MemberList{}, entropy.Errorf(entropy.CodeUnavailable, "this control plane does not support listing members").WithHint("upgrade the control plane")
-	}
-	return view.Members(ctx)
 }
 
 func memberTable(members []entropy.Member, now time.Time) *cli.Table {

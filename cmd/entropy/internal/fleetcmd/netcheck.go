@@ -56,7 +56,7 @@ func netCheck(ctx context.Context, a *cli.App) error {
 		return err
 	}
 	asked := a.Now()
-	known, err := MembersOf(ctx, service)
+	known, err := service.Members(ctx)
 	if err != nil {
 		return err
 	}
@@ -212,21 +212,12 @@ func checkNames(members []entropy.Member) []Check {
 	return out
 }
 
-// tokenView is what an admin may ask a control plane about those who join.
-type tokenView interface {
-	Tokens(ctx context.Context) ([]entropy.TokenInfo, error)
-}
-
 // refusedOf bounds whose refusals are asked for: those of the newest join tokens.
 const refusedOf = 20
 
 // refusals returns the events of workers that were refused; none for who is no admin.
-func refusals(ctx context.Context, service entropy.Service) []entropy.Event {
-	view, ok := service.(tokenView)
-	if !ok {
-		return nil
-	}
-	tokens, err := view.Tokens(ctx)
+func refusals(ctx context.Context, service cli.Client) []entropy.Event {
+	tokens, err := service.Tokens(ctx)
 	if err != nil {
 		return nil
 	}

@@ -26,12 +26,6 @@ A rule applies to the jobs in a queue, to jobs with certain labels, or to all jo
 rules match a job, the most specific one applies; of equally specific rules, the one that keeps
 the job longer. Jobs and actions are kept for at least 7 days.`
 
-// pruner applies the retention.
-type pruner interface {
-	Prune(ctx context.Context, r entropy.PruneRequest) (entropy.PruneReport, error)
-	Pruned(ctx context.Context) (entropy.PruneReport, error)
-}
-
 func pruneCommand(a *cli.App) *cobra.Command {
 	var req entropy.PruneRequest
 	c := &cobra.Command{
@@ -48,18 +42,14 @@ func pruneCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		client, ok := service.(pruner)
-		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this control plane does not support pruning")
-		}
-		r, err := client.Prune(ctx, req)
+		r, err := service.Prune(ctx, req)
 		for err == nil && r.Running {
 			select {
 			case <-time.After(300 * time.Millisecond):
 			case <-ctx.Done():
 				return ctx.Err()
 			}
-			r, err = client.Pruned(ctx)
+			r, err = service.Pruned(ctx)
 		}
 		if err != nil {
 			return err

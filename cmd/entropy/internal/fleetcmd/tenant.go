@@ -31,7 +31,7 @@ func tenantListCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		all, err := tenants(ctx, service)
+		all, err := service.Tenants(ctx)
 		if err != nil {
 			return err
 		}
@@ -69,7 +69,7 @@ func tenantShowCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		all, err := tenants(ctx, service)
+		all, err := service.Tenants(ctx)
 		if err != nil {
 			return err
 		}
@@ -112,22 +112,6 @@ func of(has, most string, limited bool) string {
 		return has + " of " + most
 	}
 	return has
-}
-
-// tenants returns what tenants have and may have, or, of a fabric that does not know the
-// first, the second alone.
-func tenants(ctx context.Context, service entropy.Service) ([]entropy.TenantInfo, error) {
-	if s, ok := service.(interface {
-		Tenants(ctx context.Context) ([]entropy.TenantInfo, error)
-	}); ok {
-		return s.Tenants(ctx)
-	}
-	p, err := service.Policy(ctx)
-	all := make([]entropy.TenantInfo, 0, len(p.Tenants))
-	for _, name := range slices.Sorted(maps.Keys(p.Tenants)) {
-		all = append(all, entropy.TenantInfo{Name: name, TenantPolicy: p.Tenants[name]})
-	}
-	return all, err
 }
 
 func tenantSetCommand(a *cli.App) *cobra.Command {

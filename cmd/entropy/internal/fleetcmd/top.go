@@ -50,7 +50,7 @@ type top struct {
 	arrays []*entropy.Job // that run and have an expected end
 
 	a       *cli.App
-	service entropy.Service
+	service cli.Client
 	color   bool
 
 	view    byte // jobs, workers, GPUs, queues (u) or a log
@@ -304,7 +304,7 @@ func (t *top) change(k string, j *entropy.Job) {
 func orName(j *entropy.Job) string { return cmp.Or(cli.Printable(j.Spec.Name), string(j.ID)) }
 
 // runningArrays returns the first few arrays that have running members among jobs, and an expected end.
-func runningArrays(ctx context.Context, service entropy.Service, jobs []*entropy.Job) (arrays []*entropy.Job) {
+func runningArrays(ctx context.Context, service cli.Client, jobs []*entropy.Job) (arrays []*entropy.Job) {
 	const most = 3
 	var asked []entropy.JobID
 	for _, j := range jobs {

@@ -6,10 +6,11 @@ import (
 	"testing/synctest"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // slowAttention answers at once, except about what needs attention.
-type slowAttention struct{ entropy.Service }
+type slowAttention struct{ cli.Client }
 
 func (slowAttention) Status(context.Context) (entropy.Status, error) { return entropy.Status{}, nil }
 

@@ -61,7 +61,7 @@ func notFound(noun, name string, known []string) error {
 }
 
 // jobsOn returns the jobs that are assigned to a worker or running on it.
-func jobsOn(ctx context.Context, service entropy.Service, id entropy.WorkerID) ([]*entropy.Job, error) {
+func jobsOn(ctx context.Context, service cli.Client, id entropy.WorkerID) ([]*entropy.Job, error) {
 	active, err := pages.Collect(pages.Jobs(ctx, service.Jobs, entropy.JobFilter{States: []entropy.State{entropy.Assigned, entropy.Running}}))
 	return append([]*entropy.Job{}, slices.DeleteFunc(active, func(j *entropy.Job) bool { return !runsOn(j, id) })...), err
 }

@@ -13,7 +13,7 @@ import (
 
 // pagedJobs is a control plane that lists one job per page.
 type pagedJobs struct {
-	entropy.Service
+	cli.Client
 	jobs []*entropy.Job
 }
 

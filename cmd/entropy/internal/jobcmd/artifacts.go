@@ -96,7 +96,7 @@ func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
 }
 
 // singleLeaving returns what a job left that is no array, for a retried member what its retry did.
-func singleLeaving(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, which attemptFlags) (leaving, error) {
+func singleLeaving(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, which attemptFlags) (leaving, error) {
 	if !which.original && which.attempt == 0 {
 		retry, err := followMember(ctx, service, j)
 		if err != nil {
@@ -116,7 +116,7 @@ func singleLeaving(ctx context.Context, a *cli.App, service entropy.Service, j *
 }
 
 // leavings returns what the jobs left, for an array what each of its members did.
-func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, which attemptFlags) ([]leaving, error) {
+func leavings(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, which attemptFlags) ([]leaving, error) {
 	attempt := which.attempt
 	if j.Array == nil {
 		l, err := singleLeaving(ctx, a, service, j, which)
@@ -161,7 +161,7 @@ func leavings(ctx context.Context, a *cli.App, service entropy.Service, j *entro
 }
 
 // arrayMembers returns the members of an array by index.
-func arrayMembers(ctx context.Context, service entropy.Service, array entropy.JobID) ([]*entropy.Job, error) {
+func arrayMembers(ctx context.Context, service cli.Client, array entropy.JobID) ([]*entropy.Job, error) {
 	members, err := pages.Collect(pages.Jobs(ctx, service.Jobs, entropy.JobFilter{Array: array, Limit: 200}))
 	members = slices.DeleteFunc(members, func(j *entropy.Job) bool { return j.Spec.Array == nil })
 	slices.SortFunc(members, func(x, y *entropy.Job) int { return x.Spec.Array.Index - y.Spec.Array.Index })
@@ -255,7 +255,7 @@ func drawLeft(a *cli.App, attempts []entropy.Attempt) error {
 
 // wantedJobs reads a command line of jobs and names of files: what is neither the
 // first nor another job is a name. A file of the first job goes before a job.
-func wantedJobs(ctx context.Context, a *cli.App, service entropy.Service, args []string) (jobs []*entropy.Job, names []string, err error) {
+func wantedJobs(ctx context.Context, a *cli.App, service cli.Client, args []string) (jobs []*entropy.Job, names []string, err error) {
 	for i, arg := range args {
 		isFile := func(f entropy.Artifact) bool { return f.Name == arg }
 		if i > 0 && slices.ContainsFunc(jobs[0].Artifacts, isFile) {
@@ -278,7 +278,7 @@ func wantedJobs(ctx context.Context, a *cli.App, service entropy.Service, args [
 
 // leftFile reports whether any of the jobs, their attempts or their members has an
 // artifact with this name. Such a file takes precedence over a job's number or name.
-func leftFile(ctx context.Context, service entropy.Service, jobs []*entropy.Job, name string) bool {
+func leftFile(ctx context.Context, service cli.Client, jobs []*entropy.Job, name string) bool {
 	isFile := func(f entropy.Artifact) bool { return f.Name == name }
 	return slices.ContainsFunc(jobs, func(j *entropy.Job) bool {
 		if j.Array != nil {

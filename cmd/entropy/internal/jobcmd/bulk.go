@@ -128,7 +128,7 @@ func bulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, do bool) erro
 	return first
 }
 
-func countSelected(ctx context.Context, a *cli.App, service entropy.Service, p *cli.Patience, r *entropy.BulkRequest) error {
+func countSelected(ctx context.Context, a *cli.App, service cli.Client, p *cli.Patience, r *entropy.BulkRequest) error {
 	r.DryRun = true
 	var reply entropy.BulkReply
 	err := p.Do(ctx, func() (err error) {

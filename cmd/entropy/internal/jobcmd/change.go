@@ -23,7 +23,7 @@ func cancelCommand(a *cli.App) *cobra.Command {
 	}
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
-		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Cancel, func(j *entropy.Job) string {
+		return changeJobs(ctx, a, args, r.Operation.Reason, cli.Client.Cancel, func(j *entropy.Job) string {
 			if j.State.Terminal() {
 				return string(j.ID) + "  " + string(j.State)
 			}
@@ -66,7 +66,7 @@ func retryCommand(a *cli.App) *cobra.Command {
 		if r.Dependents || r.Resume || f.given() != "" {
 			return retryInBulk(ctx, a, r, &f, args)
 		}
-		return changeJobs(ctx, a, args, r.Operation.Reason, entropy.Service.Retry, func(j *entropy.Job) string { return string(j.ID) })
+		return changeJobs(ctx, a, args, r.Operation.Reason, cli.Client.Retry, func(j *entropy.Job) string { return string(j.ID) })
 	})
 }
 
@@ -83,7 +83,7 @@ func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, f *ret
 	return bulk(ctx, a, r, true)
 }
 
-type changer func(entropy.Service, context.Context, entropy.JobID, entropy.Operation) (*entropy.Job, error)
+type changer func(cli.Client, context.Context, entropy.JobID, entropy.Operation) (*entropy.Job, error)
 
 // changeJobs asks for one thing for each of several jobs. Each has its own operation
 // ID, made before the first send, so that repeating a send is harmless. All jobs

@@ -37,7 +37,7 @@ func checkpointsCommand(a *cli.App) *cobra.Command {
 }
 
 // checkpointed returns the job that ref names, which must not be an array.
-func checkpointed(ctx context.Context, a *cli.App, ref string) (entropy.Service, *entropy.Job, error) {
+func checkpointed(ctx context.Context, a *cli.App, ref string) (cli.Client, *entropy.Job, error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, nil, err
@@ -85,16 +85,15 @@ func getCheckpoint(ctx context.Context, a *cli.App, ref, dir string, back int) e
 		return err
 	}
 	all := j.ResumeFrom()
-	archiver, ok := service.(entropy.CheckpointArchiver)
 	switch entries, err := os.ReadDir(dir); {
-	case len(all) == 0 || !ok:
+	case len(all) == 0:
 		return entropy.Errorf(entropy.CodeNotFound, "%s", whyNoCheckpoint(j))
 	case back < 0 || back >= len(all):
 		return cli.Usagef("--back must be between 0 and %d", len(all)-1).WithHint("list the checkpoints with: entropy checkpoints ls %s", cli.JobRef(j))
 	case len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist):
 		return cli.Usagef("%s exists and is not an empty directory", dir).WithHint("name a new directory with -O")
 	}
-	archive, err := archiver.ArchiveCheckpoint(ctx, j.ID, all[back].Manifest.SHA256)
+	archive, err := service.ArchiveCheckpoint(ctx, j.ID, all[back].Manifest.SHA256)
 	if err != nil {
 		return err
 	}

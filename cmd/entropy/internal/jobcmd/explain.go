@@ -38,7 +38,7 @@ func explainCommand(a *cli.App) *cobra.Command {
 }
 
 // explain explains a job, or else an action of that ID.
-func explain(ctx context.Context, a *cli.App, service entropy.Service, id entropy.JobID) error {
+func explain(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID) error {
 	x, err := service.Explain(ctx, id)
 	if err == nil {
 		improveFixes(ctx, a, service, &x)
@@ -63,7 +63,7 @@ func explain(ctx context.Context, a *cli.App, service entropy.Service, id entrop
 }
 
 // explainArray explains the first member that waits, or else one that failed, runs or succeeded.
-func explainArray(ctx context.Context, a *cli.App, service entropy.Service, array *entropy.Job) error {
+func explainArray(ctx context.Context, a *cli.App, service cli.Client, array *entropy.Job) error {
 	member := entropy.MemberID(array.ID, array.Array.First)
 	states := []entropy.State{entropy.Pending, entropy.Scheduled, entropy.Lost, entropy.Retrying, entropy.Failed, entropy.Canceled, entropy.Running}
 	if i := slices.IndexFunc(states, func(s entropy.State) bool { return array.Array.States[s] > 0 }); i >= 0 {

@@ -16,7 +16,7 @@ const maxTraced = 200
 
 // improveFixes rewrites the commands that an explanation proposes. A retried job keeps
 // its dependencies, so it would fail at once if one of them did not succeed.
-func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *entropy.Explanation) {
+func improveFixes(ctx context.Context, a *cli.App, service cli.Client, x *entropy.Explanation) {
 	if !slices.ContainsFunc(x.Causes, func(c entropy.Hurdle) bool { return c.Fix != "" }) {
 		return
 	}
@@ -52,7 +52,7 @@ func improveFixes(ctx context.Context, a *cli.App, service entropy.Service, x *e
 }
 
 // awaited returns the first dependency of j that has not finished, or nil.
-func awaited(ctx context.Context, service entropy.Service, j *entropy.Job) *entropy.Job {
+func awaited(ctx context.Context, service cli.Client, j *entropy.Job) *entropy.Job {
 	for _, d := range j.Spec.After[:min(len(j.Spec.After), maxTraced)] {
 		if up, err := service.Job(ctx, d.Job); err == nil && !up.State.Terminal() {
 			return up
@@ -63,7 +63,7 @@ func awaited(ctx context.Context, service entropy.Service, j *entropy.Job) *entr
 
 // tracer follows failed dependencies back to the jobs that caused the failure.
 type tracer struct {
-	service entropy.Service
+	service cli.Client
 	ref     func(*entropy.Job) string
 	seen    map[entropy.JobID]bool
 	roots   []string // jobs to retry

@@ -27,7 +27,7 @@ func mailboxOf(j *entropy.Job) string {
 }
 
 // drawChildren lists the newest jobs that a job has submitted.
-func drawChildren(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job) error {
+func drawChildren(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) error {
 	if j.StartedAt == nil {
 		return nil
 	}
@@ -48,7 +48,7 @@ func drawChildren(ctx context.Context, a *cli.App, service entropy.Service, j *e
 }
 
 // resolveFamily replaces the references in a filter by IDs. Either may be "".
-func resolveFamily(ctx context.Context, a *cli.App, service entropy.Service, f *entropy.JobFilter, parent, ancestor string) error {
+func resolveFamily(ctx context.Context, a *cli.App, service cli.Client, f *entropy.JobFilter, parent, ancestor string) error {
 	for ref, id := range map[*string]*entropy.JobID{&parent: &f.Parent, &ancestor: &f.Ancestor} {
 		if *ref == "" {
 			continue
@@ -63,7 +63,7 @@ func resolveFamily(ctx context.Context, a *cli.App, service entropy.Service, f *
 }
 
 // existingJob resolves a reference for a filter, where a mistyped job would only match nothing.
-func existingJob(ctx context.Context, a *cli.App, service entropy.Service, ref string) (entropy.JobID, error) {
+func existingJob(ctx context.Context, a *cli.App, service cli.Client, ref string) (entropy.JobID, error) {
 	id, err := a.ResolveJob(ctx, service, ref)
 	if err == nil {
 		_, err = service.Job(ctx, id)

@@ -24,7 +24,7 @@ const smallFile = 256 << 10
 // fetcher downloads files below one directory.
 type fetcher struct {
 	a       *cli.App
-	service entropy.Service
+	service cli.Client
 	root    *os.Root // no name and no symbolic link below it leads out of it
 	dir     string
 	retry   *cli.Patience
@@ -46,7 +46,7 @@ type arrival struct {
 
 // fetch downloads files into dir, and prints the paths. What cannot be written or
 // is damaged costs no other file; it ends the command with an error after all.
-func fetch(ctx context.Context, a *cli.App, service entropy.Service, dir string, all []leaving) error {
+func fetch(ctx context.Context, a *cli.App, service cli.Client, dir string, all []leaving) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("create output directory: %w", err)
 	}

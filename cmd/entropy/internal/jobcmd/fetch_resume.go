@@ -16,11 +16,6 @@ import (
 // resumableFile is the size in bytes from which a download that broke off is kept and continued.
 const resumableFile = 1 << 20
 
-// artifactResumer is implemented by [entropy.Client].
-type artifactResumer interface {
-	OpenArtifactAt(ctx context.Context, id entropy.JobID, name string, offset int64) (io.ReadCloser, error)
-}
-
 // keptPart returns the name under which an interrupted download of a file waits.
 func keptPart(name string, file *entropy.Artifact) string {
 	return filepath.Join(filepath.Dir(name), ".part-"+file.SHA256)
@@ -78,14 +73,13 @@ func (f *fetcher) isComplete(name string, file *entropy.Artifact) bool {
 // continuePart downloads the rest of a kept part, and reports whether the file is in place. An
 // error means that the download broke off again.
 func (f *fetcher) continuePart(ctx context.Context, l *leaving, file *entropy.Artifact, part string) (bool, error) {
-	service, ok := f.service.(artifactResumer)
 	info, err := f.root.Lstat(part)
-	if !ok || l.attempt != 0 || err != nil || !info.Mode().IsRegular() || info.Size() > file.Size {
+	if l.attempt != 0 || err != nil || !info.Mode().IsRegular() || info.Size() > file.Size {
 		return false, nil //nolint:nilerr // there is nothing to continue
 	}
 	rest := io.NopCloser(io.Reader(strings.NewReader("")))
 	if info.Size() < file.Size {
-		if rest, err = service.OpenArtifactAt(ctx, l.job, file.Name, info.Size()); entropy.ErrorCode(err) == entropy.CodeNotFound {
+		if rest, err = f.service.OpenArtifactAt(ctx, l.job, file.Name, info.Size()); entropy.ErrorCode(err) == entropy.CodeNotFound {
 			return false, nil
 		} else if err != nil {
 			return false, err

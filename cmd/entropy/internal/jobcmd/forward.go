@@ -68,11 +68,7 @@ func forward(ctx context.Context, a *cli.App, job string, ports []string) (err e
 	if err != nil {
 		return err
 	}
-	tunnels, ok := service.(entropy.TunnelService)
-	if !ok {
-		return entropy.Errorf(entropy.CodeInvalid, "this control plane does not support port forwarding")
-	}
-	f := &forwarder{a: a, service: service, tunnels: tunnels, id: id, ref: string(id)}
+	f := &forwarder{a: a, service: service, id: id, ref: string(id)}
 	if err := f.awaitStart(ctx); err != nil {
 		return err
 	}
@@ -89,8 +85,7 @@ func forward(ctx context.Context, a *cli.App, job string, ports []string) (err e
 // forwarder carries connections to one job.
 type forwarder struct {
 	a       *cli.App
-	service entropy.Service
-	tunnels entropy.TunnelService
+	service cli.Client
 	id      entropy.JobID
 	ref     string   // how messages name the job
 	said    sync.Map // what was told already: a browser tries again and again
@@ -166,7 +161,7 @@ func (f *forwarder) listen(ctx context.Context, p portPair) error {
 // carry takes one connection to the job.
 func (f *forwarder) carry(ctx context.Context, conn net.Conn, port int) {
 	defer conn.Close()
-	far, err := f.tunnels.OpenTunnel(ctx, entropy.TunnelRequest{JobID: f.id, Port: port})
+	far, err := f.service.OpenTunnel(ctx, entropy.TunnelRequest{JobID: f.id, Port: port})
 	if err == nil {
 		defer context.AfterFunc(ctx, func() { far.Close() })()
 		err = tunnel.Carry(far, conn)

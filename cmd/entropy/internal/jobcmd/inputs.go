@@ -152,7 +152,7 @@ func gatherDir(ctx context.Context, abs, name string) (files inputFiles, err err
 }
 
 // upload ships the contents that the control plane does not have yet, each once.
-func (files inputFiles) upload(ctx context.Context, a *cli.App, service entropy.Service, p *cli.Patience) error {
+func (files inputFiles) upload(ctx context.Context, a *cli.App, service cli.Client, p *cli.Patience) error {
 	var blobs []snapshot.Blob
 	for i := range files {
 		if f := &files[i]; f.dir == nil && !f.Dir {

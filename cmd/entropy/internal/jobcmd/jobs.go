@@ -139,7 +139,7 @@ func jobs(ctx context.Context, a *cli.App, f jobsFlags) error {
 
 // fullPage lists jobs up to the filter's limit. The control plane may return short pages
 // for a user, and an older one ignores User and Since, so both are checked here.
-func fullPage(ctx context.Context, service entropy.Service, filter entropy.JobFilter) (all entropy.JobPage, err error) {
+func fullPage(ctx context.Context, service cli.Client, filter entropy.JobFilter) (all entropy.JobPage, err error) {
 	check := entropy.JobFilter{User: filter.User, Since: filter.Since}
 	for limit := filter.Limit; ; {
 		page, err := service.Jobs(ctx, filter)

@@ -87,11 +87,11 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 }
 
 // uncutLogs is a service whose logs end with an error where output is missing.
-type uncutLogs struct{ entropy.Service }
+type uncutLogs struct{ cli.Client }
 
-// Log implements entropy.Service.
+// Log implements cli.Client.
 func (s uncutLogs) Log(ctx context.Context, q entropy.LogQuery) (entropy.LogChunk, error) {
-	chunk, err := s.Service.Log(ctx, q)
+	chunk, err := s.Client.Log(ctx, q)
 	if err == nil {
 		err = chunk.CheckWhole(q)
 	}
@@ -100,7 +100,7 @@ func (s uncutLogs) Log(ctx context.Context, q entropy.LogQuery) (entropy.LogChun
 
 type logReader struct {
 	a        *cli.App
-	service  entropy.Service
+	service  cli.Client
 	out      io.Writer
 	patience *cli.Patience
 	all      bool // of a job on several hosts all members are wanted: see severalLogs

@@ -17,13 +17,13 @@ import (
 // logPrinter prints the streams of a job that the flags of logs select.
 type logPrinter struct {
 	a       *cli.App
-	service entropy.Service
+	service cli.Client
 	flags   logsFlags
 	stdout  io.Writer
 	stderr  io.Writer
 }
 
-func newLogPrinter(a *cli.App, service entropy.Service, f logsFlags) *logPrinter {
+func newLogPrinter(a *cli.App, service cli.Client, f logsFlags) *logPrinter {
 	shared := *a // the job's stderr and this command's own notes come from different goroutines
 	shared.Stderr = &mergedLines{w: a.Stderr}
 	p := &logPrinter{a: &shared, service: service, flags: f, stdout: a.Stdout, stderr: shared.Stderr}

@@ -11,7 +11,7 @@ import (
 
 // endedLog serves the same finished log for every query, in chunks of 50,000 bytes.
 type endedLog struct {
-	entropy.Service
+	cli.Client
 	text string
 }
 

@@ -19,26 +19,13 @@ import (
 // receivedCounter names the attempt's counter that holds the number of the last received message.
 const receivedCounter = "received"
 
-// actorService returns the mailboxes behind a service.
-func actorService(service entropy.Service) (entropy.ActorService, error) {
-	s, ok := service.(entropy.ActorService)
-	if !ok {
-		return nil, entropy.Errorf(entropy.CodeNotFound, "this control plane does not support messages or signals")
-	}
-	return s, nil
-}
-
 // ownMailbox connects an actor with its mailbox.
 func ownMailbox(a *cli.App, command string) (entropy.ActorService, entropy.JobID, error) {
 	if !inActor(a) {
 		return nil, "", cli.Usagef("entropy %s works only inside a job that was submitted with --actor", command)
 	}
 	service, err := a.Connect()
-	if err != nil {
-		return nil, "", err
-	}
-	s, err := actorService(service)
-	return s, a.Finder().Spawner().JobID, err
+	return service, a.Finder().Spawner().JobID, err
 }
 
 // mailBody reads the body of a message: JSON, @FILE, or - for standard input.
@@ -108,16 +95,12 @@ func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, t
 	if err != nil {
 		return err
 	}
-	s, err := actorService(service)
-	if err != nil {
-		return err
-	}
 	if m.Key == "" {
 		m.Key = entropy.NewID()
 	}
 	var sent entropy.Sent
 	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		sent, err = s.Send(ctx, id, m)
+		sent, err = service.Send(ctx, id, m)
 		return err
 	})
 	switch {
@@ -131,7 +114,7 @@ func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, t
 	}
 	var reply entropy.MailReply
 	err = poll(ctx, a, timeout, func(ctx context.Context, wait time.Duration) (_ bool, err error) {
-		reply, err = s.AwaitReply(ctx, id, sent.Number, wait)
+		reply, err = service.AwaitReply(ctx, id, sent.Number, wait)
 		return reply.Body != nil, err
 	})
 	if errors.Is(err, errPollTimeout) {
@@ -323,8 +306,7 @@ func signalCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		s, err := actorService(service)
-		return errOr(err, func() error { return s.Signal(ctx, id, entropy.SignalRequest{Signal: name}) })
+		return service.Signal(ctx, id, entropy.SignalRequest{Signal: name})
 	})
 }
 

@@ -17,7 +17,7 @@ const refsHelp = `
 JOB is a job ID, a job number (17, or 17.3 for member 3 of array 17) or a unique job name.`
 
 // connectJob connects to the control plane and resolves one job reference.
-func connectJob(ctx context.Context, a *cli.App, ref string) (entropy.Service, entropy.JobID, error) {
+func connectJob(ctx context.Context, a *cli.App, ref string) (cli.Client, entropy.JobID, error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, "", err
@@ -31,7 +31,7 @@ func connectJob(ctx context.Context, a *cli.App, ref string) (entropy.Service, e
 
 // findJob returns the job that ref names. Unlike connectJob it fails at once if the
 // control plane is unreachable.
-func findJob(ctx context.Context, a *cli.App, service entropy.Service, ref string) (*entropy.Job, error) {
+func findJob(ctx context.Context, a *cli.App, service cli.Client, ref string) (*entropy.Job, error) {
 	id, err := a.ResolveJob(ctx, service, ref)
 	if err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func findJob(ctx context.Context, a *cli.App, service entropy.Service, ref strin
 
 // connectJobs connects and returns the distinct jobs that args name, in order. All are
 // resolved before the caller acts on any. It does not connect if args name no job.
-func connectJobs(ctx context.Context, a *cli.App, args []string) (entropy.Service, []entropy.JobID, error) {
+func connectJobs(ctx context.Context, a *cli.App, args []string) (cli.Client, []entropy.JobID, error) {
 	refs, err := readRefs(a, args)
 	if err != nil || len(refs) == 0 {
 		return nil, nil, err
@@ -110,7 +110,7 @@ func resolveAfter(ctx context.Context, a *cli.App, after []*entropy.Dependency) 
 }
 
 // refOf returns a job's number for use in a hint, or its ID if the lookup fails.
-func refOf(ctx context.Context, service entropy.Service, id entropy.JobID) string {
+func refOf(ctx context.Context, service cli.Client, id entropy.JobID) string {
 	j, err := service.Job(ctx, id)
 	if err != nil {
 		return string(id)

@@ -90,7 +90,7 @@ func (f *retryFlags) changes(ctx context.Context, a *cli.App, ids []entropy.JobI
 }
 
 // keepSetup lets --setup-file add to the setup of one job, or of an array's newest retry.
-func (f *retryFlags) keepSetup(ctx context.Context, service entropy.Service, ids []entropy.JobID) error {
+func (f *retryFlags) keepSetup(ctx context.Context, service cli.Client, ids []entropy.JobID) error {
 	p := &f.project
 	if p.setup != "" || len(p.setupFiles) == 0 || len(ids) != 1 {
 		return nil
@@ -165,7 +165,7 @@ func (w *waiter) followRetries(ctx context.Context, j *entropy.Job, limit time.D
 }
 
 // followMembers replaces the members of an array that did not succeed by their retries.
-func followMembers(ctx context.Context, service entropy.Service, array *entropy.Job, members []*entropy.Job) ([]*entropy.Job, error) {
+func followMembers(ctx context.Context, service cli.Client, array *entropy.Job, members []*entropy.Job) ([]*entropy.Job, error) {
 	if array.Array.Retries == nil {
 		return members, nil
 	}
@@ -174,7 +174,7 @@ func followMembers(ctx context.Context, service entropy.Service, array *entropy.
 }
 
 // followMember returns the retry that stands for a member of an array, or else the job itself.
-func followMember(ctx context.Context, service entropy.Service, j *entropy.Job) (*entropy.Job, error) {
+func followMember(ctx context.Context, service cli.Client, j *entropy.Job) (*entropy.Job, error) {
 	if j.Spec.Array == nil || !j.State.Terminal() || j.State == entropy.Succeeded {
 		return j, nil
 	}

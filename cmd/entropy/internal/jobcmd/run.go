@@ -89,7 +89,7 @@ func runJob(ctx context.Context, a *cli.App, f *submitFlags, tty bool, args []st
 }
 
 // attend stays with a job that was just submitted, and ends as its command does.
-func attend(ctx context.Context, a *cli.App, service entropy.Service, id entropy.JobID, tty, console bool) error {
+func attend(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, tty, console bool) error {
 	r := &runner{a: a, service: service, id: id, tty: tty, console: console, own: make(chan os.Signal, 1)}
 	signals := a.TakeSignals()
 	return r.run(context.WithoutCancel(ctx), signals)
@@ -122,7 +122,7 @@ func addConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
 // at the keyboard wants.
 type runner struct {
 	a       *cli.App
-	service entropy.Service
+	service cli.Client
 	id      entropy.JobID
 	tty     bool
 	console bool // the job has one: see entropy.Console
@@ -187,8 +187,8 @@ func (r *runner) tell(s syscall.Signal) {
 
 // follow copies what the job reads and writes, and returns it when it has ended.
 func (r *runner) follow(ctx context.Context) (*entropy.Job, error) {
-	if tunnels, ok := r.service.(entropy.TunnelService); ok && r.console {
-		return r.attend(ctx, tunnels)
+	if r.console {
+		return r.attend(ctx)
 	}
 	return r.readLogs(ctx)
 }

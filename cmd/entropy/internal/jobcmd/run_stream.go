@@ -82,7 +82,7 @@ func (s *stream) close() {
 
 // attend connects this command with the job's attempts, one after the other, and
 // returns the job when it has ended.
-func (r *runner) attend(ctx context.Context, tunnels entropy.TunnelService) (*entropy.Job, error) {
+func (r *runner) attend(ctx context.Context) (*entropy.Job, error) {
 	for last := 0; ; {
 		peer := tunnel.New(tunnel.Config{Out: 1, In: []io.Writer{r.out(), r.a.Stderr}, OnlyIn: true})
 		r.stream.mu.Lock()
@@ -93,7 +93,7 @@ func (r *runner) attend(ctx context.Context, tunnels entropy.TunnelService) (*en
 		} else {
 			_ = peer.Out(0).Close() // what was read is gone
 		}
-		err := r.serve(ctx, tunnels, peer, last)
+		err := r.serve(ctx, peer, last)
 		r.stream.cooked()
 		switch {
 		case errors.Is(err, errNoStreams) && last > 0: // there was no further attempt
@@ -107,14 +107,14 @@ func (r *runner) attend(ctx context.Context, tunnels entropy.TunnelService) (*en
 
 // serve carries one attempt's streams to their end, over as many connections as it
 // takes. Only an attempt after the last is served.
-func (r *runner) serve(ctx context.Context, tunnels entropy.TunnelService, peer *tunnel.Peer, last int) error {
+func (r *runner) serve(ctx context.Context, peer *tunnel.Peer, last int) error {
 	p := r.a.NewPatience(runPatience)
 	for {
 		after := last
 		if n := peer.Attempt(); n > 0 {
 			after = n - 1 // the same again
 		}
-		conn, err := tunnels.OpenTunnel(ctx, entropy.TunnelRequest{JobID: r.id, After: after, Wait: waitRound})
+		conn, err := r.service.OpenTunnel(ctx, entropy.TunnelRequest{JobID: r.id, After: after, Wait: waitRound})
 		if entropy.ErrorCode(err) == entropy.CodeConflict {
 			if ended, err := r.ended(ctx, p); err != nil || ended {
 				return errors.Join(err, errNoStreams)

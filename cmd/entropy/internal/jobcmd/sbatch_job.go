@@ -41,7 +41,7 @@ type batchJob struct {
 	sub         entropy.Submission
 	files       inputFiles
 
-	service entropy.Service
+	service cli.Client
 	id      entropy.JobID
 	ref     string // its number
 }

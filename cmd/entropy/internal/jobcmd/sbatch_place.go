@@ -116,12 +116,8 @@ func (b *batchJob) probe(ctx context.Context) (report entropy.DirectoryReport, e
 	if spec.Batch.Copy {
 		question.Dir.Inode = 0 // only the policy matters
 	}
-	prober, ok := service.(entropy.BatchService)
-	if !ok {
-		return report, nil
-	}
 	err = b.a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		report, err = prober.ProbeDirectory(ctx, question)
+		report, err = service.ProbeDirectory(ctx, question)
 		return err
 	})
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {

@@ -40,7 +40,7 @@ func SlurmFetchCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-func fetchJob(ctx context.Context, a *cli.App, service entropy.Service, id entropy.JobID, dir string) error {
+func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, dir string) error {
 	j, err := service.Job(ctx, id)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func fetchJob(ctx context.Context, a *cli.App, service entropy.Service, id entro
 
 // isOwnDirectory reports whether a job's files may go to the directory that it names. Someone else's
 // job must not choose where this process writes.
-func isOwnDirectory(ctx context.Context, service entropy.Service, j *entropy.Job) bool {
+func isOwnDirectory(ctx context.Context, service cli.Client, j *entropy.Job) bool {
 	named, err := os.Stat(j.Spec.Batch.Dir.Path)
 	if err != nil {
 		return false
@@ -75,18 +75,15 @@ func isOwnDirectory(ctx context.Context, service entropy.Service, j *entropy.Job
 	if here, err := os.Stat("."); err == nil && os.SameFile(here, named) {
 		return true
 	}
-	client, ok := service.(interface {
-		Session(context.Context) (entropy.SessionInfo, error)
-	})
-	if host, _ := os.Hostname(); !ok || j.Spec.Batch.Variables["SLURM_SUBMIT_HOST"] != host { // as sbatch read it
+	if host, _ := os.Hostname(); j.Spec.Batch.Variables["SLURM_SUBMIT_HOST"] != host { // as sbatch read it
 		return false
 	}
-	who, err := client.Session(ctx)
+	who, err := service.Session(ctx)
 	return err == nil && entropy.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal
 }
 
 // fetchBatch downloads the files of a job, or of an array's members, into one directory.
-func fetchBatch(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job, dir string) error {
+func fetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string) error {
 	all, err := leavings(ctx, a, service, j, attemptFlags{})
 	if err != nil {
 		return err
@@ -163,7 +160,7 @@ type version struct{ name, sha256 string }
 
 // inheritedVersions returns the files that a job's dependencies, and theirs, passed on to it.
 // Its own files supersede them. A dependency that cannot be read is left out, so its files stay.
-func inheritedVersions(ctx context.Context, a *cli.App, service entropy.Service, j *entropy.Job) map[version]bool {
+func inheritedVersions(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job) map[version]bool {
 	quiet := *a
 	quiet.Stderr = io.Discard
 	versions, seen := map[version]bool{}, map[entropy.JobID]bool{}

@@ -297,7 +297,7 @@ func prepare(ctx context.Context, a *cli.App, f *submitFlags, args []string) (su
 }
 
 // deliver ships a job's inputs and submits it. For notBefore, see nameChild.
-func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inputFiles, notBefore string) (entropy.Service, entropy.SubmitResult, error) {
+func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inputFiles, notBefore string) (cli.Client, entropy.SubmitResult, error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, entropy.SubmitResult{}, err
@@ -314,7 +314,7 @@ func deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files inpu
 }
 
 // send submits one job, repeating it over an outage.
-func send(ctx context.Context, service entropy.Service, p *cli.Patience, sub entropy.Submission) (entropy.SubmitResult, error) {
+func send(ctx context.Context, service cli.Client, p *cli.Patience, sub entropy.Submission) (entropy.SubmitResult, error) {
 	var result entropy.SubmitResult
 	err := p.Do(ctx, func() error {
 		results, err := service.Submit(ctx, []entropy.Submission{sub})

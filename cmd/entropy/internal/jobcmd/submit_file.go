@@ -174,7 +174,7 @@ func below(dir, path string) string {
 }
 
 // submitAll sends submissions that belong together, repeating them over an outage.
-func submitAll(ctx context.Context, a *cli.App, service entropy.Service, p *cli.Patience, f *submitFlags, subs []entropy.Submission) error {
+func submitAll(ctx context.Context, a *cli.App, service cli.Client, p *cli.Patience, f *submitFlags, subs []entropy.Submission) error {
 	var results []entropy.SubmitResult
 	err := p.Do(ctx, func() (err error) {
 		results, err = service.Submit(ctx, subs)

@@ -77,7 +77,7 @@ func (f *submitFlags) checkWorker(ctx context.Context, a *cli.App, spec *entropy
 }
 
 // announce tells a user at a terminal the number of a job that was just submitted.
-func announce(ctx context.Context, a *cli.App, service entropy.Service, id entropy.JobID) {
+func announce(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID) {
 	if !cli.IsTerminal(a.Stderr) {
 		return
 	}

@@ -36,7 +36,7 @@ func NewTemplate(s *pflag.FlagSet) *Template {
 func (t *Template) Changed() bool { return slices.ContainsFunc(t.names, t.set.Changed) }
 
 // Define sets the job of spec from the flags and argv, and uploads its inputs.
-func (t *Template) Define(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, argv []string) (entropy.Service, error) {
+func (t *Template) Define(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, argv []string) (cli.Client, error) {
 	f, argv, err := t.flags.scheduled(t.set, argv)
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (files inputFiles) keepExecutable(old *entropy.JobSpec) {
 }
 
 // uploadScheduled checks a schedule and uploads the inputs of its job.
-func uploadScheduled(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, files inputFiles) (entropy.Service, error) {
+func uploadScheduled(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, files inputFiles) (cli.Client, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}

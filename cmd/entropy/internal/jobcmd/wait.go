@@ -64,7 +64,7 @@ const (
 )
 
 // waitFor waits until every job has ended. Its error carries the exit code.
-func waitFor(ctx context.Context, a *cli.App, service entropy.Service, ids []entropy.JobID, o waitOptions) error {
+func waitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, o waitOptions) error {
 	w := &waiter{a: a, service: service, quiet: o.quiet, original: o.original, patience: a.NewPatience(cli.SendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.Now().Add(o.timeout)
@@ -94,7 +94,7 @@ func waitFor(ctx context.Context, a *cli.App, service entropy.Service, ids []ent
 
 type waiter struct {
 	a        *cli.App
-	service  entropy.Service
+	service  cli.Client
 	quiet    bool
 	original bool
 	deadline time.Time // zero: none

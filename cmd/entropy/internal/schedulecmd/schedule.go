@@ -112,7 +112,7 @@ func nameThenCommand(c *cobra.Command, args []string) error {
 }
 
 // warnUnfit says so when no worker that the fabric knows could run a schedule's jobs.
-func warnUnfit(ctx context.Context, a *cli.App, service entropy.Service, spec *entropy.JobSpec) {
+func warnUnfit(ctx context.Context, a *cli.App, service cli.Client, spec *entropy.JobSpec) {
 	workers, err := service.Workers(ctx)
 	if err == nil && !slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return w.Offers(spec) }) {
 		a.Notef("warning: no worker in the cluster can run this schedule's jobs; see their resources and labels: entropy workers")
@@ -375,7 +375,7 @@ func scheduleFireCommand(a *cli.App) *cobra.Command {
 }
 
 // Create creates a schedule and shows when it fires next.
-func Create(ctx context.Context, a *cli.App, service entropy.Service, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
+func Create(ctx context.Context, a *cli.App, service cli.Client, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
 	op := entropy.Operation{ID: entropy.NewID()}
 	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
 		info, err = service.CreateSchedule(ctx, spec, op)

@@ -84,13 +84,9 @@ func update(ctx context.Context, a *cli.App, change entropy.ScheduleSpec, op ent
 	if err != nil {
 		return err
 	}
-	updater, ok := service.(entropy.ScheduleUpdater)
-	if !ok {
-		return entropy.Errorf(entropy.CodeNotFound, "this service cannot update schedules")
-	}
 	var info entropy.ScheduleInfo
 	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		info, err = updater.UpdateSchedule(ctx, change, op)
+		info, err = service.UpdateSchedule(ctx, change, op)
 		return err
 	})
 	if err != nil {

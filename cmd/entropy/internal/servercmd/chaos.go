@@ -162,7 +162,7 @@ func play(ctx context.Context, script []study.Outage, nodes map[string]*faults.N
 }
 
 // metJobs waits until no job is queued or running, and returns those that ended since a time.
-func metJobs(ctx context.Context, a *cli.App, service entropy.Service, since time.Time, patience time.Duration) ([]*entropy.Job, error) {
+func metJobs(ctx context.Context, a *cli.App, service cli.Client, since time.Time, patience time.Duration) ([]*entropy.Job, error) {
 	limit := a.Now().Add(patience)
 	for {
 		status, err := service.Status(ctx)

@@ -114,7 +114,7 @@ func examineServer(ctx context.Context, a *cli.App) []finding {
 	out = append(out, examineAnalyzer(ctx, service)...)
 	out = append(out, examineAuthority(ctx, service, a.Now())...)
 	asked := a.Now()
-	if known, err := fleetcmd.MembersOf(ctx, service); err == nil {
+	if known, err := service.Members(ctx); err == nil {
 		out = append(out, warnings(fleetcmd.CheckClock(known.Now, asked, a.Now().Sub(asked)))...)
 	}
 	return out

@@ -9,13 +9,9 @@ import (
 )
 
 // examineAnalyzer says how the analyzer is; nothing where there is none.
-func examineAnalyzer(ctx context.Context, service entropy.Service) (out []finding) {
+func examineAnalyzer(ctx context.Context, service cli.Client) (out []finding) {
 	const subject = "analyzer"
-	s, ok := service.(entropy.EntropyService)
-	if !ok {
-		return nil
-	}
-	st, err := s.Entropy(ctx, false)
+	st, err := service.Entropy(ctx, false)
 	switch {
 	case entropy.ErrorCode(err) == entropy.CodeNotFound, entropy.ErrorCode(err) == entropy.CodeForbidden: // it was told to run without, or who asks is a user
 		return nil

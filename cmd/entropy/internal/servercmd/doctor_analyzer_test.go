@@ -6,17 +6,18 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
 // analyzerStatus is a control plane that only reports the status of its analyzer.
 type analyzerStatus struct {
-	entropy.Service
-	entropy.EntropyService
+	cli.Client
 	status entropy.EntropyStatus
+	err    error
 }
 
 func (f *analyzerStatus) Entropy(context.Context, bool) (entropy.EntropyStatus, error) {
-	return f.status, nil
+	return f.status, f.err
 }
 
 // proves I-4: the doctor says how the analyzer is: reading, waiting, short of room, or
@@ -39,7 +40,7 @@ func TestDoctorOfTheAnalyzer(t *testing.T) {
 			t.Errorf("there is no %q in %q", want, said)
 		}
 	}
-	if got := examineAnalyzer(t.Context(), struct{ entropy.Service }{}); got != nil {
+	if got := examineAnalyzer(t.Context(), &analyzerStatus{err: entropy.Errorf(entropy.CodeNotFound, "no analyzer")}); got != nil {
 		t.Errorf("without one: %+v", got)
 	}
 }

@@ -14,15 +14,9 @@ const authorityEnds = 365 * 24 * time.Hour
 
 // examineAuthority says how long the authority lasts, and whether a rotation waits for
 // somebody. A control plane of an earlier release, and a person who may not ask, say nothing.
-func examineAuthority(ctx context.Context, service entropy.Service, now time.Time) []finding {
+func examineAuthority(ctx context.Context, service cli.Client, now time.Time) []finding {
 	const subject = "authority"
-	authority, ok := service.(interface {
-		Authority(ctx context.Context) (entropy.AuthorityState, error)
-	})
-	if !ok {
-		return nil
-	}
-	s, err := authority.Authority(ctx)
+	s, err := service.Authority(ctx)
 	if code := entropy.ErrorCode(err); code == entropy.CodeNotFound || code == entropy.CodeForbidden {
 		return nil
 	}

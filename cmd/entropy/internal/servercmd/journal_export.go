@@ -67,7 +67,7 @@ func journalExportCommand(a *cli.App) *cobra.Command {
 }
 
 // eachJob returns the jobs that have ended and are wanted.
-func eachJob(ctx context.Context, service entropy.Service, want func(j *entropy.Job) bool) (all []*entropy.Job, err error) {
+func eachJob(ctx context.Context, service cli.Client, want func(j *entropy.Job) bool) (all []*entropy.Job, err error) {
 	f := entropy.JobFilter{States: []entropy.State{entropy.Succeeded, entropy.Failed, entropy.Canceled}, Limit: entropy.MaxBatch}
 	for j, err := range pages.Jobs(ctx, service.Jobs, f) {
 		if err != nil {
@@ -87,7 +87,7 @@ func eachJob(ctx context.Context, service entropy.Service, want func(j *entropy.
 }
 
 // workerEvents returns the events about workers, all that there are.
-func workerEvents(ctx context.Context, service entropy.Service) (all []entropy.Event, err error) {
+func workerEvents(ctx context.Context, service cli.Client) (all []entropy.Event, err error) {
 	f := entropy.EventFilter{Type: "worker."}
 	for {
 		page, err := service.Events(ctx, f)

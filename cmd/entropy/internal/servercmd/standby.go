@@ -65,13 +65,9 @@ func standbyCommand(a *cli.App) *cobra.Command {
 			}
 			return runControl(ctx, a, conf)
 		}
-		service, err := a.Connect()
+		client, err := a.ConnectHTTP()
 		if err != nil {
 			return err
-		}
-		client, ok := service.(*entropy.Client)
-		if !ok {
-			return entropy.Errorf(entropy.CodeUnavailable, "this connection does not support replication")
 		}
 		if sync {
 			err = joinPair(ctx, a, client, conf)

@@ -123,7 +123,7 @@ func (c *command) parse(words []string) error {
 type session struct {
 	*cli.App
 	name    string
-	service entropy.Service // nil before connect
+	service cli.Client // nil before connect
 	failed  bool
 
 	arrays  map[entropy.JobID]*entropy.Job // see array

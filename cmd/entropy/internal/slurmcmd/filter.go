@@ -34,11 +34,6 @@ func (me *identity) within() string {
 	return entropy.Principal{Role: me.Role, Level: me.Level, Tenant: me.Tenant}.Within()
 }
 
-// sessionService tells who the caller is. A Client implements it.
-type sessionService interface {
-	Session(context.Context) (entropy.SessionInfo, error)
-}
-
 func (s *session) identify(ctx context.Context) (me identity, err error) {
 	if name := s.Env("USER"); name != "" {
 		me.logins = append(me.logins, name)
@@ -46,9 +41,7 @@ func (s *session) identify(ctx context.Context) (me identity, err error) {
 	if u, err := user.Current(); err == nil {
 		me.logins = append(me.logins, u.Username, u.Uid)
 	}
-	if service, ok := s.service.(sessionService); ok {
-		me.SessionInfo, err = service.Session(ctx)
-	}
+	me.SessionInfo, err = s.service.Session(ctx)
 	return me, err
 }
 

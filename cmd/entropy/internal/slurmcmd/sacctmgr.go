@@ -110,11 +110,6 @@ func (o *sacctmgr) run(ctx context.Context, s *session, args []string) error {
 	return l.write(s.Stdout, rows, !o.noHeader)
 }
 
-// tenantLister lists tenants. A Client implements it.
-type tenantLister interface {
-	Tenants(context.Context) ([]entropy.TenantInfo, error)
-}
-
 // associations returns the caller's accounts, the default first, unless users names only others.
 func (s *session) associations(ctx context.Context, users []string) (rows []association, err error) {
 	me, err := s.identify(ctx)
@@ -128,11 +123,10 @@ func (s *session) associations(ctx context.Context, users []string) (rows []asso
 	within := me.within()
 	standard := cmp.Or(within, entropy.DefaultTenant)
 	rows = []association{{names[0], standard, standard}}
-	lister, ok := s.service.(tenantLister)
-	if !ok || within != "" {
+	if within != "" {
 		return rows, nil
 	}
-	tenants, err := lister.Tenants(ctx)
+	tenants, err := s.service.Tenants(ctx)
 	for i := range tenants {
 		if name := tenants[i].Name; name != standard {
 			rows = append(rows, association{names[0], name, standard})

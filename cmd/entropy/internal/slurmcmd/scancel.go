@@ -120,10 +120,6 @@ func (o *scancel) choose(ctx context.Context, s *session, refs []string) (chosen
 
 // sendSignals signals the running jobs. It is an error if a job that was named is not running.
 func (o *scancel) sendSignals(ctx context.Context, s *session, records []*record, named bool) error {
-	service, ok := s.service.(entropy.ActorService)
-	if !ok {
-		return errors.New("this control plane cannot signal jobs")
-	}
 	for _, r := range records {
 		if r.State != entropy.Running {
 			if named && r.single && (!o.quiet || r.state == pending) {
@@ -136,7 +132,7 @@ func (o *scancel) sendSignals(ctx context.Context, s *session, records []*record
 			toSteps = []bool{true, false}
 		}
 		for _, steps := range toSteps {
-			if err := service.Signal(ctx, r.ID, entropy.SignalRequest{Signal: o.signal, Steps: steps}); err != nil {
+			if err := s.service.Signal(ctx, r.ID, entropy.SignalRequest{Signal: o.signal, Steps: steps}); err != nil {
 				s.fail(fmt.Errorf("job %s: %w", r.id(), err))
 			}
 		}

@@ -136,10 +136,7 @@ var errPending = errors.New("Job is pending execution") //nolint:staticcheck,rev
 
 // requeue runs a job again. Repeating it with the same op is harmless.
 func (s *session) requeue(ctx context.Context, r *record, hold bool, op string) error {
-	service, ok := s.service.(entropy.Requeuer)
 	switch {
-	case !ok:
-		return errors.New("this control plane cannot requeue jobs")
 	case r.Spec.Retry.NoRetry:
 		return errors.New("Requested operation is presently disabled: the job was submitted with --no-requeue") //nolint:staticcheck,revive // Slurm's wording
 	case r.state == pending:
@@ -157,6 +154,6 @@ func (s *session) requeue(ctx context.Context, r *record, hold bool, op string) 
 			return err
 		}
 	}
-	_, err := service.Requeue(ctx, r.ID, entropy.Operation{ID: op})
+	_, err := s.service.Requeue(ctx, r.ID, entropy.Operation{ID: op})
 	return err
 }

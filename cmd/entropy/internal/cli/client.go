@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"context"
+	"io"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Client is everything that commands ask of a control plane. The program always uses an
+// [entropy.Client]; a test's fake embeds this interface. A control plane of an earlier release
+// answers a call that it lacks with [entropy.CodeNotFound].
+type Client interface {
+	entropy.Service
+	entropy.ActorService
+	entropy.AnalyticsService
+	entropy.AttentionService
+	entropy.BatchService
+	entropy.CheckpointArchiver
+	entropy.DiskService
+	entropy.EntropyService
+	entropy.IngestService
+	entropy.MuteService
+	entropy.ReplayForcer
+	entropy.Requeuer
+	entropy.RuleService
+	entropy.ScheduleUpdater
+	entropy.TunnelService
+
+	Commands(ctx context.Context) ([]entropy.CommandInfo, error)
+	Executors(ctx context.Context) ([]entropy.ExecutorInfo, error)
+	Members(ctx context.Context) (entropy.MemberList, error)
+	Tenants(ctx context.Context) ([]entropy.TenantInfo, error)
+	OpenArtifactAt(ctx context.Context, id entropy.JobID, name string, offset int64) (io.ReadCloser, error)
+	Prune(ctx context.Context, r entropy.PruneRequest) (entropy.PruneReport, error)
+	Pruned(ctx context.Context) (entropy.PruneReport, error)
+
+	Session(ctx context.Context) (entropy.SessionInfo, error)
+	CreateToken(ctx context.Context, spec entropy.TokenSpec) (entropy.CreatedToken, error)
+	Tokens(ctx context.Context) ([]entropy.TokenInfo, error)
+	ChangeToken(ctx context.Context, id string, change entropy.TokenChange) (entropy.TokenInfo, error)
+	RevokeToken(ctx context.Context, id string) (entropy.TokenInfo, error)
+	RotateToken(ctx context.Context, id string, r entropy.TokenRotation) (entropy.CreatedToken, error)
+	Secrets(ctx context.Context) ([]entropy.SecretInfo, error)
+	SetSecret(ctx context.Context, name string, v entropy.SecretValue) (entropy.SecretInfo, error)
+	RemoveSecret(ctx context.Context, name, tenant string) (entropy.SecretInfo, error)
+
+	Authority(ctx context.Context) (entropy.AuthorityState, error)
+	RotateAuthority(ctx context.Context, phase entropy.AuthorityPhase) (entropy.AuthorityState, error)
+	RotateKey(ctx context.Context) (entropy.KeyRotation, error)
+	KeyRotation(ctx context.Context) (entropy.KeyRotation, error)
+	Pairings(ctx context.Context) ([]entropy.Pairing, error)
+	ConfirmPairing(ctx context.Context, code string) (entropy.Pairing, error)
+	RevokeWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
+	RemoveWorker(ctx context.Context, id entropy.WorkerID) (entropy.RevokedWorker, error)
+}
