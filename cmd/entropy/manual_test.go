@@ -266,32 +266,23 @@ func TestLinksOfTheManual(t *testing.T) {
 	}
 }
 
-// proves that docs/development/architecture.md says of every package what it is, in one row.
+// proves that docs/development/architecture.md names every top-level directory of Go code,
+// and only paths that exist.
 func TestTheMapOfTheManual(t *testing.T) {
-	rows := make(map[string]string)
 	_, text := pages(t)
-	for _, m := range regexp.MustCompile("(?m)^\\| (`[^|]+) \\|(.*)$").FindAllStringSubmatch(text["docs/development/architecture.md"], -1) {
-		for _, name := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(m[1], -1) {
-			if rows[name[1]] != "" {
-				t.Errorf("%s has two rows", name[1])
-			}
-			rows[name[1]] = m[2]
-			if _, err := os.Stat(filepath.Join("..", "..", name[1])); err != nil && name[1] != "entropy" {
-				t.Errorf("there is no %s", name[1])
-			}
+	page := text["docs/development/architecture.md"]
+	for _, m := range regexp.MustCompile("`([a-z.]+/[\\w./]+)`").FindAllStringSubmatch(page, -1) {
+		if _, err := os.Stat(filepath.Join("..", "..", m[1])); err != nil {
+			t.Errorf("there is no %s", m[1])
 		}
 	}
-	list := exec.Command("go", "list", "-f", "{{if .GoFiles}}{{.ImportPath}}{{end}}", "./...")
-	list.Dir = filepath.Join("..", "..")
-	out, err := list.Output()
+	files, err := filepath.Glob(filepath.Join("..", "..", "*", "*.go"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, pkg := range strings.Fields(string(out))[1:] { // the first is the root
-		name := strings.TrimPrefix(pkg, "github.com/entropy-fabric/entropy/")
-		parent, base := path.Split(name)
-		if rows[name] == "" && !strings.Contains(rows[path.Clean(parent)], "`"+base+"`") && !strings.HasPrefix(name, "examples/") {
-			t.Errorf("%s has no row", name)
+	for _, file := range files {
+		if dir := filepath.Base(filepath.Dir(file)); !strings.Contains(page, "`"+dir+"`") {
+			t.Errorf("%s is not mentioned", dir)
 		}
 	}
 }

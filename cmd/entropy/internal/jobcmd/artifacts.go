@@ -24,7 +24,7 @@ index, with the files of its retry if it has one; a warning names the members wh
 are missing. An interrupted download of a large file continues where it stopped.
 
 With several jobs, each gets a directory named after its ID, and each NAME is
-looked up in all of them.` + refsHelp
+looked up in all of them.` + cli.RefsHelp
 
 func artifactsCommand(a *cli.App) *cobra.Command {
 	var which attemptFlags
@@ -122,7 +122,7 @@ func leavings(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Jo
 		l, err := singleLeaving(ctx, a, service, j, which)
 		return []leaving{l}, err
 	}
-	members, err := arrayMembers(ctx, service, j.ID)
+	members, err := ArrayMembers(ctx, service, j.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -155,13 +155,13 @@ func leavings(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Jo
 		noteMissing(a, j, list, current)
 	}
 	if first := j.OriginalArray(); first != j.ID {
-		a.Notef("job %s retries part of an array; all results are those of job %s", cli.JobRef(j), refOf(ctx, service, first))
+		a.Notef("job %s retries part of an array; all results are those of job %s", cli.JobRef(j), cli.RefOf(ctx, service, first))
 	}
 	return list, nil
 }
 
-// arrayMembers returns the members of an array by index.
-func arrayMembers(ctx context.Context, service cli.Client, array entropy.JobID) ([]*entropy.Job, error) {
+// ArrayMembers returns the members of an array by index.
+func ArrayMembers(ctx context.Context, service cli.Client, array entropy.JobID) ([]*entropy.Job, error) {
 	members, err := pages.Collect(pages.Jobs(ctx, service.Jobs, entropy.JobFilter{Array: array, Limit: 200}))
 	members = slices.DeleteFunc(members, func(j *entropy.Job) bool { return j.Spec.Array == nil })
 	slices.SortFunc(members, func(x, y *entropy.Job) int { return x.Spec.Array.Index - y.Spec.Array.Index })
@@ -173,7 +173,7 @@ func listArtifacts(ctx context.Context, a *cli.App, arg string, which attemptFla
 	if err != nil {
 		return err
 	}
-	j, err := findJob(ctx, a, service, arg)
+	j, err := cli.FindJob(ctx, a, service, arg)
 	if err != nil {
 		return err
 	}
@@ -262,7 +262,7 @@ func wantedJobs(ctx context.Context, a *cli.App, service cli.Client, args []stri
 			names = append(names, arg)
 			continue
 		}
-		j, err := findJob(ctx, a, service, arg)
+		j, err := cli.FindJob(ctx, a, service, arg)
 		switch code := entropy.ErrorCode(err); {
 		case err == nil && (i == 0 || string(j.ID) == arg || !leftFile(ctx, service, jobs, arg)):
 			jobs = append(jobs, j)
@@ -282,7 +282,7 @@ func leftFile(ctx context.Context, service cli.Client, jobs []*entropy.Job, name
 	isFile := func(f entropy.Artifact) bool { return f.Name == name }
 	return slices.ContainsFunc(jobs, func(j *entropy.Job) bool {
 		if j.Array != nil {
-			members, err := arrayMembers(ctx, service, j.ID)
+			members, err := ArrayMembers(ctx, service, j.ID)
 			return err == nil && leftFile(ctx, service, members, name)
 		}
 		return slices.ContainsFunc(j.Artifacts, isFile) ||

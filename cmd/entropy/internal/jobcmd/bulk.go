@@ -48,7 +48,7 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 	var f selectFlags
 	f.register(c)
 	c.Args = cobra.ArbitraryArgs
-	c.Long += refsHelp + "\nA \"-\" reads jobs from standard input, one per line. Or select jobs with flags and add --yes."
+	c.Long += cli.RefsHelp + "\nA \"-\" reads jobs from standard input, one per line. Or select jobs with flags and add --yes."
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		selected, err := f.given()
 		switch {
@@ -62,7 +62,7 @@ func changeCommand(a *cli.App, c *cobra.Command, r *entropy.BulkRequest, named f
 			return cli.Usagef("--yes applies only to jobs selected by flags such as --queue")
 		case selected:
 			if f.array != "" {
-				if _, f.filter.Array, err = connectJob(ctx, a, f.array); err != nil {
+				if _, f.filter.Array, err = cli.ConnectJob(ctx, a, f.array); err != nil {
 					return err
 				}
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -51,19 +52,19 @@ func retryCommand(a *cli.App) *cobra.Command {
 		Long:    retryLong,
 		Example: "  entropy retry 17 --project . --mem 8G\n  entropy retry --queue night --state failed --yes",
 	}
-	var f retryFlags
-	f.register(c.Flags())
+	var f submit.Flags
+	f.Register(c.Flags(), submit.RetryOptions...)
 	c.Flags().StringVar(&r.Operation.Reason, "reason", "", "`TEXT` to record as the reason in the event log")
 	c.Flags().BoolVar(&r.Dependents, "dependents", false, "also retry the jobs that failed because they depend on these, all in one transaction")
 	c.Flags().BoolVar(&r.Resume, "resume", false, "start from the job's last checkpoint instead of from the beginning")
 	c.PreRunE = func(_ *cobra.Command, args []string) error {
-		if name := f.given(); name != "" && len(args) == 0 {
+		if name := f.GivenOption(); name != "" && len(args) == 0 {
 			return cli.Usagef("--%s applies only to jobs or arrays that are given as arguments", name)
 		}
 		return nil
 	}
 	return changeCommand(a, c, r, func(ctx context.Context, args []string) error {
-		if r.Dependents || r.Resume || f.given() != "" {
+		if r.Dependents || r.Resume || f.GivenOption() != "" {
 			return retryInBulk(ctx, a, r, &f, args)
 		}
 		return changeJobs(ctx, a, args, r.Operation.Reason, cli.Client.Retry, func(j *entropy.Job) string { return string(j.ID) })
@@ -71,12 +72,12 @@ func retryCommand(a *cli.App) *cobra.Command {
 }
 
 // retryInBulk retries the named jobs with options that only a bulk request has.
-func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, f *retryFlags, args []string) (err error) {
-	if _, r.IDs, err = connectJobs(ctx, a, args); err != nil || len(r.IDs) == 0 {
+func retryInBulk(ctx context.Context, a *cli.App, r *entropy.BulkRequest, f *submit.Flags, args []string) (err error) {
+	if _, r.IDs, err = cli.ConnectJobs(ctx, a, args); err != nil || len(r.IDs) == 0 {
 		return err
 	}
-	if f.given() != "" {
-		if r.Changes, err = f.changes(ctx, a, r.IDs); err != nil {
+	if f.GivenOption() != "" {
+		if r.Changes, err = f.RetryChanges(ctx, a, r.IDs); err != nil {
 			return err
 		}
 	}
@@ -89,7 +90,7 @@ type changer func(cli.Client, context.Context, entropy.JobID, entropy.Operation)
 // ID, made before the first send, so that repeating a send is harmless. All jobs
 // are tried; the first error decides the exit code.
 func changeJobs(ctx context.Context, a *cli.App, args []string, reason string, do changer, say func(*entropy.Job) string) error {
-	service, ids, err := connectJobs(ctx, a, args)
+	service, ids, err := cli.ConnectJobs(ctx, a, args)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 const checkpointsGetLong = `Download a job's latest checkpoint into a new directory, as the job would find it in restored/.
-The control plane verifies every chunk, and the directory appears only when it is complete.` + refsHelp
+The control plane verifies every chunk, and the directory appears only when it is complete.` + cli.RefsHelp
 
 func checkpointsCommand(a *cli.App) *cobra.Command {
 	ls := &cobra.Command{Use: "ls JOB", Aliases: []string{"list"}, Short: "List a job's checkpoints, the latest first", Args: cli.Argument(1, 1, "a job ID")}
@@ -42,7 +42,7 @@ func checkpointed(ctx context.Context, a *cli.App, ref string) (cli.Client, *ent
 	if err != nil {
 		return nil, nil, err
 	}
-	j, err := findJob(ctx, a, service, ref)
+	j, err := cli.FindJob(ctx, a, service, ref)
 	if err == nil && j.Array != nil {
 		err = cli.Usagef("%s is an array, and each member has its own checkpoints", cli.JobRef(j)).WithHint("name a member, such as %s.%d", cli.JobRef(j), j.Array.First)
 	}

@@ -9,12 +9,13 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const explainLong = `Explain why a job is not running: what it is waiting for, whether any worker in the
 cluster can ever run it, and which command would help. For an action ID, show what must
 happen first and whether an executor is available. For an array, explain a member that is
-waiting or did not succeed.` + refsHelp
+waiting or did not succeed.` + cli.RefsHelp
 
 func explainCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
@@ -24,7 +25,7 @@ func explainCommand(a *cli.App) *cobra.Command {
 		Args:  cli.Argument(1, -1, "the ID of a job or an action"),
 	}
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, ids, err := connectJobs(ctx, a, args)
+		service, ids, err := cli.ConnectJobs(ctx, a, args)
 		if err != nil || len(ids) == 0 {
 			return err
 		}
@@ -75,7 +76,7 @@ func explainArray(ctx context.Context, a *cli.App, service cli.Client, array *en
 			member = page.Jobs[n-1].ID
 		}
 	}
-	a.Notef("job %s is an array; explaining one of its %s", cli.JobRef(array), counted(array.Array.Count, "member"))
+	a.Notef("job %s is an array; explaining one of its %s", cli.JobRef(array), human.Count(array.Array.Count, "member"))
 	if end := expectedEnd(array.Expected, a.Now()); end != "" {
 		a.Notef("the array should end %s", end)
 	}

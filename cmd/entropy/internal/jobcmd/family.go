@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // shownChildren is how many children entropy job lists.
@@ -21,9 +22,9 @@ func mailboxOf(j *entropy.Job) string {
 	}
 	box := j.Mail()
 	if box.Done == 0 {
-		return counted(int(box.Last), "message")
+		return human.Count(int(box.Last), "message")
 	}
-	return fmt.Sprintf("%s, done through %d", counted(int(box.Last), "message"), box.Done)
+	return fmt.Sprintf("%s, done through %d", human.Count(int(box.Last), "message"), box.Done)
 }
 
 // drawChildren lists the newest jobs that a job has submitted.
@@ -73,7 +74,7 @@ func existingJob(ctx context.Context, a *cli.App, service cli.Client, ref string
 
 // connectTree connects, and returns the existing job that --tree names.
 func connectTree(ctx context.Context, a *cli.App, ref string) (entropy.JobID, error) {
-	service, id, err := connectJob(ctx, a, ref)
+	service, id, err := cli.ConnectJob(ctx, a, ref)
 	if err == nil {
 		_, err = service.Job(ctx, id)
 	}

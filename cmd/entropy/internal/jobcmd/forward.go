@@ -23,7 +23,7 @@ worker's loopback address. Traffic uses the worker's connection to the control p
 the worker does not have to be reachable from this machine.
 
 LOCAL:PORT listens on a different local port; LOCAL 0 picks a free one. The command waits
-for the job to start, and exits when the job ends or on Ctrl-C.` + refsHelp
+for the job to start, and exits when the job ends or on Ctrl-C.` + cli.RefsHelp
 
 const forwardExample = `  JOB=$(entropy submit --gpus 1 -- jupyter lab --no-browser --port 8888)
   entropy forward $JOB 8888        # then open the address that entropy logs $JOB shows
@@ -64,7 +64,7 @@ func forward(ctx context.Context, a *cli.App, job string, ports []string) (err e
 			return err
 		}
 	}
-	service, id, err := connectJob(ctx, a, job)
+	service, id, err := cli.ConnectJob(ctx, a, job)
 	if err != nil {
 		return err
 	}

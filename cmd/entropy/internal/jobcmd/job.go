@@ -12,13 +12,14 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 func jobCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "job JOB",
 		Short: "Show a job's details, attempts and artifacts",
-		Long:  "Show a job's details, attempts and artifacts." + refsHelp,
+		Long:  "Show a job's details, attempts and artifacts." + cli.RefsHelp,
 		Args:  cli.Argument(1, 1, "a job ID"),
 	}
 	var original bool
@@ -40,7 +41,7 @@ func showJob(ctx context.Context, a *cli.App, ref string, original bool) error {
 	if err != nil {
 		return err
 	}
-	j, err := findJob(ctx, a, service, ref)
+	j, err := cli.FindJob(ctx, a, service, ref)
 	if err != nil {
 		return err
 	}
@@ -351,4 +352,39 @@ func gpuShares(j *entropy.Job) string {
 		}
 	}
 	return strings.Join(names, ", ")
+}
+
+// ContentFacts calls add with the lines that describe a job's project, setup and input directories.
+func ContentFacts(spec *entropy.JobSpec, add func(label, value string)) {
+	describe := func(t entropy.Tree) string {
+		return t.Path + " (" + human.Count(t.Files, "file") + ", " + cli.Size(t.Size) + ", " + t.SHA256[:min(12, len(t.SHA256))] + ")"
+	}
+	if spec.Project != nil {
+		add("Project", describe(*spec.Project))
+	}
+	if spec.Setup != nil {
+		add("Setup", spec.Setup.Command)
+	}
+	for _, t := range spec.InputTrees {
+		add("Input", describe(t))
+	}
+	for _, d := range spec.After {
+		if d.Into != "" {
+			add("Input", d.Into+" (results of "+string(d.Job)+")")
+		}
+	}
+}
+
+// batchDirectoryOf describes where a job of sbatch runs. It returns "" for other jobs.
+func batchDirectoryOf(j *entropy.Job) string {
+	b := j.Spec.Batch
+	switch {
+	case b == nil:
+		return ""
+	case j.Spec.Project == nil:
+		return b.Dir.Path
+	case !b.Copy:
+		return b.Dir.Path + " or a copy; to bring back the files of a copy, run entropy slurm fetch " + cli.JobRef(j)
+	}
+	return "a copy of " + b.Dir.Path + "; to bring its files back, run entropy slurm fetch " + cli.JobRef(j)
 }

@@ -28,7 +28,7 @@ member's index. For a multi-node job, each line starts with the member's rank, u
 --member selects one.
 
 On a terminal, control sequences other than colors are escaped. With --raw, or into a
-file or a pipe, the bytes are unchanged.` + refsHelp
+file or a pipe, the bytes are unchanged.` + cli.RefsHelp
 
 func logsCommand(a *cli.App) *cobra.Command {
 	var f logsFlags
@@ -69,7 +69,7 @@ func logs(ctx context.Context, a *cli.App, f logsFlags, ref string) error {
 	if f.tail > 0 && cli.IsTerminal(a.Stderr) {
 		a.Notef("--tail counts bytes; for lines, use -n %d", f.tail)
 	}
-	service, id, err := connectJob(ctx, a, ref)
+	service, id, err := cli.ConnectJob(ctx, a, ref)
 	if err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ func (p *logPrinter) array(ctx context.Context, array *entropy.Job) error {
 				}
 				last = len(ended) > 0
 			}
-			members, err = arrayMembers(ctx, p.service, array.ID)
+			members, err = ArrayMembers(ctx, p.service, array.ID)
 			return err
 		})
 		for _, m := range members {

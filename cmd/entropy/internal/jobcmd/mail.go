@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
@@ -21,7 +22,7 @@ const receivedCounter = "received"
 
 // ownMailbox connects an actor with its mailbox.
 func ownMailbox(a *cli.App, command string) (entropy.ActorService, entropy.JobID, error) {
-	if !inActor(a) {
+	if !submit.InActor(a) {
 		return nil, "", cli.Usagef("entropy %s works only inside a job that was submitted with --actor", command)
 	}
 	service, err := a.Connect()
@@ -62,7 +63,7 @@ started yet. send prints its number.
 
 --ask waits for the job's reply, and prints that instead. If it times out, the exit code is 8
 and the message stays in the mailbox. Inside an actor, $ENTROPY_PARENT_ID names its parent.
-See docs/jobs/actors.md.` + refsHelp
+See docs/jobs/actors.md.` + cli.RefsHelp
 
 func sendCommand(a *cli.App) *cobra.Command {
 	var m entropy.Outgoing
@@ -91,7 +92,7 @@ func sendCommand(a *cli.App) *cobra.Command {
 
 // sendMail sends a message, and waits for the reply unless timeout is 0.
 func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, timeout time.Duration) error {
-	service, id, err := connectJob(ctx, a, ref)
+	service, id, err := cli.ConnectJob(ctx, a, ref)
 	if err != nil {
 		return err
 	}
@@ -197,7 +198,7 @@ func recvCommand(a *cli.App) *cobra.Command {
 
 // finishMail gives up messages, and moves the attempt's position past them.
 func finishMail(ctx context.Context, a *cli.App, s entropy.ActorService, self entropy.JobID, through uint64) error {
-	err := changeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
+	err := submit.ChangeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
 		if err := s.DoneWithMail(ctx, self, entropy.MailDone{Through: through}); err != nil {
 			return 0, err
 		}
@@ -233,7 +234,7 @@ func receiveNext(ctx context.Context, a *cli.App, s entropy.ActorService, q entr
 				return false, err
 			}
 			m := page.Messages[0]
-			err = changeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
+			err = submit.ChangeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
 				if !chosen && value(last) != value(q.After) {
 					return 0, errUnchanged
 				}
@@ -257,7 +258,7 @@ var errNoMoreMail = errors.New("all children have ended, and all messages are re
 
 // position returns the number of the attempt's last received message, or nil.
 func position(a *cli.App) (last *uint64, err error) {
-	err = changeCounter(a, receivedCounter, func(old *uint64) (uint64, error) {
+	err = submit.ChangeCounter(a, receivedCounter, func(old *uint64) (uint64, error) {
 		last = old
 		return 0, errUnchanged
 	})
@@ -279,7 +280,7 @@ func replyCommand(a *cli.App) *cobra.Command {
 		}
 		body, err := mailBody(a, args[0])
 		if err == nil && number == 0 {
-			err = changeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
+			err = submit.ChangeCounter(a, receivedCounter, func(last *uint64) (uint64, error) {
 				if number = value(last); number == 0 {
 					return 0, cli.Usagef("this attempt has not received a message yet")
 				}
@@ -292,7 +293,7 @@ func replyCommand(a *cli.App) *cobra.Command {
 
 const signalLong = `Send a signal, such as USR1 or HUP, to the first process of a running command. The job
 need not be an actor. The signal is sent at most once, and never queued: the command fails
-if the job is not running. To end a job, use entropy cancel.` + refsHelp
+if the job is not running. To end a job, use entropy cancel.` + cli.RefsHelp
 
 func signalCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "signal JOB SIGNAL", Short: "Send a signal to a running job", Long: signalLong,
@@ -302,7 +303,7 @@ func signalCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		service, id, err := connectJob(ctx, a, args[0])
+		service, id, err := cli.ConnectJob(ctx, a, args[0])
 		if err != nil {
 			return err
 		}
@@ -335,4 +336,12 @@ func snoozeCommand(a *cli.App) *cobra.Command {
 		_, err = fmt.Fprintf(f, "\nsnooze %s\n", d)
 		return errOr(errors.Join(err, f.Close()), func() error { return cli.Outcome{Code: entropy.ExitSnooze} })
 	})
+}
+
+// errOr returns err, or what do returns when it is nil.
+func errOr(err error, do func() error) error {
+	if err != nil {
+		return err
+	}
+	return do()
 }

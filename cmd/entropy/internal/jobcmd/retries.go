@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,97 +13,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
-
-// retryFlags change the new jobs of a retry.
-type retryFlags struct {
-	needs      graphFlags
-	project    projectFlags
-	env        []string
-	runTimeout time.Duration
-	names      []string
-	set        *pflag.FlagSet
-}
-
-// register adds the flags to s, which must have no other flags yet.
-func (f *retryFlags) register(s *pflag.FlagSet) {
-	f.needs.registerNeeds(s)
-	f.project.register(s)
-	s.StringArrayVarP(&f.env, "env", "e", nil, "set the environment variable `KEY=VALUE` (repeatable)")
-	cli.DurationVar(s, &f.runTimeout, "run-timeout", 0, "stop an attempt after `DURATION`, such as 90s or 2h")
-	f.set = s
-	s.VisitAll(func(fl *pflag.Flag) { f.names = append(f.names, fl.Name) })
-}
-
-// given returns the name of one of the flags that was given, or "".
-func (f *retryFlags) given() string {
-	for _, name := range f.names {
-		if f.set.Changed(name) {
-			return name
-		}
-	}
-	return ""
-}
-
-// changes returns what the flags change, and uploads the project.
-func (f *retryFlags) changes(ctx context.Context, a *cli.App, ids []entropy.JobID) (*entropy.RetryChanges, error) {
-	need, err := f.needs.need()
-	if err != nil {
-		return nil, err
-	}
-	c := &entropy.RetryChanges{Resources: need.Resources, GPU: need.GPU, GPUMemory: need.GPUMemory, RunTimeout: entropy.Duration(f.runTimeout)}
-	if c.Env, err = cli.KeyValues("env", f.env); err != nil {
-		return nil, err
-	}
-	service, err := a.Connect()
-	if err != nil {
-		return nil, err
-	}
-	if err := f.keepSetup(ctx, service, ids); err != nil {
-		return nil, err
-	}
-	if c.Setup, err = f.project.check(); err != nil {
-		return nil, err
-	}
-	files, err := gatherProject(ctx, a, f.project.dir, f.project.links)
-	if err != nil || files == nil {
-		return c, err
-	}
-	for _, id := range ids {
-		old, err := service.Job(ctx, id)
-		if err == nil {
-			files.keepExecutable(&old.Spec)
-			err = files.checkHidden(a, &old.Spec, &old.Spec)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	var spec entropy.JobSpec
-	if err := files.describe(&spec); err != nil {
-		return nil, err
-	}
-	c.Project = spec.Project
-	return c, files.upload(ctx, a, service, a.NewPatience(cli.SendPatience))
-}
-
-// keepSetup lets --setup-file add to the setup of one job, or of an array's newest retry.
-func (f *retryFlags) keepSetup(ctx context.Context, service cli.Client, ids []entropy.JobID) error {
-	p := &f.project
-	if p.setup != "" || len(p.setupFiles) == 0 || len(ids) != 1 {
-		return nil
-	}
-	old, err := service.Job(ctx, ids[0])
-	if err == nil && old.Array != nil && old.Array.Retries != nil {
-		retries := old.Array.Retries.Jobs
-		old, err = service.Job(ctx, retries[len(retries)-1])
-	}
-	if err == nil && old.Spec.Setup != nil {
-		p.setup, p.setupFiles = old.Spec.Setup.Command, slices.Concat(old.Spec.Setup.Files, p.setupFiles)
-	}
-	return err
-}
 
 // registerOriginal adds the flag that turns off the following of retries.
 func registerOriginal(s *pflag.FlagSet, original *bool) {
@@ -204,7 +115,7 @@ func (w *waiter) noteRetried(ctx context.Context, j *entropy.Job) {
 		}
 		return
 	}
-	members, _ := arrayMembers(ctx, w.service, j.ID)
+	members, _ := ArrayMembers(ctx, w.service, j.ID)
 	current, _ := followMembers(ctx, w.service, j, members)
 	var bad []string
 	for i, m := range current {
@@ -213,7 +124,7 @@ func (w *waiter) noteRetried(ctx context.Context, j *entropy.Job) {
 		}
 	}
 	if len(bad) > 0 {
-		w.a.Notef("members that have not succeeded: %s", someOf(bad))
+		w.a.Notef("members that have not succeeded: %s", cli.Printable(human.Some(bad, 5)))
 	}
 }
 
@@ -236,7 +147,7 @@ func noteLeftovers(a *cli.App, dir string, all []leaving) {
 		})
 	}
 	if len(extra) > 0 {
-		a.Notef("warning: these files are not results, and may be from a failed attempt: %s", someOf(extra))
+		a.Notef("warning: these files are not results, and may be from a failed attempt: %s", cli.Printable(human.Some(extra, 5)))
 	}
 }
 

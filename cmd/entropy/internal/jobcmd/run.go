@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/host/terminal"
 )
 
@@ -44,7 +45,7 @@ const runExample = `  entropy run -- nvidia-smi
 const exitFabric = 125
 
 func runCommand(a *cli.App) *cobra.Command {
-	var f submitFlags
+	var f submit.Flags
 	var tty bool
 	c := &cobra.Command{
 		Use:         "run [flags] -- ARGV… | SCRIPT [ARG…]",
@@ -55,49 +56,54 @@ func runCommand(a *cli.App) *cobra.Command {
 	}
 	s := c.Flags()
 	s.SetInterspersed(false) // flags after the command's name are the command's own
-	f.register(s)
+	f.Register(s)
 	s.BoolVar(&tty, "pty", false, "allocate a pseudo-terminal, for an interactive shell or editor")
 	return a.Command(c, func(ctx context.Context, args []string) error {
-		return f.orScript(a, c, args, func(f *submitFlags, argv []string) error { return runJob(ctx, a, f, tty, argv) })
+		return f.OrScript(a, args, func(f *submit.Flags, argv []string) error { return runJob(ctx, a, f, tty, argv) })
 	})
 }
 
 // runJob submits a job and stays with it to its end.
-func runJob(ctx context.Context, a *cli.App, f *submitFlags, tty bool, args []string) error {
-	if f.graph.array != "" || f.graph.eachLine != "" {
+func runJob(ctx context.Context, a *cli.App, f *submit.Flags, tty bool, args []string) error {
+	if f.Array != "" || f.EachLine != "" {
 		return cli.Usagef("run does not support arrays").WithHint("use entropy submit --wait")
 	}
-	if f.maxAttempts == 0 {
-		f.maxAttempts = 1
-		f.noRetry = f.noRetry || !f.graph.preemptible && !f.graph.restartStuck // a preemptible job may have to begin again
+	if f.Spec.Retry.MaxAttempts == 0 {
+		f.Spec.Retry.MaxAttempts = 1
+		f.Spec.Retry.NoRetry = f.Spec.Retry.NoRetry || !f.Spec.Preemptible && !f.Spec.RestartStuck // a preemptible job may have to begin again
 	}
-	sub, files, err := prepare(ctx, a, f, args)
+	sub, files, err := submit.Prepare(ctx, a, f, args)
 	if err != nil {
 		return err
 	}
-	if err := addConsole(a, &sub.Spec, tty); err != nil {
+	if err := AddConsole(a, &sub.Spec, tty); err != nil {
 		return err
 	}
-	service, result, err := deliver(ctx, a, sub, files, f.notBefore)
+	service, result, err := submit.Deliver(ctx, a, sub, files, f.NotBefore)
 	if err != nil {
 		if ctx.Err() != nil && service != nil { // it may have been accepted all the same
-			(&runner{a: a, service: service, id: sub.ID}).abandon()
+			Abandon(a, service, sub.ID)
 		}
 		return err
 	}
-	return attend(ctx, a, service, result.ID, tty, sub.Spec.Console != nil)
+	return Attend(ctx, a, service, result.ID, tty, sub.Spec.Console != nil)
 }
 
-// attend stays with a job that was just submitted, and ends as its command does.
-func attend(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, tty, console bool) error {
+// Abandon cancels a job whose submission was interrupted.
+func Abandon(a *cli.App, service cli.Client, id entropy.JobID) {
+	(&runner{a: a, service: service, id: id}).abandon()
+}
+
+// Attend stays with a job that was just submitted, and ends as its command does.
+func Attend(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, tty, console bool) error {
 	r := &runner{a: a, service: service, id: id, tty: tty, console: console, own: make(chan os.Signal, 1)}
 	signals := a.TakeSignals()
 	return r.run(context.WithoutCancel(ctx), signals)
 }
 
-// addConsole asks that this command be connected with the job. A Go handler has no
+// AddConsole asks that this command be connected with the job. A Go handler has no
 // input and output of its own: its log is followed.
-func addConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
+func AddConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
 	if spec.Handler != "" {
 		if tty {
 			return cli.Usagef("--pty and --handler cannot be combined")
@@ -105,7 +111,7 @@ func addConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
 		return nil
 	}
 	spec.Console = &entropy.Console{TTY: tty}
-	spec.Require = joined(spec.Require, map[string]string{entropy.LabelConsole: "yes"})
+	spec.Require = submit.Overlay(spec.Require, map[string]string{entropy.LabelConsole: "yes"})
 	if !tty {
 		return nil
 	}
@@ -113,7 +119,7 @@ func addConsole(a *cli.App, spec *entropy.JobSpec, tty bool) error {
 		spec.Console.Rows, spec.Console.Cols, _ = terminal.Size(f) // 0 is a usual size
 	}
 	if _, given := spec.Env["TERM"]; !given && a.Env("TERM") != "" {
-		spec.Env = joined(spec.Env, map[string]string{"TERM": a.Env("TERM")})
+		spec.Env = submit.Overlay(spec.Env, map[string]string{"TERM": a.Env("TERM")})
 	}
 	return spec.Validate()
 }
@@ -204,7 +210,7 @@ func (r *runner) sayWhy(ctx context.Context) {
 		why = x.Causes[0].Text
 	}
 	improveFixes(ctx, r.a, r.service, &x)
-	r.a.Notef("job %s is waiting: %s", refOf(ctx, r.service, r.id), cli.Printable(why))
+	r.a.Notef("job %s is waiting: %s", cli.RefOf(ctx, r.service, r.id), cli.Printable(why))
 	if len(x.Causes) > 0 && x.Causes[0].Fix != "" {
 		fmt.Fprintf(r.a.Stderr, "  next: %s\n", cli.Printable(x.Causes[0].Fix))
 	}
@@ -250,7 +256,7 @@ func (r *runner) cancel(ctx context.Context) {
 	}
 }
 
-// abandon cancels the job in the little time that a process has that was told to go.
+// Abandon cancels the job in the little time that a process has that was told to go.
 func (r *runner) abandon() {
 	ctx, stop := context.WithTimeout(context.Background(), 3*time.Second)
 	defer stop()

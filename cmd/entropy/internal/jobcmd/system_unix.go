@@ -3,7 +3,6 @@
 package jobcmd
 
 import (
-	"errors"
 	"os"
 	"os/signal"
 	"syscall"
@@ -19,13 +18,4 @@ func failInBackground() { signal.Ignore(syscall.SIGTTIN) }
 func inForeground(terminal *os.File) bool {
 	group, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
 	return err != nil || group == unix.Getpgrp()
-}
-
-// lockFile waits for the file's exclusive lock, which lasts until the file is closed.
-func lockFile(f *os.File) error {
-	for {
-		if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); !errors.Is(err, unix.EINTR) {
-			return err
-		}
-	}
 }

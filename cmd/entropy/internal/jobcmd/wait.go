@@ -11,20 +11,18 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
-
-// maxWaited bounds the jobs of one wait.
-const maxWaited = 100_000
 
 const waitLong = `Wait for jobs to finish, and print one line for each as it finishes. "-" reads jobs from
 standard input, one per line. If the control plane restarts, wait reconnects. For an
 array, it also waits for the retries of its members that have been submitted.
 
 Exit codes: 0 if all jobs succeeded, 7 if any failed or was canceled, 8 on timeout.
-Ctrl-C exits with 130 and does not affect the jobs.` + refsHelp
+Ctrl-C exits with 130 and does not affect the jobs.` + cli.RefsHelp
 
 func waitCommand(a *cli.App) *cobra.Command {
-	var o waitOptions
+	var o WaitOptions
 	c := &cobra.Command{
 		Use:     "wait JOB… | -",
 		Short:   "Wait for jobs to finish",
@@ -33,23 +31,24 @@ func waitCommand(a *cli.App) *cobra.Command {
 		Args:    cli.Argument(1, -1, "a job ID"),
 	}
 	cli.DurationVar(c.Flags(), &o.timeout, "timeout", 0, "stop waiting after `DURATION` and exit with 8 (default: no limit)")
-	registerOriginal(c.Flags(), &o.original)
+	registerOriginal(c.Flags(), &o.Original)
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := cli.NotNegative(map[string]time.Duration{"timeout": o.timeout}); err != nil {
 			return err
 		}
-		service, ids, err := connectJobs(ctx, a, args)
+		service, ids, err := cli.ConnectJobs(ctx, a, args)
 		if err != nil || len(ids) == 0 {
 			return err
 		}
-		return waitFor(ctx, a, service, ids, o)
+		return WaitFor(ctx, a, service, ids, o)
 	})
 }
 
-type waitOptions struct {
+// WaitOptions say how [WaitFor] waits, and what it prints.
+type WaitOptions struct {
 	timeout  time.Duration // 0: none
-	quiet    bool          // say nothing on stdout
-	original bool          // ignore the retries of arrays
+	Quiet    bool          // say nothing on stdout
+	Original bool          // ignore the retries of arrays
 }
 
 const (
@@ -63,9 +62,9 @@ const (
 	answerSlack = 3 * time.Second
 )
 
-// waitFor waits until every job has ended. Its error carries the exit code.
-func waitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, o waitOptions) error {
-	w := &waiter{a: a, service: service, quiet: o.quiet, original: o.original, patience: a.NewPatience(cli.SendPatience)}
+// WaitFor waits until every job has ended. Its error carries the exit code.
+func WaitFor(ctx context.Context, a *cli.App, service cli.Client, ids []entropy.JobID, o WaitOptions) error {
+	w := &waiter{a: a, service: service, quiet: o.Quiet, original: o.Original, patience: a.NewPatience(cli.SendPatience)}
 	if o.timeout > 0 {
 		w.deadline = a.Now().Add(o.timeout)
 		var cancel context.CancelFunc
@@ -170,7 +169,7 @@ func (w *waiter) end(j *entropy.Job) error {
 	if w.quiet {
 		if n := len(j.Artifacts); n > 0 && j.State == entropy.Succeeded && j.Spec.Batch == nil { // sbatch fetches them
 			ref := cli.JobRef(j)
-			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, counted(n, "artifact"), ref, ref)
+			w.a.Notef("job %s produced %s; download with: entropy artifacts get %s -O job-%s", ref, human.Count(n, "artifact"), ref, ref)
 		}
 		return nil
 	}
@@ -236,12 +235,4 @@ func diagnosis(j *entropy.Job) string {
 		return "entropy explain " + ref
 	}
 	return "entropy job " + ref
-}
-
-// counted returns "1 job" or "2 jobs".
-func counted[N int | int64](n N, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
 }

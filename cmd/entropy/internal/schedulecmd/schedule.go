@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 )
 
 const scheduleLong = `Run a job on a cron schedule.
@@ -78,7 +79,7 @@ func scheduleCreateCommand(a *cli.App) *cobra.Command {
 		Example: `  entropy schedule create nightly --cron "0 3 * * 1-5" --zone Europe/Berlin -- ./backup
   entropy schedule create poll --cron "*/10 * * * *" --overlap skip --run-timeout 5m -- ./poll
   entropy schedule create report --cron @monthly --catch-up last --mem 4G -- ./report`}
-	job := jobcmd.NewTemplate(c.Flags())
+	job := submit.NewTemplate(c.Flags())
 	f.Register(c.Flags())
 	return a.Command(c, func(ctx context.Context, args []string) error {
 		if err := nameThenCommand(c, args); err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 )
 
 const updateLong = `Change a schedule. It keeps its history, and jobs that it has already submitted run on
@@ -31,7 +31,7 @@ func updateCommand(a *cli.App) *cobra.Command {
 		Example: `  entropy schedule update nightly --cron "30 2 * * *"
   entropy schedule update nightly --mem 8G -- ./backup --full`}
 	s := c.Flags()
-	job := jobcmd.NewTemplate(s)
+	job := submit.NewTemplate(s)
 	s.StringVar(&cron, "cron", "", "`CRON` expression that sets when it fires")
 	s.StringVar(&zone, "zone", "", "time `ZONE` of the cron expression, such as Europe/Berlin")
 	s.StringVar(&catchUp, "catch-up", "", "`POLICY` for missed runs: none, last or all")
@@ -60,7 +60,7 @@ func updateCommand(a *cli.App) *cobra.Command {
 }
 
 // changeJob sets the job of change to the schedule's current job, changed by the flags and argv.
-func changeJob(ctx context.Context, a *cli.App, job *jobcmd.Template, change *entropy.ScheduleSpec, argv []string) error {
+func changeJob(ctx context.Context, a *cli.App, job *submit.Template, change *entropy.ScheduleSpec, argv []string) error {
 	old, err := schedule(ctx, a, change.Name, 0)
 	if err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
 )
 
 // Names are the Slurm commands that the program provides.
@@ -21,7 +20,7 @@ const (
 // Commands returns Slurm's commands. The help does not list them.
 func Commands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
-		jobcmd.SbatchCommand(a), jobcmd.SrunCommand(a),
+		sbatchCommand(a), srunCommand(a),
 		squeueCommand(a), sacctCommand(a), sinfoCommand(a), scancelCommand(a), scontrolCommand(a), sacctmgrCommand(a),
 	}
 }
@@ -36,6 +35,6 @@ func Group(a *cli.App) *cobra.Command {
 	return a.Group(&cobra.Command{Use: "slurm", Short: "Use Slurm's commands: sbatch, squeue and others", Long: groupLong},
 		installCommand(a),
 		uninstallCommand(a),
-		jobcmd.SlurmFetchCommand(a),
+		slurmFetchCommand(a),
 	)
 }

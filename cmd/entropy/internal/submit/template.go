@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"context"
@@ -16,16 +16,13 @@ import (
 
 // Template holds the flags of submit that describe the job of a schedule.
 type Template struct {
-	flags submitFlags
-	set   *pflag.FlagSet
-	names []string
+	flags Flags
 }
 
-// NewTemplate adds the job flags to s, which must have no other flags yet.
+// NewTemplate adds the job flags to s.
 func NewTemplate(s *pflag.FlagSet) *Template {
-	t := &Template{set: s}
-	t.flags.register(s)
-	s.VisitAll(func(f *pflag.Flag) { t.names = append(t.names, f.Name) })
+	t := new(Template)
+	t.flags.Register(s)
 	for _, name := range []string{"id", "idempotency-key", "not-before"} {
 		_ = s.MarkHidden(name) // they name one job, and are refused
 	}
@@ -33,18 +30,18 @@ func NewTemplate(s *pflag.FlagSet) *Template {
 }
 
 // Changed reports whether any job flag was given.
-func (t *Template) Changed() bool { return slices.ContainsFunc(t.names, t.set.Changed) }
+func (t *Template) Changed() bool { return t.flags.GivenOption() != "" }
 
 // Define sets the job of spec from the flags and argv, and uploads its inputs.
 func (t *Template) Define(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, argv []string) (cli.Client, error) {
-	f, argv, err := t.flags.scheduled(t.set, argv)
+	f, argv, err := t.flags.scheduled(argv)
 	if err != nil {
 		return nil, err
 	}
 	if f.done != nil {
 		defer f.done()
 	}
-	sub, files, err := prepare(ctx, a, f, argv)
+	sub, files, err := Prepare(ctx, a, f, argv)
 	if err != nil {
 		return nil, err
 	}
@@ -55,26 +52,24 @@ func (t *Template) Define(ctx context.Context, a *cli.App, spec *entropy.Schedul
 // Change changes the job of spec by the given flags and argv, and uploads the new inputs.
 func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, argv []string) error {
 	old := spec.Job
-	if !t.set.Changed("cwd") {
-		t.flags.cwd = old.Cwd // it decides whether the command is a local file
+	if !t.flags.given.Changed("cwd") {
+		t.flags.Spec.Cwd = old.Cwd // it decides whether the command is a local file
 	}
 	t.changeArray(spec)
-	f, argv, err := t.flags.scheduled(t.set, argv)
+	f, argv, err := t.flags.scheduled(argv)
 	if err != nil {
 		return err
 	}
-	given := t.set
 	if f.done != nil {
 		defer f.done()
-		given = f.header
 	}
-	sub, files, err := changed(ctx, a, given, f, &entropy.Job{Spec: old}, argv)
+	sub, files, err := changed(ctx, a, f, &entropy.Job{Spec: old}, argv)
 	if err != nil {
 		return err
 	}
 	files.makeExecutable(f.script)
 	if len(argv) > 0 {
-		if f.project.dir != "" {
+		if f.ProjectDir != "" {
 			sub.Spec.Project = nil // so that the command is looked for in the new one
 		}
 		setup := sub.Spec.Setup
@@ -85,7 +80,7 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 		sub.Spec.Setup = setup
 	}
 	spec.Job = sub.Spec
-	if err := files.describe(&spec.Job); err != nil {
+	if err := files.Describe(&spec.Job); err != nil {
 		return err
 	}
 	files.keepUnreplaced(&spec.Job, &old)
@@ -93,12 +88,12 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 		return err
 	}
 	if sub.Array != nil {
-		if spec.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
+		if spec.Array != nil && sub.Array.MaxRunning == 0 && !f.given.Changed("max-running") {
 			sub.Array.MaxRunning = spec.Array.MaxRunning
 		}
 		spec.Array = sub.Array
 	}
-	if given.Changed("hold") {
+	if f.given.Changed("hold") {
 		spec.Hold = sub.Hold
 	}
 	_, err = uploadScheduled(ctx, a, spec, files)
@@ -107,9 +102,9 @@ func (t *Template) Change(ctx context.Context, a *cli.App, spec *entropy.Schedul
 
 // changeArray applies the flags that remove the array of spec, or change it without naming its members.
 func (t *Template) changeArray(spec *entropy.ScheduleSpec) {
-	g, given := &t.flags.graph, t.set.Changed
+	g, given := &t.flags, t.flags.given.Changed
 	switch {
-	case g.array != "" || g.eachLine != "":
+	case g.Array != "" || g.EachLine != "":
 	case given("array") || given("each-line"):
 		spec.Array = nil
 	case spec.Array != nil:
@@ -123,7 +118,7 @@ func (t *Template) changeArray(spec *entropy.ScheduleSpec) {
 }
 
 // keepUnreplaced adds to spec the old inputs for which files has no file or directory of the same name.
-func (files inputFiles) keepUnreplaced(spec, old *entropy.JobSpec) {
+func (files Files) keepUnreplaced(spec, old *entropy.JobSpec) {
 	top := func(path string) string { name, _, _ := strings.Cut(path, "/"); return name }
 	given := make(map[string]bool)
 	for i := range files {
@@ -134,7 +129,7 @@ func (files inputFiles) keepUnreplaced(spec, old *entropy.JobSpec) {
 }
 
 // keepExecutable makes the files executable that replace executable inputs, such as the command.
-func (files inputFiles) keepExecutable(old *entropy.JobSpec) {
+func (files Files) keepExecutable(old *entropy.JobSpec) {
 	if len(old.Command) == 0 {
 		return
 	}
@@ -156,7 +151,7 @@ func (files inputFiles) keepExecutable(old *entropy.JobSpec) {
 }
 
 // uploadScheduled checks a schedule and uploads the inputs of its job.
-func uploadScheduled(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, files inputFiles) (cli.Client, error) {
+func uploadScheduled(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec, files Files) (cli.Client, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}
@@ -164,17 +159,17 @@ func uploadScheduled(ctx context.Context, a *cli.App, spec *entropy.ScheduleSpec
 	if err != nil {
 		return nil, err
 	}
-	return service, files.upload(ctx, a, service, a.NewPatience(cli.SendPatience))
+	return service, files.Upload(ctx, a, service, a.NewPatience(cli.SendPatience))
 }
 
 // scheduled returns the flags and the command line of a schedule's jobs. A script
 // that lies here is shipped, with the flags in its header, as submit does it; what
 // has a full path or is found in PATH is the workers' own.
-func (f *submitFlags) scheduled(given *pflag.FlagSet, argv []string) (*submitFlags, []string, error) {
-	if f.id != "" || f.key != "" || f.notBefore != "" {
+func (f *Flags) scheduled(argv []string) (*Flags, []string, error) {
+	if f.id != "" || f.key != "" || f.NotBefore != "" {
 		return nil, nil, cli.Usagef("--id, --idempotency-key and --not-before apply to a single job and cannot be used in a schedule")
 	}
-	if len(argv) == 0 || filepath.IsAbs(argv[0]) || f.cwd != "" {
+	if len(argv) == 0 || filepath.IsAbs(argv[0]) || f.Spec.Cwd != "" {
 		return f, argv, nil
 	}
 	if _, err := exec.LookPath(argv[0]); err == nil && !strings.Contains(argv[0], "/") {
@@ -184,13 +179,13 @@ func (f *submitFlags) scheduled(given *pflag.FlagSet, argv []string) (*submitFla
 	if err != nil || script == nil {
 		return f, argv, err
 	}
-	merged, err := script.flags(given, f)
+	merged, err := script.flags(f.given)
 	if err != nil {
 		script.close()
 		return nil, nil, err
 	}
 	merged.done = script.close
-	if merged.notBefore != "" {
+	if merged.NotBefore != "" {
 		script.close()
 		return nil, nil, cli.Usagef("%s: --not-before applies to a single job and cannot be used in a schedule", script.path)
 	}

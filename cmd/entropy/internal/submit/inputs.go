@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"context"
@@ -22,13 +22,14 @@ type inputFile struct {
 	dir     *snapshot.Snapshot // of a directory that is shipped as a tree; Input then has only a path
 	project bool               // the tree is the job's project, and has no path
 	blobs   []snapshot.Blob    // of the tree, once a spec names it
-	entry   *tree.Entry        // of a file in a tree; see inputFiles.inTree
+	entry   *tree.Entry        // of a file in a tree; see Files.inTree
 }
 
-type inputFiles []inputFile
+// Files are the local files and directories of one or more jobs.
+type Files []inputFile
 
-// describe sets the inputs of a spec, and its project if there is one.
-func (files inputFiles) describe(spec *entropy.JobSpec) (err error) {
+// Describe sets the inputs of a spec, and its project if there is one.
+func (files Files) Describe(spec *entropy.JobSpec) (err error) {
 	spec.Inputs, spec.InputTrees = nil, nil
 	for i := range files {
 		f := &files[i]
@@ -50,13 +51,13 @@ func (files inputFiles) describe(spec *entropy.JobSpec) (err error) {
 }
 
 // makeExecutable lets the job run the file of this path, whatever its mode is here.
-func (files inputFiles) makeExecutable(path string) {
+func (files Files) makeExecutable(path string) {
 	abs, err := filepath.Abs(path)
 	for i := range files {
 		if err == nil && path != "" && files[i].local == abs {
 			files[i].makeExecutable()
 		}
-		if name := pathBelow(files[i].local, path); files[i].project && name != "" {
+		if name := PathBelow(files[i].local, path); files[i].project && name != "" {
 			if f := files[i : i+1].inTree(name); f != nil {
 				f.makeExecutable()
 			}
@@ -76,11 +77,11 @@ const maxListed = 32
 
 // gatherInputs finds and hashes the files that the paths name. A file keeps its
 // base name; a directory comes with everything below it, empty directories too, under its own name.
-func gatherInputs(ctx context.Context, paths []string) (inputFiles, error) {
+func gatherInputs(ctx context.Context, paths []string) (Files, error) {
 	if slices.Contains(paths, "") {
 		return nil, cli.Usagef("--input needs a path, but it is empty").WithHint("if it comes from a shell variable, check that the variable is set; use . for the current directory")
 	}
-	var files inputFiles
+	var files Files
 	for _, p := range paths {
 		more, err := gatherInput(ctx, p)
 		if err != nil {
@@ -106,7 +107,7 @@ func localError(ctx context.Context, flag, path string, err error) error {
 	return cli.Usagef("%s %s: %v", flag, path, err).WithHint("give a readable file or directory on this machine")
 }
 
-func gatherInput(ctx context.Context, path string) (inputFiles, error) {
+func gatherInput(ctx context.Context, path string) (Files, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {
 		return nil, err
@@ -124,10 +125,10 @@ func gatherInput(ctx context.Context, path string) (inputFiles, error) {
 		return nil, cli.Usagef("%s is not a regular file or a directory", abs)
 	}
 	sum, err := snapshot.HashFile(ctx, abs, info, snapshot.DefaultCacheDir())
-	return inputFiles{{local: abs, Input: entropy.Input{Path: name, SHA256: sum, Size: info.Size(), Mode: uint32(info.Mode().Perm())}}}, err
+	return Files{{local: abs, Input: entropy.Input{Path: name, SHA256: sum, Size: info.Size(), Mode: uint32(info.Mode().Perm())}}}, err
 }
 
-func gatherDir(ctx context.Context, abs, name string) (files inputFiles, err error) {
+func gatherDir(ctx context.Context, abs, name string) (files Files, err error) {
 	s, err := snapshot.Input(ctx, abs, snapshot.Options{CacheDir: snapshot.DefaultCacheDir()})
 	if err == nil {
 		err = s.Hash(ctx)
@@ -137,10 +138,10 @@ func gatherDir(ctx context.Context, abs, name string) (files inputFiles, err err
 	}
 	entries := s.Entries()
 	if len(entries) > maxListed || slices.ContainsFunc(entries, func(e tree.Entry) bool { return e.Kind == tree.Link }) {
-		return inputFiles{{local: abs, dir: s, Input: entropy.Input{Path: name}}}, nil
+		return Files{{local: abs, dir: s, Input: entropy.Input{Path: name}}}, nil
 	}
 	if len(entries) == 0 {
-		return inputFiles{{local: abs, Input: entropy.Input{Path: name, Dir: true}}}, nil
+		return Files{{local: abs, Input: entropy.Input{Path: name, Dir: true}}}, nil
 	}
 	for i, e := range entries {
 		in := entropy.Input{Path: name + "/" + e.Path, SHA256: e.SHA256, Size: e.Size, Mode: e.Mode, Dir: e.Kind == tree.Dir}
@@ -151,8 +152,8 @@ func gatherDir(ctx context.Context, abs, name string) (files inputFiles, err err
 	return files, nil
 }
 
-// upload ships the contents that the control plane does not have yet, each once.
-func (files inputFiles) upload(ctx context.Context, a *cli.App, service cli.Client, p *cli.Patience) error {
+// Upload ships the contents that the control plane does not have yet, each once.
+func (files Files) Upload(ctx context.Context, a *cli.App, service cli.Client, p *cli.Patience) error {
 	var blobs []snapshot.Blob
 	for i := range files {
 		if f := &files[i]; f.dir == nil && !f.Dir {

@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"cmp"
@@ -58,7 +58,7 @@ func unusableForSubmit(option string) string {
 	if slices.Contains(translatedOptions, option) {
 		return ""
 	}
-	return cmp.Or(unusableForSbatch(option), map[string]string{
+	return cmp.Or(UnusableForSbatch(option), map[string]string{
 		"output": "read the output with entropy logs JOB", "error": "read standard error with entropy logs --stderr JOB",
 		"mail-type": "use --notify", "mail-user": "use --notify",
 	}[option], "it works with entropy sbatch")
@@ -128,13 +128,13 @@ func (s *script) adopt(now time.Time) (said []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.shape.Nodes > 1 {
-		t.add("env", "SLURM_JOB_NUM_NODES="+strconv.Itoa(t.shape.Nodes))
+	if t.Shape.Nodes > 1 {
+		t.add("env", "SLURM_JOB_NUM_NODES="+strconv.Itoa(t.Shape.Nodes))
 	}
-	if t.shape.CPUs > 0 {
+	if t.Shape.CPUs > 0 {
 		t.add("env", "SLURM_CPUS_PER_TASK="+cmp.Or(o["cpus-per-task"], "1"))
 	}
-	if len(t.anyOf) > 0 || t.isSingleton() {
+	if len(t.AnyOf) > 0 || t.IsSingleton() {
 		t.notes = append(t.notes, "a choice of nodes or features, and --dependency=singleton, are ignored; they work with entropy sbatch")
 	}
 	if slices.ContainsFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark }) {
@@ -142,9 +142,9 @@ func (s *script) adopt(now time.Time) (said []string, err error) {
 	} else {
 		s.variables = slurmVariables
 	}
-	if len(t.words) > 0 {
-		s.directives = append([]directive{{s.foreign[0].line, t.words}}, s.directives...)
-		said = append(said, fmt.Sprintf("%s: using %s lines as: %s", s.path, s.foreign[0].mark, strings.Join(t.words, " ")))
+	if len(t.Words) > 0 {
+		s.directives = append([]directive{{s.foreign[0].line, t.Words}}, s.directives...)
+		said = append(said, fmt.Sprintf("%s: using %s lines as: %s", s.path, s.foreign[0].mark, strings.Join(t.Words, " ")))
 	}
 	for _, note := range t.notes {
 		notes = append(notes, s.path+": "+note)
@@ -153,8 +153,8 @@ func (s *script) adopt(now time.Time) (said []string, err error) {
 }
 
 // warnOfLostFiles returns a warning if a script for another scheduler would lose the files that it writes.
-func (s *script) warnOfLostFiles(f *submitFlags) []string {
-	if len(s.foreign) == 0 || len(f.artifact) > 0 || f.cwd != "" {
+func (s *script) warnOfLostFiles(f *Flags) []string {
+	if len(s.foreign) == 0 || len(f.Spec.Artifacts) > 0 || f.Spec.Cwd != "" {
 		return nil
 	}
 	return []string{"warning: " + s.path + " runs in a scratch directory, and the files that it writes there are deleted; " +

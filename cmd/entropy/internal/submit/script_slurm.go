@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"cmp"
@@ -21,15 +21,15 @@ var translatedOptions = strings.Fields(`account array begin constraint cpus-per-
 // translation builds the flags of entropy submit that mean the same as options of Slurm.
 type translation struct {
 	options slurm.Options
-	shape   slurm.Shape
-	words   []string
+	Shape   slurm.Shape
+	Words   []string
 	notes   []string       // where the meaning differs
-	anyOf   []entropy.Need // alternatives, which no flag can express
+	AnyOf   []entropy.Need // alternatives, which no flag can express
 }
 
 func (t *translation) add(name, value string) {
 	if value != "" {
-		t.words = append(t.words, "--"+name, value)
+		t.Words = append(t.Words, "--"+name, value)
 	}
 }
 
@@ -38,7 +38,7 @@ func translate(o slurm.Options, now time.Time) (*translation, error) {
 	if err != nil {
 		return nil, cli.Usagef("%v", err)
 	}
-	t := &translation{options: o, shape: shape}
+	t := &translation{options: o, Shape: shape}
 	if shape.Nodes > 1 { // Slurm runs the script on the first node
 		t.add("nodes", strconv.Itoa(shape.Nodes))
 		t.add("launch", entropy.LaunchFirst)
@@ -56,7 +56,7 @@ func translate(o slurm.Options, now time.Time) (*translation, error) {
 	}
 	for _, name := range []string{"hold", "no-requeue"} {
 		if o.Has(name) {
-			t.words = append(t.words, "--"+name)
+			t.Words = append(t.Words, "--"+name)
 		}
 	}
 	return t, nil
@@ -68,15 +68,15 @@ func (t *translation) place() error {
 	switch {
 	case err != nil:
 		return err
-	case len(hosts) == 1 && t.shape.Nodes == 1:
+	case len(hosts) == 1 && t.Shape.Nodes == 1:
 		t.add("worker", hosts[0])
-	case len(hosts) <= t.shape.Nodes:
+	case len(hosts) <= t.Shape.Nodes:
 		for rank, host := range hosts {
 			t.add("member", fmt.Sprintf("%d: --require %s=%s", rank, entropy.LabelWorker, host))
 		}
 	default:
 		for _, host := range hosts {
-			t.anyOf = append(t.anyOf, entropy.Need{Require: map[string]string{entropy.LabelWorker: host}})
+			t.AnyOf = append(t.AnyOf, entropy.Need{Require: map[string]string{entropy.LabelWorker: host}})
 		}
 	}
 	constraint := strings.Trim(t.options["constraint"], "[]")
@@ -89,8 +89,8 @@ func (t *translation) place() error {
 		}
 		return nil
 	}
-	places := t.anyOf
-	if t.anyOf = nil; len(places) == 0 {
+	places := t.AnyOf
+	if t.AnyOf = nil; len(places) == 0 {
 		places = make([]entropy.Need, 1)
 	}
 	for choice := range strings.SplitSeq(constraint, "|") {
@@ -99,7 +99,7 @@ func (t *translation) place() error {
 			return err
 		}
 		for _, p := range places {
-			t.anyOf = append(t.anyOf, entropy.Need{Require: joined(p.Require, labels)})
+			t.AnyOf = append(t.AnyOf, entropy.Need{Require: Overlay(p.Require, labels)})
 		}
 	}
 	return nil
@@ -117,7 +117,7 @@ func features(list string) (labels []string) {
 }
 
 func (t *translation) resources() error {
-	s := &t.shape
+	s := &t.Shape
 	if s.CPUs > 0 {
 		t.add("cpus", strconv.Itoa(s.CPUs))
 	}
@@ -158,7 +158,7 @@ func (t *translation) times(now time.Time) error {
 // singleton is the dependency on earlier jobs of the same name. Only sbatch looks them up.
 const singleton = "singleton"
 
-func (t *translation) isSingleton() bool {
+func (t *translation) IsSingleton() bool {
 	return slices.Contains(strings.Split(t.options["dependency"], ","), singleton)
 }
 

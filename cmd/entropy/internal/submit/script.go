@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"bufio"
@@ -52,9 +52,9 @@ const (
 // that lies here and is to be shipped: a script, with the flags in its header, or a
 // compiled program that is named by a relative path. It returns nil for a command of
 // the worker's. A file that could run nowhere is an error.
-func (f *submitFlags) readScript(word string) (*script, error) {
+func (f *Flags) readScript(word string) (*script, error) {
 	info, err := os.Stat(word)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() || f.handler != "" {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() || f.Spec.Handler != "" {
 		return nil, nil // placeCommand has the last word
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func (f *submitFlags) readScript(word string) (*script, error) {
 	p, err := runnable.Read(s.shipped)
 	if err != nil || p.Interpreter == "" {
 		switch _, elsewhere := exec.LookPath(word); {
-		case f.cwd != "" || f.image != "", // there the word may name another file
+		case f.Spec.Cwd != "" || f.Spec.Image != "", // there the word may name another file
 			err == nil && filepath.IsAbs(word),
 			!strings.Contains(word, "/") && elsewhere == nil:
 			s.close()
@@ -128,8 +128,8 @@ func (s *script) close() {
 
 // interpreted says that a script's interpreter is missing, where the workers are
 // likely to be like this machine: it runs Linux, and no other is asked for.
-func (f *submitFlags) interpreted(name string, p runnable.Program) error {
-	if f.image != "" || len(f.require) > 0 || f.worker != "" || runtime.GOOS != "linux" {
+func (f *Flags) interpreted(name string, p runnable.Program) error {
+	if f.Spec.Image != "" || len(f.require) > 0 || f.worker != "" || runtime.GOOS != "linux" {
 		return nil
 	}
 	if missing := p.Missing(); missing != "" {
@@ -243,11 +243,11 @@ func splitWords(line string) (words []string, err error) {
 // flags returns the flags of the header, overridden by those that were given on
 // the command line. Only what says what the job is may stand in a header: not its
 // ID, nor what this command is to do.
-func (s *script) flags(given *pflag.FlagSet, line *submitFlags) (*submitFlags, error) {
-	merged := new(submitFlags)
+func (s *script) flags(given *pflag.FlagSet) (*Flags, error) {
+	merged := new(Flags)
 	header := pflag.NewFlagSet(s.path, pflag.ContinueOnError)
 	header.Usage = func() {}
-	merged.register(header)
+	merged.Register(header)
 	for _, d := range s.directives {
 		if err := header.Parse(d.words); err != nil {
 			return nil, cli.Usagef("%s:%d: %v", s.path, d.line, err).WithHint("%s lines take the flags of entropy submit; see entropy submit --help", directiveMark)
@@ -262,11 +262,10 @@ func (s *script) flags(given *pflag.FlagSet, line *submitFlags) (*submitFlags, e
 	if err := override(header, given); err != nil {
 		return nil, err
 	}
-	if s.inProject = pathBelow(merged.project.dir, s.shipped); s.inProject == "" {
+	if s.inProject = PathBelow(merged.ProjectDir, s.shipped); s.inProject == "" {
 		merged.input = append(slices.DeleteFunc(merged.input, func(p string) bool { return filepath.Clean(p) == filepath.Clean(s.path) }), s.shipped)
 	}
-	merged.script, merged.header = s.shipped, header
-	merged.wait, merged.waitTimeout = line.wait, line.waitTimeout
+	merged.script = s.shipped
 	return merged, nil
 }
 

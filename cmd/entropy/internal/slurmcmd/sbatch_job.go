@@ -1,4 +1,4 @@
-package jobcmd
+package slurmcmd
 
 import (
 	"bytes"
@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"os/exec"
 	"os/user"
@@ -16,10 +15,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -31,15 +29,12 @@ type batchJob struct {
 	given slurm.Options // on the command line and in the environment
 	brief bool          // a program reads the notes: leave out those that need no attention
 
-	script      *script
-	text        []byte        // of the script
-	options     slurm.Options // given, over those of the script
-	translation *translation
-	flags       *submitFlags
-	dir         string // the working directory on this host
-	mails       bool   // the spec's notification comes from --mail-type
-	sub         entropy.Submission
-	files       inputFiles
+	script submit.BatchScript
+	text   []byte // of the script
+	dir    string // the working directory on this host
+	mails  bool   // the spec's notification comes from --mail-type
+	sub    entropy.Submission
+	files  submit.Files
 
 	service cli.Client
 	id      entropy.JobID
@@ -47,32 +42,11 @@ type batchJob struct {
 }
 
 const (
-	// scriptName is the input that holds the script. Slurm names its copy so, too.
-	scriptName = "slurm_script"
 	// maxScript is Slurm's default limit of a script's size, in bytes.
 	maxScript = 4 << 20
 	// slurmGrace is Slurm's default time between SIGTERM and SIGKILL.
 	slurmGrace = 30 * time.Second
 )
-
-// batchOptions are the options of sbatch that have an effect beyond translatedOptions, or need none.
-var batchOptions = strings.Fields(`chdir comment deadline error exclude export export-file get-user-env ignore-pbs input mail-type mail-user nodefile
-	open-mode output parsable quiet shared ship signal test-only verbose wait wait-all-nodes wrap`)
-
-// unusableForSbatch returns why sbatch ignores an option, or "".
-func unusableForSbatch(option string) string {
-	if slices.Contains(translatedOptions, option) || slices.Contains(batchOptions, option) {
-		return ""
-	}
-	return cmp.Or(map[string]string{"exclusive": "reserve a whole worker by its number of CPUs, with --cpus-per-task",
-		"qos": "use priorities and queue limits instead", "container": "use entropy submit --image IMAGE"}[option], noEquivalent)
-}
-
-func (b *batchJob) close() {
-	if b.script != nil {
-		os.RemoveAll(filepath.Dir(b.script.shipped))
-	}
-}
 
 // prepareScript reads the script that the arguments of sbatch name, and builds its submission.
 func (b *batchJob) prepareScript(ctx context.Context, args []string) (err error) {
@@ -95,7 +69,7 @@ func (b *batchJob) prepareScript(ctx context.Context, args []string) (err error)
 		return err
 	}
 	for _, option := range b.given.Names() {
-		if why := unusableForSbatch(option); why != "" {
+		if why := submit.UnusableForSbatch(option); why != "" {
 			b.a.Notef("--%s is ignored; %s", option, why)
 		}
 	}
@@ -144,17 +118,17 @@ func cleanScript(path string, text []byte) ([]byte, error) {
 
 // prepare builds the submission of the script in b.text. Path names the script in messages.
 func (b *batchJob) prepare(ctx context.Context, path, name string, args []string) (err error) {
-	if err := b.readOptions(path); err != nil {
+	if err := b.script.Read(b.a, path, b.text, b.given); err != nil {
 		return err
 	}
-	f := b.flags
-	if f.image != "" || f.handler != "" {
+	f := b.script.Flags
+	if f.Spec.Image != "" || f.Spec.Handler != "" {
 		return cli.Usagef("a batch script cannot have --image or --handler; use entropy submit for it")
 	}
-	f.name, f.maxAttempts = cmp.Or(f.name, name), cmp.Or(f.maxAttempts, 1)
-	chosen := f.cwd
-	f.cwd = ""
-	if b.sub, b.files, err = prepare(ctx, b.a, f, append([]string{"./" + scriptName}, args...)); err != nil {
+	f.Spec.Name, f.Spec.Retry.MaxAttempts = cmp.Or(f.Spec.Name, name), cmp.Or(f.Spec.Retry.MaxAttempts, 1)
+	chosen := f.Spec.Cwd
+	f.Spec.Cwd = ""
+	if b.sub, b.files, err = submit.Prepare(ctx, b.a, f, append([]string{"./" + submit.ScriptName}, args...)); err != nil {
 		return err
 	}
 	spec := &b.sub.Spec
@@ -164,62 +138,13 @@ func (b *batchJob) prepare(ctx context.Context, path, name string, args []string
 	if b.sub.Array != nil && b.sub.Array.Replace == "" && slices.ContainsFunc(args, func(s string) bool { return strings.Contains(s, entropy.DefaultReplace) }) {
 		b.sub.Array.Replace = "\x01" // Slurm replaces nothing in the arguments
 	}
-	spec.AnyOf, spec.Batch = b.translation.anyOf, &entropy.Batch{User: loginName(b.a), Comment: b.options["comment"], Variables: b.variables()}
+	spec.AnyOf, spec.Batch = b.script.Translation.AnyOf, &entropy.Batch{User: loginName(b.a), Comment: b.script.Options["comment"], Variables: b.variables()}
 	for _, step := range []func() error{b.setFiles, b.setSignal, b.setLimits, b.setMail, b.setEnvironment,
 		func() error { return b.setSingleton(ctx) }, func() error { return b.place(ctx, chosen) }, spec.Validate} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
-	return nil
-}
-
-// readOptions merges the options of the script with those that were given, and turns them into flags.
-func (b *batchJob) readOptions(path string) error {
-	dir, err := os.MkdirTemp("", "entropy-script-")
-	if err != nil {
-		return err
-	}
-	s := &script{path: path, shipped: filepath.Join(dir, scriptName)}
-	b.script = s
-	if err := cmp.Or(os.WriteFile(s.shipped, b.text, 0o700), s.readHeader()); err != nil {
-		return err
-	}
-	lines := slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark && b.given.Has("ignore-pbs") })
-	own, notes := readForeign(path, lines, unusableForSbatch)
-	b.options = maps.Clone(own)
-	b.options.Override(b.given)
-	if err := b.readNodeFile(); err != nil {
-		return err
-	}
-	if b.translation, err = translate(b.options, b.a.Now()); err != nil {
-		return err
-	}
-	for _, note := range slices.Concat(notes, s.late, b.translation.notes) {
-		b.a.Notef("%s", cli.Printable(note))
-	}
-	// The #ENTROPY lines override the #SBATCH lines, and are overridden by what the command line changed.
-	s.directives = append([]directive{{1, b.translation.words}}, s.directives...)
-	given := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(submitFlags).register(given)
-	for option, flag := range map[string]string{"job-name": "name", "time": "run-timeout", "partition": "queue", "array": "array", "mem": "mem", "cpus-per-task": "cpus"} {
-		if at := slices.Index(b.translation.words, "--"+flag); at >= 0 && b.given.Has(option) {
-			_ = given.Set(flag, b.translation.words[at+1]) // the directive reports an invalid value
-		}
-	}
-	b.flags, err = s.flags(given, new(submitFlags))
-	return err
-}
-
-func (b *batchJob) readNodeFile() error {
-	if !b.options.Has("nodefile") {
-		return nil
-	}
-	text, err := os.ReadFile(b.options["nodefile"])
-	if err != nil {
-		return cli.Usagef("--nodefile: %v", err)
-	}
-	b.options["nodelist"] = strings.Join(slices.Compact(slices.Sorted(strings.FieldsSeq(strings.TrimPrefix(string(text), "\ufeff")))), ",")
 	return nil
 }
 
@@ -232,30 +157,13 @@ func loginName(a *cli.App) string {
 
 // variables returns the SLURM_ variables that are known now.
 func (b *batchJob) variables() map[string]string {
-	v := b.options.Variables(&b.translation.shape)
-	v["SLURM_SUBMIT_HOST"], _ = os.Hostname()                                          // it may be empty
-	if export := b.options["export"]; export != "" && !strings.Contains(export, "=") { // values are private
+	v := b.script.Options.Variables(&b.script.Translation.Shape)
+	v["SLURM_SUBMIT_HOST"], _ = os.Hostname()                                                 // it may be empty
+	if export := b.script.Options["export"]; export != "" && !strings.Contains(export, "=") { // values are private
 		v["SLURM_EXPORT_ENV"] = export
 	}
-	setArrayVariables(v, b.sub.Array)
+	submit.SetArrayVariables(v, b.sub.Array)
 	return v
-}
-
-// setArrayVariables sets the SLURM_ variables that describe an array, or removes them for nil.
-func setArrayVariables(v map[string]string, array *entropy.ArraySpec) {
-	maps.DeleteFunc(v, func(name, _ string) bool { return strings.HasPrefix(name, "SLURM_ARRAY_TASK_") })
-	if array != nil {
-		first, last, step := array.First, array.First+array.Len()-1, 1
-		if n := len(array.Indices); n > 0 {
-			first, last = array.Indices[0], array.Indices[n-1]
-			if n > 1 && (array.Indices[1]-first)*(n-1) == last-first {
-				step = array.Indices[1] - first
-			}
-		}
-		for name, n := range map[string]int{"COUNT": array.Len(), "MIN": first, "MAX": last, "STEP": step} {
-			v["SLURM_ARRAY_TASK_"+name] = strconv.Itoa(n)
-		}
-	}
 }
 
 // setFiles sets the files of the script's standard streams.
@@ -265,14 +173,14 @@ func (b *batchJob) setFiles() error {
 		usual = "slurm-%A_%a.out"
 	}
 	pattern := func(option, usual string) string {
-		if strings.EqualFold(b.options[option], "none") {
+		if strings.EqualFold(b.script.Options[option], "none") {
 			return "/dev/null"
 		}
-		return filepath.ToSlash(cmp.Or(b.options[option], usual))
+		return filepath.ToSlash(cmp.Or(b.script.Options[option], usual))
 	}
 	spec := b.sub.Spec.Batch
 	spec.Input, spec.Output, spec.Error = pattern("input", ""), pattern("output", usual), pattern("error", "")
-	mode := strings.ToLower(b.options["open-mode"])
+	mode := strings.ToLower(b.script.Options["open-mode"])
 	if spec.Append = mode != "" && strings.HasPrefix("append", mode); !spec.Append && !strings.HasPrefix("truncate", mode) {
 		return cli.Usagef("invalid --open-mode %.40q: write append or truncate", mode)
 	}
@@ -283,12 +191,12 @@ var signalOption = lazyregexp.New(`^(?i)(?:([BR]{1,2}):)?([A-Z0-9]+)(?:@([0-9]{1
 
 // setSignal reads --signal=[B:]SIGNAL[@SECONDS].
 func (b *batchJob) setSignal() (err error) {
-	if !b.options.Has("signal") {
+	if !b.script.Options.Has("signal") {
 		return nil
 	}
-	m := signalOption().FindStringSubmatch(b.options["signal"])
+	m := signalOption().FindStringSubmatch(b.script.Options["signal"])
 	if m == nil {
-		return cli.Usagef("invalid --signal %.80q: write [B:]SIGNAL[@SECONDS], such as USR1@90", b.options["signal"])
+		return cli.Usagef("invalid --signal %.80q: write [B:]SIGNAL[@SECONDS], such as USR1@90", b.script.Options["signal"])
 	}
 	if n, err := strconv.Atoi(m[2]); err == nil && cli.SignalName(n) != "" {
 		m[2] = cli.SignalName(n)
@@ -302,7 +210,7 @@ func (b *batchJob) setSignal() (err error) {
 
 // setLimits reads --exclude and --deadline.
 func (b *batchJob) setLimits() error {
-	hosts, err := slurm.ExpandHosts(b.options["exclude"])
+	hosts, err := slurm.ExpandHosts(b.script.Options["exclude"])
 	if err != nil {
 		return cli.Usagef("--exclude: %v", err)
 	}
@@ -313,8 +221,8 @@ func (b *batchJob) setLimits() error {
 		}
 		spec.Batch.Exclude = append(spec.Batch.Exclude, entropy.WorkerID(host))
 	}
-	if b.options.Has("deadline") {
-		at, err := slurm.ParseTime(b.options["deadline"], b.a.Now(), false)
+	if b.script.Options.Has("deadline") {
+		at, err := slurm.ParseTime(b.script.Options["deadline"], b.a.Now(), false)
 		if err != nil {
 			return cli.Usagef("--deadline: %v", err)
 		}
@@ -327,7 +235,7 @@ func (b *batchJob) setLimits() error {
 func (b *batchJob) setMail() error {
 	on := ""
 	var unsent []string
-	for kind := range strings.SplitSeq(strings.ToUpper(b.options["mail-type"]), ",") {
+	for kind := range strings.SplitSeq(strings.ToUpper(b.script.Options["mail-type"]), ",") {
 		switch kind {
 		case "", "NONE":
 		case "END", "ALL":
@@ -347,7 +255,7 @@ func (b *batchJob) setMail() error {
 	if on == "" || spec.Notify != "" {
 		return nil
 	}
-	to, others, _ := strings.Cut(cmp.Or(b.options["mail-user"], spec.Batch.User), ",")
+	to, others, _ := strings.Cut(cmp.Or(b.script.Options["mail-user"], spec.Batch.User), ",")
 	if others != "" {
 		b.a.Notef("mail is sent only to the first address, %s", cli.Printable(to))
 	}
@@ -362,7 +270,7 @@ func (b *batchJob) setMail() error {
 
 // setSingleton makes the job wait for the user's unfinished jobs of the same name.
 func (b *batchJob) setSingleton(ctx context.Context) error {
-	if !b.translation.isSingleton() {
+	if !b.script.Translation.IsSingleton() {
 		return nil
 	}
 	service, err := b.a.Connect()

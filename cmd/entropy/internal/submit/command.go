@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 // be there. A job begins in a fresh directory that has its inputs and nothing else,
 // so a relative command, as in ./backup, is one of them, or is shipped as one if it
 // lies below dir here; a job that could never run is refused.
-func placeCommand(ctx context.Context, sub *entropy.Submission, files *inputFiles, dir string) error {
+func placeCommand(ctx context.Context, sub *entropy.Submission, files *Files, dir string) error {
 	spec := &sub.Spec
 	if err := files.placeSetup(ctx, spec.Setup, dir); err != nil {
 		return err
@@ -36,7 +36,7 @@ func placeCommand(ctx context.Context, sub *entropy.Submission, files *inputFile
 			return err
 		}
 	}
-	if err := files.describe(spec); err != nil {
+	if err := files.Describe(spec); err != nil {
 		return err
 	}
 	return spec.Validate()
@@ -51,7 +51,7 @@ func placeholder(a *entropy.ArraySpec) string {
 }
 
 // find returns the input that a job sees under a name, or nil.
-func (files inputFiles) find(name string) *inputFile {
+func (files Files) find(name string) *inputFile {
 	for i := range files {
 		if files[i].Path == name {
 			return &files[i]
@@ -68,7 +68,7 @@ func providedElsewhere(spec *entropy.JobSpec, name string) bool {
 }
 
 // shipCommand ships the file that a job's command names by a relative path.
-func (files *inputFiles) shipCommand(ctx context.Context, spec *entropy.JobSpec, dir string) error {
+func (files *Files) shipCommand(ctx context.Context, spec *entropy.JobSpec, dir string) error {
 	name := spec.Command[0]
 	in := files.find(path.Clean(name))
 	if in == nil && providedElsewhere(spec, name) || in != nil && in.entry != nil && in.entry.Kind == tree.Link {
@@ -107,7 +107,7 @@ func (files *inputFiles) shipCommand(ctx context.Context, spec *entropy.JobSpec,
 	if err != nil {
 		return err
 	}
-	return (&submitFlags{image: spec.Image, require: slices.Sorted(maps.Keys(spec.Require))}).interpreted(name, p)
+	return (&Flags{Spec: entropy.JobSpec{Image: spec.Image}, require: slices.Sorted(maps.Keys(spec.Require))}).interpreted(name, p)
 }
 
 // interpreters are programs whose first argument is the script that they run.
@@ -115,7 +115,7 @@ var interpreters = lazyregexp.New(`^(sh|bash|dash|zsh|ksh|python[0-9.]*|perl|rub
 
 // checkScript refuses the job of an interpreter whose script lies here and is not
 // shipped.
-func (files *inputFiles) checkScript(_ context.Context, spec *entropy.JobSpec, dir string) error {
+func (files *Files) checkScript(_ context.Context, spec *entropy.JobSpec, dir string) error {
 	if len(spec.Command) < 2 || spec.Image != "" || !interpreters().MatchString(spec.Command[0]) {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"context"
@@ -6,60 +6,11 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
-
-	"github.com/spf13/pflag"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/jobfile"
 )
-
-// submitFile submits the jobs of a job file as a whole and prints their IDs, in
-// its order.
-func submitFile(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submitFlags, args []string) error {
-	var other string
-	given.Visit(func(fl *pflag.Flag) {
-		if f.describes(fl.Name) {
-			other = fl.Name
-		}
-	})
-	switch {
-	case len(args) > 0:
-		return cli.Usagef("-f cannot be combined with a command").WithHint("put the command in the job file, as command: [%s]", args[0])
-	case other != "":
-		return cli.Usagef("--%s cannot be combined with -f", other).WithHint("set it in the job file; see docs/jobs/job-files.md")
-	case f.waitTimeout != 0 && !f.wait:
-		return cli.Usagef("--wait-timeout requires --wait")
-	}
-	if err := cli.NotNegative(map[string]time.Duration{"wait-timeout": f.waitTimeout}); err != nil {
-		return err
-	}
-	jobs, dir, err := readJobFile(a, f.file)
-	if err != nil {
-		return err
-	}
-	subs, files, err := fileSubmissions(ctx, a, f.file, dir, jobs)
-	if err != nil {
-		return err
-	}
-	service, err := a.Connect()
-	if err != nil {
-		return err
-	}
-	p := a.NewPatience(cli.SendPatience)
-	if err := files.upload(ctx, a, service, p); err != nil {
-		return err
-	}
-	return submitAll(ctx, a, service, p, f, subs)
-}
-
-// describes reports whether a flag says what a job is.
-func (f *submitFlags) describes(name string) bool {
-	s := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(submitFlags).register(s)
-	return s.Lookup(name) != nil
-}
 
 // readJobFile returns the jobs of a file and the directory that its paths start from.
 func readJobFile(a *cli.App, name string) (jobs []jobfile.Job, dir string, err error) {
@@ -76,18 +27,21 @@ func readJobFile(a *cli.App, name string) (jobs []jobfile.Job, dir string, err e
 	return jobs, filepath.Dir(name), err
 }
 
-// fileSubmissions completes the submissions of a job file with what lies on this
-// machine: inputs and lines.
-func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []jobfile.Job) ([]entropy.Submission, inputFiles, error) {
+// FileSubmissions reads a job file, and returns its submissions and their inputs.
+func FileSubmissions(ctx context.Context, a *cli.App, name string) ([]entropy.Submission, Files, error) {
+	jobs, dir, err := readJobFile(a, name)
+	if err != nil {
+		return nil, nil, err
+	}
 	newID, err := childIDs(ctx, a, jobs)
 	if err != nil {
 		return nil, nil, err
 	}
 	subs := jobfile.Submissions(jobs, newID)
-	if err := resolveAfter(ctx, a, outsideDependencies(subs)); err != nil {
+	if err := cli.ResolveAfter(ctx, a, outsideDependencies(subs)); err != nil {
 		return nil, nil, err
 	}
-	var all inputFiles
+	var all Files
 	projects := fileProjects{}
 	for i := range jobs {
 		j, sub := &jobs[i], &subs[i]
@@ -125,10 +79,10 @@ func fileSubmissions(ctx context.Context, a *cli.App, name, dir string, jobs []j
 }
 
 // fileProjects has the projects of a job file, so that each is read once.
-type fileProjects map[string]inputFiles
+type fileProjects map[string]Files
 
 // gather returns the inputs and the project of a job, and names the directories of the results that it takes.
-func (p fileProjects) gather(ctx context.Context, a *cli.App, dir string, j *jobfile.Job, spec *entropy.JobSpec) (inputFiles, error) {
+func (p fileProjects) gather(ctx context.Context, a *cli.App, dir string, j *jobfile.Job, spec *entropy.JobSpec) (Files, error) {
 	if err := nameResultDirs(ctx, a, spec.After); err != nil {
 		return nil, err
 	}
@@ -171,31 +125,4 @@ func below(dir, path string) string {
 		return path
 	}
 	return filepath.Join(dir, path)
-}
-
-// submitAll sends submissions that belong together, repeating them over an outage.
-func submitAll(ctx context.Context, a *cli.App, service cli.Client, p *cli.Patience, f *submitFlags, subs []entropy.Submission) error {
-	var results []entropy.SubmitResult
-	err := p.Do(ctx, func() (err error) {
-		results, err = service.Submit(ctx, subs)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	ids := make([]entropy.JobID, len(results))
-	for i := range results {
-		ids[i] = results[i].ID
-	}
-	err = cli.List(a, results, func(results []entropy.SubmitResult) *cli.Table {
-		t := new(cli.Table)
-		for i := range results {
-			t.Row(string(results[i].ID))
-		}
-		return t
-	})
-	if err != nil || !f.wait {
-		return err
-	}
-	return waitFor(ctx, a, service, ids, waitOptions{timeout: f.waitTimeout, quiet: true})
 }

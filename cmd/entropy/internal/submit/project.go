@@ -1,9 +1,8 @@
-package jobcmd
+package submit
 
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"os"
 	"path"
@@ -11,38 +10,21 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/pflag"
-
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/recipe"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
-// projectFlags describe a job's project and its environment.
-type projectFlags struct {
-	dir, setup        string
-	links, setupFiles []string
-	set               *pflag.FlagSet
-}
-
-func (f *projectFlags) register(s *pflag.FlagSet) {
-	f.set = s
-	s.StringVar(&f.dir, "project", "", "upload `DIR` and run the job in it, without what .gitignore and .entropyignore exclude")
-	s.StringArrayVar(&f.links, "links", nil, "`CHOICE` for links that point outside the project: ship (upload the target), keep (workers have the path), or PATH=CHOICE for one link (repeatable)")
-	s.StringVar(&f.setup, "setup", "", "build the job's environment once per worker from requirements.txt, uv.lock or environment.yml, or with a shell `COMMAND` that installs into $ENTROPY_ENV_DIR")
-	s.StringArrayVar(&f.setupFiles, "setup-file", nil, "also give the setup the project's file or directory `PATH`, and rebuild when it changes (repeatable)")
-}
-
-// check refuses flags that make no sense, and returns the setup.
-func (f *projectFlags) check() (*entropy.Setup, error) {
-	given := func(name string) bool { return f.set != nil && f.set.Changed(name) }
+// checkProject refuses contradictory flags about the project, and returns the setup.
+func (f *Flags) checkProject() (*entropy.Setup, error) {
 	switch {
-	case f.dir == "" && given("project"):
+	case f.ProjectDir == "" && f.given.Changed("project"):
 		return nil, cli.Usagef("--project needs a directory, but it is empty; use . for the current directory")
-	case f.dir == "" && len(f.links) > 0:
+	case f.ProjectDir == "" && len(f.links) > 0:
 		return nil, cli.Usagef("--links requires --project")
 	case f.setup == "" && len(f.setupFiles) > 0:
 		return nil, cli.Usagef("--setup-file requires --setup")
@@ -63,7 +45,7 @@ const (
 )
 
 // gatherProject lists and hashes a project, and says what it has. For dir "" it returns nothing.
-func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) (inputFiles, error) {
+func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) (Files, error) {
 	if dir == "" {
 		return nil, nil
 	}
@@ -79,25 +61,31 @@ func gatherProject(ctx context.Context, a *cli.App, dir string, links []string) 
 	}
 	s, err := snapshot.Project(ctx, dir, o)
 	if err == nil {
-		describeProject(a, s)
+		DescribeProject(a, s)
 		err = s.Hash(ctx)
 	}
 	if err != nil {
 		return nil, localError(ctx, "--project", dir, err)
 	}
-	return inputFiles{{local: s.Dir, dir: s, project: true}}, nil
+	return ProjectFiles(s), nil
 }
 
-func describeProject(a *cli.App, s *snapshot.Snapshot) {
+// ProjectFiles returns a hashed snapshot as a job's project.
+func ProjectFiles(s *snapshot.Snapshot) Files {
+	return Files{{local: s.Dir, dir: s, project: true}}
+}
+
+// DescribeProject tells the user what a project contains, and warns if it is large.
+func DescribeProject(a *cli.App, s *snapshot.Snapshot) {
 	files, size := s.Totals()
 	ignored := ""
 	if s.Ignored > 0 {
-		ignored = "; " + counted(s.Ignored, "path") + " ignored: " + cli.Printable(strings.Join(s.FirstIgnored, ", "))
+		ignored = "; " + human.Count(s.Ignored, "path") + " ignored: " + cli.Printable(strings.Join(s.FirstIgnored, ", "))
 	}
 	if s.Ignored > len(s.FirstIgnored) {
 		ignored += ", …"
 	}
-	a.Notef("project %s: %s, %s%s", cli.Printable(s.Dir), counted(files, "file"), cli.Size(size), ignored)
+	a.Notef("project %s: %s, %s%s", cli.Printable(s.Dir), human.Count(files, "file"), cli.Size(size), ignored)
 	for _, note := range s.Notes {
 		a.Notef("%s", cli.Printable(note))
 	}
@@ -117,24 +105,24 @@ func describeProject(a *cli.App, s *snapshot.Snapshot) {
 	tops := slices.SortedFunc(maps.Keys(weight), func(x, y string) int { return cmp.Or(cmp.Compare(weight[y], weight[x]), cmp.Compare(x, y)) })
 	tops = tops[:min(len(tops), 3)]
 	for i, top := range tops {
-		tops[i] = cli.Printable(top) + " (" + counted(counts[top], "file") + ", " + cli.Size(bytes[top]) + ")"
+		tops[i] = cli.Printable(top) + " (" + human.Count(counts[top], "file") + ", " + cli.Size(bytes[top]) + ")"
 	}
 	a.Notef("warning: the project is large, mostly because of %s; list what the job does not need in .entropyignore", strings.Join(tops, ", "))
 }
 
 // gatherAll returns a job's inputs and its project.
-func (f *submitFlags) gatherAll(ctx context.Context, a *cli.App) (inputFiles, error) {
+func (f *Flags) gatherAll(ctx context.Context, a *cli.App) (Files, error) {
 	files, err := gatherInputs(ctx, f.input)
 	if err != nil {
 		return nil, err
 	}
-	project, err := gatherProject(ctx, a, f.project.dir, f.project.links)
+	project, err := gatherProject(ctx, a, f.ProjectDir, f.links)
 	return append(files, project...), err
 }
 
 // inTree returns the file, directory or link that a job sees under a name, if a tree has it. A
 // name below a link stands for that link.
-func (files inputFiles) inTree(name string) *inputFile {
+func (files Files) inTree(name string) *inputFile {
 	for i := range files {
 		f := &files[i]
 		below, ok := strings.CutPrefix(name, f.Path+"/")
@@ -154,8 +142,8 @@ func (files inputFiles) inTree(name string) *inputFile {
 	return nil
 }
 
-// pathBelow returns the slash-separated path of a file in a directory, or "" if it is not in it.
-func pathBelow(dir, file string) string {
+// PathBelow returns the slash-separated path of a file in a directory, or "" if it is not in it.
+func PathBelow(dir, file string) string {
 	absDir, dirErr := filepath.Abs(dir)
 	absFile, fileErr := filepath.Abs(file)
 	name, err := filepath.Rel(absDir, absFile)
@@ -166,7 +154,7 @@ func pathBelow(dir, file string) string {
 }
 
 // checkExcluded refuses a name that the project has here, but does not ship.
-func (files inputFiles) checkExcluded(name string) error {
+func (files Files) checkExcluded(name string) error {
 	i := slices.IndexFunc(files, func(f inputFile) bool { return f.project })
 	if i < 0 || !entropy.LocalPath(path.Clean(name)) {
 		return nil
@@ -182,7 +170,7 @@ var dataFile = lazyregexp.New(`^\s*[\w./-]+\.(txt|lock|ya?ml|toml)\s*$`)
 
 // checkHidden looks for inputs of an earlier job that hide another version in the new project. It
 // only warns if that job had a project too, because the input was then meant to override it.
-func (files inputFiles) checkHidden(a *cli.App, spec, old *entropy.JobSpec) error {
+func (files Files) checkHidden(a *cli.App, spec, old *entropy.JobSpec) error {
 	i := slices.IndexFunc(files, func(f inputFile) bool { return f.project })
 	if i < 0 {
 		return nil
@@ -207,27 +195,17 @@ func (files inputFiles) checkHidden(a *cli.App, spec, old *entropy.JobSpec) erro
 	}
 	switch {
 	case len(hiding) > 0 && old.Project == nil:
-		return cli.Usagef("the earlier input %s would hide the project's newer version; replace it with --input (with clone or schedule update), or submit the job again with --project", someOf(hiding))
+		return cli.Usagef("the earlier input %s would hide the project's newer version; replace it with --input (with clone or schedule update), or submit the job again with --project", cli.Printable(human.Some(hiding, 5)))
 	case len(hiding) > 0:
-		a.Notef("warning: the earlier input %s hides the project's version", someOf(hiding))
+		a.Notef("warning: the earlier input %s hides the project's version", cli.Printable(human.Some(hiding, 5)))
 	case len(kept) > 0:
-		a.Notef("the job keeps its earlier inputs, which take precedence over the project: %s", someOf(kept))
+		a.Notef("the job keeps its earlier inputs, which take precedence over the project: %s", cli.Printable(human.Some(kept, 5)))
 	}
 	return nil
 }
 
-// someOf lists the first few of some names.
-func someOf(names []string) string {
-	const most = 5
-	text := cli.Printable(strings.Join(names[:min(len(names), most)], ", "))
-	if len(names) > most {
-		text += fmt.Sprintf(" and %d more", len(names)-most)
-	}
-	return text
-}
-
 // placeSetup makes sure that the job has the files of its setup. Without a project, those in dir become inputs.
-func (files *inputFiles) placeSetup(ctx context.Context, setup *entropy.Setup, dir string) error {
+func (files *Files) placeSetup(ctx context.Context, setup *entropy.Setup, dir string) error {
 	if setup == nil {
 		return nil
 	}
@@ -254,7 +232,7 @@ func (files *inputFiles) placeSetup(ctx context.Context, setup *entropy.Setup, d
 }
 
 // has reports whether the job has a file or directory of this name.
-func (files inputFiles) has(name string) bool {
+func (files Files) has(name string) bool {
 	return files.find(name) != nil || slices.ContainsFunc(files, func(f inputFile) bool { return strings.HasPrefix(f.Path, name+"/") })
 }
 
@@ -286,25 +264,4 @@ func nameResultDirs(ctx context.Context, a *cli.App, after []entropy.Dependency)
 		a.Notef("the job finds the results of job %s in %s", cli.JobRef(j), cli.Printable(where))
 	}
 	return nil
-}
-
-// ContentFacts calls add with the lines that describe a job's project, setup and input directories.
-func ContentFacts(spec *entropy.JobSpec, add func(label, value string)) {
-	describe := func(t entropy.Tree) string {
-		return t.Path + " (" + counted(t.Files, "file") + ", " + cli.Size(t.Size) + ", " + t.SHA256[:min(12, len(t.SHA256))] + ")"
-	}
-	if spec.Project != nil {
-		add("Project", describe(*spec.Project))
-	}
-	if spec.Setup != nil {
-		add("Setup", spec.Setup.Command)
-	}
-	for _, t := range spec.InputTrees {
-		add("Input", describe(t))
-	}
-	for _, d := range spec.After {
-		if d.Into != "" {
-			add("Input", d.Into+" (results of "+string(d.Job)+")")
-		}
-	}
 }

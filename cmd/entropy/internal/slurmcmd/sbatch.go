@@ -1,4 +1,4 @@
-package jobcmd
+package slurmcmd
 
 import (
 	"bytes"
@@ -14,6 +14,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -61,14 +63,14 @@ func slurmCommand(a *cli.App, c *cobra.Command, table slurm.Table, run func(ctx 
 	})
 }
 
-// SbatchCommand returns Slurm's sbatch.
-func SbatchCommand(a *cli.App) *cobra.Command {
+// sbatchCommand returns Slurm's sbatch.
+func sbatchCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "sbatch [OPTION…] [SCRIPT [ARG…]]", Short: "Submit a batch script written for Slurm", Long: sbatchLong}
 	return slurmCommand(a, c, slurm.Sbatch(), func(ctx context.Context, o slurm.Options, args []string) error {
 		given := slurm.FromEnvironment(a.Env)
 		given.Override(o)
 		b := &batchJob{a: a, given: given}
-		if err := b.submit(ctx, args); err != nil || b.id == "" || !b.options.Has("wait") {
+		if err := b.submit(ctx, args); err != nil || b.id == "" || !b.script.Options.Has("wait") {
 			return err
 		}
 		return b.wait(ctx)
@@ -86,15 +88,15 @@ func (b *batchJob) submit(ctx context.Context, args []string) error {
 		quiet.Stderr, b.a = held, &quiet
 	}
 	err := b.prepareScript(ctx, args)
-	defer b.close()
-	if err == nil && b.options.Has("test-only") {
-		b.a.Notef("the job is valid and was not submitted; its flags are: %s", cmp.Or(cli.Printable(strings.Join(b.translation.words, " ")), "none"))
+	defer b.script.Close()
+	if err == nil && b.script.Options.Has("test-only") {
+		b.a.Notef("the job is valid and was not submitted; its flags are: %s", cmp.Or(cli.Printable(strings.Join(b.script.Translation.Words, " ")), "none"))
 	} else if err == nil {
 		err = b.deliver(ctx)
 	}
-	if b.a = a; b.id != "" && !b.options.Has("quiet") {
+	if b.a = a; b.id != "" && !b.script.Options.Has("quiet") {
 		format := "Submitted batch job %s\n"
-		if b.options.Has("parsable") {
+		if b.script.Options.Has("parsable") {
 			format = "%s\n"
 		}
 		err = a.Printf(format, b.ref)
@@ -119,25 +121,25 @@ func isMerged(a *cli.App) bool {
 
 // deliver submits the job. A mail address that the lab cannot deliver to does not keep it from running.
 func (b *batchJob) deliver(ctx context.Context) error {
-	service, result, err := deliver(ctx, b.a, b.sub, b.files, b.flags.notBefore)
+	service, result, err := submit.Deliver(ctx, b.a, b.sub, b.files, b.script.Flags.NotBefore)
 	if code := entropy.ErrorCode(err); b.mails && (code == entropy.CodeInvalid || code == entropy.CodeNotFound || code == entropy.CodeForbidden) {
 		refusal := entropy.AsError(err).Message
 		b.sub.Spec.Notify, b.sub.Spec.NotifyOn = "", ""
-		if service, result, err = deliver(ctx, b.a, b.sub, b.files, b.flags.notBefore); err == nil {
+		if service, result, err = submit.Deliver(ctx, b.a, b.sub, b.files, b.script.Flags.NotBefore); err == nil {
 			b.a.Notef("warning: no mail will be sent: %s; see docs/jobs/notifications.md", cli.Printable(strings.TrimSuffix(refusal, "; see docs/jobs/notifications.md")))
 		}
 	}
 	if err != nil {
 		return err
 	}
-	b.service, b.id, b.ref = service, result.ID, refOf(ctx, service, result.ID)
+	b.service, b.id, b.ref = service, result.ID, cli.RefOf(ctx, service, result.ID)
 	if queue := b.sub.Spec.Queue; queue != "" && queue != entropy.DefaultQueue && !b.brief {
 		policy, err := service.Policy(ctx)
 		if _, known := policy.Queues[queue]; err == nil && !known {
 			b.inform("the lab has not defined the partition %s, so it is a queue without limits that every worker serves", queue)
 		}
 	}
-	if b.sub.Spec.Project != nil && !b.options.Has("wait") && b.sub.Spec.Console == nil {
+	if b.sub.Spec.Project != nil && !b.script.Options.Has("wait") && b.sub.Spec.Console == nil {
 		b.a.Notef("when the job has ended, get its output and files with: entropy slurm fetch %s", b.ref)
 	}
 	return nil
@@ -145,7 +147,7 @@ func (b *batchJob) deliver(ctx context.Context) error {
 
 // wait waits for the job, fetches its files, and ends with its exit code: of an array, the highest.
 func (b *batchJob) wait(ctx context.Context) error {
-	ended := waitFor(ctx, b.a, b.service, []entropy.JobID{b.id}, waitOptions{quiet: true, original: true})
+	ended := jobcmd.WaitFor(ctx, b.a, b.service, []entropy.JobID{b.id}, jobcmd.WaitOptions{Quiet: true, Original: true})
 	outcome, failed := ended.(cli.Outcome) //nolint:errorlint // it is not wrapped
 	if ended != nil && !failed {
 		return ended
@@ -159,7 +161,7 @@ func (b *batchJob) wait(ctx context.Context) error {
 	}
 	jobs := []*entropy.Job{j}
 	if j.Array != nil {
-		if jobs, err = arrayMembers(ctx, b.service, j.ID); err != nil {
+		if jobs, err = jobcmd.ArrayMembers(ctx, b.service, j.ID); err != nil {
 			return err
 		}
 	}
@@ -179,5 +181,5 @@ func (b *batchJob) fetchShipped(ctx context.Context, j *entropy.Job) error {
 	}
 	quiet := *b.a
 	quiet.Stdout = io.Discard // it has the job's number, or its output
-	return fetchBatch(ctx, &quiet, b.service, j, b.dir)
+	return jobcmd.FetchBatch(ctx, &quiet, b.service, j, b.dir)
 }

@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -14,28 +13,10 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 )
 
-// nodesFlags are the flags of submit about jobs on several hosts.
-type nodesFlags struct {
-	nodes   string
-	wait    time.Duration
-	share   bool
-	launch  string
-	shards  bool
-	members []string
-}
-
-func (f *nodesFlags) register(s *pflag.FlagSet) {
-	s.StringVar(&f.nodes, "nodes", "", "run a multi-node job on `NUMBER` hosts, or on a range such as 2-4 if it is elastic; resources are per host; implies --disconnect stop")
-	cli.DurationVar(s, &f.wait, "wait-for-host", 0, "with a range in --nodes, wait `DURATION` for all hosts before running on fewer")
-	s.BoolVar(&f.share, "share-hosts", false, "allow several members of a multi-node job on one host")
-	s.StringVar(&f.launch, "launch", "", "`MEMBERS` of a multi-node job that run ARGV: all, or first if it starts the others as mpirun does (default all)")
-	s.StringArrayVar(&f.members, "member", nil, "override the requirements of some members: `RANKS:FLAGS`, such as '0: --gpus 0 --mem 64G' or '1-2: --require rack=a' (repeatable)")
-	s.BoolVar(&f.shards, "checkpoint-shards", false, "like --checkpoint, but each member saves its own shard as ready/step-N; a step is complete when all have saved it")
-}
-
-func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
+// setNodes sets the nodes of a multi-node job.
+func (f *Flags) setNodes(spec *entropy.JobSpec) error {
 	if f.nodes == "" {
-		if f.wait != 0 || f.share || f.launch != "" || f.shards || len(f.members) > 0 {
+		if f.hostWait != 0 || f.shareHosts || f.launch != "" || f.saves.Shards || len(f.members) > 0 {
 			return cli.Usagef("--wait-for-host, --share-hosts, --launch, --member and --checkpoint-shards require --nodes")
 		}
 		return nil
@@ -44,22 +25,17 @@ func (f *nodesFlags) apply(spec *entropy.JobSpec) error {
 	if err != nil {
 		return err
 	}
-	if f.wait != 0 && n.Fewest() == n.Most {
+	if f.hostWait != 0 && n.Fewest() == n.Most {
 		return cli.Usagef("--wait-for-host requires a range, such as --nodes 2-4").WithHint("with --nodes %d the job waits for all hosts; use --queue-timeout to limit the wait", n.Most)
 	}
-	n.Wait, n.Share, n.Launch = entropy.Duration(f.wait), f.share, f.launch
+	n.Wait, n.Share, n.Launch = f.hostWait, f.shareHosts, f.launch
 	for _, text := range f.members {
 		if err := addMember(n, text); err != nil {
 			return cli.Usagef("--member %.80q: %v", text, err).WithHint("write it as '0: --gpus 0 --mem 64G'; it takes --cpus, --mem, --gpus, --gpu, --gpu-mem, --resource and --require")
 		}
 	}
-	if spec.Nodes = n; f.shards {
-		changeCheckpoint(spec, func(p *entropy.CheckpointPolicy) { p.Shards = true })
-	}
-	if spec.Disconnect.Worker == "" {
-		spec.Disconnect.Worker = entropy.DisconnectStop
-	}
-	return spec.Validate()
+	spec.Nodes = n
+	return nil
 }
 
 // addMember reads one --member. It adds to what earlier ones said of the same ranks.
@@ -79,7 +55,7 @@ func addMember(n *entropy.Nodes, text string) error {
 	n.Members = append(n.Members, make([]entropy.Need, max(0, ranks.Last+1-len(n.Members)))...)
 	for rank := ranks.First; rank <= ranks.Last; rank++ {
 		m := &n.Members[rank]
-		*m = entropy.Need{Require: joined(m.Require, need.Require), Resources: joined(m.Resources, need.Resources),
+		*m = entropy.Need{Require: Overlay(m.Require, need.Require), Resources: Overlay(m.Resources, need.Resources),
 			GPU: cmp.Or(need.GPU, m.GPU), GPUMemory: cmp.Or(need.GPUMemory, m.GPUMemory)}
 	}
 	return nil
@@ -87,11 +63,10 @@ func addMember(n *entropy.Nodes, text string) error {
 
 // parseNeed reads the flags of a --member.
 func parseNeed(text string) (need entropy.Need, err error) {
-	var f graphFlags
+	var f Flags
 	s := pflag.NewFlagSet("member", pflag.ContinueOnError)
 	s.SetOutput(io.Discard)
-	f.registerNeeds(s)
-	require := s.StringArray("require", nil, "")
+	f.Register(s, append(needOptions, "require")...)
 	words, err := splitWords(text)
 	if err = cmp.Or(err, s.Parse(words)); err != nil {
 		return need, err
@@ -99,8 +74,9 @@ func parseNeed(text string) (need entropy.Need, err error) {
 	if s.NArg() > 0 {
 		return need, fmt.Errorf("%q is not a flag", s.Arg(0))
 	}
-	if need, err = f.need(); err == nil {
-		need.Require, err = cli.KeyValues("require", *require)
+	if err := f.setNeeds(&f.Spec); err != nil {
+		return need, err
 	}
-	return need, err
+	require, err := cli.KeyValues("require", f.require)
+	return entropy.Need{Require: require, Resources: f.Spec.Resources, GPU: f.Spec.GPU, GPUMemory: f.Spec.GPUMemory}, err
 }

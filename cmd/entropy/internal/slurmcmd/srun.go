@@ -1,4 +1,4 @@
-package jobcmd
+package slurmcmd
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
@@ -24,29 +26,29 @@ var (
 	plainOptions = strings.Fields("cpu-bind exact overlap preserve-env pty unbuffered")
 )
 
-// SrunCommand returns Slurm's srun, for use outside a job.
-func SrunCommand(a *cli.App) *cobra.Command {
+// srunCommand returns Slurm's srun, for use outside a job.
+func srunCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "srun [OPTION…] COMMAND [ARG…]", Short: "Run a command with Slurm's options", Long: srunLong}
 	return slurmCommand(a, c, slurm.Srun(), func(ctx context.Context, o slurm.Options, args []string) error {
 		if len(args) == 0 {
 			return cli.Usagef("srun needs a command")
 		}
 		b := &batchJob{a: a, given: slurm.Options{}, brief: true}
-		defer b.close()
+		defer b.script.Close()
 		if err := b.prepareCommand(ctx, o, args); err != nil {
 			return err
 		}
 		tty := o.Has("pty")
-		if err := addConsole(a, &b.sub.Spec, tty); err != nil {
+		if err := jobcmd.AddConsole(a, &b.sub.Spec, tty); err != nil {
 			return err
 		}
 		if err := b.deliver(ctx); err != nil {
 			if service, cerr := a.Connect(); ctx.Err() != nil && cerr == nil { // it may have been accepted all the same
-				(&runner{a: a, service: service, id: b.sub.ID}).abandon()
+				jobcmd.Abandon(a, service, b.sub.ID)
 			}
 			return err
 		}
-		ended := attend(ctx, a, b.service, b.id, tty, true)
+		ended := jobcmd.Attend(ctx, a, b.service, b.id, tty, true)
 		ctx = context.WithoutCancel(ctx)
 		j, err := b.service.Job(ctx, b.id)
 		if err == nil && j.State.Terminal() {
@@ -70,7 +72,7 @@ func (b *batchJob) prepareCommand(ctx context.Context, o slurm.Options, args []s
 	}
 	step := ""
 	for _, name := range o.Names() {
-		switch why := unusableForSbatch(name); {
+		switch why := submit.UnusableForSbatch(name); {
 		case slices.Contains(stepOptions, name) && o[name] == "":
 			step += " --" + name
 		case slices.Contains(stepOptions, name):

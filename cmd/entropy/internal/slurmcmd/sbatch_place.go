@@ -1,4 +1,4 @@
-package jobcmd
+package slurmcmd
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
@@ -44,7 +45,7 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 			others = append(others, w)
 		}
 	}
-	seeing, nodes := len(report.Workers)-len(others), b.translation.shape.Nodes
+	seeing, nodes := len(report.Workers)-len(others), b.script.Translation.Shape.Nodes
 	switch {
 	case spec.Batch.Copy:
 		err = b.ship(ctx, "")
@@ -69,7 +70,7 @@ func (b *batchJob) place(ctx context.Context, chosen string) error {
 
 // inform writes a note that needs no attention.
 func (b *batchJob) inform(format string, args ...any) {
-	if !b.brief && !b.options.Has("quiet") {
+	if !b.brief && !b.script.Options.Has("quiet") {
 		b.a.Notef(format, args...)
 	}
 }
@@ -84,14 +85,14 @@ func (b *batchJob) identify(chosen string) error {
 		return cli.Usagef("cannot find the current directory: %v", err)
 	}
 	spec := b.sub.Spec.Batch
-	if b.dir = cmp.Or(b.flags.project.dir, b.options["chdir"], chosen); !filepath.IsAbs(b.dir) {
+	if b.dir = cmp.Or(b.script.Flags.ProjectDir, b.script.Options["chdir"], chosen); !filepath.IsAbs(b.dir) {
 		b.dir = filepath.Join(here, b.dir)
 	}
 	b.dir = filepath.Clean(b.dir)
-	spec.Variables["SLURM_SUBMIT_DIR"], spec.Copy = workerPath(here), b.options.Has("ship") || b.sub.Spec.Project != nil
+	spec.Variables["SLURM_SUBMIT_DIR"], spec.Copy = workerPath(here), b.script.Options.Has("ship") || b.sub.Spec.Project != nil
 	spec.Dir, err = dirid.Of(b.dir)
 	switch absent := errors.Is(err, fs.ErrNotExist); {
-	case !spec.Copy && (b.options.Has("shared") || chosen != "" || absent && filepath.IsAbs(b.options["chdir"])): // it is on the workers
+	case !spec.Copy && (b.script.Options.Has("shared") || chosen != "" || absent && filepath.IsAbs(b.script.Options["chdir"])): // it is on the workers
 		spec.Dir = entropy.Directory{}
 	case err != nil:
 		return cli.Usagef("cannot use the working directory: %v", err)
@@ -112,7 +113,7 @@ func (b *batchJob) probe(ctx context.Context) (report entropy.DirectoryReport, e
 		return report, err
 	}
 	spec := &b.sub.Spec
-	question := entropy.DirectoryProbe{Dir: spec.Batch.Dir, Needs: spec.Needs(), Nodes: b.translation.shape.Nodes, Exclude: spec.Batch.Exclude}
+	question := entropy.DirectoryProbe{Dir: spec.Batch.Dir, Needs: spec.Needs(), Nodes: b.script.Translation.Shape.Nodes, Exclude: spec.Batch.Exclude}
 	if spec.Batch.Copy {
 		question.Dir.Inode = 0 // only the policy matters
 	}
@@ -129,8 +130,8 @@ func (b *batchJob) probe(ctx context.Context) (report entropy.DirectoryReport, e
 // applyPolicy makes --no-requeue the default if the lab wants that.
 func (b *batchJob) applyPolicy(report entropy.DirectoryReport) {
 	spec := &b.sub.Spec
-	if report.NoRequeue && !b.options.Has("requeue") && spec.Retry.MaxAttempts <= 1 && !spec.Preemptible && !spec.RestartStuck && spec.Checkpoint == nil {
-		spec.Retry.NoRetry, spec.Retry.LostTimeout = true, cmp.Or(spec.Retry.LostTimeout, entropy.Duration(noRequeueTimeout))
+	if report.NoRequeue && !b.script.Options.Has("requeue") && spec.Retry.MaxAttempts <= 1 && !spec.Preemptible && !spec.RestartStuck && spec.Checkpoint == nil {
+		spec.Retry.NoRetry, spec.Retry.LostTimeout = true, cmp.Or(spec.Retry.LostTimeout, entropy.Duration(submit.NoRequeueTimeout))
 	}
 }
 
@@ -162,11 +163,11 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		if err != nil {
 			return fmt.Errorf("cannot ship %s (%s): %w; list what the job does not need in .entropyignore", b.dir, cmp.Or(why, "--ship"), err)
 		}
-		describeProject(b.a, s)
+		submit.DescribeProject(b.a, s)
 		if err := s.Hash(ctx); err != nil {
 			return err
 		}
-		b.files = append(b.files, inputFile{local: s.Dir, dir: s, project: true})
+		b.files = append(b.files, submit.ProjectFiles(s)...)
 	}
 	b.a.Notef("the directory is shipped, and the job runs in a copy (%s)", cmp.Or(why, "as requested"))
 	if named := []byte(b.dir); len(named) > 1 && (bytes.Contains(b.text, named) || slices.ContainsFunc(spec.Command, func(arg string) bool { return strings.Contains(arg, b.dir) })) {
@@ -174,10 +175,10 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 	}
 	b.relocate(&spec.Batch.Output, "--output")
 	b.relocate(&spec.Batch.Error, "--error")
-	if below := pathBelow(b.dir, filepath.FromSlash(spec.Batch.Input)); below != "" && path.IsAbs(spec.Batch.Input) {
+	if below := submit.PathBelow(b.dir, filepath.FromSlash(spec.Batch.Input)); below != "" && path.IsAbs(spec.Batch.Input) {
 		spec.Batch.Input = below
 	}
-	return b.files.describe(spec)
+	return b.files.Describe(spec)
 }
 
 // relocate makes the name of an output file relative to the copy, so that the file comes back.
@@ -189,10 +190,10 @@ func (b *batchJob) relocate(pattern *string, option string) {
 	if !filepath.IsAbs(local) {
 		local = filepath.Join(b.dir, local)
 	}
-	if real, err := filepath.EvalSymlinks(filepath.Dir(local)); err == nil && pathBelow(b.dir, local) == "" {
+	if real, err := filepath.EvalSymlinks(filepath.Dir(local)); err == nil && submit.PathBelow(b.dir, local) == "" {
 		local = filepath.Join(real, filepath.Base(local))
 	}
-	below := pathBelow(b.dir, local)
+	below := submit.PathBelow(b.dir, local)
 	if below == "" {
 		below = path.Base(*pattern)
 		b.a.Notef("%s %s is outside the shipped directory; the file is written inside it, as %s", option, cli.Printable(*pattern), cli.Printable(below))

@@ -1,4 +1,4 @@
-package jobcmd
+package slurmcmd
 
 import (
 	"maps"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
@@ -26,14 +27,14 @@ var (
 // setEnvironment adds the exported variables to those of the script's #ENTROPY lines.
 func (b *batchJob) setEnvironment() error {
 	environ := b.environ()
-	if b.options.Has("export-file") {
-		text, err := os.ReadFile(b.options["export-file"])
+	if b.script.Options.Has("export-file") {
+		text, err := os.ReadFile(b.script.Options["export-file"])
 		if err != nil {
 			return cli.Usagef("--export-file: %v", err)
 		}
 		environ = strings.Split(string(text), "\x00")
 	}
-	env, err := slurm.Export(b.options["export"], environ)
+	env, err := slurm.Export(b.script.Options["export"], environ)
 	if err != nil {
 		return cli.Usagef("%v", err)
 	}
@@ -56,7 +57,7 @@ func (b *batchJob) setEnvironment() error {
 	if size > entropy.MaxCommandSize {
 		return cli.Usagef("the exported environment has %s, but the limit is %s; unset large variables, or name the ones to export with --export", cli.Size(int64(size)), cli.Size(entropy.MaxCommandSize))
 	}
-	spec.Env = joined(env, spec.Env)
+	spec.Env = submit.Overlay(env, spec.Env)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"cmp"
@@ -21,12 +21,12 @@ import (
 // An actor that is a script calls entropy many times. What those calls share, such as the
 // position in the mailbox, is in locked files that go with the attempt.
 
-// inActor reports whether the command runs in an actor's attempt.
-func inActor(a *cli.App) bool { return connect.IsJobToken(a.Env(entropy.EnvToken)) }
+// InActor reports whether the command runs in an actor's attempt.
+func InActor(a *cli.App) bool { return connect.IsJobToken(a.Env(entropy.EnvToken)) }
 
-// changeCounter replaces the attempt's counter of a name with what change returns. It holds the
+// ChangeCounter replaces the attempt's counter of a name with what change returns. It holds the
 // counter's lock meanwhile. A counter that was never set is nil.
-func changeCounter(a *cli.App, name string, change func(old *uint64) (uint64, error)) (err error) {
+func ChangeCounter(a *cli.App, name string, change func(old *uint64) (uint64, error)) (err error) {
 	dir := cmp.Or(a.Env("TMPDIR"), os.TempDir())
 	if progress := a.Env("ENTROPY_PROGRESS"); progress != "" { // it is the attempt's own, whatever TMPDIR is
 		dir = filepath.Dir(progress)
@@ -67,9 +67,10 @@ func childKey(a *cli.App, work any) (key string, err error) {
 	}
 	sum := sha256.Sum256(b)
 	name := fmt.Sprintf("child-%x", sum[:12])
-	err = changeCounter(a, name, func(old *uint64) (uint64, error) {
-		key = fmt.Sprintf("%s/%d", name, value(old)+1)
-		return value(old) + 1, nil
+	err = ChangeCounter(a, name, func(old *uint64) (uint64, error) {
+		n := *cmp.Or(old, new(uint64)) + 1
+		key = fmt.Sprintf("%s/%d", name, n)
+		return n, nil
 	})
 	return key, err
 }
@@ -93,7 +94,7 @@ func nameChild(a *cli.App, sub *entropy.Submission, notBefore string) (err error
 // childIDs returns what makes the IDs for the jobs of a file. Those refer to each other by ID,
 // so keys will not do. In an actor, every attempt gets the same IDs.
 func childIDs(ctx context.Context, a *cli.App, jobs any) (func() string, error) {
-	if !inActor(a) {
+	if !InActor(a) {
 		return entropy.NewID, nil
 	}
 	service, err := a.Connect()

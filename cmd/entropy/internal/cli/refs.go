@@ -1,4 +1,4 @@
-package jobcmd
+package cli
 
 import (
 	"bufio"
@@ -7,17 +7,19 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
 )
 
-// refsHelp ends the help of commands that take jobs.
-const refsHelp = `
+// maxRefs bounds the jobs that one command takes.
+const maxRefs = 100_000
+
+// RefsHelp ends the help of commands that take jobs.
+const RefsHelp = `
 
 JOB is a job ID, a job number (17, or 17.3 for member 3 of array 17) or a unique job name.`
 
-// connectJob connects to the control plane and resolves one job reference.
-func connectJob(ctx context.Context, a *cli.App, ref string) (cli.Client, entropy.JobID, error) {
+// ConnectJob connects to the control plane and resolves one job reference.
+func ConnectJob(ctx context.Context, a *App, ref string) (Client, entropy.JobID, error) {
 	service, err := a.Connect()
 	if err != nil {
 		return nil, "", err
@@ -29,9 +31,9 @@ func connectJob(ctx context.Context, a *cli.App, ref string) (cli.Client, entrop
 	return service, ids[0], nil
 }
 
-// findJob returns the job that ref names. Unlike connectJob it fails at once if the
+// FindJob returns the job that ref names. Unlike connectJob it fails at once if the
 // control plane is unreachable.
-func findJob(ctx context.Context, a *cli.App, service cli.Client, ref string) (*entropy.Job, error) {
+func FindJob(ctx context.Context, a *App, service Client, ref string) (*entropy.Job, error) {
 	id, err := a.ResolveJob(ctx, service, ref)
 	if err != nil {
 		return nil, err
@@ -39,9 +41,9 @@ func findJob(ctx context.Context, a *cli.App, service cli.Client, ref string) (*
 	return service.Job(ctx, id)
 }
 
-// connectJobs connects and returns the distinct jobs that args name, in order. All are
+// ConnectJobs connects and returns the distinct jobs that args name, in order. All are
 // resolved before the caller acts on any. It does not connect if args name no job.
-func connectJobs(ctx context.Context, a *cli.App, args []string) (cli.Client, []entropy.JobID, error) {
+func ConnectJobs(ctx context.Context, a *App, args []string) (Client, []entropy.JobID, error) {
 	refs, err := readRefs(a, args)
 	if err != nil || len(refs) == 0 {
 		return nil, nil, err
@@ -60,7 +62,7 @@ func connectJobs(ctx context.Context, a *cli.App, args []string) (cli.Client, []
 }
 
 // readRefs returns the distinct arguments, with "-" replaced by the lines of standard input.
-func readRefs(a *cli.App, args []string) ([]string, error) {
+func readRefs(a *App, args []string) ([]string, error) {
 	var refs []string
 	seen := make(map[string]bool)
 	add := func(ref string) {
@@ -74,23 +76,23 @@ func readRefs(a *cli.App, args []string) ([]string, error) {
 			continue
 		}
 		lines := bufio.NewScanner(a.Stdin)
-		for len(refs) <= maxWaited && lines.Scan() {
+		for len(refs) <= maxRefs && lines.Scan() {
 			if s := strings.TrimSpace(lines.Text()); s != "" {
 				add(s)
 			}
 		}
 		if err := textfile.ScanError(lines, bufio.MaxScanTokenSize); err != nil {
-			return nil, cli.Usagef("cannot read standard input: %v", err)
+			return nil, Usagef("cannot read standard input: %v", err)
 		}
 	}
-	if len(refs) > maxWaited {
-		return nil, cli.Usagef("too many jobs: one command takes at most %d", maxWaited)
+	if len(refs) > maxRefs {
+		return nil, Usagef("too many jobs: one command takes at most %d", maxRefs)
 	}
 	return refs, nil
 }
 
-// resolveAfter replaces the job references of dependencies by IDs.
-func resolveAfter(ctx context.Context, a *cli.App, after []*entropy.Dependency) error {
+// ResolveAfter replaces the job references of dependencies by IDs.
+func ResolveAfter(ctx context.Context, a *App, after []*entropy.Dependency) error {
 	if len(after) == 0 {
 		return nil
 	}
@@ -109,11 +111,11 @@ func resolveAfter(ctx context.Context, a *cli.App, after []*entropy.Dependency) 
 	return err
 }
 
-// refOf returns a job's number for use in a hint, or its ID if the lookup fails.
-func refOf(ctx context.Context, service cli.Client, id entropy.JobID) string {
+// RefOf returns a job's number for use in a hint, or its ID if the lookup fails.
+func RefOf(ctx context.Context, service Client, id entropy.JobID) string {
 	j, err := service.Job(ctx, id)
 	if err != nil {
 		return string(id)
 	}
-	return cli.JobRef(j)
+	return JobRef(j)
 }

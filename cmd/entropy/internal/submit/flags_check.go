@@ -1,4 +1,4 @@
-package jobcmd
+package submit
 
 import (
 	"context"
@@ -49,7 +49,7 @@ func (d *timeLimit) Set(s string) error {
 
 // checkWorker rejects a --worker that the job would wait for forever. The name is not
 // checked if the user cannot list the workers.
-func (f *submitFlags) checkWorker(ctx context.Context, a *cli.App, spec *entropy.JobSpec) error {
+func (f *Flags) checkWorker(ctx context.Context, a *cli.App, spec *entropy.JobSpec) error {
 	if f.worker == "" {
 		return nil
 	}
@@ -74,14 +74,4 @@ func (f *submitFlags) checkWorker(ctx context.Context, a *cli.App, spec *entropy
 		return unknown.WithHint("did you mean --worker %s?", near)
 	}
 	return unknown.WithHint("list the workers with entropy workers; to wait for one that has not joined yet, use --require %s=%s", entropy.LabelWorker, f.worker)
-}
-
-// announce tells a user at a terminal the number of a job that was just submitted.
-func announce(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID) {
-	if !cli.IsTerminal(a.Stderr) {
-		return
-	}
-	if ref := refOf(ctx, service, id); ref != string(id) {
-		a.Notef("submitted job %s; follow its output with: entropy logs -f %s", ref, ref)
-	}
 }

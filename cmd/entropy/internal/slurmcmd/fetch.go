@@ -1,0 +1,77 @@
+package slurmcmd
+
+import (
+	"context"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/internal/format/shell"
+)
+
+const slurmFetchLong = `Download the files that batch jobs wrote in a shipped directory, including their
+output, and print the paths. They go to the directory that the job was submitted from.
+
+A file that was not shipped, or has changed here since, is not overwritten. The job's
+version goes to slurm-NUMBER.files/ instead, as does a file that two members of an array
+wrote differently.` + cli.RefsHelp
+
+// slurmFetchCommand returns the command that brings back the files of shipped batch jobs.
+func slurmFetchCommand(a *cli.App) *cobra.Command {
+	var dir string
+	c := &cobra.Command{Use: "fetch JOB…", Short: "Bring back the files of a batch job whose directory was shipped", Long: slurmFetchLong,
+		Example: "  entropy slurm fetch 17", Args: cli.Argument(1, -1, "a job ID")}
+	c.Flags().StringVarP(&dir, "output-dir", "O", "", "write the files to `DIR` (default: the job's directory)")
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, ids, err := cli.ConnectJobs(ctx, a, args)
+		for i := 0; i < len(ids) && err == nil; i++ {
+			err = fetchJob(ctx, a, service, ids[i], dir)
+		}
+		return err
+	})
+}
+
+func fetchJob(ctx context.Context, a *cli.App, service cli.Client, id entropy.JobID, dir string) error {
+	j, err := service.Job(ctx, id)
+	if err != nil {
+		return err
+	}
+	ref := cli.JobRef(j)
+	switch b := j.Spec.Batch; {
+	case b == nil:
+		return cli.Usagef("job %s was not submitted with sbatch; use entropy artifacts get %s", ref, ref)
+	case j.Spec.Project == nil:
+		a.Notef("job %s runs in %s itself, so there is nothing to fetch", ref, cli.Printable(b.Dir.Path))
+		return nil
+	case j.Array == nil && !j.State.Terminal():
+		return entropy.Errorf(entropy.CodeConflict, "job %s is %s, and its files can be fetched when it has ended; entropy logs %s shows its output so far", ref, j.State, ref)
+	case dir == "" && !isOwnDirectory(ctx, service, j):
+		return cli.Usagef("job %s was submitted by another user or on another host; choose the directory, as in -O %s", ref, cli.Printable(shell.Words(b.Dir.Path)))
+	case dir == "":
+		dir = b.Dir.Path
+	}
+	if err := jobcmd.FetchBatch(ctx, a, service, j, dir); err != nil || j.State.Terminal() {
+		return err
+	}
+	return entropy.Errorf(entropy.CodeConflict, "array %s has members that have not ended; fetch it again later", ref)
+}
+
+// isOwnDirectory reports whether a job's files may go to the directory that it names. Someone else's
+// job must not choose where this process writes.
+func isOwnDirectory(ctx context.Context, service cli.Client, j *entropy.Job) bool {
+	named, err := os.Stat(j.Spec.Batch.Dir.Path)
+	if err != nil {
+		return false
+	}
+	if here, err := os.Stat("."); err == nil && os.SameFile(here, named) {
+		return true
+	}
+	if host, _ := os.Hostname(); j.Spec.Batch.Variables["SLURM_SUBMIT_HOST"] != host { // as sbatch read it
+		return false
+	}
+	who, err := service.Session(ctx)
+	return err == nil && entropy.Principal{Role: who.Role, Name: who.Name}.String() == j.Principal
+}

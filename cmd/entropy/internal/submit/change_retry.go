@@ -1,0 +1,70 @@
+package submit
+
+import (
+	"context"
+	"slices"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// RetryOptions are the options that a retry can change.
+var RetryOptions = append([]string{"project", "links", "setup", "setup-file", "env", "run-timeout"}, needOptions...)
+
+// RetryChanges returns what the RetryOptions change, and uploads the project.
+func (f *Flags) RetryChanges(ctx context.Context, a *cli.App, ids []entropy.JobID) (*entropy.RetryChanges, error) {
+	err := f.setNeeds(&f.Spec)
+	if err != nil {
+		return nil, err
+	}
+	c := &entropy.RetryChanges{Resources: f.Spec.Resources, GPU: f.Spec.GPU, GPUMemory: f.Spec.GPUMemory, RunTimeout: f.Spec.RunTimeout}
+	if c.Env, err = cli.KeyValues("env", f.env); err != nil {
+		return nil, err
+	}
+	service, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	if err := f.keepSetup(ctx, service, ids); err != nil {
+		return nil, err
+	}
+	if c.Setup, err = f.checkProject(); err != nil {
+		return nil, err
+	}
+	files, err := gatherProject(ctx, a, f.ProjectDir, f.links)
+	if err != nil || files == nil {
+		return c, err
+	}
+	for _, id := range ids {
+		old, err := service.Job(ctx, id)
+		if err == nil {
+			files.keepExecutable(&old.Spec)
+			err = files.checkHidden(a, &old.Spec, &old.Spec)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	var spec entropy.JobSpec
+	if err := files.Describe(&spec); err != nil {
+		return nil, err
+	}
+	c.Project = spec.Project
+	return c, files.Upload(ctx, a, service, a.NewPatience(cli.SendPatience))
+}
+
+// keepSetup lets --setup-file add to the setup of one job, or of an array's newest retry.
+func (f *Flags) keepSetup(ctx context.Context, service cli.Client, ids []entropy.JobID) error {
+	if f.setup != "" || len(f.setupFiles) == 0 || len(ids) != 1 {
+		return nil
+	}
+	old, err := service.Job(ctx, ids[0])
+	if err == nil && old.Array != nil && old.Array.Retries != nil {
+		retries := old.Array.Retries.Jobs
+		old, err = service.Job(ctx, retries[len(retries)-1])
+	}
+	if err == nil && old.Spec.Setup != nil {
+		f.setup, f.setupFiles = old.Spec.Setup.Command, slices.Concat(old.Spec.Setup.Files, f.setupFiles)
+	}
+	return err
+}

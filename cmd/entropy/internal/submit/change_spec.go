@@ -1,0 +1,183 @@
+package submit
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// Clone submits a copy of a job, changed by the flags. A non-empty argv replaces the command.
+func Clone(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv []string) (entropy.SubmitResult, error) {
+	sub, files, err := changed(ctx, a, f, old, argv)
+	if err == nil {
+		err = files.checkHidden(a, &sub.Spec, &old.Spec)
+	}
+	if err != nil {
+		return entropy.SubmitResult{}, err
+	}
+	if f.id == "" && InActor(a) {
+		sub.ID = "" // see nameChild
+	}
+	_, result, err := Deliver(ctx, a, sub, files, f.NotBefore)
+	return result, err
+}
+
+// changed returns a submission like an old job, changed by what is given.
+func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv []string) (entropy.Submission, Files, error) {
+	given := f.given
+	if n := old.Spec.Nodes; n != nil && !given.Changed("nodes") { // the flags about members need it
+		f.nodes = fmt.Sprintf("%d-%d", n.Fewest(), n.Most)
+	}
+	if f.Spec.Retry.LostTimeout != 0 && !given.Changed("no-retry") { // the timeout needs it
+		f.Spec.Retry.NoRetry = old.Spec.Retry.NoRetry
+	}
+	sub, err := f.submission(ctx, a, argv)
+	if err != nil {
+		return sub, nil, err
+	}
+	if old.Array != nil && sub.Array == nil {
+		return sub, nil, cli.Usagef("%s is an array", cli.JobRef(old)).WithHint("say which members the copy has, as in --array 0-9 or --each-line FILE")
+	}
+	if old.Array != nil && sub.Array.MaxRunning == 0 && !given.Changed("max-running") {
+		sub.Array.MaxRunning = old.Array.MaxRunning
+	}
+	files, err := f.gatherAll(ctx, a)
+	if err != nil {
+		return sub, nil, err
+	}
+	if len(argv) == 0 {
+		files.keepExecutable(&old.Spec)
+	}
+	if err := files.Describe(&sub.Spec); err != nil {
+		return sub, nil, err
+	}
+	spec := old.Spec
+	spec.RetryOf, spec.Array, spec.Console, spec.After = "", nil, nil, entropy.SubmittedDependencies(spec.After)
+	spec.Labels = lacking(spec.Labels, map[string]string{entropy.LabelRetryOf: ""})
+	given.VisitAll(func(flag *pflag.Flag) {
+		i := slices.IndexFunc(options, func(o option) bool { return o.name == flag.Name })
+		if flag.Changed && i >= 0 && options[i].take != nil {
+			options[i].take(&spec, &sub.Spec)
+		}
+	})
+	if len(argv) > 0 {
+		spec.Command, spec.Handler, spec.Payload = argv, "", nil
+	} else if f.Spec.Handler != "" {
+		spec.Command = nil
+	}
+	sub.Spec = spec
+	if err := keepBatch(&sub, &old.Spec, len(argv) > 0 || given.Changed("nodes")); err != nil {
+		return sub, nil, err
+	}
+	if err := f.checkWorker(ctx, a, &sub.Spec); err != nil {
+		return sub, nil, err
+	}
+	return sub, files, sub.Spec.Validate()
+}
+
+// keepBatch completes the clone of an sbatch job. Reshaped says that it has a new command or node count.
+func keepBatch(sub *entropy.Submission, old *entropy.JobSpec, reshaped bool) error {
+	if old.Batch == nil {
+		return nil
+	}
+	if reshaped {
+		return cli.Usagef("the clone of an sbatch job keeps its script and its nodes; to change them, run sbatch again")
+	}
+	spec, batch := &sub.Spec, *old.Batch
+	isScript := func(in entropy.Input) bool { return "./"+in.Path == old.Command[0] }
+	if i := slices.IndexFunc(old.Inputs, isScript); i >= 0 && !slices.ContainsFunc(spec.Inputs, isScript) {
+		spec.Inputs = append(slices.Clip(spec.Inputs), old.Inputs[i])
+	}
+	batch.Variables = Overlay(batch.Variables, nil)
+	SetArrayVariables(batch.Variables, sub.Array)
+	spec.Batch = &batch
+	return nil
+}
+
+// takeNodes returns what takes one setting of a job on several hosts, and keeps the others.
+func takeNodes(take func(to, from *entropy.Nodes)) func(to, from *entropy.JobSpec) {
+	return func(to, from *entropy.JobSpec) {
+		if from.Nodes == nil { // --nodes ""
+			to.Nodes = nil
+			return
+		}
+		n := *cmp.Or(to.Nodes, from.Nodes)
+		take(&n, from.Nodes)
+		to.Nodes, to.Disconnect.Worker = &n, from.Disconnect.Worker
+	}
+}
+
+// takeDependencies replaces the dependencies whose results are inputs, or the others.
+func takeDependencies(results bool) func(to, from *entropy.JobSpec) {
+	return func(to, from *entropy.JobSpec) {
+		kept := slices.DeleteFunc(slices.Clone(to.After), func(d entropy.Dependency) bool { return d.Into != "" == results })
+		to.After = append(kept, slices.DeleteFunc(slices.Clone(from.After), func(d entropy.Dependency) bool { return d.Into != "" != results })...)
+	}
+}
+
+// takeCheckpoint returns a function that copies one checkpoint setting and keeps the others.
+func takeCheckpoint(take func(to, from *saves)) func(to, from *spec) {
+	return func(to, from *spec) {
+		p := *cmp.Or(to.Checkpoint, new(saves))
+		if take(&p, cmp.Or(from.Checkpoint, new(saves))); to.Checkpoint != nil || p != (saves{}) {
+			to.Checkpoint = &p
+		}
+	}
+}
+
+func takeLabels(to, from *spec)  { to.Labels = Overlay(to.Labels, from.Labels) }
+func takeRequire(to, from *spec) { to.Require = Overlay(to.Require, from.Require) }
+func takeInputs(to, from *spec)  { to.Inputs, to.InputTrees = from.Inputs, from.InputTrees }
+
+func takeEnv(to, from *spec) {
+	to.Env, to.Secrets = Overlay(to.Env, from.Env), lacking(to.Secrets, from.Env)
+}
+
+func takeSecrets(to, from *spec) {
+	to.Env, to.Secrets = lacking(to.Env, from.Secrets), Overlay(to.Secrets, from.Secrets)
+}
+
+func takeKey(to, from *spec) {
+	to.ConcurrencyKey, to.Disconnect.Worker = from.ConcurrencyKey, from.Disconnect.Worker
+}
+
+func takeNotify(to, from *spec) {
+	if to.Notify = from.Notify; to.Notify == "" {
+		to.NotifyOn = ""
+	}
+}
+
+func takeNoRetry(to, from *entropy.JobSpec) {
+	to.Retry.NoRetry, to.Retry.LostTimeout = from.Retry.NoRetry, from.Retry.LostTimeout
+}
+
+// takeWorker moves a job to another worker; --worker "" lets it run on any.
+func takeWorker(to, from *entropy.JobSpec) {
+	to.Require = Overlay(lacking(to.Require, map[string]string{entropy.LabelWorker: ""}), from.Require)
+}
+
+func takeResources(to, from *entropy.JobSpec) { to.Resources = Overlay(to.Resources, from.Resources) }
+
+// lacking returns a copy of base that lacks the keys of other.
+func lacking(base, other map[string]string) map[string]string {
+	m := maps.Clone(base)
+	maps.DeleteFunc(m, func(k, _ string) bool { _, there := other[k]; return there })
+	return m
+}
+
+// Overlay returns a copy of base with the entries of over in place of its own.
+func Overlay[M ~map[K]V, K comparable, V any](base, over M) M {
+	m := maps.Clone(base)
+	if m == nil {
+		m = make(M, len(over))
+	}
+	maps.Copy(m, over)
+	return m
+}

@@ -1,0 +1,78 @@
+package submit
+
+import (
+	"context"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+)
+
+// Prepare builds the submission that the flags and the command line ask for, and
+// finds its inputs.
+func Prepare(ctx context.Context, a *cli.App, f *Flags, args []string) (sub entropy.Submission, files Files, err error) {
+	if sub, err = f.submission(ctx, a, args); err != nil {
+		return sub, nil, err
+	}
+	alone := sub.Spec
+	alone.After = nil // the control plane checks the dependencies
+	if err = alone.Validate(); err != nil {
+		return sub, nil, err
+	}
+	if f.id == "" && InActor(a) {
+		sub.ID = "" // see nameChild
+	}
+	if err = f.checkWorker(ctx, a, &sub.Spec); err != nil {
+		return sub, nil, err
+	}
+	if files, err = f.gatherAll(ctx, a); err != nil {
+		return sub, nil, err
+	}
+	files.makeExecutable(f.script)
+	err = placeCommand(ctx, &sub, &files, ".")
+	return sub, files, err
+}
+
+// Deliver ships a job's inputs and submits it. For notBefore, see nameChild.
+func Deliver(ctx context.Context, a *cli.App, sub entropy.Submission, files Files, notBefore string) (cli.Client, entropy.SubmitResult, error) {
+	service, err := a.Connect()
+	if err != nil {
+		return nil, entropy.SubmitResult{}, err
+	}
+	p := a.NewPatience(cli.SendPatience)
+	if err := files.Upload(ctx, a, service, p); err != nil {
+		return nil, entropy.SubmitResult{}, err
+	}
+	if err := nameChild(a, &sub, notBefore); err != nil {
+		return nil, entropy.SubmitResult{}, err
+	}
+	result, err := send(ctx, service, p, sub)
+	return service, result, err
+}
+
+// send submits one job, repeating it over an outage.
+func send(ctx context.Context, service cli.Client, p *cli.Patience, sub entropy.Submission) (entropy.SubmitResult, error) {
+	var result entropy.SubmitResult
+	err := p.Do(ctx, func() error {
+		results, err := service.Submit(ctx, []entropy.Submission{sub})
+		if err != nil {
+			return err
+		}
+		if len(results) != 1 {
+			return entropy.Errorf(entropy.CodeInternal, "the control plane returned %d results for one job", len(results))
+		}
+		if results[0].Error != nil {
+			return results[0].Error
+		}
+		result = results[0]
+		return nil
+	})
+	if err != nil && entropy.ErrorCode(err) == entropy.CodeUnknown {
+		same := "--id " + string(sub.ID)
+		if sub.ID == "" {
+			same = "the same --idempotency-key"
+		}
+		return result, entropy.Errorf(entropy.CodeUnknown, "the job may or may not have been accepted: %s", entropy.AsError(err).Message).
+			WithHint("repeat the command with %s; this cannot create a second job", same)
+	}
+	return result, err
+}

@@ -1,0 +1,159 @@
+package submit
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"strings"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/textfile"
+)
+
+// notifyFlag refuses a second target, which would silently replace the first.
+type notifyFlag string
+
+func (f *notifyFlag) String() string { return string(*f) }
+func (f *notifyFlag) Type() string   { return "string" }
+
+func (f *notifyFlag) Set(target string) error {
+	if *f != "" && string(*f) != target {
+		return errors.New("a job has only one notification target")
+	}
+	*f = notifyFlag(target)
+	return nil
+}
+
+// dependencies parses --after and resolves its jobs.
+func (f *Flags) dependencies(ctx context.Context, a *cli.App) (after []entropy.Dependency, err error) {
+	for _, s := range f.after {
+		ref, on, _ := strings.Cut(s, ":")
+		if on == entropy.OnSuccess {
+			on = ""
+		}
+		if on != "" && on != entropy.OnEnd && on != entropy.OnFailure {
+			return nil, cli.Usagef("invalid --after %.80q", s).WithHint("write JOB, JOB:success, JOB:failure or JOB:end")
+		}
+		after = append(after, entropy.Dependency{Job: entropy.JobID(ref), On: on})
+	}
+	for _, s := range f.inputFrom {
+		d, err := entropy.ParseInputFrom(s)
+		if err != nil {
+			return nil, cli.Usagef("--input-from: %s", entropy.AsError(err).Message)
+		}
+		after = append(after, d)
+	}
+	refs := make([]*entropy.Dependency, len(after))
+	for i := range after {
+		refs[i] = &after[i]
+	}
+	if err := cli.ResolveAfter(ctx, a, refs); err != nil {
+		return nil, err
+	}
+	return after, nameResultDirs(ctx, a, after)
+}
+
+// needOptions are the options that say what a job, or one of its nodes, reserves.
+var needOptions = []string{"cpus", "mem", "gpus", "gpu", "gpu-mem", "resource"}
+
+// setNeeds sets the resources of a spec.
+func (f *Flags) setNeeds(spec *entropy.JobSpec) (err error) {
+	if spec.Resources, err = f.resources(); err == nil && f.gpuMemory != "" {
+		spec.GPUMemory, err = cli.Amount("--gpu-mem ", f.gpuMemory)
+	}
+	return err
+}
+
+func (f *Flags) resources() (entropy.Resources, error) {
+	r, err := cli.Amounts("resource", f.resource)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range []struct{ name, flag, amount string }{{entropy.ResourceCPU, "cpus", f.cpus}, {entropy.ResourceMemory, "mem", f.memory}, {entropy.ResourceGPU, "gpus", f.gpus}} {
+		if p.amount == "" {
+			continue
+		}
+		n, err := cli.Amount("--"+p.flag+" ", p.amount)
+		if err != nil {
+			return nil, err
+		}
+		if p.name == entropy.ResourceMemory && n > 0 && n < 1<<20*entropy.Unit {
+			return nil, cli.Usagef("--mem %s is only %s bytes", p.amount, n).WithHint("add a unit, as in --mem %sM or --mem 4Gi", p.amount)
+		}
+		if r == nil {
+			r = make(entropy.Resources, 1)
+		}
+		r[p.name] = n
+	}
+	return r, nil
+}
+
+func (f *Flags) arraySpec(a *cli.App) (spec *entropy.ArraySpec, err error) {
+	switch {
+	case f.maxRunning < 0:
+		return nil, cli.Usagef("--max-running must not be negative")
+	case f.Array != "" && f.EachLine != "":
+		return nil, cli.Usagef("--array and --each-line cannot be combined")
+	case f.Array != "":
+		spec, err = entropy.ParseArray(f.Array)
+	case f.EachLine != "":
+		spec, err = readLines(a, f.EachLine)
+	case f.replace != "":
+		return nil, cli.Usagef("--replace requires --array or --each-line")
+	case f.maxRunning != 0:
+		return nil, cli.Usagef("--max-running requires --array or --each-line")
+	}
+	if spec != nil {
+		spec.Replace, spec.MaxRunning = f.replace, cmp.Or(f.maxRunning, spec.MaxRunning)
+	}
+	return spec, err
+}
+
+// readLines reads the lines of a file as an array; "-" is standard input. It skips
+// blank lines, which would turn rm -r results/{} into rm -r results/.
+func readLines(a *cli.App, name string) (*entropy.ArraySpec, error) {
+	raw := a.Stdin
+	if name != "-" {
+		file, err := os.Open(name)
+		if err != nil {
+			return nil, cli.Usagef("--each-line: %v", err)
+		}
+		defer file.Close()
+		raw = file
+	}
+	in, err := textfile.NewReader(raw, textfile.Options{})
+	if err != nil {
+		return nil, cli.Usagef("--each-line: %s", entropy.AsError(textfile.Name(name, err)).Message).WithHint("%s", entropy.AsError(err).Hint)
+	}
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, entropy.MaxCommandSize)
+	spec, size, blank := new(entropy.ArraySpec), 0, 0
+	for lines.Scan() {
+		if strings.TrimSpace(lines.Text()) == "" {
+			blank++
+			continue
+		}
+		if size += len(lines.Bytes()); size > entropy.MaxRequest/2 {
+			return nil, cli.Usagef("--each-line: %s is larger than %d bytes", name, entropy.MaxRequest/2).WithHint("upload the file with --input and use --array for its line numbers")
+		}
+		if len(spec.Lines) == entropy.MaxArray {
+			return nil, cli.Usagef("--each-line: %s has more than %d lines", name, entropy.MaxArray).WithHint("split the file (split -l %d) and submit each part", entropy.MaxArray)
+		}
+		spec.Lines = append(spec.Lines, lines.Text())
+	}
+	switch err := lines.Err(); {
+	case err != nil && entropy.ErrorCode(err) == entropy.CodeInvalid:
+		return nil, cli.Usagef("--each-line: %s: %s", name, entropy.AsError(err).Message).WithHint("%s", entropy.AsError(err).Hint)
+	case err != nil:
+		return nil, cli.Usagef("--each-line: %s: %v", name, err).WithHint("a line can be at most %d bytes long", entropy.MaxCommandSize)
+	case len(spec.Lines) == 0:
+		return nil, cli.Usagef("--each-line: %s has no lines", name).WithHint("an array needs at least one member")
+	case blank > 0:
+		a.Notef("skipped %s in %s", human.Count(blank, "blank line"), cli.Printable(name))
+	}
+	return spec, spec.Validate()
+}

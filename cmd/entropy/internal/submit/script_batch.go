@@ -1,0 +1,112 @@
+package submit
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
+)
+
+// ScriptName is the input that holds a batch script. Slurm gives its copy the same name.
+const ScriptName = "slurm_script"
+
+// BatchScript is a script of sbatch, with its options translated to flags.
+type BatchScript struct {
+	Options     slurm.Options // the given ones, over those of the script
+	Translation *translation
+	Flags       *Flags
+
+	tmp string // holds the copy of the script that is uploaded
+}
+
+// Close removes the copy of the script.
+func (b *BatchScript) Close() { os.RemoveAll(b.tmp) }
+
+// batchOptions are the options of sbatch that have an effect beyond translatedOptions, or need none.
+var batchOptions = strings.Fields(`chdir comment deadline error exclude export export-file get-user-env ignore-pbs input mail-type mail-user nodefile
+	open-mode output parsable quiet shared ship signal test-only verbose wait wait-all-nodes wrap`)
+
+// UnusableForSbatch returns why sbatch ignores an option, or "".
+func UnusableForSbatch(option string) string {
+	if slices.Contains(translatedOptions, option) || slices.Contains(batchOptions, option) {
+		return ""
+	}
+	return cmp.Or(map[string]string{"exclusive": "reserve a whole worker by its number of CPUs, with --cpus-per-task",
+		"qos": "use priorities and queue limits instead", "container": "use entropy submit --image IMAGE"}[option], noEquivalent)
+}
+
+// Read merges the options of the script with those that were given, and turns them into flags.
+// Path names the script in messages.
+func (b *BatchScript) Read(a *cli.App, path string, text []byte, given slurm.Options) error {
+	dir, err := os.MkdirTemp("", "entropy-script-")
+	if err != nil {
+		return err
+	}
+	s := &script{path: path, shipped: filepath.Join(dir, ScriptName)}
+	b.tmp = dir
+	if err := cmp.Or(os.WriteFile(s.shipped, text, 0o700), s.readHeader()); err != nil {
+		return err
+	}
+	lines := slices.DeleteFunc(s.foreign, func(l foreignLine) bool { return l.mark == pbsMark && given.Has("ignore-pbs") })
+	own, notes := readForeign(path, lines, UnusableForSbatch)
+	b.Options = maps.Clone(own)
+	b.Options.Override(given)
+	if err := b.readNodeFile(); err != nil {
+		return err
+	}
+	if b.Translation, err = translate(b.Options, a.Now()); err != nil {
+		return err
+	}
+	for _, note := range slices.Concat(notes, s.late, b.Translation.notes) {
+		a.Notef("%s", cli.Printable(note))
+	}
+	// The #ENTROPY lines override the #SBATCH lines, and are overridden by what the command line changed.
+	s.directives = append([]directive{{1, b.Translation.Words}}, s.directives...)
+	overrides := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(Flags).Register(overrides)
+	for option, flag := range map[string]string{"job-name": "name", "time": "run-timeout", "partition": "queue", "array": "array", "mem": "mem", "cpus-per-task": "cpus"} {
+		if at := slices.Index(b.Translation.Words, "--"+flag); at >= 0 && given.Has(option) {
+			_ = overrides.Set(flag, b.Translation.Words[at+1]) // the directive reports an invalid value
+		}
+	}
+	b.Flags, err = s.flags(overrides)
+	return err
+}
+
+func (b *BatchScript) readNodeFile() error {
+	if !b.Options.Has("nodefile") {
+		return nil
+	}
+	text, err := os.ReadFile(b.Options["nodefile"])
+	if err != nil {
+		return cli.Usagef("--nodefile: %v", err)
+	}
+	b.Options["nodelist"] = strings.Join(slices.Compact(slices.Sorted(strings.FieldsSeq(strings.TrimPrefix(string(text), "\ufeff")))), ",")
+	return nil
+}
+
+// SetArrayVariables sets the SLURM_ variables that describe an array, or removes them for nil.
+func SetArrayVariables(v map[string]string, array *entropy.ArraySpec) {
+	maps.DeleteFunc(v, func(name, _ string) bool { return strings.HasPrefix(name, "SLURM_ARRAY_TASK_") })
+	if array != nil {
+		first, last, step := array.First, array.First+array.Len()-1, 1
+		if n := len(array.Indices); n > 0 {
+			first, last = array.Indices[0], array.Indices[n-1]
+			if n > 1 && (array.Indices[1]-first)*(n-1) == last-first {
+				step = array.Indices[1] - first
+			}
+		}
+		for name, n := range map[string]int{"COUNT": array.Len(), "MIN": first, "MAX": last, "STEP": step} {
+			v["SLURM_ARRAY_TASK_"+name] = strconv.Itoa(n)
+		}
+	}
+}
