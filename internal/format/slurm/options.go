@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,6 +16,8 @@ type Option struct {
 	Short    string // one letter, or ""
 	Value    bool   // it takes a value
 	Optional bool   // the value can only be attached: --name=VALUE
+	Exact    bool   // the name cannot be abbreviated
+	Alias    string // the option for which this name is another spelling, or ""
 }
 
 // newTable reads options written as NAME, NAME= (takes a value) or NAME? (may take one), each
@@ -93,14 +96,23 @@ func (o Options) Names() []string { return slices.Sorted(maps.Keys(o)) }
 // Parse reads options as getopt_long does, up to the first word that is none, and returns the words
 // from there on. With an error they are the words after the offending one.
 func (t Table) Parse(words []string, into Options) (rest []string, err error) {
+	return t.Scan(words, into.Set, nil)
+}
+
+// Scan is like Parse, but calls set with each option, in order. If arg is not nil, Scan calls it with
+// each word that is no option, and reads on.
+func (t Table) Scan(words []string, set func(name, value string), arg func(string)) (rest []string, err error) {
 	for len(words) > 0 && err == nil {
 		switch word := words[0]; {
 		case word == "--":
 			return words[1:], nil
 		case strings.HasPrefix(word, "--"):
-			words, err = t.parseLong(word[2:], words[1:], into)
+			words, err = t.parseLong(word[2:], words[1:], set)
 		case len(word) > 1 && word[0] == '-':
-			words, err = t.parseShort(word[1:], words[1:], into)
+			words, err = t.parseShort(word[1:], words[1:], set)
+		case arg != nil:
+			arg(word)
+			words = words[1:]
 		default:
 			return words, nil
 		}
@@ -108,7 +120,7 @@ func (t Table) Parse(words []string, into Options) (rest []string, err error) {
 	return words, err
 }
 
-func (t Table) parseLong(word string, rest []string, into Options) ([]string, error) {
+func (t Table) parseLong(word string, rest []string, set func(name, value string)) ([]string, error) {
 	given, value, attached := strings.Cut(word, "=")
 	name, err := t.complete(given)
 	switch o := t[name]; {
@@ -122,22 +134,23 @@ func (t Table) parseLong(word string, rest []string, into Options) ([]string, er
 		}
 		value, rest = rest[0], rest[1:]
 	}
-	into.Set(name, value)
+	set(name, value)
 	return rest, nil
 }
 
 // complete returns the option that a name, or a unique prefix of one, stands for.
 func (t Table) complete(given string) (string, error) {
-	if _, ok := t[given]; ok {
-		return given, nil
+	if o, ok := t[given]; ok {
+		return cmp.Or(o.Alias, given), nil
 	}
 	var names []string
-	for name := range t {
-		if given != "" && strings.HasPrefix(name, given) {
-			names = append(names, name)
+	for name, o := range t {
+		if given != "" && !o.Exact && strings.HasPrefix(name, given) {
+			names = append(names, cmp.Or(o.Alias, name))
 		}
 	}
-	switch slices.Sort(names); len(names) {
+	slices.Sort(names)
+	switch names = slices.Compact(names); len(names) {
 	case 0:
 		return "", fmt.Errorf("unknown option --%.80s", given)
 	case 1:
@@ -146,7 +159,7 @@ func (t Table) complete(given string) (string, error) {
 	return "", fmt.Errorf("option --%s is ambiguous: it could be --%s", given, strings.Join(names, ", --"))
 }
 
-func (t Table) parseShort(letters string, rest []string, into Options) ([]string, error) {
+func (t Table) parseShort(letters string, rest []string, set func(name, value string)) ([]string, error) {
 	for i, letter := range letters {
 		name := t.long(string(letter))
 		if name == "" {
@@ -154,7 +167,7 @@ func (t Table) parseShort(letters string, rest []string, into Options) ([]string
 		}
 		o, value := t[name], letters[i+1:]
 		if !o.Value {
-			into.Set(name, "")
+			set(name, "")
 			continue
 		}
 		if value == "" && !o.Optional {
@@ -165,7 +178,7 @@ func (t Table) parseShort(letters string, rest []string, into Options) ([]string
 		} else {
 			value = strings.TrimPrefix(value, "=")
 		}
-		into.Set(name, value)
+		set(name, value)
 		break
 	}
 	return rest, nil

@@ -3,7 +3,6 @@ package slurmcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
 // outagePatience is how long a command waits for a control plane that is restarting. Parsl gives
@@ -56,7 +56,7 @@ func (c *command) accept(options ...string) {
 func (c *command) runs(run func(ctx context.Context, s *session, args []string) error) *cobra.Command {
 	return c.app.Command(c.Command, func(ctx context.Context, words []string) error {
 		s := &session{App: c.app, name: c.Name()}
-		err := c.parse(words)
+		args, err := c.parse(words)
 		switch {
 		case err != nil:
 		case c.Flags().Changed("help"):
@@ -64,7 +64,7 @@ func (c *command) runs(run func(ctx context.Context, s *session, args []string) 
 		case c.Flags().Changed("version"):
 			return s.printVersion()
 		default:
-			err = run(ctx, s, c.Flags().Args())
+			err = run(ctx, s, args)
 		}
 		if ctx.Err() != nil {
 			return err
@@ -79,44 +79,26 @@ func (c *command) runs(run func(ctx context.Context, s *session, args []string) 
 	})
 }
 
-// parse reads the options. A long name may be abbreviated while it is unique.
-func (c *command) parse(words []string) error {
-	full := map[string]string{}
-	for alias, name := range c.aliases {
-		full[alias] = name
-	}
-	s := c.Flags()
+// parse sets the flags, and returns the other words. The global flags cannot be abbreviated.
+func (c *command) parse(words []string) (args []string, err error) {
+	s, table := c.Flags(), slurm.Table{}
 	s.VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden && c.Root().PersistentFlags().Lookup(f.Name) == nil {
-			full[f.Name] = f.Name
-		}
+		table[f.Name] = slurm.Option{Short: f.Shorthand, Value: f.NoOptDefVal == "", Exact: c.Root().PersistentFlags().Lookup(f.Name) != nil}
 	})
-	var ambiguous error
-	s.SetNormalizeFunc(func(_ *pflag.FlagSet, given string) pflag.NormalizedName {
-		if name := full[given]; name != "" {
-			return pflag.NormalizedName(name)
-		}
-		var names []string
-		for spelling, name := range full {
-			if strings.HasPrefix(spelling, given) {
-				names = append(names, name)
-			}
-		}
-		slices.Sort(names)
-		if names = slices.Compact(names); len(names) == 1 {
-			return pflag.NormalizedName(names[0])
-		} else if len(names) > 1 {
-			ambiguous = fmt.Errorf("option --%s is ambiguous: it could be --%s", given, strings.Join(names, ", --"))
-		}
-		return pflag.NormalizedName(given)
-	})
-	err := s.Parse(words)
-	if errors.Is(err, pflag.ErrHelp) {
-		return s.Set("help", "true")
-	} else if err != nil {
-		return cli.Usagef("%v", cmp.Or(ambiguous, err)).WithHint("%s --help", c.Name())
+	if s.ShorthandLookup("h") == nil {
+		table["help"] = slurm.Option{Short: "h"}
 	}
-	return nil
+	for alias, name := range c.aliases {
+		table[alias] = slurm.Option{Alias: name}
+	}
+	var invalid error
+	rest, err := table.Scan(words, func(name, value string) {
+		invalid = cmp.Or(invalid, s.Set(name, cmp.Or(value, s.Lookup(name).NoOptDefVal)))
+	}, func(arg string) { args = append(args, arg) })
+	if err = cmp.Or(invalid, err); err != nil {
+		return nil, cli.Usagef("%v", err).WithHint("%s --help", c.Name())
+	}
+	return append(args, rest...), nil
 }
 
 // session is one run of a command.
