@@ -108,7 +108,7 @@ func cleanScript(path string, text []byte) ([]byte, error) {
 		return nil, cli.Usagef("the script in %s is UTF-16; save it as UTF-8", path)
 	case !bytes.HasPrefix(text, []byte("#!")):
 		return nil, cli.Usagef("%s is not a batch script: its first line does not start with #!", path).WithHint("add #!/bin/bash as the first line")
-	case bytes.HasSuffix(first, []byte("\r")):
+	case bytes.HasSuffix(first, []byte("\r")) && len(first) < len(text):
 		return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), nil
 	case bytes.Contains(first, []byte("\r")):
 		return bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), nil
