@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // serverFile is where a worker remembers its control plane's address.
@@ -142,12 +143,9 @@ func (f *finder) run(ctx context.Context, client *entropy.Client) {
 		if err != nil && ctx.Err() == nil {
 			f.cfg.Logger.Debug("search for the control plane", "error", err)
 		}
-		pause := time.NewTimer(searchPause)
-		select {
-		case <-ctx.Done():
-		case <-pause.C:
+		if retry.Sleep(ctx, searchPause) != nil {
+			return
 		}
-		pause.Stop()
 	}
 }
 

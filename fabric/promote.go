@@ -10,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -135,17 +136,13 @@ func (c *Control) fence(ctx context.Context) {
 		return
 	}
 	defer client.CloseIdle()
-	tick := time.NewTicker(fenceInterval)
-	defer tick.Stop()
 	for {
 		err := client.Fence(ctx, c.sealer.Fence(c.journal.Epoch()))
 		if code := entropy.ErrorCode(err); code != entropy.CodeUnavailable && code != entropy.CodeUnknown && ctx.Err() == nil {
 			c.cfg.Logger.Warn("the server at the old address refused to stop and will not be contacted again; if it is the old control plane, stop it", "server", old.Server, "answer", err, "error", note.Remove(c.cfg.DataDir, followedFile))
 			return
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if retry.Sleep(ctx, fenceInterval) != nil {
 			return
 		}
 	}

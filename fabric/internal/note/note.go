@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Read returns a note, or nil if there is none.
@@ -46,15 +47,11 @@ func Remove(dir, name string) error {
 
 // Await waits until another process has written a note.
 func Await(ctx context.Context, dir, name string) error {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return nil
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return ctx.Err()
 		}
 	}
