@@ -6,11 +6,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// batchRoutes serve sbatch.
-func (s *Server) batchRoutes() []route {
-	return []route{{"POST", "/v1/directories/probe", user, quick, s.probeDirectory}}
-}
-
 func (s *Server) probeDirectory(w *response, r *http.Request) error {
 	var body entropy.DirectoryProbe
 	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {

@@ -6,15 +6,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// diskRoutes let tenants see and free their disk space. Each may have to read many jobs.
-func (s *Server) diskRoutes() []route {
-	return []route{
-		{"GET", "/v1/disk", person, waiting, s.diskUsage},
-		{"DELETE", "/v1/disk/uploads", user, waiting, s.deleteUploads},
-		{"DELETE", "/v1/jobs/{id}/files", user, waiting, s.deleteFiles},
-	}
-}
-
 func (s *Server) needDisk() error {
 	if s.conf.Disk == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "this server cannot measure or delete files").WithHint("send the request to the control plane")

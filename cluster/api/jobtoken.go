@@ -9,53 +9,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// reach is the set of jobs that a job token may name on a route.
-type reach uint8
-
-const (
-	itself      reach = 1 << iota
-	descendants       // of the job
-	relatives         // all jobs of its tree
-	unnamed           // the path names no job; the handler confines what the request names
-)
-
-// jobRoutes are the only routes that a job token may use. A new route is closed to it.
-var jobRoutes = map[string]reach{
-	"POST /v1/jobs":            unnamed,
-	"GET /v1/jobs":             unnamed,
-	"POST /v1/wait":            unnamed,
-	"POST /v1/bulk":            unnamed,
-	"GET /v1/events":           unnamed,
-	"HEAD /v1/blobs/{sha256}":  unnamed,
-	"PUT /v1/blobs/{sha256}":   unnamed,
-	"POST /v1/blobs/missing":   unnamed,
-	"PUT /v1/uploads/{sha256}": unnamed,
-	"POST /v1/certificates":    unnamed,
-
-	"POST /v1/directories/probe": unnamed,
-
-	"GET /v1/jobs/{id}":                     itself | descendants,
-	"GET /v1/jobs/{id}/explain":             itself | descendants,
-	"GET /v1/jobs/{id}/wait":                itself | descendants,
-	"GET /v1/jobs/{id}/logs":                itself | descendants,
-	"GET /v1/jobs/{id}/artifacts":           itself | descendants,
-	"GET /v1/jobs/{id}/artifacts.tar":       itself | descendants,
-	"GET /v1/jobs/{id}/artifacts/{name...}": itself | descendants,
-	"GET /v1/jobs/{id}/failures":            descendants,
-	"GET /v1/jobs/{id}/results.tar":         descendants,
-	"POST /v1/jobs/{id}/cancel":             descendants,
-	"POST /v1/jobs/{id}/hold":               descendants,
-	"POST /v1/jobs/{id}/release":            descendants,
-	"POST /v1/jobs/{id}/prioritize":         descendants,
-	"POST /v1/jobs/{id}/signal":             descendants,
-
-	"POST /v1/jobs/{id}/messages":                itself | relatives,
-	"GET /v1/jobs/{id}/messages/{number}/reply":  itself | relatives,
-	"GET /v1/jobs/{id}/messages":                 itself,
-	"POST /v1/jobs/{id}/messages/{number}/reply": itself,
-	"POST /v1/jobs/{id}/messages/done":           itself,
-}
-
 type callingJobKey struct{}
 
 // callingJob returns the job whose token makes the call, or nil.
@@ -85,7 +38,7 @@ func (s *Server) withCaller(ctx context.Context, p entropy.Principal) (context.C
 }
 
 // inReach refuses a job that the calling job may not name, just as if it did not exist.
-func (s *Server) inReach(ctx context.Context, id entropy.JobID, may reach) error {
+func (s *Server) inReach(ctx context.Context, id entropy.JobID, may scope) error {
 	caller := callingJob(ctx)
 	if id == caller.ID && may&itself != 0 {
 		return nil
@@ -106,7 +59,7 @@ func (s *Server) inReach(ctx context.Context, id entropy.JobID, may reach) error
 	what := "is not a descendant of"
 	if may&relatives != 0 {
 		what = "is not in the tree of"
-	} else if may == itself {
+	} else if may&byJobToken == itself {
 		what = "is not"
 	}
 	return entropy.Errorf(entropy.CodeNotFound, "job %.64s %s job %s, whose token makes this request", id, what, caller.ID)

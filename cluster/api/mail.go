@@ -8,19 +8,6 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// mailRoutes reach the mailboxes of actors, and running commands. Only a job token may use those
-// that admit nobody here; see jobRoutes.
-func (s *Server) mailRoutes() []route {
-	return []route{
-		{"POST", "/v1/jobs/{id}/messages", user, quick, s.withActors(s.sendMail)},
-		{"GET", "/v1/jobs/{id}/messages", user, waiting, s.withActors(s.receiveMail)},
-		{"POST", "/v1/jobs/{id}/messages/done", 0, quick, s.withActors(s.finishMail)},
-		{"POST", "/v1/jobs/{id}/messages/{number}/reply", 0, quick, s.withActors(s.replyToMail)},
-		{"GET", "/v1/jobs/{id}/messages/{number}/reply", user, waiting, s.withActors(s.awaitReply)},
-		{"POST", "/v1/jobs/{id}/signal", user, quick, s.withActors(s.signalJob)},
-	}
-}
-
 // withActors passes the job that the path names to a handler that needs Config.Actors.
 func (s *Server) withActors(handle func(*response, *http.Request, entropy.JobID) error) func(*response, *http.Request) error {
 	return func(w *response, r *http.Request) error {

@@ -173,7 +173,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 	if ctx != r.Context() {
 		r = r.WithContext(ctx)
 	}
-	if err := firstOf(s.lengthenID(r, rt.pattern), s.keepWithin(r, rt)); err != nil {
+	if err := firstOf(s.lengthenID(r, rt.scope), s.keepWithin(r, rt)); err != nil {
 		return err
 	}
 	err := rt.handle(w, r)

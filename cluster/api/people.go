@@ -20,14 +20,14 @@ func (s *Server) keepWithin(r *http.Request, rt route) error {
 	if entropy.PrincipalFrom(r.Context()).Within() == "" {
 		return nil
 	}
-	switch pattern := rt.pattern; {
-	case strings.HasPrefix(pattern, "/v1/jobs/{id}") && callingJob(r.Context()) != nil:
-		return s.inReach(r.Context(), entropy.JobID(r.PathValue("id")), jobRoutes[rt.method+" "+pattern])
-	case strings.HasPrefix(pattern, "/v1/jobs/{id}"):
+	switch {
+	case rt.scope&ownJob != 0 && callingJob(r.Context()) != nil:
+		return s.inReach(r.Context(), entropy.JobID(r.PathValue("id")), rt.scope)
+	case rt.scope&ownJob != 0:
 		return s.ownJob(r.Context(), entropy.JobID(r.PathValue("id")))
-	case strings.HasPrefix(pattern, "/v1/schedules/{name}"):
+	case rt.scope&ownSchedule != 0:
 		return s.ownSchedule(r.Context(), r.PathValue("name"))
-	case strings.HasPrefix(pattern, "/v1/actions/{id}"):
+	case rt.scope&ownAction != 0:
 		return s.mayFollow(r.Context(), entropy.ActionID(r.PathValue("id")))
 	}
 	return nil

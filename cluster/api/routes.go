@@ -46,7 +46,7 @@ var levels = map[entropy.Role]access{entropy.RoleAdmin: byAdmin, entropy.RoleOpe
 // admits reports whether a caller may use the route.
 func (rt route) admits(p entropy.Principal) bool {
 	if p.Role == entropy.RoleJob && rt.access != public {
-		return jobRoutes[rt.method+" "+rt.pattern] != 0
+		return rt.scope&byJobToken != 0
 	}
 	return rt.access.admits(p)
 }
@@ -59,6 +59,26 @@ func (a access) admits(p entropy.Principal) bool {
 	}
 	return a&(kind|byAnybody) != 0
 }
+
+// scope says what the callers that are confined may reach by a route: users their tenant, and job
+// tokens their tree. With 0, the path names nothing of a tenant, and job tokens are refused.
+type scope uint8
+
+const (
+	// What the path names. It must be the caller's; see keepWithin.
+	ownJob scope = 1 << iota
+	ownSchedule
+	ownAction
+	byHandler // the handler confines the name
+
+	// The jobs that a job token may name.
+	itself
+	descendants // of its job
+	relatives   // all jobs of its tree
+	unnamed     // the path names no job; the handler confines what the request names
+
+	byJobToken = itself | descendants | relatives | unnamed
+)
 
 // pace says how long a route may take.
 type pace uint8
@@ -74,182 +94,207 @@ type route struct {
 	method  string
 	pattern string
 	access  access
+	scope   scope
 	pace    pace
 	handle  func(*response, *http.Request) error
 }
 
 // routes is the whole API.
 func (s *Server) routes() []route {
-	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.mailRoutes(), s.batchRoutes(), s.diskRoutes(), s.transferRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
+	return slices.Concat(s.serviceRoutes(), s.overviewRoutes(), s.mailRoutes(), s.fileRoutes(), s.accessRoutes(), s.eventRoutes(), s.ruleRoutes(), s.workerRoutes())
 }
 
 // overviewRoutes summarize many jobs, or the whole cluster.
 func (s *Server) overviewRoutes() []route {
 	return []route{
-		{"GET", "/v1/attention", person, quick, s.getAttention},
-		{"POST", "/v1/attention/dismiss", user, quick, s.dismissConcern},
-		{"GET", "/v1/jobs.csv", person, transfer, s.exportJobs},
-		{"GET", "/v1/jobs/{id}/failures", person, quick, s.arrayFailures},
-		{"GET", "/v1/jobs/{id}/results.tar", person, transfer, s.archiveArray},
+		{"GET", "/v1/attention", person, 0, quick, s.getAttention},
+		{"POST", "/v1/attention/dismiss", user, 0, quick, s.dismissConcern},
+		{"GET", "/v1/jobs.csv", person, 0, transfer, s.exportJobs},
+		{"GET", "/v1/jobs/{id}/failures", person, ownJob | descendants, quick, s.arrayFailures},
+		{"GET", "/v1/jobs/{id}/results.tar", person, ownJob | descendants, transfer, s.archiveArray},
 	}
 }
 
 // ruleRoutes are about what is done about a surprise.
 func (s *Server) ruleRoutes() []route {
 	return []route{
-		{"GET", "/v1/entropy/rules", viewer, quick, s.getRules},
-		{"POST", "/v1/entropy/rules/{name}/reset", operator, quick, s.resetRule},
-		{"GET", "/v1/entropy/suggestions", viewer, quick, s.listSuggestions},
-		{"POST", "/v1/entropy/suggestions/{id}/accept", operator, quick, s.acceptSuggestion},
-		{"POST", "/v1/entropy/suggestions/{id}/dismiss", operator, quick, s.dismissSuggestion},
+		{"GET", "/v1/entropy/rules", viewer, 0, quick, s.getRules},
+		{"POST", "/v1/entropy/rules/{name}/reset", operator, 0, quick, s.resetRule},
+		{"GET", "/v1/entropy/suggestions", viewer, 0, quick, s.listSuggestions},
+		{"POST", "/v1/entropy/suggestions/{id}/accept", operator, 0, quick, s.acceptSuggestion},
+		{"POST", "/v1/entropy/suggestions/{id}/dismiss", operator, 0, quick, s.dismissSuggestion},
 	}
 }
 
 func (s *Server) serviceRoutes() []route {
 	return []route{
-		{"POST", "/v1/jobs", user, quick, s.submit},
-		{"GET", "/v1/jobs", person, quick, s.listJobs},
-		{"GET", "/v1/jobs/{id}", person, quick, s.getJob},
-		{"POST", "/v1/jobs/{id}/cancel", user, quick, s.cancelJob},
-		{"POST", "/v1/jobs/{id}/retry", user, quick, s.retryJob},
-		{"POST", "/v1/jobs/{id}/hold", user, quick, s.holdJob},
-		{"POST", "/v1/jobs/{id}/release", user, quick, s.releaseJob},
-		{"POST", "/v1/jobs/{id}/requeue", user, quick, s.requeueJob},
-		{"POST", "/v1/jobs/{id}/prioritize", user, quick, s.prioritizeJob},
-		{"POST", "/v1/bulk", user, quick, s.bulk},
-		{"GET", "/v1/jobs/{id}/explain", person, quick, s.explainJob},
-		{"GET", "/v1/jobs/{id}/wait", person, waiting, s.waitJob},
-		{"GET", "/v1/jobs/{id}/logs", person, waiting, s.jobLogs},
-		{"GET", "/v1/jobs/{id}/tunnel", user, waiting, s.openTunnel},
-		{"GET", "/v1/jobs/{id}/artifacts", person, quick, s.listArtifacts},
-		{"GET", "/v1/jobs/{id}/checkpoints/{sha256}", person, transfer, s.archiveCheckpoint},
-		{"GET", "/v1/jobs/{id}/artifacts.tar", person, transfer, s.archiveArtifacts},
-		{"GET", "/v1/jobs/{id}/artifacts/{name...}", person, transfer, s.getArtifact},
-		{"POST", "/v1/wait", person, waiting, s.waitJobs},
-		{"HEAD", "/v1/blobs/{sha256}", user, quick, s.headBlob},
-		{"PUT", "/v1/blobs/{sha256}", user, transfer, s.putBlob},
-		{"POST", "/v1/blobs/missing", user, quick, s.missingBlobs},
-		{"GET", "/v1/workers", person, quick, s.listWorkers},
-		{"GET", "/v1/executors", viewer, quick, s.listExecutors},
-		{"GET", "/v1/commands", follower, quick, s.listCommands},
-		{"GET", "/v1/members", viewer, quick, s.listMembers},
-		{"POST", "/v1/workers/{name}/{mode}", operator, quick, s.setWorker},
-		{"GET", "/v1/events", follower, waiting, s.events},
-		{"GET", "/events", person, waiting, s.events},
-		{"GET", "/v1/policy", person, quick, s.getPolicy},
-		{"GET", "/v1/tenants", person, quick, s.listTenants},
-		{"PUT", "/v1/policy", operator, quick, s.setPolicy},
-		{"POST", "/v1/schedules", user, quick, s.createSchedule},
-		{"GET", "/v1/schedules", person, quick, s.listSchedules},
-		{"GET", "/v1/schedules/{name}", person, quick, s.getSchedule},
-		{"POST", "/v1/schedules/{name}/{mode}", user, quick, s.setSchedule},
-		{"POST", "/v1/schedules/{name}/update", user, quick, s.updateSchedule},
-		{"POST", "/v1/schedules/{name}/fire", user, quick, s.fireSchedule},
-		{"POST", "/v1/actions", asker, waiting, s.requestAction},
-		{"GET", "/v1/actions", person, quick, s.listActions},
-		{"GET", "/v1/actions/{id}", follower, waiting, s.getAction},
-		{"GET", "/v1/actions/{id}/explain", follower, quick, s.explainAction},
-		{"POST", "/v1/actions/{id}/{verb}", asker, quick, s.setAction},
-		{"POST", "/v1/approvals/slack", public, quick, s.slackApproval},
-		{"POST", "/v1/approvals/{target}/{id}/{verb}", public, quick, s.webhookApproval},
-		{"GET", "/v1/dlq", viewer, quick, s.listDeadLetters},
-		{"GET", "/v1/dlq/{id}", viewer, quick, s.getDeadLetter},
-		{"POST", "/v1/dlq/{id}/replay", operator, quick, s.replayDeadLetter},
-		{"POST", "/v1/dlq/{id}/force-replay", operator, quick, s.replayDeadLetter},
-		{"POST", "/v1/dlq/{id}/drop", operator, quick, s.dropDeadLetter},
-		{"GET", "/v1/status", person, quick, s.status},
-		{"GET", "/v1/history", person, quick, s.getHistory},
-		{"GET", "/v1/waiting", viewer, quick, s.getWaiting},
-		{"GET", "/metrics", metrics, quick, s.metrics},
-		{"GET", "/healthz", public, quick, s.healthz},
-		{"GET", "/readyz", public, quick, s.readyz},
-		{"GET", "/v1/openapi.yaml", public, quick, s.openapi},
+		{"POST", "/v1/jobs", user, unnamed, quick, s.submit},
+		{"GET", "/v1/jobs", person, unnamed, quick, s.listJobs},
+		{"GET", "/v1/jobs/{id}", person, ownJob | itself | descendants, quick, s.getJob},
+		{"POST", "/v1/jobs/{id}/cancel", user, ownJob | descendants, quick, s.cancelJob},
+		{"POST", "/v1/jobs/{id}/retry", user, ownJob, quick, s.retryJob},
+		{"POST", "/v1/jobs/{id}/hold", user, ownJob | descendants, quick, s.holdJob},
+		{"POST", "/v1/jobs/{id}/release", user, ownJob | descendants, quick, s.releaseJob},
+		{"POST", "/v1/jobs/{id}/requeue", user, ownJob, quick, s.requeueJob},
+		{"POST", "/v1/jobs/{id}/prioritize", user, ownJob | descendants, quick, s.prioritizeJob},
+		{"POST", "/v1/bulk", user, unnamed, quick, s.bulk},
+		{"GET", "/v1/jobs/{id}/explain", person, ownJob | itself | descendants, quick, s.explainJob},
+		{"GET", "/v1/jobs/{id}/wait", person, ownJob | itself | descendants, waiting, s.waitJob},
+		{"GET", "/v1/jobs/{id}/logs", person, ownJob | itself | descendants, waiting, s.jobLogs},
+		{"GET", "/v1/jobs/{id}/tunnel", user, ownJob, waiting, s.openTunnel},
+		{"GET", "/v1/jobs/{id}/artifacts", person, ownJob | itself | descendants, quick, s.listArtifacts},
+		{"GET", "/v1/jobs/{id}/checkpoints/{sha256}", person, ownJob, transfer, s.archiveCheckpoint},
+		{"GET", "/v1/jobs/{id}/artifacts.tar", person, ownJob | itself | descendants, transfer, s.archiveArtifacts},
+		{"GET", "/v1/jobs/{id}/artifacts/{name...}", person, ownJob | itself | descendants, transfer, s.getArtifact},
+		{"POST", "/v1/wait", person, unnamed, waiting, s.waitJobs},
+		{"HEAD", "/v1/blobs/{sha256}", user, byHandler | unnamed, quick, s.headBlob},
+		{"PUT", "/v1/blobs/{sha256}", user, byHandler | unnamed, transfer, s.putBlob},
+		{"POST", "/v1/blobs/missing", user, unnamed, quick, s.missingBlobs},
+		{"GET", "/v1/workers", person, 0, quick, s.listWorkers},
+		{"GET", "/v1/executors", viewer, 0, quick, s.listExecutors},
+		{"GET", "/v1/commands", follower, 0, quick, s.listCommands},
+		{"GET", "/v1/members", viewer, 0, quick, s.listMembers},
+		{"POST", "/v1/workers/{name}/{mode}", operator, 0, quick, s.setWorker},
+		{"GET", "/v1/events", follower, unnamed, waiting, s.events},
+		{"GET", "/events", person, 0, waiting, s.events},
+		{"GET", "/v1/policy", person, 0, quick, s.getPolicy},
+		{"GET", "/v1/tenants", person, 0, quick, s.listTenants},
+		{"PUT", "/v1/policy", operator, 0, quick, s.setPolicy},
+		{"POST", "/v1/schedules", user, 0, quick, s.createSchedule},
+		{"GET", "/v1/schedules", person, 0, quick, s.listSchedules},
+		{"GET", "/v1/schedules/{name}", person, ownSchedule, quick, s.getSchedule},
+		{"POST", "/v1/schedules/{name}/{mode}", user, ownSchedule, quick, s.setSchedule},
+		{"POST", "/v1/schedules/{name}/update", user, ownSchedule, quick, s.updateSchedule},
+		{"POST", "/v1/schedules/{name}/fire", user, ownSchedule, quick, s.fireSchedule},
+		{"POST", "/v1/actions", asker, 0, waiting, s.requestAction},
+		{"GET", "/v1/actions", person, 0, quick, s.listActions},
+		{"GET", "/v1/actions/{id}", follower, ownAction, waiting, s.getAction},
+		{"GET", "/v1/actions/{id}/explain", follower, ownAction, quick, s.explainAction},
+		{"POST", "/v1/actions/{id}/{verb}", asker, ownAction, quick, s.setAction},
+		{"POST", "/v1/approvals/slack", public, 0, quick, s.slackApproval},
+		{"POST", "/v1/approvals/{target}/{id}/{verb}", public, 0, quick, s.webhookApproval},
+		{"GET", "/v1/dlq", viewer, 0, quick, s.listDeadLetters},
+		{"GET", "/v1/dlq/{id}", viewer, 0, quick, s.getDeadLetter},
+		{"POST", "/v1/dlq/{id}/replay", operator, 0, quick, s.replayDeadLetter},
+		{"POST", "/v1/dlq/{id}/force-replay", operator, 0, quick, s.replayDeadLetter},
+		{"POST", "/v1/dlq/{id}/drop", operator, 0, quick, s.dropDeadLetter},
+		{"GET", "/v1/status", person, 0, quick, s.status},
+		{"GET", "/v1/history", person, 0, quick, s.getHistory},
+		{"GET", "/v1/waiting", viewer, 0, quick, s.getWaiting},
+		{"GET", "/metrics", metrics, 0, quick, s.metrics},
+		{"GET", "/healthz", public, 0, quick, s.healthz},
+		{"GET", "/readyz", public, 0, quick, s.readyz},
+		{"GET", "/v1/openapi.yaml", public, 0, quick, s.openapi},
+	}
+}
+
+// mailRoutes are for the mailboxes of actors. Only a job's own token may answer or finish its mail.
+func (s *Server) mailRoutes() []route {
+	return []route{
+		{"POST", "/v1/jobs/{id}/messages", user, ownJob | itself | relatives, quick, s.withActors(s.sendMail)},
+		{"GET", "/v1/jobs/{id}/messages", user, ownJob | itself, waiting, s.withActors(s.receiveMail)},
+		{"POST", "/v1/jobs/{id}/messages/done", 0, ownJob | itself, quick, s.withActors(s.finishMail)},
+		{"POST", "/v1/jobs/{id}/messages/{number}/reply", 0, ownJob | itself, quick, s.withActors(s.replyToMail)},
+		{"GET", "/v1/jobs/{id}/messages/{number}/reply", user, ownJob | itself | relatives, waiting, s.withActors(s.awaitReply)},
+		{"POST", "/v1/jobs/{id}/signal", user, ownJob | descendants, quick, s.withActors(s.signalJob)},
+	}
+}
+
+// fileRoutes are for shared directories, disk usage and resumable uploads.
+func (s *Server) fileRoutes() []route {
+	return []route{
+		{"POST", "/v1/directories/probe", user, unnamed, quick, s.probeDirectory},
+		{"GET", "/v1/disk", person, 0, waiting, s.diskUsage},
+		{"DELETE", "/v1/disk/uploads", user, 0, waiting, s.deleteUploads},
+		{"DELETE", "/v1/jobs/{id}/files", user, ownJob, waiting, s.deleteFiles},
+		{"PUT", "/v1/uploads/{sha256}", user, byHandler | unnamed, transfer, s.resumeBlob},
 	}
 }
 
 // accessRoutes are about who is let in, and by what.
 func (s *Server) accessRoutes() []route {
 	return []route{
-		{"GET", "/v1/members/rotate-key", admin, quick, s.keyRotation},
-		{"POST", "/v1/members/rotate-key", admin, quick, s.rotateKey},
-		{"POST", "/v1/certificates", holder, quick, s.certify},
-		{"GET", "/v1/authority", viewer, quick, s.getAuthority},
-		{"POST", "/v1/authority/rotate", admin, quick, s.rotateAuthority},
-		{"POST", "/v1/workers/{name}/revoke", admin, quick, s.revokeWorker},
-		{"POST", "/v1/workers/{name}/remove", admin, quick, s.removeWorker},
-		{"POST", "/v1/tokens", admin, quick, s.createToken},
-		{"GET", "/v1/tokens", admin, quick, s.listTokens},
-		{"POST", "/v1/tokens/{id}/revoke", admin, quick, s.revokeToken},
-		{"POST", "/v1/tokens/{id}/rotate", admin, quick, s.rotateToken},
-		{"POST", "/v1/tokens/{id}/change", admin, quick, s.changeToken},
-		{"GET", "/v1/secrets", user, quick, s.listSecrets},
-		{"PUT", "/v1/secrets/{name}", user, quick, s.setSecret},
-		{"DELETE", "/v1/secrets/{name}", user, quick, s.removeSecret},
-		{"POST", "/v1/standby", admin, transfer, s.followStandby},
-		{"POST", "/v1/standby/report", admin, quick, s.reportStandby},
-		{"POST", "/v1/standby/join", admin, quick, s.joinPair},
-		{"POST", "/v1/fence", public, quick, s.fence},
-		{"GET", "/v1/prune", admin, quick, s.getPruned},
-		{"POST", "/v1/prune", admin, quick, s.prune},
-		{"GET", "/v1/pairings", admin, quick, s.listPairings},
-		{"POST", "/v1/pairings/confirm", admin, quick, s.confirmPairing},
-		{"GET", "/v1/session", follower, quick, s.getSession},
-		{"POST", "/v1/session", public, quick, s.openSession},
-		{"DELETE", "/v1/session", public, quick, s.closeSession},
-		{"POST", "/v1/logins", person, quick, s.createLogin},
+		{"GET", "/v1/members/rotate-key", admin, 0, quick, s.keyRotation},
+		{"POST", "/v1/members/rotate-key", admin, 0, quick, s.rotateKey},
+		{"POST", "/v1/certificates", holder, unnamed, quick, s.certify},
+		{"GET", "/v1/authority", viewer, 0, quick, s.getAuthority},
+		{"POST", "/v1/authority/rotate", admin, 0, quick, s.rotateAuthority},
+		{"POST", "/v1/workers/{name}/revoke", admin, 0, quick, s.revokeWorker},
+		{"POST", "/v1/workers/{name}/remove", admin, 0, quick, s.removeWorker},
+		{"POST", "/v1/tokens", admin, 0, quick, s.createToken},
+		{"GET", "/v1/tokens", admin, 0, quick, s.listTokens},
+		{"POST", "/v1/tokens/{id}/revoke", admin, 0, quick, s.revokeToken},
+		{"POST", "/v1/tokens/{id}/rotate", admin, 0, quick, s.rotateToken},
+		{"POST", "/v1/tokens/{id}/change", admin, 0, quick, s.changeToken},
+		{"GET", "/v1/secrets", user, 0, quick, s.listSecrets},
+		{"PUT", "/v1/secrets/{name}", user, byHandler, quick, s.setSecret},
+		{"DELETE", "/v1/secrets/{name}", user, byHandler, quick, s.removeSecret},
+		{"POST", "/v1/standby", admin, 0, transfer, s.followStandby},
+		{"POST", "/v1/standby/report", admin, 0, quick, s.reportStandby},
+		{"POST", "/v1/standby/join", admin, 0, quick, s.joinPair},
+		{"POST", "/v1/fence", public, 0, quick, s.fence},
+		{"GET", "/v1/prune", admin, 0, quick, s.getPruned},
+		{"POST", "/v1/prune", admin, 0, quick, s.prune},
+		{"GET", "/v1/pairings", admin, 0, quick, s.listPairings},
+		{"POST", "/v1/pairings/confirm", admin, 0, quick, s.confirmPairing},
+		{"GET", "/v1/session", follower, 0, quick, s.getSession},
+		{"POST", "/v1/session", public, 0, quick, s.openSession},
+		{"DELETE", "/v1/session", public, 0, quick, s.closeSession},
+		{"POST", "/v1/logins", person, 0, quick, s.createLogin},
 	}
 }
 
 // eventRoutes are about events from outside, and what is made of all events.
 func (s *Server) eventRoutes() []route {
 	return []route{
-		{"POST", "/v1/ingest", operator, quick, s.postIngest},
-		{"GET", "/v1/ledger", viewer, quick, s.getLedger},
-		{"GET", "/v1/entropy", viewer, quick, s.getEntropy},
-		{"GET", "/v1/entropy/deviations", viewer, quick, s.listDeviations},
-		{"GET", "/v1/entropy/series/{entity}/{step}", viewer, quick, s.getEntropySeries},
-		{"POST", "/v1/entropy/series/{entity}/{step}/adopt", operator, quick, s.adoptSeries},
-		{"GET", "/v1/entropy/mutes", viewer, quick, s.listMutes},
-		{"POST", "/v1/entropy/mutes", operator, quick, s.mute},
-		{"DELETE", "/v1/entropy/mutes/{id}", operator, quick, s.unmute},
-		{"GET", "/v1/entropy/predictions/{case}", viewer, quick, s.getPrediction},
-		{"GET", "/v1/entropy/graph/{kind}", viewer, quick, s.getEntropyGraph},
-		{"GET", "/v1/entropy/cases/{entity}", viewer, quick, s.getEntropyCases},
-		{"GET", "/v1/entropy/due", viewer, quick, s.listEntropyDue},
-		{"GET", "/v1/entropy/effect", viewer, quick, s.getEntropyEffect},
-		{"GET", "/v1/ledger/actions", viewer, quick, s.getActionStats},
-		{"GET", "/v1/ledger/steps", viewer, quick, s.getSteps},
-		{"GET", "/v1/ledger/transitions", viewer, quick, s.getTransitions},
-		{"GET", "/v1/ingest/dead", viewer, quick, s.listDeadItems},
-		{"POST", "/v1/ingest/dead/{id}/replay", operator, quick, s.replayDeadItem},
-		{"DELETE", "/v1/ingest/dead/{id}", operator, quick, s.dropDeadItem},
+		{"POST", "/v1/ingest", operator, 0, quick, s.postIngest},
+		{"GET", "/v1/ledger", viewer, 0, quick, s.getLedger},
+		{"GET", "/v1/entropy", viewer, 0, quick, s.getEntropy},
+		{"GET", "/v1/entropy/deviations", viewer, 0, quick, s.listDeviations},
+		{"GET", "/v1/entropy/series/{entity}/{step}", viewer, 0, quick, s.getEntropySeries},
+		{"POST", "/v1/entropy/series/{entity}/{step}/adopt", operator, 0, quick, s.adoptSeries},
+		{"GET", "/v1/entropy/mutes", viewer, 0, quick, s.listMutes},
+		{"POST", "/v1/entropy/mutes", operator, 0, quick, s.mute},
+		{"DELETE", "/v1/entropy/mutes/{id}", operator, 0, quick, s.unmute},
+		{"GET", "/v1/entropy/predictions/{case}", viewer, 0, quick, s.getPrediction},
+		{"GET", "/v1/entropy/graph/{kind}", viewer, 0, quick, s.getEntropyGraph},
+		{"GET", "/v1/entropy/cases/{entity}", viewer, 0, quick, s.getEntropyCases},
+		{"GET", "/v1/entropy/due", viewer, 0, quick, s.listEntropyDue},
+		{"GET", "/v1/entropy/effect", viewer, 0, quick, s.getEntropyEffect},
+		{"GET", "/v1/ledger/actions", viewer, 0, quick, s.getActionStats},
+		{"GET", "/v1/ledger/steps", viewer, 0, quick, s.getSteps},
+		{"GET", "/v1/ledger/transitions", viewer, 0, quick, s.getTransitions},
+		{"GET", "/v1/ingest/dead", viewer, 0, quick, s.listDeadItems},
+		{"POST", "/v1/ingest/dead/{id}/replay", operator, 0, quick, s.replayDeadItem},
+		{"DELETE", "/v1/ingest/dead/{id}", operator, 0, quick, s.dropDeadItem},
 	}
 }
 
 func (s *Server) workerRoutes() []route {
 	return []route{
-		{"POST", "/v1/pairing", public, quick, s.startPairing},
-		{"POST", "/v1/pairing/{id}/reveal", public, quick, s.revealPairing},
-		{"GET", "/v1/pairing/{id}", public, quick, s.pairingState},
-		{"POST", "/v1/worker/join", register, quick, s.join},
-		{"POST", "/v1/worker/register", register, quick, s.registerWorker},
-		{"POST", "/v1/worker/claim", worker, waiting, s.claim},
-		{"POST", "/v1/worker/ack", worker, quick, s.ack},
-		{"POST", "/v1/worker/secrets", worker, quick, s.jobSecrets},
-		{"POST", "/v1/worker/refuse", worker, quick, s.refuse},
-		{"POST", "/v1/worker/heartbeat", worker, quick, s.heartbeat},
-		{"POST", "/v1/worker/directives", worker, waiting, s.directives},
-		{"POST", "/v1/worker/tunnels", worker, waiting, s.tunnelOrders},
-		{"GET", "/v1/worker/tunnels/{id}", worker, waiting, s.answerTunnel},
-		{"POST", "/v1/worker/complete", worker, quick, s.complete},
-		{"POST", "/v1/worker/leave", worker, quick, s.leave},
-		{"PUT", "/v1/worker/artifacts/{assignment}", worker, transfer, s.stageArtifacts},
-		{"PUT", "/v1/worker/artifacts/{assignment}/{sha256}", worker, transfer, s.stageArtifact},
-		{"PUT", "/v1/worker/logs/{assignment}/{stream}", worker, transfer, s.appendLog},
-		{"GET", "/v1/worker/blobs/{sha256}", worker, transfer, s.openBlob},
-		{"POST", "/v1/worker/checkpoint/offer", worker, quick, s.offerCheckpoint},
-		{"POST", "/v1/worker/checkpoint/commit", worker, quick, s.commitCheckpoint},
-		{"PUT", "/v1/worker/checkpoints/{assignment}/{sha256}", worker, transfer, s.putCheckpointPart},
-		{"GET", "/v1/worker/checkpoints/{assignment}/{sha256}", worker, transfer, s.openCheckpointPart},
+		{"POST", "/v1/pairing", public, 0, quick, s.startPairing},
+		{"POST", "/v1/pairing/{id}/reveal", public, 0, quick, s.revealPairing},
+		{"GET", "/v1/pairing/{id}", public, 0, quick, s.pairingState},
+		{"POST", "/v1/worker/join", register, 0, quick, s.join},
+		{"POST", "/v1/worker/register", register, 0, quick, s.registerWorker},
+		{"POST", "/v1/worker/claim", worker, 0, waiting, s.claim},
+		{"POST", "/v1/worker/ack", worker, 0, quick, s.ack},
+		{"POST", "/v1/worker/secrets", worker, 0, quick, s.jobSecrets},
+		{"POST", "/v1/worker/refuse", worker, 0, quick, s.refuse},
+		{"POST", "/v1/worker/heartbeat", worker, 0, quick, s.heartbeat},
+		{"POST", "/v1/worker/directives", worker, 0, waiting, s.directives},
+		{"POST", "/v1/worker/tunnels", worker, 0, waiting, s.tunnelOrders},
+		{"GET", "/v1/worker/tunnels/{id}", worker, 0, waiting, s.answerTunnel},
+		{"POST", "/v1/worker/complete", worker, 0, quick, s.complete},
+		{"POST", "/v1/worker/results", worker, 0, quick, s.jobResults},
+		{"POST", "/v1/worker/leave", worker, 0, quick, s.leave},
+		{"PUT", "/v1/worker/artifacts/{assignment}", worker, 0, transfer, s.stageArtifacts},
+		{"PUT", "/v1/worker/artifacts/{assignment}/{sha256}", worker, 0, transfer, s.stageArtifact},
+		{"PUT", "/v1/worker/logs/{assignment}/{stream}", worker, 0, transfer, s.appendLog},
+		{"GET", "/v1/worker/blobs/{sha256}", worker, 0, transfer, s.openBlob},
+		{"POST", "/v1/worker/checkpoint/offer", worker, 0, quick, s.offerCheckpoint},
+		{"POST", "/v1/worker/checkpoint/commit", worker, 0, quick, s.commitCheckpoint},
+		{"PUT", "/v1/worker/checkpoints/{assignment}/{sha256}", worker, 0, transfer, s.putCheckpointPart},
+		{"GET", "/v1/worker/checkpoints/{assignment}/{sha256}", worker, 0, transfer, s.openCheckpointPart},
 	}
 }

@@ -23,7 +23,7 @@ func (s *Server) consoleRoutes() []route {
 	}
 	var list []route
 	for _, p := range s.conf.Console.Paths() {
-		list = append(list, route{"GET", p, public, quick, func(w *response, r *http.Request) error {
+		list = append(list, route{"GET", p, public, 0, quick, func(w *response, r *http.Request) error {
 			s.conf.Console.ServeHTTP(w, r)
 			return nil
 		}})

@@ -14,12 +14,12 @@ const candidates = 5
 
 // lengthenID puts the whole ID of a job or an action in the place of a part of it that the
 // path names.
-func (s *Server) lengthenID(r *http.Request, pattern string) error {
+func (s *Server) lengthenID(r *http.Request, of scope) error {
 	var kinds []string
 	switch {
-	case strings.HasPrefix(pattern, "/v1/jobs/{id}"):
+	case of&ownJob != 0:
 		kinds = jobKinds
-	case strings.HasPrefix(pattern, "/v1/actions/{id}"):
+	case of&ownAction != 0:
 		kinds = []string{entropy.KindAction}
 	default:
 		return nil

@@ -14,13 +14,6 @@ type Transfers interface {
 	entropy.ResultWorkerService
 }
 
-func (s *Server) transferRoutes() []route {
-	return []route{
-		{"PUT", "/v1/uploads/{sha256}", user, transfer, s.resumeBlob},
-		{"POST", "/v1/worker/results", worker, quick, s.jobResults},
-	}
-}
-
 func (s *Server) needTransfers() error {
 	if s.conf.Transfers == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "this server does not support resumable uploads or results as inputs")
