@@ -2,7 +2,6 @@ package fabric
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker"
 	"github.com/entropy-fabric/entropy/internal/connect"
+	"github.com/entropy-fabric/entropy/internal/handler/jobfunc"
 	"github.com/entropy-fabric/entropy/job"
 )
 
@@ -95,17 +95,6 @@ func serve(do job.Func) worker.Handler {
 		if client, ok := ctx.Value(actorClientKey{}).(*entropy.Client); ok {
 			r.Own = client
 		}
-		result, err := do(r.With(ctx), r)
-		if v, ok := errors.AsType[*job.Verdict](err); ok {
-			switch {
-			case v.Permanent:
-				err = worker.Permanent(err)
-			case v.Snooze:
-				err = worker.Snooze(v.After)
-			case v.After > 0:
-				err = worker.RetryAfter(err, v.After)
-			}
-		}
-		return result, err
+		return jobfunc.Call(ctx, do, r)
 	}
 }

@@ -3,16 +3,14 @@ package worker
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
 	"log/slog"
-	"runtime/debug"
 	"sync/atomic"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/handler"
 )
 
 // Handler carries out jobs in the worker's own process. It runs in its own
@@ -86,89 +84,19 @@ func (r *Run) Report(p entropy.Progress) {
 }
 
 // Permanent marks an error that another attempt would not cure: the job fails.
-func Permanent(err error) error {
-	e := exitError{error: err, code: 1, permanent: true}
-	if old, ok := errors.AsType[*exitError](err); ok {
-		e.code = old.code
-	}
-	return &e
-}
+func Permanent(err error) error { return handler.Permanent(err) }
 
 // WithExitCode gives the attempt that fails with err an exit code, for the
 // job's retry policy to tell by; 1 is that of an error without.
-func WithExitCode(err error, code int) error { return &exitError{error: err, code: code} }
+func WithExitCode(err error, code int) error { return handler.WithExitCode(err, code) }
 
 // RetryAfter marks an error after which the next attempt waits for d, at most a day, in
 // place of the backoff of the job's retry policy: whoever was asked has said when to come
 // again.
-func RetryAfter(err error, d time.Duration) error {
-	e := exitError{error: err, code: 1, after: d}
-	if old, ok := errors.AsType[*exitError](err); ok {
-		e.code = old.code
-	}
-	return &e
-}
+func RetryAfter(err error, d time.Duration) error { return handler.RetryAfter(err, d) }
 
 // Snooze returns an error that ends the attempt without spending one. The next attempt follows
 // after d, at most a day. A job that may not be retried fails.
-func Snooze(d time.Duration) error {
-	return &exitError{error: errors.New(cannotSnooze), code: entropy.ExitSnooze, after: d, snooze: true}
-}
+func Snooze(d time.Duration) error { return handler.Snooze(d) }
 
-// cannotSnooze is the message of a snooze, which is shown only if the job fails because of it.
-const cannotSnooze = "it asked to snooze, but it cannot run again"
-
-type exitError struct {
-	error
-	code      int
-	permanent bool
-	snooze    bool
-	after     time.Duration
-}
-
-func (e *exitError) Unwrap() error { return e.error }
-
-// call runs a handler and describes its end.
-func call(ctx context.Context, h Handler, run *Run, c *entropy.Completion) {
-	defer func() {
-		if p := recover(); p != nil {
-			stack := debug.Stack()
-			fail(c, fmt.Errorf("the handler panicked: %v (the stack trace is in its standard error)", p))
-			_, _ = fmt.Fprintf(run.Stderr(), "panic: %v\n\n%s", p, stack) // never fails
-		}
-	}()
-	result, err := h(ctx, run)
-	if err != nil {
-		fail(c, err)
-		return
-	}
-	if result != nil {
-		if c.Result, err = json.Marshal(result); err != nil {
-			fail(c, fmt.Errorf("cannot encode the handler's result as JSON: %w", err))
-			return
-		}
-	}
-	if len(c.Result) > entropy.MaxResult {
-		n := len(c.Result)
-		c.Result = nil
-		fail(c, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", n, entropy.MaxResult))
-		return
-	}
-	c.Outcome = entropy.OutcomeSucceeded
-}
-
-func fail(c *entropy.Completion, err error) {
-	code := 1
-	if e, ok := errors.AsType[*exitError](err); ok {
-		code, c.Permanent, c.RetryAfter = e.code, e.permanent, entropy.Duration(max(e.after, 0))
-		c.Snooze = e.snooze
-	}
-	c.Outcome, c.Reason, c.ExitCode, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, &code, cut(err.Error())
-}
-
-func cut(s string) string {
-	if len(s) <= entropy.MaxMessage {
-		return s
-	}
-	return s[:entropy.MaxMessage-3] + "..."
-}
+func cut(s string) string { return handler.Cut(s) }

@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/handler"
 )
 
 // handlers is the executor of Go handlers. Its runs end with the process; the
@@ -41,26 +42,11 @@ type handlers struct {
 
 // handlerRun is one handler at work.
 type handlerRun struct {
-	h      *handlers
-	item   supervisor.StartItem
-	cancel context.CancelCauseFunc
+	*handler.Attempt // its Term implements deadline.Target
 
+	h        *handlers
+	item     supervisor.StartItem
 	progress atomic.Pointer[entropy.Progress] // what the handler last said
-
-	mu     sync.Mutex
-	ended  bool
-	reason entropy.Reason
-}
-
-// Term implements deadline.Target: it ends the handler's context.
-func (r *handlerRun) Term(reason entropy.Reason) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.ended || r.reason != "" {
-		return
-	}
-	r.reason = reason
-	r.cancel(fmt.Errorf("the job was asked to stop: %s", reason))
 }
 
 // Kill implements deadline.Target. A goroutine cannot be killed.
@@ -188,8 +174,7 @@ func (h *handlers) start(_ context.Context, items []supervisor.StartItem) ([]*en
 // begin starts the goroutine of a run. The caller holds mu.
 func (h *handlers) begin(it *supervisor.StartItem) {
 	it.Reveal()
-	ctx, cancel := context.WithCancelCause(context.Background())
-	r := &handlerRun{h: h, item: *it, cancel: cancel}
+	r := &handlerRun{Attempt: handler.NewAttempt(), h: h, item: *it}
 	id, spec := it.Assignment.AssignmentID, &it.Assignment.Spec
 	l := deadline.Limits{Trust: it.Trust, Contract: spec.Disconnect.Worker == entropy.DisconnectStop, Grace: spec.Grace.D()}
 	if l.Grace == 0 {
@@ -200,39 +185,35 @@ func (h *handlers) begin(it *supervisor.StartItem) {
 	}
 	h.runs[id] = r
 	h.watch.Add(id, l, r)
-	go r.main(ctx)
+	go r.main()
 }
 
 // main runs the handler to its end.
-func (r *handlerRun) main(ctx context.Context) {
+func (r *handlerRun) main() {
 	a := &r.item.Assignment
 	began := time.Now()
 	x := spool.Exit{Completion: entropy.Completion{JobID: a.JobID, AssignmentID: a.AssignmentID, StartedAt: began.UTC()}}
 	run := &Run{JobID: a.JobID, AssignmentID: a.AssignmentID, Attempt: a.Attempt, GPUs: a.GPUs, Payload: a.Spec.Payload, Env: a.Spec.Env, Actor: a.Spec.Actor,
 		h: r.h, progress: &r.progress, dir: r.h.root.Dir(a.AssignmentID), inputs: a.Spec.CountInputs(), maxLog: r.item.MaxLog, logger: r.h.conf.Logger, checkpoint: a.Spec.Checkpoint}
-	switch {
-	case r.item.Broken != "":
+	if r.item.Broken != "" {
 		x.Completion.Outcome, x.Completion.Reason, x.Completion.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, cut(r.item.Broken)
 		if r.item.Stopped != "" {
 			x.Completion.Outcome, x.Completion.Reason = entropy.OutcomeStopped, r.item.Stopped
 		}
-	case ctx.Err() == nil:
-		call(ctx, r.h.conf.Handlers[a.Spec.Handler], run, &x.Completion)
+	} else {
+		do := r.h.conf.Handlers[a.Spec.Handler]
+		r.Call(&x.Completion, func(ctx context.Context) (any, error) { return do(ctx, run) }, run.Stderr)
 	}
-	r.mu.Lock()
-	r.ended = true
-	reason := r.reason
-	r.mu.Unlock()
-	r.cancel(nil)
-	r.describe(run, &x, reason)
+	r.End(&x.Completion, &a.Spec)
+	r.describe(run, &x)
 	ended := time.Now()
 	x.Completion.FinishedAt = ended.UTC()
 	x.Completion.Usage = &entropy.Usage{Wall: entropy.Duration(ended.Sub(began))}
 	r.h.ended.put(x)
 }
 
-// describe completes the exit with what the handler left, or why it was stopped.
-func (r *handlerRun) describe(run *Run, x *spool.Exit, reason entropy.Reason) {
+// describe completes the exit with the output and the files that the handler left.
+func (r *handlerRun) describe(run *Run, x *spool.Exit) {
 	c, spec := &x.Completion, &r.item.Assignment.Spec
 	if run.stdout != nil {
 		x.Stdout = run.stdout.Finish()
@@ -246,13 +227,6 @@ func (r *handlerRun) describe(run *Run, x *spool.Exit, reason entropy.Reason) {
 		if log != nil && log.Failed() != nil {
 			c.Notes = append(c.Notes, "output was lost because the worker could not write the log: "+log.Failed().Error())
 		}
-	}
-	switch {
-	case reason == entropy.ReasonTimeout:
-		c.Outcome, c.Reason, c.Result = entropy.OutcomeFailed, reason, nil
-		c.Message = "it exceeded its run timeout of " + spec.RunTimeout.String()
-	case reason != "":
-		c.Outcome, c.Reason, c.Result, c.Message = entropy.OutcomeStopped, reason, nil, "stopped by the worker: "+string(reason)
 	}
 	if len(spec.Artifacts) == 0 && !r.h.hasWorkspace(run.AssignmentID) {
 		return // it never asked for a directory

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/runas"
+	"github.com/entropy-fabric/entropy/internal/files/collect"
 )
 
 // Start says that an assignment began.
@@ -37,13 +38,7 @@ type Process struct {
 }
 
 // File is where the content of an artifact lies on this machine.
-type File struct {
-	Root string `json:"root"` // directory that the name must not leave
-	Name string `json:"name"` // slash-separated, below Root
-
-	Needed bool `json:"needed,omitempty"` // it alone is what a glob was left with: no success without it
-	Theirs bool `json:"theirs,omitempty"` // it is read with the rights of Exit.Reader
-}
+type File = collect.File
 
 // Exit is how an assignment ended, and where the files that go with it are.
 type Exit struct {

@@ -1,4 +1,4 @@
-package workspace
+package collect
 
 import (
 	"context"
@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/spool"
-	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -15,16 +13,15 @@ import (
 // cancels it waits for the end.
 const maxCanceled = 16 << 20
 
-// Gather completes the exit of a run with the files that it left in the
-// directories of w. A run that succeeded without what the job asked for has failed,
+// Gather adds the files that a run left in the directories of w to its completion, and returns
+// where they are. A run that succeeded without what the job asked for has failed,
 // and no other attempt would cure that. Of any other run the files are kept beside
 // its end, if the job wants them.
 //
-// An error means that ctx ended. The exit is then as it was, and says nothing of files.
-func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted) error {
-	c := &x.Completion
+// An error means that ctx ended. The completion is then as it was, and says nothing of files.
+func Gather(ctx context.Context, c *entropy.Completion, spec *entropy.JobSpec, w Wanted) ([]File, error) {
 	if !leaves(spec, c) && (!w.Written || c.Reason != entropy.ReasonPreempt) {
-		return nil
+		return nil, nil
 	}
 	w.Globs, w.Failed = spec.Artifacts, c.Outcome != entropy.OutcomeSucceeded
 	if c.Reason == entropy.ReasonCancel && !w.Written {
@@ -33,12 +30,12 @@ func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted)
 	if spec.Cwd != "" {
 		w.Since = c.StartedAt.Add(-time.Second) // file systems keep time less finely
 	}
-	found, err := Collect(ctx, w)
-	for system.Shortage(err) && retry.Sleep(ctx, time.Second) == nil { // the files are there, and the job is not to blame
-		found, err = Collect(ctx, w)
+	found, err := Find(ctx, w)
+	for isShortage(err) && retry.Sleep(ctx, time.Second) == nil { // the files are there, and the job is not to blame
+		found, err = Find(ctx, w)
 	}
 	if ctx.Err() != nil {
-		return context.Cause(ctx)
+		return nil, context.Cause(ctx)
 	}
 	c.Notes = append(c.Notes, found.Notes...)
 	switch {
@@ -48,14 +45,14 @@ func Gather(ctx context.Context, x *spool.Exit, spec *entropy.JobSpec, w Wanted)
 		c.Outcome, c.Reason, c.Message, c.Result = entropy.OutcomeFailed, entropy.ReasonArtifact, err.Error(), nil
 		c.Permanent = errors.Is(err, ErrMissing)
 		if spec.ArtifactsOn == entropy.ArtifactsOnSuccess {
-			return nil
+			return nil, nil
 		}
 	}
 	if w.Written {
 		markReplaced(found.Artifacts, w.Given)
 	}
-	c.Artifacts, c.Unmatched, x.Files = found.Artifacts, found.Unmatched, found.Files
-	return nil
+	c.Artifacts, c.Unmatched = found.Artifacts, found.Unmatched
+	return found.Files, nil
 }
 
 // leaves reports whether files are kept of a run that ended so. One that was

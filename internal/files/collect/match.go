@@ -1,4 +1,4 @@
-package workspace
+package collect
 
 import (
 	"errors"
@@ -12,10 +12,7 @@ import (
 	"syscall"
 	"unicode/utf8"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/worker/spool"
 )
 
 // This file finds files by patterns, as a shell does, and follows links as far as
@@ -99,7 +96,7 @@ func (c *collector) match(at *place, rel, name string, rest []entropy.PatternEle
 	case !e.Wild:
 		fi, err := at.root.Lstat(path.Join(rel, e.Text))
 		switch {
-		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR):
+		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR):
 			return 0
 		case err != nil:
 			c.cannotRead(path.Join(name, e.Text), err)
@@ -228,7 +225,7 @@ func (c *collector) isGiven(rel string) bool {
 	if fi, err := c.workdir.root.Lstat(rel); err != nil || fi.Size() != in.Size || c.written(fi) {
 		return false
 	}
-	a, _, err := c.digest(c.workdir, rel, spool.File{Root: c.workdir.dir, Name: rel})
+	a, _, err := c.digest(c.workdir, rel, File{Root: c.workdir.dir, Name: rel})
 	return err == nil && a.SHA256 == in.SHA256
 }
 
@@ -236,7 +233,7 @@ func (c *collector) isGiven(rel string) bool {
 // also changes when the cache makes another link to a layer's file.
 func (c *collector) written(fi fs.FileInfo) bool {
 	placed := c.want.Placed
-	return !placed.IsZero() && (fi.ModTime().After(placed) || fi.Sys().(*syscall.Stat_t).Nlink == 1 && changedAt(fi).After(placed))
+	return !placed.IsZero() && (fi.ModTime().After(placed) || hasOneLink(fi) && changedAt(fi).After(placed))
 }
 
 // tree takes every file in a directory and below it, and returns how many. It
@@ -249,7 +246,7 @@ func (c *collector) tree(at *place, rel, name string) (n int) {
 		c.leaveOut(name, badName)
 		return 0
 	}
-	here := spool.File{Root: at.dir, Name: rel}
+	here := File{Root: at.dir, Name: rel}
 	if slices.Contains(c.path, here) {
 		c.leaveOut(name, errRound.Error())
 		return 0
@@ -367,7 +364,7 @@ func reasonOf(err error) string {
 		return "a broken link, or a file that was removed"
 	case errors.Is(err, fs.ErrPermission):
 		return "the worker has no permission to read it"
-	case errors.Is(err, unix.ELOOP) || strings.Contains(err.Error(), "too many links"):
+	case errors.Is(err, syscall.ELOOP) || strings.Contains(err.Error(), "too many links"):
 		return "a link that points to itself"
 	}
 	if e, ok := errors.AsType[*fs.PathError](err); ok {

@@ -1,0 +1,107 @@
+// Package handler runs one attempt of a Go handler and turns its end into a completion.
+// A worker and entropytest both use it, so that a handler behaves in a test as it does in
+// production. It needs no disk and builds on every system.
+package handler
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"sync"
+
+	"github.com/entropy-fabric/entropy"
+)
+
+// Attempt is one run of a handler. Term may be called from any goroutine.
+type Attempt struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+
+	mu     sync.Mutex
+	ended  bool
+	reason entropy.Reason // of the first Term
+}
+
+// NewAttempt returns an attempt that has not started.
+func NewAttempt() *Attempt {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	return &Attempt{ctx: ctx, cancel: cancel}
+}
+
+// Term cancels the handler's context. Only the first reason counts, and none after [Attempt.End].
+func (a *Attempt) Term(reason entropy.Reason) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.ended || a.reason != "" {
+		return
+	}
+	a.reason = reason
+	a.cancel(fmt.Errorf("the job was asked to stop: %s", reason))
+}
+
+// Call runs the handler, unless the attempt was already stopped, and records its result or
+// error in c. The stack trace of a panic goes to the writer that stderr returns.
+func (a *Attempt) Call(c *entropy.Completion, do func(context.Context) (any, error), stderr func() io.Writer) {
+	if a.ctx.Err() != nil {
+		return
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			stack := debug.Stack()
+			fail(c, fmt.Errorf("the handler panicked: %v (the stack trace is in its standard error)", p))
+			_, _ = fmt.Fprintf(stderr(), "panic: %v\n\n%s", p, stack) // never fails
+		}
+	}()
+	result, err := do(a.ctx)
+	if err != nil {
+		fail(c, err)
+		return
+	}
+	if result != nil {
+		if c.Result, err = json.Marshal(result); err != nil {
+			fail(c, fmt.Errorf("cannot encode the handler's result as JSON: %w", err))
+			return
+		}
+	}
+	if n := len(c.Result); n > entropy.MaxResult {
+		c.Result = nil
+		fail(c, fmt.Errorf("the handler's result has %d bytes, at most %d are allowed; write an artifact instead", n, entropy.MaxResult))
+		return
+	}
+	c.Outcome = entropy.OutcomeSucceeded
+}
+
+// End ends the attempt. If it was stopped, the reason replaces the outcome in c.
+func (a *Attempt) End(c *entropy.Completion, spec *entropy.JobSpec) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.ended = true
+	a.cancel(nil)
+	switch {
+	case a.reason == entropy.ReasonTimeout:
+		c.Outcome, c.Reason, c.Result = entropy.OutcomeFailed, a.reason, nil
+		c.Message = "it exceeded its run timeout of " + spec.RunTimeout.String()
+	case a.reason != "":
+		c.Outcome, c.Reason, c.Result = entropy.OutcomeStopped, a.reason, nil
+		c.Message = "stopped by the worker: " + string(a.reason)
+	}
+}
+
+func fail(c *entropy.Completion, err error) {
+	code := 1
+	if e, ok := errors.AsType[*exitError](err); ok {
+		code, c.Permanent, c.Snooze, c.RetryAfter = e.code, e.permanent, e.snooze, entropy.Duration(max(e.after, 0))
+	}
+	c.Outcome, c.Reason, c.ExitCode, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, &code, Cut(err.Error())
+}
+
+// Cut shortens a message to [entropy.MaxMessage] bytes.
+func Cut(s string) string {
+	if len(s) <= entropy.MaxMessage {
+		return s
+	}
+	return s[:entropy.MaxMessage-3] + "..."
+}
