@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
 // noUploads is the disk of tenants that only store output.
@@ -16,7 +17,7 @@ func (noUploads) ForgetUploads(string, []string) error     { return nil }
 
 // brokenPuts is a store that cannot store attached output. It calls during meanwhile.
 type brokenPuts struct {
-	*shelf
+	*memjournal.Files
 	during func()
 }
 
@@ -30,7 +31,7 @@ func (s *brokenPuts) PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachmen
 
 // Attached output counts for the disk quota while it is being stored, and not once that has failed.
 func TestAttachedOutputIsChargedOnce(t *testing.T) {
-	store := &brokenPuts{shelf: newShelf()}
+	store := &brokenPuts{Files: memjournal.NewFiles()}
 	inLabWith(t, func(l *lab) { l.configure = func(c *actors.Config) { c.Store, c.Disk = store, noUploads{} } }, func(l *lab) {
 		l.limit(entropy.DefaultTenant, entropy.TenantPolicy{MaxDisk: 100 * entropy.Unit})
 		l.submit(entropy.JobSpec{Command: []string{"true"}})

@@ -7,66 +7,30 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
-	"maps"
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
-// parts is a store of checkpoints in memory. It outlives the control plane.
+// parts adds faults to the store of checkpoints in memory. It outlives the control plane.
 type parts struct {
-	mu   sync.Mutex
-	jobs map[entropy.JobID]map[string][]byte
-	room int64
-
+	*memjournal.Files
+	room    int64
 	onPrune func()
+	put     sync.Map // every entropy.CheckpointPart that was ever stored
 }
 
-func newParts() *parts {
-	return &parts{jobs: map[entropy.JobID]map[string][]byte{}, room: 1 << 40}
-}
+func newParts() *parts { return &parts{Files: memjournal.NewFiles(), room: 1 << 40} }
 
-func (p *parts) PutCheckpoint(_ context.Context, id entropy.JobID, part entropy.CheckpointPart, r io.Reader) error {
-	b, err := io.ReadAll(r)
-	if err != nil || partOf(b) != part {
-		return entropy.Errorf(entropy.CodeInvalid, "another content")
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.jobs[id] == nil {
-		p.jobs[id] = map[string][]byte{}
-	}
-	p.jobs[id][part.SHA256] = b
-	return nil
-}
-
-func (p *parts) MissingCheckpoint(id entropy.JobID, list []entropy.CheckpointPart) (missing []string, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, part := range list {
-		if int64(len(p.jobs[id][part.SHA256])) != part.Size {
-			missing = append(missing, part.SHA256)
-		}
-	}
-	return missing, nil
-}
-
-func (p *parts) OpenCheckpoint(id entropy.JobID, sum string) (io.ReadCloser, int64, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	b, ok := p.jobs[id][sum]
-	if !ok {
-		return nil, 0, entropy.Errorf(entropy.CodeNotFound, "no part %s", sum)
-	}
-	return io.NopCloser(bytes.NewReader(b)), int64(len(b)), nil
+func (p *parts) PutCheckpoint(ctx context.Context, id entropy.JobID, part entropy.CheckpointPart, r io.Reader) error {
+	p.put.Store(part, true)
+	return p.Files.PutCheckpoint(ctx, id, part, r)
 }
 
 func (p *parts) CheckpointRoom(n int64) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	if n > p.room {
 		return entropy.Errorf(entropy.CodeDiskFull, "no room for %d bytes", n).WithHint("make some")
 	}
@@ -74,39 +38,34 @@ func (p *parts) CheckpointRoom(n int64) error {
 }
 
 func (p *parts) PruneCheckpoints(id entropy.JobID, keep []entropy.CheckpointPart) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	if p.onPrune != nil {
 		p.onPrune()
 	}
-	needed := map[string]bool{}
-	for _, k := range keep {
-		m, err := entropy.DecodeCheckpointManifest(p.jobs[id][k.SHA256])
-		if err != nil {
-			return err
-		}
-		needed[k.SHA256] = true
-		for _, pack := range m.Packs {
-			needed[pack.SHA256] = true
-		}
-	}
-	maps.DeleteFunc(p.jobs[id], func(sum string, _ []byte) bool { return !needed[sum] })
-	if len(p.jobs[id]) == 0 {
-		delete(p.jobs, id)
-	}
-	return nil
+	return p.Files.PruneCheckpoints(id, keep)
 }
 
-func (p *parts) CheckpointJobs() ([]entropy.JobID, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.Sorted(maps.Keys(p.jobs)), nil
+// stored returns the content of a job's parts.
+func (p *parts) stored(id entropy.JobID) (all [][]byte) {
+	for part := range p.put.Range {
+		if r, _, err := p.OpenCheckpoint(id, part.(entropy.CheckpointPart).SHA256); err == nil {
+			b, _ := io.ReadAll(r)
+			all = append(all, b)
+		}
+	}
+	return all
 }
 
-func (p *parts) count(id entropy.JobID) int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.jobs[id])
+func (p *parts) count(id entropy.JobID) int { return len(p.stored(id)) }
+
+// lose removes one part of a job.
+func (p *parts) lose(id entropy.JobID, content []byte) {
+	all := p.stored(id)
+	p.Files.PruneCheckpoints(id, nil)
+	for _, b := range all {
+		if !bytes.Equal(b, content) {
+			p.Files.PutCheckpoint(context.Background(), id, partOf(b), bytes.NewReader(b))
+		}
+	}
 }
 
 func partOf(b []byte) entropy.CheckpointPart {

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
 // misbehave sets what the journal does to every change; nil ends it.
@@ -229,7 +230,7 @@ func TestStartWithoutQueue(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), await.Within(time.Minute))
 		defer cancel()
 		begin := time.Now()
-		_, err := actors.Start(ctx, actors.Config{Journal: m, Store: newShelf()})
+		_, err := actors.Start(ctx, actors.Config{Journal: m, Store: memjournal.NewFiles()})
 		if !errors.Is(err, m.unreadable) || time.Since(begin) > 5*time.Second {
 			t.Errorf("after %s: %v", time.Since(begin), err)
 		}

@@ -119,7 +119,7 @@ func TestShardsAreWholeOrNothing(t *testing.T) {
 		m[0].wantStatus("saved step-002 as 2")
 		m[1].wantWhole(2)
 
-		delete(l.parts.jobs[id], partOf([]byte("step-002 of 1")).SHA256)
+		l.parts.lose(id, []byte("step-002 of 1"))
 		m[0].wantWhole(0)
 		m[1].wantWhole(0)
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
 // lab is a control plane in a bubble of virtual time.
@@ -52,7 +53,7 @@ func inLabWith(t *testing.T, prepare, f func(l *lab)) {
 
 func (l *lab) start() {
 	l.t.Helper()
-	cfg := actors.Config{Journal: l.journal, Store: newShelf(), Checkpoints: l.parts, Version: "test", Now: l.now,
+	cfg := actors.Config{Journal: l.journal, Store: memjournal.NewFiles(), Checkpoints: l.parts, Version: "test", Now: l.now,
 		Logger: slog.New(slog.NewTextHandler(cmp.Or[io.Writer](l.log, os.Stderr), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	if l.desk != nil {
 		cfg.Orders, cfg.MaxActions = l.desk, 30
@@ -542,7 +543,7 @@ func TestNoSuccessWithoutArtifacts(t *testing.T) {
 		id := l.submit(entropy.JobSpec{})
 		w := l.worker("w1")
 		h := w.run()
-		hash := strings.Repeat("ab", 32)
+		hash := partOf([]byte("x")).SHA256
 		up := entropy.ArtifactUpload{JobID: id, AssignmentID: h.AssignmentID, SHA256: hash, Size: 1}
 		if _, err := l.sys.StageArtifact(w.ctx, up, strings.NewReader("x")); err != nil {
 			t.Fatal(err)

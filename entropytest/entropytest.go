@@ -1,9 +1,18 @@
-// Package entropytest holds what tests of programs that speak to a fabric need:
-// [Service], the behavior that every implementation of [entropy.Service] and
-// [entropy.WorkerService] shares, as one suite; and [Memory], a fabric in memory
-// for tests of clients and workers.
+// Package entropytest helps to test programs that use a fabric. [Serve] runs Go handlers in
+// memory. [Memory] is a control plane in memory, for tests of clients and workers. [Service] is
+// the conformance suite for implementations of [entropy.Service] and [entropy.WorkerService].
 //
-// It imports the standard library and package entropy only.
+// Serve and Memory run the actors of a real control plane and the handler code of a real worker,
+// so validation, scheduling, retries and limits are those of production. They need no cgo, port
+// or process, and work in a [testing/synctest] bubble, where delays and timeouts take no real time.
+//
+// They differ from production in these ways:
+//   - Leases and ACKs never expire, and nothing is pruned.
+//   - Progress is visible at once, and long output is not cut.
+//   - There are no tokens, so an actor reaches every job.
+//   - There are no stored secrets, executors, notifications or storage quotas.
+//   - The worker of Serve reads secrets from files only, and refuses commands. A job that needs a
+//     GPU, a label or an input directory stays pending.
 package entropytest
 
 import (

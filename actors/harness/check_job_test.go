@@ -52,7 +52,7 @@ func (k *checker) beforeJobEvent(at invariant.Place, j *invariant.Job, d entropy
 // published checks that the artifacts of a result are in the store.
 func (k *checker) published(j *invariant.Job, artifacts []entropy.Artifact) {
 	for _, art := range artifacts {
-		if !bytes.Equal(k.w.stored.blobs[art.SHA256], contentOf(j.ID)) {
+		if !bytes.Equal(k.w.stored.blob(art.SHA256), contentOf(j.ID)) {
 			k.w.fail("W-7", "%s succeeded and its artifact is not published", j.ID)
 		}
 	}

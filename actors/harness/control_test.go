@@ -71,7 +71,7 @@ func (w *world) startControl() {
 		if !begin() {
 			return
 		}
-		sys, err := actors.Start(context.Background(), actors.Config{Journal: c.journal, Store: &shelf{w: w, plane: p},
+		sys, err := actors.Start(context.Background(), actors.Config{Journal: c.journal, Store: &shelf{Files: w.stored.files, w: w, plane: p},
 			LeaseTTL: w.shape.ttl, Heartbeat: w.shape.heartbeat, Conductor: conducting{c}, Version: "harness",
 			Now: func() time.Time { return time.Now().Add(time.Duration(w.ahead.Load())) }})
 		switch {

@@ -7,9 +7,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
-	"github.com/entropy-fabric/entropy/actors/internal/memjournal"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
-	"github.com/entropy-fabric/entropy/entropytest"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
 // disk is what a control plane finds again after a crash, and how well it works.
@@ -22,7 +21,6 @@ type disk struct {
 // journal is one life of the journal: its one writer gathers what is pending into
 // a batch, and a crash loses what is not durable. It is what a System is given.
 type journal struct {
-	entropytest.Queries
 	memjournal.Reader
 	w     *world
 	plane *plane
@@ -51,8 +49,7 @@ type appending struct {
 
 func newJournal(w *world, p *plane) *journal {
 	j := &journal{w: w, plane: p, disk: w.disk, fatal: make(chan struct{})}
-	j.Reader = memjournal.Reader{Store: w.disk.Store, Before: j.reading}
-	j.Each = j.EachJob
+	j.Reader = memjournal.NewReader(w.disk.Store, j.reading)
 	return j
 }
 
@@ -270,14 +267,6 @@ func (j *journal) Tap(f func([]entropy.Change)) { j.taps = append(j.taps, f) }
 
 // UnmadeArrays finds none: the arrays of a history are small.
 func (j *journal) UnmadeArrays(context.Context) ([]*entropy.Array, error) { return nil, nil }
-
-func (j *journal) Actions(_ context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {
-	all, err := j.AllActions()
-	if err != nil {
-		return entropy.ActionPage{}, err
-	}
-	return entropytest.SelectActions(all, f)
-}
 
 func (j *journal) LastClaim(ctx context.Context, w entropy.WorkerID) (incarnation, seq uint64, items []entropy.Held, err error) {
 	if j.w.mutant == ClaimForgotten {

@@ -1,17 +1,19 @@
 package harness
 
 import (
-	"bytes"
 	"context"
 	"io"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
-// shelf is a control plane's store. What was stored is in the world and outlives
-// the process; what was only staged may be lost with it.
+// shelf is the store in memory as one life of the control plane sees it: a dead one
+// changes nothing. What was stored is in the world and outlives the process; what
+// was only staged may be lost with it.
 type shelf struct {
+	*memjournal.Files
 	w     *world
 	plane *plane
 }
@@ -20,92 +22,67 @@ var _ actors.Store = (*shelf)(nil)
 
 // stored is what all lives of the control plane share.
 type stored struct {
-	blobs  map[string][]byte
-	staged map[entropy.AssignmentID]map[string][]byte
+	files  *memjournal.Files
+	staged []entropy.AssignmentID
 
 	output   map[entropy.AssignmentID][]byte // standard output that is flushed
 	appended map[entropy.AssignmentID][]byte // and that is not
 }
 
 func newStored() stored {
-	return stored{blobs: make(map[string][]byte), staged: make(map[entropy.AssignmentID]map[string][]byte),
+	return stored{files: memjournal.NewFiles(),
 		output: make(map[entropy.AssignmentID][]byte), appended: make(map[entropy.AssignmentID][]byte)}
 }
 
+// blob returns published content, or nil.
+func (s *stored) blob(hash string) []byte {
+	r, _, err := s.files.Open(hash)
+	if err != nil {
+		return nil
+	}
+	b, _ := io.ReadAll(r)
+	return b
+}
+
 // loseStaged drops what was not published when the process died.
-func (s *stored) loseStaged() { clear(s.staged) }
+func (s *stored) loseStaged() {
+	for _, a := range s.staged {
+		s.files.Discard(a)
+	}
+	s.staged = nil
+}
 
 func (s *shelf) alive() bool { return s.w.con.alive(s.plane) }
 
 // Put and the methods below are what actors.Store says of them.
-func (s *shelf) Put(_ context.Context, hash string, _ int64, r io.Reader) error {
-	b, err := io.ReadAll(r)
-	if err != nil || !s.alive() {
+func (s *shelf) Put(ctx context.Context, hash string, size int64, r io.Reader) error {
+	if !s.alive() {
 		return gone()
 	}
-	s.w.stored.blobs[hash] = b
-	return nil
+	return s.Files.Put(ctx, hash, size, r)
 }
 
-func (s *shelf) Missing(hashes []string) (missing []string) {
+func (s *shelf) Stage(ctx context.Context, a entropy.AssignmentID, hash string, size, offset int64, r io.Reader) (int64, error) {
 	if !s.alive() {
-		return hashes
-	}
-	for _, h := range hashes {
-		if _, ok := s.w.stored.blobs[h]; !ok {
-			missing = append(missing, h)
-		}
-	}
-	return missing
-}
-
-func (s *shelf) Open(hash string) (io.ReadSeekCloser, int64, error) {
-	if !s.alive() {
-		return nil, 0, gone()
-	}
-	b, ok := s.w.stored.blobs[hash]
-	if !ok {
-		return nil, 0, entropy.Errorf(entropy.CodeNotFound, "no blob %s", hash)
-	}
-	return blob{bytes.NewReader(b)}, int64(len(b)), nil
-}
-
-type blob struct{ *bytes.Reader }
-
-func (blob) Close() error { return nil }
-
-func (s *shelf) Stage(_ context.Context, a entropy.AssignmentID, hash string, _, _ int64, r io.Reader) (int64, error) {
-	b, err := io.ReadAll(r)
-	if err != nil || !s.alive() {
 		return 0, gone()
 	}
-	if s.w.stored.staged[a] == nil {
-		s.w.stored.staged[a] = make(map[string][]byte)
-	}
-	s.w.stored.staged[a][hash] = b
-	return int64(len(b)), nil
+	s.w.stored.staged = append(s.w.stored.staged, a)
+	return s.Files.Stage(ctx, a, hash, size, offset, r)
 }
 
-func (s *shelf) Publish(_ context.Context, a entropy.AssignmentID, arts []entropy.Artifact) (missing []string, err error) {
+func (s *shelf) Publish(ctx context.Context, a entropy.AssignmentID, arts []entropy.Artifact) (missing []string, err error) {
 	if !s.alive() {
 		return nil, gone()
 	}
 	if b := s.w.stored.appended[a]; b != nil {
 		s.w.stored.output[a] = b
 	}
-	for _, art := range arts {
-		if b, ok := s.w.stored.staged[a][art.SHA256]; ok {
-			s.w.stored.blobs[art.SHA256] = b
-		} else if _, ok := s.w.stored.blobs[art.SHA256]; !ok {
-			missing = append(missing, art.SHA256)
-		}
-	}
-	return missing, nil
+	return s.Files.Publish(ctx, a, arts)
 }
 
 func (s *shelf) Discard(a entropy.AssignmentID) {
 	if s.alive() {
-		delete(s.w.stored.staged, a)
+		s.Files.Discard(a)
 	}
 }
 
@@ -127,11 +104,3 @@ func (s *shelf) PutLogs(outputs map[entropy.AssignmentID]*entropy.Attachment) er
 	}
 	return nil
 }
-
-func (s *shelf) SkipLog(entropy.AssignmentID, string, int64) error { return nil }
-
-func (s *shelf) ReadLog(entropy.AssignmentID, string, int64, int) ([]byte, int64, error) {
-	return nil, 0, nil
-}
-
-func (s *shelf) LogSize(entropy.AssignmentID, string) int64 { return 0 }

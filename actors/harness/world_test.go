@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/actors/internal/memjournal"
 	"github.com/entropy-fabric/entropy/actors/internal/simnet"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/memjournal"
 )
 
 // world is one history in progress. Only the running goroutine touches it.

@@ -51,6 +51,7 @@ type fakeService struct {
 	filter  entropy.JobFilter
 	subs    []entropy.Submission
 	blobs   map[string][]byte
+	alsoPut entropy.Service // if set, it gets each blob too
 	pieces  map[string][]entropy.LogChunk
 	files   map[string][]byte
 	workers []entropy.WorkerInfo
@@ -159,7 +160,7 @@ func (f *fakeService) HasBlobs(_ context.Context, sums []string) (missing []stri
 	return missing, f.call("has")
 }
 
-func (f *fakeService) PutBlob(_ context.Context, sum string, size int64, r io.Reader) error {
+func (f *fakeService) PutBlob(ctx context.Context, sum string, size int64, r io.Reader) error {
 	b, err := io.ReadAll(r)
 	if err != nil {
 		return err
@@ -168,6 +169,9 @@ func (f *fakeService) PutBlob(_ context.Context, sum string, size int64, r io.Re
 		return entropy.Errorf(entropy.CodeInvalid, "the content differs")
 	}
 	f.blobs[sum] = b
+	if f.alsoPut != nil {
+		return f.alsoPut.PutBlob(ctx, sum, size, strings.NewReader(string(b)))
+	}
 	return f.call("put")
 }
 

@@ -16,6 +16,7 @@ import (
 func scheduleBench(t *testing.T) (*bench, *entropytest.Memory) {
 	type rest struct{ cli.Client } // nested, so that the methods of m come first
 	b, m := newBench(t), entropytest.NewMemory()
+	b.service.alsoPut = m
 	b.service.Client = struct {
 		entropy.Service
 		entropy.ScheduleUpdater

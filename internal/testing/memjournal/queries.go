@@ -1,4 +1,4 @@
-package entropytest
+package memjournal
 
 import (
 	"cmp"
@@ -10,8 +10,8 @@ import (
 )
 
 // Queries answers, by looking at every job, what a journal answers from its
-// indexes: an in-memory journal of a test embeds it. It is as safe for concurrent
-// use as Each is.
+// indexes. It is as safe for concurrent use as Each is. Package entropytest exports
+// it, so its fields and methods are public API.
 type Queries struct {
 	// Each calls f for every job until f returns an error, which it returns.
 	Each func(f func(*entropy.Job) error) error

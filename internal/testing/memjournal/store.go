@@ -1,8 +1,10 @@
-// Package memjournal is an in-memory journal for the tests of the actors.
+// Package memjournal is the in-memory journal and file store of entropytest and of the
+// actors' tests.
 //
 // A [Store] holds what is durable and applies the rules of a commit. A [Reader]
-// answers the queries of [actors.Journal] from it. Each test suite adds its own
-// Append, which decides when a commit happens and how it fails.
+// answers the queries of [actors.Journal] from it, and a [Journal] adds appends that
+// commit at once. A test that injects faults supplies its own Append. [Files] holds
+// blobs, logs and checkpoints.
 package memjournal
 
 import (

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -11,24 +12,35 @@ import (
 	"github.com/entropy-fabric/entropy/actors"
 )
 
-// defaultEventLimit is the size of a page of events when the filter sets none.
-const defaultEventLimit = 1000
+// The sizes of a page when the filter sets none.
+const (
+	defaultEventLimit = 1000
+	defaultListLimit  = 100
+)
 
 // Reader answers the queries of [actors.Journal] by scanning a store; see there for
-// their contracts. The remaining queries come from entropytest, given
-// [Reader.EachJob] and [Reader.AllActions].
+// their contracts.
 type Reader struct {
-	Store *Store
-	// Before, if not nil, is called once at the start of each query. It may block,
-	// and its error fails the query.
-	Before func() error
+	Queries
+	Store  *Store
+	before func() error
 }
 
+// NewReader returns a reader of a store. Before, if not nil, is called once at the start of
+// each query. It may block, and its error fails the query.
+func NewReader(s *Store, before func() error) Reader {
+	r := Reader{Store: s, before: before}
+	r.Each = func(f func(*entropy.Job) error) error { return r.eachIf(anyJob, f) }
+	return r
+}
+
+func anyJob(*entropy.Job) bool { return true }
+
 func (r Reader) begin() error {
-	if r.Before == nil {
+	if r.before == nil {
 		return nil
 	}
-	return r.Before()
+	return r.before()
 }
 
 // Job returns a job, or CodeNotFound.
@@ -37,16 +49,12 @@ func (r Reader) Job(_ context.Context, id entropy.JobID) (*entropy.Job, error) {
 		return nil, err
 	}
 	if j, ok := r.Store.State(entropy.Entity(entropy.KindJob, string(id))).(*entropy.Job); ok {
-		return j, nil
+		return j.Clone(), nil
 	}
-	return nil, entropy.Errorf(entropy.CodeNotFound, "there is no job %s", id)
+	return nil, entropy.Errorf(entropy.CodeNotFound, "job %s not found", id)
 }
 
-// EachJob calls f for every job, oldest first, until f returns an error.
-func (r Reader) EachJob(f func(*entropy.Job) error) error {
-	return r.eachIf(func(*entropy.Job) bool { return true }, f)
-}
-
+// eachIf calls f for every job that want selects, oldest first, until f returns an error.
 func (r Reader) eachIf(want func(*entropy.Job) bool, f func(*entropy.Job) error) error {
 	if err := r.begin(); err != nil {
 		return err
@@ -71,18 +79,41 @@ func countBy[K comparable, N int | int64](r Reader, want func(*entropy.Job) bool
 	})
 }
 
-// Jobs returns all jobs that the filter selects, in one page.
+// Jobs returns a page of the summaries of jobs, newest first.
 func (r Reader) Jobs(_ context.Context, f entropy.JobFilter) (page entropy.JobPage, err error) {
-	err = r.eachIf(f.Selects, func(j *entropy.Job) error {
-		page.Jobs = append(page.Jobs, j)
-		return nil
-	})
+	if err := r.begin(); err != nil {
+		return page, err
+	}
+	page.Jobs, page.Next, err = newestFirst(slices.Collect(r.Store.AllJobs()), f.Selects, f.Cursor, f.Limit)
+	for i, j := range page.Jobs {
+		page.Jobs[i] = j.Summary()
+	}
 	return page, err
+}
+
+// newestFirst returns a page of a list that is sorted oldest first. A cursor is the number of
+// items that are still to be looked at.
+func newestFirst[T any](list []T, selects func(T) bool, cursor string, limit int) (page []T, next string, err error) {
+	left, err := strconv.Atoi(cmp.Or(cursor, strconv.Itoa(len(list))))
+	if err != nil || left < 0 || left > len(list) || limit < 0 {
+		return nil, "", entropy.Errorf(entropy.CodeInvalid, "invalid cursor or limit")
+	}
+	page = []T{}
+	for i, item := range slices.Backward(list[:left]) {
+		if !selects(item) {
+			continue
+		}
+		if len(page) == min(cmp.Or(limit, defaultListLimit), entropy.MaxBatch) {
+			return page, strconv.Itoa(i + 1), nil
+		}
+		page = append(page, item)
+	}
+	return page, "", nil
 }
 
 // Counts returns the number of jobs in each state.
 func (r Reader) Counts(context.Context) (map[entropy.State]int64, error) {
-	return countBy[entropy.State, int64](r, func(*entropy.Job) bool { return true }, func(j *entropy.Job) entropy.State { return j.State })
+	return countBy[entropy.State, int64](r, anyJob, func(j *entropy.Job) entropy.State { return j.State })
 }
 
 // Retried returns the number of jobs that take up a retry slot, by queue.
@@ -138,12 +169,18 @@ func (r Reader) Workers(context.Context) ([]*entropy.Worker, error) {
 	return slices.Collect(all[*entropy.Worker](r.Store, entropy.KindWorker)), nil
 }
 
-// AllActions returns all actions, oldest first.
-func (r Reader) AllActions() ([]*entropy.Action, error) {
+// Actions returns a page of actions, newest first.
+func (r Reader) Actions(_ context.Context, f entropy.ActionFilter) (entropy.ActionPage, error) {
 	if err := r.begin(); err != nil {
-		return nil, err
+		return entropy.ActionPage{}, err
 	}
-	return slices.Collect(all[*entropy.Action](r.Store, entropy.KindAction)), nil
+	return SelectActions(slices.Collect(all[*entropy.Action](r.Store, entropy.KindAction)), f)
+}
+
+// SelectActions returns a page, newest first, of actions that are sorted oldest first.
+func SelectActions(list []*entropy.Action, f entropy.ActionFilter) (page entropy.ActionPage, err error) {
+	page.Actions, page.Next, err = newestFirst(list, f.Selects, f.Cursor, f.Limit)
+	return page, err
 }
 
 // Document returns a document, or CodeNotFound.
@@ -192,6 +229,10 @@ func (r Reader) Events(_ context.Context, f entropy.EventFilter) (entropy.EventP
 	if f.Latest {
 		return page, nil
 	}
+	if f.After.Seq > page.Next.Seq || f.After != (entropy.Position{}) && f.After.Epoch != page.Next.Epoch {
+		return page, entropy.Errorf(entropy.CodeConflict, "position %s does not belong to this journal", f.After).
+			WithHint("start again from the beginning")
+	}
 	for i := f.After.Seq; i < uint64(len(log)); i++ {
 		if len(page.Events) == cmp.Or(f.Limit, defaultEventLimit) {
 			page.Next.Seq = i
@@ -230,12 +271,12 @@ func (r Reader) Operation(_ context.Context, principal, id string) (*entropy.Ope
 	return nil, nil
 }
 
-// LoadLiveness returns the saved liveness. It does not call Before.
+// LoadLiveness returns the saved liveness. It does not call before.
 func (r Reader) LoadLiveness(context.Context) (actors.Liveness, error) {
 	return r.Store.Liveness(), nil
 }
 
-// Position returns the position of the newest event. It does not call Before.
+// Position returns the position of the newest event. It does not call before.
 func (r Reader) Position() entropy.Position { return position(r.Store.Log()) }
 
 func position(log []entropy.Event) entropy.Position {
