@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 )
 
 // plain is a NATS client that is nothing but a socket: what anybody may use who
@@ -323,7 +324,7 @@ func TestEventsFromTheBus(t *testing.T) {
 func TestWipedBusLosesNoAction(t *testing.T) {
 	t.Parallel()
 	const n = 120
-	dir, address := t.TempDir(), freeAddress(t)
+	dir, address := t.TempDir(), testbed.FreeAddress(t)
 	cfg := fabric.ControlConfig{DataDir: dir, Bus: fabric.BusConfig{Listen: address}}
 	c, stop := runBusControl(t, cfg)
 	made := token(t, c, entropy.TokenSpec{Role: entropy.RoleExecutor, Name: "worker-1", Commands: []string{"work"}})

@@ -87,7 +87,7 @@ func TestMessageSizeIgnoresHTMLEscapes(t *testing.T) {
 	if _, err := l.client().Send(t.Context(), id, entropy.Outgoing{Body: []byte(body)}); err != nil {
 		t.Fatal(err)
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 	l.startControl()
 	page, err := asActor.Receive(t.Context(), entropy.MailQuery{JobID: id})
 	if err != nil || len(page.Messages) != 1 {

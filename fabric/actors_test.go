@@ -122,7 +122,7 @@ func TestJobToken(t *testing.T) {
 		t.Errorf("a job outside of the token's reach was changed: %+v", j)
 	}
 
-	l.ctl.kill()
+	l.ctl.Kill()
 	l.startControl()
 	if _, err := asChild.Send(ctx, root, entropy.Outgoing{Body: []byte(`"hello"`)}); err != nil {
 		t.Fatal(err)
@@ -143,14 +143,14 @@ func TestJobToken(t *testing.T) {
 // wantNowhere checks that no file of the control plane or a worker contains one of the tokens.
 func (l *lab) wantNowhere(tokens ...string) {
 	l.t.Helper()
-	l.ctl.kill()
+	l.ctl.Kill()
 	err := filepath.WalkDir(l.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return nil //nolint:nilerr // the worker may be deleting it
 		}
 		content, _ := os.ReadFile(path)
 		for _, token := range tokens {
-			if bytes.Contains(content, []byte(token)) || strings.Contains(l.ctl.logs.String(), token) {
+			if bytes.Contains(content, []byte(token)) || strings.Contains(l.ctl.Log(), token) {
 				l.t.Errorf("%s, or the log, contains a job token", path)
 			}
 		}
@@ -185,7 +185,7 @@ func TestRetentionKeepsTrees(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 
 	control, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: l.path("control"), Listen: "127.0.0.1:0"})
 	if err != nil {

@@ -42,7 +42,7 @@ func TestRestoreDrill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 	if _, _, err := fabric.Restore(t.Context(), place, "", restored); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/bus"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -164,13 +165,13 @@ func TestKilledBetweenCommitAndPublish(t *testing.T) {
 		l.awaitProgress(&submitted)
 		for end := time.Now().Add(5 * time.Second); l.mark[0] == 0 && time.Now().Before(end); {
 		}
-		l.ctl.kill()
+		l.ctl.Kill()
 		l.mark[0] = 0
 		l.startControl()
 	}
 	cancel()
 	clients.Wait()
-	l.ctl.kill()
+	l.ctl.Kill()
 	c, _ := runBusControl(t, fabric.ControlConfig{DataDir: l.path("control")})
 	messages := untilPublished(t, c)
 	onBus := map[string]bool{}
@@ -191,7 +192,7 @@ func TestKilledBetweenCommitAndPublish(t *testing.T) {
 
 // proves I-4: the embedded server listens on the default port, or on a free one if that is taken.
 func TestDefaultBusPort(t *testing.T) {
-	address := freeAddress(t)
+	address := testbed.FreeAddress(t)
 	fabric.SetDefaultBusPort(t, strings.TrimPrefix(address, "127.0.0.1:"))
 	first, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})
 	second, _ := runBusControl(t, fabric.ControlConfig{DataDir: t.TempDir()})

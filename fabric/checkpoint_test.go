@@ -42,7 +42,7 @@ func TestCheckpointMovesToAnotherMachine(t *testing.T) {
 	}
 	for range 3 {
 		before := newest()
-		l.ctl.kill()
+		l.ctl.Kill()
 		l.startControl()
 		l.until(c, id, "a newer checkpoint", func(j *entropy.Job) bool {
 			return len(j.Checkpoints) > 0 && j.Checkpoints[len(j.Checkpoints)-1].Seq > before

@@ -71,7 +71,7 @@ func TestKillControl(t *testing.T) {
 			for end := time.Now().Add(5 * time.Second); l.mark[0] == 0 && time.Now().Before(end); {
 			}
 		}
-		l.ctl.kill()
+		l.ctl.Kill()
 		if l.mark[0] == 1 {
 			inFlight++
 		}
@@ -85,7 +85,7 @@ func TestKillControl(t *testing.T) {
 		t.Errorf("only %d kills hit a commit in flight, want %d", inFlight, *kills*3/5)
 	}
 	l.allSucceeded(record.ids)
-	l.ctl.kill()
+	l.ctl.Kill()
 	l.verify(record.ids)
 }
 
@@ -122,7 +122,7 @@ func (l *lab) load(ctx context.Context, record *acked, submitted *atomic.Int64) 
 func (l *lab) awaitProgress(submitted *atomic.Int64) {
 	l.t.Helper()
 	from := submitted.Load()
-	await.UntilWithin(l.t, 30*time.Second, func() string { return "no job was accepted for 30 s\n" + l.ctl.logs.String() }, func() bool { return submitted.Load() >= from+100 })
+	await.UntilWithin(l.t, 30*time.Second, func() string { return "no job was accepted for 30 s\n" + l.ctl.Log() }, func() bool { return submitted.Load() >= from+100 })
 }
 
 func (l *lab) allSucceeded(ids []entropy.JobID) {

@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"sync"
 	"testing"
 	"time"
@@ -39,7 +38,7 @@ func TestNoFalseLoss(t *testing.T) {
 		jobs = append(jobs, id)
 	}
 	start := l.newest()
-	burning, _ := l.start("burn")
+	burning := l.start("burn")
 	flaps, end := 0, time.NewTimer(*loaded)
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
@@ -55,7 +54,7 @@ func TestNoFalseLoss(t *testing.T) {
 			}
 		}
 	}
-	burning.kill()
+	burning.Kill()
 	page, err := l.client().Events(context.Background(), entropy.EventFilter{After: start, Type: string(entropy.WorkerWentLost)})
 	if err != nil || len(page.Events) > 0 {
 		t.Errorf("%d workers were lost: %+v %v", len(page.Events), page.Events, err)
@@ -106,8 +105,8 @@ func TestLongCuts(t *testing.T) {
 	var cuts sync.WaitGroup
 	over := make(chan struct{})
 	cuts.Go(func() { h.loose("w3", over) })
-	h.plug("w1", "down")
-	h.deaf("w2", true)
+	h.all["w1"].Cut()
+	h.all["w2"].Drop(`iifname "eth0"`)
 	for _, name := range names[:2] {
 		took := h.await(40*time.Second, name+" is not lost", func() bool { return h.state(name) == entropy.WorkerLost })
 		t.Logf("%s: LOST after %s", name, took)
@@ -115,8 +114,8 @@ func TestLongCuts(t *testing.T) {
 	<-time.After(*cutFor) // the time of the cut
 	close(over)
 	cuts.Wait()
-	h.plug("w1", "up")
-	h.deaf("w2", false)
+	h.all["w1"].Heal()
+	h.all["w2"].Heal()
 	for _, name := range names {
 		back := h.await(time.Minute, name+" is not back", func() bool { return h.seen(name) })
 		result := h.await(time.Minute, "its result did not arrive", func() bool { return h.job(jobs[name]).State == entropy.Succeeded })
@@ -124,34 +123,17 @@ func TestLongCuts(t *testing.T) {
 	}
 }
 
-// deaf drops, or no longer, what arrives at a host. What it sends goes out.
-func (h *hosts) deaf(name string, off bool) {
-	h.t.Helper()
-	if !off {
-		if out, err := exec.Command("ip", "netns", "exec", h.ns(name), "nft", "delete", "table", "inet", "cut").CombinedOutput(); err != nil {
-			h.t.Fatalf("nft: %s", out)
-		}
-		return
-	}
-	h.nft(name, `iifname "eth0" drop`)
-}
-
 // loose pulls and plugs a host's cable at random, until told.
 func (h *hosts) loose(name string, over <-chan struct{}) {
-	defer h.plug(name, "up")
-	for how := "down"; ; {
-		h.plug(name, how)
+	defer h.all[name].Heal()
+	for change, next := h.all[name].Cut, h.all[name].Heal; ; change, next = next, change {
+		change()
 		pause := time.NewTimer(100*time.Millisecond + rand.N(4*time.Second))
 		select {
 		case <-over:
 			pause.Stop()
 			return
 		case <-pause.C:
-		}
-		if how == "down" {
-			how = "up"
-		} else {
-			how = "down"
 		}
 	}
 }

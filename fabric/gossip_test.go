@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -52,8 +53,8 @@ func TestFullWorkerFollowsGossip(t *testing.T) {
 		j, err := l.client().Job(context.Background(), id)
 		return err == nil && j.State == entropy.Running && l.member("full", entropy.MemberAlive)
 	}, func() string { return "the worker does not run the job as a member" })
-	l.ctl.kill()
-	l.env = append(l.env, "GOSSIP="+freeAddress(t))
+	l.ctl.Kill()
+	l.env = append(l.env, "GOSSIP="+testbed.FreeAddress(t))
 	l.startControl()
 	eventually(t, 20*time.Second, func() bool { return l.member("full", entropy.MemberAlive) }, func() string { return "the worker is no member any more" })
 	l.cancel(id)

@@ -50,7 +50,7 @@ func TestIngestIsKilled(t *testing.T) {
 	for kill := range testenv.Count(3, 5) {
 		want := int64(kill+1) * 10
 		eventually(t, 30*time.Second, func() bool { return calls.Load() >= want }, func() string { return fmt.Sprintf("%d calls", calls.Load()) })
-		l.ctl.kill()
+		l.ctl.Kill()
 		l.startControl()
 	}
 	cancel()

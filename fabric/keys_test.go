@@ -75,7 +75,7 @@ func TestKeyRotation(t *testing.T) {
 	if err != nil || !again.StartedAt.Equal(*start.StartedAt) {
 		t.Errorf("while one is under way: %+v %v", again, err)
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 	if k := ringOf(t, l.path("control")); k.Stage() == entropy.KeysSettled && k.Version == old.Version {
 		t.Error("a step was told before it was on disk")
 	}
@@ -111,7 +111,7 @@ func TestKeyRotation(t *testing.T) {
 	if err != nil || len(page.Events) != 2 || page.Events[0].Type != entropy.KeyRotationStarted || page.Events[1].Type != entropy.KeysRotated {
 		t.Errorf("in the journal: %+v %v", page.Events, err)
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 	if report, err := journal.VerifyFile(t.Context(), filepath.Join(l.path("control"), fabric.JournalFile)); err != nil || len(report.Problems) > 0 {
 		t.Errorf("the journal: %v %v", report, err)
 	}
@@ -128,7 +128,7 @@ func TestLostClusterKey(t *testing.T) {
 	}
 	eventually(t, 20*time.Second, alive, func() string { return "it is no member" })
 	old := ringOf(t, l.path("control"))
-	l.ctl.kill()
+	l.ctl.Kill()
 	if err := os.Remove(filepath.Join(l.path("control"), identity.ClusterKeyFile)); err != nil {
 		t.Fatal(err)
 	}
@@ -213,7 +213,7 @@ func TestRevokedWorker(t *testing.T) {
 	}
 	refused("at once")
 	eventually(t, 20*time.Second, func() bool { return l.workerState("gone") == entropy.WorkerLost }, func() string { return "it is not lost" })
-	l.ctl.kill()
+	l.ctl.Kill()
 	l.startControl()
 	refused("after a restart")
 	if _, err := l.client().RotateKey(t.Context()); err != nil {
@@ -226,7 +226,7 @@ func TestRevokedWorker(t *testing.T) {
 	if k := ringOf(t, gone.dir()); k.Version != 1 || l.joinGossip(k) == nil {
 		t.Errorf("it holds keyring %d, with which one may join", k.Version)
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 	if report, err := journal.VerifyFile(t.Context(), filepath.Join(l.path("control"), fabric.JournalFile)); err != nil || len(report.Problems) > 0 {
 		t.Errorf("the journal: %v %v", report, err)
 	}

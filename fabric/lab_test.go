@@ -1,13 +1,10 @@
 package fabric_test
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -16,7 +13,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -28,6 +24,7 @@ import (
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -61,7 +58,7 @@ func playControl() int {
 	c, err := fabric.OpenControl(ctx, fabric.ControlConfig{DataDir: os.Getenv("DIR"), Listen: os.Getenv("LISTEN"), LeaseTTL: ttl, Heartbeat: beat, Gossip: fabric.GossipConfig{Profile: os.Getenv("PROFILE"), Listen: os.Getenv("GOSSIP")},
 		NoDiscovery: os.Getenv("NO_DISCOVERY") != "", Rules: fabric.RulesConfig{File: os.Getenv("RULES")}, Version: "test", Logger: testLogger(), CommitMark: commitMark(os.Getenv("MARK"))})
 	if err == nil {
-		fmt.Println(c.URL())
+		fmt.Println("control plane at", c.URL())
 		err = c.Run(ctx)
 	}
 	if err != nil {
@@ -148,30 +145,16 @@ type lab struct {
 	env    []string // settings of all its processes, KEY=VALUE
 	ttl    time.Duration
 	mark   []byte
-	ctl    *process
+	ctl    *testbed.Process
 	url    string
 
 	mu sync.Mutex
 	cl *entropy.Client // of url
 }
 
-// process is one of a lab's processes.
-type process struct {
-	cmd  *exec.Cmd
-	once sync.Once
-	logs *bytes.Buffer
-}
-
-func (p *process) kill() {
-	p.once.Do(func() {
-		_ = p.cmd.Process.Kill() // it may have ended by itself
-		_ = p.cmd.Wait()
-	})
-}
-
 func newLab(t *testing.T, ttl time.Duration, env ...string) *lab {
 	t.Helper()
-	l := &lab{t: t, dir: t.TempDir(), listen: freeAddress(t), ttl: ttl, env: env}
+	l := &lab{t: t, dir: t.TempDir(), listen: testbed.FreeAddress(t), ttl: ttl, env: env}
 	var err error
 	if l.mark, err = mapPage(l.path("mark")); err != nil {
 		t.Fatal(err)
@@ -180,62 +163,28 @@ func newLab(t *testing.T, ttl time.Duration, env ...string) *lab {
 	return l
 }
 
-// freeAddress returns an address that is free now and stays so while its owner is
-// down: it is below the ports that the kernel gives to those who name none.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	for range 100 {
-		address := fmt.Sprintf("127.0.0.1:%d", 20_000+rand.IntN(12_000))
-		if l, err := net.Listen("tcp", address); err == nil {
-			l.Close()
-			return address
-		}
-	}
-	t.Fatal("no port from 20000 to 31999 is free")
-	return ""
-}
-
 func (l *lab) path(name string) string { return filepath.Join(l.dir, name) }
 
-func (l *lab) start(role string, env ...string) (*process, *bufio.Reader) {
+// start runs the test binary in one of the roles of TestMain.
+func (l *lab) start(role string, env ...string) *testbed.Process {
 	l.t.Helper()
-	p := &process{cmd: exec.Command(os.Args[0]), logs: new(bytes.Buffer)}
-	p.cmd.Env = slices.Concat(os.Environ(), l.env, env, []string{roleEnv + "=" + role})
-	p.cmd.Stderr = p.logs
-	out, err := p.cmd.StdoutPipe()
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	if err := p.cmd.Start(); err != nil {
-		l.t.Fatal(err)
-	}
-	l.t.Cleanup(func() {
-		p.kill()
-		if l.t.Failed() && p.logs.Len() > 0 {
-			text := p.logs.String()
-			l.t.Logf("%s %v wrote:\n%s", role, env, text[max(0, len(text)-4000):])
-		}
-	})
-	return p, bufio.NewReader(out)
+	cmd := exec.Command(os.Args[0])
+	cmd.Env = slices.Concat(os.Environ(), l.env, env, []string{roleEnv + "=" + role})
+	return testbed.Start(l.t, cmd)
 }
 
 // startControl starts the control plane and waits until it serves.
 func (l *lab) startControl() {
 	l.t.Helper()
-	p, out := l.start("control", "DIR="+l.path("control"), "LISTEN="+l.listen, "TTL="+l.ttl.String(), "MARK="+l.path("mark"))
-	line, err := out.ReadString('\n')
-	if err != nil {
-		p.kill()
-		l.t.Fatalf("the control plane did not start: %v\n%s", err, p.logs)
-	}
-	l.ctl, l.url = p, strings.TrimSpace(line)
+	l.ctl = l.start("control", "DIR="+l.path("control"), "LISTEN="+l.listen, "TTL="+l.ttl.String(), "MARK="+l.path("mark"))
+	l.url = l.ctl.URL()
 }
 
-// node is a worker of the lab: agent, supervisor and jobs.
+// labWorker is a worker of the lab: agent, supervisor and jobs.
 type labWorker struct {
 	l     *lab
 	name  string
-	agent *process
+	agent *testbed.Process
 	slots int
 }
 
@@ -248,7 +197,7 @@ func (l *lab) worker(name string, slots int) *labWorker {
 }
 
 func (w *labWorker) startAgent() {
-	w.agent, _ = w.l.start("worker", "DIR="+w.dir(), "SERVER="+w.l.url, "NAME="+w.name, "SLOTS="+strconv.Itoa(w.slots),
+	w.agent = w.l.start("worker", "DIR="+w.dir(), "SERVER="+w.l.url, "NAME="+w.name, "SLOTS="+strconv.Itoa(w.slots),
 		"TOKEN_FILE="+filepath.Join(w.l.path("control"), fabric.WorkerTokenFile))
 }
 
@@ -261,7 +210,7 @@ func (w *labWorker) pids(what string) []int {
 	entries, _ := os.ReadDir("/proc")
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
-		if err != nil || pid == os.Getpid() || pid == w.agent.cmd.Process.Pid {
+		if err != nil || pid == os.Getpid() || pid == w.agent.Pid() {
 			continue
 		}
 		cmdline, _ := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
@@ -283,7 +232,7 @@ func (w *labWorker) signal(s syscall.Signal, what string) {
 
 // killAll is the power cut of one machine.
 func (w *labWorker) killAll() {
-	w.agent.kill()
+	w.agent.Kill()
 	for range 5 { // a supervisor may have been starting something
 		w.signal(syscall.SIGKILL, "all")
 	}
@@ -291,13 +240,13 @@ func (w *labWorker) killAll() {
 
 // freeze and thaw stop and continue the whole machine.
 func (w *labWorker) freeze() {
-	_ = w.agent.cmd.Process.Signal(syscall.SIGSTOP)
+	w.agent.Signal(syscall.SIGSTOP)
 	w.signal(syscall.SIGSTOP, "all")
 }
 
 func (w *labWorker) thaw() {
 	w.signal(syscall.SIGCONT, "all")
-	_ = w.agent.cmd.Process.Signal(syscall.SIGCONT)
+	w.agent.Signal(syscall.SIGCONT)
 }
 
 // client returns one client for as long as the control plane is where it is: what

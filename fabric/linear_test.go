@@ -109,11 +109,11 @@ func TestHistoryOverPartitions(t *testing.T) {
 	}
 	for _, name := range clients {
 		progress(30)
-		h.plug(name, "down")
+		h.all[name].Cut()
 		progress(30) // of the others
-		h.plug(name, "up")
+		h.all[name].Heal()
 	}
-	h.ctl.kill()
+	h.ctl.Kill()
 	h.control()
 	progress(60)
 	stop()
@@ -161,7 +161,7 @@ func (h *hosts) clientOn(host string) *entropy.Client {
 		h.t.Fatal(err)
 	}
 	c, err := entropy.NewClient(entropy.ClientConfig{Server: "https://10.77.0.1:7600", Token: strings.TrimSpace(string(token)),
-		HTTPClient: &http.Client{Transport: &http.Transport{DialContext: h.dialOn(host), DisableKeepAlives: true,
+		HTTPClient: &http.Client{Transport: &http.Transport{DialContext: h.all[host].Dial, DisableKeepAlives: true,
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}) // the test owns both ends
 	if err != nil {
 		h.t.Fatal(err)

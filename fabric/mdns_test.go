@@ -5,7 +5,6 @@ import (
 	"context"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -71,9 +70,7 @@ func (h *hosts) browse(host string, within time.Duration) (found []string) {
 func (h *hosts) mdnsSocket(host string) net.PacketConn {
 	h.t.Helper()
 	var conn net.PacketConn
-	var err error
-	h.inside(host, func() {
-		var eth *net.Interface
+	err := h.all[host].Inside(func() (err error) {
 		lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
 			if e := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) }); e != nil {
 				return e
@@ -81,15 +78,17 @@ func (h *hosts) mdnsSocket(host string) net.PacketConn {
 			return err
 		}}
 		if conn, err = lc.ListenPacket(context.Background(), "udp4", ":5353"); err != nil {
-			return
+			return err
 		}
-		if eth, err = net.InterfaceByName("eth0"); err != nil {
-			return
+		eth, err := net.InterfaceByName("eth0")
+		if err != nil {
+			return err
 		}
 		four := ipv4.NewPacketConn(conn)
-		if err = four.JoinGroup(eth, mdnsGroup); err == nil {
-			err = four.SetMulticastInterface(eth)
+		if err = four.JoinGroup(eth, mdnsGroup); err != nil {
+			return err
 		}
+		return four.SetMulticastInterface(eth)
 	})
 	if err != nil {
 		h.t.Fatal(err)
@@ -113,8 +112,7 @@ func TestBrowsersSeeTheControlPlane(t *testing.T) {
 	if seen := h.browse("pc", time.Second); seen != nil {
 		t.Errorf("without discovery a browser sees %q", seen)
 	}
-	_ = h.ctl.cmd.Process.Signal(syscall.SIGTERM)
-	_ = h.ctl.cmd.Wait()
+	h.ctl.Stop(syscall.SIGTERM)
 	h.env = nil
 	h.control()
 	seen := strings.Join(h.browse("pc", 5*time.Second), " ")
@@ -127,14 +125,14 @@ func TestBrowsersSeeTheControlPlane(t *testing.T) {
 	h.secretsIn(seen)
 	t.Run("avahi", func(t *testing.T) { h.avahi(t, cluster) })
 
-	h.nft("w1", "ip daddr { 224.0.0.176, 10.77.0.255 } udp dport 7602 drop", "ip6 daddr ff12::7602 drop")
+	h.all["w1"].Drop("ip daddr { 224.0.0.176, 10.77.0.255 } udp dport 7602")
+	h.all["w1"].Drop("ip6 daddr ff12::7602")
 	at := time.Now()
 	h.workerOn("w1")
 	h.await(20*time.Second, "w1 did not find what it was shown", func() bool { return h.seen("w1") })
 	t.Logf("with its questions blocked, a worker found the control plane by its advert %s after its start", time.Since(at))
 
-	h.ip("ctl", "addr flush dev eth0")
-	h.ip("ctl", "addr add 10.77.0.50/24 dev eth0")
+	h.readdress("ctl", "10.77.0.50")
 	moved := h.await(20*time.Second, "browsers do not see the new address", func() bool {
 		return strings.Contains(strings.Join(h.browse("pc", time.Second), " "), "10.77.0.50")
 	})
@@ -174,8 +172,9 @@ func (h *hosts) avahi(t *testing.T, cluster string) {
 	for _, program := range []string{"avahi-daemon", "avahi-browse", "dbus-daemon"} {
 		testenv.Program(t, program)
 	}
+	h.bed.Install("avahi-browse.sh", "testdata/avahi-browse.sh")
 	for _, host := range []string{"pc", "ctl"} { // beside Entropy it must keep its peace
-		out, err := exec.Command("ip", "netns", "exec", h.ns(host), "sh", "testdata/avahi-browse.sh", h.dir).CombinedOutput()
+		out, err := h.all[host].Command("avahi-browse.sh /tmp").CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte("cluster="+cluster)) || bytes.Contains(bytes.ToLower(out), []byte("conflict")) {
 			t.Errorf("avahi on %s: %v\n%s", host, err, out)
 		}

@@ -29,7 +29,7 @@ func TestAddressChanges(t *testing.T) {
 	h.host("w1", "br0 10.77.0.11/24")
 	h.host("w2", "br0 10.77.0.12/24")
 	for _, name := range []string{"ctl", "w1", "w2"} {
-		h.onlyIPv4(name) // it is the IPv4 address that changes, and that is looked for
+		h.all[name].DisableIPv6() // it is the IPv4 address that changes, and that is looked for
 	}
 	h.control()
 	h.workerOn("w1")
@@ -37,14 +37,10 @@ func TestAddressChanges(t *testing.T) {
 	h.await(15*time.Second, "not both are there", func() bool { return h.at("w1", "worker", "10.77.0.11") && h.at("w2", "worker", "10.77.0.12") })
 	id := h.submit(h.client(), entropy.JobSpec{Command: []string{"sleep", "600"}, Require: map[string]string{"host": "w1"}})
 	h.await(20*time.Second, "the job does not run", func() bool { return h.job(id).State == entropy.Running })
-	readdress := func(host, address string) {
-		h.ip(host, "addr flush dev eth0")
-		h.ip(host, "addr add "+address+"/24 dev eth0")
-	}
-	readdress("w1", "10.77.0.81")
+	h.readdress("w1", "10.77.0.81")
 	took := h.await(40*time.Second, "w1 is not a member at its new address", func() bool { return h.at("w1", "worker", "10.77.0.81") && h.seen("w1") })
 	t.Logf("a worker at another address: there, and there only, after %s", took)
-	readdress("ctl", "10.77.0.91")
+	h.readdress("ctl", "10.77.0.91")
 	took = h.await(40*time.Second, "not all are members after the control plane's address has changed", func() bool {
 		return h.at("", "control", "10.77.0.91") && h.seen("w1") && h.seen("w2")
 	})
@@ -68,6 +64,6 @@ func TestBeforeTheNetwork(t *testing.T) {
 	if !h.at("", "control", "127.0.0.1") {
 		t.Error("alone it is no member at the loopback")
 	}
-	h.wire("ctl", "br0 10.77.0.1/24")
+	h.all["ctl"].Plug("br0", "10.77.0.1/24")
 	h.await(30*time.Second, "it is no member at its address", func() bool { return h.at("", "control", "10.77.0.1") })
 }

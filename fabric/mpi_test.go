@@ -39,11 +39,7 @@ func TestMPILosesHost(t *testing.T) {
 		name string
 		run  func(*testing.T, *hosts)
 	}{{"shards", shardsOfMembers}, {"rsh", startOnMembers}, {"MPICH", sumWithMPICH}, {"Open MPI", sumLosesHost}} {
-		t.Run(step.name, func(t *testing.T) {
-			defer func(outer *testing.T) { h.t = outer }(h.t)
-			h.t = t
-			step.run(t, h)
-		})
+		h.step(step.name, func() { step.run(h.t, h) })
 	}
 }
 
@@ -85,7 +81,7 @@ func sumLosesHost(t *testing.T, h *hosts) {
 	h.until(c, id, "a checkpoint", func(j *entropy.Job) bool { return len(j.Checkpoints) > 0 })
 	h.await(20*time.Second, "member 0 has sent no output", func() bool { return h.output(id, 1) != "" }) // its host may be the one that goes
 	write(fmt.Sprint(rounds))
-	h.plug("w2", "down")
+	h.all["w2"].Cut()
 	j := h.untilState(c, id, entropy.Succeeded)
 	sum := 0
 	for n := range rounds * 1000 {

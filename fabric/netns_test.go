@@ -4,123 +4,59 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
-// hosts is a lab of network namespaces: two switches in a namespace of their own,
-// and hosts that are plugged into one or both. Nothing of it touches the networks of
-// the machine.
+// hosts is a lab whose processes run on isolated hosts.
 type hosts struct {
 	*lab
-	prefix string
+	bed *testbed.Bed
+	all map[string]*testbed.Host
 }
 
-// made counts the networks of this process, whose hosts need names of their own.
-var made atomic.Int32
-
-// newHosts makes the switches, or skips the test where it may not.
+// newHosts returns a lab without hosts, or skips the test where it cannot have any.
 func newHosts(t *testing.T, env ...string) *hosts {
 	t.Helper()
-	testenv.Root(t, "create network namespaces")
-	testenv.Program(t, "ip")
-	h := &hosts{lab: &lab{t: t, dir: t.TempDir(), listen: "0.0.0.0:7600", ttl: 8 * time.Second, env: env}, prefix: fmt.Sprintf("ent%d%c", os.Getpid(), 'a'+made.Add(1)%26)}
-	if out, err := exec.Command("ip", "netns", "add", h.ns("sw")).CombinedOutput(); err != nil {
-		testenv.Missing(t, "no network namespace can be made here: %s", out)
-	}
-	t.Cleanup(func() { _ = exec.Command("ip", "netns", "del", h.ns("sw")).Run() })
-	h.ip("sw", "link set lo up")
-	for _, bridge := range []string{"br0", "br1"} {
-		h.ip("sw", "link add "+bridge+" type bridge forward_delay 0 mcast_snooping 0")
-		h.ip("sw", "link set "+bridge+" up")
-	}
-	return h
+	testenv.Root(t, "create namespaces")
+	bed := testbed.New(t)
+	bed.Install("fabric.test", os.Args[0])
+	bed.Env = append(bed.Env, fmt.Sprint(await.SlownessVariable, "=", await.Slowness()))
+	return &hosts{&lab{t: t, dir: bed.Dir, listen: "0.0.0.0:7600", ttl: 8 * time.Second, env: env}, bed, map[string]*testbed.Host{}}
 }
 
-func (h *hosts) ns(host string) string { return h.prefix + host }
-
-// ip runs the program of that name on a host.
-func (h *hosts) ip(host, args string) {
-	h.t.Helper()
-	if out, err := exec.Command("ip", append([]string{"-n", h.ns(host)}, strings.Fields(args)...)...).CombinedOutput(); err != nil {
-		h.t.Fatalf("ip -n %s %s: %v: %s", host, args, err, out)
-	}
-}
-
-// host makes a host. Each plug is a switch and an address, as in "br0 10.77.0.1/24":
-// its interface is eth0, eth1 …
+// host adds a host. Each plug is a switch and an address, as in "br0 10.77.0.1/24".
 func (h *hosts) host(name string, plugs ...string) {
 	h.t.Helper()
-	if out, err := exec.Command("ip", "netns", "add", h.ns(name)).CombinedOutput(); err != nil {
-		h.t.Fatalf("%s", out)
-	}
-	h.t.Cleanup(func() { _ = exec.Command("ip", "netns", "del", h.ns(name)).Run() })
-	h.ip(name, "link set lo up")
-	h.wire(name, plugs...)
-}
-
-// wire plugs a host in that has no cables yet.
-func (h *hosts) wire(name string, plugs ...string) {
-	h.t.Helper()
-	for i, plug := range plugs {
+	h.all[name] = h.bed.AddUnpluggedHost(name)
+	for _, plug := range plugs {
 		bridge, address, _ := strings.Cut(plug, " ")
-		port := fmt.Sprintf("%s-%d", name, i)
-		h.ip("sw", fmt.Sprintf("link add %s type veth peer name eth%d netns %s", port, i, h.ns(name)))
-		h.ip("sw", fmt.Sprintf("link set %s master %s up", port, bridge))
-		h.ip(name, fmt.Sprintf("addr add %s dev eth%d", address, i))
-		h.ip(name, fmt.Sprintf("link set eth%d up", i))
+		h.all[name].Plug(bridge, address)
 	}
 }
 
-// onlyIPv4 takes a host's IPv6 away, by which it would find another way.
-func (h *hosts) onlyIPv4(name string) {
+// readdress replaces the address of a host.
+func (h *hosts) readdress(host, address string) {
 	h.t.Helper()
-	off := exec.Command("ip", "netns", "exec", h.ns(name), "sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/eth0/disable_ipv6")
-	if out, err := off.CombinedOutput(); err != nil {
-		h.t.Fatalf("%s", out)
-	}
+	h.all[host].Sh("ip addr flush dev eth0 && ip addr add %s/24 dev eth0", address)
 }
 
-// plug connects or disconnects a host's cable at its switch.
-func (h *hosts) plug(name, how string) { h.ip("sw", fmt.Sprintf("link set %s-0 %s", name, how)) }
-
-// on starts a role on a host. A process in a namespace is one like any other.
-func (h *hosts) on(host, role string, env ...string) *process {
+// on starts a role of TestMain on a host.
+func (h *hosts) on(host, role string, env ...string) *testbed.Process {
 	h.t.Helper()
-	p := &process{cmd: exec.Command("ip", "netns", "exec", h.ns(host), os.Args[0])}
-	p.cmd.Env = slices.Concat(os.Environ(), h.env, env, []string{roleEnv + "=" + role})
-	log, err := os.Create(h.path(host + ".log"))
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	p.cmd.Stderr = log
-	if err := p.cmd.Start(); err != nil {
-		h.t.Fatal(err)
-	}
-	h.t.Cleanup(func() {
-		p.kill()
-		log.Close()
-		if text, err := os.ReadFile(log.Name()); err == nil && h.t.Failed() {
-			h.t.Logf("%s on %s wrote:\n%s", role, host, text[max(0, len(text)-2000):])
-		}
-	})
-	return p
+	return h.all[host].Start(host, fmt.Sprintf("env %s %s=%s fabric.test", strings.Join(slices.Concat(h.env, env), " "), roleEnv, role))
 }
 
 func (h *hosts) control() {
@@ -148,56 +84,12 @@ func (h *hosts) client() *entropy.Client {
 		token = []byte("not-yet")
 	}
 	c, err := entropy.NewClient(entropy.ClientConfig{Server: "https://127.0.0.1:7600", Token: strings.TrimSpace(string(token)),
-		HTTPClient: &http.Client{Transport: &http.Transport{DialContext: h.dialOn("ctl"), DisableKeepAlives: true,
+		HTTPClient: &http.Client{Transport: &http.Transport{DialContext: h.all["ctl"].Dial, DisableKeepAlives: true,
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}) // the test owns both ends
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	return c
-}
-
-// dialOn connects from a host: a socket stays in the namespace it was made in.
-func (h *hosts) dialOn(host string) func(context.Context, string, string) (net.Conn, error) {
-	return func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		h.inside(host, func() { conn, err = (&net.Dialer{}).DialContext(ctx, network, address) })
-		return conn, err
-	}
-}
-
-// inside calls f on a thread that is in a host's namespace.
-func (h *hosts) inside(host string, f func()) {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
-		fd, err := unix.Open("/run/netns/"+h.ns(host), unix.O_RDONLY|unix.O_CLOEXEC, 0)
-		if err == nil {
-			defer unix.Close(fd)
-			err = unix.Setns(fd, unix.CLONE_NEWNET)
-		}
-		if err == nil {
-			f()
-		}
-		done <- err
-	}()
-	if err := <-done; err != nil {
-		h.t.Errorf("enter the namespace of %s: %v", host, err)
-	}
-}
-
-// nft drops packets on a host: each rule ends with what becomes of those it matches.
-// Both directions are filtered.
-func (h *hosts) nft(host string, rules ...string) {
-	h.t.Helper()
-	testenv.Program(h.t, "nft")
-	all := []string{"add table inet cut", "add chain inet cut in { type filter hook input priority 0 ; }", "add chain inet cut out { type filter hook output priority 0 ; }"}
-	for _, r := range rules {
-		all = append(all, "add rule inet cut in "+r, "add rule inet cut out "+r)
-	}
-	for _, line := range all {
-		if out, err := exec.Command("ip", "netns", "exec", h.ns(host), "nft", line).CombinedOutput(); err != nil {
-			h.t.Fatalf("nft %s: %s", line, out)
-		}
-	}
 }
 
 // seen reports whether a worker is alive by its heartbeats and by gossip.
@@ -301,14 +193,12 @@ func TestSeveralHosts(t *testing.T) {
 		return true
 	}
 	t.Logf("4 workers, one of them on two networks, found the control plane %s after their start", h.await(15*time.Second, "not all are there", all))
-	h.step("CableCut", h.cutAndHeal)
-	h.step("Flapping", h.flap)
-	h.step("OneWay", h.oneWay)
-	h.step("UDPBlocked", h.blocked)
-	h.step("ControlMoves", func() {
+	moves := func() {
 		h.move()
 		h.await(30*time.Second, "not all found the control plane that moved", all)
-	})
+	}
+	_ = h.step("CableCut", h.cutAndHeal) && h.step("Flapping", h.flap) && h.step("OneWay", h.oneWay) &&
+		h.step("UDPBlocked", h.blocked) && h.step("ControlMoves", moves)
 }
 
 // proves C-1, C-4: a control plane on two networks that know nothing of each other
@@ -340,18 +230,14 @@ func TestDualHomedControl(t *testing.T) {
 	t.Logf("at %d of %d looks one of them was no member", away, looks)
 }
 
-// step runs a part of the test under a name of its own. What it makes ends with it.
-func (h *hosts) step(name string, f func()) {
-	h.t.Helper()
+// step runs a part of the test under a name of its own, and reports whether it passed. What it starts ends with it.
+func (h *hosts) step(name string, f func()) bool {
 	whole := h.t
-	ok := whole.Run(name, func(t *testing.T) {
-		h.t = t
-		defer func() { h.t = whole }()
+	defer func() { h.t, h.bed.TB = whole, whole }()
+	return whole.Run(name, func(t *testing.T) {
+		h.t, h.bed.TB = t, t
 		f()
 	})
-	if !ok {
-		whole.FailNow()
-	}
 }
 
 // cutAndHeal pulls a worker's cable until it is LOST. Its job never stops and is its
@@ -359,9 +245,9 @@ func (h *hosts) step(name string, f func()) {
 func (h *hosts) cutAndHeal() {
 	h.t.Helper()
 	id := h.run("w1", entropy.JobSpec{Command: []string{"sleep", "600"}})
-	h.plug("w1", "down")
+	h.all["w1"].Cut()
 	lost := h.await(20*time.Second, "w1 is not lost", func() bool { return h.state("w1") == entropy.WorkerLost })
-	h.plug("w1", "up")
+	h.all["w1"].Heal()
 	back := h.await(30*time.Second, "w1 is not back", func() bool { return h.seen("w1") && h.job(id).State == entropy.Running })
 	if j := h.job(id); j.Attempt != 1 || j.Losses != 0 {
 		h.t.Errorf("after the cut: attempt %d, %d losses", j.Attempt, j.Losses)
@@ -373,9 +259,9 @@ func (h *hosts) cutAndHeal() {
 func (h *hosts) flap() {
 	h.t.Helper()
 	for range 3 {
-		h.plug("w2", "down")
+		h.all["w2"].Cut()
 		<-time.After(500 * time.Millisecond)
-		h.plug("w2", "up")
+		h.all["w2"].Heal()
 		<-time.After(500 * time.Millisecond)
 	}
 	h.await(20*time.Second, "w2 is not there after flapping", func() bool { return h.seen("w2") })
@@ -384,10 +270,10 @@ func (h *hosts) flap() {
 // oneWay drops what a worker sends, and delivers what is sent to it.
 func (h *hosts) oneWay() {
 	h.t.Helper()
-	h.onlyIPv4("w3")
-	h.ip("w3", "route add blackhole 10.77.0.1/32")
+	h.all["w3"].DisableIPv6()
+	h.all["w3"].Sh("ip route add blackhole 10.77.0.1/32")
 	lost := h.await(25*time.Second, "w3 is not lost", func() bool { return h.state("w3") == entropy.WorkerLost })
-	h.ip("w3", "route del blackhole 10.77.0.1/32")
+	h.all["w3"].Sh("ip route del blackhole 10.77.0.1/32")
 	back := h.await(30*time.Second, "w3 is not back", func() bool { return h.seen("w3") })
 	h.t.Logf("one way cut: LOST after %s, back after %s", lost, back)
 }
@@ -397,7 +283,8 @@ func (h *hosts) oneWay() {
 func (h *hosts) blocked() {
 	h.t.Helper()
 	h.host("w5", "br0 10.77.0.15/24")
-	h.nft("w5", "udp dport 7601 drop", "tcp dport 7601 drop")
+	h.all["w5"].Drop("udp dport 7601")
+	h.all["w5"].Drop("tcp dport 7601")
 	w := h.workerOn("w5")
 	h.await(20*time.Second, "w5 is not there", func() bool { return h.state("w5") == entropy.WorkerAlive })
 	if h.seen("w5") {
@@ -411,10 +298,8 @@ func (h *hosts) blocked() {
 // move gives the control plane's host another address, as after a reboot.
 func (h *hosts) move() {
 	h.t.Helper()
-	_ = h.ctl.cmd.Process.Signal(syscall.SIGTERM) // as a service manager does
-	_ = h.ctl.cmd.Wait()
-	h.ip("ctl", "addr flush dev eth0")
-	h.ip("ctl", "addr add 10.77.0.99/24 dev eth0")
+	h.ctl.Stop(syscall.SIGTERM) // as a service manager does
+	h.readdress("ctl", "10.77.0.99")
 	at := time.Now()
 	h.control()
 	h.await(30*time.Second, "nobody found the control plane that moved", func() bool { return h.seen("w2") })

@@ -51,7 +51,7 @@ func TestRetention(t *testing.T) {
 	if _, err := c.SetPolicy(t.Context(), policy, entropy.Operation{}); err != nil {
 		t.Fatal(err)
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 
 	control, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: l.path("control"), Listen: "127.0.0.1:0"})
 	if err != nil {

@@ -40,11 +40,11 @@ type trainingCut struct {
 func trainingCuts(l *lab) []trainingCut {
 	return []trainingCut{
 		{"worker off until the job has moved", func(w *labWorker, moved func()) { w.killAll(); moved(); w.startAgent() }},
-		{"control plane off", func(*labWorker, func()) { l.ctl.kill(); l.startControl() }},
+		{"control plane off", func(*labWorker, func()) { l.ctl.Kill(); l.startControl() }},
 		{"worker off and on", func(w *labWorker, _ func()) { w.killAll(); w.startAgent() }},
-		{"agent killed", func(w *labWorker, _ func()) { w.agent.kill(); w.startAgent() }},
+		{"agent killed", func(w *labWorker, _ func()) { w.agent.Kill(); w.startAgent() }},
 		{"worker frozen until the job has moved", func(w *labWorker, moved func()) { w.freeze(); moved(); w.thaw() }},
-		{"control plane and worker off", func(w *labWorker, _ func()) { l.ctl.kill(); w.killAll(); l.startControl(); w.startAgent() }},
+		{"control plane and worker off", func(w *labWorker, _ func()) { l.ctl.Kill(); w.killAll(); l.startControl(); w.startAgent() }},
 		{"supervisor terminated", func(w *labWorker, moved func()) { w.signal(syscall.SIGTERM, "supervisor"); moved() }},
 	}
 }

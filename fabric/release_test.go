@@ -1,17 +1,14 @@
 package fabric_test
 
 import (
-	"bytes"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 )
 
 // proves P-4 (upgrades): a worker of the release before works with today's control plane, and
@@ -25,15 +22,13 @@ func TestReleaseBefore(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			data := filepath.Join(dir, "control")
-			runs := startProgram(t, with.control, "control", "--data", data, "--listen", "127.0.0.1:0", "--no-gossip", "--no-bus", "--no-discovery")
-			url := readSoon(t, runs, filepath.Join(data, fabric.URLFile))
-			startProgram(t, with.worker, "worker", "--server", url, "--data", filepath.Join(dir, "worker"), "--token-file", filepath.Join(data, fabric.WorkerTokenFile), "--name", "w", "--slots", "4", "--no-gossip", "--no-discovery")
-			c, err := entropy.NewClient(entropy.ClientConfig{Server: url, Token: readSoon(t, runs, filepath.Join(data, fabric.AdminTokenFile))})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.CloseIdle()
-			l := &lab{t: t, dir: dir}
+			control := testbed.Start(t, exec.Command(with.control, "control", "--data", data, "--listen", "127.0.0.1:0",
+				"--no-gossip", "--no-bus", "--no-discovery"))
+			url := control.URL()
+			testbed.Start(t, exec.Command(with.worker, "worker", "--server", url, "--data", filepath.Join(dir, "worker"),
+				"--token-file", filepath.Join(data, fabric.WorkerTokenFile), "--name", "w", "--slots", "4", "--no-gossip", "--no-discovery"))
+			l := &lab{t: t, dir: dir, url: url}
+			c := l.client()
 			sleeper := l.submit(c, entropy.JobSpec{Command: []string{"sleep", "1000"}})
 			var jobs []entropy.JobID
 			for range 6 {
@@ -53,46 +48,4 @@ func TestReleaseBefore(t *testing.T) {
 			l.untilState(c, sleeper, entropy.Canceled)
 		})
 	}
-}
-
-// startProgram runs a program until the end of the test, and returns who says whether it runs.
-func startProgram(t *testing.T, name string, args ...string) (runs func() bool) {
-	t.Helper()
-	var said bytes.Buffer
-	cmd := exec.Command(name, args...)
-	cmd.Stdout, cmd.Stderr = &said, &said
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(ended) }()
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-ended
-		if t.Failed() {
-			t.Logf("%s %s:\n%s", name, strings.Join(args, " "), said.String())
-		}
-	})
-	return func() bool {
-		select {
-		case <-ended:
-			return false
-		default:
-			return true
-		}
-	}
-}
-
-// readSoon returns what a file has once a program has written it.
-func readSoon(t *testing.T, runs func() bool, path string) (text string) {
-	t.Helper()
-	eventually(t, time.Minute, func() bool {
-		b, err := os.ReadFile(path)
-		text = strings.TrimSpace(string(b))
-		return err == nil && text != "" || !runs()
-	}, func() string { return path + " is not there" })
-	if text == "" {
-		t.Fatalf("the program ended without %s", path)
-	}
-	return text
 }

@@ -106,7 +106,7 @@ func TestRestoreTwice(t *testing.T) {
 		if aside == "" {
 			break
 		}
-		l.ctl.kill()
+		l.ctl.Kill()
 		if err := os.Rename(l.path("control"), l.path(aside)); err != nil {
 			t.Fatal(err)
 		}

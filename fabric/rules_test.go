@@ -241,7 +241,7 @@ rules:
 	kills := testenv.Count(3, 5)
 	for kill := range kills {
 		report(normal+kill*slow/kills, normal+(kill+1)*slow/kills, 5)
-		l.ctl.kill()
+		l.ctl.Kill()
 		l.startControl()
 	}
 	c := l.client()

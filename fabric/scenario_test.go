@@ -70,7 +70,7 @@ func TestStaleCompletion(t *testing.T) {
 	w1 := l.worker("w1", 1)
 	id := l.submit(c, l.gated("gate"))
 	l.untilState(c, id, entropy.Running)
-	_ = w1.agent.cmd.Process.Signal(syscall.SIGSTOP)
+	w1.agent.Signal(syscall.SIGSTOP)
 	w1.signal(syscall.SIGSTOP, "supervisor")
 	l.worker("w2", 1)
 	l.until(c, id, "the second attempt", func(j *entropy.Job) bool { return j.State == entropy.Running && j.Attempt == 2 })
@@ -141,7 +141,7 @@ func TestAgentKilled(t *testing.T) {
 	during, after := l.submit(c, l.gated("during")), l.submit(c, l.gated("after"))
 	l.untilState(c, during, entropy.Running)
 	l.untilState(c, after, entropy.Running)
-	w.agent.kill()
+	w.agent.Kill()
 	l.open("during", 1) // ends while no agent is there
 	eventually(t, 10*time.Second, func() bool { return len(w.pids("jobs")) <= 2 }, func() string { return "the job did not end" })
 	w.startAgent()
@@ -170,7 +170,7 @@ func TestControlDown(t *testing.T) {
 	for _, id := range ids {
 		l.untilState(c, id, entropy.Running)
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 	for i := range ids[:6] {
 		l.open(fmt.Sprint("gate", i), 1)
 	}
@@ -212,7 +212,7 @@ func TestEverythingKilled(t *testing.T) {
 		}
 		return len(done) >= 15
 	}, func() string { return "nothing gets done" })
-	l.ctl.kill()
+	l.ctl.Kill()
 	for _, w := range workers {
 		w.killAll()
 	}
@@ -233,6 +233,6 @@ func TestEverythingKilled(t *testing.T) {
 			t.Errorf("job %s: %d failures", id, j.Failures)
 		}
 	}
-	l.ctl.kill()
+	l.ctl.Kill()
 	l.verify(ids)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -59,14 +58,11 @@ func threeHosts(t *testing.T) *hosts {
 // ring submits the example of several hosts. It does not end before its gate is open.
 func (h *hosts) ring(nodes entropy.Nodes) (id entropy.JobID, open func()) {
 	h.t.Helper()
-	example, err := filepath.Abs("../examples/several-hosts")
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	h.bed.Copy("../examples/several-hosts")
 	gate := h.path("gate")
 	testenv.Program(h.t, "python3")
 	spec := entropy.JobSpec{Command: []string{"python3", "-c", gatedRing, fmt.Sprint(ringRounds)}, Nodes: &nodes, Checkpoint: &entropy.CheckpointPolicy{},
-		Env: map[string]string{"EXAMPLE": example, "GATE": gate, "PYTHONDONTWRITEBYTECODE": "1"}, Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
+		Env: map[string]string{"EXAMPLE": h.dir, "GATE": gate, "PYTHONDONTWRITEBYTECODE": "1"}, Disconnect: entropy.Disconnect{Worker: entropy.DisconnectStop}}
 	return h.submit(h.client(), spec), func() {
 		if err := os.WriteFile(gate, nil, 0o644); err != nil {
 			h.t.Error(err)
@@ -118,14 +114,14 @@ func TestRingShrinksAndGrows(t *testing.T) {
 	id, open := h.ring(entropy.Nodes{Most: 3, Least: 2})
 	c := h.client()
 	h.until(c, id, "its third round", inThird(1))
-	h.plug("w2", "down")
+	h.all["w2"].Cut()
 	j := h.until(c, id, "two members", inThird(2))
 	for _, m := range j.Attempts[0].Members {
 		if want := map[bool]entropy.AttemptEnd{true: entropy.EndLost, false: entropy.EndPreempted}[m.WorkerID == "w2"]; m.End != want {
 			t.Errorf("the member on %s ended %s: %s", m.WorkerID, m.End, m.Message)
 		}
 	}
-	h.plug("w2", "up")
+	h.all["w2"].Heal()
 	j = h.until(c, id, "three members", inThird(3))
 	if lost, grown := j.Attempts[0], j.Attempts[1]; lost.SilentSince == nil || grown.Message != "stopped to continue on more hosts" {
 		t.Errorf("the first attempt fell silent at %v, and the second ended with %q", lost.SilentSince, grown.Message)

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -36,7 +37,7 @@ func TestStandbyTakesOver(t *testing.T) {
 		go func() { done <- c.Run(ctx) }()
 		return c, func() { cancel(); <-done }
 	}
-	next := freeAddress(t)
+	next := testbed.FreeAddress(t)
 	client := func(c *fabric.Control) *entropy.Client {
 		t.Helper()
 		cl, err := entropy.NewClient(entropy.ClientConfig{Server: c.URL() + ",https://" + next, Token: secret(t, c, fabric.AdminTokenFile)})

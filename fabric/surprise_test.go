@@ -108,7 +108,7 @@ func TestAnalyzerIsKilled(t *testing.T) {
 			if kills%2 == 0 { // once in the midst of it, once when it has caught up
 				settled(t, c)
 			}
-			l.ctl.kill()
+			l.ctl.Kill()
 			l.startControl()
 		}
 	})

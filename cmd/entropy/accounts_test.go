@@ -15,6 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -35,7 +36,7 @@ func whatIsRead(t *testing.T, r *role, b *bench, data string) []string {
 	other := strings.TrimSpace(b.ok(t, "submit", "--env", "KEY=secret", "--", "sh", "-c", `umask 0; echo mine > file; pwd; exec sleep 600`))
 	await.Until(t, "the other job begins", func() bool { return b.run("logs", other) == 0 && strings.HasSuffix(b.stdout.String(), "\n") })
 	there := strings.TrimSpace(b.stdout.String())
-	args := append([]string{"submit", "--wait", "--wait-timeout", "60s", "--", "sh", "-c", reads, "sh", there + "/file", filepath.Dir(there) + "/stdout", fmt.Sprintf("/proc/%d/environ", r.cmd.Process.Pid)}, secretsOf(data)...)
+	args := append([]string{"submit", "--wait", "--wait-timeout", "60s", "--", "sh", "-c", reads, "sh", there + "/file", filepath.Dir(there) + "/stdout", fmt.Sprintf("/proc/%d/environ", r.Pid())}, secretsOf(data)...)
 	id := strings.TrimSpace(b.ok(t, args...))
 	read := strings.Fields(b.ok(t, "logs", id))
 	b.ok(t, "cancel", other)
@@ -75,10 +76,6 @@ func TestJobsReadNothingOfOthers(t *testing.T) {
 				s.Close()
 			}
 			r := startRole(t, append([]string{"up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--slots", "3", "--no-bus", "--no-gossip"}, c.args...)...)
-			if r.url == "" {
-				<-r.ended
-				t.Fatalf("up: exit %d: %s", r.code, r.stderr.String())
-			}
 			b := r.client(t, data)
 			if read := whatIsRead(t, r, b, data); (len(read) > 0) != c.reads {
 				t.Errorf("a job could read %q", read)
@@ -86,7 +83,7 @@ func TestJobsReadNothingOfOthers(t *testing.T) {
 			if got := doctorOf(t, b, data); !strings.Contains(got, c.says) {
 				t.Errorf("the doctor says %q", got)
 			}
-			if code := r.signal(t, syscall.SIGTERM); code != 0 {
+			if code := r.Stop(syscall.SIGTERM); code != 0 {
 				t.Errorf("SIGTERM: exit %d", code)
 			}
 		})
@@ -137,11 +134,7 @@ func TestWorkerThatIsNotRoot(t *testing.T) {
 	if out, err := as(append(up, "--run-as", "job")...).CombinedOutput(); err == nil || !strings.Contains(string(out), "the worker must run as root") {
 		t.Errorf("--run-as job by user %d: %v, %s", uid, err, out)
 	}
-	r := startCommand(t, as(up...))
-	if r.url == "" {
-		<-r.ended
-		t.Fatalf("up: exit %d: %s", r.code, r.stderr.String())
-	}
+	r := serving(testbed.Start(t, as(up...)))
 	b := r.client(t, data)
 	id := strings.TrimSpace(b.ok(t, "submit", "--wait", "--wait-timeout", "60s", "--", "sh", "-c", `id -u; cat "$0" >/dev/null && echo reads`, data+"/admin.token"))
 	if got := b.ok(t, "logs", id); got != strconv.Itoa(uid)+"\nreads\n" {
@@ -150,8 +143,8 @@ func TestWorkerThatIsNotRoot(t *testing.T) {
 	if got := doctorOf(t, b, data); !strings.Contains(got, "warn") || !strings.Contains(got, "admin.token") {
 		t.Errorf("the doctor says %q", got)
 	}
-	if code := r.signal(t, syscall.SIGTERM); code != 0 {
-		t.Errorf("SIGTERM: exit %d: %s", code, r.stderr.String())
+	if code := r.Stop(syscall.SIGTERM); code != 0 {
+		t.Errorf("SIGTERM: exit %d: %s", code, r.Log())
 	}
 	await.Until(t, "its supervisor ends", func() bool { return len(supervisors(t, data)) == 0 })
 }

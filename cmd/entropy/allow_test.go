@@ -29,10 +29,6 @@ func TestAllow(t *testing.T) {
 	}
 	allow("commands: [{path: /bin/echo}, {path: /bin/cat}]\nenv: [NAME]\ndirectories: [" + work + "]\n")
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--allow", file)
-	if r.url == "" {
-		<-r.ended
-		t.Fatalf("up: exit %d: %s", r.code, r.stderr.String())
-	}
 	b := r.client(t, data)
 	b.ok(t, "submit", "--wait", "--env", "NAME=x", "--", "echo", "hello")
 	id := strings.TrimSpace(b.ok(t, "submit", "--wait", "--cwd", work, "--", "cat", "/proc/self/comm", "here"))
@@ -52,9 +48,8 @@ func TestAllow(t *testing.T) {
 		t.Errorf("what is no longer allowed: exit %d: %s", code, b.stderr.String())
 	}
 
-	bad := startRole(t, "worker", "--data", t.TempDir(), "--server", r.url, "--token-file", filepath.Join(data, "worker.token"), "--allow", filepath.Join(data, "none"))
-	<-bad.ended
-	if bad.code != exitUsage || !strings.Contains(bad.stderr.String(), "next: ") {
-		t.Errorf("without the file: exit %d: %s", bad.code, bad.stderr.String())
+	bad := startProgram(t, "worker", "--data", t.TempDir(), "--server", r.url, "--token-file", filepath.Join(data, "worker.token"), "--allow", filepath.Join(data, "none"))
+	if code := bad.Wait(); code != exitUsage || !strings.Contains(bad.Log(), "next: ") {
+		t.Errorf("without the file: exit %d: %s", code, bad.Log())
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -142,11 +143,7 @@ func startManualLab(t *testing.T) *manualLab {
 	l.furnish(t, l.dir)
 	up := exec.Command(l.program, "up", "--data", filepath.Join(l.dir, "data"), "--listen", anyPort, "--no-discovery", "--name", "lab-1", "--slots", "8", "--resource", "gpu=8")
 	asReader(t, up, l.dir)
-	l.role = startCommand(t, up)
-	if l.url == "" {
-		<-l.ended
-		t.Fatalf("up: exit %d: %s", l.code, l.stderr.String())
-	}
+	l.role = serving(testbed.Start(t, up))
 	return l
 }
 

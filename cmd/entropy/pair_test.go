@@ -23,10 +23,6 @@ func TestPairByHand(t *testing.T) {
 	}
 	data := t.TempDir()
 	r := startRole(t, "control", "--data", data, "--listen", "127.0.0.1:0", "--tls", "--trust-lan", "--no-discovery", "--no-gossip")
-	if r.url == "" {
-		<-r.ended
-		t.Fatalf("control: exit %d: %s", r.code, r.stderr.String())
-	}
 	b := r.client(t, data)
 	b.env["ENTROPY_CA_FILE"] = filepath.Join(data, "ca.pem")
 

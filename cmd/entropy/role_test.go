@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bufio"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,56 +15,35 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 )
 
 // TestMain leaves nothing behind, however the tests end.
 func TestMain(m *testing.M) { os.Exit(leftovers.Run(m)) }
 
-// role is a running entropy process.
+// role is a running control plane.
 type role struct {
-	cmd    *exec.Cmd
-	url    string
-	stderr strings.Builder
-	ended  chan struct{}
-	code   int
+	*testbed.Process
+	url string
 }
 
 var urlPattern = regexp.MustCompile(`https?://\S*\d`)
 
-// startRole starts the binary and returns once it has said where it listens, or
-// has ended.
-func startRole(t *testing.T, args ...string) *role {
+// startProgram runs the binary until the test ends.
+func startProgram(t *testing.T, args ...string) *testbed.Process {
 	t.Helper()
 	cmd := exec.Command(program.Entropy(t), args...)
 	cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+t.TempDir())
-	return startCommand(t, cmd)
+	return testbed.Start(t, cmd)
 }
 
-func startCommand(t *testing.T, cmd *exec.Cmd) *role {
+// startRole starts a control plane and waits until it serves.
+func startRole(t *testing.T, args ...string) *role {
 	t.Helper()
-	r := &role{cmd: cmd, ended: make(chan struct{})}
-	r.cmd.Stderr = &r.stderr
-	stdout, err := r.cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := r.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	line, _ := bufio.NewReader(stdout).ReadString('\n')
-	r.url = urlPattern.FindString(line)
-	go func() {
-		io.Copy(io.Discard, stdout)
-		r.cmd.Wait()
-		r.code = r.cmd.ProcessState.ExitCode()
-		close(r.ended)
-	}()
-	t.Cleanup(func() {
-		r.cmd.Process.Kill()
-		<-r.ended
-	})
-	return r
+	return serving(startProgram(t, args...))
 }
+
+func serving(p *testbed.Process) *role { return &role{p, p.URL()} }
 
 // openDir returns a directory that everybody may use, jobs of another account too.
 func openDir(t *testing.T) string {
@@ -80,18 +57,6 @@ func openDir(t *testing.T) string {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir
-}
-
-// signal sends a signal and returns the exit code.
-func (r *role) signal(t *testing.T, s syscall.Signal) int {
-	t.Helper()
-	r.cmd.Process.Signal(s)
-	select {
-	case <-r.ended:
-	case <-time.After(await.Within(30 * time.Second)):
-		t.Fatalf("it does not end after %s: %s", s, r.stderr.String())
-	}
-	return r.code
 }
 
 // client returns the program pointed at a running role, with its admin token.
@@ -130,22 +95,17 @@ func TestUpAsAProcess(t *testing.T) {
 	}
 	data := t.TempDir()
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here", "--slots", "2")
-	if r.url == "" {
-		<-r.ended
-		t.Fatalf("up: exit %d: %s", r.code, r.stderr.String())
-	}
 	gate := filepath.Join(openDir(t), "go")
 	b := r.client(t, data)
 	id := strings.TrimSpace(b.ok(t, "submit", "--", "sh", "-c", `echo began; until [ -e "$0" ]; do sleep 0.02; done; echo done`, gate))
 	await.Until(t, "the job does not begin", func() bool { return b.run("logs", id) == 0 && b.stdout.String() == "began\n" })
 
-	second := startRole(t, "control", "--data", data, "--listen", "127.0.0.1:0")
-	<-second.ended
-	if second.code != 5 || !strings.Contains(second.stderr.String(), "next: ") {
-		t.Errorf("a second control plane: exit %d, stderr %q", second.code, second.stderr.String())
+	second := startProgram(t, "control", "--data", data, "--listen", "127.0.0.1:0")
+	if code := second.Wait(); code != 5 || !strings.Contains(second.Log(), "next: ") {
+		t.Errorf("a second control plane: exit %d, stderr %q", code, second.Log())
 	}
 
-	r.signal(t, syscall.SIGKILL)
+	r.Stop(syscall.SIGKILL)
 	if pids := supervisors(t, data); len(pids) != 2 {
 		t.Errorf("after kill -9 of the agent the processes %v are left; want the supervisor and the job's parent", pids)
 	}
@@ -161,8 +121,8 @@ func TestUpAsAProcess(t *testing.T) {
 	if out := b.ok(t, "job", id); !strings.Contains(out, "1 (failures 0, losses 0)") {
 		t.Errorf("it had more than one attempt: %s", out)
 	}
-	if code := r.signal(t, syscall.SIGINT); code != 0 {
-		t.Errorf("Ctrl-C: exit %d: %s", code, r.stderr.String())
+	if code := r.Stop(syscall.SIGINT); code != 0 {
+		t.Errorf("Ctrl-C: exit %d: %s", code, r.Log())
 	}
 	await.Until(t, "a supervisor is left although nothing runs", func() bool { return len(supervisors(t, data)) == 0 })
 }
@@ -182,8 +142,8 @@ func TestVerifyAsAPersonDoes(t *testing.T) {
 		t.Errorf("beside a running control plane: exit %d, want 5 (%s)", code, b.stderr.String())
 	}
 	b.ok(t, "verify", "--data", data, "--journal-only")
-	if code := r.signal(t, syscall.SIGTERM); code != 0 {
-		t.Fatalf("SIGTERM: exit %d: %s", code, r.stderr.String())
+	if code := r.Stop(syscall.SIGTERM); code != 0 {
+		t.Fatalf("SIGTERM: exit %d: %s", code, r.Log())
 	}
 	if out := b.ok(t, "verify", "--data", data, "--jobs"); !strings.Contains(out, "no problem found") || !strings.Contains(out, id) {
 		t.Errorf("verify printed %s", out)
@@ -214,19 +174,9 @@ func TestSignalsOfAClient(t *testing.T) {
 	for s, want := range map[syscall.Signal]int{syscall.SIGINT: 130, syscall.SIGTERM: 143} {
 		wait := exec.Command(file, "events", "--follow", "--after", "0:0", "--entity", "job:"+id)
 		wait.Env = append(os.Environ(), "ENTROPY_SERVER="+n.env["ENTROPY_SERVER"], "ENTROPY_TOKEN="+n.env["ENTROPY_TOKEN"])
-		stdout, err := wait.StdoutPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := wait.Start(); err != nil {
-			t.Fatal(err)
-		}
-		if line, err := bufio.NewReader(stdout).ReadString('\n'); err != nil || !strings.Contains(line, "job.submitted") {
-			t.Errorf("it printed %q, %v", line, err)
-		}
-		wait.Process.Signal(s)
-		wait.Wait()
-		if code := wait.ProcessState.ExitCode(); code != want {
+		p := testbed.Start(t, wait)
+		p.Await(`^.*job\.submitted`)
+		if code := p.Stop(s); code != want {
 			t.Errorf("%s: exit %d, want %d", s, code, want)
 		}
 	}

@@ -120,7 +120,7 @@ func TestRunAsIfItRanHere(t *testing.T) {
 	if _, err := io.ReadFull(out, got); err != nil || !bytes.Equal(got, half) {
 		t.Fatalf("the first half did not come back: %v, %s", err, said.String())
 	}
-	r.signal(t, syscall.SIGKILL)
+	r.Stop(syscall.SIGKILL)
 	startRole(t, up...)
 	go func() { in.Write(half); in.Close() }()
 	rest, err := io.ReadAll(out)

@@ -15,10 +15,6 @@ func TestSecretCommands(t *testing.T) {
 	}
 	data := t.TempDir()
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here")
-	if r.url == "" {
-		<-r.ended
-		t.Fatalf("up: exit %d: %s", r.code, r.stderr.String())
-	}
 	admin := r.client(t, data)
 	alice := r.signIn(t, admin.ok(t, "user", "add", "alice"))
 	alice.app.Stdin = strings.NewReader("of standard input\n")

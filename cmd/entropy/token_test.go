@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -12,33 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
-	"github.com/entropy-fabric/entropy/internal/testing/program"
 )
-
-// startWorker runs a worker as a process until the test ends; ended gives its exit code.
-func startWorker(t *testing.T, args ...string) (stderr func() string, ended chan int) {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "stderr")
-	out, err := os.Create(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer out.Close()
-	cmd := exec.Command(program.Entropy(t), append([]string{"worker"}, args...)...)
-	cmd.Stderr, cmd.Env = out, append(os.Environ(), "XDG_STATE_HOME="+t.TempDir())
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ended = make(chan int, 1)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		cmd.Wait() // the code says it all
-		ended <- cmd.ProcessState.ExitCode()
-	}()
-	t.Cleanup(func() { cmd.Process.Signal(os.Interrupt); <-done })
-	return func() string { b, _ := os.ReadFile(file); return string(b) }, ended
-}
 
 // proves C-1, S-2, S-3 by hand, as a person would: a control plane over TLS, a
 // token for one worker, a job on it; the next worker is told why it may not join,
@@ -50,7 +23,7 @@ func TestJoinAsAPersonDoes(t *testing.T) {
 	data, mine := t.TempDir(), t.TempDir()
 	r := startRole(t, "control", "--data", data, "--listen", "127.0.0.1:0", "--tls")
 	if !strings.HasPrefix(r.url, "https://") {
-		t.Fatalf("it listens at %q: %s", r.url, r.stderr.String())
+		t.Fatalf("it listens at %q: %s", r.url, r.Log())
 	}
 	b := r.client(t, data)
 	token := strings.TrimSpace(b.ok(t, "token", "create", "--role", "join", "--uses", "1", "--ttl", "1h", "--note", "for lab-1"))
@@ -62,7 +35,7 @@ func TestJoinAsAPersonDoes(t *testing.T) {
 	if err := os.Chmod(file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stderr, ended := startWorker(t, "--data", mine, "--name", "lab-1", "--slots", "1", "--server", r.url, "--token-file", file)
+	worker := startProgram(t, "worker", "--data", mine, "--name", "lab-1", "--slots", "1", "--server", r.url, "--token-file", file)
 	await.Until(t, "the worker does not join", func() bool { return b.run("workers") == 0 && strings.Contains(b.stdout.String(), "lab-1") })
 	b.ok(t, "submit", "--wait", "--wait-timeout", "30s", "--", "true")
 
@@ -76,9 +49,9 @@ func TestJoinAsAPersonDoes(t *testing.T) {
 	}
 	refused := func(says string) {
 		t.Helper()
-		stderr, ended := startWorker(t, "--data", t.TempDir(), "--name", "lab-2", "--slots", "1", "--server", r.url, "--token-file", file)
-		if code := <-ended; code != 4 || !strings.Contains(stderr(), says) || !strings.Contains(stderr(), "next: ") {
-			t.Errorf("exit %d, want 4: %s", code, stderr())
+		worker := startProgram(t, "worker", "--data", t.TempDir(), "--name", "lab-2", "--slots", "1", "--server", r.url, "--token-file", file)
+		if code := worker.Wait(); code != 4 || !strings.Contains(worker.Log(), says) || !strings.Contains(worker.Log(), "next: ") {
+			t.Errorf("exit %d, want 4: %s", code, worker.Log())
 		}
 	}
 	refused("the join token is exhausted")
@@ -96,9 +69,9 @@ func TestJoinAsAPersonDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	syscall.Kill(pid, syscall.SIGINT)
-	<-ended
+	worker.Wait()
 	if out := b.ok(t, "worker", "reset-identity", "--data", mine); !strings.Contains(out, "cluster.json, cluster.key, worker.key") {
-		t.Errorf("reset-identity: %s%s", out, stderr())
+		t.Errorf("reset-identity: %s%s", out, worker.Log())
 	}
 	if out := b.ok(t, "worker", "reset-identity", "--data", mine); !strings.Contains(out, "nothing was changed") {
 		t.Errorf("reset-identity again: %s", out)

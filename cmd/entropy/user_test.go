@@ -29,10 +29,6 @@ func TestTwoPeople(t *testing.T) {
 	}
 	data := t.TempDir()
 	r := startRole(t, "up", "--data", data, "--listen", "127.0.0.1:0", "--name", "here")
-	if r.url == "" {
-		<-r.ended
-		t.Fatalf("up: exit %d: %s", r.code, r.stderr.String())
-	}
 	admin := r.client(t, data)
 	alice := r.signIn(t, admin.ok(t, "user", "add", "alice"))
 	bob := r.signIn(t, "\ufeff"+admin.ok(t, "user", "add", "bob", "--note", "the new one")+"\r\n")

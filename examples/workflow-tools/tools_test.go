@@ -1,9 +1,9 @@
 package tools_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,7 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
-	"github.com/entropy-fabric/entropy/internal/testing/program"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -75,57 +75,31 @@ func TestToolsSurviveAKilledWorker(t *testing.T) {
 
 // lab is a control plane with the workers w1 and w2, which share a copy of this directory with the user.
 type lab struct {
-	t   *testing.T
-	dir string
-	env []string // the user's
+	*testbed.Bed
+	t *testing.T
 }
 
 // newLab starts a lab. The user has the directory tools on PATH, and the workers do not.
 func newLab(t *testing.T, tools string) *lab {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "lab") // short, for the sockets
-	if err != nil {
+	l := &lab{testbed.New(t), t}
+	if err := errors.Join(os.CopyFS(l.Dir+"/copy", os.DirFS(".")), os.WriteFile(l.Dir+"/copy/square.sh", []byte(doomedSquare), 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { leftovers.Sweep(dir) })
-	l := &lab{t, dir, []string{"HOME=" + dir, "TMPDIR=" + dir, "PATH=" + dir + "/bin:/usr/bin:/bin", "GORACE=" + os.Getenv("GORACE")}}
-	for _, err := range []error{os.CopyFS(dir+"/copy", os.DirFS(".")), os.WriteFile(dir+"/copy/square.sh", []byte(doomedSquare), 0o700),
-		os.Mkdir(dir+"/bin", 0o700), os.Symlink(program.Entropy(t), dir+"/bin/entropy")} {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	l.run("entropy slurm install --force ~/bin")
-	l.run(fmt.Sprintf("entropy control --data ~/control --listen 127.0.0.1:0 --no-discovery --no-gossip --no-bus --no-analyzer --heartbeat 1s --lease-ttl %s > ~/control.log 2>&1 &",
-		await.Scaled(8*time.Second)))
-	var server string
-	await.Until(t, "the control plane", func() bool {
-		server = l.run(`sleep 0.1; sed -n 's/^control plane at \([^ ,;]*\).*/\1/p' ~/control.log`)
-		return server != ""
-	})
-	l.env = append(l.env, "ENTROPY_SERVER="+server)
+	l.Sh("entropy slurm install --force ~/bin")
+	l.Control(fmt.Sprint("--no-analyzer --heartbeat 1s --lease-ttl ", await.Scaled(8*time.Second)))
 	for _, name := range []string{"w1", "w2"} {
-		l.run(fmt.Sprintf("mkdir ~/%s; cd ~/%[1]s; entropy worker --name %[1]s --data $PWD/data --token-file ~/control/worker.token --slots 2 --resource cpu=2 --resource mem=8Gi "+
-			"--run-as worker --limits off --container-runtime none --no-discovery --no-gossip > ~/%[1]s.log 2>&1 &", name))
+		l.Worker(name, "--data ~/"+name+"/data --slots 2 --resource cpu=2 --resource mem=8Gi --run-as worker --limits off")
 	}
-	l.env = append(l.env, "ENTROPY_TOKEN_FILE="+dir+"/control/admin.token", "USER="+l.run("id -un"), "PATH="+dir+"/bin:"+tools+":/usr/bin:/bin")
-	await.Until(t, "both workers", func() bool { return l.run("sleep 0.1; sinfo -h -t idle -o %D") == "2" })
+	l.Env = append(l.Env, "USER="+l.run("id -un"), "PATH="+l.Dir+"/bin:"+tools+":/usr/bin:/bin")
+	l.Until("test $(sinfo -h -t idle -o %%D) = 2")
 	return l
 }
 
-func (l *lab) shell(script string) *exec.Cmd {
-	c := exec.CommandContext(await.Context(l.t, 5*time.Minute), "bash", "-c", script)
-	c.Dir, c.Env, c.Stderr, c.WaitDelay = l.dir+"/copy", l.env, l.t.Output(), time.Second
-	return c
-}
-
+// run runs a script in the user's directory.
 func (l *lab) run(script string) string {
 	l.t.Helper()
-	out, err := l.shell(script).Output()
-	if err != nil {
-		l.t.Fatalf("%s: %v\n%s", script, err, out)
-	}
-	return strings.TrimSpace(string(out))
+	return strings.TrimSpace(l.Sh("cd copy\n%s", script))
 }
 
 // freeze stops a worker's processes, the parents first, so that none sees another die, as in a power cut.
@@ -138,20 +112,20 @@ func (l *lab) runAndKill(command string) string {
 	l.t.Helper()
 	l.run("{ " + command + "; echo $? > ~/exit.new; mv ~/exit.new ~/exit; } > ~/stdout 2> ~/stderr &")
 	ended := func() bool {
-		_, err := os.Stat(l.dir + "/exit")
+		_, err := os.Stat(l.Dir + "/exit")
 		return err == nil
 	}
 	report := func() string { return command + "; so far:\n" + l.run("cat ~/stdout ~/stderr; entropy jobs") }
 	var victim string
 	await.UntilWithin(l.t, 5*time.Minute, report, func() bool {
-		victim, _ = os.Readlink(l.dir + "/copy/victim") // it may not be there yet
+		victim, _ = os.Readlink(l.Dir + "/copy/victim") // it may not be there yet
 		return victim != "" || ended()
 	})
 	if victim == "" {
 		l.t.Fatalf("no task ran for %s", report())
 	}
 	l.run("cd ~/" + victim + "/data/worker-state" + freeze)
-	leftovers.Sweep(filepath.Join(l.dir, victim)) // the agent, the supervisor and the jobs all name that directory
+	leftovers.Sweep(filepath.Join(l.Dir, victim)) // the agent, the supervisor and the jobs all name that directory
 	if await.UntilWithin(l.t, 5*time.Minute, report, ended); l.run("cat ~/exit") != "0" {
 		l.t.Fatalf("failed: %s", report())
 	}

@@ -1,16 +1,15 @@
 #!/bin/sh
 # Runs avahi, on a message bus of its own, in the network namespace it is started
-# in, and prints what it sees of Entropy and what it complains of. "ip netns exec"
-# has given it a mount namespace: nothing of the machine's own avahi is touched.
+# in, and prints what it sees of Entropy and what it complains of. Its host
+# has its own mount namespace: nothing of the machine's own avahi is touched.
 #
 #	avahi-browse.sh DIR      DIR is for its files
 set -eu
 dir=$1/avahi-$$
 mkdir -p "$dir"
-mount --make-rprivate /
 mkdir -p /run/avahi-daemon
 mount -t tmpfs tmpfs /run/avahi-daemon
-chmod 755 "$1" "$dir"
+chmod 755 "$dir"
 
 cat >"$dir/bus.conf" <<CONF
 <busconfig>

@@ -27,9 +27,9 @@ func runExecutor(urls string) {
 
 // executor starts an executor that knows the buses of both planes.
 func (p *pairLab) executor() {
-	p.root("install /proc/%d/exe %s/hostcheck", os.Getpid(), p.dir)
+	p.Install("hostcheck", os.Args[0])
 	p.until("cp a/ca.pem . && (umask 077; entropy token create --role executor --name greeter --command greet >executor.token)")
-	p.commands["wx"] = fmt.Sprintf("env %s=tls://%s:4222,tls://%s:4222 ./hostcheck", envExecutor, addresses["a"], addresses["b"])
+	p.commands["wx"] = fmt.Sprintf("env %s=tls://%s:4222,tls://%s:4222 hostcheck", envExecutor, addresses["a"], addresses["b"])
 	p.up("wx")
 }
 

@@ -1,7 +1,6 @@
 package hostcheck
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -25,44 +24,39 @@ func TestKafkaRecipe(t *testing.T) {
 	l := newLab(t)
 	manual, err := os.ReadFile("../../../docs/analysis/change-data-capture.md")
 	must(t, err)
-	must(t, os.WriteFile(l.dir+"/follow-partition", regexp.MustCompile("(?s)```bash\n(.*?)```").FindSubmatch(manual)[1], 0o755))
-	l.start("kafka", "kcat -C -b unused -X test.mock.num.brokers=1 -t idle")
+	must(t, os.WriteFile(l.Dir+"/follow-partition", regexp.MustCompile("(?s)```bash\n(.*?)```").FindSubmatch(manual)[1], 0o755))
+	l.Start("kafka", "kcat -C -b unused -X test.mock.num.brokers=1 -t idle")
 	var broker string
 	await.Until(t, "the mock cluster", func() bool {
-		broker = regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(l.read("kafka.log"))
+		broker = regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(l.Read("kafka.log"))
 		return broker != ""
 	})
 	offset := func(p int) int {
-		n, _ := strconv.Atoi(strings.TrimSpace(l.sh("entropy ledger offset shop.orders %d", p))) // beginning is 0
+		n, _ := strconv.Atoi(strings.TrimSpace(l.Sh("entropy ledger offset shop.orders %d", p))) // beginning is 0
 		return n
 	}
-	control, address := l.control("")
+	control, _ := l.control("")
 	for round := range rounds {
 		var importers []func()
 		for p := range partitions {
-			must(t, os.WriteFile(l.dir+"/changes", changes((round*partitions+p)*each, each), 0o644))
-			l.sh("kcat -P -b %s -t shop.orders -p %d -z gzip -K '|' -l changes", broker, p)
+			must(t, os.WriteFile(l.Dir+"/changes", changes((round*partitions+p)*each, each), 0o644))
+			l.Sh("kcat -P -b %s -t shop.orders -p %d -z gzip -K '|' -l changes", broker, p)
 		}
 		before := offset(0)
 		for p := range partitions {
-			c := l.command(fmt.Sprintf("exec ./follow-partition %s shop.orders %d 2>>import.log", broker, p))
+			c := l.Command(fmt.Sprintf("exec ./follow-partition %s shop.orders %d 2>>import.log", broker, p))
 			c.SysProcAttr.Setpgid = true
 			must(t, c.Start())
 			importers = append(importers, func() { syscall.Kill(-c.Process.Pid, syscall.SIGKILL); c.Wait() })
 		}
-		await.UntilWithin(t, time.Minute, func() string { return "the first records: " + l.read("import.log") }, func() bool { return offset(0) > before })
+		await.UntilWithin(t, time.Minute, func() string { return "the first records: " + l.Read("import.log") }, func() bool { return offset(0) > before })
 		if round%2 == 0 { // the importers outlive it, and send their batches again
-			must(t, syscall.Kill(control, syscall.SIGKILL))
-			await.Until(t, "the control plane to end", func() bool {
-				stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", control))
-				threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", control))
-				return bytes.Contains(stat, []byte(") Z ")) && len(threads) == 1
-			})
-			must(t, os.Remove(l.dir+"/control.log"))
-			control, _ = l.control("--listen " + address)
+			control.Kill()
+			control.Restart()
+			control.URL()
 		}
 		for p := 0; p < partitions && round == rounds-1; p++ {
-			await.UntilWithin(t, 2*time.Minute, func() string { return "the last record: " + l.read("import.log") }, func() bool { <-l.tick.C; return offset(p) == rounds*each })
+			await.UntilWithin(t, 2*time.Minute, func() string { return "the last record: " + l.Read("import.log") }, func() bool { <-l.tick.C; return offset(p) == rounds*each })
 		}
 		for _, kill := range importers {
 			kill()
@@ -70,7 +64,7 @@ func TestKafkaRecipe(t *testing.T) {
 	}
 	seen := make(map[string]int)
 	for after := uint64(0); ; {
-		page := l.sh("entropy ledger events --type orders. --limit 1000 --after %d -o jsonl", after)
+		page := l.Sh("entropy ledger events --type orders. --limit 1000 --after %d -o jsonl", after)
 		if page == "" {
 			break
 		}
@@ -89,7 +83,7 @@ func TestKafkaRecipe(t *testing.T) {
 			t.Fatalf("change %d is in the ledger %d times", n, times)
 		}
 	}
-	if dead := l.sh("entropy ledger dead ls -o jsonl"); dead != "" {
+	if dead := l.Sh("entropy ledger dead ls -o jsonl"); dead != "" {
 		t.Errorf("dead letters: %.500s", dead)
 	}
 }

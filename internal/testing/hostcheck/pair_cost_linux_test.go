@@ -42,14 +42,14 @@ func median(all []float64) float64 { return slices.Sorted(slices.Values(all))[le
 func measurePlane(t *testing.T, paired bool) (rate, submit float64) {
 	l := openLab(t)
 	_, address := l.control("--no-bus=false --nats-listen 127.0.0.1:0 " + map[bool]string{true: "--allow-standby"}[paired])
-	client, err := entropy.NewClient(entropy.ClientConfig{Server: address, Token: l.read("control/admin.token")})
+	client, err := entropy.NewClient(entropy.ClientConfig{Server: address, Token: l.Read("control/admin.token")})
 	must(t, err)
 	if paired {
 		free, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
 		must(t, free.Close())
-		l.start("standby", "entropy standby --sync --data standby --lease-ttl 10m --no-gossip --no-discovery --listen "+free.Addr().String())
-		await.Until(t, "the pair", func() bool { return strings.Contains(l.read("standby/pair.json"), `"standby"`) })
+		l.Start("standby", "entropy standby --sync --data standby --lease-ttl 10m --no-gossip --no-discovery --listen "+free.Addr().String())
+		await.Until(t, "the pair", func() bool { return strings.Contains(l.Read("standby/pair.json"), `"standby"`) })
 	}
 	var took []float64
 	for range 500 {
@@ -58,8 +58,8 @@ func measurePlane(t *testing.T, paired bool) (rate, submit float64) {
 		must(t, err)
 		took = append(took, time.Since(began).Seconds()*1000)
 	}
-	must(t, os.WriteFile(l.dir+"/token", []byte(l.read("control/worker.token")), 0o600))
-	w, err := fabric.OpenWorker(t.Context(), fabric.WorkerConfig{DataDir: l.dir + "/w", Server: address, TokenFile: l.dir + "/token", Name: "w", Slots: 256, NoCommands: true, NoDiscovery: true,
+	must(t, os.WriteFile(l.Dir+"/token", []byte(l.Read("control/worker.token")), 0o600))
+	w, err := fabric.OpenWorker(t.Context(), fabric.WorkerConfig{DataDir: l.Dir + "/w", Server: address, TokenFile: l.Dir + "/token", Name: "w", Slots: 256, NoCommands: true, NoDiscovery: true,
 		Gossip: fabric.GossipConfig{Off: true}, Handlers: map[string]worker.Handler{"noop": func(context.Context, *worker.Run) (any, error) { return nil, nil }}})
 	must(t, err)
 	stopped := make(chan error, 1)

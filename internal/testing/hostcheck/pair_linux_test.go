@@ -31,13 +31,13 @@ func TestPair(t *testing.T) {
 // Nothing acknowledged is lost, and a running job, a worker, a client and an executor go on unaided.
 func primaryKilled(t *testing.T) {
 	p := newPairLab(t, true, "")
-	p.sh("mkdir a/store/old; cd a/store/old; seq %d | xargs touch", testenv.Count(3000, 30_000))
+	p.Sh("mkdir a/store/old; cd a/store/old; seq %d | xargs touch", testenv.Count(3000, 30_000))
 	p.until(`head -c 20000000 /dev/urandom >large; echo sesame | entropy secret set word &&
 		(umask 077; entropy token create --role admin >gone.token) && entropy jobs --token-file gone.token && entropy token revoke $(cut -d_ -f3 gone.token) &&
 		echo '{"ts":"2026-01-31T16:42:00Z","event_type":"paid","entity_id":"order:7"}' | entropy import - &&
 		entropy submit --id running --no-retry -- sh -c 'touch $0/began; until test -e $0/end; do sleep 0.1; done' $PWD &&
 		entropy submit --id done --wait --input large --artifact copy -- sh -c 'cp large copy; echo printed'`)
-	await.Until(t, "the job to run", func() bool { _, err := os.Stat(p.dir + "/began"); return err == nil })
+	await.Until(t, "the job to run", func() bool { _, err := os.Stat(p.Dir + "/began"); return err == nil })
 	p.executor()
 	p.greets()
 	primary, standby := p.paired()
@@ -85,14 +85,14 @@ func linksCut(t *testing.T) {
 			t.Fatalf("fault %d: a is %s, b is %s", i, p.role("a"), p.role("b"))
 		}
 		p.signal(primary, syscall.SIGCONT)
-		if out, err := p.on(loser, "timeout 8 entropy jobs --server https://127.0.0.1:7600").CombinedOutput(); err == nil {
+		if out, err := p.hosts[loser].Command("timeout 8 entropy jobs --server https://127.0.0.1:7600").CombinedOutput(); err == nil {
 			t.Fatalf("fault %d: the loser answers: %s", i, out)
 		}
-		p.mend()
+		p.heal()
 		p.paired()
 		p.has(id, fmt.Sprint("during", i))
 	}
-	if _, err := os.Stat(p.dir + "/twice"); err == nil {
+	if _, err := os.Stat(p.Dir + "/twice"); err == nil {
 		t.Error("the keyed job ran twice at once")
 	}
 }
@@ -125,10 +125,9 @@ func powerCuts(t *testing.T) {
 	p.kill(standby)
 	p.note("alone")
 	p.kill(primary)
-	p.sh(": >%s.log", standby)
 	p.up(standby)
 	p.awaitRole(standby, "behind")
-	p.says(standby, "it waits for the control plane at "+addresses[primary])
+	p.running[standby].Await("it waits for the control plane at " + addresses[primary])
 	p.until("entropy doctor --data %s | grep 'this plane is behind' && entropy backup --to backups --data %[1]s 2>&1 | grep 'may be out of date'", standby)
 	p.up(primary)
 	p.paired()
@@ -147,7 +146,7 @@ func witnessFails(t *testing.T) {
 	p.up("w1")
 	p.note("granted")
 	p.kill("w1")
-	p.sh("rm w1/witness.json")
+	p.Sh("rm w1/witness.json")
 	p.up("w1", standby)
 	p.paired()
 	p.commands["b"] = strings.Replace(p.commands["b"], "w1", "w2", 1)
@@ -167,13 +166,13 @@ func disksFail(t *testing.T) {
 	primary, standby := p.paired()
 	p.note("old")
 	p.signal(primary, syscall.SIGSTOP)
-	p.sh("cp -a %s snapshot", primary)
+	p.Sh("cp -a %s snapshot", primary)
 	p.kill(primary, standby)
 	p.up(primary, standby)
 	p.paired()
 	p.note("new")
 	p.kill("a", "b")
-	p.sh("rm -r %s; mv snapshot %[1]s", primary)
+	p.Sh("rm -r %s; mv snapshot %[1]s", primary)
 	p.up("a", "b")
 	p.paired()
 	p.has("old", "new")
@@ -181,16 +180,16 @@ func disksFail(t *testing.T) {
 	primary, standby = p.paired()
 	p.kill(standby)
 	p.note("alone")
-	p.sh("rm -r %s; mkdir %[1]s", standby)
-	p.root("mount -t tmpfs -o size=24m,uid=65534 none %s/%s", p.dir, standby)
-	t.Cleanup(func() { p.root("umount -l %s/%s", p.dir, standby) })
+	p.Sh("rm -r %s; mkdir %[1]s", standby)
+	p.root("mount -t tmpfs -o size=24m,uid=65534 none %s/%s", p.Dir, standby)
+	t.Cleanup(func() { p.root("umount -l %s/%s", p.Dir, standby) })
 	p.commands[standby] = "entropy standby --sync --witness w1 --data " + standby + pairFlags
 	p.up(standby)
 	p.paired()
 	p.until("head -c 30000000 /dev/urandom >large; entropy submit --id large --wait --input large -- true")
 	p.awaitRole(primary, "alone")
 	p.missing(addresses[standby])
-	p.root("mount -o remount,size=400m %s/%s", p.dir, standby)
+	p.root("mount -o remount,size=400m %s/%s", p.Dir, standby)
 	p.paired()
 	p.kill(primary)
 	p.has("old", "new", "alone", "large")
@@ -201,7 +200,7 @@ func noWitness(t *testing.T) {
 	p := newPairLab(t, false, "")
 	p.note("first")
 	p.kill("a")
-	if out, err := p.on("b", "entropy promote --old-is-dead --data b").CombinedOutput(); err != nil || !strings.Contains(string(out), "all that the pair acknowledged") {
+	if out, err := p.hosts["b"].Command("entropy promote --old-is-dead --data b").CombinedOutput(); err != nil || !strings.Contains(string(out), "all that the pair acknowledged") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	p.has("first")
@@ -214,17 +213,17 @@ func noWitness(t *testing.T) {
 	p.end(syscall.SIGTERM, "a") // an orderly stop lets the primary go on
 	p.note("only-on-b")
 	p.kill("b")
-	if out, err := p.on("a", "entropy promote --old-is-dead --data a").CombinedOutput(); err != nil || !strings.Contains(string(out), "will be lost") {
+	if out, err := p.hosts["a"].Command("entropy promote --old-is-dead --data a").CombinedOutput(); err != nil || !strings.Contains(string(out), "will be lost") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	p.up("a")
 	p.has("first")
 	p.up("b")
-	p.says("b", "promoted by force, so this one must not serve")
+	p.running["b"].Await("promoted by force, so this one must not serve")
 	p.running["b"].Wait()
 	delete(p.running, "b")
-	p.sh("cat b/journal.db* | grep -q only-on-b")
-	p.sh("mv b b.kept")
+	p.Sh("cat b/journal.db* | grep -q only-on-b")
+	p.Sh("mv b b.kept")
 	p.up("b")
 	p.paired()
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -24,8 +25,8 @@ func (p *pairLab) addDisks() {
 	testenv.Program(p.T, "mkfs.ext4", "/usr/sbin/mkfs.ext4")
 	for _, name := range poweredHosts {
 		p.root(`cd %s; truncate -s 4G %s.disk; PATH=$PATH:/usr/sbin mkfs.ext4 -q -m 0 -E root_owner=%d:%[3]d %[2]s.disk; mkdir %[2]s
-			mount -o %[4]s %[2]s.disk %[2]s; rmdir %[2]s/lost+found; chmod 700 %[2]s; sync -f %[2]s`, p.dir, name, nobody, diskOptions)
-		p.Cleanup(func() { p.root("umount -l %s/%s", p.dir, name) })
+			mount -o %[4]s %[2]s.disk %[2]s; rmdir %[2]s/lost+found; chmod 700 %[2]s; sync -f %[2]s`, p.Dir, name, testbed.Nobody, diskOptions)
+		p.Cleanup(func() { p.root("umount -l %s/%s", p.Dir, name) })
 	}
 }
 
@@ -34,10 +35,10 @@ func (p *pairLab) addDisks() {
 func (p *pairLab) losePower() {
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
 	for _, c := range p.running {
-		must(p.T, c.Process.Signal(unix.SIGSTOP))
+		c.Signal(unix.SIGSTOP)
 	}
 	for _, name := range poweredHosts {
-		dir, err := os.Open(p.dir + "/" + name)
+		dir, err := os.Open(p.Dir + "/" + name)
 		must(p.T, err)
 		must(p.T, unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, noLogFlush))
 		must(p.T, dir.Close())
@@ -45,22 +46,23 @@ func (p *pairLab) losePower() {
 	for name := range p.running {
 		p.kill(name)
 	}
-	p.root("cd %s; cat /proc/sys/kernel/random/uuid >next_boot; chmod 644 next_boot; mv next_boot boot_id", p.dir)
-	p.root("ip netns pids %sw | xargs -r kill -9 || :", p.prefix)
+	for _, h := range p.hosts {
+		h.Reboot()
+	}
 	for _, name := range poweredHosts { // other mount namespaces keep the stopped file system alive, so a copy is mounted
-		p.root(`cd %s; umount -l %s; cp --sparse=always %[2]s.disk copy; mv copy %[2]s.disk; mount -o %s %[2]s.disk %[2]s`, p.dir, name, diskOptions)
+		p.root(`cd %s; umount -l %s; cp --sparse=always %[2]s.disk copy; mv copy %[2]s.disk; mount -o %s %[2]s.disk %[2]s`, p.Dir, name, diskOptions)
 	}
 }
 
 // records returns the files in which the planes and the witness record their decisions.
 func (p *pairLab) records() string {
-	return p.read("a/pair.json") + p.read("b/pair.json") + p.read("w1/witness.json")
+	return p.Read("a/pair.json") + p.Read("b/pair.json") + p.Read("w1/witness.json")
 }
 
 // pairing returns the number of the last pairing that a plane has recorded.
 func (p *pairLab) pairing(host string) int {
 	var r struct{ Pairing int }
-	json.Unmarshal([]byte(p.read(host+"/pair.json")), &r)
+	json.Unmarshal([]byte(p.Read(host+"/pair.json")), &r)
 	return r.Pairing
 }
 

@@ -52,7 +52,7 @@ func behindNginx(t *testing.T, site string) *lab {
 	key, err := x509.MarshalPKCS8PrivateKey(sample.TLS.Certificates[0].PrivateKey)
 	must(t, err)
 	front := (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: reservePort(t)}).String()
-	site = strings.NewReplacer("127.0.0.1:7600", back, "listen 443", "listen "+front, "/etc/nginx", l.dir).Replace(site)
+	site = strings.NewReplacer("127.0.0.1:7600", back, "listen 443", "listen "+front, "/etc/nginx", l.Dir).Replace(site)
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		site += kind + "_temp_path " + kind + ";\n"
 	}
@@ -61,11 +61,11 @@ func behindNginx(t *testing.T, site string) *lab {
 		"entropy.key": pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
 		"nginx.conf":  []byte("daemon off; pid nginx.pid; events {}\nhttp { access_log off;\n" + site + "}\n"),
 	} {
-		must(t, os.WriteFile(l.dir+"/"+name, content, 0o644))
+		must(t, os.WriteFile(l.Dir+"/"+name, content, 0o644))
 	}
-	l.start("nginx", nginx+" -e stderr -p $PWD -c nginx.conf")
+	l.Start("nginx", nginx+" -e stderr -p $PWD -c nginx.conf")
 	l.awaitFile("nginx.pid")
-	l.env = append(l.env, "ENTROPY_SERVER=https://"+front, "ENTROPY_CA_FILE="+l.dir+"/entropy.crt")
+	l.Env = append(l.Env, "ENTROPY_SERVER=https://"+front, "ENTROPY_CA_FILE="+l.Dir+"/entropy.crt")
 	return l
 }
 
@@ -74,25 +74,25 @@ const bigLines = 400000
 
 // saveCheckpoint runs a job that saves 2 MB, and returns what the worker told it.
 func (l *lab) saveCheckpoint() (status string) {
-	return l.sh(`entropy run --id saves --checkpoint -- sh -c 'cd $ENTROPY_CHECKPOINT_DIR
+	return l.Sh(`entropy run --id saves --checkpoint -- sh -c 'cd $ENTROPY_CHECKPOINT_DIR
 		head -c 2000000 /dev/urandom >state; mv state ready/; until test -s status; do sleep 0.05; done; cat status'`)
 }
 
 func (l *lab) useTunnel() {
-	if out := l.sh("echo hello | entropy run -- tr a-z A-Z"); out != "HELLO\n" {
+	if out := l.Sh("echo hello | entropy run -- tr a-z A-Z"); out != "HELLO\n" {
 		l.Errorf("through the tunnel: %q", out)
 	}
 }
 
 func TestNginxOfTheManual(t *testing.T) {
 	l := behindNginx(t, manualNginx(t))
-	pid := l.worker("--token-file control/worker.token")
-	l.sh("kill %d; flock worker/worker-state/agent.lock true", pid)
-	l.worker("--token-file control/worker.token") // what it remembers must not make it distrust nginx
-	l.sh("touch big.go")
+	first := l.worker()
+	first.Stop(syscall.SIGTERM)
+	l.worker() // what it remembers must not make it distrust nginx
+	l.Sh("touch big.go")
 	l.submit("big", bigLines, 0)
 	l.verify("big", bigLines, 0)
-	l.sh("echo more >>want; entropy submit --wait --input want -- test -s want")
+	l.Sh("echo more >>want; entropy submit --wait --input want -- test -s want")
 	l.useTunnel()
 	if status := l.saveCheckpoint(); !strings.Contains(status, "saved") {
 		t.Errorf("checkpoint: %s", status)
@@ -101,14 +101,14 @@ func TestNginxOfTheManual(t *testing.T) {
 
 func TestNginxWithItsDefaultLimit(t *testing.T) {
 	l := behindNginx(t, strings.Replace(manualNginx(t), "client_max_body_size 0;", "", 1))
-	l.worker("--token-file control/worker.token")
-	l.sh("touch big.go")
+	l.worker()
+	l.Sh("touch big.go")
 	l.submit("big", bigLines, 0)
 	l.verify("big", bigLines, 0)
 	for what, text := range map[string]string{
 		"the checkpoint's status": l.saveCheckpoint(),
-		"the submission":          l.sh("echo more >>want; ! entropy submit --input want -- true 2>&1"),
-		"the worker's log":        l.read("worker.log"),
+		"the submission":          l.Sh("echo more >>want; ! entropy submit --input want -- true 2>&1"),
+		"the worker's log":        l.Read("worker.log"),
 	} {
 		if !strings.Contains(text, "HTTP 413") || !strings.Contains(text, "client_max_body_size 0") {
 			t.Errorf("%s does not name the cause and the fix: %s", what, text)
@@ -149,16 +149,16 @@ func TestForwardProxy(t *testing.T) {
 	_, back := l.control("--tls --trust-lan")
 	proxy := httptest.NewServer(connectProxy(t.Context(), back))
 	t.Cleanup(proxy.Close)
-	l.env = append(l.env, "HTTPS_PROXY=http://"+proxy.Listener.Addr().String())
+	l.Env = append(l.Env, "HTTPS_PROXY=http://"+proxy.Listener.Addr().String())
 	const server = "https://control.invalid:7600"
-	if out := l.sh("! ENTROPY_USE_PROXY=true entropy workers --server %s 2>&1", server); !strings.Contains(out, "407") {
+	if out := l.Sh("! ENTROPY_USE_PROXY=true entropy workers --server %s 2>&1", server); !strings.Contains(out, "407") {
 		t.Errorf("without the proxy's password: %s", out)
 	}
-	l.env = append(l.env, "HTTPS_PROXY=http://user:password@"+proxy.Listener.Addr().String(), "ENTROPY_SERVER="+server)
-	l.start("worker", "env -u ENTROPY_TOKEN_FILE entropy worker --use-proxy --trust-lan --name w --data worker --no-gossip --no-discovery --container-runtime none")
-	l.env = append(l.env, "ENTROPY_USE_PROXY=true")
+	l.Env = append(l.Env, "HTTPS_PROXY=http://user:password@"+proxy.Listener.Addr().String(), "ENTROPY_SERVER="+server)
+	l.Start("worker", "env -u ENTROPY_TOKEN_FILE entropy worker --use-proxy --trust-lan --name w --data worker --no-gossip --no-discovery --container-runtime none")
+	l.Env = append(l.Env, "ENTROPY_USE_PROXY=true")
 	pair := regexp.MustCompile(`entropy worker pair \S+\n`)
-	await.Until(t, "the pairing code", func() bool { return pair.MatchString(l.read("worker.log")) })
-	l.sh("%s", pair.FindString(l.read("worker.log")))
+	await.Until(t, "the pairing code", func() bool { return pair.MatchString(l.Read("worker.log")) })
+	l.Sh("%s", pair.FindString(l.Read("worker.log")))
 	l.useTunnel()
 }

@@ -2,9 +2,7 @@ package hostcheck
 
 import (
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
@@ -15,27 +13,22 @@ func TestSbatchWithTemporaryAccounts(t *testing.T) {
 	testenv.Root(t, "run jobs under other accounts")
 	l := newLab(t)
 	l.control("")
-	worker := l.command("install -m 600 control/worker.token root.token; exec entropy worker --name w --data worker --token-file root.token " +
-		"--slots 4 --limits off --no-gossip --no-discovery --container-runtime none >worker.log 2>&1")
-	worker.SysProcAttr.Credential, worker.WaitDelay = nil, await.Within(10*time.Second)
-	worker.Cancel = func() error { return worker.Process.Signal(syscall.SIGTERM) }
-	must(t, worker.Start())
-	t.Cleanup(func() { _ = worker.Wait() })
-	await.Until(t, "the worker", func() bool { return strings.Contains(l.read("worker.log"), `"registered"`) })
+	l.As(0).Sh("install -m 600 control/worker.token root.token")
+	l.As(0).Worker("worker", "--token-file root.token --slots 4 --limits off")
 
 	// A directory that the account cannot write to is shipped.
-	l.sh(`mkdir closed; cd closed; entropy sbatch -W --wrap 'echo 42 >answer' 2>said; cat said; grep 'cannot write' said && grep 42 answer`)
+	l.Sh(`mkdir closed; cd closed; entropy sbatch -W --wrap 'echo 42 >answer' 2>said; cat said; grep 'cannot write' said && grep 42 answer`)
 
 	// In one that it can, the next attempt and the submitter can change what the job wrote.
-	l.sh(`mkdir -m 777 open; cd open; entropy sbatch -W --wrap 'set -e; mkdir -p state; echo attempt >>state/log
+	l.Sh(`mkdir -m 777 open; cd open; entropy sbatch -W --wrap 'set -e; mkdir -p state; echo attempt >>state/log
 		[ -n "$SLURM_RESTART_COUNT" ] || { scontrol requeue $SLURM_JOB_ID; exec sleep 600; }' && test $(wc -l <state/log) = 2 && rm -r state`)
 
 	// The supervisor's descriptors do not lead to another job's output.
-	l.sh(`cd open; entropy sbatch --ship -o private.out --wrap "echo private; touch $PWD/began; exec sleep 600"`)
-	await.Until(t, "the other job", func() bool { return l.command("test -e open/began").Run() == nil })
-	out := l.sh(`cd open; entropy sbatch -W -a 3-40 --input /proc/self/fd/%%a --open-mode append -o read.out --wrap cat >/dev/null 2>&1; cat read.out; :`)
+	l.Sh(`cd open; entropy sbatch --ship -o private.out --wrap "echo private; touch $PWD/began; exec sleep 600"`)
+	await.Until(t, "the other job", func() bool { return l.Command("test -e open/began").Run() == nil })
+	out := l.Sh(`cd open; entropy sbatch -W -a 3-40 --input /proc/self/fd/%%a --open-mode append -o read.out --wrap cat >/dev/null 2>&1; cat read.out; :`)
 	if strings.Contains(out, "private") {
 		t.Errorf("a job read the output of another: %q", out)
 	}
-	l.sh("entropy jobs --state failed -q | xargs -n1 entropy job | grep 'cannot be used: permission denied'; entropy scancel -u nobody")
+	l.Sh("entropy jobs --state failed -q | xargs -n1 entropy job | grep 'cannot be used: permission denied'; entropy scancel -u nobody")
 }

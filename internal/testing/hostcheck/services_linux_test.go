@@ -70,8 +70,8 @@ func TestServiceFaults(t *testing.T) {
 				}
 				l.control(fmt.Sprintf("--no-bus=false --nats nats://lab:secret@%s --clickhouse http://%s --backup-to s3://lab/backups --backup-every 1m",
 					nats.gate.address, ledger.gate.address))
-				l.worker("--token-file control/worker.token")
-				l.sh("entropy submit --wait --array 1-3 -- true")
+				l.worker()
+				l.Sh("entropy submit --wait --array 1-3 -- true")
 				l.awaitCatchUp(3, nats, ledger)
 				if !fault.named {
 					l.awaitCatchUp(3, s3)
@@ -80,7 +80,7 @@ func TestServiceFaults(t *testing.T) {
 				for _, s := range services {
 					fault.set(s, true)
 				}
-				l.sh("entropy ledger steps && entropy submit --wait --array 1-3 -- true")
+				l.Sh("entropy ledger steps && entropy submit --wait --array 1-3 -- true")
 				if fault.named {
 					l.awaitAlarms(services)
 				}
@@ -101,7 +101,7 @@ func TestServiceFaults(t *testing.T) {
 // status asks once a second, which is often enough for faults that last a minute.
 func (l *lab) status() (s entropy.Status) {
 	<-l.tick.C
-	must(l.T, json.Unmarshal([]byte(l.sh("entropy status -o json || true")), &s))
+	must(l.T, json.Unmarshal([]byte(l.Sh("entropy status -o json || true")), &s))
 	return s
 }
 
@@ -144,7 +144,7 @@ func (l *lab) server(g *gate, name string, command func(address string) string) 
 	must(l.T, err)
 	address := free.Addr().String()
 	must(l.T, free.Close())
-	pid = l.start(name, command(address))
+	pid = l.Start(name, command(address)).Pid()
 	await.Until(l, name, func() bool {
 		c, err := net.Dial("tcp", address)
 		return err == nil && c.Close() == nil
@@ -156,8 +156,8 @@ func (l *lab) server(g *gate, name string, command func(address string) string) 
 func (l *lab) nats(bin string) *service {
 	g, store := newGate(l.T), 0
 	configure := func(limit string) {
-		must(l.T, os.WriteFile(l.dir+"/nats.conf", fmt.Appendf(nil, `jetstream: {store_dir: "%s/nats%d", max_file_store: 64GB}
-			accounts: {LAB: {jetstream: {max_file: %s}, users: [{user: lab, password: secret}]}}`, l.dir, store, limit), 0o644))
+		must(l.T, os.WriteFile(l.Dir+"/nats.conf", fmt.Appendf(nil, `jetstream: {store_dir: "%s/nats%d", max_file_store: 64GB}
+			accounts: {LAB: {jetstream: {max_file: %s}, users: [{user: lab, password: secret}]}}`, l.Dir, store, limit), 0o644))
 	}
 	start := func() int {
 		configure("16GB")
@@ -169,9 +169,9 @@ func (l *lab) nats(bin string) *service {
 	return &service{named: "the bus", gate: g,
 		fill: func(full bool) {
 			configure(map[bool]string{true: "1KB", false: "16GB"}[full])
-			reloads := strings.Count(l.read("nats.log"), "Reloaded server")
+			reloads := strings.Count(l.Read("nats.log"), "Reloaded server")
 			must(l.T, syscall.Kill(pid, syscall.SIGHUP))
-			await.Until(l, "NATS to reload", func() bool { return strings.Count(l.read("nats.log"), "Reloaded server") > reloads })
+			await.Until(l, "NATS to reload", func() bool { return strings.Count(l.Read("nats.log"), "Reloaded server") > reloads })
 		},
 		rollBack: func() {
 			must(l.T, syscall.Kill(pid, syscall.SIGKILL))
@@ -212,7 +212,7 @@ func (l *lab) s3(bin string) *service {
 		return l.server(disk, "s3", func(address string) string { return bin + "/s3 " + address + " key lab" })
 	}
 	pid := start()
-	l.env = append(l.env, "AWS_ENDPOINT_URL=http://"+g.address, "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret")
+	l.Env = append(l.Env, "AWS_ENDPOINT_URL=http://"+g.address, "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret")
 	return &service{named: "backup", gate: g,
 		fill: l.fillable(g, disk, http.StatusInsufficientStorage, "<Error><Code>XMinioStorageFull</Code><Message>Storage backend has reached its minimum free drive threshold.</Message></Error>",
 			func(r *http.Request) bool { return r.Method == http.MethodPut }),
@@ -223,11 +223,11 @@ func (l *lab) s3(bin string) *service {
 			advice := regexp.MustCompile(`entropy backup .* --init`)
 			await.UntilWithin(l, 2*time.Minute, func() string { return "the advice to start over" }, func() bool {
 				command := advice.FindString(strings.Join(l.status().Alarms, "\n"))
-				return command != "" && l.sh("%s", command) != ""
+				return command != "" && l.Sh("%s", command) != ""
 			})
 		},
 		caughtUp: func(s *entropy.Status, _ int) bool {
-			return s.Backup.At != nil && l.command("entropy backup verify s3://lab/backups").Run() == nil
+			return s.Backup.At != nil && l.Command("entropy backup verify s3://lab/backups").Run() == nil
 		},
 	}
 }

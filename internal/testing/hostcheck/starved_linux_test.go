@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -17,9 +18,9 @@ const diskSize = "size=2g"
 
 // mount makes a directory a file system of its own.
 func (l *lab) mount(name string) {
-	dir := filepath.Join(l.dir, name)
+	dir := filepath.Join(l.Dir, name)
 	must(l.T, os.Mkdir(dir, 0o700))
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("%s,mode=700,uid=%d", diskSize, nobody)); err != nil {
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("%s,mode=700,uid=%d", diskSize, testbed.Nobody)); err != nil {
 		testenv.Missing(l, "cannot mount a tmpfs: %v", err)
 	}
 	l.Cleanup(func() { must(l.T, syscall.Unmount(dir, syscall.MNT_DETACH)) })
@@ -27,7 +28,7 @@ func (l *lab) mount(name string) {
 
 // fill shrinks a file system and fills the rest of it.
 func (l *lab) fill(name string) (undo func()) {
-	dir := filepath.Join(l.dir, name)
+	dir := filepath.Join(l.Dir, name)
 	var fs syscall.Statfs_t
 	must(l.T, syscall.Statfs(dir, &fs))
 	const rest = 8 << 20
@@ -45,15 +46,15 @@ func (l *lab) fill(name string) (undo func()) {
 func (l *lab) exhaust(resource string, pids ...int) (undo func()) {
 	var restore string
 	for _, pid := range pids {
-		was := strings.TrimSpace(l.sh("prlimit --pid %d --%s --output SOFT --noheadings; prlimit --pid %[1]d --%[2]s=1:", pid, resource))
+		was := strings.TrimSpace(l.Sh("prlimit --pid %d --%s --output SOFT --noheadings; prlimit --pid %[1]d --%[2]s=1:", pid, resource))
 		restore += fmt.Sprintf("prlimit --pid %d --%s=%s: &&", pid, resource, was)
 	}
-	return func() { l.sh("%s true", restore) }
+	return func() { l.Sh("%s true", restore) }
 }
 
 // supervisor returns the worker's supervisor and the jobs' parent process.
 func (l *lab) supervisor() (pids []int) {
-	for field := range strings.FieldsSeq(l.sh("p=$(cat worker/*/supervisor.lock); echo $p; pgrep -P $p")) {
+	for field := range strings.FieldsSeq(l.Sh("p=$(cat worker/*/supervisor.lock); echo $p; pgrep -P $p")) {
 		pid, err := strconv.Atoi(field)
 		must(l.T, err)
 		pids = append(pids, pid)
@@ -70,10 +71,10 @@ func TestShortages(t *testing.T) {
 	l := newLab(t)
 	l.mount("control")
 	l.mount("worker")
-	l.sh("mkdir -m 700 worker/worker-state; ln -s $PWD/supervisor.log worker/worker-state/") // it is read while that disk is full
-	control, _ := l.control("")
-	agent := l.worker("--token-file control/worker.token")
-	logs := func() string { return l.read("control.log") + l.read("worker.log") + l.read("supervisor.log") }
+	l.Sh("mkdir -m 700 worker/worker-state; ln -s $PWD/supervisor.log worker/worker-state/") // it is read while that disk is full
+	plane, _ := l.control("")
+	control, agent := plane.Pid(), l.worker().Pid()
+	logs := func() string { return l.Read("control.log") + l.Read("worker.log") + l.Read("supervisor.log") }
 	const lines, notUploaded, inMemory, notStarted = 30000, "cannot upload yet", "output waits in memory", "waits to start"
 	const printed = ".printed" // a file: without descriptors, the supervisor may not see the job end
 	for i, c := range []struct {
@@ -98,12 +99,12 @@ func TestShortages(t *testing.T) {
 		code, late := i%2*3, c.name+"-late"
 		l.submit(c.name, lines, code)
 		l.awaitFile(c.name + ".started")
-		l.sh("touch %s.go", late)
+		l.Sh("touch %s.go", late)
 		awaitLine := func(text, job string) {
 			await.Until(t, text+" of "+job, func() bool { return hasLine(logs(), text, job) })
 		}
 		undo := c.starve()
-		l.sh("touch %s.go", c.name)
+		l.Sh("touch %s.go", c.name)
 		switch c.signal {
 		case "":
 			l.verify(c.name, lines, code)
@@ -125,7 +126,7 @@ func TestShortages(t *testing.T) {
 }
 
 func (l *lab) awaitFile(name string) {
-	await.Until(l, name, func() bool { _, err := os.Stat(filepath.Join(l.dir, name)); return err == nil })
+	await.Until(l, name, func() bool { _, err := os.Stat(filepath.Join(l.Dir, name)); return err == nil })
 }
 
 func hasLine(log, text, job string) bool {

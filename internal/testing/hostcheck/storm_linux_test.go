@@ -110,7 +110,7 @@ func (p *pairLab) strike(n int, random *rand.Rand) {
 	case "isolate":
 		p.cut(victim, other, "w")
 		serves()
-		p.mend()
+		p.heal()
 	case "power cut":
 		all := []string{"a", "b", "w1", "w2"}
 		p.kill(all...)

@@ -50,13 +50,18 @@ func Run(m *testing.M) int {
 	return code
 }
 
-// hideEngines keeps the tests' workers from the machine's container engines, which a worker
-// probes by default. A test that sets up an engine overrides these variables.
+// NoEngines is the environment that keeps the tests' workers from the machine's container engines,
+// which a worker probes by default. A test that sets up an engine overrides these variables.
+// podman does not start without its configuration file.
+var NoEngines = []string{"CONTAINERS_CONF=" + nowhere, "DOCKER_HOST=unix://" + nowhere, "CONTAINERD_ADDRESS=" + nowhere}
+
+const nowhere = os.DevNull + "/none"
+
 func hideEngines() {
-	const nowhere = os.DevNull + "/none"
-	_ = os.Setenv("CONTAINERS_CONF", nowhere) // podman does not start without this file
-	_ = os.Setenv("DOCKER_HOST", "unix://"+nowhere)
-	_ = os.Setenv("CONTAINERD_ADDRESS", nowhere)
+	for _, entry := range NoEngines {
+		name, value, _ := strings.Cut(entry, "=")
+		_ = os.Setenv(name, value)
+	}
 	for _, name := range []string{"DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"} {
 		_ = os.Unsetenv(name)
 	}
