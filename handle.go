@@ -204,12 +204,8 @@ func (h *Handle) Logs(ctx context.Context) io.ReadCloser { return h.Log(ctx, Log
 // an empty stream means standard output.
 func (h *Handle) Log(ctx context.Context, q LogQuery) io.ReadCloser {
 	q.JobID = h.id
-	if q.Stream == "" {
-		q.Stream = "stdout"
-	}
-	if q.Wait == 0 {
-		q.Wait = MaxWait / 2
-	}
+	q.Stream = cmp.Or(q.Stream, "stdout")
+	q.Wait = cmp.Or(q.Wait, MaxWait/2)
 	ctx, cancel := context.WithCancel(ctx)
 	return &logReader{handle: h, ctx: ctx, cancel: cancel, query: q}
 }

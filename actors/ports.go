@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -190,21 +191,13 @@ type timekeeper interface {
 const DefaultLeaseTTL = 15 * time.Second
 
 func (c Config) withDefaults() Config {
-	if c.LeaseTTL == 0 {
-		c.LeaseTTL = DefaultLeaseTTL
-	}
-	if c.Heartbeat == 0 {
-		c.Heartbeat = c.LeaseTTL / 3
-	}
-	if c.MaxActions == 0 {
-		c.MaxActions = 100_000
-	}
+	c.LeaseTTL = cmp.Or(c.LeaseTTL, DefaultLeaseTTL)
+	c.Heartbeat = cmp.Or(c.Heartbeat, c.LeaseTTL/3)
+	c.MaxActions = cmp.Or(c.MaxActions, 100_000)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -86,15 +87,11 @@ type Config struct {
 const DefaultPort = 7601
 
 func (c Config) withDefaults() Config {
-	if c.Profile == "" {
-		c.Profile = LAN
-	}
+	c.Profile = cmp.Or(c.Profile, LAN)
 	if c.Listen == "" {
 		c.Listen = net.JoinHostPort("0.0.0.0", strconv.Itoa(DefaultPort))
 	}
-	if c.Rejoin == 0 {
-		c.Rejoin = 5 * time.Second
-	}
+	c.Rejoin = cmp.Or(c.Rejoin, 5*time.Second)
 	if c.Seeds == nil {
 		c.Seeds = func() [][]string { return nil }
 	}
@@ -107,9 +104,7 @@ func (c Config) withDefaults() Config {
 	if c.Events == nil {
 		c.Events = func(Event) {}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

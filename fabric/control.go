@@ -108,9 +108,7 @@ type ControlConfig struct {
 }
 
 func (c ControlConfig) withDefaults() ControlConfig {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Listen = cmp.Or(c.Listen, DefaultListen)
 	return c
 }

@@ -1,6 +1,7 @@
 package es
 
 import (
+	"cmp"
 	"context"
 	"hash/maphash"
 	"slices"
@@ -66,12 +67,8 @@ func SpawnShards(s *System, cfg ShardsConfig) (*Shards, error) {
 	if cfg.Count <= 0 {
 		cfg.Count = 32
 	}
-	if cfg.IdleAfter == 0 {
-		cfg.IdleAfter = 2 * time.Second
-	}
-	if cfg.MaxResident == 0 {
-		cfg.MaxResident = 20_000
-	}
+	cfg.IdleAfter = cmp.Or(cfg.IdleAfter, 2*time.Second)
+	cfg.MaxResident = cmp.Or(cfg.MaxResident, 20_000)
 	sh := &Shards{cfg: cfg, sys: s, seed: maphash.MakeSeed(), shards: make([]shard, cfg.Count)}
 	for i := range sh.shards {
 		sh.shards[i].entities = make(map[string]*resident)

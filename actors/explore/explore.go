@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -20,18 +21,12 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Assignments == 0 {
-		c.Assignments = 2
-	}
+	c.Assignments = cmp.Or(c.Assignments, 2)
 	if len(c.Outcomes) == 0 {
 		c.Outcomes = []Outcome{Succeeded, Failed}
 	}
-	if c.Depth == 0 {
-		c.Depth = 64
-	}
-	if c.MaxStates == 0 {
-		c.MaxStates = 2_000_000
-	}
+	c.Depth = cmp.Or(c.Depth, 64)
+	c.MaxStates = cmp.Or(c.MaxStates, 2_000_000)
 	return c
 }
 

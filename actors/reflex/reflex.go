@@ -1,6 +1,7 @@
 package reflex
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -76,9 +77,7 @@ func New(cfg Config) (*Reflex, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	r := &Reflex{cfg: cfg, loaded: cfg.Now().UTC()}
 	var err error
 	if r.set, r.seen, err = Load(cfg.File); err == nil {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"time"
 )
 
@@ -22,9 +23,7 @@ func (c Config) withDefaults() Config {
 	if c.Planner == nil {
 		c.Planner, c.swarm = NewFabric, true
 	}
-	if c.Tail == 0 {
-		c.Tail = 50
-	}
+	c.Tail = cmp.Or(c.Tail, 50)
 	return c
 }
 

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -107,27 +108,13 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Slots == 0 {
 		c.Slots = runtime.NumCPU()
 	}
-	if c.MaxLog == 0 {
-		c.MaxLog = supervisor.DefaultMaxLog
-	}
-	if c.MinFree == 0 {
-		c.MinFree = 16 << 20
-	}
-	if c.Grace == 0 {
-		c.Grace = deadline.DefaultGrace
-	}
-	if c.ShowGPUs == "" {
-		c.ShowGPUs = ShowGPUsAuto
-	}
-	if c.probe == 0 {
-		c.probe = 30 * time.Second
-	}
-	if c.SupervisorIdleExit == 0 {
-		c.SupervisorIdleExit = supervisor.DefaultIdleExit
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.MaxLog = cmp.Or(c.MaxLog, supervisor.DefaultMaxLog)
+	c.MinFree = cmp.Or(c.MinFree, 16<<20)
+	c.Grace = cmp.Or(c.Grace, deadline.DefaultGrace)
+	c.ShowGPUs = cmp.Or(c.ShowGPUs, ShowGPUsAuto)
+	c.probe = cmp.Or(c.probe, 30*time.Second)
+	c.SupervisorIdleExit = cmp.Or(c.SupervisorIdleExit, supervisor.DefaultIdleExit)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	var err error
 	if c.Exec && len(c.SupervisorCommand) == 0 {
 		var self string

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -108,9 +109,7 @@ func (r *BulkRequest) Selected() JobFilter {
 	default:
 		f.States = []State{Scheduled, Pending, Assigned, Running, Lost, Retrying}
 	}
-	if f.Limit == 0 {
-		f.Limit = core.MaxBatch
-	}
+	f.Limit = cmp.Or(f.Limit, core.MaxBatch)
 	return f
 }
 

@@ -88,9 +88,7 @@ const (
 var tokenPattern = lazyregexp.New(`^[A-Za-z0-9_-]{1,64}$`)
 
 func (c Config) withDefaults() Config {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.exactStore = c.MaxStore != 0; !c.exactStore {
 		c.MaxStore = DefaultMaxStore
 	}
@@ -98,9 +96,7 @@ func (c Config) withDefaults() Config {
 	if c.Rebuild == nil {
 		c.Rebuild = func() {}
 	}
-	if c.watchEvery == 0 {
-		c.watchEvery = 5 * time.Second
-	}
+	c.watchEvery = cmp.Or(c.watchEvery, 5*time.Second)
 	return c
 }
 

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,12 +64,8 @@ func Listen(cfg AnswerConfig) (*Answerer, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Port == 0 {
-		cfg.Port = Port
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Port = cmp.Or(cfg.Port, Port)
 	if cfg.Pin == nil {
 		cfg.Pin = func() [32]byte { return cfg.Self.Pin }
 	}

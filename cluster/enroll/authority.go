@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -51,9 +52,7 @@ func OpenAuthority(ctx context.Context, conf AuthorityConfig) (*Authority, error
 	if conf.Now == nil {
 		conf.Now = time.Now
 	}
-	if conf.Logger == nil {
-		conf.Logger = slog.New(slog.DiscardHandler)
-	}
+	conf.Logger = cmp.Or(conf.Logger, slog.New(slog.DiscardHandler))
 	if conf.Changed == nil {
 		conf.Changed = func() {}
 	}

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -64,9 +65,7 @@ func OpenKeyring(ctx context.Context, conf KeyringConfig) (*Keyring, error) {
 	if conf.Now == nil {
 		conf.Now = time.Now
 	}
-	if conf.Logger == nil {
-		conf.Logger = slog.New(slog.DiscardHandler)
-	}
+	conf.Logger = cmp.Or(conf.Logger, slog.New(slog.DiscardHandler))
 	_, missing := os.Stat(conf.Path)
 	ring, err := identity.LoadOrCreateKeyring(conf.Path)
 	if err != nil {

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -39,9 +40,7 @@ type MemberConfig struct {
 }
 
 func (c MemberConfig) withDefaults() MemberConfig {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Registered == nil {
 		c.Registered = func(entropy.Registration, entropy.Registered) {}
 	}

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"encoding/base64"
@@ -72,9 +73,7 @@ func NewTokens(conf Config) *Tokens {
 	if conf.Now == nil {
 		conf.Now = time.Now
 	}
-	if conf.Logger == nil {
-		conf.Logger = slog.New(slog.DiscardHandler)
-	}
+	conf.Logger = cmp.Or(conf.Logger, slog.New(slog.DiscardHandler))
 	return &Tokens{conf: conf, tokens: map[string]*entropy.Token{}, enrolled: map[entropy.WorkerID]*entropy.Enrollment{},
 		refused: map[string]time.Time{}, beacons: map[discovery.KeyID]beacon{}}
 }

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -49,24 +50,14 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Slots == 0 {
-		c.Slots = 4
-	}
-	if c.Grace == 0 {
-		c.Grace = 10 * time.Second
-	}
-	if c.Resend == 0 {
-		c.Resend = time.Second
-	}
-	if c.ResendMax == 0 {
-		c.ResendMax = 30 * time.Second
-	}
+	c.Slots = cmp.Or(c.Slots, 4)
+	c.Grace = cmp.Or(c.Grace, 10*time.Second)
+	c.Resend = cmp.Or(c.Resend, time.Second)
+	c.ResendMax = cmp.Or(c.ResendMax, 30*time.Second)
 	if c.Consumer == nil {
 		c.Consumer = func(command string) string { return "exec-" + command }
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -58,27 +59,17 @@ const maxBatchBytes = 16 << 20
 const maxQueueBytes = 256 << 20
 
 func (c Config) withDefaults() Config {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	if c.QueueLimit == 0 {
-		c.QueueLimit = DefaultQueueLimit
-	}
-	if c.MaxBatch == 0 {
-		c.MaxBatch = DefaultMaxBatch
-	}
+	c.QueueLimit = cmp.Or(c.QueueLimit, DefaultQueueLimit)
+	c.MaxBatch = cmp.Or(c.MaxBatch, DefaultMaxBatch)
 	if c.CommitMark == nil {
 		c.CommitMark = func(bool) {}
 	}
-	if c.checkpointPages == 0 {
-		c.checkpointPages = 4_000
-	}
-	if c.probeEvery == 0 {
-		c.probeEvery = 2 * time.Second
-	}
+	c.checkpointPages = cmp.Or(c.checkpointPages, 4_000)
+	c.probeEvery = cmp.Or(c.probeEvery, 2*time.Second)
 	return c
 }
 

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,21 +74,11 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Batch == 0 {
-		c.Batch = 256
-	}
-	if c.FirstBackoff == 0 {
-		c.FirstBackoff = 250 * time.Millisecond
-	}
-	if c.MaxBackoff == 0 {
-		c.MaxBackoff = 30 * time.Second
-	}
-	if c.AuditEvery == 0 {
-		c.AuditEvery = time.Minute
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Batch = cmp.Or(c.Batch, 256)
+	c.FirstBackoff = cmp.Or(c.FirstBackoff, 250*time.Millisecond)
+	c.MaxBackoff = cmp.Or(c.MaxBackoff, 30*time.Second)
+	c.AuditEvery = cmp.Or(c.AuditEvery, time.Minute)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Now == nil {
 		c.Now = time.Now
 	}

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -79,18 +80,12 @@ func (c Config) withDefaults() Config {
 	if c.Past <= 0 {
 		c.Past = 28 * 24 * time.Hour
 	}
-	if c.Rows == 0 {
-		c.Rows = 10_000_000
-	}
-	if c.Predict == "" {
-		c.Predict = PredictSome
-	}
+	c.Rows = cmp.Or(c.Rows, 10_000_000)
+	c.Predict = cmp.Or(c.Predict, PredictSome)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

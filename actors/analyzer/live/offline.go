@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
@@ -22,9 +23,7 @@ type Offline struct {
 func NewOffline(c Config, now time.Time) *Offline {
 	o := &Offline{now: now}
 	c.Ledger, c.Now = o, func() time.Time { return now }
-	if c.Predict == "" {
-		c.Predict = PredictNone
-	}
+	c.Predict = cmp.Or(c.Predict, PredictNone)
 	c = c.withDefaults()
 	o.watcher = &Watcher{conf: c, engine: newEngine(c), offline: true, live: true, log: c.Logger}
 	return o

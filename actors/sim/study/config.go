@@ -1,6 +1,7 @@
 package study
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -61,12 +62,8 @@ func (c Config) withDefaults() Config {
 		}
 		c.Fleet = []Kind{{Count: c.Workers, Slots: c.Slots, CPUs: c.CPUs, GPUs: c.GPUs, Memory: c.Memory}}
 	}
-	if c.Policy == "" {
-		c.Policy = "fabric"
-	}
-	if c.Notice == 0 {
-		c.Notice = leaseTTL
-	}
+	c.Policy = cmp.Or(c.Policy, "fabric")
+	c.Notice = cmp.Or(c.Notice, leaseTTL)
 	return c
 }
 

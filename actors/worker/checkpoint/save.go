@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,9 +60,7 @@ type Saver struct {
 
 // New returns a saver. It touches no disk.
 func New(conf Config) *Saver {
-	if conf.Logger == nil {
-		conf.Logger = slog.New(slog.DiscardHandler)
-	}
+	conf.Logger = cmp.Or(conf.Logger, slog.New(slog.DiscardHandler))
 	conf.Logger = conf.Logger.With(slog.String("job_id", string(conf.JobID)), slog.String("assignment_id", string(conf.AssignmentID)))
 	return &Saver{conf: conf}
 }

@@ -2,6 +2,7 @@ package spool
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -15,12 +16,8 @@ import (
 )
 
 func (c Config) withDefaults() Config {
-	if c.CompactAt == 0 {
-		c.CompactAt = 8 << 20
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.CompactAt = cmp.Or(c.CompactAt, 8<<20)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -1,6 +1,7 @@
 package executortest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -98,12 +99,8 @@ func (c *Control) Issue(order entropy.ActionOrder, max int) entropy.ActionID {
 	if order.ActionID == "" {
 		order.ActionID = entropy.ActionID(entropy.NewID())
 	}
-	if order.RemainingMS == 0 {
-		order.RemainingMS = 60_000
-	}
-	if order.TimeoutMS == 0 {
-		order.TimeoutMS = 60_000
-	}
+	order.RemainingMS = cmp.Or(order.RemainingMS, 60_000)
+	order.TimeoutMS = cmp.Or(order.TimeoutMS, 60_000)
 	c.mu.Lock()
 	a := &Action{ID: order.ActionID, State: entropy.ActionRequested, max: max, req: order}
 	c.actions[a.ID] = a

@@ -4,6 +4,7 @@
 package clickhouse
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -44,15 +45,9 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	day := 24 * time.Hour
-	if c.Database == "" {
-		c.Database = "entropy"
-	}
-	if c.Keep == 0 {
-		c.Keep = 400 * day
-	}
-	if c.KeepCounts == 0 {
-		c.KeepCounts = 5 * 365 * day
-	}
+	c.Database = cmp.Or(c.Database, "entropy")
+	c.Keep = cmp.Or(c.Keep, 400*day)
+	c.KeepCounts = cmp.Or(c.KeepCounts, 5*365*day)
 	if c.Batch <= 0 {
 		c.Batch = 20_000
 	}

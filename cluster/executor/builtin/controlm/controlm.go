@@ -13,6 +13,7 @@
 package controlm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,12 +46,8 @@ type api struct {
 
 // Register gives the commands to an executor.
 func Register(to executor.Registry, conf Config) error {
-	if conf.Timeout == 0 {
-		conf.Timeout = entropy.Duration(time.Minute)
-	}
-	if conf.MaxWait == 0 {
-		conf.MaxWait = entropy.Duration(30 * time.Second)
-	}
+	conf.Timeout = cmp.Or(conf.Timeout, entropy.Duration(time.Minute))
+	conf.MaxWait = cmp.Or(conf.MaxWait, entropy.Duration(30*time.Second))
 	if conf.Poll <= 0 {
 		conf.Poll = entropy.Duration(10 * time.Second)
 	}

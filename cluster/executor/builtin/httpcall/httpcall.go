@@ -5,6 +5,7 @@ package httpcall
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -63,18 +64,10 @@ type caller struct {
 
 // Register gives http_call to an executor.
 func Register(to executor.Registry, conf Config) error {
-	if conf.Timeout == 0 {
-		conf.Timeout = entropy.Duration(30 * time.Second)
-	}
-	if conf.MaxWait == 0 {
-		conf.MaxWait = entropy.Duration(30 * time.Second)
-	}
-	if conf.MaxRequest == 0 {
-		conf.MaxRequest = 64 << 10
-	}
-	if conf.MaxResponse == 0 {
-		conf.MaxResponse = 64 << 10
-	}
+	conf.Timeout = cmp.Or(conf.Timeout, entropy.Duration(30*time.Second))
+	conf.MaxWait = cmp.Or(conf.MaxWait, entropy.Duration(30*time.Second))
+	conf.MaxRequest = cmp.Or(conf.MaxRequest, 64<<10)
+	conf.MaxResponse = cmp.Or(conf.MaxResponse, 64<<10)
 	if err := conf.validate(); err != nil {
 		return fmt.Errorf("http_call: %w", err)
 	}
@@ -164,9 +157,7 @@ func (c *caller) call(ctx context.Context, t *executor.Task) (any, error) {
 	if err := t.Args(&a); err != nil {
 		return nil, err
 	}
-	if a.Method == "" {
-		a.Method = http.MethodGet
-	}
+	a.Method = cmp.Or(a.Method, http.MethodGet)
 	u, err := url.Parse(a.URL)
 	if err != nil || u.Host == "" {
 		return nil, executor.Invalidf("the url is not absolute")

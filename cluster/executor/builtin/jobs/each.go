@@ -29,9 +29,7 @@ func (h *handlers) each(ctx context.Context, t *executor.Task) (any, error) {
 	if err := t.Args(&args); err != nil {
 		return nil, err
 	}
-	if args.AtOnce == 0 {
-		args.AtOnce = eachAtOnce
-	}
+	args.AtOnce = cmp.Or(args.AtOnce, eachAtOnce)
 	seen := slices.Clone(args.Entities)
 	slices.Sort(seen)
 	switch {

@@ -7,6 +7,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -53,9 +54,7 @@ func Register(to executor.Registry, conf Config) error {
 	if conf.As == (entropy.Principal{}) {
 		conf.As = entropy.Principal{Role: entropy.RoleAdmin, Name: "executor"}
 	}
-	if conf.Poll == 0 {
-		conf.Poll = 20 * time.Second
-	}
+	conf.Poll = cmp.Or(conf.Poll, 20*time.Second)
 	h := &handlers{conf}
 	const job, force = "job_id string default: the entity", "force boolean even if it succeeded"
 	const worker = "worker_id string default: the entity"

@@ -8,6 +8,7 @@ package notify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -95,12 +96,8 @@ func Register(to executor.Registry, conf Config) error {
 }
 
 func newNotifier(conf Config) (*notifier, error) {
-	if conf.Timeout == 0 {
-		conf.Timeout = entropy.Duration(15 * time.Second)
-	}
-	if conf.MaxWait == 0 {
-		conf.MaxWait = entropy.Duration(30 * time.Second)
-	}
+	conf.Timeout = cmp.Or(conf.Timeout, entropy.Duration(15*time.Second))
+	conf.MaxWait = cmp.Or(conf.MaxWait, entropy.Duration(30*time.Second))
 	var errs []error
 	for name, t := range conf.Targets {
 		if err := t.validate(); err != nil {

@@ -8,6 +8,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -57,12 +58,8 @@ type store struct {
 
 // Register gives the commands to an executor.
 func Register(to executor.Registry, conf Config) error {
-	if conf.Region == "" {
-		conf.Region = "us-east-1"
-	}
-	if conf.Timeout == 0 {
-		conf.Timeout = entropy.Duration(5 * time.Minute)
-	}
+	conf.Region = cmp.Or(conf.Region, "us-east-1")
+	conf.Timeout = cmp.Or(conf.Timeout, entropy.Duration(5*time.Minute))
 	u, err := url.Parse(conf.Endpoint)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.Trim(u.Path, "/") != "" || u.User != nil {
 		err = errors.New("s3: the endpoint must be a URL with only a scheme and a host, such as https://s3.example.com")
