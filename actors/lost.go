@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // lostByWorker indexes lost assignments by their silent worker. When the worker registers again, the jobs that it
@@ -19,19 +20,13 @@ type lostByWorker struct {
 // loadLost reads which jobs were lost before the start.
 func (s *System) loadLost(ctx context.Context) error {
 	s.lost.workers = make(map[entropy.WorkerID]map[entropy.JobID]entropy.AssignmentID)
-	f := entropy.JobFilter{States: []entropy.State{entropy.Lost}, Limit: entropy.MaxBatch}
-	for {
-		page, err := s.cfg.Journal.Jobs(ctx, f)
+	for j, err := range pages.Jobs(ctx, s.cfg.Journal.Jobs, entropy.JobFilter{States: []entropy.State{entropy.Lost}}) {
 		if err != nil {
 			return err
 		}
-		for _, j := range page.Jobs {
-			s.lost.changed(nil, j)
-		}
-		if f.Cursor = page.Next; f.Cursor == "" {
-			return nil
-		}
+		s.lost.changed(nil, j)
 	}
+	return nil
 }
 
 // changed follows a commit: before is nil for a new job.

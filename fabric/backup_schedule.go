@@ -46,12 +46,13 @@ func (s *backupSchedule) run(ctx context.Context) {
 	if s.conf.To == "" {
 		return
 	}
-	for backoff := backupPoll; ; {
+	for backoff := (retry.Backoff{First: backupPoll, Max: min(backupBackoff, s.conf.Every)}); ; {
 		var pause time.Duration
 		if err := s.step(ctx); err != nil {
-			pause, backoff = backoff, min(2*backoff, backupBackoff, s.conf.Every)
+			pause = backoff.Next()
 		} else {
-			pause, backoff = min(max(s.untilDue(s.record().At, s.conf.Every), s.rest, time.Second), backupPoll), backupPoll
+			pause = min(max(s.untilDue(s.record().At, s.conf.Every), s.rest, time.Second), backupPoll)
+			backoff.Reset()
 		}
 		if s.sleep(ctx, pause) != nil {
 			return

@@ -78,7 +78,7 @@ func newFinder(cfg WorkerConfig) *finder { return &finder{cfg: cfg, lost: make(c
 
 // missed notes that the control plane was not reached, if that is what err says.
 func (f *finder) missed(err error) {
-	if code := entropy.ErrorCode(err); err == nil || code != entropy.CodeUnavailable && code != entropy.CodeUnknown {
+	if !retry.Unanswered(err) {
 		return
 	}
 	select {

@@ -138,7 +138,7 @@ func (c *Control) fence(ctx context.Context) {
 	defer client.CloseIdle()
 	for {
 		err := client.Fence(ctx, c.sealer.Fence(c.journal.Epoch()))
-		if code := entropy.ErrorCode(err); code != entropy.CodeUnavailable && code != entropy.CodeUnknown && ctx.Err() == nil {
+		if !retry.Unanswered(err) && ctx.Err() == nil {
 			c.cfg.Logger.Warn("the server at the old address refused to stop and will not be contacted again; if it is the old control plane, stop it", "server", old.Server, "answer", err, "error", note.Remove(c.cfg.DataDir, followedFile))
 			return
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
 	"github.com/entropy-fabric/entropy/internal/host/system"
+	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -89,22 +90,18 @@ func (c *Control) takenOver() map[entropy.AssignmentID]bool {
 // members. Running and lost ones never start again anyway.
 func unstartedNoRetry(ctx context.Context, r *journal.Reader) ([]entropy.JobID, error) {
 	ids := make(map[entropy.JobID]bool)
-	filter := entropy.JobFilter{States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Retrying}, Limit: entropy.MaxBatch}
-	for more := true; more; {
-		page, err := r.Jobs(ctx, filter)
+	filter := entropy.JobFilter{States: []entropy.State{entropy.Scheduled, entropy.Pending, entropy.Assigned, entropy.Retrying}}
+	for j, err := range pages.Jobs(ctx, r.Jobs, filter) {
 		if err != nil {
 			return nil, err
 		}
-		for _, j := range page.Jobs {
-			switch {
-			case !j.Spec.Retry.NoRetry:
-			case j.Spec.Array != nil:
-				ids[j.Spec.Array.Of] = true
-			default:
-				ids[j.ID] = true
-			}
+		switch {
+		case !j.Spec.Retry.NoRetry:
+		case j.Spec.Array != nil:
+			ids[j.Spec.Array.Of] = true
+		default:
+			ids[j.ID] = true
 		}
-		filter.Cursor, more = page.Next, page.Next != ""
 	}
 	err := r.Documents(ctx, entropy.KindArray, func(d entropy.Document) error {
 		if a, ok := d.(*entropy.Array); ok && a.Spec.Retry.NoRetry && a.Unmade() > 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/action"
 	"github.com/entropy-fabric/entropy/actors/internal/bell"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // eachIssuedAction is eachOpenAction for the actions whose orders are sent to executors.
@@ -36,19 +37,13 @@ var endStates = []entropy.ActionState{entropy.ActionSucceeded, entropy.ActionFai
 // eachOpenAction calls f with every action that has not ended, the oldest first.
 func (s *Service) eachOpenAction(f func(*entropy.Action)) error {
 	var all []*entropy.Action
-	for q := (entropy.ActionFilter{States: openStates, Limit: entropy.MaxBatch}); ; {
-		page, err := s.cfg.Journal.Actions(context.Background(), q)
+	for a, err := range pages.Actions(context.Background(), s.cfg.Journal.Actions, entropy.ActionFilter{States: openStates}) {
 		if err != nil {
 			return err
 		}
-		for _, a := range page.Actions {
-			a := *a // a copy without the large fields, which no caller needs
-			a.Request, a.Spec.Args, a.Spec.OnFailure = nil, nil, nil
-			all = append(all, &a)
-		}
-		if q.Cursor = page.Next; q.Cursor == "" {
-			break
-		}
+		a := *a // a copy without the large fields, which no caller needs
+		a.Request, a.Spec.Args, a.Spec.OnFailure = nil, nil, nil
+		all = append(all, &a)
 	}
 	for _, a := range slices.Backward(all) {
 		f(a)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // largestJobs is how many jobs a usage report lists.
@@ -66,16 +67,12 @@ type measurement struct {
 func (s *Service) measure(ctx context.Context, tenant string, staged map[entropy.AssignmentID]map[string]int64) (*usage, error) {
 	m := &measurement{s, &usage{content: map[string]int64{}, checkpoints: map[entropy.JobID]int64{}},
 		map[entropy.JobID]*entropy.JobDiskUsage{}, map[entropy.AssignmentID]bool{}}
-	for f := (entropy.JobFilter{Tenant: tenant, Limit: entropy.MaxBatch}); ; {
-		page, err := s.cfg.Jobs.Journal.Jobs(ctx, f)
-		for _, j := range page.Jobs {
-			err = cmp.Or(err, m.job(j))
+	for j, err := range pages.Jobs(ctx, s.cfg.Jobs.Journal.Jobs, entropy.JobFilter{Tenant: tenant}) {
+		if err == nil {
+			err = m.job(j)
 		}
 		if err != nil {
 			return nil, err
-		}
-		if f.Cursor = page.Next; f.Cursor == "" {
-			break
 		}
 	}
 	err := s.cfg.Jobs.Journal.Documents(ctx, entropy.KindSchedule, func(d entropy.Document) error {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // Array returns an array, or nil if there is none of this ID.
@@ -95,19 +96,7 @@ func (dir *Directory) CheckUnused(ctx context.Context, id entropy.JobID) error {
 
 // Members returns the members of an array that are in one of the states, or all, by index.
 func (dir *Directory) Members(ctx context.Context, array entropy.JobID, states []entropy.State) ([]*entropy.Job, error) {
-	f := entropy.JobFilter{Array: array, States: states, Limit: entropy.MaxBatch}
-	var all []*entropy.Job
-	for {
-		page, err := dir.Journal.Jobs(ctx, f)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, page.Jobs...)
-		if page.Next == "" {
-			break
-		}
-		f.Cursor = page.Next
-	}
+	all, err := pages.Collect(pages.Jobs(ctx, dir.Journal.Jobs, entropy.JobFilter{Array: array, States: states}))
 	slices.SortFunc(all, func(x, y *entropy.Job) int { return x.Spec.Array.Index - y.Spec.Array.Index })
-	return all, nil
+	return all, err
 }

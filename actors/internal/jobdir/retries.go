@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // A retry of an array is a new array, and a retry of a member is a new job. Both carry
@@ -13,16 +14,7 @@ import (
 
 // RetriesOf returns all jobs that retry members of an array, or of the array that it retries.
 func (dir *Directory) RetriesOf(ctx context.Context, whole *entropy.Job) (all []*entropy.Job, err error) {
-	for f := whole.RetriesFilter(); ; {
-		page, err := dir.Journal.Jobs(ctx, f)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, page.Jobs...)
-		if f.Cursor = page.Next; f.Cursor == "" {
-			return all, nil
-		}
-	}
+	return pages.Collect(pages.Jobs(ctx, dir.Journal.Jobs, whole.RetriesFilter()))
 }
 
 // Member is a member of an array. Current is its latest retry, or the original if it has none.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/operation"
+	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
 // cronPort connects the cron actor with the jobs.
@@ -80,16 +81,14 @@ func (p cronPort) unfinished(ctx context.Context, s *entropy.Schedule) (entropy.
 // unfinishedAction returns an action of a schedule that has not ended, or "". The schedule is
 // the principal of its timed actions, and the correlation ID of those that were fired by hand.
 func (p cronPort) unfinishedAction(ctx context.Context, schedule string) (entropy.JobID, error) {
-	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal), Limit: entropy.MaxBatch}
-	for {
-		page, err := p.s.cfg.Actions.Actions(ctx, f)
-		for _, a := range page.Actions {
-			if a.Principal == schedule || a.CorrelationID == schedule {
-				return entropy.JobID(a.ID), nil
-			}
-		}
-		if f.Cursor = page.Next; err != nil || f.Cursor == "" {
+	f := entropy.ActionFilter{States: slices.DeleteFunc(slices.Clone(entropy.ActionStates), entropy.ActionState.Terminal)}
+	for a, err := range pages.Actions(ctx, p.s.cfg.Actions.Actions, f) {
+		if err != nil {
 			return "", err
 		}
+		if a.Principal == schedule || a.CorrelationID == schedule {
+			return entropy.JobID(a.ID), nil
+		}
 	}
+	return "", nil
 }

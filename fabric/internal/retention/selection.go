@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/pages"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -93,18 +94,12 @@ func (k *Keeper) pinnedWithRetries(ctx context.Context, keep *entropy.Retention)
 	pinned := make(map[entropy.JobID]bool, len(keep.Pinned))
 	for _, id := range keep.Pinned {
 		pinned[id] = true
-		for f := (entropy.JobFilter{Labels: map[string]string{entropy.LabelRetryOf: string(id)}, Limit: entropy.MaxBatch}); ; {
-			page, err := k.journal.Jobs(ctx, f)
+		for j, err := range pages.Jobs(ctx, k.journal.Jobs, entropy.JobFilter{Labels: map[string]string{entropy.LabelRetryOf: string(id)}}) {
 			if err != nil {
 				return nil, err
 			}
-			for _, j := range page.Jobs {
-				if pinned[j.ID] = true; j.Spec.Array != nil {
-					pinned[j.Spec.Array.Of] = true
-				}
-			}
-			if f.Cursor = page.Next; f.Cursor == "" {
-				break
+			if pinned[j.ID] = true; j.Spec.Array != nil {
+				pinned[j.Spec.Array.Of] = true
 			}
 		}
 	}
