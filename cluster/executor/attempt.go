@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // attempt is one that this process holds.
@@ -317,7 +318,7 @@ func (r *run) outcome(ctx context.Context, a *attempt, rec *record, result any, 
 	}
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, errCanceled):
-		return r.envelope(entropy.ActionCanceledType, rec, entropy.ActionReport{Message: clip(err.Error(), entropy.MaxMessage), DurationMS: took.Milliseconds()})
+		return r.envelope(entropy.ActionCanceledType, rec, entropy.ActionReport{Message: human.Cut(err.Error(), entropy.MaxMessage), DurationMS: took.Milliseconds()})
 	case errors.Is(cause, errTimeout) && !f.Final:
 		f.Err, f.Kind = fmt.Errorf("%w: %w", errTimeout, err), KindTimeout
 	case errors.Is(cause, errStopped) && errors.Is(err, context.Canceled):

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
@@ -149,6 +150,6 @@ func (r *run) envelope(typ string, rec *record, rep entropy.ActionReport) *entro
 // failed makes the report of a failure.
 func (r *run) failed(rec *record, f Failure, took time.Duration) *entropy.Event {
 	return r.envelope(entropy.ActionFailedType, rec, entropy.ActionReport{
-		Error: clip(f.Error(), entropy.MaxMessage), Kind: clip(f.Kind, maxKind), Final: f.Final, Result: f.result,
+		Error: human.Cut(f.Error(), entropy.MaxMessage), Kind: human.Cut(f.Kind, maxKind), Final: f.Final, Result: f.result,
 		RetryAfter: min(max(f.After, 0), entropy.MaxTTL).Milliseconds(), DurationMS: took.Milliseconds()})
 }

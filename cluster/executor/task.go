@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // Task is one attempt, as its handler sees it.
@@ -65,7 +66,7 @@ func (t *Task) Progress(percent float64, message string) {
 	}
 	p := min(max(percent, 0), 100)
 	t.mu.Lock()
-	t.percent, t.message = &p, clip(message, entropy.MaxMessage)
+	t.percent, t.message = &p, human.Cut(message, entropy.MaxMessage)
 	t.mu.Unlock()
 	t.tell()
 }
@@ -134,15 +135,4 @@ func (r *run) lastOutput(ctx context.Context, a *attempt, t *Task) {
 	if _, err := r.report(ctx, r.envelope(entropy.ActionProgressType, a.rec, t.word())); err != nil {
 		a.log.Debug("the end of the output could not be told", slog.Any("error", err))
 	}
-}
-
-// clip cuts s to at most n bytes, at a rune's beginning.
-func clip(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	for n > 0 && s[n]&0xc0 == 0x80 {
-		n--
-	}
-	return s[:n]
 }

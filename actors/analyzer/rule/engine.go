@@ -7,6 +7,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/internal/lru"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // Bounds of what an engine remembers.
@@ -267,5 +268,5 @@ type count struct {
 
 func (c *count) failed(err error) {
 	c.errors++
-	c.lastError = cut(err.Error(), MaxText)
+	c.lastError = human.Cut(err.Error(), MaxText)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // Component is what the source of the engine's events names.
@@ -207,7 +208,7 @@ func (e *Engine) Refused(id, why string, t time.Time) []Order {
 	if !ok || s.State == entropy.SuggestionRefused {
 		return nil
 	}
-	return []Order{e.answer(entropy.SuggestionRefusedType, s, "", cut(why, MaxText), t)}
+	return []Order{e.answer(entropy.SuggestionRefusedType, s, "", human.Cut(why, MaxText), t)}
 }
 
 // Unasked returns the suggestions whose actions are to be asked for and, as far as is

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/expr-lang/expr/vm"
+
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // template is text with expressions in braces between: text[0] parts[0] text[1] and so on.
@@ -103,15 +105,7 @@ func (t *template) string(e *env) (string, error) {
 		}
 	}
 	b.WriteString(t.text[len(t.parts)])
-	return cut(b.String(), MaxText), nil
-}
-
-// cut returns at most n bytes of s, and no half of a character.
-func cut(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	return strings.ToValidUTF8(s[:n], "")
+	return human.Cut(b.String(), MaxText), nil
 }
 
 // argument is a value of args: a template, a constant, or more of them.

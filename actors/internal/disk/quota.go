@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/format/bytesize"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // The disk use of a tenant with a limit is measured when it is first needed, and charged before
@@ -102,10 +102,10 @@ func (s *Service) charge(ctx context.Context, tenant string, w write) error {
 	if !fits() {
 		more := ""
 		if n := w.needs(a.count); n > 0 {
-			more = ", and " + w.what + " needs " + bytesize.Format(n) + " more"
+			more = ", and " + w.what + " needs " + human.Size(n) + " more"
 		}
 		return entropy.Errorf(entropy.CodeTooLarge, "disk quota exceeded: tenant %s uses %s of its %s%s",
-			tenant, bytesize.Format(a.count.total()), bytesize.Format(limit), more).
+			tenant, human.Size(a.count.total()), human.Size(limit), more).
 			WithHint("see what uses the space with: entropy files usage")
 	}
 	return w.then(a)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // The codes of the hurdles that the planner knows of, in the order in which it
@@ -132,7 +133,7 @@ func (x *explainer) tooOld() {
 	withoutFiles.Artifacts = nil
 	old := slices.DeleteFunc(x.nodes(), func(n *node) bool { return !n.worker.Offers(&withoutFiles) || n.worker.Offers(&x.g.spec) })
 	if len(old) > 0 {
-		x.add(OldRelease, "", "the release of %s does not support inputs in the working directory or extended artifact patterns such as **; upgrade the worker", few(names(old)))
+		x.add(OldRelease, "", "the release of %s does not support inputs in the working directory or extended artifact patterns such as **; upgrade the worker", human.Some(names(old), 3))
 	}
 }
 
@@ -215,10 +216,10 @@ func (x *explainer) excluded(all []*node) {
 		return
 	}
 	if x.g.spec.Needs()[0].Require[entropy.LabelBatch] != "" {
-		x.add(ExcludedByAll, "entropy workers", "every matching worker (%s) is named in --exclude, does not share the job's directory, or has refused or failed the job", few(names))
+		x.add(ExcludedByAll, "entropy workers", "every matching worker (%s) is named in --exclude, does not share the job's directory, or has refused or failed the job", human.Some(names, 3))
 		return
 	}
-	x.add(ExcludedByAll, fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", x.e.id()), "every matching worker refused it or failed while running it (%s); cancel and retry the job to try those workers again", few(names))
+	x.add(ExcludedByAll, fmt.Sprintf("entropy cancel %[1]s; entropy retry %[1]s", x.e.id()), "every matching worker refused it or failed while running it (%s); cancel and retry the job to try those workers again", human.Some(names, 3))
 }
 
 // nobodyHere looks whether those that could run it take work at all.
@@ -228,7 +229,7 @@ func (x *explainer) nobodyHere() bool {
 		return false
 	}
 	why, fix := x.absent()
-	x.add(NoneSchedulable, fix, "no matching worker is accepting jobs: %s", few(why))
+	x.add(NoneSchedulable, fix, "no matching worker is accepting jobs: %s", human.Some(why, 3))
 	return true
 }
 
@@ -264,14 +265,14 @@ func (x *explainer) policies() {
 		x.add(QueuePaused, "entropy queue resume "+name, "its queue %s is paused%s", name, bracket(q.policy.Reason))
 	}
 	if q.policy.MaxRunning > 0 && q.running-q.loans.credit(x.g.name.level).jobs >= q.policy.MaxRunning {
-		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.running+1), "its queue %s has reached its limit of %s running at once", name, count(q.running, "job"))
+		x.add(QueueLimit, fmt.Sprintf("entropy queue set %s --max-running %d", name, q.running+1), "its queue %s has reached its limit of %s running at once", name, human.Count(q.running, "job"))
 	}
 	t, lent := x.g.tenant, x.g.tenant.loans.credit(x.g.name.level)
 	if most := t.policy.MaxRunning; most > 0 && t.running-lent.jobs >= most {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, t.running+1), "its tenant %s has reached its limit of %s running at once", t.name, count(t.running, "job"))
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-running %d", t.name, t.running+1), "its tenant %s has reached its limit of %s running at once", t.name, human.Count(t.running, "job"))
 	}
 	if most, need := t.policy.MaxSlots, x.g.fewest(); most > 0 && t.slots-lent.slots+need > most {
-		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-slots %d", t.name, t.slots+need), "its tenant %s is using %d of its limit of %s, and this job needs %d", t.name, t.slots, count(most, "slot"), need)
+		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-slots %d", t.name, t.slots+need), "its tenant %s is using %d of its limit of %s, and this job needs %d", t.name, t.slots, human.Count(most, "slot"), need)
 	}
 	if most := t.policy.MaxGPUs; most > 0 && x.g.gpus > 0 && t.gpus+x.g.gpus > most {
 		x.add(TenantLimit, fmt.Sprintf("entropy tenant set %s --max-gpus %s", t.name, t.gpus+x.g.gpus), "its tenant %s is using %s of its limit of %s GPUs, and this job requests %s",
@@ -300,9 +301,9 @@ func (x *explainer) key() {
 	}
 	switch k := l.key; {
 	case k.array && k.full():
-		x.add(ArrayLimit, "", "its array runs at most %s at a time and has reached that limit", count(k.most, "member"))
+		x.add(ArrayLimit, "", "its array runs at most %s at a time and has reached that limit", human.Count(k.most, "member"))
 	case k.array:
-		x.add(ArrayLimit, "entropy explain "+string(l.head.id()), "its array runs at most %s at a time, and %s is ahead of it", count(k.most, "member"), l.head.id())
+		x.add(ArrayLimit, "entropy explain "+string(l.head.id()), "its array runs at most %s at a time, and %s is ahead of it", human.Count(k.most, "member"), l.head.id())
 	case k.full():
 		holder := slices.Min(slices.Collect(maps.Keys(k.holders)))
 		x.add(KeyHeld, "entropy explain "+string(holder), "only one job with the concurrency key %s runs at a time, and %s is running", k.name, holder)
@@ -349,7 +350,7 @@ func (x *explainer) room() {
 	case kept != "":
 		x.add(Reserved, "entropy explain "+kept, "the free capacity is reserved for %s, which has waited longer", kept)
 	case free == 0:
-		x.add(Busy, x.prioritize(), "all slots are in use on the %s that could run it%s", count(usable, "worker"), when)
+		x.add(Busy, x.prioritize(), "all slots are in use on the %s that could run it%s", human.Count(usable, "worker"), when)
 	default:
 		x.add(Busy, x.prioritize(), "no matching worker has %s free%s", x.g.needs[0].String(), when)
 	}
@@ -406,17 +407,17 @@ func (x *explainer) turn() {
 	}
 	tenants := ""
 	if len(before) > 0 {
-		tenants = fmt.Sprintf("; tenants that have used less of their fair share go first: %s", few(before))
+		tenants = fmt.Sprintf("; tenants that have used less of their fair share go first: %s", human.Some(before, 3))
 	}
 	switch {
 	case ahead > maxCounted:
 		x.add(Turn, x.prioritize(), "more than %d older or higher-priority jobs of its tenant are ahead of it%s", maxCounted, tenants)
 	case ahead > 0:
-		x.add(Turn, x.prioritize(), "it is queued behind %s of its tenant (older or of higher priority)%s", count(ahead, "job"), tenants)
+		x.add(Turn, x.prioritize(), "it is queued behind %s of its tenant (older or of higher priority)%s", human.Count(ahead, "job"), tenants)
 	case tenants != "":
 		x.add(Turn, fmt.Sprintf("entropy tenant set %s --weight %g", x.g.tenant.name, 2*x.p.policy.Weight(x.g.tenant.name)), "it is first in line for its tenant%s", tenants)
 	default:
-		x.add(Unclaimed, "", "nothing is blocking it: there is capacity on %s, and it starts when that worker next requests work", few(names(x.here)))
+		x.add(Unclaimed, "", "nothing is blocking it: there is capacity on %s, and it starts when that worker next requests work", human.Some(names(x.here), 3))
 	}
 }
 
@@ -425,21 +426,6 @@ func names(nodes []*node) (out []string) {
 		out = append(out, string(n.worker.ID))
 	}
 	return out
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprint(n, " ", noun, "s")
-}
-
-// few names at most three.
-func few(list []string) string {
-	if len(list) <= 3 {
-		return strings.Join(list, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(list[:3], ", "), len(list)-3)
 }
 
 func bracket(s string) string {
@@ -468,7 +454,7 @@ func others(all []*node, key string) string {
 	if len(values) == 0 {
 		return ""
 	}
-	return "; " + key + " is " + few(slices.Sorted(maps.Keys(values)))
+	return "; " + key + " is " + human.Some(slices.Sorted(maps.Keys(values)), 3)
 }
 
 // String returns what is needed, in words.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // which returns in words which GPUs a need asks for: "h100 with 40 GB", or "".
@@ -50,7 +51,7 @@ func (x *explainer) noGPU(which string, n *need, matching []*node) bool {
 	case n.which() == "":
 		x.add(TooLarge, "entropy workers --gpus", "%sit requests %s GPUs, but the most that any worker offers to one job is %s (%s)", which, n.gpu, most, who)
 	case most == 0:
-		x.add(NoGPU, "entropy workers --gpus", "%sit requests a GPU like %s, but no matching worker has one; available: %s", which, n.which(), few(slices.Sorted(maps.Keys(there))))
+		x.add(NoGPU, "entropy workers --gpus", "%sit requests a GPU like %s, but no matching worker has one; available: %s", which, n.which(), human.Some(slices.Sorted(maps.Keys(there)), 3))
 	default:
 		x.add(TooLarge, "entropy workers --gpus", "%sit requests %s GPUs like %s, but the most that any worker has is %s (%s)", which, n.gpu, n.which(), most, who)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // TooFewHosts is the code of a hurdle: fewer workers than a job on several hosts needs could
@@ -49,15 +50,15 @@ func (x *explainer) tooFew() bool {
 	case fit >= n.Fewest():
 		return false
 	case n.Share || len(n.Members) > 0:
-		x.add(TooFewHosts, fix, "it needs capacity for %s at once, but even if all workers were idle, member %d would not fit", count(n.Fewest(), "member"), fit)
+		x.add(TooFewHosts, fix, "it needs capacity for %s at once, but even if all workers were idle, member %d would not fit", human.Count(n.Fewest(), "member"), fit)
 	default:
-		x.add(TooFewHosts, fix, "it needs %s at once, but only %s could run one of its members", count(n.Fewest(), "host"), count(len(x.able), "worker"))
+		x.add(TooFewHosts, fix, "it needs %s at once, but only %s could run one of its members", human.Count(n.Fewest(), "host"), human.Count(len(x.able), "worker"))
 	}
 	if len(old) > 0 {
-		x.add(NoLabel, "", "workers of an older release, or with only Go handlers, cannot run multi-node jobs: %s", few(old))
+		x.add(NoLabel, "", "workers of an older release, or with only Go handlers, cannot run multi-node jobs: %s", human.Some(old, 3))
 	}
 	if len(x.g.excluded) > 0 {
-		x.add(ExcludedByAll, "entropy job "+string(x.e.id()), "%s refused it or failed while running it", count(len(x.g.excluded), "worker"))
+		x.add(ExcludedByAll, "entropy job "+string(x.e.id()), "%s refused it or failed while running it", human.Count(len(x.g.excluded), "worker"))
 	}
 	return true
 }
@@ -87,7 +88,7 @@ func (x *explainer) hosts() {
 	code, fix, rest := x.rest()
 	x.add(code, fix, "%d of %d %s are free; %s", free, n.Fewest(), noun, rest)
 	if x.p.block != nil && x.p.block.entry.record == x.e.record {
-		x.add(Reserved, "", "capacity that becomes free on %s is reserved for it", few(names(x.p.block.nodes)))
+		x.add(Reserved, "", "capacity that becomes free on %s is reserved for it", human.Some(names(x.p.block.nodes), 3))
 	}
 }
 
@@ -97,7 +98,7 @@ func (x *explainer) rest() (code, fix, text string) {
 	seats, at := x.g.forecast(x.here, fewest)
 	if len(seats) < fewest {
 		why, fix := x.absent()
-		return NoneSchedulable, fix, few(why)
+		return NoneSchedulable, fix, human.Some(why, 3)
 	}
 	for _, s := range seats {
 		if r := s.host.node.reserved; r != nil && r.entry.record != x.e.record {

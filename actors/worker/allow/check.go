@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/exact"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 func refused(format string, args ...any) error {
@@ -69,10 +70,7 @@ func (p *Policy) checkVariables(spec *entropy.JobSpec) error {
 	slices.Sort(names)
 	text := "variable " + names[0]
 	if len(names) > 1 {
-		text = "variables " + strings.Join(names[:min(len(names), maxNamed)], ", ")
-	}
-	if len(names) > maxNamed {
-		text += fmt.Sprintf(" and %d more", len(names)-maxNamed)
+		text = "variables " + human.Some(names, maxNamed)
 	}
 	if spec.Batch != nil {
 		text += "; use sbatch --export=NONE, or list the variables that the job needs"

@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/checkpoint"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
 	"github.com/entropy-fabric/entropy/actors/worker/workspace"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 )
 
@@ -478,9 +479,4 @@ var ownVariables = map[string]bool{"ENTROPY_JOB_ID": true, envAssignment: true, 
 // envCheckpointDir is set for jobs that save checkpoints; see package checkpoint.
 const envCheckpointDir = "ENTROPY_CHECKPOINT_DIR"
 
-func cut(s string) string {
-	if len(s) <= entropy.MaxMessage {
-		return s
-	}
-	return s[:entropy.MaxMessage-3] + "..."
-}
+func cut(s string) string { return human.Ellipsis(s, entropy.MaxMessage) }

@@ -3,7 +3,6 @@ package overview
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const (
@@ -54,7 +54,7 @@ func (o *Overview) Attention(ctx context.Context, status *entropy.Status) entrop
 		}
 	}
 	if n := status.DeadLetters; n > 0 && s.tenant == "" {
-		s.add(entropy.Concern{Kind: entropy.ConcernDeadLetters, Key: "dead_letters", Count: n, Title: plural(n, "dead letter"), Detail: "failed actions can be replayed or dropped"})
+		s.add(entropy.Concern{Kind: entropy.ConcernDeadLetters, Key: "dead_letters", Count: n, Title: human.Count(n, "dead letter"), Detail: "failed actions can be replayed or dropped"})
 	}
 	return s.Attention
 }
@@ -63,13 +63,6 @@ func (s *survey) add(c entropy.Concern) {
 	if c.At == nil || !s.dismissed.hide(c.Key, *c.At) {
 		s.Concerns = append(s.Concerns, c)
 	}
-}
-
-func plural(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func (s *survey) workers(ctx context.Context) error {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // jobTitle names a job without its command, which not every caller may see.
@@ -120,7 +121,7 @@ func (s *survey) listNever(ctx context.Context, reasons []entropy.Waiting) error
 func (s *survey) addNever(j *entropy.Job, n int64, why string) {
 	c := entropy.Concern{Kind: entropy.ConcernNever, Key: "never:" + string(j.ID), Job: j.Summary(), Count: n, At: &j.CreatedAt, Title: jobTitle(j) + " can never run", Detail: why}
 	if n > 1 {
-		c.Title = jobTitle(j) + " and " + plural(n-1, "other job") + " can never run"
+		c.Title = jobTitle(j) + " and " + human.Count(n-1, "other job") + " can never run"
 	}
 	s.add(c)
 }
@@ -163,7 +164,7 @@ func (s *survey) failures(ctx context.Context) error {
 func failureTitle(j *entropy.Job, n int64) string {
 	switch {
 	case j.Array != nil:
-		return fmt.Sprintf("%s: %d of %s failed", jobTitle(j), n, plural(int64(j.Array.Count), "member"))
+		return fmt.Sprintf("%s: %d of %s failed", jobTitle(j), n, human.Count(int64(j.Array.Count), "member"))
 	case n == 1:
 		return jobTitle(j) + " failed"
 	case j.Spec.Name == "":

@@ -3,7 +3,6 @@ package snapshot
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // walker lists a directory. It opens no file except the ignore files.
@@ -217,12 +217,8 @@ func (w *walker) choice(at *place, name string, dangling bool) string {
 
 // checkLinks reports the links that need a decision, and notes those that will dangle.
 func (w *walker) checkLinks() error {
-	if n := len(w.undecided); n > 0 {
-		list := strings.Join(w.undecided[:min(n, 10)], ", ")
-		if n > 10 {
-			list += fmt.Sprintf(" and %d more", n-10)
-		}
-		return invalid("the project has links that point outside it: %s", list).
+	if len(w.undecided) > 0 {
+		return invalid("the project has links that point outside it: %s", human.Some(w.undecided, 10)).
 			WithHint("add --links ship to upload their targets, or --links keep if the workers have the same paths; --links PATH=ship chooses for one link")
 	}
 	for name := range w.options.Links {

@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/entropy-fabric/entropy/internal/format/bytesize"
 )
 
 // Bar draws a share of a whole over n columns, to an eighth of one.
@@ -89,9 +87,6 @@ func Span(d time.Duration) string {
 	}
 	return fmt.Sprintf("%dd%02dh", int(d.Hours())/24, int(d.Hours())%24)
 }
-
-// Size writes a number of bytes with a binary unit.
-func Size(n int64) string { return bytesize.Format(n) }
 
 // Stamp writes a time as RFC 3339 in UTC, to the millisecond; "-" for none.
 func Stamp(t *time.Time) string {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const barWidth = 20
@@ -42,10 +44,10 @@ func (p *Progress) Add(files, bytes int64) {
 	if now := p.now(); now.After(p.next) {
 		p.next, p.drawn = now.Add(200*time.Millisecond), true
 		if p.allFiles == 0 { // nobody knows how much it will be
-			fmt.Fprintf(p.to, "\r\x1b[K%s", Size(p.bytes))
+			fmt.Fprintf(p.to, "\r\x1b[K%s", human.Size(p.bytes))
 			return
 		}
-		fmt.Fprintf(p.to, "\r\x1b[K%d of %d files, %s of %s [%-*s]", p.files, p.allFiles, Size(p.bytes), Size(p.allBytes),
+		fmt.Fprintf(p.to, "\r\x1b[K%d of %d files, %s of %s [%-*s]", p.files, p.allFiles, human.Size(p.bytes), human.Size(p.allBytes),
 			barWidth, strings.Repeat("=", int(min(barWidth*p.bytes/max(p.allBytes, 1), barWidth))))
 	}
 }

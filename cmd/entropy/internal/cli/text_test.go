@@ -3,6 +3,8 @@ package cli
 import (
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // proves S-5, attack 23: nothing that somebody else wrote reaches the terminal
@@ -34,7 +36,7 @@ func TestSpansAndSizes(t *testing.T) {
 		}
 	}
 	for n, want := range map[int64]string{0: "0 B", 1023: "1023 B", 1536: "1.5 KiB", 5 << 30: "5.0 GiB"} {
-		if got := Size(n); got != want {
+		if got := human.Size(n); got != want {
 			t.Errorf("size(%d) = %s, want %s", n, got, want)
 		}
 	}

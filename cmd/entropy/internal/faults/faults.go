@@ -307,6 +307,3 @@ func (n *Node) start() error {
 	go cmd.Wait() //nolint:errcheck // it outlives this program
 	return nil
 }
-
-// Log returns where the output of the node goes once it was started again.
-func (n *Node) Log() string { return n.log }

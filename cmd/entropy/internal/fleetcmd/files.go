@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const filesLong = `See and free the disk space that your tenant uses on the control plane: the inputs,
@@ -38,12 +39,12 @@ func filesUsageCommand(a *cli.App) *cobra.Command {
 func printUsage(a *cli.App, u *entropy.DiskUsage) error {
 	t := new(cli.Table)
 	t.Row("Tenant", u.Tenant)
-	t.Row("Total", of(cli.Size(u.Total), cli.Size(u.Limit), u.Limit > 0))
-	t.Row("Inputs", cli.Size(u.Inputs))
-	t.Row("Artifacts", cli.Size(u.Artifacts))
-	t.Row("Output", cli.Size(u.Output))
-	t.Row("Checkpoints", cli.Size(u.Checkpoints))
-	t.Row("Unused uploads", cli.Size(u.Uploads))
+	t.Row("Total", of(human.Size(u.Total), human.Size(u.Limit), u.Limit > 0))
+	t.Row("Inputs", human.Size(u.Inputs))
+	t.Row("Artifacts", human.Size(u.Artifacts))
+	t.Row("Output", human.Size(u.Output))
+	t.Row("Checkpoints", human.Size(u.Checkpoints))
+	t.Row("Unused uploads", human.Size(u.Uploads))
 	if u.Uploads > 0 {
 		defer a.Notef("to delete the unused uploads: entropy files rm --unused")
 	}
@@ -54,7 +55,7 @@ func printUsage(a *cli.App, u *entropy.DiskUsage) error {
 	t = new(cli.Table)
 	t.Row("JOB", "NAME", "SIZE", "FINISHED")
 	for _, j := range u.Largest {
-		t.Row(string(j.ID), cli.Dash(cli.Printable(j.Name)), cli.Size(j.Bytes), map[bool]string{true: "yes", false: "no"}[j.Finished])
+		t.Row(string(j.ID), cli.Dash(cli.Printable(j.Name)), human.Size(j.Bytes), map[bool]string{true: "yes", false: "no"}[j.Finished])
 	}
 	if err := a.Printf("\n"); err != nil {
 		return err
@@ -86,7 +87,7 @@ func filesRemoveCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.One(deleted, func() error { return a.Printf("deleted %s of unused uploads\n", cli.Size(deleted.Bytes)) })
+			return a.One(deleted, func() error { return a.Printf("deleted %s of unused uploads\n", human.Size(deleted.Bytes)) })
 		}
 		ids, err := a.ResolveJobs(ctx, service, args)
 		if err != nil {

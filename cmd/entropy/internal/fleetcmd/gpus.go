@@ -6,6 +6,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // workerGPU is a line of workers --gpus.
@@ -32,7 +33,7 @@ func gpuTable(list []workerGPU) *cli.Table {
 	for i := range list {
 		d, memory := &list[i].Device, "-"
 		if d.Memory > 0 {
-			memory = cli.Size(d.Memory)
+			memory = human.Size(d.Memory)
 		}
 		t.Row(string(list[i].Worker), strconv.Itoa(d.Index), cli.Dash(strings.TrimSpace(d.Model+" "+d.Profile)), memory, cli.Dash(d.UUID), gpuState(d))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const pruneLong = `Apply the retention rules now. The control plane also does this once a day. Without rules,
@@ -85,7 +86,7 @@ func drawPruned(a *cli.App, r *entropy.PruneReport) error {
 		}
 		bytes := ""
 		if l.bytes > 0 {
-			bytes = cli.Size(l.bytes)
+			bytes = human.Size(l.bytes)
 		}
 		t.Row(l.what, fmt.Sprint(l.n), bytes)
 	}
@@ -270,7 +271,7 @@ func retentionTable(r *entropy.Retention) *cli.Table {
 		}
 		most := limit(rule.MaxJobs)
 		if rule.MaxBytes > 0 {
-			most += ", " + cli.Size(int64(rule.MaxBytes/entropy.Unit))
+			most += ", " + human.Size(int64(rule.MaxBytes/entropy.Unit))
 		}
 		t.Row(which, forever(rule.Jobs, "forever"), most, forever(rule.Output, "with the job"), forever(rule.Files, "with the job"))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 func statusCommand(a *cli.App) *cobra.Command {
@@ -88,9 +89,9 @@ func diskRow(d *entropy.DiskStatus) string {
 	if d == nil {
 		return "-"
 	}
-	line := cli.Size(d.Free) + " of " + cli.Size(d.Total) + " free"
+	line := human.Size(d.Free) + " of " + human.Size(d.Total) + " free"
 	if d.PerDay > 0 {
-		line += ", " + "shrinking by " + cli.Size(d.PerDay) + " per day"
+		line += ", " + "shrinking by " + human.Size(d.PerDay) + " per day"
 	}
 	if d.FullAt != nil {
 		line += ", full on " + d.FullAt.Format(time.DateOnly)
@@ -110,7 +111,7 @@ func backupRow(b *entropy.BackupStatus, now time.Time) string {
 	if b.VerifiedAt == nil {
 		state = "not verified"
 	}
-	return fmt.Sprintf("%s ago, %s, %s, to %s", cli.Age(b.At, now), state, cli.Size(b.Bytes), cli.Printable(b.Place))
+	return fmt.Sprintf("%s ago, %s, %s, to %s", cli.Age(b.At, now), state, human.Size(b.Bytes), cli.Printable(b.Place))
 }
 
 // busRow says in one line how the bus is.
@@ -127,7 +128,7 @@ func busRow(b *entropy.BusStatus, now time.Time) string {
 	}
 	line := fmt.Sprintf("%s, %s for %s at %s", kind, state, cli.Age(&b.Since, now), cli.Dash(cli.Printable(b.Address)))
 	if b.MaxBytes > 0 && (len(b.Streams) > 0 || b.Problem == "") {
-		line += fmt.Sprintf(", %s of %s stored", cli.Size(int64(b.Bytes)), cli.Size(b.MaxBytes))
+		line += fmt.Sprintf(", %s of %s stored", human.Size(int64(b.Bytes)), human.Size(b.MaxBytes))
 	}
 	for _, s := range b.Streams {
 		if s.Rebuilding {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const tenantLong = `Manage each tenant's share of the cluster and its quotas.
@@ -46,11 +47,11 @@ func tenantTable(all []entropy.TenantInfo) *cli.Table {
 		x := &all[i]
 		stored := "-"
 		if x.Use.Storage != nil {
-			stored = of(cli.Size(int64(*x.Use.Storage/entropy.Unit)), cli.Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
+			stored = of(human.Size(int64(*x.Use.Storage/entropy.Unit)), human.Size(int64(x.MaxStorage/entropy.Unit)), x.MaxStorage > 0)
 		}
 		disk, priority := "-", "-"
 		if x.Use.Disk != nil {
-			disk = of(cli.Size(int64(*x.Use.Disk/entropy.Unit)), cli.Size(int64(x.MaxDisk/entropy.Unit)), true)
+			disk = of(human.Size(int64(*x.Use.Disk/entropy.Unit)), human.Size(int64(x.MaxDisk/entropy.Unit)), true)
 		}
 		if x.MaxPriority != nil {
 			priority = strconv.Itoa(*x.MaxPriority)
@@ -190,8 +191,8 @@ func tenantWords(t entropy.TenantPolicy) string {
 	add(t.MaxQueued > 0, "queues at most "+strconv.Itoa(t.MaxQueued))
 	add(t.MaxGPUs > 0, "uses at most "+t.MaxGPUs.String()+" GPUs")
 	add(t.GPUHours > 0, "uses at most "+t.GPUHours.String()+" GPU hours per week")
-	add(t.MaxStorage > 0, "stores at most "+cli.Size(int64(t.MaxStorage/entropy.Unit)))
-	add(t.MaxDisk > 0, "uses at most "+cli.Size(int64(t.MaxDisk/entropy.Unit))+" of disk")
+	add(t.MaxStorage > 0, "stores at most "+human.Size(int64(t.MaxStorage/entropy.Unit)))
+	add(t.MaxDisk > 0, "uses at most "+human.Size(int64(t.MaxDisk/entropy.Unit))+" of disk")
 	add(t.MaxSlots > 0, "holds at most "+strconv.Itoa(t.MaxSlots)+" slots")
 	if t.MaxPriority != nil {
 		add(true, "priority at most "+strconv.Itoa(*t.MaxPriority))

@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // paint gives a text a color, by its number, where colors are wanted.
@@ -112,7 +113,7 @@ func (t *top) workerLines() (string, []topLine) {
 		w := &t.workers[i]
 		load, color := "", 0
 		if l := w.Load; l != nil {
-			load = fmt.Sprintf("%3.0f %%  %s  %s free", 100*l.CPU, cli.Size(l.MemoryUsed), cli.Size(l.DiskFree))
+			load = fmt.Sprintf("%3.0f %%  %s  %s free", 100*l.CPU, human.Size(l.MemoryUsed), human.Size(l.DiskFree))
 		}
 		if w.State != entropy.WorkerAlive || !w.Schedulable() || len(w.Restrictions)+len(w.Alarms) > 0 {
 			color = yellow
@@ -132,7 +133,7 @@ func (t *top) gpuLines() (string, []topLine) {
 			if w.Load != nil {
 				for _, l := range w.Load.GPUs {
 					if l.UUID == d.UUID {
-						busy = fmt.Sprintf("%-20s %3.0f %%  %s of %s", cli.Bar(l.Busy, 1, 20), 100*l.Busy, cli.Size(l.MemoryUsed), cli.Size(d.Memory))
+						busy = fmt.Sprintf("%-20s %3.0f %%  %s of %s", cli.Bar(l.Busy, 1, 20), 100*l.Busy, human.Size(l.MemoryUsed), human.Size(d.Memory))
 					}
 				}
 			}

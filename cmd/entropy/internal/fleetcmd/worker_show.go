@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/jobcmd"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/spelling"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
@@ -139,7 +140,7 @@ func workerFacts(w *entropy.WorkerInfo, now time.Time) *cli.Table {
 	add("Labels", cli.Pairs(w.Labels))
 	add("Handlers", strings.Join(w.Handlers, ", "))
 	if l := w.Load; l != nil {
-		add("Load", fmt.Sprintf("%.0f%% CPU, %s memory used, %s disk free", 100*l.CPU, cli.Size(l.MemoryUsed), cli.Size(l.DiskFree)))
+		add("Load", fmt.Sprintf("%.0f%% CPU, %s memory used, %s disk free", 100*l.CPU, human.Size(l.MemoryUsed), human.Size(l.DiskFree)))
 	}
 	for _, d := range w.GPUs() {
 		add("GPU "+strconv.Itoa(d.Index), strings.TrimSpace(d.Model+" "+d.Profile+cli.InBrackets(gpuState(&d))))
@@ -154,7 +155,7 @@ func resourceWords(r entropy.Resources) string {
 		words[name] = n.String()
 	}
 	if n, ok := r[entropy.ResourceMemory]; ok {
-		words[entropy.ResourceMemory] = strings.ReplaceAll(cli.Size(int64(n/entropy.Unit)), " ", "")
+		words[entropy.ResourceMemory] = strings.ReplaceAll(human.Size(int64(n/entropy.Unit)), " ", "")
 	}
 	return cli.Pairs(words)
 }

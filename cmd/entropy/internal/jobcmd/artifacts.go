@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 
@@ -199,7 +200,7 @@ func artifactTable(artifacts []entropy.Artifact) *cli.Table {
 	t := new(cli.Table)
 	t.Row("SHA256", "SIZE", "NAME")
 	for _, f := range artifacts {
-		t.Row(f.SHA256, cli.Size(f.Size), f.Name)
+		t.Row(f.SHA256, human.Size(f.Size), f.Name)
 	}
 	return t
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const checkpointsGetLong = `Download a job's latest checkpoint into a new directory, as the job would find it in restored/.
@@ -73,7 +74,7 @@ func listCheckpoints(ctx context.Context, a *cli.App, ref string) error {
 		t := new(cli.Table)
 		t.Row("BACK", "SAVED", "ATTEMPT", "SEQ", "FILES", "SIZE", "SAVED BY")
 		for i, c := range all {
-			t.Row(strconv.Itoa(i), cli.Stamp(&c.At), strconv.Itoa(c.Attempt), strconv.FormatUint(c.Seq, 10), strconv.Itoa(c.Files), cli.Size(c.Size), cmp.Or(string(c.From), cli.JobRef(j)))
+			t.Row(strconv.Itoa(i), cli.Stamp(&c.At), strconv.Itoa(c.Attempt), strconv.FormatUint(c.Seq, 10), strconv.Itoa(c.Files), human.Size(c.Size), cmp.Or(string(c.From), cli.JobRef(j)))
 		}
 		return t
 	})

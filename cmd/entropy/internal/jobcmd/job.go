@@ -170,9 +170,9 @@ func memoryOf(j *entropy.Job) string {
 		switch u := at.Usage; {
 		case u == nil:
 		case u.MaxMemory > 0:
-			return "peak " + cli.Size(u.MaxMemory) + " (all processes, including page cache)"
+			return "peak " + human.Size(u.MaxMemory) + " (all processes, including page cache)"
 		case u.MaxRSS > 0:
-			return "peak " + cli.Size(u.MaxRSS) + " (largest process)"
+			return "peak " + human.Size(u.MaxRSS) + " (largest process)"
 		}
 	}
 	return ""
@@ -189,7 +189,7 @@ func checkpointOf(j *entropy.Job, now time.Time) string {
 	if c.From != "" {
 		of = " of job " + string(c.From)
 	}
-	return fmt.Sprintf("%d of attempt %d%s, %s, %s", c.Seq, c.Attempt, of, cli.Size(c.Size), atWords(&c.At, now))
+	return fmt.Sprintf("%d of attempt %d%s, %s, %s", c.Seq, c.Attempt, of, human.Size(c.Size), atWords(&c.At, now))
 }
 
 // arrayOf says how the members of an array stand, or of which array a job is a member.
@@ -332,7 +332,7 @@ func gpuLike(s *entropy.JobSpec) string {
 	if s.GPUMemory == 0 {
 		return s.GPU
 	}
-	return strings.TrimSpace(s.GPU + " with " + cli.Size(int64(s.GPUMemory/entropy.Unit)))
+	return strings.TrimSpace(s.GPU + " with " + human.Size(int64(s.GPUMemory/entropy.Unit)))
 }
 
 // gpuShares names the GPUs that the newest attempt of a job has or had.
@@ -357,7 +357,7 @@ func gpuShares(j *entropy.Job) string {
 // ContentFacts calls add with the lines that describe a job's project, setup and input directories.
 func ContentFacts(spec *entropy.JobSpec, add func(label, value string)) {
 	describe := func(t entropy.Tree) string {
-		return t.Path + " (" + human.Count(t.Files, "file") + ", " + cli.Size(t.Size) + ", " + t.SHA256[:min(12, len(t.SHA256))] + ")"
+		return t.Path + " (" + human.Count(t.Files, "file") + ", " + human.Size(t.Size) + ", " + t.SHA256[:min(12, len(t.SHA256))] + ")"
 	}
 	if spec.Project != nil {
 		add("Project", describe(*spec.Project))

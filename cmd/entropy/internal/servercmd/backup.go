@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -82,9 +83,9 @@ func backupCommand(a *cli.App) *cobra.Command {
 func reportBackup(a *cli.App, r *backup.Result, data, keyFile string) error {
 	err := a.One(r, func() error {
 		a.Printf("Created backup %s in %s (cluster %s, position %s): %d files, %s, %s new, verified, in %s\n",
-			r.Name, r.Place, r.ClusterID, r.Position, r.Files, cli.Size(r.Bytes), cli.Size(r.Stored), r.Took.D().Round(time.Millisecond))
+			r.Name, r.Place, r.ClusterID, r.Position, r.Files, human.Size(r.Bytes), human.Size(r.Stored), r.Took.D().Round(time.Millisecond))
 		if r.Removed > 0 {
-			a.Printf("Removed %s\n", plural(r.Removed, "older backup"))
+			a.Printf("Removed %s\n", human.Count(r.Removed, "older backup"))
 		}
 		return nil
 	})
@@ -112,7 +113,7 @@ func reportBackup(a *cli.App, r *backup.Result, data, keyFile string) error {
 	if len(r.Omitted) == len(bad) {
 		advice = "replace each from another copy; if there is none, remove the file to accept its loss"
 	}
-	return cli.Outcome{Code: cli.ExitError, Message: "found " + plural(len(bad), "damaged or missing file") + " in the data directory; check its disk, then " + advice}
+	return cli.Outcome{Code: cli.ExitError, Message: "found " + human.Count(len(bad), "damaged or missing file") + " in the data directory; check its disk, then " + advice}
 }
 
 func backupListCommand(a *cli.App) *cobra.Command {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/persistence/backup"
 )
 
@@ -53,17 +54,17 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if len(r.Damaged) == 0 {
-			return cli.Outcome{Code: cli.ExitError, Message: plural(len(r.Incomplete), "backup") + " left out files that were damaged or missing in the data directory; to see whether they still are, run: entropy backup"}
+			return cli.Outcome{Code: cli.ExitError, Message: human.Count(len(r.Incomplete), "backup") + " left out files that were damaged or missing in the data directory; to see whether they still are, run: entropy backup"}
 		}
-		return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("%s cannot be restored in full; make a new one with entropy backup, and check the location's disk", plural(len(r.Damaged), "backup"))}
+		return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("%s cannot be restored in full; make a new one with entropy backup, and check the location's disk", human.Count(len(r.Damaged), "backup"))}
 	})
 }
 
 func drawScrub(a *cli.App, r *backup.ScrubResult) error {
 	t := new(cli.Table)
-	t.Row("Checked", plural(r.Backups, "backup")+", "+plural(r.Pieces, "piece"))
+	t.Row("Checked", human.Count(r.Backups, "backup")+", "+human.Count(r.Pieces, "piece"))
 	if r.Repaired > 0 {
-		t.Row("Repaired", plural(r.Repaired, "piece"))
+		t.Row("Repaired", human.Count(r.Repaired, "piece"))
 	}
 	for _, b := range r.Damaged {
 		t.Row("DAMAGED", damagedFiles(b))
@@ -82,7 +83,7 @@ func damagedFiles(b backup.DamagedBackup) string {
 	if n := len(b.Files); n == 1 {
 		what = b.Files[0]
 	} else if n > 1 {
-		what = b.Files[0] + " and " + plural(n-1, "other file")
+		what = b.Files[0] + " and " + human.Count(n-1, "other file")
 	}
 	return cli.Printable(b.Name + ": " + what)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/internal/format/alarms"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // finding is what the doctor says of one thing.
@@ -214,7 +215,7 @@ func versionFinding(ours, theirs string, workers []entropy.WorkerInfo) finding {
 	case theirs != ours:
 		return finding{"versions", levelWarn, fmt.Sprintf("this client is version %s, but the control plane is %s", ours, cli.Dash(theirs)), "upgrade the older of the two"}
 	case len(other) > 0:
-		return finding{"versions", levelWarn, fmt.Sprintf("the control plane's version differs from that of %s", plural(len(other), "worker")), "list them with entropy net check"}
+		return finding{"versions", levelWarn, fmt.Sprintf("the control plane's version differs from that of %s", human.Count(len(other), "worker")), "list them with entropy net check"}
 	}
 	return finding{"versions", levelOK, "all the same", ""}
 }
@@ -229,12 +230,4 @@ func warnings(checks []fleetcmd.Check) (out []finding) {
 		out = append(out, finding{c.Subject, level, c.Finding, c.Advice})
 	}
 	return out
-}
-
-// plural formats a count with its noun, as in "1 slot" or "4 slots".
-func plural(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/host/system"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/backup"
@@ -62,7 +63,7 @@ func examineRoom(dir string) finding {
 }
 
 func roomFinding(dir string, free, total int64) finding {
-	text := fmt.Sprintf("%s of %s free", cli.Size(free), cli.Size(total))
+	text := fmt.Sprintf("%s of %s free", human.Size(free), human.Size(total))
 	advice := "free space on the file system of " + dir + "; to see what uses it, run: du -xsh " + cli.ShellWords([]string{dir}) + "/*"
 	switch {
 	case free < roomFail:

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const restoreLong = `Restore a backup into a new data directory, verify it, and promote it to replace the
@@ -167,7 +168,7 @@ func backupDrillCommand(a *cli.App) *cobra.Command {
 		took := time.Since(start).Round(time.Millisecond)
 		return cmp.Or(err, a.One(drill{r, entropy.Duration(took)}, func() error {
 			return a.Printf("%s backup %s (%s old) in %s: %d files, %s, %d events\n%s",
-				restoredVerb(&r), r.Name, cli.Age(&r.At, a.Now()), took, r.Files, cli.Size(r.Bytes), r.Events, damageText(&r))
+				restoredVerb(&r), r.Name, cli.Age(&r.At, a.Now()), took, r.Files, human.Size(r.Bytes), r.Events, damageText(&r))
 		}))
 	})
 }

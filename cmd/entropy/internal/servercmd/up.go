@@ -12,6 +12,7 @@ import (
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const upLong = `Run a control plane and one worker in a single process, and print the next steps.
@@ -99,7 +100,7 @@ func workerTokenOf(c *fabric.Control) string {
 func greet(a *cli.App, c *fabric.Control, wc fabric.WorkerConfig) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Entropy is up at %s: a control plane and one worker.\n\n", c.URL())
-	fmt.Fprintf(&b, "  Worker:  %s (%s)\n  Data:    %s\n", wc.Name, plural(wc.Slots, "slot"), c.DataDir())
+	fmt.Fprintf(&b, "  Worker:  %s (%s)\n  Data:    %s\n", wc.Name, human.Count(wc.Slots, "slot"), c.DataDir())
 	if url := c.BusURL(); url != "" {
 		fmt.Fprintf(&b, "  NATS:    %s\n", url)
 	}

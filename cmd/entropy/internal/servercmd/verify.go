@@ -17,6 +17,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/fleetcmd"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/persistence"
 	"github.com/entropy-fabric/entropy/persistence/artifact"
 	"github.com/entropy-fabric/entropy/persistence/journal"
@@ -84,7 +85,7 @@ func verifyCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		if n := v.problems(); n > 0 {
-			return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("found %s in %s", plural(n, "problem"), data)}
+			return cli.Outcome{Code: cli.ExitError, Message: fmt.Sprintf("found %s in %s", human.Count(n, "problem"), data)}
 		}
 		return nil
 	})

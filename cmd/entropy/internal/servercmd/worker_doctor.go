@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 const workerDoctorLong = `Check which limits this machine's worker enforces on jobs: memory, CPU, processes, file
@@ -103,7 +104,7 @@ func limitsFinding(r *worker.Rules) finding {
 func filesFinding(l worker.Limits, t *supervisor.Trial) finding {
 	f := finding{"files", levelOK, "a job can write files of any size", ""}
 	if l.On && l.FileSize > 0 {
-		f.Finding = "a job can write files of at most " + cli.Size(l.FileSize)
+		f.Finding = "a job can write files of at most " + human.Size(l.FileSize)
 		switch {
 		case !t.Found.FileSize:
 			f = finding{f.Subject, levelWarn, "a job can write files of any size: the kernel did not enforce the limit", "see --max-file-size in entropy worker --help"}

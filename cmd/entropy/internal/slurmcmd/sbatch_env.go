@@ -11,6 +11,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
@@ -55,7 +56,7 @@ func (b *batchJob) setEnvironment() error {
 		}
 	}
 	if size > entropy.MaxCommandSize {
-		return cli.Usagef("the exported environment has %s, but the limit is %s; unset large variables, or name the ones to export with --export", cli.Size(int64(size)), cli.Size(entropy.MaxCommandSize))
+		return cli.Usagef("the exported environment has %s, but the limit is %s; unset large variables, or name the ones to export with --export", human.Size(int64(size)), human.Size(entropy.MaxCommandSize))
 	}
 	spec.Env = submit.Overlay(env, spec.Env)
 	return nil

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/pages"
@@ -101,7 +102,7 @@ func cleanScript(path string, text []byte) ([]byte, error) {
 	first, _, _ := bytes.Cut(text, []byte("\n"))
 	switch {
 	case len(text) > maxScript:
-		return nil, cli.Usagef("the script in %s is larger than %s", path, cli.Size(maxScript))
+		return nil, cli.Usagef("the script in %s is larger than %s", path, human.Size(maxScript))
 	case len(bytes.TrimSpace(text)) == 0:
 		return nil, cli.Usagef("the script in %s is empty; give a script, or a command with --wrap", path)
 	case bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")):

@@ -18,6 +18,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/files/dirid"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 )
 
@@ -155,7 +156,7 @@ func (b *batchJob) ship(ctx context.Context, why string) error {
 		s, err := snapshot.Project(ctx, b.dir, snapshot.Options{CacheDir: snapshot.DefaultCacheDir(), Links: map[string]string{"": snapshot.Keep}})
 		if err == nil {
 			if _, size := s.Totals(); size > maxUnasked && why != "" {
-				err = fmt.Errorf("%w (%s); to ship it anyway, add --ship", errTooLarge, cli.Size(size))
+				err = fmt.Errorf("%w (%s); to ship it anyway, add --ship", errTooLarge, human.Size(size))
 			}
 		} else if ctx.Err() == nil && !spec.Batch.Copy {
 			err = fmt.Errorf("%w: %w", errTooLarge, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/snapshot"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // inputFile is a file or a directory on this machine that is shipped with a job.
@@ -186,7 +187,7 @@ func (files Files) Upload(ctx context.Context, a *cli.App, service cli.Client, p
 		}
 		if announce {
 			announce = false
-			a.Notef("uploading %s that the control plane does not have yet", cli.Size(size))
+			a.Notef("uploading %s that the control plane does not have yet", human.Size(size))
 		}
 		bar := a.NewProgress(count, size)
 		defer bar.Clear()

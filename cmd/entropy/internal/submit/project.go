@@ -85,7 +85,7 @@ func DescribeProject(a *cli.App, s *snapshot.Snapshot) {
 	if s.Ignored > len(s.FirstIgnored) {
 		ignored += ", …"
 	}
-	a.Notef("project %s: %s, %s%s", cli.Printable(s.Dir), human.Count(files, "file"), cli.Size(size), ignored)
+	a.Notef("project %s: %s, %s%s", cli.Printable(s.Dir), human.Count(files, "file"), human.Size(size), ignored)
 	for _, note := range s.Notes {
 		a.Notef("%s", cli.Printable(note))
 	}
@@ -105,7 +105,7 @@ func DescribeProject(a *cli.App, s *snapshot.Snapshot) {
 	tops := slices.SortedFunc(maps.Keys(weight), func(x, y string) int { return cmp.Or(cmp.Compare(weight[y], weight[x]), cmp.Compare(x, y)) })
 	tops = tops[:min(len(tops), 3)]
 	for i, top := range tops {
-		tops[i] = cli.Printable(top) + " (" + human.Count(counts[top], "file") + ", " + cli.Size(bytes[top]) + ")"
+		tops[i] = cli.Printable(top) + " (" + human.Count(counts[top], "file") + ", " + human.Size(bytes[top]) + ")"
 	}
 	a.Notef("warning: the project is large, mostly because of %s; list what the job does not need in .entropyignore", strings.Join(tops, ", "))
 }
