@@ -214,8 +214,7 @@ func (c *Client) Spawn(ctx context.Context, spec JobSpec) (*Handle, error) {
 
 // Workers implements [Service].
 func (c *Client) Workers(ctx context.Context) ([]WorkerInfo, error) {
-	var reply WorkerList
-	err := c.call(ctx, call{method: "GET", path: "/v1/workers", out: &reply})
+	reply, err := fetch[WorkerList](ctx, c, call{method: "GET", path: "/v1/workers"})
 	return reply.Workers, err
 }
 
@@ -229,9 +228,7 @@ func (c *Client) SetWorker(ctx context.Context, id WorkerID, mode WorkerMode, op
 
 // Status implements [Service].
 func (c *Client) Status(ctx context.Context) (Status, error) {
-	var s Status
-	err := c.call(ctx, call{method: "GET", path: "/v1/status", out: &s})
-	return s, err
+	return fetch[Status](ctx, c, call{method: "GET", path: "/v1/status"})
 }
 
 // splitBodies cuts encoded items into runs of at most MaxBatch items and about

@@ -43,15 +43,12 @@ func (c *Client) introduce(ctx context.Context, req call) error {
 // again. A call whose answer was lost may have made one: it shows in Tokens, is of
 // no use to anybody, and may be revoked.
 func (c *Client) CreateToken(ctx context.Context, spec TokenSpec) (CreatedToken, error) {
-	var t CreatedToken
-	err := c.call(ctx, call{method: "POST", path: "/v1/tokens", body: spec, out: &t, mutates: true})
-	return t, err
+	return fetch[CreatedToken](ctx, c, call{method: "POST", path: "/v1/tokens", body: spec, mutates: true})
 }
 
 // Tokens returns every token, revoked ones too, oldest first.
 func (c *Client) Tokens(ctx context.Context) ([]TokenInfo, error) {
-	var list TokenList
-	err := c.call(ctx, call{method: "GET", path: "/v1/tokens", out: &list})
+	list, err := fetch[TokenList](ctx, c, call{method: "GET", path: "/v1/tokens"})
 	return list.Tokens, err
 }
 
@@ -61,26 +58,20 @@ func (c *Client) Tokens(ctx context.Context) ([]TokenInfo, error) {
 // longer good. If the answer was lost, make another token while the old secret is
 // good.
 func (c *Client) RotateToken(ctx context.Context, id string, r TokenRotation) (CreatedToken, error) {
-	var t CreatedToken
-	err := c.call(ctx, call{method: "POST", path: "/v1/tokens/" + url.PathEscape(id) + "/rotate", body: r, out: &t, mutates: true})
-	return t, err
+	return fetch[CreatedToken](ctx, c, call{method: "POST", path: "/v1/tokens/" + url.PathEscape(id) + "/rotate", body: r, mutates: true})
 }
 
 // ChangeToken gives a person, by their token's id, another level or tenant. It holds
 // from their next call on.
 func (c *Client) ChangeToken(ctx context.Context, id string, change TokenChange) (TokenInfo, error) {
-	var t TokenInfo
-	err := c.call(ctx, call{method: "POST", path: "/v1/tokens/" + url.PathEscape(id) + "/change", body: change, out: &t, mutates: true, repeatable: true})
-	return t, err
+	return fetch[TokenInfo](ctx, c, call{method: "POST", path: "/v1/tokens/" + url.PathEscape(id) + "/change", body: change, mutates: true, repeatable: true})
 }
 
 // RevokeWorker ends a worker's own key: its next call is refused, calls that it
 // holds open end within a second, and its leases run to their end. The name stays
 // taken. Doing it again changes nothing.
 func (c *Client) RevokeWorker(ctx context.Context, id WorkerID) (RevokedWorker, error) {
-	var r RevokedWorker
-	err := c.call(ctx, call{method: "POST", path: "/v1/workers/" + url.PathEscape(string(id)) + "/revoke", out: &r, mutates: true, repeatable: true})
-	return r, err
+	return fetch[RevokedWorker](ctx, c, call{method: "POST", path: "/v1/workers/" + url.PathEscape(string(id)) + "/revoke", mutates: true, repeatable: true})
 }
 
 // RemoveWorker is RevokeWorker that also frees the name: the next worker that joins with
@@ -96,37 +87,28 @@ func (c *Client) RemoveWorker(ctx context.Context, id WorkerID) (RevokedWorker, 
 // holds open end within a second. Workers that joined with it keep their own
 // keys. Revoking it again changes nothing.
 func (c *Client) RevokeToken(ctx context.Context, id string) (TokenInfo, error) {
-	var t TokenInfo
-	err := c.call(ctx, call{method: "POST", path: "/v1/tokens/" + url.PathEscape(id) + "/revoke", out: &t, mutates: true, repeatable: true})
-	return t, err
+	return fetch[TokenInfo](ctx, c, call{method: "POST", path: "/v1/tokens/" + url.PathEscape(id) + "/revoke", mutates: true, repeatable: true})
 }
 
 // History returns what every worker ran since so long ago, at most [MaxHistory].
 func (c *Client) History(ctx context.Context, since time.Duration) (History, error) {
-	var h History
-	err := c.call(ctx, call{method: "GET", path: "/v1/history", query: url.Values{"since": {since.String()}}, out: &h})
-	return h, err
+	return fetch[History](ctx, c, call{method: "GET", path: "/v1/history", query: url.Values{"since": {since.String()}}})
 }
 
 // Waiting returns why jobs do not run yet, the reason of most first.
 func (c *Client) Waiting(ctx context.Context) ([]Waiting, error) {
-	var list WaitingList
-	err := c.call(ctx, call{method: "GET", path: "/v1/waiting", out: &list})
+	list, err := fetch[WaitingList](ctx, c, call{method: "GET", path: "/v1/waiting"})
 	return list.Waiting, err
 }
 
 // Session returns as whom the client asks, and what that may do.
 func (c *Client) Session(ctx context.Context) (SessionInfo, error) {
-	var s SessionInfo
-	err := c.call(ctx, call{method: "GET", path: "/v1/session", out: &s})
-	return s, err
+	return fetch[SessionInfo](ctx, c, call{method: "GET", path: "/v1/session"})
 }
 
 // Login returns a code that signs a browser in to the console, once, as who asks.
 func (c *Client) Login(ctx context.Context) (LoginCode, error) {
-	var l LoginCode
-	err := c.call(ctx, call{method: "POST", path: "/v1/logins", out: &l})
-	return l, err
+	return fetch[LoginCode](ctx, c, call{method: "POST", path: "/v1/logins"})
 }
 
 // Proxy passes the requests of a browser on this machine on to the control plane that
@@ -155,56 +137,42 @@ func (c *Client) Proxy() http.Handler {
 // Authority returns by which authority the control plane proves itself, and how far a
 // rotation of it is.
 func (c *Client) Authority(ctx context.Context) (AuthorityState, error) {
-	var s AuthorityState
-	err := c.call(ctx, call{method: "GET", path: "/v1/authority", out: &s})
-	return s, err
+	return fetch[AuthorityState](ctx, c, call{method: "GET", path: "/v1/authority"})
 }
 
 // RotateAuthority makes a phase of a rotation of the cluster's authority. A phase that
 // was made already changes nothing.
 func (c *Client) RotateAuthority(ctx context.Context, phase AuthorityPhase) (AuthorityState, error) {
-	var s AuthorityState
-	err := c.call(ctx, call{method: "POST", path: "/v1/authority/rotate", body: AuthorityRotationRequest{Phase: phase}, out: &s, mutates: true, repeatable: true})
-	return s, err
+	return fetch[AuthorityState](ctx, c, call{method: "POST", path: "/v1/authority/rotate", body: AuthorityRotationRequest{Phase: phase}, mutates: true, repeatable: true})
 }
 
 // Certify has a certificate issued that names the holder of the client's token, where the
 // control plane wants one. [ClientConfig.Certificate] shows it.
 func (c *Client) Certify(ctx context.Context, r CertificateRequest) (Certificate, error) {
-	var cert Certificate
-	err := c.call(ctx, call{method: "POST", path: "/v1/certificates", body: r, out: &cert, mutates: true, repeatable: true})
-	return cert, err
+	return fetch[Certificate](ctx, c, call{method: "POST", path: "/v1/certificates", body: r, mutates: true, repeatable: true})
 }
 
 // Members returns the nodes that the control plane knows by gossip: control planes
 // first, then by name. The list is empty when it takes no part in gossip.
 func (c *Client) Members(ctx context.Context) (MemberList, error) {
-	var list MemberList
-	err := c.call(ctx, call{method: "GET", path: "/v1/members", out: &list})
-	return list, err
+	return fetch[MemberList](ctx, c, call{method: "GET", path: "/v1/members"})
 }
 
 // RotateKey begins to replace the keys that the cluster's members share, and
 // returns how far that is; while a rotation is under way it begins no other. The
 // rest goes on by itself, see KeyRotation.
 func (c *Client) RotateKey(ctx context.Context) (KeyRotation, error) {
-	var r KeyRotation
-	err := c.call(ctx, call{method: "POST", path: "/v1/members/rotate-key", out: &r, mutates: true, repeatable: true})
-	return r, err
+	return fetch[KeyRotation](ctx, c, call{method: "POST", path: "/v1/members/rotate-key", mutates: true, repeatable: true})
 }
 
 // KeyRotation returns how far a rotation of the members' keys is.
 func (c *Client) KeyRotation(ctx context.Context) (KeyRotation, error) {
-	var r KeyRotation
-	err := c.call(ctx, call{method: "GET", path: "/v1/members/rotate-key", out: &r})
-	return r, err
+	return fetch[KeyRotation](ctx, c, call{method: "GET", path: "/v1/members/rotate-key"})
 }
 
 // StartPairing asks to be let in without a token. No credential is sent.
 func (c *Client) StartPairing(ctx context.Context, r PairRequest) (PairOffer, error) {
-	var o PairOffer
-	err := c.call(ctx, call{method: "POST", path: "/v1/pairing", body: r, out: &o, mutates: true})
-	return o, err
+	return fetch[PairOffer](ctx, c, call{method: "POST", path: "/v1/pairing", body: r, mutates: true})
 }
 
 // RevealPairing shows what the commitment of a pairing was of. It may be repeated.
@@ -215,40 +183,32 @@ func (c *Client) RevealPairing(ctx context.Context, id, nonce string) error {
 // PairingState returns whether a pairing was confirmed; CodeNotFound when it has
 // expired, or the control plane was started anew.
 func (c *Client) PairingState(ctx context.Context, id string) (PairState, error) {
-	var s PairState
-	err := c.call(ctx, call{method: "GET", path: "/v1/pairing/" + url.PathEscape(id), out: &s})
-	return s, err
+	return fetch[PairState](ctx, c, call{method: "GET", path: "/v1/pairing/" + url.PathEscape(id)})
 }
 
 // Pairings returns the workers that wait to be let in without a token.
 func (c *Client) Pairings(ctx context.Context) ([]Pairing, error) {
-	var list PairingList
-	err := c.call(ctx, call{method: "GET", path: "/v1/pairings", out: &list})
+	list, err := fetch[PairingList](ctx, c, call{method: "GET", path: "/v1/pairings"})
 	return list.Pairings, err
 }
 
 // ConfirmPairing lets in the worker whose screen shows the code. CodeNotFound means
 // that no worker waits with it.
 func (c *Client) ConfirmPairing(ctx context.Context, code string) (Pairing, error) {
-	var p Pairing
-	err := c.call(ctx, call{method: "POST", path: "/v1/pairings/confirm", body: PairConfirm{Code: code}, out: &p, mutates: true, repeatable: true})
-	return p, err
+	return fetch[Pairing](ctx, c, call{method: "POST", path: "/v1/pairings/confirm", body: PairConfirm{Code: code}, mutates: true, repeatable: true})
 }
 
 // Secrets returns the secrets that the control plane keeps for the caller's tenant, or, for
 // an admin, for all: names, and no value.
 func (c *Client) Secrets(ctx context.Context) ([]SecretInfo, error) {
-	var list SecretList
-	err := c.call(ctx, call{method: "GET", path: "/v1/secrets", out: &list})
+	list, err := fetch[SecretList](ctx, c, call{method: "GET", path: "/v1/secrets"})
 	return list.Secrets, err
 }
 
 // SetSecret has the control plane keep a secret, for the next start of each job that refers
 // to it.
 func (c *Client) SetSecret(ctx context.Context, name string, v SecretValue) (SecretInfo, error) {
-	var info SecretInfo
-	err := c.call(ctx, call{method: "PUT", path: "/v1/secrets/" + url.PathEscape(name), body: v, out: &info, mutates: true, repeatable: true})
-	return info, err
+	return fetch[SecretInfo](ctx, c, call{method: "PUT", path: "/v1/secrets/" + url.PathEscape(name), body: v, mutates: true, repeatable: true})
 }
 
 // RemoveSecret has the control plane forget a secret. Tenant is as in [SecretValue].
@@ -273,16 +233,12 @@ func (c *Client) JobSecrets(ctx context.Context, assignment Held) (SecretValues,
 // Prune applies the retention: what is older or more than the policy says goes. A dry run
 // says what would go; else it goes on in the background, and Pruned says how far it is.
 func (c *Client) Prune(ctx context.Context, r PruneRequest) (PruneReport, error) {
-	var report PruneReport
-	err := c.call(ctx, call{method: "POST", path: "/v1/prune", body: r, out: &report, mutates: true, repeatable: true})
-	return report, err
+	return fetch[PruneReport](ctx, c, call{method: "POST", path: "/v1/prune", body: r, mutates: true, repeatable: true})
 }
 
 // Pruned returns what the retention removed last.
 func (c *Client) Pruned(ctx context.Context) (PruneReport, error) {
-	var report PruneReport
-	err := c.call(ctx, call{method: "GET", path: "/v1/prune", out: &report})
-	return report, err
+	return fetch[PruneReport](ctx, c, call{method: "GET", path: "/v1/prune"})
 }
 
 // Standby returns a stream of what a standby lacks of the control plane's data directory,

@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 var _ ActorService = (*Client)(nil)
@@ -21,18 +19,6 @@ func (c *Client) Actor() JobID {
 		return ""
 	}
 	return JobID(id[:len(id)-suffix])
-}
-
-// call is callOnce, except that an actor's calls wait while the control plane is away or the
-// attempt is cut off. That ends with ctx, or when the attempt is superseded.
-func (c *Client) call(ctx context.Context, q call) error {
-	for backoff := (retry.Backoff{First: repeatFirst, Max: time.Second}); ; {
-		err := c.callOnce(ctx, q)
-		repeat := retry.Busy(err) || retry.Unknown(err) && q.repeatable
-		if !repeat || c.Actor() == "" || !backoff.Wait(ctx) {
-			return err
-		}
-	}
 }
 
 // parentHeader names the attempt that submits jobs, if there is one.
@@ -53,9 +39,7 @@ func (c *Client) Send(ctx context.Context, to JobID, m Outgoing) (Sent, error) {
 	if m.Key == "" {
 		m.Key = NewID()
 	}
-	var sent Sent
-	err := c.call(ctx, call{method: "POST", path: jobPath(to, "/messages"), body: m, out: &sent, mutates: true, repeatable: true})
-	return sent, err
+	return fetch[Sent](ctx, c, call{method: "POST", path: jobPath(to, "/messages"), body: m, mutates: true, repeatable: true})
 }
 
 // Receive implements [ActorService].
@@ -70,9 +54,7 @@ func (c *Client) Receive(ctx context.Context, m MailQuery) (MailPage, error) {
 	setInt(q, "limit", int64(m.Limit))
 	m.Wait = min(m.Wait, MaxWait)
 	setWait(q, m.Wait)
-	var page MailPage
-	err := c.call(ctx, call{method: "GET", path: jobPath(m.JobID, "/messages"), query: q, out: &page, wait: m.Wait})
-	return page, err
+	return fetch[MailPage](ctx, c, call{method: "GET", path: jobPath(m.JobID, "/messages"), query: q, wait: m.Wait})
 }
 
 func replyPath(id JobID, number uint64) string {
@@ -89,9 +71,7 @@ func (c *Client) AwaitReply(ctx context.Context, id JobID, number uint64, wait t
 	q := url.Values{}
 	wait = min(wait, MaxWait)
 	setWait(q, wait)
-	var reply MailReply
-	err := c.call(ctx, call{method: "GET", path: replyPath(id, number), query: q, out: &reply, wait: wait})
-	return reply, err
+	return fetch[MailReply](ctx, c, call{method: "GET", path: replyPath(id, number), query: q, wait: wait})
 }
 
 // DoneWithMail implements [ActorService].

@@ -4,9 +4,7 @@ import "context"
 
 // Attention implements [AttentionService]. Control planes of earlier releases answer CodeNotFound.
 func (c *Client) Attention(ctx context.Context) (Attention, error) {
-	var a Attention
-	err := c.call(ctx, call{method: "GET", path: "/v1/attention", out: &a})
-	return a, err
+	return fetch[Attention](ctx, c, call{method: "GET", path: "/v1/attention"})
 }
 
 // Dismiss hides a concern from everybody until it happens again.

@@ -15,19 +15,16 @@ func tenantQuery(tenant string) url.Values {
 }
 
 // DiskUsage implements [DiskService].
-func (c *Client) DiskUsage(ctx context.Context, tenant string) (usage DiskUsage, err error) {
-	err = c.call(ctx, call{method: "GET", path: "/v1/disk", query: tenantQuery(tenant), out: &usage, wait: MaxWait})
-	return usage, err
+func (c *Client) DiskUsage(ctx context.Context, tenant string) (DiskUsage, error) {
+	return fetch[DiskUsage](ctx, c, call{method: "GET", path: "/v1/disk", query: tenantQuery(tenant), wait: MaxWait})
 }
 
 // DeleteFiles implements [DiskService].
-func (c *Client) DeleteFiles(ctx context.Context, id JobID) (deleted DeletedFiles, err error) {
-	err = c.call(ctx, call{method: "DELETE", path: jobPath(id, "/files"), out: &deleted, wait: MaxWait, mutates: true, repeatable: true})
-	return deleted, err
+func (c *Client) DeleteFiles(ctx context.Context, id JobID) (DeletedFiles, error) {
+	return fetch[DeletedFiles](ctx, c, call{method: "DELETE", path: jobPath(id, "/files"), wait: MaxWait, mutates: true, repeatable: true})
 }
 
 // DeleteUploads implements [DiskService].
-func (c *Client) DeleteUploads(ctx context.Context, tenant string) (deleted DeletedFiles, err error) {
-	err = c.call(ctx, call{method: "DELETE", path: "/v1/disk/uploads", query: tenantQuery(tenant), out: &deleted, wait: MaxWait, mutates: true, repeatable: true})
-	return deleted, err
+func (c *Client) DeleteUploads(ctx context.Context, tenant string) (DeletedFiles, error) {
+	return fetch[DeletedFiles](ctx, c, call{method: "DELETE", path: "/v1/disk/uploads", query: tenantQuery(tenant), wait: MaxWait, mutates: true, repeatable: true})
 }

@@ -10,16 +10,12 @@ import (
 
 // RequestAction implements [Service].
 func (c *Client) RequestAction(ctx context.Context, r ActionRequest) (ActionResult, error) {
-	var result ActionResult
-	err := c.call(ctx, call{method: "POST", path: "/v1/actions", body: r.Envelope, out: &result, mutates: true, repeatable: true})
-	return result, err
+	return fetch[ActionResult](ctx, c, call{method: "POST", path: "/v1/actions", body: r.Envelope, mutates: true, repeatable: true})
 }
 
 // Action implements [Service].
 func (c *Client) Action(ctx context.Context, id ActionID) (ActionInfo, error) {
-	var info ActionInfo
-	err := c.call(ctx, call{method: "GET", path: actionPath(id, ""), out: &info})
-	return info, err
+	return fetch[ActionInfo](ctx, c, call{method: "GET", path: actionPath(id, "")})
 }
 
 // Actions implements [Service].
@@ -34,9 +30,7 @@ func (c *Client) Actions(ctx context.Context, f ActionFilter) (ActionPage, error
 	setText(q, "correlation_id", f.CorrelationID)
 	setInt(q, "limit", int64(f.Limit))
 	setText(q, "cursor", f.Cursor)
-	var page ActionPage
-	err := c.call(ctx, call{method: "GET", path: "/v1/actions", query: q, out: &page})
-	return page, err
+	return fetch[ActionPage](ctx, c, call{method: "GET", path: "/v1/actions", query: q})
 }
 
 // WaitAction implements [Service]. It asks at least once, and again until the
@@ -59,16 +53,12 @@ func (c *Client) WaitAction(ctx context.Context, id ActionID, max time.Duration)
 
 // ExplainAction implements [Service].
 func (c *Client) ExplainAction(ctx context.Context, id ActionID) (ActionExplanation, error) {
-	var x ActionExplanation
-	err := c.call(ctx, call{method: "GET", path: actionPath(id, "/explain"), out: &x})
-	return x, err
+	return fetch[ActionExplanation](ctx, c, call{method: "GET", path: actionPath(id, "/explain")})
 }
 
 // SetAction implements [Service].
 func (c *Client) SetAction(ctx context.Context, id ActionID, verb ActionVerb, op Operation) (ActionInfo, error) {
-	var info ActionInfo
-	err := c.call(ctx, call{method: "POST", path: actionPath(id, "/"+url.PathEscape(string(verb))), body: op, out: &info, mutates: true, repeatable: true})
-	return info, err
+	return fetch[ActionInfo](ctx, c, call{method: "POST", path: actionPath(id, "/"+url.PathEscape(string(verb))), body: op, mutates: true, repeatable: true})
 }
 
 // DeadLetters implements [Service].
@@ -80,9 +70,7 @@ func (c *Client) DeadLetters(ctx context.Context, f DeadLetterFilter) (DeadLette
 	setText(q, "command", f.Command)
 	setInt(q, "limit", int64(f.Limit))
 	setText(q, "cursor", f.Cursor)
-	var page DeadLetterPage
-	err := c.call(ctx, call{method: "GET", path: "/v1/dlq", query: q, out: &page})
-	return page, err
+	return fetch[DeadLetterPage](ctx, c, call{method: "GET", path: "/v1/dlq", query: q})
 }
 
 // DeadLetter implements [Service].
@@ -97,16 +85,12 @@ func (c *Client) DeadLetter(ctx context.Context, id string) (*DeadLetter, error)
 
 // ReplayDeadLetter implements [Service].
 func (c *Client) ReplayDeadLetter(ctx context.Context, id string, op Operation) (ActionResult, error) {
-	var result ActionResult
-	err := c.call(ctx, call{method: "POST", path: deadLetterPath(id, "/replay"), body: op, out: &result, mutates: true, repeatable: true})
-	return result, err
+	return fetch[ActionResult](ctx, c, call{method: "POST", path: deadLetterPath(id, "/replay"), body: op, mutates: true, repeatable: true})
 }
 
 // ForceReplay implements [ReplayForcer].
 func (c *Client) ForceReplay(ctx context.Context, id string, op Operation) (ActionResult, error) {
-	var result ActionResult
-	err := c.call(ctx, call{method: "POST", path: deadLetterPath(id, "/force-replay"), body: op, out: &result, mutates: true, repeatable: true})
-	return result, err
+	return fetch[ActionResult](ctx, c, call{method: "POST", path: deadLetterPath(id, "/force-replay"), body: op, mutates: true, repeatable: true})
 }
 
 // DropDeadLetter implements [Service].
@@ -138,8 +122,7 @@ func (c *Client) Ingest(ctx context.Context, items []json.RawMessage) ([]IngestR
 
 // IngestFile implements [IngestService].
 func (c *Client) IngestFile(ctx context.Context, r IngestRequest) ([]IngestResult, error) {
-	var reply IngestReply
-	err := c.call(ctx, call{method: "POST", path: "/v1/ingest", body: r, out: &reply, mutates: true, repeatable: true})
+	reply, err := fetch[IngestReply](ctx, c, call{method: "POST", path: "/v1/ingest", body: r, mutates: true, repeatable: true})
 	return reply.Results, err
 }
 
@@ -176,15 +159,13 @@ func (c *Client) ActionStats(ctx context.Context, f ActionStatsFilter) ([]Action
 
 // Steps implements [AnalyticsService].
 func (c *Client) Steps(ctx context.Context, f StepFilter) ([]StepCounts, error) {
-	var list StepCountsList
-	err := c.call(ctx, call{method: "GET", path: "/v1/ledger/steps", query: stepQuery(f), out: &list})
+	list, err := fetch[StepCountsList](ctx, c, call{method: "GET", path: "/v1/ledger/steps", query: stepQuery(f)})
 	return list.Steps, err
 }
 
 // Transitions implements [AnalyticsService].
 func (c *Client) Transitions(ctx context.Context, f StepFilter) ([]TransitionCount, error) {
-	var list TransitionCountList
-	err := c.call(ctx, call{method: "GET", path: "/v1/ledger/transitions", query: stepQuery(f), out: &list})
+	list, err := fetch[TransitionCountList](ctx, c, call{method: "GET", path: "/v1/ledger/transitions", query: stepQuery(f)})
 	return list.Transitions, err
 }
 
@@ -222,9 +203,7 @@ func (c *Client) DeadItems(ctx context.Context, after int64, limit int) ([]DeadI
 
 // ReplayDeadItem implements [IngestService].
 func (c *Client) ReplayDeadItem(ctx context.Context, id int64) (IngestResult, error) {
-	var r IngestResult
-	err := c.call(ctx, call{method: "POST", path: deadItemPath(id) + "/replay", out: &r, mutates: true})
-	return r, err
+	return fetch[IngestResult](ctx, c, call{method: "POST", path: deadItemPath(id) + "/replay", mutates: true})
 }
 
 // DropDeadItem implements [IngestService].
@@ -270,9 +249,8 @@ func (c *Client) Deviations(ctx context.Context, f DeviationFilter) ([]Deviation
 }
 
 // Mute implements [MuteService].
-func (c *Client) Mute(ctx context.Context, m EntropyMute) (got EntropyMute, err error) {
-	err = c.call(ctx, call{method: "POST", path: "/v1/entropy/mutes", body: m, out: &got})
-	return got, err
+func (c *Client) Mute(ctx context.Context, m EntropyMute) (EntropyMute, error) {
+	return fetch[EntropyMute](ctx, c, call{method: "POST", path: "/v1/entropy/mutes", body: m})
 }
 
 // Unmute implements [MuteService].
@@ -282,16 +260,13 @@ func (c *Client) Unmute(ctx context.Context, id string) error {
 
 // Mutes implements [MuteService].
 func (c *Client) Mutes(ctx context.Context) ([]EntropyMute, error) {
-	var list EntropyMuteList
-	err := c.call(ctx, call{method: "GET", path: "/v1/entropy/mutes", out: &list})
+	list, err := fetch[EntropyMuteList](ctx, c, call{method: "GET", path: "/v1/entropy/mutes"})
 	return list.Mutes, err
 }
 
 // EntropySeries implements [EntropyService].
 func (c *Client) EntropySeries(ctx context.Context, entity, step string) (EntropySeries, error) {
-	var s EntropySeries
-	err := c.call(ctx, call{method: "GET", path: "/v1/entropy/series/" + url.PathEscape(entity) + "/" + url.PathEscape(step), out: &s})
-	return s, err
+	return fetch[EntropySeries](ctx, c, call{method: "GET", path: "/v1/entropy/series/" + url.PathEscape(entity) + "/" + url.PathEscape(step)})
 }
 
 // Adopt implements [EntropyService].
@@ -314,9 +289,7 @@ func (c *Client) EntropyEffect(ctx context.Context, e EffectQuery) (EntropyEffec
 
 // Predict implements [EntropyService].
 func (c *Client) Predict(ctx context.Context, id string) (EntropyPrediction, error) {
-	var p EntropyPrediction
-	err := c.call(ctx, call{method: "GET", path: "/v1/entropy/predictions/" + url.PathEscape(id), out: &p})
-	return p, err
+	return fetch[EntropyPrediction](ctx, c, call{method: "GET", path: "/v1/entropy/predictions/" + url.PathEscape(id)})
 }
 
 // EntropyGraph implements [EntropyService].
@@ -358,9 +331,7 @@ var _ RuleService = (*Client)(nil)
 
 // Rules implements [RuleService].
 func (c *Client) Rules(ctx context.Context) (RuleReport, error) {
-	var report RuleReport
-	err := c.call(ctx, call{method: "GET", path: "/v1/entropy/rules", out: &report})
-	return report, err
+	return fetch[RuleReport](ctx, c, call{method: "GET", path: "/v1/entropy/rules"})
 }
 
 // ResetRule implements [RuleService].
@@ -375,8 +346,7 @@ func (c *Client) Suggestions(ctx context.Context, f SuggestionFilter) ([]Suggest
 	setText(q, "rule", f.Rule)
 	setText(q, "entity", f.Entity)
 	setInt(q, "limit", int64(f.Limit))
-	var list SuggestionList
-	err := c.call(ctx, call{method: "GET", path: "/v1/entropy/suggestions", query: q, out: &list})
+	list, err := fetch[SuggestionList](ctx, c, call{method: "GET", path: "/v1/entropy/suggestions", query: q})
 	return list.Suggestions, err
 }
 
@@ -391,21 +361,17 @@ func (c *Client) DismissSuggestion(ctx context.Context, id string) (Suggestion, 
 }
 
 func (c *Client) answerSuggestion(ctx context.Context, id, verb string) (Suggestion, error) {
-	var s Suggestion
-	err := c.call(ctx, call{method: "POST", path: "/v1/entropy/suggestions/" + url.PathEscape(id) + "/" + verb, out: &s, mutates: true, repeatable: true})
-	return s, err
+	return fetch[Suggestion](ctx, c, call{method: "POST", path: "/v1/entropy/suggestions/" + url.PathEscape(id) + "/" + verb, mutates: true, repeatable: true})
 }
 
 // Commands returns what can be asked for, by name.
 func (c *Client) Commands(ctx context.Context) ([]CommandInfo, error) {
-	var list CommandList
-	err := c.call(ctx, call{method: "GET", path: "/v1/commands", out: &list})
+	list, err := fetch[CommandList](ctx, c, call{method: "GET", path: "/v1/commands"})
 	return list.Commands, err
 }
 
 // Executors returns who may carry out actions, and who did, by name.
 func (c *Client) Executors(ctx context.Context) ([]ExecutorInfo, error) {
-	var list ExecutorList
-	err := c.call(ctx, call{method: "GET", path: "/v1/executors", out: &list})
+	list, err := fetch[ExecutorList](ctx, c, call{method: "GET", path: "/v1/executors"})
 	return list.Executors, err
 }

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Limits of requests and answers, in bytes.
@@ -288,4 +290,23 @@ func (c *Client) meetEpoch(resp *http.Response) error {
 		c.conf.OnEpoch(theirs.Epoch)
 	}
 	return nil
+}
+
+// call is callOnce, except that an actor's calls wait while the control plane is away or the
+// attempt is cut off. That ends with ctx, or when the attempt is superseded.
+func (c *Client) call(ctx context.Context, q call) error {
+	for backoff := (retry.Backoff{First: repeatFirst, Max: time.Second}); ; {
+		err := c.callOnce(ctx, q)
+		repeat := retry.Busy(err) || retry.Unknown(err) && q.repeatable
+		if !repeat || c.Actor() == "" || !backoff.Wait(ctx) {
+			return err
+		}
+	}
+}
+
+// fetch makes a call and returns its decoded answer.
+func fetch[T any](ctx context.Context, c *Client, q call) (answer T, err error) {
+	q.out = &answer
+	err = c.call(ctx, q)
+	return answer, err
 }

@@ -85,9 +85,7 @@ func (c *Client) Jobs(ctx context.Context, f JobFilter) (JobPage, error) {
 	}
 	setInt(q, "limit", int64(f.Limit))
 	setText(q, "cursor", f.Cursor)
-	var page JobPage
-	err := c.call(ctx, call{method: "GET", path: "/v1/jobs", query: q, out: &page})
-	return page, err
+	return fetch[JobPage](ctx, c, call{method: "GET", path: "/v1/jobs", query: q})
 }
 
 // Cancel implements [Service].
@@ -123,9 +121,7 @@ func (c *Client) Events(ctx context.Context, f EventFilter) (EventPage, error) {
 	setInt(q, "limit", int64(f.Limit))
 	f.Wait = min(f.Wait, MaxWait)
 	setWait(q, f.Wait)
-	var page EventPage
-	err := c.call(ctx, call{method: "GET", path: "/v1/events", query: q, out: &page, wait: f.Wait})
-	return page, err
+	return fetch[EventPage](ctx, c, call{method: "GET", path: "/v1/events", query: q, wait: f.Wait})
 }
 
 // Log implements [Service].
@@ -138,9 +134,7 @@ func (c *Client) Log(ctx context.Context, l LogQuery) (LogChunk, error) {
 	setInt(q, "limit", int64(l.Limit))
 	l.Wait = min(l.Wait, MaxWait)
 	setWait(q, l.Wait)
-	var chunk LogChunk
-	err := c.call(ctx, call{method: "GET", path: jobPath(l.JobID, "/logs"), query: q, out: &chunk, wait: l.Wait})
-	return chunk, err
+	return fetch[LogChunk](ctx, c, call{method: "GET", path: jobPath(l.JobID, "/logs"), query: q, wait: l.Wait})
 }
 
 // OpenArtifact implements [Service]. The content is not checked against its
@@ -292,9 +286,7 @@ func (c *Client) Prioritize(ctx context.Context, id JobID, priority int, op Oper
 
 // Bulk implements [Service].
 func (c *Client) Bulk(ctx context.Context, r BulkRequest) (BulkReply, error) {
-	var reply BulkReply
-	err := c.call(ctx, call{method: "POST", path: "/v1/bulk", body: r, out: &reply, mutates: !r.DryRun, repeatable: r.DryRun || r.Operation.ID != ""})
-	return reply, err
+	return fetch[BulkReply](ctx, c, call{method: "POST", path: "/v1/bulk", body: r, mutates: !r.DryRun, repeatable: r.DryRun || r.Operation.ID != ""})
 }
 
 // ScheduleRequest is the body of the creation or the update of a schedule.
@@ -310,22 +302,17 @@ type ScheduleList struct {
 
 // CreateSchedule implements [Service].
 func (c *Client) CreateSchedule(ctx context.Context, spec ScheduleSpec, op Operation) (ScheduleInfo, error) {
-	var info ScheduleInfo
-	err := c.call(ctx, call{method: "POST", path: "/v1/schedules", body: ScheduleRequest{spec, op}, out: &info, mutates: true, repeatable: true})
-	return info, err
+	return fetch[ScheduleInfo](ctx, c, call{method: "POST", path: "/v1/schedules", body: ScheduleRequest{spec, op}, mutates: true, repeatable: true})
 }
 
 // UpdateSchedule implements [ScheduleUpdater].
 func (c *Client) UpdateSchedule(ctx context.Context, change ScheduleSpec, op Operation) (ScheduleInfo, error) {
-	var info ScheduleInfo
-	err := c.call(ctx, call{method: "POST", path: schedulePath(change.Name, "/update"), body: ScheduleRequest{change, op}, out: &info, mutates: true, repeatable: op.ID != ""})
-	return info, err
+	return fetch[ScheduleInfo](ctx, c, call{method: "POST", path: schedulePath(change.Name, "/update"), body: ScheduleRequest{change, op}, mutates: true, repeatable: op.ID != ""})
 }
 
 // Schedules implements [Service].
 func (c *Client) Schedules(ctx context.Context) ([]ScheduleInfo, error) {
-	var list ScheduleList
-	err := c.call(ctx, call{method: "GET", path: "/v1/schedules", out: &list})
+	list, err := fetch[ScheduleList](ctx, c, call{method: "GET", path: "/v1/schedules"})
 	return list.Schedules, err
 }
 
@@ -340,16 +327,12 @@ func (c *Client) Schedule(ctx context.Context, name string, next int) (ScheduleI
 
 // SetSchedule implements [Service].
 func (c *Client) SetSchedule(ctx context.Context, name string, mode ScheduleMode, op Operation) (ScheduleInfo, error) {
-	var info ScheduleInfo
-	err := c.call(ctx, call{method: "POST", path: schedulePath(name, "/"+url.PathEscape(string(mode))), body: op, out: &info, mutates: true, repeatable: op.ID != ""})
-	return info, err
+	return fetch[ScheduleInfo](ctx, c, call{method: "POST", path: schedulePath(name, "/"+url.PathEscape(string(mode))), body: op, mutates: true, repeatable: op.ID != ""})
 }
 
 // FireSchedule implements [Service].
 func (c *Client) FireSchedule(ctx context.Context, name string, op Operation) (SubmitResult, error) {
-	var result SubmitResult
-	err := c.call(ctx, call{method: "POST", path: schedulePath(name, "/fire"), body: op, out: &result, mutates: true, repeatable: op.ID != ""})
-	return result, err
+	return fetch[SubmitResult](ctx, c, call{method: "POST", path: schedulePath(name, "/fire"), body: op, mutates: true, repeatable: op.ID != ""})
 }
 
 func schedulePath(name, rest string) string { return "/v1/schedules/" + url.PathEscape(name) + rest }
@@ -362,28 +345,21 @@ type PolicyChange struct {
 
 // Policy implements [Service].
 func (c *Client) Policy(ctx context.Context) (Policy, error) {
-	var p Policy
-	err := c.call(ctx, call{method: "GET", path: "/v1/policy", out: &p})
-	return p, err
+	return fetch[Policy](ctx, c, call{method: "GET", path: "/v1/policy"})
 }
 
 // SetPolicy implements [Service].
 func (c *Client) SetPolicy(ctx context.Context, p Policy, op Operation) (Policy, error) {
-	var now Policy
-	err := c.call(ctx, call{method: "PUT", path: "/v1/policy", body: PolicyChange{p, op}, out: &now, mutates: true, repeatable: op.ID != ""})
-	return now, err
+	return fetch[Policy](ctx, c, call{method: "PUT", path: "/v1/policy", body: PolicyChange{p, op}, mutates: true, repeatable: op.ID != ""})
 }
 
 // Explain implements [Service].
 func (c *Client) Explain(ctx context.Context, id JobID) (Explanation, error) {
-	var x Explanation
-	err := c.call(ctx, call{method: "GET", path: "/v1/jobs/" + url.PathEscape(string(id)) + "/explain", out: &x})
-	return x, err
+	return fetch[Explanation](ctx, c, call{method: "GET", path: "/v1/jobs/" + url.PathEscape(string(id)) + "/explain"})
 }
 
 // Tenants returns the tenants that have a limit, or anything at the moment; a user's own alone.
 func (c *Client) Tenants(ctx context.Context) ([]TenantInfo, error) {
-	var list TenantList
-	err := c.call(ctx, call{method: "GET", path: "/v1/tenants", out: &list})
+	list, err := fetch[TenantList](ctx, c, call{method: "GET", path: "/v1/tenants"})
 	return list.Tenants, err
 }

@@ -122,9 +122,8 @@ func (c *Client) Fence(ctx context.Context, f Fence) error {
 }
 
 // JoinAsStandby asks the control plane to take a new data directory as its synchronous standby.
-func (c *Client) JoinAsStandby(ctx context.Context, r StandbyJoin) (in StandbyInvitation, err error) {
-	err = c.call(ctx, call{method: "POST", path: "/v1/standby/join", body: r, out: &in, mutates: true, repeatable: true})
-	return in, err
+func (c *Client) JoinAsStandby(ctx context.Context, r StandbyJoin) (StandbyInvitation, error) {
+	return fetch[StandbyInvitation](ctx, c, call{method: "POST", path: "/v1/standby/join", body: r, mutates: true, repeatable: true})
 }
 
 // ReportStandby tells the control plane that its asynchronous standby is up to date.

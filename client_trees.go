@@ -47,7 +47,6 @@ func (c *Client) OpenArtifactAt(ctx context.Context, id JobID, name string, offs
 }
 
 // JobResults implements [ResultWorkerService].
-func (c *Client) JobResults(ctx context.Context, assignment Held) (results JobResults, err error) {
-	err = c.call(ctx, call{method: "POST", path: "/v1/worker/results", body: assignment, out: &results, repeatable: true})
-	return results, err
+func (c *Client) JobResults(ctx context.Context, assignment Held) (JobResults, error) {
+	return fetch[JobResults](ctx, c, call{method: "POST", path: "/v1/worker/results", body: assignment, repeatable: true})
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -13,17 +14,13 @@ import (
 
 func (s *Server) explainAction(w *response, r *http.Request) error {
 	id, err := actionID(r)
-	if err := firstOf(err, noQuery(r)); err != nil {
+	if err := cmp.Or(err, noQuery(r)); err != nil {
 		return err
 	}
 	if err := s.mayFollow(r.Context(), id); err != nil {
 		return err
 	}
-	x, err := s.conf.Service.ExplainAction(r.Context(), id)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, x)
+	return w.result(s.conf.Service.ExplainAction(r.Context(), id))
 }
 
 // requestAction takes an envelope as it is: what this program does not know in it
@@ -32,7 +29,7 @@ func (s *Server) requestAction(w *response, r *http.Request) error {
 	var envelope json.RawMessage
 	q := newQuery(r)
 	wait := q.wait("wait")
-	if err := firstOf(q.err(), readJSON(w, r, entropy.MaxActionSize+smallBody, &envelope)); err != nil {
+	if err := cmp.Or(q.err(), readJSON(w, r, entropy.MaxActionSize+smallBody, &envelope)); err != nil {
 		return err
 	}
 	result, err := s.conf.Service.RequestAction(r.Context(), entropy.ActionRequest{Envelope: envelope})
@@ -117,7 +114,7 @@ func (s *Server) getAction(w *response, r *http.Request) error {
 	}
 	q := newQuery(r)
 	wait := q.wait("wait")
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	var info entropy.ActionInfo
@@ -167,7 +164,7 @@ func (s *Server) setAction(w *response, r *http.Request) error {
 		return refused(who, string(verb)+" actions")
 	}
 	op, err := operation(w, r)
-	if err := firstOf(s.mayFollow(r.Context(), id), err); err != nil {
+	if err := cmp.Or(s.mayFollow(r.Context(), id), err); err != nil {
 		return err
 	}
 	info, err := s.conf.Service.SetAction(r.Context(), id, verb, op)
@@ -204,7 +201,7 @@ func deadLetterID(r *http.Request) (string, error) {
 
 func (s *Server) getDeadLetter(w *response, r *http.Request) error {
 	id, err := deadLetterID(r)
-	if err := firstOf(err, noQuery(r)); err != nil {
+	if err := cmp.Or(err, noQuery(r)); err != nil {
 		return err
 	}
 	d, err := s.conf.Service.DeadLetter(r.Context(), id)

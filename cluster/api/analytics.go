@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
@@ -18,7 +19,7 @@ func (s *Server) getActionStats(w *response, r *http.Request) error {
 	l, err := s.analytics()
 	q := newQuery(r)
 	f := entropy.ActionStatsFilter{Command: q.text("command"), Tenant: q.text("tenant"), From: q.moment("from"), To: q.moment("to"), Limit: int(q.number("limit", 1, entropy.MaxAnalytics))}
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	all, err := l.ActionStats(r.Context(), f)
@@ -39,7 +40,7 @@ func stepFilter(r *http.Request) (entropy.StepFilter, error) {
 func (s *Server) getSteps(w *response, r *http.Request) error {
 	l, err := s.analytics()
 	f, wrong := stepFilter(r)
-	if err := firstOf(err, wrong); err != nil {
+	if err := cmp.Or(err, wrong); err != nil {
 		return err
 	}
 	all, err := l.Steps(r.Context(), f)
@@ -52,7 +53,7 @@ func (s *Server) getSteps(w *response, r *http.Request) error {
 func (s *Server) getTransitions(w *response, r *http.Request) error {
 	l, err := s.analytics()
 	f, wrong := stepFilter(r)
-	if err := firstOf(err, wrong); err != nil {
+	if err := cmp.Or(err, wrong); err != nil {
 		return err
 	}
 	all, err := l.Transitions(r.Context(), f)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -42,7 +43,7 @@ func (s *Server) unsigned(r *http.Request, err error) error {
 
 func (s *Server) slackApproval(w *response, r *http.Request) error {
 	a, err := s.approvals()
-	if err := firstOf(err, noQuery(r), checkContent(r, "application/x-www-form-urlencoded")); err != nil {
+	if err := cmp.Or(err, noQuery(r), checkContent(r, "application/x-www-form-urlencoded")); err != nil {
 		return err
 	}
 	buf := getBuffer()
@@ -70,7 +71,7 @@ func (s *Server) webhookApproval(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeNotFound, "unknown approval response %.40q", string(verb)).WithHint("use approve or reject")
 	}
 	var op entropy.Operation
-	if err := firstOf(err, q.err(), readOptionalJSON(w, r, strangerBody, &op), checkOperation(op)); err != nil {
+	if err := cmp.Or(err, q.err(), readOptionalJSON(w, r, strangerBody, &op), checkOperation(op)); err != nil {
 		return err
 	}
 	if _, err := a.Answer(r.Context(), r.PathValue("target"), id, verb, key, op); err != nil {

@@ -25,7 +25,7 @@ const (
 // array returns the array that the path names.
 func (s *Server) array(r *http.Request) (*entropy.Job, error) {
 	id, err := jobID(r)
-	if err := firstOf(err, noQuery(r)); err != nil {
+	if err := cmp.Or(err, noQuery(r)); err != nil {
 		return nil, err
 	}
 	j, err := s.conf.Service.Job(r.Context(), id)
@@ -126,7 +126,7 @@ func (s *Server) eachRetriedSuccess(ctx context.Context, array *entropy.Job, f f
 	collect := func(list *[]*entropy.Job, filter entropy.JobFilter) error {
 		return s.eachJob(ctx, filter, func(j *entropy.Job) (bool, error) { *list = append(*list, j); return true, nil })
 	}
-	err := firstOf(collect(&retries, array.RetriesFilter()),
+	err := cmp.Or(collect(&retries, array.RetriesFilter()),
 		collect(&members, entropy.JobFilter{Array: array.ID, Tenant: array.TenantName(), States: []entropy.State{entropy.Failed, entropy.Canceled}}))
 	for i, j := range array.FollowRetries(members, retries) {
 		if err == nil && j.State == entropy.Succeeded {
@@ -149,7 +149,7 @@ func (s *Server) archiveMember(ctx context.Context, out *tar.Writer, j *entropy.
 			return err
 		}
 		err = addFile(out, &tar.Header{Name: name, Size: a.Size, Mode: int64(a.Perm()), ModTime: *cmp.Or(j.FinishedAt, &j.CreatedAt)}, content)
-		if err := firstOf(err, content.Close()); err != nil {
+		if err := cmp.Or(err, content.Close()); err != nil {
 			return err
 		}
 	}

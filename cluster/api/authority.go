@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -25,24 +26,16 @@ func (s *Server) getAuthority(w *response, r *http.Request) error {
 	if s.conf.Authority == nil {
 		return errNoAuthority
 	}
-	state, err := s.conf.Authority.State(r.Context())
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, state)
+	return w.result(s.conf.Authority.State(r.Context()))
 }
 
 func (s *Server) rotateAuthority(w *response, r *http.Request) error {
 	var body entropy.AuthorityRotationRequest
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body), body.Validate()); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body), body.Validate()); err != nil {
 		return err
 	}
 	if s.conf.Authority == nil {
 		return errNoAuthority
 	}
-	state, err := s.conf.Authority.Rotate(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, state)
+	return w.result(s.conf.Authority.Rotate(r.Context(), body))
 }

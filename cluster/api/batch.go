@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
@@ -8,15 +9,11 @@ import (
 
 func (s *Server) probeDirectory(w *response, r *http.Request) error {
 	var body entropy.DirectoryProbe
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
 	if s.conf.Batch == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "this server does not support sbatch")
 	}
-	report, err := s.conf.Batch.ProbeDirectory(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, report)
+	return w.result(s.conf.Batch.ProbeDirectory(r.Context(), body))
 }

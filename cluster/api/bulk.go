@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -34,14 +35,14 @@ func (s *Server) prioritizeJob(w *response, r *http.Request) error {
 		ID       string `json:"operation_id"`
 		Reason   string `json:"reason"`
 	}
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
 	if body.Priority == nil {
 		return entropy.Errorf(entropy.CodeInvalid, "priority is missing").WithHint(`send {"priority": 10}`)
 	}
 	op := entropy.Operation{ID: body.ID, Reason: body.Reason}
-	if err := firstOf(checkOperation(op), s.mayPrioritize(r.Context(), *body.Priority)); err != nil {
+	if err := cmp.Or(checkOperation(op), s.mayPrioritize(r.Context(), *body.Priority)); err != nil {
 		return err
 	}
 	j, err := s.conf.Service.Prioritize(r.Context(), id, *body.Priority, op)
@@ -63,16 +64,16 @@ func (s *Server) mayPrioritize(ctx context.Context, priority int) error {
 		return nil
 	}
 	policy, err := s.conf.Service.Policy(ctx)
-	return firstOf(err, policy.CheckPriority(within, priority))
+	return cmp.Or(err, policy.CheckPriority(within, priority))
 }
 
 // bulk carries out a verb on many jobs, a page at a time, with one outcome each.
 func (s *Server) bulk(w *response, r *http.Request) error {
 	var body entropy.BulkRequest
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
-	if err := firstOf(body.Validate(), checkOperation(body.Operation)); err != nil {
+	if err := cmp.Or(body.Validate(), checkOperation(body.Operation)); err != nil {
 		return err
 	}
 	for _, state := range body.Filter.States {
@@ -80,7 +81,7 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 			return entropy.Errorf(entropy.CodeInvalid, "unknown state %.40q", string(state))
 		}
 	}
-	if err := firstOf(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs), s.ownBulk(r.Context(), &body)); err != nil {
+	if err := cmp.Or(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs), s.ownBulk(r.Context(), &body)); err != nil {
 		return err
 	}
 	if err := s.mayChangeRetries(r.Context(), &body); err != nil {
@@ -96,9 +97,5 @@ func (s *Server) bulk(w *response, r *http.Request) error {
 			return err
 		}
 	}
-	reply, err := s.conf.Service.Bulk(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, reply)
+	return w.result(s.conf.Service.Bulk(r.Context(), body))
 }

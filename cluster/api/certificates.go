@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"net/http"
@@ -46,15 +47,11 @@ func (s *Server) certified(w *response, r *http.Request, p entropy.Principal, rt
 
 func (s *Server) certify(w *response, r *http.Request) error {
 	var body entropy.CertificateRequest
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body), body.Validate()); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body), body.Validate()); err != nil {
 		return err
 	}
 	if s.conf.Certificates == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not use client certificates").WithHint("the token is enough; to require certificates, start entropy control with --mtls")
 	}
-	cert, err := s.conf.Certificates.Certify(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, cert)
+	return w.result(s.conf.Certificates.Certify(r.Context(), body))
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -28,16 +29,12 @@ func (s *Server) commitCheckpoint(w *response, r *http.Request) error {
 	}
 	err := checkHash(body.Manifest.SHA256)
 	if body.Asks() {
-		err = firstOf(entropy.ValidateID("job", string(body.JobID)), entropy.ValidateID("assignment", string(body.AssignmentID)))
+		err = cmp.Or(entropy.ValidateID("job", string(body.JobID)), entropy.ValidateID("assignment", string(body.AssignmentID)))
 	}
 	if err != nil {
 		return err
 	}
-	reply, err := s.conf.Worker.CommitCheckpoint(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, reply)
+	return w.result(s.conf.Worker.CommitCheckpoint(r.Context(), body))
 }
 
 // part reads which part of whose checkpoints a request is about.
@@ -45,7 +42,7 @@ func part(r *http.Request) (u entropy.CheckpointUpload, err error) {
 	q := newQuery(r)
 	job := q.text("job")
 	u.JobID, u.AssignmentID, u.SHA256 = entropy.JobID(job), entropy.AssignmentID(r.PathValue("assignment")), r.PathValue("sha256")
-	return u, firstOf(q.err(), entropy.ValidateID("job", job), entropy.ValidateID("assignment", string(u.AssignmentID)), checkHash(u.SHA256))
+	return u, cmp.Or(q.err(), entropy.ValidateID("job", job), entropy.ValidateID("assignment", string(u.AssignmentID)), checkHash(u.SHA256))
 }
 
 // putCheckpointPart stores one part. What is stored already is answered before
@@ -87,7 +84,7 @@ func (s *Server) openCheckpointPart(w *response, r *http.Request) error {
 // archiveCheckpoint sends one checkpoint of a job as a tar archive.
 func (s *Server) archiveCheckpoint(w *response, r *http.Request) error {
 	id, err := jobID(r)
-	if err := firstOf(err, noQuery(r), checkHash(r.PathValue("sha256"))); err != nil {
+	if err := cmp.Or(err, noQuery(r), checkHash(r.PathValue("sha256"))); err != nil {
 		return err
 	}
 	archiver, ok := s.conf.Service.(entropy.CheckpointArchiver)

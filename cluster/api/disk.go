@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
@@ -17,7 +18,7 @@ func (s *Server) needDisk() error {
 func (s *Server) diskTenant(r *http.Request) (string, error) {
 	q := newQuery(r)
 	tenant := q.text("tenant")
-	err := firstOf(q.err(), ownTenant(r.Context(), &tenant), s.needDisk())
+	err := cmp.Or(q.err(), ownTenant(r.Context(), &tenant), s.needDisk())
 	return tenant, err
 }
 
@@ -26,11 +27,7 @@ func (s *Server) diskUsage(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	usage, err := s.conf.Disk.DiskUsage(r.Context(), tenant)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, usage)
+	return w.result(s.conf.Disk.DiskUsage(r.Context(), tenant))
 }
 
 func (s *Server) deleteUploads(w *response, r *http.Request) error {
@@ -38,21 +35,13 @@ func (s *Server) deleteUploads(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	deleted, err := s.conf.Disk.DeleteUploads(r.Context(), tenant)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, deleted)
+	return w.result(s.conf.Disk.DeleteUploads(r.Context(), tenant))
 }
 
 func (s *Server) deleteFiles(w *response, r *http.Request) error {
 	id, err := jobID(r)
-	if err := firstOf(err, noQuery(r), s.needDisk()); err != nil {
+	if err := cmp.Or(err, noQuery(r), s.needDisk()); err != nil {
 		return err
 	}
-	deleted, err := s.conf.Disk.DeleteFiles(r.Context(), id)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, deleted)
+	return w.result(s.conf.Disk.DeleteFiles(r.Context(), id))
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -21,14 +22,10 @@ func (s *Server) getEntropy(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
 	digest := q.flag("digest")
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
-	st, err := a.Entropy(r.Context(), digest)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, st)
+	return w.result(a.Entropy(r.Context(), digest))
 }
 
 func (s *Server) listDeviations(w *response, r *http.Request) error {
@@ -36,7 +33,7 @@ func (s *Server) listDeviations(w *response, r *http.Request) error {
 	q := newQuery(r)
 	f := entropy.DeviationFilter{Entity: q.text("entity"), Step: q.text("step"), Channel: q.text("channel"), Since: q.moment("since"),
 		Open: q.flag("open"), Bounded: q.flag("bounded"), Sensitive: q.flag("sensitive"), Recent: q.flag("recent"), Limit: int(q.number("limit", 1, entropy.MaxIngest))}
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	list, err := a.Deviations(r.Context(), f)
@@ -72,7 +69,7 @@ func (s *Server) muting() (entropy.MuteService, error) {
 
 func (s *Server) listMutes(w *response, r *http.Request) error {
 	m, err := s.muting()
-	if err := firstOf(noQuery(r), err); err != nil {
+	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
 	all, err := m.Mutes(r.Context())
@@ -85,7 +82,7 @@ func (s *Server) listMutes(w *response, r *http.Request) error {
 func (s *Server) mute(w *response, r *http.Request) error {
 	var want entropy.EntropyMute
 	m, err := s.muting()
-	if err := firstOf(noQuery(r), err, readJSON(w, r, smallBody, &want)); err != nil {
+	if err := cmp.Or(noQuery(r), err, readJSON(w, r, smallBody, &want)); err != nil {
 		return err
 	}
 	got, err := m.Mute(r.Context(), want)
@@ -97,7 +94,7 @@ func (s *Server) mute(w *response, r *http.Request) error {
 
 func (s *Server) unmute(w *response, r *http.Request) error {
 	m, err := s.muting()
-	if err := firstOf(noQuery(r), err); err != nil {
+	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
 	if err := m.Unmute(r.Context(), r.PathValue("id")); err != nil {
@@ -111,7 +108,7 @@ func (s *Server) getEntropySeries(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
 	optional := q.flag("optional")
-	if err := firstOf(q.err(), err); err != nil {
+	if err := cmp.Or(q.err(), err); err != nil {
 		return err
 	}
 	series, err := a.EntropySeries(r.Context(), r.PathValue("entity"), r.PathValue("step"))
@@ -128,14 +125,10 @@ func (s *Server) getEntropyEffect(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
 	e := entropy.EffectQuery{At: q.moment("at"), Kinds: q.all("kind"), Before: q.span("before"), After: q.span("after")}
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
-	x, err := a.EntropyEffect(r.Context(), e)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, x)
+	return w.result(a.EntropyEffect(r.Context(), e))
 }
 
 func (s *Server) getEntropyGraph(w *response, r *http.Request) error {
@@ -143,7 +136,7 @@ func (s *Server) getEntropyGraph(w *response, r *http.Request) error {
 	q := newQuery(r)
 	nodes, edges := q.number("nodes", 2, entropy.MaxGraphNodes), q.number("edges", 1, entropy.MaxGraphEdges)
 	optional := q.flag("optional")
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	g, err := a.EntropyGraph(r.Context(), r.PathValue("kind"), int(nodes), int(edges))
@@ -160,21 +153,17 @@ func (s *Server) getEntropyCases(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
 	variants := q.number("variants", 1, entropy.MaxVariants)
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
-	x, err := a.EntropyCases(r.Context(), r.PathValue("entity"), int(variants))
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, x)
+	return w.result(a.EntropyCases(r.Context(), r.PathValue("entity"), int(variants)))
 }
 
 func (s *Server) listEntropyDue(w *response, r *http.Request) error {
 	a, err := s.analyzer()
 	q := newQuery(r)
 	entity := q.text("entity")
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	due, err := a.EntropyDue(r.Context(), entity)
@@ -199,12 +188,8 @@ func (q *query) span(key string) time.Duration {
 
 func (s *Server) getPrediction(w *response, r *http.Request) error {
 	a, err := s.analyzer()
-	if err := firstOf(noQuery(r), err); err != nil {
+	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
-	p, err := a.Predict(r.Context(), r.PathValue("case"))
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, p)
+	return w.result(a.Predict(r.Context(), r.PathValue("case")))
 }

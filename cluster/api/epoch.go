@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"crypto/subtle"
 	"net/http"
 	"strconv"
@@ -52,7 +53,7 @@ func (s *Server) meetEpoch(r *http.Request, p entropy.Principal) error {
 // fence stops this control plane when a promoted copy proves that it has taken over.
 func (s *Server) fence(w *response, r *http.Request) error {
 	var f entropy.Fence
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &f)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &f)); err != nil {
 		return err
 	}
 	if s.conf.Fence == nil || subtle.ConstantTimeCompare([]byte(f.Proof), []byte(s.conf.Fence(f.Epoch).Proof)) != 1 {

@@ -44,11 +44,7 @@ func (s *Server) events(w *response, r *http.Request) error {
 	if acceptsStream(r) {
 		return s.streamEvents(w, r, f, nil)
 	}
-	page, err := s.readEvents(r.Context(), f)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, page)
+	return w.result(s.readEvents(r.Context(), f))
 }
 
 func acceptsStream(r *http.Request) bool {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -20,7 +21,7 @@ func (s *Server) listArtifacts(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
 	which := entropy.ArtifactQuery{JobID: id, Attempt: int(q.number("attempt", 0, math.MaxInt32))}
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	j, err := s.conf.Service.Job(r.Context(), id)
@@ -28,7 +29,7 @@ func (s *Server) listArtifacts(w *response, r *http.Request) error {
 		return err
 	}
 	artifacts, err := which.Select(j)
-	if err := firstOf(j.CheckFiles(), err); err != nil {
+	if err := cmp.Or(j.CheckFiles(), err); err != nil {
 		return err
 	}
 	list := entropy.ArtifactList{Artifacts: artifacts}
@@ -44,7 +45,7 @@ func (s *Server) archiveArtifacts(w *response, r *http.Request) error {
 	q := newQuery(r)
 	which := entropy.ArtifactQuery{JobID: id, Attempt: int(q.number("attempt", 0, math.MaxInt32)), Skip: int(q.number("skip", 0, math.MaxInt32)),
 		Names: q.all("name")}
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	archive, err := s.conf.Service.ArchiveArtifacts(r.Context(), which)
@@ -60,7 +61,7 @@ func (s *Server) archiveArtifacts(w *response, r *http.Request) error {
 func (s *Server) stageArtifacts(w *response, r *http.Request) error {
 	q := newQuery(r)
 	job, a := entropy.JobID(q.text("job")), entropy.AssignmentID(r.PathValue("assignment"))
-	if err := firstOf(q.err(), entropy.ValidateID("job", string(job)), entropy.ValidateID("assignment", string(a))); err != nil {
+	if err := cmp.Or(q.err(), entropy.ValidateID("job", string(job)), entropy.ValidateID("assignment", string(a))); err != nil {
 		return err
 	}
 	body, err := s.upload(w, r, entropy.MaxRequest)
@@ -81,7 +82,7 @@ func (s *Server) stageArtifacts(w *response, r *http.Request) error {
 // always a download: what a job leaves is never shown as a page of this site.
 func (s *Server) getArtifact(w *response, r *http.Request) error {
 	id, err := jobID(r)
-	if err := firstOf(err, noQuery(r)); err != nil {
+	if err := cmp.Or(err, noQuery(r)); err != nil {
 		return err
 	}
 	name := r.PathValue("name")
@@ -176,7 +177,7 @@ func checkHash(sum string) error {
 // headBlob says whether an input is stored: 200 or 404.
 func (s *Server) headBlob(w *response, r *http.Request) error {
 	sum := r.PathValue("sha256")
-	if err := firstOf(checkHash(sum), noQuery(r)); err != nil {
+	if err := cmp.Or(checkHash(sum), noQuery(r)); err != nil {
 		return err
 	}
 	missing, err := s.conf.Service.HasBlobs(r.Context(), []string{sum})
@@ -192,7 +193,7 @@ func (s *Server) headBlob(w *response, r *http.Request) error {
 
 func (s *Server) putBlob(w *response, r *http.Request) error {
 	sum := r.PathValue("sha256")
-	if err := firstOf(checkHash(sum), noQuery(r)); err != nil {
+	if err := cmp.Or(checkHash(sum), noQuery(r)); err != nil {
 		return err
 	}
 	if r.ContentLength < 0 {
@@ -211,7 +212,7 @@ func (s *Server) putBlob(w *response, r *http.Request) error {
 
 func (s *Server) missingBlobs(w *response, r *http.Request) error {
 	var body entropy.BlobList
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
 	if err := checkBatch("sha256", len(body.SHA256)); err != nil {
@@ -241,7 +242,7 @@ func sendOut(ctx context.Context, w *response, content io.Reader, kind string) e
 	w.Header()["Content-Type"] = []string{kind}
 	w.WriteHeader(http.StatusOK)
 	if _, err := io.Copy(w, content); err != nil {
-		return fmt.Errorf("send content: %w", firstOf(context.Cause(ctx), err))
+		return fmt.Errorf("send content: %w", cmp.Or(context.Cause(ctx), err))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/entropy-fabric/entropy"
@@ -29,29 +30,21 @@ func (s *Server) setWorker(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeNotFound, "unknown worker mode %.40q", string(mode)).WithHint("use drain, evacuate, resume or quarantine")
 	}
 	var req entropy.WorkerRequest
-	if err := firstOf(noQuery(r), readOptionalJSON(w, r, smallBody, &req)); err != nil {
+	if err := cmp.Or(noQuery(r), readOptionalJSON(w, r, smallBody, &req)); err != nil {
 		return err
 	}
 	op := entropy.Operation(req)
 	if err := checkOperation(op); err != nil {
 		return err
 	}
-	info, err := s.conf.Service.SetWorker(r.Context(), entropy.WorkerID(name), mode, op)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, info)
+	return w.result(s.conf.Service.SetWorker(r.Context(), entropy.WorkerID(name), mode, op))
 }
 
 func (s *Server) status(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	status, err := s.conf.Service.Status(r.Context())
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, status)
+	return w.result(s.conf.Service.Status(r.Context()))
 }
 
 func (s *Server) metrics(w *response, r *http.Request) error {

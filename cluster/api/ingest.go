@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -30,7 +31,7 @@ const maxIngestBody = 4 << 20
 func (s *Server) postIngest(w *response, r *http.Request) error {
 	var body entropy.IngestRequest
 	in, err := s.ingest()
-	if err := firstOf(noQuery(r), err, readJSON(w, r, maxIngestBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), err, readJSON(w, r, maxIngestBody, &body)); err != nil {
 		return err
 	}
 	results, err := in.IngestFile(r.Context(), body)
@@ -70,14 +71,10 @@ func (s *Server) getLedger(w *response, r *http.Request) error {
 	q := newQuery(r)
 	f := entropy.LedgerFilter{After: uint64(q.number("after", 0, 1<<62)), Entity: q.text("entity"), CorrelationID: q.text("correlation_id"), Types: q.all("type"),
 		From: q.moment("from"), To: q.moment("to"), Limit: int(q.number("limit", 1, entropy.MaxIngest))}
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
-	page, err := s.readLedger(r.Context(), in, f)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, page)
+	return w.result(s.readLedger(r.Context(), in, f))
 }
 
 // moment returns a time in RFC 3339, or the zero time when there is none.
@@ -97,7 +94,7 @@ func (s *Server) listDeadItems(w *response, r *http.Request) error {
 	in, err := s.ingest()
 	q := newQuery(r)
 	after, limit := q.number("after", 0, 1<<62), int(q.number("limit", 1, entropy.MaxIngest))
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	letters, err := in.DeadItems(r.Context(), after, limit)
@@ -119,20 +116,16 @@ func deadItem(r *http.Request) (int64, error) {
 func (s *Server) replayDeadItem(w *response, r *http.Request) error {
 	in, err := s.ingest()
 	id, bad := deadItem(r)
-	if err := firstOf(noQuery(r), err, bad); err != nil {
+	if err := cmp.Or(noQuery(r), err, bad); err != nil {
 		return err
 	}
-	result, err := in.ReplayDeadItem(r.Context(), id)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, result)
+	return w.result(in.ReplayDeadItem(r.Context(), id))
 }
 
 func (s *Server) dropDeadItem(w *response, r *http.Request) error {
 	in, err := s.ingest()
 	id, bad := deadItem(r)
-	if err := firstOf(noQuery(r), err, bad); err != nil {
+	if err := cmp.Or(noQuery(r), err, bad); err != nil {
 		return err
 	}
 	if err := in.DropDeadItem(r.Context(), id); err != nil {

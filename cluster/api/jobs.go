@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"net/http"
@@ -26,7 +27,7 @@ type submitBody struct {
 // spec, else the error of that job) or a batch (200 with one result per job).
 func (s *Server) submit(w *response, r *http.Request) error {
 	var body submitBody
-	if err := firstOf(noQuery(r), readJSON(w, r, largeBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, largeBody, &body)); err != nil {
 		return err
 	}
 	r = withSpawner(r)
@@ -107,7 +108,7 @@ func (s *Server) listJobs(w *response, r *http.Request) error {
 	q := newQuery(r)
 	f, order, collapse := q.jobFilter(), q.text("sort"), q.flag("collapse")
 	f.Limit, f.Cursor = int(q.number("limit", 0, entropy.MaxBatch)), q.text("cursor")
-	if err := firstOf(q.err(), ownTenant(r.Context(), &f.Tenant), s.ownTree(r.Context(), &f)); err != nil {
+	if err := cmp.Or(q.err(), ownTenant(r.Context(), &f.Tenant), s.ownTree(r.Context(), &f)); err != nil {
 		return err
 	}
 	page, err := s.jobPage(r.Context(), f, order, collapse)
@@ -126,7 +127,7 @@ func jobID(r *http.Request) (entropy.JobID, error) {
 
 func (s *Server) getJob(w *response, r *http.Request) error {
 	id, err := jobID(r)
-	if err := firstOf(err, noQuery(r)); err != nil {
+	if err := cmp.Or(err, noQuery(r)); err != nil {
 		return err
 	}
 	j, err := s.conf.Service.Job(r.Context(), id)
@@ -138,7 +139,7 @@ func (s *Server) getJob(w *response, r *http.Request) error {
 
 // operation reads the body of an action: an operation, or nothing.
 func operation(w *response, r *http.Request) (op entropy.Operation, err error) {
-	if err := firstOf(noQuery(r), readOptionalJSON(w, r, smallBody, &op)); err != nil {
+	if err := cmp.Or(noQuery(r), readOptionalJSON(w, r, smallBody, &op)); err != nil {
 		return op, err
 	}
 	return op, checkOperation(op)
@@ -186,7 +187,7 @@ func (s *Server) waitJob(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
 	timeout := q.wait("timeout")
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	done, err := s.conf.Service.Wait(r.Context(), []entropy.JobID{id}, timeout)
@@ -207,7 +208,7 @@ func (s *Server) waitJob(w *response, r *http.Request) error {
 // timeout has passed.
 func (s *Server) waitJobs(w *response, r *http.Request) error {
 	var body entropy.WaitRequest
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
 	if err := checkBatch("ids", len(body.IDs)); err != nil {
@@ -216,7 +217,7 @@ func (s *Server) waitJobs(w *response, r *http.Request) error {
 	if body.Timeout < 0 {
 		return entropy.Errorf(entropy.CodeInvalid, "timeout must not be negative")
 	}
-	if err := firstOf(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs)); err != nil {
+	if err := cmp.Or(s.wholeJobIDs(r.Context(), body.IDs), s.ownJobs(r.Context(), body.IDs)); err != nil {
 		return err
 	}
 	wait := s.conf.Service.Wait
@@ -240,16 +241,6 @@ func checkBatch(field string, n int) error {
 		return entropy.Errorf(entropy.CodeInvalid, "%s is missing or empty", field).WithHint("send 1 to %d items", entropy.MaxBatch)
 	case n > entropy.MaxBatch:
 		return entropy.Errorf(entropy.CodeTooLarge, "%s has %d items", field, n).WithHint("send at most %d at once", entropy.MaxBatch)
-	}
-	return nil
-}
-
-// firstOf returns the first error.
-func firstOf(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/csv"
 	"net/http"
 	"strconv"
@@ -18,7 +19,7 @@ var csvColumns = []string{"id", "number", "name", "state", "reason", "message", 
 func (s *Server) exportJobs(w *response, r *http.Request) error {
 	q := newQuery(r)
 	f := q.jobFilter()
-	if err := firstOf(q.err(), ownTenant(r.Context(), &f.Tenant)); err != nil {
+	if err := cmp.Or(q.err(), ownTenant(r.Context(), &f.Tenant)); err != nil {
 		return err
 	}
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")

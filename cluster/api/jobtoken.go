@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -79,7 +80,7 @@ func (s *Server) ownTree(ctx context.Context, f *entropy.JobFilter) error {
 	case f.Ancestor == "":
 		f.Ancestor = caller.ID
 	}
-	return firstOf(s.inReach(ctx, f.Ancestor, itself|descendants), s.notArrays(ctx, ids))
+	return cmp.Or(s.inReach(ctx, f.Ancestor, itself|descendants), s.notArrays(ctx, ids))
 }
 
 // notArrays refuses an array as a parent or an ancestor. Its members have the children, so the

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"math"
 	"net/http"
 
@@ -22,7 +23,7 @@ func (s *Server) jobLogs(w *response, r *http.Request) error {
 	if l.Stream != "stdout" && l.Stream != "stderr" {
 		q.bad("stream is %.40q; it must be stdout or stderr", l.Stream)
 	}
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	if follow {

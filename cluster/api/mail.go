@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"math"
 	"net/http"
 	"strconv"
@@ -39,14 +40,10 @@ func noContent(w *response, err error) error {
 
 func (s *Server) sendMail(w *response, r *http.Request, id entropy.JobID) error {
 	var body entropy.Outgoing
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
-	sent, err := s.conf.Actors.Send(r.Context(), id, body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, sent)
+	return w.result(s.conf.Actors.Send(r.Context(), id, body))
 }
 
 func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) error {
@@ -58,16 +55,12 @@ func (s *Server) receiveMail(w *response, r *http.Request, id entropy.JobID) err
 	if err := q.err(); err != nil {
 		return err
 	}
-	page, err := s.conf.Actors.Receive(r.Context(), m)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, page)
+	return w.result(s.conf.Actors.Receive(r.Context(), m))
 }
 
 func (s *Server) finishMail(w *response, r *http.Request, id entropy.JobID) error {
 	var body entropy.MailDone
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
 	return noContent(w, s.conf.Actors.DoneWithMail(r.Context(), id, body))
@@ -76,7 +69,7 @@ func (s *Server) finishMail(w *response, r *http.Request, id entropy.JobID) erro
 func (s *Server) replyToMail(w *response, r *http.Request, id entropy.JobID) error {
 	var body entropy.MailReply
 	number, err := mailNumber(r)
-	if err := firstOf(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
 	return noContent(w, s.conf.Actors.Reply(r.Context(), id, number, body))
@@ -86,19 +79,15 @@ func (s *Server) awaitReply(w *response, r *http.Request, id entropy.JobID) erro
 	number, err := mailNumber(r)
 	q := newQuery(r)
 	wait := q.wait("wait")
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
-	reply, err := s.conf.Actors.AwaitReply(r.Context(), id, number, wait)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, reply)
+	return w.result(s.conf.Actors.AwaitReply(r.Context(), id, number, wait))
 }
 
 func (s *Server) signalJob(w *response, r *http.Request, id entropy.JobID) error {
 	var body entropy.SignalRequest
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
 	return noContent(w, s.conf.Actors.Signal(r.Context(), id, body))

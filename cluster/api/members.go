@@ -38,9 +38,5 @@ func (s *Server) rotation(w *response, r *http.Request, do func(Keys, context.Co
 	if s.conf.Keys == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "this server has no cluster keys").WithHint("send the request to the control plane")
 	}
-	state, err := do(s.conf.Keys, r.Context())
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, state)
+	return w.result(do(s.conf.Keys, r.Context()))
 }

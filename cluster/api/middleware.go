@@ -173,7 +173,7 @@ func (s *Server) enter(w *response, r *http.Request, rt route) error {
 	if ctx != r.Context() {
 		r = r.WithContext(ctx)
 	}
-	if err := firstOf(s.lengthenID(r, rt.scope), s.keepWithin(r, rt)); err != nil {
+	if err := cmp.Or(s.lengthenID(r, rt.scope), s.keepWithin(r, rt)); err != nil {
 		return err
 	}
 	err := rt.handle(w, r)
@@ -197,7 +197,7 @@ func (s *Server) identify(w *response, r *http.Request, rt route) (p entropy.Pri
 		err = refused(p, rt.activity())
 	default:
 		if err = s.certified(w, r, p, rt); err == nil {
-			err = firstOf(s.meetEpoch(r, p), w.refuseIfBlocked())
+			err = cmp.Or(s.meetEpoch(r, p), w.refuseIfBlocked())
 		}
 	}
 	return p, expires, err

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -41,7 +42,7 @@ func (s *Server) getAttention(w *response, r *http.Request) error {
 
 func (s *Server) dismissConcern(w *response, r *http.Request) error {
 	var d entropy.Dismissal
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &d)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &d)); err != nil {
 		return err
 	}
 	if s.conf.Overview == nil {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -56,22 +57,18 @@ func (w *response) refuseIfBlocked() error {
 
 func (s *Server) joinPair(w *response, r *http.Request) error {
 	var body entropy.StandbyJoin
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
 	if s.conf.Pair == nil {
 		return entropy.Errorf(entropy.CodeNotFound, "this control plane does not allow a synchronous standby").WithHint("run it as entropy control with --allow-standby")
 	}
-	invitation, err := s.conf.Pair.Invite(body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, invitation)
+	return w.result(s.conf.Pair.Invite(body))
 }
 
 func (s *Server) reportStandby(w *response, r *http.Request) error {
 	var body entropy.StandbyReport
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
 	if s.conf.StandbyReport == nil {

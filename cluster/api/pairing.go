@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -88,11 +89,7 @@ func (s *Server) pairingState(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	state, err := p.State(r.Context(), r.PathValue("id"))
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, state)
+	return w.result(p.State(r.Context(), r.PathValue("id")))
 }
 
 func (s *Server) listPairings(w *response, r *http.Request) error {
@@ -110,12 +107,8 @@ func (s *Server) listPairings(w *response, r *http.Request) error {
 func (s *Server) confirmPairing(w *response, r *http.Request) error {
 	var body entropy.PairConfirm
 	p, err := s.pairings(r)
-	if err := firstOf(err, readJSON(w, r, smallBody, &body)); err != nil {
+	if err := cmp.Or(err, readJSON(w, r, smallBody, &body)); err != nil {
 		return err
 	}
-	paired, err := p.Confirm(r.Context(), body.Code)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, paired)
+	return w.result(p.Confirm(r.Context(), body.Code))
 }

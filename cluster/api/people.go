@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"net/http"
@@ -147,7 +148,7 @@ func (s *Server) ownDependency(ctx context.Context, id entropy.JobID, made map[e
 // actions as is nobody that a user is.
 func (s *Server) ownTimetable(ctx context.Context, x *entropy.ScheduleSpec) error {
 	if entropy.PrincipalFrom(ctx).Within() == "" {
-		return firstOf(noneHidden(&x.Job), s.checkSecrets(ctx, &x.Job))
+		return cmp.Or(noneHidden(&x.Job), s.checkSecrets(ctx, &x.Job))
 	}
 	if len(x.Action) > 0 {
 		return entropy.Errorf(entropy.CodeForbidden, "permission denied: role user can schedule jobs but not actions").WithHint("ask an operator to create this schedule")

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -11,23 +12,15 @@ func (s *Server) getPolicy(w *response, r *http.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	p, err := s.conf.Service.Policy(r.Context())
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, p)
+	return w.result(s.conf.Service.Policy(r.Context()))
 }
 
 func (s *Server) setPolicy(w *response, r *http.Request) error {
 	var change entropy.PolicyChange
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &change)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &change)); err != nil {
 		return err
 	}
-	p, err := s.conf.Service.SetPolicy(r.Context(), change.Policy, change.Operation)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, p)
+	return w.result(s.conf.Service.SetPolicy(r.Context(), change.Policy, change.Operation))
 }
 
 // listTenants answers a user with their own tenant alone.
@@ -51,12 +44,8 @@ func (s *Server) listTenants(w *response, r *http.Request) error {
 
 func (s *Server) explainJob(w *response, r *http.Request) error {
 	id, err := jobID(r)
-	if err := firstOf(err, noQuery(r)); err != nil {
+	if err := cmp.Or(err, noQuery(r)); err != nil {
 		return err
 	}
-	x, err := s.conf.Service.Explain(r.Context(), id)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, x)
+	return w.result(s.conf.Service.Explain(r.Context(), id))
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -17,17 +18,13 @@ var errNoPruner = entropy.Errorf(entropy.CodeNotFound, "this server does not sup
 
 func (s *Server) prune(w *response, r *http.Request) error {
 	var req entropy.PruneRequest
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &req)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &req)); err != nil {
 		return err
 	}
 	if s.conf.Pruner == nil {
 		return errNoPruner
 	}
-	report, err := s.conf.Pruner.Prune(r.Context(), req)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, report)
+	return w.result(s.conf.Pruner.Prune(r.Context(), req))
 }
 
 func (s *Server) getPruned(w *response, r *http.Request) error {

@@ -59,6 +59,14 @@ func answer(w *response, status int, v any) error {
 	return nil
 }
 
+// result answers with the result of a call, or returns its error.
+func (w *response) result(v any, err error) error {
+	if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, v)
+}
+
 // fail answers an error of a handler.
 func (s *Server) fail(w *response, r *http.Request, err error) {
 	if w.status != 0 || r.Context().Err() != nil && errors.Is(err, context.Canceled) {

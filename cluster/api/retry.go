@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -45,5 +46,5 @@ func (s *Server) mayChangeRetry(ctx context.Context, j *entropy.Job, c *entropy.
 	}
 	spec := j.Spec
 	c.Apply(&spec)
-	return firstOf(noneHidden(&spec), s.checkSecrets(ctx, &spec))
+	return cmp.Or(noneHidden(&spec), s.checkSecrets(ctx, &spec))
 }

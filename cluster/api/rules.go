@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -17,20 +18,16 @@ func (s *Server) rules() (entropy.RuleService, error) {
 
 func (s *Server) getRules(w *response, r *http.Request) error {
 	rules, err := s.rules()
-	if err := firstOf(noQuery(r), err); err != nil {
+	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
-	report, err := rules.Rules(r.Context())
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, report)
+	return w.result(rules.Rules(r.Context()))
 }
 
 func (s *Server) resetRule(w *response, r *http.Request) error {
 	rules, err := s.rules()
 	name := r.PathValue("name")
-	if err := firstOf(noQuery(r), err, entropy.ValidateID("rule", name)); err != nil {
+	if err := cmp.Or(noQuery(r), err, entropy.ValidateID("rule", name)); err != nil {
 		return err
 	}
 	if err := rules.ResetRule(r.Context(), name); err != nil {
@@ -44,7 +41,7 @@ func (s *Server) listSuggestions(w *response, r *http.Request) error {
 	rules, err := s.rules()
 	q := newQuery(r)
 	f := entropy.SuggestionFilter{State: entropy.SuggestionState(q.text("state")), Rule: q.text("rule"), Entity: q.text("entity"), Limit: int(q.number("limit", 0, entropy.MaxBatch))}
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	all, err := rules.Suggestions(r.Context(), f)
@@ -65,12 +62,8 @@ func (s *Server) dismissSuggestion(w *response, r *http.Request) error {
 func (s *Server) answerSuggestion(w *response, r *http.Request, do func(entropy.RuleService, context.Context, string) (entropy.Suggestion, error)) error {
 	rules, err := s.rules()
 	id := r.PathValue("id")
-	if err := firstOf(noQuery(r), err, entropy.ValidateID("suggestion", id)); err != nil {
+	if err := cmp.Or(noQuery(r), err, entropy.ValidateID("suggestion", id)); err != nil {
 		return err
 	}
-	out, err := do(rules, r.Context(), id)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, out)
+	return w.result(do(rules, r.Context(), id))
 }

@@ -13,7 +13,7 @@ import (
 
 func (s *Server) createSchedule(w *response, r *http.Request) error {
 	var body entropy.ScheduleRequest
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
 	if err := checkOperation(body.Operation); err != nil {
@@ -33,7 +33,7 @@ func (s *Server) createSchedule(w *response, r *http.Request) error {
 func (s *Server) updateSchedule(w *response, r *http.Request) error {
 	var body entropy.ScheduleRequest
 	name, err := scheduleName(r)
-	if err := firstOf(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
+	if err := cmp.Or(err, noQuery(r), readJSON(w, r, batchBody, &body)); err != nil {
 		return err
 	}
 	change := body.Schedule
@@ -137,7 +137,7 @@ func (s *Server) getSchedule(w *response, r *http.Request) error {
 	name, err := scheduleName(r)
 	q := newQuery(r)
 	next := int(q.number("next", 0, entropy.MaxUpcoming))
-	if err := firstOf(err, q.err()); err != nil {
+	if err := cmp.Or(err, q.err()); err != nil {
 		return err
 	}
 	info, err := s.conf.Service.Schedule(r.Context(), name, next)
@@ -176,9 +176,5 @@ func (s *Server) fireSchedule(w *response, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	result, err := s.conf.Service.FireSchedule(r.Context(), name, op)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, result)
+	return w.result(s.conf.Service.FireSchedule(r.Context(), name, op))
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -37,7 +38,7 @@ func (s *Server) checkSecrets(ctx context.Context, spec *entropy.JobSpec) error 
 
 func (s *Server) listSecrets(w *response, r *http.Request) error {
 	secrets, err := s.secrets()
-	if err := firstOf(noQuery(r), err); err != nil {
+	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
 	return answer(w, http.StatusOK, entropy.SecretList{Secrets: secrets.List(r.Context())})
@@ -46,42 +47,30 @@ func (s *Server) listSecrets(w *response, r *http.Request) error {
 func (s *Server) setSecret(w *response, r *http.Request) error {
 	var body entropy.SecretValue
 	secrets, err := s.secrets()
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &body), err); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &body), err); err != nil {
 		return err
 	}
-	info, err := secrets.Set(r.Context(), r.PathValue("name"), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, info)
+	return w.result(secrets.Set(r.Context(), r.PathValue("name"), body))
 }
 
 func (s *Server) removeSecret(w *response, r *http.Request) error {
 	secrets, err := s.secrets()
 	q := newQuery(r)
 	tenant := q.text("tenant")
-	if err := firstOf(q.err(), err); err != nil {
+	if err := cmp.Or(q.err(), err); err != nil {
 		return err
 	}
-	info, err := secrets.Remove(r.Context(), r.PathValue("name"), tenant)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, info)
+	return w.result(secrets.Remove(r.Context(), r.PathValue("name"), tenant))
 }
 
 // jobSecrets gives a worker the secrets of a job that it is about to start.
 func (s *Server) jobSecrets(w *response, r *http.Request) error {
 	var body entropy.Held
 	secrets, err := s.secrets()
-	if err := firstOf(readWorker(w, r, smallBody, &body), err); err != nil {
+	if err := cmp.Or(readWorker(w, r, smallBody, &body), err); err != nil {
 		return err
 	}
-	values, err := secrets.JobSecrets(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, values)
+	return w.result(secrets.JobSecrets(r.Context(), body))
 }
 
 // ownSecrets does the same for the jobs of one call.

@@ -59,7 +59,7 @@ func (s *Server) getSession(w *response, r *http.Request) error {
 
 func (s *Server) openSession(w *response, r *http.Request) error {
 	var req entropy.SessionRequest
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &req)); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &req)); err != nil {
 		return err
 	}
 	token, err := s.conf.Auth.Enter(req.Code)

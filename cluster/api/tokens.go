@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"net/http"
@@ -67,7 +68,7 @@ func (s *Server) tokens() (Tokens, error) {
 func (s *Server) createToken(w *response, r *http.Request) error {
 	var spec entropy.TokenSpec
 	tokens, err := s.tokens()
-	if err := firstOf(noQuery(r), readJSON(w, r, smallBody, &spec), spec.Validate(), err); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, smallBody, &spec), spec.Validate(), err); err != nil {
 		return err
 	}
 	t, err := tokens.Create(r.Context(), spec)
@@ -79,7 +80,7 @@ func (s *Server) createToken(w *response, r *http.Request) error {
 
 func (s *Server) listTokens(w *response, r *http.Request) error {
 	tokens, err := s.tokens()
-	if err := firstOf(noQuery(r), err); err != nil {
+	if err := cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
 	list, err := tokens.List(r.Context())
@@ -92,7 +93,7 @@ func (s *Server) listTokens(w *response, r *http.Request) error {
 func (s *Server) revokeToken(w *response, r *http.Request) error {
 	tokens, err := s.tokens()
 	id := r.PathValue("id")
-	if err := firstOf(noQuery(r), entropy.ValidateID("token", id), err); err != nil {
+	if err := cmp.Or(noQuery(r), entropy.ValidateID("token", id), err); err != nil {
 		return err
 	}
 	all, err := tokens.List(r.Context())
@@ -136,64 +137,48 @@ func (s *Server) rotateToken(w *response, r *http.Request) error {
 	var body entropy.TokenRotation
 	tokens, err := s.tokens()
 	id := r.PathValue("id")
-	if err := firstOf(noQuery(r), entropy.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
+	if err := cmp.Or(noQuery(r), entropy.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
 		return err
 	}
-	t, err := tokens.Rotate(r.Context(), id, body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, t)
+	return w.result(tokens.Rotate(r.Context(), id, body))
 }
 
 func (s *Server) changeToken(w *response, r *http.Request) error {
 	var body entropy.TokenChange
 	tokens, err := s.tokens()
 	id := r.PathValue("id")
-	if err := firstOf(noQuery(r), entropy.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
+	if err := cmp.Or(noQuery(r), entropy.ValidateID("token", id), readJSON(w, r, smallBody, &body), body.Validate(), err); err != nil {
 		return err
 	}
-	t, err := tokens.Change(r.Context(), id, body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, t)
+	return w.result(tokens.Change(r.Context(), id, body))
 }
 
 func (s *Server) revokeWorker(w *response, r *http.Request) error {
 	tokens, err := s.tokens()
 	name := r.PathValue("name")
-	if err := firstOf(noQuery(r), entropy.ValidateID("worker name", name), err); err != nil {
+	if err := cmp.Or(noQuery(r), entropy.ValidateID("worker name", name), err); err != nil {
 		return err
 	}
-	revoked, err := tokens.RevokeWorker(r.Context(), entropy.WorkerID(name))
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, revoked)
+	return w.result(tokens.RevokeWorker(r.Context(), entropy.WorkerID(name)))
 }
 
 func (s *Server) removeWorker(w *response, r *http.Request) error {
 	name := r.PathValue("name")
-	if err := firstOf(noQuery(r), entropy.ValidateID("worker name", name)); err != nil {
+	if err := cmp.Or(noQuery(r), entropy.ValidateID("worker name", name)); err != nil {
 		return err
 	}
 	remover, ok := s.conf.Tokens.(WorkerRemover)
 	if !ok {
 		return errNoTokens
 	}
-	removed, err := remover.RemoveWorker(r.Context(), entropy.WorkerID(name))
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, removed)
+	return w.result(remover.RemoveWorker(r.Context(), entropy.WorkerID(name)))
 }
 
 // join lets a worker in and tells it what it keeps for good.
 func (s *Server) join(w *response, r *http.Request) error {
 	var body entropy.JoinRequest
 	tokens, err := s.tokens()
-	if err := firstOf(readWorker(w, r, smallBody, &body), err); err != nil {
+	if err := cmp.Or(readWorker(w, r, smallBody, &body), err); err != nil {
 		return err
 	}
 	who, err := s.joining(r, body.Hostname)
@@ -201,11 +186,7 @@ func (s *Server) join(w *response, r *http.Request) error {
 		return err
 	}
 	who.Keyring, who.Authority, who.CSR = body.Keyring, body.Authority, body.CSR
-	joined, err := tokens.Join(r.Context(), who)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, joined)
+	return w.result(tokens.Join(r.Context(), who))
 }
 
 // joining says who asks, by credential.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"io"
 	"math"
 	"net/http"
@@ -30,7 +31,7 @@ func (s *Server) resumeBlob(w *response, r *http.Request) error {
 	if size > s.conf.MaxFile {
 		return tooLarge(s.conf.MaxFile)
 	}
-	if err := firstOf(q.err(), checkHash(sum), s.needTransfers()); err != nil {
+	if err := cmp.Or(q.err(), checkHash(sum), s.needTransfers()); err != nil {
 		return err
 	}
 	body, err := s.upload(w, r, size-offset)
@@ -46,14 +47,10 @@ func (s *Server) resumeBlob(w *response, r *http.Request) error {
 
 func (s *Server) jobResults(w *response, r *http.Request) error {
 	var held entropy.Held
-	if err := firstOf(noQuery(r), readJSON(w, r, batchBody, &held), s.needTransfers()); err != nil {
+	if err := cmp.Or(noQuery(r), readJSON(w, r, batchBody, &held), s.needTransfers()); err != nil {
 		return err
 	}
-	results, err := s.conf.Transfers.JobResults(r.Context(), held)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, results)
+	return w.result(s.conf.Transfers.JobResults(r.Context(), held))
 }
 
 // skipTo moves to an offset of content that is at its beginning.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -37,7 +38,7 @@ func (s *Server) openTunnel(w *response, r *http.Request) error {
 	id, err := jobID(r)
 	q := newQuery(r)
 	t := entropy.TunnelRequest{JobID: id, Port: int(q.number("port", 0, 65535)), After: int(q.number("after", 0, math.MaxInt32)), Wait: q.wait("wait")}
-	if err := firstOf(err, q.err(), wantsTunnel(r)); err != nil {
+	if err := cmp.Or(err, q.err(), wantsTunnel(r)); err != nil {
 		return err
 	}
 	if s.conf.Tunnels == nil {
@@ -59,15 +60,11 @@ func (s *Server) tunnelOrders(w *response, r *http.Request) error {
 		return errNoTunnels
 	}
 	body.Wait = clampWait(body.Wait)
-	reply, err := s.conf.Tunnels.TunnelOrders(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, reply)
+	return w.result(s.conf.Tunnels.TunnelOrders(r.Context(), body))
 }
 
 func (s *Server) answerTunnel(w *response, r *http.Request) error {
-	if err := firstOf(noQuery(r), wantsTunnel(r)); err != nil {
+	if err := cmp.Or(noQuery(r), wantsTunnel(r)); err != nil {
 		return err
 	}
 	if s.conf.Tunnels == nil {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"net/http"
 	"time"
@@ -11,7 +12,7 @@ import (
 
 // readWorker reads the body of a worker's call.
 func readWorker(w *response, r *http.Request, limit int64, v any) error {
-	return firstOf(noQuery(r), readJSON(w, r, limit, v))
+	return cmp.Or(noQuery(r), readJSON(w, r, limit, v))
 }
 
 // registerWorker introduces a worker. The name and the key come from the
@@ -69,11 +70,7 @@ func (s *Server) claim(w *response, r *http.Request) error {
 		return entropy.Errorf(entropy.CodeInvalid, "want is %d, which is out of range", body.Want).WithHint("request 0 to %d assignments", entropy.MaxBatch)
 	}
 	body.Wait = clampWait(body.Wait)
-	reply, err := s.conf.Worker.Claim(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, reply)
+	return w.result(s.conf.Worker.Claim(r.Context(), body))
 }
 
 func (s *Server) ack(w *response, r *http.Request) error {
@@ -130,11 +127,7 @@ func (s *Server) directives(w *response, r *http.Request) error {
 		return err
 	}
 	body.Wait = clampWait(body.Wait)
-	reply, err := s.conf.Worker.Directives(r.Context(), body)
-	if err != nil {
-		return err
-	}
-	return answer(w, http.StatusOK, reply)
+	return w.result(s.conf.Worker.Directives(r.Context(), body))
 }
 
 func (s *Server) complete(w *response, r *http.Request) error {
@@ -187,7 +180,7 @@ func (s *Server) stageArtifact(w *response, r *http.Request) error {
 	if u.Offset > u.Size {
 		q.bad("offset %d is past the size %d", u.Offset, u.Size)
 	}
-	if err := firstOf(q.err(), checkHash(u.SHA256), entropy.ValidateID("assignment", string(u.AssignmentID))); err != nil {
+	if err := cmp.Or(q.err(), checkHash(u.SHA256), entropy.ValidateID("assignment", string(u.AssignmentID))); err != nil {
 		return err
 	}
 	body, err := s.upload(w, r, u.Size-u.Offset)
@@ -209,7 +202,7 @@ func (s *Server) appendLog(w *response, r *http.Request) error {
 	if u.Stream != "stdout" && u.Stream != "stderr" {
 		q.bad("unknown stream %.40q", u.Stream)
 	}
-	if err := firstOf(q.err(), entropy.ValidateID("assignment", string(u.AssignmentID))); err != nil {
+	if err := cmp.Or(q.err(), entropy.ValidateID("assignment", string(u.AssignmentID))); err != nil {
 		return err
 	}
 	body, err := s.upload(w, r, entropy.MaxLogPiece)
@@ -230,7 +223,7 @@ func (s *Server) appendLog(w *response, r *http.Request) error {
 func (s *Server) openBlob(w *response, r *http.Request) error {
 	q, sum := newQuery(r), r.PathValue("sha256")
 	offset := q.number("offset", 0, s.conf.MaxFile)
-	if err := firstOf(checkHash(sum), q.err()); err != nil {
+	if err := cmp.Or(checkHash(sum), q.err()); err != nil {
 		return err
 	}
 	content, err := s.conf.Worker.OpenBlob(r.Context(), sum)
