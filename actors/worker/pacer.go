@@ -11,7 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
-	"github.com/entropy-fabric/entropy/internal/pace"
+	"github.com/entropy-fabric/entropy/internal/analysis/pace"
 )
 
 // handlerRetry is the pause between two attempts to signal a job that has no handler yet.

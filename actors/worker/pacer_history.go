@@ -12,8 +12,8 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
+	"github.com/entropy-fabric/entropy/internal/analysis/pace"
 	"github.com/entropy-fabric/entropy/internal/files/atomicfile"
-	"github.com/entropy-fabric/entropy/internal/pace"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/pace"
+	"github.com/entropy-fabric/entropy/internal/analysis/pace"
 )
 
 // pacerWithJob returns the pacer of a new host on which the assignment "a" started at time 0.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // Config configures a [Bus]. The embedded server needs Name and Dir, an external

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // Role is what a credential is for.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/when"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // Limits of a [Config].

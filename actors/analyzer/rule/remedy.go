@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // The deviations of the peer comparison rest on one tenant's jobs, so a rule that was written for

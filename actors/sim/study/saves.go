@@ -3,7 +3,7 @@ package study
 import (
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/pace"
+	"github.com/entropy-fabric/entropy/internal/analysis/pace"
 )
 
 // Saves compares checkpoint intervals. Each host runs one endless job through its own outages,

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // nvidia returns NVIDIA's devices: the GPUs in the order of the bus, then the

@@ -12,7 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/executor"
 	"github.com/entropy-fabric/entropy/cluster/executor/builtin"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // A message has the last tailLines of each stream, at most tailRunes of them, out of tailBytes.

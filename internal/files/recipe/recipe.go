@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/shell"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // Recipe is how an environment is built.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 const ownIgnoreFile = ".entropyignore"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // The kinds of alarms. Clients see these values, so they must not change. A comment names the subject.

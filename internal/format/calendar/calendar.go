@@ -13,7 +13,7 @@ import (
 	ics "github.com/arran4/golang-ical"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // Calendar is the content of a file.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // noIndex is what %a stands for outside an array.

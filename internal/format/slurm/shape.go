@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // Shape is what a job asks for. Amounts are those of each node.

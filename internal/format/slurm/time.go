@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // ParseLimit reads a time limit: minutes, minutes:seconds, hours:minutes:seconds, or

@@ -23,7 +23,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // Options say how a file is to be read.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // upsTimeout bounds one reading.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/when"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // The standard names of columns, best first: those of XES, of process mining tools and of logs.

@@ -17,8 +17,8 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/ingest"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/records"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 const importLong = `Import events from files into the ledger.

@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"github.com/entropy-fabric/entropy/cluster/ingest"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/when"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // measures are the columns that say how a step went. Each is a name, noColumn or empty.

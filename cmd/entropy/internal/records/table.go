@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // dialect is how a table is written.

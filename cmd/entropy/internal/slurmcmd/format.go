@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // field is something that a command can print about a row of type T.

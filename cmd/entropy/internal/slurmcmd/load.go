@@ -10,7 +10,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/pages"
 )
 

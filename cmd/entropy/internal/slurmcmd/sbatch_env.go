@@ -12,8 +12,8 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/submit"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 var (

@@ -15,7 +15,7 @@ import (
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/runnable"
 	"github.com/entropy-fabric/entropy/internal/files/tree"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 )
 
 // placeCommand completes a job with its inputs and makes sure that its command will

@@ -9,9 +9,9 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/slurm"
 	"github.com/entropy-fabric/entropy/internal/format/spelling"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // timeLimit is the value of --time: a duration with a unit, or [D-]H:MM:SS.

@@ -19,8 +19,8 @@ import (
 
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/files/runnable"
+	"github.com/entropy-fabric/entropy/internal/format/lazyregexp"
 	"github.com/entropy-fabric/entropy/internal/format/textfile"
-	"github.com/entropy-fabric/entropy/internal/lazyregexp"
 )
 
 // script is a file that is submitted as a job: it is shipped, and its header may

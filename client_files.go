@@ -50,3 +50,34 @@ func (c *Client) OpenArtifactAt(ctx context.Context, id JobID, name string, offs
 func (c *Client) JobResults(ctx context.Context, assignment Held) (JobResults, error) {
 	return fetch[JobResults](ctx, c, call{method: "POST", path: "/v1/worker/results", body: assignment, repeatable: true})
 }
+
+var _ BatchService = (*Client)(nil)
+
+// ProbeDirectory implements [BatchService].
+func (c *Client) ProbeDirectory(ctx context.Context, p DirectoryProbe) (DirectoryReport, error) {
+	return fetch[DirectoryReport](ctx, c, call{method: "POST", path: "/v1/directories/probe", body: p, repeatable: true})
+}
+
+var _ DiskService = (*Client)(nil)
+
+func tenantQuery(tenant string) url.Values {
+	if tenant == "" {
+		return nil
+	}
+	return url.Values{"tenant": {tenant}}
+}
+
+// DiskUsage implements [DiskService].
+func (c *Client) DiskUsage(ctx context.Context, tenant string) (DiskUsage, error) {
+	return fetch[DiskUsage](ctx, c, call{method: "GET", path: "/v1/disk", query: tenantQuery(tenant), wait: MaxWait})
+}
+
+// DeleteFiles implements [DiskService].
+func (c *Client) DeleteFiles(ctx context.Context, id JobID) (DeletedFiles, error) {
+	return fetch[DeletedFiles](ctx, c, call{method: "DELETE", path: jobPath(id, "/files"), wait: MaxWait, mutates: true, repeatable: true})
+}
+
+// DeleteUploads implements [DiskService].
+func (c *Client) DeleteUploads(ctx context.Context, tenant string) (DeletedFiles, error) {
+	return fetch[DeletedFiles](ctx, c, call{method: "DELETE", path: "/v1/disk/uploads", query: tenantQuery(tenant), wait: MaxWait, mutates: true, repeatable: true})
+}
