@@ -38,8 +38,8 @@ type person struct {
 	at time.Time
 }
 
-// personAge is how long that counts: who is in which group changes.
-const personAge = time.Minute
+// accountTTL limits how long an account is cached, because group membership changes.
+const accountTTL = time.Minute
 
 // errNotRoot is why a worker cannot do what its owner wants.
 func errNotRoot(who string) error {
@@ -118,7 +118,7 @@ func (a *accounts) person(submitter string) runas.Account {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := a.people[name]
-	if time.Since(p.at) < personAge {
+	if time.Since(p.at) < accountTTL {
 		return p.Account
 	}
 	found, err := runas.Lookup(name)

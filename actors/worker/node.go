@@ -39,7 +39,7 @@ type Node struct {
 	secrets  sync.Map // map[string][]byte by assignment, from their arrival to its start
 	gpus     *gpus
 	clock    clock.Watch
-	wanted   wishes
+	wanted   directives
 	pieces   pieceLimit
 	stagers  chan struct{} // a token for each small artifact that is on its way
 

@@ -46,37 +46,37 @@ func unreachable(err error) bool {
 	return retry.Transient(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
-// wishes is what the fabric wants of the node now.
-type wishes struct {
+// directives holds the control plane's current directives.
+type directives struct {
 	incarnation *atomic.Uint64
-	state       *wishState
+	state       *directiveState
 }
 
-type wishState struct {
+type directiveState struct {
 	mu    sync.Mutex
 	drain bool
 	known uint64
 	stop  map[entropy.AssignmentID]entropy.Reason
 }
 
-func newWishes() wishes { return wishes{new(atomic.Uint64), &wishState{}} }
+func newWishes() directives { return directives{new(atomic.Uint64), &directiveState{}} }
 
-func (w wishes) draining() bool {
+func (w directives) draining() bool {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	return w.state.drain
 }
 
 // reset forgets what an earlier incarnation was told, but whether to drain.
-func (w wishes) reset(incarnation uint64) {
+func (w directives) reset(incarnation uint64) {
 	w.incarnation.Store(incarnation)
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	w.state.known, w.state.stop = 0, nil
 }
 
-// set replaces the wishes and reports whether drain was lifted.
-func (w wishes) set(d entropy.Directives) (resumed bool) {
+// set replaces the directives and reports whether drain was lifted.
+func (w directives) set(d entropy.Directives) (resumed bool) {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	resumed = w.state.drain && !d.Drain
@@ -89,7 +89,7 @@ func (w wishes) set(d entropy.Directives) (resumed bool) {
 }
 
 // stops returns the stop directives among ids.
-func (w wishes) stops(ids []entropy.AssignmentID) []entropy.StopDirective {
+func (w directives) stops(ids []entropy.AssignmentID) []entropy.StopDirective {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	var list []entropy.StopDirective
@@ -101,7 +101,7 @@ func (w wishes) stops(ids []entropy.AssignmentID) []entropy.StopDirective {
 	return list
 }
 
-func (w wishes) version() uint64 {
+func (w directives) version() uint64 {
 	w.state.mu.Lock()
 	defer w.state.mu.Unlock()
 	return w.state.known
@@ -406,7 +406,7 @@ func (s *session) renew(ctx context.Context, held []entropy.Held, d entropy.Dire
 	}
 }
 
-// directives waits for the fabric's wishes to change and obeys them at once.
+// directives waits for the control plane's directives to change and obeys them at once.
 func (s *session) directives() {
 	wait := newBackoff()
 	for s.awaitPoll(s.polls.directives) {

@@ -106,22 +106,22 @@ func (s *Server) connect(w *response, r *http.Request, other io.ReadWriteCloser)
 	go func() {
 		defer close(back)
 		defer shut()
-		_, _ = io.Copy(conn, &lively{other, idle}) // the ends of a tunnel find out by themselves
+		_, _ = io.Copy(conn, &idleReader{other, idle}) // the ends of a tunnel find out by themselves
 	}()
-	_, _ = io.Copy(other, &lively{buffered, idle})
+	_, _ = io.Copy(other, &idleReader{buffered, idle})
 	shut()
 	<-back
 	return nil
 }
 
-// lively is a reader that puts off the end of an idle tunnel.
-type lively struct {
+// idleReader resets a tunnel's idle timer after each read.
+type idleReader struct {
 	io.Reader
 	idle *time.Timer
 }
 
 // Read reads, and notes that something came.
-func (l *lively) Read(p []byte) (int, error) {
+func (l *idleReader) Read(p []byte) (int, error) {
 	n, err := l.Reader.Read(p)
 	if n > 0 {
 		l.idle.Reset(tunnelIdle)

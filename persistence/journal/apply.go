@@ -111,7 +111,7 @@ func (t *tx) updateJobs(nets []*net) error {
 func (n *net) continues(before *net) bool {
 	a, b := before.last.job, n.last.job
 	return n.last.no == before.last.no+1 && n.expected == before.expected &&
-		a.version == b.version && a.state == b.state && a.same == b.same && (a.same || a.turning == b.turning)
+		a.version == b.version && a.state == b.state && a.same == b.same && (a.same || a.schedulingColumns == b.schedulingColumns)
 }
 
 // updateRun changes count rows as it changes the first.

@@ -13,11 +13,11 @@ import (
 // jobRow is a row of the table job with what belongs to it in job_spec, job_label
 // and job_record, without the ordinal.
 type jobRow struct {
-	id      string
-	version uint64
-	state   string
-	turning      // columns that seldom change
-	same    bool // turning is as it was
+	id                string
+	version           uint64
+	state             string
+	schedulingColumns      // columns that seldom change
+	same              bool // schedulingColumns are unchanged
 
 	// Only of a new job: columns that never change.
 	name, queue, tenant, handler string
@@ -31,16 +31,16 @@ type jobRow struct {
 	record string // "": none at this version
 }
 
-// turning are the columns of a job that only some of its events change.
-type turning struct {
+// schedulingColumns are the columns of a job that only some of its events change.
+type schedulingColumns struct {
 	held, excluded, retried  bool
 	blocked                  bool
 	priority                 int
 	eligible, wake, finished any // int64 milliseconds, or nil
 }
 
-func turningOf(j *entropy.Job) turning {
-	return turning{held: j.Held, excluded: len(j.Excluded) > 0, retried: j.Retried(), blocked: j.Blocked, priority: j.Priority(), eligible: milli(j.EligibleAt), wake: milliOrNil(j.WakeAt()), finished: milli(j.FinishedAt)}
+func turningOf(j *entropy.Job) schedulingColumns {
+	return schedulingColumns{held: j.Held, excluded: len(j.Excluded) > 0, retried: j.Retried(), blocked: j.Blocked, priority: j.Priority(), eligible: milli(j.EligibleAt), wake: milliOrNil(j.WakeAt()), finished: milli(j.FinishedAt)}
 }
 
 // recordEvery is how many events of a job at most lie between two of its records, and
@@ -55,7 +55,7 @@ func wantsRecord(j *entropy.Job, before uint64) bool {
 // newJobRow makes the row of a job after a change. Before is the job before it,
 // nil if that is not known.
 func newJobRow(j, before *entropy.Job, expected uint64) (*jobRow, error) {
-	row := &jobRow{id: string(j.ID), version: j.Version, state: string(j.State), turning: turningOf(j)}
+	row := &jobRow{id: string(j.ID), version: j.Version, state: string(j.State), schedulingColumns: turningOf(j)}
 	if wantsRecord(j, expected) {
 		record, err := j.EncodeRecord()
 		if err != nil {
@@ -66,7 +66,7 @@ func newJobRow(j, before *entropy.Job, expected uint64) (*jobRow, error) {
 	if expected == 0 {
 		return row, row.addSpec(j)
 	}
-	row.same = before != nil && row.turning == turningOf(before)
+	row.same = before != nil && row.schedulingColumns == turningOf(before)
 	return row, nil
 }
 

@@ -158,7 +158,7 @@ func (p *repair) keepState(no int64, name string) error {
 
 // stateOf reads an entity from the old tables.
 func (p *repair) stateOf(no int64, name string) (*rebuilt, string, error) {
-	e := &rebuilt{life: newLife(name), no: no, name: name, based: true}
+	e := &rebuilt{replayState: newLife(name), no: no, name: name, based: true}
 	if e.job != nil {
 		s, err := storedJob(p.ctx, p.old, no)
 		if err != nil || s == nil {
@@ -177,7 +177,7 @@ func (p *repair) stateOf(no int64, name string) (*rebuilt, string, error) {
 		return nil, "", errors.Join(err, errors.New("it has no row"))
 	}
 	e.version = uint64(num(row[1]))
-	return e, "", e.life.begin(str(row[0]), "")
+	return e, "", e.replayState.begin(str(row[0]), "")
 }
 
 // copyBatch copies one batch, if all of it is as it was written.
@@ -264,7 +264,7 @@ func (p *repair) rebuild() error {
 
 // rebuilt is an entity that is made again.
 type rebuilt struct {
-	life
+	replayState
 	no      int64
 	name    string
 	version uint64
@@ -273,7 +273,7 @@ type rebuilt struct {
 
 // begin takes an entity from the state that it had when its events were removed.
 func (p *repair) begin(no int64, name string) (*rebuilt, error) {
-	e := &rebuilt{life: newLife(name), no: no, name: name}
+	e := &rebuilt{replayState: newLife(name), no: no, name: name}
 	row, err := p.w.one(p.ctx, "SELECT version, record FROM base WHERE no=?", no)
 	if err != nil || row == nil {
 		return e, err
@@ -289,7 +289,7 @@ func (p *repair) begin(no int64, name string) (*rebuilt, error) {
 			record, e.version = s.record, s.recorded
 		}
 	}
-	return e, e.life.begin(record, spec)
+	return e, e.replayState.begin(record, spec)
 }
 
 // copyBases copies what is left of entities whose events were removed, and makes those

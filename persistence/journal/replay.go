@@ -10,7 +10,7 @@ import (
 
 // replay rebuilds one entity from its events.
 type replay struct {
-	life
+	replayState
 	no       int64
 	name     string
 	version  uint64
@@ -26,7 +26,7 @@ type replay struct {
 // begin starts the replay of an entity: from nothing, or from its state when events of it
 // were removed.
 func (v *verifier) begin(no int64, name string) error {
-	p := &replay{life: newLife(name), no: no, name: name}
+	p := &replay{replayState: newLife(name), no: no, name: name}
 	v.replay = p
 	spec := ""
 	if p.job != nil {
@@ -61,7 +61,7 @@ func (v *verifier) begin(no int64, name string) error {
 	if p.job != nil && p.recorded == p.version && record != p.record {
 		v.problem(0, name, "its record is stored as %s, its state at that version is %s", p.record, record)
 	}
-	if err := p.life.begin(record, spec); err != nil || p.known < p.version {
+	if err := p.replayState.begin(record, spec); err != nil || p.known < p.version {
 		p.broken = true
 		v.problem(0, name, "its state at version %d, before which its events were removed, is not there: %v", p.version, err)
 	}
@@ -83,7 +83,7 @@ func (p *replay) apply(v *verifier, row []driver.Value) error {
 	case p.job != nil:
 		err = p.applyJob(e)
 	default:
-		err = p.life.apply(e)
+		err = p.replayState.apply(e)
 	}
 	p.version, p.lastSeq, p.based = version, seq, false
 	if err != nil {

@@ -71,7 +71,7 @@ func (p *repair) nameOf(no int64) (name string) {
 // salvage makes an entity whose stored state cannot be read from its events, as far as they
 // are whole. It returns nil when nothing is left of it.
 func (p *repair) salvage(no int64, name string) (e *rebuilt, spec string, err error) {
-	e = &rebuilt{life: newLife(name), no: no, name: name, based: true}
+	e = &rebuilt{replayState: newLife(name), no: no, name: name, based: true}
 	const sql = "SELECT seq, ?, version, type, body, crc FROM event WHERE entity=? AND version > ? ORDER BY version"
 	var broken error
 	for _, c := range []*conn{p.w.conn, p.old} { // the saved events have a sound index

@@ -17,7 +17,7 @@ import (
 // children keeps apart the supervisor's own children: the leaders of runs, and
 // orphans that came to it as subreaper.
 type children struct {
-	ways
+	processTracker
 	spawner chan func()  // runs what it is given on one thread that never ends
 	mu      sync.RWMutex // held for reading from a fork to its entry in leaders
 	entries sync.Mutex
@@ -25,15 +25,15 @@ type children struct {
 	spool   string // the ID of the worker's, which is in the environment of all runs
 }
 
-// ways are how processes are followed on a system.
-type ways struct {
+// processTracker holds the OS-specific functions that track processes.
+type processTracker struct {
 	adopt func() error       // from then on the children of a dead child are this process's; nil: they are nobody's
 	await func(pid int)      // blocks until a leader has ended; it is not reaped
 	ended func(pid int) bool // reports whether a leader has ended and was not reaped
 }
 
-// plain are the ways of a system that has a table of processes, and not much more.
-var plain = ways{await: system.AwaitExit, ended: gone}
+// plain tracks processes on a system that offers little more than a process table.
+var plain = processTracker{await: system.AwaitExit, ended: gone}
 
 // gone reports whether a process has ended, though its entry may be left.
 func gone(pid int) bool {
@@ -44,13 +44,13 @@ func gone(pid int) bool {
 	return p.Ended
 }
 
-func newChildren(by ways) (*children, error) {
+func newChildren(by processTracker) (*children, error) {
 	if by.adopt != nil {
 		if err := by.adopt(); err != nil {
 			return nil, fmt.Errorf("become subreaper: %w", err)
 		}
 	}
-	c := &children{ways: by, spawner: make(chan func()), leaders: map[int]bool{}}
+	c := &children{processTracker: by, spawner: make(chan func()), leaders: map[int]bool{}}
 	go func() {
 		runtime.LockOSThread() // PR_SET_PDEATHSIG is about the thread that forked
 		for f := range c.spawner {

@@ -123,7 +123,7 @@ func OpenEngine(state string, log *slog.Logger) (*Engine, error) {
 	return openEngine(state, log, native)
 }
 
-func openEngine(state string, log *slog.Logger, by ways) (*Engine, error) {
+func openEngine(state string, log *slog.Logger, by processTracker) (*Engine, error) {
 	e := &Engine{log: log, idle: make(chan struct{}), closing: make(chan struct{}), removal: make(chan entropy.AssignmentID, 1024), consoles: newConsoles()}
 	e.patience, e.ceiling = hostPatience, ownCeiling()
 	var err error

@@ -14,7 +14,7 @@ import (
 // a dead process go to launchd, no process is ended with its parent, and there are no
 // control groups and no containers of this kernel.
 
-// native are the ways of this system.
+// native tracks processes on this system.
 var native = plain
 
 const readOnly = unix.MNT_RDONLY

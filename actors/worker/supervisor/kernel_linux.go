@@ -16,8 +16,8 @@ import (
 
 // This file has what the supervisor asks of Linux alone.
 
-// native are the ways of this system.
-var native = ways{
+// native tracks processes on this system.
+var native = processTracker{
 	adopt: func() error { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) },
 	await: awaitEnd, ended: leaderEnded,
 }

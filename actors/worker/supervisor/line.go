@@ -70,8 +70,8 @@ func memoryOf[T header | wishReply](v *T) []byte {
 }
 
 var (
-	// errBereft means that the parent died while it may have been carrying out the request.
-	errBereft = errors.New("the worker's launcher process was killed while starting this job")
+	// errLauncherDied means that the launcher died while it may have been carrying out the request.
+	errLauncherDied = errors.New("the worker's launcher process was killed while starting this job")
 	// errUnheard means that the parent died before it read the request.
 	errUnheard = errors.New("the worker's launcher process has exited")
 )
@@ -160,7 +160,7 @@ func (l *line) listen(begun func(child)) {
 			time.Sleep(restFor(min(len(l.starts), len(l.asked))))
 		}
 		if _, err = io.ReadFull(replies, memoryOf(&r.reply)); err != nil {
-			err = errBereft
+			err = errLauncherDied
 		}
 		if r.wish != nil && r.reply.Errno == 0 {
 			r.child.pid = r.reply.PID

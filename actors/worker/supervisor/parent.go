@@ -36,13 +36,13 @@ type parent struct {
 	waiting  atomic.Int64 // runs whose process is not started yet
 
 	mu     sync.Mutex
-	now    *household // nil before the first job
-	none   bool       // none can be started: the supervisor is the parent
-	warden warden     // for what the supervisor starts itself
+	now    *launcher // nil before the first job
+	none   bool      // none can be started: the supervisor is the parent
+	warden warden    // for what the supervisor starts itself
 }
 
-// household is one parent process and the runs that it started.
-type household struct {
+// launcher is a launcher process and the runs that it started.
+type launcher struct {
 	pid  int
 	line *line
 	gone chan struct{} // closed when the process has died, and its children have come to the supervisor
@@ -66,13 +66,13 @@ const startTick = 10 * time.Millisecond
 // fosterFlag makes a supervisor the parent process of jobs.
 const fosterFlag = "--foster"
 
-// start starts a process for a run. The household is nil when the supervisor itself
+// start starts a process for a run. The launcher is nil when the supervisor itself
 // is the parent.
-func (p *parent) start(w *wish, a *entropy.Assignment) (int, *household, error) {
+func (p *parent) start(w *wish, a *entropy.Assignment) (int, *launcher, error) {
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
 	p.mu.Lock()
-	h, err := p.household()
+	h, err := p.launcher()
 	if err != nil {
 		p.mu.Unlock()
 		return 0, nil, err
@@ -102,7 +102,7 @@ func (p *parent) start(w *wish, a *entropy.Assignment) (int, *household, error) 
 
 // born returns the process of a run whose parent has died, if it had started it; else 0.
 // Asked is when the start was requested, as [system.Process].Started counts time.
-func (p *parent) born(h *household, a entropy.AssignmentID, asked uint64) int {
+func (p *parent) born(h *launcher, a entropy.AssignmentID, asked uint64) int {
 	for end := time.Now().Add(killPatience); ; time.Sleep(time.Millisecond) {
 		halfway, ended := false, 0
 		for _, pid := range slices.DeleteFunc(childPIDs(), p.children.leads) { // without the next parent
@@ -124,7 +124,7 @@ func (p *parent) born(h *household, a entropy.AssignmentID, asked uint64) int {
 // startedLast reports whether a process without an environment to tell by, as one that exits,
 // is the one that the parent process had no time to report: it led a group in that parent's
 // session, began after the request, and is not known as another run's.
-func (h *household) startedLast(pid int, asked uint64) bool {
+func (h *launcher) startedLast(pid int, asked uint64) bool {
 	process, ok := system.ProcessOf(pid)
 	group, _ := unix.Getpgid(pid) // -1 on an error
 	session, _ := unix.Getsid(pid)
@@ -143,7 +143,7 @@ func (h *household) startedLast(pid int, asked uint64) bool {
 
 // reap collects a child of the process that has ended. An error means that it is the
 // supervisor's to collect.
-func (h *household) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
+func (h *launcher) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
 	for {
 		r := request{reap: pid}
 		switch err := h.ask(&r); {
@@ -159,9 +159,9 @@ func (h *household) reap(pid int) (unix.WaitStatus, unix.Rusage, error) {
 	}
 }
 
-// household returns the parent process that lives, started if need be, or nil. An error
+// launcher returns the running launcher, started if necessary, or nil. An error
 // is a shortage that may pass. The caller holds mu.
-func (p *parent) household() (*household, error) {
+func (p *parent) launcher() (*launcher, error) {
 	if p.now != nil {
 		select {
 		case <-p.now.gone:
@@ -187,7 +187,7 @@ func (p *parent) household() (*household, error) {
 }
 
 // found starts a parent process.
-func (p *parent) found() (*household, error) {
+func (p *parent) found() (*launcher, error) {
 	fds, err := socketPair()
 	if err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ func (p *parent) found() (*household, error) {
 	if err != nil {
 		return nil, errors.Join(err, unix.Close(fds[0]))
 	}
-	h := &household{pid: pid, gone: make(chan struct{}), running: map[entropy.AssignmentID]child{}}
+	h := &launcher{pid: pid, gone: make(chan struct{}), running: map[entropy.AssignmentID]child{}}
 	h.line = startLine(socket(fds[0]), h.enter)
 	go h.watch(p)
 	// It dies at its start if it cannot create its threads. A request that does nothing finds
@@ -217,7 +217,7 @@ func (p *parent) found() (*household, error) {
 }
 
 // watch notes the death of the process, and whom it concerned.
-func (h *household) watch(p *parent) {
+func (h *launcher) watch(p *parent) {
 	p.children.await(h.pid)
 	h.line.close()
 	h.mu.Lock()
@@ -241,14 +241,14 @@ func (h *household) watch(p *parent) {
 }
 
 // blames reports whether a job most likely killed the process, and others with it.
-func (h *household) blames(job entropy.JobID) bool {
+func (h *launcher) blames(job entropy.JobID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.guilty == job
 }
 
 // enter notes the start of a run.
-func (h *household) enter(c child) {
+func (h *launcher) enter(c child) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.running[c.AssignmentID] = c
@@ -256,7 +256,7 @@ func (h *household) enter(c child) {
 
 // leave notes the end of a run, and says what there is to say if it outlived the
 // parent process.
-func (h *household) leave(a *entropy.Assignment) string {
+func (h *launcher) leave(a *entropy.Assignment) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.running, a.AssignmentID)
@@ -279,7 +279,7 @@ func (h *household) leave(a *entropy.Assignment) string {
 }
 
 // ask makes a request. After an error the process is dead, and the supervisor has its children.
-func (h *household) ask(r *request) error {
+func (h *launcher) ask(r *request) error {
 	err := h.line.ask(r)
 	if err != nil {
 		h.end()
@@ -289,7 +289,7 @@ func (h *household) ask(r *request) error {
 
 // end makes sure of the death of a process that does not answer, and waits until its
 // children have come to the supervisor.
-func (h *household) end() {
+func (h *launcher) end() {
 	h.mu.Lock()
 	if !h.over {
 		_ = unix.Kill(h.pid, unix.SIGKILL)

@@ -42,7 +42,7 @@ type run struct {
 	mu     sync.Mutex
 	tree   *tree      // nil before the process exists
 	box    *box       // nil: it runs in no container
-	house  *household // nil: the supervisor is its parent
+	house  *launcher // nil: the supervisor is its parent
 	ended  bool       // the leader has ended: its outcome is settled
 	over   bool       // its slot is another's: what is in it is no business of this run
 	reason entropy.Reason
@@ -151,7 +151,7 @@ func (r *run) broken(c *entropy.Completion, err error) {
 	c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonWorkerError, cut(err.Error())
 	code := 0
 	switch {
-	case errors.Is(err, errBereft):
+	case errors.Is(err, errLauncherDied):
 		if c.Outcome, c.Reason = entropy.OutcomeStopped, entropy.ReasonContract; r.house.blames(r.item.Assignment.JobID) {
 			c.Outcome, c.Reason, c.Message = entropy.OutcomeFailed, entropy.ReasonExit, killedParent
 		}
@@ -271,7 +271,7 @@ func (r *run) spawn(b *slot) error {
 	r.memory = b.cgroup.remember()
 	r.memory.host = r.e.hostKills.lately()
 	pid, err := r.fork(p, attr, b, limits)
-	if errors.Is(err, errBereft) {
+	if errors.Is(err, errLauncherDied) {
 		r.killUnborn(b)
 	}
 	if err != nil {
@@ -335,7 +335,7 @@ func (r *run) fork(p program, attr *syscall.ProcAttr, b *slot, limits bounds) (i
 	}
 	beginIn(attr, int(b.cgroup.dir.Fd()))
 	pid, err := r.e.children.fork(start)
-	if err == nil || errors.Is(err, errBereft) || usedUp(err) {
+	if err == nil || errors.Is(err, errLauncherDied) || usedUp(err) {
 		return pid, err
 	}
 	beginIn(attr, -1)

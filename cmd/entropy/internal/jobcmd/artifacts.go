@@ -60,8 +60,8 @@ type attemptFlags struct {
 	original bool
 }
 
-// leaving is what one job left.
-type leaving struct {
+// jobFiles lists one job's artifacts.
+type jobFiles struct {
 	job     entropy.JobID
 	ref     string // how a hint names the job
 	folder  string // below the directory to write to; "" for the only job
@@ -75,8 +75,8 @@ type leaving struct {
 
 // leavingOf returns what a job left: its result, or the files of an attempt. Of a
 // job that did not succeed it is the newest attempt that left any.
-func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
-	l := leaving{job: j.ID, ref: cli.JobRef(j), attempt: attempt, deleted: j.FilesDeletedAt != nil}
+func leavingOf(j *entropy.Job, attempt int) (jobFiles, error) {
+	l := jobFiles{job: j.ID, ref: cli.JobRef(j), attempt: attempt, deleted: j.FilesDeletedAt != nil}
 	if attempt == 0 && j.State != entropy.Succeeded {
 		for i := range j.Attempts {
 			if len(j.Attempts[i].Artifacts) > 0 {
@@ -96,12 +96,12 @@ func leavingOf(j *entropy.Job, attempt int) (leaving, error) {
 	return l, err
 }
 
-// singleLeaving returns what a job left that is no array, for a retried member what its retry did.
-func singleLeaving(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, which attemptFlags) (leaving, error) {
+// singleJobFiles returns what a job left that is no array, for a retried member what its retry did.
+func singleJobFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, which attemptFlags) (jobFiles, error) {
 	if !which.original && which.attempt == 0 {
 		retry, err := followMember(ctx, service, j)
 		if err != nil {
-			return leaving{}, err
+			return jobFiles{}, err
 		}
 		if retry != j {
 			a.Notef("job %s was retried; using the files of job %s (%s)", j.ID, retry.ID, retry.State)
@@ -116,12 +116,12 @@ func singleLeaving(ctx context.Context, a *cli.App, service cli.Client, j *entro
 	return l, err
 }
 
-// leavings returns what the jobs left, for an array what each of its members did.
-func leavings(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, which attemptFlags) ([]leaving, error) {
+// listFiles returns what the jobs left, for an array what each of its members did.
+func listFiles(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, which attemptFlags) ([]jobFiles, error) {
 	attempt := which.attempt
 	if j.Array == nil {
-		l, err := singleLeaving(ctx, a, service, j, which)
-		return []leaving{l}, err
+		l, err := singleJobFiles(ctx, a, service, j, which)
+		return []jobFiles{l}, err
 	}
 	members, err := ArrayMembers(ctx, service, j.ID)
 	if err != nil {
@@ -133,7 +133,7 @@ func leavings(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Jo
 			return nil, err
 		}
 	}
-	list := make([]leaving, len(members))
+	list := make([]jobFiles, len(members))
 	failed := 0
 	for i, m := range current {
 		if m.State != entropy.Succeeded && m.Attempt > 0 || attempt != 0 { // a listing names no attempts
@@ -178,7 +178,7 @@ func listArtifacts(ctx context.Context, a *cli.App, arg string, which attemptFla
 	if err != nil {
 		return err
 	}
-	all, err := leavings(ctx, a, service, j, which)
+	all, err := listFiles(ctx, a, service, j, which)
 	if err != nil {
 		return err
 	}
@@ -214,9 +214,9 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, wh
 	if err != nil {
 		return err
 	}
-	var all []leaving
+	var all []jobFiles
 	for _, j := range jobs {
-		ls, err := leavings(ctx, a, service, j, which)
+		ls, err := listFiles(ctx, a, service, j, which)
 		if err != nil {
 			return err
 		}
@@ -233,7 +233,7 @@ func getArtifacts(ctx context.Context, a *cli.App, dir string, args []string, wh
 	if err := choose(all, names); err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(l leaving) bool { return len(l.files) == 0 })
+	all = slices.DeleteFunc(all, func(l jobFiles) bool { return len(l.files) == 0 })
 	if len(all) == 0 {
 		a.Notef("job %s has no artifacts", cli.JobRef(jobs[0]))
 		return nil
@@ -293,7 +293,7 @@ func leftFile(ctx context.Context, service cli.Client, jobs []*entropy.Job, name
 
 // choose leaves of all files those of the names; all of them for no name. A name
 // that nothing has is an error.
-func choose(all []leaving, names []string) error {
+func choose(all []jobFiles, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -319,7 +319,7 @@ func choose(all []leaving, names []string) error {
 }
 
 // total returns the number of files and of their bytes.
-func total(all []leaving) (files int, bytes int64) {
+func total(all []jobFiles) (files int, bytes int64) {
 	for _, l := range all {
 		files += len(l.files)
 		for _, f := range l.files {

@@ -46,7 +46,7 @@ type arrival struct {
 
 // fetch downloads files into dir, and prints the paths. What cannot be written or
 // is damaged costs no other file; it ends the command with an error after all.
-func fetch(ctx context.Context, a *cli.App, service cli.Client, dir string, all []leaving) error {
+func fetch(ctx context.Context, a *cli.App, service cli.Client, dir string, all []jobFiles) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("create output directory: %w", err)
 	}
@@ -122,7 +122,7 @@ func (f *fetcher) tell(stop context.CancelCauseFunc) error {
 }
 
 // job downloads the files of one job.
-func (f *fetcher) job(ctx context.Context, l *leaving) error {
+func (f *fetcher) job(ctx context.Context, l *jobFiles) error {
 	many := true
 	for at := 0; at < len(l.files); {
 		err := f.retry.Do(ctx, func() error {
@@ -149,7 +149,7 @@ const maxNamed = 50
 
 // many downloads files of a job from at on in one stream, and moves at on with each
 // that has arrived.
-func (f *fetcher) many(ctx context.Context, l *leaving, at *int) error {
+func (f *fetcher) many(ctx context.Context, l *jobFiles, at *int) error {
 	q, end := entropy.ArtifactQuery{JobID: l.job, Attempt: l.attempt, Skip: *at}, len(l.files)
 	if l.chosen {
 		q.Skip, end = 0, min(end, *at+maxNamed)
@@ -186,7 +186,7 @@ func (f *fetcher) many(ctx context.Context, l *leaving, at *int) error {
 }
 
 // single downloads one file of a job's result.
-func (f *fetcher) single(ctx context.Context, l *leaving, at *int) error {
+func (f *fetcher) single(ctx context.Context, l *jobFiles, at *int) error {
 	content, _, err := f.service.OpenArtifact(ctx, l.job, l.files[*at].Name)
 	if entropy.ErrorCode(err) == entropy.CodeNotFound { // it was pruned, and the other jobs' files may not be
 		f.deliver(l, *at).done <- err
@@ -209,7 +209,7 @@ func broken(name string, err error) error {
 }
 
 // deliver queues a file to be told of once it is written.
-func (f *fetcher) deliver(l *leaving, at int) *arrival {
+func (f *fetcher) deliver(l *jobFiles, at int) *arrival {
 	file := l.files[at]
 	w := &arrival{file: file, path: filepath.Join(l.folder, filepath.FromSlash(file.Name)), done: make(chan error, 1)}
 	select {
@@ -223,7 +223,7 @@ func (f *fetcher) deliver(l *leaving, at int) *arrival {
 
 // receive takes the content of a file. An error means that it broke off; any other
 // trouble is that of the file alone.
-func (f *fetcher) receive(l *leaving, at int, content io.Reader) error {
+func (f *fetcher) receive(l *jobFiles, at int, content io.Reader) error {
 	file := &l.files[at]
 	if file.Size > smallFile {
 		f.flush()

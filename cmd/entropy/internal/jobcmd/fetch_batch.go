@@ -18,11 +18,11 @@ import (
 
 // FetchBatch downloads the files of a job, or of an array's members, into one directory.
 func FetchBatch(ctx context.Context, a *cli.App, service cli.Client, j *entropy.Job, dir string) error {
-	all, err := leavings(ctx, a, service, j, attemptFlags{})
+	all, err := listFiles(ctx, a, service, j, attemptFlags{})
 	if err != nil {
 		return err
 	}
-	var wanted []leaving
+	var wanted []jobFiles
 	taken := map[string]string{} // by name, the hash of what the directory will have
 	inherited := sync.OnceValue(func() map[version]bool { return inheritedVersions(ctx, a, service, j) })
 	for _, l := range all {
@@ -108,7 +108,7 @@ func inheritedVersions(ctx context.Context, a *cli.App, service cli.Client, j *e
 			continue
 		}
 		todo = append(todo, up.Spec.After...)
-		left, _ := leavings(ctx, &quiet, service, up, attemptFlags{})
+		left, _ := listFiles(ctx, &quiet, service, up, attemptFlags{})
 		for _, l := range left {
 			for _, file := range l.files {
 				versions[version{file.Name, file.SHA256}] = true

@@ -22,7 +22,7 @@ func keptPart(name string, file *entropy.Artifact) string {
 }
 
 // mayResume reports whether an earlier download may have left all or part of a large file.
-func (f *fetcher) mayResume(l *leaving, at int) bool {
+func (f *fetcher) mayResume(l *jobFiles, at int) bool {
 	file := &l.files[at]
 	if file.Size < resumableFile || f.fresh == file || !entropy.ValidSHA256(file.SHA256) {
 		return false
@@ -36,7 +36,7 @@ func (f *fetcher) mayResume(l *leaving, at int) bool {
 }
 
 // resume completes a file from what is here and moves at on, or notes that it must be downloaded whole.
-func (f *fetcher) resume(ctx context.Context, l *leaving, at *int) error {
+func (f *fetcher) resume(ctx context.Context, l *jobFiles, at *int) error {
 	file := &l.files[*at]
 	name := filepath.Join(l.folder, filepath.FromSlash(file.Name))
 	part := keptPart(name, file)
@@ -72,7 +72,7 @@ func (f *fetcher) isComplete(name string, file *entropy.Artifact) bool {
 
 // continuePart downloads the rest of a kept part, and reports whether the file is in place. An
 // error means that the download broke off again.
-func (f *fetcher) continuePart(ctx context.Context, l *leaving, file *entropy.Artifact, part string) (bool, error) {
+func (f *fetcher) continuePart(ctx context.Context, l *jobFiles, file *entropy.Artifact, part string) (bool, error) {
 	info, err := f.root.Lstat(part)
 	if l.attempt != 0 || err != nil || !info.Mode().IsRegular() || info.Size() > file.Size {
 		return false, nil //nolint:nilerr // there is nothing to continue

@@ -129,7 +129,7 @@ func (w *waiter) noteRetried(ctx context.Context, j *entropy.Job) {
 }
 
 // noteLeftovers warns of files in the directories of retried members that are not their results.
-func noteLeftovers(a *cli.App, dir string, all []leaving) {
+func noteLeftovers(a *cli.App, dir string, all []jobFiles) {
 	var extra []string
 	for _, l := range all {
 		if !l.retried {
@@ -152,7 +152,7 @@ func noteLeftovers(a *cli.App, dir string, all []leaving) {
 }
 
 // noteMissing warns if members of an array have not succeeded, so that their results are missing or partial.
-func noteMissing(a *cli.App, array *entropy.Job, list []leaving, members []*entropy.Job) {
+func noteMissing(a *cli.App, array *entropy.Job, list []jobFiles, members []*entropy.Job) {
 	var indexes []string
 	succeeded := 0
 	for i, m := range members {

@@ -9,8 +9,8 @@ import (
 	"github.com/entropy-fabric/entropy"
 )
 
-// life is an entity as its events make it. One of its fields is set.
-type life struct {
+// replayState is an entity rebuilt from its events. One of its fields is set.
+type replayState struct {
 	job      *entropy.Job
 	worker   *entropy.Worker
 	token    *entropy.Token
@@ -19,20 +19,20 @@ type life struct {
 
 // newLife returns an entity before its first event. Of a kind that this program does not
 // know nothing is set.
-func newLife(name string) life {
+func newLife(name string) replayState {
 	switch kind, id := entropy.SplitEntity(name); kind {
 	case entropy.KindJob:
-		return life{job: &entropy.Job{ID: entropy.JobID(id)}}
+		return replayState{job: &entropy.Job{ID: entropy.JobID(id)}}
 	case entropy.KindWorker:
-		return life{worker: &entropy.Worker{ID: entropy.WorkerID(id)}}
+		return replayState{worker: &entropy.Worker{ID: entropy.WorkerID(id)}}
 	case entropy.KindToken:
-		return life{token: new(entropy.Token)}
+		return replayState{token: new(entropy.Token)}
 	}
-	return life{document: entropy.NewDocument(name)}
+	return replayState{document: entropy.NewDocument(name)}
 }
 
 // apply follows one event.
-func (l *life) apply(e entropy.Event) error {
+func (l *replayState) apply(e entropy.Event) error {
 	switch {
 	case l.job != nil:
 		d, err := entropy.DecodeJobEvent(e)
@@ -55,7 +55,7 @@ func (l *life) apply(e entropy.Event) error {
 }
 
 // record returns the state, of a job without its spec.
-func (l *life) record() (string, error) {
+func (l *replayState) record() (string, error) {
 	switch {
 	case l.job != nil:
 		b, err := l.job.EncodeRecord()
@@ -69,7 +69,7 @@ func (l *life) record() (string, error) {
 }
 
 // begin takes the state from a record.
-func (l *life) begin(record, spec string) (err error) {
+func (l *replayState) begin(record, spec string) (err error) {
 	switch {
 	case l.job != nil:
 		l.job, err = entropy.DecodeJob([]byte(record), []byte(spec))
