@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/format/human"
 )
 
 // Attempt is one run of a handler. Term may be called from any goroutine.
@@ -99,9 +100,4 @@ func fail(c *entropy.Completion, err error) {
 }
 
 // Cut shortens a message to [entropy.MaxMessage] bytes.
-func Cut(s string) string {
-	if len(s) <= entropy.MaxMessage {
-		return s
-	}
-	return s[:entropy.MaxMessage-3] + "..."
-}
+func Cut(s string) string { return human.Ellipsis(s, entropy.MaxMessage) }
