@@ -18,6 +18,7 @@ export CGO_ENABLED := 1
 # The tests that rewrite a generated file when they are given a flag, and
 # otherwise fail if it is stale.
 GENERATED_REPO := ^Test(Aliases|Requirements)$$
+GENERATED_NAMES := ^TestExported$$
 GENERATED_JOBS := ^TestLifecycleDoc$$
 GENERATED_CLI := ^TestTheReferenceIsFresh$$
 GENERATED_API := ^TestOpenAPI
@@ -137,14 +138,16 @@ console: setup ## build the web console from its source
 screenshots: console bin/entropy ## regenerate the screenshots in docs/images: a small lab runs for some minutes
 	./scripts/screenshots
 
-generate: setup ## regenerate aliases.go, openapi.yaml, the command reference and the pages on states and requirements
+generate: setup ## regenerate aliases.go, api/exported.txt, openapi.yaml, the command reference and the pages on states and requirements
 	go test ./internal/testing/repocheck -run '$(GENERATED_REPO)' -update
+	go test ./internal/tools/compat -run '$(GENERATED_NAMES)' -update
 	go test ./api/jobs -run '$(GENERATED_JOBS)' -update
 	go test ./cmd/entropy -run '$(GENERATED_CLI)' -rewrite
 	go test ./cluster/api -run '$(GENERATED_API)' -update
 
 verify-generated: setup ## fail when a generated document is stale
 	go test -count 1 ./internal/testing/repocheck -run '$(GENERATED_REPO)'
+	go test -count 1 ./internal/tools/compat -run '$(GENERATED_NAMES)'
 	go test -count 1 ./api/jobs -run '$(GENERATED_JOBS)'
 	go test -count 1 ./cmd/entropy -run '$(GENERATED_CLI)'
 	go test -count 1 ./cluster/api -run '$(GENERATED_API)'
