@@ -106,6 +106,14 @@ func startOnMembers(t *testing.T, h *hosts) {
 
 func sumWithMPICH(t *testing.T, h *hosts) {
 	c, program := h.client(), h.compileSum("mpicc.mpich")
+	// MPICH 4.0 can hang in MPI_Finalize over TCP (pmodels/mpich#6596). With equal boot IDs its
+	// ranks talk through shared memory. Its launcher still crosses the network.
+	const bootID = "/proc/sys/kernel/random/boot_id"
+	h.bed.Sh("cat %s >boot_id", bootID)
+	for _, host := range h.all {
+		host.Sh("mount --bind boot_id %s", bootID)
+		defer host.Sh("umount %s", bootID)
+	}
 	id := h.submit(c, firstStarts("mpiexec.hydra "+program+" 6"))
 	h.untilState(c, id, entropy.Succeeded)
 	if want := fmt.Sprintf("3 processes begin with round 0\nthe sum is %d\n", ringSum()); h.output(id, 1) != want {
