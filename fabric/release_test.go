@@ -1,6 +1,7 @@
 package fabric_test
 
 import (
+	"cmp"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -11,41 +12,48 @@ import (
 	"github.com/entropy-fabric/entropy/internal/testing/testbed"
 )
 
-// proves P-4 (upgrades): a worker of the release before works with today's control plane, and
-// today's worker with a control plane of the release before: jobs get their input, and leave
+// proves P-4 (upgrades): a worker of each earlier release works with today's control plane, and
+// today's worker with a control plane of each earlier release: jobs get their input, and leave
 // output and files; one is canceled while it runs.
 func TestReleaseBefore(t *testing.T) {
 	t.Parallel()
-	today, before := program.Entropy(t), program.Previous(t)
-	for name, with := range map[string]struct{ control, worker string }{"old worker": {today, before}, "old control plane": {before, today}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			dir := t.TempDir()
-			data := filepath.Join(dir, "control")
-			control := testbed.Start(t, exec.Command(with.control, "control", "--data", data, "--listen", "127.0.0.1:0",
-				"--no-gossip", "--no-bus", "--no-discovery"))
-			url := control.URL()
-			testbed.Start(t, exec.Command(with.worker, "worker", "--server", url, "--data", filepath.Join(dir, "worker"),
-				"--token-file", filepath.Join(data, fabric.WorkerTokenFile), "--name", "w", "--slots", "4", "--no-gossip", "--no-discovery"))
-			l := &lab{t: t, dir: dir, url: url}
-			c := l.client()
-			sleeper := l.submit(c, entropy.JobSpec{Command: []string{"sleep", "1000"}})
-			var jobs []entropy.JobID
-			for range 6 {
-				jobs = append(jobs, l.submit(c, entropy.JobSpec{Command: []string{"sh", "-c", "echo hello | tee $ENTROPY_ARTIFACT_DIR/out"}, Artifacts: []string{"*"}}))
-			}
-			for _, id := range jobs {
-				j := l.untilState(c, id, entropy.Succeeded)
-				log, err := c.Log(t.Context(), entropy.LogQuery{JobID: id, Stream: "stdout"})
-				if err != nil || string(log.Data) != "hello\n" || len(j.Artifacts) != 1 || j.Artifacts[0].Size != 6 {
-					t.Errorf("job %s wrote %q, %v, and left %+v", id, log.Data, err, j.Artifacts)
-				}
-			}
-			l.untilState(c, sleeper, entropy.Running)
-			if _, err := c.Cancel(t.Context(), sleeper, entropy.Operation{}); err != nil {
-				t.Error(err)
-			}
-			l.untilState(c, sleeper, entropy.Canceled)
-		})
+	for _, commit := range program.Releases {
+		for _, old := range []string{"worker", "control"} {
+			t.Run(old+" of "+commit, func(t *testing.T) {
+				t.Parallel()
+				with := map[string]string{old: program.Previous(t, commit)}
+				runMixed(t, cmp.Or(with["control"], program.Entropy(t)), cmp.Or(with["worker"], program.Entropy(t)))
+			})
+		}
 	}
+}
+
+// runMixed runs jobs with a control plane and a worker of two programs.
+func runMixed(t *testing.T, controlProgram, workerProgram string) {
+	dir := t.TempDir()
+	data := filepath.Join(dir, "control")
+	control := testbed.Start(t, exec.Command(controlProgram, "control", "--data", data, "--listen", "127.0.0.1:0",
+		"--no-gossip", "--no-bus", "--no-discovery"))
+	url := control.URL()
+	testbed.Start(t, exec.Command(workerProgram, "worker", "--server", url, "--data", filepath.Join(dir, "worker"),
+		"--token-file", filepath.Join(data, fabric.WorkerTokenFile), "--name", "w", "--slots", "4", "--no-gossip", "--no-discovery"))
+	l := &lab{t: t, dir: dir, url: url}
+	c := l.client()
+	sleeper := l.submit(c, entropy.JobSpec{Command: []string{"sleep", "1000"}})
+	var jobs []entropy.JobID
+	for range 6 {
+		jobs = append(jobs, l.submit(c, entropy.JobSpec{Command: []string{"sh", "-c", "echo hello | tee $ENTROPY_ARTIFACT_DIR/out"}, Artifacts: []string{"*"}}))
+	}
+	for _, id := range jobs {
+		j := l.untilState(c, id, entropy.Succeeded)
+		log, err := c.Log(t.Context(), entropy.LogQuery{JobID: id, Stream: "stdout"})
+		if err != nil || string(log.Data) != "hello\n" || len(j.Artifacts) != 1 || j.Artifacts[0].Size != 6 {
+			t.Errorf("job %s wrote %q, %v, and left %+v", id, log.Data, err, j.Artifacts)
+		}
+	}
+	l.untilState(c, sleeper, entropy.Running)
+	if _, err := c.Cancel(t.Context(), sleeper, entropy.Operation{}); err != nil {
+		t.Error(err)
+	}
+	l.untilState(c, sleeper, entropy.Canceled)
 }

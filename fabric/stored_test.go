@@ -8,9 +8,13 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/failover/link"
+	"github.com/entropy-fabric/entropy/internal/failover/plane"
+	"github.com/entropy-fabric/entropy/persistence/backup"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -26,10 +30,7 @@ func TestOpensWhatWasStored(t *testing.T) {
 	for _, release := range releases {
 		t.Run(release.Name(), func(t *testing.T) {
 			t.Parallel()
-			from, dir := filepath.Join("testdata", "stored", release.Name()), t.TempDir()
-			if out, err := exec.Command("tar", "--no-same-owner", "-xzf", filepath.Join(from, "data.tar.gz"), "-C", dir).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
+			from, dir := filepath.Join("testdata", "stored", release.Name()), unpackStored(t, release.Name(), "data.tar.gz")
 			c, err := fabric.OpenControl(t.Context(), fabric.ControlConfig{DataDir: filepath.Join(dir, "cp"), Listen: "127.0.0.1:0", Bus: fabric.BusConfig{Off: true}})
 			if err != nil {
 				t.Fatal(err)
@@ -92,5 +93,90 @@ func TestOpensWhatWasStored(t *testing.T) {
 				t.Errorf("%v\n%s", err, r.String())
 			}
 		})
+	}
+}
+
+// unpackStored unpacks an archive of testdata/stored into a new directory.
+func unpackStored(t *testing.T, release, archive string) string {
+	t.Helper()
+	dir, file := t.TempDir(), filepath.Join("testdata", "stored", release, archive)
+	if out, err := exec.Command("tar", "--no-same-owner", "-xzf", file, "-C", dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return dir
+}
+
+// eachStoredPair runs a test on each release that has left the files of a pair; see scripts/stored.
+func eachStoredPair(t *testing.T, test func(t *testing.T, dir string)) {
+	archives, err := filepath.Glob("testdata/stored/*/pair.tar.gz")
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("no stored pair: %v", err)
+	}
+	for _, archive := range archives {
+		release := filepath.Base(filepath.Dir(archive))
+		t.Run(release, func(t *testing.T) { test(t, unpackStored(t, release, "pair.tar.gz")) })
+	}
+}
+
+// proves P-4 (upgrades): the encrypted backup of an earlier release restores, and a job in it runs
+// with the tree of files that the release stored: its link and its executable file.
+func TestRestoresStoredEncryptedBackup(t *testing.T) {
+	t.Parallel()
+	eachStoredPair(t, func(t *testing.T, dir string) {
+		l := &lab{t: t, dir: t.TempDir(), listen: "127.0.0.1:0", ttl: time.Minute, env: []string{"NO_DISCOVERY=1"}}
+		restoreInto(t, backup.Location{Place: dir + "/encrypted", KeyFile: dir + "/backup.key"}, l.path("control"))
+		l.startControl()
+		l.worker("w", 1)
+		c := l.client()
+		if _, err := c.Release(t.Context(), "project", entropy.Operation{ID: entropy.NewID()}); err != nil {
+			t.Fatal(err)
+		}
+		j := l.until(c, "project", "its end", func(j *entropy.Job) bool { return j.State.Terminal() })
+		log, err := c.Log(t.Context(), entropy.LogQuery{JobID: j.ID, Stream: "stdout"})
+		if err != nil || j.State != entropy.Succeeded || string(log.Data) != "Grüße\n" {
+			t.Errorf("the job is %s and wrote %q: %v", j.State, log.Data, err)
+		}
+	})
+}
+
+// proves P-4 (upgrades): the planes of an earlier release's pair keep their roles and their witness,
+// and no field of their records is lost when they are written again.
+func TestReadsStoredPair(t *testing.T) {
+	t.Parallel()
+	eachStoredPair(t, func(t *testing.T, dir string) {
+		fields := func(file string) (all map[string]any) {
+			t.Helper()
+			if b, err := os.ReadFile(file); err != nil || json.Unmarshal(b, &all) != nil {
+				t.Fatalf("%s: %q, %v", file, b, err)
+			}
+			return all
+		}
+		witness := fields(filepath.Join(dir, "witness", link.WitnessFile))["id"]
+		for name, role := range map[string]string{"a": "primary", "b": "standby"} {
+			r, err := plane.ReadRecord(filepath.Join(dir, name))
+			if err != nil || r == nil || string(r.Role) != role || r.Witness != witness {
+				t.Fatalf("the %s has the record %+v, %v; the witness is %v", role, r, err, witness)
+			}
+			again := t.TempDir()
+			if err := r.Write(again); err != nil {
+				t.Fatal(err)
+			}
+			now := fields(filepath.Join(again, plane.RecordFile))
+			for field, was := range fields(filepath.Join(dir, name, plane.RecordFile)) {
+				if !reflect.DeepEqual(now[field], was) {
+					t.Errorf("the %s's %s is %v, was %v", role, field, now[field], was)
+				}
+			}
+		}
+	})
+}
+
+// proves P-4 (upgrades): an unencrypted backup that fcf6d0ad made restores.
+func TestRestoresStoredBackup(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	restoreInto(t, backup.Location{Place: unpackStored(t, "fcf6d0ad", "data.tar.gz") + "/backup"}, dir)
+	if j, err := openQuiet(t, dir).Service().Job(t.Context(), "done-1"); err != nil || j.State != entropy.Succeeded || j.Number != 1 {
+		t.Errorf("the job is %+v, %v", j, err)
 	}
 }

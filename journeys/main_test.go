@@ -2,10 +2,12 @@ package journeys
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -120,12 +122,31 @@ func fillStage(dir string) error {
 	return nil
 }
 
-// addReleases adds the binaries of the earlier releases to files, except in make test.
+// addReleases adds to files the binaries of the earlier releases that the selected scripts require.
 func addReleases(files map[string]string) error {
 	if testenv.Tier() == testenv.TierQuick {
 		return nil
 	}
+	flag.Parse()
+	_, pattern, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
+	selected, err := regexp.Compile(pattern)
+	if err != nil || strings.Contains(pattern, "/") { // several tests with their own subtests
+		selected = regexp.MustCompile("")
+	}
+	var scripts []byte
+	for name, from := range files {
+		if name, ok := strings.CutSuffix(name, ".txtar"); ok && selected.MatchString(name) {
+			script, err := os.ReadFile(from)
+			if err != nil {
+				return err
+			}
+			scripts = append(scripts, script...)
+		}
+	}
 	for _, commit := range program.Releases {
+		if !strings.Contains(string(scripts), "\nrelease "+commit) {
+			continue
+		}
 		file, err := program.OfRelease(commit)
 		if err == nil {
 			files["bin/entropy-"+commit] = file

@@ -8,25 +8,23 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // Releases are the commits of the earlier releases, the oldest first.
-var Releases = []string{Release, "38b9197"}
-
-// Release is the commit whose program [Previous] builds: the oldest release.
-const Release = "9d1e97c"
+var Releases = []string{"9d1e97c", "38b9197", "fcf6d0ad"}
 
 // ErrNoHistory means that a release cannot be built because its commit is not available.
 var ErrNoHistory = errors.New("an earlier release cannot be built without the git history; run git fetch --unshallow in a clone")
 
-// Previous returns the entropy binary of [Release]. It makes the test an integration test.
-func Previous(t testing.TB) string {
+// Previous returns the entropy binary of one of [Releases]. It makes the test an integration test.
+func Previous(t testing.TB, commit string) string {
 	t.Helper()
 	testenv.Integration(t)
-	file, err := OfRelease(Release)
+	file, err := OfRelease(commit)
 	if errors.Is(err, ErrNoHistory) {
 		testenv.Missing(t, "%v", err)
 	}
@@ -44,6 +42,18 @@ func OfRelease(commit string) (string, error) {
 		return "", err
 	}
 	file := filepath.Join(cache, "entropy-tests", "entropy-"+commit)
+	// Tests that need the same release wait for one build.
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return "", err
+	}
+	lock, err := os.Create(file + ".lock")
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return "", err
+	}
 	if _, err := os.Stat(file); err == nil {
 		return file, nil
 	}
@@ -61,11 +71,9 @@ func OfRelease(commit string) (string, error) {
 	return file, nil
 }
 
-// buildTree builds the program of an archived tree. Several may do so at once.
+// buildTree builds the program of an archived tree. It passes the compiler no flags,
+// like [Build], so that SQLite and the other dependencies come from Go's cache.
 func buildTree(tree []byte, file string) error {
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
 	dir, err := os.MkdirTemp(filepath.Dir(file), "build-")
 	if err != nil {
 		return err
@@ -73,7 +81,7 @@ func buildTree(tree []byte, file string) error {
 	defer os.RemoveAll(dir)
 	for _, c := range [][]string{{"tar", "-x"}, {"go", "build", "-buildvcs=false", "-ldflags=-s", "-o", "entropy", "./cmd/entropy"}} {
 		cmd := exec.Command(c[0], c[1:]...)
-		cmd.Dir, cmd.Stdin = dir, bytes.NewReader(tree)
+		cmd.Dir, cmd.Stdin, cmd.Env = dir, bytes.NewReader(tree), append(os.Environ(), fewCollections)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%s: %w: %s", strings.Join(c, " "), err, out)
 		}

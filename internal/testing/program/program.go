@@ -17,6 +17,9 @@ const Variable = "ENTROPY_TEST_PROGRAM"
 
 const source = "github.com/entropy-fabric/entropy/cmd/entropy"
 
+// fewCollections makes the compiler faster.
+const fewCollections = "GOGC=400"
+
 // Entropy returns the path of the binary.
 func Entropy(t testing.TB) string {
 	t.Helper()
@@ -59,6 +62,6 @@ func Build(to string, race bool, packages ...string) error {
 		packages = []string{source}
 	}
 	build := exec.Command("go", append(args, packages...)...)
-	build.Stderr, build.Env = os.Stderr, append(os.Environ(), "GOGC=400") // the compiler is faster with fewer collections
+	build.Stderr, build.Env = os.Stderr, append(os.Environ(), fewCollections)
 	return build.Run()
 }
