@@ -1,0 +1,121 @@
+package step_test
+
+import (
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/entropy-fabric/entropy/actors/worker/internal/step"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
+)
+
+// TestMain lets the test binary act as srun and scontrol, as a worker's program does.
+func TestMain(m *testing.M) {
+	if step.Wanted() {
+		os.Exit(step.Main())
+	}
+	os.Exit(leftovers.Run(m))
+}
+
+// newJob creates a batch job on one node with four CPUs and two GPUs.
+func newJob(t *testing.T, noRequeue bool) *step.Job {
+	t.Helper()
+	j := &step.Job{Dir: t.TempDir(), Workdir: t.TempDir(), Nodes: []step.Node{{Name: "n1", CPUs: 4, GPUs: 2}}, NoRequeue: noRequeue}
+	self, err := os.Executable()
+	if err == nil {
+		err = j.Create(self)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return j
+}
+
+// run runs a script of a job, and returns its output with the lines sorted, and its exit code.
+func run(t *testing.T, j *step.Job, script string) (string, int) {
+	t.Helper()
+	c := exec.CommandContext(await.Context(t, await.Limit), "/bin/sh", "-c", script)
+	c.Dir = j.Workdir
+	c.Env = []string{step.EnvDir + "=" + j.Dir, "PATH=" + j.Bin() + ":/usr/bin:/bin", "GORACE=" + os.Getenv("GORACE"),
+		"SLURM_JOB_ID=17", "SLURM_JOB_NODELIST=n1", "CUDA_VISIBLE_DEVICES=5,7"}
+	out, err := c.CombinedOutput()
+	if c.ProcessState == nil {
+		t.Fatal(err)
+	}
+	return strings.Join(slices.Sorted(strings.Lines(string(out))), ""), c.ProcessState.ExitCode()
+}
+
+func TestSrun(t *testing.T) {
+	for name, c := range map[string]struct {
+		script, want string
+		code         int
+	}{
+		"ranks":              {`srun -n2 sh -c 'echo $SLURM_PROCID/$SLURM_NTASKS $SLURM_GTIDS $SLURMD_NODENAME'`, "0/2 0,1 n1\n1/2 0,1 n1\n", 0},
+		"tasks of the job":   {`SLURM_NTASKS=3 srun echo x`, "x\nx\nx\n", 0},
+		"step numbers":       {`srun printenv SLURM_STEP_ID; srun printenv SLURM_STEP_ID`, "0\n1\n", 0},
+		"labels":             {`srun -n2 --label printf 'no newline'`, "0: no newline\n1: no newline\n", 0},
+		"input to all":       {`echo in | srun -n2 cat`, "in\nin\n", 0},
+		"input to one":       {`echo in | srun -n2 -l --input 1 cat`, "1: in\n", 0},
+		"output files":       {`srun -n2 -o out/%t printenv SLURM_PROCID; grep . out/*`, "out/0:0\nout/1:1\n", 0},
+		"truncate or append": {`echo a >f; srun -o f echo b; srun -o f --open-mode append echo c; cat f`, "b\nc\n", 0},
+		"a GPU for each":     {`srun -n2 -l --gpus-per-task 1 printenv CUDA_VISIBLE_DEVICES`, "0: 5\n1: 7\n", 0},
+		"overcommit":         {`srun -n5 --overcommit true`, "", 0},
+		"highest exit code": {`srun -n2 sh -c 'exit $((SLURM_PROCID + 3))'`,
+			"srun: error: n1: task 0: Exited with exit code 3\nsrun: error: n1: task 1: Exited with exit code 4\n", 4},
+		"kill on bad exit": {`srun -n2 --kill-on-bad-exit=1 sh -c 'test $SLURM_PROCID = 1 && exec sleep 600'`,
+			"srun: error: n1: task 0: Exited with exit code 1\nsrun: error: n1: task 1: Terminated\n", 143},
+		"signal": {`mkfifo up; srun sh -c 'echo >up; exec sleep 600' & read x <up; kill -TERM $!; wait $!`,
+			"srun: error: n1: task 0: Terminated\n", 143},
+		"missing program": {`srun absent`, "srun: error: n1: task 0: absent: command not found\n", 2},
+		// The second step runs while the first holds one GPU, so it gets the other.
+		"steps share the GPUs": {`mkfifo up end; srun --gpus 1 sh -c 'echo $CUDA_VISIBLE_DEVICES; echo >up; read x <end' &
+			read x <up; srun --gpus 1 printenv CUDA_VISIBLE_DEVICES; echo >end; wait`, "5\n7\n", 0},
+		// mkdir fails if two steps, each with all CPUs, overlap.
+		"steps take turns": {`for i in 1 2 3; do srun -c4 sh -c 'mkdir held && echo ran && rmdir held' & done; wait`, "ran\nran\nran\n", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if got, code := run(t, newJob(t, false), c.script); got != c.want || code != c.code {
+				t.Errorf("%s: exit %d, output %q; want %d, %q", c.script, code, got, c.code, c.want)
+			}
+		})
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	j := newJob(t, true)
+	for script, want := range map[string]string{
+		"srun":                         "no command given",
+		"srun -N2 true":                "needs 2 nodes, but the job has only 1",
+		"srun -n3 -c2 true":            "needs 6 on a node, but the job has 4",
+		"srun --gpus 3 true":           "needs 3 GPUs on a node, but the job has 2",
+		"srun -w n2 true":              "node n2 is not part of the job",
+		"srun -x n1 true":              "leave none of the job's nodes",
+		"srun -n2 --mpi=pmix true":     "start MPI programs with mpirun",
+		"srun --multi-prog conf":       "--multi-prog is not supported",
+		"srun --jobid 18 true":         "only in the job that it runs in",
+		"ENTROPY_BATCH=$PWD srun true": "names a job that has ended",
+		"scontrol requeue 17":          "submitted with --no-requeue",
+		"scontrol requeue 18":          "supports only show hostnames, and requeue of the job itself",
+	} {
+		if got, code := run(t, j, script); code == 0 || !strings.Contains(got, want) {
+			t.Errorf("%s: exit %d, output %q; want %q", script, code, got, want)
+		}
+	}
+	if j.WantsRequeue() {
+		t.Error("a refused requeue was recorded")
+	}
+}
+
+func TestScontrol(t *testing.T) {
+	j := newJob(t, false)
+	if got, code := run(t, j, "scontrol show hostnames; scontrol show hostname 'x[08-10]'"); code != 0 || got != "n1\nx08\nx09\nx10\n" {
+		t.Errorf("exit %d, host names %q", code, got)
+	}
+	if got, code := run(t, j, "scontrol requeue 17"); code != 0 || !j.WantsRequeue() {
+		t.Errorf("the requeue was not recorded: exit %d, %s", code, got)
+	}
+}
