@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
@@ -43,7 +44,7 @@ func TestCrowd(t *testing.T) {
 	converged(t, all, *crowd, limit)
 	t.Logf("%d members of profile %s converged in %s", *crowd, *crowdProfile, time.Since(begin).Round(time.Millisecond))
 	before, at := n.bytes.Load(), time.Now()
-	<-time.After(time.Duration(testenv.Count(1, 3)) * time.Second) // the time that is measured
+	await.Elapse(time.Duration(testenv.Count(1, 3)) * time.Second) // the time that is measured
 	t.Logf("at rest: %.0f bytes per second and node", float64(n.bytes.Load()-before)/time.Since(at).Seconds()/float64(*crowd))
 	converged(t, all, *crowd, limit)
 	for _, x := range all {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // loadedTTL is the lease in TestNoFalseLoss. The load lasts longer.
@@ -111,7 +112,7 @@ func TestLongCuts(t *testing.T) {
 		took := h.await(40*time.Second, name+" is not lost", func() bool { return h.state(name) == entropy.WorkerLost })
 		t.Logf("%s: LOST after %s", name, took)
 	}
-	<-time.After(*cutFor) // the time of the cut
+	await.Elapse(*cutFor)
 	close(over)
 	cuts.Wait()
 	h.all["w1"].Heal()

@@ -216,7 +216,8 @@ func TestDualHomedControl(t *testing.T) {
 	h.workerOn("w2")
 	both := func() bool { return h.seen("w1") && h.seen("w2") }
 	t.Logf("both there after %s", h.await(15*time.Second, "not both are there", both))
-	looks, away := 0, 0
+	looks, away, pace := 0, 0, time.NewTicker(100*time.Millisecond)
+	defer pace.Stop()
 	for end := time.Now().Add(12 * time.Second); time.Now().Before(end); looks++ { // three times what fast needs to miss one
 		if h.state("w1") != entropy.WorkerAlive || h.state("w2") != entropy.WorkerAlive {
 			t.Fatal("one of them was lost")
@@ -225,7 +226,7 @@ func TestDualHomedControl(t *testing.T) {
 			away++
 			h.await(10*time.Second, "who was late for a probe is not back", both)
 		}
-		<-time.After(100 * time.Millisecond)
+		<-pace.C
 	}
 	t.Logf("at %d of %d looks one of them was no member", away, looks)
 }
@@ -260,9 +261,9 @@ func (h *hosts) flap() {
 	h.t.Helper()
 	for range 3 {
 		h.all["w2"].Cut()
-		<-time.After(500 * time.Millisecond)
+		await.Elapse(500 * time.Millisecond)
 		h.all["w2"].Heal()
-		<-time.After(500 * time.Millisecond)
+		await.Elapse(500 * time.Millisecond)
 	}
 	h.await(20*time.Second, "w2 is not there after flapping", func() bool { return h.seen("w2") })
 }

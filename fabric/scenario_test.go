@@ -1,6 +1,7 @@
 package fabric_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -160,9 +161,7 @@ func TestControlDown(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 5*time.Second)
 	c := l.client()
-	for _, name := range []string{"w1", "w2"} {
-		l.worker(name, 4)
-	}
+	workers := []*labWorker{l.worker("w1", 4), l.worker("w2", 4)}
 	var ids []entropy.JobID
 	for i := range 8 {
 		ids = append(ids, l.submit(c, l.gated(fmt.Sprint("gate", i))))
@@ -171,10 +170,22 @@ func TestControlDown(t *testing.T) {
 		l.untilState(c, id, entropy.Running)
 	}
 	l.ctl.Kill()
+	back := time.Now().Add(l.ttl + byTier(time.Second, 15*time.Second))
 	for i := range ids[:6] {
 		l.open(fmt.Sprint("gate", i), 1)
 	}
-	<-time.After(byTier(7*time.Second, await.Scaled(20*time.Second)))
+	await.Until(t, "six jobs to end", func() bool {
+		running := map[string]bool{}
+		for _, w := range workers {
+			for _, pid := range w.pids("jobs") {
+				if script, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); bytes.Contains(script, []byte("/gate")) {
+					running[string(script)] = true
+				}
+			}
+		}
+		return len(running) <= 2
+	})
+	await.Elapse(time.Until(back)) // the outage is longer than a lease
 	l.startControl()
 	for _, id := range ids[:6] {
 		if j := l.untilState(c, id, entropy.Succeeded); j.Attempt != 1 || j.Losses != 0 {

@@ -97,12 +97,11 @@ func imageAgent(dir string) {
 		os.Exit(1)
 	}
 	go func() {
-		for {
+		for range time.Tick(5 * time.Millisecond) {
 			if _, err := os.Stat(filepath.Join(dir, "work", "a", "artifacts", "ready")); err == nil {
 				fmt.Println("ready")
 				return
 			}
-			<-time.After(5 * time.Millisecond)
 		}
 	}()
 	fmt.Println(n.Run(context.Background()))

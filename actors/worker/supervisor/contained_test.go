@@ -247,12 +247,7 @@ func containedContract(t *testing.T, e *Engine, rt *container.Runtime) {
 	it.Trust = boottime.Now() + 3*time.Second
 	begin(t, e, it)
 	awaitFile(t, e.root.Dir("a").Artifacts()+"/ready")
-	for end := it.Trust; boottime.Now() < end; {
-		if len(processesOf(e, "a")) == 0 {
-			break
-		}
-		<-time.After(5 * time.Millisecond)
-	}
+	await.Until(t, "the end of the job, or of its trust", func() bool { return len(processesOf(e, "a")) == 0 || boottime.Now() >= it.Trust })
 	if left := processesOf(e, "a"); len(left) > 0 {
 		t.Errorf("trust has ended, and processes %v run on", left)
 	}

@@ -115,3 +115,7 @@ func Context(t testing.TB, limit time.Duration) context.Context {
 	t.Cleanup(cancel)
 	return ctx
 }
+
+// Elapse lets d pass where time itself is the test's input: the length of an outage, the delay of
+// a slow link, or the window of a measurement. It is never a way to wait for something to happen.
+func Elapse(d time.Duration) { time.Sleep(d) }

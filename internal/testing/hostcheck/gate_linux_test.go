@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
 // gate forwards TCP connections to a target, and can make it look absent, frozen or slow.
@@ -64,7 +66,7 @@ func (g *gate) copy(to, from net.Conn) {
 		}
 		g.mu.Unlock()
 		if g.slow.Load() {
-			<-time.After(slowDelay) // the fault itself, not a wait of the test
+			await.Elapse(slowDelay)
 		}
 		if _, failed := to.Write(b[:n]); err != nil || failed != nil {
 			return

@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path"
@@ -351,15 +352,65 @@ func TestSizeAndHabits(t *testing.T) {
 				if !s.test && lines > maxFuncLines {
 					y.report(n.Pos(), "%s has %d lines, at most %d are allowed", n.Name.Name, lines, maxFuncLines)
 				}
-			case *ast.SelectorExpr:
-				if x, ok := n.X.(*ast.Ident); ok && s.test && x.Name == "time" && n.Sel.Name == "Sleep" {
-					y.report(n.Pos(), "a test does not sleep: wait on a signal, or poll with a deadline")
-				}
 			}
 			return true
 		})
+		if s.test {
+			for _, pos := range sleeps(s.file) {
+				y.report(pos, "a test does not sleep: wait on a signal, or poll with a deadline; see package await")
+			}
+		}
 	}
 	y.done(t)
+}
+
+// sleeps returns where a file uses time.Sleep, or receives from time.After other than in a select
+// with another case. A file that imports synctest may do the latter, because its time is virtual.
+func sleeps(file *ast.File) (found []token.Pos) {
+	isTime := func(e ast.Node, name string) bool {
+		s, ok := e.(*ast.SelectorExpr)
+		return ok && types.ExprString(s) == "time."+name
+	}
+	virtual := slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == `"testing/synctest"` })
+	timeouts := map[ast.Node]bool{}
+	ast.Inspect(file, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.SelectStmt:
+			for _, c := range n.Body.List {
+				timeouts[c.(*ast.CommClause).Comm] = len(n.Body.List) > 1
+			}
+		case *ast.UnaryExpr:
+			if call, ok := n.X.(*ast.CallExpr); ok && n.Op == token.ARROW && isTime(call.Fun, "After") && !virtual {
+				found = append(found, n.Pos())
+			}
+		case *ast.SelectorExpr:
+			if isTime(n, "Sleep") {
+				found = append(found, n.Pos())
+			}
+		}
+		return !timeouts[n]
+	})
+	return found
+}
+
+func TestSleepsAreFound(t *testing.T) {
+	for body, want := range map[string]int{
+		`func f() { time.Sleep(d) }`:                                  1,
+		`func f() { <-time.After(d) }`:                                1,
+		`func f() { select { case <-time.After(d): } }`:               1,
+		`func f() { select { case <-c: <-time.After(d); default: } }`: 1,
+		`func f() { select { case <-c: case <-time.After(d): } }`:     0,
+		`func f() { limit := time.After(d); g(limit) }`:               0,
+		`import "testing/synctest"; func f() { <-time.After(d) }`:     0,
+	} {
+		file, err := parser.ParseFile(token.NewFileSet(), "", "package p; "+body, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := len(sleeps(file)); got != want {
+			t.Errorf("%s: %d sleeps, want %d", body, got, want)
+		}
+	}
 }
 
 // The words are put together here so that this file does not hold them.
