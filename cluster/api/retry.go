@@ -38,13 +38,17 @@ func (s *Server) mayChangeRetries(ctx context.Context, r *entropy.BulkRequest) e
 
 // mayChangeRetry checks one job, given as the caller sees it.
 func (s *Server) mayChangeRetry(ctx context.Context, j *entropy.Job, c *entropy.RetryChanges) error {
+	spec := j.Spec
+	spec.Env = maps.Clone(spec.Env)
+	for _, own := range []string{entropy.EnvIndex, entropy.EnvSchedule, entropy.EnvScheduledAt, entropy.EnvFiredBy} {
+		delete(spec.Env, own) // the control plane set it, and it is no secret
+	}
 	// Replacing the values is not enough for an array: a later retry combines the array's own
 	// variables with the setup and project of this one.
-	if array := j.OriginalArray(); array != "" && slices.Contains(slices.Collect(maps.Values(j.Spec.Env)), redact.Hidden) {
+	if array := j.OriginalArray(); array != "" && slices.Contains(slices.Collect(maps.Values(spec.Env)), redact.Hidden) {
 		return entropy.Errorf(entropy.CodeInvalid, "the environment variables of array %s are hidden because another user set them", array).
 			WithHint("retry it without --setup, --project and --env, or copy it with entropy clone and give each variable a value")
 	}
-	spec := j.Spec
 	c.Apply(&spec)
 	return cmp.Or(noneHidden(&spec), s.checkSecrets(ctx, &spec))
 }

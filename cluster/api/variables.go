@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 
@@ -16,9 +17,10 @@ import (
 // maxRetries bounds how far back it is looked who set the variables of a retried job.
 const maxRetries = 100
 
-// hasSet reports whether the caller has set the variables of a job. Who runs another's job
-// again has not; a schedule's jobs have those of who made it.
+// hasSet reports whether the caller set all variables of a job: the caller submitted it, or wrote
+// its schedule, and made every retry that changed them.
 func (s *Server) hasSet(ctx context.Context, j *entropy.Job) bool {
+	who := entropy.PrincipalFrom(ctx).String()
 	for range maxRetries {
 		if j.Spec.RetryOf == "" {
 			break
@@ -27,12 +29,14 @@ func (s *Server) hasSet(ctx context.Context, j *entropy.Job) bool {
 		if err != nil || old.CreatedAt.After(j.CreatedAt) { // the original was pruned, and its ID may be in use again
 			return false
 		}
+		if changed := !maps.Equal(old.Spec.Env, j.Spec.Env); changed && (j.Principal != who || len(old.Spec.Env) == 0) {
+			return j.Principal == who
+		}
 		j = old
 	}
 	if j.Spec.RetryOf != "" {
 		return false
 	}
-	who := entropy.PrincipalFrom(ctx).String()
 	name, scheduled := j.Spec.Labels[entropy.LabelSchedule]
 	_, timed := j.Spec.Env[entropy.EnvScheduledAt]
 	_, fired := j.Spec.Env[entropy.EnvFiredBy]

@@ -41,9 +41,7 @@ func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 		}
 		var status entropy.Status // only it has the kinds of the workers' alarms
 		if slices.ContainsFunc(workers, func(w entropy.WorkerInfo) bool { return len(w.Alarms) > 0 }) {
-			if status, err = service.Status(ctx); err != nil {
-				return err
-			}
+			status, _ = service.Status(ctx) // without it, the list only lacks some notes
 		}
 		now := a.Now()
 		return cli.List(a, workers, func(ws []entropy.WorkerInfo) *cli.Table { return workerTable(ws, alarms.Of(&status), now) })

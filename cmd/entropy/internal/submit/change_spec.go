@@ -35,6 +35,9 @@ func changed(ctx context.Context, a *cli.App, f *Flags, old *entropy.Job, argv [
 	if n := old.Spec.Nodes; n != nil && !given.Changed("nodes") { // the flags about members need it
 		f.nodes = fmt.Sprintf("%d-%d", n.Fewest(), n.Most)
 	}
+	if f.saves.Interval != 0 && f.Spec.Handler == "" && !given.Changed("checkpoint-signal") { // --checkpoint would drop it
+		f.saves.Signal = old.Spec.Checkpoint.SignalName()
+	}
 	if f.Spec.Retry.LostTimeout != 0 && !given.Changed("no-retry") { // the timeout needs it
 		f.Spec.Retry.NoRetry = old.Spec.Retry.NoRetry
 	}

@@ -126,3 +126,18 @@ func TestChanged(t *testing.T) {
 		}
 	}
 }
+
+// proves that a new checkpoint interval keeps the job's signal.
+func TestChangedKeepsTheCheckpointSignal(t *testing.T) {
+	var f Flags
+	s := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.Register(s)
+	if err := s.Parse([]string{"--checkpoint", "--checkpoint-interval", "5m"}); err != nil {
+		t.Fatal(err)
+	}
+	old := &entropy.Job{Spec: entropy.JobSpec{Command: []string{"train"}, Checkpoint: &entropy.CheckpointPolicy{Signal: "USR2"}}}
+	sub, _, err := changed(t.Context(), &cli.App{Now: time.Now}, &f, old, nil)
+	if err != nil || sub.Spec.Checkpoint.SignalName() != "SIGUSR2" || sub.Spec.Checkpoint.Interval.D() != 5*time.Minute {
+		t.Errorf("%+v, %v", sub.Spec.Checkpoint, err)
+	}
+}
