@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -172,10 +173,5 @@ func (g *graph) prune(id entropy.JobID, at map[entropy.JobID]entropy.Standing) (
 func (g *graph) all() []entropy.JobID {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	ids := make([]entropy.JobID, 0, len(g.waiting))
-	for id := range g.waiting {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
+	return slices.Sorted(maps.Keys(g.waiting))
 }

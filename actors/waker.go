@@ -1,12 +1,12 @@
 package actors
 
 import (
-	"container/heap"
 	"log/slog"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/es"
+	"github.com/entropy-fabric/entropy/internal/minheap"
 )
 
 // wakes tells the waker when jobs want attention: a zero time means no more.
@@ -38,7 +38,7 @@ type waker struct {
 	now   func() time.Time
 	load  func(f func(id entropy.JobID, at time.Time) error) error
 	wake  func(entropy.JobID)
-	heap  wakeHeap
+	heap  minheap.Heap[wakeItem]
 	due   map[entropy.JobID]time.Time // the valid entry per job; others in the heap are stale
 	timer *time.Timer
 }
@@ -87,13 +87,13 @@ func (w *waker) set(id entropy.JobID, at time.Time) {
 		return
 	}
 	w.due[id] = at
-	heap.Push(&w.heap, wakeItem{id, at})
+	w.heap.Push(wakeItem{id, at})
 }
 
 func (w *waker) fire() {
 	now := w.now()
 	for len(w.heap) > 0 && !w.heap[0].at.After(now) {
-		i := heap.Pop(&w.heap).(wakeItem)
+		i := w.heap.Pop()
 		if !w.due[i.id].Equal(i.at) {
 			continue
 		}
@@ -104,7 +104,7 @@ func (w *waker) fire() {
 
 func (w *waker) arm(c *es.Context) {
 	for len(w.heap) > 0 && !w.due[w.heap[0].id].Equal(w.heap[0].at) {
-		heap.Pop(&w.heap)
+		w.heap.Pop()
 	}
 	if w.timer != nil {
 		w.timer.Stop()
@@ -115,16 +115,4 @@ func (w *waker) arm(c *es.Context) {
 	}
 }
 
-type wakeHeap []wakeItem
-
-func (h wakeHeap) Len() int           { return len(h) }
-func (h wakeHeap) Less(i, j int) bool { return h[i].at.Before(h[j].at) }
-func (h wakeHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *wakeHeap) Push(x any)        { *h = append(*h, x.(wakeItem)) }
-func (h *wakeHeap) Pop() any {
-	old := *h
-	last := old[len(old)-1]
-	old[len(old)-1] = wakeItem{}
-	*h = old[:len(old)-1]
-	return last
-}
+func (i wakeItem) Before(o wakeItem) bool { return i.at.Before(o.at) }

@@ -2,12 +2,12 @@ package action
 
 import (
 	"cmp"
-	"container/heap"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/minheap"
 )
 
 // Line is the line of actions that wait for their turns. It knows no clock: every
@@ -21,7 +21,7 @@ type Line struct {
 	all      map[entropy.ActionID]*entry
 	entities map[string]*queue
 	commands map[string]*command
-	later    laterHeap
+	later    minheap.Heap[moment]
 	place    uint64
 }
 
@@ -49,7 +49,7 @@ type queue struct {
 
 // command is what holds the actions of one command back.
 type command struct {
-	ready  readyHeap
+	ready  minheap.Heap[*entry]
 	tokens float64
 	at     time.Time // of tokens
 	failed int       // attempts in a row
@@ -226,10 +226,10 @@ func (l *Line) offer(e *entry, now time.Time) {
 	switch {
 	case !e.waits || e.heaped || e.placed && !l.mayGo(e):
 	case e.notBefore.After(now):
-		heap.Push(&l.later, moment{e, e.notBefore})
+		l.later.Push(moment{e, e.notBefore})
 	default:
 		e.heaped = true
-		heap.Push(&l.command(e.command).ready, e)
+		l.command(e.command).ready.Push(e)
 	}
 }
 
@@ -237,7 +237,7 @@ func (l *Line) offer(e *entry, now time.Time) {
 // a change can bring another turn. Each is out from then on.
 func (l *Line) Next(now time.Time) (turns []entropy.ActionID, again time.Time) {
 	for len(l.later) > 0 && !l.later[0].at.After(now) {
-		m := heap.Pop(&l.later).(moment)
+		m := l.later.Pop()
 		if l.all[m.e.id] == m.e && m.e.notBefore.Equal(m.at) {
 			l.line(m.e)
 			l.offer(m.e, now)
@@ -262,7 +262,7 @@ func (l *Line) run(name string, c *command, now time.Time, turns *[]entropy.Acti
 	for len(c.ready) > 0 {
 		e := c.ready[0]
 		if !e.waits || l.all[e.id] != e || !l.mayGo(e) || e.notBefore.After(now) {
-			heap.Pop(&c.ready)
+			c.ready.Pop()
 			if e.heaped = false; l.all[e.id] == e {
 				l.offer(e, now)
 			}
@@ -271,7 +271,7 @@ func (l *Line) run(name string, c *command, now time.Time, turns *[]entropy.Acti
 		if at := c.heldUntil(&rule, now); !at.Equal(now) {
 			return at
 		}
-		heap.Pop(&c.ready)
+		c.ready.Pop()
 		e.heaped, e.waits = false, false
 		l.leaves(e)
 		c.tokens--
@@ -317,24 +317,12 @@ func (c *command) fill(rule *entropy.CommandPolicy, now time.Time) {
 	c.at = now
 }
 
-// readyHeap has the most urgent on top, the oldest of them first.
-type readyHeap []*entry
-
-func (h readyHeap) Len() int { return len(h) }
-func (h readyHeap) Less(i, j int) bool {
-	if h[i].priority != h[j].priority {
-		return h[i].priority > h[j].priority
+// Before orders ready actions: the most urgent first, then the oldest.
+func (e *entry) Before(o *entry) bool {
+	if e.priority != o.priority {
+		return e.priority > o.priority
 	}
-	return h[i].place < h[j].place
-}
-func (h readyHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *readyHeap) Push(x any)   { *h = append(*h, x.(*entry)) }
-func (h *readyHeap) Pop() any {
-	old := *h
-	last := old[len(old)-1]
-	old[len(old)-1] = nil
-	*h = old[:len(old)-1]
-	return last
+	return e.place < o.place
 }
 
 // moment is when an action may be looked at again.
@@ -343,16 +331,4 @@ type moment struct {
 	at time.Time
 }
 
-type laterHeap []moment
-
-func (h laterHeap) Len() int           { return len(h) }
-func (h laterHeap) Less(i, j int) bool { return h[i].at.Before(h[j].at) }
-func (h laterHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *laterHeap) Push(x any)        { *h = append(*h, x.(moment)) }
-func (h *laterHeap) Pop() any {
-	old := *h
-	last := old[len(old)-1]
-	old[len(old)-1] = moment{}
-	*h = old[:len(old)-1]
-	return last
-}
+func (m moment) Before(o moment) bool { return m.at.Before(o.at) }

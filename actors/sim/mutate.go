@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/entropy-fabric/entropy"
@@ -107,9 +108,7 @@ func asLost(j *entropy.Job, id entropy.AssignmentID) *entropy.Job {
 
 func moreFailures(j *entropy.Job) *entropy.Job {
 	c := j.Clone()
-	if c.Spec.Retry.MaxAttempts == 0 {
-		c.Spec.Retry.MaxAttempts = entropy.DefaultMaxAttempts
-	}
+	c.Spec.Retry.MaxAttempts = cmp.Or(c.Spec.Retry.MaxAttempts, entropy.DefaultMaxAttempts)
 	c.Spec.Retry.MaxAttempts++
 	return c
 }

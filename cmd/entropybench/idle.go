@@ -13,6 +13,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // idleFor is how long a process is watched that has nothing to do: one whole long poll.
@@ -41,10 +42,8 @@ func idle(ctx context.Context, b *bench) error {
 		return err
 	}
 	for n := 0; n < b.workers; {
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, time.Second); err != nil {
+			return err
 		}
 		st, err := c.Status(ctx)
 		if err != nil {
@@ -64,10 +63,8 @@ func rest(ctx context.Context, name string, pid int) error {
 	var before time.Duration
 	for _, wait := range []time.Duration{idleFor / 2, idleFor} { // what its start has left to do is not meant
 		began, before = time.Now(), runTime(pid)
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, wait); err != nil {
+			return err
 		}
 	}
 	fmt.Printf("%-52s %9.2f %% of a core, %d MiB\n", name, 100*(runTime(pid)-before).Seconds()/time.Since(began).Seconds(), rss(pid))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/internal/tools/load"
 )
 
@@ -44,10 +45,8 @@ func inProcess(ctx context.Context, b *bench) error {
 	}
 	until("done")
 	for behind(ctx, c) {
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, 20*time.Millisecond); err != nil {
+			return err
 		}
 	}
 	until("bus, ledger and analyzer have it")

@@ -244,9 +244,7 @@ func (j *job) happened(all []analyzer.Observation, e *entropy.Event, attrs *jobA
 // of the worker, which has all kinds of jobs, only how.
 func (j *job) ended(all []analyzer.Observation, at time.Time, id, outcome string) []analyzer.Observation {
 	j.running = false
-	if outcome == "" {
-		outcome = "failed"
-	}
+	outcome = cmp.Or(outcome, "failed")
 	o := analyzer.Observation{Step: Attempt, Outcome: outcome, Alone: true}
 	if j.worker != "" {
 		o.Entity, o.Case = j.worker, j.worker+"/"+Attempt+"/"+id+"/"+j.assignment

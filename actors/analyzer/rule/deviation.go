@@ -1,6 +1,7 @@
 package rule
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -49,12 +50,8 @@ func readDeviation(e *entropy.Event) (*deviation, bool) {
 		d.At = e.TS
 	}
 	d.Examples = d.Examples[:min(len(d.Examples), maxCases)]
-	if d.Step == "" {
-		d.Step = e.Tags["step"]
-	}
-	if d.Channel == "" {
-		d.Channel = e.Tags["channel"]
-	}
+	d.Step = cmp.Or(d.Step, e.Tags["step"])
+	d.Channel = cmp.Or(d.Channel, e.Tags["channel"])
 	return d, true
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer"
 	"github.com/entropy-fabric/entropy/actors/analyzer/internal/lru"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/minheap"
 )
 
 // Bounds of what an engine remembers.
@@ -41,7 +42,7 @@ type Engine struct {
 	suggestRemedies bool
 
 	machines *lru.Map[machineKey, *machine]
-	holding  queue
+	holding  minheap.Heap[*machine]
 	counts   map[string]*count
 
 	spells *lru.Map[subject, *spell]

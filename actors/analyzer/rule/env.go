@@ -1,6 +1,7 @@
 package rule
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -132,9 +133,7 @@ func (v *visitor) Visit(n *ast.Node) {
 }
 
 func (v *visitor) bad(problem string) {
-	if v.problem == "" {
-		v.problem = problem
-	}
+	v.problem = cmp.Or(v.problem, problem)
 }
 
 // run evaluates a program. What goes wrong in it is an error, never a panic.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -290,12 +291,7 @@ func (e *Engine) Reset(rule, by string, t time.Time) (orders []Order, err error)
 }
 
 func (e *Engine) harmKeys() []harmKey {
-	var all []harmKey
-	for k := range e.harm {
-		all = append(all, k)
-	}
-	slices.SortFunc(all, func(a, b harmKey) int {
+	return slices.SortedFunc(maps.Keys(e.harm), func(a, b harmKey) int {
 		return cmp.Or(cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Command, b.Command), cmp.Compare(a.Kind, b.Kind))
 	})
-	return all
 }

@@ -2,7 +2,6 @@ package rule
 
 import (
 	"cmp"
-	"container/heap"
 	"slices"
 	"time"
 
@@ -77,7 +76,7 @@ func (e *Engine) match(r *Rule, d *deviation, v *env, t time.Time, live bool) []
 // fireDue fires what has been held long enough and has not recovered.
 func (e *Engine) fireDue(t time.Time, live bool) (orders []Order) {
 	for len(e.holding) > 0 && !t.Before(e.holding[0].due) {
-		m := heap.Pop(&e.holding).(*machine)
+		m := e.holding.Pop()
 		if now, ok := e.machines.Peek(m.key); ok && now == m && m.until.IsZero() { // else it was forgotten
 			orders = append(orders, e.held(m, live)...)
 		}
@@ -92,30 +91,14 @@ func (e *Engine) hold(m *machine) {
 			now, ok := e.machines.Peek(m.key)
 			return !ok || now != m
 		})
-		heap.Init(&e.holding)
+		e.holding.Init()
 	}
-	heap.Push(&e.holding, m)
+	e.holding.Push(m)
 }
 
-// queue is machines that hold, by when they are due.
-type queue []*machine
-
-func (q queue) Len() int      { return len(q) }
-func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q queue) Less(i, j int) bool {
-	a, b := q[i], q[j]
-	return cmp.Or(a.due.Compare(b.due), cmp.Compare(a.key.entity, b.key.entity), cmp.Compare(a.key.rule, b.key.rule)) < 0
-}
-
-// Push implements [heap.Interface].
-func (q *queue) Push(m any) { *q = append(*q, m.(*machine)) }
-
-// Pop implements [heap.Interface].
-func (q *queue) Pop() any {
-	m := (*q)[len(*q)-1]
-	(*q)[len(*q)-1] = nil
-	*q = (*q)[:len(*q)-1]
-	return m
+// Before orders the machines that hold by when they are due.
+func (m *machine) Before(o *machine) bool {
+	return cmp.Or(m.due.Compare(o.due), cmp.Compare(m.key.entity, o.key.entity), cmp.Compare(m.key.rule, o.key.rule)) < 0
 }
 
 // held decides about a machine whose time is over.
@@ -210,9 +193,7 @@ func (e *Engine) guard(r *Rule, s *entropy.Suggestion, t time.Time, live bool) (
 }
 
 func (e *Engine) lower(s *entropy.Suggestion, to entropy.RuleMode, because string) {
-	if s.Wanted == "" {
-		s.Wanted = s.Mode
-	}
+	s.Wanted = cmp.Or(s.Wanted, s.Mode)
 	s.Mode, s.Because = to, because
 }
 

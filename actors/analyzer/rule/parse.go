@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,12 +101,7 @@ func (r *reader) fields(n *yaml.Node, what string, known map[string]func(*yaml.N
 }
 
 func keys(m map[string]func(*yaml.Node)) []string {
-	var all []string
-	for k := range m {
-		all = append(all, k)
-	}
-	slices.Sort(all)
-	return all
+	return slices.Sorted(maps.Keys(m))
 }
 
 func kindOf(n *yaml.Node) string {

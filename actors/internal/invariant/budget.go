@@ -1,6 +1,8 @@
 package invariant
 
 import (
+	"cmp"
+
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/internal/tally"
 )
@@ -40,12 +42,8 @@ func (k *Checker) budgets(j *Job, d *entropy.JobEvent) {
 
 func limits(p *entropy.RetryPolicy) (failures, losses int) {
 	failures, losses = p.MaxAttempts, p.MaxLosses
-	if failures == 0 {
-		failures = entropy.DefaultMaxAttempts
-	}
-	if losses == 0 {
-		losses = entropy.DefaultMaxLosses
-	}
+	failures = cmp.Or(failures, entropy.DefaultMaxAttempts)
+	losses = cmp.Or(losses, entropy.DefaultMaxLosses)
 	if p.NoRetry {
 		failures = 1
 	}

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -61,9 +62,7 @@ func (x *explainer) noGPU(which string, n *need, matching []*node) bool {
 // kind returns the model of a GPU and its memory, in words.
 func kind(d *entropy.Device) string {
 	s := strings.TrimSpace(d.Model + " " + d.Profile)
-	if s == "" {
-		s = "one of unknown model"
-	}
+	s = cmp.Or(s, "one of unknown model")
 	if d.Memory > 0 {
 		s += " with " + gigabytes(d.Memory)
 	}

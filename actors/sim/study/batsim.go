@@ -1,6 +1,7 @@
 package study
 
 import (
+	"cmp"
 	"encoding/csv"
 	"io"
 	"slices"
@@ -32,9 +33,7 @@ func WriteBatsim(w io.Writer, jobs Workload, results []Result, cfg Config) error
 			success = "1"
 		}
 		estimate := j.Estimate
-		if estimate == 0 {
-			estimate = j.Runtime
-		}
+		estimate = cmp.Or(estimate, j.Runtime)
 		row := []string{j.ID, "w0", decimal(r.Submitted), strconv.Itoa(width(j)), decimal(estimate), success, decimal(r.Last), decimal(ran), decimal(r.End),
 			decimal(r.Last - r.Submitted), decimal(r.End - r.Submitted), plain(float64(r.End-r.Submitted) / float64(max(ran, time.Microsecond))), places[i]}
 		if err := out.Write(row); err != nil {

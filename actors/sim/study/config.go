@@ -51,15 +51,9 @@ const (
 
 func (c Config) withDefaults() Config {
 	if len(c.Fleet) == 0 {
-		if c.Workers == 0 {
-			c.Workers = 10
-		}
-		if c.Slots == 0 {
-			c.Slots = 1
-		}
-		if c.CPUs == 0 {
-			c.CPUs = entropy.Amount(c.Slots) * entropy.Unit
-		}
+		c.Workers = cmp.Or(c.Workers, 10)
+		c.Slots = cmp.Or(c.Slots, 1)
+		c.CPUs = cmp.Or(c.CPUs, entropy.Amount(c.Slots)*entropy.Unit)
 		c.Fleet = []Kind{{Count: c.Workers, Slots: c.Slots, CPUs: c.CPUs, GPUs: c.GPUs, Memory: c.Memory}}
 	}
 	c.Policy = cmp.Or(c.Policy, "fabric")
@@ -151,9 +145,7 @@ func ParseFleet(text string) (fleet []Kind, err error) {
 				return nil, fmt.Errorf("%q: %w", w, err)
 			}
 		}
-		if k.CPUs == 0 {
-			k.CPUs = entropy.Amount(k.Slots) * entropy.Unit
-		}
+		k.CPUs = cmp.Or(k.CPUs, entropy.Amount(k.Slots)*entropy.Unit)
 		fleet = append(fleet, k)
 	}
 	return fleet, nil

@@ -1,7 +1,7 @@
 package study
 
 import (
-	"container/heap"
+	"maps"
 	"runtime"
 	"slices"
 	"strconv"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/sim"
+	"github.com/entropy-fabric/entropy/internal/minheap"
 )
 
 // epoch is the wall clock at the start of every workload.
@@ -28,7 +29,7 @@ type run struct {
 	now     time.Duration
 	arrived int // jobs whose submission has come
 	over    int // that have ended
-	events  events
+	events  minheap.Heap[event]
 	seq     uint64
 	queued  int
 
@@ -142,7 +143,7 @@ func (r *run) wall() time.Time { return epoch.Add(r.now) }
 
 func (r *run) at(t time.Duration, kind eventKind, job int) uint64 {
 	r.seq++
-	heap.Push(&r.events, event{max(t, r.now), r.seq, kind, job})
+	r.events.Push(event{max(t, r.now), r.seq, kind, job})
 	return r.seq
 }
 
@@ -173,7 +174,7 @@ func (r *run) step() bool {
 		r.arrived++
 	}
 	for len(r.events) > 0 && r.events[0].at <= r.now {
-		r.happen(heap.Pop(&r.events).(event))
+		r.happen(r.events.Pop())
 	}
 	return true
 }
@@ -392,28 +393,10 @@ func number(id entropy.JobID) int {
 	return n
 }
 
-// events is a heap in the order of time, then of their making.
-type events []event
-
-func (h events) Len() int { return len(h) }
-func (h events) Less(i, j int) bool {
-	return h[i].at < h[j].at || h[i].at == h[j].at && h[i].seq < h[j].seq
-}
-func (h events) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *events) Push(x any)   { *h = append(*h, x.(event)) }
-func (h *events) Pop() any {
-	old := *h
-	last := old[len(old)-1]
-	*h = old[:len(old)-1]
-	return last
-}
+// Before orders events by time, then by creation.
+func (e event) Before(o event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
 
 // running returns the jobs that run, in order: maps have none.
 func (r *run) running() []int {
-	all := make([]int, 0, len(r.live))
-	for i := range r.live {
-		all = append(all, i)
-	}
-	slices.Sort(all)
-	return all
+	return slices.Sorted(maps.Keys(r.live))
 }

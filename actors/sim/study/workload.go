@@ -1,6 +1,7 @@
 package study
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -95,9 +96,7 @@ func estimate(d time.Duration) time.Duration {
 func (s Synthetic) Draw() Workload {
 	r := rand.New(rand.NewPCG(s.Seed, 0x7374756479))
 	median := s.Runtime
-	if median == 0 {
-		median = time.Minute
-	}
+	median = cmp.Or(median, time.Minute)
 	w := make(Workload, s.Jobs)
 	at := time.Duration(0)
 	for i := range w {

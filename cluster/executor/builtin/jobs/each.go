@@ -127,9 +127,7 @@ func (g *gathering) ask(ctx context.Context, entity string) (entropy.ForEachRepl
 		return reply, err
 	}
 	correlation := g.of.CorrelationID
-	if correlation == "" {
-		correlation = string(g.of.ID)
-	}
+	correlation = cmp.Or(correlation, string(g.of.ID))
 	envelope, err := json.Marshal(entropy.Event{ID: string(entropy.EachID(g.of.ID, entity)), TS: g.of.CreatedAt, Type: entropy.ActionRequestedType, EntityID: entity,
 		CorrelationID: correlation, CausationID: string(g.of.ID), Source: entropy.Source{System: "entropy"}, Tags: g.of.Tags, Attrs: attrs})
 	if err != nil {

@@ -5,6 +5,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -98,15 +99,9 @@ func (c *Command) describe() executor.Option {
 func (c *Command) prepare() error {
 	var errs []error
 	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	if c.Dir == "" {
-		c.Dir = "/"
-	}
-	if c.Grace == 0 {
-		c.Grace = entropy.Duration(5 * time.Second)
-	}
-	if c.Output == 0 {
-		c.Output = 16 << 10
-	}
+	c.Dir = cmp.Or(c.Dir, "/")
+	c.Grace = cmp.Or(c.Grace, entropy.Duration(5*time.Second))
+	c.Output = cmp.Or(c.Output, 16<<10)
 	if len(c.Argv) == 0 || !filepath.IsAbs(c.Argv[0]) || placeholder.MatchString(c.Argv[0]) {
 		wrong("argv must begin with the absolute path of a program")
 	}

@@ -139,9 +139,7 @@ func (t Target) validate() error {
 
 func (n *notifier) target(a *args) (string, *Target, error) {
 	name := a.To
-	if name == "" {
-		name = a.Suppl
-	}
+	name = cmp.Or(name, a.Suppl)
 	if name == "" && len(n.Targets) == 1 {
 		for name = range n.Targets {
 		}
@@ -295,9 +293,7 @@ func (n *notifier) slack(ctx context.Context, t *executor.Task, target *Target, 
 		body["thread_ts"] = a.Thread
 	}
 	api := target.API
-	if api == "" {
-		api = "https://slack.com/api"
-	}
+	api = cmp.Or(api, "https://slack.com/api")
 	res, err := n.post(ctx, strings.TrimSuffix(api, "/")+"/chat.postMessage", body, http.Header{"Authorization": {"Bearer " + token}})
 	if err != nil {
 		return nil, err

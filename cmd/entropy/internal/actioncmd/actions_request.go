@@ -235,10 +235,8 @@ func requestAction(ctx context.Context, a *cli.App, envelope json.RawMessage, f 
 	if err != nil {
 		return err
 	}
-	var result entropy.ActionResult
-	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		result, err = service.RequestAction(ctx, entropy.ActionRequest{Envelope: envelope})
-		return err
+	result, err := cli.Patiently(ctx, a, func() (entropy.ActionResult, error) {
+		return service.RequestAction(ctx, entropy.ActionRequest{Envelope: envelope})
 	})
 	if err != nil {
 		return err

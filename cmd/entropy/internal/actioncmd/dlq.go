@@ -30,11 +30,7 @@ func dlqListCommand(a *cli.App) *cobra.Command {
 	s.StringVar(&f.Command, "command", "", "filter by `COMMAND`")
 	s.IntVar(&f.Limit, "limit", 100, "list at most `N` dead letters, up to 1000")
 	s.StringVar(&f.Cursor, "cursor", "", "continue from the `CURSOR` that the previous page printed")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		page, err := service.DeadLetters(ctx, f)
 		if err != nil {
 			return err

@@ -107,11 +107,7 @@ func deadListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List dead letters, oldest first", Args: cli.Argument(0, 0, "")}
 	c.Flags().Int64Var(&after, "after", 0, "start after this `ID`")
 	c.Flags().IntVar(&limit, "limit", limit, "list at most `N` dead letters, up to 1000")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		in, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, in cli.Client, _ []string) error {
 		letters, err := in.DeadItems(ctx, after, limit)
 		if err != nil {
 			return err

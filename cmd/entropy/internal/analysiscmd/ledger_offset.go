@@ -2,6 +2,7 @@ package analysiscmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -91,9 +92,7 @@ func ledgerRows(ctx context.Context, in entropy.IngestService) (first, last uint
 			return 0, 0, err
 		case len(page.Entries) > 0:
 			last, step = page.Entries[0].Row, 2*step+1
-			if first == 0 {
-				first = last
-			}
+			first = cmp.Or(first, last)
 		case step < entropy.MaxIngest && step > 0:
 			step = 0
 		case step == 0:

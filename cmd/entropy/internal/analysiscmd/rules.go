@@ -1,6 +1,7 @@
 package analysiscmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -33,11 +34,7 @@ func rulesCommand(a *cli.App) *cobra.Command {
 
 func rulesListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List the active rules and how often they fired", Args: cli.Argument(0, 0, "")}
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		rules, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, rules cli.Client, _ []string) error {
 		r, err := rules.Rules(ctx)
 		if err != nil {
 			return err
@@ -48,11 +45,7 @@ func rulesListCommand(a *cli.App) *cobra.Command {
 
 func rulesShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show RULE", Short: "Show a rule's condition and counters", Args: cli.Argument(1, 1, "a rule name")}
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		rules, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, rules cli.Client, args []string) error {
 		r, err := rules.Rules(ctx)
 		if err != nil {
 			return err
@@ -75,9 +68,7 @@ func drawRules(a *cli.App, r *entropy.RuleReport) error {
 		a.Notef("the rules are still catching up with the ledger")
 	}
 	file := r.File
-	if file == "" {
-		file = "built-in rules"
-	}
+	file = cmp.Or(file, "built-in rules")
 	storm := fmt.Sprintf("%d of %d actions within %s", r.Storm.Within, r.Storm.AtMost, cli.Span(r.Storm.Window.D()))
 	if r.Storm.On {
 		storm = "STORM since " + cli.Stamp(r.Storm.Since) + ": every rule only suggests; " + storm

@@ -51,11 +51,7 @@ func suggestionsListCommand(a *cli.App) *cobra.Command {
 
 func suggestionsShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show ID", Short: "Show a suggestion and the anomaly that caused it", Args: cli.Argument(1, 1, "a suggestion ID")}
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		rules, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, rules cli.Client, args []string) error {
 		all, err := rules.Suggestions(ctx, entropy.SuggestionFilter{Limit: entropy.MaxBatch})
 		if err != nil {
 			return err

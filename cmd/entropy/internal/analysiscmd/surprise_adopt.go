@@ -17,11 +17,7 @@ func surpriseAdoptCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "adopt ENTITY STEP", Short: "Accept a step's current behavior as normal", Long: surpriseAdoptLong, Args: cli.Argument(2, 2, "the entity or the step"),
 		Example: "  entropy surprise adopt jobs:nightly-train attempt --reason 'twice the data'"}
 	c.Flags().StringVar(&reason, "reason", "", "record `TEXT` as the reason")
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		if err := service.Adopt(ctx, args[0], args[1], reason); err != nil {
 			return err
 		}

@@ -102,11 +102,7 @@ func listMutes(a *cli.App, all []entropy.EntropyMute) error {
 
 func surpriseMutesCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "mutes", Short: "List mutes", Args: cli.Argument(0, 0, "")}
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		all, err := service.Mutes(ctx)
 		if err != nil {
 			return err
@@ -117,11 +113,7 @@ func surpriseMutesCommand(a *cli.App) *cobra.Command {
 
 func surpriseUnmuteCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "unmute ID", Short: "Remove a mute", Args: cli.Argument(1, 1, "a mute ID")}
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		if err := service.Unmute(ctx, args[0]); err != nil {
 			return err
 		}

@@ -40,12 +40,9 @@ func caRotateCommand(a *cli.App) *cobra.Command {
 		Args:      cli.Argument(0, 1, "start or finish"),
 		ValidArgs: []string{string(entropy.AuthorityStart), string(entropy.AuthorityFinish)},
 	}
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		var state entropy.AuthorityState
+		var err error
 		if len(args) == 0 {
 			state, err = service.Authority(ctx)
 		} else {

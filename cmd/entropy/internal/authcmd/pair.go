@@ -30,11 +30,7 @@ func PairCommand(a *cli.App) *cobra.Command {
 		Example: "  entropy worker pair\n  entropy worker pair K7QX2-9MFTB3",
 		Args:    cli.Argument(0, 1, ""),
 	}
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		if len(args) == 0 {
 			waiting, err := service.Pairings(ctx)
 			if err != nil {

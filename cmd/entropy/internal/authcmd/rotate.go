@@ -35,11 +35,7 @@ func RotateKeyCommand(a *cli.App) *cobra.Command {
 		Args:  cli.Argument(0, 0, ""),
 	}
 	c.Flags().BoolVar(&noWait, "no-wait", false, "start the rotation or show its progress, without waiting")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		r, err := service.RotateKey(ctx)
 		for err == nil && !noWait && r.Stage != entropy.KeysSettled {
 			if retry.Sleep(ctx, rotationLook) != nil {

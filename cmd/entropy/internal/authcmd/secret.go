@@ -100,11 +100,7 @@ func askSecret(a *cli.App, name, file string) ([]byte, error) {
 
 func secretListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List secrets, without their values", Args: cli.Argument(0, 0, "")}
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		all, err := service.Secrets(ctx)
 		if err != nil {
 			return err
@@ -124,11 +120,7 @@ func secretShowCommand(a *cli.App) *cobra.Command {
 	var tenant string
 	c := &cobra.Command{Use: "show NAME", Short: "Show a secret's details, without its value", Args: cli.Argument(1, 1, "a name")}
 	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		if tenant == "" {
 			who, err := service.Session(ctx)
 			if err != nil {
@@ -153,11 +145,7 @@ func secretRemoveCommand(a *cli.App) *cobra.Command {
 	var tenant string
 	c := &cobra.Command{Use: "rm NAME", Short: "Delete a secret; running jobs keep its value", Args: cli.Argument(1, 1, "a name")}
 	c.Flags().StringVar(&tenant, "tenant", "", secretTenant)
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		s, err := service.RemoveSecret(ctx, args[0], tenant)
 		if err != nil {
 			return err

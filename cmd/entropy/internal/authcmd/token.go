@@ -90,11 +90,7 @@ func tokenCreateCommand(a *cli.App) *cobra.Command {
 
 func tokenListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List tokens, without their secrets", Args: cli.Argument(0, 0, "")}
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		tokens, err := service.Tokens(ctx)
 		if err != nil {
 			return err

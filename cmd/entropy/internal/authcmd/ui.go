@@ -1,6 +1,7 @@
 package authcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -85,9 +86,7 @@ func passOn(ctx context.Context, client *entropy.Client) (address string, wait f
 // that was printed has to do.
 func openBrowser(ctx context.Context, address string) {
 	program := map[string]string{"darwin": "open"}[runtime.GOOS]
-	if program == "" {
-		program = "xdg-open"
-	}
+	program = cmp.Or(program, "xdg-open")
 	if path, err := exec.LookPath(program); err == nil {
 		_ = exec.CommandContext(context.WithoutCancel(ctx), path, address).Start()
 	}

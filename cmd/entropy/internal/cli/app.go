@@ -77,6 +77,17 @@ func (a *App) Command(c *cobra.Command, run func(ctx context.Context, args []str
 	return c
 }
 
+// ClientCommand is like Command, but connects to the control plane first and passes the client to run.
+func (a *App) ClientCommand(c *cobra.Command, run func(ctx context.Context, service Client, args []string) error) *cobra.Command {
+	return a.Command(c, func(ctx context.Context, args []string) error {
+		service, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		return run(ctx, service, args)
+	})
+}
+
 // groupOnly is the annotation of a command that does nothing without a subcommand.
 const groupOnly = "group-only"
 

@@ -45,11 +45,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		id, op := entropy.WorkerID(args[0]), entropy.Operation{ID: entropy.NewID(), Reason: reason, Within: entropy.Duration(within)}
-		var info entropy.WorkerInfo
-		err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-			info, err = service.SetWorker(ctx, id, entropy.WorkerEvacuate, op)
-			return err
-		})
+		info, err := cli.Patiently(ctx, a, func() (entropy.WorkerInfo, error) { return service.SetWorker(ctx, id, entropy.WorkerEvacuate, op) })
 		if err != nil {
 			return err
 		}
@@ -62,11 +58,7 @@ func evacuateCommand(a *cli.App) *cobra.Command {
 }
 
 func findWorker(ctx context.Context, a *cli.App, service cli.Client, id entropy.WorkerID) (entropy.WorkerInfo, error) {
-	var workers []entropy.WorkerInfo
-	err := a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		workers, err = service.Workers(ctx)
-		return err
-	})
+	workers, err := cli.Patiently(ctx, a, func() ([]entropy.WorkerInfo, error) { return service.Workers(ctx) })
 	if err != nil {
 		return entropy.WorkerInfo{}, err
 	}

@@ -23,11 +23,7 @@ func filesUsageCommand(a *cli.App) *cobra.Command {
 	var tenant string
 	c := &cobra.Command{Use: "usage", Short: "Show a tenant's disk usage and its largest jobs", Args: cli.Argument(0, 0, "")}
 	c.Flags().StringVar(&tenant, "tenant", "", "show `TENANT` instead of your own")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		u, err := service.DiskUsage(ctx, tenant)
 		if err != nil {
 			return err

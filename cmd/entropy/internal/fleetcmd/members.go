@@ -20,11 +20,7 @@ func membersCommand(a *cli.App) *cobra.Command {
 // listMembers makes c the command that lists members, which has several spellings.
 func listMembers(a *cli.App, c *cobra.Command) *cobra.Command {
 	c.Short, c.Args = "List the cluster's nodes as seen by gossip", cli.Argument(0, 0, "")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		known, err := service.Members(ctx)
 		if err != nil {
 			return err

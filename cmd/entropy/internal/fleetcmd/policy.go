@@ -22,11 +22,7 @@ which jobs may preempt others. See also entropy queue and entropy tenant.`
 func policyCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "policy", Short: "Show and change the scheduling policy", Long: policyLong})
 	show := &cobra.Command{Use: "show", Aliases: []string{"ls", "list"}, Short: "Show the scheduling policy", Args: cli.Argument(0, 0, "")}
-	group.AddCommand(a.Command(show, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	group.AddCommand(a.ClientCommand(show, func(ctx context.Context, service cli.Client, _ []string) error {
 		p, err := service.Policy(ctx)
 		if err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const pruneLong = `Apply the retention rules now. The control plane also does this once a day. Without rules,
@@ -38,17 +39,11 @@ func pruneCommand(a *cli.App) *cobra.Command {
 	}
 	c.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what would be deleted, without deleting it")
 	c.Flags().BoolVar(&req.ClockIsRight, "clock-is-right", false, "confirm that the control plane's clock is correct after it has jumped by more than a day")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		r, err := service.Prune(ctx, req)
 		for err == nil && r.Running {
-			select {
-			case <-time.After(300 * time.Millisecond):
-			case <-ctx.Done():
-				return ctx.Err()
+			if err := retry.Sleep(ctx, 300*time.Millisecond); err != nil {
+				return err
 			}
 			r, err = service.Pruned(ctx)
 		}
@@ -104,11 +99,7 @@ func drawPruned(a *cli.App, r *entropy.PruneReport) error {
 func retentionCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "retention", Short: "Manage how long finished jobs are kept", Long: retentionLong})
 	show := &cobra.Command{Use: "show", Aliases: []string{"ls", "list"}, Short: "Show the retention rules", Args: cli.Argument(0, 0, "")}
-	group.AddCommand(a.Command(show, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	group.AddCommand(a.ClientCommand(show, func(ctx context.Context, service cli.Client, _ []string) error {
 		p, err := service.Policy(ctx)
 		if err != nil {
 			return err
@@ -219,11 +210,7 @@ func retentionRemoveCommand(a *cli.App) *cobra.Command {
 
 func pinCommand(a *cli.App, name, short string, pin bool) *cobra.Command {
 	c := &cobra.Command{Use: name + " JOB…", Short: short, Args: cli.Argument(1, -1, "JOB")}
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		ids, err := a.ResolveJobs(ctx, service, args)
 		if err != nil {
 			return err

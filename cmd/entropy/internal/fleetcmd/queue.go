@@ -21,11 +21,7 @@ stops its waiting jobs from starting; running jobs are not affected.`
 func queueCommand(a *cli.App) *cobra.Command {
 	group := a.Group(&cobra.Command{Use: "queue", Short: "Pause and limit queues", Long: queueLong})
 	ls := lsCommand("List paused or limited queues")
-	group.AddCommand(a.Command(ls, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	group.AddCommand(a.ClientCommand(ls, func(ctx context.Context, service cli.Client, _ []string) error {
 		p, err := service.Policy(ctx)
 		if err != nil {
 			return err

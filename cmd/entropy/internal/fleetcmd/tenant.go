@@ -27,11 +27,7 @@ func tenantCommand(a *cli.App) *cobra.Command {
 }
 
 func tenantListCommand(a *cli.App) *cobra.Command {
-	return a.Command(lsCommand("List tenants with their usage and quotas"), func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(lsCommand("List tenants with their usage and quotas"), func(ctx context.Context, service cli.Client, _ []string) error {
 		all, err := service.Tenants(ctx)
 		if err != nil {
 			return err
@@ -65,11 +61,7 @@ func tenantTable(all []entropy.TenantInfo) *cli.Table {
 
 func tenantShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show NAME", Short: "Show a tenant's usage and quotas", Args: cli.Argument(1, 1, "a tenant's name")}
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		all, err := service.Tenants(ctx)
 		if err != nil {
 			return err

@@ -27,11 +27,7 @@ type workerDetail struct {
 func workerShowCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "show NAME", Short: "Show a worker and its running jobs", Args: cli.Argument(1, 1, "a worker's name"),
 		Example: "  entropy worker show lab-3\n  entropy worker show lab-3 -o json"}
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		workers, err := service.Workers(ctx)
 		if err != nil {
 			return err

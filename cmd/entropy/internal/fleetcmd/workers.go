@@ -27,11 +27,7 @@ func listWorkers(a *cli.App, c *cobra.Command) *cobra.Command {
 	var gpus bool
 	c.Short, c.Args = "List workers", cli.Argument(0, 0, "")
 	c.Flags().BoolVar(&gpus, "gpus", false, "list the workers' GPUs with their model, memory and health")
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		workers, err := service.Workers(ctx)
 		if err != nil {
 			return err

@@ -31,11 +31,8 @@ func clone(ctx context.Context, a *cli.App, given *pflag.FlagSet, f *submit.Flag
 	if err != nil {
 		return err
 	}
-	var old *entropy.Job
-	if err := a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		old, err = service.Job(ctx, id)
-		return err
-	}); err != nil {
+	old, err := cli.Patiently(ctx, a, func() (*entropy.Job, error) { return service.Job(ctx, id) })
+	if err != nil {
 		return err
 	}
 	result, err := submit.Clone(ctx, a, f, old, args[1:])

@@ -1,6 +1,7 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -241,9 +242,7 @@ func attemptTable(attempts []entropy.Attempt) *cli.Table {
 	for i := range attempts {
 		at := &attempts[i]
 		end := string(at.End)
-		if end == "" {
-			end = "live"
-		}
+		end = cmp.Or(end, "live")
 		t.Row("  "+strconv.Itoa(at.Number), workersOf(at), cli.Stamp(&at.AssignedAt), cli.Stamp(at.StartedAt), cli.Stamp(at.EndedAt), end, attemptNote(at))
 	}
 	return t

@@ -9,6 +9,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cmd/entropy/internal/cli"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 type logsFlags struct {
@@ -190,12 +191,7 @@ func (l *logReader) breathe(ctx context.Context, chunk entropy.LogChunk) error {
 	if len(chunk.Data) > 0 {
 		return nil
 	}
-	select {
-	case <-time.After(cli.FirstPause):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return retry.Sleep(ctx, cli.FirstPause)
 }
 
 // newest waits until the job has ended, or runs an attempt: one that came after

@@ -99,11 +99,7 @@ func sendMail(ctx context.Context, a *cli.App, ref string, m entropy.Outgoing, t
 	if m.Key == "" {
 		m.Key = entropy.NewID()
 	}
-	var sent entropy.Sent
-	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		sent, err = service.Send(ctx, id, m)
-		return err
-	})
+	sent, err := cli.Patiently(ctx, a, func() (entropy.Sent, error) { return service.Send(ctx, id, m) })
 	switch {
 	case entropy.ErrorCode(err) == entropy.CodeUnknown:
 		return entropy.Errorf(entropy.CodeUnknown, "the message may or may not have been stored: %s", entropy.AsError(err).Message).

@@ -146,11 +146,7 @@ func scheduleState(s *entropy.Schedule) string {
 
 func scheduleListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "ls", Aliases: []string{"list"}, Short: "List schedules", Args: cli.Argument(0, 0, "")}
-	return a.Command(c, func(ctx context.Context, _ []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, _ []string) error {
 		all, err := service.Schedules(ctx)
 		if err != nil {
 			return err
@@ -333,11 +329,7 @@ func scheduleModeCommand(a *cli.App, use, short string, mode entropy.ScheduleMod
 			return err
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
-		var info entropy.ScheduleInfo
-		err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-			info, err = service.SetSchedule(ctx, args[0], mode, op)
-			return err
-		})
+		info, err := cli.Patiently(ctx, a, func() (entropy.ScheduleInfo, error) { return service.SetSchedule(ctx, args[0], mode, op) })
 		if err != nil {
 			return err
 		}
@@ -363,11 +355,7 @@ func scheduleFireCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		op := entropy.Operation{ID: entropy.NewID(), Reason: reason}
-		var result entropy.SubmitResult
-		err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-			result, err = service.FireSchedule(ctx, args[0], op)
-			return err
-		})
+		result, err := cli.Patiently(ctx, a, func() (entropy.SubmitResult, error) { return service.FireSchedule(ctx, args[0], op) })
 		if err != nil {
 			return err
 		}
@@ -378,10 +366,7 @@ func scheduleFireCommand(a *cli.App) *cobra.Command {
 // Create creates a schedule and shows when it fires next.
 func Create(ctx context.Context, a *cli.App, service cli.Client, spec entropy.ScheduleSpec) (info entropy.ScheduleInfo, err error) {
 	op := entropy.Operation{ID: entropy.NewID()}
-	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		info, err = service.CreateSchedule(ctx, spec, op)
-		return err
-	})
+	info, err = cli.Patiently(ctx, a, func() (entropy.ScheduleInfo, error) { return service.CreateSchedule(ctx, spec, op) })
 	if err != nil {
 		return info, err
 	}

@@ -84,11 +84,7 @@ func update(ctx context.Context, a *cli.App, change entropy.ScheduleSpec, op ent
 	if err != nil {
 		return err
 	}
-	var info entropy.ScheduleInfo
-	err = a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		info, err = service.UpdateSchedule(ctx, change, op)
-		return err
-	})
+	info, err := cli.Patiently(ctx, a, func() (entropy.ScheduleInfo, error) { return service.UpdateSchedule(ctx, change, op) })
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package servercmd
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"os"
@@ -28,11 +29,7 @@ func journalExportCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "export DIR", Short: "Export jobs and outages for the simulator", Long: journalExportLong, Args: cli.Argument(1, 1, "DIR"),
 		Example: "  entropy journal export last-month --since 30d"}
 	cli.DurationVar(c.Flags(), &since, "since", 30*24*time.Hour, "export jobs submitted within this period")
-	return a.Command(c, func(ctx context.Context, args []string) error {
-		service, err := a.Connect()
-		if err != nil {
-			return err
-		}
+	return a.ClientCommand(c, func(ctx context.Context, service cli.Client, args []string) error {
 		now := a.Now()
 		from := now.Add(-since)
 		jobs, err := eachJob(ctx, service, func(j *entropy.Job) bool { return j.CreatedAt.After(from) })
@@ -58,9 +55,7 @@ func journalExportCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		notice := sum.Notice
-		if notice == 0 {
-			notice = 15 * time.Second
-		}
+		notice = cmp.Or(notice, 15*time.Second)
 		outages := study.Outages(events, from, now, notice)
 		return writeStudy(a, args[0], work, outages, study.Fleet(workers), notice)
 	})

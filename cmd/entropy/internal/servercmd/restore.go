@@ -116,25 +116,22 @@ func damageText(r *fabric.Restoration) string {
 
 // startedText lists the --no-retry jobs that were running at the backup, if any.
 func startedText(started []entropy.JobID) string {
-	if len(started) == 0 {
-		return ""
-	}
-	var b strings.Builder
-	b.WriteString("\nThese --no-retry jobs were running and do not start again. If one has finished since then, its\nresult is missing and it fails as lost. Check what it did before you retry it:\n")
-	for _, id := range started {
-		b.WriteString("  " + string(id) + "\n")
-	}
-	return b.String()
+	return jobsText("\nThese --no-retry jobs were running and do not start again. If one has finished since then, its\nresult is missing and it fails as lost. Check what it did before you retry it:\n", started)
 }
 
 // heldText lists the jobs that a restore or promotion holds, if any.
 func heldText(held []entropy.JobID) string {
-	if len(held) == 0 {
+	return jobsText("\nThese --no-retry jobs may already have run, so the control plane holds them. Check each one,\nthen run entropy release JOB or entropy cancel JOB:\n", held)
+}
+
+// jobsText lists jobs below a heading. It returns "" if there are none.
+func jobsText(heading string, ids []entropy.JobID) string {
+	if len(ids) == 0 {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("\nThese --no-retry jobs may already have run, so the control plane holds them. Check each one,\nthen run entropy release JOB or entropy cancel JOB:\n")
-	for _, id := range held {
+	b.WriteString(heading)
+	for _, id := range ids {
 		b.WriteString("  " + string(id) + "\n")
 	}
 	return b.String()

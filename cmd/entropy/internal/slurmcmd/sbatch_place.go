@@ -118,10 +118,7 @@ func (b *batchJob) probe(ctx context.Context) (report entropy.DirectoryReport, e
 	if spec.Batch.Copy {
 		question.Dir.Inode = 0 // only the policy matters
 	}
-	err = b.a.NewPatience(cli.SendPatience).Do(ctx, func() (err error) {
-		report, err = service.ProbeDirectory(ctx, question)
-		return err
-	})
+	report, err = cli.Patiently(ctx, b.a, func() (entropy.DirectoryReport, error) { return service.ProbeDirectory(ctx, question) })
 	if entropy.ErrorCode(err) == entropy.CodeNotFound {
 		err = cli.Usagef("the control plane is of an earlier release, which cannot run batch scripts in your directory; upgrade it, or use entropy submit")
 	}

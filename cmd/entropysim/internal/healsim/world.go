@@ -5,7 +5,6 @@ package healsim
 
 import (
 	"cmp"
-	"container/heap"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -17,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/analyzer/rule"
 	"github.com/entropy-fabric/entropy/actors/scheduler/planner"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
+	"github.com/entropy-fabric/entropy/internal/minheap"
 )
 
 // The modeled delays.
@@ -57,7 +57,7 @@ type World struct {
 	Restarted []time.Duration // how long each hung attempt ran until it was restarted
 
 	now     time.Time
-	queue   events
+	queue   minheap.Heap[event]
 	seq     int
 	jobs    map[entropy.JobID]*entropy.Job
 	failed  int
@@ -141,7 +141,7 @@ func (w *World) Rest(d time.Duration) {
 func (w *World) runWhile(busy func() bool) {
 	for busy() {
 		w.match()
-		e := heap.Pop(&w.queue).(event)
+		e := w.queue.Pop()
 		w.now = e.at
 		e.do()
 		w.react()
@@ -150,7 +150,7 @@ func (w *World) runWhile(busy func() bool) {
 
 func (w *World) after(d time.Duration, do func()) {
 	w.seq++
-	heap.Push(&w.queue, event{w.now.Add(d), w.seq, do})
+	w.queue.Push(event{w.now.Add(d), w.seq, do})
 }
 
 func (w *World) tick() {
@@ -315,15 +315,4 @@ type event struct {
 	do  func()
 }
 
-// events implements [heap.Interface], the earliest first.
-type events []event
-
-func (q events) Len() int           { return len(q) }
-func (q events) Swap(i, j int)      { q[i], q[j] = q[j], q[i] }
-func (q events) Less(i, j int) bool { return cmp.Or(q[i].at.Compare(q[j].at), q[i].seq-q[j].seq) < 0 }
-func (q *events) Push(x any)        { *q = append(*q, x.(event)) }
-func (q *events) Pop() any {
-	e := (*q)[len(*q)-1]
-	*q = (*q)[:len(*q)-1]
-	return e
-}
+func (e event) Before(o event) bool { return cmp.Or(e.at.Compare(o.at), e.seq-o.seq) < 0 }

@@ -4,11 +4,12 @@
 package scale
 
 import (
-	"container/heap"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/minheap"
 )
 
 // Fleet is what is simulated. Every field is positive. Jobs always wait, so every slot is wanted.
@@ -63,7 +64,7 @@ func (f *Fleet) Run(length time.Duration, seed uint64) Estimate {
 		}
 	}
 	for len(s.due) > 0 && s.due[0].at < length {
-		next := heap.Pop(&s.due).(step)
+		next := s.due.Pop()
 		s.now = next.at
 		next.do()
 	}
@@ -82,7 +83,7 @@ type shard struct {
 	*Fleet
 	chance  *rand.Rand
 	now     time.Duration
-	due     steps
+	due     minheap.Heap[step]
 	cores   []time.Duration // when each is free
 	used    time.Duration
 	waiting []func() // for the next commit
@@ -90,7 +91,7 @@ type shard struct {
 	refills []time.Duration
 }
 
-func (s *shard) after(d time.Duration, do func()) { heap.Push(&s.due, step{s.now + d, do}) }
+func (s *shard) after(d time.Duration, do func()) { s.due.Push(step{s.now + d, do}) }
 
 // compute takes the processor that is free first, and returns how long until the work is done.
 func (s *shard) compute(work time.Duration) time.Duration {
@@ -152,15 +153,4 @@ type step struct {
 	do func()
 }
 
-// steps is a heap, the earliest first.
-type steps []step
-
-func (h steps) Len() int           { return len(h) }
-func (h steps) Less(i, j int) bool { return h[i].at < h[j].at }
-func (h steps) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *steps) Push(x any)        { *h = append(*h, x.(step)) }
-func (h *steps) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
-}
+func (s step) Before(o step) bool { return s.at < o.at }
