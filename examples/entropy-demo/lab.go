@@ -1,18 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/examples/internal/harness"
 )
 
 const logName = "entropy.log"
@@ -107,55 +107,24 @@ func (l *lab) stop() (left []string) {
 
 // reap ends the orphans, and returns those that live on.
 func reap() (left []string) {
+	var orphans []harness.Process
 	for i := range 200 {
-		if left = orphans(); len(left) == 0 {
+		orphans, _ = harness.Descendants(nil) // only a bad pattern fails
+		orphans = slices.DeleteFunc(orphans, func(p harness.Process) bool { return p.Parent != os.Getpid() })
+		if len(orphans) == 0 {
 			return nil
 		}
-		for _, p := range left {
-			pid, _ := strconv.Atoi(strings.Fields(p)[0])
-			signal := syscall.SIGTERM
-			if i > 100 {
-				signal = syscall.SIGKILL
-			}
-			syscall.Kill(pid, signal)
+		signal := syscall.SIGTERM
+		if i > 100 {
+			signal = syscall.SIGKILL
+		}
+		for _, p := range orphans {
+			syscall.Kill(p.PID, signal)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
+	for _, p := range orphans {
+		left = append(left, fmt.Sprintf("%d %s", p.PID, p.Command))
+	}
 	return left
-}
-
-// prSetChildSubreaper is PR_SET_CHILD_SUBREAPER of <linux/prctl.h>.
-const prSetChildSubreaper = 36
-
-// adoptOrphans makes this process the parent of every descendant whose own parent
-// dies, so that nothing can be left running unseen.
-func adoptOrphans() error {
-	if _, _, errno := syscall.RawSyscall(syscall.SYS_PRCTL, prSetChildSubreaper, 1, 0); errno != 0 {
-		return fmt.Errorf("become the parent of orphans: %w", errno)
-	}
-	return nil
-}
-
-// orphans returns this process's children that live, as "PID COMMAND".
-func orphans() (all []string) {
-	dirs, _ := filepath.Glob("/proc/[0-9]*")
-	for _, d := range dirs {
-		stat, err := os.ReadFile(filepath.Join(d, "stat"))
-		end := bytes.LastIndexByte(stat, ')') // the name before it may hold anything
-		if err != nil || end < 0 {
-			continue
-		}
-		f := strings.Fields(string(stat[end+1:]))
-		if len(f) < 2 || f[1] != strconv.Itoa(os.Getpid()) {
-			continue
-		}
-		pid, _ := strconv.Atoi(filepath.Base(d))
-		if f[0] == "Z" || f[0] == "X" {
-			syscall.Wait4(pid, nil, syscall.WNOHANG, nil)
-			continue
-		}
-		argv, _ := os.ReadFile(filepath.Join(d, "cmdline"))
-		all = append(all, fmt.Sprintf("%d %s", pid, strings.TrimSpace(string(bytes.ReplaceAll(argv, []byte{0}, []byte{' '})))))
-	}
-	return all
 }

@@ -13,10 +13,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 	"time"
+
+	"github.com/entropy-fabric/entropy/examples/internal/harness"
 )
 
 // config is what the flags say.
@@ -40,17 +40,7 @@ func main() {
 	flag.BoolVar(&c.verdict, "verdict", true, "wait a minute for the verdict on the action")
 	flag.BoolVar(&c.keep, "keep", false, "leave the directory with the ledger and the log")
 	flag.DurationVar(&c.timeout, "timeout", 5*time.Minute, "`LIMIT` on the whole")
-	flag.Parse()
-	if flag.NArg() > 0 {
-		fmt.Fprintf(os.Stderr, "entropy-demo: %q is not expected\n", flag.Arg(0))
-		os.Exit(2)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, c); err != nil {
-		fmt.Fprintf(os.Stderr, "\nFAILED: %v\n", err)
-		os.Exit(1)
-	}
+	harness.Main("entropy-demo", func(ctx context.Context) error { return run(ctx, c) })
 }
 
 // run makes the directory, plays the story in it, and cleans up after it, however
@@ -62,7 +52,7 @@ func run(ctx context.Context, c config) (err error) {
 	if _, err := os.Stat(c.entropy); err != nil {
 		return fmt.Errorf("%w; build it with make build", err)
 	}
-	if err := adoptOrphans(); err != nil {
+	if err := harness.AdoptOrphans(); err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp("", "entropy-demo-")

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy/examples/internal/harness"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 	"github.com/entropy-fabric/entropy/internal/testing/leftovers"
 	"github.com/entropy-fabric/entropy/internal/testing/program"
@@ -108,18 +109,18 @@ func TestTheLink(t *testing.T) {
 // proves that killing one machine takes its processes only, however they are
 // recognized.
 func TestWhatBelongsToAMachine(t *testing.T) {
-	all := []process{
-		{pid: 10, parent: 1, command: "entropy worker --data /d/lab-1 --token-file /d/join.token"},
-		{pid: 11, parent: 1, command: "entropy worker --data /d/lab-10"},
-		{pid: 12, parent: 1, dir: "/d/lab-1/scratch/a"},
-		{pid: 13, parent: 10, command: "sh -c whatever"},
-		{pid: 14, parent: 13, command: "sha256sum"},
-		{pid: 15, parent: 1, environ: "PATH=/bin\x00ENTROPY_ARTIFACT_DIR=/d/lab-1/x\x00"},
-		{pid: 16, parent: 1, environ: "A=/d/lab-12\x00", dir: "/d/lab-100"},
+	all := []harness.Process{
+		{PID: 10, Parent: 1, Command: "entropy worker --data /d/lab-1 --token-file /d/join.token"},
+		{PID: 11, Parent: 1, Command: "entropy worker --data /d/lab-10"},
+		{PID: 12, Parent: 1, Dir: "/d/lab-1/scratch/a"},
+		{PID: 13, Parent: 10, Command: "sh -c whatever"},
+		{PID: 14, Parent: 13, Command: "sha256sum"},
+		{PID: 15, Parent: 1, Environ: "PATH=/bin\x00ENTROPY_ARTIFACT_DIR=/d/lab-1/x\x00"},
+		{PID: 16, Parent: 1, Environ: "A=/d/lab-12\x00", Dir: "/d/lab-100"},
 	}
 	var got []int
 	for _, p := range below(all, "/d/lab-1") {
-		got = append(got, p.pid)
+		got = append(got, p.PID)
 	}
 	want := []int{10, 12, 13, 14, 15}
 	if len(got) != len(want) {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/entropy-fabric/entropy/examples/internal/harness"
 )
 
 // machine stands for a computer of the lab: a directory, and the processes of
@@ -92,12 +94,12 @@ func (l *lab) add(binary, name string, args func(dir string) []string) *machine 
 }
 
 // processes returns every process of the lab, parents first.
-func (l *lab) processes() ([]process, error) {
+func (l *lab) processes() ([]harness.Process, error) {
 	var known []int
 	for _, m := range l.machines {
 		known = append(known, m.pid())
 	}
-	return descendants(known)
+	return harness.Descendants(known)
 }
 
 // goneTimeout is how long the kernel may take to end what was killed.
@@ -106,9 +108,9 @@ const goneTimeout = 10 * time.Second
 // kill pulls the plug of some machines: SIGKILL for every process, the parents
 // first, so that none lives to record the death of its child. Those seen just
 // before need not be looked for, which takes time.
-func (l *lab) kill(seen []process, machines ...*machine) error {
+func (l *lab) kill(seen []harness.Process, machines ...*machine) error {
 	for _, p := range seen {
-		syscall.Kill(p.pid, syscall.SIGKILL)
+		syscall.Kill(p.PID, syscall.SIGKILL)
 	}
 	for deadline := time.Now().Add(goneTimeout); ; {
 		all, err := l.processes()
@@ -118,7 +120,7 @@ func (l *lab) kill(seen []process, machines ...*machine) error {
 		left := 0
 		for _, m := range machines {
 			for _, p := range below(all, m.dir) {
-				syscall.Kill(p.pid, syscall.SIGKILL)
+				syscall.Kill(p.PID, syscall.SIGKILL)
 				left++
 			}
 		}
@@ -167,9 +169,9 @@ func (l *lab) stop(ctx context.Context, m *machine) error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%s: process %d (%s) does not stop", m.name, left[0].pid, left[0].command)
+			return fmt.Errorf("%s: process %d (%s) does not stop", m.name, left[0].PID, left[0].Command)
 		}
-		syscall.Kill(left[0].pid, syscall.SIGTERM)
+		syscall.Kill(left[0].PID, syscall.SIGTERM)
 		if err := pause(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
@@ -177,7 +179,7 @@ func (l *lab) stop(ctx context.Context, m *machine) error {
 }
 
 // clear ends whatever is left and returns what that was.
-func (l *lab) clear() ([]process, error) {
+func (l *lab) clear() ([]harness.Process, error) {
 	left, err := l.processes()
 	if err != nil {
 		return nil, err
@@ -190,8 +192,8 @@ func (l *lab) clear() ([]process, error) {
 	}
 	rest, restErr := l.processes()
 	for _, p := range rest { // of no machine: it should not exist, but it must not stay either
-		syscall.Kill(p.pid, syscall.SIGKILL)
-		err = errors.Join(err, fmt.Errorf("process %d (%s) belonged to no machine", p.pid, p.command))
+		syscall.Kill(p.PID, syscall.SIGKILL)
+		err = errors.Join(err, fmt.Errorf("process %d (%s) belonged to no machine", p.PID, p.Command))
 	}
 	return left, errors.Join(err, restErr)
 }

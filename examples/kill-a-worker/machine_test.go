@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/entropy-fabric/entropy/examples/internal/harness"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
 )
 
@@ -32,7 +33,7 @@ const daemons = `(setsid sh -c 'export MARK=$0/scratch; cd /; sh -c "echo up > $
 // proves "leaves nothing running": killing a machine takes its daemons and their
 // children as well, and another machine's are left alone until the end.
 func TestKillTakesTheWholeMachine(t *testing.T) {
-	if err := adoptOrphans(); err != nil {
+	if err := harness.AdoptOrphans(); err != nil {
 		t.Fatal(err)
 	}
 	l := &lab{dir: t.TempDir()}
@@ -73,7 +74,7 @@ func TestKillTakesTheWholeMachine(t *testing.T) {
 // proves "orderly": a node that is asked to stop, and the daemon it leaves, are
 // both gone, and one that fails is reported with its log.
 func TestStopInOrder(t *testing.T) {
-	if err := adoptOrphans(); err != nil {
+	if err := harness.AdoptOrphans(); err != nil {
 		t.Fatal(err)
 	}
 	l := &lab{dir: t.TempDir()}

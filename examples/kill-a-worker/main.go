@@ -12,10 +12,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 	"time"
+
+	"github.com/entropy-fabric/entropy/examples/internal/harness"
 )
 
 // config is what the flags say.
@@ -35,17 +35,7 @@ func main() {
 	flag.IntVar(&c.jobs, "jobs", 0, "at most this many packages (default: the whole standard library)")
 	flag.BoolVar(&c.keep, "keep", false, "leave the directory with the journal and the logs")
 	flag.DurationVar(&c.timeout, "timeout", 4*time.Minute, "`LIMIT` on the whole")
-	flag.Parse()
-	if flag.NArg() > 0 {
-		fmt.Fprintf(os.Stderr, "kill-a-worker: %q is not expected\n", flag.Arg(0))
-		os.Exit(2)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, c); err != nil {
-		fmt.Fprintf(os.Stderr, "\nFAILED: %v\n", err)
-		os.Exit(1)
-	}
+	harness.Main("kill-a-worker", func(ctx context.Context) error { return run(ctx, c) })
 }
 
 // run makes the directory, plays the demonstration in it, and cleans up after
@@ -59,7 +49,7 @@ func run(ctx context.Context, c config) (err error) {
 			return fmt.Errorf("%w; build it with make demo", err)
 		}
 	}
-	if err := adoptOrphans(); err != nil {
+	if err := harness.AdoptOrphans(); err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp("", "entropy-demo-")
@@ -86,7 +76,7 @@ func (d *demo) cleanUp(failure error) error {
 		d.link.close()
 	}
 	if failure == nil && len(left) > 0 {
-		err = errors.Join(err, fmt.Errorf("%d processes were left running, the first was %q", len(left), left[0].command))
+		err = errors.Join(err, fmt.Errorf("%d processes were left running, the first was %q", len(left), left[0].Command))
 	}
 	if failure != nil || err != nil || d.keep {
 		fmt.Fprintf(os.Stderr, "The journal and the logs are in %s\n", d.dir)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/examples/internal/harness"
 	"github.com/entropy-fabric/entropy/examples/kill-a-worker/witness"
 )
 
@@ -114,7 +115,7 @@ func (d *demo) moment(ctx context.Context) (bool, error) {
 
 // living returns those of the assignments that have a process among the given
 // ones. Others have just begun, or have ended and their artifacts are collected.
-func living(running []entropy.Held, processes []process) (out []witness.Seen) {
+func living(running []entropy.Held, processes []harness.Process) (out []witness.Seen) {
 	ids := assignments(processes)
 	for _, h := range running {
 		if ids[h.AssignmentID] {
@@ -130,7 +131,7 @@ func seen(h entropy.Held) witness.Seen {
 
 // killVictim pulls the plug and writes down what the dead machine held: of the
 // processes that were just seen, those whose job has no end in the spool.
-func (d *demo) killVictim(ctx context.Context, doomed []process) error {
+func (d *demo) killVictim(ctx context.Context, doomed []harness.Process) error {
 	if err := d.lab.kill(doomed, d.victim); err != nil {
 		return err
 	}
@@ -163,10 +164,10 @@ func (d *demo) unreported(ctx context.Context) error {
 }
 
 // assignments returns those whose processes are among the given ones.
-func assignments(processes []process) map[entropy.AssignmentID]bool {
+func assignments(processes []harness.Process) map[entropy.AssignmentID]bool {
 	found := map[entropy.AssignmentID]bool{}
 	for _, p := range processes {
-		for _, v := range strings.Split(p.environ, "\x00") {
+		for _, v := range strings.Split(p.Environ, "\x00") {
 			if id, ok := strings.CutPrefix(v, "ENTROPY_ASSIGNMENT_ID="); ok {
 				found[entropy.AssignmentID(id)] = true
 			}
