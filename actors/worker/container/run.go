@@ -74,7 +74,7 @@ func (r *Runtime) Run(c *Run, worker []string) (argv, environ []string) {
 	default:
 		argv = append(argv, "--user="+r.User)
 	}
-	for _, k := range sortedKeys(c.Labels) {
+	for _, k := range slices.Sorted(maps.Keys(c.Labels)) {
 		argv = append(argv, "--label="+k+"="+c.Labels[k])
 	}
 	for _, m := range c.Mounts {
@@ -161,8 +161,4 @@ var clientPrefixes = []string{"PATH", "HOME", "USER", "LOGNAME", "SHELL", "TMPDI
 // the container.
 func ForClient(name string) bool {
 	return slices.ContainsFunc(clientPrefixes, func(p string) bool { return strings.HasPrefix(name, p) })
-}
-
-func sortedKeys(m map[string]string) []string {
-	return slices.Sorted(maps.Keys(m))
 }

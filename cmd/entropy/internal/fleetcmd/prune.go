@@ -141,7 +141,7 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		given := c.Flags().Changed
-		p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
+		return changeRetention(ctx, a, reason, func(p *entropy.Policy) error {
 			now := rule
 			if i := slices.IndexFunc(p.Retention.Rules, func(r entropy.RetentionRule) bool { return r.SameJobs(&rule) }); i >= 0 {
 				now = p.Retention.Rules[i]
@@ -167,10 +167,6 @@ func retentionSetCommand(a *cli.App) *cobra.Command {
 			}
 			return p.Validate()
 		})
-		if err != nil {
-			return err
-		}
-		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	})
 }
 
@@ -194,17 +190,13 @@ func retentionRemoveCommand(a *cli.App) *cobra.Command {
 		if rule.Labels, err = cli.KeyValues("label", labels); err != nil {
 			return err
 		}
-		p, err := changePolicy(ctx, a, reason, func(p *entropy.Policy) error {
+		return changeRetention(ctx, a, reason, func(p *entropy.Policy) error {
 			if !slices.ContainsFunc(p.Retention.Rules, func(r entropy.RetentionRule) bool { return r.SameJobs(&rule) }) {
 				return entropy.Errorf(entropy.CodeNotFound, "retention rule not found").WithHint("list the rules with entropy retention ls, and select one with --queue and --label")
 			}
 			p.Retention.Remove(rule)
 			return nil
 		})
-		if err != nil {
-			return err
-		}
-		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	})
 }
 
@@ -220,7 +212,7 @@ func pinCommand(a *cli.App, name, short string, pin bool) *cobra.Command {
 				return err
 			}
 		}
-		p, err := changePolicy(ctx, a, "", func(p *entropy.Policy) error {
+		return changeRetention(ctx, a, "", func(p *entropy.Policy) error {
 			keep := slices.DeleteFunc(slices.Clone(p.Retention.Pinned), func(id entropy.JobID) bool { return slices.Contains(ids, id) })
 			if pin {
 				keep = append(keep, ids...)
@@ -228,11 +220,16 @@ func pinCommand(a *cli.App, name, short string, pin bool) *cobra.Command {
 			p.Retention.Pinned = keep
 			return p.Validate()
 		})
-		if err != nil {
-			return err
-		}
-		return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 	})
+}
+
+// changeRetention changes the policy and prints its retention rules.
+func changeRetention(ctx context.Context, a *cli.App, reason string, change func(*entropy.Policy) error) error {
+	p, err := changePolicy(ctx, a, reason, change)
+	if err != nil {
+		return err
+	}
+	return a.One(p.Retention, func() error { return retentionTable(&p.Retention).Write(a.Stdout) })
 }
 
 func retentionTable(r *entropy.Retention) *cli.Table {
