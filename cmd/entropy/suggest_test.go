@@ -34,10 +34,14 @@ func TestSuggestedCommandsWork(t *testing.T) {
 	}
 }
 
-// eachText visits every string in the module's source, except in tests and in the nodes that skip selects.
+// eachText visits every string in the module's source, except in tests, their helper packages
+// and the nodes that skip selects.
 func eachText(t *testing.T, skip func(ast.Node) bool, visit func(at token.Position, text string)) {
 	t.Helper()
 	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+		if path == "../../internal/testing" {
+			return fs.SkipDir
+		}
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}
