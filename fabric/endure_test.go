@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/testing/await"
+	"github.com/entropy-fabric/entropy/internal/testing/testenv"
 )
 
 // loadedTTL is the lease in TestNoFalseLoss. The load lasts longer.
@@ -26,6 +27,7 @@ var (
 // for longer than a lease, and by the quickest profile no worker is ever LOST: each runs its
 // one job throughout.
 func TestNoFalseLoss(t *testing.T) {
+	testenv.Integration(t) // it takes all processors from the other tests
 	l := newLab(t, loadedTTL, "PROFILE="+*profile)
 	var workers []*labWorker
 	for i := range 3 {
