@@ -1,6 +1,10 @@
 package cluster
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
+)
 
 // mailbox hands over what memberlist's callbacks said. It takes any number:
 // callbacks run under memberlist's lock, and one that waits for room stops gossip.
@@ -17,10 +21,7 @@ func (m *mailbox) put(s sighting) {
 	m.mu.Lock()
 	m.items = append(m.items, s)
 	m.mu.Unlock()
-	select {
-	case m.ready <- struct{}{}:
-	default:
-	}
+	retry.Wake(m.ready)
 }
 
 // take returns everything that was put since the last call, in order.

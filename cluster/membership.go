@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Membership is this node's part in the gossip of its fabric. Its methods are
@@ -165,12 +166,7 @@ func (m *Membership) joinOne(addresses []string) error {
 }
 
 // Nudge makes the rejoin loop try now, for when an address has just been learned.
-func (m *Membership) Nudge() {
-	select {
-	case m.nudge <- struct{}{}:
-	default:
-	}
-}
+func (m *Membership) Nudge() { retry.Wake(m.nudge) }
 
 // Members returns who is there and who was, this node among them: control planes
 // first, then by name.

@@ -81,10 +81,7 @@ func (f *finder) missed(err error) {
 	if !retry.Unanswered(err) {
 		return
 	}
-	select {
-	case f.lost <- struct{}{}:
-	default:
-	}
+	retry.Wake(f.lost)
 }
 
 // start returns where the control plane is: where it was last, or where it answers.

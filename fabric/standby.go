@@ -154,10 +154,7 @@ func follow(ctx context.Context, client *entropy.Client, dir string, told func(b
 	stored := make(chan struct{}, 1)
 	go reportStandby(ctx, client, stored)
 	err = backup.Receive(ctx, dir, idleReader{stream, silence}, func(c backup.Commit) {
-		select {
-		case stored <- struct{}{}:
-		default:
-		}
+		retry.Wake(stored)
 		told(c, nil)
 	})
 	if cause := context.Cause(ctx); cause != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/spool"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // A worker that runs short jobs claims ahead; see [entropy.ClaimReply]. When a job ends, the next
@@ -55,7 +56,7 @@ func (s *slots) setWaiting(waiting []claimedAhead) {
 		s.ahead.stocked = make(chan struct{})
 	}
 	if s.ahead.waiting = waiting; s.successors() > 0 {
-		notify(s.ahead.due)
+		retry.Wake(s.ahead.due)
 	}
 }
 

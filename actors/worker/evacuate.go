@@ -13,6 +13,7 @@ import (
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
 	"github.com/entropy-fabric/entropy/internal/host/evacuation"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // evacuateInterval is how often an unfinished evacuation looks at its jobs.
@@ -108,7 +109,7 @@ func (n *Node) endEvacuation() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.report, e.results = nil, nil
-	notify(e.news)
+	retry.Wake(e.news)
 	n.log.Info("the evacuation has ended")
 }
 
@@ -298,7 +299,7 @@ func (n *Node) publishEvacuation(d demands, done bool) {
 	e.mu.Lock()
 	if !reflect.DeepEqual(report, e.report) {
 		e.report = report
-		notify(e.news)
+		retry.Wake(e.news)
 	}
 	e.mu.Unlock()
 	local := evacuation.Report{Evacuation: *report, Requests: d.ids}

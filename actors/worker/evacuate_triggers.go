@@ -96,7 +96,7 @@ func (t *triggers) set(trigger string, d demand) {
 	default:
 		t.demands[trigger] = d
 	}
-	notify(t.changed)
+	retry.Wake(t.changed)
 }
 
 // setLocal replaces a local trigger's demand and warning, and reports whether the warning is new.
@@ -153,13 +153,6 @@ func (t *triggers) warned() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Sorted(maps.Values(t.warnings))
-}
-
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // openRequests reads the local requests before the first claim. A shutdown is over by now.

@@ -12,6 +12,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/internal/analysis/pace"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // handlerRetry is the pause between two attempts to signal a job that has no handler yet.
@@ -77,10 +78,7 @@ func (p *pacer) subscribe(r *Run) chan struct{} {
 // add requires mu.
 func (p *pacer) add(id entropy.AssignmentID, j *paced) {
 	p.state.Jobs[id] = j
-	select {
-	case p.added <- struct{}{}:
-	default:
-	}
+	retry.Wake(p.added)
 }
 
 func (p *pacer) lookUp(id entropy.AssignmentID) (paced, bool) {

@@ -3,6 +3,8 @@ package worker
 import (
 	"context"
 	"sync"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // queue is an unbounded first-in, first-out queue that many goroutines may wait
@@ -34,16 +36,10 @@ func (q *queue[T]) put(items ...T) {
 
 func (q *queue[T]) signal(left int) {
 	if left > 0 {
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
+		retry.Wake(q.wake)
 	}
 	if left >= many {
-		select {
-		case q.crowd <- struct{}{}:
-		default:
-		}
+		retry.Wake(q.crowd)
 	}
 }
 

@@ -1,5 +1,7 @@
 package worker
 
+import "github.com/entropy-fabric/entropy/internal/retry"
+
 // polls wakes the polls for directives and for tunnels. Both concern jobs, so a worker
 // without jobs rests: only its claim stays open. That halves its connections. The control
 // plane ends the claim early when it has something to say; failing that, the answer to the
@@ -13,10 +15,7 @@ func newPolls() polls { return polls{make(chan struct{}, 1), make(chan struct{},
 // wake has each poll made at least once more.
 func (p polls) wake() {
 	for _, due := range []chan struct{}{p.directives, p.tunnels} {
-		select {
-		case due <- struct{}{}:
-		default:
-		}
+		retry.Wake(due)
 	}
 }
 

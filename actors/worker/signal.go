@@ -6,6 +6,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // signals reports whether running jobs can be signaled. An older supervisor cannot do it.
@@ -37,10 +38,7 @@ func (n *Node) askToSave(ctx context.Context, id entropy.AssignmentID) (asked bo
 	at := boottime.Now()
 	if p.requests != nil {
 		n.pacer.asked(id, at, p.ready, true) // first, because the handler may answer at once
-		select {
-		case p.requests <- struct{}{}:
-		default: // the previous request is still waiting
-		}
+		retry.Wake(p.requests)
 		return true, nil
 	}
 	if n.exec == nil || !n.slots.has(id) {

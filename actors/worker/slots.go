@@ -8,6 +8,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/worker/boottime"
 	"github.com/entropy-fabric/entropy/actors/worker/supervisor"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // slots keeps count of the assignments that take up a slot: from the claim to
@@ -54,7 +55,7 @@ func newSlots(total int) *slots {
 		ahead: ahead{due: make(chan struct{}, 1), stocked: make(chan struct{})}}
 }
 
-func (s *slots) signal() { notify(s.freed) }
+func (s *slots) signal() { retry.Wake(s.freed) }
 
 // adopt takes a slot for an assignment that runs already.
 func (s *slots) adopt(h entropy.Held, ex executor) {

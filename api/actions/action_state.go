@@ -185,16 +185,7 @@ func (a *Action) Entity() (id string, version uint64) {
 // Next returns the action after events, leaving a as it is; a may be nil, of an
 // action that is new.
 func (a *Action) Next(events []core.Event) (*Action, error) {
-	n := new(Action)
-	if a != nil {
-		*n = *a
-	}
-	for _, e := range events {
-		if err := n.Apply(e); err != nil {
-			return nil, err
-		}
-	}
-	return n, nil
+	return plain.Applied(a, events...)
 }
 
 // Apply makes a the action after e. On an error a is as it was.

@@ -190,16 +190,7 @@ func (d *DeadLetter) Entity() (id string, version uint64) {
 
 // Next returns the dead letter after events, leaving d as it is; d may be nil.
 func (d *DeadLetter) Next(events []core.Event) (*DeadLetter, error) {
-	n := new(DeadLetter)
-	if d != nil {
-		*n = *d
-	}
-	for _, e := range events {
-		if err := n.Apply(e); err != nil {
-			return nil, err
-		}
-	}
-	return n, nil
+	return plain.Applied(d, events...)
 }
 
 // Apply makes d the dead letter after e. On an error d is as it was.

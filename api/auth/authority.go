@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
-	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
 // AuthorityPhase is a phase of a rotation of the cluster's authority.
@@ -94,26 +93,12 @@ type authorityAttrs struct {
 // Start returns the change that records the beginning of a rotation from the authority
 // with one pin to that with another.
 func (a *AuthorityRecord) Start(pin, next, principal string, now time.Time) (core.Change, error) {
-	return a.change(AuthorityRotationStarted, authorityAttrs{pin, next, principal}, now)
+	return record(a, AuthorityRotationStarted, &authorityAttrs{pin, next, principal}, now)
 }
 
 // Finish returns the change by which the next authority takes over.
 func (a *AuthorityRecord) Finish(principal string, now time.Time) (core.Change, error) {
-	return a.change(AuthorityRotated, authorityAttrs{a.Pin, a.Next, principal}, now)
-}
-
-func (a *AuthorityRecord) change(event string, attrs authorityAttrs, now time.Time) (core.Change, error) {
-	b, err := json.Marshal(&attrs)
-	if err != nil {
-		return core.Change{}, fmt.Errorf("encode %s: %w", event, err)
-	}
-	e := core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: event, Source: core.Source{System: plain.System}, Attrs: b, Schema: TokenSchema}
-	next := *a
-	if err := next.Apply(e); err != nil {
-		return core.Change{}, err
-	}
-	id, _ := a.Entity()
-	return core.Change{Entity: id, Expected: a.Version, Events: []core.Event{e}, Before: a, State: &next}, nil
+	return record(a, AuthorityRotated, &authorityAttrs{a.Pin, a.Next, principal}, now)
 }
 
 // Entity implements [core.Document]: there is one authority in force.
@@ -207,11 +192,7 @@ type certified struct {
 // Certify returns the change that records a certificate of the worker, for a public key
 // with this SHA-256, until a time. M is left as it is.
 func (m *Enrollment) Certify(key string, until, now time.Time) (core.Change, error) {
-	attrs, err := json.Marshal(certified{key, until})
-	if err != nil {
-		return core.Change{}, fmt.Errorf("encode %s: %w", EnrollmentCertified, err)
-	}
-	return m.with(core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: EnrollmentCertified, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema})
+	return record(m, EnrollmentCertified, &certified{key, until}, now)
 }
 
 // certify applies the event enrollment.certified.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy/api/core"
-	"github.com/entropy-fabric/entropy/api/internal/plain"
 )
 
 // MemberState is what gossip says of a node.
@@ -110,26 +109,12 @@ type keyringAttrs struct {
 // Start returns the change that records the beginning of a rotation of a keyring
 // of this version.
 func (k *KeyringRecord) Start(keyring uint64, principal string, now time.Time) (core.Change, error) {
-	return k.change(KeyRotationStarted, keyringAttrs{Keyring: keyring, Principal: principal}, now)
+	return record(k, KeyRotationStarted, &keyringAttrs{Keyring: keyring, Principal: principal}, now)
 }
 
 // Finish returns the change that records the end of the rotation.
 func (k *KeyringRecord) Finish(keyring uint64, behind []core.WorkerID, now time.Time) (core.Change, error) {
-	return k.change(KeysRotated, keyringAttrs{Keyring: keyring, Behind: behind}, now)
-}
-
-func (k *KeyringRecord) change(event string, a keyringAttrs, now time.Time) (core.Change, error) {
-	attrs, err := json.Marshal(&a)
-	if err != nil {
-		return core.Change{}, fmt.Errorf("encode %s: %w", event, err)
-	}
-	e := core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: event, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema}
-	next := *k
-	if err := next.Apply(e); err != nil {
-		return core.Change{}, err
-	}
-	id, _ := k.Entity()
-	return core.Change{Entity: id, Expected: k.Version, Events: []core.Event{e}, Before: k, State: &next}, nil
+	return record(k, KeysRotated, &keyringAttrs{Keyring: keyring, Behind: behind}, now)
 }
 
 // Entity implements [core.Document]: there is one keyring.

@@ -66,11 +66,7 @@ func (t *Token) MayAsk(command string, guarded bool) bool {
 // Change returns the change that one event makes of the token: TokenUsed,
 // TokenRefused, TokenRevoked or TokenCertified. The token itself is left as it is.
 func (t *Token) Change(event string, use TokenUse, now time.Time) (core.Change, error) {
-	attrs, err := json.Marshal(&use)
-	if err != nil {
-		return core.Change{}, fmt.Errorf("encode %s: %w", event, err)
-	}
-	return t.with(core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: event, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema})
+	return record(t, event, &use, now)
 }
 
 // tokenRotated is what the event token.rotated carries.
@@ -84,11 +80,7 @@ type tokenRotated struct {
 // Rotate returns the change that gives the token a new secret; the old one is good
 // until a time. Hash and Beacon are those of next; see [Token].
 func (t *Token) Rotate(hash, beacon string, until time.Time, principal string, now time.Time) (core.Change, error) {
-	attrs, err := json.Marshal(tokenRotated{Hash: hash, Beacon: beacon, OldUntil: until, Principal: principal})
-	if err != nil {
-		return core.Change{}, fmt.Errorf("encode %s: %w", TokenRotated, err)
-	}
-	return t.with(core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: TokenRotated, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema})
+	return record(t, TokenRotated, &tokenRotated{Hash: hash, Beacon: beacon, OldUntil: until, Principal: principal}, now)
 }
 
 // tokenChanged is what the event token.changed carries.
@@ -99,20 +91,7 @@ type tokenChanged struct {
 
 // Become returns the change that gives a person another level or tenant.
 func (t *Token) Become(c TokenChange, principal string, now time.Time) (core.Change, error) {
-	attrs, err := json.Marshal(tokenChanged{c, principal})
-	if err != nil {
-		return core.Change{}, fmt.Errorf("encode %s: %w", TokenChanged, err)
-	}
-	return t.with(core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: TokenChanged, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema})
-}
-
-// with returns the change that an event makes of the token.
-func (t *Token) with(e core.Event) (core.Change, error) {
-	next := *t
-	if err := next.Apply(e); err != nil {
-		return core.Change{}, err
-	}
-	return core.Change{Entity: core.Entity(core.KindToken, t.ID), Expected: t.Version, Events: []core.Event{e}, Before: t, State: &next}, nil
+	return record(t, TokenChanged, &tokenChanged{c, principal}, now)
 }
 
 // Live reports whether a secret with this hash is one of the token's at now: the
@@ -239,45 +218,24 @@ func NewEnrollment(m Enrollment) (core.Change, error) {
 
 // Revoke returns the change that ends the worker's key. M is left as it is.
 func (m *Enrollment) Revoke(principal string, now time.Time) (core.Change, error) {
-	return m.change(EnrollmentRevoked, TokenUse{Worker: m.ID, KeyHash: m.KeyHash, Principal: principal}, now)
+	return record(m, EnrollmentRevoked, &TokenUse{Worker: m.ID, KeyHash: m.KeyHash, Principal: principal}, now)
 }
 
 // Free returns the change that revokes the worker's key and frees its name. M is left as it is.
 func (m *Enrollment) Free(principal string, now time.Time) (core.Change, error) {
-	return m.change(EnrollmentFreed, TokenUse{Worker: m.ID, KeyHash: m.KeyHash, Principal: principal}, now)
+	return record(m, EnrollmentFreed, &TokenUse{Worker: m.ID, KeyHash: m.KeyHash, Principal: principal}, now)
 }
 
 // Replace returns the change that gives a freed name to a new enrollment. M is left as it is.
 func (m *Enrollment) Replace(next Enrollment) (core.Change, error) {
 	next.Version, next.FormerKeys = m.Version+1, strings.TrimSpace(m.FormerKeys+" "+m.KeyHash)
-	attrs, err := json.Marshal(&next)
-	if err != nil {
-		return core.Change{}, fmt.Errorf("encode enrollment: %w", err)
-	}
-	return m.with(core.Event{ID: core.NewID(), TS: next.JoinedAt, Type: EnrollmentMade, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema})
+	return record(m, EnrollmentMade, &next, next.JoinedAt)
 }
 
 // Bind returns the change that binds the worker's key to a public key; see
 // [Enrollment]. M is left as it is.
 func (m *Enrollment) Bind(signer string, now time.Time) (core.Change, error) {
-	return m.change(EnrollmentBound, TokenUse{Worker: m.ID, KeyHash: m.KeyHash, Signer: signer}, now)
-}
-
-func (m *Enrollment) change(event string, use TokenUse, now time.Time) (core.Change, error) {
-	attrs, err := json.Marshal(&use)
-	if err != nil {
-		return core.Change{}, fmt.Errorf("encode %s: %w", event, err)
-	}
-	return m.with(core.Event{ID: core.NewID(), TS: now.UTC().Truncate(time.Millisecond), Type: event, Source: core.Source{System: plain.System}, Attrs: attrs, Schema: TokenSchema})
-}
-
-// with returns the change that an event makes of the enrollment.
-func (m *Enrollment) with(e core.Event) (core.Change, error) {
-	next := *m
-	if err := next.Apply(e); err != nil {
-		return core.Change{}, err
-	}
-	return core.Change{Entity: core.Entity(KindEnrollment, string(m.ID)), Expected: m.Version, Events: []core.Event{e}, Before: m, State: &next}, nil
+	return record(m, EnrollmentBound, &TokenUse{Worker: m.ID, KeyHash: m.KeyHash, Signer: signer}, now)
 }
 
 // Entity implements [core.Document].

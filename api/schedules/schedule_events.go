@@ -126,16 +126,7 @@ func scheduleEvent(typ string, now time.Time, a scheduleAttrs) ([]core.Event, er
 // Next returns the schedule after events, leaving s as it is; s may be nil, of a
 // schedule that is new.
 func (s *Schedule) Next(events []core.Event) (*Schedule, error) {
-	n := new(Schedule)
-	if s != nil {
-		*n = *s
-	}
-	for _, e := range events {
-		if err := n.Apply(e); err != nil {
-			return nil, err
-		}
-	}
-	return n, nil
+	return plain.Applied(s, events...)
 }
 
 // Entity implements [core.Document].

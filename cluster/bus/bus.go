@@ -251,12 +251,7 @@ func (b *Bus) turnOver() {
 
 // miss has the streams looked at, as one of them is missing. When they are there, the
 // bus turns over. It does not wait.
-func (b *Bus) miss() {
-	select {
-	case b.missing <- struct{}{}:
-	default:
-	}
-}
+func (b *Bus) miss() { retry.Wake(b.missing) }
 
 // current is closed at the next turn.
 func (b *Bus) current() <-chan struct{} {

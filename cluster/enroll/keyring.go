@@ -16,6 +16,7 @@ import (
 	"github.com/entropy-fabric/entropy/cluster/api"
 	"github.com/entropy-fabric/entropy/cluster/discovery"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 const (
@@ -169,10 +170,7 @@ func (k *Keyring) Rotate(ctx context.Context) (entropy.KeyRotation, error) {
 		k.conf.Logger.Info("a rotation of the cluster's keys begins", "by", k.record.StartedBy, "keyring", k.ring.Version)
 	}
 	k.mu.Unlock()
-	select {
-	case k.begun <- struct{}{}:
-	default: // Run will look
-	}
+	retry.Wake(k.begun)
 	k.advance(ctx)
 	return k.Rotation(ctx)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/cluster/identity"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // MemberConfig configures a [Member]. Dir, Server and Key are required, and TokenFile
@@ -203,10 +204,7 @@ func (m *Member) compare(keyring, authority uint64) {
 		return
 	}
 	m.newest.Store(authority)
-	select {
-	case m.stale <- struct{}{}:
-	default:
-	}
+	retry.Wake(m.stale)
 }
 
 // Follow fetches the cluster's keyring and authority whenever they have changed, until ctx

@@ -14,6 +14,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/internal/format/human"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Task is one attempt, as its handler sees it.
@@ -72,12 +73,7 @@ func (t *Task) Progress(percent float64, message string) {
 }
 
 // tell has what is new told.
-func (t *Task) tell() {
-	select {
-	case t.news <- struct{}{}:
-	default:
-	}
-}
+func (t *Task) tell() { retry.Wake(t.news) }
 
 // Output returns where the work writes what people may read while it runs, as with
 // entropy actions watch. It never fails. Of much at once the end is told, and the control

@@ -5,6 +5,8 @@ import (
 	"database/sql/driver"
 	"errors"
 	"strconv"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // checkpointer moves the write-ahead log into the main file beside the committer,
@@ -44,10 +46,7 @@ func (c *checkpointer) wrote(bytes int) {
 		return
 	}
 	c.pages = 0
-	select {
-	case c.due <- struct{}{}:
-	default: // it is at it
-	}
+	retry.Wake(c.due)
 }
 
 // run works until stop is closed. A failure loses nothing, the log still has it

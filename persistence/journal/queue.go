@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // status says who may finish a request: the writer once it has taken it, the
@@ -53,12 +54,7 @@ func (q *queue) push(r *request) error {
 }
 
 // ring wakes the committer.
-func (q *queue) ring() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
+func (q *queue) ring() { retry.Wake(q.wake) }
 
 // take removes the next batch, at most maxEvents events and about maxBytes, and at
 // least one request if there is any. It never waits.

@@ -68,10 +68,7 @@ func (r *Relay) Wake() {
 		r.idle, r.since = false, r.cfg.Now()
 	}
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default: // it will look
-	}
+	retry.Wake(r.wake)
 }
 
 // Audit has the sink asked where it stands: it may have lost something.

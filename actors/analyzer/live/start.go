@@ -70,10 +70,7 @@ func (w *Watcher) askArchive(ctx context.Context, answers chan<- []recall.Entry,
 			return
 		}
 		w.noteArchive(ctx, entropy.AsError(err).Message)
-		select {
-		case failed <- struct{}{}:
-		default:
-		}
+		retry.Wake(failed)
 		if !backoff.Wait(ctx) {
 			return
 		}

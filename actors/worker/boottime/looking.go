@@ -4,6 +4,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // look is how often a looking alarm reads the clock.
@@ -36,10 +38,7 @@ func (a *looking) change(f func()) error {
 		return os.ErrClosed
 	}
 	f()
-	select {
-	case a.reset <- struct{}{}:
-	default:
-	}
+	retry.Wake(a.reset)
 	return nil
 }
 

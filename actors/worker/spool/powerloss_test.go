@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // make soak has many more, with seeds of its own.
@@ -123,7 +124,7 @@ func (l *load) wrote(err error) {
 		l.t.Fatal(err)
 	}
 	l.s.mu.Lock()
-	signal(l.s.wanted) // as a caller that waits
+	retry.Wake(l.s.wanted) // as a caller that waits
 	l.s.mu.Unlock()
 	if l.flushing {
 		l.more = true

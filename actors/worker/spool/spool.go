@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/entropy-fabric/entropy"
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // ErrClosed is returned by the calls of a spool that was closed.
@@ -178,12 +179,12 @@ func (s *Spool) append(rs []record) error {
 		s.written++
 		s.apply(&rs[i], int64(sizes[i]))
 	}
-	signal(s.dirty)
+	retry.Wake(s.dirty)
 	if rs[0].Exit != nil {
 		s.announceExit()
 	}
 	if s.readers > 0 && rs[0].Exit != nil {
-		signal(s.wanted)
+		retry.Wake(s.wanted)
 	}
 	return nil
 }

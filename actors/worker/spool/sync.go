@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"path/filepath"
 	"time"
+
+	"github.com/entropy-fabric/entropy/internal/retry"
 )
 
 // Sync blocks until everything appended before the call is durable.
@@ -18,7 +20,7 @@ func (s *Spool) Sync(ctx context.Context) error {
 // awaitDurable blocks until so many records are durable. The caller holds mu.
 func (s *Spool) awaitDurable(ctx context.Context, records uint64) error {
 	for s.durable < records && s.failed == nil {
-		signal(s.wanted)
+		retry.Wake(s.wanted)
 		if err := s.awaitChange(ctx); err != nil {
 			return err
 		}
@@ -38,13 +40,6 @@ func (s *Spool) await(ctx context.Context, changed <-chan struct{}) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/actors/analyzer/live"
 	"github.com/entropy-fabric/entropy/internal/analysis/peers"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -109,10 +110,7 @@ func (h *Healer) follow(batch []entropy.Change) {
 		}
 	}
 	if h.monitor.Pending() {
-		select {
-		case h.wake <- struct{}{}:
-		default:
-		}
+		retry.Wake(h.wake)
 	}
 }
 

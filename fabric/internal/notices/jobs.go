@@ -54,10 +54,7 @@ func (n *Notifier) follow(batch []entropy.Change) {
 			continue
 		}
 		n.due[id] = true
-		select {
-		case n.wake <- struct{}{}:
-		default:
-		}
+		retry.Wake(n.wake)
 	}
 }
 

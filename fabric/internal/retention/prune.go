@@ -11,6 +11,7 @@ import (
 
 	"github.com/entropy-fabric/entropy"
 	"github.com/entropy-fabric/entropy/fabric/internal/note"
+	"github.com/entropy-fabric/entropy/internal/retry"
 	"github.com/entropy-fabric/entropy/persistence/journal"
 )
 
@@ -67,10 +68,7 @@ func (k *Keeper) Prune(ctx context.Context, r entropy.PruneRequest) (entropy.Pru
 		return entropy.PruneReport{}, entropy.Errorf(entropy.CodeConflict, "%s", why).WithHint("correct " + clockHint)
 	}
 	k.running = true
-	select {
-	case k.pruneNow <- struct{}{}:
-	default: // a prune is already requested
-	}
+	retry.Wake(k.pruneNow)
 	return entropy.PruneReport{Running: true}, nil
 }
 

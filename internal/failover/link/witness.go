@@ -79,10 +79,7 @@ func (w *Witness) Order(o *entropy.WitnessOrder) {
 		return
 	}
 	w.log.Info("this worker's role in failover has changed", "witness", o != nil)
-	select {
-	case w.changed <- struct{}{}:
-	default:
-	}
+	retry.Wake(w.changed)
 }
 
 // Run answers the planes of the current order until ctx ends.

@@ -82,12 +82,7 @@ func (p *Plane) Barrier(ctx context.Context) error {
 	return err
 }
 
-func (p *Plane) wantRound() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
-}
+func (p *Plane) wantRound() { retry.Wake(p.wake) }
 
 func (p *Plane) overdue(d time.Duration) bool {
 	return p.current().Role == failover.Primary && time.Since(p.heard) > d

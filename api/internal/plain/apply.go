@@ -1,0 +1,18 @@
+package plain
+
+// Applied returns a copy of an entity after some events. A nil entity starts from its zero value.
+func Applied[T, E any, P interface {
+	*T
+	Apply(E) error
+}](entity P, events ...E) (P, error) {
+	next := P(new(T))
+	if entity != nil {
+		*next = *entity
+	}
+	for _, e := range events {
+		if err := next.Apply(e); err != nil {
+			return nil, err
+		}
+	}
+	return next, nil
+}
